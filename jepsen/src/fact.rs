@@ -342,12 +342,16 @@ impl MediaSockets {
         let mut problems = Vec::new();
         for RelaySockets { node, holds, bound, sessions } in &self.relays {
             let is_held = |address: &str| {
-                address.parse::<SocketAddr>().is_ok_and(|it| it.ip().to_string() == *holds)
+                address
+                    .parse::<SocketAddr>()
+                    .is_ok_and(|address| address.ip().to_string() == *holds)
             };
-            for address in self.active.iter().filter(|it| is_held(it) && !bound.contains(it)) {
+            for address in
+                self.active.iter().filter(|address| is_held(address) && !bound.contains(address))
+            {
                 problems.push(format!("node {node} has not bound {address} of an active call"));
             }
-            for address in bound.iter().filter(|it| self.is_final || !is_held(it)) {
+            for address in bound.iter().filter(|address| self.is_final || !is_held(address)) {
                 let why =
                     if self.is_final { "all calls have ended" } else { "it is not the holder" };
                 problems.push(format!("node {node} has bound {address}, but {why}"));

@@ -59,7 +59,7 @@ impl Rig {
         };
         let mut cluster = Cluster::prepare_at(site, &options).unwrap();
         for id in 1..=3 {
-            cluster.node(id).unwrap().wrapper = lan.map(|it| it.wrapper(id)).unwrap_or_default();
+            cluster.node(id).unwrap().wrapper = lan.map(|lan| lan.wrapper(id)).unwrap_or_default();
         }
         let clock = AudioClock::start().unwrap();
         let [caller, callee] = [caller, callee].map(|at| AudioPhone::bind(&clock, at).unwrap());
@@ -67,8 +67,9 @@ impl Rig {
     }
 
     async fn call(&self, node: u64) -> Conversation {
-        let phones = (&self.caller, &self.callee);
-        Conversation::start(phones, "32001", self.cluster.sip(node)).await.unwrap()
+        Conversation::start(&self.caller, &self.callee, "32001", self.cluster.sip(node))
+            .await
+            .unwrap()
     }
 
     /// Waits until all calls have audio a second from now. Returns the gaps of those that `select`
@@ -90,7 +91,7 @@ impl Rig {
 
     async fn wait_taken_over(&mut self, id: u64) {
         let is_empty = |health: &api::ClusterHealthView| {
-            health.members.iter().any(|it| it.id == id && it.slots_owned == 0)
+            health.members.iter().any(|member| member.id == id && member.slots_owned == 0)
         };
         let moved =
             self.cluster.wait(LIMIT, "the slots have moved", |all| all.iter().all(is_empty));
@@ -326,7 +327,7 @@ fn an_ipv6_phone_talks_to_an_ipv4_phone() {
         }
         rig.cluster.start_all().await.unwrap();
         let phone = AudioPhone::bind(&rig.clock, at(100)).unwrap();
-        let call = Conversation::start((&phone, &rig.callee), "32001", at(21)).await.unwrap();
+        let call = Conversation::start(&phone, &rig.callee, "32001", at(21)).await.unwrap();
         assert_eq!(call.caller.remote().unwrap().ip(), at(21).ip());
         assert_eq!(call.callee.remote().unwrap().ip(), rig.cluster.sip(1).ip());
         rig.survives_a_kill(&call).await;

@@ -36,7 +36,7 @@ const JOIN: [[&str; 3]; 4] = [
 
 fn main() {
     let snapshot = method(["snapshot", "SnapshotFrame", "SnapshotResult"]).client_streaming();
-    let streams = BOTH_WAYS.map(|it| method(it).client_streaming().server_streaming());
+    let streams = BOTH_WAYS.map(|names| method(names).client_streaming().server_streaming());
     let raft = service("Raft", UNARY.map(method).into_iter().chain(streams).chain([snapshot]));
     Builder::new().compile(&[raft, service("JoinRpc", JOIN.map(method))]);
     println!("cargo::rerun-if-changed=build.rs");

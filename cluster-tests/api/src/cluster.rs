@@ -6,19 +6,22 @@ use std::time::Duration;
 
 use holdline_admin::{AdminLimits, AdminOptions};
 use holdline_config::{Config, NewConfig, files};
+use holdline_control::ConfigChange;
 use holdline_control::health::AlarmKind;
-use holdline_control::{CallFilter, CallQuery, ConfigChange};
 use holdline_guard::BanScope;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken};
 use holdline_model::alarm::{AlarmCommand, AlarmReview, Silence};
 use holdline_model::{
-    CallId, CallRecord, Cdr, CdrCursor, CdrRetention, Phase, StandaloneChange, StandaloneCommand,
-    StandaloneRecord, State as _, Subscription, SubscriptionBounds, SubscriptionState,
+    CallId, CallRecord, Cdr, CdrCursor, CdrRetention, Command, Phase, StandaloneChange,
+    StandaloneCommand, StandaloneRecord, State as _, Subscription, SubscriptionBounds,
+    SubscriptionState,
 };
 use holdline_storage::MemoryEngine;
+use holdline_switch::protect::ban_sync::BanEvent;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
+use tokio::sync::oneshot;
 
 use crate::node::{TOKEN, TestNode, write_tables};
 use crate::peers::Peers;
@@ -49,7 +52,8 @@ pub struct Setup {
 impl Default for Setup {
     /// One node with three CDRs, of which the consumer `billing` has committed the first.
     fn default() -> Self {
-        let (name, position) = ("billing".into(), records::cdr(0).id);
+        let name = "billing".into();
+        let position = records::cdr(0).id;
         let consumer = CdrCursor { name, position, at: START, ..CdrCursor::default() };
         Self {
             nodes: 1,
@@ -63,12 +67,14 @@ impl Default for Setup {
 impl Setup {
     /// Starts the cluster, and waits until its nodes accept calls.
     pub fn start(&self) -> TestCluster {
-        let (network, directory) = (Network::random(), tempfile::tempdir().unwrap());
+        let network = Network::random();
+        let directory = tempfile::tempdir().unwrap();
         let identity = rcgen::generate_simple_self_signed(["sip.example.com".to_owned()]).unwrap();
         let pem = identity.cert.pem() + &identity.signing_key.serialize_pem();
         files::replace(&directory.path().join("sip.pem"), &pem, 0o600).unwrap();
         let start_node = |id| {
-            let (text, path) = (network.node_file(id, self.nodes), directory.path().join("node"));
+            let text = network.node_file(id, self.nodes);
+            let path = directory.path().join("node");
             TestNode::start(Config::from_toml(&text, &path).unwrap(), self.populated_engine())
         };
         let nodes: Vec<_> = (1..=self.nodes).map(start_node).collect();
@@ -78,23 +84,24 @@ impl Setup {
         let peers = Mutex::new(Peers::new(network.address(31)));
         let url = format!("http://{}", nodes[0].admin);
         let cluster = TestCluster { url, nodes, peers, network, _directory: directory };
-        cluster.block_on(cluster.api.init_cluster(false)).unwrap();
+        cluster.block_on(cluster.control.membership.init(false)).unwrap();
         wait_until("every node serves its slots", || {
-            let mut all = cluster.nodes.iter().map(|node| node.api.local());
-            all.all(|it| it.formed && it.sip_open && it.safe && it.slots_away == 0)
+            let mut all = cluster.nodes.iter().map(|node| node.control.node.status());
+            all.all(|status| {
+                status.formed && status.sip_open && status.safe && status.slots_away == 0
+            })
         });
         if let Some(text) = &self.config {
             cluster.configure(&network.fill_in(text), "ops");
         }
         cluster.grant("grafana", AccessRole::Viewer, None);
-        let ban =
-            cluster.api.protection().ban("198.51.100.7".parse().unwrap(), DAY_MS, BanScope::New);
-        cluster.block_on(ban).unwrap();
+        cluster.ban("198.51.100.7");
         cluster
     }
 
     fn populated_engine(&self) -> MemoryEngine {
-        let (engine, (user, location)) = (MemoryEngine::new(), records::alice());
+        let engine = MemoryEngine::new();
+        let (user, location) = records::alice();
         write_tables(&engine, |tables| {
             self.cdrs.iter().for_each(|cdr| tables.put_cdr(cdr).unwrap());
             tables.put_cdr_retention(&self.retention).unwrap();
@@ -145,22 +152,23 @@ impl TestCluster {
     /// Kills all nodes but the first, and waits until that one has lost its lease.
     pub fn lose_quorum(&mut self) {
         self.nodes.truncate(1);
-        wait_until("the lease has expired", || !self.api.local().lease_held);
+        wait_until("the lease has expired", || !self.control.node.status().lease_held);
     }
 
     /// Kills the last node, and waits until the others have taken over its slots.
     pub fn kill_last_node(&mut self) {
         self.nodes.pop();
         wait_until("the node is down and owns no slots", || {
-            let members = self.api.status_without_calls().members;
-            members.last().is_some_and(|it| !it.alive && it.slots_owned == 0)
+            let members = self.control.cluster.status_without_calls().members;
+            members.last().is_some_and(|member| !member.alive && member.slots_owned == 0)
         });
     }
 
     /// Waits until the health verdict has no reasons.
     pub fn wait_until_green(&self) {
         wait_until("the cluster is green", || {
-            self.block_on(self.api.health()).is_ok_and(|verdict| verdict.reasons.is_empty())
+            self.block_on(self.control.health.verdict())
+                .is_ok_and(|verdict| verdict.reasons.is_empty())
         });
     }
 
@@ -173,7 +181,7 @@ impl TestCluster {
     /// Returns the options of node 1's admin API, for a router or a server of the test's own.
     pub fn options(&self) -> AdminOptions {
         AdminOptions {
-            api: self.api.clone(),
+            control: self.control.clone(),
             audience: holdline_admin::Audience::Operators,
             token: TOKEN.try_into().unwrap(),
             metrics_are_open: false,
@@ -185,7 +193,7 @@ impl TestCluster {
     pub fn configure(&self, text: &str, author: &str) {
         let change = ConfigChange::new(NewConfig::Text(text.to_owned()));
         let change = ConfigChange { author: author.to_owned(), ..change };
-        self.block_on(self.api.change_config(change)).unwrap();
+        self.block_on(self.control.configuration.change(change)).unwrap();
     }
 
     /// Returns the number and the text of the active configuration version.
@@ -208,8 +216,18 @@ impl TestCluster {
             expires_at: None,
         };
         let put = AccessCommand::PutToken { token, replaces: None };
-        self.block_on(self.api.change_access(put)).unwrap();
+        self.block_on(self.control.access.change(put)).unwrap();
         secret
+    }
+
+    /// Bans an address for a day.
+    fn ban(&self, address: &str) {
+        let block = address.parse().unwrap();
+        let until = self.control.replica.clock.now().plus_ms(DAY_MS);
+        let (reply, outcome) = oneshot::channel();
+        let ban = BanEvent::Add { block, until, scope: BanScope::New, reply };
+        self.control.switch.protection.submit(ban);
+        self.block_on(outcome).unwrap().unwrap();
     }
 
     /// Commits active alarm 1, ended alarm 2 and silence 1.
@@ -218,20 +236,24 @@ impl TestCluster {
             AlarmKind::TrunkDown.finding("backup", "trunk backup is down", "contact the carrier"),
             AlarmKind::NodeDown.finding("node-3", "node 3 is down", "start it"),
         ];
-        let (end, at) = (vec![begin[1].key.clone()], self.api.now());
-        let (matcher, until) = (AlarmKind::Flood.matcher(None), at.plus_ms(DAY_MS));
+        let end = vec![begin[1].key.clone()];
+        let at = self.control.replica.clock.utc();
+        let matcher = AlarmKind::Flood.matcher(None);
+        let until = at.plus_ms(DAY_MS);
         for command in [
             AlarmCommand::Review(AlarmReview { at, begin, ..AlarmReview::default() }),
             AlarmCommand::Review(AlarmReview { at, revision: 1, end, ..AlarmReview::default() }),
             AlarmCommand::Silence(Silence { matcher, until, ..Silence::default() }),
         ] {
-            self.block_on(self.api.change_alarms(command)).unwrap();
+            self.block_on(self.control.replica.committed(&Command::Alarm(Box::new(command))))
+                .unwrap();
         }
     }
 
     /// Stores a relayed subscription between the parties of an established call.
     pub fn subscribe_like(&self, call: CallId) {
-        let (state, id) = (self.raft.state(), CallId { nonce: !call.nonce, ..call });
+        let state = self.raft.state();
+        let id = CallId { nonce: !call.nonce, ..call };
         let subscription = Subscription {
             event: "message-summary".to_owned(),
             state: SubscriptionState::Active,
@@ -240,12 +262,12 @@ impl TestCluster {
         let record = StandaloneRecord {
             call: CallRecord { call: id, ..state.call(call).unwrap().unwrap() },
             subscription: Some(subscription),
-            expires: self.api.clock().now.plus_ms(DAY_MS),
+            expires: self.control.replica.clock.now().plus_ms(DAY_MS),
         };
         let change =
             StandaloneChange::Create(record, SubscriptionBounds { per_user: 1, per_tenant: 1 });
         let command = StandaloneCommand { id, epoch: state.slot(id.slot).unwrap().epoch, change };
-        let command = holdline_model::Command::Standalone(Box::new(command));
+        let command = Command::Standalone(Box::new(command));
         assert_eq!(
             self.block_on(self.raft.propose(&command)).unwrap(),
             holdline_model::Reply::Done
@@ -265,19 +287,23 @@ impl TestCluster {
 
     /// Like [`TestCluster::call_from`], but sent to the address of `node`.
     pub fn call_between(&self, host: u8, node: u8, number: &str, status: u16) -> CallId {
-        let (source, switch) = (self.network.address(host).ip(), self.network.address(10 + node));
+        let source = self.network.address(host).ip();
+        let switch = self.network.address(10 + node);
         self.peers.lock().call(source, switch, number, status);
         let phase = match status {
             180 => Phase::Inviting,
             200 => Phase::Confirmed,
             _ => Phase::Finished,
         };
-        let (state, number) = (CallFilter::In(phase), Some(number.parse().unwrap()));
+        let number = Some(number.parse().unwrap());
         let criteria = holdline_model::CallCriteria { number, ..Default::default() };
-        let (query, mut found) =
-            (CallQuery { state, criteria, limit: 1, ..Default::default() }, None);
+        let state = self.raft.state();
+        let is_wanted = |call: &CallRecord| {
+            call.phase == phase && criteria.matches(call) && !state.is_erased(call).unwrap()
+        };
+        let mut found = None;
         wait_until("the call is committed", || {
-            found = self.block_on(self.api.calls(&query)).unwrap().items.pop();
+            found = state.calls(None, usize::MAX).unwrap().calls.into_iter().find(is_wanted);
             found.is_some()
         });
         found.unwrap().call
@@ -324,7 +350,8 @@ impl Network {
     fn node_file(self, id: u8, nodes: u8) -> String {
         let [tls, rpc, admin] = [1, 2, 3].map(|offset| self.port + offset);
         let member = |id| format!("{{ id = {id}, rpc = 'NET.1{id}:{rpc}', pop = 'fra' }}, ");
-        let (members, key) = ((1..=nodes).map(member).collect::<String>(), "5e".repeat(32));
+        let members = (1..=nodes).map(member).collect::<String>();
+        let key = "5e".repeat(32);
         self.fill_in(&format!(
             "[node]\nid = {id}\ndata_dir = 'data-{id}'\nthreads = 1\n\
              [cluster]\nname = 'test'\nkey = '{key}'\nmembers = [{members}]\nslots = 6\n\

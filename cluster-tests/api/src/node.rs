@@ -10,7 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use holdline_cluster::gossip::GossipNetwork;
 use holdline_config::Config;
-use holdline_control::NodeApi;
+use holdline_control::Control;
 use holdline_model::{ClockReading, GroupId, UtcOffset};
 use holdline_raft::{RaftHandle, Storage, Timekeeper as _};
 use holdline_server::{
@@ -37,8 +37,7 @@ pub const TOKEN: &str = "0123456789abcdef";
 /// A running node. Dropping it kills the node, without a drain.
 #[derive(Debug)]
 pub struct TestNode {
-    /// The backend of the admin API.
-    pub api: Arc<NodeApi>,
+    pub control: Arc<Control>,
     pub raft: RaftHandle,
     /// The address of the admin port.
     pub admin: SocketAddr,
@@ -50,19 +49,23 @@ pub struct TestNode {
 impl TestNode {
     pub(crate) fn start(config: Config, engine: MemoryEngine) -> Self {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let (admin, clock) = (config.admin.listen, Clock::start());
+        let admin = config.admin.listen;
+        let clock = Clock::start();
         let cluster_clock = ClusterClock::new(clock.clone(), &config.node.data_dir);
         let metrics = PrometheusBuilder::new().build_recorder().handle();
-        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-        let (phase, relay) = (Default::default(), None);
+        let tasks = TaskTracker::new();
+        let stop = CancellationToken::new();
+        let phase = Default::default();
+        let relay = None;
         let raft_threads = runtime.handle().clone();
         let context =
             NodeContext { config, clock, tasks, stop, metrics, phase, relay, raft_threads };
-        let (started, handles) = sync_channel(1);
+        let (started, handles) = sync_channel::<Arc<Control>>(1);
         let node = Node::on(TestMachine { engine: engine.clone(), started });
         drop(runtime.spawn(async move { node.run(context).await.unwrap() }));
-        let (raft, api) = handles.recv().expect("the node starts");
-        Self { api, raft, admin, engine, clock: cluster_clock, runtime: Some(runtime) }
+        let control = handles.recv().expect("the node starts");
+        let raft = control.replica.raft.clone();
+        Self { control, raft, admin, engine, clock: cluster_clock, runtime: Some(runtime) }
     }
 
     /// Runs a future on the node's runtime. Works in both synchronous and asynchronous tests.
@@ -103,7 +106,8 @@ pub(crate) fn write_tables(engine: &MemoryEngine, change: impl FnOnce(&mut State
     let mut batch = state.batch();
     change(&mut batch);
     batch.commit(MARKER).unwrap();
-    let (mut removal, all) = (EngineBatch::new(), KeyRange { from: &[], to: &[0xff] });
+    let mut removal = EngineBatch::new();
+    let all = KeyRange { from: &[], to: &[0xff] };
     let mut remove_marker = |key: &[u8], value: &[u8]| {
         if value == MARKER {
             removal.delete(Table::Meta, key);
@@ -124,7 +128,7 @@ fn open_state(engine: &MemoryEngine, group: GroupId, path: &Path) -> (SnapshotSt
 #[derive(Debug)]
 struct TestMachine {
     engine: MemoryEngine,
-    started: SyncSender<(RaftHandle, Arc<NodeApi>)>,
+    started: SyncSender<Arc<Control>>,
 }
 
 #[async_trait]
@@ -145,7 +149,8 @@ impl Machine for TestMachine {
         let database = config.node.data_dir.join("db");
         std::fs::create_dir_all(&database).unwrap();
         std::fs::write(database.join("CURRENT"), "").unwrap();
-        let (lease, cluster_id) = (data_dir.lease(), data_dir.cluster_id());
+        let lease = data_dir.lease();
+        let cluster_id = data_dir.cluster_id();
         Ok((data_dir, Storage { log, state, snapshots, lease, cluster_id }))
     }
 
@@ -192,7 +197,7 @@ impl Machine for TestMachine {
         RealMachine.streams(options, tls, tasks, stop)
     }
 
-    fn started(&self, raft: &RaftHandle, api: &Arc<NodeApi>) -> bool {
-        self.started.send((raft.clone(), Arc::clone(api))).is_ok()
+    fn started(&self, control: &Arc<Control>) -> bool {
+        self.started.send(Arc::clone(control)).is_ok()
     }
 }

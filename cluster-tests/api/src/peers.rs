@@ -19,7 +19,8 @@ impl Peers {
     /// Calls `number` from alice at `source`. The callee responds with `status`.
     pub(crate) fn call(&mut self, source: IpAddr, switch: SocketAddr, number: &str, status: u16) {
         let caller = bind((source, 0).into());
-        let (local, callee) = (caller.local_addr().unwrap(), self.callee.local_addr().unwrap());
+        let local = caller.local_addr().unwrap();
+        let callee = self.callee.local_addr().unwrap();
         let request = |method: &str, uri: &str, to: &str| {
             format!(
                 "{method} {uri} SIP/2.0\r\nVia: SIP/2.0/UDP {local};branch=z9hG4bK{method}{number}\r\n\

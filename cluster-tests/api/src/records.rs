@@ -84,7 +84,8 @@ pub fn cdr_at(n: u32, started_at: Millis) -> Cdr {
 
 /// Returns the user alice@example.com of acme, who is registered from 127.0.0.8 and 127.0.0.9.
 pub(crate) fn alice() -> (UserRecord, LocationRecord) {
-    let (aor, at) = (Aor::new("alice", "example.com").unwrap(), ago(0));
+    let aor = Aor::new("alice", "example.com").unwrap();
+    let at = ago(0);
     let binding = |host: u8| Binding {
         key: format!("sip:alice@127.0.0.{host}"),
         contact: format!("sip:alice@127.0.0.{host}"),
@@ -101,7 +102,8 @@ pub(crate) fn alice() -> (UserRecord, LocationRecord) {
         until: at.plus_ms(60 * MINUTE_MS),
     };
     let ha1 = Ha1 { md5: [1; 16], sha256: [2; 32] };
-    let (tenant, bindings) = (Name::from("acme"), [8, 9].map(binding).into());
+    let tenant = Name::from("acme");
+    let bindings = [8, 9].map(binding).into();
     (
         UserRecord {
             aor: aor.clone(),

@@ -46,7 +46,9 @@ async fn main() -> Result<ExitCode> {
 
     let mut terminate = signal(SignalKind::terminate()).context("cannot handle SIGTERM")?;
     let scenarios = if args.only.is_empty() { Scenario::value_variants() } else { &args.only };
-    for &scenario in scenarios.iter().filter(|it| **it != Scenario::Soak || !args.only.is_empty()) {
+    for &scenario in
+        scenarios.iter().filter(|scenario| **scenario != Scenario::Soak || !args.only.is_empty())
+    {
         let mut recorder = Recorder::new(scenario, &mut report);
         let interrupted = async {
             tokio::select! {

@@ -47,10 +47,10 @@ pub fn problems(history: &History, request: &Request, progress: Progress) -> Vec
     let is_named = |bill: &Bill| bill.is_own && request.ids.iter().all(|id| *id == bill.call);
     let is_of_call = |bill: &Bill| !bill.is_own && own.is_some_and(|own| own.call == bill.call);
     // After its ring timeout, a callee that answers is acknowledged too, but only to be hung up on.
-    let is_connected = |it: &Dialog| {
-        it.final_status() == Some(200)
-            && (it.role == UaRole::Caller
-                || (progress > Progress::Any && it.received(ACK).is_some()))
+    let is_connected = |dialog: &Dialog| {
+        dialog.final_status() == Some(200)
+            && (dialog.role == UaRole::Caller
+                || (progress > Progress::Any && dialog.received(ACK).is_some()))
     };
     let is_free = |party: &Call| party.dialogs().any(is_connected) && !is_billed(party);
     [

@@ -10,15 +10,17 @@ use crate::report::{Allowance, Finding, Harm};
 const GAP_MS: u64 = 500;
 
 pub(crate) fn check(gap: &AudioGap, incidents: &Incidents) -> Option<Finding> {
-    let during = || incidents.during(gap.from, gap.until).filter(|it| it.from <= gap.until);
+    let during =
+        || incidents.during(gap.from, gap.until).filter(|incident| incident.from <= gap.until);
     // A stall or a cut adds its duration to a takeover.
     let longest = |is_mild: bool| {
-        let incidents_of_kind = during().filter(|it| it.is_mild() == is_mild);
-        incidents_of_kind.map(|it| promised_ms(it, gap, incidents)).max().unwrap_or(0)
+        let incidents_of_kind = during().filter(|incident| incident.is_mild() == is_mild);
+        incidents_of_kind.map(|incident| promised_ms(incident, gap, incidents)).max().unwrap_or(0)
     };
     let promised = longest(false).max(GAP_MS).saturating_add(longest(true));
     let lasted = gap.until.saturating_sub(gap.from);
-    let is_outage = during().any(|it| incidents.is_outage(it) && gap.until <= it.recovered);
+    let is_outage =
+        during().any(|incident| incidents.is_outage(incident) && gap.until <= incident.recovered);
     (lasted > promised).then(|| {
         let detail =
             format!("no audio for {lasted} ms from {} ms, instead of {promised}", gap.from);

@@ -136,7 +136,7 @@ impl Case<'_> {
 
     /// Returns the allowance for a first response that an election has delayed.
     fn election(&self, invite: Event) -> Option<Allowance> {
-        self.first_response(invite)?.allowance.filter(|it| *it == Allowance::Election)
+        self.first_response(invite)?.allowance.filter(|allowance| *allowance == Allowance::Election)
     }
 
     /// Returns whether the caller has got a provisional response or the answer.
@@ -155,13 +155,14 @@ impl Case<'_> {
         else {
             return false;
         };
-        let is_lossy = |it: &Incident| !it.is_mild() || it.condition == Condition::Cut;
+        let is_lossy =
+            |incident: &Incident| !incident.is_mild() || incident.condition == Condition::Cut;
         // The switch's clock may be a little fast.
         at - placed >= limit * 9 / 10 && self.incidents.during(placed, at).any(is_lossy)
     }
 
     fn has(&self, conditions: &[Condition], from: u64, until: u64) -> bool {
-        self.incidents.during(from, until).any(|it| conditions.contains(&it.condition))
+        self.incidents.during(from, until).any(|incident| conditions.contains(&incident.condition))
     }
 
     /// A callee is dialed again only if it has rejected the previous leg.
@@ -172,9 +173,10 @@ impl Case<'_> {
         }
         let first = previous.events.first()?;
         let second = self.call.callees[index].events.first()?;
-        let is_gone = |it: &Incident| {
-            it.from <= second.at
-                && (it.is_loss() || (it.strands_address() && it.condition == Condition::Restarting))
+        let is_gone = |incident: &Incident| {
+            incident.from <= second.at
+                && (incident.is_loss()
+                    || (incident.strands_address() && incident.condition == Condition::Restarting))
         };
         let is_lost = self.incidents.at(first.peer.ip(), first.at, second.at).any(is_gone);
         let detail = format!("dialed at {} and at {} ms", first.at, second.at);
@@ -232,10 +234,11 @@ impl Case<'_> {
     fn ack(&self) -> Option<Finding> {
         let callee = self.call.callee().filter(|callee| callee.received(ACK).is_none())?;
         // Each retransmission of the 200 must get another ACK.
-        let last = callee.events.iter().rfind(|it| (it.way, it.kind) == (Way::Sent, ANSWER))?.at;
-        let is_lossy = |it: &Incident| {
-            matches!(it.condition, Condition::Lossy | Condition::Cut | Condition::Unreachable)
-                && last <= it.until
+        let last =
+            callee.events.iter().rfind(|event| (event.way, event.kind) == (Way::Sent, ANSWER))?.at;
+        let is_lossy = |incident: &Incident| {
+            matches!(incident.condition, Condition::Lossy | Condition::Cut | Condition::Unreachable)
+                && last <= incident.until
         };
         let allowance =
             self.incidents.during(last, last).any(is_lossy).then_some(Allowance::AckLost);
@@ -252,7 +255,7 @@ impl Case<'_> {
             UaRole::Caller => dialog.sent(ACK),
             UaRole::Callee => dialog.received(ACK),
         };
-        self.call.dialogs().map(|it| ack(it).unwrap_or(u64::MAX)).max().unwrap_or(u64::MAX)
+        self.call.dialogs().map(|dialog| ack(dialog).unwrap_or(u64::MAX)).max().unwrap_or(u64::MAX)
     }
 
     fn ended_at(&self) -> u64 {
@@ -274,10 +277,10 @@ impl Case<'_> {
     fn moved(&self, loss: &Incident) -> Option<Finding> {
         let deadline = self.incidents.moved_by();
         let has = |end: &Dialog, way, kind| {
-            end.events.iter().any(|it| {
-                (it.way, it.kind) == (way, kind)
-                    && (loss.from..=deadline).contains(&it.at)
-                    && self.incidents.loss_of(*it).is_none()
+            end.events.iter().any(|event| {
+                (event.way, event.kind) == (way, kind)
+                    && (loss.from..=deadline).contains(&event.at)
+                    && self.incidents.loss_of(*event).is_none()
             })
         };
         let is_left = |end: &&Dialog| {
@@ -302,11 +305,15 @@ impl Case<'_> {
     /// answer, and so may each of three sites.
     fn reinvites(&self, dialog: &Dialog) -> Option<Finding> {
         let count = |dialog: &Dialog, way, kind| {
-            dialog.events.iter().filter(|it| !it.repeat && (it.way, it.kind) == (way, kind)).count()
+            dialog
+                .events
+                .iter()
+                .filter(|event| !event.repeat && (event.way, event.kind) == (way, kind))
+                .count()
         };
-        let relayed: usize = self.call.dialogs().map(|it| count(it, Way::Sent, ACK)).sum();
+        let relayed: usize = self.call.dialogs().map(|dialog| count(dialog, Way::Sent, ACK)).sum();
         let own = count(dialog, Way::Sent, ANSWER).saturating_sub(relayed);
-        let moves = self.incidents.iter().filter(|it| it.strands_address()).count();
+        let moves = self.incidents.iter().filter(|incident| incident.strands_address()).count();
         self.harm(Harm::Protocol, format!("{own} re-INVITEs to the {:?}", dialog.role), None)
             .filter(|_| moves > 0 && own > 2 * moves.max(3))
     }
@@ -392,10 +399,13 @@ impl Case<'_> {
     /// the cluster could not time. `limit` returns the error that such an outage can cause.
     fn untimed(&self, error: u64, limit: impl Fn(&Incident) -> u64) -> Option<Allowance> {
         let talk = self.call.connected()?..self.ended_at();
-        let is_spanned =
-            |it: &&Incident| it.condition == Condition::ClocksReset && talk.contains(&it.from);
+        let is_spanned = |incident: &&Incident| {
+            incident.condition == Condition::ClocksReset && talk.contains(&incident.from)
+        };
         let mut spanned = self.incidents.iter().filter(is_spanned);
-        spanned.any(|it| error - BILL_MS <= limit(it)).then_some(Allowance::OutageUntimed)
+        spanned
+            .any(|incident| error - BILL_MS <= limit(incident))
+            .then_some(Allowance::OutageUntimed)
     }
 
     /// Billing starts no earlier than the callee's answer, and ends with the first BYE.
@@ -405,10 +415,11 @@ impl Case<'_> {
         let excess = billed_until.checked_sub(bye.at).filter(|excess| *excess > BILL_MS)?;
         // By this time the switch has certainly known that the call was over.
         let events = self.call.ends()?.into_iter().flat_map(|end| &end.events);
-        let is_proof = |it: &&Event| {
-            it.way == Way::Received && matches!(it.kind, BYE | Kind::Response(_, UaMethod::Bye))
+        let is_proof = |event: &&Event| {
+            event.way == Way::Received
+                && matches!(event.kind, BYE | Kind::Response(_, UaMethod::Bye))
         };
-        let known = events.filter(is_proof).map(|it| it.at).min().unwrap_or(u64::MAX);
+        let known = events.filter(is_proof).map(|event| event.at).min().unwrap_or(u64::MAX);
         let is_met = |(until, allowance): &(u64, Allowance)| {
             // During an election the BYE arrives, and only its commit waits.
             *allowance != Allowance::Election && billed_until - BILL_MS <= known.min(*until)
@@ -429,9 +440,11 @@ impl Case<'_> {
         let shortage = bye.at.checked_sub(billed_until).filter(|shortage| *shortage > BILL_MS)?;
         // An outage is dated from the last recorded sign of service.
         let is_dated_back = matches!(bill.hangup_by, HangupBy::Switch | HangupBy::Timer)
-            && (self.incidents.during(bye.at, bye.at))
-                .any(|it| !it.is_mild() && it.from <= billed_until + IN_SERVICE_MS + BILL_MS);
-        let is_disturbed = self.incidents.during(billed_until, bye.at).any(|it| !it.is_mild());
+            && (self.incidents.during(bye.at, bye.at)).any(|incident| {
+                !incident.is_mild() && incident.from <= billed_until + IN_SERVICE_MS + BILL_MS
+            });
+        let is_disturbed =
+            self.incidents.during(billed_until, bye.at).any(|incident| !incident.is_mild());
         let allowance = match self.bye_deadline() {
             // The switch has ended the call in time, and a fault has held its BYE up.
             _ if bye.way == Way::Received => {
@@ -445,7 +458,8 @@ impl Case<'_> {
             _ => None,
         };
         let detail = format!("{shortage} ms before the BYE at {} ms", bye.at);
-        let allowance = allowance.or(self.untimed(shortage, |it| it.until - it.from));
+        let allowance =
+            allowance.or(self.untimed(shortage, |incident| incident.until - incident.from));
         self.harm(Harm::Underbilled, detail, allowance)
     }
 }
@@ -459,8 +473,8 @@ impl Case<'_> {
     /// Returns whether one of the call's addresses was out of service between its INVITE and `until`.
     fn was_stranded(&self, until: u64) -> bool {
         let placed = self.call.placed().unwrap_or_default();
-        let is_hit = |it: &Event| {
-            self.incidents.at(it.peer.ip(), placed, until).any(Incident::strands_address)
+        let is_hit = |event: &Event| {
+            self.incidents.at(event.peer.ip(), placed, until).any(Incident::strands_address)
         };
         self.events().any(is_hit)
     }
@@ -468,23 +482,24 @@ impl Case<'_> {
     /// Returns whether that happened during the setup or during a BYE.
     fn is_interrupted(&self) -> bool {
         let is_hit = |bye: &Event| self.incidents.hit(*bye).is_some_and(Incident::strands_address);
-        self.was_stranded(self.set_up_at()) || self.events().filter(|it| it.kind == BYE).any(is_hit)
+        self.was_stranded(self.set_up_at())
+            || self.events().filter(|event| event.kind == BYE).any(is_hit)
     }
 
     /// Returns whether the only request that a party got out of order is a re-INVITE, which a BYE may
     /// have overtaken on a slow link.
     fn is_overtaken(&self, dialog: &Dialog) -> bool {
-        let is_new = |it: &&Event| it.way == Way::Received && !it.repeat;
+        let is_new = |event: &&Event| event.way == Way::Received && !event.repeat;
         let received = dialog.events.iter().filter(is_new);
-        let mut from_bye = received.skip_while(|it| it.kind != BYE);
+        let mut from_bye = received.skip_while(|event| event.kind != BYE);
         let Some(bye) = from_bye.next() else { return false };
-        let reorders = |it: &Incident| {
-            it.condition == Condition::Reordering
-                && it.from <= bye.at
-                && bye.at <= it.until.saturating_add(REORDER_MS)
+        let reorders = |incident: &Incident| {
+            incident.condition == Condition::Reordering
+                && incident.from <= bye.at
+                && bye.at <= incident.until.saturating_add(REORDER_MS)
         };
-        dialog.anomalies.iter().filter(|it| **it == Anomaly::CSeqBackwards).count() == 1
-            && from_bye.any(|it| it.kind == INVITE && it.at <= bye.at + REORDER_MS)
+        dialog.anomalies.iter().filter(|anomaly| **anomaly == Anomaly::CSeqBackwards).count() == 1
+            && from_bye.any(|event| event.kind == INVITE && event.at <= bye.at + REORDER_MS)
             && self.incidents.iter().any(reorders)
     }
 
@@ -497,7 +512,8 @@ impl Case<'_> {
 
     fn excuse(&self, dialog: &Dialog, anomaly: &Anomaly) -> Option<Allowance> {
         let placed = self.call.placed().unwrap_or_default();
-        let may_move_twice = self.incidents.iter().filter(|it| it.strands_address()).count() > 1;
+        let may_move_twice =
+            self.incidents.iter().filter(|incident| incident.strands_address()).count() > 1;
         let is_interrupted = match *anomaly {
             // This ACK only precedes the BYE of a call that has already ended.
             Anomaly::NoSdp(ACK) => {

@@ -158,7 +158,7 @@ impl Call {
         self.connected()?;
         let answered = || self.callees.iter().filter(|leg| leg.final_status() == Some(200));
         let is_billed =
-            |leg: &&Dialog| self.bills.iter().any(|it| it.callee_call_id == leg.call_id);
+            |leg: &&Dialog| self.bills.iter().any(|bill| bill.callee_call_id == leg.call_id);
         answered().rfind(is_billed).or_else(|| answered().next_back())
     }
 

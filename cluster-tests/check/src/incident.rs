@@ -189,7 +189,8 @@ impl Incidents {
 
     /// Returns the incidents that affect a site at any time in a period.
     pub fn at(&self, address: IpAddr, from: u64, until: u64) -> impl Iterator<Item = &Incident> {
-        self.during(from, until).filter(move |it| it.is_at(address) && !it.is_mild())
+        self.during(from, until)
+            .filter(move |incident| incident.is_at(address) && !incident.is_mild())
     }
 
     /// Returns the incident at the site of a message, at its time.
@@ -200,7 +201,7 @@ impl Incidents {
     /// Returns the incident that takes away the address of a message, then or later.
     pub(crate) fn loss_of(&self, event: Event) -> Option<&Incident> {
         let mut later = self.at(event.peer.ip(), event.at, u64::MAX);
-        later.find(|it| it.is_loss() && event.at < it.from + IN_FLIGHT_MS)
+        later.find(|incident| incident.is_loss() && event.at < incident.from + IN_FLIGHT_MS)
     }
 
     /// Returns the latest loss of an address. A second loss restarts the move.
@@ -219,8 +220,9 @@ impl Incidents {
 
     /// Returns whether one site has failed while the cluster was still recovering from another.
     pub(crate) fn has_two_losses(&self, at: u64) -> bool {
-        let is_off = |it: &&Incident| it.site.is_some() && it.condition == Condition::Off;
-        let starts = || self.iter().filter(is_off).map(|it| it.from);
+        let is_off =
+            |incident: &&Incident| incident.site.is_some() && incident.condition == Condition::Off;
+        let starts = || self.iter().filter(is_off).map(|incident| incident.from);
         starts().min().zip(starts().max()).is_some_and(|(first, last)| {
             first < last && first <= at + IN_FLIGHT_MS && at <= last + MOVE_MS
         })
@@ -252,13 +254,13 @@ impl Incidents {
     /// any two that overlap may cost the quorum.
     pub(crate) fn is_outage(&self, incident: &Incident) -> bool {
         use Condition::{ClocksReset, Impaired, Lossy, NoQuorum};
-        let is_severe = |it: &&Incident| it.site.is_none() && !it.is_mild();
-        let is_concurrent = |it: &&Incident| match (it.condition, incident.condition) {
+        let is_severe = |other: &&Incident| other.site.is_none() && !other.is_mild();
+        let is_concurrent = |other: &&Incident| match (other.condition, incident.condition) {
             // A rolling restart waits for each node.
             (Condition::Restarting, Condition::Restarting) => {
-                it.from < incident.until && incident.from < it.until
+                other.from < incident.until && incident.from < other.until
             }
-            _ => it.from < incident.recovered && incident.from < it.recovered,
+            _ => other.from < incident.recovered && incident.from < other.recovered,
         };
         matches!(incident.condition, Impaired | Lossy | NoQuorum | ClocksReset)
             || (is_severe(&incident)
@@ -270,7 +272,7 @@ impl Incidents {
         let mut found: Option<Delay> = None;
         for incident in self.iter().filter(|incident| event.at <= incident.recovered) {
             // An incident that begins while the exchange is delayed may prolong that.
-            if incident.from > found.map_or(event.at + IN_FLIGHT_MS, |it| it.until) {
+            if incident.from > found.map_or(event.at + IN_FLIGHT_MS, |earlier| earlier.until) {
                 break;
             }
             let Some(new) = self.delay_by(incident, event) else { continue };

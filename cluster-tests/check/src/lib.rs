@@ -36,7 +36,7 @@ pub fn check(history: &History) -> Report {
     check_attempts(history, &mut report);
     report
         .findings
-        .extend(history.gaps.iter().filter_map(|it| audio::check(it, &history.incidents)));
+        .extend(history.gaps.iter().filter_map(|gap| audio::check(gap, &history.incidents)));
     for finding in &mut report.findings {
         let is_fresh = history.calls.get(&finding.number).is_some_and(|call| call.plan.is_fresh);
         finding.allowance.take_if(|_| is_fresh);
@@ -50,7 +50,7 @@ fn check_attempts(history: &History, report: &mut Report) {
     for call in history.calls.values().filter(|call| call.billed_ms() > 0) {
         let first = call.plan.first_attempt.as_ref().unwrap_or(&call.number);
         let Some(other) = billed.insert(first, call) else { continue };
-        let placed = [call, other].map(|it| it.placed().unwrap_or_default());
+        let placed = [call, other].map(|call| call.placed().unwrap_or_default());
         let is_allowed = placed.iter().any(|at| history.incidents.has_two_losses(*at));
         let detail = format!("attempt {} is billed too", other.number);
         let allowance = is_allowed.then_some(Allowance::TwoLosses);

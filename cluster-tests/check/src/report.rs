@@ -149,7 +149,8 @@ impl Report {
     }
 
     fn count<K: Ord>(&self, key: impl Fn(&Finding) -> Option<K>) -> BTreeMap<K, usize> {
-        let keys = self.findings.iter().filter_map(|it| Some((key(it)?, &it.number)));
+        let keys =
+            self.findings.iter().filter_map(|finding| Some((key(finding)?, &finding.number)));
         let mut counts = BTreeMap::new();
         for (key, _) in keys.collect::<BTreeSet<_>>() {
             *counts.entry(key).or_default() += 1;

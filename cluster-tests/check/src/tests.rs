@@ -22,7 +22,7 @@ fn run(caller: &str, callees: &[&str], billed_ms: Option<u64>) -> Run {
     let callees = callees.iter().map(|events| dialog("1", UaRole::Callee, events));
     let dialogs = callees.chain([dialog("1", UaRole::Caller, caller)]);
     Run(History::new(dialogs, billed_ms.map(|ms| bill("1", ms))))
-        .with(|it| it.plan.status = Some(200))
+        .with(|call| call.plan.status = Some(200))
 }
 
 fn good() -> Run {
@@ -58,17 +58,18 @@ impl Run {
     }
 
     fn found(&self) -> Vec<(H, Option<A>)> {
-        check(&self.0).findings.iter().map(|it| (it.harm, it.allowance)).collect()
+        check(&self.0).findings.iter().map(|finding| (finding.harm, finding.allowance)).collect()
     }
 
     #[track_caller]
     fn harms(&self, harms: &[H]) {
-        assert_eq!(self.found(), harms.iter().map(|it| (*it, None::<A>)).collect::<Vec<_>>());
+        assert_eq!(self.found(), harms.iter().map(|harm| (*harm, None::<A>)).collect::<Vec<_>>());
     }
 
     #[track_caller]
     fn allows(&self, allowed: &[(H, A)]) {
-        let expected: Vec<_> = allowed.iter().map(|(harm, it)| (*harm, Some(*it))).collect();
+        let expected: Vec<_> =
+            allowed.iter().map(|(harm, allowance)| (*harm, Some(*allowance))).collect();
         assert_eq!(self.found(), expected);
         for (_, allowance) in allowed {
             let guarantees = include_str!("../../../docs/concepts/guarantees.md");
@@ -90,7 +91,7 @@ fn a_good_call_needs_no_allowance() {
 fn no_fault_excuses_a_call_that_was_placed_after_the_recovery() {
     let shed = || run("0>INVITE, 5<503 INVITE, 5>ACK", &[], None).lan(C::Overloaded, 0);
     shed().allows(&[(H::Failed, A::Overload)]);
-    shed().with(|it| it.plan.is_fresh = true).harms(&[H::Failed]);
+    shed().with(|call| call.plan.is_fresh = true).harms(&[H::Failed]);
 }
 
 #[test]
@@ -101,7 +102,7 @@ fn a_call_that_the_switch_hangs_up_is_dropped_under_any_fault_unless_that_was_or
     };
     assert_eq!(check(&cut().0).to_string(), "1 calls, 1 harmed (Dropped 1), allowances: none");
     cut().lan(C::NoQuorum, 0).harms(&[H::Dropped]);
-    cut().with(|it| it.plan.is_ended_by_switch = true).harms(&[]);
+    cut().with(|call| call.plan.is_ended_by_switch = true).harms(&[]);
     let early = CALLEE.replace("20010", "19999");
     run(CALLER, &[&early], Some(20_000)).harms(&[H::Dropped]);
 }
@@ -109,7 +110,8 @@ fn a_call_that_the_switch_hangs_up_is_dropped_under_any_fault_unless_that_was_or
 #[test]
 fn a_first_response_takes_at_most_four_seconds_except_in_an_outage_or_an_election() {
     let after = |ms: u64| {
-        run(&format!("0>INVITE, {ms}<486 INVITE"), &[], None).with(|it| it.plan.status = Some(486))
+        run(&format!("0>INVITE, {ms}<486 INVITE"), &[], None)
+            .with(|call| call.plan.status = Some(486))
     };
     after(4_000).harms(&[]);
     after(4_001).harms(&[H::SlowResponse]);
@@ -150,13 +152,13 @@ fn an_admitted_call_fails_only_by_its_ring_timeout_or_with_its_connection() {
     };
     failed(503).lan(C::Overloaded, 0).harms(&[H::Failed]);
     failed(503).lost(1_000).harms(&[H::Failed]);
-    let over_tcp = failed(503).with(|it| it.plan.is_over_connection = true);
+    let over_tcp = failed(503).with(|call| call.plan.is_over_connection = true);
     over_tcp.lost(1_000).allows(&[(H::Failed, A::SetupLost)]);
-    let short = || failed(408).with(|it| it.plan.ring_timeout_ms = Some(4_000));
+    let short = || failed(408).with(|call| call.plan.ring_timeout_ms = Some(4_000));
     short().lan(C::Slow, 0).harms(&[H::Failed]);
     short().lan(C::Off, 0).allows(&[(H::Failed, A::RingTimeout)]);
-    good().with(|it| it.callees.clear()).harms(&[H::Failed]);
-    good().with(|it| it.caller = None).harms(&[H::Failed]);
+    good().with(|call| call.callees.clear()).harms(&[H::Failed]);
+    good().with(|call| call.caller = None).harms(&[H::Failed]);
 }
 
 #[test]
@@ -209,9 +211,9 @@ fn a_call_is_billed_until_its_bye_was_sent_unless_the_bye_was_lost() {
     brief(C::Cut, 21_500).allows(&[(H::Overbilled, A::ByeLost)]);
     brief(C::Cut, 23_500).harms(&[H::Overbilled]);
     brief(C::Stalled, 21_500).harms(&[H::Overbilled]);
-    let at_node_2 = |it: &mut Call| {
+    let at_node_2 = |call: &mut Call| {
         let caller = CALLER.replace("20000>BYE", "20000>BYE@2").replace("20010", "23500");
-        it.caller = Some(dialog("1", UaRole::Caller, &caller));
+        call.caller = Some(dialog("1", UaRole::Caller, &caller));
     };
     late_bye(23_500, 23_490).with(at_node_2).lan(C::Off, 19_900).harms(&[H::Overbilled]);
     late_bye(23_500, 25_000).lan(C::Off, 19_900).harms(&[H::Overbilled]);
@@ -222,13 +224,14 @@ fn a_bill_is_short_only_back_to_an_outage_or_to_the_end_of_the_money() {
     late_bye(20_010, 18_980).harms(&[]);
     late_bye(20_010, 18_979).harms(&[H::Underbilled]);
     late_bye(22_000, 17_000).lost(18_000).harms(&[H::Underbilled]);
-    let estimated = |ms| late_bye(22_000, ms).with(|it| it.bills[0].hangup_by = HangupBy::Switch);
+    let estimated =
+        |ms| late_bye(22_000, ms).with(|call| call.bills[0].hangup_by = HangupBy::Switch);
     estimated(17_000).lost(18_000).allows(&[(H::Underbilled, A::EndEstimated)]);
     estimated(15_000).lost(18_000).harms(&[H::Underbilled]);
-    let unpaid = |ms| late_bye(20_010, ms).with(|it| it.bills[0].ends_with_increment = true);
+    let unpaid = |ms| late_bye(20_010, ms).with(|call| call.bills[0].ends_with_increment = true);
     let cut = |ms| {
         let caller = "0>INVITE, 20<200 INVITE, 20>ACK, 20010<BYE";
-        run(caller, &[CALLEE], Some(ms)).with(|it| it.plan.is_ended_by_switch = true)
+        run(caller, &[CALLEE], Some(ms)).with(|call| call.plan.is_ended_by_switch = true)
     };
     cut(17_000).lan(C::Off, 17_000).allows(&[(H::Underbilled, A::ByeLost)]);
     cut(5_000).lan(C::Off, 17_000).harms(&[H::Underbilled]);
@@ -256,20 +259,21 @@ fn the_other_party_learns_of_a_hang_up_in_time() {
     late_bye(29_000, 20_000).lost(19_900).allows(&[(H::Stranded, A::ByeLost)]);
     late_bye(31_000, 20_000).lost(19_900).harms(&[H::Stranded]);
     late_bye(24_500, 20_000).site(1, C::Restarting, 19_000, 9_000).harms(&[H::Stranded]);
-    let unmoved =
-        |at| late_bye(at, 20_000).with(|it| it.plan.unmovable = Some(UaRole::Caller)).lost(12_000);
+    let unmoved = |at| {
+        late_bye(at, 20_000).with(|call| call.plan.unmovable = Some(UaRole::Caller)).lost(12_000)
+    };
     unmoved(55_000).allows(&[(H::Stranded, A::Unmoved)]);
     unmoved(55_001).harms(&[H::Stranded]);
-    good().with(|it| it.callees[0].over = false).lan(C::Lossy, 15_000).harms(&[H::Stranded]);
+    good().with(|call| call.callees[0].over = false).lan(C::Lossy, 15_000).harms(&[H::Stranded]);
 }
 
 #[test]
 fn an_admitted_call_has_one_cdr_with_its_outcome() {
-    good().with(|it| it.bills.clear()).harms(&[H::WrongCdr]);
-    good().with(|it| it.bills[0].disposition = Disposition::Failed).harms(&[H::WrongCdr]);
-    good().with(|it| it.bills.push(bill("1", 0))).harms(&[H::BilledTwice]);
+    good().with(|call| call.bills.clear()).harms(&[H::WrongCdr]);
+    good().with(|call| call.bills[0].disposition = Disposition::Failed).harms(&[H::WrongCdr]);
+    good().with(|call| call.bills.push(bill("1", 0))).harms(&[H::BilledTwice]);
     let busy = run("0>INVITE, 5<486 INVITE", &[], Some(2_000));
-    busy.with(|it| it.plan.status = Some(486)).harms(&[H::Overbilled]);
+    busy.with(|call| call.plan.status = Some(486)).harms(&[H::Overbilled]);
 }
 
 #[test]
@@ -291,14 +295,14 @@ fn two_attempts_are_both_billed_only_while_two_sites_are_lost() {
 fn an_established_call_leaves_a_lost_address_within_eight_seconds() {
     let moved = |caller: &str, callee: &str| {
         let run = run(caller, &[callee], Some(20_000)).lost(10_000);
-        run.with(|it| it.bills[0].relocation = Relocation::Moved)
+        run.with(|call| call.bills[0].relocation = Relocation::Moved)
     };
     let good = || moved(MOVED_CALLER, MOVED_CALLEE);
     good().harms(&[]);
     assert_eq!(check(&good().0).moved, 1);
     moved(&MOVED_CALLER.replace("15020", "18001"), MOVED_CALLEE).harms(&[H::NotMoved]);
     moved(MOVED_CALLER, &MOVED_CALLEE.replace("15000>200", "15000>488")).harms(&[H::NotMoved]);
-    good().with(|it| it.bills[0].relocation = Relocation::None).harms(&[H::WrongCdr]);
+    good().with(|call| call.bills[0].relocation = Relocation::None).harms(&[H::WrongCdr]);
     let again = ", 16000<INVITE@2, 16000>200 INVITE@2, 16020<ACK@2".repeat(7);
     moved(&(MOVED_CALLER.to_owned() + &again), MOVED_CALLEE).harms(&[H::Protocol]);
 }
@@ -311,13 +315,13 @@ fn an_ack_is_missing_only_if_packets_were_lost() {
     let repeated = CALLEE.replace("22<ACK", "12000>200 INVITE");
     run(CALLER, &[&repeated], Some(20_000)).lan(C::Lossy, 0).harms(&[H::NoAck]);
     // The CDR of such a call is still checked.
-    let unbilled = unacked().lan(C::Lossy, 0).with(|it| it.bills.clear());
+    let unbilled = unacked().lan(C::Lossy, 0).with(|call| call.bills.clear());
     assert_eq!(check(&unbilled.0).by_harm(), [(H::WrongCdr, 1)].into());
 }
 
 #[test]
 fn an_anomaly_is_excused_only_by_the_fault_that_causes_it() {
-    let saw = |anomaly: Anomaly| good().with(|it| it.callees[0].anomalies.push(anomaly));
+    let saw = |anomaly: Anomaly| good().with(|call| call.callees[0].anomalies.push(anomaly));
     let timeout = || saw(Anomaly::Unanswered(UaMethod::Bye));
     timeout().lan(C::NoQuorum, 19_000).harms(&[H::Protocol]);
     timeout().site(2, C::Off, 19_900, 16_000).harms(&[H::Protocol]);
@@ -326,7 +330,7 @@ fn an_anomaly_is_excused_only_by_the_fault_that_causes_it() {
     saw(Anomaly::NoSdp(ACK)).harms(&[H::Protocol]);
     let at_the_end = run(CALLER, &[&CALLEE.replace("22<ACK", "20010<ACK")], Some(20_000));
     at_the_end
-        .with(|it| it.callees[0].anomalies.push(Anomaly::NoSdp(ACK)))
+        .with(|call| call.callees[0].anomalies.push(Anomaly::NoSdp(ACK)))
         .allows(&[(H::Protocol, A::AckWithoutSdp)]);
     let copy = || saw(Anomaly::Unexpected(Kind::Response(503, UaMethod::Other)));
     copy().harms(&[H::Protocol]);
@@ -381,19 +385,19 @@ fn each_problem_of_a_call_by_api_is_detected() {
     let dialed = Bill { is_own: false, ..bill("2", 1) };
     for (corrupt, expected) in [
         ((|_, _| {}) as fn(&mut History, &mut Request), ""),
-        (|_, it| _ = it.ids.insert("b".into()), "different IDs"),
-        (|_, it| it.is_rejected = true, "rejected but rang"),
-        (|it, _| it.call("1").callees.clear(), "never placed"),
-        (|it, _| it.call("1").bills.clear(), "accepted but has no CDR"),
-        (|it, _| it.call("1").bills[0].disposition = Disposition::Failed, "not billed"),
-        (|it, _| it.call("1").bills[0].call.push('x'), "CDR of another call"),
-        (|it, _| it.call("1").bills.push(bill("1", 1)), "more than one CDR"),
-        (|it, _| it.call("1").callees.extend_from_within(..), "placed more than once"),
-        (|it, _| it.call("2").callees.clear(), "never dialed"),
-        (|it, _| it.call("2").callees.extend_from_within(..), "dialed its party more"),
-        (|it, _| it.call("2").bills.clear(), "no CDR for its party"),
-        (|it, _| it.call("2").bills.extend_from_within(..), "billed its party more"),
-        (|it, _| it.call("2").bills[0].call.push('x'), "under another call"),
+        (|_, request| _ = request.ids.insert("b".into()), "different IDs"),
+        (|_, request| request.is_rejected = true, "rejected but rang"),
+        (|history, _| history.call("1").callees.clear(), "never placed"),
+        (|history, _| history.call("1").bills.clear(), "accepted but has no CDR"),
+        (|history, _| history.call("1").bills[0].disposition = Disposition::Failed, "not billed"),
+        (|history, _| history.call("1").bills[0].call.push('x'), "CDR of another call"),
+        (|history, _| history.call("1").bills.push(bill("1", 1)), "more than one CDR"),
+        (|history, _| history.call("1").callees.extend_from_within(..), "placed more than once"),
+        (|history, _| history.call("2").callees.clear(), "never dialed"),
+        (|history, _| history.call("2").callees.extend_from_within(..), "dialed its party more"),
+        (|history, _| history.call("2").bills.clear(), "no CDR for its party"),
+        (|history, _| history.call("2").bills.extend_from_within(..), "billed its party more"),
+        (|history, _| history.call("2").bills[0].call.push('x'), "under another call"),
     ] {
         let mut history = History::new([party("1"), party("2")], [bill("1", 1), dialed.clone()]);
         let parties = ["1", "2"].map(str::to_owned);

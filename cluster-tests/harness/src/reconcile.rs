@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use holdline_api::CdrView;
+use holdline_api::{CdrKind, CdrView};
 use holdline_check::{Bill, Call, Condition, Finding, History, Incident, Report};
 use holdline_model::{Disposition, HangupBy, Relocation};
 use tokio::time::Instant;
@@ -101,23 +101,31 @@ pub fn percentile<T: Copy>(sorted: &[T], percent: usize) -> Option<T> {
 #[must_use]
 pub fn bill(cdr: &CdrView) -> Bill {
     fn named<T: Copy>(all: &[T], name: &str, as_str: fn(T) -> &'static str) -> T {
-        *all.iter().find(|it| as_str(**it) == name).expect("the API uses the model's names")
+        *all.iter()
+            .find(|variant| as_str(**variant) == name)
+            .expect("the API uses the model's names")
     }
     use Disposition::{Answered, Busy, Canceled, Failed, NoAnswer};
     use HangupBy::{Admin, Callee, Caller, Switch, Timer};
     let dispositions = [Answered, NoAnswer, Busy, Failed, Canceled];
     Bill {
         number: cdr.number().to_owned(),
-        call: cdr.call.clone(),
-        is_own: cdr.kind == "call",
+        call: cdr.call.to_string(),
+        is_own: cdr.kind == CdrKind::Call,
         callee_call_id: cdr.callee_call_id.clone(),
-        disposition: named(&dispositions, &cdr.disposition, Disposition::as_str),
+        disposition: named(&dispositions, cdr.disposition.as_str(), Disposition::as_str),
         status: cdr.status,
         end_reason: cdr.end_reason,
-        hangup_by: named(&[Caller, Callee, Admin, Timer, Switch], &cdr.hangup_by, HangupBy::as_str),
+        hangup_by: named(
+            &[Caller, Callee, Admin, Timer, Switch],
+            cdr.hangup_by.as_str(),
+            HangupBy::as_str,
+        ),
         duration_ms: cdr.duration_ms,
-        ends_with_increment: cdr.billed_seconds.is_some_and(|it| it * 1_000 == cdr.duration_ms),
-        relocation: named(&Relocation::ALL, &cdr.relocation, Relocation::as_str),
+        ends_with_increment: cdr
+            .billed_seconds
+            .is_some_and(|seconds| seconds * 1_000 == cdr.duration_ms),
+        relocation: named(&Relocation::ALL, cdr.relocation.as_str(), Relocation::as_str),
     }
 }
 
@@ -131,11 +139,12 @@ pub fn reconcile(
     downtime: &[Downtime],
 ) -> Verdict {
     let first = caller.entries().first().and_then(|entry| entry.events.first());
-    let starts = downtime.iter().map(|it| it.from).chain(first.map(|event| event.at));
+    let starts = downtime.iter().map(|outage| outage.from).chain(first.map(|event| event.at));
     let start = starts.min().unwrap_or_else(Instant::now);
     let ms = |at: Instant| u64::try_from((at - start).as_millis()).unwrap_or(u64::MAX);
     let numbers: HashSet<&str> = batch.numbers.iter().map(String::as_str).collect();
-    let entries = numbers.iter().flat_map(|it| caller.calls(it).chain(callee.calls(it)));
+    let entries =
+        numbers.iter().flat_map(|number| caller.calls(number).chain(callee.calls(number)));
     let bills = cdrs.iter().filter(|cdr| numbers.contains(cdr.number())).map(bill);
     let mut history = History::new(entries.map(|entry| entry.map_time(ms)), bills);
     for number in &batch.numbers {
@@ -143,14 +152,14 @@ pub fn reconcile(
         plan.status = Some(if batch.expect == Expect::Canceled { 487 } else { 200 });
         plan.is_ended_by_switch = batch.expect == Expect::EndedBySwitch;
     }
-    let incident = |it: &Downtime| {
-        let until = it.until.map_or(u64::MAX, ms);
+    let incident = |outage: &Downtime| {
+        let until = outage.until.map_or(u64::MAX, ms);
         let recovered = until.saturating_add(RECOVERY_MS);
         Incident {
-            condition: it.condition,
+            condition: outage.condition,
             site: None,
             address: None,
-            from: ms(it.from),
+            from: ms(outage.from),
             until,
             recovered,
         }
@@ -158,9 +167,12 @@ pub fn reconcile(
     history.incidents = downtime.iter().map(incident).collect();
 
     let report = holdline_check::check(&history);
-    let mut lost: Vec<_> = report.harms().filter(|it| it.anomaly.is_none()).cloned().collect();
+    let mut lost: Vec<_> =
+        report.harms().filter(|finding| finding.anomaly.is_none()).cloned().collect();
     lost.dedup_by(|next, first| next.number == first.number);
-    let anomalies = report.harms().filter_map(|it| Some((it.number.clone(), it.anomaly.clone()?)));
+    let anomalies = report
+        .harms()
+        .filter_map(|finding| Some((finding.number.clone(), finding.anomaly.clone()?)));
     let anomalies = anomalies.collect();
     let errors = history.calls.values().filter_map(Call::overbilled_ms).map(i64::unsigned_abs);
     Verdict {

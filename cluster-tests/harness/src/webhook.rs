@@ -112,7 +112,7 @@ impl SinkState {
         let mut head = String::new();
         while stream.read_line(&mut head).await? > 2 {}
         let field = |name: &str| {
-            head.lines().find_map(|it| it.strip_prefix(name)).unwrap_or_default().to_owned()
+            head.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().to_owned()
         };
         let mut body = vec![0; field("content-length: ").parse().map_err(io::Error::other)?];
         stream.read_exact(&mut body).await?;
@@ -165,8 +165,10 @@ impl AlarmLedger {
         let mut newest = 0;
         for post in &self.posts {
             let body = json(&post.body);
-            let event =
-                body["type"].as_str().and_then(|it| event(it, &body["data"])).unwrap_or_default();
+            let event = body["type"]
+                .as_str()
+                .and_then(|step| event(step, &body["data"]))
+                .unwrap_or_default();
             let seq = body["seq"].as_u64().unwrap_or(u64::MAX);
             let content = (&post.id, &post.body);
             let found = [
@@ -177,7 +179,9 @@ impl AlarmLedger {
                 ),
                 (seq > newest + 1, "was delivered out of order"),
             ];
-            faults.extend(found.iter().filter(|it| it.0).map(|it| format!("{event} {}", it.1)));
+            faults.extend(
+                found.iter().filter(|check| check.0).map(|check| format!("{event} {}", check.1)),
+            );
             if post.taken {
                 newest = newest.max(seq);
                 taken.insert(event);
@@ -192,7 +196,7 @@ impl AlarmLedger {
 
 /// Returns a unique name for an event of an alarm, or `None` if the event has not occurred.
 fn event(step: &str, alarm: &Value) -> Option<String> {
-    let at = alarm.pointer(STEPS.iter().find(|it| it.0 == step)?.1)?.as_str()?;
+    let at = alarm.pointer(STEPS.iter().find(|known| known.0 == step)?.1)?.as_str()?;
     Some(format!("{step} of {} ({} {}) at {at}", alarm["id"], alarm["kind"], alarm["subject"]))
 }
 

@@ -136,8 +136,9 @@ async fn audit_log_survives_node_loss_quorum_loss_and_a_flood() {
     cluster.kill(1).unwrap();
     cluster.restart(1).unwrap();
     cluster.restart(2).unwrap();
-    let is_the_read =
-        |it: &&Value| it["action"] == "GET /v1/cdrs?consistency=stale" && it["actor"] == "ops";
+    let is_the_read = |record: &&Value| {
+        record["action"] == "GET /v1/cdrs?consistency=stale" && record["actor"] == "ops"
+    };
     until("the read is audited", async || {
         audit_log(&cluster).iter().filter(is_the_read).count() == 1
     })
@@ -147,11 +148,11 @@ async fn audit_log_survives_node_loss_quorum_loss_and_a_flood() {
     for user in users().await.unwrap() {
         let action = format!("PUT /v1/users/{}", user.aor);
         assert!(
-            log.iter().any(|it| it["action"] == action && it["source"].is_string()),
+            log.iter().any(|record| record["action"] == action && record["source"].is_string()),
             "{action}"
         );
     }
-    let rejections = log.iter().filter(|it| it["kind"] == "rejection").count();
+    let rejections = log.iter().filter(|record| record["kind"] == "rejection").count();
     assert!((20..=42).contains(&rejections), "{rejections}");
     assert_eq!(root(&cluster, "audit verify").matches("none altered or missing").count(), 2);
     cluster.pass().unwrap();

@@ -39,7 +39,7 @@ async fn find(
     subject: &str,
 ) -> Option<AlarmView> {
     let mut all = cluster.any_admin().ok()?.fetch(list).await.ok()?.items.into_iter();
-    all.find(|it| it.kind == kind && it.subject == subject && it.id.is_some())
+    all.find(|alarm| alarm.kind == kind && alarm.subject == subject && alarm.id.is_some())
 }
 
 async fn raised(cluster: &Cluster, kind: &str, subject: &str) -> AlarmView {
@@ -105,7 +105,7 @@ async fn new_leader_delivers_pending_alarms_and_the_last_node_reports_no_quorum(
     cli(&cluster, &format!("alarm ack {id} --comment poison"));
     let ledger =
         until("the rejected event leaves the queue", async || sink.ledger(&admin).await).await;
-    assert!(ledger.faults().iter().any(|it| it.contains("never delivered")));
+    assert!(ledger.faults().iter().any(|fault| fault.contains("never delivered")));
     let printed = cli(&cluster, &format!("alarm silence {id} --for 2h"));
     assert!(printed.starts_with("silence 1: quorum_at_risk for cluster until "), "{printed}");
     assert!(cli(&cluster, "alarm list").contains("silenced until"));
@@ -303,13 +303,14 @@ async fn rejected_calls_count_in_the_statistics_of_every_node_and_raise_an_alarm
     let caller = SippPlan { hold_ms: 500, ..plan }.start(dir, "caller").unwrap();
     let report = caller.wait(LIMIT).await.unwrap();
     callee.end().await.unwrap();
-    let [answered, rejected] = ["invite", "rejected"].map(|it| report.measured[it].len() as u64);
+    let [answered, rejected] =
+        ["invite", "rejected"].map(|name| report.measured[name].len() as u64);
     assert!(rejected >= 20 && answered + rejected == 53, "{answered} and {rejected}");
 
     for id in 1..=3 {
         let admin = cluster.admin(id);
         let query = api::show_stats(&Default::default());
-        let stats = crate::stats::once(&admin, query, |it| it.total.stats.attempts >= 53).await;
+        let stats = crate::stats::once(&admin, query, |view| view.total.stats.attempts >= 53).await;
         let total = &stats.total.stats;
         assert_eq!((total.attempts, total.answered, total.rejected), (53, answered, rejected));
         let [only] = &stats.rejections[..] else { panic!("{:?}", stats.rejections) };
@@ -323,7 +324,7 @@ async fn rejected_calls_count_in_the_statistics_of_every_node_and_raise_an_alarm
         assert_eq!((exported, attempts), (rejected as f64, 53.0), "node {id}");
     }
     let shown = cli(&cluster, "stats");
-    assert!(shown.contains("sipp-caller  limited"), "{shown}");
+    assert!(shown.contains("sipp-caller    limited"), "{shown}");
     let tenant = crate::stats::complete(&cluster.admin(1), None).await.rejections.remove(0).tenant;
     let subject = format!("{tenant}/sipp-caller");
     let alarm = raised(&cluster, "calls_rejected", &subject).await;

@@ -85,7 +85,9 @@ async fn owner_of(admin: &Admin, call: &str) -> u64 {
 async fn hang_up(stage: &Stage, admin: &Admin, call: &str, numbers: &[String]) {
     let response = admin.request("DELETE", &format!("/v1/calls/{call}")).await.unwrap();
     assert_eq!(response.status, 202, "{}", response.body);
-    Stage::all(&stage.callee, numbers, LIMIT, "all parties hung up", |it| it.over).await.unwrap();
+    Stage::all(&stage.callee, numbers, LIMIT, "all parties hung up", |call| call.over)
+        .await
+        .unwrap();
     for number in numbers {
         assert_eq!(stage.callee.ledger().calls(number).count(), 1, "{number} was dialed once");
     }
@@ -109,7 +111,10 @@ async fn a_key_yields_the_same_call_after_its_node_has_died() {
     Stage::all(&stage.callee, &numbers, LIMIT, "both parties connected", Entry::up).await.unwrap();
     hang_up(&stage, &admin, &call, &numbers).await;
     let cdrs = stage.cluster.wait_cdrs(2, LIMIT).await.unwrap();
-    assert!(cdrs.len() == 2 && cdrs.iter().all(|it| it.disposition == "ANSWERED"), "{cdrs:?}");
+    assert!(
+        cdrs.len() == 2 && cdrs.iter().all(|cdr| cdr.disposition.as_str() == "ANSWERED"),
+        "{cdrs:?}"
+    );
     stage.cluster.pass().unwrap();
 }
 
@@ -142,7 +147,7 @@ async fn a_successor_continues_a_script_at_the_same_verb() {
     stage.kill(1).await.unwrap();
     Stage::all(&stage.caller, &caller, LIMIT, "the caller connected", Entry::up).await.unwrap();
     let admin = stage.cluster.any_admin().unwrap();
-    let call = admin.calls().await.unwrap().remove(0).id;
+    let call = admin.calls().await.unwrap().remove(0).id.to_string();
     let expected = [(1, "start"), (2, "next"), (2, "next")];
     assert_eq!(*requests.lock(), expected.map(|(n, path)| (format!("{call}-{n}"), path.into())));
     hang_up(&stage, &admin, &call, &callee).await;
@@ -152,10 +157,12 @@ async fn a_successor_continues_a_script_at_the_same_verb() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broken_application_shows_in_the_trace_and_raises_an_alarm() {
     let (stage, _) = open(ClusterOptions { nodes: 1, ..Default::default() }).await;
-    let numbers: Vec<_> = (0..5).map(|it| format!("780{it}")).collect();
-    let plans = numbers.iter().map(|it| CallerPlan::hold(it.clone(), stage.cluster.sip(1)));
+    let numbers: Vec<_> = (0..5).map(|index| format!("780{index}")).collect();
+    let plans = numbers.iter().map(|number| CallerPlan::hold(number.clone(), stage.cluster.sip(1)));
     stage.place(plans.collect()).await.unwrap();
-    Stage::all(&stage.caller, &numbers, LIMIT, "all calls rejected", |it| it.over).await.unwrap();
+    Stage::all(&stage.caller, &numbers, LIMIT, "all calls rejected", |call| call.over)
+        .await
+        .unwrap();
     let admin = stage.cluster.admin(1);
     until("the reason in the trace", async || {
         let found = admin.fetch(api::list_traces(&Default::default())).await.unwrap().items;
@@ -167,7 +174,7 @@ async fn a_broken_application_shows_in_the_trace_and_raises_an_alarm() {
     .await;
     until("the alarm", async || {
         let alarms = admin.fetch(api::list_alarms()).await.unwrap().items;
-        alarms.iter().any(|it| it.kind == "application_failing" && it.subject == "broken")
+        alarms.iter().any(|alarm| alarm.kind == "application_failing" && alarm.subject == "broken")
     })
     .await;
     stage.cluster.pass().unwrap();

@@ -7,7 +7,7 @@ use std::process::Output;
 use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::ClientError;
+use holdline_api::{ClientError, MemberKind};
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::stage::Stage;
@@ -79,7 +79,7 @@ async fn documents(cluster: &Cluster) -> Value {
     let mut retention = admin.fetch(api::get_cdr_retention()).await.unwrap();
     // A restore pauses purging, and a grace period does not run while the cluster is down.
     retention.paused = false;
-    let pending = retention.pending.take().map(|it| it.retention_s);
+    let pending = retention.pending.take().map(|change| change.retention_s);
     serde_json::json!({
         "users": admin.users().await.unwrap(),
         "registrations": admin.registrations().await.unwrap(),
@@ -164,7 +164,6 @@ fn assert_bad_backups_are_rejected(cluster: &Cluster, file: &Path, key: &str, ot
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[expect(clippy::too_many_lines, reason = "one scenario from backup to restore")]
 async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
@@ -173,7 +172,7 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     let finished = stage.bring_up(20, 1).await.unwrap();
     stage.hang_up(&finished).await.unwrap();
     let billed = stage.cdrs_of(&finished).await.unwrap();
-    let last = billed.iter().map(|cdr| cdr.id.clone()).next_back().unwrap();
+    let last = billed.iter().map(|cdr| cdr.id.to_string()).next_back().unwrap();
     stdout(&holdline(&stage.cluster, &["cdr", "consumer", "create", "billing", "--start", &last]));
     let up = stage.bring_up(10, 2).await.unwrap();
 
@@ -192,7 +191,10 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     );
     assert!(stderr(&holdline(&stage.cluster, &save)).contains("exists"));
     let bytes = fs::read(&file).unwrap();
-    assert!(!bytes.windows(11).any(|it| it == b"@users.test"), "the backup must be encrypted");
+    assert!(
+        !bytes.windows(11).any(|window| window == b"@users.test"),
+        "the backup must be encrypted"
+    );
     let piped = holdline(&stage.cluster, &["snapshot", "save", "-", "--key-file", &key]);
     assert!(piped.stdout.starts_with(b"HLBKUP\0"), "a backup on standard output");
     let text =
@@ -238,7 +240,7 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     assert_eq!(kept, billed, "CDRs of calls that ended before the backup");
     let ended: Vec<_> = after.iter().filter(|cdr| up.iter().any(|n| n == cdr.number())).collect();
     assert_eq!(ended.len(), 10, "each active call is billed once, up to the time of the backup");
-    assert!(ended.iter().all(|cdr| cdr.hangup_by == "switch"), "{ended:?}");
+    assert!(ended.iter().all(|cdr| cdr.hangup_by.as_str() == "switch"), "{ended:?}");
     assert_eq!(stage.cluster.any_admin().unwrap().calls().await.unwrap().len(), 0);
     let fresh = stage.bring_up(5, 3).await.unwrap();
     stage.hang_up(&fresh).await.unwrap();
@@ -308,7 +310,7 @@ async fn node_removed_before_the_backup_can_be_a_member_of_the_restored_cluster(
     stage.cluster.start_all().await.unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let members = stage.cluster.admin(1).members().await.unwrap();
-    assert_eq!(members.state(3), "voter", "{members:?}");
+    assert_eq!(members.state(3), Some(MemberKind::Voter), "{members:?}");
     // Its slots must fail over like those of any other member.
     let mut calls = stage.bring_up(20, 3).await.unwrap();
     stage.cluster.kill(3).unwrap();

@@ -21,12 +21,12 @@ pub(crate) async fn assert_reconciles(cluster: &Cluster, paid: &str) -> Money {
     let admin = cluster.any_admin().unwrap();
     let money = |text: &str| text.parse::<Money>().unwrap();
     let cdrs = admin.cdrs().await.unwrap();
-    let charged: Money = cdrs.iter().filter_map(|cdr| cdr.price.as_deref()).map(money).sum();
+    let charged: Money = cdrs.iter().filter_map(|cdr| cdr.price).sum();
     let account = admin.fetch(api::get_balance("caller")).await.unwrap();
     assert!(charged > Money::ZERO);
-    assert_eq!(money(&account.balance), money(paid) - charged, "{account:?}");
-    assert_eq!(money(&account.reserved), Money::ZERO);
-    money(&account.balance)
+    assert_eq!(account.balance, money(paid) - charged, "{account:?}");
+    assert_eq!(account.reserved, Money::ZERO);
+    account.balance
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -53,7 +53,7 @@ async fn calls_through_all_nodes_end_when_the_money_does() {
     stage.cluster.kill(2).unwrap();
     stage.wait_over(&calls).await.unwrap();
     let cdrs = stage.cdrs_of(&calls).await.unwrap();
-    assert!(cdrs.iter().all(|it| it.end_reason == EndReason::BalanceExhausted), "{cdrs:?}");
+    assert!(cdrs.iter().all(|cdr| cdr.end_reason == EndReason::BalanceExhausted), "{cdrs:?}");
     assert_eq!(assert_reconciles(&stage.cluster, "0.42").await, Money::ZERO);
     assert_eq!(call(&mut stage, 3, Some("112")).await, 200);
     until("the alarm", async || cli(&stage.cluster, "alarm list").contains("balance_low")).await;
@@ -72,7 +72,7 @@ async fn only_the_operator_tops_up_and_only_once_per_key() {
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     make_prepaid(&cluster);
     let body = |amount: &str| TopUpBody {
-        amount: amount.to_owned(),
+        amount: amount.parse().unwrap(),
         key: Some("invoice-1".to_owned()),
         note: "private".to_owned(),
     };
@@ -92,10 +92,12 @@ async fn only_the_operator_tops_up_and_only_once_per_key() {
     let own = cluster.admin(2).with_token(token.trim());
     let rejected = own.fetch(api::top_up("caller", &body("1000"))).await.unwrap_err();
     assert_eq!(rejected.status(), Some(403));
-    assert_eq!(own.fetch(api::get_balance("caller")).await.unwrap().balance, "10.0000");
+    let account = own.fetch(api::get_balance("caller")).await.unwrap();
+    assert_eq!(account.balance.to_string(), "10.0000");
     let seen = own.fetch(api::list_top_ups("caller", &PagingQuery::default())).await.unwrap().items;
-    let seen: Vec<_> = seen.iter().map(|it| (&*it.amount, &*it.note)).collect();
-    assert_eq!(seen, [("-2.5000", ""), ("12.5000", "")]);
+    let amounts: Vec<_> = seen.iter().map(|top_up| top_up.amount.to_string()).collect();
+    assert_eq!(amounts, ["-2.5000", "12.5000"]);
+    assert!(seen.iter().all(|top_up| top_up.note.is_empty()), "{seen:?}");
     cli(&cluster, "tenant set callee description=carrier");
     assert!(own.fetch(api::get_balance("callee")).await.unwrap_err().is_not_found());
     let audited = async || cli(&cluster, "audit list -o json").contains("top-up 1 of 12.5000");

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use holdline_api::CdrView;
+use holdline_api::{CdrView, MemberKind};
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::stage::Stage;
 use tokio::time::Instant;
@@ -15,7 +15,7 @@ const LIMIT: Duration = Duration::from_secs(40);
 /// Returns the files in `dir` with the given extension, or none if `dir` does not exist.
 fn files(dir: &Path, ending: &str) -> impl Iterator<Item = PathBuf> {
     let files = fs::read_dir(dir).into_iter().flatten().map(|entry| entry.unwrap().path());
-    files.filter(move |path| path.extension().is_some_and(|it| it == ending))
+    files.filter(move |path| path.extension().is_some_and(|extension| extension == ending))
 }
 
 /// Returns the file with the given extension that holds the most data, and the length of that data.
@@ -52,7 +52,9 @@ async fn wait_recovered(stage: &mut Stage, id: u64, numbers: &[String]) {
     let deadline = Instant::now() + LIMIT;
     let admin = stage.cluster.admin(id);
     // The node votes while it backfills CDRs, but does not list them until it has them all.
-    while admin.members().await.unwrap().state(id) != "voter" || admin.cdrs().await.is_err() {
+    while admin.members().await.unwrap().state(id) != Some(MemberKind::Voter)
+        || admin.cdrs().await.is_err()
+    {
         assert!(Instant::now() < deadline, "{}", stage.cluster.node(id).unwrap().log_tail(30));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

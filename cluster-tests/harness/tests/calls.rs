@@ -50,7 +50,7 @@ async fn calls_pass_through_every_node_and_either_party_can_hang_up() {
     let plans = numbers.iter().map(|number| CallerPlan::hold(number.clone(), to)).collect();
     stage.place(plans).await.unwrap();
     stage.wait_over(&numbers).await.unwrap();
-    assert_eq!(record(&stage, &numbers[0]).await.hangup_by, "callee");
+    assert_eq!(record(&stage, &numbers[0]).await.hangup_by.as_str(), "callee");
     stage.expect_unharmed(numbers).await.unwrap();
     assert_no_anomalies(&stage);
     stage.cluster.pass().unwrap();
@@ -106,7 +106,7 @@ async fn rejections_reach_the_caller_and_the_cdr() {
         for number in &numbers {
             let found = stage.caller.ledger().call(number).and_then(Entry::final_status);
             assert_eq!(found, Some(status));
-            assert_eq!(record(&stage, number).await.disposition, disposition);
+            assert_eq!(record(&stage, number).await.disposition.as_str(), disposition);
         }
     }
     assert_no_anomalies(&stage);
@@ -135,7 +135,7 @@ async fn next_trunk_is_tried_after_a_503_or_a_timeout() {
     }
     for number in &numbers {
         assert_eq!(stage.caller.ledger().call(number).and_then(Entry::final_status), Some(200));
-        assert_eq!(record(&stage, number).await.disposition, "ANSWERED");
+        assert_eq!(record(&stage, number).await.disposition.as_str(), "ANSWERED");
     }
     stage.cluster.pass().unwrap();
 }
@@ -185,7 +185,7 @@ async fn unanswered_call_times_out() {
         // The deadline is in cluster time, which a newly started node still adjusts by a few
         // milliseconds.
         assert!((1_950..4_000).contains(&rang.as_millis()), "{rang:?}");
-        assert_eq!(record(&stage, number).await.disposition, "NO ANSWER");
+        assert_eq!(record(&stage, number).await.disposition.as_str(), "NO ANSWER");
     }
     assert_no_anomalies(&stage);
     stage.cluster.pass().unwrap();
@@ -227,7 +227,7 @@ async fn an_administrator_hangs_up_both_sides() {
     }
     stage.wait_over(&numbers).await.unwrap();
     for number in &numbers {
-        assert_eq!(record(&stage, number).await.hangup_by, "admin");
+        assert_eq!(record(&stage, number).await.hangup_by.as_str(), "admin");
     }
     let unknown = admin.request("DELETE", "/v1/calls/00000000000000000000").await.unwrap();
     assert_eq!(unknown.status, 404);

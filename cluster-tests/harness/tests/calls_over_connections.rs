@@ -93,7 +93,10 @@ async fn messages_committed_as_the_lease_expires_are_still_sent() {
     let numbers = stage.numbers(400, CalleeScript::answer_after_ms(20)).await.unwrap();
     let to = stage.cluster.sip(1);
     for some in numbers.chunks(50) {
-        stage.place(some.iter().map(|it| CallerPlan::hold(it, to)).collect()).await.unwrap();
+        stage
+            .place(some.iter().map(|number| CallerPlan::hold(number, to)).collect())
+            .await
+            .unwrap();
         let first = &some[..1];
         Stage::all(&stage.callee, first, Duration::from_secs(20), "called", |_| true)
             .await
@@ -128,7 +131,9 @@ async fn trunk_is_authenticated_by_its_certificate() {
     let mut stage = Stage::open(&by_certificate(DOMAIN), 1).await.unwrap();
     let numbers = stage.bring_up(5, 2).await.unwrap();
     stage.hang_up(&numbers).await.unwrap();
-    assert!(stage.cdrs_of(&numbers).await.unwrap().iter().all(|cdr| cdr.trunk_in == "caller"));
+    assert!(
+        stage.cdrs_of(&numbers).await.unwrap().iter().all(|cdr| cdr.trunk_in.as_str() == "caller")
+    );
     stage.expect_unharmed(numbers).await.unwrap();
     stage.cluster.pass().unwrap();
 }

@@ -48,7 +48,7 @@ async fn through_two_proxies(kill_the_owner: bool) {
     let expected = usize::try_from(CALLS).unwrap();
     let cdrs = cluster.wait_cdrs(expected, Duration::from_secs(5)).await.unwrap();
     assert_eq!(cdrs.len(), expected);
-    assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"));
+    assert!(cdrs.iter().all(|cdr| cdr.disposition.as_str() == "ANSWERED"));
     drop((front, behind));
     cluster.pass().unwrap();
 }

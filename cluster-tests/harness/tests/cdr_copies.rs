@@ -39,7 +39,9 @@ async fn rebuild(cluster: &mut Cluster, id: u64) {
     let admin = cluster.admin(id);
     until("the node votes again", async || {
         let checks = admin.request("GET", "/readyz?verbose").await;
-        checks.is_ok_and(|it| it.body.contains("[+] failover") && it.body.contains("[+] formed"))
+        checks.is_ok_and(|response| {
+            response.body.contains("[+] failover") && response.body.contains("[+] formed")
+        })
     })
     .await;
 }
@@ -72,8 +74,10 @@ async fn the_only_copy_is_removed_only_by_force_and_its_loss_blocks_nothing() {
     };
     assert!(rejection().await.contains("node 3 has the only copy of CDRs from "));
     cluster.kill(3).unwrap();
-    until("node 3 is down", async || admin.members().await.is_ok_and(|it| it.votes.alive == 2))
-        .await;
+    until("node 3 is down", async || {
+        admin.members().await.is_ok_and(|members| members.votes.alive == 2)
+    })
+    .await;
     assert!(rejection().await.contains("node 3 may have the only copy of CDRs from "));
     until("the CDRs are unavailable", async || has_reason(&admin, "cdrs_unavailable").await).await;
     until("a stopped holder keeps no other node from being ready", async || admin.ready().await)
@@ -83,7 +87,8 @@ async fn the_only_copy_is_removed_only_by_force_and_its_loss_blocks_nothing() {
     cluster.restart(3).unwrap();
     until("one copy is left", async || has_reason(&admin, "cdr_copies_low").await).await;
     until("node 3 is ready", async || cluster.admin(3).ready().await).await;
-    let has_counted = async || admin.health().await.is_ok_and(|it| it.cdr_copies == Some(1));
+    let has_counted =
+        async || admin.health().await.is_ok_and(|health| health.cdr_copies == Some(1));
     until("node 1 has heard from node 3", has_counted).await;
     assert_eq!(admin.health().await.unwrap().failure_tolerance, 0);
     assert!(!admin.ready().await);
@@ -112,10 +117,10 @@ async fn loss_blocks_nothing(cluster: &mut Cluster) {
     assert!((1..total()).contains(&(kept as u64)), "{kept}");
     assert_eq!(cluster.admin(2).cdrs().await.unwrap().len(), kept);
 
-    let [key, file] = ["backup.key", "backup"].map(|it| cluster.dir().join(it));
+    let [key, file] = ["backup.key", "backup"].map(|name| cluster.dir().join(name));
     std::fs::write(&key, "ab".repeat(32)).unwrap();
     std::fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
-    let [key, file] = [&key, &file].map(|it| it.to_str().unwrap());
+    let [key, file] = [&key, &file].map(|path| path.to_str().unwrap());
     let (code, _, errors) = run(cluster, &["snapshot", "save", file, "--key-file", key]);
     assert!(code == Some(0) && errors.contains("the backup lacks CDRs from "), "{errors}");
 
@@ -135,10 +140,10 @@ async fn loss_blocks_nothing(cluster: &mut Cluster) {
 async fn a_restarted_survivor_that_is_still_backfilling_is_saved_and_restored() {
     let mut cluster = start(20_000).await;
     rebuild(&mut cluster, 1).await;
-    let [key, file, config] = ["key", "backup", "node-1.toml"].map(|it| cluster.dir().join(it));
+    let [key, file, config] = ["key", "backup", "node-1.toml"].map(|name| cluster.dir().join(name));
     std::fs::write(&key, "ab".repeat(32)).unwrap();
     std::fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
-    let [key, file, config] = [&key, &file, &config].map(|it| it.to_str().unwrap());
+    let [key, file, config] = [&key, &file, &config].map(|path| path.to_str().unwrap());
     let time_file = cluster.node(1).unwrap().data_dir.join("TIME");
     until("node 1 has saved the time", async || time_file.exists()).await;
     for id in [2, 3] {

@@ -121,7 +121,8 @@ async fn one_wrong_clock_does_not_set_cluster_time_after_a_full_restart() {
         end(&stage, numbers).await;
     }
     let cdrs = stage.cluster.admin(1).cdrs().await.unwrap();
-    let days: std::collections::BTreeSet<_> = cdrs.iter().map(|it| &it.started_at[..10]).collect();
+    let days: std::collections::BTreeSet<_> =
+        cdrs.iter().map(|cdr| &cdr.started_at[..10]).collect();
     assert!(days.len() <= 2, "the calls must have similar start dates: {days:?}");
     stage.cluster.pass().unwrap();
 }

@@ -172,7 +172,7 @@ async fn unconfirmed_change_is_rolled_back_even_if_the_leader_dies() {
     assert!(now.text.ends_with("# 2\n"), "{now:?}");
     assert_eq!(now.comment, "version 3 was not confirmed");
     let kept = cluster.admin(other).fetch(api::get_cdr_retention()).await.unwrap();
-    assert_eq!(kept.pending.map(|it| it.retention_s), Some(200 * 86_400));
+    assert_eq!(kept.pending.map(|change| change.retention_s), Some(200 * 86_400));
     cluster.restart(leader).unwrap();
     wait_active(&cluster, 4).await;
     let history = cli(&cluster, "config history");
@@ -242,9 +242,9 @@ async fn changes_beside_calls(rate: u32, seconds: u32) {
     let newest = wait_active(&cluster, accepted.last().unwrap().0).await;
     for id in 1..=3 {
         let kept = cluster.admin(id).fetch(api::list_config_versions()).await.unwrap().items;
-        assert!(kept.iter().map(|it| it.version).eq((1..=newest).rev()));
+        assert!(kept.iter().map(|config| config.version).eq((1..=newest).rev()));
         for (version, mark) in &accepted {
-            let found = kept.iter().find(|it| it.version == *version).unwrap();
+            let found = kept.iter().find(|config| config.version == *version).unwrap();
             assert_eq!(found.text, marked(*mark), "version {version} at node {id}");
         }
     }
@@ -288,7 +288,7 @@ fn deciders(cluster: &Cluster, calls: u32, accepted: &[(u64, u32)]) -> usize {
         let record: Value = serde_json::from_str(line).unwrap();
         assert_eq!(record["tenant"], record["trunk_out"], "{record}");
         if let Some((version, _)) =
-            accepted.iter().find(|it| record["tenant"] == format!("v{}", it.1))
+            accepted.iter().find(|write| record["tenant"] == format!("v{}", write.1))
         {
             assert_eq!(record["config_version"], *version, "{record}");
         }
@@ -342,9 +342,9 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
     cli(cluster, "config rollback");
     let after = stage.bring_up(1, 1).await.unwrap();
     stage.wait_over(&after).await.unwrap();
-    assert_eq!(stage.cdrs_of(&after).await.unwrap()[0].hangup_by, "timer");
+    assert_eq!(stage.cdrs_of(&after).await.unwrap()[0].hangup_by.as_str(), "timer");
     stage.hang_up(&before).await.unwrap();
-    assert_ne!(stage.cdrs_of(&before).await.unwrap()[1].hangup_by, "timer");
+    assert_ne!(stage.cdrs_of(&before).await.unwrap()[1].hangup_by.as_str(), "timer");
     stage.cluster.pass().unwrap();
 }
 
@@ -366,7 +366,7 @@ async fn initial_secrets_are_encrypted_and_survive_key_rotation_and_restore() {
     cluster.start_all().await.unwrap();
     wait_active(&cluster, 1).await;
     let account = cli(&cluster, "tenant auth-token default");
-    let token = account.split_whitespace().find(|it| it.len() == 32).expect(&account);
+    let token = account.split_whitespace().find(|word| word.len() == 32).expect(&account);
     cli(&cluster, "key rotate --cluster");
     write(&cluster, "backup.key", &"07".repeat(32));
     cli(&cluster, "snapshot save c.hlb --key-file backup.key");
@@ -438,8 +438,11 @@ async fn a_node_is_not_ready_and_processes_no_sip_until_the_cluster_is_configure
     let admin = cluster.admin(1);
     let deadline = Instant::now() + LIMIT;
     loop {
-        let checks =
-            admin.request("GET", "/readyz?verbose").await.map(|it| it.body).unwrap_or_default();
+        let checks = admin
+            .request("GET", "/readyz?verbose")
+            .await
+            .map(|response| response.body)
+            .unwrap_or_default();
         let failed: Vec<_> = checks.lines().filter(|line| line.starts_with("[-]")).collect();
         if matches!(failed[..], [only] if only.starts_with("[-] configuration")) {
             break;

@@ -120,7 +120,7 @@ async fn only_a_valid_id_token_creates_a_session_which_works_on_every_node() {
     let bill = bill.fetch(api::whoami()).await.unwrap();
     assert!(
         bill.role.as_str() == "billing"
-            && bill.tenant.unwrap() == "acme"
+            && bill.tenant.as_deref() == Some("acme")
             && bill.expires_at.is_some()
     );
     let renew = format!("/v1/tokens/{}/renew", bill.name);
@@ -133,7 +133,7 @@ async fn only_a_valid_id_token_creates_a_session_which_works_on_every_node() {
     for action in ["sign in", "POST /v1/trunks/backup/disable", "sign out"] {
         let parts = [action, "\"ann@example.com~", "\"127."];
         assert!(
-            log.lines().any(|line| parts.iter().all(|it| line.contains(it))),
+            log.lines().any(|line| parts.iter().all(|part| line.contains(part))),
             "{action}: {log}"
         );
     }

@@ -7,6 +7,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::time::Duration;
 
 use holdline_api as api;
+use holdline_api::MemberKind;
 use holdline_cluster_tests::cluster::{
     ADMIN_PORT, Cluster, ClusterOptions, GOSSIP_PORT, RPC_PORT, SIP_PORT, SipTransport, Site,
     children_of,
@@ -65,7 +66,7 @@ async fn assert_gossip(cluster: &Cluster, from: u64, network: u8) {
     for id in cluster.running() {
         until("the ban has spread", async || {
             let bans = cluster.admin(id).fetch(api::list_bans()).await.unwrap().items;
-            bans.iter().any(|ban| ban.cidr == format!("203.0.{network}.0/24"))
+            bans.iter().any(|ban| ban.cidr.to_string() == format!("203.0.{network}.0/24"))
         })
         .await;
     }
@@ -77,7 +78,7 @@ async fn moved(stage: &Stage, address: SocketAddr) {
     for call in admin.calls().await.unwrap() {
         until("the call has left the old address", async || {
             let call = admin.fetch(api::show_call(&call.id)).await;
-            call.is_ok_and(|it| ![it.caller.local, it.callee.local].contains(&Some(address)))
+            call.is_ok_and(|call| ![call.caller.local, call.callee.local].contains(&Some(address)))
         })
         .await;
     }
@@ -99,7 +100,14 @@ async fn nodes_with_host_names_keep_their_calls_when_their_addresses_change() {
     calls.extend(stage.bring_up_with(4, 3, Some(InDialog::ACCEPTS)).await.unwrap());
     // An ACK is committed lazily. Without it, the 200 would be retransmitted from a new address.
     until("all ACKs are committed", async || {
-        stage.cluster.admin(1).calls().await.unwrap().iter().all(|call| call.state == "confirmed")
+        stage
+            .cluster
+            .admin(1)
+            .calls()
+            .await
+            .unwrap()
+            .iter()
+            .all(|call| call.state.as_str() == "confirmed")
     })
     .await;
 
@@ -147,7 +155,8 @@ fn pods(cluster: &mut Cluster) -> Vec<String> {
     fs::set_permissions(dir.join("..data"), fs::Permissions::from_mode(0o440)).unwrap();
     symlink("..data", dir.join("cluster.key")).unwrap();
     let free: Vec<_> = cluster.nodes().map(|_| TcpListener::bind("0.0.0.0:0").unwrap()).collect();
-    let name = |it: &TcpListener| format!("localhost:{}", it.local_addr().unwrap().port());
+    let name =
+        |listener: &TcpListener| format!("localhost:{}", listener.local_addr().unwrap().port());
     let names: Vec<_> = free.iter().map(name).collect();
     let path = |name| dir.join(name).display().to_string();
     for (id, name) in (1..).zip(&names) {
@@ -198,7 +207,7 @@ async fn has_joined_as(cluster: &mut Cluster, id: u64) {
     until("the fourth node is ready", async || cluster.admin(4).ready().await).await;
     cluster.wait_healthy(LIMIT).await.unwrap();
     let members = cluster.admin(1).members().await.unwrap();
-    assert_eq!((members.highest_id, members.state(id)), (id, "voter"));
+    assert_eq!((members.highest_id, members.state(id)), (id, Some(MemberKind::Voter)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -48,8 +48,9 @@ impl Trunk {
     /// Retransmits a request until its response starts with `status`.
     async fn until(&self, method: &str, number: &str, status: &str) {
         let start = format!("SIP/2.0 {status}");
-        let responds =
-            async || self.send(method, number).await.is_some_and(|it| it.starts_with(&start));
+        let responds = async || {
+            self.send(method, number).await.is_some_and(|response| response.starts_with(&start))
+        };
         until(&format!("{status} to {method} {number}"), responds).await;
     }
 }

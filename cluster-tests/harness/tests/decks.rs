@@ -43,11 +43,11 @@ fn deck_of(prefixes: usize) -> String {
 }
 
 /// Waits until a node is ready and a gauge has the given value.
-pub(crate) async fn has_gauge(cluster: &Cluster, id: u64, (name, value): (&str, usize)) {
+pub(crate) async fn has_gauge(cluster: &Cluster, id: u64, name: &str, value: usize) {
     let admin = cluster.admin(id);
     let until = Instant::now() + LIMIT;
     loop {
-        let found = admin.metrics().await.map(|it| it.sum(name, &[]) as usize);
+        let found = admin.metrics().await.map(|metrics| metrics.sum(name, &[]) as usize);
         if found.as_ref().is_ok_and(|found| *found == value) && admin.ready().await {
             return;
         }
@@ -58,7 +58,7 @@ pub(crate) async fn has_gauge(cluster: &Cluster, id: u64, (name, value): (&str, 
 
 /// Restores the cluster from a backup and adds a node. The restored log has no early entries, so
 /// the new node needs a snapshot.
-pub(crate) async fn restore_and_join(cluster: &mut Cluster, gauge: (&str, usize)) {
+pub(crate) async fn restore_and_join(cluster: &mut Cluster, gauge: &str, value: usize) {
     let dir = cluster.dir().to_owned();
     let nodes = cluster.running().collect::<Vec<_>>();
     fs::write(dir.join("key"), "07".repeat(32)).unwrap();
@@ -75,7 +75,7 @@ pub(crate) async fn restore_and_join(cluster: &mut Cluster, gauge: (&str, usize)
     let seed = cluster.site().node(1, RPC_PORT);
     cluster.join(joiner, &Joiner::by(seed)).unwrap();
     for id in cluster.running() {
-        has_gauge(cluster, id, gauge).await;
+        has_gauge(cluster, id, gauge, value).await;
     }
     assert!(cluster.node(joiner).unwrap().log_tail(1_000).contains("installing a snapshot"));
 }
@@ -105,19 +105,19 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     apply(&cluster, "b", "prefix,rate\n771,0.015\n7721,0.03\n");
     let first = call(&cluster, 1, "7711").await.unwrap();
     assert_eq!((first.trunk_out.as_deref(), first.config_version), (Some("b"), Some(7)));
-    assert_eq!(call(&cluster, 2, "7721").await.unwrap().trunk_out.unwrap(), "a");
+    assert_eq!(call(&cluster, 2, "7721").await.unwrap().trunk_out.unwrap().as_str(), "a");
     assert_eq!(call(&cluster, 3, "7729").await, None, "blocked by deck a and missing from deck b");
     let tested = cli(&cluster, "route test 7711 --trunk caller");
     assert!(tested.contains("deck \"a\" has +771 at 0.0200 EUR per minute"), "{tested}");
 
     // A deck that spans several chunks and raises the rate.
     fs::write(cluster.dir().join("new.csv"), deck_of(9_999) + "771,,0.5,1,1,\n").unwrap();
-    let planned = cli(&cluster, "deck plan b new.csv");
+    let planned = cli(&cluster, "deck apply b new.csv --dry-run");
     assert!(planned.contains("1 increased") && planned.contains("b → a: 1"), "{planned}");
     cli(&cluster, "deck apply b new.csv");
-    assert_eq!(call(&cluster, 3, "7712").await.unwrap().trunk_out.unwrap(), "a");
+    assert_eq!(call(&cluster, 3, "7712").await.unwrap().trunk_out.unwrap().as_str(), "a");
     cli(&cluster, "config rollback");
-    assert_eq!(call(&cluster, 2, "7713").await.unwrap().trunk_out.unwrap(), "b");
+    assert_eq!(call(&cluster, 2, "7713").await.unwrap().trunk_out.unwrap().as_str(), "b");
     cli(&cluster, "config rollback");
 
     // Deck a's first upload is now its fourth newest, so it is garbage-collected and can no longer
@@ -125,8 +125,8 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     for cents in 3..6 {
         apply(&cluster, "a", &format!("Code;EUR\n771;0,0{cents}\n"));
     }
-    restore_and_join(&mut cluster, (PREFIXES, 10_001)).await;
-    assert_eq!(call(&cluster, 1, "7714").await.unwrap().trunk_out.unwrap(), "a");
+    restore_and_join(&mut cluster, PREFIXES, 10_001).await;
+    assert_eq!(call(&cluster, 1, "7714").await.unwrap().trunk_out.unwrap().as_str(), "a");
     let until = Instant::now() + LIMIT;
     let rejection =
         |args: &[&str]| String::from_utf8(cluster.operator(args).output().unwrap().stderr).unwrap();
@@ -168,7 +168,7 @@ pub(crate) fn p99(from: &BTreeMap<u64, f64>, to: &BTreeMap<u64, f64>) -> f64 {
 #[tokio::test]
 #[ignore = "needs an optimized build and an idle machine; run with make chaos or make bench"]
 async fn a_million_prefixes_are_applied_at_200_cps() {
-    let size = |name, usual: u32| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
+    let size = |name, usual: u32| std::env::var(name).map_or(usual, |text| text.parse().unwrap());
     let prefixes = size("HOLDLINE_DECK_PREFIXES", 1_000_000) as usize;
     let rate = size("HOLDLINE_DECK_CALLS", 200);
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
@@ -187,7 +187,7 @@ async fn a_million_prefixes_are_applied_at_200_cps() {
     );
     let caller = caller.start(&dir, "caller").unwrap();
     let resident = |cluster: &Cluster| {
-        cluster.nodes().map(|it| it.usage().rss_bytes >> 20).collect::<Vec<_>>()
+        cluster.nodes().map(|node| node.usage().rss_bytes >> 20).collect::<Vec<_>>()
     };
     sleep(Duration::from_secs(5)).await;
     let warm = commits(&cluster).await;
@@ -221,10 +221,10 @@ async fn a_million_prefixes_are_applied_at_200_cps() {
     callee.end().await.unwrap();
     let killed = cluster.kill(2).unwrap();
     cluster.restart(2).unwrap();
-    has_gauge(&cluster, 2, (PREFIXES, prefixes)).await;
+    has_gauge(&cluster, 2, PREFIXES, prefixes).await;
     let restart = killed.elapsed();
     println!("ready with all prefixes {restart:.1?} after SIGKILL");
-    restore_and_join(&mut cluster, (PREFIXES, prefixes)).await;
+    restore_and_join(&mut cluster, PREFIXES, prefixes).await;
     println!("the restored cluster and a joining node have all prefixes");
     assert!(of_deck.iter().all(|mib| *mib < 100), "the deck takes 100 MiB or more");
     if crate::checks_speed() {

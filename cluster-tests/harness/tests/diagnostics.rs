@@ -74,7 +74,7 @@ async fn diagnostics_find_a_broken_group_a_dns_failure_and_a_dead_node_and_the_b
     // No route matches this number.
     let (code, printed) = run(&cluster, "selftest --callee +44777123");
     let count = |parts: [&str; 2]| {
-        printed.lines().filter(|it| parts.iter().all(|part| it.contains(part))).count()
+        printed.lines().filter(|line| parts.iter().all(|part| line.contains(part))).count()
     };
     let lines = [
         ["ok ", "loopback"],
@@ -133,7 +133,7 @@ async fn test_call_log_reaches_a_collector_that_first_hung_and_then_returned_503
         assert_eq!(take(&collector, 200).await, rejected);
         loop {
             let mut records = take(&collector, 200).await.into_iter();
-            if let Some(record) = records.find(|it| it["eventName"] == "selftest.ended") {
+            if let Some(record) = records.find(|record| record["eventName"] == "selftest.ended") {
                 return record;
             }
         }

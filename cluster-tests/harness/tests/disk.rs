@@ -223,7 +223,7 @@ async fn snapshots_without_disk_space_raise_an_alarm_and_stop_no_node() {
     ["most", "all"].iter().for_each(|name| volumes[0].empty(name).unwrap());
     let snapshots = || {
         let files = fs::read_dir(volumes[0].path().join("snapshots")).unwrap().flatten();
-        files.map(|it| it.path()).filter(|it| it.extension() == Some("snap".as_ref())).max()
+        files.map(|file| file.path()).filter(|path| path.extension() == Some("snap".as_ref())).max()
     };
     let before = snapshots();
     let admin = stage.cluster.admin(1);

@@ -36,7 +36,7 @@ async fn a_copy_gets_482_while_the_first_address_is_served_even_by_a_successor()
     // A successor knows that the caller has a response only once the ringing is committed.
     let admin = stage.cluster.admin(1);
     let is_committed =
-        async || admin.calls().await.unwrap().iter().all(|it| it.status == "ringing");
+        async || admin.calls().await.unwrap().iter().all(|call| call.status.as_str() == "ringing");
     crate::until("the ringing is committed", is_committed).await;
     stage.cluster.kill(1).unwrap();
     duplicate(&stage, &during, 482).await;
@@ -60,7 +60,7 @@ async fn a_retry_replaces_a_ringing_call_whose_pop_is_lost() {
     duplicate(&stage, &numbers, 180).await;
     let cdrs = stage.cdrs_of(&numbers).await.unwrap();
     assert_eq!(cdrs.len(), numbers.len(), "the first attempts have ended");
-    assert!(cdrs.iter().all(|cdr| cdr.disposition == "CANCELED" && cdr.hangup_by == "switch"));
+    assert!(cdrs.iter().all(|cdr| cdr.disposition.as_str() == "CANCELED" && cdr.hangup_by.as_str() == "switch"));
     assert_eq!(stage.cluster.admin(2).calls().await.unwrap().len(), numbers.len());
     stage.cluster.pass().unwrap();
 }

@@ -87,7 +87,7 @@ async fn spoofed_datagrams_do_not_get_the_victim_banned() {
         let guess = register("8002", &domain, number, Some(nonce));
         forged.send_to(guess.as_bytes(), node).unwrap();
         let bans = cluster.admin(1).fetch(api::list_bans()).await.unwrap().items;
-        assert!(bans.iter().all(|ban| ban.cidr == expected.as_str()), "{bans:?}");
+        assert!(bans.iter().all(|ban| ban.cidr.to_string() == expected), "{bans:?}");
         if !bans.is_empty() {
             break;
         }

@@ -45,7 +45,7 @@ fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 /// Returns the files that contain `text`.
 pub(crate) fn with(dir: &Path, text: &str) -> Vec<PathBuf> {
     let files = files(dir).into_iter();
-    let holds = |bytes: &[u8]| bytes.windows(text.len()).any(|it| it == text.as_bytes());
+    let holds = |bytes: &[u8]| bytes.windows(text.len()).any(|window| window == text.as_bytes());
     files.filter(|(_, bytes)| holds(bytes)).map(|(path, _)| path).collect()
 }
 
@@ -74,8 +74,8 @@ pub(crate) async fn fill_log(cluster: &Cluster) {
     let end = Instant::now() + Duration::from_secs(20);
     let has = |id: u64, ending: &str| {
         let data = cluster.dir().join(format!("node-{id}"));
-        let dirs = ["db", "snapshots"].into_iter().flat_map(|it| data.join(it).read_dir());
-        dirs.flatten().flatten().any(|it| it.path().to_string_lossy().ends_with(ending))
+        let dirs = ["db", "snapshots"].into_iter().flat_map(|dir| data.join(dir).read_dir());
+        dirs.flatten().flatten().any(|file| file.path().to_string_lossy().ends_with(ending))
     };
     while !(1..=3).all(|id| has(id, ".snap") && has(id, ".sst")) {
         assert!(Instant::now() < end, "no snapshot or SST file was written");
@@ -109,7 +109,7 @@ async fn encrypted_directory_contains_no_number_or_call_id() {
     for id in 1..=3 {
         let data = dir.join(format!("node-{id}"));
         let names: Vec<_> = files(&data).into_iter().map(|(path, _)| path).collect();
-        let has = |ending: &str| names.iter().any(|it| it.to_string_lossy().ends_with(ending));
+        let has = |ending: &str| names.iter().any(|path| path.to_string_lossy().ends_with(ending));
         assert!(has(".log") && has(".sst") && has(".snap") && has("LOG"), "{names:?}");
         for text in [number.as_str(), up[0].as_str(), call_id.as_str(), "INVITE sip", "Call-ID"] {
             assert_eq!(with(&data, text), [] as [PathBuf; 0], "{text} at node {id}");

@@ -159,7 +159,7 @@ async fn upgrade(cluster: &mut Cluster, args: &[&str], status: i32) -> (String, 
             let (id, version) = text.trim().split_once(' ').unwrap();
             let id = id.parse().unwrap();
             let health = cluster.any_admin().unwrap().health().await.unwrap();
-            let node = health.members.iter().find(|it| it.id == id).unwrap();
+            let node = health.members.iter().find(|member| member.id == id).unwrap();
             assert!(node.draining && node.slots_owned == 0, "{health:#?}");
             cluster.node(id).unwrap().terminate(LIMIT).await.unwrap();
             cluster.node(id).unwrap().program = (version != OLD).then(next_binary);
@@ -266,12 +266,12 @@ async fn the_upgrade_command_touches_no_node_while_another_is_down() {
     let admin = cluster.admin(1);
     let new = format!("{OLD}+next");
     crate::until("node 3 is down", async || {
-        admin.health().await.is_ok_and(|it| it.has_quorum() && it.voters_alive == 2)
+        admin.health().await.is_ok_and(|health| health.has_quorum() && health.voters_alive == 2)
     })
     .await;
     let output = cluster.operator(&["upgrade", &new, "--timeout", "1s"]).output().unwrap();
     assert_eq!((output.status.code(), &output.stdout[..]), (Some(7), &b""[..]), "{output:?}");
-    assert!(admin.health().await.unwrap().members.iter().all(|it| !it.draining));
+    assert!(admin.health().await.unwrap().members.iter().all(|member| !member.draining));
 
     // The node that is down can itself be rolled back.
     let output = cluster.operator(&["upgrade", OLD, "--timeout", "3s"]).output().unwrap();

@@ -106,7 +106,8 @@ async fn an_empty_majority_stays_down_until_its_volumes_are_mounted() {
 
 async fn until_redundant(cluster: &Cluster) {
     let admin = cluster.admin(1);
-    let is_redundant = async || admin.health().await.is_ok_and(|it| it.failure_tolerance == 1);
+    let is_redundant =
+        async || admin.health().await.is_ok_and(|health| health.failure_tolerance == 1);
     until("the failure tolerance is 1", is_redundant).await;
 }
 
@@ -148,7 +149,7 @@ async fn members_that_joined_and_lost_their_volumes_are_reported_as_empty() {
     (1..=3).for_each(|node| cluster.restart(node).unwrap());
     status_shows(&cluster, 1, "these members have no data: node 2, node 3").await;
     let reasons = cluster.admin(1).health().await.unwrap().reasons;
-    assert!(reasons.iter().all(|it| it.code != "node_down"), "{reasons:?}");
+    assert!(reasons.iter().all(|reason| reason.code != "node_down"), "{reasons:?}");
 
     volumes.iter().for_each(|(node, volume)| mount(&mut cluster, *node, volume));
     until_redundant(&cluster).await;

@@ -20,7 +20,7 @@ fn run(cluster: &Cluster, command: &str) -> (i32, String) {
 async fn all_show(cluster: &mut Cluster, status: &str, level: f64) {
     let limit = Duration::from_secs(30);
     cluster
-        .wait(limit, status, |all| all.iter().all(|it| it.status.as_str() == status))
+        .wait(limit, status, |all| all.iter().all(|health| health.status.as_str() == status))
         .await
         .unwrap();
     let heading = format!(">{}{}: ", status[..1].to_uppercase(), &status[1..]);
@@ -70,9 +70,12 @@ async fn every_view_shows_the_same_verdict_and_an_alarm_is_never_green() {
     let taken_over = cluster.wait(Duration::from_secs(30), "the takeover", |all| {
         for health in all {
             assert_ne!(health.status, HealthStatus::Green);
-            assert!(!health.members.iter().any(|it| it.id == leader && it.alive), "{health:?}");
+            assert!(
+                !health.members.iter().any(|member| member.id == leader && member.alive),
+                "{health:?}"
+            );
         }
-        all.iter().all(|it| it.status == HealthStatus::Yellow)
+        all.iter().all(|health| health.status == HealthStatus::Yellow)
     });
     taken_over.await.unwrap();
     all_show(&mut cluster, "yellow", 1.0).await;
@@ -117,7 +120,7 @@ async fn a_call_is_accepted_the_moment_a_node_is_ready() {
     // A restart after a takeover, which ends with a failback.
     cluster.kill(2).unwrap();
     let taken_over = cluster.wait(Duration::from_secs(30), "the takeover", |all| {
-        all.iter().all(|it| it.members[1].slots_owned == 0)
+        all.iter().all(|health| health.members[1].slots_owned == 0)
     });
     taken_over.await.unwrap();
     cluster.restart(2).unwrap();

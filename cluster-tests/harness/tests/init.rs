@@ -104,7 +104,7 @@ impl Hosts {
             let health = serde_json::from_slice(&self.run(host, "status -o json").stdout);
             health.is_ok_and(
                 |ClusterHealthView { members, voters_alive, failed_checks, .. }| {
-                    let owners = members.iter().filter(|it| it.slots_owned > 0).count();
+                    let owners = members.iter().filter(|member| member.slots_owned > 0).count();
                     [members.len(), voters_alive, owners] == [count; 3] && failed_checks.is_empty()
                 },
             )
@@ -150,7 +150,7 @@ async fn three_hosts_form_a_cluster_and_the_first_is_rebuilt() {
     assert!(!hosts.run(1, "pop drain fra --yes").status.success());
     let health: ClusterHealthView =
         serde_json::from_slice(&hosts.run(1, "status -o json").stdout).unwrap();
-    assert!(health.members.iter().all(|it| !it.draining), "{health:?}");
+    assert!(health.members.iter().all(|member| !member.draining), "{health:?}");
 
     // Its node file lists no other member, but an empty first node must not found a second cluster.
     drop(first);
@@ -164,7 +164,7 @@ async fn three_hosts_form_a_cluster_and_the_first_is_rebuilt() {
     fs::remove_dir_all(hosts.path(1, "")).unwrap();
     until("node 1 is down", async || {
         let members = serde_json::from_slice::<Value>(&hosts.run(2, "member list -o json").stdout);
-        members.is_ok_and(|it| it["members"][0]["alive"] == false)
+        members.is_ok_and(|view| view["members"][0]["alive"] == false)
     })
     .await;
     until("the host is set up again", async || {
@@ -204,7 +204,7 @@ async fn a_witness_is_no_successor_for_a_drain() {
     let _witness = hosts.start(2).await;
     until("the witness votes", async || {
         let health = serde_json::from_slice(&hosts.run(1, "status -o json").stdout);
-        health.is_ok_and(|it: ClusterHealthView| it.voters_alive == 2)
+        health.is_ok_and(|health: ClusterHealthView| health.voters_alive == 2)
     })
     .await;
     let drain = hosts.run(1, "node drain 1");
@@ -279,7 +279,9 @@ fn the_files_get_their_owner_and_are_never_overwritten() {
     succeed(hosts.init(1, "--user daemon"));
     let me = rustix::process::geteuid().as_raw();
     let node = if me == 0 { 1 } else { me };
-    let access = |path: &Path| fs::metadata(path).map(|it| (it.uid(), it.mode() & 0o777)).unwrap();
+    let access = |path: &Path| {
+        fs::metadata(path).map(|metadata| (metadata.uid(), metadata.mode() & 0o777)).unwrap()
+    };
     for (path, expected) in [
         ("etc", (me, 0o750)),
         ("etc/node.toml", (me, 0o640)),

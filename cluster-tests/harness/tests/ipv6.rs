@@ -63,7 +63,7 @@ async fn calls_connect_and_survive_a_takeover() {
         assert!(agent.ledger().anomalies().is_empty(), "{:#?}", agent.ledger().anomalies());
     }
     let cdrs = cluster.wait_cdrs(2, LIMIT).await.unwrap();
-    assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"), "{cdrs:#?}");
+    assert!(cdrs.iter().all(|cdr| cdr.disposition.as_str() == "ANSWERED"), "{cdrs:#?}");
     cluster.restart(1).unwrap();
     cluster.wait_healthy(LIMIT).await.unwrap();
     cluster.pass().unwrap();

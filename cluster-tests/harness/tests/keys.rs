@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_api as api;
+use holdline_api::MemberKind;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, RPC_PORT, Site};
 use holdline_cluster_tests::stage::Stage;
 use parking_lot::Mutex;
@@ -116,7 +117,7 @@ async fn key_rotation_survives_kills_and_locks_out_a_removed_node() {
     let seed = stage.cluster.site().node(1, RPC_PORT);
     stage.cluster.join(4, &Joiner::by(seed)).unwrap();
     let deadline = Instant::now() + LIMIT;
-    while stage.cluster.admin(1).members().await.unwrap().state(4) != "voter" {
+    while stage.cluster.admin(1).members().await.unwrap().state(4) != Some(MemberKind::Voter) {
         assert!(Instant::now() < deadline);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -177,7 +178,7 @@ async fn key_rotation_survives_kills_and_locks_out_a_removed_node() {
     stage.cluster.forget(5);
     stage.cluster.join(5, &joiner).unwrap();
     let deadline = Instant::now() + LIMIT;
-    while stage.cluster.admin(1).members().await.unwrap().state(5) != "voter" {
+    while stage.cluster.admin(1).members().await.unwrap().state(5) != Some(MemberKind::Voter) {
         assert!(Instant::now() < deadline, "{}", stage.cluster.node(5).unwrap().log_tail(20));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

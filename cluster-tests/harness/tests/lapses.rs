@@ -100,17 +100,17 @@ async fn a_failure_over_tcp_reaches_the_successor_of_a_stalled_node() {
     let numbers =
         stage.numbers(5, CalleeScript { last, ..CalleeScript::ring_only() }).await.unwrap();
     let to = stage.cluster.sip(follower);
-    stage.place(numbers.iter().map(|it| CallerPlan::hold(it, to)).collect()).await.unwrap();
+    stage.place(numbers.iter().map(|number| CallerPlan::hold(number, to)).collect()).await.unwrap();
     Stage::all(&stage.caller, &numbers, LIMIT, "ringing", Entry::rang).await.unwrap();
     let admin = stage.cluster.admin(leader);
     let calls = async || admin.calls().await.unwrap();
     until("the ringing is committed", async || {
-        calls().await.iter().all(|it| it.status == "ringing")
+        calls().await.iter().all(|call| call.status.as_str() == "ringing")
     })
     .await;
     stage.cluster.node(follower).unwrap().pause().await.unwrap();
     Stage::trigger_all(&stage.callee, &numbers, Trigger::Answer).await.unwrap();
-    until("the slots move", async || calls().await.iter().all(|it| it.owner != Some(follower)))
+    until("the slots move", async || calls().await.iter().all(|call| call.owner != Some(follower)))
         .await;
     stage.cluster.node(follower).unwrap().resume().unwrap();
     let is_busy = |call: &Entry| call.final_status() == Some(486);
@@ -197,7 +197,7 @@ async fn a_node_that_has_lost_its_address_stops_redelivering_what_its_successor_
     stage.hang_up_callers(&numbers).await.unwrap();
     let admin = stage.cluster.admin(leader);
     let has_moved =
-        async || admin.calls().await.unwrap().iter().all(|it| it.owner != Some(follower));
+        async || admin.calls().await.unwrap().iter().all(|call| call.owner != Some(follower));
     until("the slots move", has_moved).await;
     stage.cluster.node(follower).unwrap().resume().unwrap();
     stage.wait_over(&numbers).await.unwrap();

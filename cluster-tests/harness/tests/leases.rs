@@ -139,7 +139,7 @@ async fn options_stay_within_the_limit_when_a_node_dies() {
     let leader = cluster.leader().await.unwrap();
     let admin = cluster.admin(leader);
     let state = admin.fetch(api::show_protection()).await.unwrap();
-    assert_eq!(state.leases[0].class, "all", "{state:?}");
+    assert_eq!(state.leases[0].class.as_str(), "all", "{state:?}");
     assert_ne!(state.leases[0].spent, "0", "{state:?}");
     let metrics = admin.metrics().await.unwrap();
     assert!(

@@ -84,7 +84,7 @@ async fn storm_with_kills(rate: u32, seconds: u32) {
         answered.len(),
         "the number of CDRs differs from the number of answered calls"
     );
-    assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"));
+    assert!(cdrs.iter().all(|cdr| cdr.disposition.as_str() == "ANSWERED"));
     let admitted = admitted(&cdrs);
     let rate = u64::from(rate);
     let burst = u64::from(burst);

@@ -65,7 +65,7 @@ impl Rig {
         let relay = self.cluster.sip(1).ip();
         for (end, other) in [(&call.caller, &call.callee), (&call.callee, &call.caller)] {
             let sdp = end.remote_sdp();
-            assert_eq!(end.remote().map(|it| it.ip()), Some(relay), "{sdp}");
+            assert_eq!(end.remote().map(|address| address.ip()), Some(relay), "{sdp}");
             assert!(!sdp.contains(&other.stream.local().ip().to_string()), "{sdp}");
             assert_eq!(end.stream.sources(), [relay]);
         }
@@ -132,8 +132,8 @@ async fn codecs_and_digits_are_converted(rig: &Rig) {
     call.callee.send_info('#').await.unwrap();
     assert_eq!(call.caller.stream.digits(1).await.unwrap(), [11]);
     call.two_way_audio().await.unwrap();
-    let infos = call.callee.received().into_iter().filter(|it| it.status().is_none());
-    assert_eq!(infos.filter(|it| it.cseq().1 == UaMethod::Info).count(), 1);
+    let infos = call.callee.received().into_iter().filter(|message| message.status().is_none());
+    assert_eq!(infos.filter(|request| request.cseq().1 == UaMethod::Info).count(), 1);
     assert_eq!(call.callee.stream.digits(0).await.unwrap(), [0_u8; 0]);
 }
 
@@ -184,7 +184,7 @@ async fn a_third_party_neither_redirects_nor_injects(rig: &Rig) {
     let intruders = [&call.caller, &call.callee].map(|end| {
         let intruder =
             AudioStream::bind(&rig.clock, rig.cluster.site().address(120, 0), G711::Pcmu);
-        intruder.inspect(|it| it.send_to(end.remote())).unwrap()
+        intruder.inspect(|stream| stream.send_to(end.remote())).unwrap()
     });
     let began = rig.clock.now();
     until("the third party has sent packets", async || rig.clock.now() > began + SECOND / 2).await;
@@ -192,7 +192,7 @@ async fn a_third_party_neither_redirects_nor_injects(rig: &Rig) {
     call.callee.stream.mute(false);
     call.audio_from(rig.clock.now() + SECOND / 2).await.unwrap();
     rig.assert_relayed(&call);
-    assert!(intruders.iter().all(|it| it.sources().is_empty()));
+    assert!(intruders.iter().all(|intruder| intruder.sources().is_empty()));
     call.hang_up().await.unwrap();
 }
 
@@ -255,7 +255,7 @@ async fn ports_run_out_and_are_reused(rig: &Rig) {
 async fn has_port_alarm(cluster: &Cluster) -> bool {
     let alarms: api::PageView<api::AlarmView> =
         cluster.admin(1).fetch(api::list_alarms().reading()).await.unwrap();
-    alarms.items.iter().any(|it| it.kind == "media_ports_exhausted")
+    alarms.items.iter().any(|alarm| alarm.kind == "media_ports_exhausted")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -366,7 +366,8 @@ async fn sdes_keys_reach_no_file_and_survive_a_key_rotation_and_a_restart() {
     assert!(!with(&dir, "o=phone ").is_empty(), "the search must find SDP that has no key");
     assert_no_key();
     fill_log(&rig.cluster).await;
-    let (backup, key) = (dir.join("cluster.hlb"), secret(&dir, "backup.key", &"07".repeat(32)));
+    let backup = dir.join("cluster.hlb");
+    let key = secret(&dir, "backup.key", &"07".repeat(32));
     let save = ["snapshot", "save", backup.to_str().unwrap(), "--key-file", &key];
     stdout(&holdline(&rig.cluster, &save));
     stdout(&holdline(&rig.cluster, &["key", "rotate", "--cluster"]));
@@ -376,7 +377,7 @@ async fn sdes_keys_reach_no_file_and_survive_a_key_rotation_and_a_restart() {
     assert_no_key();
 
     let config = dir.join("node-1.toml");
-    let [right, wrong] = ["5e", "6f"].map(|it| it.repeat(32));
+    let [right, wrong] = ["5e", "6f"].map(|byte| byte.repeat(32));
     rewrite(&config, &right, &wrong);
     rig.cluster.restart(1).unwrap();
     wait_logged(&dir.join("node-1.log"), "was written with another cluster key").await;

@@ -4,7 +4,10 @@
 use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::{ClientError, ExpectQuery, MembersView, ReplaceQuery, TransferQuery};
+use holdline_api::enums::SipTransport;
+use holdline_api::{
+    ClientError, ExpectQuery, MemberKind, MembersView, ReplaceQuery, TransferQuery,
+};
 use holdline_cluster_tests::cluster::{Cluster, ClusterError, ClusterOptions, Joiner, RPC_PORT};
 use holdline_cluster_tests::stage::Stage;
 use tokio::time::Instant;
@@ -42,11 +45,11 @@ async fn wait_members(
 }
 
 fn is_full_member(members: &MembersView, id: u64) -> bool {
-    members.get(id).is_some_and(|it| {
-        it.state == "voter"
-            && it.failover_ready
-            && it.slots_owned > 0
-            && it.slots_owned == it.slots_preferred
+    members.get(id).is_some_and(|member| {
+        member.state == MemberKind::Voter
+            && member.failover_ready
+            && member.slots_owned > 0
+            && member.slots_owned == member.slots_preferred
     })
 }
 
@@ -75,7 +78,8 @@ async fn join_with_traffic(stage: &mut Stage, joiner: &Joiner) -> Vec<String> {
     let began = Instant::now();
     stage.cluster.join(4, joiner).unwrap();
     let voted = async {
-        while admin.members().await.is_ok_and(|members| members.state(4) != "voter") {
+        while admin.members().await.is_ok_and(|members| members.state(4) != Some(MemberKind::Voter))
+        {
             assert!(began.elapsed() < LIMIT, "node 4 did not become a voter");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -112,7 +116,7 @@ async fn node_joins_takes_its_share_and_leaves_during_calls() {
         })
         .await;
         assert_eq!((seen.votes.voters, seen.votes.quorum, seen.votes.failure_tolerance), (4, 3, 1));
-        assert_eq!(seen.members.iter().map(|it| it.slots_preferred).max(), Some(16));
+        assert_eq!(seen.members.iter().map(|member| member.slots_preferred).max(), Some(16));
         assert!(
             seen.warnings[0].contains("tolerate no more failures than 3"),
             "{:?}",
@@ -133,7 +137,8 @@ async fn node_joins_takes_its_share_and_leaves_during_calls() {
     let log_text = node.log_tail(10);
     assert!(log_text.contains("node 4 was removed from the cluster"), "{log_text}");
     let seen = wait_members(&mut stage.cluster, 1, "node 4 is removed", |members| {
-        members.state(4) == "removed" && (1..=3).all(|id| is_full_member(members, id))
+        members.state(4) == Some(MemberKind::Removed)
+            && (1..=3).all(|id| is_full_member(members, id))
     })
     .await;
     assert_eq!(seen.highest_id, 4);
@@ -173,7 +178,9 @@ async fn new_node_replaces_the_leader() {
     assert!(!status.success());
     let other = (1..=3).find(|id| *id != old).unwrap();
     wait_members(&mut stage.cluster, other, "three nodes, with node 4", |members| {
-        members.votes.voters == 3 && members.state(old) == "removed" && is_full_member(members, 4)
+        members.votes.voters == 3
+            && members.state(old) == Some(MemberKind::Removed)
+            && is_full_member(members, 4)
     })
     .await;
     // The replaced node's address and calls are still served.
@@ -191,8 +198,10 @@ async fn new_node_replaces_the_leader() {
     cluster.restart(5).unwrap();
     until("the address is listed once", async || {
         let all = cluster.admin(other).fetch(api::list_listeners()).await.unwrap().items;
-        let rows = all.iter().filter(|it| it.address == address && it.transport == "udp");
-        rows.map(|it| it.preferred_owner).eq([5])
+        let rows = all.iter().filter(|listener| {
+            listener.address == address && listener.transport == SipTransport::Udp
+        });
+        rows.map(|listener| listener.preferred_owner).eq([5])
     })
     .await;
     stage.cluster.pass().unwrap();
@@ -211,10 +220,10 @@ async fn demotion_promotion_and_removal_never_lose_the_quorum() {
     );
     let other = (1..=3).find(|id| *id != leader).unwrap();
     let seen = wait_members(&mut cluster, other, "the leader is a learner", |members| {
-        members.get(leader).is_some_and(|it| it.manual_promotion && it.slots_owned == 0)
+        members.get(leader).is_some_and(|member| member.manual_promotion && member.slots_owned == 0)
     })
     .await;
-    assert_eq!(seen.state(leader), "learner");
+    assert_eq!(seen.state(leader), Some(MemberKind::Learner));
     // The node's own view is updated slightly later than another node's.
     until("/readyz reports that the node is not a voter", async || {
         let response = cluster.admin(leader).request("GET", "/readyz?verbose").await.unwrap();
@@ -266,7 +275,7 @@ async fn demotion_promotion_and_removal_never_lose_the_quorum() {
     assert_eq!(cluster.admin(now).change_members(to).await.unwrap().node, next);
     cluster
         .wait(LIMIT, "the new leader is elected", |all| {
-            all.iter().all(|it| it.leader == Some(next))
+            all.iter().all(|health| health.leader == Some(next))
         })
         .await
         .unwrap();
@@ -366,12 +375,19 @@ async fn expected_node_gets_its_reserved_id() {
     let request = api::add_member(&ExpectQuery { rpc, pop, ..Default::default() });
     let done = cluster.admin(2).change_members(request).await.unwrap();
     assert_eq!(done.node, 4);
-    wait_members(&mut cluster, 1, "node 4 is expected", |it| it.state(4) == "expected").await;
+    wait_members(&mut cluster, 1, "node 4 is expected", |members| {
+        members.state(4) == Some(MemberKind::Expected)
+    })
+    .await;
     // A node that joins in the meantime does not get the reserved ID.
     let joiner = by(&cluster, 1);
     cluster.join(5, &joiner).unwrap();
-    wait_members(&mut cluster, 5, "the other node gets ID 5", |it| is_full_member(it, 5)).await;
+    wait_members(&mut cluster, 5, "the other node gets ID 5", |members| is_full_member(members, 5))
+        .await;
     cluster.join(4, &joiner).unwrap();
-    wait_members(&mut cluster, 4, "the expected node gets ID 4", |it| is_full_member(it, 4)).await;
+    wait_members(&mut cluster, 4, "the expected node gets ID 4", |members| {
+        is_full_member(members, 4)
+    })
+    .await;
     cluster.pass().map_err(|error: ClusterError| error.to_string()).unwrap();
 }

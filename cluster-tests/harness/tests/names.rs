@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::TrunkView;
+use holdline_api::{TrunkState, TrunkView};
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::peers::NameServer;
 use holdline_cluster_tests::ua::{Agent, CalleeScript, CallerPlan, Entry, Ledger, Order};
@@ -101,13 +101,13 @@ async fn call_fails_over_to_the_next_srv_target_and_later_calls_skip_the_dead_on
         "the dead server was tried again: {setups:?}"
     );
     // The trunk stays up while one of its two servers works.
-    wait(&cluster, "up", |trunk| trunk.state == "up").await;
+    wait(&cluster, "up", |trunk| trunk.state == TrunkState::Up).await;
     let metrics = cluster.admin(1).metrics().await.unwrap();
     let labels = ["trunk=\"named\"", "reason=\"address\""];
     assert!(metrics.sum("holdline_trunk_failures_total", &labels) > 0.0);
     assert!(metrics.sum("holdline_dns_queries_total", &["outcome=\"ok\""]) > 0.0);
     let cdrs = cluster.wait_cdrs(2, LIMIT).await.unwrap();
-    assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"));
+    assert!(cdrs.iter().all(|cdr| cdr.disposition.as_str() == "ANSWERED"));
     cluster.pass().unwrap();
 }
 
@@ -143,7 +143,7 @@ async fn stale_records_are_used_during_a_dns_outage_and_changes_are_followed() {
     server.srv("_sip._udp.carrier.test", &[]);
     let why = "carrier.test: no DNS records found (queried SRV _sip._udp.carrier.test, A/AAAA carrier.test)";
     wait(&cluster, "nowhere", |trunk| trunk.lookup_error.as_deref() == Some(&*why)).await;
-    wait(&cluster, "down", |trunk| trunk.state == "down").await;
+    wait(&cluster, "down", |trunk| trunk.state == TrunkState::Down).await;
     cluster.pass().unwrap();
 }
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use holdline_api as api;
+use holdline_api::TrunkState;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::Stage;
 
@@ -41,7 +42,10 @@ async fn a_trunk_whose_certificate_vanished_is_skipped_after_a_full_restart_unti
     }
     for id in 1..=3 {
         until("the node is ready", async || cluster.admin(id).ready().await).await;
-        until("unusable", async || trunk(cluster, id, "callee").await.state == "unusable").await;
+        until("unusable", async || {
+            trunk(cluster, id, "callee").await.state == TrunkState::Unusable
+        })
+        .await;
     }
     assert!(cli(cluster, "trunk list").contains("trunk.pem"));
     let route = cli(cluster, "route test 2000 --trunk caller");
@@ -61,7 +65,7 @@ async fn a_trunk_whose_certificate_vanished_is_skipped_after_a_full_restart_unti
 
     fs::write(&certificate, issued.cert.pem()).unwrap();
     for id in 1..=3 {
-        until("up", async || trunk(cluster, id, "callee").await.state == "up").await;
+        until("up", async || trunk(cluster, id, "callee").await.state == TrunkState::Up).await;
     }
     until("no alarm", async || !alarms(cluster).await.contains("cannot use trunk")).await;
     cluster.wait_healthy(Duration::from_secs(30)).await.unwrap();
@@ -93,7 +97,7 @@ async fn a_renamed_trunk_keeps_its_calls_and_stays_disabled() {
     let renamed = cluster.initial_config().replace("\"callee\"", "\"carrier\"");
     crate::configuration::write(cluster, "renamed.toml", &renamed);
     cli(cluster, "config apply renamed.toml");
-    assert_eq!(trunk(cluster, 2, "carrier").await.state, "disabled");
+    assert_eq!(trunk(cluster, 2, "carrier").await.state, TrunkState::Disabled);
     let limits = crate::stats::once(&cluster.admin(1), api::get_limits(), |_| true).await;
     let limits = format!("{:?}", limits.concurrent);
     assert!(limits.contains("carrier") && !limits.contains("callee"), "{limits}");

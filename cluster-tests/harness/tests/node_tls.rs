@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::ExpectQuery;
+use holdline_api::{ExpectQuery, MemberKind};
 use holdline_cluster_tests::cluster::{ClusterOptions, Joiner, RPC_PORT};
 use holdline_cluster_tests::stage::Stage;
 use tokio::time::Instant;
@@ -20,7 +20,8 @@ async fn traffic(stage: &mut Stage, node: u64, count: usize) -> Vec<String> {
 async fn counted(stage: &Stage, node: u64, name: &str, label: &str, least: f64) {
     let deadline = Instant::now() + LIMIT;
     loop {
-        let seen = stage.cluster.admin(node).metrics().await.map(|it| it.sum(name, &[label]));
+        let seen =
+            stage.cluster.admin(node).metrics().await.map(|metrics| metrics.sum(name, &[label]));
         match seen {
             Ok(value) if value >= least => return,
             seen => assert!(Instant::now() < deadline, "{name} {label}: {seen:?}"),
@@ -65,7 +66,7 @@ async fn calls_fail_over_with_node_certificates_and_unauthenticated_peers_are_re
     let joiner = Joiner { name: Some(options.name.clone()), ..Joiner::by(seed) };
     stage.cluster.join(4, &joiner).unwrap();
     let deadline = Instant::now() + LIMIT;
-    while stage.cluster.admin(1).members().await.unwrap().state(4) != "voter" {
+    while stage.cluster.admin(1).members().await.unwrap().state(4) != Some(MemberKind::Voter) {
         assert!(Instant::now() < deadline, "{}", stage.cluster.node(4).unwrap().log_tail(20));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

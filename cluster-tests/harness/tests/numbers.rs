@@ -66,15 +66,15 @@ async fn numbers_route_calls_and_an_import_is_all_or_nothing() {
     // The import completes only if this test stalls for a second before the kill.
     assert!([1, 100_001].contains(&entries), "{entries} entries");
     println!("{entries} entries after the kill");
-    has_gauge(&cluster, 3, (ENTRIES, entries)).await;
+    has_gauge(&cluster, 3, ENTRIES, entries).await;
     if entries > 1 {
         cli(&cluster, "number remove +4960XXXXXXXXX");
     }
 
     let file = write_numbers(&cluster, 5_000);
     assert!(cli(&cluster, &format!("number import {file}")).contains("9500 added"));
-    restore_and_join(&mut cluster, (ENTRIES, 5_001)).await;
-    assert_eq!(call(&cluster, 1, "+4930555117").await.unwrap().trunk_out.unwrap(), "office");
+    restore_and_join(&mut cluster, ENTRIES, 5_001).await;
+    assert_eq!(call(&cluster, 1, "+4930555117").await.unwrap().trunk_out, Some("office".into()));
     drop(office);
     cluster.pass().unwrap();
 }
@@ -84,7 +84,7 @@ async fn numbers_route_calls_and_an_import_is_all_or_nothing() {
 #[ignore = "needs an optimized build and an idle machine; run with make chaos or make bench"]
 async fn a_million_numbers_are_imported_at_200_cps() {
     const SECONDS: u32 = 110;
-    let size = |name, usual: u32| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
+    let size = |name, usual: u32| std::env::var(name).map_or(usual, |text| text.parse().unwrap());
     let entries = size("HOLDLINE_NUMBERS", 1_000_000) as usize;
     let rate = size("HOLDLINE_NUMBER_CALLS", 200);
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
@@ -124,9 +124,9 @@ async fn a_million_numbers_are_imported_at_200_cps() {
     callee.end().await.unwrap();
     let killed = cluster.kill(2).unwrap();
     cluster.restart(2).unwrap();
-    has_gauge(&cluster, 2, (ENTRIES, entries + 2)).await;
+    has_gauge(&cluster, 2, ENTRIES, entries + 2).await;
     println!("no call failed; ready with all entries {:.1?} after SIGKILL", killed.elapsed());
-    restore_and_join(&mut cluster, (ENTRIES, entries + 2)).await;
+    restore_and_join(&mut cluster, ENTRIES, entries + 2).await;
     if crate::checks_speed() {
         assert!(is_loaded, "the calls ended before the import");
     }

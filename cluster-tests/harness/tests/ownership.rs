@@ -46,7 +46,9 @@ async fn drain_and_undrain_under_load_fail_no_call() {
     assert!(stage.strays().is_empty(), "{:#?}", stage.strays());
     let cdrs = stage.cdrs().await.unwrap();
     let reasons = |reason: &str| {
-        cdrs.iter().filter(|cdr| cdr.owners.iter().any(|owner| owner.reason == reason)).count()
+        cdrs.iter()
+            .filter(|cdr| cdr.owners.iter().any(|owner| owner.reason.as_str() == reason))
+            .count()
     };
     assert!(
         reasons("drain") >= 50 && reasons("failback") >= 50,
@@ -143,7 +145,8 @@ async fn sleeper(victim: Victim) {
     stage.cluster.node(node).unwrap().pause().await.unwrap();
     Stage::trigger_all(&stage.caller, &during, Trigger::HangUp).await.unwrap();
     let other = stage.cluster.admin(node % 3 + 1);
-    let moved = async || other.slots().await.is_ok_and(|all| all.iter().all(|it| it.owner != node));
+    let moved =
+        async || other.slots().await.is_ok_and(|all| all.iter().all(|slot| slot.owner != node));
     until("its slots move", moved).await;
     let earlier = stage.cluster.node(node).unwrap().log_tail(usize::MAX).len();
     stage.cluster.node(node).unwrap().resume().unwrap();
@@ -159,8 +162,8 @@ async fn sleeper(victim: Victim) {
         let log = process.log_tail(usize::MAX);
         let log = log.get(earlier..).unwrap_or_default();
         let mut lines = log.lines();
-        lines.any(|it| it.contains("lease.lost") && it.contains("the renewal ran late"))
-            && lines.any(|it| it.contains("lease.regained") && it.contains("after_ms"))
+        lines.any(|line| line.contains("lease.lost") && line.contains("the renewal ran late"))
+            && lines.any(|line| line.contains("lease.regained") && line.contains("after_ms"))
     })
     .await;
     let again = stage.bring_up(10, node).await.unwrap();

@@ -16,7 +16,8 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 async fn wait_leader(cluster: &mut Cluster, wanted: u64) {
     let what = format!("node {wanted} leads");
-    let led = cluster.wait(LIMIT, &what, |all| all.iter().all(|it| it.leader == Some(wanted)));
+    let led =
+        cluster.wait(LIMIT, &what, |all| all.iter().all(|health| health.leader == Some(wanted)));
     led.await.unwrap();
 }
 
@@ -67,7 +68,7 @@ async fn a_lost_address_is_left_alone_and_serves_calls_again_before_failback() {
     let options = ClusterOptions { failback_delay_ms: 600_000, ..fixed_addresses() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     stage.cluster.kill(1).unwrap();
-    let is_taken_over = |it: &api::ClusterHealthView| it.members[0].slots_owned == 0;
+    let is_taken_over = |health: &api::ClusterHealthView| health.members[0].slots_owned == 0;
     let cluster = &mut stage.cluster;
     cluster.wait(LIMIT, "the slots have moved", |all| all.iter().all(is_taken_over)).await.unwrap();
     let mut numbers = Vec::new();
@@ -112,7 +113,7 @@ async fn wait_matrix(cluster: &Cluster) {
     for id in 1..=3 {
         loop {
             let view = cluster.admin(id).fetch(api::list_pops()).await.unwrap();
-            let known: Vec<_> = view.round_trips.iter().map(|it| (it.from, it.to)).collect();
+            let known: Vec<_> = view.round_trips.iter().map(|trip| (trip.from, trip.to)).collect();
             if known == [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
                 let lon = &view.pops[2];
                 assert_eq!((&*lon.pop, lon.witnesses), ("lon", 1));
@@ -129,7 +130,10 @@ async fn wait_matrix(cluster: &Cluster) {
 /// are too short.
 async fn times(cluster: &Cluster, id: u64) -> (u64, bool) {
     let view = cluster.admin(id).fetch(api::list_pops()).await.unwrap();
-    (view.max_round_trip_ms, view.warnings.iter().any(|it| it.contains("tuned for round trips")))
+    (
+        view.max_round_trip_ms,
+        view.warnings.iter().any(|warning| warning.contains("tuned for round trips")),
+    )
 }
 
 fn kept(cluster: &mut Cluster, id: u64, name: &str) -> Option<u64> {

@@ -34,7 +34,7 @@ async fn all_gone_at_once(
         // Every CDR that was readable before is unchanged.
         let after = stage.cdrs().await.unwrap();
         for cdr in &before {
-            let same = after.iter().find(|it| it.id == cdr.id).unwrap_or_else(|| {
+            let same = after.iter().find(|other| other.id == cdr.id).unwrap_or_else(|| {
                 panic!("CDR {} of call {} is lost", cdr.id, cdr.call);
             });
             assert_eq!((&same.call, &same.ended_at), (&cdr.call, &cdr.ended_at));

@@ -16,7 +16,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 
 async fn banned(admin: &Admin) -> Vec<String> {
     let Ok(list) = admin.fetch(api::list_bans()).await else { return Vec::new() };
-    list.items.into_iter().map(|ban| ban.cidr).collect()
+    list.items.into_iter().map(|ban| ban.cidr.to_string()).collect()
 }
 
 async fn wait_banned(admin: &Admin, blocks: &[&str]) {
@@ -33,7 +33,7 @@ async fn wait_top(admin: &Admin, source: &str) {
     let started = Instant::now();
     loop {
         let top = admin.fetch(api::top("sources", &Default::default())).await.unwrap();
-        if top.items.first().is_some_and(|it| it.key == source) && top.nodes > 1 {
+        if top.items.first().is_some_and(|row| row.key == source) && top.nodes > 1 {
             return;
         }
         assert!(
@@ -128,7 +128,8 @@ async fn an_overloaded_node_rejects_new_calls_first() {
     fs::write(&slow, "40").unwrap();
     let script = CalleeScript::answer_after_ms(20);
     let numbers = stage.numbers(650, script).await.unwrap();
-    let plan = |it: &String| CallerPlan::hold(it, stage.cluster.sip(1)).hang_up_after_ms(200);
+    let plan =
+        |number: &String| CallerPlan::hold(number, stage.cluster.sip(1)).hang_up_after_ms(200);
     // The CPS limit starts near the highest rate seen, which on a busy host is above the steady
     // load, and a light load passes anyway. Only a large burst is sure to exceed both.
     let mut burst = Some(numbers[..200].iter().map(plan).collect());

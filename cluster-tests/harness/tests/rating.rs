@@ -37,7 +37,7 @@ async fn a_call_keeps_its_rates_when_the_decks_change() {
     };
     until("an interim record", async || !interim().await.is_empty()).await;
     let record = interim().await.remove(0);
-    assert_eq!((&*record.record_type, record.price.as_deref()), ("interim", Some("0.1200")));
+    assert_eq!((record.record_type.as_str(), record.price), ("interim", "0.12".parse().ok()));
     assert!(admin.cdrs().await.unwrap().is_empty());
 
     stage.hang_up(&numbers).await.unwrap();

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, UNIX_EPOCH};
 
+use holdline_api::MemberKind;
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, Joiner, RPC_PORT};
 use holdline_model::{
     CallId, Cdr, CdrId, Disposition, EndReason, GroupId, HangupBy, Millis, Relocation, SlotId,
@@ -224,12 +225,12 @@ async fn joins_beside_a_dead_voter(cluster: &mut Cluster) {
     let leader = cluster.leader().await.unwrap();
     let admin = cluster.admin(leader);
     until("one voter is reported as dead", async || {
-        admin.members().await.is_ok_and(|it| it.votes.alive == 2)
+        admin.members().await.is_ok_and(|members| members.votes.alive == 2)
     })
     .await;
     cluster.join(4, &Joiner::by(cluster.site().node(leader, RPC_PORT))).unwrap();
     until("node 4 is a voter", async || {
-        admin.members().await.is_ok_and(|it| it.state(4) == "voter")
+        admin.members().await.is_ok_and(|members| members.state(4) == Some(MemberKind::Voter))
     })
     .await;
     let warnings = admin.members().await.unwrap().warnings;

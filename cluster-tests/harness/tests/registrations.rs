@@ -63,7 +63,13 @@ async fn wait_users(cluster: &Cluster, users: usize) {
 
 async fn wait_bindings(cluster: &Cluster, bindings: usize) {
     let count = async |admin: Admin| {
-        admin.registrations().await.unwrap().iter().map(|it| it.bindings.len()).sum::<usize>()
+        admin
+            .registrations()
+            .await
+            .unwrap()
+            .iter()
+            .map(|registration| registration.bindings.len())
+            .sum::<usize>()
     };
     wait_count(cluster, bindings, "bindings", count).await;
 }
@@ -283,12 +289,12 @@ async fn an_erased_number_is_gone_from_every_node_including_one_that_was_down() 
     let found = |cluster: &Cluster, number: &str| {
         let export = stdout(&holdline(cluster, &["privacy", "export", number]));
         let export: serde_json::Value = export.parse().unwrap();
-        ["cdrs", "traces", "registrations"].map(|it| export[it].as_array().unwrap().len())
+        ["cdrs", "traces", "registrations"].map(|key| export[key].as_array().unwrap().len())
     };
     assert_eq!(found(cluster, &users[0]), [1, 1, 1]);
 
     let cdrs = cluster.admin(1).cdrs().await.unwrap();
-    let owner = cdrs.iter().find(|it| it.to.contains(&users[0])).unwrap().owners[0].node;
+    let owner = cdrs.iter().find(|cdr| cdr.to.contains(&users[0])).unwrap().owners[0].node;
     cluster.kill(owner).unwrap();
     let unconfirmed = cluster.unconfirmed(&["privacy", "erase", &users[0]]).output().unwrap();
     assert!(!unconfirmed.status.success());

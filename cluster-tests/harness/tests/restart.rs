@@ -37,9 +37,9 @@ async fn calls_deadlines_and_cdrs_survive_a_full_restart() {
     kill_all(&mut stage.cluster);
     stage.cluster.start_all().await.unwrap();
 
-    let after: Vec<String> =
+    let after: Vec<_> =
         stage.cdrs_of(&finished).await.unwrap().into_iter().map(|cdr| cdr.id).collect();
-    let before: Vec<String> = billed.into_iter().map(|cdr| cdr.id).collect();
+    let before: Vec<_> = billed.into_iter().map(|cdr| cdr.id).collect();
     assert_eq!(after, before, "CDRs of calls that ended before the restart");
     let calls = stage.cluster.admin(2).calls().await.unwrap();
     assert_eq!(calls.len(), 50, "active calls");
@@ -71,7 +71,7 @@ async fn check_deadlines(stage: &Stage, numbers: &[String]) {
         let late = MAX_CALL + Duration::from_secs(2);
         assert!(lasted >= early && lasted <= late, "{number} lasted {lasted:?}");
         let cdr = cdrs.iter().find(|cdr| cdr.number() == number).unwrap();
-        assert_eq!(cdr.hangup_by, "timer");
+        assert_eq!(cdr.hangup_by.as_str(), "timer");
     }
 }
 

@@ -46,7 +46,14 @@ async fn wait_purged(stage: &Stage, count: u64, within: Duration) {
 async fn wait_alarm(stage: &Stage, kind: &str) {
     let admin = stage.cluster.any_admin().unwrap();
     let deadline = Instant::now() + 2 * KEEP;
-    while !admin.fetch(api::list_alarms()).await.unwrap().items.iter().any(|it| it.kind == kind) {
+    while !admin
+        .fetch(api::list_alarms())
+        .await
+        .unwrap()
+        .items
+        .iter()
+        .any(|alarm| alarm.kind == kind)
+    {
         assert!(Instant::now() < deadline, "{kind} was not raised");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
@@ -73,7 +80,7 @@ async fn shorter_retention_waits_for_a_day_that_wrong_clocks_cannot_shorten() {
     clocks.iter().for_each(|clocks| clocks.set_ahead(2 * 86_400_000).unwrap());
     tokio::time::sleep_until(ended + KEEP + LOOKS_WITHIN).await;
     let shown = retention(&stage).await;
-    assert_eq!((shown.purged, shown.pending.map(|it| it.retention_s)), (0, Some(60)));
+    assert_eq!((shown.purged, shown.pending.map(|change| change.retention_s)), (0, Some(60)));
     wait_alarm(&stage, "retention_pending").await;
     assert!(cli(&stage.cluster, "cdr retention show").contains("will purge the CDRs"));
 
@@ -139,7 +146,10 @@ async fn expired_cdrs_are_purged_identically_on_every_node() {
         assert!(young.iter().all(|number| left.iter().any(|cdr| cdr.number() == number)));
     }
     let floors = [purged(1).await, purged(2).await, purged(3).await];
-    assert!(floors.iter().all(|it| it.purged_before == floors[0].purged_before), "{floors:?}");
+    assert!(
+        floors.iter().all(|floor| floor.purged_before == floors[0].purged_before),
+        "{floors:?}"
+    );
     assert!(Instant::now() > ended + KEEP, "CDRs were purged before the retention had passed");
     stage.cluster.pass().unwrap();
 }

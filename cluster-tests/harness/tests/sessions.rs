@@ -46,7 +46,7 @@ async fn change_calls(leads: bool) {
     let expected = usize::try_from(calls).unwrap();
     let cdrs = cluster.wait_cdrs(expected, Duration::from_secs(5)).await.unwrap();
     assert_eq!(cdrs.len(), expected);
-    assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED" && cdr.hangup_by == "caller"));
+    assert!(cdrs.iter().all(|cdr| cdr.disposition.as_str() == "ANSWERED" && cdr.hangup_by.as_str() == "caller"));
     let taken_over = cdrs.iter().filter(|cdr| cdr.takeovers > 0).count();
     assert!(taken_over >= 20, "the kill hit {taken_over} calls");
     cluster.pass().unwrap();

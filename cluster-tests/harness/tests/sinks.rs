@@ -53,16 +53,16 @@ async fn wait_sink(stage: &Stage, name: &str, holds: impl Fn(&SinkView) -> bool)
 }
 
 async fn caught_up(stage: &Stage, name: &str) {
-    wait_sink(stage, name, |it| it.state == SinkState::Ok && it.pending == Some(0)).await;
+    wait_sink(stage, name, |sink| sink.state == SinkState::Ok && sink.pending == Some(0)).await;
 }
 
 async fn failure(stage: &Stage, name: &str, part: &str) -> String {
-    let has_part = |it: &SinkView| it.error.as_ref().is_some_and(|error| error.contains(part));
+    let has_part = |sink: &SinkView| sink.error.as_ref().is_some_and(|error| error.contains(part));
     wait_sink(stage, name, has_part).await.error.unwrap()
 }
 
 fn ids(cdrs: &[CdrView]) -> Vec<String> {
-    Vec::from_iter(BTreeSet::from_iter(cdrs.iter().map(|cdr| cdr.id.clone())))
+    Vec::from_iter(BTreeSet::from_iter(cdrs.iter().map(|cdr| cdr.id.to_string())))
 }
 
 fn stored(database: &PostgresServer, table: &str) -> Vec<String> {
@@ -89,7 +89,7 @@ async fn postgres_gets_each_cdr_once_through_an_outage_a_rejected_row_and_its_ow
     assert_eq!(database.query(sum).unwrap(), ["t|numeric|t|1"]);
 
     database.crash();
-    let early = all[0].id.clone();
+    let early = all[0].id;
     all.extend(calls(&mut stage, 6, 2).await);
     let is_raised = |list: &str| ["sink_failing", "sink_lagging"].map(|kind| list.contains(kind));
     until("the alarms", async || is_raised(&cli(&stage.cluster, "alarm list")) == [true; 2]).await;
@@ -222,7 +222,7 @@ async fn kafka_gets_every_cdr_under_its_id_across_a_change_of_leader() {
     let kafka = Program::start("python3", "python3", &mut command, &log).unwrap();
     let printed = |word: &str| -> Vec<String> {
         let all = kafka.all_printed();
-        let lines = all.split_inclusive('\n').filter_map(|it| it.strip_suffix('\n'));
+        let lines = all.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n'));
         lines.filter_map(|line| line.strip_prefix(word)).map(str::to_owned).collect()
     };
     until("the mock cluster", async || !printed("brokers ").is_empty()).await;

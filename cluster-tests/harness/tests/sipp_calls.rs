@@ -154,7 +154,7 @@ async fn the_owner_is_killed_mid_call() {
         let expected = usize::try_from(MANY).unwrap();
         let cdrs = cluster.wait_cdrs(expected, Duration::from_secs(5)).await.unwrap();
         assert_eq!(cdrs.len(), expected);
-        assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"));
+        assert!(cdrs.iter().all(|cdr| cdr.disposition.as_str() == "ANSWERED"));
         let taken_over = cdrs.iter().filter(|cdr| cdr.takeovers > 0).count();
         assert!(taken_over >= 30, "the kill hit {taken_over} calls");
         cluster.pass().unwrap();

@@ -97,7 +97,7 @@ fn assert_stats((name, stats): &(String, CallStatsView), counted: [u64; 3]) {
 /// Waits until the node has counted all calls, and returns its statistics.
 pub(super) async fn complete(admin: &Admin, by: Option<&str>) -> StatsView {
     let query = StatsParams { by: by.map(str::to_owned), ..Default::default() };
-    once(admin, api::show_stats(&query), |it| it.incomplete.is_none()).await
+    once(admin, api::show_stats(&query), |view| view.incomplete.is_none()).await
 }
 
 /// Returns the total followed by the rows, without the values that depend on the current time.
@@ -113,7 +113,7 @@ async fn statistics_match_sipp_on_every_node_across_a_kill_and_outlive_the_cdrs(
     let admin = cluster.admin(victim % 3 + 1);
     let [callees, callers] = start_sipp(&cluster, victim);
     // Active calls count before they have a CDR.
-    let has_active = |it: &StatsView| it.total.stats.answered >= it.total.stats.sdc + 15;
+    let has_active = |view: &StatsView| view.total.stats.answered >= view.total.stats.sdc + 15;
     once(&admin, api::show_stats(&Default::default()), has_active).await;
     cluster.kill(victim).unwrap();
     let mut placed = [0; 3];
@@ -124,7 +124,7 @@ async fn statistics_match_sipp_on_every_node_across_a_kill_and_outlive_the_cdrs(
         slowest = slowest.max(*report.response_times["invite"].last().unwrap());
         *count = report.successful;
     }
-    assert_eq!(placed, CALLS.map(|it| u64::from(it.2)));
+    assert_eq!(placed, CALLS.map(|calls| u64::from(calls.2)));
     cluster.restart(victim).unwrap();
     for (count, callee) in taken.iter_mut().zip(callees) {
         *count = callee.end().await.unwrap().successful;
@@ -134,9 +134,13 @@ async fn statistics_match_sipp_on_every_node_across_a_kill_and_outlive_the_cdrs(
     assert_stats(&by_trunk[0], placed);
     let by_destination = rows(&admin, "destination").await;
     for kind in 0..3 {
-        let only = |all: [u64; 3]| std::array::from_fn(|it| if it == kind { all[it] } else { 0 });
-        assert_stats(by_trunk.iter().find(|it| it.0 == TRUNKS[kind].0).unwrap(), only(taken));
-        assert_stats(by_destination.iter().find(|it| it.0 == CALLS[kind].0).unwrap(), only(placed));
+        let only =
+            |all: [u64; 3]| std::array::from_fn(|index| if index == kind { all[index] } else { 0 });
+        assert_stats(by_trunk.iter().find(|row| row.0 == TRUNKS[kind].0).unwrap(), only(taken));
+        assert_stats(
+            by_destination.iter().find(|row| row.0 == CALLS[kind].0).unwrap(),
+            only(placed),
+        );
     }
     let cdrs = admin.cdrs().await.unwrap();
     let total = &by_trunk[0].1;

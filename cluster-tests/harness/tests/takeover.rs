@@ -67,7 +67,8 @@ async fn an_exit_monitor_that_dies_is_replaced_by_one_that_reports_a_crash() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let node = &*cluster.node(3).unwrap();
     let is_monitor = |pid: &u32| {
-        fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|it| it.trim() == "holdline-exit")
+        fs::read_to_string(format!("/proc/{pid}/comm"))
+            .is_ok_and(|name| name.trim() == "holdline-exit")
     };
     let monitor = || node.children().into_iter().find(is_monitor);
     until("the first monitor runs", async || monitor().is_some()).await;
@@ -116,14 +117,14 @@ async fn calls_leave_the_fixed_address_of_a_crashed_node_within_two_seconds() {
         // The ACKs are committed lazily. Without them, the successor would retransmit each 200.
         let admin = stage.cluster.admin(node);
         until("the calls are confirmed", async || {
-            admin.calls().await.unwrap().iter().all(|call| call.state == "confirmed")
+            admin.calls().await.unwrap().iter().all(|call| call.state.as_str() == "confirmed")
         })
         .await;
         let died = stage.cluster.kill(node).unwrap();
         let has_moved = |entry: &Entry| {
-            let mut received = entry.events.iter().filter(|it| it.way == Way::Received);
-            received.any(|it| it.at > died && it.kind == Kind::Request(UaMethod::Invite))
-                && received.any(|it| it.kind == Kind::Request(UaMethod::Ack))
+            let mut received = entry.events.iter().filter(|event| event.way == Way::Received);
+            received.any(|event| event.at > died && event.kind == Kind::Request(UaMethod::Invite))
+                && received.any(|event| event.kind == Kind::Request(UaMethod::Ack))
         };
         for agent in [&stage.caller, &stage.callee] {
             Stage::all(agent, &numbers, LIMIT, "all legs have moved", has_moved).await.unwrap();

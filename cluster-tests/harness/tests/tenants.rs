@@ -57,7 +57,7 @@ async fn a_suspension_ends_the_calls_although_the_node_that_took_it_dies() {
     stage.cluster.kill(1).unwrap();
     stage.wait_over(&calls).await.unwrap();
     let cdrs = stage.cdrs_of(&calls).await.unwrap();
-    assert!(cdrs.iter().all(|it| it.end_reason == EndReason::Suspended), "{cdrs:?}");
+    assert!(cdrs.iter().all(|cdr| cdr.end_reason == EndReason::Suspended), "{cdrs:?}");
     cli(&stage.cluster, "config rollback");
     for node in [2, 3] {
         assert_eq!(call(&mut stage, node, None).await, 403);
@@ -111,7 +111,7 @@ async fn guesses_from_many_addresses_share_one_limit_that_survives_a_takeover() 
     cluster.kill(owner).unwrap();
     let other = cluster.sip(owner % 3 + 1);
     until("the phone is served again", async || {
-        registered.register(other, 900).await.is_ok_and(|it| it.status == 200)
+        registered.register(other, 900).await.is_ok_and(|response| response.status == 200)
     })
     .await;
     let mut lucky = phone(&cluster, 121, PASSWORD).await;

@@ -51,7 +51,7 @@ fn assert_complete(stage: &Stage, number: &str, is_kept: impl Fn(Instant) -> boo
     let ladder = ladder(&stage.cluster, number);
     let mut rows = ladder["rows"].as_array().unwrap().clone();
     for (role, events) in received {
-        for event in events.iter().filter(|it| it.way == Way::Received && is_kept(it.at)) {
+        for event in events.iter().filter(|event| event.way == Way::Received && is_kept(event.at)) {
             let (status, method) = match event.kind {
                 Kind::Request(method) => (None, method),
                 Kind::Response(status, method) => (Some(u64::from(status)), method),
@@ -98,8 +98,8 @@ async fn kill_in(phases: &[StagePhase]) {
         until("its slots have moved", async || {
             let slots = stage.cluster.any_admin().unwrap().slots().await.unwrap();
             let found = trace(&stage.cluster, &[]);
-            slots.iter().all(|it| it.owner != node)
-                && batch.numbers.iter().all(|it| found.contains(it))
+            slots.iter().all(|slot| slot.owner != node)
+                && batch.numbers.iter().all(|number| found.contains(number))
         })
         .await;
         for number in &batch.numbers {
@@ -275,7 +275,7 @@ async fn log_spans_follow_a_call_and_an_api_request_in_both_formats() {
 /// Returns the span of the first log line, in either format, whose span and event have these words.
 /// A field is the word `key=value`.
 fn find_line(log: &str, span: &[&str], event: &[&str]) -> Option<Vec<String>> {
-    let words = |text: &str| text.split(' ').map(|it| it.replace('"', "")).collect::<Vec<_>>();
+    let words = |text: &str| text.split(' ').map(|word| word.replace('"', "")).collect::<Vec<_>>();
     let fields = |object: &Value| {
         let fields = object.as_object()?.iter().map(|(key, value)| format!("{key}={value}"));
         Some(words(&fields.collect::<Vec<_>>().join(" ").replace("message=", "")))
@@ -287,8 +287,10 @@ fn find_line(log: &str, span: &[&str], event: &[&str]) -> Option<Vec<String>> {
             Some((words(span), words(event)))
         }
     };
-    let has = |words: &[String], all: &[&str]| all.iter().all(|it| words.iter().any(|w| w == it));
-    let found = log.lines().filter_map(parse).find(|it| has(&it.0, span) && has(&it.1, event));
+    let has =
+        |words: &[String], all: &[&str]| all.iter().all(|wanted| words.iter().any(|w| w == wanted));
+    let found =
+        log.lines().filter_map(parse).find(|line| has(&line.0, span) && has(&line.1, event));
     found.map(|(span, _)| span)
 }
 
@@ -369,7 +371,8 @@ fn collector(name: &str, address: SocketAddr, transport: &str) -> String {
 /// Receives packets up to the first BYE.
 async fn datagrams(socket: &UdpSocket) -> Vec<Vec<u8>> {
     let mut packets: Vec<Vec<u8>> = Vec::new();
-    while packets.last().is_none_or(|it| !String::from_utf8_lossy(it).contains("BYE sip:")) {
+    while packets.last().is_none_or(|packet| !String::from_utf8_lossy(packet).contains("BYE sip:"))
+    {
         let mut packet = Vec::with_capacity(65_536);
         timeout(LIMIT, socket.recv_buf(&mut packet)).await.unwrap().unwrap();
         packets.push(packet);
@@ -447,7 +450,9 @@ fn dissected(file: &std::path::Path, fields: &str) -> Vec<String> {
         .arg("-r")
         .arg(file)
         .args("-o ip.check_checksum:true -o udp.check_checksum:true".split(' '));
-    tshark.args(["-Y", "sip", "-T", "fields"]).args(fields.split(' ').flat_map(|it| ["-e", it]));
+    tshark
+        .args(["-Y", "sip", "-T", "fields"])
+        .args(fields.split(' ').flat_map(|field| ["-e", field]));
     run_ok(&mut tshark).lines().map(str::to_owned).collect()
 }
 
@@ -479,7 +484,7 @@ async fn tshark_and_sngrep_read_the_pcapng_and_sngrep_collects_the_same_by_hep()
     assert!(ours[0].starts_with(&stage.cluster.site().caller().ip().to_string()));
     let checks =
         dissected(&file("ours.pcapng"), "ip.checksum.status udp.checksum.status _ws.malformed");
-    assert!(checks.iter().all(|it| it == "1\t1\t"), "{checks:?}");
+    assert!(checks.iter().all(|line| line == "1\t1\t"), "{checks:?}");
     assert_contains(
         &dissected(&file("ours.pcapng"), "frame.comment").concat(),
         &["Admit committed", "hung up"],

@@ -26,9 +26,9 @@ async fn attended_and_blind_transfers_work_across_a_takeover() {
     let carol = Phone::new("carol", site.sipp_callee()).await;
     // Alice calls Bob through one node, and consults Carol through another.
     let (to_bob, at_bob, _) =
-        call((&alice, &bob), (&format!("sip:1001@{first}"), first), "1", "").await;
+        call(&alice, &bob, &format!("sip:1001@{first}"), first, "1", "").await;
     let (to_carol, at_carol, _) =
-        call((&alice, &carol), (&format!("sip:9002@{second}"), second), "2", "").await;
+        call(&alice, &carol, &format!("sip:9002@{second}"), second, "2", "").await;
     let escaped = escaped(&to_carol);
     let refer_to = format!("Refer-To: <sip:9002@{first}?Replaces={escaped}>\r\n");
     alice.send_in_dialog(&to_bob, "REFER", 2, &refer_to).await;
@@ -51,7 +51,7 @@ async fn attended_and_blind_transfers_work_across_a_takeover() {
     let (uri, name) = referred.split_once("?Replaces=").unwrap();
     let name = name.replace("%40", "@").replace("%3B", ";").replace("%3D", "=");
     let more = format!("Replaces: {name}\r\nRequire: replaces\r\n");
-    let (bobs, _, invite) = call((&bob, &carol), (uri, first), "3", &more).await;
+    let (bobs, _, invite) = call(&bob, &carol, uri, first, "3", &more).await;
     let replaced = field(&invite, "Replaces");
     assert_eq!(
         replaced,
@@ -95,6 +95,6 @@ async fn attended_and_blind_transfers_work_across_a_takeover() {
     carol.respond(&bye, peer, "200 OK", "").await;
     let cdrs = cluster.wait_cdrs(3, Duration::from_secs(5)).await.unwrap();
     assert_eq!(cdrs.len(), 3);
-    assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"), "{cdrs:?}");
+    assert!(cdrs.iter().all(|cdr| cdr.disposition.as_str() == "ANSWERED"), "{cdrs:?}");
     cluster.pass().unwrap();
 }

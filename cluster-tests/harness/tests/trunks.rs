@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::TrunkView;
+use holdline_api::{TrunkRegistrationState, TrunkState, TrunkView};
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
 use holdline_cluster_tests::stage::Stage;
@@ -55,9 +55,9 @@ async fn one_node_pings_for_the_cluster_and_a_disabled_trunk_stays_disabled() {
     let mut cluster = Cluster::prepare_at(site, &options).unwrap();
     cluster.start_all().await.unwrap();
     let all = [1, 2, 3];
-    wait(&cluster, &all, "silent", "down", |is| is.state == "down").await;
+    wait(&cluster, &all, "silent", "down", |is| is.state == TrunkState::Down).await;
     wait(&cluster, &all, "mirror", "measured", |is| is.latency_ms.is_some()).await;
-    wait(&cluster, &all, "mirror", "up", |is| is.state == "up").await;
+    wait(&cluster, &all, "mirror", "up", |is| is.state == TrunkState::Up).await;
     let prober = trunk(&cluster, 1, "silent").await.prober.unwrap();
     wait(&cluster, &all, "silent", "pinged by one node", |is| is.prober == Some(prober)).await;
     for id in all {
@@ -73,7 +73,7 @@ async fn one_node_pings_for_the_cluster_and_a_disabled_trunk_stays_disabled() {
     cluster.kill(prober).unwrap();
     let others: Vec<u64> = all.into_iter().filter(|id| *id != prober).collect();
     wait(&cluster, &others, "silent", "pinged by another node", |is| {
-        is.prober.is_some_and(|it| it != prober) && is.state == "down"
+        is.prober.is_some_and(|node| node != prober) && is.state == TrunkState::Down
     })
     .await;
     cluster.restart(prober).unwrap();
@@ -81,14 +81,14 @@ async fn one_node_pings_for_the_cluster_and_a_disabled_trunk_stays_disabled() {
     // Disabling a trunk applies to all nodes and survives a restart.
     let disabled = cluster.admin(1).request("POST", "/v1/trunks/mirror/disable").await.unwrap();
     assert_eq!(disabled.status, 202);
-    wait(&cluster, &all, "mirror", "disabled", |is| is.state == "disabled").await;
+    wait(&cluster, &all, "mirror", "disabled", |is| is.state == TrunkState::Disabled).await;
     cluster.kill(3).unwrap();
     cluster.restart(3).unwrap();
     cluster.wait_healthy(LIMIT).await.unwrap();
     wait(&cluster, &[3], "mirror", "disabled", |is| is.disabled_since.is_some()).await;
     let enabled = cluster.admin(2).request("DELETE", "/v1/trunks/mirror/disable").await.unwrap();
     assert_eq!(enabled.status, 202);
-    wait(&cluster, &all, "mirror", "up", |is| is.state == "up").await;
+    wait(&cluster, &all, "mirror", "up", |is| is.state == TrunkState::Up).await;
     cluster.pass().unwrap();
 }
 
@@ -123,14 +123,15 @@ async fn circuit_breaker_opens_and_later_calls_skip_the_dead_trunk() {
     assert_eq!((report.failed, report.successful), (0, u64::from(CALLS)), "{}", report.errors);
     let report = callee.end().await.unwrap();
     assert_eq!((report.failed, report.unfinished), (0, 0), "{}", report.errors);
-    wait(&cluster, &[1], "silent", "down", |is| is.state == "down").await;
-    wait(&cluster, &[2, 3], "silent", "down on the other nodes", |is| is.state == "down").await;
+    wait(&cluster, &[1], "silent", "down", |is| is.state == TrunkState::Down).await;
+    wait(&cluster, &[2, 3], "silent", "down on the other nodes", |is| is.state == TrunkState::Down)
+        .await;
     let metrics = cluster.admin(1).metrics().await.unwrap();
     let failures = metrics.sum("holdline_trunk_failures_total", &["trunk=\"silent\""]);
     // Calls that were already in progress at the second failure fail over too.
     assert!((2.0..15.0).contains(&failures), "{failures} calls tried the dead trunk");
     let cdrs = cluster.wait_cdrs(usize::try_from(CALLS).unwrap(), LIMIT).await.unwrap();
-    assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"));
+    assert!(cdrs.iter().all(|cdr| cdr.disposition.as_str() == "ANSWERED"));
     cluster.pass().unwrap();
 }
 
@@ -160,20 +161,27 @@ async fn a_registration_with_a_carrier_moves_to_a_surviving_address() {
     });
     let mut cluster = Cluster::prepare_at(site, &options).unwrap();
     cluster.start_all().await.unwrap();
-    let at =
-        |is: &TrunkView| is.registrations.iter().find(|it| it.state == "registered")?.local.clone();
+    let at = |is: &TrunkView| {
+        is.registrations
+            .iter()
+            .find(|registration| registration.state == TrunkRegistrationState::Registered)?
+            .local
+    };
     wait(&cluster, &[1, 2, 3], "itsp", "registered", |is| at(is).is_some()).await;
     let first = at(&trunk(&cluster, 1, "itsp").await).unwrap();
-    let (lost, others): (Vec<u64>, Vec<u64>) =
-        (1..=3).partition(|id| cluster.sip(*id).to_string() == first);
+    let (lost, others): (Vec<u64>, Vec<u64>) = (1..=3).partition(|id| cluster.sip(*id) == first);
     cluster.kill(lost[0]).unwrap();
-    wait(&cluster, &others, "itsp", "moved", |is| at(is).is_some_and(|it| it != first)).await;
+    wait(&cluster, &others, "itsp", "moved", |is| at(is).is_some_and(|address| address != first))
+        .await;
     let requests = requests.borrow().clone();
-    let line = |index: usize, text: &str| requests[index].lines().find(|it| it.contains(text));
+    let line = |index: usize, text: &str| requests[index].lines().find(|line| line.contains(text));
     let last = requests.len() - 1;
     assert_eq!(line(0, "Call-ID"), line(last, "Call-ID"));
     assert_ne!(line(0, "CSeq"), line(last, "CSeq"));
-    assert!(line(last, ">;expires=0").is_some_and(|it| it.contains(&first)), "{requests:?}");
+    assert!(
+        line(last, ">;expires=0").is_some_and(|contact| contact.contains(&first.to_string())),
+        "{requests:?}"
+    );
     cluster.pass().unwrap();
 }
 
@@ -197,22 +205,22 @@ async fn a_backup_trunk_gets_calls_again_after_both_trunks_responded_with_503() 
         stage.place(vec![plan]).await.unwrap();
         let cdrs = stage.cdrs_of(std::slice::from_ref(&number)).await.unwrap();
         let cdr = cdrs.into_iter().find(|cdr| cdr.number() == number)?;
-        cdr.trunk_out.filter(|_| cdr.disposition == "ANSWERED")
+        cdr.trunk_out.filter(|_| cdr.disposition.as_str() == "ANSWERED")
     };
     let fails = || CalleeScript::reject(503);
     let answers = || CalleeScript::answer_after_ms(10);
     crate::until("both circuit breakers open", async || {
         assert_eq!(call(fails(), fails()).await, None);
-        trunk(cluster, 1, "callee").await.state != "up"
-            && trunk(cluster, 1, "backup").await.state != "up"
+        trunk(cluster, 1, "callee").await.state != TrunkState::Up
+            && trunk(cluster, 1, "backup").await.state != TrunkState::Up
     })
     .await;
     for name in ["callee", "backup"] {
-        wait(cluster, &[1], name, "recovering", |is| is.state == "recovering").await;
+        wait(cluster, &[1], name, "recovering", |is| is.state == TrunkState::Recovering).await;
     }
     assert_eq!(call(answers(), answers()).await.as_deref(), Some("callee"));
-    wait(cluster, &[1], "callee", "up", |is| is.state == "up").await;
+    wait(cluster, &[1], "callee", "up", |is| is.state == TrunkState::Up).await;
     assert_eq!(call(fails(), answers()).await.as_deref(), Some("backup"));
-    wait(cluster, &[1], "backup", "up", |is| is.state == "up").await;
+    wait(cluster, &[1], "backup", "up", |is| is.state == TrunkState::Up).await;
     stage.cluster.pass().unwrap();
 }

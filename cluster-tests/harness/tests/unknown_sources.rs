@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_api as api;
+use holdline_api::TrunkState;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::limited::set_limits;
 use holdline_model::EndReason;
@@ -74,7 +75,7 @@ async fn unknown_source_cannot_affect_another_call() {
     // Bob's IP address: an attacker who can spoof it but has not seen the request.
     let spoof = Phone::new("spoof", SocketAddr::new(site.callee().ip(), 5999)).await;
     // One established call and one ringing call.
-    let (up, at_bob, _) = call((&alice, &bob), (&format!("sip:1001@{at}"), at), "100", "").await;
+    let (up, at_bob, _) = call(&alice, &bob, &format!("sip:1001@{at}"), at, "100", "").await;
     assert!(
         split_identifier(ManualDialog::tag(&up.to)).1.starts_with('-'),
         "unsigned tag: {}",
@@ -136,7 +137,7 @@ async fn unknown_source_cannot_affect_another_call() {
         alice.receive("SIP/2.0 200").await;
     }
     let trunk = cluster.admin(1).fetch(api::get_trunk("callee")).await.unwrap();
-    assert_eq!(trunk.trunk.state, "up", "{trunk:?}");
+    assert_eq!(trunk.trunk.state, TrunkState::Up, "{trunk:?}");
     cluster.pass().unwrap();
 }
 
@@ -150,7 +151,7 @@ async fn another_tenant_cannot_replace_a_dialog() {
     let alice = Phone::new("alice", site.caller()).await;
     let bob = Phone::new("bob", site.callee()).await;
     let mallory = Phone::new("mallory", site.sipp_caller()).await;
-    let (up, at_bob, _) = call((&alice, &bob), (&format!("sip:1001@{at}"), at), "1", "").await;
+    let (up, at_bob, _) = call(&alice, &bob, &format!("sip:1001@{at}"), at, "1", "").await;
     for end in [&up, &at_bob] {
         let to = ManualDialog::tag(&end.to);
         let from = ManualDialog::tag(&end.from);
@@ -193,7 +194,7 @@ async fn forged_ping_responses_are_ignored() {
         let (options, node) = probed.receive("OPTIONS ").await;
         thief.respond(&options, node, "200 OK", "").await;
         let trunk = cluster.admin(1).fetch(api::get_trunk("probed")).await.unwrap();
-        if trunk.trunk.state == "down" {
+        if trunk.trunk.state == TrunkState::Down {
             break;
         }
         assert!(Instant::now() < until, "the trunk is still considered up: {trunk:?}");
@@ -245,7 +246,7 @@ async fn redirected_call_is_subject_to_the_callers_limits() {
         "{bills:#?}"
     );
     assert!(
-        bills[1].to.contains("1900") && bills[1].disposition.contains("ANSWERED"),
+        bills[1].to.contains("1900") && bills[1].disposition.as_str() == "ANSWERED",
         "{bills:#?}"
     );
     // Block the number with a concurrent call limit of zero.

@@ -52,7 +52,7 @@ struct Client {
 
 impl Client {
     async fn connect(to: SocketAddr, user: &str, domain: &str) -> Self {
-        Self::connect_as(to, user, domain, (user, &format!("{user}.invalid"))).await
+        Self::connect_as(to, user, domain, user, &format!("{user}.invalid")).await
     }
 
     /// Connects with the given instance ID and host name.
@@ -60,7 +60,8 @@ impl Client {
         to: SocketAddr,
         user: &str,
         domain: &str,
-        (device, name): (&str, &str),
+        device: &str,
+        name: &str,
     ) -> Self {
         let end = Instant::now() + LIMIT;
         let stream = loop {
@@ -299,7 +300,9 @@ async fn client_registers_calls_and_reconnects_when_its_node_dies() {
     client.call("1777002").await;
     for number in ["1777001", "1777002"] {
         let cdrs = stage.cdrs_of(&[number.to_owned()]).await.unwrap();
-        assert!(cdrs.iter().any(|cdr| cdr.number() == number && cdr.disposition == "ANSWERED"));
+        assert!(
+            cdrs.iter().any(|cdr| cdr.number() == number && cdr.disposition.as_str() == "ANSWERED")
+        );
     }
     stage.cluster.restart(1).unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
@@ -336,7 +339,7 @@ async fn call_uses_the_flow_that_is_left_and_fails_at_once_if_there_is_none() {
     // This waits for 5 s, and the INVITE would time out after 32 s.
     let cdrs = stage.cdrs_of(&["8002".to_owned()]).await.unwrap();
     let failed = cdrs.iter().find(|cdr| cdr.number() == "8002").expect("the call still rings");
-    assert_ne!(failed.disposition, "ANSWERED");
+    assert_ne!(failed.disposition.as_str(), "ANSWERED");
     stage.cluster.pass().unwrap();
 }
 
@@ -405,21 +408,21 @@ async fn reconnected_device_is_found_by_its_instance_id() {
     add_user(&stage, &format!("{user}@{domain}"));
     let at = SocketAddr::new(stage.cluster.sip(1).ip(), WS_PORT);
     let back = SocketAddr::new(stage.cluster.sip(2).ip(), WS_PORT);
-    let mut desk = Client::connect_as(at, user, &domain, ("desk", "desk.invalid")).await;
+    let mut desk = Client::connect_as(at, user, &domain, "desk", "desk.invalid").await;
     desk.register().await;
     let plan = CallerPlan::hold(user, stage.cluster.sip(1));
     stage.caller.order(vec![Order::Place(plan)]).await.unwrap();
     desk.pick_up().await;
     drop(desk);
-    let mut hall = Client::connect_as(back, user, &domain, ("hall", "hall.invalid")).await;
+    let mut hall = Client::connect_as(back, user, &domain, "hall", "hall.invalid").await;
     hall.register().await;
-    let mut desk = Client::connect_as(back, user, &domain, ("desk", "desk-again.invalid")).await;
+    let mut desk = Client::connect_as(back, user, &domain, "desk", "desk-again.invalid").await;
     desk.register().await;
     let number = [user.to_owned()];
     let hang_up = async { stage.hang_up_callers(&number).await.unwrap() };
     let (received, ()) = tokio::join!(timeout(LIMIT, desk.receive_bye()), hang_up);
     received.expect("the device must receive the BYE");
     let cdrs = stage.cdrs_of(&number).await.unwrap();
-    assert_eq!(cdrs[0].hangup_by, "caller");
+    assert_eq!(cdrs[0].hangup_by.as_str(), "caller");
     stage.cluster.pass().unwrap();
 }

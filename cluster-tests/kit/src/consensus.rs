@@ -195,7 +195,9 @@ impl Consensus {
 
     /// Makes all bindings of `aor` flows of one device.
     pub fn join_flows(&mut self, aor: &Aor) {
-        for binding in self.locations.get_mut(aor).into_iter().flat_map(|it| &mut it.bindings) {
+        for binding in
+            self.locations.get_mut(aor).into_iter().flat_map(|location| &mut location.bindings)
+        {
             binding.instance = Some("<urn:uuid:1>".to_owned());
         }
         self.replicate();
@@ -265,7 +267,7 @@ impl Directory for View {
     }
 
     fn trunk_registration(&self, id: &RegistrationId) -> Option<TrunkRegistration> {
-        self.0.lock().registrations.iter().find(|it| it.id == *id).cloned()
+        self.0.lock().registrations.iter().find(|registration| registration.id == *id).cloned()
     }
 
     fn identifier_key(&self) -> Option<IdentifierKey> {

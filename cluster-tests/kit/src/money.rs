@@ -32,7 +32,7 @@ pub fn priced(routing: &Routing, tenants: &[&str]) -> Arc<Routing> {
 impl Consensus {
     /// Commits a configuration whose only limit is this credit limit.
     pub fn set_credit_limit(&mut self, tenant: &str, limit: Money) {
-        let version = self.config().unwrap().map_or(0, |it| it.version) + 1;
+        let version = self.config().unwrap().map_or(0, |config| config.version) + 1;
         let text = String::new();
         let author = String::new();
         let comment = String::new();

@@ -30,7 +30,7 @@ impl Administrator {
             let Some(started) = host.started() else { continue };
             let acknowledged = Arc::clone(&self.0);
             host.spawn(async move {
-                let Ok(newest) = started.api.config().await else { return };
+                let Ok(newest) = started.control.configuration.active().await else { return };
                 let base = newest.text.split(MARKED).next().unwrap_or_default();
                 let mut change =
                     ConfigChange::new(NewConfig::Text(format!("{base}{}", marked(mark))));
@@ -38,7 +38,7 @@ impl Administrator {
                 change.yes = true;
                 let needs_confirmation = turn.is_multiple_of(3);
                 change.confirm_within = needs_confirmation.then_some(Duration::from_millis(100));
-                match started.api.change_config(change).await {
+                match started.control.configuration.change(change).await {
                     Ok(outcome) => acknowledged.lock().push((outcome.version, mark)),
                     // Faults can fail a change in many ways, but cannot make a valid one unusable.
                     Err(error) => assert!(
@@ -61,17 +61,23 @@ impl Administrator {
         let oldest = kept.first().map_or(0, |config| config.version);
         let lost = acknowledged.iter().filter(|(version, mark)| {
             *version >= oldest
-                && !kept.iter().any(|it| it.version == *version && it.text.contains(&marked(*mark)))
+                && !kept.iter().any(|config| {
+                    config.version == *version && config.text.contains(&marked(*mark))
+                })
         });
         let mut violations: Vec<_> =
-            lost.map(|it| format!("configuration: version {} was lost", it.0)).collect();
+            lost.map(|write| format!("configuration: version {} was lost", write.0)).collect();
         let call_limit = state.limits(|table| {
-            table.settings().config.concurrent.first().map(|it| u64::from(it.calls))
+            table.settings().config.concurrent.first().map(|limit| u64::from(limit.calls))
         })?;
         let hours = state.cdr_retention().configured_ms() / 3_600_000;
-        if !kept.last().filter(|it| it.text.contains(MARKED)).map_or(call_limit.is_none(), |it| {
-            call_limit == Some(hours) && it.text.contains(&marked(hours))
-        }) {
+        if !kept
+            .last()
+            .filter(|config| config.text.contains(MARKED))
+            .map_or(call_limit.is_none(), |config| {
+                call_limit == Some(hours) && config.text.contains(&marked(hours))
+            })
+        {
             violations.push(format!("configuration: partially applied: call limit {call_limit:?}, retention {hours} hours"));
         }
         if is_quiet && acknowledged.is_empty() {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
-use holdline_control::{ConfigChange, DeckApi, DeckUpload, NodeApi};
+use holdline_control::{ConfigChange, Control, DeckUpload};
 use holdline_model::Millis;
 use holdline_model::deck::{RatesId, StoredRates};
 
@@ -21,34 +21,41 @@ pub(crate) fn apply(hosts: &[Host], now_ms: u64) {
         && let Some(started) = host.started()
     {
         // Any step may fail during a fault.
-        host.spawn(put(started.api, round % 5).map(drop));
+        host.spawn(put(started.control, round % 5).map(drop));
     }
 }
 
-async fn put(api: Arc<NodeApi>, cents: usize) -> anyhow::Result<()> {
+async fn put(control: Arc<Control>, cents: usize) -> anyhow::Result<()> {
     // Large enough for two chunks. The calls that must succeed after healing are free.
     let file = format!(
         "prefix,rate,duration,increment\n1,0.{cents}1,1,1\n2,0.{cents}1,2,2\n10,0,1,1\n\
          3000000-3006998,0.1,1,1"
     );
-    let file = file.into_bytes();
-    let (layout, before) = Default::default();
-    let rates = DeckApi(&api)
-        .import_rates(DeckUpload { file, layout, before, is_merge: false, now: Millis(0) })
-        .await??;
-    DeckApi(&api).stage_rates("callee".into(), &rates).await?;
+    let upload = DeckUpload {
+        file: file.into_bytes(),
+        layout: Default::default(),
+        before: Arc::default(),
+        is_merge: false,
+        now: Millis(0),
+    };
+    let rates = control.decks.import(upload).await??;
+    control.decks.stage("callee".into(), &rates).await?;
     let change =
         ResourceChange::Put([("rates".to_owned(), Some(rates.id.to_string().into()))].into());
     let edit = ConfigEdit { section: ConfigSection::Deck, name: "callee".to_owned(), change };
     // The first deck of a trunk needs confirmation.
-    api.change_config(ConfigChange { yes: true, ..ConfigChange::new(NewConfig::Edited(edit)) })
+    control
+        .configuration
+        .change(ConfigChange { yes: true, ..ConfigChange::new(NewConfig::Edited(edit)) })
         .await?;
     // The caller buys at the same prices, within a credit limit that rises and falls.
     let keys = [("sell_deck", "callee".to_owned()), ("credit_limit", format!("0.0{cents}"))];
     let change =
-        ResourceChange::Put(keys.map(|(key, it)| (key.to_owned(), Some(it.into()))).into());
+        ResourceChange::Put(keys.map(|(key, value)| (key.to_owned(), Some(value.into()))).into());
     let edit = ConfigEdit { section: ConfigSection::Tenant, name: "caller".to_owned(), change };
-    api.change_config(ConfigChange { yes: true, ..ConfigChange::new(NewConfig::Edited(edit)) })
+    control
+        .configuration
+        .change(ConfigChange { yes: true, ..ConfigChange::new(NewConfig::Edited(edit)) })
         .await?;
     Ok(())
 }
@@ -59,8 +66,8 @@ pub(crate) fn missing(host: &Host) -> Option<String> {
     let state = started.raft.state();
     let id = RatesId::named_in(&state.config()?.text).next()?;
     let is_stored =
-        state.keyed::<StoredRates>(&id.0).ok().flatten().is_some_and(|it| it.is_whole());
-    let active = host.within(|started, _| DeckApi(&started.api).decks().now_or_never()?.ok())?;
+        state.keyed::<StoredRates>(&id.0).ok().flatten().is_some_and(|rates| rates.is_whole());
+    let active = host.within(|started, _| started.control.decks.active().now_or_never()?.ok())?;
     let mut decks = active.iter().flat_map(|active| &active.decks);
     let is_active =
         decks.any(|deck| deck.config.rates == Some(id) && deck.table.prefixes() == 7_002);

@@ -114,7 +114,9 @@ pub fn plan(rng: &mut SimRng, nodes: usize, from_ms: u64, to_ms: u64) -> Vec<Pla
         }
         if rng.chance(400) {
             let from_ms = at + rng.below(lasts);
-            planned.extend(stall(rng, nodes, from_ms).into_iter().filter(|it| it.to_ms <= to_ms));
+            planned.extend(
+                stall(rng, nodes, from_ms).into_iter().filter(|stall| stall.to_ms <= to_ms),
+            );
         }
         // Faults may overlap.
         at += rng.between(lasts / 2, lasts + 1_000);
@@ -139,8 +141,8 @@ fn stall(rng: &mut SimRng, nodes: usize, from_ms: u64) -> Vec<Planned> {
 /// therefore model clocks disciplined by NTP, so that they exercise the other faults more.
 #[must_use]
 pub fn limit_clock_steps(mut planned: Vec<Planned>) -> Vec<Planned> {
-    for it in &mut planned {
-        if let Fault::WallJump(_, ms) = &mut it.fault {
+    for scheduled in &mut planned {
+        if let Fault::WallJump(_, ms) = &mut scheduled.fault {
             *ms /= 60;
         }
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use holdline_cluster::gossip::GossipNetwork;
 use holdline_config::Config;
-use holdline_control::NodeApi;
+use holdline_control::Control;
 use holdline_model::GroupId;
 use holdline_raft::{RaftHandle, Storage};
 use holdline_rpc::Connect;
@@ -48,8 +48,7 @@ impl std::fmt::Debug for SimMachine {
 #[derive(Clone, Debug)]
 pub struct Started {
     pub raft: RaftHandle,
-    /// The interface behind the admin API.
-    pub api: Arc<NodeApi>,
+    pub control: Arc<Control>,
 }
 
 #[async_trait]
@@ -119,10 +118,10 @@ impl Machine for SimMachine {
         Ok(Some(Arc::new(EmptyDns)))
     }
 
-    fn started(&self, raft: &RaftHandle, api: &Arc<NodeApi>) -> bool {
-        let started = Started { raft: raft.clone(), api: Arc::clone(api) };
+    fn started(&self, control: &Arc<Control>) -> bool {
+        let started = Started { raft: control.replica.raft.clone(), control: Arc::clone(control) };
         *self.started.lock() = Some(started);
-        // The simulation calls the admin API directly, without HTTP.
+        // The simulation calls the components directly, without HTTP.
         false
     }
 }

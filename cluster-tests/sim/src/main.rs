@@ -136,7 +136,7 @@ fn options(args: &Args, seed: u64, sites: Option<SiteFault>) -> Vec<String> {
         ("--scenario", name(args.scenario)),
         ("--sites", name(sites)),
     ];
-    let values = values.into_iter().filter_map(|(option, it)| Some([option.to_owned(), it?]));
+    let values = values.into_iter().filter_map(|(option, value)| Some([option.to_owned(), value?]));
     let flags = [args.calm.then_some("--calm"), args.wild_clocks.then_some("--wild-clocks")];
     values.flatten().chain(flags.into_iter().flatten().map(str::to_owned)).collect()
 }

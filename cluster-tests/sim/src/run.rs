@@ -203,7 +203,8 @@ impl Run {
             self.world.hosts.get_mut(node).map_or(Ok(()), crate::host::Host::wipe)?;
             self.world.boot(node)?;
             let is_ready = |world: &World| {
-                let local = world.hosts.get(node)?.within(|started, _| started.api.local())?;
+                let local =
+                    world.hosts.get(node)?.within(|started, _| started.control.node.status())?;
                 let is_back = local.formed && local.votes && local.safe && local.lease_held;
                 (is_back && local.cdrs_to_fetch.is_none()).then_some(())
             };
@@ -270,10 +271,11 @@ impl Run {
         let planned = self.planned.clone();
         while self.world.now_ms() < until && !self.failed() {
             let now = self.world.now_ms();
-            for Planned { fault, .. } in planned.iter().filter(|it| it.from_ms == now) {
+            for Planned { fault, .. } in planned.iter().filter(|scheduled| scheduled.from_ms == now)
+            {
                 self.world.begin(*fault);
             }
-            for Planned { fault, .. } in planned.iter().filter(|it| it.to_ms == now) {
+            for Planned { fault, .. } in planned.iter().filter(|scheduled| scheduled.to_ms == now) {
                 self.world.end(*fault)?;
             }
             if self.world.layout.sites == 1 {
@@ -319,11 +321,12 @@ impl Run {
     fn settled(&self) -> bool {
         let World { caller, callees: [callee, backup], checker, .. } = &self.world;
         let user_agents = [caller, callee, backup];
-        let over = user_agents.iter().flat_map(|it| it.ledger.entries()).all(|entry| entry.over);
+        let over =
+            user_agents.iter().flat_map(|agent| agent.ledger.entries()).all(|entry| entry.over);
         let up = checker
             .state()
             .count_calls()
-            .map(|all| all.values().map(|it| it.active()).sum::<u64>());
+            .map(|all| all.values().map(|counts| counts.active()).sum::<u64>());
         over && up.is_ok_and(|up| up == 0)
     }
 

@@ -59,7 +59,7 @@ impl UserAgent {
         let from = format!("<sip:{}>;tag=1", self.local);
         let ping = Draft::request(UaMethod::Options, &uri)
             .line("Via", &format!("SIP/2.0/UDP {};branch=z9hG4bK{id}", self.local))
-            .identify([&from, &format!("<{uri}>"), &id], 1, UaMethod::Options);
+            .identify(&from, &format!("<{uri}>"), &id, 1, UaMethod::Options);
         self.interface.send_from_user_agent(self.local, to, ping.end(None));
         self.pings.insert(id, Ping { at_ms: now_ms, to: to.ip(), status: None });
     }
@@ -81,7 +81,7 @@ impl UserAgent {
             ping.status = ping.status.or(message.status());
         } else if !is_ignored {
             let now = self.at(now_ms);
-            self.endpoint.receive_at(now, &mut self.ledger, (from, self.local), message);
+            self.endpoint.receive_at(now, &mut self.ledger, from, self.local, message);
             self.flush();
         }
     }

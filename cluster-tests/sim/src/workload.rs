@@ -122,7 +122,8 @@ impl Workload {
             // The INVITE also reaches the next node. Between sites, that would excuse the call
             // whenever either node has an incident.
             "11" if !self.has_sites => {
-                let mut from_here = self.sip_addresses.iter().cycle().skip_while(|it| **it != to);
+                let mut from_here =
+                    self.sip_addresses.iter().cycle().skip_while(|address| **address != to);
                 plan.duplicate_to = from_here.nth(1).copied();
             }
             _ => {}

@@ -144,7 +144,7 @@ impl World {
     #[must_use]
     pub fn leader(&self) -> Option<usize> {
         let leads =
-            |host: &Host| host.started().is_some_and(|it| it.raft.leadership().borrow().is_me);
+            |host: &Host| host.started().is_some_and(|node| node.raft.leadership().borrow().is_me);
         self.hosts.iter().position(leads)
     }
 
@@ -152,7 +152,7 @@ impl World {
     pub fn probe(&mut self) {
         for (node, host) in self.hosts.iter().enumerate() {
             self.caller.ping(self.now_ms, config::sip_address(node));
-            if host.within(|started, _| started.api.local().is_ready) != Some(true) {
+            if host.within(|started, _| started.control.node.status().is_ready) != Some(true) {
                 self.unready.push((self.now_ms, node));
             }
         }
@@ -173,7 +173,7 @@ impl World {
         let now = self.now_ms;
         for arrived in self.net.advance(now * 1_000) {
             let user_agents = std::iter::once(&mut self.caller).chain(&mut self.callees);
-            for user_agent in user_agents.filter(|it| it.local == arrived.to) {
+            for user_agent in user_agents.filter(|agent| agent.local == arrived.to) {
                 user_agent.receive(now, arrived.from, &arrived.bytes);
             }
         }
@@ -214,7 +214,7 @@ impl World {
             let Some(started) = host.started() else { continue };
             host.spawn(async move {
                 // If no request succeeds, the cluster does not converge.
-                let _result = started.api.init_cluster(false).await;
+                let _result = started.control.membership.init(false).await;
             });
         }
     }
@@ -248,7 +248,8 @@ impl World {
             }
             acting.extend(host.within(|started, now| {
                 let me = config::node_id(host.id.0);
-                let may = started.raft.lease().is_valid(now) && started.api.local().slots_owned > 0;
+                let may = started.raft.lease().is_valid(now)
+                    && started.control.node.status().slots_owned > 0;
                 let slots = if may { started.raft.state().slots() } else { Vec::new() };
                 let mine = slots.into_iter().filter(|slot| slot.owner == me);
                 let acting = mine.filter_map(|slot| {
@@ -278,10 +279,10 @@ impl World {
                 self.cut(one, other, true);
                 self.cut(other, one, true);
             }
-            Fault::CutInbound(node) => self.cut_all(node, (false, true), false),
-            Fault::CutOutbound(node) => self.cut_all(node, (true, false), false),
-            Fault::Isolate(node) => self.cut_all(node, (true, true), false),
-            Fault::Unplug(node) => self.cut_all(node, (true, true), true),
+            Fault::CutInbound(node)
+            | Fault::CutOutbound(node)
+            | Fault::Isolate(node)
+            | Fault::Unplug(node) => self.cut_all(node, fault),
             Fault::BlackHole(_) | Fault::BlackHoleInbound(_) | Fault::BlackHoleOneWay(..) => {
                 self.set_links_of(fault, |link| link.black_hole = true);
             }
@@ -400,9 +401,12 @@ impl World {
         self.net.set_link(HostId(from), HostId(to), |link| link.cut = cut);
     }
 
-    /// Cuts a node's outbound links, inbound links or both, optionally including those to the user
-    /// agents.
-    fn cut_all(&self, node: usize, (outbound, inbound): (bool, bool), user_agents: bool) {
+    /// Cuts a node's outbound links, inbound links or both. Only unplugging includes those to the
+    /// user agents.
+    fn cut_all(&self, node: usize, fault: Fault) {
+        let outbound = !matches!(fault, Fault::CutInbound(_));
+        let inbound = !matches!(fault, Fault::CutOutbound(_));
+        let user_agents = matches!(fault, Fault::Unplug(_));
         let others = if user_agents { self.hosts.len() + USER_AGENTS } else { self.hosts.len() };
         for other in (0..others).filter(|other| *other != node) {
             if outbound {
@@ -443,8 +447,8 @@ impl World {
         let id = config::node_id(node);
         host.spawn(async move {
             // Both requests may fail without quorum, which the run tolerates.
-            let _result = started.api.set_draining(id, draining).await;
-            let _result = crate::access::audit_drain(&started.api, id, draining).await;
+            let _result = started.control.membership.set_draining(id, draining).await;
+            let _result = crate::access::audit_drain(&started.control, id, draining).await;
         });
     }
 
@@ -455,7 +459,7 @@ impl World {
             let calls = started.raft.state().calls(None, 1);
             if let Some(call) = calls.ok().and_then(|page| page.calls.into_iter().next()) {
                 // The call may already have ended.
-                let _over = started.api.hang_up(call.call).await;
+                let _over = started.control.calls.hang_up(call.call).await;
             }
         });
     }

@@ -13,7 +13,7 @@ pub(super) const CHECKER: Checker = Checker {
 
 fn check(history: &History) -> CheckResult {
     let ledger = history.facts::<AlarmLedger>("alarm-ledger").next();
-    let Some((op, ledger)) = ledger.filter(|(_, it)| *it != AlarmLedger::default()) else {
+    let Some((op, ledger)) = ledger.filter(|(_, ledger)| *ledger != AlarmLedger::default()) else {
         return CheckResult::idle(CHECKER.name, "no alarm deliveries");
     };
     let alarms = ledger.alarms.len();
@@ -45,16 +45,16 @@ mod tests {
         let posts = [(1, "alarm.raised"), (2, "alarm.cleared"), (1, "alarm.raised")].map(post);
         for (corrupt, expected) in [
             ((|_| {}) as fn(&mut AlarmLedger), ""),
-            (|it| it.alarms.clear(), "never committed"),
-            (|it| it.posts[1].taken = false, "never delivered"),
-            (|it| it.posts[2].id.push('x'), "different ID"),
-            (|it| it.posts.swap(0, 1), "out of order"),
-            (|it| it.alarms.push(r#"{"id": 2, "started_at": "2"}"#.into()), "duplicates"),
+            (|ledger| ledger.alarms.clear(), "never committed"),
+            (|ledger| ledger.posts[1].taken = false, "never delivered"),
+            (|ledger| ledger.posts[2].id.push('x'), "different ID"),
+            (|ledger| ledger.posts.swap(0, 1), "out of order"),
+            (|ledger| ledger.alarms.push(r#"{"id": 2, "started_at": "2"}"#.into()), "duplicates"),
         ] {
             let mut ledger = AlarmLedger { posts: posts.to_vec(), alarms: vec![alarm.to_string()] };
             corrupt(&mut ledger);
             let result = check(&HistoryBuilder::default().fact("alarm-ledger", &ledger).done());
-            let found: String = result.findings.into_iter().map(|it| it.detail).collect();
+            let found: String = result.findings.into_iter().map(|finding| finding.detail).collect();
             assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{found}");
         }
     }

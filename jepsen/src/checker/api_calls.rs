@@ -18,8 +18,8 @@ pub(super) const CHECKER: Checker = Checker {
 fn check(history: &History) -> CheckResult {
     let calls = Calls::of(history).history;
     // Other faults can make the fallback URL fail too, or end a call before its second party.
-    let must_dial =
-        Run::of(history).is_none_or(|run| run.planned.iter().all(|it| it.starts_with("kill-")));
+    let must_dial = Run::of(history)
+        .is_none_or(|run| run.planned.iter().all(|fault| fault.starts_with("kill-")));
     let progress = if must_dial { Progress::Dialed } else { Progress::Placed };
     let all = requested(history);
     let mut findings = altered_requests(history);
@@ -37,8 +37,8 @@ fn check(history: &History) -> CheckResult {
     }
     let summary = format!(
         "{} calls with a 201, {connected} connected, {} rejected; {} inbound; {} application requests",
-        all.values().filter(|it| !it.ids.is_empty()).count(),
-        all.values().filter(|it| it.is_rejected).count(),
+        all.values().filter(|request| !request.ids.is_empty()).count(),
+        all.values().filter(|request| request.is_rejected).count(),
         history.facts::<InboundCallFact>("inbound-call").count(),
         history.facts::<FetchFact>("fetch").count(),
     );
@@ -49,7 +49,7 @@ fn check(history: &History) -> CheckResult {
 fn requested(history: &History) -> BTreeMap<String, Request> {
     let new = |number, party| Request { parties: [number, party], ..Request::default() };
     let inbound = history.facts::<InboundCallFact>("inbound-call");
-    let inbound = inbound.map(|(_, it)| (it.number.clone(), new(it.number, it.party)));
+    let inbound = inbound.map(|(_, call)| (call.number.clone(), new(call.number, call.party)));
     let mut all: BTreeMap<_, _> = inbound.collect();
     for pair in pairs(history, &["api-call"]) {
         let last = pair.end.unwrap_or(pair.invoke);
@@ -83,6 +83,8 @@ mod tests {
     use super::super::builder::HistoryBuilder;
     use super::*;
 
+    const CALL: &str = "0007000000000000000a";
+
     fn request(builder: HistoryBuilder, outcome: OpType, id: &str) -> HistoryBuilder {
         let call = ApiCallFact { number: "1".into(), party: "2".into(), id: Some(id.into()) };
         builder.op(OpType::Invoke, 1, "api-call", &call).op(outcome, 1, "api-call", &call)
@@ -97,20 +99,20 @@ mod tests {
     }
 
     fn created() -> HistoryBuilder {
-        request(HistoryBuilder::default(), OpType::Ok, "a")
+        request(HistoryBuilder::default(), OpType::Ok, CALL)
     }
 
     fn answered() -> HistoryBuilder {
-        dialog(created(), "1").cdr_of("a", "call", "1")
+        dialog(created(), "1").cdr_of(CALL, "call", "1")
     }
 
     fn connected() -> HistoryBuilder {
-        fetch(dialog(answered(), "2").cdr_of("a", "dial", "2"), "x")
+        fetch(dialog(answered(), "2").cdr_of(CALL, "dial", "2"), "x")
     }
 
     #[test]
     fn repeats_are_valid() {
-        let history = fetch(request(connected(), OpType::Ok, "a"), "x").done();
+        let history = fetch(request(connected(), OpType::Ok, CALL), "x").done();
         assert_eq!(check(&history).verdict, Verdict::Valid);
     }
 
@@ -120,11 +122,11 @@ mod tests {
             (created(), "never placed"),
             (answered(), "never dialed"),
             (request(connected(), OpType::Ok, "b"), "different IDs"),
-            (request(connected(), OpType::Fail, "a"), "rejected but rang"),
+            (request(connected(), OpType::Fail, CALL), "rejected but rang"),
             (fetch(connected(), "y"), "different requests"),
         ] {
             let findings = check(&builder.done()).findings;
-            assert!(findings.iter().any(|it| it.detail.contains(expected)), "{expected}");
+            assert!(findings.iter().any(|finding| finding.detail.contains(expected)), "{expected}");
         }
     }
 
@@ -132,9 +134,9 @@ mod tests {
     fn a_run_without_a_connected_call_is_undecided() {
         let run = Run { checkers: vec![CHECKER.name.into()], ..Run::default() };
         let history =
-            request(HistoryBuilder::default().fact("run", &run), OpType::Info, "a").done();
+            request(HistoryBuilder::default().fact("run", &run), OpType::Info, CALL).done();
         let results = super::super::check_all(&history);
-        let result = results.iter().find(|it| it.checker == CHECKER.name).unwrap();
+        let result = results.iter().find(|result| result.checker == CHECKER.name).unwrap();
         assert_eq!(result.verdict, Verdict::Unknown);
     }
 }

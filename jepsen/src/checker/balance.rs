@@ -42,19 +42,19 @@ fn money(text: &str) -> Money {
 }
 
 fn funds(view: &BalanceView) -> Funds {
-    let [balance, overrun, reserved] =
-        [&view.balance, &view.overrun, &view.reserved].map(|it| money(it));
-    Funds { balance, overrun, reserved, calls: view.reserving_calls }
+    let BalanceView { balance, overrun, reserved, reserving_calls, .. } = *view;
+    Funds { balance, overrun, reserved, calls: reserving_calls }
 }
 
 fn check(history: &History) -> CheckResult {
     let Some((_, prepaid)) = history.facts::<Prepaid>("prepaid").next() else {
         return CheckResult::idle(CHECKER.name, "no prepaid tenant");
     };
-    let cdrs = history.facts::<CdrView>("cdr").filter(|(_, cdr)| cdr.tenant == prepaid.tenant);
+    let cdrs =
+        history.facts::<CdrView>("cdr").filter(|(_, cdr)| cdr.tenant.as_str() == prepaid.tenant);
     let cdrs: Vec<_> = cdrs.collect();
-    let charged: Money = cdrs.iter().filter_map(|(_, it)| it.price.as_deref()).map(money).sum();
-    let overrun: Money = cdrs.iter().filter_map(|(_, it)| it.overrun.as_deref()).map(money).sum();
+    let charged: Money = cdrs.iter().filter_map(|(_, cdr)| cdr.price).sum();
+    let overrun: Money = cdrs.iter().filter_map(|(_, cdr)| cdr.overrun).sum();
     let (paid, mut findings) = top_ups(history);
     let finals: Vec<_> = history.facts::<BalanceView>("final-balance").collect();
     let expected = Funds::settled(paid, charged, overrun);
@@ -67,7 +67,7 @@ fn check(history: &History) -> CheckResult {
     findings.extend(unexplained_overruns(history, &cdrs, increment));
     let ended = cdrs.iter().filter(|(_, cdr)| cdr.end_reason.is_out_of_money()).count();
     let callers = dialogs(history, UaRole::Caller);
-    let rejected = callers.filter(|(_, it)| it.final_status() == Some(402)).count();
+    let rejected = callers.filter(|(_, dialog)| dialog.final_status() == Some(402)).count();
     let summary = format!(
         "{paid} paid, {charged} charged, {overrun} overrun; for lack of money {ended} calls were \
          ended and {rejected} rejected"
@@ -86,16 +86,18 @@ fn top_ups(history: &History) -> (Money, Vec<Finding>) {
     let mut findings = Vec::new();
     for pair in pairs(history, &["top-up"]) {
         let Ok(sent) = edn::from_value::<TopUpFact>(&pair.invoke.value) else { continue };
-        let is_it = |it: &TopUpFact| it.key == sent.key && money(&it.amount) == money(&sent.amount);
-        if let Some(at) = ledger.iter().position(|(_, it)| is_it(it)) {
+        let is_it = |top_up: &TopUpFact| {
+            top_up.key == sent.key && money(&top_up.amount) == money(&sent.amount)
+        };
+        if let Some(at) = ledger.iter().position(|(_, top_up)| is_it(top_up)) {
             ledger.swap_remove(at);
             paid += money(&sent.amount);
         } else if pair.outcome() == OpType::Ok {
             findings.push(Finding::new(format!("top-up {} is lost", sent.key), &[pair.invoke]));
         }
     }
-    let surplus = |(op, it): (&HistoryOp, TopUpFact)| {
-        Finding::new(format!("top-up {} took effect twice, or was never sent", it.key), &[op])
+    let surplus = |(op, top_up): (&HistoryOp, TopUpFact)| {
+        Finding::new(format!("top-up {} took effect twice, or was never sent", top_up.key), &[op])
     };
     findings.extend(ledger.into_iter().map(surplus));
     (paid, findings)
@@ -104,9 +106,9 @@ fn top_ups(history: &History) -> (Money, Vec<Finding>) {
 /// Returns the first sample in which more is spent and promised to calls than the limit allows.
 fn overspent(history: &History, increment: Money) -> Option<Finding> {
     let mut samples = history.facts::<BalanceView>("balance").chain(history.facts("final-balance"));
-    samples.find_map(|(op, it)| {
-        let excess = funds(&it).overspent(Money::ZERO);
-        let calls = it.reserving_calls;
+    samples.find_map(|(op, view)| {
+        let excess = funds(&view).overspent(Money::ZERO);
+        let calls = view.reserving_calls;
         (excess > increment.scaled(calls.into(), 1)).then(|| {
             Finding::new(format!("overspent by {excess} with {calls} active calls"), &[op])
         })
@@ -118,24 +120,29 @@ fn unexplained_overruns(
     cdrs: &[(&HistoryOp, CdrView)],
     increment: Money,
 ) -> Vec<Finding> {
-    let recovered = history.facts::<Converged>("converged").map(|(op, it)| (it.after, ms(op.time)));
+    let recovered = history
+        .facts::<Converged>("converged")
+        .map(|(op, converged)| (converged.after, ms(op.time)));
     let recovered: BTreeMap<_, _> = recovered.collect();
     let outages: Vec<(u64, u64)> = (history.facts::<Inject>("inject"))
-        .filter(|(_, it)| !KEEPS_QUORUM.contains(&it.fault.as_str()))
-        .map(|(op, it)| (ms(op.time), recovered.get(&Some(it.id)).copied().unwrap_or(u64::MAX)))
+        .filter(|(_, inject)| !KEEPS_QUORUM.contains(&inject.fault.as_str()))
+        .map(|(op, inject)| {
+            (ms(op.time), recovered.get(&Some(inject.id)).copied().unwrap_or(u64::MAX))
+        })
         .collect();
     let calls: BTreeMap<String, (u64, u64)> = dialogs(history, UaRole::Caller)
-        .filter_map(|(_, it)| {
-            Some((it.number.clone(), (it.events.first()?.at, it.events.last()?.at)))
+        .filter_map(|(_, dialog)| {
+            Some((dialog.number.clone(), (dialog.events.first()?.at, dialog.events.last()?.at)))
         })
         .collect();
     let is_explained = |number: &str| {
-        let overlaps =
-            |(from, to): &(u64, u64)| outages.iter().any(|it| it.0 < *to && it.1 > *from);
+        let overlaps = |(from, to): &(u64, u64)| {
+            outages.iter().any(|outage| outage.0 < *to && outage.1 > *from)
+        };
         calls.get(number).is_some_and(overlaps)
     };
     let unexplained = |(op, cdr): &(&HistoryOp, CdrView)| {
-        let overrun = money(cdr.overrun.as_deref()?);
+        let overrun = cdr.overrun?;
         let number = cdr.number();
         let detail = format!("call {number} overran by {overrun} although there was a quorum");
         (overrun > increment && !is_explained(number)).then(|| Finding::new(detail, &[*op]))
@@ -149,9 +156,13 @@ mod tests {
     use super::*;
 
     fn view(balance: &str, reserved: &str, overrun: &str) -> BalanceView {
-        let [balance, reserved, overrun] = [balance, reserved, overrun].map(str::to_owned);
-        let reserving_calls = if reserved == "0" { 0 } else { 2 };
-        BalanceView { balance, reserved, overrun, reserving_calls, ..BalanceView::default() }
+        BalanceView {
+            balance: money(balance),
+            reserved: money(reserved),
+            overrun: money(overrun),
+            reserving_calls: if reserved == "0" { 0 } else { 2 },
+            ..BalanceView::default()
+        }
     }
 
     /// Returns a run with one acknowledged top-up of 1, which the ledger has `times`, and one call that
@@ -160,8 +171,8 @@ mod tests {
         let top_up = TopUpFact { key: "a".into(), amount: "1".into() };
         let sample = HistoryBuilder::default().cdr("5.0", "103", 1_000).done();
         let (_, cdr) = sample.facts::<CdrView>("cdr").next().unwrap();
-        let price = Some(price.to_owned());
-        let overrun = overrun.map(str::to_owned);
+        let price = Some(money(price));
+        let overrun = overrun.map(money);
         let end_reason = holdline_model::EndReason::BalanceExhausted;
         let history = HistoryBuilder::default()
             .fact("prepaid", &Prepaid { tenant: "t".into(), increment: "0.01".into() })

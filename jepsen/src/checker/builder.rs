@@ -113,7 +113,7 @@ impl HistoryBuilder {
 
     pub(super) fn record(self, id: &str, number: &str, fields: &Value) -> Self {
         let mut cdr = json!({
-            "id": id, "call": number, "to": format!("sip:{number}@h"),
+            "id": id, "call": format!("{number:0>20}"), "to": format!("sip:{number}@h"),
             "caller_call_id": "a", "callee_call_id": "b", "disposition": "ANSWERED",
             "hangup_by": "caller", "status": 200, "started_at": "", "answered_at": "",
             "admitted_at": "", "ended_at": "", "duration_ms": 10, "takeovers": 0,

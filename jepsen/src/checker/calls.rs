@@ -119,7 +119,8 @@ impl Calls {
         let facts: BTreeMap<_, _> = placed.map(|fact| (fact.number.clone(), fact)).collect();
         plan(run, &facts, &mut history);
         let address = |fact: &CallFact| history.calls.get(&fact.number).and_then(Call::invite);
-        let addresses = facts.values().filter_map(|it| Some((it.via, address(it)?.peer.ip())));
+        let addresses =
+            facts.values().filter_map(|fact| Some((fact.via, address(fact)?.peer.ip())));
         let addresses: BTreeMap<u64, IpAddr> = addresses.collect();
         let incidents = on_lan(run, &addresses).into_iter().chain(at_sites(run, &addresses));
         history.incidents = incidents.chain(overloads(run)).collect();
@@ -135,7 +136,9 @@ impl Calls {
     /// Returns the incidents at a site.
     pub fn incidents_at(&self, node: u64) -> impl Iterator<Item = &Incident> {
         let address = self.addresses.get(&node).copied();
-        let is_there = move |it: &&Incident| it.site.is_some_and(|it| Some(it.address) == address);
+        let is_there = move |incident: &&Incident| {
+            incident.site.is_some_and(|site| Some(site.address) == address)
+        };
         self.history.incidents.iter().filter(is_there)
     }
 }
@@ -168,22 +171,24 @@ fn plan(run: &History, facts: &BTreeMap<String, CallFact>, history: &mut holdlin
 
 /// Returns the time of each fault's injection, healing and recovery.
 fn faults(run: &History) -> Vec<(Inject, [u64; 3])> {
-    let healed = run.facts::<Heal>("healed").map(|(op, it)| (Some(it.id), ms(op.time)));
+    let healed = run.facts::<Heal>("healed").map(|(op, heal)| (Some(heal.id), ms(op.time)));
     let healed: BTreeMap<_, _> = healed.collect();
-    let recovered = run.facts::<Converged>("converged").map(|(op, it)| (it.after, ms(op.time)));
+    let recovered =
+        run.facts::<Converged>("converged").map(|(op, converged)| (converged.after, ms(op.time)));
     let recovered: BTreeMap<_, _> = recovered.collect();
     let times = |from: u64, id: u64| {
         let until = healed.get(&Some(id)).copied().unwrap_or(u64::MAX);
         [from, until, recovered.get(&Some(id)).copied().unwrap_or(until)]
     };
     let injected = run.facts::<Inject>("inject");
-    injected.map(|(op, it)| (it.clone(), times(ms(op.time), it.id))).collect()
+    injected.map(|(op, inject)| (inject.clone(), times(ms(op.time), inject.id))).collect()
 }
 
 fn on_lan(run: &History, addresses: &BTreeMap<u64, IpAddr>) -> Vec<Incident> {
     let has_sites = Run::of(run).is_some_and(|run| run.world == SITES);
     // This workload drains nodes during each fault, so the target may hold any address.
-    let has_drains = Run::of(run).is_some_and(|run| run.workloads.iter().any(|it| it == "admin"));
+    let has_drains =
+        Run::of(run).is_some_and(|run| run.workloads.iter().any(|workload| workload == "admin"));
     let mut incidents = Vec::new();
     // The nodes that have recently been silent, and until when.
     let mut silences: Vec<(Vec<u64>, u64)> = Vec::new();
@@ -203,7 +208,7 @@ fn on_lan(run: &History, addresses: &BTreeMap<u64, IpAddr>) -> Vec<Incident> {
             ) => mild,
             // The fault itself records what happens to each site.
             Some(_) if has_sites => continue,
-            Some(Condition::Crashed) if leader.is_none_or(|it| targets.contains(&it)) => {
+            Some(Condition::Crashed) if leader.is_none_or(|node| targets.contains(&node)) => {
                 Condition::LeaderCrashed
             }
             Some(silent @ (Condition::Off | Condition::Unreachable | Condition::Isolated)) => {
@@ -220,13 +225,15 @@ fn on_lan(run: &History, addresses: &BTreeMap<u64, IpAddr>) -> Vec<Incident> {
 }
 
 fn at_sites(run: &History, addresses: &BTreeMap<u64, IpAddr>) -> Vec<Incident> {
-    let fault = run.facts::<Inject>("inject").next().map(|(_, it)| it.fault).unwrap_or_default();
+    let fault =
+        run.facts::<Inject>("inject").next().map(|(_, inject)| inject.fault).unwrap_or_default();
     let longest = if SHORT_CUTS.contains(&fault.as_str()) { SHORT_CUT_MS } else { u64::MAX };
     let mut incidents: Vec<Incident> = Vec::new();
     for (op, SiteChange { node, state }) in run.facts("site") {
         let (Some(address), at) = (addresses.get(&node).copied(), ms(op.time)) else { continue };
-        let is_open = |it: &&mut Incident| {
-            it.recovered == u64::MAX && it.site.is_some_and(|site| site.address == address)
+        let is_open = |incident: &&mut Incident| {
+            incident.recovered == u64::MAX
+                && incident.site.is_some_and(|site| site.address == address)
         };
         if let Some(open) = incidents.iter_mut().find(is_open) {
             open.until = open.until.min(at).min(open.from.saturating_add(longest));
@@ -302,7 +309,7 @@ mod tests {
             |run: HistoryBuilder, id| run.inject(id, "pause-leader").fact("healed", &Heal { id });
         let history = (1..=3).fold(HistoryBuilder::default(), pause).done();
         let conditions: Vec<_> =
-            on_lan(&history, &BTreeMap::new()).iter().map(|it| it.condition).collect();
+            on_lan(&history, &BTreeMap::new()).iter().map(|incident| incident.condition).collect();
         assert_eq!(conditions, [Condition::Off, Condition::Off, Condition::Flapping]);
     }
 

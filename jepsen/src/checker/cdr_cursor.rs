@@ -37,7 +37,7 @@ fn check(history: &History) -> CheckResult {
         }
     }
     for (op, cdr) in history.facts::<CdrView>("cdr") {
-        if !got.contains(&cdr.id) {
+        if !got.contains(&cdr.id.to_string()) {
             findings.push(Finding::new(format!("CDR {} was never delivered", cdr.id), &[op]));
         }
     }

@@ -23,16 +23,22 @@ const READ: &str = "config-read";
 fn check(history: &History) -> CheckResult {
     let fact = |op: &HistoryOp| edn::from_value::<ConfigFact>(&op.value).ok();
     let all = pairs(history, &[WRITE, READ]);
-    let possible = all.iter().filter(|it| it.invoke.f == WRITE && it.outcome() != OpType::Fail);
+    let possible =
+        all.iter().filter(|pair| pair.invoke.f == WRITE && pair.outcome() != OpType::Fail);
     let writes: BTreeMap<_, _> = possible
-        .filter_map(|it| {
-            fact(it.invoke).map(|request| (request.mark, (it.invoke, request.expected)))
+        .filter_map(|pair| {
+            fact(pair.invoke).map(|request| (request.mark, (pair.invoke, request.expected)))
         })
         .collect();
-    let done = all.iter().filter(|it| it.outcome() == OpType::Ok);
-    let done: Vec<_> = done.filter_map(|it| Some((it.invoke, it.end?, fact(it.end?)?))).collect();
+    let done = all.iter().filter(|pair| pair.outcome() == OpType::Ok);
+    let done: Vec<_> =
+        done.filter_map(|pair| Some((pair.invoke, pair.end?, fact(pair.end?)?))).collect();
     let newest_before = |op: &HistoryOp| {
-        done.iter().filter(|it| it.1.index < op.index).map(|it| it.2.version).max().unwrap_or(0)
+        done.iter()
+            .filter(|operation| operation.1.index < op.index)
+            .map(|operation| operation.2.version)
+            .max()
+            .unwrap_or(0)
     };
     let mut marks = BTreeMap::new();
     let mut versions = BTreeMap::new();
@@ -49,23 +55,23 @@ fn check(history: &History) -> CheckResult {
             // Mark 0 is the version that was active before the first write.
             (*mark > 0 && write.is_none(), "was rejected or not yet written"),
             (
-                write.is_some_and(|it| *version <= newest_before(it.0)),
+                write.is_some_and(|write| *version <= newest_before(write.0)),
                 "is not newer than a version observed before its write began",
             ),
             (
-                write.and_then(|it| it.1).is_some_and(|it| it + 1 != *version),
+                write.and_then(|write| write.1).is_some_and(|expected| expected + 1 != *version),
                 "violates its version precondition",
             ),
             (parts.iter().any(|part| part != mark), "is partially applied"),
-            (acting.iter().any(|it| it < version), "was acknowledged before it was active"),
+            (acting.iter().any(|active| active < version), "was acknowledged before it was active"),
         ];
         let found = violations.iter().filter(|violation| violation.0);
-        findings.extend(
-            found.map(|it| Finding::new(format!("version {version} {}", it.1), &[invoke, end])),
-        );
+        findings.extend(found.map(|violation| {
+            Finding::new(format!("version {version} {}", violation.1), &[invoke, end])
+        }));
     }
-    let whole = done.iter().filter(|it| !it.2.parts.is_empty()).count();
-    let acting: usize = done.iter().map(|it| it.2.acting.len()).sum();
+    let whole = done.iter().filter(|operation| !operation.2.parts.is_empty()).count();
+    let acting: usize = done.iter().map(|operation| operation.2.acting.len()).sum();
     if findings.is_empty() && (whole == 0 || acting == 0) {
         return CheckResult::idle(CHECKER.name, "no version was observed to be active");
     }
@@ -110,7 +116,7 @@ mod tests {
                 },
             );
             let found: String =
-                check(&builder.done()).findings.into_iter().map(|it| it.detail).collect();
+                check(&builder.done()).findings.into_iter().map(|finding| finding.detail).collect();
             assert!(
                 found.contains(expected) && found.is_empty() == expected.is_empty(),
                 "{expected}: {found}"

@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdline_api::{CdrView, EventView};
+use holdline_api::enums::CallDirection;
+use holdline_api::{CallStatusName, CdrDisposition, CdrKind, CdrView, EventView};
 
 use super::{CheckResult, Checker, Finding};
 use crate::fact::{Channel, EventFact};
@@ -27,12 +28,18 @@ fn check(history: &History) -> CheckResult {
     let channels = [Channel::Webhook, Channel::Callback, Channel::Stream]
         .map(|channel| (channel, accepted(&all, channel, &mut findings)));
     let mut calls = BTreeSet::new();
-    for (op, cdr) in history.facts::<CdrView>("cdr").filter(|(_, cdr)| cdr.kind == "call") {
-        let [webhook, callback, stream] =
-            channels.each_ref().map(|(_, it)| it.get(&cdr.call).map_or(&[][..], Vec::as_slice));
-        let is_placed = cdr.direction == "outbound-api";
+    for (op, cdr) in history.facts::<CdrView>("cdr").filter(|(_, cdr)| cdr.kind == CdrKind::Call) {
+        let call = cdr.call.to_string();
+        let [webhook, callback, stream] = channels
+            .each_ref()
+            .map(|(_, by_call)| by_call.get(&call).map_or(&[][..], Vec::as_slice));
+        let is_placed = cdr.direction == CallDirection::OutboundApi;
         // A call that is rejected at once has no events.
-        if !is_placed && cdr.disposition == "FAILED" && webhook.is_empty() && stream.is_empty() {
+        if !is_placed
+            && cdr.disposition == CdrDisposition::Failed
+            && webhook.is_empty()
+            && stream.is_empty()
+        {
             continue;
         }
         let mut compared = vec![(Channel::Webhook, webhook), (Channel::Stream, stream)];
@@ -43,11 +50,11 @@ fn check(history: &History) -> CheckResult {
             let lines: Vec<_> = received.iter().map(|(op, _)| *op).chain([op]).collect();
             let differs = differs.then_some("the events differ from the webhook's");
             for problem in problems(&events, &cdr).chain(differs) {
-                let detail = format!("call {}, {channel:?}: {problem}", cdr.call);
+                let detail = format!("call {call}, {channel:?}: {problem}");
                 findings.push(Finding::new(detail, &lines));
             }
         }
-        calls.insert(cdr.call);
+        calls.insert(call);
     }
     for (channel, accepted) in &channels {
         for (call, events) in accepted.iter().filter(|(call, _)| !calls.contains(*call)) {
@@ -58,7 +65,7 @@ fn check(history: &History) -> CheckResult {
     if findings.is_empty() && channels.iter().any(|(_, accepted)| accepted.is_empty()) {
         return CheckResult::idle(CHECKER.name, "a channel has delivered no events");
     }
-    let failed = all.iter().filter(|(_, it)| !it.accepted).count();
+    let failed = all.iter().filter(|(_, delivery)| !delivery.accepted).count();
     let summary = format!("{} calls, {} deliveries, {failed} failed", calls.len(), all.len());
     CheckResult::of(CHECKER.name, summary, findings)
 }
@@ -73,7 +80,7 @@ fn accepted<'a>(
     let mut taken = BTreeSet::new();
     let mut calls = Accepted::new();
     let mut previous = "";
-    for (op, delivery) in all.iter().filter(|(_, it)| it.channel == channel) {
+    for (op, delivery) in all.iter().filter(|(_, delivery)| delivery.channel == channel) {
         let EventFact { id, body, .. } = delivery;
         let mut report = |problem: &str| {
             findings.push(Finding::new(format!("event {id}, {channel:?}: {problem}"), &[op]));
@@ -84,12 +91,14 @@ fn accepted<'a>(
         if *first.entry(id).or_insert(body) != body {
             report("redelivered with a different body");
         }
-        let Some(event) = serde_json::from_str::<EventView>(body).ok().filter(|it| it.id == *id)
+        let Some(event) =
+            serde_json::from_str::<EventView>(body).ok().filter(|event| event.id == *id)
         else {
             report(&format!("a gap, or not the event with this id: {body}"));
             continue;
         };
-        let events = calls.entry(event.data.call_id.clone().unwrap_or_default()).or_default();
+        let call = event.data.call_id.map(|call| call.to_string()).unwrap_or_default();
+        let events = calls.entry(call).or_default();
         if taken.contains(id) {
             continue;
         }
@@ -109,21 +118,23 @@ fn accepted<'a>(
 
 /// Compares the events of one call with its CDR.
 fn problems(events: &[&EventView], cdr: &CdrView) -> impl Iterator<Item = &'static str> + use<> {
-    let count = |kind: &str| events.iter().filter(|it| it.kind == kind).count();
-    let starts = events.first().is_some_and(|it| it.kind == "call.initiated");
-    let end = events.last().filter(|it| it.kind == "call.completed").map(|it| &it.data);
-    let is_answered = cdr.disposition == "ANSWERED";
+    let count = |kind: &str| events.iter().filter(|event| event.kind == kind).count();
+    let starts = events.first().is_some_and(|event| event.kind == "call.initiated");
+    let end = events.last().filter(|event| event.kind == "call.completed").map(|event| &event.data);
+    let is_answered = cdr.disposition == CdrDisposition::Answered;
     let status = match is_answered {
         true => "completed".to_owned(),
-        false => cdr.disposition.to_lowercase().replace([' ', '_'], "-"),
+        false => cdr.disposition.as_str().to_lowercase().replace([' ', '_'], "-"),
     };
-    let expected = (Some(status), Some(cdr.duration_ms.div_ceil(1_000)));
+    let expected = (Some(status.as_str()), Some(cdr.duration_ms.div_ceil(1_000)));
     [
         (!starts || count("call.initiated") > 1, "call.initiated is not first, once"),
         (end.is_none() || count("call.completed") > 1, "call.completed is not last, once"),
         (count("call.answered") != usize::from(is_answered), "call.answered contradicts the CDR"),
         (
-            end.is_some_and(|it| (it.status.clone(), it.duration_s) != expected),
+            end.is_some_and(|data| {
+                (data.status.map(CallStatusName::as_str), data.duration_s) != expected
+            }),
             "call.completed contradicts the CDR",
         ),
     ]
@@ -139,11 +150,13 @@ mod tests {
     use super::super::builder::HistoryBuilder;
     use super::*;
 
+    const CALL: &str = "0007000000000000000a";
+
     /// Returns the three events of a call for the webhook, the callback and the stream in turn.
     fn deliveries() -> Vec<EventFact> {
         let of = |channel| {
             [("1", "initiated"), ("2", "answered"), ("3", "completed")].map(|(id, kind)| {
-                let data = json!({"call_id": "a", "status": "completed", "duration_s": 1});
+                let data = json!({"call_id": CALL, "status": "completed", "duration_s": 1});
                 let kind = format!("call.{kind}");
                 let body = json!({"id": id, "type": kind, "timestamp": "t", "data": data});
                 EventFact { channel, id: id.into(), body: body.to_string(), accepted: true }
@@ -153,8 +166,8 @@ mod tests {
     }
 
     fn checked(deliveries: &[EventFact]) -> CheckResult {
-        let builder = HistoryBuilder::default().cdr_of("a", "call", "1");
-        check(&deliveries.iter().fold(builder, |all, it| all.fact("event", it)).done())
+        let builder = HistoryBuilder::default().cdr_of(CALL, "call", "1");
+        check(&deliveries.iter().fold(builder, |all, delivery| all.fact("event", delivery)).done())
     }
 
     #[test]
@@ -172,23 +185,38 @@ mod tests {
             EventFact { body: event.body.replace(from, to), ..event.clone() }
         }
         for (corrupt, expected) in [
-            ((|it| drop(it.remove(0))) as fn(&mut Vec<EventFact>), "Webhook: call.initiated"),
-            (|it| drop(it.remove(4)), "Callback: call.answered"),
-            (|it| drop(it.remove(8)), "Stream: call.completed is not"),
-            (|it| it[2].accepted = false, "never accepted"),
-            (|it| it.swap(3, 4), "after a later event"),
-            (|it| it.push(it[8].clone()), "repeated or reordered"),
-            (|it| it[7].body = r#"{"type": "stream.gap"}"#.into(), "a gap"),
-            (|it| it[1].id.push('0'), "not the event with this id"),
-            (|it| it.push(alter(&it[0], "\"t\"", "\"u\"")), "different body"),
-            (|it| it[6] = alter(&it[6], "\"t\"", "\"u\""), "Stream: the events differ"),
-            (|it| it[2] = alter(&it[2], ":1", ":2"), "call.completed contradicts"),
-            (|it| it[0] = alter(&it[0], "\"a\"", "\"b\""), "call b, Webhook: no CDR"),
+            (
+                (|deliveries| drop(deliveries.remove(0))) as fn(&mut Vec<EventFact>),
+                "Webhook: call.initiated",
+            ),
+            (|deliveries| drop(deliveries.remove(4)), "Callback: call.answered"),
+            (|deliveries| drop(deliveries.remove(8)), "Stream: call.completed is not"),
+            (|deliveries| deliveries[2].accepted = false, "never accepted"),
+            (|deliveries| deliveries.swap(3, 4), "after a later event"),
+            (|deliveries| deliveries.push(deliveries[8].clone()), "repeated or reordered"),
+            (|deliveries| deliveries[7].body = r#"{"type": "stream.gap"}"#.into(), "a gap"),
+            (|deliveries| deliveries[1].id.push('0'), "not the event with this id"),
+            (
+                |deliveries| deliveries.push(alter(&deliveries[0], "\"t\"", "\"u\"")),
+                "different body",
+            ),
+            (
+                |deliveries| deliveries[6] = alter(&deliveries[6], "\"t\"", "\"u\""),
+                "Stream: the events differ",
+            ),
+            (
+                |deliveries| deliveries[2] = alter(&deliveries[2], ":1", ":2"),
+                "call.completed contradicts",
+            ),
+            (
+                |deliveries| deliveries[0] = alter(&deliveries[0], CALL, "0007000000000000000b"),
+                "call 0007000000000000000b, Webhook: no CDR",
+            ),
         ] {
             let mut all = deliveries();
             corrupt(&mut all);
             let findings = checked(&all).findings;
-            assert!(findings.iter().any(|it| it.detail.contains(expected)), "{expected}");
+            assert!(findings.iter().any(|finding| finding.detail.contains(expected)), "{expected}");
         }
     }
 }

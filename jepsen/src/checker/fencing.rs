@@ -82,7 +82,7 @@ fn planned_moves(history: &History) -> Vec<(u64, u64)> {
         if PLANNED.contains(&inject.fault.as_str()) {
             let back = history
                 .facts::<Converged>("converged")
-                .find(|(_, it)| it.after == Some(inject.id))
+                .find(|(_, converged)| converged.after == Some(inject.id))
                 .map_or(u64::MAX, |(op, _)| op.time);
             moves.push((op.time, back));
         }

@@ -81,9 +81,9 @@ fn result(name: &'static str, history: &History, is_its: fn(Harm) -> bool) -> Ch
     report.findings.retain(|finding| is_its(finding.harm));
     let of_call = Finding::of_calls(history);
     let finding = |finding: &holdline_check::Finding| {
-        let context = calls.facts.get(&finding.number).map(|it| {
-            let fault = it.fault_id.map(|id| format!(", fault {id}")).unwrap_or_default();
-            format!(" ({}, node {}{fault})", it.phase, it.via)
+        let context = calls.facts.get(&finding.number).map(|fact| {
+            let fault = fact.fault_id.map(|id| format!(", fault {id}")).unwrap_or_default();
+            format!(" ({}, node {}{fault})", fact.phase, fact.via)
         });
         of_call(format!("{finding}{}", context.unwrap_or_default()), finding.number.as_str())
     };

@@ -86,7 +86,7 @@ fn order(all: &[Pair<'_>], ended: &mut [(u64, u64, &HistoryOp)]) -> Vec<Finding>
             }
         }
         let Some(end) = pair.end.filter(|end| end.ty == OpType::Ok) else { continue };
-        let index = register(end).and_then(|it| it.index);
+        let index = register(end).and_then(|fact| fact.index);
         if let (Some(index), Some((earlier, op))) = (index, highest)
             && index < earlier
         {

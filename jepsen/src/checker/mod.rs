@@ -158,8 +158,8 @@ pub fn check_all(history: &History) -> Vec<CheckResult> {
     if let Some(Aborted { error }) = Aborted::of(history) {
         let aborted =
             CheckResult { verdict: Verdict::Unknown, ..CheckResult::idle(HARNESS, &error) };
-        let converge =
-            Some(converge::CHECKER.check(history)).filter(|it| it.verdict == Verdict::Invalid);
+        let converge = Some(converge::CHECKER.check(history))
+            .filter(|result| result.verdict == Verdict::Invalid);
         return converge.into_iter().chain([aborted]).collect();
     }
     let run = crate::fact::Run::of(history).unwrap_or_default();

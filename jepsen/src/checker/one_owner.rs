@@ -14,22 +14,21 @@ fn check(history: &History) -> CheckResult {
     let mut owners = Owners::default();
     let mut findings = Vec::new();
     let mut note = |op: &HistoryOp, slot: u64, owner: u64, epoch: u64| {
-        findings.extend(owners.record(slot, owner, epoch).map(|it| Finding::new(it, &[op])));
+        findings.extend(
+            owners.record(slot, owner, epoch).map(|violation| Finding::new(violation, &[op])),
+        );
     };
-    let samples = history.facts::<Slots>("slots").map(|(op, it)| (op, it.slots));
-    for (op, slots) in samples.chain(history.facts::<Final>("final").map(|(op, it)| (op, it.slots)))
+    let samples = history.facts::<Slots>("slots").map(|(op, sample)| (op, sample.slots));
+    for (op, slots) in
+        samples.chain(history.facts::<Final>("final").map(|(op, sample)| (op, sample.slots)))
     {
         for (slot, owner, epoch) in slots {
             note(op, slot, owner, epoch);
         }
     }
     for (op, cdr) in history.facts::<CdrView>("cdr") {
-        // A call id starts with its slot as four hexadecimal digits.
-        let Some(slot) = cdr.call.get(..4).and_then(|hex| u64::from_str_radix(hex, 16).ok()) else {
-            continue;
-        };
         for owner in cdr.owners {
-            note(op, slot, owner.node, owner.epoch);
+            note(op, cdr.call.slot.0.into(), owner.node, owner.epoch);
         }
     }
     if owners.0.is_empty() {

@@ -19,8 +19,9 @@ fn check(history: &History) -> CheckResult {
     let all: Vec<_> = history.facts::<Resources>("resources").collect();
     let mut findings = Vec::new();
     let mut compared = 0;
-    for (before_op, before) in all.iter().filter(|(_, it)| it.when == "before") {
-        let after = all.iter().find(|(_, it)| it.when == "after" && it.node == before.node);
+    for (before_op, before) in all.iter().filter(|(_, sample)| sample.when == "before") {
+        let after =
+            all.iter().find(|(_, sample)| sample.when == "after" && sample.node == before.node);
         let Some((after_op, after)) = after else { continue };
         compared += 1;
         for (detail, was, is, slack) in [
@@ -37,14 +38,18 @@ fn check(history: &History) -> CheckResult {
         return CheckResult::idle(CHECKER.name, "no samples from before and after");
     }
     let worst = |of: fn(&Resources) -> u64, when: &str| {
-        all.iter().filter(|(_, it)| it.when == when).map(|(_, it)| of(it)).max().unwrap_or(0)
+        all.iter()
+            .filter(|(_, sample)| sample.when == when)
+            .map(|(_, sample)| of(sample))
+            .max()
+            .unwrap_or(0)
     };
     let summary = format!(
         "at most {} → {} MiB, {} → {} descriptors",
-        worst(|it| it.rss_kib, "before") / 1024,
-        worst(|it| it.rss_kib, "after") / 1024,
-        worst(|it| it.fds, "before"),
-        worst(|it| it.fds, "after"),
+        worst(|sample| sample.rss_kib, "before") / 1024,
+        worst(|sample| sample.rss_kib, "after") / 1024,
+        worst(|sample| sample.fds, "before"),
+        worst(|sample| sample.fds, "after"),
     );
     CheckResult::of(CHECKER.name, summary, findings)
 }

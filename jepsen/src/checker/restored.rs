@@ -42,7 +42,9 @@ fn check(history: &History) -> CheckResult {
         }
         // The backup contains every call answered before it started, and calls placed after the
         // restore belong to the new cluster. Only calls in between may be lost.
-        let is_gone = |it: &RestoreFact| it.saving < call.answered && call.placed < it.restored;
+        let is_gone = |restore: &RestoreFact| {
+            restore.saving < call.answered && call.placed < restore.restored
+        };
         if restores.iter().any(is_gone) {
             lost.push(call.number);
         } else {

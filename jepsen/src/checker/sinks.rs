@@ -23,9 +23,9 @@ fn check(history: &History) -> CheckResult {
     let mut findings = Vec::new();
     for (op, SinkContent { sink, exactly_once, answered_only, ids }) in &contents {
         let owed = cdrs.iter().filter(|cdr| !answered_only || cdr.answered_at.is_some());
-        let owed: BTreeSet<_> = owed.map(|cdr| &cdr.id).collect();
+        let owed: BTreeSet<_> = owed.map(|cdr| cdr.id.to_string()).collect();
         let mut times = BTreeMap::<_, usize>::new();
-        ids.iter().for_each(|id| *times.entry(id).or_default() += 1);
+        ids.iter().for_each(|id| *times.entry(id.clone()).or_default() += 1);
         let repeated = times.iter().filter(|(_, times)| *exactly_once && **times > 1);
         let faults: [(_, Vec<_>); 3] = [
             ("lacks", owed.iter().filter(|id| !times.contains_key(*id)).collect()),
@@ -37,11 +37,12 @@ fn check(history: &History) -> CheckResult {
             findings.push(Finding::new(detail, &[*op]));
         }
     }
-    let faults = history.facts::<Inject>("inject").map(|(_, it)| it);
-    let of_leader = faults.filter(|it| it.leader.is_some_and(|node| it.targets.contains(&node)));
-    let of_leader: BTreeSet<_> = of_leader.map(|it| it.id).collect();
+    let faults = history.facts::<Inject>("inject").map(|(_, inject)| inject);
+    let of_leader =
+        faults.filter(|fault| fault.leader.is_some_and(|node| fault.targets.contains(&node)));
+    let of_leader: BTreeSet<_> = of_leader.map(|fault| fault.id).collect();
     let ahead = history.facts::<SinkAhead>("sink-ahead");
-    let hits = ahead.filter(|(_, it)| of_leader.contains(&it.fault)).count();
+    let hits = ahead.filter(|(_, sample)| of_leader.contains(&sample.fault)).count();
     let summary = format!(
         "{} CDRs; a fault hit the leader between {hits} writes and their commits",
         cdrs.len()

@@ -55,8 +55,8 @@ fn on_air(history: &History) -> CheckResult {
         for (from, until) in silences(history, *site) {
             let everywhere = incidents.iter().filter(|incident| incident.site.is_none());
             let down = calls.incidents_at(*site).chain(everywhere);
-            let excess =
-                (until - from).saturating_sub(down.map(|it| down_ms(it, from, until)).sum());
+            let excess = (until - from)
+                .saturating_sub(down.map(|incident| down_ms(incident, from, until)).sum());
             longest = longest.max(excess);
             if excess > SILENCE_LIMIT_MS {
                 let detail = format!("site {site} was silent from {from} to {until} ms");
@@ -70,7 +70,7 @@ fn on_air(history: &History) -> CheckResult {
         let (Some(address), at) = (calls.addresses.get(&node), ms(op.time)) else { continue };
         let expected = incidents.owed(*address, at.saturating_sub(SAMPLE_MS / 10), at);
         pings += 1;
-        if expected.is_some_and(|it| it != status) && reported.insert((node, Some(status))) {
+        if expected.is_some_and(|owed| owed != status) && reported.insert((node, Some(status))) {
             let detail = format!("site {node} responded to OPTIONS with {status} at {at} ms");
             findings.push(Finding::new(detail, &[op]));
         }

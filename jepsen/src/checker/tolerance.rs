@@ -24,18 +24,21 @@ pub(super) const CHECKER: Checker = Checker {
 };
 
 fn check(history: &History) -> CheckResult {
-    let green: Vec<_> = history.facts::<HealthClaim>("health").filter(|(_, it)| it.green).collect();
+    let green: Vec<_> =
+        history.facts::<HealthClaim>("health").filter(|(_, claim)| claim.green).collect();
     let Some(nodes) = Run::of(history).map(|run| run.nodes).filter(|_| !green.is_empty()) else {
         return CheckResult::idle(CHECKER.name, "no node reported green");
     };
     let outages: Vec<_> = history.facts::<Outage>("out").collect();
     let mut findings = Vec::new();
     for (op, claim) in &green {
-        let covers = |it: &Outage| {
-            ms(it.from) + it.detection_ms <= ms(claim.requested_at) && op.time <= it.until
+        let covers = |outage: &Outage| {
+            ms(outage.from) + outage.detection_ms <= ms(claim.requested_at)
+                && op.time <= outage.until
         };
-        let out = outages.iter().filter(|(_, it)| covers(it));
-        let out: BTreeMap<_, _> = out.map(|(op, it)| (it.node, (*op, &it.why))).collect();
+        let out = outages.iter().filter(|(_, outage)| covers(outage));
+        let out: BTreeMap<_, _> =
+            out.map(|(op, outage)| (outage.node, (*op, &outage.why))).collect();
         if !may_claim(claim.failure_tolerance, nodes.saturating_sub(out.len() as u64), nodes) {
             let why: String =
                 out.iter().map(|(node, (_, why))| format!("; node {node} {why}")).collect();
@@ -59,12 +62,16 @@ mod tests {
 
     /// Checks one claim made at 10 ms. Each outage is a node, its start and its end in ms, and must
     /// be detected within 3 ms.
-    fn verdict(nodes: u64, claim: (bool, u64), outages: &[(u64, u64, u64)]) -> Verdict {
+    fn verdict(
+        nodes: u64,
+        green: bool,
+        failure_tolerance: u64,
+        outages: &[(u64, u64, u64)],
+    ) -> Verdict {
         let mut builder = HistoryBuilder::default().fact("run", &Run { nodes, ..Run::default() });
         for _ in 1..10 {
             builder = builder.fact("tick", &0);
         }
-        let (green, failure_tolerance) = claim;
         let claim = HealthClaim { node: 1, green, failure_tolerance, requested_at: 10_000_000 };
         builder = builder.fact("health", &claim);
         for &(node, from, until) in outages {
@@ -78,23 +85,23 @@ mod tests {
 
     #[test]
     fn detects_green_while_a_node_is_out() {
-        assert_eq!(verdict(3, (true, 1), &[]), Valid);
-        assert_eq!(verdict(3, (true, 1), &[(2, 7, 20)]), Invalid);
-        assert_eq!(verdict(3, (true, 1), &[(2, 0, 20), (3, 0, 20)]), Invalid, "no quorum");
-        assert_eq!(verdict(3, (false, 0), &[(2, 0, 20)]), Idle);
+        assert_eq!(verdict(3, true, 1, &[]), Valid);
+        assert_eq!(verdict(3, true, 1, &[(2, 7, 20)]), Invalid);
+        assert_eq!(verdict(3, true, 1, &[(2, 0, 20), (3, 0, 20)]), Invalid, "no quorum");
+        assert_eq!(verdict(3, false, 0, &[(2, 0, 20)]), Idle);
     }
 
     #[test]
     fn allows_for_detection_and_for_recovery() {
-        assert_eq!(verdict(3, (true, 1), &[(2, 8, 20)]), Valid);
-        assert_eq!(verdict(3, (true, 1), &[(2, 0, 9)]), Valid);
+        assert_eq!(verdict(3, true, 1, &[(2, 8, 20)]), Valid);
+        assert_eq!(verdict(3, true, 1, &[(2, 0, 9)]), Valid);
     }
 
     #[test]
     fn compares_the_number_that_was_claimed() {
-        assert_eq!(verdict(3, (true, 2), &[]), Invalid);
-        assert_eq!(verdict(3, (true, 0), &[]), Invalid);
-        assert_eq!(verdict(5, (true, 1), &[(2, 0, 20), (2, 1, 30)]), Valid, "one node, twice");
-        assert_eq!(verdict(5, (true, 2), &[(2, 0, 20)]), Invalid);
+        assert_eq!(verdict(3, true, 2, &[]), Invalid);
+        assert_eq!(verdict(3, true, 0, &[]), Invalid);
+        assert_eq!(verdict(5, true, 1, &[(2, 0, 20), (2, 1, 30)]), Valid, "one node, twice");
+        assert_eq!(verdict(5, true, 2, &[(2, 0, 20)]), Invalid);
     }
 }

@@ -19,7 +19,10 @@ fn check(history: &History) -> CheckResult {
     let mut findings = Vec::new();
     for (op, seen) in &all {
         let mut faults = history.facts::<Inject>("inject").map(|(_, inject)| inject);
-        let fault = faults.find(|it| it.id == seen.id).map(|it| it.fault).unwrap_or_default();
+        let fault = faults
+            .find(|inject| inject.id == seen.id)
+            .map(|inject| inject.fault)
+            .unwrap_or_default();
         // After a stall, a lease may lapse until its next renewal, which no party notices.
         let leases_lost = if fault == "overload" { seen.leases_lost } else { 0 };
         if leases_lost + seen.slots_moved + seen.elections + seen.connections_closed > 0 {

@@ -35,7 +35,9 @@ fn check(history: &History) -> CheckResult {
         .filter_map(|(op, cdr)| Some((ms(&cdr.admitted_at)?, op)))
         .collect();
     let rejected = dialogs(history, UaRole::Caller)
-        .filter(|(_, it)| it.number.starts_with(&limit.prefix) && it.final_status() == Some(503))
+        .filter(|(_, dialog)| {
+            dialog.number.starts_with(&limit.prefix) && dialog.final_status() == Some(503)
+        })
         .count();
     let summary = format!("{} admitted, {rejected} rejected", admitted.len());
     if admitted.is_empty() || rejected == 0 {

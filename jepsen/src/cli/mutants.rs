@@ -31,7 +31,7 @@ pub(super) fn execute(args: &MutantsArgs) -> anyhow::Result<bool> {
     let own = std::env::current_exe()?;
     let switch = built_binary("holdline-mutant")?;
     for name in args.only.iter().chain(&args.except) {
-        anyhow::ensure!(ALL.iter().any(|it| it.name == name), "unknown mutant \"{name}\"");
+        anyhow::ensure!(ALL.iter().any(|mutant| mutant.name == name), "unknown mutant \"{name}\"");
     }
     let mut table = Table::new();
     table.set_header(["mutant", "bug", "run", "expected checker", "detected by", "control run"]);
@@ -43,7 +43,8 @@ pub(super) fn execute(args: &MutantsArgs) -> anyhow::Result<bool> {
         }
         println!("jepsen: mutant {}", mutant.name);
         let failed = run_mutant(&own, &switch, mutant, args.seed, true)?;
-        let caught = failed.iter().any(|name| mutant.checker.split('|').any(|it| it == name));
+        let caught =
+            failed.iter().any(|name| mutant.checker.split('|').any(|checker| checker == name));
         all_caught &= caught;
         let control = if args.no_control {
             "not run".to_owned()

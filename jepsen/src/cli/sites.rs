@@ -39,15 +39,16 @@ pub(super) struct SitesArgs {
 pub(super) fn execute(args: &SitesArgs) -> anyhow::Result<bool> {
     for name in args.fault.iter().filter(|name| *name != "all").chain(&args.except) {
         anyhow::ensure!(
-            SPECS.iter().any(|it| it.name == name),
+            SPECS.iter().any(|spec| spec.name == name),
             "unknown fault \"{name}\": run `jepsen list` to see all faults"
         );
     }
     let named = args
         .fault
         .iter()
-        .flat_map(|name| SPECS.iter().filter(move |it| name == "all" || name == it.name));
-    let faults: Vec<_> = named.filter(|it| args.except.iter().all(|not| not != it.name)).collect();
+        .flat_map(|name| SPECS.iter().filter(move |spec| name == "all" || name == spec.name));
+    let faults: Vec<_> =
+        named.filter(|spec| args.except.iter().all(|not| not != spec.name)).collect();
     anyhow::ensure!(!faults.is_empty(), "--except leaves no fault to run");
     let SitesArgs { calls, follower, transport, seed, .. } = *args;
     let dir = args.out.clone().unwrap_or_else(out_dir);

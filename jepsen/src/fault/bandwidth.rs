@@ -6,7 +6,8 @@ use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Lan, Needs, World};
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
-    ("bandwidth", "limit a follower's inbound bandwidth to 256 kbit/s (tbf)"),
+    "bandwidth",
+    "limit a follower's inbound bandwidth to 256 kbit/s (tbf)",
     TargetRole::Follower,
     &[Needs::Lan],
     6000,

@@ -10,7 +10,8 @@ use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::World;
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
-    ("bit-rot", "corrupt one byte in each log and table file of a stopped node"),
+    "bit-rot",
+    "corrupt one byte in each log and table file of a stopped node",
     TargetRole::Any,
     &[],
     3000,
@@ -77,7 +78,8 @@ fn files(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
         let path = entry?.path();
         if path.is_dir() {
             found.extend(files(&path)?);
-        } else if path.extension().is_some_and(|it| it == "log" || it == "sst") {
+        } else if path.extension().is_some_and(|extension| extension == "log" || extension == "sst")
+        {
             found.push(path);
         }
     }

@@ -20,7 +20,7 @@ pub(super) const SPECS: [FaultSpec; 2] = [
 ];
 
 const fn spec(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
-    FaultSpec::new((name, about), role, &[Needs::Clocks], 8_000, || Box::new(WrongStart))
+    FaultSpec::new(name, about, role, &[Needs::Clocks], 8_000, || Box::new(WrongStart))
 }
 
 const AHEAD_MS: i64 = 7_200_000;

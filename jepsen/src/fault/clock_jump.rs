@@ -6,7 +6,8 @@ use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Needs, World};
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
-    ("clock-jump", "step the call owner's wall clock one hour ahead, then back"),
+    "clock-jump",
+    "step the call owner's wall clock one hour ahead, then back",
     TargetRole::Any,
     &[Needs::FakeTime],
     4000,

@@ -8,7 +8,8 @@ use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Needs, World};
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
-    ("clock-offsets", "kill the leader while the hosts' monotonic clocks are days apart"),
+    "clock-offsets",
+    "kill the leader while the hosts' monotonic clocks are days apart",
     TargetRole::Leader,
     &[Needs::ClockOffsets],
     4000,

@@ -9,7 +9,8 @@ use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Needs, World};
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
-    ("clock-rate", "restart the call owner with clocks that run 10 % fast"),
+    "clock-rate",
+    "restart the call owner with clocks that run 10 % fast",
     TargetRole::Follower,
     &[Needs::FakeTime],
     6000,

@@ -53,7 +53,7 @@ const fn spec(
     lasts_ms: u64,
     make: fn() -> Box<dyn Fault>,
 ) -> FaultSpec {
-    let spec = FaultSpec::new((name, about), TargetRole::Any, &[Needs::CpuQuota], lasts_ms, make);
+    let spec = FaultSpec::new(name, about, TargetRole::Any, &[Needs::CpuQuota], lasts_ms, make);
     FaultSpec { severity: Severity::Harmless, standalone: true, ..spec }
 }
 

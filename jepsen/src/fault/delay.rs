@@ -16,7 +16,8 @@ use crate::world::{DelayQueue, Lan, Needs, TO_QUEUE, World, run};
 pub(super) const SPEC: FaultSpec = FaultSpec {
     is_background: true,
     ..FaultSpec::new(
-        ("delay", "delay packets between all nodes by 40 ± 5 ms, with reordering"),
+        "delay",
+        "delay packets between all nodes by 40 ± 5 ms, with reordering",
         TargetRole::Any,
         &[Needs::Lan, Needs::Queue],
         8000,
@@ -25,7 +26,8 @@ pub(super) const SPEC: FaultSpec = FaultSpec {
 };
 
 pub(super) const SPEC_LATE: FaultSpec = FaultSpec::new(
-    ("late-delivery", "hold a follower's large packets for 45 s, then deliver them"),
+    "late-delivery",
+    "hold a follower's large packets for 45 s, then deliver them",
     TargetRole::Follower,
     &[Needs::Lan, Needs::Queue],
     47_000,

@@ -8,7 +8,8 @@ use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Needs, World};
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
-    ("disk-full", "fill the call owner's disk completely"),
+    "disk-full",
+    "fill the call owner's disk completely",
     TargetRole::Any,
     &[Needs::Disk],
     4000,

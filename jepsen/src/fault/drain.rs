@@ -9,7 +9,8 @@ use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::World;
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
-    ("drain", "drain the call owner, then undrain it"),
+    "drain",
+    "drain the call owner, then undrain it",
     TargetRole::Any,
     &[],
     3000,

@@ -11,7 +11,8 @@ use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::World;
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
-    ("duplicate-invite", "send the INVITEs of ringing and active calls to the other nodes too"),
+    "duplicate-invite",
+    "send the INVITEs of ringing and active calls to the other nodes too",
     TargetRole::Any,
     &[],
     1500,

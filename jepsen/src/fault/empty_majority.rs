@@ -10,7 +10,8 @@ use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::World;
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
-    ("empty-majority", "restart all nodes, all but the call owner with empty data directories"),
+    "empty-majority",
+    "restart all nodes, all but the call owner with empty data directories",
     TargetRole::Any,
     &[],
     3_000,
@@ -52,8 +53,8 @@ impl Fault for EmptyMajority {
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
         let health = world.cluster.admin(target.node).health().await;
-        let reported =
-            health.is_ok_and(|health| health.reasons.iter().any(|it| it.code == "members_empty"));
+        let reported = health
+            .is_ok_and(|health| health.reasons.iter().any(|reason| reason.code == "members_empty"));
         let detail = format!("node {} reports the others as empty: {reported}", target.node);
         Ok(Evidence::new(reported, detail))
     }

@@ -10,21 +10,24 @@ use crate::world::{Needs, World};
 
 pub(super) const SPECS: [FaultSpec; 6] = [
     FaultSpec::new(
-        ("fsync-error", "fail every fsync of the call owner with EIO; the node must stop"),
+        "fsync-error",
+        "fail every fsync of the call owner with EIO; the node must stop",
         TargetRole::Any,
         &[Needs::Shim],
         4000,
         || Box::new(Fsync { order: "error", dies: true }),
     ),
     FaultSpec::new(
-        ("fsync-delay-leader", "delay every fsync of the leader by 80 ms"),
+        "fsync-delay-leader",
+        "delay every fsync of the leader by 80 ms",
         TargetRole::Leader,
         &[Needs::Shim],
         5000,
         || Box::new(Fsync { order: "delay 80", dies: false }),
     ),
     FaultSpec::new(
-        ("fsync-delay-follower", "delay every fsync of a follower by 200 ms"),
+        "fsync-delay-follower",
+        "delay every fsync of a follower by 200 ms",
         TargetRole::Follower,
         &[Needs::Shim],
         5000,
@@ -34,7 +37,8 @@ pub(super) const SPECS: [FaultSpec; 6] = [
         severity: Severity::Mild,
         is_background: true,
         ..FaultSpec::new(
-            ("slow-disk", "delay every fsync of one, two or all nodes by 100 ms"),
+            "slow-disk",
+            "delay every fsync of one, two or all nodes by 100 ms",
             TargetRole::Several,
             &[Needs::Shim],
             10_000,
@@ -55,7 +59,7 @@ pub(super) const SPECS: [FaultSpec; 6] = [
 
 const fn hangs(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
     let make = || -> Box<dyn Fault> { Box::new(Fsync { order: "hang", dies: false }) };
-    FaultSpec::new((name, about), role, &[Needs::Shim], 9_000, make)
+    FaultSpec::new(name, about, role, &[Needs::Shim], 9_000, make)
 }
 
 #[derive(Debug)]

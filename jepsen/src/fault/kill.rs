@@ -24,14 +24,16 @@ pub(super) const SPECS: [FaultSpec; 6] = [
         TargetRole::Bystander,
     ),
     FaultSpec::new(
-        ("kill-long", "kill the leader for longer than the SIP transaction timeout"),
+        "kill-long",
+        "kill the leader for longer than the SIP transaction timeout",
         TargetRole::Leader,
         &[],
         LONG_DEAD_MS,
         || Box::new(Kill { holds_arp: true, ..Kill::default() }),
     ),
     FaultSpec::new(
-        ("drop-then-kill", "drop the call owner's SIP output for 0.4 s, then kill it"),
+        "drop-then-kill",
+        "drop the call owner's SIP output for 0.4 s, then kill it",
         TargetRole::Any,
         &[Needs::Lan],
         DEAD_MS,
@@ -41,7 +43,7 @@ pub(super) const SPECS: [FaultSpec; 6] = [
 ];
 
 const fn spec(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
-    FaultSpec::new((name, about), role, &[], DEAD_MS, || Box::new(Kill::default()))
+    FaultSpec::new(name, about, role, &[], DEAD_MS, || Box::new(Kill::default()))
 }
 
 #[derive(Debug, Default)]

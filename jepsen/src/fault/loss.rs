@@ -6,7 +6,8 @@ use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Lan, Needs, Rule, World};
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
-    ("packet-loss", "drop 5 % of the packets between all hosts"),
+    "packet-loss",
+    "drop 5 % of the packets between all hosts",
     TargetRole::Any,
     &[Needs::Lan],
     8000,

@@ -163,7 +163,8 @@ impl std::fmt::Debug for FaultSpec {
 
 impl FaultSpec {
     const fn new(
-        (name, about): (&'static str, &'static str),
+        name: &'static str,
+        about: &'static str,
         role: TargetRole,
         needs: &'static [Needs],
         lasts_ms: u64,

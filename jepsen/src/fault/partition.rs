@@ -68,7 +68,7 @@ const fn brief(name: &'static str, about: &'static str, lasts_ms: u64) -> FaultS
     let make = || -> Box<dyn Fault> {
         Box::new(Cut { rule: Rule::Cut, shape: Shape::Host, is_brief: true, before: 0 })
     };
-    let spec = FaultSpec::new((name, about), TargetRole::Several, &[Needs::Lan], lasts_ms, make);
+    let spec = FaultSpec::new(name, about, TargetRole::Several, &[Needs::Lan], lasts_ms, make);
     FaultSpec { severity: Severity::Mild, ..spec }
 }
 
@@ -86,7 +86,7 @@ const BLACK_HOLE_LIMIT: Duration = Duration::from_secs(9);
 
 const fn black_hole(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
     let make = || Cut::boxed(Rule::Large, Shape::Out);
-    FaultSpec::new((name, about), role, &[Needs::Lan], 15_000, make)
+    FaultSpec::new(name, about, role, &[Needs::Lan], 15_000, make)
 }
 
 const fn spec(
@@ -95,7 +95,7 @@ const fn spec(
     role: TargetRole,
     make: fn() -> Box<dyn Fault>,
 ) -> FaultSpec {
-    FaultSpec::new((name, about), role, &[Needs::Lan], CUT_MS, make)
+    FaultSpec::new(name, about, role, &[Needs::Lan], CUT_MS, make)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

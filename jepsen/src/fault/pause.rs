@@ -14,14 +14,16 @@ const PAUSE_MS: u64 = 4000;
 
 pub(super) const SPECS: [FaultSpec; 3] = [
     FaultSpec::new(
-        ("pause-leader", "pause the leader, which owns the calls (SIGSTOP, then SIGCONT)"),
+        "pause-leader",
+        "pause the leader, which owns the calls (SIGSTOP, then SIGCONT)",
         TargetRole::Leader,
         &[],
         PAUSE_MS,
         || Box::new(Pause { is_stall: false }),
     ),
     FaultSpec::new(
-        ("pause-follower", "pause a follower that owns the calls (SIGSTOP, then SIGCONT)"),
+        "pause-follower",
+        "pause a follower that owns the calls (SIGSTOP, then SIGCONT)",
         TargetRole::Follower,
         &[],
         PAUSE_MS,
@@ -31,7 +33,8 @@ pub(super) const SPECS: [FaultSpec; 3] = [
         shortest: Duration::from_millis(100),
         severity: Severity::Harmless,
         ..FaultSpec::new(
-            ("stall", "stall one, two or all hosts for 100 to 1,000 ms"),
+            "stall",
+            "stall one, two or all hosts for 100 to 1,000 ms",
             TargetRole::Several,
             &[],
             1000,

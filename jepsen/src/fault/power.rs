@@ -8,14 +8,16 @@ use crate::world::{Needs, World};
 
 pub(super) const SPECS: [FaultSpec; 2] = [
     FaultSpec::new(
-        ("power-cut", "cut the call owner's power, discarding unsynced writes"),
+        "power-cut",
+        "cut the call owner's power, discarding unsynced writes",
         TargetRole::Any,
         &[Needs::Disk],
         5000,
         || Box::new(Power { all: false, cut: Vec::new() }),
     ),
     FaultSpec::new(
-        ("power-cut-all", "cut the power of all nodes at once, discarding unsynced writes"),
+        "power-cut-all",
+        "cut the power of all nodes at once, discarding unsynced writes",
         TargetRole::Any,
         &[Needs::Disk],
         1000,

@@ -13,10 +13,8 @@ const LOSS_MS: u64 = 3000;
 
 pub(super) const SPECS: [FaultSpec; 2] = [
     FaultSpec::new(
-        (
-            crate::checker::QUORUM_LOSS,
-            "pause all nodes except the leader, which owns the calls (SIGSTOP)",
-        ),
+        crate::checker::QUORUM_LOSS,
+        "pause all nodes except the leader, which owns the calls (SIGSTOP)",
         TargetRole::Leader,
         &[],
         LOSS_MS,
@@ -25,10 +23,8 @@ pub(super) const SPECS: [FaultSpec; 2] = [
     FaultSpec {
         standalone: true,
         ..FaultSpec::new(
-            (
-                crate::checker::TIMER_FAULT,
-                "pause all nodes except the leader while calls reach their maximum duration (3 s)",
-            ),
+            crate::checker::TIMER_FAULT,
+            "pause all nodes except the leader while calls reach their maximum duration (3 s)",
             TargetRole::Leader,
             &[Needs::ShortCalls],
             LOSS_MS,

@@ -23,7 +23,7 @@ pub(super) const SPECS: [FaultSpec; 2] = [
 ];
 
 const fn spec(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
-    FaultSpec::new((name, about), role, &[], 8_000, || Box::new(Rollback::default()))
+    FaultSpec::new(name, about, role, &[], 8_000, || Box::new(Rollback::default()))
 }
 
 #[derive(Debug, Default)]

@@ -8,7 +8,8 @@ use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{NODES, World};
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
-    ("rolling-restart", "restart the nodes one at a time (SIGTERM)"),
+    "rolling-restart",
+    "restart the nodes one at a time (SIGTERM)",
     TargetRole::Any,
     &[],
     500,

@@ -28,57 +28,52 @@ const ELECTION_LIMIT: Duration = Duration::from_secs(8);
 
 /// All faults between sites.
 pub const SPECS: [FaultSpec; 10] = [
-    spec(("power", "a site loses power, and returns"), &[Needs::Disk], LONG_MS, || {
+    spec("power", "a site loses power, and returns", &[Needs::Disk], LONG_MS, || {
         Box::new(PowerLoss { is_twice: false, off: Vec::new(), moved: 0 })
     }),
     spec(
-        (
-            TWO_SITES,
-            "of five sites, one loses power, and its successor too while it moves the calls",
-        ),
+        TWO_SITES,
+        "of five sites, one loses power, and its successor too while it moves the calls",
         &[Needs::Disk],
         LONG_MS + 8000,
         || Box::new(PowerLoss { is_twice: true, off: Vec::new(), moved: 0 }),
     ),
     spec(
-        ("isolate", "a site is cut off from the others but not from its callers"),
+        "isolate",
+        "a site is cut off from the others but not from its callers",
         &[],
         LONG_MS,
         || Cut::boxed(SiteState::Isolated),
     ),
-    spec(("isolate-2s", "the same for 2 s"), &[], 2000, || Cut::boxed(SiteState::Isolated)),
-    spec(("cut-1s", "a site is cut off from everything for 1 s"), &[], 1000, || {
+    spec("isolate-2s", "the same for 2 s", &[], 2000, || Cut::boxed(SiteState::Isolated)),
+    spec("cut-1s", "a site is cut off from everything for 1 s", &[], 1000, || {
         Cut::boxed(SiteState::Unreachable)
     }),
-    spec(("cut-2s", "the same for 2 s"), &[], 2000, || Cut::boxed(SiteState::Unreachable)),
-    spec(("cut-4s", "the same for 4 s"), &[], 4000, || Cut::boxed(SiteState::Unreachable)),
+    spec("cut-2s", "the same for 2 s", &[], 2000, || Cut::boxed(SiteState::Unreachable)),
+    spec("cut-4s", "the same for 4 s", &[], 4000, || Cut::boxed(SiteState::Unreachable)),
     spec(
-        ("cut-7s", "the same for 7 s, so that the site returns while its calls move"),
+        "cut-7s",
+        "the same for 7 s, so that the site returns while its calls move",
         &[],
         7000,
         || Cut::boxed(SiteState::Unreachable),
     ),
-    spec(
-        ("path", "the path between the leader's site and one other is down"),
-        &[],
-        LONG_MS,
-        || Cut::boxed(SiteState::PathDown),
-    ),
-    spec(
-        ("rolling-restart", "each site's only node is restarted in turn (SIGTERM)"),
-        &[],
-        0,
-        || Box::new(Rolling { restarted: 0 }),
-    ),
+    spec("path", "the path between the leader's site and one other is down", &[], LONG_MS, || {
+        Cut::boxed(SiteState::PathDown)
+    }),
+    spec("rolling-restart", "each site's only node is restarted in turn (SIGTERM)", &[], 0, || {
+        Box::new(Rolling { restarted: 0 })
+    }),
 ];
 
 const fn spec(
-    names: (&'static str, &'static str),
+    name: &'static str,
+    about: &'static str,
     needs: &'static [Needs],
     lasts_ms: u64,
     make: fn() -> Box<dyn Fault>,
 ) -> FaultSpec {
-    FaultSpec::new(names, TargetRole::Any, needs, lasts_ms, make)
+    FaultSpec::new(name, about, TargetRole::Any, needs, lasts_ms, make)
 }
 
 /// Records that a site enters a state.

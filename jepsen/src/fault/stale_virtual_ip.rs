@@ -9,10 +9,8 @@ use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Lan, Needs, World};
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
-    (
-        "stale-virtual-ip",
-        "kill the call owner and restart it after another node has acquired its virtual IP",
-    ),
+    "stale-virtual-ip",
+    "kill the call owner and restart it after another node has acquired its virtual IP",
     TargetRole::Any,
     &[Needs::Lan],
     6_000,

@@ -25,7 +25,7 @@ const fn spec(name: &'static str, about: &'static str, role: TargetRole) -> Faul
     // Other faults need cluster traffic on the SIP network, so this one cannot be mixed with them.
     FaultSpec {
         standalone: true,
-        ..FaultSpec::new((name, about), role, &[Needs::Lan, Needs::SeparateNetworks], 6_000, make)
+        ..FaultSpec::new(name, about, role, &[Needs::Lan, Needs::SeparateNetworks], 6_000, make)
     }
 }
 

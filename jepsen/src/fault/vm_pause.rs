@@ -23,7 +23,7 @@ pub(super) const SPECS: [FaultSpec; 2] = [
 
 const fn spec(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
     let make = || -> Box<dyn Fault> { Box::new(VmPause { since: None }) };
-    FaultSpec::new((name, about), role, &[Needs::Clocks], 5_000, make)
+    FaultSpec::new(name, about, role, &[Needs::Clocks], 5_000, make)
 }
 
 #[derive(Debug)]

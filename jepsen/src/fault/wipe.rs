@@ -14,7 +14,8 @@ use crate::world::{NODES, Needs, World};
 pub(super) const SPEC: FaultSpec = FaultSpec {
     standalone: true,
     ..FaultSpec::new(
-        ("wipe-in-turn", "empty each node's data directory in turn, waiting for ready and green"),
+        "wipe-in-turn",
+        "empty each node's data directory in turn, waiting for ready and green",
         TargetRole::Any,
         &[Needs::SlowBackfill],
         500,

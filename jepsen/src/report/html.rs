@@ -89,8 +89,9 @@ fn faults(out: &mut String, history: &History) -> std::fmt::Result {
     )?;
     for (op, inject) in history.facts::<Inject>("inject") {
         let effect = effects.get(&inject.id);
-        let class = if effect.is_some_and(|it| it.took_effect) { "valid" } else { "invalid" };
-        let evidence = effect.map_or("not verified", |it| it.evidence.as_str());
+        let class =
+            if effect.is_some_and(|effect| effect.took_effect) { "valid" } else { "invalid" };
+        let evidence = effect.map_or("not verified", |effect| effect.evidence.as_str());
         writeln!(
             out,
             "<tr><td class=\"n\">{}</td><td>{}</td><td>{:?}</td><td>{}</td><td class=\"n\">{} ms</td><td class=\"{class}\">{}</td></tr>",

@@ -40,8 +40,8 @@ const SECTIONS: [(&str, &str, &[Row]); 4] = [
         &[
             ("both parties know", |_, calls| slowest(calls, Call::bye_delay)),
             ("CDR written", |seen, calls| {
-                slowest(calls, |it| {
-                    Some(seen.billed_at.get(&it.number)?.saturating_sub(it.hung_up()?))
+                slowest(calls, |call| {
+                    Some(seen.billed_at.get(&call.number)?.saturating_sub(call.hung_up()?))
                 })
             }),
             ("largest billing error", |_, calls| billing_error(calls)),
@@ -74,12 +74,12 @@ const SECTIONS: [(&str, &str, &[Row]); 4] = [
             }),
             ("never connected, at any site", |seen, calls| {
                 let connected =
-                    || seen.calls.history.calls.values().filter(|it| it.connected().is_some());
+                    || seen.calls.history.calls.values().filter(|call| call.connected().is_some());
                 let is_failed = |call: &Call| {
                     call.plan.first_attempt.is_none()
                         && call.connected().is_none()
                         && !connected()
-                            .any(|it| it.plan.first_attempt.as_ref() == Some(&call.number))
+                            .any(|retry| retry.plan.first_attempt.as_ref() == Some(&call.number))
                 };
                 count(calls, is_failed)
             }),
@@ -111,7 +111,8 @@ pub fn sites(history: &History) -> String {
     });
     for (heading, phase, rows) in SECTIONS {
         let cell = |site: u64, of: fn(&Observed, &[&Call]) -> String| {
-            let facts = seen.calls.facts.values().filter(|it| it.via == site && it.phase == phase);
+            let facts =
+                seen.calls.facts.values().filter(|fact| fact.via == site && fact.phase == phase);
             let calls = facts.filter_map(|fact| seen.calls.history.calls.get(&fact.number));
             let calls: Vec<&Call> = calls.collect();
             if calls.is_empty() { "-".to_owned() } else { of(&seen, &calls) }
@@ -129,7 +130,10 @@ pub fn sites(history: &History) -> String {
         last.map_or_else(|| "-".to_owned(), |(_, last)| last.active_calls.to_string())
     });
     table.load_preset(presets::NOTHING);
-    table.column_iter_mut().skip(1).for_each(|it| it.set_cell_alignment(CellAlignment::Right));
+    table
+        .column_iter_mut()
+        .skip(1)
+        .for_each(|column| column.set_cell_alignment(CellAlignment::Right));
     format!("{}\n", table.trim_fmt())
 }
 
@@ -141,21 +145,29 @@ fn count(calls: &[&Call], is_counted: impl Fn(&Call) -> bool) -> String {
 fn slowest(calls: &[&Call], delay: impl Fn(&Call) -> Option<u64>) -> String {
     let delays: Vec<u64> = calls.iter().filter_map(|call| delay(call)).collect();
     let longest = delays.iter().max();
-    longest.map_or_else(|| "0".to_owned(), |it| format!("{} within {}", delays.len(), seconds(*it)))
+    longest.map_or_else(
+        || "0".to_owned(),
+        |delay| format!("{} within {}", delays.len(), seconds(*delay)),
+    )
 }
 
 /// Formats how long after the last loss of a site the caller (0) or the callee (1) had moved. If no
 /// site was lost, it measures from the start of the fault.
 fn moved(seen: &Observed, calls: &[&Call], end: usize) -> String {
     let incidents = &seen.calls.history.incidents;
-    let fault = incidents.last_loss().or_else(|| incidents.iter().find(|it| it.site.is_some()));
+    let fault =
+        incidents.last_loss().or_else(|| incidents.iter().find(|incident| incident.site.is_some()));
     slowest(calls, |call| {
         let events = &call.ends()?[end].events;
         let lost = fault?.from;
-        let accepted =
-            events.iter().skip_while(|it| it.kind != ACK).skip_while(|it| it.kind != ANSWER);
-        let acks: Vec<u64> =
-            accepted.filter(|it| it.kind == ACK && !it.repeat).map(|it| it.at).collect();
+        let accepted = events
+            .iter()
+            .skip_while(|event| event.kind != ACK)
+            .skip_while(|event| event.kind != ANSWER);
+        let acks: Vec<u64> = accepted
+            .filter(|event| event.kind == ACK && !event.repeat)
+            .map(|event| event.at)
+            .collect();
         // A leg that moved before a second loss needs to move again only if it went to that site.
         Some(acks.iter().find(|at| **at >= lost).or(acks.last())?.saturating_sub(lost))
     })

@@ -106,7 +106,7 @@ fn spans(history: &History, end: u64) -> Vec<SvgSpan> {
         history.facts::<Heal>("healed").map(|(op, heal)| (heal.id, ms(op.time))).collect();
     let back: BTreeMap<u64, u64> = history
         .facts::<Converged>("converged")
-        .filter_map(|(op, it)| Some((it.after?, ms(op.time))))
+        .filter_map(|(op, converged)| Some((converged.after?, ms(op.time))))
         .collect();
     let span = |(op, inject): (&crate::history::HistoryOp, Inject)| {
         let to = healed.get(&inject.id).copied().unwrap_or(end);
@@ -125,20 +125,20 @@ fn owners(
 ) -> std::fmt::Result {
     let seen: Vec<(u64, Slots)> =
         history.facts::<Slots>("slots").map(|(op, slots)| (ms(op.time), slots)).collect();
-    let total = seen.iter().map(|(_, it)| it.slots.len() as u64).max().unwrap_or(1).max(1);
-    let nodes: BTreeSet<u64> = seen.iter().map(|(_, it)| it.node).collect();
+    let total = seen.iter().map(|(_, sample)| sample.slots.len() as u64).max().unwrap_or(1).max(1);
+    let nodes: BTreeSet<u64> = seen.iter().map(|(_, sample)| sample.node).collect();
     for (position, node) in nodes.iter().enumerate() {
         let y = OWNERS_TOP + OWNER_HEIGHT * position as u64;
         let color = NODES.get(position % NODES.len()).copied().unwrap_or("#888");
         writeln!(out, "<text x=\"4\" y=\"{}\" fill=\"#444\">node {node}</text>", y + 12)?;
         let mut newest = 0;
         let mut steps: Vec<(u64, u64)> = Vec::new();
-        for (at, it) in &seen {
+        for (at, sample) in &seen {
             // Epochs only increase, so a sample with a lower sum comes from a lagging node.
-            let epochs: u64 = it.slots.iter().map(|(_, _, epoch)| epoch).sum();
+            let epochs: u64 = sample.slots.iter().map(|(_, _, epoch)| epoch).sum();
             if epochs >= newest {
                 newest = epochs;
-                let own = it.slots.iter().filter(|(_, owner, _)| owner == node).count() as u64;
+                let own = sample.slots.iter().filter(|(_, owner, _)| owner == node).count() as u64;
                 steps.push((*at, own));
             }
         }
@@ -191,7 +191,7 @@ fn calls(
     }
     for (_, entry) in dialogs(history, UaRole::Caller) {
         let Some(placed) = entry.sent(INVITE) else { continue };
-        let response = entry.final_status().map(|it| Kind::Response(it, UaMethod::Invite));
+        let response = entry.final_status().map(|status| Kind::Response(status, UaMethod::Invite));
         let answered = response.and_then(|kind| entry.received(kind));
         let took = answered.map_or(100_000_000, |at| at.saturating_sub(placed) * 1000).max(1000);
         let y = CALLS_TOP + CALLS_HEIGHT - height(took);

@@ -30,9 +30,10 @@ use crate::fact::{Aborted, Converged};
 use crate::fault::Severity;
 use crate::history::{History, Recorder};
 use crate::workload::{
-    ADMINISTRATORS, ApiCalls, Calls, Kind, ProbeWorkload, Registers, Stores, administer, consume,
-    final_balances, final_states, limit, make_prepaid, pay, place_lasting_calls, record_media_legs,
-    resources, run_alarms, sample_media, spend, storm, watch_balance, watch_health,
+    ADMINISTRATORS, ApiCalls, Calls, Ingress, Kind, ProbeWorkload, Registers, Stores, administer,
+    consume, final_balances, final_states, limit, make_prepaid, pay, place_lasting_calls,
+    record_media_legs, resources, run_alarms, sample_media, spend, storm, watch_balance,
+    watch_health,
 };
 use crate::world::{Agents, DRAINED, Needs, Network, Stuck, World};
 
@@ -276,8 +277,8 @@ impl Run<'_> {
     }
 
     /// Returns each node's SIP address.
-    fn addresses(&self) -> Vec<(u64, std::net::SocketAddr)> {
-        self.world.ids().map(|id| (id, self.world.cluster.sip(id))).collect()
+    fn addresses(&self) -> Vec<Ingress> {
+        self.world.ids().map(|id| Ingress::of(&self.world, id)).collect()
     }
 
     async fn converged(&mut self, after: Option<u64>) {
@@ -308,7 +309,7 @@ impl Run<'_> {
     async fn wait_over(&mut self) {
         let deadline = Instant::now() + END_LIMIT;
         // Some workloads have calls of their own, which may last for seconds.
-        let is_busy = |agent: &Agent| agent.ledger().entries().iter().any(|it| !it.over);
+        let is_busy = |agent: &Agent| agent.ledger().entries().iter().any(|call| !call.over);
         let Agents { caller, callee, .. } = &*self.world.agents;
         let has_own_calls = || match self.plan.workload {
             Workload::Balance => is_busy(caller),
@@ -322,12 +323,7 @@ impl Run<'_> {
 }
 
 /// Places background calls until dropped, at `rate` CPS unless a fault overrides it.
-async fn background(
-    calls: Arc<Calls>,
-    to: Vec<(u64, std::net::SocketAddr)>,
-    rate: u64,
-    mut rng: SplitMix64,
-) {
+async fn background(calls: Arc<Calls>, to: Vec<Ingress>, rate: u64, mut rng: SplitMix64) {
     let mut next = Instant::now();
     loop {
         let (Some(kind), Some(via)) = (Kind::BACKGROUND.choose(&mut rng), to.choose(&mut rng))

@@ -16,7 +16,7 @@ use super::target_calls::{Half, TargetCalls};
 use crate::fact::{Effect, Heal, Inject, Outage, Overrun};
 use crate::fault::{self, Evidence, Fault, FaultSpec, FaultTarget, Severity, TargetRole};
 use crate::runner::Workload;
-use crate::workload::{Calls, Kind, Registers, Stores, Tally, sample_media};
+use crate::workload::{Calls, Ingress, Kind, Registers, Stores, Tally, sample_media};
 use crate::world::World;
 
 /// Maximum delay between the first half of the racing requests and the fault.
@@ -51,7 +51,8 @@ struct Active<'a> {
 impl Active<'_> {
     /// Reports a stall or cut that lasted longer than any that must be harmless.
     fn overrun(&self, healed: Instant) -> Option<Overrun> {
-        let longest = fault::by_name(self.spec.name).filter(|it| it.shortest < it.lasts)?.lasts;
+        let longest =
+            fault::by_name(self.spec.name).filter(|spec| spec.shortest < spec.lasts)?.lasts;
         let lasted = healed - self.since;
         let ms = u64::try_from(lasted.as_millis()).ok()?;
         (lasted > longest + LATE).then_some(Overrun { id: self.id, ms })
@@ -77,8 +78,9 @@ impl Run<'_> {
         }
         for active in faults.iter_mut().rev() {
             tokio::time::sleep_until(active.began + active.spec.lasts).await;
-            let fault = (active.id, active.spec, active.fault.as_mut() as &mut dyn Fault);
-            heal(&mut self.world, fault, active.target, active.since).await?;
+            let fault = active.fault.as_mut();
+            heal(&mut self.world, active.id, active.spec, fault, active.target, active.since)
+                .await?;
             active.clients.shutdown().await;
         }
         let healed = Instant::now();
@@ -127,7 +129,7 @@ impl Run<'_> {
         let FaultSpec { name, lasts, .. } = spec;
         let planned = self.plan.faults().count();
         (self.progress)(&format!("fault {id} of {planned}: {name} (nodes {targets:?}, {lasts:?})"));
-        let via = (owner, self.world.cluster.sip(owner));
+        let via = Ingress::of(&self.world, owner);
         let mut target_calls = TargetCalls::set_up(calls, id, via).await?;
         let clients =
             if has_clients { self.admin_clients(spec, target).await } else { JoinSet::new() };
@@ -234,7 +236,9 @@ pub(super) async fn evidence(
 /// Records which nodes a fault has taken out `since` its second step, and heals it.
 pub(super) async fn heal(
     world: &mut World,
-    (id, spec, fault): (u64, FaultSpec, &mut dyn Fault),
+    id: u64,
+    spec: FaultSpec,
+    fault: &mut dyn Fault,
     target: FaultTarget,
     since: Instant,
 ) -> anyhow::Result<()> {

@@ -24,7 +24,7 @@ use super::target_calls::{Half, TargetCalls};
 use super::{END_LIMIT, FRESH, Progress, WARM_UP, background};
 use crate::fact::{Effect, Heal, Inject, Run};
 use crate::history::{History, Recorder};
-use crate::workload::{Calls, Kind};
+use crate::workload::{Calls, Ingress, Kind};
 use crate::world::{Agents, INTERFACE, Lan, NODES, Network, has};
 
 /// The delay between a kill and the move of the virtual IP.
@@ -82,7 +82,9 @@ pub async fn run_peer(
     let watched = Arc::clone(&calls);
     tasks.spawn(async move { watched.watch().await });
     tokio::time::sleep(BACK).await;
-    let addresses: Vec<_> = (1..=NODES).map(|id| (id, nodes.site.node(id, SIP_PORT))).collect();
+    let addresses: Vec<_> = (1..=NODES)
+        .map(|node| Ingress { node, address: nodes.site.node(node, SIP_PORT) })
+        .collect();
     let mut traffic = JoinSet::new();
     traffic.spawn(background(Arc::clone(&calls), addresses.clone(), RATE, rng.fork()));
     tokio::time::sleep(WARM_UP).await;
@@ -220,7 +222,7 @@ impl Nodes {
         rng: &mut SplitMix64,
     ) -> anyhow::Result<()> {
         let successor = node % NODES + 1;
-        let via = (node, self.site.node(node, SIP_PORT));
+        let via = Ingress { node, address: self.site.node(node, SIP_PORT) };
         let mut target_calls = TargetCalls::set_up(calls, id, via).await?;
         target_calls.send_racing(Half::Before).await?;
         tokio::time::sleep(Duration::from_micros(rng.random_range(0..=6000))).await;

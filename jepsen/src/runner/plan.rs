@@ -101,13 +101,13 @@ impl Step {
     /// Returns what the faults may cost. Two harmless faults can add up to a mild one.
     #[must_use]
     pub fn severity(self) -> Severity {
-        let background = self.background.map(|it| it.severity.max(Severity::Mild));
+        let background = self.background.map(|fault| fault.severity.max(Severity::Mild));
         self.fault.severity.max(background.unwrap_or(Severity::Harmless))
     }
 
     /// Estimates the time until the next step.
     fn duration(self) -> Duration {
-        let lasts = self.faults().map(|it| it.lasts).max().unwrap_or_default();
+        let lasts = self.faults().map(|fault| fault.lasts).max().unwrap_or_default();
         match self.severity() {
             Severity::Harmless | Severity::Mild => lasts + APART,
             // The runner pauses for a further third of the total time.
@@ -213,7 +213,7 @@ impl Plan {
     /// Returns what the run needs of its environment.
     #[must_use]
     pub fn needs(&self) -> Vec<Needs> {
-        let mut needs: Vec<Needs> = self.faults().flat_map(|it| it.needs).copied().collect();
+        let mut needs: Vec<Needs> = self.faults().flat_map(|fault| fault.needs).copied().collect();
         needs.extend((self.workload == Workload::Media).then_some(Needs::Relay));
         needs.extend(self.request.fixed_addresses.then_some(Needs::FixedAddresses));
         // They place the lasting calls, which a short maximum duration rules out.
@@ -323,7 +323,7 @@ impl Plan {
 fn random_step(wanted: &[Step], rng: &mut SplitMix64) -> Option<Step> {
     let fault = wanted.choose(rng)?.fault;
     let backgrounds: Vec<FaultSpec> =
-        wanted.iter().map(|it| it.fault).filter(|it| it.can_overlap(&fault)).collect();
+        wanted.iter().map(|step| step.fault).filter(|other| other.can_overlap(&fault)).collect();
     let background = backgrounds.choose(rng).copied();
     Some(Step { background: background.filter(|_| rng.random_ratio(1, OVERLAP_EVERY)), fault })
 }

@@ -22,7 +22,7 @@ use crate::fact::{
     Aborted, AnsweredFact, BilledFact, Converged, Effect, Heal, Inject, RestoreFact, Run,
 };
 use crate::history::{History, OpType, Recorder};
-use crate::workload::{Calls, Kind, watch_health};
+use crate::workload::{Calls, Ingress, Kind, watch_health};
 use crate::world::{NODES, Network, World};
 
 /// How long traffic runs before a backup, and between the backup and the loss of the disks.
@@ -46,7 +46,7 @@ pub async fn run_restore(
     // A restore is expected to drop calls, so call operations go to a throwaway recorder. Only
     // `:answered` and `:billed` facts are checked.
     let calls = Arc::new(Calls::new(Arc::clone(&world.agents), Recorder::default()).await?);
-    let addresses: Vec<_> = world.ids().map(|id| (id, world.cluster.sip(id))).collect();
+    let addresses: Vec<_> = world.ids().map(|id| Ingress::of(&world, id)).collect();
     let mut rng = SplitMix64::seed_from_u64(seed);
     let (no_more, last) = watch::channel(false);
     let mut billing = JoinSet::new();
@@ -188,11 +188,12 @@ async fn bill(admins: Vec<(u64, Admin)>, recorder: Recorder, last: watch::Receiv
         };
         nothing_new = if no_more && cdrs.is_empty() { nothing_new + 1 } else { 0 };
         for cdr in cdrs {
-            let is_new = billed.insert(cdr.call.clone());
-            let id = cdr.id.clone();
+            let is_new = billed.insert(cdr.call);
+            let id = cdr.id.to_string();
+            let call = cdr.call.to_string();
             let number = cdr.number().to_owned();
-            recorder.fact("billing", "billed", &BilledFact { id, call: cdr.call, number, is_new });
-            after = Some(cdr.id);
+            recorder.fact("billing", "billed", &BilledFact { id, call, number, is_new });
+            after = Some(cdr.id.to_string());
         }
         if nothing_new >= admins.len() {
             return;
@@ -203,8 +204,11 @@ async fn bill(admins: Vec<(u64, Admin)>, recorder: Recorder, last: watch::Receiv
 
 /// Counts the calls placed since the last restore that have not ended.
 fn open_since(world: &World, recorder: &Recorder) -> usize {
-    let restored =
-        recorder.history().facts::<RestoreFact>("restore").map(|(_, it)| it.restored).max();
+    let restored = recorder
+        .history()
+        .facts::<RestoreFact>("restore")
+        .map(|(_, restore)| restore.restored)
+        .max();
     let ledger = world.agents.caller.ledger();
     let is_open = |entry: &&holdline_cluster_tests::ua::Entry| {
         let placed = entry.sent(MessageKind::Request(UaMethod::Invite));

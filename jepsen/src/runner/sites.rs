@@ -3,7 +3,6 @@
 //! Every site has established calls and receives new ones throughout. The targeted site also has
 //! calls that ring, and calls that are hung up before any other site can have taken over.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use crate::fact::{Aborted, Converged, Effect, Foreign, Inject, Run, SITES, SiteS
 use crate::fault::{FaultSpec, FaultTarget, site};
 use crate::history::{History, Recorder};
 use crate::workload::{
-    Calls, Dialer, Kind, final_states, ping, watch_cdrs, watch_health, watch_readiness,
+    Calls, Dialer, Ingress, Kind, final_states, ping, watch_cdrs, watch_health, watch_readiness,
 };
 use crate::world::{Lan, Network, Rule, World};
 
@@ -154,8 +153,8 @@ impl SitesRun<'_> {
         Ok(())
     }
 
-    fn sites(&self) -> Vec<(u64, SocketAddr)> {
-        self.world.ids().map(|id| (id, self.world.cluster.sip(id))).collect()
+    fn sites(&self) -> Vec<Ingress> {
+        self.world.ids().map(|id| Ingress::of(&self.world, id)).collect()
     }
 
     /// Shows the round-trip times, and fails if the router does not delay packets.
@@ -188,13 +187,13 @@ impl SitesRun<'_> {
         ));
         let mut established = Vec::new();
         for via in self.sites() {
-            for _ in 0..if via.0 == site { count } else { BYSTANDERS } {
+            for _ in 0..if via.node == site { count } else { BYSTANDERS } {
                 established
                     .extend(self.calls.place(Kind::SITE_ESTABLISHED, via, 1, Some(1)).await?);
                 sleep(SETUP_APART).await;
             }
         }
-        let via = (site, self.world.cluster.sip(site));
+        let via = Ingress::of(&self.world, site);
         let gap = self.calls.place(Kind::SITE_GAP, via, CAUGHT, Some(1)).await?;
         let ringing = self.calls.place(Kind::SITE_RINGING, via, CAUGHT, Some(1)).await?;
         let deadline = Instant::now() + SETUP_LIMIT;
@@ -217,9 +216,9 @@ impl SitesRun<'_> {
             // Nodes respond only to the addresses of trunks.
             let socket = UdpSocket::bind((self.world.cluster.site().sipp_caller().ip(), 0)).await?;
             tasks.spawn(ping(socket, site, recorder.clone()));
-            let admin = self.world.cluster.admin(site.0);
+            let admin = self.world.cluster.admin(site.node);
             tasks.spawn(watch_cdrs(admin.clone(), recorder.clone()));
-            tasks.spawn(watch_readiness((site.0, admin), recorder.clone()));
+            tasks.spawn(watch_readiness(site.node, admin, recorder.clone()));
         }
         Ok(tasks)
     }
@@ -248,7 +247,7 @@ impl SitesRun<'_> {
             let effect = Effect { id: 1, took_effect: seen.took_effect, evidence: seen.detail };
             recorder.fact("nemesis", "effect", &effect);
             sleep_until(began + spec.lasts).await;
-            super::nemesis::heal(&mut self.world, (1, spec, fault.as_mut()), target, since).await?;
+            super::nemesis::heal(&mut self.world, 1, spec, fault.as_mut(), target, since).await?;
             (self.progress)(&format!("The fault ends after {:.0?}", began.elapsed()));
             anyhow::Ok(self.world.converge(CONVERGE_LIMIT).await)
         };

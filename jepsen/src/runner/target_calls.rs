@@ -1,13 +1,12 @@
 //! The calls that one fault targets. They are set up in every phase before the fault, have requests
 //! in flight when it is injected, progress while it lasts, and end after it.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_cluster_tests::ua::{AgentError, Trigger};
 use tokio::time::Instant;
 
-use crate::workload::{Calls, Kind};
+use crate::workload::{Calls, Ingress, Kind};
 use crate::world::Stuck;
 
 /// The number of calls per phase.
@@ -24,7 +23,7 @@ const RETRY_APART: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub(super) struct TargetCalls<'a> {
     calls: &'a Calls,
-    via: (u64, SocketAddr),
+    via: Ingress,
     fault_id: u64,
     invite: Vec<String>,
     ringing: Vec<String>,
@@ -50,7 +49,7 @@ impl<'a> TargetCalls<'a> {
     pub(super) async fn set_up(
         calls: &'a Calls,
         fault_id: u64,
-        via: (u64, SocketAddr),
+        via: Ingress,
     ) -> anyhow::Result<Self> {
         let place = async |kind, count: usize| {
             let mut numbers = Vec::new();
@@ -96,7 +95,7 @@ impl<'a> TargetCalls<'a> {
             (Kind::BYE, &mut self.bye),
             (Kind::CANCEL, &mut self.cancel),
         ] {
-            if let Some(number) = numbers.iter_mut().find(|it| self.calls.is_rejected(it)) {
+            if let Some(number) = numbers.iter_mut().find(|number| self.calls.is_rejected(number)) {
                 *number = self.calls.place(kind, self.via, 1, Some(self.fault_id)).await?.concat();
                 return Ok(true);
             }

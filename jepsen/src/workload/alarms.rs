@@ -63,13 +63,14 @@ async fn configure(admin: &Admin, at: SocketAddr) -> anyhow::Result<()> {
 /// Advances the trunk's alarm by one step: raise, acknowledge or clear.
 async fn operate(admin: &Admin) -> anyhow::Result<()> {
     let all = admin.fetch(api::list_alarms()).await?;
-    let request: Request<Raw> = match all.items.iter().find(|it| it.subject == "unreachable") {
+    let request: Request<Raw> = match all.items.iter().find(|alarm| alarm.subject == "unreachable")
+    {
         None => api::enable_trunk("unreachable").reading(),
-        Some(it) if it.acknowledged.is_none() => {
-            let id = it.id.context("the alarm is not committed")?;
+        Some(alarm) if alarm.acknowledged.is_none() => {
+            let id = alarm.id.context("the alarm is not committed")?;
             api::acknowledge_alarm(id, &Default::default()).reading()
         }
-        Some(_) => api::disable_trunk("unreachable").reading(),
+        Some(_) => api::disable_trunk("unreachable", &Default::default()).reading(),
     };
     admin.send(request).await?;
     Ok(())

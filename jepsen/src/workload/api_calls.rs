@@ -26,6 +26,7 @@ use tokio::time::{Instant, sleep};
 
 use self::listener::Listener;
 use self::server::Server;
+use super::Ingress;
 use crate::fact::{ApiCallFact, InboundCallFact};
 use crate::history::{OpType, Recorder};
 use crate::world::{Agents, World};
@@ -114,7 +115,7 @@ impl ApiCalls {
     /// Returns a task that places calls until it is dropped. Inbound calls go to `sip`.
     pub fn traffic(
         &self,
-        sip: Vec<(u64, SocketAddr)>,
+        sip: Vec<Ingress>,
         mut rng: SplitMix64,
     ) -> impl Future<Output = ()> + use<> {
         let client = Arc::clone(&self.client);
@@ -124,8 +125,8 @@ impl ApiCalls {
             for sequence in 0_u64.. {
                 ticks.tick().await;
                 calls.spawn(Arc::clone(&client).call(sequence, rng.fork()));
-                if let Some((_, to)) = sip.choose(&mut rng).filter(|_| sequence % 5 == 0) {
-                    client.call_in(sequence / 5, *to).await;
+                if let Some(via) = sip.choose(&mut rng).filter(|_| sequence % 5 == 0) {
+                    client.call_in(sequence / 5, via.address).await;
                 }
             }
         }
@@ -140,7 +141,8 @@ impl ApiCalls {
             let mut is_settled = true;
             for (_, admin) in &self.client.admins {
                 let queues = admin.fetch(api::list_webhooks()).await;
-                is_settled &= queues.is_ok_and(|all| all.items.iter().all(|it| it.pending == 0));
+                is_settled &=
+                    queues.is_ok_and(|all| all.items.iter().all(|queue| queue.pending == 0));
             }
             if is_settled && *streamed.borrow() >= self.server.newest_event() {
                 return;
@@ -293,7 +295,7 @@ impl Client {
             sleep(Duration::from_millis(rng.random_range(100..1_000))).await;
             let Some((_, admin)) = self.admins.choose(rng) else { return };
             let response = admin.request(method, &format!("/v1/calls/{id}{action}")).await;
-            let status = response.ok().map(|it| it.status);
+            let status = response.ok().map(|response| response.status);
             let order =
                 json!({"call": id, "order": format!("{method} {action}"), "status": status});
             self.recorder.fact("client", "order", &order);

@@ -2,19 +2,19 @@
 //! money than it is given. Every top-up is sent to two nodes at once, and repeated until one
 //! acknowledges it.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use holdline_api as api;
-use holdline_api::{PagingQuery, TopUpBody};
+use holdline_api::{Money, PagingQuery, TopUpBody};
 use holdline_cluster_tests::cluster::{Admin, Cluster};
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Order};
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_xoshiro::SplitMix64;
 
+use super::Ingress;
 use crate::fact::{Prepaid, TopUpFact};
 use crate::history::{OpType, Recorder};
 use crate::world::{Agents, World};
@@ -51,12 +51,12 @@ pub fn make_prepaid(cluster: &Cluster, recorder: &Recorder) -> anyhow::Result<()
 }
 
 /// Places about eight calls per second, of up to eight seconds, until dropped.
-pub async fn spend(agents: Arc<Agents>, to: Vec<(u64, SocketAddr)>, mut rng: SplitMix64) {
+pub async fn spend(agents: Arc<Agents>, to: Vec<Ingress>, mut rng: SplitMix64) {
     let script = |prefix: &str| Order::Script(prefix.into(), CalleeScript::answer_after_ms(200));
     let mut orders = agents.callee.order(PREFIXES.map(script).into()).await;
     for (sequence, prefix) in (0_u64..).zip(PREFIXES.into_iter().cycle()) {
-        let Some((_, to)) = to.choose(&mut rng).copied().filter(|_| orders.is_ok()) else { return };
-        let plan = CallerPlan::hold(format!("{prefix}{sequence:06}"), to);
+        let Some(via) = to.choose(&mut rng).copied().filter(|_| orders.is_ok()) else { return };
+        let plan = CallerPlan::hold(format!("{prefix}{sequence:06}"), via.address);
         let plan = plan.hang_up_after_ms(rng.random_range(200..=8_000));
         orders = agents.caller.order(vec![Order::Place(plan)]).await;
         tokio::time::sleep(Duration::from_millis(rng.random_range(50..=200))).await;
@@ -66,9 +66,9 @@ pub async fn spend(agents: Arc<Agents>, to: Vec<(u64, SocketAddr)>, mut rng: Spl
 /// Pays in about half of what the calls would spend, until dropped.
 pub async fn pay(admins: Vec<(u64, Admin)>, recorder: Recorder, mut rng: SplitMix64) {
     for process in TOP_UPS_FROM.. {
-        let amount = format!("0.{:012}", rng.random_range(100_000_000_000_u64..500_000_000_000));
-        let fact = TopUpFact { key: format!("payment-{process}"), amount };
-        let amount = fact.amount.clone();
+        // Between 0.1 and 0.5, with all twelve decimal places.
+        let amount = Money(rng.random_range(100_000_000_000_u64..500_000_000_000).into());
+        let fact = TopUpFact { key: format!("payment-{process}"), amount: amount.to_string() };
         let key = Some(fact.key.clone());
         let body = TopUpBody { amount, key, note: String::new() };
         recorder.invoke(process, "top-up", &fact);
@@ -111,7 +111,7 @@ pub async fn final_balances(world: &World) -> anyhow::Result<()> {
     loop {
         let page = admin.fetch(api::list_top_ups(TENANT, &query)).await?;
         for top_up in page.items {
-            let fact = TopUpFact { key: top_up.key, amount: top_up.amount };
+            let fact = TopUpFact { key: top_up.key, amount: top_up.amount.to_string() };
             world.recorder.fact("probe", "ledger", &fact);
         }
         let Some(next) = page.next else { return Ok(()) };

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::fact::CallFact;
 use crate::history::{OpType, Recorder, record_ledger};
-use crate::world::{Agents, PHONE_PREFIX};
+use crate::world::{Agents, PHONE_PREFIX, World};
 
 /// Time after which a call's outcome is recorded as unknown. It exceeds the longest fault plus the
 /// SIP timeouts.
@@ -23,6 +23,20 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(150);
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 /// Polling interval for completed calls.
 const POLL: Duration = Duration::from_millis(50);
+
+/// A node through which calls are placed, and its SIP address.
+#[derive(Clone, Copy, Debug)]
+pub struct Ingress {
+    pub node: u64,
+    pub address: SocketAddr,
+}
+
+impl Ingress {
+    #[must_use]
+    pub fn of(world: &World, node: u64) -> Self {
+        Self { node, address: world.cluster.sip(node) }
+    }
+}
 
 /// A call scenario.
 #[derive(Clone, Copy, Debug)]
@@ -259,10 +273,11 @@ impl Calls {
     pub async fn place(
         &self,
         kind: Kind,
-        (via, to): (u64, SocketAddr),
+        ingress: Ingress,
         count: usize,
         fault_id: Option<u64>,
     ) -> Result<Vec<String>, AgentError> {
+        let Ingress { node: via, address: to } = ingress;
         let mut numbers = Vec::with_capacity(count);
         let mut orders = Vec::with_capacity(count);
         for _ in 0..count {
@@ -334,7 +349,7 @@ impl Calls {
     ///
     /// # Errors
     /// Fails if the user agent has stopped.
-    pub async fn reconnect(&self, addresses: &[(u64, SocketAddr)]) -> Result<(), AgentError> {
+    pub async fn reconnect(&self, addresses: &[Ingress]) -> Result<(), AgentError> {
         let mut numbers = Vec::new();
         for via in addresses {
             numbers.extend(self.place(Kind::CONNECT, *via, 1, None).await?);

@@ -26,7 +26,7 @@ pub async fn consume(
         let no_more = *last.borrow();
         let query = CdrsQuery { limit: Some(PAGE), cursor: cursor.clone(), ..Default::default() };
         if let Ok(page) = admin.fetch(api::list_cdrs(&query)).await {
-            let ids: Vec<String> = page.items.into_iter().map(|cdr| cdr.id).collect();
+            let ids: Vec<String> = page.items.into_iter().map(|cdr| cdr.id.to_string()).collect();
             empty_since_last = if no_more && ids.is_empty() { empty_since_last + 1 } else { 0 };
             if let Some(newest) = ids.last() {
                 let page = CdrPageFact { node: *node, after: cursor.take(), ids: ids.clone() };

@@ -47,9 +47,9 @@ pub async fn administer(
         recorder.invoke(mark, f, &fact);
         let outcome = match writes {
             true => write(admin, &admins, &base, &mut fact).await,
-            false => {
-                read(admin, &mut base, &mut fact).await.map_err(|it| (OpType::Fail, it.to_string()))
-            }
+            false => read(admin, &mut base, &mut fact)
+                .await
+                .map_err(|error| (OpType::Fail, error.to_string())),
         };
         seen = seen.max(fact.version);
         let (ty, error) =

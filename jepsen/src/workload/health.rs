@@ -111,7 +111,7 @@ impl HealthProbe {
             }
             let Some(wanted) = known.get(position) else { continue };
             let at = self.now();
-            let before = position.checked_sub(1).and_then(|it| known.get(it));
+            let before = position.checked_sub(1).and_then(|index| known.get(index));
             if let Some(ids) = self.ids_after(before, 1).await {
                 let why = format!("lacks CDR {wanted}");
                 since = (ids.first() != Some(wanted)).then(|| self.out(&why, since, at));
@@ -124,7 +124,7 @@ impl HealthProbe {
     async fn ids_after(&self, cursor: Option<&String>, limit: usize) -> Option<Vec<String>> {
         let query = CdrsQuery { limit: Some(limit), cursor: cursor.cloned(), ..Default::default() };
         match self.admin.fetch(api::list_cdrs(&query).stale()).await {
-            Ok(page) => Some(page.items.into_iter().map(|cdr| cdr.id).collect()),
+            Ok(page) => Some(page.items.into_iter().map(|cdr| cdr.id.to_string()).collect()),
             Err(error) => error.status().map(|_| Vec::new()),
         }
     }

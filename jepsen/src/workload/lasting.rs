@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::calls::{Calls, Kind, audio_port};
+use super::calls::{Calls, Ingress, Kind, audio_port};
 use crate::fact::AudioFact;
 use crate::history::Recorder;
 use crate::world::{Agents, World};
@@ -55,7 +55,7 @@ pub fn place_lasting_calls(
             since: None,
         };
         for (kind, audio) in [(Kind::LONG, None), (Kind::TCP, None), (Kind::PHONE, Some(audio))] {
-            let via = (node, world.cluster.sip(node));
+            let via = Ingress::of(world, node);
             let line = Line { calls: Arc::clone(calls), kind, via, audio, last: last.clone() };
             tasks.spawn(line.run(rng.fork()));
         }
@@ -67,7 +67,7 @@ pub fn place_lasting_calls(
 struct Line {
     calls: Arc<Calls>,
     kind: Kind,
-    via: (u64, SocketAddr),
+    via: Ingress,
     audio: Option<Audio>,
     last: watch::Receiver<bool>,
 }
@@ -193,8 +193,8 @@ mod tests {
             since: None,
         };
         let (hang_up, last) = watch::channel(false);
-        let line =
-            Line { calls, kind: Kind::PHONE, via: (1, site.phones()), audio: Some(audio), last };
+        let via = Ingress { node: 1, address: site.phones() };
+        let line = Line { calls, kind: Kind::PHONE, via, audio: Some(audio), last };
         // The line is polled first, so it places one call.
         let (ended, _) = tokio::join!(line.run(SplitMix64::seed_from_u64(1)), async {
             hang_up.send_replace(true)

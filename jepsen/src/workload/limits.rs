@@ -1,6 +1,5 @@
 //! The limits workload: offers a rate-limited class four times its limit, spread over all nodes.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_xoshiro::SplitMix64;
 
+use super::Ingress;
 use crate::fact::Limit;
 use crate::history::Recorder;
 use crate::world::Agents;
@@ -49,15 +49,16 @@ pub fn limit(cluster: &Cluster, recorder: &Recorder) -> anyhow::Result<()> {
 /// Fails if a user agent has stopped.
 pub async fn storm(
     agents: Arc<Agents>,
-    to: Vec<(u64, SocketAddr)>,
+    to: Vec<Ingress>,
     mut rng: SplitMix64,
 ) -> Result<(), AgentError> {
     let script = CalleeScript::answer_after_ms(20);
     agents.callee.order(vec![Order::Script(PREFIX.into(), script)]).await?;
     let apart_us = 1_000_000 / (RATE * TIMES);
     for sequence in 0_u64.. {
-        let Some((_, to)) = to.choose(&mut rng).copied() else { break };
-        let plan = CallerPlan::hold(format!("{PREFIX}{sequence:06}"), to).hang_up_after_ms(200);
+        let Some(via) = to.choose(&mut rng).copied() else { break };
+        let plan =
+            CallerPlan::hold(format!("{PREFIX}{sequence:06}"), via.address).hang_up_after_ms(200);
         agents.caller.order(vec![Order::Place(plan)]).await?;
         tokio::time::sleep(Duration::from_micros(
             rng.random_range(apart_us / 2..=apart_us * 3 / 2),

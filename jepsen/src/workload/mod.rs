@@ -19,7 +19,7 @@ pub use admin::Registers;
 pub use alarms::run_alarms;
 pub use api_calls::ApiCalls;
 pub use balance::{final_balances, make_prepaid, pay, spend, watch_balance};
-pub use calls::{Calls, Kind};
+pub use calls::{Calls, Ingress, Kind};
 pub use cdrs::consume;
 pub use configuration::{ADMINISTRATORS, administer};
 pub use health::watch_health;

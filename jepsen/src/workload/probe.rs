@@ -119,7 +119,8 @@ impl Tally {
 pub async fn resources(world: &mut World, when: &str) {
     // RocksDB's table files come and go with flushes and compactions, and it bounds their number.
     let is_table = |fd: &fs::DirEntry| {
-        fs::read_link(fd.path()).is_ok_and(|file| file.extension().is_some_and(|it| it == "sst"))
+        fs::read_link(fd.path())
+            .is_ok_and(|file| file.extension().is_some_and(|extension| extension == "sst"))
     };
     for (id, admin) in world.admins() {
         let Ok(node) = world.cluster.node(id) else { continue };
@@ -210,8 +211,9 @@ async fn count_calls(world: &World) -> anyhow::Result<Vec<CallCount>> {
 /// Returns whether all nodes were read at one log index, at which no call was active. Their CDRs no
 /// longer change then.
 fn are_comparable(counts: &[CallCount]) -> bool {
-    let indexes = counts.iter().flat_map(|it| [it.applied_before, it.health.applied_index]);
-    indexes.clone().min() == indexes.max() && counts.iter().all(|it| it.health.calls == 0)
+    let indexes =
+        counts.iter().flat_map(|count| [count.applied_before, count.health.applied_index]);
+    indexes.clone().min() == indexes.max() && counts.iter().all(|count| count.health.calls == 0)
 }
 
 async fn read_state(count: CallCount, admin: &Admin) -> anyhow::Result<(Final, Vec<CdrView>)> {
@@ -229,7 +231,7 @@ async fn read_state(count: CallCount, admin: &Admin) -> anyhow::Result<(Final, V
         active_calls: health.calls as u64,
         call_records: records,
         slots: slots.iter().map(|slot| (slot.slot.into(), slot.owner, slot.epoch)).collect(),
-        cdrs: cdrs.iter().map(|cdr| cdr.id.clone()).collect(),
+        cdrs: cdrs.iter().map(|cdr| cdr.id.to_string()).collect(),
         digest: format!("{:016x}", digest.finish()),
         drained: health.members.iter().filter(|m| m.draining).map(|m| m.id).collect(),
     };

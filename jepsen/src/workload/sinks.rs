@@ -46,7 +46,8 @@ impl Stores {
     /// Fails if a destination does not start, or a sink does not connect.
     pub async fn start(world: &World) -> anyhow::Result<Self> {
         let ip = world.cluster.site().callee().ip();
-        let [at, via, via_s3, hook_at] = [5432, 6432, 6333, 6080].map(|it| SocketAddr::new(ip, it));
+        let [at, via, via_s3, hook_at] =
+            [5432, 6432, 6333, 6080].map(|port| SocketAddr::new(ip, port));
         let database = PostgresServer::start(at).await?;
         let s3 = S3Server::start(ip).await?;
         let (holds, held) = watch::channel(false);
@@ -83,10 +84,10 @@ impl Stores {
                 tokio::time::sleep(POLL).await;
                 let stored = block_in_place(|| self.newest(sink))?;
                 let Ok(view) = admin.fetch(api::get_sink(sink)).await else { continue };
-                if stored > view.cursor.parse()? {
+                if stored > view.cursor {
                     let sink = sink.to_owned();
                     let stored = stored.to_string();
-                    let ahead = SinkAhead { fault, sink, cursor: view.cursor, stored };
+                    let ahead = SinkAhead { fault, sink, cursor: view.cursor.to_string(), stored };
                     world.recorder.fact("sinks", "sink-ahead", &ahead);
                     break;
                 }
@@ -109,8 +110,10 @@ impl Stores {
         catch_up(&world.cluster.admin(1)).await;
         let id_of = |record: &Value| record["id"].as_str().unwrap_or_default().to_owned();
         let json = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
-        let [lines, table] = ["jsonl", "csv"].map(|it| self.s3.contents(&self.s3.names(it)?));
-        let rows = table?.lines().filter(|it| !it.starts_with("id,")).map(first_field).collect();
+        let [lines, table] =
+            ["jsonl", "csv"].map(|format| self.s3.contents(&self.s3.names(format)?));
+        let rows =
+            table?.lines().filter(|line| !line.starts_with("id,")).map(first_field).collect();
         let posts = self.hook.posts().into_iter().map(|post| json(&post.body));
         let posted = posts.flat_map(|body| body["data"].as_array().cloned().unwrap_or_default());
         let contents: [(&str, Vec<String>); 5] = [
@@ -150,8 +153,9 @@ fn first_field(line: &str) -> String {
 async fn catch_up(admin: &Admin) -> bool {
     let deadline = Instant::now() + CATCH_UP_LIMIT;
     while Instant::now() < deadline {
-        let sinks = admin.fetch(api::list_sinks()).await.map(|it| it.items).unwrap_or_default();
-        let done = sinks.iter().filter(|it| it.state == SinkState::Ok && it.pending == Some(0));
+        let sinks = admin.fetch(api::list_sinks()).await.map(|page| page.items).unwrap_or_default();
+        let done =
+            sinks.iter().filter(|sink| sink.state == SinkState::Ok && sink.pending == Some(0));
         if !sinks.is_empty() && done.count() == sinks.len() {
             return true;
         }

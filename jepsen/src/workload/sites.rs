@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep};
 
-use super::{Calls, Kind};
+use super::{Calls, Ingress, Kind};
 use crate::fact::{CdrsSeen, Failover, Ping, Ready};
 use crate::history::Recorder;
 use crate::world::Agents;
@@ -35,7 +35,7 @@ const POLL: Duration = Duration::from_millis(25);
 pub struct Dialer {
     pub calls: Arc<Calls>,
     pub agents: Arc<Agents>,
-    pub sites: Vec<(u64, SocketAddr)>,
+    pub sites: Vec<Ingress>,
     pub recorder: Recorder,
 }
 
@@ -77,7 +77,8 @@ impl Dialer {
     /// Waits for the final response to an attempt. Returns `None` after a timeout.
     async fn final_status(&self, number: &str) -> Option<u16> {
         let start = Instant::now();
-        let has_response = |entry: &Entry| entry.events.iter().any(|it| it.way == Way::Received);
+        let has_response =
+            |entry: &Entry| entry.events.iter().any(|event| event.way == Way::Received);
         loop {
             sleep(POLL).await;
             let caller = self.agents.caller.ledger();
@@ -91,7 +92,8 @@ impl Dialer {
 }
 
 /// Sends OPTIONS to a site and records each response, until dropped.
-pub async fn ping(socket: UdpSocket, (node, to): (u64, SocketAddr), recorder: Recorder) {
+pub async fn ping(socket: UdpSocket, site: Ingress, recorder: Recorder) {
+    let Ingress { node, address: to } = site;
     let Ok(local) = socket.local_addr() else { return };
     let mut ticks = interval(PING_APART);
     let mut buffer = [0; 2048];
@@ -105,7 +107,7 @@ pub async fn ping(socket: UdpSocket, (node, to): (u64, SocketAddr), recorder: Re
             }
             Ok(length) = socket.recv(&mut buffer) => {
                 let response = UaMessage::parse(&buffer[..length].to_vec().into());
-                if let Some(status) = response.ok().and_then(|it| it.status()) {
+                if let Some(status) = response.ok().and_then(|message| message.status()) {
                     recorder.fact("probe", "ping", &Ping { node, status });
                 }
             }
@@ -116,16 +118,16 @@ pub async fn ping(socket: UdpSocket, (node, to): (u64, SocketAddr), recorder: Re
 fn options(local: SocketAddr, to: SocketAddr, number: u32) -> Vec<u8> {
     let uri = format!("sip:{to}");
     let id = format!("ping-{}-{number}", local.port());
-    let names = [&format!("<sip:{local}>;tag={id}"), &format!("<{uri}>"), &id];
+    let from = format!("<sip:{local}>;tag={id}");
     Draft::request(UaMethod::Options, &uri)
         .line("Via", &format!("SIP/2.0/UDP {local};branch=z9hG4bK{id}"))
-        .identify(names.map(String::as_str), 1, UaMethod::Options)
+        .identify(&from, &format!("<{uri}>"), &id, 1, UaMethod::Options)
         .end(None)
         .into()
 }
 
 /// Samples a node's readiness until dropped.
-pub async fn watch_readiness((node, admin): (u64, Admin), recorder: Recorder) {
+pub async fn watch_readiness(node: u64, admin: Admin, recorder: Recorder) {
     loop {
         recorder.fact("probe", "ready", &Ready { node, is_ready: admin.ready().await });
         sleep(SAMPLE_APART).await;
@@ -138,7 +140,7 @@ pub async fn watch_cdrs(admin: Admin, recorder: Recorder) {
     loop {
         let cdrs = admin.cdrs_after(cursor.as_deref()).await.unwrap_or_default();
         if let Some(last) = cdrs.last() {
-            cursor = Some(last.id.clone());
+            cursor = Some(last.id.to_string());
             let numbers = cdrs.iter().map(|cdr| cdr.number().to_owned()).collect();
             recorder.fact("consumer", "cdr-seen", &CdrsSeen { numbers });
         }

@@ -308,7 +308,10 @@ impl World {
     pub async fn wait_until_admitting(&self) {
         let deadline = Instant::now() + CALM_LIMIT;
         for (_, admin) in self.admins() {
-            while admin.fetch(show_protection()).await.is_ok_and(|it| it.overload.limited)
+            while admin
+                .fetch(show_protection())
+                .await
+                .is_ok_and(|protection| protection.overload.limited)
                 && Instant::now() < deadline
             {
                 tokio::time::sleep(POLL * 4).await;

@@ -58,8 +58,9 @@ pub(crate) fn is_twilio(path: &str) -> bool {
 
 /// Returns whether a route belongs to the call API, in either dialect.
 pub(crate) fn is_call_api(route: &str) -> bool {
-    let is_under =
-        |root| route.strip_prefix(root).is_some_and(|it| it.is_empty() || it.starts_with('/'));
+    let is_under = |root| {
+        route.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
     is_twilio(route) || CALL_API.into_iter().any(is_under)
 }
 

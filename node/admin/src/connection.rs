@@ -9,11 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Request};
+use axum::http::Extensions;
 use axum::http::request::Parts;
 use holdline_api::Problem;
-use holdline_control::NodeApi;
+use holdline_control::{AccessStore, Control};
 use holdline_model::access::{Holder, Sha256Hash};
 use holdline_model::{Millis, Name};
+use holdline_switch::auth_tokens::AuthTokens;
+use holdline_switch::clock::Clock;
 use holdline_transport::ConnectionPermit;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
@@ -57,26 +60,54 @@ impl ConnectionOwner {
         }
         Ok(())
     }
+}
 
-    /// Completes once this node's state shows that the token was revoked or has expired.
-    pub(crate) async fn revoked(&self, api: &NodeApi, channel: ChannelSecurity) {
+/// Detects that the token of an open connection is no longer valid.
+pub(crate) struct Revocations {
+    access: AccessStore,
+    auth_tokens: AuthTokens,
+    clock: Clock,
+}
+
+impl Revocations {
+    pub(crate) fn new(control: &Control) -> Self {
+        Self {
+            access: control.access.clone(),
+            auth_tokens: control.switch.auth_tokens.clone(),
+            clock: control.replica.clock.clone(),
+        }
+    }
+
+    /// Completes once this node's state shows that the owner's token was revoked or has expired.
+    pub(crate) async fn wait(&self, owner: &ConnectionOwner, channel: ChannelSecurity) {
         loop {
             tokio::time::sleep(REVOCATION_POLL).await;
-            let secret = self.token.lock().as_ref().map(|(secret, _)| secret.clone());
-            let is_revoked = match secret {
-                None | Some(PresentedSecret::Root) => false,
-                Some(PresentedSecret::Token(digest)) => api.token(digest).await.is_ok_and(|token| {
-                    let is_outdated = matches!(channel, ChannelSecurity::CertifiedNode { fingerprint, not_after }
-                        if fingerprint == digest && not_after <= api.now());
-                    is_outdated || token.is_none_or(|token| token.has_expired(api.now()))
-                }),
-                Some(PresentedSecret::AuthToken(tenant, digest)) => {
-                    let token = api.tenants().stored_auth_token(&tenant).await;
-                    token.is_ok_and(|it| it.map(|it| Sha256::digest(it).into()) != Some(digest))
-                }
-            };
-            if is_revoked {
+            let secret = owner.token.lock().as_ref().map(|(secret, _)| secret.clone());
+            if let Some(secret) = secret
+                && self.is_revoked(secret, channel).await
+            {
                 return;
+            }
+        }
+    }
+
+    async fn is_revoked(&self, secret: PresentedSecret, channel: ChannelSecurity) -> bool {
+        match secret {
+            PresentedSecret::Root => false,
+            PresentedSecret::Token(digest) => {
+                let Ok(token) = self.access.token(digest).await else { return false };
+                let now = self.clock.utc();
+                let is_outdated = match channel {
+                    ChannelSecurity::CertifiedNode { fingerprint, not_after } => {
+                        fingerprint == digest && not_after <= now
+                    }
+                    ChannelSecurity::Exposed | ChannelSecurity::Private => false,
+                };
+                is_outdated || token.is_none_or(|token| token.has_expired(now))
+            }
+            PresentedSecret::AuthToken(tenant, digest) => {
+                let Ok(token) = self.auth_tokens.stored(&tenant).await else { return false };
+                token.map(|token| Sha256::digest(token).into()) != Some(digest)
             }
         }
     }
@@ -87,6 +118,12 @@ const REVOCATION_POLL: Duration = Duration::from_millis(500);
 /// The client's address. The server adds it to each request's extensions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestSource(pub(crate) IpAddr);
+
+impl RequestSource {
+    pub(crate) fn of(extensions: &Extensions) -> Option<IpAddr> {
+        extensions.get::<Self>().map(|source| source.0)
+    }
+}
 
 /// The security of a client's connection. The server adds it to each request's extensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,7 +150,7 @@ impl ChannelSecurity {
 
 /// A client's connection, for code that calls the API on that client's behalf.
 #[derive(Clone, Debug)]
-pub struct ClientConnection {
+pub(crate) struct ClientConnection {
     source: Option<RequestSource>,
     channel: Option<ChannelSecurity>,
     owner: Option<Arc<ConnectionOwner>>,
@@ -121,20 +158,16 @@ pub struct ClientConnection {
 
 impl ClientConnection {
     /// Returns whether this is plain HTTP from another host.
-    #[must_use]
-    pub fn is_exposed(&self) -> bool {
+    pub(crate) fn is_exposed(&self) -> bool {
         self.channel == Some(ChannelSecurity::Exposed)
     }
 
-    /// Returns the client's address.
-    #[must_use]
-    pub fn source(&self) -> Option<IpAddr> {
+    pub(crate) fn source(&self) -> Option<IpAddr> {
         self.source.map(|source| source.0)
     }
 
     /// Marks an internal request as coming from this client.
-    #[must_use]
-    pub fn carry(&self, mut request: Request) -> Request {
+    pub(crate) fn carry(&self, mut request: Request) -> Request {
         if let Some(source) = self.source {
             request.extensions_mut().insert(source);
         }

@@ -10,8 +10,8 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdline_api::Problem;
 use holdline_api::kind::{BadRequest, Unavailable};
-
-use super::AdminOptions;
+use holdline_model::Millis;
+use holdline_replica::Replica;
 
 /// The request extension that marks a stale read.
 #[derive(Clone, Copy, Debug)]
@@ -19,13 +19,13 @@ pub(crate) struct StaleRead;
 
 /// Middleware that enforces the requested consistency.
 pub(super) async fn check(
-    State(options): State<AdminOptions>,
+    State(replica): State<Replica>,
     mut request: Request,
     next: Next,
 ) -> Response {
     if request.method() != Method::GET {
         // Most changes read the current state first, and must not act on a stale copy.
-        return match catch_up(&options).await {
+        return match catch_up(&replica).await {
             Ok(()) => next.run(request).await,
             Err(problem) => problem.into_response(),
         };
@@ -35,16 +35,16 @@ pub(super) async fn check(
         Err(problem) => return problem.into_response(),
     };
     if !is_stale {
-        return match options.api.linearize().await {
+        return match replica.linearize().await {
             Ok(()) => next.run(request).await,
             Err(error) => Problem::from(error).into_response(),
         };
     }
     // Read before the handler runs, so that it is an upper bound on the age of the response.
-    let age = options.api.state_age_ms();
+    let age = replica.raft.state_age();
     request.extensions_mut().insert(StaleRead);
     let mut response = next.run(request).await;
-    let age = age.map_or_else(|| "unknown".to_owned(), |ms| ms.to_string());
+    let age = age.map_or_else(|| "unknown".to_owned(), |age| Millis::from(age).0.to_string());
     if let Ok(age) = HeaderValue::from_str(&age) {
         response.headers_mut().insert(STATE_AGE, age);
     }
@@ -52,9 +52,9 @@ pub(super) async fn check(
 }
 
 /// Waits until this node has applied everything committed so far.
-pub(super) async fn catch_up(options: &AdminOptions) -> Result<(), Problem> {
+pub(super) async fn catch_up(replica: &Replica) -> Result<(), Problem> {
     let next_step = "check GET /v1/cluster/health for members that are down, and restore quorum";
-    let current = options.api.linearize().await;
+    let current = replica.linearize().await;
     current.map_err(|error| Unavailable::problem(error.to_string(), next_step))
 }
 

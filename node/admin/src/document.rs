@@ -1,4 +1,4 @@
-//! The OpenAPI document: the handlers' annotations, plus the parameters and responses that
+//! The OpenAPI document: the declarations of `node/api`, plus the parameters and responses that
 //! middleware adds to them.
 
 use std::collections::BTreeMap;
@@ -10,11 +10,13 @@ use holdline_api::kind::{
     OutcomeUnknown, QuotaExceeded, RequestInProgress, ResponseNotStored, StateUnreadable, Timeout,
     TooManyRequests, Unauthorized, Unavailable, UnsupportedMediaType,
 };
-use holdline_api::{AuditRule, KIND, MEDIA_TYPE, Problem, Right, TenantScope};
+use holdline_api::{
+    AuditRule, Authentication, Consistency, KIND, MEDIA_TYPE, Problem, Right, TenantScope,
+};
 use utoipa::openapi::content::ContentBuilder;
 use utoipa::openapi::header::HeaderBuilder;
-use utoipa::openapi::path::{Operation, Parameter, ParameterBuilder, ParameterIn, PathItem};
-use utoipa::openapi::schema::{AllOfBuilder, ArrayItems, Components, ObjectBuilder, Schema, Type};
+use utoipa::openapi::path::{HttpMethod, Operation, Parameter, ParameterBuilder, ParameterIn};
+use utoipa::openapi::schema::{AllOfBuilder, Components, ObjectBuilder, Schema, Type};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{
     Deprecated, InfoBuilder, LicenseBuilder, OpenApi, OpenApiBuilder, Ref, RefOr, Required,
@@ -22,15 +24,11 @@ use utoipa::openapi::{
 };
 use utoipa::{IntoResponses, PartialSchema, ToSchema};
 
-use super::{consistency, handler, idempotency, metered, version};
+use super::{consistency, idempotency, metered, version};
 
 /// The OpenAPI document as JSON.
 pub static DOCUMENT: LazyLock<String> =
     LazyLock::new(|| document().to_json().expect("all map keys are strings"));
-
-/// The parsed document, along whose schemas the view filters responses.
-pub(crate) static OPENAPI: LazyLock<serde_json::Value> =
-    LazyLock::new(|| serde_json::from_str(&DOCUMENT).expect("the document is JSON"));
 
 fn document() -> OpenApi {
     let mut document = OpenApiBuilder::new()
@@ -46,40 +44,44 @@ fn document() -> OpenApi {
         .servers(Some([Server::new("/")]))
         .security(Some([SecurityRequirement::new("token", [""; 0])]))
         .build();
-    document.merge(handler::probes().into_openapi());
-    let mut guarded = handler::local_endpoints().into_openapi();
-    let mut linearizable_endpoints = handler::linearizable_endpoints().into_openapi();
-    for get in linearizable_endpoints.paths.paths.values_mut().filter_map(|item| item.get.as_mut())
-    {
-        add_consistency(get);
-    }
-    guarded.merge(linearizable_endpoints);
-    for (path, item) in &mut guarded.paths.paths {
-        operations(item).for_each(|operation| add_common_problems(path, operation));
-        add_roles(path, item);
-        item.post.iter_mut().for_each(add_idempotency);
-        if version::DEPRECATED.iter().any(|old| old.path == path) {
-            operations(item).for_each(|operation| operation.deprecated = Some(Deprecated::True));
+    let mut components = Components::new();
+    let mut schemas = vec![(Problem::name().into_owned(), Problem::schema())];
+    for declared in holdline_api::operations() {
+        let mut operation = declared.to_openapi(&mut schemas);
+        if declared.authentication != Authentication::Probe {
+            add_middleware(declared, &mut operation);
         }
+        share_problems(&mut operation, &mut components);
+        let methods = vec![http_method(&declared.endpoint.method)];
+        document.paths.add_path_operation(declared.endpoint.path, methods, operation);
     }
-    document.merge(guarded);
-    let components = document.components.get_or_insert_default();
-    components.schemas.insert(Problem::name().into_owned(), Problem::schema());
-    for item in document.paths.paths.values_mut() {
-        operations(item).for_each(|operation| share_problems(operation, components));
-    }
-    for (name, schema) in &mut components.schemas {
-        require_all_fields(schema);
-        reference_page_items(name, schema);
-    }
+    components.schemas.extend(schemas);
+    components.schemas.values_mut().for_each(require_all_fields);
     let token = Http::builder().scheme(HttpAuthScheme::Bearer).description(Some(TOKEN)).build();
     components.add_security_scheme("token", SecurityScheme::Http(token));
+    document.components = Some(components);
     document
 }
 
-fn operations(item: &mut PathItem) -> impl Iterator<Item = &mut Operation> {
-    let all = [&mut item.get, &mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
-    all.into_iter().filter_map(Option::as_mut)
+fn http_method(method: &Method) -> HttpMethod {
+    serde_json::from_value(method.as_str().to_ascii_lowercase().into())
+        .expect("endpoints use only standard methods")
+}
+
+/// Documents what the middleware adds to an endpoint.
+fn add_middleware(declared: &holdline_api::Operation, operation: &mut Operation) {
+    let endpoint = &declared.endpoint;
+    if endpoint.method == Method::GET && declared.consistency == Consistency::Linearizable {
+        add_consistency(operation);
+    }
+    add_common_problems(endpoint.path, operation);
+    add_roles(endpoint.right, operation);
+    if endpoint.method == Method::POST {
+        add_idempotency(operation);
+    }
+    if version::DEPRECATED.iter().any(|old| old.path == endpoint.path) {
+        operation.deprecated = Some(Deprecated::True);
+    }
 }
 
 /// Adds the problems that [`super::auth`], [`super::guard`], [`super::metered`] and any cluster
@@ -122,21 +124,15 @@ fn add_idempotency(post: &mut Operation) {
 }
 
 /// Documents the required roles, in the description and in `x-access`.
-fn add_roles(path: &str, item: &mut PathItem) {
-    let methods = [Method::GET, Method::PUT, Method::POST, Method::PATCH, Method::DELETE];
-    let all = [&mut item.get, &mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
-    for (method, operation) in methods.iter().zip(all) {
-        let Some(operation) = operation else { continue };
-        let right = Right::of(method, path);
-        let about = operation.description.take().unwrap_or_default();
-        operation.description = Some(format!("{about}\n\nRequires {right}.").trim().to_owned());
-        let access = serde_json::json!({
-            "roles": right.roles,
-            "one_tenant": right.scope == TenantScope::OwnTenant,
-            "audited": !matches!(right.audit, AuditRule::Never | AuditRule::Cdr),
-        });
-        operation.extensions.get_or_insert_default().insert("x-access".to_owned(), access);
-    }
+fn add_roles(right: Right, operation: &mut Operation) {
+    let about = operation.description.take().unwrap_or_default();
+    operation.description = Some(format!("{about}\n\nRequires {right}.").trim().to_owned());
+    let access = serde_json::json!({
+        "roles": right.roles,
+        "one_tenant": right.scope == TenantScope::OwnTenant,
+        "audited": !matches!(right.audit, AuditRule::Never | AuditRule::Cdr),
+    });
+    operation.extensions.get_or_insert_default().insert("x-access".to_owned(), access);
 }
 
 /// Documents what [`super::consistency`] adds to a GET.
@@ -149,7 +145,6 @@ fn add_consistency(get: &mut Operation) {
     if let Some(RefOr::T(response)) = get.responses.responses.get_mut("200") {
         response.headers.insert(consistency::STATE_AGE.to_string(), age.build().into());
     }
-    get.responses.responses.extend(BadRequest::responses());
 }
 
 fn consistency() -> Parameter {
@@ -169,7 +164,7 @@ fn consistency() -> Parameter {
         .build()
 }
 
-/// Merges the problem types that a handler lists into one response per status. Operations with the
+/// Merges the problem types that an endpoint lists into one response per status. Operations with the
 /// same types share that response as a component.
 fn share_problems(operation: &mut Operation, components: &mut Components) {
     let all = std::mem::take(&mut operation.responses.responses);
@@ -193,7 +188,7 @@ fn share_problems(operation: &mut Operation, components: &mut Components) {
             .item(Ref::from_schema_name(Problem::name()))
             .item(ObjectBuilder::new().property("type", types));
         let content = ContentBuilder::new().schema(Some(Schema::from(schema))).build();
-        // The handler may document its own body for this status too.
+        // The endpoint may document its own body for this status too.
         if let Some(RefOr::T(own)) = operation.responses.responses.get_mut(&status) {
             own.content.insert(MEDIA_TYPE.to_owned(), content.into());
             continue;
@@ -213,16 +208,6 @@ fn require_all_fields(schema: &mut RefOr<Schema>) {
         }
         RefOr::T(Schema::AllOf(parts)) => parts.items.iter_mut().for_each(require_all_fields),
         _ => {}
-    }
-}
-
-/// Replaces the item schema that utoipa inlines into each generic page with a reference.
-fn reference_page_items(name: &str, schema: &mut RefOr<Schema>) {
-    let Some(item) = name.strip_prefix("PageView_") else { return };
-    if let RefOr::T(Schema::Object(page)) = schema
-        && let Some(RefOr::T(Schema::Array(items))) = page.properties.get_mut("items")
-    {
-        items.items = ArrayItems::RefOrSchema(Box::new(Ref::from_schema_name(item).into()));
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::Extension;
 use axum::body::{Body, HttpBody as _, to_bytes};
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::header;
@@ -14,23 +13,29 @@ use holdline_model::access::Holder;
 use tokio::time::{Instant, timeout_at};
 
 use super::AdminLimits;
-use super::pool::Pools;
+use super::pool::Pool;
+
+/// The state of [`check`].
+#[derive(Clone)]
+pub(super) struct Guard {
+    pub(super) limits: AdminLimits,
+    pub(super) queries: Pool,
+}
 
 /// Middleware that enforces the limits.
 pub(super) async fn check(
-    State(limits): State<AdminLimits>,
-    Extension(pools): Extension<Pools>,
+    State(Guard { limits, queries }): State<Guard>,
     mut request: Request,
     next: Next,
 ) -> Response {
     let path = request.uri().path();
-    let limit = match ["/v1/limits", "/v1/config"].iter().any(|it| path.starts_with(it)) {
+    let limit = match ["/v1/limits", "/v1/config"].iter().any(|prefix| path.starts_with(prefix)) {
         true => limits.config_bytes,
         false => limits.body_bytes,
     };
     let import = import_limit(&request);
-    let (limit, timeout) =
-        import.map_or((limit, limits.request_timeout), |it| (it, IMPORT_TIMEOUT));
+    let limit = import.unwrap_or(limit);
+    let timeout = if import.is_some() { IMPORT_TIMEOUT } else { limits.request_timeout };
     if announced_too_large(&request, limit) {
         return too_large(limit).into_response();
     }
@@ -46,7 +51,7 @@ pub(super) async fn check(
     let querier = request.extensions().get::<Holder>().filter(|_| is_query(&request)).cloned();
     let response = timeout_at(deadline, async {
         let _turn = match &querier {
-            Some(holder) => Some(pools.queries.wait(holder).await),
+            Some(holder) => Some(queries.wait(holder).await),
             None => None,
         };
         next.run(request).await
@@ -67,7 +72,7 @@ pub(super) fn import_limit(request: &Request) -> Option<usize> {
     let path = request.uri().path();
     match request.method().as_str() {
         "PUT" if path.starts_with("/v1/decks/") => Some(holdline_deck::MAX_FILE_BYTES),
-        "PATCH" if path == "/v1/numbers" => Some(holdline_control::MAX_NUMBER_FILE_BYTES),
+        "PATCH" if path == "/v1/numbers" => Some(holdline_routing::numbers::MAX_FILE_BYTES),
         _ => None,
     }
 }
@@ -78,7 +83,7 @@ fn is_query(request: &Request) -> bool {
     Right::of(request.method(), path.as_str()).audit == AuditRule::Read
         || ["/v1/stats", "/v1/cdrs/summary", "/v1/privacy"]
             .iter()
-            .any(|it| path.as_str().starts_with(it))
+            .any(|prefix| path.as_str().starts_with(prefix))
 }
 
 pub(super) fn body_timeout() -> Problem {

@@ -4,6 +4,8 @@
 //! Invariants: a request starts only after its claim on the key is committed, and its response is
 //! committed before it is sent.
 
+use std::sync::Arc;
+
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
@@ -13,26 +15,35 @@ use holdline_api::kind::{
     BadRequest, KeyReused, RequestInProgress, ResponseNotStored, Unavailable,
 };
 use holdline_api::{Problem, time};
-use holdline_control::ClusterApiError;
+use holdline_control::AccessStore;
+use holdline_model::UtcOffset;
 use holdline_model::access::{AccessCommand, AttemptState, IdempotencyRecord, Sha256Hash};
+use holdline_replica::{Replica, ReplicaError};
 use sha2::{Digest as _, Sha256};
 
 use super::consistency::catch_up;
-use super::{AdminOptions, Caller, guard};
+use super::{Caller, audience, guard};
+
+/// The state of [`check`].
+pub(super) struct Attempts {
+    pub(super) access: AccessStore,
+    pub(super) replica: Replica,
+    pub(super) max_body_bytes: usize,
+}
 
 /// Middleware that runs a request at most once per key.
 pub(super) async fn check(
-    State(options): State<AdminOptions>,
+    State(attempts): State<Arc<Attempts>>,
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
+    let path = request.uri().path();
     // These can be repeated safely, and their requests and responses must not be stored.
     let is_exempt =
-        ["/v1/route-tests", "/v1/privacy/"].iter().any(|it| request.uri().path().starts_with(it));
+        ["/v1/route-tests", "/v1/privacy/"].iter().any(|prefix| path.starts_with(prefix));
     // A call's key is committed in the entry that admits the call.
-    let path = request.uri().path();
     let is_call = path == holdline_api::create_call::PATH
-        || (crate::audience::is_twilio(path) && path.ends_with("/Calls.json"));
+        || (audience::is_twilio(path) && path.ends_with("/Calls.json"));
     let changes = request.method() == Method::POST && !is_exempt && !is_call;
     let key = if changes { key(request.headers())? } else { None };
     let (Some(key), Some(caller)) = (key, request.extensions().get::<Caller>()) else {
@@ -40,15 +51,16 @@ pub(super) async fn check(
     };
     let key = IdempotencyRecord::key(&caller.name, caller.role, caller.tenant.as_deref(), key);
     let (head, body) = request.into_parts();
-    let limit = options.limits.config_bytes;
+    let limit = attempts.max_body_bytes;
     let body = to_bytes(body, limit).await.map_err(|_| guard::too_large(limit))?;
     let claim = IdempotencyRecord {
-        attempt: getrandom::u64().map_err(|it| Unavailable::problem(it.to_string(), "retry"))?,
+        attempt: getrandom::u64()
+            .map_err(|error| Unavailable::problem(error.to_string(), "retry"))?,
         fingerprint: hash(&head.uri.to_string(), &body),
-        at: options.api.clock().now,
+        at: attempts.replica.clock.read().now,
         state: AttemptState::InProgress,
     };
-    once(options, key, claim, Request::from_parts(head, body.into()), next).await
+    once(&attempts, key, claim, Request::from_parts(head, body.into()), next).await
 }
 
 /// Returns the request's key, if it has one.
@@ -66,7 +78,7 @@ pub(crate) fn key(headers: &HeaderMap) -> Result<Option<&[u8]>, Problem> {
 }
 
 async fn once(
-    options: AdminOptions,
+    Attempts { access, replica, .. }: &Attempts,
     key: Sha256Hash,
     claim: IdempotencyRecord,
     request: Request,
@@ -74,22 +86,22 @@ async fn once(
 ) -> Result<Response, Problem> {
     let commit = |state| {
         let record = IdempotencyRecord { state, ..claim.clone() };
-        options.api.change_access(AccessCommand::Attempt { key, record })
+        access.change(AccessCommand::Attempt { key, record })
     };
     let holder = || async {
-        catch_up(&options).await?;
-        Ok::<_, Problem>(options.api.attempt(key).await?.filter(|it| it.holds(claim.at)))
+        catch_up(replica).await?;
+        Ok::<_, Problem>(access.attempt(key).await?.filter(|last| last.holds(claim.at)))
     };
     if let Some(first) = holder().await? {
-        return replay(first, &claim, options.api.clock().offset);
+        return replay(first, &claim, replica.clock.read().offset);
     }
     let claimed = async {
         commit(AttemptState::InProgress).await?;
-        holder().await?.ok_or_else(|| Problem::from(ClusterApiError::Overloaded))
+        holder().await?.ok_or_else(|| Problem::from(ReplicaError::Overloaded))
     };
     let (response, state) = match claimed.await {
         Ok(first) if first.attempt != claim.attempt => {
-            return replay(first, &claim, options.api.clock().offset);
+            return replay(first, &claim, replica.clock.read().offset);
         }
         Ok(_) => buffer_response(next.run(request).await).await?,
         Err(problem) => (problem.into_response(), AttemptState::Released),
@@ -105,12 +117,14 @@ async fn buffer_response(response: Response) -> Result<(Response, AttemptState),
         return Ok((response, AttemptState::Released));
     }
     let (head, body) = response.into_parts();
-    let bytes = to_bytes(body, usize::MAX).await.map_err(|_| ClusterApiError::Undecided)?;
-    let is_secret = head.headers.get(header::CACHE_CONTROL).is_some_and(|it| it == "no-store");
+    let bytes = to_bytes(body, usize::MAX).await.map_err(|_| ReplicaError::Undecided)?;
+    let is_secret =
+        head.headers.get(header::CACHE_CONTROL).is_some_and(|value| value == "no-store");
     let is_kept = !is_secret && bytes.len() <= IdempotencyRecord::MAX_BODY_BYTES;
     let body = std::str::from_utf8(&bytes).ok().filter(|_| is_kept).map(str::to_owned);
     let fields = head.headers.iter();
-    let fields = fields.filter_map(|(name, it)| Some((name.to_string(), it.to_str().ok()?.into())));
+    let fields =
+        fields.filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.into())));
     let state =
         AttemptState::Completed { status: head.status.into(), headers: fields.collect(), body };
     Ok((Response::from_parts(head, bytes.into()), state))
@@ -119,7 +133,7 @@ async fn buffer_response(response: Response) -> Result<(Response, AttemptState),
 fn replay(
     first: IdempotencyRecord,
     again: &IdempotencyRecord,
-    offset: holdline_model::UtcOffset,
+    offset: UtcOffset,
 ) -> Result<Response, Problem> {
     let at = time::format(offset.to_utc(first.at));
     if first.fingerprint != again.fingerprint {
@@ -142,10 +156,12 @@ fn replay(
             "look up the result; if a token's secret was lost, revoke the token and create a new one",
         )
     })?;
-    let response =
+    let mut response =
         Response::builder().status(status).header(REPLAYED, HeaderValue::from_static("true"));
-    let response = headers.into_iter().fold(response, |it, (name, value)| it.header(name, value));
-    response.body(Body::from(body)).map_err(|_| ClusterApiError::Undecided.into())
+    for (name, value) in headers {
+        response = response.header(name, value);
+    }
+    response.body(Body::from(body)).map_err(|_| ReplicaError::Undecided.into())
 }
 
 fn hash(line: &str, rest: &[u8]) -> Sha256Hash {

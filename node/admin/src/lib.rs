@@ -1,26 +1,33 @@
 //! The admin HTTP API: probes, metrics, and endpoints to read and change the cluster.
 //!
-//! The crate contains the router (`routes`), authentication (`auth`), the handlers (`handler`) and
-//! an HTTP/1.1 server ([`AdminServer`]). The endpoints and their types are declared in `node/api`.
-//! It holds no cluster state; all of that comes from the [`NodeApi`] of `node/control`.
+//! The crate contains the router (`routes`), authentication (`auth`), the handlers (`resource`), the
+//! one path that calls them (`dispatch`), the middleware of the console (`console`), and an HTTP/1.1
+//! server ([`AdminServer`]). The endpoints and their types are declared in `node/api`. It holds no
+//! cluster state; all of that comes from the components in [`Control`], from which each handler and
+//! each middleware takes its handles when the router is built.
 //!
 //! Invariants: every error is `application/problem+json` (RFC 9457) with a cause and a next step,
 //! except in the Twilio-compatible API (`twilio`).
 //! Only the probes, and optionally `/metrics`, are served without a token. Connections, requests
-//! and bodies are bounded by [`AdminLimits`], and no token or tenant can use up a [`Pool`].
+//! and bodies are bounded by [`AdminLimits`], and no token or tenant can use up a shared pool.
 
 mod audience;
 mod auth;
+mod call_error;
+mod config_change;
 mod connection;
 mod consistency;
+mod console;
+mod dispatch;
 mod document;
+mod file_import;
 mod guard;
-mod handler;
 mod idempotency;
 mod metered;
 mod params;
 mod pool;
 mod request_span;
+mod resource;
 mod routes;
 mod server;
 pub mod token;
@@ -30,11 +37,10 @@ mod view;
 
 pub use audience::Audience;
 pub use auth::Caller;
-pub use auth::browser::is_address_or_localhost;
 pub use auth::session::{Person, Sessions};
-pub use connection::{ChannelSecurity, ClientConnection};
+pub use connection::ChannelSecurity;
+pub use console::{ConsoleOptions, router_with_console};
 pub use document::DOCUMENT;
-pub use pool::{Pool, PoolPermit};
 pub use routes::router;
 pub use server::{AdminServer, AdminServerError};
 
@@ -42,23 +48,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_config::AdminToken;
-use holdline_control::NodeApi;
+use holdline_control::Control;
 
 /// The dependencies and settings of the admin API.
-///
-/// Keep the types of these fields shallow: the compiler visits them thousands of times, to prove
-/// that each handler's state is `Send` and `Sync`.
 #[derive(Clone)]
 pub struct AdminOptions {
-    /// Access to the cluster.
-    pub api: Arc<NodeApi>,
+    /// The components from which the resources take their handles.
+    pub control: Arc<Control>,
     /// The clients that the listener is for.
     pub audience: Audience,
     /// The `root` token, which has all permissions.
     pub token: AdminToken,
     /// Whether `/metrics` is served without a token.
     pub metrics_are_open: bool,
-    /// Resource limits.
     pub limits: AdminLimits,
 }
 
@@ -74,7 +76,7 @@ impl std::fmt::Debug for AdminOptions {
 /// Resource limits of the admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AdminLimits {
-    /// The maximum number of connections. Half of them are a [`Pool`] for authenticated clients.
+    /// The maximum number of connections. Half of them are a pool for authenticated clients.
     /// [`holdline_transport::ConnectionQuota`] decides which of the others are evicted.
     pub connections: usize,
     /// The maximum number of concurrent requests, excluding probes.

@@ -6,61 +6,104 @@
 //! A tenant's requests to the call API are also charged against the tenant's own rate.
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::StatusCode;
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use holdline_api as api;
 use holdline_api::Problem;
 use holdline_api::kind::TooManyRequests;
 use holdline_call::{Allowed, Throttled};
+use holdline_control::Control;
 use holdline_model::Name;
-use holdline_model::limit::Operation;
+use holdline_model::limit::{LimitRequest, Operation};
+use holdline_raft::RaftHandle;
+use holdline_switch::clock::Clock;
+use holdline_switch::protect::Protection;
 
-use super::AdminOptions;
 use super::audience::{self, Audience};
 use super::connection::RequestSource;
+
+/// Spends the rate-limit tokens that this node has leased.
+pub(super) struct Meter {
+    audience: Audience,
+    pop: Name,
+    protection: Arc<Protection>,
+    raft: RaftHandle,
+    clock: Clock,
+}
 
 /// Middleware that admits a request if a rate-limit token is available, or can be leased within
 /// half a second.
 pub(super) async fn check(
-    State(options): State<AdminOptions>,
+    State(meter): State<Arc<Meter>>,
     request: Request,
     next: Next,
-) -> Response {
-    if is_exempt(request.uri().path()) {
-        return next.run(request).await;
+) -> Result<Response, Problem> {
+    if !is_exempt(request.uri().path()) {
+        let source = RequestSource::of(request.extensions());
+        let source = source.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.to_canonical());
+        let spent = spend(|again| meter.allow(source, again), MAX_RETRIES).await;
+        spent.map_err(|throttled| reject(&throttled, "GET /v1/limits shows the limits"))?;
     }
-    let peer = request.extensions().get::<RequestSource>();
-    let source = peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.0.to_canonical());
-    let allow = |again| options.api.protection().allow(source, again);
-    match spend(allow, MAX_RETRIES).await {
-        Ok(()) => next.run(request).await,
-        Err(throttled) => {
-            let (problem, retry_after) = reject(&throttled, "GET /v1/limits shows the limits");
-            ([(header::RETRY_AFTER, retry_after)], problem).into_response()
-        }
-    }
+    Ok(next.run(request).await)
 }
 
-/// Charges a request against the rate of its tenant. This precedes the audit log, so that a
-/// rejected request costs no commit. A rejection comes with its `Retry-After`.
-pub(super) async fn charge_tenant(
-    options: &AdminOptions,
-    tenant: Option<&Name>,
-    route: &str,
-) -> Result<(), (Problem, HeaderValue)> {
-    // A flood with a leaked auth token must not prevent its rotation.
-    let is_charged = route != api::rotate_auth_token::PATH
-        && (options.audience == Audience::Customers || audience::is_call_api(route));
-    let Some(tenant) = tenant.filter(|_| is_charged) else { return Ok(()) };
-    let allow = |again| options.api.protection().allow_tenant(tenant, again);
-    spend(allow, MAX_TENANT_RETRIES).await.map_err(|throttled| {
-        holdline_metrics::admin_requests_rejected_total("tenant_rate").increment(1);
-        reject(&throttled, "the operator can raise the tenant's api_requests_per_second")
-    })
+impl Meter {
+    pub(super) fn new(control: &Control, audience: Audience) -> Self {
+        Self {
+            audience,
+            pop: control.node_file.node.pop.clone(),
+            protection: Arc::clone(&control.switch.protection),
+            raft: control.replica.raft.clone(),
+            clock: control.replica.clock.clone(),
+        }
+    }
+
+    /// Charges a request against the rate of its tenant. This precedes the audit log, so that a
+    /// rejected request costs no commit.
+    pub(super) async fn charge_tenant(
+        &self,
+        tenant: Option<&Name>,
+        route: &str,
+    ) -> Result<(), Problem> {
+        // A flood with a leaked auth token must not prevent its rotation.
+        let is_charged = route != api::rotate_auth_token::PATH
+            && (self.audience == Audience::Customers || audience::is_call_api(route));
+        let Some(tenant) = tenant.filter(|_| is_charged) else { return Ok(()) };
+        let spent = spend(|again| self.allow_tenant(tenant, again), MAX_TENANT_RETRIES).await;
+        spent.map_err(|throttled| {
+            holdline_metrics::admin_requests_rejected_total("tenant_rate").increment(1);
+            reject(&throttled, "the operator can raise the tenant's api_requests_per_second")
+        })
+    }
+
+    /// `again` marks a retry after [`Allowed::Wait`].
+    fn allow(&self, source: IpAddr, again: bool) -> Allowed {
+        let request = LimitRequest {
+            operation: Operation::Api,
+            pop: &self.pop,
+            tenant: "",
+            trunk: "",
+            source,
+            caller: "",
+            called: "",
+        };
+        self.protection.allowances.take(&request, again)
+    }
+
+    fn allow_tenant(&self, tenant: &Name, again: bool) -> Allowed {
+        match self.protection.allowances.take_for_tenant(tenant, again) {
+            // No tokens can be leased without a quorum. Only stale reads succeed then.
+            Allowed::Wait(_) if !self.raft.lease().is_valid(self.clock.monotonic()) => {
+                Allowed::Pass
+            }
+            allowed => allowed,
+        }
+    }
 }
 
 /// Spends a token, and waits for it while its lease is pending.
@@ -80,7 +123,7 @@ async fn spend(allow: impl Fn(bool) -> Allowed, retries: usize) -> Result<(), Th
 }
 
 /// Returns 429 (RFC 6585), regardless of the status that the limit configures for SIP.
-fn reject(throttled: &Throttled, hint: &str) -> (Problem, HeaderValue) {
+fn reject(throttled: &Throttled, hint: &str) -> Problem {
     let status = StatusCode::TOO_MANY_REQUESTS;
     holdline_metrics::limit_requests_rejected_total(
         Operation::Api.as_str(),
@@ -89,7 +132,10 @@ fn reject(throttled: &Throttled, hint: &str) -> (Problem, HeaderValue) {
     .increment(1);
     let seconds = throttled.retry_after_ms.div_ceil(1_000).max(1);
     let detail = format!("rate limit \"{}\" exceeded", throttled.class);
-    (TooManyRequests::problem(detail, format!("retry in {seconds} s; {hint}")), seconds.into())
+    Problem {
+        retry_after_s: u32::try_from(seconds).unwrap_or(u32::MAX),
+        ..TooManyRequests::problem(detail, format!("retry in {seconds} s; {hint}"))
+    }
 }
 
 /// Returns whether a path is exempt from rate limits.

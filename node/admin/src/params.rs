@@ -1,132 +1,9 @@
-//! Extractors and parsers for request parameters. They reject with problems instead of axum's plain
-//! text.
+//! Parsers for the parameters that several resources share. They reject with problems.
 
-use std::str::FromStr;
-
-use axum::body::Bytes;
-use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
-use axum::http::StatusCode;
-use axum::http::request::Parts;
 use holdline_api::kind::BadRequest;
+pub(super) use holdline_api::parameter::{parse, shortened};
 use holdline_api::{Problem, time};
-use holdline_model::{Aor, CallCriteria, CallId, Millis, NodeId, NumberPattern};
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use utoipa::IntoParams;
-
-use super::{AdminOptions, guard};
-
-/// A query string. Unknown and repeated keys are rejected.
-#[derive(Debug)]
-pub(super) struct QueryParams<T>(pub(super) T);
-
-impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for QueryParams<T> {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
-        match Query::try_from_uri(&parts.uri) {
-            Ok(Query(params)) => Ok(Self(params)),
-            Err(error) => {
-                let detail = format!("invalid query string: {}", innermost(&error));
-                Err(BadRequest::problem(
-                    detail,
-                    "see GET /v1/openapi.json for the endpoint's parameters",
-                ))
-            }
-        }
-    }
-}
-
-/// The named segments of a path.
-#[derive(Debug)]
-pub(super) struct PathParams<T>(pub(super) T);
-
-impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathParams<T> {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        match Path::from_request_parts(parts, state).await {
-            Ok(Path(params)) => Ok(Self(params)),
-            Err(error) => {
-                let detail = format!("invalid path: {}", error.body_text());
-                Err(BadRequest::problem(detail, "percent-encode non-ASCII characters as UTF-8"))
-            }
-        }
-    }
-}
-
-/// A complete request body within the size limit.
-#[derive(Debug)]
-pub(super) struct RequestBody(pub(super) Bytes);
-
-impl FromRequest<AdminOptions> for RequestBody {
-    type Rejection = Problem;
-
-    async fn from_request(request: Request, state: &AdminOptions) -> Result<Self, Problem> {
-        Bytes::from_request(request, state).await.map(Self).map_err(|rejection| {
-            if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE {
-                return guard::too_large(state.limits.config_bytes);
-            }
-            BadRequest::problem(rejection.body_text(), "send the complete body")
-        })
-    }
-}
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Path)]
-pub(super) struct NodePath {
-    /// The node id
-    #[param(value_type = u64, minimum = 1, example = 2)]
-    id: String,
-}
-
-impl NodePath {
-    pub(super) fn node(&self) -> Result<NodeId, Problem> {
-        parse("id", &self.id, "2")
-    }
-}
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Path)]
-pub(super) struct CallPath {
-    /// The call's id, or its Twilio Call SID
-    #[param(pattern = "^([0-9a-f]{20}|CA[0-9a-f]{20}0{12})$", example = "000100c0ffee00000001")]
-    id: String,
-}
-
-impl CallPath {
-    pub(super) fn call(&self) -> Result<CallId, Problem> {
-        let of_sid = holdline_twiml::twilio::parse_call_sid(&self.id);
-        of_sid.map_or_else(|| parse("id", &self.id, "003f0123456789abcdef"), Ok)
-    }
-}
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Path)]
-pub(super) struct UserPath {
-    /// The user's address of record
-    #[param(example = "alice@example.com")]
-    id: String,
-}
-
-impl UserPath {
-    pub(super) fn aor(&self) -> Result<Aor, Problem> {
-        parse("id", &self.id, "alice@example.com")
-    }
-}
-
-/// Parses the parameter `name`. `example` is shown in the error.
-pub(super) fn parse<T>(name: &str, text: &str, example: &str) -> Result<T, Problem>
-where
-    T: FromStr<Err: std::fmt::Display>,
-{
-    text.parse().map_err(|error| {
-        BadRequest::problem(
-            format!("invalid {name} \"{}\": {error}", shortened(text)),
-            format!("use the form {name}={example}"),
-        )
-    })
-}
+use holdline_model::{Millis, NumberPattern};
 
 /// Parses a time: RFC 3339, a date, or Unix milliseconds.
 pub(super) fn time(name: &str, text: &str) -> Result<Millis, Problem> {
@@ -141,19 +18,6 @@ pub(super) fn time(name: &str, text: &str) -> Result<Millis, Problem> {
 /// Parses a phone number, or a prefix followed by `*`.
 pub(super) fn number(name: &str, text: Option<&str>) -> Result<Option<NumberPattern>, Problem> {
     text.map(|text| parse(name, text, "%2B4930* (encode + as %2B)")).transpose()
-}
-
-/// Parses the filters that all call searches share.
-pub(super) fn criteria(
-    [phone, trunk, status, address]: [&Option<String>; 4],
-) -> Result<CallCriteria, Problem> {
-    Ok(CallCriteria {
-        number: number("number", phone.as_deref())?,
-        trunk: trunk.as_deref().map(Into::into),
-        is_for_tenant: false,
-        status: status.as_deref().map(|text| parse("status", text, "486")).transpose()?,
-        address: address.as_deref().map(|text| parse("address", text, "192.0.2.7")).transpose()?,
-    })
 }
 
 /// Parses a duration such as `30m` or `1h30m` into milliseconds.
@@ -205,20 +69,6 @@ pub(super) fn limit(limit: Option<usize>) -> Result<usize, Problem> {
             format!("use 1 to {MAX_PAGE}, and continue with cursor"),
         )),
     }
-}
-
-/// Truncates client input for use in an error message.
-pub(super) fn shortened(text: &str) -> String {
-    text.chars().take(64).collect()
-}
-
-/// Returns the root cause of an error, which is the part that the client can act on.
-fn innermost(error: &dyn std::error::Error) -> String {
-    let mut error = error;
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string()
 }
 
 const DEFAULT_PAGE: usize = 100;

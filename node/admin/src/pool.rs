@@ -13,7 +13,7 @@ use crate::AdminLimits;
 
 /// A limited number of units, divided among tokens and tenants. Clones share the state.
 #[derive(Clone, Debug)]
-pub struct Pool(Arc<PoolState>);
+pub(crate) struct Pool(Arc<PoolState>);
 
 #[derive(Debug)]
 struct PoolState {
@@ -25,15 +25,14 @@ struct PoolState {
 
 /// One unit of a [`Pool`]. Dropping it returns the unit.
 #[derive(Debug)]
-pub struct PoolPermit {
+pub(crate) struct PoolPermit {
     pool: Pool,
     holder: Holder,
 }
 
 impl Pool {
     /// Creates an unused pool. `name` is a plural noun, for errors and metrics.
-    #[must_use]
-    pub fn new(name: &'static str, capacity: usize) -> Self {
+    pub(crate) fn new(name: &'static str, capacity: usize) -> Self {
         Self(Arc::new(PoolState {
             name,
             capacity,
@@ -46,7 +45,7 @@ impl Pool {
     ///
     /// # Errors
     /// Returns the limit that has been reached.
-    pub fn try_take(&self, holder: &Holder) -> Result<PoolPermit, QuotaLimit> {
+    pub(crate) fn try_take(&self, holder: &Holder) -> Result<PoolPermit, QuotaLimit> {
         let mut usage = self.0.usage.lock();
         usage.check(holder, self.0.capacity)?;
         usage.add(holder);
@@ -58,7 +57,7 @@ impl Pool {
     ///
     /// # Errors
     /// 429 if the holder has its share, and 503 if the pool is used up.
-    pub fn take(&self, holder: &Holder) -> Result<PoolPermit, Problem> {
+    pub(crate) fn take(&self, holder: &Holder) -> Result<PoolPermit, Problem> {
         let name = self.0.name;
         self.try_take(holder).map_err(|limit| {
             holdline_metrics::admin_requests_rejected_total(name).increment(1);
@@ -79,7 +78,7 @@ impl Pool {
 
     /// Waits until the holder's quota allows a unit. The caller bounds the wait and the number of
     /// waiters. Cancel-safe.
-    pub async fn wait(&self, holder: &Holder) -> PoolPermit {
+    pub(crate) async fn wait(&self, holder: &Holder) -> PoolPermit {
         loop {
             let released = self.0.released.notified();
             if let Ok(permit) = self.try_take(holder) {
@@ -99,17 +98,14 @@ impl Drop for PoolPermit {
     }
 }
 
-/// The pools of the API, in each request's extensions.
+/// The pools of one listener's API.
 #[derive(Clone, Debug)]
 pub(crate) struct Pools {
     pub(crate) connections: Pool,
     pub(crate) requests: Pool,
     pub(crate) queries: Pool,
-    pub(crate) exports: Pool,
     pub(crate) streams: Pool,
     pub(crate) backups: Pool,
-    /// Held while an export reads a page, so that all exports together use at most one core.
-    pub(crate) export_turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Pools {
@@ -119,11 +115,9 @@ impl Pools {
             connections: Pool::new("connections", limits.connections / 2),
             requests: Pool::new("requests", limits.requests),
             queries: Pool::new("queries", limits.queries),
-            exports: Pool::new("exports", limits.exports),
             // Streams never end, so they may hold only half of those connections.
             streams: Pool::new("streams", limits.connections / 4),
             backups: Pool::new("backups", 1),
-            export_turn: Arc::default(),
         }
     }
 }

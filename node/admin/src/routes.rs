@@ -1,55 +1,62 @@
-//! Assembles the endpoints of [`super::handler`] and the middleware into one service.
+//! Assembles the routes of [`super::resource`] and the middleware into one service.
 
-use std::sync::LazyLock;
+use std::sync::Arc;
 
+use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::middleware::{from_fn, from_fn_with_state};
-use axum::{Extension, Router};
-use holdline_api::Problem;
 use holdline_api::kind::{MethodNotAllowed, NotFound};
+use holdline_api::{Authentication, Consistency, Problem};
 
-use super::document::{DOCUMENT, OPENAPI};
-use super::guard;
+use super::auth::Gate;
+use super::guard::Guard;
+use super::idempotency::Attempts;
+use super::metered::Meter;
 use super::params::shortened;
 use super::pool::Pools;
 use super::{
-    AdminOptions, audience, auth, consistency, handler, idempotency, metered, request_span, twilio,
-    version, view,
+    AdminOptions, audience, auth, consistency, dispatch, guard, idempotency, metered, request_span,
+    resource, twilio, version,
 };
 
-/// Returns the admin API as a service.
+/// Returns the admin API as a service. A request passes through the layers from the last to the
+/// first.
 pub fn router(options: AdminOptions) -> Router {
-    // Built once, because generating each endpoint's OpenAPI description is slow.
-    static ENDPOINTS: LazyLock<[Router<AdminOptions>; 2]> = LazyLock::new(|| {
-        [handler::local_endpoints().into(), handler::linearizable_endpoints().into()]
+    let control = &*options.control;
+    let config = &control.switch.config;
+    let pools = Pools::new(options.limits);
+    let meter = Arc::new(Meter::new(control, options.audience));
+    let gate = Arc::new(Gate::new(&options, Arc::clone(&meter), &pools));
+    let guard = Guard { limits: options.limits, queries: pools.queries.clone() };
+    let attempts = Arc::new(Attempts {
+        access: control.access.clone(),
+        replica: control.replica.clone(),
+        max_body_bytes: options.limits.config_bytes,
     });
-    let [local_endpoints, linearizable_endpoints] = ENDPOINTS.clone();
-    let largest = DefaultBodyLimit::max(options.limits.config_bytes);
-    let linearizable_endpoints = linearizable_endpoints
-        .merge(twilio::router())
-        .route_layer(from_fn_with_state(options.clone(), consistency::check));
+    let (probes, guarded): (Vec<_>, Vec<_>) = resource::routes(&options, &pools)
+        .into_iter()
+        .partition(|route| route.operation.authentication == Authentication::Probe);
+    let (local, linearizable): (Vec<_>, Vec<_>) =
+        guarded.into_iter().partition(|route| route.operation.consistency == Consistency::Local);
+    let linearizable = dispatch::router(linearizable, config)
+        .merge(twilio::router(control))
+        .route_layer(from_fn_with_state(control.replica.clone(), consistency::check));
     // Probes are merged outside the request limits, so that they never wait behind a slow request.
-    local_endpoints
+    dispatch::router(local, config)
         .route_layer(from_fn(consistency::ignore))
-        .merge(linearizable_endpoints)
-        .route_layer(from_fn_with_state(options.clone(), idempotency::check))
-        .route_layer(from_fn_with_state((options.clone(), &OPENAPI), view::check))
-        .route_layer(from_fn_with_state(options.clone(), metered::check))
-        .route_layer(from_fn_with_state(options.limits, guard::check))
-        .merge(Router::from(handler::probes()))
+        .merge(linearizable)
+        .route_layer(from_fn_with_state(attempts, idempotency::check))
+        .route_layer(from_fn_with_state(meter, metered::check))
+        .route_layer(from_fn_with_state(guard, guard::check))
+        .merge(dispatch::router(probes, config))
         .method_not_allowed_fallback(no_such_method)
         .fallback(no_such_path)
-        .layer(largest)
-        .layer(Extension(&DOCUMENT))
-        .layer(Extension(handler::deck_import::FileImports::default()))
+        .layer(DefaultBodyLimit::max(options.limits.config_bytes))
         .layer(from_fn_with_state(version::DEPRECATED, version::add_headers))
-        .layer(from_fn_with_state(options.clone(), auth::check))
+        .layer(from_fn_with_state(gate, auth::check))
         .layer(from_fn_with_state(options.audience, audience::restrict))
         .layer(from_fn(twilio::convert_problems))
-        .layer(Extension(auth::account::Accounts::default()))
-        .layer(Extension(Pools::new(options.limits)))
         .layer(from_fn(request_span::run))
-        .with_state(options)
 }
 
 async fn no_such_path(request: Request) -> Problem {

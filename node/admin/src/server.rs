@@ -29,8 +29,8 @@ use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::connection::{ChannelSecurity, ConnectionOwner, RequestSource};
-use super::{AdminOptions, router};
+use super::connection::{ChannelSecurity, ConnectionOwner, RequestSource, Revocations};
+use super::{AdminLimits, AdminOptions, router};
 
 /// A running admin server.
 #[derive(Debug)]
@@ -46,16 +46,14 @@ pub enum AdminServerError {
     Listen {
         /// The listener's section in the node file.
         section: &'static str,
-        /// The configured address.
         address: SocketAddr,
-        /// The operating system's error.
         source: std::io::Error,
     },
 }
 
 impl AdminServer {
     /// Starts serving, with `tls` as the certificate for HTTPS, until `stop` is cancelled. Requests in
-    /// progress then get up to [`super::AdminLimits::request_timeout`] to finish.
+    /// progress then get up to [`AdminLimits::request_timeout`] to finish.
     ///
     /// # Errors
     /// Fails if the address cannot be bound.
@@ -66,18 +64,18 @@ impl AdminServer {
         tasks: &TaskTracker,
         stop: CancellationToken,
     ) -> Result<Self, AdminServerError> {
-        Self::start_with(listen, tls, options, |api| api, tasks, stop).await
+        Self::start_with(listen, tls, &options, router(options.clone()), tasks, stop).await
     }
 
-    /// Like [`AdminServer::start`], but serves the router that `around` builds from the API.
+    /// Like [`AdminServer::start`], but serves another router, such as the one with the console.
     ///
     /// # Errors
     /// Fails if the address cannot be bound.
     pub async fn start_with(
         listen: SocketAddr,
         tls: Tls,
-        options: AdminOptions,
-        around: impl FnOnce(Router) -> Router,
+        options: &AdminOptions,
+        router: Router,
         tasks: &TaskTracker,
         stop: CancellationToken,
     ) -> Result<Self, AdminServerError> {
@@ -85,8 +83,9 @@ impl AdminServer {
         let failed = |source| AdminServerError::Listen { section, address: listen, source };
         let listener = TcpListener::bind(listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        let router = around(router(options.clone()));
-        tasks.spawn(accept(listener, tls, router, options, tasks.clone(), stop));
+        let revocations = Revocations::new(&options.control);
+        let port = Port { section, tls, router, limits: options.limits, revocations, stop };
+        tasks.spawn(accept(listener, Arc::new(port), tasks.clone()));
         tracing::info!(event = "admin.listening", %address, section, "admin API listening");
         Ok(Self { address })
     }
@@ -98,17 +97,20 @@ impl AdminServer {
     }
 }
 
-async fn accept(
-    listener: TcpListener,
+/// What all connections of a listener share.
+struct Port {
+    section: &'static str,
     tls: Tls,
     router: Router,
-    options: AdminOptions,
-    tasks: TaskTracker,
+    limits: AdminLimits,
+    revocations: Revocations,
     stop: CancellationToken,
-) {
-    let limits = options.limits;
+}
+
+async fn accept(listener: TcpListener, port: Arc<Port>, tasks: TaskTracker) {
+    let limits = port.limits;
     let quota = QuotaOptions {
-        name: options.audience.section(),
+        name: port.section,
         total: limits.connections,
         per_source: limits.connections,
         unauthenticated_timeout: limits.head_timeout,
@@ -117,12 +119,10 @@ async fn accept(
     loop {
         let (stream, peer) = tokio::select! {
             accepted = quota.accept(&listener) => accepted,
-            () = stop.cancelled() => return,
+            () = port.stop.cancelled() => return,
         };
-        let (permit, peer) = (Arc::clone(stream.permit()), RequestSource(peer.ip()));
-        let served =
-            serve(stream, peer, tls.clone(), router.clone(), options.clone(), stop.clone());
-        let served = Box::pin(served);
+        let permit = Arc::clone(stream.permit());
+        let served = Box::pin(serve(stream, RequestSource(peer.ip()), Arc::clone(&port)));
         // An evicted connection must also end while it is blocked in a write.
         tasks.spawn(async move {
             tokio::select! {
@@ -134,19 +134,14 @@ async fn accept(
     }
 }
 
-async fn serve(
-    stream: QuotaStream<TcpStream>,
-    peer: RequestSource,
-    tls: Tls,
-    router: Router,
-    AdminOptions { api, limits, .. }: AdminOptions,
-    stop: CancellationToken,
-) {
-    let router = TowerToHyperService::new(router);
+async fn serve(stream: QuotaStream<TcpStream>, peer: RequestSource, port: Arc<Port>) {
+    let Port { tls, revocations, stop, .. } = &*port;
+    let limits = port.limits;
+    let router = TowerToHyperService::new(port.router.clone());
     let owner = Arc::new(ConnectionOwner::new(Arc::clone(stream.permit())));
     // No timeout is needed here: an unauthenticated connection expires, and that ends a slow
     // handshake too.
-    let (stream, channel) = match stop.run_until_cancelled(secure(stream, peer.0, &tls)).await {
+    let (stream, channel) = match stop.run_until_cancelled(secure(stream, peer.0, tls)).await {
         Some(Ok(secured)) => secured,
         Some(Err(error)) => {
             return tracing::debug!(%error, "TLS handshake with an admin client failed");
@@ -176,7 +171,7 @@ async fn serve(
     let grace = tokio::select! {
         ended = &mut connection => return log_end(ended),
         () = stop.cancelled() => limits.request_timeout,
-        () = owner.revoked(&api, channel) => REVOCATION_GRACE,
+        () = revocations.wait(&owner, channel) => REVOCATION_GRACE,
     };
     connection.as_mut().graceful_shutdown();
     if let Ok(ended) = tokio::time::timeout(grace, connection).await {

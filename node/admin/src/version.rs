@@ -73,7 +73,7 @@ mod tests {
             let request = Request::get(path).body(String::new()).unwrap();
             let response = router.clone().oneshot(request).await.unwrap();
             let output =
-                ["deprecation", "sunset", "link"].map(|it| response.headers().contains_key(it));
+                ["deprecation", "sunset", "link"].map(|name| response.headers().contains_key(name));
             assert_eq!(output, [is_old; 3], "{path}");
             assert_eq!(response.headers()["holdline-api-version"], "1");
         }

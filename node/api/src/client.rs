@@ -104,7 +104,8 @@ impl Client {
             .output_buffer_size(BUFFER_BYTES)
             .timeout_connect(Some(CONNECT_TIMEOUT))
             .proxy(None);
-        let (agent, token) = (config.build().into(), Arc::new(token));
+        let agent = config.build().into();
+        let token = Arc::new(token);
         Self { agent, urls, token, headers: Vec::new(), stale: false, timeout: REQUEST_TIMEOUT }
     }
 
@@ -170,14 +171,17 @@ impl Client {
             };
             let threads: Vec<_> = self.per_node().map(send).collect();
             let joined = threads.into_iter().map(thread::ScopedJoinHandle::join);
-            joined.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+            joined
+                .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+                .collect()
         })
     }
 
     /// Sends any HTTP request to the first URL, and returns the response whatever its status.
     pub fn exchange(&self, request: &http::Request<Bytes>) -> Result<Response<Raw>, ClientError> {
         let url = self.urls.first().map_or("", String::as_str);
-        let response = self.open(url, request).and_then(|it| Response::receive(url, it));
+        let response =
+            self.open(url, request).and_then(|response| Response::receive(url, response));
         response
             .map_err(|error| ClientError::Unreachable { tried: vec![format!("{url}: {error}")] })
     }
@@ -190,8 +194,9 @@ impl Client {
     ) -> Result<U, ClientError> {
         let request = if self.stale { request.stale() } else { request }.into_http();
         let request =
-            request.map_err(|it| ClientError::Unreachable { tried: vec![it.to_string()] })?;
-        let (mut tried, mut unavailable) = (Vec::new(), None);
+            request.map_err(|error| ClientError::Unreachable { tried: vec![error.to_string()] })?;
+        let mut tried = Vec::new();
+        let mut unavailable = None;
         for url in &self.urls {
             let outcome = self.open(url, &request).and_then(|response| {
                 match response.status().is_success() {

@@ -8,43 +8,8 @@ use axum::http::{self, Method, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
+use crate::restrict::{Restrict, TenantFilter};
 use crate::rights::Right;
-
-/// Declares the endpoints of a module, each as
-/// `name(path parameters) ?Query +Body -> Response: METHOD "path", ROLES, TenantScope, AuditRule;`
-///
-/// The function `name` builds a [`Request`], and the module `name` holds `PATH` and `ENDPOINT`.
-macro_rules! declare {
-    ($($name:ident($($segment:ident: $kind:ty),*) $(?$query:ident)? $(+$body:ident)? -> $response:ty:
-       $method:ident $path:literal, $roles:ident, $scope:ident, $audit:ident;)+) => {
-        pub(super) const ENDPOINTS: &[$crate::endpoint::Endpoint] = &[$($name::ENDPOINT),+];
-    $(
-        #[doc = concat!("The declaration of `", stringify!($method), " ", $path, "`.")]
-        pub mod $name {
-            use $crate::rights::{AuditRule, Right, TenantScope, $roles};
-
-            pub const PATH: &str = $path;
-            pub const ENDPOINT: $crate::endpoint::Endpoint = $crate::endpoint::Endpoint {
-                method: axum::http::Method::$method,
-                path: PATH,
-                right: Right::new($roles, TenantScope::$scope, AuditRule::$audit),
-            };
-        }
-
-        #[doc = concat!("Builds a request for `", stringify!($method), " ", $path, "`.")]
-        pub fn $name(
-            $($segment: $kind,)* $(query: &$query,)? $(body: &$body,)?
-        ) -> $crate::endpoint::Request<$response> {
-            // Fails to compile unless the parameters are exactly those of the path.
-            let _ = format_args!($path $(, $segment = $segment)*);
-            $crate::endpoint::Request::new($name::ENDPOINT, &[$(&$segment),*])
-                $(.query::<$query>(query))?
-                $(.json::<$body>(body))?
-        }
-    )+};
-}
-
-pub(crate) use declare;
 
 /// An endpoint of the admin API.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,8 +22,12 @@ pub struct Endpoint {
 }
 
 /// The response type of an endpoint that does not respond with JSON.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize)]
 pub enum Raw {}
+
+impl Restrict for Raw {
+    fn restrict(&mut self, _: &TenantFilter) {}
+}
 
 /// A request whose successful response is a `T`.
 #[derive(Clone)]
@@ -129,7 +98,8 @@ impl<T> Request<T> {
         let mut content = Bytes::new();
         if let Some((media_type, body)) = self.body {
             head = head.header(header::CONTENT_TYPE, media_type);
-            (head, content) = (head.header(header::CONTENT_LENGTH, body.len()), body);
+            head = head.header(header::CONTENT_LENGTH, body.len());
+            content = body;
         }
         head.body(content)
     }

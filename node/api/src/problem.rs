@@ -24,13 +24,17 @@ pub struct Problem {
     pub next_step: String,
     /// If a configuration change needs confirmation, the version that it was planned against.
     pub version: Option<u64>,
+    /// The `Retry-After` of a 429 or 503, in seconds. At least 1 is sent.
+    #[serde(skip)]
+    pub retry_after_s: u32,
 }
 
 impl Problem {
     fn new(status: StatusCode, slug: &str, title: &str, detail: String, next_step: String) -> Self {
         let kind = format!("{KIND}{slug}");
-        let (title, status) = (title.to_owned(), status.as_u16());
-        Self { kind, title, status, detail, next_step, version: None }
+        let title = title.to_owned();
+        let status = status.as_u16();
+        Self { kind, title, status, detail, next_step, version: None, retry_after_s: 0 }
     }
 
     /// Returns whether the request was rejected only for lack of confirmation. `detail` then lists
@@ -67,12 +71,13 @@ impl std::fmt::Display for Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let retry_after_s = self.retry_after_s.max(1);
         let mut response = (status, Json(self)).into_response();
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
         match status {
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
-                headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+                headers.insert(header::RETRY_AFTER, retry_after_s.into());
             }
             StatusCode::UNAUTHORIZED => {
                 headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));

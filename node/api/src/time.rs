@@ -34,7 +34,8 @@ pub fn format(at: Millis) -> Timestamp {
     let nanos = i128::from(at.0).saturating_mul(1_000_000);
     let time = OffsetDateTime::from_unix_timestamp_nanos(nanos)
         .unwrap_or(time::PrimitiveDateTime::MAX.assume_utc());
-    let (date, clock) = (time.date(), time.time());
+    let date = time.date();
+    let clock = time.time();
     Timestamp(format!(
         "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:03}Z",
         date.year(),
@@ -51,7 +52,7 @@ pub fn format(at: Millis) -> Timestamp {
 #[must_use]
 pub fn rfc2822(at: Millis) -> String {
     let time = OffsetDateTime::from_unix_timestamp((at.0 / 1_000).cast_signed());
-    time.ok().and_then(|it| it.format(&Rfc2822).ok()).unwrap_or_default()
+    time.ok().and_then(|time| time.format(&Rfc2822).ok()).unwrap_or_default()
 }
 
 /// Parses RFC 3339 with any offset, a date (as midnight UTC), or Unix milliseconds. Returns `None`

@@ -43,8 +43,8 @@ pub(crate) fn callee(dialled: &str, invite: &Message, author: Author) -> Option<
     let ours = Uri::parse(dialled).ok()?;
     let plain = for_to_header(dialled, author);
     let mut uri = plain.clone();
-    let theirs = Uri::parse(to.uri).ok().filter(|it| it.is_sip() == ours.is_sip());
-    let parameters = relayed_parameters(theirs.map_or("", |it| it.params), author);
+    let theirs = Uri::parse(to.uri).ok().filter(|uri| uri.is_sip() == ours.is_sip());
+    let parameters = relayed_parameters(theirs.map_or("", |uri| uri.params), author);
     for parameter in parameters.split(';').skip(1).filter(|_| ours.headers.is_none()) {
         if ours.param(parameter.split('=').next().unwrap_or_default()).is_none() {
             uri.extend([";", parameter]);
@@ -63,7 +63,9 @@ const MAX_TO_BYTES: usize = 512;
 /// Returns the relayed header parameters of a From or To.
 fn header_parameters(identity: &[u8], author: Author) -> String {
     // Some phones read `verstat` here, although it belongs in the URI, where verification sets it.
-    let is_ours = |name: &str| ["tag", "verstat"].iter().any(|it| it.eq_ignore_ascii_case(name));
+    let is_ours = |name: &str| {
+        ["tag", "verstat"].iter().any(|parameter| parameter.eq_ignore_ascii_case(name))
+    };
     let is_kept = |name: &str| !is_ours(name) && author.may_set(name);
     Address::parse(identity).map(|address| address.params_where(is_kept)).unwrap_or_default()
 }
@@ -119,13 +121,14 @@ pub(crate) fn is_number_named(identity: &[u8]) -> bool {
 pub(crate) fn number_in_name(identity: &[u8]) -> Option<String> {
     let display = Address::parse(identity).map(|address| address.display).unwrap_or_default();
     let name = String::from_utf8_lossy(display);
-    let digits = name.chars().filter(|it| it.is_numeric()).count();
+    let digits = name.chars().filter(|character| character.is_numeric()).count();
     if digits < MIN_NAMED_DIGITS && !is_number_named(identity) {
         return None;
     }
-    let number = name.trim_start_matches(|it: char| !it.is_numeric() && it != '+');
-    let number = number.trim_end_matches(|it: char| !it.is_numeric());
-    Some(number.chars().filter(|it| !" -.()/".contains(*it)).collect())
+    let number =
+        name.trim_start_matches(|character: char| !character.is_numeric() && character != '+');
+    let number = number.trim_end_matches(|character: char| !character.is_numeric());
+    Some(number.chars().filter(|character| !" -.()/".contains(*character)).collect())
 }
 
 /// Returns whether a display name shows a number that `is_allowed` does not accept.
@@ -133,7 +136,7 @@ pub(crate) fn has_unscreened_name(identity: &str, is_allowed: impl Fn(&str) -> b
     number_in_name(identity.as_bytes()).is_some_and(|number| {
         let digits = number.strip_prefix('+').unwrap_or(&number);
         let is_plain =
-            digits.len() <= MAX_E164_DIGITS && digits.bytes().all(|it| it.is_ascii_digit());
+            digits.len() <= MAX_E164_DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit());
         !(is_plain && is_allowed(&number))
     })
 }
@@ -145,7 +148,9 @@ pub(crate) fn is_allowed(
     origin: &CallOrigin<'_>,
     number: &str,
 ) -> bool {
-    rules.calling(stage, number, origin).is_some_and(|it| it == rules.translated_caller(number))
+    rules
+        .calling(stage, number, origin)
+        .is_some_and(|screened| screened == rules.translated_caller(number))
 }
 
 /// Removes from a trunk's in-dialog request the asserted identities that its `caller_ids` do not allow,
@@ -155,8 +160,9 @@ pub(crate) fn screen_in_dialog(
     trunk: &Name,
     request: Message,
 ) -> Option<Message> {
-    let is_asserting = |it: &Header<'_>| ASSERTING.iter().any(|name| is_named(it.raw_name, name));
-    if !request.is_request() || !request.headers().any(|it| is_asserting(&it)) {
+    let is_asserting =
+        |header: &Header<'_>| ASSERTING.iter().any(|name| is_named(header.raw_name, name));
+    if !request.is_request() || !request.headers().any(|header| is_asserting(&header)) {
         return Some(request);
     }
     let Some(trunk) = env.routing.trunk(trunk) else { return Some(request) };
@@ -182,9 +188,9 @@ pub(crate) fn screen_in_dialog(
             passes(&number_in(&identity)) && !has_unscreened_name(&identity, passes)
         })
     };
-    let kept = request.headers().filter(|it| !is_asserting(it) || is_screened(it));
+    let kept = request.headers().filter(|header| !is_asserting(header) || is_screened(header));
     let builder = Builder::request(request.method(), request.request_uri()?);
-    let builder = kept.fold(builder, |all, it| all.header_named(it.raw_name, it.value));
+    let builder = kept.fold(builder, |all, header| all.header_named(header.raw_name, header.value));
     Message::parse(builder.body(request.body())).ok()
 }
 

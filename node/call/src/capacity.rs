@@ -172,7 +172,7 @@ fn bytes_of(record: &CallRecord) -> usize {
     let answer = record.answer.as_ref().map_or(0, |known| known.response.len());
     let end = record.end.as_ref().map_or(0, |end| end.response.len());
     let otherwise = record.admission.redirect.as_ref().map_or(0, |left| left.len());
-    let fields: usize = record.targets.iter().map(|it| it.edited_bytes()).sum();
+    let fields: usize = record.targets.iter().map(|target| target.edited_bytes()).sum();
     let charged = size_of_val(record.charged());
     let script = record.script().map_or(0, holdline_model::Script::stored_bytes);
     CALL_BYTES

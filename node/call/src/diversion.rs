@@ -55,9 +55,11 @@ impl Hop {
         Some(Self {
             uri: bare(address.uri),
             reason: known.map_or("unknown", |(reason, _)| reason),
-            counter: param(&address, "counter").and_then(|it| it.parse().ok()).unwrap_or(1),
+            counter: param(&address, "counter")
+                .and_then(|counter| counter.parse().ok())
+                .unwrap_or(1),
             is_private: param(&address, "privacy")
-                .is_some_and(|it| !it.eq_ignore_ascii_case("off")),
+                .is_some_and(|privacy| !privacy.eq_ignore_ascii_case("off")),
         })
     }
 
@@ -139,7 +141,7 @@ fn added<'a>(target: &'a Target, name: &'a str) -> impl Iterator<Item = String> 
 
 fn set(target: &mut Target, invite: &Message, name: HeaderName, values: &[String]) {
     let text = name.as_str();
-    target.fields.retain(|field| field.split_once(": ").is_none_or(|it| !is_named(it.0, text)));
+    target.fields.retain(|field| field.split_once(": ").is_none_or(|pair| !is_named(pair.0, text)));
     if invite.header(name).is_some() && !is_removed(target, text) {
         target.removed_fields.push(text.to_owned());
     }
@@ -157,16 +159,16 @@ fn of_diversion(values: &[String]) -> Vec<Hop> {
 fn of_history(values: &[String]) -> Vec<Hop> {
     let entries: Vec<Address<'_>> = values.iter().filter_map(|value| entry(value)).collect();
     let hop = |(previous, to): (&Address<'_>, &Address<'_>)| {
-        let parent =
-            param(to, "mp").and_then(|mp| entries.iter().find(|it| param(it, "index") == Some(mp)));
+        let parent = param(to, "mp")
+            .and_then(|mp| entries.iter().find(|entry| param(entry, "index") == Some(mp)));
         let by = parent.map_or(previous.uri, |parent| parent.uri);
-        let cause = Uri::parse(to.uri).ok()?.param("cause").and_then(|it| it.parse().ok());
+        let cause = Uri::parse(to.uri).ok()?.param("cause").and_then(|cause| cause.parse().ok());
         let cause: u16 = cause.or_else(|| {
             let reason = embedded(by, "Reason").filter(|_| !is_same_party(by, to.uri))?;
             reason.strip_prefix("sip")?.split_once("cause=")?.1.get(..3)?.parse().ok()
         })?;
         let (reason, _) = CAUSES.iter().find(|(_, known)| *known == cause)?;
-        let is_private = embedded(by, "Privacy").is_some_and(|it| it != "none");
+        let is_private = embedded(by, "Privacy").is_some_and(|privacy| privacy != "none");
         Some(Hop { uri: bare(by), reason, counter: 1, is_private })
     };
     entries.iter().zip(entries.iter().skip(1)).filter_map(hop).collect()
@@ -187,7 +189,7 @@ fn extended<'a>(
     let mut cause = None;
     for hop in hops.take(MAX_ENTRIES) {
         let last = history.last().and_then(|value| entry(value));
-        let is_last = cause.is_none() && last.is_some_and(|it| is_same_party(it.uri, &hop.uri));
+        let is_last = cause.is_none() && last.is_some_and(|last| is_same_party(last.uri, &hop.uri));
         if !is_last {
             append(&mut history, &hop.uri, cause, hop.is_private);
         } else if let Some(last) = history.last_mut().filter(|_| hop.is_private) {
@@ -220,7 +222,7 @@ fn append(history: &mut Vec<String>, uri: &str, cause: Option<u16>, is_private: 
 }
 
 fn entry(value: &str) -> Option<Address<'_>> {
-    Address::parse(value.as_bytes()).ok().filter(|it| it.uri.len() <= MAX_ENTRY_BYTES)
+    Address::parse(value.as_bytes()).ok().filter(|address| address.uri.len() <= MAX_ENTRY_BYTES)
 }
 
 fn param<'a>(address: &Address<'a>, name: &str) -> Option<&'a str> {
@@ -229,14 +231,18 @@ fn param<'a>(address: &Address<'a>, name: &str) -> Option<&'a str> {
 
 /// Returns the value of a header in a URI, in lower case.
 fn embedded(uri: &str, name: &str) -> Option<String> {
-    let mut fields = Uri::parse(uri).ok()?.headers?.split('&').filter_map(|it| it.split_once('='));
-    Some(unescaped(fields.find(|it| it.0.eq_ignore_ascii_case(name))?.1)?.to_ascii_lowercase())
+    let mut fields =
+        Uri::parse(uri).ok()?.headers?.split('&').filter_map(|field| field.split_once('='));
+    Some(
+        unescaped(fields.find(|field| field.0.eq_ignore_ascii_case(name))?.1)?.to_ascii_lowercase(),
+    )
 }
 
 /// Removes the headers and the `cause` from a URI.
 fn bare(uri: &str) -> String {
     let parts = holdline_leg::dialog::as_request_uri(uri).split(';');
-    let is_cause = |part: &str| part.get(..6).is_some_and(|it| it.eq_ignore_ascii_case("cause="));
+    let is_cause =
+        |part: &str| part.get(..6).is_some_and(|start| start.eq_ignore_ascii_case("cause="));
     parts.filter(|part| !is_cause(part)).collect::<Vec<_>>().join(";")
 }
 

@@ -90,7 +90,7 @@ impl Environment {
 
     /// Returns whether an address belongs to a trunk or to the cluster, so that no binding may name it.
     pub(crate) fn is_reserved(&self, ip: std::net::IpAddr) -> bool {
-        self.hosts().is_some_and(|it| it.is_a_trunk(ip)) || self.listeners.is_at(ip)
+        self.hosts().is_some_and(|hosts| hosts.is_a_trunk(ip)) || self.listeners.is_at(ip)
     }
 
     /// Returns the policy for requests that are too large for UDP.
@@ -112,7 +112,7 @@ impl Environment {
     }
 
     fn relocation_rate(&self, trunk: &Name) -> NonZeroU32 {
-        let own = self.routing.trunk(trunk).and_then(|it| it.policy.relocation_rate);
+        let own = self.routing.trunk(trunk).and_then(|trunk| trunk.policy.relocation_rate);
         own.unwrap_or(self.options.relocation_rate)
     }
 

@@ -190,7 +190,8 @@ impl RejectedCall {
     #[must_use]
     pub fn of_invite(
         invite: &Message,
-        (tenant, trunk): (&Name, &Name),
+        tenant: &Name,
+        trunk: &Name,
         reason: &'static str,
         status: u16,
     ) -> Self {
@@ -215,7 +216,7 @@ impl RejectedCall {
             tenant: admission.tenant.clone(),
             trunk: admission.trunk.clone(),
             called: admission.demand.called.clone(),
-            route: record.terms().and_then(|it| it.decision.route.clone()),
+            route: record.terms().and_then(|terms| terms.decision.route.clone()),
             reason: reason.as_str(),
             status,
             has_cdr: false,

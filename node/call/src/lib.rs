@@ -35,6 +35,7 @@ mod media;
 mod options;
 mod output;
 mod pacer;
+mod rejection;
 mod replaces;
 mod session_timer;
 mod stir;

@@ -25,6 +25,7 @@ use holdline_sdp::{MediaKeys, Offered, SdpError, Summary, check_offer, inspect, 
 use holdline_sip::message::{Message, Uri};
 
 use crate::environment::{Environment, MediaRelay};
+use crate::rejection::Rejection;
 use crate::{RejectReason, link};
 
 /// New calls and streams leave one in this many of a slot's pairs to the further legs of existing
@@ -45,8 +46,8 @@ const DEFAULT_TENANT: &str = "default";
 const G711: [&str; 2] = ["PCMA", "PCMU"];
 
 /// Returns the response to an offer that cannot be relayed.
-pub(crate) const fn bad_media(error: SdpError) -> (ErrorResponse, RejectReason) {
-    (ErrorResponse::NotAcceptable(reason_phrase(error)), RejectReason::BadMedia)
+pub(crate) const fn bad_media(error: SdpError) -> Rejection {
+    RejectReason::BadMedia.with(ErrorResponse::NotAcceptable(reason_phrase(error)))
 }
 
 pub(crate) const fn reason_phrase(error: SdpError) -> &'static str {
@@ -77,7 +78,7 @@ impl PortPool {
     pub(crate) fn set<'a>(&mut self, call: CallId, media: impl Iterator<Item = &'a CallMedia>) {
         self.free(call);
         for media in media {
-            self.used.extend(media.sockets().map(|it| (it, media.tenant.clone())));
+            self.used.extend(media.sockets().map(|socket| (socket, media.tenant.clone())));
             self.by_call.entry(call).or_default().extend(media.sockets());
         }
     }
@@ -117,7 +118,7 @@ impl Planner<'_> {
     /// # Errors
     /// The offer is unacceptable, or there are no free ports. An emergency call goes on without the
     /// relay instead.
-    pub(crate) fn admit(&mut self) -> Result<Option<CallMedia>, (ErrorResponse, RejectReason)> {
+    pub(crate) fn admit(&mut self) -> Result<Option<CallMedia>, Rejection> {
         let record = self.record;
         let Some(mut media) = self.start() else { return Ok(None) };
         let is_emergency = record.admission.demand.is_emergency;
@@ -128,7 +129,7 @@ impl Planner<'_> {
         match self.assign(&mut media, 0, !is_emergency) {
             true => Ok(Some(media)),
             false if is_emergency => Ok(None),
-            false => Err((full, RejectReason::NoMediaPorts)),
+            false => Err(RejectReason::NoMediaPorts.with(full)),
         }
     }
 
@@ -185,8 +186,10 @@ impl Planner<'_> {
             Some(user) => Some(self.directory.user(user).ok()??.tenant),
             None => Some(self.env.routing.trunk(&target.trunk)?.tenant.clone()),
         });
-        let named = [&admission.tenant].into_iter().chain(program.as_ref().map(|it| &it.tenant));
-        let customer = named.cloned().chain(of_targets).find(|it| it.as_str() != DEFAULT_TENANT);
+        let named =
+            [&admission.tenant].into_iter().chain(program.as_ref().map(|program| &program.tenant));
+        let customer =
+            named.cloned().chain(of_targets).find(|tenant| tenant.as_str() != DEFAULT_TENANT);
         customer.unwrap_or_else(|| admission.tenant.clone())
     }
 
@@ -198,8 +201,8 @@ impl Planner<'_> {
         };
         let offer = OnceCell::new();
         dialed.any(|leg| match waiting {
-            Some(waiting) => self.is_needed((waiting, &offer), leg),
-            None => self.is_needed((leg, &OnceCell::new()), leg),
+            Some(waiting) => self.is_needed(waiting, &offer, leg),
+            None => self.is_needed(leg, &OnceCell::new(), leg),
         })
     }
 
@@ -225,7 +228,7 @@ impl Planner<'_> {
         let record = self.record;
         let is_open = |id| record.leg(id).is_some_and(|leg| leg.state != LegState::Closed);
         let before: Vec<_> = media.sockets().collect();
-        media.legs.retain(|it| is_open(it.leg));
+        media.legs.retain(|leg| is_open(leg.leg));
         media.outdated.retain(|id| record.leg(*id).is_some_and(|leg| !leg.is_leaving()));
         if media.outdated.is_empty() {
             media.former = None;
@@ -233,7 +236,7 @@ impl Planner<'_> {
         let active = || record.legs.iter().filter(|leg| !leg.is_leaving()).map(|leg| leg.id);
         let described = active().map(|leg| peer_sdp(record, leg));
         let described = described.chain([Sdp::in_message(&record.invite)]);
-        let counts = described.filter_map(|sdp| inspect(&sdp).ok()).map(|it| it.streams);
+        let counts = described.filter_map(|sdp| inspect(&sdp).ok()).map(|summary| summary.streams);
         let streams = usize::from(counts.fold(streams.max(1), u8::max));
         let mut taken: Vec<_> = media.sockets().collect();
         let mut is_complete = true;
@@ -246,10 +249,12 @@ impl Planner<'_> {
             if media.leg(id).is_none() {
                 media.legs.push(self.leg(media.anchor, id));
             }
-            let Some(leg) = media.legs.iter_mut().find(|it| it.leg == id) else { continue };
+            let Some(leg) = media.legs.iter_mut().find(|leg| leg.leg == id) else { continue };
             while leg.ports.len() < streams {
                 // A failover can always use the ports of the target that has failed.
-                let freed = before.iter().find(|it| it.ip() == leg.address && !taken.contains(it));
+                let freed = before
+                    .iter()
+                    .find(|socket| socket.ip() == leg.address && !taken.contains(socket));
                 let free = self.free_socket(leg.address, &taken, is_new, quota_of.as_ref());
                 let Some(socket) = free.or(freed.copied()) else {
                     is_complete = false;
@@ -277,10 +282,11 @@ impl Planner<'_> {
         ports.rotate_left(passed);
         let sockets = ports.into_iter().map(|port| SocketAddr::new(ip, port));
         let used = &self.pool.used;
-        let is_held = |it: &SocketAddr| taken.contains(it) || used.get(it) == quota_of;
+        let is_held = |socket: &SocketAddr| taken.contains(socket) || used.get(socket) == quota_of;
         let held = quota_of.map_or(0, |_| sockets.clone().filter(is_held).count());
         let spare = reserve + if held < MIN_QUOTA { 0 } else { held / QUOTA_PER_FREE };
-        let mut free = sockets.filter(|it| !used.contains_key(it) && !taken.contains(it));
+        let mut free =
+            sockets.filter(|socket| !used.contains_key(socket) && !taken.contains(socket));
         let socket = free.next().filter(|_| free.take(spare).count() == spare)?;
         *last = socket.port();
         Some(socket)
@@ -293,13 +299,15 @@ impl Planner<'_> {
         let flow = flow_of(self.record, id);
         let transports = [flow.transport].into_iter().chain(Transport::ALL);
         let lists = [routing.local_addresses(view.trunk()), &[]];
-        let mut choices = lists.into_iter().flat_map(|it| transports.clone().map(move |t| (t, it)));
+        let mut choices =
+            lists.into_iter().flat_map(|list| transports.clone().map(move |t| (t, list)));
         let found = choices.find_map(|(transport, allowed)| {
             let local = listeners.address_for(anchor, transport, flow.peer, allowed)?;
             Some(Flow { transport, local, ..flow })
         });
         let flow = found.unwrap_or(Flow { local: anchor, ..flow });
-        let host = routing.trunk(view.trunk()).and_then(|it| it.policy.local.advertise.as_ref());
+        let host =
+            routing.trunk(view.trunk()).and_then(|trunk| trunk.policy.local.advertise.as_ref());
         let of_trunk = host.and_then(|host| Uri::parse(&format!("sip:{host}")).ok()?.host_ip());
         let advertised = of_trunk.unwrap_or_else(|| listeners.contact(flow, None).flow.local.ip());
         let mut policy = self.policy(id);
@@ -315,7 +323,8 @@ impl Planner<'_> {
     fn policy(&self, leg: LegId) -> Arc<MediaPolicy> {
         let trunk = LegView::of(self.record, leg).trunk();
         let user = self.record.user_of(leg);
-        let mut policy = self.env.routing.media_policy(trunk, user.as_ref().map(|it| it.domain()));
+        let mut policy =
+            self.env.routing.media_policy(trunk, user.as_ref().map(|user| user.domain()));
         // A browser cannot do without SRTP.
         if policy.srtp == SrtpMode::Off && is_browser(flow_of(self.record, leg)) {
             Arc::make_mut(&mut policy).srtp = SrtpMode::Optional;
@@ -325,17 +334,17 @@ impl Planner<'_> {
 
     /// Returns whether a party needs the relay to exchange media with one that is being dialed.
     /// `offer` keeps that party's SDP, so that it is parsed once for all targets.
-    fn is_needed(&self, (waiting, offer): (LegId, &ParsedOffer), dialed: LegId) -> bool {
+    fn is_needed(&self, waiting: LegId, offer: &ParsedOffer, dialed: LegId) -> bool {
         let record = self.record;
-        if let Some(target) = record.target(dialed).filter(|it| link::is_link(it)) {
+        if let Some(target) = record.target(dialed).filter(|target| link::is_link(target)) {
             return self.is_linked_to_relay(dialed, target);
         }
         let policies = [waiting, dialed].map(|leg| self.policy(leg));
-        let any = |is: fn(&MediaPolicy) -> bool| policies.iter().any(|it| is(it));
+        let any = |is: fn(&MediaPolicy) -> bool| policies.iter().any(|policy| is(policy));
         if any(is_always_relayed) {
             return true;
         }
-        if any(|it| it.mode == MediaMode::Direct) {
+        if any(|policy| policy.mode == MediaMode::Direct) {
             return false;
         }
         let (sdp, summary) = offer.get_or_init(|| {
@@ -343,21 +352,22 @@ impl Planner<'_> {
             let summary = inspect(&sdp).ok();
             (sdp, summary)
         });
-        let named = summary.and_then(|it| it.address);
+        let named = summary.and_then(|summary| summary.address);
         let flows = [waiting, dialed].map(|leg| flow_of(record, leg));
         let hosts = [named.unwrap_or(flows[0].peer.ip()), flows[1].peer.ip()];
         let [one, other] = hosts.map(|ip| ip.to_canonical());
-        let is_useful = any(|it| it.srtp == SrtpMode::Off || it.dtmf == DtmfMode::Info)
-            || any(|it| !it.codecs.is_empty())
+        let is_useful = any(|policy| policy.srtp == SrtpMode::Off || policy.dtmf == DtmfMode::Info)
+            || any(|policy| !policy.codecs.is_empty())
             || flows.into_iter().any(is_browser)
             || one.is_ipv4() != other.is_ipv4()
             || (is_private(one) != is_private(other) && !one.is_loopback() && !other.is_loopback())
             || is_behind_nat(record, waiting, named)
             || is_behind_nat(record, dialed, None);
         // The peers may agree on a session that the relay cannot carry, or would carry unencrypted.
-        let is_end_to_end = |it: Summary| it.security == Offered::Dtls && !is_browser(flows[0]);
+        let is_end_to_end =
+            |summary: Summary| summary.security == Offered::Dtls && !is_browser(flows[0]);
         let can_carry = || {
-            summary.is_some_and(|it| it.streams > 0 && !is_end_to_end(it))
+            summary.is_some_and(|summary| summary.streams > 0 && !is_end_to_end(summary))
                 && !matches!(
                     check_offer(sdp, &policies[0]),
                     Err(SdpError::NoCryptoSuite | SdpError::HostName)
@@ -371,12 +381,15 @@ impl Planner<'_> {
     fn is_linked_to_relay(&self, leg: LegId, target: &Target) -> bool {
         let tag = target.to.as_deref().and_then(dialog::tag_of);
         match tag.and_then(|tag| CallIdentifier::from_tag(tag.as_bytes())) {
-            Some(other) => {
-                self.directory.call(other.call).ok().flatten().is_some_and(|it| it.media.is_some())
-            }
+            Some(other) => self
+                .directory
+                .call(other.call)
+                .ok()
+                .flatten()
+                .is_some_and(|call| call.media.is_some()),
             None => {
                 let offer = inspect(&peer_sdp(self.record, leg)).ok();
-                offer.and_then(|it| it.address).is_some_and(|ip| self.env.listeners.is_at(ip))
+                offer.and_then(|offer| offer.address).is_some_and(|ip| self.env.listeners.is_at(ip))
             }
         }
     }
@@ -445,7 +458,7 @@ fn connected(record: &CallRecord) -> Vec<LegId> {
 }
 
 fn flow_of(record: &CallRecord, leg: LegId) -> Flow {
-    record.dialog(leg).map_or_else(|| LegView::of(record, leg).invite_flow(), |it| it.flow)
+    record.dialog(leg).map_or_else(|| LegView::of(record, leg).invite_flow(), |dialog| dialog.flow)
 }
 
 /// Returns whether a peer names a private address that its packets do not come from. `in_sdp` is the

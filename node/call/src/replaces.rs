@@ -76,7 +76,7 @@ impl<'a> DialogName<'a> {
     /// Returns whether this is a handed-over reference, which we created when relaying a REFER.
     pub(crate) fn is_handed_over(&self) -> bool {
         let identifier = CallIdentifier::from_tag(self.call_id.as_bytes());
-        identifier.is_some_and(|it| it.kind == IdentifierKind::HandedOver)
+        identifier.is_some_and(|identifier| identifier.kind == IdentifierKind::HandedOver)
     }
 
     /// Builds the handed-over reference, or returns `None` if the dialog is not ours.

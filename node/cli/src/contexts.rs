@@ -1,16 +1,15 @@
 //! Contexts: saved cluster connections, stored in a file that only its owner can read.
 
-use crate::credentials::{certificates, client_cert};
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
-use ureq::tls::{RootCerts, TlsConfig};
 
 use holdline_config::files;
 use serde::{Deserialize, Serialize};
+use ureq::tls::{RootCerts, TlsConfig};
 
-use crate::credentials::{CredentialsError, TokenFile};
+use crate::credentials::{CredentialsError, TokenFile, certificates, client_cert};
 
 /// The contents of the contexts file.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -75,7 +74,8 @@ impl Contexts {
         let current = self.current.as_deref().map(|name| self.named(name)).transpose()?;
         let others = self.context.values().filter(|_| !urls.is_empty());
         let mut all = current.into_iter().chain(others);
-        Ok(all.find(|it| urls.iter().all(|url| it.urls.contains(url))).cloned().unwrap_or_default())
+        let found = all.find(|context| urls.iter().all(|url| context.urls.contains(url)));
+        Ok(found.cloned().unwrap_or_default())
     }
 }
 

@@ -45,15 +45,12 @@ pub(crate) enum CredentialsError {
     /// The token file is unreadable or insecure.
     #[error("cannot use --token-file or HOLDLINE_TOKEN_FILE: {0}")]
     TokenFile(String),
-    /// The contexts file is accessible to other users.
     #[error("{} contains tokens but is accessible to other users; restrict it with chmod 600", .0.display())]
     OpenToOthers(PathBuf),
-    /// The location of the contexts file cannot be determined.
     #[error(
         "cannot locate the contexts file because HOME is not set; set HOLDLINE_CONTEXTS to a file path"
     )]
     NoHome,
-    /// The named context does not exist.
     #[error("context \"{0}\" does not exist; see: holdline context list")]
     UnknownContext(String),
     /// `login` was given no URL for a new context.
@@ -92,13 +89,14 @@ pub(super) fn certificates(pem: &str) -> Vec<Certificate<'static>> {
 }
 
 pub(super) fn client_cert(path: &Path, key_path: &Path) -> Result<ClientCert, CredentialsError> {
-    let (chain, pem) = (certificates(&text_of(path)?), text_of(key_path)?);
+    let chain = certificates(&text_of(path)?);
+    let pem = text_of(key_path)?;
     let no_key = || {
         CredentialsError::file(key_path, "no PEM private key found; pass the key with --client-key")
     };
     // Validate the pair here, because ureq panics if the key does not match the certificate.
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| no_key())?;
-    let ders = chain.iter().map(|it| it.der().to_vec().into()).collect();
+    let ders = chain.iter().map(|certificate| certificate.der().to_vec().into()).collect();
     CertifiedKey::from_der(ders, key, &rustls::crypto::ring::default_provider()).map_err(
         |error| {
             CredentialsError::file(

@@ -1,33 +1,24 @@
 //! Why a command failed, and the exit code for it.
 
-use holdline_api::ClientError;
+use holdline_api::{ClientError, InvalidAor};
 
 use crate::credentials::CredentialsError;
 
 /// A failed command.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CliError {
-    /// A configuration file is invalid.
-    #[error("{0}")]
-    Config(#[from] holdline_config::ConfigError),
-    /// An API request failed.
     #[error("{}", describe(.0))]
     Client(#[from] ClientError),
-    /// Nodes of several clusters run on this host, and no cluster was selected.
     #[error("nodes of several clusters are running on this host ({}); select one with --url", .nodes.join(", "))]
     SeveralClusters {
         /// The cluster name and URL of each node.
         nodes: Vec<String>,
     },
-    /// An error that only one command has, which that command defines.
+    /// An error that one command defines, or one of the node's own code that `local` has called.
     #[error("{error}")]
     Command { exit_code: u8, error: Box<dyn std::error::Error + Send + Sync> },
-    /// A limits file is unreadable or invalid.
     #[error("{file}: {error}; nothing was changed (see docs/how-to/set-limits.md)")]
     Limits { file: String, error: String },
-    /// A rate deck file is invalid.
-    #[error("{}: {error}", .path.display())]
-    Deck { path: std::path::PathBuf, error: holdline_deck::ImportError },
     /// The input of a simulation is unreadable or invalid.
     #[error("{input}: {error} (see docs/how-to/set-limits.md)")]
     Simulation {
@@ -35,16 +26,12 @@ pub(crate) enum CliError {
         input: String,
         error: String,
     },
-    /// An argument is not an address of record.
     #[error("invalid user \"{found}\": {error}; expected user@domain")]
-    User { found: String, error: holdline_model::InvalidAor },
-    /// A setting lacks the `=`.
+    User { found: String, error: InvalidAor },
     #[error("invalid setting \"{0}\": expected KEY=VALUE, such as address=192.0.2.30:5060")]
     Key(String),
-    /// The configuration version is not in the history.
     #[error("configuration version {0} not found; see: holdline config history")]
     UnknownConfigVersion(u64),
-    /// No member is in this PoP.
     #[error("PoP \"{0}\" not found; see: holdline pop list")]
     UnknownPop(String),
     /// No traced call has this number or Call-ID.
@@ -60,24 +47,16 @@ pub(crate) enum CliError {
     /// No traced call that failed has this number or Call-ID.
     #[error("no failed call found for {wanted:?} ({kept}); omit --failed to search all calls")]
     NoFailedTrace { wanted: String, kept: String },
-    /// A rollback was requested before version 2 exists.
     #[error("there is no earlier version to roll back to")]
     NoEarlierVersion,
-    /// A node configuration file was given in place of a cluster configuration.
     #[error(
         "this is a node file, not a cluster configuration: see `holdline config example --cluster`"
     )]
     NodeFile,
-    /// The editor exited with an error.
     #[error("the editor ({0}) exited with an error; nothing was changed")]
     Editor(String),
-    /// A CA operation failed.
-    #[error("{0}")]
-    Certs(#[from] holdline_trust::authority::AuthorityError),
-    /// The credentials or the context are unusable.
     #[error("{0}")]
     Credentials(#[from] CredentialsError),
-    /// Sending to the syslog server failed.
     #[error(
         "cannot send to the syslog server: {error}; fix the problem, then resume with --after {after}"
     )]
@@ -86,18 +65,15 @@ pub(crate) enum CliError {
         after: u64,
         error: std::io::Error,
     },
-    /// A password is too short.
     #[error(
         "the password of {aor} is too short ({length} characters); use at least {min}, or use --generate"
     )]
     Password { aor: String, length: usize, min: usize },
-    /// A file could not be read.
     #[error("cannot read {}: {error}", .path.display())]
     File { path: std::path::PathBuf, error: std::io::Error },
     /// A key file or a support bundle could not be read or written.
     #[error("{}: {error}", .path.display())]
     KeyFile { path: std::path::PathBuf, error: std::io::Error },
-    /// A line of a user import is malformed.
     #[error(
         "{}, line {line}: expected user@domain,password or user@domain,password,tenant; no users were imported", .path.display()
     )]
@@ -106,36 +82,28 @@ pub(crate) enum CliError {
         /// Line number, starting at 1.
         line: usize,
     },
-    /// A user import lists a user twice.
     #[error(
         "{}, line {line}: {aor} is already on line {first}; remove one of them. No users were imported", .path.display()
     )]
     DuplicateUser { path: std::path::PathBuf, aor: String, line: usize, first: usize },
-    /// No active alarm has this ID.
     #[error("alarm {0} is not active; see: holdline alarm list")]
     NoAlarm(u64),
-    /// `monitor` was run without a terminal.
     #[error("monitor needs a terminal; in a script, use: holdline stats --watch")]
     NoTerminal,
-    /// `--watch` was used with a command that is not read-only.
     #[error("--watch works only with read-only commands: {}", READ_ONLY.join(", "))]
     NotWatchable,
-    /// `--wait` timed out.
     #[error("timed out after {seconds} s: {missing}; nothing was cancelled, see: holdline status")]
     WaitTimeout {
         seconds: u64,
         /// The condition that was still unmet.
         missing: String,
     },
-    /// The user declined the confirmation.
     #[error("cancelled; nothing was changed")]
     Declined,
-    /// A destructive action needs confirmation, and there is no terminal to ask on.
     #[error(
         "{0} There is no terminal to confirm this on, so nothing was changed; to confirm, add --yes"
     )]
     Unconfirmed(String),
-    /// The output could not be written.
     #[error("cannot write the output: {0}")]
     Output(#[from] std::io::Error),
 }
@@ -149,9 +117,7 @@ impl CliError {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Command { exit_code, .. } => *exit_code,
-            Self::Config(_)
-            | Self::Limits { .. }
-            | Self::Deck { .. }
+            Self::Limits { .. }
             | Self::Simulation { .. }
             | Self::Credentials(_)
             | Self::User { .. }
@@ -175,11 +141,12 @@ impl CliError {
             | Self::NoAlarm(_)
             | Self::NoTrace { .. }
             | Self::NoFailedTrace { .. } => NOT_FOUND,
-            Self::Client(ClientError::Rejected(it)) if it.is_of_missed_records() => CDRS_MISSING,
+            Self::Client(ClientError::Rejected(problem)) if problem.is_of_missed_records() => {
+                CDRS_MISSING
+            }
             Self::Client(_)
             | Self::SeveralClusters { .. }
             | Self::Syslog { .. }
-            | Self::Certs(_)
             | Self::File { .. }
             | Self::Editor(_)
             | Self::KeyFile { .. }

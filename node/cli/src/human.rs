@@ -3,11 +3,10 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use holdline_api::{CallStatsView, NodeView};
-use holdline_model::Millis;
+use holdline_api::Millis;
 use serde::de::DeserializeOwned;
 
-pub(super) use holdline_model::duration::format_approx_ms as duration;
+pub(super) use holdline_api::duration::format_approx_ms as duration;
 
 /// Shortens an API timestamp to whole seconds: `2026-11-23 00:00:00`.
 pub(super) fn time(text: &str) -> String {
@@ -17,7 +16,7 @@ pub(super) fn time(text: &str) -> String {
 
 /// Formats a configured duration given in seconds: `90d`, `1d12h`, `30m`.
 pub(super) fn long(seconds: u64) -> String {
-    holdline_model::duration::format(Duration::from_secs(seconds))
+    holdline_api::duration::format(Duration::from_secs(seconds))
 }
 
 /// Parses a duration such as `90d` or `10s` into seconds.
@@ -61,11 +60,6 @@ pub(super) fn random_key() -> String {
     format!("{:x}-{:x}", now().0, getrandom::u64().unwrap_or_default())
 }
 
-/// Returns the user part of a URI, or the host if there is none.
-pub(super) fn user(uri: &str) -> String {
-    holdline_api::number_of(uri).to_owned()
-}
-
 /// Formats a number of calls: `1 active call`, `2 active calls`.
 pub(super) fn active_calls(count: impl ToString) -> String {
     let count = count.to_string();
@@ -77,41 +71,6 @@ pub(super) fn dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// Returns the cells for [`STATS_COLUMNS`].
-pub(super) fn stats_cells(stats: &CallStatsView) -> [String; 6] {
-    let time = |ms: Option<u64>| dash(ms.map(duration));
-    [
-        stats.attempts.to_string(),
-        percent(stats.asr_percent),
-        percent(stats.ner_percent),
-        time(stats.acd_ms),
-        time(stats.pdd_p50_ms),
-        time(stats.pdd_p95_ms),
-    ]
-}
-
-/// Formats the most frequent failure codes, such as `12×486 3×503`.
-pub(super) fn failures(stats: &CallStatsView, limit: usize) -> String {
-    let failures = stats.statuses.iter().filter(|it| it.status >= 300).take(limit);
-    failures.map(|it| format!("{}×{}", it.count, it.status)).collect::<Vec<_>>().join(" ")
-}
-
-pub(super) fn percent(percent: Option<f64>) -> String {
-    dash(percent.map(|it| format!("{it:.1}%")))
-}
-
-pub(super) const STATS_COLUMNS: [&str; 6] = ["ATTEMPTS", "ASR", "NER", "ACD", "PDD", "PDD P95"];
-
-pub(super) const fn node_state(node: &NodeView) -> &'static str {
-    match (node.alive, node.draining, node.leader) {
-        (false, _, _) if node.impairment.is_some() => "impaired",
-        (false, _, _) => "down",
-        (true, true, _) => "draining",
-        (true, false, true) => "leader",
-        (true, false, false) => "up",
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -119,14 +78,5 @@ mod tests {
     #[test]
     fn one_call_is_singular() {
         assert_eq!([1_u64, 2].map(active_calls), ["1 active call", "2 active calls"]);
-    }
-
-    #[test]
-    fn the_user_part_is_extracted_from_uris() {
-        for (uri, name) in
-            [("sip:+4969@h:5060", "+4969"), ("tel:+4969;x=y", "+4969"), ("sip:h", "h")]
-        {
-            assert_eq!(user(uri), name);
-        }
     }
 }

@@ -1,25 +1,20 @@
 //! The `holdline` command line. One binary runs a node, runs a development cluster, and acts as a
-//! client of the admin API.
+//! client of the admin API. What needs the node's own code is in `local`.
 //!
 //! Results go to standard output, always through [`output`]; everything else goes to standard
 //! error. Each table row is one line, and `-o json` prints the API's response.
 //! `docs/reference/cli.md` lists all commands and exit codes.
 
-mod child;
 mod command;
 mod contexts;
 mod credentials;
-mod dev;
 mod error;
-mod exit_monitor;
 mod human;
-mod media_relay;
+mod local;
 mod monitor;
-mod node;
 pub mod output;
 mod repeat;
 mod running;
-mod simulate;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -27,12 +22,11 @@ mod tests;
 use std::process::ExitCode;
 
 use clap::FromArgMatches as _;
-use holdline_server::NodeRunner;
 use rustix::fs::Mode;
 
 use command::{Args, run};
 use error::USAGE;
-
+use local::{NodeRunner, exit_monitor, media_relay};
 use output::Console;
 
 /// Parses and runs the process's command line, and returns the exit code.

@@ -6,9 +6,9 @@
 
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
-use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
-use holdline_api::HealthStatus;
-use holdline_telemetry::escape;
+use comfy_table::{CellAlignment, ContentArrangement, presets};
+use holdline_api::{Grid, HealthStatus, PageView, Table};
+pub(crate) use holdline_telemetry::escape;
 
 /// Standard output and standard error, or buffers in tests.
 pub struct Console {
@@ -111,14 +111,18 @@ impl Console {
     /// # Errors
     /// See [`Console::line`].
     pub fn status(&mut self, before: &str, status: HealthStatus, after: &str) -> io::Result<()> {
-        let (on, off) = match (self.is_terminal, status) {
-            (false, _) => ("", ""),
-            (true, HealthStatus::Green) => ("\x1b[1;32m", "\x1b[0m"),
-            (true, HealthStatus::Yellow) => ("\x1b[1;33m", "\x1b[0m"),
-            (true, HealthStatus::Red) => ("\x1b[1;31m", "\x1b[0m"),
+        let color = match status {
+            HealthStatus::Green => 32,
+            HealthStatus::Yellow => 33,
+            HealthStatus::Red => 31,
         };
-        let (before, word, after) = (escape(before), status.as_str(), escape(after));
-        pipe(writeln!(self.out, "{before}{on}{word}{off}{after}").and_then(|()| self.out.flush()))
+        let word = match self.is_terminal {
+            true => format!("\x1b[1;{color}m{}\x1b[0m", status.as_str()),
+            false => status.as_str().to_owned(),
+        };
+        let before = escape(before);
+        let after = escape(after);
+        pipe(writeln!(self.out, "{before}{word}{after}").and_then(|()| self.out.flush()))
     }
 
     /// Writes data that a file or a pipe must receive unchanged, such as CSV or a backup, without
@@ -148,34 +152,59 @@ impl Console {
         Ok(open(self.out.write_all(start))? && self.flush()?)
     }
 
-    /// Writes a table. `right` lists the indexes of right-aligned columns.
+    /// Writes a list of views as a table.
+    pub(crate) fn table(&mut self, items: &[impl Table]) -> io::Result<()> {
+        self.grid(&Grid::new(items))
+    }
+
+    /// Writes a page as a table, followed by the cursor of the next page.
+    pub(crate) fn page(&mut self, page: &PageView<impl Table>) -> io::Result<()> {
+        self.table(&page.items)?;
+        self.next_page(page.next.as_deref())
+    }
+
+    pub(crate) fn next_page(&mut self, cursor: Option<&str>) -> io::Result<()> {
+        cursor.map_or(Ok(()), |cursor| self.line(&format!("next page: --cursor {cursor}")))
+    }
+
+    /// Writes a table.
     ///
     /// # Errors
     /// See [`Console::line`].
-    pub fn table(
-        &mut self,
-        header: &[&str],
-        right: &[usize],
-        rows: Vec<Vec<String>>,
-    ) -> io::Result<()> {
-        let escaped =
-            |row: &Vec<String>| Vec::from_iter(row.iter().map(|it| escape(it).into_owned()));
-        let mut table = Table::new();
+    pub fn grid(&mut self, grid: &Grid) -> io::Result<()> {
+        let mut table = comfy_table::Table::new();
         table
             .load_preset(presets::NOTHING)
             // Never wrap rows: users copy IDs from them, and scripts read them line by line.
             .set_content_arrangement(ContentArrangement::Disabled)
-            .set_header(header)
-            .add_rows(rows.iter().map(escaped));
+            .set_header(grid.columns.iter().map(|name| name.to_uppercase()));
+        for row in &grid.rows {
+            table.add_row(row.iter().map(|cell| escape(&cell.to_string()).into_owned()));
+        }
         for column in table.column_iter_mut() {
             column.set_padding((0, PADDING));
-            if right.contains(&column.index) {
+            if grid.is_numeric(column.index) {
                 column.set_cell_alignment(CellAlignment::Right);
             }
         }
-        let text = table.to_string();
-        for line in text.lines() {
-            self.line(line.trim_end())?;
+        table.to_string().lines().try_for_each(|line| self.line(line.trim_end()))
+    }
+
+    /// Writes the columns and details of a view, one per line.
+    pub(crate) fn details(&mut self, view: &impl Table) -> io::Result<()> {
+        self.pairs(&Grid::wide(&[view]))
+    }
+
+    /// Writes each cell on a line of its own, after the name of its column.
+    pub(crate) fn pairs(&mut self, grid: &Grid) -> io::Result<()> {
+        let width = grid.columns.iter().map(String::len).max().unwrap_or_default();
+        for (index, row) in grid.rows.iter().enumerate() {
+            if index > 0 {
+                self.line("")?;
+            }
+            for (name, cell) in grid.columns.iter().zip(row) {
+                self.line(&format!("{:<width$}  {cell}", name.to_lowercase()))?;
+            }
         }
         Ok(())
     }
@@ -208,10 +237,7 @@ fn open(written: io::Result<()>) -> io::Result<bool> {
 
 /// Ignores a closed pipe, as in `holdline call list | head`.
 fn pipe(written: io::Result<()>) -> io::Result<()> {
-    match written {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        other => other,
-    }
+    open(written).map(drop)
 }
 
 /// Spaces between columns.

@@ -41,7 +41,7 @@ impl RunningNode {
         let started_in = fs::read_link(dir.join("cwd")).unwrap_or_default();
         let variables = fs::read(dir.join("environ")).unwrap_or_default();
         let variables = String::from_utf8_lossy(&variables);
-        let variables = variables.split('\0').filter_map(|it| it.split_once('='));
+        let variables = variables.split('\0').filter_map(|variable| variable.split_once('='));
         let environment: Environment =
             variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let place = AdminEndpoint::read(&started_in, config.as_deref(), &environment)?;
@@ -138,7 +138,7 @@ mod tests {
         };
         assert_eq!(node("127.0.0.1:8060", me).token().as_deref(), Some("0123456789abcdef"));
         assert_eq!(node("127.0.0.1:8060", me + 1).token(), None);
-        for (listen, url, is_it) in [
+        for (listen, url, expected) in [
             ("127.0.0.1:8060", "http://localhost:8060", true),
             ("127.0.0.1:8060", "http://127.0.0.1:8061", false),
             ("127.0.0.1:8060", "http://127.0.0.1.example:8060", false),
@@ -146,7 +146,7 @@ mod tests {
             ("[::1]:8060", "http://[::1]:8060/", true),
             ("192.0.2.1:8060", "http://192.0.2.2:8060", false),
         ] {
-            assert_eq!(node(listen, me).is_at(url), is_it, "{listen} {url}");
+            assert_eq!(node(listen, me).is_at(url), expected, "{listen} {url}");
         }
         assert_eq!(node("0.0.0.0:8060", me).url(), "http://127.0.0.1:8060");
     }

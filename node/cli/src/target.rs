@@ -97,7 +97,8 @@ impl ClusterTarget {
 
     /// Returns a client for `context`, which need not have been saved.
     pub(crate) fn client_for(&self, context: ClusterContext) -> Result<Client, CliError> {
-        let (tls, mut running) = (context.tls()?, RunningNode::all());
+        let tls = context.tls()?;
+        let mut running = RunningNode::all();
         let is_exposed =
             |url: &&String| is_remote_plaintext(url) && !running.iter().any(|node| node.is_at(url));
         if let Some(url) = context.urls.iter().find(is_exposed) {
@@ -235,8 +236,8 @@ impl ClusterContext {
         }
         if trust.client_cert.is_some() {
             let absolute = |path: &Option<PathBuf>| std::path::absolute(path.as_ref()?).ok();
-            (self.client_cert, self.client_key) =
-                (absolute(&trust.client_cert), absolute(&trust.client_key));
+            self.client_cert = absolute(&trust.client_cert);
+            self.client_key = absolute(&trust.client_key);
             self.token = None;
         }
         let set = || std::env::var("HOLDLINE_TOKEN").ok().map(TokenFile);

@@ -11,6 +11,7 @@ mod grammar;
 mod import;
 mod reference;
 mod repeat;
+mod sinks;
 mod stats;
 mod status;
 mod users;
@@ -24,7 +25,7 @@ use holdline_server::NodeContext;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::command::{CliCommand, NodeCommand};
+use crate::command::{AnyCommand, CliCommand, NodeCommand};
 use crate::error::*;
 
 /// Returns the path of a file that contains [`TOKEN`].
@@ -90,7 +91,8 @@ fn run_with(arguments: &[&str], at: impl FnOnce(Console) -> Console) -> Ran {
     let token_option = ["--token-file", token_file()];
     let token_option = if arguments.contains(&token_option[0]) { &[] } else { &token_option[..] };
     let args = Args::try_parse_from([&["holdline"], arguments, token_option].concat()).unwrap();
-    let (out, err) = (Buffer::default(), Buffer::default());
+    let out = Buffer::default();
+    let err = Buffer::default();
     let mut output = at(Console::plain(Box::new(out.clone()), Box::new(err)));
     let result = run(args, &NoNode, &mut output);
     let out = out.text();
@@ -115,7 +117,7 @@ fn has(text: &str, parts: &[&str]) {
 fn listeners_and_certificates_are_listed() {
     let cluster = TestCluster::of(2);
     let rows =
-        ["NET.11:PORT udp 1 1 yes -", "NET.12:PORT udp 2 2 no -"].map(|it| cluster.fill_in(it));
+        ["NET.11:PORT udp 1 1 yes -", "NET.12:PORT udp 2 2 no -"].map(|row| cluster.fill_in(row));
     let header = "ADDRESS TRANSPORT PREFERRED OWNER BOUND HERE CONNECTIONS";
     has(&shown(&cluster, &["listener", "list"]), &[header, &rows[0], "tls 1 1 yes 0", &rows[1]]);
     let text = shown(&cluster, &["certificate", "list"]);
@@ -131,8 +133,8 @@ fn call_list_prints_the_cursor_of_the_next_page() {
     calls.sort_unstable();
     let [first, second, third] =
         calls.map(|(id, state, number)| format!("{id} {state} 1 alice {number} carrier-a>a 20"));
-    let (text, cursor) =
-        (shown(&cluster, &["call", "list", "--limit", "2"]), calls[1].0.to_string());
+    let text = shown(&cluster, &["call", "list", "--limit", "2"]);
+    let cursor = calls[1].0.to_string();
     has(&text, &[&format!("ID STATE NODE FROM TO TRUNKS STARTED {first}"), &second]);
     assert!(text.ends_with(&format!("\nnext page: --cursor {cursor}\n")), "{text}");
     let rest = shown(&cluster, &["call", "list", "--cursor", &cursor]);
@@ -185,7 +187,7 @@ fn an_ended_call_is_still_found_by_its_id() {
         &[
             "state finished tenant",
             "carrier-a at -, Call-ID 49691@office",
-            "by callee: 486 Test cdr ",
+            "by callee: 486 Test end reason busy ",
         ],
     );
     let text = shown(&cluster, &["call", "hangup", &call.to_string()]);
@@ -195,7 +197,8 @@ fn an_ended_call_is_still_found_by_its_id() {
 #[test]
 fn call_hangup_reports_whether_the_call_was_active() {
     let cluster = TestCluster::of(1);
-    let (active, ended) = (cluster.call("49691", 200), cluster.call("49692", 486));
+    let active = cluster.call("49691", 200);
+    let ended = cluster.call("49692", 486);
     let text = shown(&cluster, &["call", "hangup", &active.to_string()]);
     assert_eq!(text, format!("hanging up both legs of call {active}\n"));
     let text = shown(&cluster, &["call", "hangup", &ended.to_string()]);
@@ -209,9 +212,9 @@ fn cdrs_are_listed() {
         text,
         "\
 ID   ENDED                TENANT   FROM   TO     DISPOSITION  END REASON     DURATION  PRICE  OWNERS
-1.0  2026-11-23 00:01:00  default  alice  49690  ANSWERED     callee_hangup     57.5s      -  2>3>2
-1.1  2026-11-23 00:02:00  default  alice  49691  BUSY         busy                 0s      -  2>3>2
-1.2  2026-11-23 00:03:00  acme     alice  49692  ANSWERED     callee_hangup     57.5s      -  2>3>2 (not moved: rejected)
+1.0  2026-11-23 00:01:00  default  alice  49690  ANSWERED     callee_hangup     57.5s  -      2>3>2
+1.1  2026-11-23 00:02:00  default  alice  49691  BUSY         busy                 0s  -      2>3>2
+1.2  2026-11-23 00:03:00  acme     alice  49692  ANSWERED     callee_hangup     57.5s  -      2>3>2 (not moved: rejected)
 "
     );
 }
@@ -224,7 +227,7 @@ fn a_node_is_drained_and_undrained() {
         &text,
         &["draining node 2: moving ", " slots with 0 calls; follow with: holdline status --watch"],
     );
-    assert!(shown(&cluster, &["status"]).contains("   2  fra  draining "));
+    assert!(shown(&cluster, &["status"]).contains("   2  fra  drain"));
     let text = shown(&cluster, &["node", "undrain", "2"]);
     assert_eq!(
         text,
@@ -304,10 +307,10 @@ fn cdr_export_fails_over_and_applies_its_filters() {
     assert_eq!(ids(&export(&csv)), ["id", "1.0", "1.1", "1.2"]);
     assert_eq!(ids(&export(&[&csv[..], &["--after", "1.0"]].concat())), ["1.1", "1.2"]);
     assert_eq!(ids(&export(&[&csv[..], &["--tenant", "acme"]].concat())), ["id", "1.2"]);
-    let wrong = ["cdr", "export", "--after", "x", "--url", &cluster.url];
+    let wrong = ["cdr", "export", "--status", "x", "--url", &cluster.url];
     let (code, text) = holdline(&wrong).error();
     assert_eq!(code, FAILED);
-    assert!(text.contains("after \"x\""), "{text}");
+    assert!(text.contains("status \"x\""), "{text}");
 }
 
 #[test]
@@ -455,13 +458,15 @@ fn the_node_command_takes_a_configuration_or_a_subcommand() {
     use clap::CommandFactory;
     Args::command().debug_assert();
     let parse = |arguments: &[&str]| {
-        Args::try_parse_from([&["holdline", "node"], arguments].concat()).map(|args| args.command)
+        let args = Args::try_parse_from([&["holdline", "node"], arguments].concat()).unwrap();
+        let AnyCommand::Written(command) = args.command else { panic!() };
+        *command
     };
-    let CliCommand::Node(node) = parse(&["--config", "n.toml"]).unwrap() else { panic!() };
+    let CliCommand::Node(node) = parse(&["--config", "n.toml"]) else { panic!() };
     assert_eq!(node.config.as_deref(), Some(std::path::Path::new("n.toml")));
-    let CliCommand::Node(node) = parse(&["drain", "2"]).unwrap() else { panic!() };
+    let CliCommand::Node(node) = parse(&["drain", "2"]) else { panic!() };
     assert!(matches!(node.command, Some(NodeCommand::Drain { id: 2, .. })));
-    let CliCommand::Node(node) = parse(&[]).unwrap() else { panic!() };
+    let CliCommand::Node(node) = parse(&[]) else { panic!() };
     assert!(node.config.is_none() && node.command.is_none());
 }
 
@@ -506,15 +511,15 @@ fn trunks_are_listed_shown_disabled_and_enabled() {
     let list = || shown(&cluster, &["trunk", "list"]);
     wait_until("the probe fails and the call is counted", || {
         let text = list();
-        text.contains("unreachable") && text.lines().nth(1).is_some_and(|it| it.ends_with(" 1"))
+        text.contains("unreachable") && text.lines().nth(1).is_some_and(|line| line.ends_with(" 1"))
     });
     // The latency of trunk a is measured from the call, and may not be published yet.
     let before =
-        cluster.fill_in("NAME ADDRESS STATE PROBE PROBED BY LATENCY CALLS a NET.31:PORT up - - ");
+        cluster.fill_in("TRUNK ADDRESS STATE PROBE PROBED BY LATENCY CALLS a NET.31:PORT up - - ");
     let after = cluster.fill_in(" 1 carrier-a NET.32:PORT down unreachable 1 - 0");
     has(&list(), &[&before, &after]);
     let details = "trunk carrier-a address NET.32:PORT tenant default state down \
-        probe unreachable, probed by node 1 latency - calls ";
+        probe unreachable probed by 1 latency - calls ";
     has(&shown(&cluster, &["trunk", "show", "carrier-a"]), &[&cluster.fill_in(details)]);
     let disabled = shown(&cluster, &["trunk", "disable", "a"]);
     assert_eq!(
@@ -526,7 +531,7 @@ fn trunks_are_listed_shown_disabled_and_enabled() {
     cluster.call("49692", 503);
     wait_until("the circuit breaker is open", || {
         let text = shown(&cluster, &["trunk", "show", "a"]);
-        text.contains("down until 20") && text.contains(", then recovering\n")
+        text.contains("\ndown until  20")
     });
     let (code, error) = holdline(&["trunk", "show", "missing", "--url", &cluster.url]).error();
     assert_eq!(code, NOT_FOUND, "{error}");
@@ -543,7 +548,7 @@ fn concurrent_call_limits_are_added_listed_and_removed() {
         "{text}"
     );
     let text = shown(&cluster, &["limit", "list"]);
-    assert!(text.lines().any(|it| it.starts_with("lines") && it.contains("480")), "{text}");
+    assert!(text.lines().any(|line| line.starts_with("lines") && line.contains("480")), "{text}");
     let url = ["--url", cluster.url.as_str()];
     let wrong = ["limit", "concurrent", "set", "lines", "by=weather"];
     let (_, error) = holdline(&[&wrong[..], &url].concat()).error();
@@ -600,12 +605,6 @@ fn limits_are_simulated_against_a_pattern() {
     );
     let last = lines.last().unwrap();
     assert!(last.starts_with("acme    -          600"), "{text}");
-    let file = write(
-        "pattern.toml",
-        "[[flow]]\ntenant = \"acme\"\nrate = \"20/s\"\nfor = \"30s\"\n\
-         [[flow]]\ntenant = \"trial\"\nrate = \"40/s\"\nfrom = \"30s\"\nfor = \"30s\"\n",
-    );
-    assert_eq!(holdline(&["limit", "simulate", &limits, "--pattern-file", &file]).out, text);
     let calm = holdline(&["limit", "simulate", &limits, "--pattern", "rate=5/s for=1min"]).out;
     assert!(calm.ends_with("no request would be rejected\n"), "{calm}");
 }
@@ -674,7 +673,6 @@ fn invalid_simulation_input_is_a_usage_error() {
     for (arguments, part) in [
         (["--pattern", "rate=1/s"], "--pattern: flow 1: missing field `for`"),
         (["--cdrs", "/nonexistent"], "/nonexistent: "),
-        (["--pattern-file", limits], "unknown field `class`"),
     ] {
         let (code, error) =
             holdline(&[&["limit", "simulate", limits], &arguments[..]].concat()).error();
@@ -688,7 +686,8 @@ fn an_export_overtaken_by_a_purge_reports_the_missing_records() {
     // This server pauses for about two seconds after each page.
     let mut options = cluster.options();
     options.limits.export_bytes_per_s = 50_000;
-    let (listen, tasks) = (([127, 0, 0, 1], 0).into(), Default::default());
+    let listen = ([127, 0, 0, 1], 0).into();
+    let tasks = Default::default();
     let slow = holdline_admin::AdminServer::start(
         listen,
         Default::default(),
@@ -717,5 +716,5 @@ fn a_carrier_address_without_a_port_means_5060() {
     let matches = crate::command::tree().try_get_matches_from(line).unwrap();
     let carriers =
         matches.subcommand_matches("dev").unwrap().get_many::<std::net::SocketAddr>("carrier");
-    assert_eq!(carriers.unwrap().map(|it| it.port()).collect::<Vec<_>>(), [5060, 5080]);
+    assert_eq!(carriers.unwrap().map(|carrier| carrier.port()).collect::<Vec<_>>(), [5060, 5080]);
 }

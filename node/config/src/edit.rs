@@ -36,6 +36,7 @@ pub enum ConfigSection {
     Tenant,
     Domain,
     Deck,
+    Sink,
     Webhook,
     ConcurrentLimit,
 }
@@ -89,6 +90,7 @@ impl ConfigSection {
             Self::Tenant => "tenant",
             Self::Domain => "domain",
             Self::Deck => "deck",
+            Self::Sink => "sink",
             Self::Webhook => "webhook",
             Self::ConcurrentLimit => "limits.concurrent",
         }
@@ -106,6 +108,7 @@ impl ConfigSection {
             | Self::Barring
             | Self::Domain
             | Self::Deck
+            | Self::Sink
             | Self::Webhook
             | Self::ConcurrentLimit => &[],
         }

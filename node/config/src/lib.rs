@@ -51,7 +51,7 @@ pub use shared::alarms::{AlarmReceiver, AlarmsConfig, ReceiverFormat, Webhook};
 pub use shared::application::CallApiConfig;
 pub use shared::deck::DeckConfig;
 pub use shared::limits::{Quotas, format_retention};
-pub use shared::protection::ProtectionConfig;
+pub use shared::protection::{EmergencyRates, ProtectionConfig};
 pub use shared::push::PushWebhook;
 pub use shared::rating::RatingConfig;
 pub use shared::sink::{

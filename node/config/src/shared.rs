@@ -97,7 +97,6 @@ pub struct SharedConfig {
     pub webhooks: Vec<webhook::WebhookConfig>,
 }
 
-#[expect(clippy::too_many_lines, reason = "it declares the sections of the document")]
 pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     let trunk_names = root.names("trunk");
     let group_names = root.names("trunk_group");

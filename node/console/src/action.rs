@@ -61,7 +61,7 @@ impl ConsoleAction {
             Self::HangUp(id) => api::hang_up_call(id).reading(),
             Self::Hold(id) => api::hold_call(id).reading(),
             Self::ResumeCall(id) => api::resume_call(id).reading(),
-            Self::DisableTrunk(name) => api::disable_trunk(name).reading(),
+            Self::DisableTrunk(name) => api::disable_trunk(name, &Default::default()).reading(),
             Self::EnableTrunk(name) => api::enable_trunk(name).reading(),
             Self::Refill(class) => {
                 api::reset_limits(&ResetQuery { class: Some(class.clone()) }).reading()
@@ -69,7 +69,8 @@ impl ConsoleAction {
             Self::LiftBan(block) => api::remove_ban(block).reading(),
             Self::Acknowledge(id) => api::acknowledge_alarm(*id, &Default::default()).reading(),
             Self::Silence { kind, subject, hours } => {
-                let (kind, subject) = (given(kind), given(subject));
+                let kind = given(kind);
+                let subject = given(subject);
                 let duration_s = Some(u64::from(*hours) * 3_600);
                 api::add_silence(&SilenceQuery { kind, subject, duration_s, comment: None })
                     .reading()

@@ -7,18 +7,14 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, StatusCode, header};
-use holdline_admin::ClientConnection;
+use axum::http::{HeaderValue, header};
 use holdline_api as api;
-use holdline_api::{IdentityView, Problem, Request};
-use holdline_model::Millis;
-use holdline_model::access::Holder;
+use holdline_api::console::{ConsoleHost, Permit, Work, authorization};
+use holdline_api::{IdentityView, Millis, Problem, Request};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
-use tower::ServiceExt as _;
 
-use crate::budget::Turn;
-use crate::problem::{malformed, problem};
+use crate::problem::{malformed, unreadable};
 use crate::state::WebConsole;
 
 /// An authenticated console user.
@@ -31,8 +27,8 @@ pub(crate) struct ConsoleUser {
 #[derive(Clone)]
 pub(crate) struct ApiClient {
     pub(crate) console: Arc<WebConsole>,
-    pub(crate) connection: ClientConnection,
-    pub(crate) authorization: HeaderValue,
+    pub(crate) host: Arc<dyn ConsoleHost>,
+    authorization: HeaderValue,
 }
 
 impl FromRequestParts<Arc<WebConsole>> for ConsoleUser {
@@ -42,24 +38,24 @@ impl FromRequestParts<Arc<WebConsole>> for ConsoleUser {
         parts: &mut Parts,
         console: &Arc<WebConsole>,
     ) -> Result<Self, Problem> {
-        // A client certificate is not enough, because a browser presents it for requests from any
-        // site (CSRF).
-        let Some(authorization) = parts.headers.get(header::AUTHORIZATION).cloned() else {
-            return Err(problem(StatusCode::UNAUTHORIZED, "the request has no token", "sign in"));
+        let host = parts.extensions.get::<Arc<dyn ConsoleHost>>().cloned();
+        let client = ApiClient {
+            console: Arc::clone(console),
+            host: host.expect("node/admin adds a host to every request"),
+            authorization: authorization(&parts.headers)?,
         };
-        let Ok(connection) = ClientConnection::from_request_parts(parts, console).await;
-        let client = ApiClient { console: Arc::clone(console), connection, authorization };
         Ok(Self { identity: client.identify().await?, client })
     }
 }
 
 impl ConsoleUser {
     pub(crate) fn now(&self) -> Millis {
-        self.client.console.options.cluster.now()
+        self.client.host.now()
     }
 
-    pub(crate) fn holder(&self) -> Holder {
-        Holder::token(&self.identity.name, self.identity.role, self.identity.tenant.as_deref())
+    /// Waits until the node has capacity for the work.
+    pub(crate) async fn turn(&self, work: Work) -> Result<Permit, Problem> {
+        self.client.host.turn(&self.identity, work).await
     }
 
     /// Performs a stale read. [`crate::live`] catches up once per page, and shows a warning if it
@@ -80,18 +76,18 @@ impl ConsoleUser {
     }
 
     /// Reads a form, then waits for a turn to act on it.
-    pub(crate) async fn form(&self, body: Body) -> Result<(Turn, Bytes), Problem> {
+    pub(crate) async fn form(&self, body: Body) -> Result<(Permit, Bytes), Problem> {
         // Read the body first, so that a slow client does not hold a turn.
         let is_editor = self.identity.may(&api::set_config::ENDPOINT);
-        let form =
-            receive(body, if is_editor { CONFIG_FORM_BYTES } else { RESOURCE_FORM_BYTES }).await?;
-        let budget = &self.client.console.budget;
-        let lane = if self.identity.tenant.is_some() { &budget.tenants } else { &budget.actions };
-        Ok((lane.turn_soon(&self.holder()).await?, form))
+        let limit = if is_editor { CONFIG_FORM_BYTES } else { RESOURCE_FORM_BYTES };
+        let form = timeout(FORM_TIME, to_bytes(body, limit)).await;
+        let form = form.map_err(malformed)?.map_err(malformed)?;
+        Ok((self.turn(Work::Action).await?, form))
     }
 
     async fn bytes<T>(&self, request: Request<T>) -> Result<Bytes, Problem> {
-        let Some(&(_, fresh)) = CACHED.iter().find(|it| it.0 == request.endpoint().path) else {
+        let path = request.endpoint().path;
+        let Some(&(_, fresh)) = CACHED.iter().find(|(cached, _)| *cached == path) else {
             return self.client.send(request).await;
         };
         let key = format!("{:?}", (self.identity.role, &self.identity.tenant, &request));
@@ -134,26 +130,15 @@ impl ApiClient {
 
     async fn exchange(&self, mut request: axum::extract::Request) -> Result<Bytes, Problem> {
         request.headers_mut().insert(header::AUTHORIZATION, self.authorization.clone());
-        let request = self.connection.carry(request);
-        let Ok(response) = self.console.api.clone().oneshot(request).await;
+        let response = self.host.send(request).await;
         let is_success = response.status().is_success();
         let response = to_bytes(response.into_body(), RESPONSE_BYTES).await.map_err(unreadable)?;
         if is_success { Ok(response) } else { Err(decode(&response)?) }
     }
 }
 
-/// Reads a body, with limits on its size and duration.
-pub(crate) async fn receive(body: Body, bytes: usize) -> Result<Bytes, Problem> {
-    timeout(FORM_TIME, to_bytes(body, bytes)).await.map_err(malformed)?.map_err(malformed)
-}
-
 fn decode<T: DeserializeOwned>(response: &[u8]) -> Result<T, Problem> {
     serde_json::from_slice(response).map_err(unreadable)
-}
-
-fn unreadable(cause: impl std::fmt::Display) -> Problem {
-    let detail = format!("cannot parse the admin API's response: {cause}");
-    problem(StatusCode::INTERNAL_SERVER_ERROR, detail, "use the command line")
 }
 
 /// Endpoints that are expensive and not audited, with how long their responses are cached.
@@ -168,7 +153,6 @@ const CACHED: &[(&str, Duration)] = &[
     (api::list_pops::PATH, Duration::from_secs(5)),
     (api::compare_stats::PATH, Duration::from_secs(15)),
 ];
-pub(crate) const FORM_BYTES: usize = 16 << 10;
 /// Fits a route with many rules, twice and escaped.
 const RESOURCE_FORM_BYTES: usize = 128 << 10;
 /// Fits the largest configuration with every byte escaped.

@@ -23,6 +23,7 @@ use axum::extract::{Path, RawQuery};
 use axum::http::StatusCode;
 use axum::response::Html;
 use holdline_api as api;
+pub(crate) use holdline_api::console::{EditableResource as Resource, key_text};
 use holdline_api::{ConfigChangedView, ConfigQuery, Endpoint, Problem};
 use maud::{Markup, html};
 use sha2::{Digest as _, Sha256};
@@ -31,10 +32,8 @@ use crate::client::ConsoleUser;
 use crate::problem::{malformed, problem};
 use crate::text::{given, visible, with_query};
 use crate::widget::{Tone, card, failure, notice, render};
-pub(crate) use config::{Resource, key_text};
 use field::Field;
 
-/// A form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     Config,
@@ -69,6 +68,7 @@ const FORMS: &[(&str, Form)] = &[
     ("decks/upload", Form::Deck),
     ("users/edit", Form::User),
     ("users/domain", Form::Resource(Resource::Domain)),
+    ("sinks/edit", Form::Resource(Resource::Sink)),
     ("tokens/create", Form::Token),
     ("tokens/renew", Form::TokenRenewal),
 ];
@@ -139,7 +139,7 @@ pub(crate) async fn apply(
 
 impl Form {
     pub(crate) fn at(path: &str) -> Option<Self> {
-        FORMS.iter().find(|it| it.0 == path).map(|it| it.1)
+        FORMS.iter().find(|(known, _)| *known == path).map(|&(_, form)| form)
     }
 
     /// Returns the URL of the form's page, or `None` if the user lacks the permission. `name` is
@@ -200,7 +200,7 @@ impl Form {
     }
 
     fn path(self) -> &'static str {
-        FORMS.iter().find(|it| it.1 == self).map_or("", |it| it.0)
+        FORMS.iter().find(|(_, form)| *form == self).map_or("", |&(path, _)| path)
     }
 
     /// Returns the form at a path if the user may submit it. The API checks the right again, but
@@ -218,7 +218,7 @@ impl Form {
     fn endpoint(self) -> Endpoint {
         match self {
             Self::Config | Self::Rollback => api::set_config::ENDPOINT,
-            Self::Resource(resource) => resource.endpoint(),
+            Self::Resource(resource) => config::endpoint(resource),
             Self::RouteTest => api::test_route::ENDPOINT,
             Self::Transfer => api::transfer_call::ENDPOINT,
             Self::Suspend => api::suspend_tenant::ENDPOINT,
@@ -236,7 +236,7 @@ impl Form {
         match self {
             Self::Config => config::document_layout(user).await,
             Self::Rollback => Ok(config::rollback_layout(name)),
-            Self::Resource(resource) => resource.layout(user, name).await,
+            Self::Resource(resource) => config::resource_layout(user, resource, name).await,
             Self::RouteTest => Ok(route_test::layout(name)),
             Self::Transfer => Ok(call::transfer_layout(name)),
             Self::Suspend => Ok(tenant::suspension_layout(name)),
@@ -271,7 +271,7 @@ impl Form {
         let draft = &draft(if has_file { query.as_bytes() } else { &entries[..] })?;
         match self {
             Self::Config | Self::Rollback => config::submit_document(user, draft).await,
-            Self::Resource(resource) => resource.submit(user, draft).await,
+            Self::Resource(resource) => config::submit_resource(user, resource, draft).await,
             Self::RouteTest => route_test::submit(user, draft).await,
             Self::Transfer => call::transfer(user, draft).await,
             Self::Suspend => tenant::suspend(user, draft).await,
@@ -316,7 +316,9 @@ impl Draft {
         if version.is_none() && !self.is_plan {
             return Err(malformed("the change was not planned"));
         }
-        let (dry_run, yes, comment) = (self.is_plan, self.is_set("yes"), self.optional("comment"));
+        let dry_run = self.is_plan;
+        let yes = self.is_set("yes");
+        let comment = self.optional("comment");
         Ok(ConfigQuery { version, dry_run, yes, comment, ..ConfigQuery::default() })
     }
 }
@@ -329,9 +331,9 @@ impl Outcome {
     /// Describes a change to the configuration.
     fn of_config(changed: ConfigChangedView, command: String) -> Self {
         let ConfigChangedView { version, changes, effects, warnings, rerouted, .. } = changed;
-        let details = html! { @if let Some(calls) = rerouted.filter(|it| it.calls > 0) { div.more {
+        let details = html! { @if let Some(calls) = rerouted.filter(|replayed| replayed.calls > 0) { div.more {
             p { "Of " (calls.calls) " calls in the last hour, " (calls.changed) " would have been routed differently." }
-            @for it in &calls.moves { p { (it.from) " → " (it.to) ": " (it.calls) } }
+            @for moved in &calls.moves { p { (moved.from) " → " (moved.to) ": " (moved.calls) } }
         } } };
         let confirmation = vec![("version", version.to_string())];
         Self { changes, effects, warnings, details, command, confirmation, secret: None }

@@ -7,19 +7,19 @@
 //! | `/act` | button actions |
 //! | `/plan/FORM`, `/apply/FORM` | the steps of a form |
 //! | `/calls.csv`, `/pcap/ID` | downloads |
-//! | `/oidc/begin`, `/oidc/finish`, `/sign-out` | sessions |
+//!
+//! The crate depends only on `node/api`. `node/admin` wraps its routes with the origin policy, adds
+//! those for sign-in, and gives each request a [`holdline_api::console::ConsoleHost`].
 //!
 //! Invariants: everything that a page shows or changes goes through the admin API with the user's
 //! token. The token is sent only in `Authorization`, never in a cookie or a URL, so another site
 //! cannot make a browser send it.
 
 mod action;
-mod budget;
 mod client;
 mod form;
+mod list;
 mod live;
-mod oidc;
-mod origins;
 mod page;
 mod problem;
 mod search;
@@ -31,20 +31,14 @@ mod widget;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::middleware::from_fn_with_state;
 use axum::response::Redirect;
 use axum::routing::{get, post};
+use tokio_util::sync::CancellationToken;
 
-pub use state::ConsoleOptions;
-
-/// Returns a router that serves the console and passes all other requests to `api`.
-pub fn router(api: Router, options: ConsoleOptions) -> Router {
-    let console = Arc::new(state::WebConsole {
-        api: api.clone(),
-        options,
-        budget: budget::ConsoleBudget::default(),
-        shared: state::ResponseCache::default(),
-    });
+/// Returns the console's pages. Cancelling `stop` ends all streams, so that browsers reconnect to
+/// another node.
+pub fn router(stop: CancellationToken) -> Router {
+    let console = Arc::new(state::WebConsole { shared: state::ResponseCache::default(), stop });
     let home = get(async || Redirect::temporary("/console/"));
     Router::new()
         .route("/", home.clone())
@@ -57,10 +51,5 @@ pub fn router(api: Router, options: ConsoleOptions) -> Router {
         .route("/console/apply/{*form}", post(form::apply))
         .route("/console/calls.csv", post(search::download))
         .route("/console/pcap/{id}", post(page::call::pcap))
-        .route("/console/oidc/begin", post(oidc::begin))
-        .route("/console/oidc/finish", post(oidc::finish))
-        .route("/console/sign-out", post(oidc::sign_out))
-        .layer(from_fn_with_state(Arc::clone(&console), origins::guard))
         .with_state(console)
-        .fallback_service(api)
 }

@@ -18,13 +18,12 @@ use axum::http::request::Parts;
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures::{StreamExt as _, stream};
-use holdline_admin::PoolPermit;
 use holdline_api::Problem;
+use holdline_api::console::{Permit, Work};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::budget::Lane;
 use crate::client::ConsoleUser;
 use crate::page::{Frame, PageQuery, PageRequest};
 use crate::search::CallSearch;
@@ -35,14 +34,15 @@ pub(crate) async fn stream(
     Path(path): Path<String>,
     Query(query): Query<PageQuery>,
     Query(search): Query<CallSearch>,
+    Query(pairs): Query<Vec<(String, String)>>,
     mut parts: Parts,
 ) -> Result<impl IntoResponse, Problem> {
     let is_resumed = parts.headers.contains_key("last-event-id");
     let user = ConsoleUser::from_request_parts(&mut parts, &console).await?;
-    let place = console.budget.stream(&user.holder());
-    let request = PageRequest { path, query, search };
+    let place = user.client.host.reserve_stream(&user.identity);
+    let request = PageRequest { path, query, search, pairs };
     let page = LivePage { user, request, place, is_resumed, sent: None };
-    let stop = console.options.stop.clone().cancelled_owned();
+    let stop = console.stop.clone().cancelled_owned();
     let events = stream::unfold(Some(page), |page| async move {
         let mut page = page?;
         Some(match Box::pin(page.next()).await {
@@ -58,7 +58,7 @@ pub(crate) async fn stream(
 struct LivePage {
     user: ConsoleUser,
     request: PageRequest,
-    place: Option<PoolPermit>,
+    place: Option<Permit>,
     /// Whether this is an automatic reconnect rather than a click.
     is_resumed: bool,
     /// The hash of the last frame.
@@ -68,14 +68,12 @@ struct LivePage {
 impl LivePage {
     /// Waits for the next event. `Err` carries the last event of the stream.
     async fn next(&mut self) -> Result<Event, Event> {
-        let budget = &self.user.client.console.budget;
         let busy = || Event::default().event("busy").data("{}");
-        let lane = match (self.sent, &self.place) {
-            (Some(_), None) => return Err(busy()),
-            (None, _) if self.user.identity.tenant.is_some() => &budget.tenants,
-            (None, _) if !self.is_resumed => &budget.opened,
-            (None, None) => &budget.polled,
-            (_, Some(_)) => &budget.live,
+        let has_stream = self.place.is_some();
+        let work = match self.sent {
+            None => Work::FirstFrame { is_resumed: self.is_resumed, has_stream },
+            Some(_) if has_stream => Work::Update,
+            Some(_) => return Err(busy()),
         };
         if self.sent.is_some() {
             sleep(self.request.every()).await;
@@ -86,7 +84,7 @@ impl LivePage {
                 Problem { .. } => busy(),
             })?;
         }
-        let frame = json!(self.frame(lane).await.ok_or_else(busy)?).to_string();
+        let frame = json!(self.frame(work).await.ok_or_else(busy)?).to_string();
         let hash = Sha256::digest(&frame).into();
         Ok(match self.sent.replace(hash) == Some(hash) {
             true => Event::default().event("same").data("{}"),
@@ -96,24 +94,15 @@ impl LivePage {
 
     /// Renders the page in a separate task. A client that stops reading blocks its stream, and must
     /// not hold a turn while it does.
-    async fn frame(&self, lane: &Lane) -> Option<Frame> {
-        let (user, request, lane) = (self.user.clone(), self.request.clone(), lane.clone());
-        let caught_up = timeout(CATCH_UP, user.client.console.options.cluster.linearize()).await;
-        let is_stale = !matches!(caught_up, Ok(Ok(())));
-        let waits = self.place.is_some();
+    async fn frame(&self, work: Work) -> Option<Frame> {
+        let user = self.user.clone();
+        let request = self.request.clone();
+        let is_stale = !user.client.host.catch_up().await;
         let mut task = tokio::task::JoinSet::new();
         task.spawn(async move {
-            let holder = user.holder();
-            let _turn = if waits {
-                lane.turn(&holder).await
-            } else {
-                lane.turn_soon(&holder).await.ok()?
-            };
-            holdline_metrics::console_renders_total(lane.name).increment(1);
+            let _turn = user.turn(work).await.ok()?;
             Some(request.frame(&user, is_stale).await)
         });
         task.join_next().await?.ok()?
     }
 }
-
-const CATCH_UP: Duration = Duration::from_secs(1);

@@ -8,6 +8,7 @@ mod chart;
 mod cluster;
 mod config;
 mod decks;
+mod declared;
 mod ladder;
 mod limits;
 mod numbers;
@@ -15,7 +16,6 @@ mod overview;
 mod routes;
 mod sinks;
 mod stats;
-mod subscriptions;
 mod tenants;
 mod tokens;
 mod trends;
@@ -31,6 +31,7 @@ use holdline_api::IdentityView;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
+use self::declared::DeclaredList;
 use crate::client::ConsoleUser;
 use crate::form::Form;
 use crate::search::CallSearch;
@@ -43,6 +44,8 @@ pub(crate) struct PageRequest {
     pub(crate) path: String,
     pub(crate) query: PageQuery,
     pub(crate) search: CallSearch,
+    /// The whole query, for the page of a declared list.
+    pub(crate) pairs: Vec<(String, String)>,
 }
 
 /// The filters of all other pages. An omitted filter is empty.
@@ -104,7 +107,6 @@ pub(crate) const SECTIONS: &[NavSection] = &[
     section("Customers", "tenants", "Tenants", 'e', api::list_tenants::ENDPOINT),
     section("Customers", "numbers", "Numbers", 'd', api::list_numbers::ENDPOINT),
     section("Customers", "users", "Users", 'i', api::list_users::ENDPOINT),
-    section("Customers", "subscriptions", "Subscriptions", 'b', api::list_subscriptions::ENDPOINT),
     section("Routing", "trunks", "Trunks", 't', api::list_trunks::ENDPOINT),
     section("Routing", "routes", "Routes", 'r', api::get_config::ENDPOINT),
     section("Routing", "decks", "Rate decks", 'm', api::list_decks::ENDPOINT),
@@ -115,6 +117,24 @@ pub(crate) const SECTIONS: &[NavSection] = &[
     section("System", "tokens", "Tokens", 'y', api::list_tokens::ENDPOINT),
     section("System", "audit", "Audit", 'u', api::list_audit::ENDPOINT),
 ];
+
+/// Returns the declared lists that have no page of their own.
+fn declared_lists() -> impl Iterator<Item = DeclaredList> {
+    DeclaredList::all().filter(|list| SECTIONS.iter().all(|section| section.path != list.path))
+}
+
+/// Renders the part of the navigation bar that links to declared lists.
+fn declared_links(identity: &IdentityView, current: &str) -> Markup {
+    let offered: Vec<_> = declared_lists().filter(|list| list.is_offered_to(identity)).collect();
+    html! { @if !offered.is_empty() { div {
+        h2 { "More" }
+        @for list in offered {
+            a href={ "#/" (list.path) } aria-current=[(list.path == current).then_some("page")] {
+                (list.title())
+            }
+        }
+    } } }
+}
 
 impl PageRequest {
     /// Returns the interval between updates.
@@ -130,15 +150,20 @@ impl PageRequest {
     }
 
     pub(crate) async fn frame(&self, user: &ConsoleUser, stale: bool) -> Frame {
-        let offered: Vec<_> = SECTIONS.iter().filter(|it| user.identity.may(&it.needs)).collect();
+        let offered: Vec<_> =
+            SECTIONS.iter().filter(|section| user.identity.may(&section.needs)).collect();
         let home = offered.first().filter(|_| self.path == "home");
         let path = home.map_or(self.path.as_str(), |first| first.path);
         let (name, rest) = path.split_once('/').unwrap_or((path, ""));
         let (body, alarms) =
             tokio::join!(self.body(user, name, rest), user.part(api::list_alarms()));
-        let alarms = alarms.and_then(Result::ok).map(|it| it.items).unwrap_or_default();
-        let title = SECTIONS.iter().find(|it| it.path == name).map_or("Not found", |it| it.title);
-        let node = user.client.console.options.cluster.local().node.0;
+        let alarms = alarms.and_then(Result::ok).map(|page| page.items).unwrap_or_default();
+        let declared = declared_lists().find(|list| list.path == name);
+        let title = match SECTIONS.iter().find(|section| section.path == name) {
+            Some(section) => section.title.to_owned(),
+            None => declared.map_or_else(|| "Not found".to_owned(), DeclaredList::title),
+        };
+        let node = user.client.host.node().0;
         let nav = html! { @for group in offered.chunk_by(|one, other| one.group == other.group) { div {
             h2 { (group[0].group) }
             @for section in group {
@@ -150,7 +175,7 @@ impl PageRequest {
                     }
                 }
             }
-        } } };
+        } } (declared_links(&user.identity, name)) };
         let main = html! {
             h1.unseen { (title) }
             @if stale { div #stale { (notice(
@@ -162,11 +187,7 @@ impl PageRequest {
         };
         let IdentityView { name: who, role, tenant, .. } = &user.identity;
         Frame {
-            title: if alarms.is_empty() {
-                title.into()
-            } else {
-                format!("({}) {title}", alarms.len())
-            },
+            title: if alarms.is_empty() { title } else { format!("({}) {title}", alarms.len()) },
             who: format!(
                 "{who}: {} for {}",
                 role.as_str(),
@@ -177,8 +198,8 @@ impl PageRequest {
             main: if path == "config/edit" { main.0 } else { visible(&main.0) },
             node,
             stale,
-            audited: ["calls", "limits", "subscriptions", "numbers", "users", "audit"]
-                .contains(&name),
+            audited: ["calls", "limits", "numbers", "users", "audit"].contains(&name)
+                || declared.is_some_and(DeclaredList::is_audited),
         }
     }
 
@@ -191,6 +212,9 @@ impl PageRequest {
         if let Some(form) = Form::at(&self.path) {
             return form.page(user, &self.query.name).boxed();
         }
+        if let Some(list) = declared_lists().find(|list| list.path == self.path) {
+            return list.page(user, &self.pairs).boxed();
+        }
         match (name, rest) {
             ("overview", "") => overview::page(user).boxed(),
             ("nodes", "") => cluster::page(user).boxed(),
@@ -199,7 +223,6 @@ impl PageRequest {
             ("trunks", "") => trunks::page(user).boxed(),
             ("numbers", "") => numbers::page(user, &self.query).boxed(),
             ("stats", "") => stats::page(user, &self.query).boxed(),
-            ("subscriptions", "") => subscriptions::page(user, &self.query).boxed(),
             ("limits", "") => limits::page(user).boxed(),
             ("config", "") => config::page(user).boxed(),
             ("tenants", "") => tenants::list(user).boxed(),

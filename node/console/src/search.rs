@@ -9,19 +9,19 @@ use axum::extract::Query;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use holdline_api as api;
+use holdline_api::console::Work;
+use holdline_api::enums::CallDirection;
 use holdline_api::time::{self, Timestamp};
 use holdline_api::{
-    CallView, CallsQuery, CdrView, CdrsQuery, EndReason, Problem, TracedCallView, TracesQuery,
-    csv_field, number_of,
+    AccessRole, CallView, CallsQuery, CdrKind, CdrView, CdrsQuery, Cell, Currency, EndReason,
+    Millis, Money, Name, Problem, TracedCallView, TracesQuery, View, csv_field, number_of,
 };
-use holdline_model::Millis;
-use holdline_model::access::AccessRole;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::client::ConsoleUser;
 use crate::problem::problem;
-use crate::text::given;
+use crate::text::{dash, given};
 
 /// The filters of a search, and the position of one of its pages. An omitted value is empty.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,30 +58,39 @@ pub(crate) struct FoundCalls {
 }
 
 /// A call of any kind.
-#[derive(Default)]
+#[derive(Default, View)]
 pub(crate) struct FoundCall {
     /// Unique among the results.
     pub(crate) key: String,
     pub(crate) id: String,
+    #[view(column = "To")]
+    pub(crate) to: String,
+    #[view(column = "From")]
+    pub(crate) from: String,
     /// The state of an active call or `held`, the disposition of a CDR in lower case, or `rejected`.
+    #[view(column = "Status")]
     pub(crate) state: String,
     pub(crate) status: Option<u16>,
     /// `None` while the call is active.
     pub(crate) end_reason: Option<EndReason>,
+    #[view(column = "Reason")]
     pub(crate) reason: String,
-    pub(crate) from: String,
-    pub(crate) to: String,
     pub(crate) started_at: Option<Timestamp>,
+    #[view(column = "Time", cell = Self::time)]
     pub(crate) ended_at: Option<Timestamp>,
+    #[view(column = "Duration")]
     pub(crate) duration_ms: Option<u64>,
-    pub(crate) tenant: Option<String>,
-    pub(crate) trunk_in: Option<String>,
-    pub(crate) trunk_out: Option<String>,
+    #[view(column = "Price", cell = Self::price)]
+    pub(crate) price: Option<Money>,
+    pub(crate) cost: Option<Money>,
+    pub(crate) currency: Option<Currency>,
+    #[view(column = "Trunks", cell = Self::trunks)]
+    pub(crate) trunk_in: Option<Name>,
+    pub(crate) trunk_out: Option<Name>,
+    #[view(column = "Tenant")]
+    pub(crate) tenant: Option<Name>,
     pub(crate) address: Option<String>,
     pub(crate) call_id: Option<String>,
-    pub(crate) price: Option<String>,
-    pub(crate) cost: Option<String>,
-    pub(crate) currency: Option<String>,
 }
 
 impl CallSearch {
@@ -92,8 +101,12 @@ impl CallSearch {
     }
 
     fn first_page(&self) -> Self {
-        let (cursor, rejected_to, rejected_cursor) = Default::default();
-        Self { cursor, rejected_to, rejected_cursor, ..self.clone() }
+        Self {
+            cursor: String::new(),
+            rejected_to: String::new(),
+            rejected_cursor: String::new(),
+            ..self.clone()
+        }
     }
 
     /// Returns the number as the API's pattern. A pasted number may contain spaces.
@@ -128,7 +141,8 @@ impl CallSearch {
         limit: usize,
     ) -> Result<FoundCalls, Problem> {
         let wants = |state| self.state.is_empty() || self.state == state;
-        let (mut found, [from, to]) = (FoundCalls::default(), self.period()?);
+        let mut found = FoundCalls::default();
+        let [from, to] = self.period()?;
         let is_current = *self == self.first_page() && to.is_none_or(|to| to > user.now());
         if wants("active") && is_current && self.status.trim().is_empty() {
             self.add_active(user, limit, &mut found).await?;
@@ -140,7 +154,7 @@ impl CallSearch {
         // The page covers the time down to its last CDR, or further if no CDRs follow.
         let mut next = self.clone();
         let mut has_next = more.is_some();
-        let top = given(&self.rejected_to).and_then(|it| time::parse(&it)).or(to);
+        let top = given(&self.rejected_to).and_then(|text| time::parse(&text)).or(to);
         let bottom = match (&more, cdrs.last()) {
             (None, _) => from.or(Some(Millis(0))),
             (Some(_), last) => last.and_then(|last| time::parse(&last.ended_at)),
@@ -148,21 +162,25 @@ impl CallSearch {
         let mut rejected = Vec::new();
         next.cursor = more.unwrap_or_default();
         if let Some(bottom) =
-            bottom.filter(|it| wants("rejected") && top.is_none_or(|top| *it < top))
+            bottom.filter(|bottom| wants("rejected") && top.is_none_or(|top| *bottom < top))
             && let Some(traces) =
                 user.part(api::list_traces(&self.rejected(user, bottom, top, limit))).await
         {
             let traces = traces?;
-            (next.rejected_to, next.rejected_cursor) = (bottom.to_string(), String::new());
+            next.rejected_to = bottom.to_string();
+            next.rejected_cursor = String::new();
             if let (Some(cursor), Some(last)) = (traces.next, traces.items.last()) {
                 // The rejected calls fill the page first, so the older CDRs wait for the next one.
-                cdrs.truncate(cdrs.iter().take_while(|it| it.ended_at >= last.started_at).count());
+                cdrs.truncate(
+                    cdrs.iter().take_while(|cdr| cdr.ended_at >= last.started_at).count(),
+                );
                 next = Self { rejected_cursor: cursor, ..self.clone() };
-                next.cursor = cdrs.last().map_or(next.cursor, |it| it.id.clone());
+                next.cursor = cdrs.last().map_or(next.cursor, |cdr| cdr.id.to_string());
                 has_next = true;
             }
             found.gaps.extend(traces.gaps);
-            (found.traced_since, rejected) = (traces.since, traces.items);
+            found.traced_since = traces.since;
+            rejected = traces.items;
         }
         let mut ended: Vec<FoundCall> = cdrs.into_iter().map(Into::into).collect();
         ended.extend(rejected.into_iter().map(FoundCall::from));
@@ -210,7 +228,7 @@ impl CallSearch {
         limit: usize,
         gaps: &mut Vec<String>,
     ) -> Result<(Vec<CdrView>, Option<String>), Problem> {
-        let [from, to] = self.period()?.map(|at| at.map(|it| it.to_string()));
+        let [from, to] = self.period()?.map(|at| at.map(|at| at.to_string()));
         let mut query = CdrsQuery {
             from,
             to,
@@ -229,11 +247,9 @@ impl CallSearch {
             query.limit = Some(limit - cdrs.len());
             let page = user.read(api::list_cdrs(&query)).await?;
             let lost = page.lost.iter();
-            gaps.extend(
-                lost.map(|it| {
-                    format!("CDRs from {} up to but excluding {} are lost", it.from, it.to)
-                }),
-            );
+            gaps.extend(lost.map(|range| {
+                format!("CDRs from {} up to but excluding {} are lost", range.from, range.to)
+            }));
             cdrs.extend(page.items);
             query.cursor = page.next;
             if query.cursor.is_none() || cdrs.len() >= limit {
@@ -253,7 +269,7 @@ impl CallSearch {
         TracesQuery {
             rejected: Some(true),
             from: Some(from.to_string()),
-            to: to.map(|it| it.to_string()),
+            to: to.map(|at| at.to_string()),
             number: self.pattern(user),
             status: given(self.status.trim()),
             tenant: given(self.tenant.trim()),
@@ -280,10 +296,12 @@ pub(crate) async fn download(
     body: Body,
 ) -> Result<impl IntoResponse, Problem> {
     drop(user.form(body).await?);
-    let (mut file, mut rows, mut has_gaps) = (format!("{CSV_HEADER}\r\n"), 0, false);
+    let mut file = format!("{CSV_HEADER}\r\n");
+    let mut rows = 0;
+    let mut has_gaps = false;
     let deadline = Instant::now() + DOWNLOAD_TIME;
     loop {
-        let _turn = user.client.console.budget.downloads.turn(&user.holder()).await;
+        let _turn = user.turn(Work::Download).await?;
         let found = Box::pin(search.page(&user, DOWNLOAD_PAGE)).await?;
         file.extend(found.calls.iter().map(|call| call.csv() + "\r\n"));
         rows += found.calls.len();
@@ -302,58 +320,71 @@ pub(crate) async fn download(
 impl FoundCall {
     fn active(call: CallView, now: Millis) -> Self {
         let answered = call.answered_at.as_deref().and_then(time::parse);
-        let origin = call.origin().to_owned();
         Self {
             key: format!("active-{}", call.id),
-            id: call.id,
-            state: if call.held { "held".to_owned() } else { call.state },
+            id: call.id.to_string(),
+            state: call.state_or_held().to_owned(),
             from: number_of(&call.from).to_owned(),
             to: number_of(&call.to).to_owned(),
+            trunk_in: Some(call.origin().into()),
+            trunk_out: call.trunk_out,
             started_at: Some(call.started_at),
             duration_ms: answered.map(|at| now.since(at)),
             tenant: Some(call.tenant),
-            trunk_in: Some(origin),
-            trunk_out: call.trunk_out,
             ..Self::default()
         }
     }
 
+    fn time(&self) -> Option<&Timestamp> {
+        self.ended_at.as_ref().or(self.started_at.as_ref())
+    }
+
+    fn price(&self) -> Option<Cell> {
+        self.price.map(|price| Cell::Money(price, self.currency))
+    }
+
+    fn trunks(&self) -> String {
+        let outbound = self.trunk_out.as_ref().map(|trunk| format!(" → {trunk}"));
+        dash(self.trunk_in.as_ref()) + &outbound.unwrap_or_default()
+    }
+
     /// Returns the columns of [`CSV_HEADER`].
     fn csv(&self) -> String {
-        let (status, duration) =
-            (self.status.map(|it| it.to_string()), self.duration_ms.map(|it| it.to_string()));
-        let columns: [Option<&str>; 18] = [
-            Some(&self.id),
-            self.started_at.as_deref(),
-            self.ended_at.as_deref(),
-            Some(&self.from),
-            Some(&self.to),
-            Some(&self.state),
-            status.as_deref(),
-            Some(&self.reason),
-            duration.as_deref(),
-            self.tenant.as_deref(),
-            self.trunk_in.as_deref(),
-            self.trunk_out.as_deref(),
-            self.address.as_deref(),
-            self.call_id.as_deref(),
-            self.price.as_deref(),
-            self.cost.as_deref(),
-            self.currency.as_deref(),
-            self.end_reason.map(EndReason::as_str),
+        fn optional(value: Option<impl ToString>) -> String {
+            value.map(|value| value.to_string()).unwrap_or_default()
+        }
+        let columns = [
+            self.id.clone(),
+            optional(self.started_at.as_ref()),
+            optional(self.ended_at.as_ref()),
+            self.from.clone(),
+            self.to.clone(),
+            self.state.clone(),
+            optional(self.status),
+            self.reason.clone(),
+            optional(self.duration_ms),
+            optional(self.tenant.as_ref()),
+            optional(self.trunk_in.as_ref()),
+            optional(self.trunk_out.as_ref()),
+            optional(self.address.as_ref()),
+            optional(self.call_id.as_ref()),
+            optional(self.price),
+            optional(self.cost),
+            optional(self.currency),
+            optional(self.end_reason.map(EndReason::as_str)),
         ];
-        columns.map(|value| csv_field(value.unwrap_or_default())).join(",")
+        columns.each_ref().map(|value| csv_field(value)).join(",")
     }
 }
 
 impl From<CdrView> for FoundCall {
     fn from(cdr: CdrView) -> Self {
-        let is_placed = cdr.direction == "outbound-api" && cdr.kind == "call";
+        let is_placed = cdr.direction == CallDirection::OutboundApi && cdr.kind == CdrKind::Call;
         Self {
             key: format!("cdr-{}", cdr.id),
             reason: format!("{}{}", cdr.cause, cdr.kind_note()),
-            id: cdr.call,
-            state: cdr.disposition.to_lowercase(),
+            id: cdr.call.to_string(),
+            state: cdr.disposition.as_str().to_lowercase(),
             status: Some(cdr.status),
             end_reason: Some(cdr.end_reason),
             from: number_of(&cdr.from).to_owned(),
@@ -362,9 +393,9 @@ impl From<CdrView> for FoundCall {
             ended_at: Some(cdr.ended_at),
             duration_ms: cdr.answered_at.map(|_| cdr.duration_ms),
             tenant: Some(cdr.tenant),
-            trunk_in: Some(if is_placed { "api".to_owned() } else { cdr.trunk_in }),
+            trunk_in: Some(if is_placed { "api".into() } else { cdr.trunk_in }),
             trunk_out: cdr.trunk_out,
-            address: cdr.caller_address,
+            address: cdr.caller_address.map(|address| address.to_string()),
             call_id: Some(cdr.caller_call_id),
             price: cdr.price,
             cost: cdr.cost,
@@ -382,7 +413,7 @@ impl From<TracedCallView> for FoundCall {
         let words = call.end_reason.map_or("", EndReason::as_str).replace('_', " ");
         Self {
             key: format!("rejected-{}", call.id),
-            id: call.id,
+            id: call.id.to_string(),
             state: "rejected".to_owned(),
             status: call.status,
             end_reason: call.end_reason,
@@ -393,7 +424,7 @@ impl From<TracedCallView> for FoundCall {
             started_at: Some(call.started_at),
             tenant: call.tenant,
             trunk_in: call.trunk,
-            address: call.caller_address,
+            address: call.caller_address.map(|address| address.to_string()),
             call_id: Some(call.call_id),
             ..Self::default()
         }

@@ -3,20 +3,20 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
+use axum::Extension;
+use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
+use holdline_api::console::ConsoleHost;
 use maud::{DOCTYPE, Markup, html};
 
-use crate::origins;
 use crate::page::SECTIONS;
-use crate::state::WebConsole;
 
 pub(crate) async fn document(
-    State(console): State<Arc<WebConsole>>,
+    Extension(host): Extension<Arc<dyn ConsoleHost>>,
     headers: HeaderMap,
 ) -> Response {
-    let fallbacks = console.fallbacks(&headers);
+    let fallbacks = host.fallbacks(&headers);
     let document = html! {
         (DOCTYPE)
         html lang="en" {
@@ -30,13 +30,13 @@ pub(crate) async fn document(
             }
             body data-nodes=(fallbacks.join(" ")) {
                 noscript { "The console needs JavaScript." }
-                (sign_in(console.options.oidc.is_some()))
+                (sign_in(host.has_identity_provider()))
                 (frame())
                 (dialogs())
             }
         }
     };
-    let policy = [(header::CONTENT_SECURITY_POLICY, origins::policy(&fallbacks))];
+    let policy = [(header::CONTENT_SECURITY_POLICY, policy(&fallbacks))];
     (policy, Html(document.into_string())).into_response()
 }
 
@@ -48,6 +48,17 @@ pub(crate) async fn asset(Path(name): Path<String>) -> Response {
         _ => return StatusCode::NOT_FOUND.into_response(),
     };
     ([(header::CONTENT_TYPE, kind)], text).into_response()
+}
+
+/// Returns the Content-Security-Policy of the shell, which may connect only to this node and to
+/// `fallbacks`.
+fn policy(fallbacks: &[String]) -> String {
+    let others: String = fallbacks.iter().flat_map(|origin| [" ", origin, "/console/"]).collect();
+    format!(
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; base-uri 'none'; \
+         form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
+         trusted-types console; connect-src 'self'{others}"
+    )
 }
 
 fn sign_in(has_provider: bool) -> Markup {

@@ -1,8 +1,8 @@
 //! Text formatting for display, URLs and shell commands. HTML escaping is left to maud.
 
+pub(crate) use holdline_api::duration::format_approx_ms as duration;
 pub(crate) use holdline_api::encoded;
-use holdline_model::Money;
-pub(crate) use holdline_model::duration::format_approx_ms as duration;
+use holdline_api::{Currency, Money};
 
 /// Appends the non-empty parameters to a URL.
 pub(crate) fn with_query(path: &str, parameters: &[(&str, &str)]) -> String {
@@ -20,7 +20,8 @@ pub(crate) fn tenant_url(name: &str) -> String {
 
 /// Quotes a word for a POSIX shell, because users paste these commands.
 pub(crate) fn quoted(word: &str) -> String {
-    let is_plain = word.bytes().all(|it| it.is_ascii_alphanumeric() || b"+-./:@_".contains(&it));
+    let is_plain =
+        word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-./:@_".contains(&byte));
     match is_plain && !word.is_empty() {
         true => word.to_owned(),
         false => format!("'{}'", word.replace('\'', r"'\''")),
@@ -44,11 +45,14 @@ pub(crate) fn with_options(command: &str, options: &[(&str, &str)]) -> String {
 /// Escapes control characters, invisible characters and bidirectional overrides.
 pub(crate) fn visible(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
-    for it in text.chars() {
-        let misleads = matches!(it, '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}');
-        match misleads || it.is_control() && !it.is_ascii_whitespace() {
-            true => shown.extend(it.escape_unicode()),
-            false => shown.push(it),
+    for character in text.chars() {
+        let misleads = matches!(
+            character,
+            '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}'
+        );
+        match misleads || character.is_control() && !character.is_ascii_whitespace() {
+            true => shown.extend(character.escape_unicode()),
+            false => shown.push(character),
         }
     }
     shown
@@ -62,17 +66,16 @@ pub(crate) fn grouped(number: u64) -> String {
     }
 }
 
-/// Formats a decimal amount with its currency, rounded to four decimal places: `1,234.50 EUR`.
-pub(crate) fn amount(decimal: &str, currency: Option<&str>) -> String {
-    let Ok(money) = decimal.parse::<Money>() else { return decimal.to_owned() };
+/// Formats an amount with its currency, rounded to four decimal places: `1,234.50 EUR`.
+pub(crate) fn amount(money: Money, currency: Option<Currency>) -> String {
     // A `Money` has twelve decimal places.
     let units = money.scaled(1, 100_000_000).0;
     let size = u64::try_from(units.unsigned_abs()).unwrap_or(u64::MAX);
     let fraction = format!("{:04}", size % 10_000);
-    let (sign, fraction) = (if units < 0 { "-" } else { "" }, fraction.trim_end_matches('0'));
-    let text =
-        format!("{sign}{}.{fraction:0<2} {}", grouped(size / 10_000), currency.unwrap_or(""));
-    text.trim_end().to_owned()
+    let fraction = fraction.trim_end_matches('0');
+    let sign = if units < 0 { "-" } else { "" };
+    let currency = currency.map(|currency| format!(" {currency}")).unwrap_or_default();
+    format!("{sign}{}.{fraction:0<2}{currency}", grouped(size / 10_000))
 }
 
 /// Formats a count with its noun: `1 slot`, `2 slots`.
@@ -80,7 +83,7 @@ pub(crate) fn counted(number: usize, noun: &str) -> String {
     format!("{} {noun}{}", grouped(number as u64), if number == 1 { "" } else { "s" })
 }
 
-/// With a capital letter first.
+/// Capitalizes the first letter.
 pub(crate) fn sentence(text: &str) -> String {
     let mut rest = text.chars();
     rest.next().into_iter().flat_map(char::to_uppercase).chain(rest).collect()
@@ -100,8 +103,8 @@ pub(crate) fn given(filter: &str) -> Option<String> {
 mod tests {
     #[test]
     fn an_amount_has_two_to_four_decimal_places() {
-        let shown =
-            ["1234.5", "0.003350000001", "-7", "0"].map(|it| super::amount(it, Some("EUR")));
+        let shown = ["1234.5", "0.003350000001", "-7", "0"]
+            .map(|text| super::amount(text.parse().unwrap(), "EUR".parse().ok()));
         assert_eq!(shown, ["1,234.50 EUR", "0.0034 EUR", "-7.00 EUR", "0.00 EUR"]);
     }
 

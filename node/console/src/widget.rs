@@ -1,35 +1,18 @@
 //! The building blocks of pages. A state is always shown in words, never by colour alone.
 
+pub(crate) use holdline_api::Tone;
 use holdline_api::time::{self, Timestamp};
-use holdline_api::{Blame, Problem};
-use holdline_model::Millis;
-use maud::{Markup, Render, html};
+use holdline_api::{Blame, Millis, Problem};
+use maud::{Markup, html};
 
 use crate::text::sentence;
 
-/// A severity, which renders as its CSS class.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Tone {
-    Plain,
-    Good,
-    Warn,
-    Bad,
-}
-
-impl Tone {
-    /// Returns the tone of an ended call.
-    pub(crate) const fn of_end(blame: Blame, is_answered: bool) -> Self {
-        match (blame.is_failure(), is_answered) {
-            (true, _) => Self::Bad,
-            (false, true) => Self::Good,
-            (false, false) => Self::Plain,
-        }
-    }
-}
-
-impl Render for Tone {
-    fn render_to(&self, buffer: &mut String) {
-        buffer.push_str(["plain", "good", "warn", "bad"][*self as usize]);
+/// Returns the tone of an ended call.
+pub(crate) const fn end_tone(blame: Blame, is_answered: bool) -> Tone {
+    match (blame.is_failure(), is_answered) {
+        (true, _) => Tone::Bad,
+        (false, true) => Tone::Good,
+        (false, false) => Tone::Plain,
     }
 }
 
@@ -53,25 +36,6 @@ pub(crate) fn card(title: &str, command: &str, body: &Markup) -> Markup {
                 }
             }
             (body)
-        }
-    }
-}
-
-/// Renders a table. `columns` is separated by `|`, and a numeric column starts with `>`.
-pub(crate) fn table(columns: &str, if_empty: &str, rows: &Markup) -> Markup {
-    html! {
-        @if rows.0.is_empty() {
-            p.empty { (if_empty) }
-        } @else {
-            div.scroll tabindex="0" { table {
-                thead { tr { @for column in columns.split('|') {
-                    th.num[column.starts_with('>')] scope="col" {
-                        @if column.is_empty() { span.unseen { "Actions" } }
-                        (column.trim_start_matches('>'))
-                    }
-                } } }
-                tbody { (rows) }
-            } }
         }
     }
 }
@@ -106,7 +70,8 @@ pub(crate) fn render<T>(response: &Result<T, Problem>, show: impl FnOnce(&T) -> 
 
 /// Renders a time of day, with the date unless it is today.
 pub(crate) fn timestamp(at: &Timestamp, now: Millis) -> Markup {
-    let (date, clock) = (at.get(..10).unwrap_or_default(), at.get(11..19).unwrap_or_default());
+    let date = at.get(..10).unwrap_or_default();
+    let clock = at.get(11..19).unwrap_or_default();
     html! {
         time datetime=(at) title=(at) { @if !time::format(now).starts_with(date) { (date) " " } (clock) }
     }

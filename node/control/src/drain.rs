@@ -8,8 +8,9 @@ use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use holdline_api::{StayingLegView, StayingReason};
 use holdline_cluster::ownership::SlotTable;
-use holdline_model::{CallId, CallRecord, Command, LegRecord, NodeId, Relocation, SetDraining};
+use holdline_model::{CallRecord, Command, LegRecord, NodeId, Relocation, SetDraining};
 use holdline_raft::RaftHandle;
 use holdline_storage::{StateError, StateReader};
 use holdline_switch::Switch;
@@ -43,7 +44,8 @@ pub async fn drain(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) {
 }
 
 async fn drain_slots(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) {
-    let (node, at) = (runtime.config.node.id, runtime.clock.utc());
+    let node = runtime.config.node.id;
+    let at = runtime.clock.utc();
     let mut progress = switch.progress.clone();
     if progress.borrow().slots == 0 && switch.table().load().addresses_of(node).is_empty() {
         return;
@@ -61,7 +63,8 @@ async fn drain_slots(runtime: &NodeRuntime, raft: &RaftHandle, switch: &Switch) 
 /// Waits until no call uses an address that stayed with this node. `last` receives the last calls that did.
 async fn drain_addresses(runtime: &NodeRuntime, raft: &RaftHandle, last: &mut CallsAtAddress) {
     loop {
-        let (state, me) = (raft.state(), runtime.config.node.id);
+        let state = raft.state();
+        let me = runtime.config.node.id;
         let calls = holdline_raft::offload(&runtime.tasks, move || calls_at_address(&state, me));
         match calls.await {
             Ok(Ok(calls)) if calls.count > 0 => *last = calls,
@@ -80,7 +83,7 @@ pub struct CallsAtAddress {
     /// The number of calls.
     pub count: usize,
     /// Their first legs there, at most 20.
-    pub legs: Vec<StayingLeg>,
+    pub legs: Vec<StayingLegView>,
 }
 
 impl fmt::Display for CallsAtAddress {
@@ -88,23 +91,11 @@ impl fmt::Display for CallsAtAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.count, if self.count == 1 { "call" } else { "calls" })?;
         for (place, leg) in self.legs.iter().take(MAX_SHOWN_LEGS).enumerate() {
-            let StayingLeg { call, party, peer, reason } = leg;
             let separator = if place == 0 { ':' } else { ',' };
-            write!(f, "{separator} {party} at {peer} in call {call} ({reason})")?;
+            write!(f, "{separator} {leg}")?;
         }
         f.write_str(if self.legs.len() > MAX_SHOWN_LEGS { ", and more" } else { "" })
     }
-}
-
-/// A leg that keeps a drain from completing.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StayingLeg {
-    pub call: CallId,
-    /// The user, or else the trunk.
-    pub party: String,
-    pub peer: SocketAddr,
-    /// `ringing`, `moving`, `rejected`, `unreachable` or `media`.
-    pub reason: &'static str,
 }
 
 /// Finds the calls that use an address that `node` holds. Reads all calls, unless it holds none.
@@ -128,17 +119,17 @@ pub(crate) fn calls_at_address(
 }
 
 /// Returns the legs of a call that use one of `addresses` for signaling or, if none does, for media.
-fn staying_legs(call: &CallRecord, addresses: &BTreeSet<SocketAddr>) -> Vec<StayingLeg> {
+fn staying_legs(call: &CallRecord, addresses: &BTreeSet<SocketAddr>) -> Vec<StayingLegView> {
     let legs = || call.legs.iter().filter(|leg| call.end.is_none() && !leg.is_leaving());
     let flow = |leg: &LegRecord| match (&leg.dialog, call.target(leg.id)) {
         (Some(dialog), _) => dialog.flow,
         (None, Some(target)) => target.flow,
         (None, None) => call.admission.flow,
     };
-    let describe = |leg: &LegRecord, reason: &'static str| {
+    let describe = |leg: &LegRecord, reason: StayingReason| {
         let user = call.user_of(leg.id).map(|user| user.as_str().to_owned());
         let party = user.or_else(|| call.trunk_of(leg.id).map(ToString::to_string));
-        StayingLeg {
+        StayingLegView {
             call: call.call,
             party: party.unwrap_or_default(),
             peer: flow(leg).peer,
@@ -154,19 +145,19 @@ fn staying_legs(call: &CallRecord, addresses: &BTreeSet<SocketAddr>) -> Vec<Stay
             || media.former.as_ref().is_some_and(|former| addresses.contains(&former.anchor))
     });
     if staying.is_empty() && is_relayed_there {
-        return legs().map(|leg| describe(leg, "media")).collect();
+        return legs().map(|leg| describe(leg, StayingReason::Media)).collect();
     }
     staying
 }
 
 /// Returns why a leg's signaling has not left.
-fn reason(leg: &LegRecord) -> &'static str {
+fn reason(leg: &LegRecord) -> StayingReason {
     match leg.relocation {
-        _ if leg.dialog.is_none() => "ringing",
-        Relocation::Pending => "moving",
-        Relocation::Rejected => "rejected",
+        _ if leg.dialog.is_none() => StayingReason::Ringing,
+        Relocation::Pending => StayingReason::Moving,
+        Relocation::Rejected => StayingReason::Rejected,
         Relocation::None | Relocation::Moved | Relocation::Announced | Relocation::Unreachable => {
-            "unreachable"
+            StayingReason::Unreachable
         }
     }
 }

@@ -1,46 +1,25 @@
-//! The errors of the admin backend. `problem` converts them to API problems.
+//! The errors of operations on the cluster. `problem` converts them to API problems.
 
 use holdline_config::PlanError;
 use holdline_model::access::AccessRole;
-use holdline_model::{CallId, CdrId, Name, NodeId, Rejection};
-use holdline_raft::{ChangeError, InitError, ProposeError, SubmitError};
-use holdline_storage::{CdrReadError, StateError};
+use holdline_model::{CallId, Name, NodeId};
+use holdline_raft::{ChangeError, InitError};
+use holdline_replica::ReplicaError;
+use holdline_storage::StateError;
 use holdline_switch::rate_cache::RatesError;
-use holdline_switch::stats::StatsError;
 
 /// Why a cluster operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterApiError {
-    /// There is no leader, or this node cannot reach a quorum.
-    #[error("the cluster has no leader with a quorum")]
-    NoQuorum,
-    /// This node cannot confirm that it has applied everything committed.
-    #[error("{0}")]
-    NotCurrent(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The change may or may not take effect.
-    #[error("the outcome is unknown: the change was proposed but not confirmed in time")]
-    Undecided,
-    /// The proposal queue is full.
-    #[error("too many changes are waiting to be committed")]
-    Overloaded,
+    /// The replicated state could not be read or changed.
+    #[error(transparent)]
+    Replica(#[from] ReplicaError),
     /// The call does not exist.
     #[error("call {0} does not exist")]
     UnknownCall(CallId),
-    /// The node does not exist.
-    #[error("node {0} does not exist")]
-    UnknownNode(NodeId),
-    /// The user does not exist.
-    #[error("the user does not exist")]
-    UnknownUser,
-    /// The user exists, and the request did not allow replacing it.
-    #[error("the user already exists")]
-    UserExists,
     /// The user has no such binding.
     #[error("the binding does not exist")]
     NoSuchBinding,
-    /// The state machine rejected the change.
-    #[error("{0}")]
-    Rejected(Rejection),
     /// The trunk is not in the active configuration.
     #[error("trunk \"{0}\" does not exist")]
     UnknownTrunk(Name),
@@ -58,15 +37,6 @@ pub enum ClusterApiError {
     /// The order may or may not take effect.
     #[error("the owner of call {0} has not confirmed the change in time")]
     OrderUndecided(CallId),
-    /// The replicated state could not be read.
-    #[error("cannot read the replicated state: {0}")]
-    Unreadable(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The requested CDRs have been purged, or have not reached this node yet.
-    #[error("{0}")]
-    Records(#[source] CdrReadError),
-    /// The cursor is beyond the newest CDR.
-    #[error("CDR {0} is beyond the end of the log (entry {1})")]
-    BeyondRecords(CdrId, u64),
     /// The configuration change is invalid.
     #[error("{0}")]
     Config(#[from] PlanError),
@@ -85,7 +55,6 @@ pub enum ClusterApiError {
     AwaitingConfirmation {
         /// The active version.
         version: u64,
-        /// Its author.
         author: String,
     },
     /// The active version is the rollback of the one that awaited confirmation.
@@ -127,9 +96,6 @@ pub enum ClusterApiError {
     /// A loss was recorded after an export had reported the lost ranges.
     #[error("the export was aborted because CDRs were recorded as lost meanwhile")]
     LostDuringExport,
-    /// The node is shutting down.
-    #[error("this node is shutting down")]
-    Stopping,
 }
 
 /// Why a key rotation could not start.
@@ -161,57 +127,12 @@ fn config_changed(expected: u64, current: u64, since: &[String]) -> String {
 
 impl From<StateError> for ClusterApiError {
     fn from(error: StateError) -> Self {
-        Self::Unreadable(Box::new(error))
-    }
-}
-
-impl From<CdrReadError> for ClusterApiError {
-    fn from(error: CdrReadError) -> Self {
-        match error {
-            CdrReadError::State(error) => error.into(),
-            CdrReadError::Missing(_) | CdrReadError::Purged { .. } => Self::Records(error),
-        }
+        Self::Replica(error.into())
     }
 }
 
 impl From<RatesError> for ClusterApiError {
-    /// A corrupt rate table counts as not stored.
     fn from(error: RatesError) -> Self {
-        match error {
-            RatesError::Missing(id) | RatesError::Corrupt(id, _) => {
-                Self::Rejected(Rejection::UnknownRates(id))
-            }
-            RatesError::State(error) => error.into(),
-        }
-    }
-}
-
-impl From<Rejection> for ClusterApiError {
-    fn from(rejection: Rejection) -> Self {
-        match rejection {
-            Rejection::UnknownNode { node } => Self::UnknownNode(node),
-            Rejection::UnknownUser => Self::UnknownUser,
-            Rejection::UserExists => Self::UserExists,
-            other => Self::Rejected(other),
-        }
-    }
-}
-
-impl From<ProposeError> for ClusterApiError {
-    fn from(error: ProposeError) -> Self {
-        match error {
-            ProposeError::Submit(SubmitError::Stopped) => Self::Stopping,
-            ProposeError::Submit(_) => Self::Overloaded,
-            ProposeError::Undecided(_) => Self::Undecided,
-        }
-    }
-}
-
-impl From<StatsError> for ClusterApiError {
-    fn from(error: StatsError) -> Self {
-        match error {
-            StatsError::Stopping => Self::Stopping,
-            StatsError::Unreadable(cause) => Self::Unreadable(Box::new(cause)),
-        }
+        Self::Replica(error.into())
     }
 }

@@ -12,34 +12,41 @@ use std::time::Duration;
 
 use holdline_config::{NewConfig, PlanError, read_cluster_file};
 use holdline_model::access::ApiToken;
+use holdline_replica::Replica;
 use holdline_switch::runtime::NodeRuntime;
 use tracing::warn;
 
-use crate::admin_backend::api::NodeApi;
+use crate::configuration::Configuration;
 use crate::error::ClusterApiError;
 use crate::plan::ConfigChange;
 
 /// Runs until the cluster has a configuration. An unreadable or invalid file stops the node.
-pub(crate) async fn run(runtime: NodeRuntime, api: Arc<NodeApi>) {
+pub(crate) async fn run(runtime: NodeRuntime, replica: Replica, configuration: Arc<Configuration>) {
     let Some(path) = &runtime.config.cluster.initial_config else { return };
-    if let Err(error) = seed(&api, path).await {
+    if let Err(error) = seed(&replica, &configuration, path).await {
         runtime.fail(format!("cluster.initial_config was rejected:\n{error}"));
     }
 }
 
-async fn seed(api: &NodeApi, path: &Path) -> Result<(), PlanError> {
-    while api.state.config().is_none() {
-        if api.state.cluster().is_none() || !api.raft.knows_time() || api.linearize().await.is_err()
+async fn seed(
+    replica: &Replica,
+    configuration: &Configuration,
+    path: &Path,
+) -> Result<(), PlanError> {
+    while replica.state.config().is_none() {
+        if replica.state.cluster().is_none()
+            || !replica.raft.knows_time()
+            || replica.linearize().await.is_err()
         {
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
-        if api.state.config().is_some() {
+        if replica.state.config().is_some() {
             break;
         }
-        match propose(api, path).await {
+        match propose(replica, configuration, path).await {
             Err(ClusterApiError::Config(invalid)) => return Err(invalid),
-            Err(cause) if api.state.config().is_none() => {
+            Err(cause) if replica.state.config().is_none() => {
                 warn!(
                     event = "config.set_failed", %cause,
                     "could not commit cluster.initial_config; retrying"
@@ -53,17 +60,21 @@ async fn seed(api: &NodeApi, path: &Path) -> Result<(), PlanError> {
     Ok(())
 }
 
-async fn propose(api: &NodeApi, path: &Path) -> Result<(), ClusterApiError> {
+async fn propose(
+    replica: &Replica,
+    configuration: &Configuration,
+    path: &Path,
+) -> Result<(), ClusterApiError> {
     let file = path.to_owned();
     let (text, warnings) =
-        api.read(move |_| read_cluster_file(&file).map_err(PlanError::from)).await?;
+        replica.run(move |_| read_cluster_file(&file)).await?.map_err(PlanError::from)?;
     let change = ConfigChange {
         expected: Some(0),
         author: ApiToken::CLUSTER.to_owned(),
         comment: "initial configuration".to_owned(),
         ..ConfigChange::new(NewConfig::Text(text))
     };
-    api.change_config(change).await?;
+    configuration.change(change).await?;
     for warning in warnings {
         warn!(event = "config.warning", "{warning}");
     }

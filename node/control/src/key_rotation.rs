@@ -15,6 +15,7 @@ use holdline_cluster::forward::Forwarder;
 use holdline_config::ClusterKey;
 use holdline_model::{CertifiedNode, NodeId};
 use holdline_raft::{RaftHandle, offload};
+use holdline_replica::ReplicaError;
 use holdline_switch::clock::Clock;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_trust::{ClusterKeyring, ClusterKeys, KeyringStatus};
@@ -73,7 +74,7 @@ impl KeyRotation {
     /// Generates a new key, which starts a rotation.
     pub async fn begin(&self) -> Result<(), ClusterApiError> {
         if !self.raft.lease().is_valid(self.clock.monotonic()) {
-            return Err(ClusterApiError::NoQuorum);
+            return Err(ReplicaError::NoQuorum.into());
         }
         if self.keyring.ring().is_rotating() {
             return Err(KeyError::Changing.into());
@@ -163,9 +164,9 @@ impl KeyRotation {
         });
         let status = join_all(queries).await;
         let is_done = |status: &Option<KeyringStatus>| {
-            status
-                .as_ref()
-                .is_some_and(|it| it.accepted.len() == 1 && it.accepted.contains(&newest))
+            status.as_ref().is_some_and(|status| {
+                status.accepted.len() == 1 && status.accepted.contains(&newest)
+            })
         };
         let pending_nodes =
             status.iter().filter(|(_, status)| !is_done(status)).map(|(node, _)| *node).collect();

@@ -1,39 +1,65 @@
-//! The control plane of a node: everything that runs beside the message path.
+//! The control plane of a node: the leader's tasks, health, and the activation of the configuration.
 //!
-//! | module | purpose |
+//! [`start()`] creates the components and returns them in a [`Control`]. Each has one job, and holds
+//! only the handles that it uses. What only the admin API needs is in `node/admin`, and delivery to
+//! the outside is in `node/delivery`.
+//!
+//! | component | purpose |
+//! |---|---|
+//! | [`AccessStore`] | API tokens and idempotency keys |
+//! | [`AuditTrail`] | spools and commits audit events |
+//! | [`Calls`] | places calls and gives them orders, through their owners |
+//! | [`ClusterMonitor`], [`NodeMonitor`], [`Listeners`] | read the status of the cluster and of this node |
+//! | [`Configuration`] | plans, validates and commits configuration changes |
+//! | [`Decks`] | imports and stages rate decks |
+//! | [`Diagnostics`] | host checks, support reports and test calls |
+//! | [`HealthMonitor`] | collects the nodes' reports, and serves the health verdict |
+//! | [`JoinTokens`] | issues join tokens, and exchanges them for the cluster key |
+//! | [`KeyRotation`] | rotates the cluster key |
+//! | [`Membership`] | founds the cluster, and changes and drains its members |
+//! | [`Peers`] | sends queries to several nodes |
+//! | [`Trunks`] | reports, enables and disables trunks |
+//!
+//! | other module | purpose |
 //! |---|---|
 //! | [`active_config`] | loads and activates each version of the cluster configuration |
-//! | `admin_backend` | [`NodeApi`], the backend of the admin API |
-//! | [`alarms`] | raises alarms and sends notifications |
-//! | `audit_trail` | spools and commits audit events |
+//! | [`alarms`] | raises and clears alarms |
 //! | `drain` | moves the slots away before a shutdown |
-//! | `error`, `problem` | the backend's errors, and the API problems that they become |
+//! | `error`, `problem` | the components' errors, and the API problems that they become |
 //! | `followers` | keeps the peer list, the load report and the revocation list current |
 //! | [`health`] | evaluates status: readiness, alarm conditions and the health verdict |
 //! | `initial_config` | commits the first cluster configuration |
-//! | `key_rotation` | rotates the cluster key |
-//! | `outbox`, `sinks`, `webhooks` | deliver alarms, CDRs and events to the outside |
+//! | `leader` | the leader's tasks |
 //! | `plan` | checks a configuration change: rights, names and destructive effects |
 //! | `queries`, `query_handlers` | the queries between nodes |
-//! | `leader` | the leader's tasks |
 //! | [`raft_timing`], `round_trips` | measure round-trip times and tune Raft's timeouts to them |
 //! | [`reencrypt`], [`scrub`] | background passes over the store |
-//! | `status` | the status of a node and of the cluster |
+//! | [`staging`] | commits large changes in throttled chunks |
+//! | `status` | the types that describe a node and the cluster |
+//! | `suspended_calls` | hangs up the calls of suspended customers |
 //! | `takeover_events` | reports the calls that this node has taken over |
-//! | `start` | starts all of the above |
 
+mod access;
 pub mod active_config;
-mod admin_backend;
 pub mod alarms;
 mod audit_trail;
+mod calls;
+mod components;
+mod configuration;
+mod decks;
+mod diagnostics;
 mod drain;
 mod error;
 mod followers;
 pub mod health;
+mod health_monitor;
 mod initial_config;
+mod join_tokens;
 mod key_rotation;
 mod leader;
-mod outbox;
+mod membership;
+mod monitor;
+mod peers;
 mod plan;
 mod problem;
 mod queries;
@@ -42,29 +68,33 @@ pub mod raft_timing;
 pub mod reencrypt;
 mod round_trips;
 pub mod scrub;
-mod sinks;
+pub mod staging;
 mod start;
 mod status;
 mod suspended_calls;
 mod takeover_events;
-mod webhooks;
+mod trunks;
 
-pub use admin_backend::{
-    ActiveDeck, ApplicationApi, BalanceApi, CallFilter, CallQuery, CdrSearchApi, CursorApi,
-    DeckApi, DeckUpload, ImportedRates, KeyGrant, KeyRequest, NodeApi, NodeHandles, NumberApi,
-    Page, PersonalData, PrivacyApi, PrivacyCursor, ProtectionApi, SummaryApi, TenantApi,
-    WebhookApi, is_join_token,
-};
-pub use admin_backend::{EventBatch, EventReader, StreamStart};
-pub use drain::{CallsAtAddress, StayingLeg, drain};
+pub use access::AccessStore;
+pub use audit_trail::AuditTrail;
+pub use calls::Calls;
+pub use components::Control;
+pub use configuration::Configuration;
+pub use decks::{ActiveDeck, ActiveDecks, DeckUpload, Decks, ImportedRates};
+pub use diagnostics::Diagnostics;
+pub use drain::{CallsAtAddress, drain};
 pub use error::ClusterApiError;
-pub use holdline_routing::numbers::{
-    HEADER as NUMBER_FILE_HEADER, MAX_FILE_BYTES as MAX_NUMBER_FILE_BYTES, NumberChange,
-};
-// These appear in the methods of `NodeApi`, whose callers need no other part of their crates.
-pub use holdline_raft::{ChangedMembership, MemberChange, Tolerance};
-pub use holdline_storage::{CdrQuery, ScanOrder};
+pub use health_monitor::HealthMonitor;
+pub use join_tokens::{JoinTokens, KeyGrant, KeyRequest, is_join_token};
+pub use key_rotation::KeyRotation;
+pub use leader::cdrs::purge_cdrs;
+pub use membership::Membership;
+pub use monitor::{ClusterMonitor, Listeners, NodeMonitor};
+pub use peers::Peers;
 pub use plan::{ConfigChange, ConfigOutcome};
-pub use queries::{Checkup, TestCallOrder};
+pub use queries::{Checkup, DiagnosticsError, TestCallOrder};
 pub use start::{ControlParts, start};
-pub use status::{ClusterStatus, LocalStatus, MemberStatus, NodeCertificate, TrunkStatus};
+pub use status::{
+    ClusterStatus, ListenerStatus, LocalStatus, MemberStatus, NodeCertificate, TrunkStatus,
+};
+pub use trunks::Trunks;

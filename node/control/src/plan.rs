@@ -47,7 +47,8 @@ impl PlanContext {
 
     /// Counts the users and tokens. Called only if a domain or tenant is removed or unknown.
     fn dependents(&self) -> Result<Dependents, ClusterApiError> {
-        let (mut dependents, mut after) = (Dependents::default(), None);
+        let mut dependents = Dependents::default();
+        let mut after = None;
         for (_, token) in self.state.scan_keyed::<ApiToken>(&[], ApiToken::MAX_COUNT)? {
             dependents.add_token(&token);
         }
@@ -167,7 +168,8 @@ impl ConfigChange {
         context: &PlanContext,
         now: Millis,
     ) -> Result<Option<SetConfig>, ClusterApiError> {
-        let overdue = history.unconfirmed().filter(|it| it.confirm_by.is_some_and(|by| now >= by));
+        let overdue =
+            history.unconfirmed().filter(|config| config.confirm_by.is_some_and(|by| now >= by));
         let Some(version) = overdue.map(|config| config.version) else { return Ok(None) };
         let change = Self {
             author: ApiToken::CLUSTER.to_owned(),
@@ -214,15 +216,19 @@ impl ConfigChange {
         if !effects.is_empty() && !self.dry_run && !self.yes {
             return Err(ClusterApiError::ConfirmationRequired { effects, version: Some(current) });
         }
-        let (mut version, mut confirm_by) = (current, unconfirmed.and_then(|it| it.confirm_by));
+        let mut version = current;
+        let mut confirm_by = unconfirmed.and_then(|config| config.confirm_by);
         if is_new && !self.dry_run {
             let new = &mut plan.command.config;
-            (version, confirm_by) = (new.version, self.confirm_within.map(|within| at + within));
-            (new.author, new.comment, new.confirm_by) = (self.author, self.comment, confirm_by);
+            version = new.version;
+            confirm_by = self.confirm_within.map(|within| at + within);
+            new.author = self.author;
+            new.comment = self.comment;
+            new.confirm_by = confirm_by;
         }
         plan.command.if_unconfirmed = is_revert;
-        let (changes, warnings) =
-            (std::mem::take(&mut plan.changes), std::mem::take(&mut plan.warnings));
+        let changes = std::mem::take(&mut plan.changes);
+        let warnings = std::mem::take(&mut plan.warnings);
         let outcome = ConfigOutcome {
             version,
             changes,
@@ -266,9 +272,12 @@ impl ConfigChange {
             return Ok(effects);
         }
         effects.extend(lockouts);
-        let restored = history.versions.iter().find(|it| self.to == NewConfig::Version(it.version));
+        let restored =
+            history.versions.iter().find(|config| self.to == NewConfig::Version(config.version));
         // Version 1 has no predecessor to return to, so it never awaits confirmation.
-        if let Some(config) = restored.filter(|it| it.confirm_by.is_some() && it.version > 1) {
+        if let Some(config) =
+            restored.filter(|config| config.confirm_by.is_some() && config.version > 1)
+        {
             let version = config.version;
             effects.push(format!("makes version {version} permanent, which was never confirmed"));
         }
@@ -288,8 +297,9 @@ pub(crate) fn check_confirmation(
 ) -> Result<(), ClusterApiError> {
     check_version(history, version)?;
     // A version keeps its deadline unless it is confirmed, and only a revert can follow it then.
-    let reverted = history.versions.iter().find(|it| it.version + 1 == version && it.version > 1);
-    match (history.unconfirmed(), reverted.filter(|it| it.confirm_by.is_some())) {
+    let reverted =
+        history.versions.iter().find(|config| config.version + 1 == version && config.version > 1);
+    match (history.unconfirmed(), reverted.filter(|config| config.confirm_by.is_some())) {
         (Some(_), _) if role != AccessRole::Admin => {
             check_rights(role, &history.changed_sections(version - 1, version)?)
         }
@@ -319,7 +329,8 @@ fn check_rights(role: AccessRole, sections: &BTreeSet<String>) -> Result<(), Clu
 fn similar_tenants(plan: &ConfigPlan) -> Vec<String> {
     let Some(active) = &plan.active else { return Vec::new() };
     let known = active.defined_names().tenants;
-    let added = plan.shared.tenants.iter().map(|it| &it.name).filter(|it| !known.contains(*it));
+    let added =
+        plan.shared.tenants.iter().map(|tenant| &tenant.name).filter(|name| !known.contains(*name));
     let describe = |name: &Name| {
         let similar = active.misspelled_tenant(name)?;
         Some(format!("this creates tenant \"{name}\"; did you mean \"{similar}\"?"))
@@ -330,11 +341,15 @@ fn similar_tenants(plan: &ConfigPlan) -> Vec<String> {
 /// Describes the trunks that move from a tenant with a sell deck to one without.
 fn unrated_trunks(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
     let is_rated = |config: &SharedConfig, tenant: &Name| {
-        config.tenants.iter().any(|it| it.name == *tenant && it.rating.sell_deck.is_some())
+        config
+            .tenants
+            .iter()
+            .any(|candidate| candidate.name == *tenant && candidate.rating.sell_deck.is_some())
     };
     let moved = new.trunks.iter().filter_map(|trunk| {
-        let (name, to) = (&trunk.name, &trunk.tenant);
-        let from = &old.trunks.iter().find(|it| it.name == *name)?.tenant;
+        let name = &trunk.name;
+        let to = &trunk.tenant;
+        let from = &old.trunks.iter().find(|previous| previous.name == *name)?.tenant;
         (from != to && is_rated(old, from) && !is_rated(new, to)).then(|| {
             format!(
                 "moves trunk \"{name}\" from tenant \"{from}\" to \"{to}\", which has no sell \
@@ -365,15 +380,17 @@ fn check_names(
     plan: &mut ConfigPlan,
     context: &PlanContext,
 ) -> Result<Vec<String>, ClusterApiError> {
-    let (new, old) = (&plan.shared, plan.active.as_ref());
-    let (mut defined, mut was_defined) = (new.defined_names(), old.unwrap_or(new).defined_names());
+    let new = &plan.shared;
+    let old = plan.active.as_ref();
+    let mut defined = new.defined_names();
+    let mut was_defined = old.unwrap_or(new).defined_names();
     let tenants: Vec<Name> = was_defined.tenants.difference(&defined.tenants).cloned().collect();
     let kept: BTreeSet<&str> = new.domains.iter().map(|domain| domain.name.as_str()).collect();
     let domains = old.iter().flat_map(|old| &old.domains).map(|domain| domain.name.as_str());
     let domains: Vec<&str> = domains.filter(|name| !kept.contains(name)).collect();
     let needs_dependents = !tenants.is_empty()
         || !domains.is_empty()
-        || new.unknown_names(&defined).iter().any(|it| it.kind == NameKind::Tenant);
+        || new.unknown_names(&defined).iter().any(|unknown| unknown.kind == NameKind::Tenant);
     let dependents = if needs_dependents { context.dependents()? } else { Dependents::default() };
     for names in [&mut defined, &mut was_defined] {
         names.tenants.extend(dependents.by_tenant.keys().cloned());
@@ -382,10 +399,10 @@ fn check_names(
     // A name that was unknown already, such as the PoP of a removed node, blocks no other change.
     let tolerated = old.map(|old| old.unknown_names(&was_defined)).unwrap_or_default();
     let unknown = new.unknown_names(&defined);
-    let (warned, rejected): (Vec<_>, Vec<_>) = unknown.iter().partition(|it| {
+    let (warned, rejected): (Vec<_>, Vec<_>) = unknown.iter().partition(|unknown| {
         // Version 1 may be committed before all nodes have announced their PoPs.
-        let is_early = it.kind == NameKind::Pop && old.is_none();
-        is_early || it.kind == NameKind::Transit || tolerated.contains(*it)
+        let is_early = unknown.kind == NameKind::Pop && old.is_none();
+        is_early || unknown.kind == NameKind::Transit || tolerated.contains(*unknown)
     });
     if !rejected.is_empty() {
         return Err(PlanError::from(ConfigError::UnknownNames(defined.describe(rejected))).into());
@@ -416,20 +433,20 @@ fn check_names(
 /// numbers refer to its name.
 fn orphaned_numbers(old: &SharedConfig, new: &SharedConfig, numbers: &NumberTable) -> Vec<String> {
     let targets = |config: &SharedConfig| -> BTreeSet<_> {
-        let trunks = config.trunks.iter().map(|it| ("trunk", it.name.clone(), it.tenant.clone()));
+        let trunks =
+            config.trunks.iter().map(|trunk| ("trunk", trunk.name.clone(), trunk.tenant.clone()));
         let applications = config.applications.iter();
-        let applications =
-            applications.map(|(name, it)| ("application", name.clone(), it.tenant.clone()));
+        let applications = applications
+            .map(|(name, application)| ("application", name.clone(), application.tenant.clone()));
         trunks.chain(applications).collect()
     };
-    let (targets, tenants) = (
-        &targets(old) - &targets(new),
-        &old.defined_names().tenants - &new.defined_names().tenants,
-    );
+    let targets = &targets(old) - &targets(new);
+    let tenants = &old.defined_names().tenants - &new.defined_names().tenants;
     if targets.is_empty() && tenants.is_empty() {
         return Vec::new();
     }
-    let (mut by_target, mut by_tenant) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
+    let mut by_target = BTreeMap::<_, u64>::new();
+    let mut by_tenant = BTreeMap::<_, u64>::new();
     for NumberEntry { range, tenant, target } in numbers.entries() {
         *by_tenant.entry(tenant).or_default() += range.count();
         let key = match target {
@@ -475,11 +492,16 @@ fn restricted_trunks(
     new: &SharedConfig,
     context: &PlanContext,
 ) -> Result<Vec<String>, ClusterApiError> {
-    let (mut effects, now) = (Vec::new(), context.utc);
+    let mut effects = Vec::new();
+    let now = context.utc;
     for deck in &new.decks {
         let (name, Some(rates)) = (&deck.name, deck.rates) else { continue };
         for trunk in &deck.trunks {
-            match old.decks.iter().find(|it| it.rates.is_some() && it.trunks.contains(trunk)) {
+            match old
+                .decks
+                .iter()
+                .find(|previous| previous.rates.is_some() && previous.trunks.contains(trunk))
+            {
                 Some(was) if was.name == *name => {}
                 Some(was) => {
                     let lost = lost_prefixes(was.rates, deck.rates, context)?;
@@ -508,9 +530,11 @@ fn repriced_tenants(
     context: &PlanContext,
 ) -> Result<Vec<String>, ClusterApiError> {
     let mut effects = Vec::new();
-    let ratings: BTreeMap<_, _> = new.tenants.iter().map(|it| (&it.name, &it.rating)).collect();
+    let ratings: BTreeMap<_, _> =
+        new.tenants.iter().map(|tenant| (&tenant.name, &tenant.rating)).collect();
     for tenant in &old.tenants {
-        let (name, rating) = (&tenant.name, ratings.get(&tenant.name).copied());
+        let name = &tenant.name;
+        let rating = ratings.get(&tenant.name).copied();
         let (Some(was), Some(rating)) = (old.sell_deck(&tenant.rating), rating) else { continue };
         let Some(is) = new.sell_deck(rating) else {
             effects.push(format!("removes the sell deck of tenant \"{name}\": its calls are free"));
@@ -535,11 +559,16 @@ fn repriced_tenants(
 fn lifted_limits(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
     const LIMITS: [&str; 4] = ["CPS", "concurrent call", "credit", "daily spend"];
     let [old, new] = [old, new].map(|config| {
-        let tenants = config.tenants.iter().map(|it| (("tenant", &it.name), it.capacity, it.spend));
+        let tenants = config
+            .tenants
+            .iter()
+            .map(|tenant| (("tenant", &tenant.name), tenant.capacity, tenant.spend));
         let trunks = config.trunks.iter();
-        let trunks = trunks.map(|it| (("trunk", &it.name), it.capacity, SpendLimits::default()));
+        let trunks =
+            trunks.map(|trunk| (("trunk", &trunk.name), trunk.capacity, SpendLimits::default()));
         let are_set = tenants.chain(trunks).map(|(owner, calls, spend)| {
-            let (cps, channels) = (calls.cps.is_some(), calls.channels.is_some());
+            let cps = calls.cps.is_some();
+            let channels = calls.channels.is_some();
             (owner, [cps, channels, spend.credit.is_some(), spend.daily.is_some()])
         });
         are_set.collect::<BTreeMap<_, _>>()
@@ -561,16 +590,17 @@ fn lifted_limits(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
 fn narrowed_sinks(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
     /// An empty list allows everything.
     fn narrows<T: PartialEq>(old: &[T], new: &[T]) -> bool {
-        !new.is_empty() && (old.is_empty() || old.iter().any(|it| !new.contains(it)))
+        !new.is_empty() && (old.is_empty() || old.iter().any(|element| !new.contains(element)))
     }
     let narrowed = new.sinks.iter().filter_map(|sink| {
-        let (name, is) = (&sink.name, &sink.filter);
-        let was = &old.sinks.iter().find(|it| it.name == *name)?.filter;
+        let name = &sink.name;
+        let is = &sink.filter;
+        let was = &old.sinks.iter().find(|previous| previous.name == *name)?.filter;
         let is_narrower = narrows(&was.tenants, &is.tenants)
             || narrows(&was.trunks, &is.trunks)
             || narrows(&was.callers, &is.callers)
             || narrows(&was.callees, &is.callees)
-            || is.exclude_tenants.iter().any(|it| !was.exclude_tenants.contains(it))
+            || is.exclude_tenants.iter().any(|tenant| !was.exclude_tenants.contains(tenant))
             || (is.answered_only && !was.answered_only);
         is_narrower.then(|| {
             format!(
@@ -584,8 +614,8 @@ fn narrowed_sinks(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
 
 fn shorter_trace_retention(old: &SharedConfig, new: &SharedConfig) -> Option<String> {
     (new.trace.keep < old.trace.keep).then(|| {
-        let [old, new] =
-            [old, new].map(|it| holdline_config::format_retention(Millis::from(it.trace.keep).0));
+        let [old, new] = [old, new]
+            .map(|config| holdline_config::format_retention(Millis::from(config.trace.keep).0));
         format!(
             "shortens the trace retention from {old} to {new}, and deletes older traces at once"
         )
@@ -593,10 +623,14 @@ fn shorter_trace_retention(old: &SharedConfig, new: &SharedConfig) -> Option<Str
 }
 
 fn is_routed(config: &SharedConfig, trunk: &Name) -> bool {
-    let groups = config.groups.iter().filter(|it| it.members.iter().any(|it| it.trunk == *trunk));
+    let groups = config
+        .groups
+        .iter()
+        .filter(|group| group.members.iter().any(|member| member.trunk == *trunk));
     let groups: BTreeSet<&Name> = groups.map(|group| &group.name).collect();
     config.routes.iter().any(|route| {
-        route.trunks.contains(trunk) || route.group.as_ref().is_some_and(|it| groups.contains(it))
+        route.trunks.contains(trunk)
+            || route.group.as_ref().is_some_and(|group| groups.contains(group))
     })
 }
 

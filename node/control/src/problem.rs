@@ -4,15 +4,14 @@ use holdline_api::Problem;
 use holdline_api::kind::{
     AlreadyExists, AwaitingConfirmation, BadRequest, ChangeRejected, ConfigChanged,
     ConfirmationRequired, Forbidden, InUse, InitRejected, InvalidConfig, InvalidNumbers,
-    KeyRotationFailed, MembershipChangeRejected, NotFound, OutcomeUnknown, RecordsGone,
-    StateUnreadable, TooManyBans, TrustedPeer, Unavailable,
+    KeyRotationFailed, MembershipChangeRejected, NotFound, OutcomeUnknown, TooManyBans,
+    TrustedPeer, Unavailable,
 };
 use holdline_config::{EditError, PlanError};
 use holdline_guard::BanError;
-use holdline_model::Rejection;
 use holdline_raft::{ChangeError, InitError};
+use holdline_replica::ReplicaError;
 use holdline_routing::numbers::{NumberCause, NumberError};
-use holdline_storage::CdrReadError;
 
 use crate::error::{ClusterApiError, KeyError};
 use crate::queries::DiagnosticsError;
@@ -32,44 +31,17 @@ fn of_ban(error: &BanError, detail: String) -> Problem {
 }
 
 impl From<ClusterApiError> for Problem {
-    #[expect(clippy::too_many_lines, reason = "one arm per error")]
     fn from(error: ClusterApiError) -> Self {
         let detail = error.to_string();
         match error {
-            ClusterApiError::NoQuorum => Unavailable::problem(
-                detail,
-                "check GET /v1/cluster/health for members that are down, and restore quorum",
-            ),
-            ClusterApiError::NotCurrent(_) => Unavailable::problem(
-                detail,
-                "wait for a quorum, or use consistency=stale to read this node's local state",
-            ),
-            ClusterApiError::Undecided => OutcomeUnknown::problem(
-                detail,
-                "check whether the change took effect (GET /v1/members shows membership \
-                 changes), then retry; retrying is safe",
-            ),
-            ClusterApiError::Overloaded => Unavailable::problem(
-                detail,
-                "retry in a second; see holdline_commit_duration_seconds",
-            ),
+            ClusterApiError::Replica(error) => error.into(),
             ClusterApiError::UnknownCall(_) => NotFound::problem(
                 detail,
                 "GET /v1/calls lists active calls, and GET /v1/cdrs lists ended ones",
             ),
-            ClusterApiError::UnknownNode(_) => {
-                NotFound::problem(detail, "GET /v1/nodes lists the nodes")
-            }
-            ClusterApiError::UnknownUser => {
-                NotFound::problem(detail, "GET /v1/users lists the users")
-            }
             ClusterApiError::NoSuchBinding => {
                 NotFound::problem(detail, "GET /v1/registrations/{id} lists the user's bindings")
             }
-            ClusterApiError::UserExists => AlreadyExists::problem(
-                detail,
-                "to replace it, use --replace (CLI) or set \"replace\": true (API)",
-            ),
             ClusterApiError::UnknownTrunk(_) => {
                 NotFound::problem(detail, "GET /v1/trunks lists the trunks")
             }
@@ -86,32 +58,12 @@ impl From<ClusterApiError> for Problem {
                 detail,
                 "check with GET /v1/calls/{id} whether the change took effect, then retry",
             ),
-            ClusterApiError::Unreadable(_) => StateUnreadable::problem(
-                detail,
-                "check this node's log and disk; use another node meanwhile",
-            ),
-            ClusterApiError::Records(error) => of_records(&error, detail),
-            ClusterApiError::BeyondRecords(..) => RecordsGone::problem(
-                detail,
-                "check that the id is from this cluster; if you used consistency=stale, retry without it",
-            ),
             ClusterApiError::Config(_)
             | ClusterApiError::ConfirmationRequired { .. }
             | ClusterApiError::AwaitingConfirmation { .. }
             | ClusterApiError::RolledBack(_)
             | ClusterApiError::SectionForbidden { .. }
-            | ClusterApiError::ConfigChanged { .. }
-            | ClusterApiError::Rejected(Rejection::ConfigVersion { .. }) => {
-                of_config(&error, detail)
-            }
-            ClusterApiError::Rejected(Rejection::UnknownRates(_)) => InvalidConfig::problem(
-                detail,
-                "remove `rates` from that deck, and apply its file again",
-            ),
-            ClusterApiError::Rejected(_) => ChangeRejected::problem(
-                detail,
-                "correct the request, or remove resources that are no longer needed",
-            ),
+            | ClusterApiError::ConfigChanged { .. } => of_config(&error, detail),
             ClusterApiError::Numbers(NumberError { cause: NumberCause::NotFound(_), .. }) => {
                 NotFound::problem(detail, "list the numbers to see which exist")
             }
@@ -124,7 +76,6 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::Members(error) => of_members(&error),
             ClusterApiError::Init(error) => of_init(&error),
             ClusterApiError::LostDuringExport => Unavailable::problem(detail, "repeat the request"),
-            ClusterApiError::Stopping => Unavailable::problem(detail, "try another node"),
         }
     }
 }
@@ -142,7 +93,7 @@ fn of_config(error: &ClusterApiError, detail: String) -> Problem {
             AlreadyExists::problem(detail, "change it with set (PATCH), or choose another name")
         }
         ClusterApiError::ConfirmationRequired { version, .. } => {
-            let bound = version.map(|it| format!("&version={it}")).unwrap_or_default();
+            let bound = version.map(|version| format!("&version={version}")).unwrap_or_default();
             let next_step = format!(
                 "nothing was changed; if this is intended, repeat the request with yes=true{bound}"
             );
@@ -178,19 +129,6 @@ fn of_config(error: &ClusterApiError, detail: String) -> Problem {
     }
 }
 
-fn of_records(error: &CdrReadError, detail: String) -> Problem {
-    match error {
-        CdrReadError::Purged { last, .. } => RecordsGone::problem(
-            detail,
-            format!("they have been purged; to skip them, continue after {last}"),
-        ),
-        CdrReadError::Missing(_) | CdrReadError::State(_) => Unavailable::problem(
-            detail,
-            "try another node, or wait; GET /v1/cluster/health shows which members have them",
-        ),
-    }
-}
-
 fn of_key(error: &KeyError, detail: String) -> Problem {
     let next_step = match error {
         KeyError::Changing => {
@@ -213,7 +151,7 @@ fn of_members(error: &ChangeError) -> Problem {
         ChangeError::UnknownNode { .. } => {
             return NotFound::problem(detail, "GET /v1/members lists the members");
         }
-        ChangeError::Undecided => return ClusterApiError::Undecided.into(),
+        ChangeError::Undecided => return ReplicaError::Undecided.into(),
         ChangeError::Busy => "wait for it to finish, then retry",
         ChangeError::IsVoter { .. } | ChangeError::NoVoter { .. } => {
             "GET /v1/members shows the voters"

@@ -5,6 +5,7 @@ use std::io;
 
 use holdline_api::{FindingView, NodeReportView, TestCallBody, TestCallView};
 use holdline_cluster::forward::Query;
+use holdline_delivery::DeliveryState;
 use holdline_model::privacy::PersonalNumber;
 use holdline_model::program::CallError;
 use holdline_model::{CallId, Name, NodeId};
@@ -46,7 +47,7 @@ queries! {
     /// Erases the node's traces of a number. Returns how many, or `None` if it is still working.
     EraseTraces(PersonalNumber) -> Option<usize>;
     /// Returns the state of each sink, if the node is the leader.
-    GetSinkStates() -> BTreeMap<Name, crate::outbox::DeliveryState>;
+    GetSinkStates() -> BTreeMap<Name, DeliveryState>;
     /// Checks the node's host for `holdline doctor`.
     RunCheckup() -> Checkup;
     /// Returns the node's part of a support report.

@@ -1,43 +1,68 @@
-//! Serves the queries of other nodes, and those that this node sends to itself.
+//! Passes each query, from another node or from this one, to the component that serves it.
 
 use std::sync::Arc;
 
-use crate::admin_backend::api::NodeApi;
-use crate::admin_backend::diagnostics::report;
-use crate::admin_backend::health;
-use crate::outbox::FeedKind;
+use holdline_cluster::forward::Forwarder;
+use holdline_delivery::{FeedKind, Outbox};
+use holdline_switch::runtime::NodeRuntime;
+
+use crate::components::Control;
 use crate::queries::{
     AwaitConfig, AwaitTrunk, EraseTraces, GetAlarmReport, GetHealth, GetSinkStates,
     GetSupportReport, ReadTraces, RunCheckup, ServeCall, SyncKeys, TestCall, ValidateConfig,
 };
 
-/// Registers the handler of each query. They serve for as long as `api` exists.
-pub(crate) fn serve(api: &Arc<NodeApi>) {
-    let node = &api.forwarder;
-    node.serve(api, |api, _, ServeCall(request)| async move { Ok(api.serve_call(request).await) });
-    node.serve(api, |api, _, AwaitConfig(version)| async move { api.await_config(version).await });
-    node.serve(api, |api, _, AwaitTrunk(trunk, enabled)| async move {
-        api.await_trunk(&trunk, enabled).await
+/// Registers the handler of each query. They serve until the node halts.
+pub(crate) fn serve(
+    runtime: &NodeRuntime,
+    forwarder: &Forwarder,
+    control: &Arc<Control>,
+    outbox: Outbox,
+) {
+    let Control { calls, configuration, trunks, health, diagnostics, switch, .. } = &**control;
+    let outbox = Arc::new(outbox);
+    forwarder
+        .serve(calls, |calls, _, ServeCall(request)| async move { Ok(calls.serve(request).await) });
+    forwarder.serve(configuration, |configuration, _, AwaitConfig(version)| async move {
+        configuration.await_version(version).await
     });
-    node.serve(api, |api, _, ValidateConfig(text)| async move { api.validate_here(text).await });
-    node.serve(api, |api, _, GetAlarmReport()| async move {
-        Ok(api.alarm_report().unwrap_or_default().with_readiness(&api.local()))
+    forwarder.serve(configuration, |configuration, _, ValidateConfig(text)| async move {
+        configuration.validator.validate_here(text).await
     });
-    node.serve(api, |api, _, GetHealth()| async move { Ok(health::as_leader(&api).await) });
-    node.serve(api, |api, _, GetSinkStates()| async move { Ok(api.outbox.states(FeedKind::Sink)) });
-    node.serve(api, |api, from, SyncKeys(keys)| async move { api.keys.accept(from, &keys).await });
-    node.serve(api, |api, _, ReadTraces(request)| async move {
-        api.traces.read(request).await.map_err(|error| error.to_string())
+    forwarder.serve(trunks, |trunks, _, AwaitTrunk(trunk, enabled)| async move {
+        trunks.await_state(&trunk, enabled).await
     });
-    node.serve(api, |api, _, EraseTraces(number)| async move {
-        api.traces.erase(number).await.map_err(|error| error.to_string())
+    forwarder.serve(control, |control, _, GetAlarmReport()| async move {
+        let report = control.alarm_report.borrow().clone().unwrap_or_default();
+        Ok(report.with_readiness(&control.node.status()))
     });
-    node.serve(api, |api, _, RunCheckup()| async move { Ok(api.diagnostics.checkup(&api).await) });
-    node.serve(
-        api,
-        |api, _, GetSupportReport()| async move { Ok(report(&api.diagnostics.metrics)) },
-    );
-    node.serve(api, |api, _, TestCall(name, order)| async move {
-        Ok(api.diagnostics.test_calls.find_or_place(&api, &name, order))
+    forwarder.serve(health, |health, _, GetHealth()| async move { Ok(health.as_leader().await) });
+    forwarder.serve(&outbox, |outbox, _, GetSinkStates()| async move {
+        Ok(outbox.states(FeedKind::Sink))
+    });
+    forwarder.serve(control, |control, from, SyncKeys(keys)| async move {
+        control.keys.accept(from, &keys).await
+    });
+    forwarder.serve(&switch.traces, |traces, _, ReadTraces(request)| async move {
+        traces.read(request).await.map_err(|error| error.to_string())
+    });
+    forwarder.serve(&switch.traces, |traces, _, EraseTraces(number)| async move {
+        traces.erase(number).await.map_err(|error| error.to_string())
+    });
+    forwarder.serve(diagnostics, |diagnostics, _, RunCheckup()| async move {
+        Ok(diagnostics.host_checks.run().await)
+    });
+    forwarder.serve(diagnostics, |diagnostics, _, GetSupportReport()| async move {
+        Ok(diagnostics.own_report())
+    });
+    forwarder.serve(diagnostics, |diagnostics, _, TestCall(name, order)| async move {
+        Ok(diagnostics.test_calls.find_or_place(&name, order))
+    });
+    // The forwarder's references are weak, because most components hold the forwarder.
+    let control = Arc::clone(control);
+    runtime.spawn(async move {
+        let _control = control;
+        let _outbox = outbox;
+        std::future::pending::<()>().await;
     });
 }

@@ -24,7 +24,8 @@ pub(crate) async fn run(
     broadcast: GossipBroadcast,
     mut timing: RaftTiming,
 ) {
-    let (me, gossiped) = (runtime.config.node.id, broadcast.remote());
+    let me = runtime.config.node.id;
+    let gossiped = broadcast.remote();
     let mut warned = false;
     loop {
         let measured = raft.round_trips();
@@ -51,7 +52,8 @@ fn warn_if_too_short(timing: &RaftTiming, farthest: RoundTrip) -> bool {
     let times = timing.status();
     let Some(apart_ms) = times.exceeded_by(farthest) else { return false };
     let RoundTrip { from, to, .. } = farthest;
-    let (fit_ms, remedy) = (times.fit.as_millis(), times.remedy(apart_ms, "this node"));
+    let fit_ms = times.fit.as_millis();
+    let remedy = times.remedy(apart_ms, "this node");
     warn!(
         event = "timing.too_short", %from, %to, apart_ms, fit_ms,
         "the round-trip time between these voters is too long for the election and lease \
@@ -73,7 +75,7 @@ pub(crate) fn matrix(
         let pairs = text.split(' ').filter_map(pair).take(MAX_PEERS);
         pairs.map(|(to, micros)| RoundTrip { from: *from, to, micros })
     });
-    own.chain(reported.filter(|it| it.from != me)).collect()
+    own.chain(reported.filter(|trip| trip.from != me)).collect()
 }
 
 fn text(measured: &BTreeMap<NodeId, Duration>) -> String {

@@ -71,7 +71,8 @@ fn read_batch(
     range: KeyRange<'_>,
     bytes: &mut u64,
 ) -> Result<Option<Vec<u8>>, EngineError> {
-    let (mut left, mut next) = (BATCH_BYTES, None);
+    let mut left = BATCH_BYTES;
+    let mut next = None;
     // Reading through a view does not evict hot blocks from the cache.
     engine.view().scan(table, range, ScanOrder::Forward, &mut |key, value| {
         let length = key.len() + value.len();

@@ -1,11 +1,12 @@
-//! Starts the background tasks of the control plane and builds the backend of the admin API.
+//! Creates the components of the control plane, and starts its background tasks.
 
 use std::sync::Arc;
 
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::Gossip;
 use holdline_cluster::ownership::PlanOptions;
-use holdline_raft::RaftHandle;
+use holdline_delivery::{Cursors, Outbox, Queues};
+use holdline_replica::Replica;
 use holdline_storage::{DataDir, StateError};
 use holdline_switch::Switch;
 use holdline_switch::active_config::ActiveConfig;
@@ -15,22 +16,33 @@ use holdline_trust::{ClusterKeyring, Revocations};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::sync::watch;
 
+use crate::access::AccessStore;
 use crate::active_config::{self, ConfigLoader};
-use crate::admin_backend::api::{NodeApi, NodeHandles};
-use crate::admin_backend::diagnostics::Diagnostics;
-use crate::admin_backend::member_changes::MemberChanges;
 use crate::audit_trail::AuditTrail;
+use crate::calls::Calls;
+use crate::components::Control;
+use crate::configuration::{Configuration, Validator};
+use crate::decks::Decks;
+use crate::diagnostics::{Diagnostics, HostChecks, TestCalls};
+use crate::health::readiness::Readiness;
+use crate::health_monitor::HealthMonitor;
+use crate::join_tokens::JoinTokens;
 use crate::key_rotation::KeyRotation;
 use crate::leader::cdrs::{self, CdrMaintenance};
 use crate::leader::{self, LeaderLoop, formats};
+use crate::membership::Membership;
+use crate::monitor::{ClusterMonitor, Listeners, MemberChanges, NodeMonitor};
+use crate::peers::Peers;
 use crate::raft_timing::RaftTiming;
+use crate::trunks::Trunks;
 use crate::{followers, initial_config, query_handlers, round_trips};
 
 /// The components that the control plane is built on.
 #[derive(Debug)]
 pub struct ControlParts {
-    pub raft: RaftHandle,
+    pub replica: Replica,
     pub switch: Switch,
+    pub outbox: Outbox,
     pub forwarder: Forwarder,
     pub gossip: Arc<Gossip>,
     pub data_dir: Arc<DataDir>,
@@ -54,8 +66,9 @@ pub fn start(
     parts: &ControlParts,
     loader: ConfigLoader,
     active: watch::Sender<Arc<ActiveConfig>>,
-) -> Result<Arc<NodeApi>, StateError> {
-    let ControlParts { raft, switch, gossip, .. } = parts;
+) -> Result<Arc<Control>, StateError> {
+    let ControlParts { replica, switch, gossip, .. } = parts;
+    let raft = &replica.raft;
     let NodeRuntime { clock, tasks, .. } = runtime;
     runtime.spawn(active_config::run(tasks.clone(), raft.clone(), switch.clone(), loader, active));
     runtime.spawn(followers::load(Arc::clone(gossip), raft.clone(), switch.clone()));
@@ -63,7 +76,8 @@ pub fn start(
     runtime.spawn(followers::raft_pulse(raft.clone(), switch.pulses.add("Raft")));
     let forwarder = parts.forwarder.clone();
     runtime.spawn(followers::forwarding_peers(forwarder, raft.leadership(), raft.detours()));
-    let (data_dir, protection) = (Arc::clone(&parts.data_dir), Arc::clone(&switch.protection));
+    let data_dir = Arc::clone(&parts.data_dir);
+    let protection = Arc::clone(&switch.protection);
     runtime.spawn(formats::follow(runtime.clone(), raft.state(), data_dir, protection));
     let timing = parts.timing.clone();
     runtime.spawn(round_trips::run(runtime.clone(), raft.clone(), gossip.broadcast(), timing));
@@ -72,12 +86,11 @@ pub fn start(
     runtime.spawn(crate::suspended_calls::run(me, raft.state(), switch.shards.clone()));
     runtime.spawn(crate::takeover_events::run(me, raft.clone(), clock.clone(), tasks.clone()));
     let rejected_moves = start_leader_tasks(runtime, parts);
-    let api = Arc::new(backend(runtime, parts, rejected_moves)?);
-    query_handlers::serve(&api);
-    crate::sinks::start(runtime, &api);
-    crate::webhooks::start(runtime, &api);
-    runtime.spawn(initial_config::run(runtime.clone(), Arc::clone(&api)));
-    Ok(api)
+    let control = Arc::new(components(runtime, parts, rejected_moves)?);
+    query_handlers::serve(runtime, &parts.forwarder, &control, parts.outbox.clone());
+    let configuration = Arc::clone(&control.configuration);
+    runtime.spawn(initial_config::run(runtime.clone(), replica.clone(), configuration));
+    Ok(control)
 }
 
 /// Returns a channel that carries the reason why slot moves are rejected while this node leads.
@@ -91,73 +104,198 @@ fn start_leader_tasks(
         me: config.node.id,
         config: Arc::clone(config),
         plan: PlanOptions { failback_delay: config.cluster.failback_delay },
-        raft: parts.raft.clone(),
-        state: parts.raft.state(),
+        raft: parts.replica.raft.clone(),
+        state: parts.replica.state.clone(),
         view: parts.gossip.view(),
         clock: clock.clone(),
         tasks: tasks.clone(),
     };
     runtime.spawn(leader::run(leader_loop, publish));
     runtime.spawn(cdrs::run(CdrMaintenance {
-        raft: parts.raft.clone(),
-        state: parts.raft.state(),
+        raft: parts.replica.raft.clone(),
+        state: parts.replica.state.clone(),
         clock: clock.clone(),
         tasks: tasks.clone(),
     }));
     rejected_moves
 }
 
-fn backend(
+fn components(
     runtime: &NodeRuntime,
     parts: &ControlParts,
     rejected_moves: watch::Receiver<Option<String>>,
-) -> Result<NodeApi, StateError> {
-    let ControlParts { raft, switch, gossip, .. } = parts;
-    let NodeRuntime { config, clock, tasks, .. } = runtime;
-    let forwarder = &parts.forwarder;
-    let handles = NodeHandles {
-        audit: AuditTrail::start(runtime, raft)?,
-        me: config.node.id,
-        pop: config.node.pop.clone(),
-        cluster: config.cluster.name.as_str().into(),
-        min_free_bytes: config.storage.min_free_bytes,
-        raft: raft.clone(),
-        state: raft.state(),
-        clock: clock.clone(),
+) -> Result<Control, StateError> {
+    let ControlParts { replica, switch, forwarder, .. } = parts;
+    let changes = MemberChanges::default();
+    let cluster = Arc::new(cluster_monitor(runtime, parts, rejected_moves, changes.clone()));
+    let peers = Peers {
+        raft: replica.raft.clone(),
         forwarder: forwarder.clone(),
-        tasks: tasks.clone(),
-        shards: switch.shards.clone(),
-        traces: Arc::clone(&switch.traces),
-        keys: KeyRotation::start(runtime, parts.keyring.clone(), raft, forwarder),
-        auth_tokens: switch.auth_tokens.clone(),
-        diagnostics: Diagnostics::new(parts.metrics.clone()),
-        outbox: crate::outbox::Outbox::default(),
-        alarm_report: watch::Sender::default(),
-        data_dir: Arc::clone(&parts.data_dir),
-        fill: switch.fill.clone(),
-        progress: switch.progress.clone(),
-        stopping: parts.stopping.clone(),
-        rejected_moves,
-        view: gossip.view(),
-        trunk_view: switch.trunks.clone(),
-        config: switch.config.clone(),
-        node_config: Arc::clone(config),
-        locator: switch.locator.clone(),
-        readiness: Arc::default(),
-        pulses: switch.pulses.clone(),
-        names_looked_up: Arc::clone(&switch.names_looked_up),
-        protection: Arc::clone(&switch.protection),
-        push: Arc::clone(&switch.push),
-        applications: Arc::clone(&switch.applications),
-        media: Arc::clone(&switch.media),
-        gossiped: gossip.broadcast().remote(),
-        changes: MemberChanges::default(),
-        number_changes: tokio::sync::Mutex::default(),
-        stats: Arc::clone(&switch.stats),
-        timing: parts.timing.clone(),
-        table: switch.table().clone(),
-        ports: switch.ports().clone(),
-        sip_tls: parts.sip_tls.clone(),
+        cluster: Arc::clone(&cluster),
     };
-    Ok(NodeApi { handles: Box::new(handles) })
+    let listeners = Arc::new(listeners(parts));
+    let trunks = Arc::new(trunks(parts, peers.clone()));
+    let decks = Decks { replica: replica.clone(), config: switch.config.clone() };
+    let access = AccessStore { replica: replica.clone() };
+    let audit = AuditTrail::start(runtime, &replica.raft)?;
+    let keys = KeyRotation::start(runtime, parts.keyring.clone(), &replica.raft, forwarder);
+    Ok(Control {
+        replica: replica.clone(),
+        node_file: Arc::clone(&runtime.config),
+        switch: switch.clone(),
+        data_dir: Arc::clone(&parts.data_dir),
+        gossiped: parts.gossip.broadcast().remote(),
+        stopping: parts.stopping.clone(),
+        number_changes: Arc::default(),
+        alarm_report: watch::Sender::default(),
+        node: Arc::new(node_monitor(runtime, parts, Arc::clone(&listeners))),
+        health: Arc::new(health_monitor(parts, Arc::clone(&cluster))),
+        configuration: Arc::new(configuration(runtime, parts, peers.clone(), decks.clone())),
+        membership: Membership { replica: replica.clone(), changes },
+        calls: Arc::new(Calls {
+            replica: replica.clone(),
+            access: access.clone(),
+            forwarder: forwarder.clone(),
+            table: switch.table().clone(),
+            shards: switch.shards.clone(),
+        }),
+        diagnostics: Arc::new(diagnostics(runtime, parts, &listeners, &trunks)),
+        join_tokens: Arc::new(JoinTokens {
+            replica: replica.clone(),
+            node_file: Arc::clone(&runtime.config),
+            access: access.clone(),
+            audit: Arc::clone(&audit),
+            keys: keys.clone(),
+            cluster: Arc::clone(&cluster),
+        }),
+        cursors: Cursors::new(replica.clone()),
+        queues: Queues::new(replica.clone()),
+        cluster,
+        listeners,
+        trunks,
+        decks,
+        peers,
+        access,
+        audit,
+        keys,
+    })
+}
+
+fn cluster_monitor(
+    runtime: &NodeRuntime,
+    parts: &ControlParts,
+    rejected_moves: watch::Receiver<Option<String>>,
+    changes: MemberChanges,
+) -> ClusterMonitor {
+    ClusterMonitor {
+        name: runtime.config.cluster.name.as_str().into(),
+        replica: parts.replica.clone(),
+        view: parts.gossip.view(),
+        gossiped: parts.gossip.broadcast().remote(),
+        rejected_moves,
+        timing: parts.timing.clone(),
+        changes,
+    }
+}
+
+fn node_monitor(
+    runtime: &NodeRuntime,
+    parts: &ControlParts,
+    listeners: Arc<Listeners>,
+) -> NodeMonitor {
+    let switch = &parts.switch;
+    NodeMonitor {
+        replica: parts.replica.clone(),
+        config: switch.config.clone(),
+        view: parts.gossip.view(),
+        progress: switch.progress.clone(),
+        listeners,
+        names_looked_up: Arc::clone(&switch.names_looked_up),
+        data_dir: Arc::clone(&parts.data_dir),
+        min_free_bytes: runtime.config.storage.min_free_bytes,
+        fill: switch.fill.clone(),
+        stopping: parts.stopping.clone(),
+        pulses: switch.pulses.clone(),
+        readiness: Readiness::default(),
+    }
+}
+
+fn listeners(parts: &ControlParts) -> Listeners {
+    Listeners {
+        table: parts.switch.table().clone(),
+        ports: parts.switch.ports().clone(),
+        sip_tls: parts.sip_tls.clone(),
+        config: parts.switch.config.clone(),
+    }
+}
+
+fn trunks(parts: &ControlParts, peers: Peers) -> Trunks {
+    Trunks {
+        replica: parts.replica.clone(),
+        config: parts.switch.config.clone(),
+        view: parts.switch.trunks.clone(),
+        locator: parts.switch.locator.clone(),
+        peers,
+    }
+}
+
+fn health_monitor(parts: &ControlParts, cluster: Arc<ClusterMonitor>) -> HealthMonitor {
+    HealthMonitor {
+        replica: parts.replica.clone(),
+        config: parts.switch.config.clone(),
+        forwarder: parts.forwarder.clone(),
+        cluster,
+        outbox: parts.outbox.clone(),
+        cursors: Cursors::new(parts.replica.clone()),
+        queues: Queues::new(parts.replica.clone()),
+    }
+}
+
+fn configuration(
+    runtime: &NodeRuntime,
+    parts: &ControlParts,
+    peers: Peers,
+    decks: Decks,
+) -> Configuration {
+    let validator = Validator {
+        peers,
+        node_file: Arc::clone(&runtime.config),
+        config: parts.switch.config.clone(),
+        has_dns: parts.switch.locator.has_dns(),
+        tasks: runtime.tasks.clone(),
+    };
+    Configuration {
+        replica: parts.replica.clone(),
+        node_file: Arc::clone(&runtime.config),
+        config: parts.switch.config.clone(),
+        forwarder: parts.forwarder.clone(),
+        validator,
+        decks,
+    }
+}
+
+fn diagnostics(
+    runtime: &NodeRuntime,
+    parts: &ControlParts,
+    listeners: &Arc<Listeners>,
+    trunks: &Arc<Trunks>,
+) -> Diagnostics {
+    let ControlParts { replica, switch, .. } = parts;
+    let host_checks = HostChecks {
+        replica: replica.clone(),
+        node_file: Arc::clone(&runtime.config),
+        config: switch.config.clone(),
+        table: switch.table().clone(),
+        listeners: Arc::clone(listeners),
+        trunks: Arc::clone(trunks),
+        last: tokio::sync::Mutex::default(),
+    };
+    Diagnostics {
+        me: replica.node,
+        raft: replica.raft.clone(),
+        forwarder: parts.forwarder.clone(),
+        metrics: parts.metrics.clone(),
+        host_checks,
+        test_calls: TestCalls::new(replica.clone(), switch),
+    }
 }

@@ -295,7 +295,6 @@ pub(crate) const NOT_RESOLVED_YET: &str = "not resolved yet";
 /// A trunk's status as seen by one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrunkStatus {
-    /// The trunk's name.
     pub name: Name,
     /// The tenant of calls that arrive from the trunk.
     pub tenant: Name,
@@ -326,7 +325,7 @@ impl From<&ListenerStatus> for ListenerView {
                 .as_ref()
                 .or(status.listener.via_host.as_ref())
                 .map(Name::to_string),
-            transport: status.listener.transport.param().to_owned(),
+            transport: status.listener.transport.into(),
             preferred_owner: status.preferred_owner.0,
             owner: status.owner.map(|node| node.0),
             open_here: status.is_open_here,
@@ -342,12 +341,14 @@ impl From<&TrunkStatus> for TrunkView {
         let is_unresolved = matches!(status.resolves_to, Some(Err(_)));
         let state = match (status.disabled_since, current) {
             // The replicated flag is authoritative; the local health may not reflect it yet.
-            (Some(_), _) => TrunkState::Disabled.as_str(),
-            (None, Some(state @ TrunkState::Unusable(_))) => state.as_str(),
+            (Some(_), _) => holdline_api::TrunkState::Disabled,
+            (None, Some(TrunkState::Unusable(_))) => holdline_api::TrunkState::Unusable,
             // A trunk without an address receives no calls, whatever its health.
-            (None, _) if is_unresolved => TrunkState::Down { until: None }.as_str(),
-            (None, Some(state)) => state.as_str(),
-            (None, None) => TrunkState::Up.as_str(),
+            (None, _) if is_unresolved => holdline_api::TrunkState::Down,
+            (None, Some(TrunkState::Down { .. })) => holdline_api::TrunkState::Down,
+            (None, Some(TrunkState::Recovering(_))) => holdline_api::TrunkState::Recovering,
+            (None, Some(TrunkState::Disabled)) => holdline_api::TrunkState::Disabled,
+            (None, Some(TrunkState::Up) | None) => holdline_api::TrunkState::Up,
         };
         let (down_until, unusable_cause) = match current {
             Some(TrunkState::Down { until }) => (*until, None),
@@ -357,8 +358,8 @@ impl From<&TrunkStatus> for TrunkView {
             }
         };
         Self {
-            name: status.name.to_string(),
-            tenant: status.tenant.to_string(),
+            name: status.name.clone(),
+            tenant: status.tenant.clone(),
             address: status.address.clone(),
             resolves_to: match &status.resolves_to {
                 Some(Ok(location)) => servers(location),
@@ -369,17 +370,13 @@ impl From<&TrunkStatus> for TrunkView {
                 .as_ref()
                 .and_then(|found| found.as_ref().err().cloned()),
             unusable_cause,
-            state: state.to_owned(),
+            state,
             down_until: down_until.map(time::format),
-            disabled: status.disabled.map(|it| it.as_str().to_owned()),
+            disabled: status.disabled,
             disabled_since: status.disabled_since.map(time::format),
             probed: status.is_probed,
             prober: health.and_then(|health| health.prober).map(|node| node.0),
-            reachability: health
-                .map(|health| health.reachability)
-                .unwrap_or_default()
-                .as_str()
-                .to_owned(),
+            reachability: health.map(|health| health.reachability).unwrap_or_default().into(),
             latency_ms: health.and_then(|health| health.latency_ms),
             calls: health.map_or(0, |health| health.calls),
             registrations: status.registrations.clone(),
@@ -390,7 +387,7 @@ impl From<&TrunkStatus> for TrunkView {
 fn servers(location: &Location) -> Vec<TrunkServerView> {
     let view = |priority: usize, server: &LocatedServer| TrunkServerView {
         server: server.name.clone(),
-        transport: server.transport.param().to_owned(),
+        transport: server.transport.into(),
         addresses: server.addresses.iter().map(|ip| SocketAddr::new(*ip, server.port)).collect(),
         priority,
         weight: server.weight,
@@ -420,8 +417,8 @@ mod tests {
             disabled_since: None,
             registrations: Vec::new(),
         };
-        assert_eq!(TrunkView::from(&status).state, "down");
+        assert_eq!(TrunkView::from(&status).state.as_str(), "down");
         status.disabled_since = Some(Millis(1_000));
-        assert_eq!(TrunkView::from(&status).state, "disabled");
+        assert_eq!(TrunkView::from(&status).state.as_str(), "disabled");
     }
 }

@@ -24,7 +24,7 @@ pub(crate) async fn run(me: NodeId, state: StateReader, shards: Vec<mpsc::Sender
         let calls: Vec<CallId> =
             state.limits(|table| table.calls_to_end().collect()).unwrap_or_default();
         let is_due = |call: &CallId| {
-            !requested.contains(call) && state.slot(call.slot).is_some_and(|it| it.owner == me)
+            !requested.contains(call) && state.slot(call.slot).is_some_and(|slot| slot.owner == me)
         };
         for call in calls.into_iter().filter(is_due).take(CALLS_PER_ROUND).collect::<Vec<_>>() {
             let shard = &shards[shard_of(call.slot, shards.len())];

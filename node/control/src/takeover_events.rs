@@ -17,7 +17,8 @@ use holdline_switch::clock::Clock;
 use tokio_util::task::TaskTracker;
 
 pub(crate) async fn run(me: NodeId, raft: RaftHandle, clock: Clock, tasks: TaskTracker) {
-    let (mut applied, mut reported) = (raft.subscribe(), BTreeMap::new());
+    let mut applied = raft.subscribe();
+    let mut reported = BTreeMap::new();
     loop {
         let mut is_done = true;
         for slot in raft.state().slots() {
@@ -34,7 +35,9 @@ pub(crate) async fn run(me: NodeId, raft: RaftHandle, clock: Clock, tasks: TaskT
             }
         }
         if is_done {
-            applied.changed(|it| matches!(it, Action::SlotMoved { to, .. } if to == me)).await;
+            applied
+                .changed(|action| matches!(action, Action::SlotMoved { to, .. } if to == me))
+                .await;
         }
         tokio::time::sleep(DELAY).await;
     }
@@ -60,12 +63,15 @@ async fn report(
 fn wanted(state: &StateReader, slot: SlotId) -> Result<Vec<CallId>, StateError> {
     let kind = EventType::Call(CallEventKind::TakenOver);
     let webhooks = state.keyed::<WebhookTable>(&[])?.unwrap_or_default().filters;
-    let are_all_wanted = webhooks.iter().any(|it| it.events.contains(&kind))
-        || state.keyed::<StreamInterests>(&[])?.is_some_and(|it| !it.until.is_empty());
-    let before = slot.0.checked_sub(1).map(|it| CallId { slot: SlotId(it), nonce: u64::MAX });
+    let are_all_wanted = webhooks.iter().any(|webhook| webhook.events.contains(&kind))
+        || state
+            .keyed::<StreamInterests>(&[])?
+            .is_some_and(|interests| !interests.until.is_empty());
+    let before =
+        slot.0.checked_sub(1).map(|previous| CallId { slot: SlotId(previous), nonce: u64::MAX });
     state.limits(|table| {
         let calls = table.calls_after(before).take_while(|(id, _)| id.slot == slot);
-        calls.filter(|(_, it)| are_all_wanted || it.has_callback).map(|(id, _)| *id).collect()
+        calls.filter(|(_, call)| are_all_wanted || call.has_callback).map(|(id, _)| *id).collect()
     })
 }
 

@@ -38,8 +38,8 @@ impl RateTable {
             ),
         ];
         cells.extend(rates.iter().take(columns).chain([&connect_fee]).map(ToString::to_string));
-        cells.push(self.currency.map(|it| it.to_string()).unwrap_or_default());
-        cells.extend([minimum_s, increment_s].map(|it| it.to_string()));
+        cells.push(self.currency.map(|currency| currency.to_string()).unwrap_or_default());
+        cells.extend([minimum_s, increment_s].map(|seconds| seconds.to_string()));
         if status != RateStatus::Priced {
             cells.iter_mut().skip(2).for_each(String::clear);
         }

@@ -274,7 +274,8 @@ impl TokenLeaser {
     pub fn replied(
         &mut self,
         leased_tokens: &LeasedTokens,
-        (sent_ns, now_ns): (u64, u64),
+        sent_ns: u64,
+        now_ns: u64,
         granted: Tokens,
         valid_ms: u64,
         retry_after_ms: u64,

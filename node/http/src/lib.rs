@@ -114,7 +114,9 @@ impl Connections {
 
     pub(crate) fn agent(&self, client: &Client) -> Agent {
         let mut current = self.0.lock();
-        current.take_if(|(it, _)| it.addresses != client.addresses || it.roots != client.roots);
+        current.take_if(|(cached, _)| {
+            cached.addresses != client.addresses || cached.roots != client.roots
+        });
         current.get_or_insert_with(|| (client.clone(), client.agent())).1.clone()
     }
 }
@@ -176,7 +178,9 @@ impl Client {
         let body = match self.max_body_bytes {
             0 => {
                 // A connection is reused only once its response has been read.
-                if is_shared && body.content_length().is_some_and(|it| it <= MAX_SKIPPED_BYTES) {
+                if is_shared
+                    && body.content_length().is_some_and(|length| length <= MAX_SKIPPED_BYTES)
+                {
                     _ = body.read_to_vec();
                 }
                 Vec::new()

@@ -55,7 +55,8 @@ fn the_policy_applies_to_the_resolved_address() {
 
 #[test]
 fn only_global_addresses_are_public() {
-    let allows = |it: &str| AddressPolicy::Public(Vec::new()).allows(it.parse().unwrap(), false);
+    let allows =
+        |address: &str| AddressPolicy::Public(Vec::new()).allows(address.parse().unwrap(), false);
     let internal = "0.0.0.0 10.1.2.3 100.64.0.1 127.9.9.9 169.254.169.254 172.31.0.1 192.168.0.1 \
         198.18.0.1 224.0.0.1 255.255.255.255 :: ::1 ::ffff:10.0.0.1 ::10.0.0.1 64:ff9b::a00:1 \
         2002:7f00:1:: 2001::1 fd00:ec2::254 fe80::1 ff02::1";
@@ -71,7 +72,8 @@ fn only_global_addresses_are_public() {
 #[test]
 fn a_tenant_reaches_only_the_allowed_networks_without_tls() {
     let policy = AddressPolicy::Tenant(vec!["10.0.0.0/8".parse().unwrap()]);
-    let allows = |it: &str| [false, true].map(|tls| policy.allows(it.parse().unwrap(), tls));
+    let allows =
+        |address: &str| [false, true].map(|tls| policy.allows(address.parse().unwrap(), tls));
     assert_eq!(allows("10.1.1.1"), [true, true]);
     assert_eq!(allows("8.8.8.8"), [false, true]);
     assert_eq!(allows("192.168.1.1"), [false, false]);
@@ -98,7 +100,8 @@ fn a_connection_is_reused_until_the_policy_changes() {
         }
     });
     let connections = Connections::default();
-    let get = |it: Client| it.call_with(Some(connections.agent(&it)), Request::get(&url));
+    let get =
+        |client: Client| client.call_with(Some(connections.agent(&client)), Request::get(&url));
     assert_eq!(get(client(0)).unwrap().status, 200);
     assert_eq!(get(Client { timeout: Duration::from_secs(9), ..client(4) }).unwrap().body, b"body");
     let addresses = AddressPolicy::Public(vec!["127.0.0.0/8".parse().unwrap()]);

@@ -19,12 +19,14 @@ impl Client {
     pub async fn post_webhook(
         &self,
         url: &str,
-        (id, body): (&str, &str),
+        id: &str,
+        body: &str,
         now: Millis,
-        secrets: (Option<&[u8]>, Option<&str>),
+        key: Option<&[u8]>,
+        authorization: Option<&str>,
     ) -> io::Result<()> {
         let mut request = Request::post(url, body);
-        for (name, value) in webhook_headers(id, body, now, secrets) {
+        for (name, value) in webhook_headers(id, body, now, key, authorization) {
             request = request.header(name, value);
         }
         let status = self.send(request).await.map_err(io::Error::other)?.status;
@@ -44,7 +46,8 @@ pub fn webhook_headers(
     id: &str,
     body: &str,
     now: Millis,
-    (key, authorization): (Option<&[u8]>, Option<&str>),
+    key: Option<&[u8]>,
+    authorization: Option<&str>,
 ) -> Vec<(&'static str, String)> {
     let seconds = now.0 / 1_000;
     let mut headers = vec![

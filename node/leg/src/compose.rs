@@ -83,9 +83,10 @@ impl CancelReason {
     #[must_use]
     pub fn of(request: &Message) -> Self {
         let headers = request.headers();
-        let kept =
-            headers.filter(|it| it.name == HeaderName::Reason || header_policy::is_extension(it));
-        Self(kept.map(|it| (it.raw_name.to_owned(), it.value.to_vec())).collect())
+        let kept = headers.filter(|header| {
+            header.name == HeaderName::Reason || header_policy::is_extension(header)
+        });
+        Self(kept.map(|header| (header.raw_name.to_owned(), header.value.to_vec())).collect())
     }
 }
 
@@ -124,10 +125,28 @@ impl LegView<'_> {
     pub fn has_invite_size_of(&self, other: &Self) -> bool {
         let parts = |leg: &Self| {
             // The relay rewrites the SDP for each leg, and a longer CSeq number adds bytes.
-            let it = leg.target.filter(|_| leg.call.media.is_none() && leg.invite_cseq() < 10)?;
-            let ours = [leg.advertised(it.flow, false), leg.contact_on(it.flow, is_sips(&it.uri))]
-                .map(|it| (it.flow.transport, it.flow.local, it.host, it.via_host, it.secure));
-            Some((ours, it.party, [&it.from, &it.to], &it.fields, [&it.routes, &it.removed_fields]))
+            let target =
+                leg.target.filter(|_| leg.call.media.is_none() && leg.invite_cseq() < 10)?;
+            let ours = [
+                leg.advertised(target.flow, false),
+                leg.contact_on(target.flow, is_sips(&target.uri)),
+            ]
+            .map(|contact| {
+                (
+                    contact.flow.transport,
+                    contact.flow.local,
+                    contact.host,
+                    contact.via_host,
+                    contact.secure,
+                )
+            });
+            Some((
+                ours,
+                target.party,
+                [&target.from, &target.to],
+                &target.fields,
+                [&target.routes, &target.removed_fields],
+            ))
         };
         parts(self).is_some_and(|ours| Some(ours) == parts(other))
     }
@@ -140,7 +159,8 @@ impl LegView<'_> {
         reason: &CancelReason,
     ) -> Option<Bytes> {
         let builder = self.same_transaction(kind, flow, &Method::Cancel, None)?;
-        let is_removed = |name| self.target.is_some_and(|it| header_policy::is_removed(it, name));
+        let is_removed =
+            |name| self.target.is_some_and(|target| header_policy::is_removed(target, name));
         let kept = reason.0.iter().filter(|(name, _)| !is_removed(name.as_str()));
         Some(kept.fold(builder, |all, (name, value)| all.header_named(name, value)).finish())
     }
@@ -170,8 +190,9 @@ impl LegView<'_> {
         body: Option<&AckBody>,
     ) -> Bytes {
         let cseq = kind.cseq().unwrap_or_else(|| self.invite_cseq());
-        let transaction = (&Method::Ack, cseq, self.ack_branch(kind));
-        let builder = self.in_dialog(dialog, dialog.flow, transaction, DEFAULT_MAX_FORWARDS);
+        let branch = self.ack_branch(kind);
+        let builder =
+            self.in_dialog(dialog, dialog.flow, &Method::Ack, cseq, branch, DEFAULT_MAX_FORWARDS);
         let credentials =
             self.target.filter(|_| kind.cseq().is_none()).and_then(digest::credentials_in);
         let builder = with_field(builder, credentials);
@@ -197,7 +218,7 @@ impl LegView<'_> {
             _ => None,
         };
         let hops = relayed.map_or(DEFAULT_MAX_FORWARDS, next_max_forwards);
-        let mut builder = self.in_dialog(dialog, flow, (method, cseq, self.branch(*kind)), hops);
+        let mut builder = self.in_dialog(dialog, flow, method, cseq, self.branch(*kind), hops);
         if let Some(message) = relayed {
             builder = self.with_contact(builder, dialog, message);
         } else if matches!(method, Method::Invite | Method::Update | Method::Notify) {
@@ -232,7 +253,8 @@ impl LegView<'_> {
     #[must_use]
     pub fn invite_response(&self, invite: &Message, response: InviteResponse<'_>) -> Bytes {
         let InviteResponse { status, tag, content, rseq, timer } = response;
-        let reason = content.filter(|it| it.status() == Some(status)).map_or("", reason_of);
+        let reason =
+            content.filter(|message| message.status() == Some(status)).map_or("", reason_of);
         let mut builder = Builder::response_to(invite, status, reason)
             .with_source(self.admission.flow.peer)
             .to_tag(tag);
@@ -298,7 +320,7 @@ impl LegView<'_> {
     /// one, and is inactive while the switch holds the call.
     fn body_of<'m>(&self, message: &'m Message, role: Role<'_>, in_dialog: bool) -> Cow<'m, [u8]> {
         let body = message.body();
-        let origin = self.record.map(|leg| &leg.sdp).filter(|it| it.owns_origin && in_dialog);
+        let origin = self.record.map(|leg| &leg.sdp).filter(|sdp| sdp.owns_origin && in_dialog);
         let is_guarded = self.call.media.is_some() && *message.method() != Method::Message;
         let is_held = in_dialog && self.call.is_held_by_order();
         if (origin.is_none() && self.call.media.is_none() && !is_held) || !message.has_sdp() {
@@ -308,7 +330,8 @@ impl LegView<'_> {
         let Some(sdp) = Sdp::in_body(body) else { return self.rewritten(body.into(), role) };
         let (before, rest) = body.split_at(sdp.as_ptr().addr() - body.as_ptr().addr());
         let held = is_held.then(|| Sdp::inactive(sdp));
-        let continued = origin.map(|it| it.continued(held.as_deref().unwrap_or(sdp))).or(held);
+        let continued =
+            origin.map(|origin| origin.continued(held.as_deref().unwrap_or(sdp))).or(held);
         let ours = self.rewritten(continued.as_deref().unwrap_or(sdp).into(), role);
         if is_guarded {
             let ours = Replacement { start: before.len(), len: sdp.len(), sdp: &ours };
@@ -345,8 +368,8 @@ impl LegView<'_> {
     ) -> Option<Builder> {
         Some(match kind.cseq() {
             Some(cseq) => {
-                let transaction = (method, cseq, self.branch(kind));
-                self.in_dialog(self.dialog()?, flow, transaction, DEFAULT_MAX_FORWARDS)
+                let branch = self.branch(kind);
+                self.in_dialog(self.dialog()?, flow, method, cseq, branch, DEFAULT_MAX_FORWARDS)
             }
             None => self.initial(self.target?, method, to, DEFAULT_MAX_FORWARDS),
         })
@@ -372,7 +395,9 @@ impl LegView<'_> {
         &self,
         dialog: &Dialog,
         flow: Flow,
-        (method, cseq, branch): (&Method, u32, String),
+        method: &Method,
+        cseq: u32,
+        branch: String,
         hops: u32,
     ) -> Builder {
         let addressing = dialog::address(dialog);

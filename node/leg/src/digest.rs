@@ -56,12 +56,14 @@ impl LegView<'_> {
             _ => return None,
         };
         let credentials = self.credentials(routing)?;
-        let challenge =
-            Challenge::best_of(response.header_values(header), |it| credentials.knows(it))?;
+        let challenge = Challenge::best_of(response.header_values(header), |challenge| {
+            credentials.knows(challenge)
+        })?;
         let is_new = |before: Challenge| challenge.stale && challenge.nonce() != before.nonce();
-        let request = (response.method().as_str(), uri, 1);
+        let method = response.method().as_str();
         let may_retry = before.and_then(challenge_of).is_none_or(is_new);
-        may_retry.then(|| format!("{name}: {}", self.digest(credentials, &challenge, request)))
+        may_retry
+            .then(|| format!("{name}: {}", self.digest(credentials, &challenge, method, uri, 1)))
     }
 
     /// Returns the credentials header for an in-dialog request, if the INVITE was challenged.
@@ -74,8 +76,7 @@ impl LegView<'_> {
     ) -> Option<String> {
         let field = credentials_in(self.target?)?;
         let nc = cseq.saturating_sub(self.invite_cseq()).saturating_add(1);
-        let value =
-            self.digest(self.credentials(routing)?, &challenge_of(field)?, (method, uri, nc));
+        let value = self.digest(self.credentials(routing)?, &challenge_of(field)?, method, uri, nc);
         Some(format!("{}: {value}", field.split_once(": ")?.0))
     }
 
@@ -87,7 +88,9 @@ impl LegView<'_> {
         &self,
         credentials: &TrunkCredentials,
         challenge: &Challenge,
-        (method, uri, nc): (&str, &str, u32),
+        method: &str,
+        uri: &str,
+        nc: u32,
     ) -> String {
         let username = &credentials.username;
         let ha1 = &credentials.ha1(&challenge.realm);

@@ -18,7 +18,8 @@ pub(crate) fn guarded(message: &Message, ours: Option<Replacement<'_>>) -> Vec<u
         let Replacement { start, len, sdp } =
             ours.unwrap_or(Replacement { start: 0, len: 0, sdp: &[] });
         let [before, after] = [body.get(..start), body.get(start + len..)];
-        let [before, after] = [before, after].map(|it| without_addresses(it.unwrap_or_default()));
+        let [before, after] =
+            [before, after].map(|text| without_addresses(text.unwrap_or_default()));
         return [&before, sdp, &after].concat();
     };
     // A compressed body has no delimiter, and so is dropped like a preamble.
@@ -29,7 +30,7 @@ pub(crate) fn guarded(message: &Message, ours: Option<Replacement<'_>>) -> Vec<u
     for range in starts.iter().zip(starts.iter().skip(1)).map(|(from, to)| *from..*to) {
         let part = &body[range.clone()];
         let is_part = part.strip_prefix(&*delimiter).is_some_and(|rest| !rest.starts_with(b"--"));
-        if let Some(ours) = ours.filter(|it| range.contains(&it.start)) {
+        if let Some(ours) = ours.filter(|ours| range.contains(&ours.start)) {
             // The peer's own headers could declare an encoding, under which our SDP reads differently.
             let head = b"\r\nContent-Type: application/sdp\r\n\r\n";
             kept.extend([&*delimiter, head, ours.sdp, b"\r\n"].concat());
@@ -47,7 +48,7 @@ pub(crate) fn guarded(message: &Message, ours: Option<Replacement<'_>>) -> Vec<u
 fn delimiter(message: &Message) -> Option<Vec<u8>> {
     let value = String::from_utf8_lossy(message.header(HeaderName::ContentType)?);
     let (kind, parameters) = value.split_once(';')?;
-    let mut parameters = parameters.split(';').filter_map(|it| it.split_once('='));
+    let mut parameters = parameters.split(';').filter_map(|parameter| parameter.split_once('='));
     let (_, boundary) =
         parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("boundary"))?;
     let is_multipart = kind.trim().to_ascii_lowercase().starts_with("multipart");
@@ -57,7 +58,7 @@ fn delimiter(message: &Message) -> Option<Vec<u8>> {
 /// Returns whether a part, or one that is nested in it, is declared as SDP in any encoding.
 fn declares_sdp(part: &[u8]) -> bool {
     let text: Vec<u8> = squeezed(part).collect();
-    let has = |word: &[u8]| text.windows(word.len()).any(|it| it == word);
+    let has = |word: &[u8]| text.windows(word.len()).any(|window| window == word);
     has(b"application/sdp") || has(b"-sdpfrag")
 }
 
@@ -65,8 +66,8 @@ fn declares_sdp(part: &[u8]) -> bool {
 fn without_addresses(body: &[u8]) -> Vec<u8> {
     let is_address = |line: &[u8]| {
         let start: Vec<u8> = squeezed(line).take(11).collect();
-        [&b"c=in"[..], b"a=candidate", b"a=rtcp:"].iter().any(|it| start.starts_with(it))
-            || (start.starts_with(b"o=") && line.windows(6).any(|it| it == b" IN IP"))
+        [&b"c=in"[..], b"a=candidate", b"a=rtcp:"].iter().any(|prefix| start.starts_with(prefix))
+            || (start.starts_with(b"o=") && line.windows(6).any(|window| window == b" IN IP"))
     };
     let lines = body.split_inclusive(|byte| matches!(byte, b'\r' | b'\n'));
     lines.filter(|line| !is_address(line)).flatten().copied().collect()

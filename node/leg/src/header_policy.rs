@@ -89,14 +89,14 @@ pub(crate) fn is_transparent(option: &str, message: &Message, kind: MessageKind)
 }
 
 fn has_option(message: &Message, option: &str) -> bool {
-    message.supported().iter().chain(&message.require()).any(|it| it.eq_ignore_ascii_case(option))
+    message.supported().iter().chain(&message.require()).any(|tag| tag.eq_ignore_ascii_case(option))
 }
 
 /// Returns whether a request can succeed only with reliable provisional responses.
 #[must_use]
 pub fn needs_reliability(invite: &Message) -> bool {
     let is_needy =
-        |it: &&str| [RELIABLE, "precondition"].iter().any(|o| o.eq_ignore_ascii_case(it));
+        |tag: &&str| [RELIABLE, "precondition"].iter().any(|o| o.eq_ignore_ascii_case(tag));
     invite.require().iter().any(is_needy)
 }
 
@@ -136,8 +136,9 @@ pub(crate) fn feature_tags(message: &Message) -> String {
         let is_of_device = name == "+sip.instance" || name.starts_with("+sip.pns");
         BASE.contains(&name.as_str()) || (name.starts_with('+') && !is_of_device)
     };
-    let contact = message.header(HeaderName::Contact).and_then(|it| Address::parse(it).ok());
-    contact.map(|it| it.params_where(is_feature)).unwrap_or_default()
+    let contact =
+        message.header(HeaderName::Contact).and_then(|header| Address::parse(header).ok());
+    contact.map(|contact| contact.params_where(is_feature)).unwrap_or_default()
 }
 
 /// Returns whether a header is unknown to us and not restricted by trust.

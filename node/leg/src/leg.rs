@@ -146,13 +146,18 @@ impl<T> Leg<T> {
     /// Returns whether our INVITE has a provisional response (`true`) or none at all (`false`).
     /// Returns `None` if it has a final response or no transaction.
     pub fn is_proceeding(&self, kind: RequestKind) -> Option<bool> {
-        let invite = self.clients.iter().find(|it| it.is(kind, &Method::Invite) && it.is_pending());
+        let invite = self
+            .clients
+            .iter()
+            .find(|client| client.is(kind, &Method::Invite) && client.is_pending());
         invite.map(ClientTransaction::is_proceeding)
     }
 
     /// Returns whether our INVITE is running and its CANCEL has been sent.
     pub fn is_canceled(&self, kind: RequestKind) -> bool {
-        self.clients.iter().any(|it| it.kind == kind && matches!(it.cancel, Cancel::Sent))
+        self.clients
+            .iter()
+            .any(|client| client.kind == kind && matches!(client.cancel, Cancel::Sent))
     }
 
     /// Returns the surplus dialog whose BYE has this kind.
@@ -296,7 +301,7 @@ impl<T> ActiveLeg<'_, T> {
     /// relayed content. Returns whether it did.
     pub fn retry_bye(&mut self, response: &Message, had_content: bool) -> bool {
         let cseq = response.cseq().number;
-        let first = self.view.dialog().filter(|it| it.local_cseq.saturating_add(1) == cseq);
+        let first = self.view.dialog().filter(|dialog| dialog.local_cseq.saturating_add(1) == cseq);
         let Some(dialog) = first else { return false };
         let authorization =
             self.view.authorize(self.env.routing, response, address(dialog).uri, None);
@@ -346,7 +351,9 @@ impl<T> ActiveLeg<'_, T> {
     /// Cancels an INVITE as soon as it has a provisional response. Until then, it is retransmitted.
     pub fn cancel(&mut self, kind: RequestKind, reason: CancelReason, resend_at: Option<Millis>) {
         let invite = self.leg.client(kind, &Method::Invite);
-        let Some(invite) = invite.filter(|it| !matches!(it.cancel, Cancel::Sent)) else { return };
+        let Some(invite) = invite.filter(|invite| !matches!(invite.cancel, Cancel::Sent)) else {
+            return;
+        };
         let flow = invite.flow;
         let is_proceeding = invite.is_proceeding();
         let (true, Client::Invite(machine)) = (is_proceeding, &mut invite.machine) else {
@@ -452,16 +459,16 @@ impl<T> ActiveLeg<'_, T> {
         let without_tcp = fallback.as_ref().map(|(flow, _)| flow.peer);
         match (fallback, &mut client.machine) {
             (Some((flow, bytes)), machine) => {
-                *machine = Client::start((now, timers), (method, flow, bytes), None);
+                *machine = Client::start(now, timers, method, flow, bytes, None);
                 client.flow = flow;
             }
-            (None, Client::Invite(it)) if kind == RequestKind::Invite => {
-                it.handle(now, InviteClientInput::TransportError);
+            (None, Client::Invite(client)) if kind == RequestKind::Invite => {
+                client.handle(now, InviteClientInput::TransportError);
             }
             // Keep retrying: a lost BYE leaves the peer in the call, and a lost probe makes it look
             // dead.
-            (None, Client::Other(it)) if !matches!(kind, RequestKind::Relayed(_)) => {
-                it.handle(now, NonInviteClientInput::Retransmit);
+            (None, Client::Other(client)) if !matches!(kind, RequestKind::Relayed(_)) => {
+                client.handle(now, NonInviteClientInput::Retransmit);
             }
             (None, _) => {}
         }
@@ -504,8 +511,7 @@ impl<T> ActiveLeg<'_, T> {
         bytes: Bytes,
         resend_at: Option<Millis>,
     ) {
-        let machine =
-            Client::start((self.env.now, self.env.timers), (&method, flow, bytes), resend_at);
+        let machine = Client::start(self.env.now, self.env.timers, &method, flow, bytes, resend_at);
         self.leg.clients.retain(|client| !client.is(kind, &method));
         // Most legs have one transaction at a time, and tombstones are numerous.
         self.leg.clients.reserve_exact(1);
@@ -544,7 +550,8 @@ impl<T> ActiveLeg<'_, T> {
         self.leg.forget(key);
         self.leg.servers.reserve_exact(1);
         self.leg.servers.push(ServerTransaction::new(
-            (self.env.now, self.env.timers),
+            self.env.now,
+            self.env.timers,
             key,
             request,
             note,
@@ -554,7 +561,7 @@ impl<T> ActiveLeg<'_, T> {
     /// Sends a response, and retransmits a final one to an INVITE until its ACK arrives.
     pub fn respond(&mut self, key: Served, response: Bytes) {
         if let Some(server) = self.leg.served_mut(key) {
-            server.respond((self.env.now, self.env.timers), response);
+            server.respond(self.env.now, self.env.timers, response);
             self.drain_servers();
         }
     }
@@ -582,7 +589,7 @@ impl<T> ActiveLeg<'_, T> {
         resend_at: Millis,
     ) {
         if let Some(server) = self.leg.served_mut(key) {
-            server.resume((self.env.now, self.env.timers), response, (committed_at, resend_at));
+            server.resume(self.env.now, self.env.timers, response, committed_at, resend_at);
             self.drain_servers();
         }
     }

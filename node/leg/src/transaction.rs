@@ -55,8 +55,11 @@ pub(crate) struct Drained {
 impl Client {
     /// Starts a transaction: immediately, or at `resend_at` if a previous owner may have started it.
     pub(crate) fn start(
-        (now, timers): (Millis, TimerConfig),
-        (method, flow, bytes): (&Method, Flow, Bytes),
+        now: Millis,
+        timers: TimerConfig,
+        method: &Method,
+        flow: Flow,
+        bytes: Bytes,
         resend_at: Option<Millis>,
     ) -> Self {
         let reliable = flow.transport.is_reliable();
@@ -92,34 +95,36 @@ impl ClientTransaction {
     pub(crate) fn is_pending(&self) -> bool {
         use NonInviteClientState::{Proceeding, Trying};
         match &self.machine {
-            Client::Invite(it) => it.state() == InviteClientState::Calling || self.is_proceeding(),
-            Client::Other(it) => matches!(it.state(), Trying | Proceeding),
+            Client::Invite(client) => {
+                client.state() == InviteClientState::Calling || self.is_proceeding()
+            }
+            Client::Other(client) => matches!(client.state(), Trying | Proceeding),
         }
     }
 
     /// Returns whether this is an INVITE with only provisional responses.
     pub(crate) fn is_proceeding(&self) -> bool {
-        matches!(&self.machine, Client::Invite(it) if it.state() == InviteClientState::Proceeding)
+        matches!(&self.machine, Client::Invite(client) if client.state() == InviteClientState::Proceeding)
     }
 
     pub(crate) fn next_timer(&self) -> Option<Millis> {
         match &self.machine {
-            Client::Invite(it) => it.next_timer(),
-            Client::Other(it) => it.next_timer(),
+            Client::Invite(client) => client.next_timer(),
+            Client::Other(client) => client.next_timer(),
         }
     }
 
     pub(crate) fn tick(&mut self, now: Millis) {
         match &mut self.machine {
-            Client::Invite(it) => it.handle(now, InviteClientInput::Timer),
-            Client::Other(it) => it.handle(now, NonInviteClientInput::Timer),
+            Client::Invite(client) => client.handle(now, InviteClientInput::Timer),
+            Client::Other(client) => client.handle(now, NonInviteClientInput::Timer),
         }
     }
 
     pub(crate) fn on_response(&mut self, now: Millis, class: ResponseClass) {
         match &mut self.machine {
-            Client::Invite(it) => it.handle(now, InviteClientInput::Response(class)),
-            Client::Other(it) => it.handle(now, NonInviteClientInput::Response(class)),
+            Client::Invite(client) => client.handle(now, InviteClientInput::Response(class)),
+            Client::Other(client) => client.handle(now, NonInviteClientInput::Response(class)),
         }
     }
 
@@ -128,8 +133,8 @@ impl ClientTransaction {
         let mut drained = Drained::default();
         // Responses are reported where they are received, together with the message.
         match &mut self.machine {
-            Client::Invite(it) => {
-                while let Some(output) = it.poll() {
+            Client::Invite(client) => {
+                while let Some(output) = client.poll() {
                     match output {
                         InviteClientOutput::Send(bytes) => send(bytes),
                         InviteClientOutput::Event(event) => {
@@ -140,8 +145,8 @@ impl ClientTransaction {
                     }
                 }
             }
-            Client::Other(it) => {
-                while let Some(output) = it.poll() {
+            Client::Other(client) => {
+                while let Some(output) = client.poll() {
                     match output {
                         NonInviteClientOutput::Send(bytes) => send(bytes),
                         NonInviteClientOutput::Event(event) => {
@@ -194,7 +199,8 @@ enum Server {
 
 impl<T> ServerTransaction<T> {
     pub(crate) fn new(
-        (now, timers): (Millis, TimerConfig),
+        now: Millis,
+        timers: TimerConfig,
         key: Served,
         request: ReceivedRequest,
         note: Option<T>,
@@ -229,7 +235,7 @@ impl<T> ServerTransaction<T> {
 
     /// Returns whether our 2xx is still unacknowledged.
     pub const fn awaits_ack(&self) -> bool {
-        matches!(&self.machine, Server::Invite(it) if it.awaits_ack())
+        matches!(&self.machine, Server::Invite(server) if server.awaits_ack())
     }
 
     pub(crate) fn stored_bytes(&self) -> usize {
@@ -240,12 +246,12 @@ impl<T> ServerTransaction<T> {
         }
     }
 
-    pub(crate) fn respond(&mut self, (now, timers): (Millis, TimerConfig), response: Bytes) {
+    pub(crate) fn respond(&mut self, now: Millis, timers: TimerConfig, response: Bytes) {
         if self.is_pending() {
             self.status = status_in(&response);
         }
         match &mut self.machine {
-            Server::Invite(it) => it.handle(
+            Server::Invite(server) => server.handle(
                 now,
                 match ResponseClass::of(status_in(&response)) {
                     ResponseClass::Provisional => InviteServerInput::Provisional(response),
@@ -266,9 +272,11 @@ impl<T> ServerTransaction<T> {
     /// `committed_at`.
     pub(crate) fn resume(
         &mut self,
-        (now, timers): (Millis, TimerConfig),
+        now: Millis,
+        timers: TimerConfig,
         response: Bytes,
-        (committed_at, resend_at): (Millis, Millis),
+        committed_at: Millis,
+        resend_at: Millis,
     ) {
         let reliable = self.request.flow.transport.is_reliable();
         self.status = status_in(&response);
@@ -281,20 +289,20 @@ impl<T> ServerTransaction<T> {
 
     pub(crate) fn on_retransmission(&mut self, now: Millis) {
         match &mut self.machine {
-            Server::Invite(it) => it.handle(now, InviteServerInput::Invite),
+            Server::Invite(server) => server.handle(now, InviteServerInput::Invite),
             Server::Other { response, is_due, .. } => *is_due = !response.is_empty(),
         }
     }
 
     pub(crate) fn on_ack(&mut self, now: Millis) {
-        if let Server::Invite(it) = &mut self.machine {
-            it.handle(now, InviteServerInput::Ack);
+        if let Server::Invite(server) = &mut self.machine {
+            server.handle(now, InviteServerInput::Ack);
         }
     }
 
     pub(crate) fn next_timer(&self) -> Option<Millis> {
         match &self.machine {
-            Server::Invite(it) => it.next_timer(),
+            Server::Invite(server) => server.next_timer(),
             Server::Other { over_at, .. } => Some(*over_at),
         }
     }
@@ -303,11 +311,11 @@ impl<T> ServerTransaction<T> {
     pub(crate) fn drain(&mut self, now: Millis, mut send: impl FnMut(Bytes)) -> Drained {
         let mut drained = Drained::default();
         match &mut self.machine {
-            Server::Invite(it) => {
-                if it.next_timer().is_some_and(|at| at <= now) {
-                    it.handle(now, InviteServerInput::Timer);
+            Server::Invite(server) => {
+                if server.next_timer().is_some_and(|at| at <= now) {
+                    server.handle(now, InviteServerInput::Timer);
                 }
-                while let Some(output) = it.poll() {
+                while let Some(output) = server.poll() {
                     match output {
                         InviteServerOutput::Send(bytes) => send(bytes),
                         InviteServerOutput::Event(event) => {

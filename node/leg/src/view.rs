@@ -162,10 +162,12 @@ impl<'a> LegView<'a> {
         let recorded = &self.admission.advertised;
         // A user's device may have registered at any node.
         let is_elsewhere = has_moved
-            || self.target.is_some_and(|it| it.party > Target::CALLEE || it.user.is_some());
+            || self
+                .target
+                .is_some_and(|target| target.party > Target::CALLEE || target.user.is_some());
         match self.local {
             Some((_, listeners, _))
-                if is_elsewhere && recorded.iter().all(|it| it.addr != flow.local) =>
+                if is_elsewhere && recorded.iter().all(|listener| listener.addr != flow.local) =>
             {
                 listeners.contact(flow, host)
             }
@@ -315,7 +317,8 @@ impl<'a> LegView<'a> {
         let call_id = response.call_id();
         let ours = response.from().tag;
         let number = response.cseq().number;
-        let is_of_party = || self.target.is_some_and(|it| self.is_of_party(it, call_id, ours));
+        let is_of_party =
+            || self.target.is_some_and(|target| self.is_of_party(target, call_id, ours));
         match (kind, dialog) {
             (RequestKind::Invite, _) => is_of_party() && number == self.invite_cseq(),
             (_, None) => false,

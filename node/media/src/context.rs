@@ -120,11 +120,11 @@ impl Forbidden {
     pub(crate) fn contains(&self, address: SocketAddr) -> bool {
         let host = address.ip().to_canonical();
         let is_own = || host.is_loopback() || self.own_hosts.contains(&host);
-        let matches = |it: &IpAddr| *it == host || (it.is_unspecified() && is_own());
+        let matches = |ip: &IpAddr| *ip == host || (ip.is_unspecified() && is_own());
         address.port() == 0
             || host.is_unspecified()
             || host.is_multicast()
-            || self.reserved.get(&address.port()).is_some_and(|it| it.iter().any(matches))
+            || self.reserved.get(&address.port()).is_some_and(|hosts| hosts.iter().any(matches))
     }
 }
 

@@ -10,7 +10,7 @@ use holdline_types::media::{Endpoint, Learned, Observed, StreamKind};
 use crate::budget::Budget;
 use crate::context::{Context, Dropped};
 use crate::dtmf::{Detector, Player};
-use crate::latch::{Component, Latches, Trust};
+use crate::latch::{Component, Latches, Source, Trust};
 use crate::protection::Protection;
 use crate::rtp::{self, Header, Protocol};
 use crate::{rtcp, secure};
@@ -90,9 +90,15 @@ impl ActiveEndpoint {
         own_sockets: &[SocketAddr],
     ) {
         let id = (config.leg, config.stream);
-        let learned = learned.endpoints.iter().find(|it| (it.leg, it.stream) == id);
-        self.latches.update(cx.now, &config, learned.and_then(|it| it.latch));
-        self.protection.update(cx, call, &config.security, learned.and_then(|it| it.keys.as_ref()));
+        let learned =
+            learned.endpoints.iter().find(|endpoint| (endpoint.leg, endpoint.stream) == id);
+        self.latches.update(cx.now, &config, learned.and_then(|learned| learned.latch));
+        self.protection.update(
+            cx,
+            call,
+            &config.security,
+            learned.and_then(|learned| learned.keys.as_ref()),
+        );
         if config.kind != self.config.kind {
             self.packets = packet_budget(cx.now, config.kind);
         }
@@ -112,12 +118,12 @@ impl ActiveEndpoint {
     pub(crate) fn receive(
         &mut self,
         cx: &mut Context,
-        source: (Component, SocketAddr),
+        source: Source,
         packet: &mut Vec<u8>,
     ) -> Result<Option<Media>, Dropped> {
-        self.permit(cx, source.1)?;
+        self.permit(cx, source.address)?;
         let is_opaque = self.config.kind == StreamKind::Opaque;
-        let protocol = match (Protocol::of(packet), source.0) {
+        let protocol = match (Protocol::of(packet), source.component) {
             (Protocol::Stun, _) if self.config.ice.is_some() => {
                 return self.receive_check(cx, source, packet).map(|()| None);
             }
@@ -147,7 +153,8 @@ impl ActiveEndpoint {
             charge(&mut self.packets, cx.now)?;
         }
         // Some peers send RTCP with another SSRC, which must not displace that of their RTP.
-        let ssrc = ssrc.filter(|_| protocol == Protocol::Rtp || source.0 == Component::Rtcp);
+        let ssrc =
+            ssrc.filter(|_| protocol == Protocol::Rtp || source.component == Component::Rtcp);
         cx.needs_tick |= self.latches.accept(cx.now, &self.config, source, ssrc);
         Ok(Some(media))
     }
@@ -171,17 +178,20 @@ impl ActiveEndpoint {
     fn receive_check(
         &mut self,
         cx: &mut Context,
-        source: (Component, SocketAddr),
+        source: Source,
         datagram: &[u8],
     ) -> Result<(), Dropped> {
-        let (component, from) = source;
+        let Source { component, address: from } = source;
         // A flood from elsewhere must not keep the peer's consent checks from being answered.
         match self.latches.trust(cx.now, &self.config, source, None, true) {
             Trust::Known => charge(&mut self.packets, cx.now)?,
             Trust::Candidate | Trust::Unknown => charge(&mut self.unverified, cx.now)?,
         }
-        let check =
-            self.config.ice.as_ref().and_then(|it| secure::answer_check(datagram, from, it));
+        let check = self
+            .config
+            .ice
+            .as_ref()
+            .and_then(|credentials| secure::answer_check(datagram, from, credentials));
         let check = check.ok_or(Dropped::Unauthenticated)?;
         let socket = socket(&self.config, component).ok_or(Dropped::NoDestination)?;
         cx.transmit(socket, from, &check.response);
@@ -193,14 +203,14 @@ impl ActiveEndpoint {
     fn receive_dtls(
         &mut self,
         cx: &mut Context,
-        source: (Component, SocketAddr),
+        source: Source,
         datagram: &[u8],
     ) -> Result<(), Dropped> {
         if self.latches.trust(cx.now, &self.config, source, None, false) == Trust::Unknown {
             return Err(Dropped::UnknownSource);
         }
         self.protection.keying.as_mut().ok_or(Dropped::Malformed)?.handle(cx, datagram)?;
-        self.dtls_source = Some(source.1);
+        self.dtls_source = Some(source.address);
         cx.needs_tick = true;
         Ok(())
     }
@@ -245,14 +255,15 @@ impl ActiveEndpoint {
         if let Some(mut packet) =
             self.player.poll(cx, &mut self.protection.numbering, receives_events)
         {
-            let sent = self.route(cx, Protocol::Rtp).and_then(|it| self.send(cx, it, &mut packet));
+            let sent =
+                self.route(cx, Protocol::Rtp).and_then(|route| self.send(cx, route, &mut packet));
             sent.unwrap_or_else(|reason| cx.counters.count_drop(reason));
         }
         let to = self.dtls_source.or_else(|| match self.config.ice {
             Some(_) => self.latches.address(Component::Rtp),
             None => self.latches.destination(cx.now, &self.config, Component::Rtp),
         });
-        let to = to.and_then(|it| self.permit(cx, it).ok());
+        let to = to.and_then(|address| self.permit(cx, address).ok());
         let keying = self.protection.keying.as_mut().and_then(|keying| {
             let keys = keying.tick(cx, to.is_some());
             observed.extend(keys.map(|keys| Observed::Keys { leg, stream, keys }));

@@ -30,6 +30,13 @@ pub(crate) enum Component {
     Rtcp,
 }
 
+/// The socket on which a packet has arrived, and the address that sent it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Source {
+    pub(crate) component: Component,
+    pub(crate) address: SocketAddr,
+}
+
 /// How far the source of a packet is trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trust {
@@ -53,7 +60,7 @@ pub(crate) struct Latches {
     path: u64,
     /// Indexed by [`Component`].
     latched: [Option<Latched>; 2],
-    checked: VecDeque<(Component, SocketAddr)>,
+    checked: VecDeque<Source>,
     /// The RTP source of the previous path, and the end of its handover.
     previous: Option<(SocketAddr, Instant)>,
     committed: Option<Latch>,
@@ -83,15 +90,15 @@ impl Latches {
 
     pub(crate) fn update(&mut self, now: Instant, config: &Endpoint, committed: Option<Latch>) {
         if self.path != config.path {
-            let previous = self.address(Component::Rtp).filter(|it| {
+            let previous = self.address(Component::Rtp).filter(|address| {
                 config.ice.is_none()
-                    && config.remote != Some(*it)
-                    && config.sources.contains(&it.ip())
+                    && config.remote != Some(*address)
+                    && config.sources.contains(&address.ip())
             });
             *self = Self::new(now, config.path);
             self.previous = previous.map(|address| (address, now + HANDOVER));
         }
-        self.committed = committed.filter(|it| it.path == self.path);
+        self.committed = committed.filter(|latch| latch.path == self.path);
         let Some(Latch { rtp, rtcp, .. }) = self.committed else { return };
         for (latched, stored) in self.latched.iter_mut().zip([rtp, rtcp]) {
             let resumed = |address| Latched { address, seen: now, ssrc: None, is_nominated: false };
@@ -100,11 +107,13 @@ impl Latches {
     }
 
     pub(crate) fn address(&self, component: Component) -> Option<SocketAddr> {
-        self.latched[component as usize].map(|it| it.address)
+        self.latched[component as usize].map(|latched| latched.address)
     }
 
     fn previous(&self, now: Instant, component: Component) -> Option<SocketAddr> {
-        self.previous.filter(|it| component == Component::Rtp && now < it.1).map(|it| it.0)
+        self.previous
+            .filter(|previous| component == Component::Rtp && now < previous.1)
+            .map(|previous| previous.0)
     }
 
     pub(crate) fn destination(
@@ -122,16 +131,17 @@ impl Latches {
         &self,
         now: Instant,
         config: &Endpoint,
-        (component, from): (Component, SocketAddr),
+        source: Source,
         ssrc: Option<u32>,
         is_secure: bool,
     ) -> Trust {
+        let Source { component, address: from } = source;
         let latched = self.latched[component as usize];
-        if latched.is_some_and(|it| it.address == from) {
+        if latched.is_some_and(|latched| latched.address == from) {
             return Trust::Known;
         }
         if config.ice.is_some() {
-            let is_checked = self.checked.contains(&(component, from));
+            let is_checked = self.checked.contains(&source);
             return if is_checked { Trust::Known } else { Trust::Unknown };
         }
         let signaled = signaled(config, component);
@@ -156,13 +166,15 @@ impl Latches {
         &mut self,
         now: Instant,
         config: &Endpoint,
-        (component, from): (Component, SocketAddr),
+        source: Source,
         ssrc: Option<u32>,
     ) -> bool {
-        if let Some(it) = self.latched[component as usize].as_mut().filter(|it| it.address == from)
+        let Source { component, address: from } = source;
+        if let Some(latched) =
+            self.latched[component as usize].as_mut().filter(|latched| latched.address == from)
         {
-            it.seen = now;
-            it.ssrc = ssrc.or(it.ssrc);
+            latched.seen = now;
+            latched.ssrc = ssrc.or(latched.ssrc);
             return false;
         }
         let latches = config.ice.is_none() && self.previous(now, component) != Some(from);
@@ -173,17 +185,18 @@ impl Latches {
     }
 
     /// Records an authenticated ICE check.
-    pub(crate) fn check(&mut self, now: Instant, source: (Component, SocketAddr), nominates: bool) {
-        self.checked.retain(|it| *it != source);
+    pub(crate) fn check(&mut self, now: Instant, source: Source, nominates: bool) {
+        self.checked.retain(|checked| *checked != source);
         self.checked.truncate(MAX_CHECKED - 1);
         self.checked.push_front(source);
-        let (component, address) = source;
+        let Source { component, address } = source;
         match &mut self.latched[component as usize] {
-            Some(it) if it.address == address => {
-                it.seen = now;
-                it.is_nominated |= nominates;
+            Some(latched) if latched.address == address => {
+                latched.seen = now;
+                latched.is_nominated |= nominates;
             }
-            Some(it) if !nominates && (it.is_nominated || now - it.seen < SILENCE) => {}
+            Some(latched)
+                if !nominates && (latched.is_nominated || now - latched.seen < SILENCE) => {}
             _ => {
                 let latched = Latched { address, seen: now, ssrc: None, is_nominated: nominates };
                 self.latch(component, latched);
@@ -205,8 +218,8 @@ impl Latches {
         }
         let rtp = self.address(Component::Rtp);
         let rtcp = self.address(Component::Rtcp);
-        let latch =
-            Some(Latch { path: self.path, rtp, rtcp }).filter(|it| self.committed != Some(*it));
+        let latch = Some(Latch { path: self.path, rtp, rtcp })
+            .filter(|latch| self.committed != Some(*latch));
         self.report_at = latch.map(|_| now + REPEAT);
         latch
     }

@@ -59,7 +59,9 @@ pub(crate) struct Origin {
 impl Origin {
     /// Translates an extended sequence number from the endpoint's numbering to the source's.
     pub(crate) fn sequence(self, sent: u32) -> u32 {
-        let Some(position) = self.position.filter(|it| it.offset != 0) else { return sent };
+        let Some(position) = self.position.filter(|position| position.offset != 0) else {
+            return sent;
+        };
         let step = position.step_to((sent as u16).wrapping_sub(position.offset));
         (position.highest + i64::from(step)) as u32
     }
@@ -77,10 +79,10 @@ impl Numbering {
     }
 
     fn source(&mut self, cx: &mut Context, original: u32) -> &mut Source {
-        let index = self.sources.iter().position(|it| it.original == original);
+        let index = self.sources.iter().position(|source| source.original == original);
         let index = index.unwrap_or_else(|| {
             if self.sources.len() == MAX_SOURCES {
-                self.sources.sort_by_key(|it| std::cmp::Reverse(it.used));
+                self.sources.sort_by_key(|source| std::cmp::Reverse(source.used));
                 self.sources.pop();
             }
             let sent_as = if self.is_secure { cx.rng.random() } else { original };
@@ -99,7 +101,7 @@ impl Numbering {
 
     /// Looks up an SSRC that the endpoint has named in RTCP.
     pub(crate) fn origin(&self, sent_as: u32) -> Option<Origin> {
-        match self.sources.iter().find(|it| it.sent_as == sent_as) {
+        match self.sources.iter().find(|source| source.sent_as == sent_as) {
             Some(source) => Some(Origin { ssrc: source.original, position: source.position }),
             None => (!self.is_secure).then_some(Origin { ssrc: sent_as, position: None }),
         }
@@ -107,7 +109,7 @@ impl Numbering {
 
     /// Forgets a source, so that its next packet draws a new SSRC.
     pub(crate) fn forget(&mut self, sent_as: u32) {
-        self.sources.retain(|it| it.sent_as != sent_as);
+        self.sources.retain(|source| source.sent_as != sent_as);
     }
 
     /// Records a packet. Returns its SSRC toward the endpoint, the position of its source, and its
@@ -180,7 +182,10 @@ impl Numbering {
 
     /// Returns the original SSRC of the latest source, and its present timestamp at a clock rate.
     pub(crate) fn latest(&self, now: Instant, rate: u32) -> Option<(u32, u32)> {
-        let clocks = self.sources.iter().filter_map(|it| Some((it.original, it.position?.clock)));
+        let clocks = self
+            .sources
+            .iter()
+            .filter_map(|source| Some((source.original, source.position?.clock)));
         let (ssrc, (timestamp, at)) = clocks.max_by_key(|(_, (_, at))| *at)?;
         // The latest packet itself covers about 20 ms.
         let ticks = (now - at).as_millis().max(20) * u128::from(rate) / 1_000;

@@ -66,10 +66,11 @@ impl Protection {
             Security::Blocked => self.replace(Cipher::Blocked),
             Security::Sdes(keys) => self.install(keys),
             Security::Dtls { is_client, peer } => {
-                let mut keying = keying.filter(|it| it.peer == *peer).unwrap_or_else(|| {
-                    self.replace(Cipher::Blocked);
-                    Box::new(Keying::new(cx.now, call, *is_client, peer.clone()))
-                });
+                let mut keying =
+                    keying.filter(|keying| keying.peer == *peer).unwrap_or_else(|| {
+                        self.replace(Cipher::Blocked);
+                        Box::new(Keying::new(cx.now, call, *is_client, peer.clone()))
+                    });
                 if let Some(keys) = keying.update(cx, *is_client, committed) {
                     self.install(&keys);
                 }
@@ -225,10 +226,10 @@ impl Keying {
         keys: Option<&DtlsKeys>,
     ) -> Option<SrtpKeys> {
         if std::mem::replace(&mut self.is_client, is_client) != is_client {
-            self.handshake.take_if(|it| it.deadline.is_some());
+            self.handshake.take_if(|handshake| handshake.deadline.is_some());
         }
-        let keys = keys.filter(|it| it.peer == self.peer)?;
-        self.uncommitted.take_if(|it| it.0 == *keys);
+        let keys = keys.filter(|keys| keys.peer == self.peer)?;
+        self.uncommitted.take_if(|uncommitted| uncommitted.0 == *keys);
         if self.active.as_ref() == Some(&keys.encrypted) {
             return None;
         }
@@ -255,7 +256,8 @@ impl Keying {
             return Err(Dropped::RateLimit);
         }
         let random = client_random(datagram);
-        let is_new = random.is_some() && random != self.handshake.as_ref().and_then(|it| it.random);
+        let is_new = random.is_some()
+            && random != self.handshake.as_ref().and_then(|handshake| handshake.random);
         if is_new && (!self.is_client || self.active.is_some()) {
             if !self.handshakes.take(cx.now) {
                 return Err(Dropped::RateLimit);
@@ -269,7 +271,8 @@ impl Keying {
 
     /// Runs the timers, and returns the keys if it is time to report them.
     pub(crate) fn tick(&mut self, cx: &Context, has_destination: bool) -> Option<DtlsKeys> {
-        self.handshake.take_if(|it| it.deadline.is_some_and(|deadline| deadline <= cx.now));
+        self.handshake
+            .take_if(|handshake| handshake.deadline.is_some_and(|deadline| deadline <= cx.now));
         if self.is_client && has_destination && self.handshake.is_none() && self.active.is_none() {
             self.start(cx, None);
         }
@@ -281,7 +284,8 @@ impl Keying {
                 self.uncommitted = Some((DtlsKeys { peer: self.peer.clone(), encrypted }, cx.now));
             }
         }
-        let (keys, due) = self.uncommitted.as_mut().filter(|it| it.1 <= cx.now)?;
+        let (keys, due) =
+            self.uncommitted.as_mut().filter(|uncommitted| uncommitted.1 <= cx.now)?;
         *due = cx.now + REPEAT;
         Some(keys.clone())
     }
@@ -292,7 +296,7 @@ impl Keying {
 
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         let handshake = self.handshake.as_ref().and_then(Handshake::next_timer);
-        let report = self.uncommitted.as_ref().map(|it| it.1);
+        let report = self.uncommitted.as_ref().map(|uncommitted| uncommitted.1);
         [handshake, report].into_iter().flatten().min()
     }
 }

@@ -78,7 +78,9 @@ impl Meter {
     /// Counts a packet. `rate` is `None` for an event, whose timestamp is not its sending time.
     pub(crate) fn count(&mut self, now: Instant, header: Header, rate: Option<u32>) {
         let step_of = |source: &Source| header.sequence.wrapping_sub(source.highest) as i16;
-        self.source.take_if(|it| it.ssrc != header.ssrc || !PLAUSIBLE_STEPS.contains(&step_of(it)));
+        self.source.take_if(|source| {
+            source.ssrc != header.ssrc || !PLAUSIBLE_STEPS.contains(&step_of(source))
+        });
         let source = self.source.get_or_insert(Source {
             ssrc: header.ssrc,
             highest: header.sequence.wrapping_sub(1),
@@ -119,7 +121,7 @@ impl Meter {
 
     /// Measures a round trip. `delay` is in units of 1/65536 s (RFC 3550 section 6.4.1).
     pub(crate) fn received_echo(&mut self, now: Instant, stamp: u32, delay: u32) {
-        let sent = self.sender_reports.iter().find(|it| stamp != 0 && it.0 == stamp);
+        let sent = self.sender_reports.iter().find(|report| stamp != 0 && report.0 == stamp);
         let Some(&(_, sent)) = sent else { return };
         let round_trip = (now - sent).saturating_sub(Duration::from_secs(delay.into()) / 65_536);
         self.round_trip_us.add(round_trip.as_secs_f64() * 1e6, 1);

@@ -11,7 +11,7 @@ use rand_chacha::ChaCha20Rng;
 
 use crate::context::{Context, Counters, Dropped, Forbidden, Outbox, Output, Table};
 use crate::endpoint;
-use crate::latch::Component;
+use crate::latch::{Component, Source};
 use crate::secure::Identity;
 use crate::session::ActiveSession;
 
@@ -93,7 +93,7 @@ impl Relay {
         });
         entry.session.update(&self.cx, session, &sockets);
         let mut unused = std::mem::replace(&mut entry.sockets, sockets);
-        unused.retain(|it| !entry.sockets.contains(it));
+        unused.retain(|socket| !entry.sockets.contains(socket));
         self.close(call, unused);
         self.tick_session(call);
     }
@@ -108,7 +108,7 @@ impl Relay {
 
     fn close(&mut self, call: CallId, sockets: Vec<SocketAddr>) {
         for socket in sockets {
-            if self.sockets.get(&socket).is_some_and(|it| it.call == call) {
+            if self.sockets.get(&socket).is_some_and(|owner| owner.call == call) {
                 self.sockets.remove(&socket);
                 self.cx.outbox.outputs.push(Output::Close(socket));
             }
@@ -128,11 +128,10 @@ impl Relay {
         if packet.len() > MAX_PACKET_BYTES {
             return self.cx.counters.count_drop(Dropped::Malformed);
         }
-        packet.clone_into(&mut self.buffers[0]);
-        let source = (component, from);
-        if let Err(reason) =
-            entry.session.receive(&mut self.cx, endpoint, source, &mut self.buffers)
-        {
+        let [buffer, spare] = &mut self.buffers;
+        packet.clone_into(buffer);
+        let source = Source { component, address: from };
+        if let Err(reason) = entry.session.receive(&mut self.cx, endpoint, source, buffer, spare) {
             self.cx.counters.count_drop(reason);
         }
         if std::mem::take(&mut self.cx.needs_tick) {
@@ -141,12 +140,12 @@ impl Relay {
     }
 
     pub(crate) fn next_timer(&self) -> Option<Instant> {
-        self.timers.first().map(|it| it.0)
+        self.timers.first().map(|timer| timer.0)
     }
 
     pub(crate) fn tick(&mut self, now: Instant) {
         self.cx.now = now;
-        while let Some(&(_, call)) = self.timers.first().filter(|it| it.0 <= now) {
+        while let Some(&(_, call)) = self.timers.first().filter(|timer| timer.0 <= now) {
             self.timers.pop_first();
             self.tick_session(call);
         }
@@ -154,7 +153,7 @@ impl Relay {
 
     fn tick_session(&mut self, call: CallId) {
         let Some(entry) = self.sessions.get_mut(&call) else { return };
-        let next = entry.session.tick(&mut self.cx).map(|it| it.max(self.cx.now + MIN_TIMER));
+        let next = entry.session.tick(&mut self.cx).map(|due| due.max(self.cx.now + MIN_TIMER));
         if let Some(timer) = std::mem::replace(&mut entry.timer, next) {
             self.timers.remove(&(timer, call));
         }

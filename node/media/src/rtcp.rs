@@ -66,12 +66,13 @@ fn parts(mut packet: &[u8]) -> impl Iterator<Item = Part<'_>> {
 pub(crate) fn is_valid(mut packet: &[u8]) -> bool {
     let first = Part::take(&mut packet);
     while Part::take(&mut packet).is_some() {}
-    packet.is_empty() && first.is_some_and(|it| (SR..=XR).contains(&it.kind) && it.body.len() >= 4)
+    packet.is_empty()
+        && first.is_some_and(|part| (SR..=XR).contains(&part.kind) && part.body.len() >= 4)
 }
 
 /// Returns the middle 32 bits of the NTP timestamp of each sender report.
 pub(crate) fn sender_reports(packet: &[u8]) -> impl Iterator<Item = u32> {
-    parts(packet).filter(|it| it.kind == SR).filter_map(|it| u32_at(it.body, 6))
+    parts(packet).filter(|part| part.kind == SR).filter_map(|part| u32_at(part.body, 6))
 }
 
 /// Returns the LSR and DLSR fields of each report block.

@@ -75,7 +75,7 @@ impl Header {
         }
         let padding = match first & PADDING {
             0 => 0,
-            _ => usize::from(*packet.last().filter(|it| **it > 0)?),
+            _ => usize::from(*packet.last().filter(|padding| **padding > 0)?),
         };
         let end = packet.len().checked_sub(padding)?;
         (start <= end).then_some((header, start..end))
@@ -98,7 +98,7 @@ impl Header {
 
 /// Returns the clock rate of a payload type, if it is in the list.
 pub(crate) fn clock_rate(types: &[(u8, u32)], payload_type: u8) -> Option<u32> {
-    types.iter().find(|it| it.0 == payload_type).map(|it| it.1.max(1))
+    types.iter().find(|format| format.0 == payload_type).map(|format| format.1.max(1))
 }
 
 /// Returns the payload type with which a peer can be sent a payload. G.711 is converted to the other

@@ -8,7 +8,7 @@ use holdline_types::{CallId, LegId};
 
 use crate::context::{Context, Dropped, Output};
 use crate::endpoint::{ActiveEndpoint, Media};
-use crate::latch::Component;
+use crate::latch::Source;
 use crate::quality::Meter;
 use crate::rtcp::{self, Rewriter};
 use crate::rtp::{self, Header, Protocol};
@@ -41,8 +41,9 @@ pub(crate) struct ActiveSession {
 
 fn meter<'a>(meters: &'a mut [(LegId, Meter)], endpoint: &ActiveEndpoint) -> Option<&'a mut Meter> {
     let config = &endpoint.config;
-    let entry = meters.iter_mut().find(|it| config.kind == StreamKind::Audio && it.0 == config.leg);
-    entry.map(|it| &mut it.1)
+    let entry =
+        meters.iter_mut().find(|meter| config.kind == StreamKind::Audio && meter.0 == config.leg);
+    entry.map(|entry| &mut entry.1)
 }
 
 impl ActiveSession {
@@ -54,7 +55,7 @@ impl ActiveSession {
             moves: session.moves,
             endpoints: Vec::new(),
             meters: totals.map(|(leg, totals)| (*leg, Meter::resume(*totals))).collect(),
-            last_digit: session.digits.iter().map(|it| it.number).max(),
+            last_digit: session.digits.iter().map(|digit| digit.number).max(),
             arrivals: Vec::new(),
             timeout: None,
             watched: Vec::new(),
@@ -66,22 +67,26 @@ impl ActiveSession {
     /// Replaces the configuration. The endpoints then have the order of `session.endpoints`.
     pub(crate) fn update(&mut self, cx: &Context, session: Session, sockets: &[SocketAddr]) {
         self.moves = session.moves;
-        let since = self.timeout.map_or(cx.now, |it| it.1);
+        let since = self.timeout.map_or(cx.now, |timeout| timeout.1);
         self.timeout = session.timeout.map(|limit| (limit, since));
         self.watched = session.watched;
         if self.meters.len() > MAX_METERS {
-            self.meters.retain(|(leg, _)| session.endpoints.iter().any(|it| it.leg == *leg));
-            self.arrivals.retain(|(leg, _)| session.endpoints.iter().any(|it| it.leg == *leg));
+            self.meters
+                .retain(|(leg, _)| session.endpoints.iter().any(|endpoint| endpoint.leg == *leg));
+            self.arrivals
+                .retain(|(leg, _)| session.endpoints.iter().any(|endpoint| endpoint.leg == *leg));
         }
         let mut previous = std::mem::take(&mut self.endpoints);
         for config in session.endpoints {
             let id = (config.leg, config.stream);
-            let index = previous.iter().position(|it| (it.config.leg, it.config.stream) == id);
+            let index = previous
+                .iter()
+                .position(|endpoint| (endpoint.config.leg, endpoint.config.stream) == id);
             let mut endpoint = match index {
                 Some(index) => previous.swap_remove(index),
                 None => ActiveEndpoint::new(cx.now, &config),
             };
-            if !self.meters.iter().any(|it| it.0 == config.leg) {
+            if !self.meters.iter().any(|meter| meter.0 == config.leg) {
                 self.meters.push((config.leg, Meter::default()));
             }
             endpoint.update(cx, self.call, config, &session.learned, sockets);
@@ -96,8 +101,11 @@ impl ActiveSession {
     }
 
     fn play(&mut self, digit: Digit) {
-        let mut audio = self.endpoints.iter_mut().filter(|it| it.config.kind == StreamKind::Audio);
-        let to = audio.find(|it| it.config.leg == digit.to && it.config.receives_events.is_some());
+        let mut audio =
+            self.endpoints.iter_mut().filter(|endpoint| endpoint.config.kind == StreamKind::Audio);
+        let to = audio.find(|endpoint| {
+            endpoint.config.leg == digit.to && endpoint.config.receives_events.is_some()
+        });
         if let Some(endpoint) = to {
             endpoint.player.enqueue(digit);
         }
@@ -108,17 +116,20 @@ impl ActiveSession {
         &mut self,
         cx: &mut Context,
         index: usize,
-        source: (Component, SocketAddr),
-        [packet, spare]: &mut [Vec<u8>; 2],
+        source: Source,
+        packet: &mut Vec<u8>,
+        spare: &mut Vec<u8>,
     ) -> Result<(), Dropped> {
         let from = self.endpoints.get_mut(index).ok_or(Dropped::NoDestination)?;
         let Some(media) = from.receive(cx, source, packet)? else { return Ok(()) };
         self.measure(cx, index, &media, packet);
 
         let config = &self.endpoints[index].config;
-        let to = self.endpoints.iter().position(|it| {
-            (Some(it.config.leg), it.config.stream) == (config.forward_to, config.stream)
-                && (it.config.kind == StreamKind::Opaque) == (config.kind == StreamKind::Opaque)
+        let to = self.endpoints.iter().position(|endpoint| {
+            (Some(endpoint.config.leg), endpoint.config.stream)
+                == (config.forward_to, config.stream)
+                && (endpoint.config.kind == StreamKind::Opaque)
+                    == (config.kind == StreamKind::Opaque)
         });
         let pair = to.and_then(|to| self.endpoints.get_disjoint_mut([index, to]).ok());
         let [from, to] = pair.ok_or(Dropped::NoDestination)?;
@@ -155,7 +166,7 @@ impl ActiveSession {
                     return Err(Dropped::PayloadType);
                 }
                 if let Some(meter) = meter(&mut self.meters, to) {
-                    rtcp::sender_reports(spare).for_each(|it| meter.sent_report(cx.now, it));
+                    rtcp::sender_reports(spare).for_each(|stamp| meter.sent_report(cx.now, stamp));
                 }
                 to.send(cx, route, spare)
             }
@@ -167,7 +178,7 @@ impl ActiveSession {
         let now = cx.now;
         let leg = self.endpoints[index].config.leg;
         let is_first = self.arrivals.is_empty();
-        match self.arrivals.iter_mut().find(|it| it.0 == leg) {
+        match self.arrivals.iter_mut().find(|arrival| arrival.0 == leg) {
             Some(arrival) => arrival.1 = now,
             None => self.arrivals.push((leg, now)),
         }
@@ -199,34 +210,37 @@ impl ActiveSession {
 
     /// Returns when the session was last known to carry a conversation.
     fn last_packet(&self) -> Option<Instant> {
-        let of = |leg: &LegId| self.arrivals.iter().find(|it| it.0 == *leg).map(|it| it.1);
-        let latest = || self.arrivals.iter().map(|it| it.1).max();
+        let of = |leg: &LegId| {
+            self.arrivals.iter().find(|arrival| arrival.0 == *leg).map(|arrival| arrival.1)
+        };
+        let latest = || self.arrivals.iter().map(|arrival| arrival.1).max();
         self.watched.iter().map(of).min().unwrap_or_else(latest)
     }
 
     fn timeout_due(&self) -> Option<Instant> {
         let (limit, since) = self.timeout?;
-        let expiry = self.last_packet().map_or(since, |it| it.max(since)).checked_add(limit)?;
-        Some(self.timeout_reported.map_or(expiry, |it| expiry.max(it + TIMEOUT_REPEAT)))
+        let expiry = self.last_packet().map_or(since, |last| last.max(since)).checked_add(limit)?;
+        Some(self.timeout_reported.map_or(expiry, |reported| expiry.max(reported + TIMEOUT_REPEAT)))
     }
 
     /// Does what is due, and returns the time of the next timer.
     pub(crate) fn tick(&mut self, cx: &mut Context) -> Option<Instant> {
         let now = cx.now;
         let mut observed = Vec::new();
-        let next = self.endpoints.iter_mut().filter_map(|it| it.tick(cx, &mut observed)).min();
-        let idle = self.last_packet().map(|it| (now - it).as_millis());
-        let idle_ms = idle.map(|it| it.try_into().unwrap_or(u32::MAX));
+        let next =
+            self.endpoints.iter_mut().filter_map(|endpoint| endpoint.tick(cx, &mut observed)).min();
+        let idle = self.last_packet().map(|last| (now - last).as_millis());
+        let idle_ms = idle.map(|ms| ms.try_into().unwrap_or(u32::MAX));
         if self.quality_due.take_if(|due| *due <= now).is_some() {
             let legs = self.meters.iter().map(|(leg, meter)| (*leg, meter.totals()));
-            let legs = legs.filter(|it| it.1 != MediaQuality::default()).collect();
+            let legs = legs.filter(|leg| leg.1 != MediaQuality::default()).collect();
             observed.push(Observed::Quality { legs, idle_ms });
         }
         if self.timeout_due().is_some_and(|due| due <= now) {
             self.timeout_reported = Some(now);
             observed.push(Observed::TimedOut { idle_ms });
         }
-        observed.into_iter().for_each(|it| self.report(cx, it));
+        observed.into_iter().for_each(|observation| self.report(cx, observation));
         [next, self.quality_due, self.timeout_due()].into_iter().flatten().min()
     }
 }

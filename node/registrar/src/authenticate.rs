@@ -32,6 +32,13 @@ pub struct ChallengeScope<'a> {
     pub as_registrar: bool,
 }
 
+/// The credentials of a request, and the HA1 values of which their digest must match one.
+#[derive(Clone, Copy, Debug)]
+pub struct DigestCheck<'a> {
+    pub credentials: &'a Credentials,
+    pub hashes: &'a [Ha1],
+}
+
 /// The result of checking a user's credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckedRequest {
@@ -101,7 +108,8 @@ impl Registrar {
         now: Millis,
         scope: &ChallengeScope<'_>,
         request: &ReceivedRequest,
-        (algorithms, salt): (&Algorithms, u64),
+        algorithms: &Algorithms,
+        salt: u64,
         why: Authentication,
     ) -> Bytes {
         let ChallengeScope { realm, slot, epoch, .. } = *scope;
@@ -125,9 +133,11 @@ impl Registrar {
         request: &ReceivedRequest,
         request_hash: u128,
     ) -> Result<CheckedRequest, Unreadable> {
-        let is_usable = |it: &Credentials| {
-            it.realm == scope.realm
-                && self.algorithms(scope.realm).is_some_and(|known| known.allows(it.algorithm))
+        let is_usable = |credentials: &Credentials| {
+            credentials.realm == scope.realm
+                && self
+                    .algorithms(scope.realm)
+                    .is_some_and(|known| known.allows(credentials.algorithm))
         };
         let Some(credentials) = Credentials::all_in(&request.message).find(is_usable) else {
             return Ok(CheckedRequest::Missing);
@@ -141,11 +151,11 @@ impl Registrar {
             let known = user.iter().flat_map(|user| user.login_ha1.iter().copied());
             known.chain([dummy; 2]).take(2).collect()
         };
-        let digest = (&credentials, hashes.as_slice());
+        let digest = DigestCheck { credentials: &credentials, hashes: &hashes };
         let verdict = match &aor {
             Some(aor) => {
                 let login = Login::User { aor, exists: user.is_some() };
-                self.verify_login(now, scope, (request, request_hash), login, digest)
+                self.verify_login(now, scope, request, request_hash, login, digest)
             }
             None => self.verify(now, scope, request, request_hash, digest),
         };
@@ -161,15 +171,16 @@ impl Registrar {
         })
     }
 
-    /// Verifies the nonce, and the digest against any of `hashes`.
+    /// Verifies the nonce, and the digest against any of its hashes.
     pub fn verify(
         &mut self,
         now: Millis,
         scope: &ChallengeScope<'_>,
         request: &ReceivedRequest,
         request_hash: u128,
-        (credentials, hashes): (&Credentials, &[Ha1]),
+        digest: DigestCheck<'_>,
     ) -> CredentialVerdict {
+        let DigestCheck { credentials, hashes } = digest;
         let message = &request.message;
         let uri = message.request_uri().unwrap_or_default();
         let nonce = self.key.read(&credentials.nonce, scope.realm);

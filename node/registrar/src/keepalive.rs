@@ -98,13 +98,17 @@ impl Keepalives {
         let rate = (total.saturating_mul(1_050) / interval).max(MIN_RATE);
         let planned = rate.saturating_mul(now.since(self.pass)) / 1_000;
         let count = planned.saturating_sub(self.visited?).min(MAX_PAGE);
-        usize::try_from(count).ok().filter(|it| *it > 0).map(|count| (self.after.clone(), count))
+        usize::try_from(count)
+            .ok()
+            .filter(|count| *count > 0)
+            .map(|count| (self.after.clone(), count))
     }
 
     /// Records that `count` users were visited. `next` is the last of them, unless none follows.
     pub fn visited(&mut self, count: usize, next: Option<Aor>) {
         let count = u64::try_from(count).unwrap_or(u64::MAX);
-        self.visited = self.visited.filter(|_| next.is_some()).map(|it| it.saturating_add(count));
+        self.visited =
+            self.visited.filter(|_| next.is_some()).map(|visited| visited.saturating_add(count));
         self.after = next;
     }
 
@@ -164,7 +168,7 @@ impl Keepalives {
         leads
             .map(|lead| binding.at.plus_ms(granted - lead))
             .into_iter()
-            .find(|it| next.contains(it))
+            .find(|due| next.contains(due))
     }
 
     /// Builds a keepalive for a flow that has our advertised address. It is an OPTIONS request because many
@@ -188,7 +192,9 @@ impl Keepalives {
     pub fn is_response(bytes: &[u8]) -> bool {
         let head = bytes.get(..MAX_PEEK_BYTES).unwrap_or(bytes);
         head.starts_with(b"SIP/2.0 ")
-            && head.windows(MARK.len()).any(|it| it.first() == Some(&b'z') && it == MARK.as_bytes())
+            && head
+                .windows(MARK.len())
+                .any(|window| window.first() == Some(&b'z') && window == MARK.as_bytes())
     }
 
     fn interval_ms(&self) -> u64 {
@@ -235,9 +241,9 @@ mod tests {
         for now in times.step_by(100) {
             let Some((after, count)) = node.due(Millis(now), total as u64) else { continue };
             assert!(count <= 530, "{count} users in one step");
-            let first = after.map_or(0, |it| it.user().parse::<usize>().unwrap() + 1);
+            let first = after.map_or(0, |aor| aor.user().parse::<usize>().unwrap() + 1);
             let end = total.min(first + count);
-            visits[first..end].iter_mut().for_each(|it| it.push(now));
+            visits[first..end].iter_mut().for_each(|times| times.push(now));
             let next = (end < total).then(|| Aor::new(&(end - 1).to_string(), "h").unwrap());
             node.visited(end - first, next);
         }

@@ -44,7 +44,9 @@ mod request;
 mod response;
 mod state;
 
-pub use authenticate::{ChallengeScope, CheckedRequest, CredentialVerdict, Login, hash_request};
+pub use authenticate::{
+    ChallengeScope, CheckedRequest, CredentialVerdict, DigestCheck, Login, hash_request,
+};
 pub use directory::{Directory, LoginCounts, NoUsers, Unreadable};
 pub use keepalive::{KeepaliveOptions, Keepalives, NatKeepalive};
 pub use locate::LocatedUri;

@@ -53,9 +53,9 @@ impl Registrar {
                     // An app is woken once, however many flows it has.
                     Some(app) if location.app(app.device) != Some(binding) => None,
                     // It will register on a new flow, so it does not matter if this one is lost.
-                    Some(app) => self
-                        .reach(binding, is_reserved, &|flow| Some(flow.local))
-                        .map(|(_, it)| (binding, Target { asleep: Some(Box::new(app)), ..it })),
+                    Some(app) => self.reach(binding, is_reserved, &|flow| Some(flow.local)).map(
+                        |(_, target)| (binding, Target { asleep: Some(Box::new(app)), ..target }),
+                    ),
                 };
                 let reachable = location.live(now).filter_map(reach).collect();
                 match in_order(reachable, self.options.max_branches.get()) {
@@ -77,7 +77,8 @@ impl Registrar {
     /// Returns the device of a binding if a call must wake it first.
     fn asleep(&self, aor: &Aor, binding: &Binding) -> Option<SleepingDevice> {
         let push = binding.push.as_ref();
-        let device = push.filter(|it| self.options.push.providers.contains(&it.provider))?.device();
+        let device =
+            push.filter(|push| self.options.push.providers.contains(&push.provider))?.device();
         Some(SleepingDevice { aor: aor.clone(), device, registered_at: binding.at })
     }
 
@@ -94,7 +95,7 @@ impl Registrar {
         app: &SleepingDevice,
         is_reserved: &dyn Fn(IpAddr) -> bool,
     ) -> Option<Target> {
-        let binding = self.binding_of(app).filter(|it| it.at > app.registered_at)?;
+        let binding = self.binding_of(app).filter(|binding| binding.at > app.registered_at)?;
         self.reach(&binding, is_reserved, &|flow| Some(flow.local)).map(|(_, target)| target)
     }
 
@@ -113,13 +114,19 @@ impl Registrar {
         let Some(location) = location else { return Vec::new() };
         let mut device: Vec<_> = location.device_of(contact).collect();
         if device.is_empty() {
-            device.extend(location.live(now).filter(|it| it.flow.peer.ip() == flow.peer.ip()));
+            device.extend(
+                location.live(now).filter(|binding| binding.flow.peer.ip() == flow.peer.ip()),
+            );
             if device.len() > 1 {
                 return Vec::new();
             }
         }
-        device.retain(|it| it.until > now && it.path.is_empty());
-        device.iter().map(|it| it.flow).filter(|it| it.transport == flow.transport).collect()
+        device.retain(|binding| binding.until > now && binding.path.is_empty());
+        device
+            .iter()
+            .map(|binding| binding.flow)
+            .filter(|other| other.transport == flow.transport)
+            .collect()
     }
 
     /// Returns the target for a binding.
@@ -163,11 +170,12 @@ fn in_order(mut reachable: Vec<(&Binding, Target)>, max_parallel: usize) -> Vec<
     reachable.sort_by_key(|(binding, target)| {
         (Reverse(binding.q), target.flow.local != binding.flow.local, Reverse(binding.at))
     });
-    let instances: Vec<_> = reachable.iter().map(|it| it.0.instance.as_deref()).collect();
+    let instances: Vec<_> =
+        reachable.iter().map(|candidate| candidate.0.instance.as_deref()).collect();
     let mut ranked = Vec::new();
     for (index, (binding, target)) in reachable.iter().enumerate() {
         let instance = binding.instance.as_deref();
-        let first = instances.iter().position(|it| it.is_some() && *it == instance);
+        let first = instances.iter().position(|other| other.is_some() && *other == instance);
         let device = first.and_then(|first| u8::try_from(first).ok());
         let is_further_flow = first.is_some_and(|first| first < index);
         ranked.push(((Reverse(binding.q), is_further_flow), Target { device, ..target.clone() }));
@@ -232,10 +240,11 @@ mod tests {
         let users = Arc::new(NoUsers::default());
         let registrar = Registrar::new(RegistrarOptions::default(), key, users);
         let source = |flow: Flow| Some(if flow.local == pop(lost) { pop(9) } else { flow.local });
-        let reachable = bindings.iter().filter_map(|it| registrar.reach(it, &|_| false, &source));
+        let reachable =
+            bindings.iter().filter_map(|binding| registrar.reach(binding, &|_| false, &source));
         let mut text = String::new();
         for target in in_order(reachable.collect(), 8) {
-            let number = (1..=9).find(|it| pop(*it) == target.flow.local).unwrap();
+            let number = (1..=9).find(|number| pop(*number) == target.flow.local).unwrap();
             text += if target.parallel { "+" } else { ", " };
             text += &format!("{}{number}", &target.uri[4..5]);
         }

@@ -57,14 +57,17 @@ impl PushOptions {
     pub(crate) fn feature_caps(&self, request: &Message) -> Vec<String> {
         let contacts = request.list(HeaderName::Contact);
         let mut values = Vec::new();
-        for contact in contacts.iter().filter_map(|it| Address::parse(it.as_bytes()).ok()) {
+        for contact in contacts.iter().filter_map(|contact| Address::parse(contact.as_bytes()).ok())
+        {
             let provider = Uri::parse(contact.uri).ok().and_then(|uri| uri.param("pn-provider"));
             let Some(provider) = provider.filter(|_| !has_push_proxy(request)) else { continue };
             let refresh = contact.param("+sip.pnsreg");
             let refresh = refresh.map(|_| format!(";+sip.pnsreg=\"{OWN_REFRESH_S}\""));
             let refresh = refresh.unwrap_or_default();
-            values
-                .extend(self.matching(provider).map(|it| format!("*;+sip.pns=\"{it}\"{refresh}")));
+            values.extend(
+                self.matching(provider)
+                    .map(|provider| format!("*;+sip.pns=\"{provider}\"{refresh}")),
+            );
         }
         values.sort();
         values.dedup();
@@ -73,12 +76,14 @@ impl PushOptions {
 
     /// Returns the supported providers that a `pn-provider` names. An empty one names all.
     fn matching(&self, provider: &str) -> impl Iterator<Item = &String> {
-        self.providers.iter().filter(|it| provider.is_empty() || it.eq_ignore_ascii_case(provider))
+        self.providers
+            .iter()
+            .filter(|name| provider.is_empty() || name.eq_ignore_ascii_case(provider))
     }
 }
 
 fn address_in(uri: &Uri<'_>) -> Option<PushAddress> {
-    let param = |name| uri.param(name).filter(|it| !it.is_empty()).map(unescaped);
+    let param = |name| uri.param(name).filter(|text| !text.is_empty()).map(unescaped);
     let provider = param("pn-provider")?.to_ascii_lowercase();
     Some(PushAddress { provider, prid: param("pn-prid")?, param: param("pn-param") })
 }
@@ -99,15 +104,18 @@ fn unescaped(text: &str) -> String {
 
 /// Returns whether a proxy closer to the device sends its push notifications (section 5.6.1.1).
 fn has_push_proxy(request: &Message) -> bool {
-    let mut fields = request.headers().filter(|it| it.raw_name.eq_ignore_ascii_case(FEATURE_CAPS));
-    fields.any(|field| field.value.windows(9).any(|it| it.eq_ignore_ascii_case(b"+sip.pns=")))
+    let mut fields =
+        request.headers().filter(|header| header.raw_name.eq_ignore_ascii_case(FEATURE_CAPS));
+    fields
+        .any(|field| field.value.windows(9).any(|window| window.eq_ignore_ascii_case(b"+sip.pns=")))
 }
 
 /// Returns a URI without its `pn-` parameters.
 #[must_use]
 pub fn without_push(uri: &str) -> String {
-    let is_kept = |param: &&str| !param.get(..3).is_some_and(|it| it.eq_ignore_ascii_case("pn-"));
-    match Uri::parse(uri).map(|it| it.params) {
+    let is_kept =
+        |param: &&str| !param.get(..3).is_some_and(|prefix| prefix.eq_ignore_ascii_case("pn-"));
+    match Uri::parse(uri).map(|uri| uri.params) {
         Ok(params) if !params.is_empty() => {
             let kept: Vec<&str> = params.split(';').filter(is_kept).collect();
             uri.replace(params, &kept.join(";"))
@@ -138,7 +146,7 @@ pub(crate) fn superseded(
         })
     };
     let is_superseded = |old: &&Binding| {
-        let device = old.push.as_ref().map(|it| it.device());
+        let device = old.push.as_ref().map(|push| push.device());
         let is_same = |(app, is_flow): &(u64, bool)| {
             Some(*app) == device && !(*is_flow && old.reg_id.is_some())
         };

@@ -216,7 +216,9 @@ impl Registrar {
         let applied = self.directory.applied();
         let ready = self.waiting.take_if(|index, _| *index <= applied);
         self.poll_at = (!self.waiting.is_empty()).then(|| now.plus_ms(POLL_INTERVAL_MS));
-        let respond = |it: CommittedRegister| self.respond(now, &it.aor, it.request, it.outcome);
+        let respond = |committed: CommittedRegister| {
+            self.respond(now, &committed.aor, committed.request, committed.outcome)
+        };
         ready.into_iter().map(respond).collect()
     }
 

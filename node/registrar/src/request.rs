@@ -24,7 +24,7 @@ pub(crate) fn uses_outbound(request: &Message) -> bool {
     let names_flow = |contact: &&str| {
         let has = |address: &Address<'_>, name| address.param(name).is_some();
         Address::parse(contact.as_bytes())
-            .is_ok_and(|it| has(&it, "+sip.instance") && has(&it, "reg-id"))
+            .is_ok_and(|address| has(&address, "+sip.instance") && has(&address, "reg-id"))
     };
     request.supported().iter().chain(&request.require()).any(is_outbound_tag)
         && request.list(HeaderName::Contact).iter().any(names_flow)
@@ -44,8 +44,8 @@ fn can_keep_flow(request: &Message) -> bool {
     }
     // Each proxy prepends its own value, so the last one is the first hop's.
     let path = request.list(HeaderName::Path);
-    let first_hop = path.last().and_then(|it| Address::parse(it.as_bytes()).ok());
-    first_hop.is_some_and(|it| Uri::parse(it.uri).is_ok_and(|uri| uri.param("ob").is_some()))
+    let first_hop = path.last().and_then(|hop| Address::parse(hop.as_bytes()).ok());
+    first_hop.is_some_and(|hop| Uri::parse(hop.uri).is_ok_and(|uri| uri.param("ob").is_some()))
 }
 
 /// Parses the Contacts of a REGISTER. A query has none, and yields no changes.

@@ -18,7 +18,7 @@ pub(crate) fn registered(
 ) -> Bytes {
     let mut builder = request.stateless_response(200, "");
     let sent = request.message.list(HeaderName::Contact);
-    let sent = sent.iter().filter_map(|it| Some(Address::parse(it.as_bytes()).ok()?.uri));
+    let sent = sent.iter().filter_map(|contact| Some(Address::parse(contact.as_bytes()).ok()?.uri));
     let sent: Vec<(String, &str)> = sent.map(|uri| (without_push(uri), uri)).collect();
     for binding in bindings {
         // An app finds its binding by the push parameters, which no other device may see.

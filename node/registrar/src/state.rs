@@ -100,7 +100,7 @@ impl Registrar {
 
     /// Returns the duration granted to a SUBSCRIBE with this Expires value.
     pub fn subscription_time(&self, seconds: Option<u32>) -> std::time::Duration {
-        let requested = seconds.map(|it| std::time::Duration::from_secs(it.into()));
+        let requested = seconds.map(|seconds| std::time::Duration::from_secs(seconds.into()));
         requested.unwrap_or(self.options.default_expires()).min(self.options.max_expires)
     }
 

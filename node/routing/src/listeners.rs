@@ -46,8 +46,9 @@ impl LocalAddress {
     /// Returns whether a list allows a listener. An empty list allows all.
     #[must_use]
     pub fn allows(list: &[Self], addr: SocketAddr) -> bool {
-        let matches = |it: &Self| {
-            it.network.contains(addr.ip()) && it.port.is_none_or(|port| port == addr.port())
+        let matches = |allowed: &Self| {
+            allowed.network.contains(addr.ip())
+                && allowed.port.is_none_or(|port| port == addr.port())
         };
         list.is_empty() || list.iter().any(matches)
     }
@@ -120,7 +121,11 @@ impl Listeners {
 
     /// Returns the bound and advertised addresses of all listeners, with repetitions.
     pub fn ips(&self) -> impl Iterator<Item = IpAddr> {
-        let ours = self.groups.iter().flatten().flat_map(|it| [Some(it.addr), it.advertised]);
+        let ours = self
+            .groups
+            .iter()
+            .flatten()
+            .flat_map(|listener| [Some(listener.addr), listener.advertised]);
         ours.flatten().map(|address| address.ip().to_canonical())
     }
 
@@ -150,8 +155,9 @@ fn of_kind(
     transport: Transport,
     peer: SocketAddr,
 ) -> impl Iterator<Item = SocketAddr> + Clone {
-    let fits =
-        move |it: &&Listener| it.transport == transport && it.addr.is_ipv4() == peer.is_ipv4();
+    let fits = move |listener: &&Listener| {
+        listener.transport == transport && listener.addr.is_ipv4() == peer.is_ipv4()
+    };
     group.iter().filter(fits).map(|listener| listener.addr)
 }
 

@@ -37,14 +37,16 @@ impl OurContact {
     /// Returns the Contact for a flow whose listener, if it has an alias, is among `listeners`.
     #[must_use]
     pub fn new(listeners: &[Listener], flow: Flow, secure: bool) -> Self {
-        let listener =
-            listeners.iter().find(|it| it.transport == flow.transport && it.addr == flow.local);
-        let outside = listener.filter(|it| !it.is_inside(flow.peer.ip()));
-        let local = outside.and_then(|it| it.advertised).unwrap_or(flow.local);
+        let listener = listeners
+            .iter()
+            .find(|listener| listener.transport == flow.transport && listener.addr == flow.local);
+        let outside = listener.filter(|listener| !listener.is_inside(flow.peer.ip()));
+        let local = outside.and_then(|listener| listener.advertised).unwrap_or(flow.local);
         // Over TLS, a peer on the inside too must find the name of our certificate.
         let named = if flow.transport.is_secure() { listener } else { outside };
-        let via_host = named.and_then(|it| it.via_host.clone());
-        let host = named.and_then(|it| it.contact_host.clone()).or_else(|| via_host.clone());
+        let via_host = named.and_then(|listener| listener.via_host.clone());
+        let host =
+            named.and_then(|listener| listener.contact_host.clone()).or_else(|| via_host.clone());
         Self { flow: Flow { local, ..flow }, host, via_host, secure }
     }
 

@@ -47,11 +47,12 @@ pub(crate) struct Format {
 
 impl Format {
     fn new(number: u8, rtpmap: Option<&str>, fmtp: Option<&str>) -> Self {
-        let rtpmap = rtpmap.or_else(|| STATIC.iter().find(|it| it.0 == number).map(|it| it.1));
+        let rtpmap = rtpmap
+            .or_else(|| STATIC.iter().find(|format| format.0 == number).map(|format| format.1));
         let mut fields = rtpmap.unwrap_or_default().split('/');
         let name = fields.next().unwrap_or_default().to_ascii_uppercase();
-        let clock_hz = fields.next().and_then(|it| it.parse().ok()).filter(|it| *it > 0);
-        let [rtpmap, fmtp] = [rtpmap, fmtp].map(|it| it.map(str::to_owned));
+        let clock_hz = fields.next().and_then(|field| field.parse().ok()).filter(|hz| *hz > 0);
+        let [rtpmap, fmtp] = [rtpmap, fmtp].map(|text| text.map(str::to_owned));
         Self { number, name, clock_hz: clock_hz.unwrap_or(NARROWBAND_HZ), rtpmap, fmtp }
     }
 
@@ -89,11 +90,11 @@ impl Format {
 
 /// Returns the formats of a stream, each once.
 fn listed(stream: &Stream) -> Vec<Format> {
-    let numbers = stream.formats.split(' ').filter_map(|it| it.parse::<u8>().ok());
+    let numbers = stream.formats.split(' ').filter_map(|number| number.parse::<u8>().ok());
     let mut formats: Vec<Format> = Vec::new();
-    for number in numbers.filter(|it| *it < 128 && stream.is_rtp()) {
+    for number in numbers.filter(|number| *number < 128 && stream.is_rtp()) {
         let value = |name| {
-            let mut values = stream.values(name).filter_map(|it| it.split_once(' '));
+            let mut values = stream.values(name).filter_map(|value| value.split_once(' '));
             values.find(|(of, _)| of.parse() == Ok(number)).map(|(_, value)| value)
         };
         if !has_number(&formats, number) {
@@ -106,16 +107,17 @@ fn listed(stream: &Stream) -> Vec<Format> {
 /// Returns the name of the first codec of a stream that the other stream also lists.
 pub(crate) fn first_common(stream: &Stream, other: &Stream) -> Option<String> {
     let others = listed(other);
-    let is_common = |it: &Format| it.is_codec() && others.iter().any(|other| it.is_same(other));
-    listed(stream).into_iter().find(is_common).map(|it| it.name)
+    let is_common =
+        |format: &Format| format.is_codec() && others.iter().any(|other| format.is_same(other));
+    listed(stream).into_iter().find(is_common).map(|format| format.name)
 }
 
 /// Returns the formats of a peer's stream that its own policy allows.
 pub(crate) fn allowed(stream: &Stream, policy: &MediaPolicy) -> Vec<Format> {
     let mut formats = listed(stream);
-    formats.retain(|it| match stream.kind {
-        Some(StreamKind::Audio) => it.is_allowed(policy),
-        _ => !REPAIRS.contains(&it.name.as_str()),
+    formats.retain(|format| match stream.kind {
+        Some(StreamKind::Audio) => format.is_allowed(policy),
+        _ => !REPAIRS.contains(&format.name.as_str()),
     });
     formats
 }
@@ -128,17 +130,19 @@ pub(crate) fn offer(source: &Stream, from: &MediaPolicy, to: &MediaPolicy) -> Ve
     }
     let laws: Vec<_> = formats.iter().filter_map(Format::other_law).collect();
     extend(&mut formats, laws);
-    formats.retain(|it| it.is_allowed(to));
+    formats.retain(|format| format.is_allowed(to));
     let clocks = clocks(&formats);
-    formats.retain(|it| {
-        it.is_codec() || it.clock_hz == NARROWBAND_HZ || clocks.contains(&it.clock_hz)
+    formats.retain(|format| {
+        format.is_codec() || format.clock_hz == NARROWBAND_HZ || clocks.contains(&format.clock_hz)
     });
     if to.dtmf == DtmfMode::Info {
-        formats.retain(|it| !it.is_event());
-    } else if !formats.iter().any(|it| it.is_event() && it.clock_hz == NARROWBAND_HZ) {
+        formats.retain(|format| !format.is_event());
+    } else if !formats.iter().any(|format| format.is_event() && format.clock_hz == NARROWBAND_HZ) {
         let taken = listed(source);
-        let free = (101..128).chain(96..101).find(|it| !has_number(&taken, *it));
-        formats.extend(free.map(|it| Format::new(it, Some("telephone-event/8000"), Some("0-16"))));
+        let free = (101..128).chain(96..101).find(|number| !has_number(&taken, *number));
+        formats.extend(
+            free.map(|number| Format::new(number, Some("telephone-event/8000"), Some("0-16"))),
+        );
     }
     sort(&mut formats, to);
     formats
@@ -153,10 +157,10 @@ pub(crate) fn answer(
 ) -> Vec<Format> {
     let offered = allowed(offer, to);
     let mut formats = Vec::new();
-    let is_offered = |format: &Format| offered.iter().any(|it| it.is_same(format));
-    let chosen = allowed(source, from).into_iter().filter(|it| !it.is_event());
-    let chosen = chosen.filter_map(|it| {
-        if is_offered(&it) { Some(it) } else { it.other_law().filter(is_offered) }
+    let is_offered = |format: &Format| offered.iter().any(|other| other.is_same(format));
+    let chosen = allowed(source, from).into_iter().filter(|format| !format.is_event());
+    let chosen = chosen.filter_map(|format| {
+        if is_offered(&format) { Some(format) } else { format.other_law().filter(is_offered) }
     });
     extend(&mut formats, chosen);
     if offer.kind == Some(StreamKind::Audio) {
@@ -187,19 +191,26 @@ impl Payloads {
         let own_formats = allowed(own, policy);
         let (other, other_policy) = other.unwrap_or((own, policy));
         let mut sends = answer(other, other_policy, own, policy);
-        sends.retain(|it| !it.is_event());
+        sends.retain(|format| !format.is_event());
         let mut receives = own_formats.clone();
-        receives.retain(|format| sends.iter().any(|it| it.is_same(format)));
-        let laws = receives.iter().filter_map(Format::other_law).filter(|it| it.is_allowed(policy));
+        receives.retain(|format| sends.iter().any(|sent| sent.is_same(format)));
+        let laws = receives
+            .iter()
+            .filter_map(Format::other_law)
+            .filter(|format| format.is_allowed(policy));
         extend(&mut sends, receives.iter().cloned().chain(laws));
 
         let events = events(&own_formats, &receives, policy);
         let any_events = own_formats.iter().cloned().chain(offer(other, other_policy, policy));
         extend(&mut sends, any_events.filter(Format::is_event));
-        let pair = |it: &Format| (it.number, it.clock_hz);
+        let pair = |format: &Format| (format.number, format.clock_hz);
         Self {
             receives: receives.iter().chain(&events).map(pair).collect(),
-            sends_events: sends.iter().filter(|it| it.is_event()).map(|it| it.number).collect(),
+            sends_events: sends
+                .iter()
+                .filter(|format| format.is_event())
+                .map(|format| format.number)
+                .collect(),
             sends: sends.iter().map(pair).collect(),
             receives_events: events.first().map(pair),
         }
@@ -209,10 +220,11 @@ impl Payloads {
 /// Returns a peer's event formats for the clock rates of `codecs`, in their order. If it has none
 /// for these, one with another rate is better than none.
 fn events(own: &[Format], codecs: &[Format], policy: &MediaPolicy) -> Vec<Format> {
-    let is_usable = |it: &&Format| {
-        it.is_event() && policy.dtmf == DtmfMode::Rfc4733 && !has_number(codecs, it.number)
+    let is_usable = |format: &&Format| {
+        format.is_event() && policy.dtmf == DtmfMode::Rfc4733 && !has_number(codecs, format.number)
     };
-    let with_clock = |hz| own.iter().filter(is_usable).find(|it| it.clock_hz == hz).cloned();
+    let with_clock =
+        |hz| own.iter().filter(is_usable).find(|format| format.clock_hz == hz).cloned();
     let mut events = Vec::new();
     extend(&mut events, clocks(codecs).into_iter().filter_map(with_clock));
     if events.is_empty() {
@@ -222,13 +234,15 @@ fn events(own: &[Format], codecs: &[Format], policy: &MediaPolicy) -> Vec<Format
 }
 
 fn clocks(formats: &[Format]) -> Vec<u32> {
-    formats.iter().filter(|it| it.is_codec()).map(|it| it.clock_hz).collect()
+    formats.iter().filter(|format| format.is_codec()).map(|format| format.clock_hz).collect()
 }
 
 /// Puts the codecs first, in the order of the policy if it has one.
 fn sort(formats: &mut [Format], policy: &MediaPolicy) {
     let rank = |format: &Format| policy.codecs.iter().position(|name| *name == format.name);
-    formats.sort_by_key(|it| (it.is_event(), !it.is_codec() && it.name != "RED", rank(it)));
+    formats.sort_by_key(|format| {
+        (format.is_event(), !format.is_codec() && format.name != "RED", rank(format))
+    });
 }
 
 /// Appends the formats whose numbers are still free.
@@ -241,5 +255,5 @@ fn extend(formats: &mut Vec<Format>, more: impl IntoIterator<Item = Format>) {
 }
 
 fn has_number(formats: &[Format], number: u8) -> bool {
-    formats.iter().any(|it| it.number == number)
+    formats.iter().any(|format| format.number == number)
 }

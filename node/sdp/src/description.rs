@@ -74,7 +74,7 @@ impl Direction {
 impl Description {
     pub(crate) fn parse(sdp: &[u8]) -> Result<Self, SdpError> {
         let text = String::from_utf8_lossy(sdp);
-        let lines = || text.split(['\r', '\n']).map(|it| it.trim_matches([' ', '\t', '\0']));
+        let lines = || text.split(['\r', '\n']).map(|line| line.trim_matches([' ', '\t', '\0']));
         if lines().find(|line| !line.is_empty()) != Some("v=0") {
             return Err(SdpError::Malformed);
         }
@@ -84,8 +84,9 @@ impl Description {
         if medias.len() > MAX_DESCRIPTIONS {
             return Err(SdpError::Malformed);
         }
-        let host = connection.map(|it| it.connection_address).unwrap_or_default();
-        let streams = medias.into_iter().map(|it| Stream::new(it, &host, &attributes)).collect();
+        let host = connection.map(|connection| connection.connection_address).unwrap_or_default();
+        let streams =
+            medias.into_iter().map(|media| Stream::new(media, &host, &attributes)).collect();
         // The library rejects the origins of some phones, such as a user name with a space.
         let origin = lines().find_map(|line| line.strip_prefix("o=")).unwrap_or_default();
         let mut origin: Vec<_> = origin.split_whitespace().map(str::to_owned).collect();
@@ -103,7 +104,9 @@ impl Description {
 fn normalized<'a>(lines: impl Iterator<Item = &'a str>) -> String {
     let mut text = "v=0\n".to_owned();
     let mut has_connection = false;
-    for line in lines.filter(|line| !line.contains(|it: char| it.is_control() && it != '\t')) {
+    for line in lines.filter(|line| {
+        !line.contains(|character: char| character.is_control() && character != '\t')
+    }) {
         let Some((key, value)) = line.split_once('=') else { continue };
         let is_used = match key {
             "m" => {
@@ -129,8 +132,8 @@ impl Stream {
         let Media { media, port, proto, fmt, connections, bandwidths, mut attributes, .. } = media;
         // The limit bounds the copies, and leaves room for the variants of a key.
         for name in INHERITED {
-            let is_named = |it: &&Attribute| it.attribute.eq_ignore_ascii_case(name);
-            if !attributes.iter().any(|it| is_named(&it)) {
+            let is_named = |attribute: &&Attribute| attribute.attribute.eq_ignore_ascii_case(name);
+            if !attributes.iter().any(|attribute| is_named(&attribute)) {
                 attributes.extend(session.iter().filter(is_named).take(8).cloned());
             }
         }
@@ -145,7 +148,7 @@ impl Stream {
             "UDPTL" => (Some(StreamKind::Opaque), proto),
             _ => (None, proto),
         };
-        let own = connections.into_iter().next().map(|it| it.connection_address);
+        let own = connections.into_iter().next().map(|connection| connection.connection_address);
         let host = own.unwrap_or_else(|| host.to_owned());
         Self { media, port, profile, formats: fmt, kind, host, bandwidths, attributes }
     }
@@ -174,8 +177,11 @@ impl Stream {
 
     /// Returns the values of all attributes with this name. A flag has an empty one.
     pub(crate) fn values(&self, name: &str) -> impl Iterator<Item = &str> {
-        let named = self.attributes.iter().filter(|it| it.attribute.eq_ignore_ascii_case(name));
-        named.map(|it| it.value.as_deref().unwrap_or_default().trim())
+        let named = self
+            .attributes
+            .iter()
+            .filter(|attribute| attribute.attribute.eq_ignore_ascii_case(name));
+        named.map(|attribute| attribute.value.as_deref().unwrap_or_default().trim())
     }
 
     pub(crate) fn value(&self, name: &'static str) -> Option<&str> {
@@ -186,12 +192,12 @@ impl Stream {
     pub(crate) fn direction(&self) -> Direction {
         let all = [(true, true), (true, false), (false, true), (false, false)];
         let all = all.map(|(sends, receives)| Direction { sends, receives });
-        let named = |it: &Attribute| {
-            all.into_iter().find(|one| it.attribute.eq_ignore_ascii_case(one.as_str()))
+        let named = |attribute: &Attribute| {
+            all.into_iter().find(|one| attribute.attribute.eq_ignore_ascii_case(one.as_str()))
         };
         let stated = self.attributes.iter().find_map(named).unwrap_or(Direction::BOTH);
-        let is_held =
-            self.port != PLACEHOLDER_PORT && self.address().is_some_and(|it| it.is_unspecified());
+        let is_held = self.port != PLACEHOLDER_PORT
+            && self.address().is_some_and(|address| address.is_unspecified());
         Direction { receives: stated.receives && !is_held, ..stated }
     }
 }
@@ -199,5 +205,5 @@ impl Stream {
 /// Parses a connection address. An IPv4-mapped one is returned as IPv4.
 pub(crate) fn address(host: &str) -> Option<IpAddr> {
     let host = host.split('/').next()?.trim_matches(['[', ']']);
-    host.parse().ok().map(|it: IpAddr| it.to_canonical())
+    host.parse().ok().map(|address: IpAddr| address.to_canonical())
 }

@@ -46,12 +46,12 @@ pub struct Summary {
 /// [`SdpError::Malformed`] if it cannot be parsed.
 pub fn inspect(sdp: &[u8]) -> Result<Summary, SdpError> {
     let streams = Description::parse(sdp)?.streams;
-    let first = streams.iter().find(|it| it.port != 0);
-    let rtp = streams.iter().find(|it| it.is_active() && it.is_rtp());
+    let first = streams.iter().find(|stream| stream.port != 0);
+    let rtp = streams.iter().find(|stream| stream.is_active() && stream.is_rtp());
     let used = streams.iter().rposition(Stream::is_active).map_or(0, |last| last + 1);
     Ok(Summary {
         streams: u8::try_from(used).unwrap_or(u8::MAX).min(MAX_STREAMS),
-        address: first.and_then(Stream::address).filter(|it| !it.is_unspecified()),
+        address: first.and_then(Stream::address).filter(|address| !address.is_unspecified()),
         security: rtp.map_or(Offered::Plain, transport::offered),
     })
 }
@@ -60,10 +60,10 @@ pub fn inspect(sdp: &[u8]) -> Result<Summary, SdpError> {
 /// or `dtls`.
 #[must_use]
 pub fn agreed_audio(sdp: &holdline_model::Sdp) -> Option<(String, &'static str)> {
-    let [ours, theirs] = [&sdp.local, &sdp.remote].map(|it| Description::stored(it).streams);
+    let [ours, theirs] = [&sdp.local, &sdp.remote].map(|body| Description::stored(body).streams);
     let mut pairs = ours.iter().zip(&theirs);
     let (ours, theirs) =
-        pairs.find(|(_, it)| it.is_active() && it.kind == Some(StreamKind::Audio))?;
+        pairs.find(|(_, stream)| stream.is_active() && stream.kind == Some(StreamKind::Audio))?;
     let keying = match [ours, theirs].map(transport::offered) {
         [Offered::Plain, _] | [_, Offered::Plain] => "off",
         [Offered::Dtls, _] | [_, Offered::Dtls] => "dtls",

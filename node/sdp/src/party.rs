@@ -12,8 +12,10 @@ use holdline_model::{
 /// final response yet. It is empty if there is none.
 #[must_use]
 pub fn peer_sdp(record: &CallRecord, leg: LegId) -> Bytes {
-    let pending = record.leg(leg).and_then(LegRecord::reinvite).filter(|it| it.is_pending());
-    let offer = pending.map(|it| Sdp::in_message(&it.request)).filter(|it| !it.is_empty());
+    let pending =
+        record.leg(leg).and_then(LegRecord::reinvite).filter(|reinvite| reinvite.is_pending());
+    let offer =
+        pending.map(|reinvite| Sdp::in_message(&reinvite.request)).filter(|sdp| !sdp.is_empty());
     offer.unwrap_or_else(|| current_sdp(record, leg))
 }
 
@@ -30,9 +32,11 @@ pub(crate) fn current_sdp(record: &CallRecord, id: LegId) -> Bytes {
     };
     // A reliable response without SDP replaces one with SDP in `early`.
     let reliable = record.leg(LegId::Inbound).into_iter().flat_map(LegRecord::reliable);
-    let reliable = reliable.filter(|(_, it)| it.attempt == attempt).map(|(_, it)| &it.response);
-    let with_sdp = |message: &Bytes| Some(Sdp::in_message(message)).filter(|it| !it.is_empty());
-    let early = leg.early.as_ref().and_then(|it| with_sdp(&it.response));
+    let reliable = reliable
+        .filter(|(_, provisional)| provisional.attempt == attempt)
+        .map(|(_, provisional)| &provisional.response);
+    let with_sdp = |message: &Bytes| Some(Sdp::in_message(message)).filter(|sdp| !sdp.is_empty());
+    let early = leg.early.as_ref().and_then(|early| with_sdp(&early.response));
     early.or_else(|| reliable.filter_map(with_sdp).last()).unwrap_or_default()
 }
 
@@ -58,12 +62,13 @@ impl<'a> Party<'a> {
 
     /// Returns the flow with which the leg began.
     fn first_flow(&self) -> Flow {
-        self.record.target(self.id()).map_or(self.record.admission.flow, |it| it.flow)
+        self.record.target(self.id()).map_or(self.record.admission.flow, |target| target.flow)
     }
 
     /// Returns the source of the peer's SIP messages.
     pub(crate) fn sip_source(&self) -> IpAddr {
-        let flow = self.record.dialog(self.id()).map_or_else(|| self.first_flow(), |it| it.flow);
+        let flow =
+            self.record.dialog(self.id()).map_or_else(|| self.first_flow(), |dialog| dialog.flow);
         flow.peer.ip().to_canonical()
     }
 
@@ -93,7 +98,7 @@ impl<'a> Party<'a> {
         match (self.leg(), self.id()) {
             (Some(leg), _) if !leg.sdp.local.is_empty() => leg.sdp.local.clone(),
             (_, LegId::Inbound) => {
-                self.partner().map(|it| current_sdp(self.record, it)).unwrap_or_default()
+                self.partner().map(|partner| current_sdp(self.record, partner)).unwrap_or_default()
             }
             (Some(leg), LegId::Outbound(_)) if leg.dialog.is_none() => {
                 Sdp::in_message(&self.record.invite)
@@ -108,7 +113,9 @@ impl<'a> Party<'a> {
         let (record, Some(leg)) = (self.record, self.leg()) else { return false };
         let is_quiet = |leg: &LegRecord| {
             let first = if leg.id == LegId::Inbound { record.admission.cseq } else { 0 };
-            leg.dialog.as_ref().is_none_or(|it| it.own_cseq == 0 && it.remote_cseq <= first)
+            leg.dialog
+                .as_ref()
+                .is_none_or(|dialog| dialog.own_cseq == 0 && dialog.remote_cseq <= first)
         };
         match (leg.id, &leg.dialog) {
             (LegId::Inbound, _) => false,
@@ -116,7 +123,7 @@ impl<'a> Party<'a> {
             // The offer was in the peer's 2xx if our ACK has, or is about to have, a body.
             (LegId::Outbound(_), Some(_)) => {
                 let has_offered = leg.ack.is_some() || record.is_accepted_link(leg.id);
-                let has_prack = record.legs.iter().any(|it| it.reliable().next().is_some());
+                let has_prack = record.legs.iter().any(|leg| leg.reliable().next().is_some());
                 !has_offered && !has_prack && record.legs.iter().all(is_quiet)
             }
         }
@@ -133,7 +140,7 @@ impl<'a> Party<'a> {
                 .then_some(other);
         }
         let mut ringing = record.pending().map(LegId::Outbound);
-        let first = ringing.find(|it| !current_sdp(record, *it).is_empty())?;
+        let first = ringing.find(|leg| !current_sdp(record, *leg).is_empty())?;
         if id == LegId::Inbound { Some(first) } else { (id == first).then_some(LegId::Inbound) }
     }
 
@@ -146,12 +153,12 @@ impl<'a> Party<'a> {
             Controller::Bridge => Some(LegId::Inbound),
         });
         // Only the end that waits for a party is sent SDP by others than its opposite.
-        let joining = record.joining().map(|it| it.id);
+        let joining = record.joining().map(|leg| leg.id);
         let mut dialed = joining.into_iter().chain(record.pending().map(LegId::Outbound));
         let is_waiting = record.side_of(id).is_some()
-            && self.leg().is_some_and(|it| it.pending_target().is_none())
+            && self.leg().is_some_and(|leg| leg.pending_target().is_none())
             && joining != Some(id);
-        let author = dialed.find(|it| is_waiting && !Sdp::differ(&current_sdp(record, *it), sdp));
+        let author = dialed.find(|leg| is_waiting && !Sdp::differ(&current_sdp(record, *leg), sdp));
         Some(&Self::of(record, author.or(usual)?)?.media.policy)
     }
 }

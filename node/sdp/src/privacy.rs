@@ -24,9 +24,12 @@ pub(crate) struct Privacy {
 
 impl Privacy {
     pub(crate) fn of(source: &Description) -> Self {
-        let hosts = source.streams.iter().map(|it| &it.host).chain(source.origin.get(5));
+        let hosts = source.streams.iter().map(|stream| &stream.host).chain(source.origin.get(5));
         Self {
-            hosts: hosts.filter(|it| it.contains('.')).map(|it| it.to_ascii_lowercase()).collect(),
+            hosts: hosts
+                .filter(|host| host.contains('.'))
+                .map(|host| host.to_ascii_lowercase())
+                .collect(),
         }
     }
 
@@ -34,11 +37,15 @@ impl Privacy {
     pub(crate) fn allows(&self, text: &str) -> bool {
         let text = text.to_ascii_lowercase();
         let marks = ["inline:", "://", "@", "in ip4", "in ip6"].into_iter();
-        let is_ipv4 = |run: &str| run.split('.').filter(|it| !it.is_empty()).count() >= 4;
+        let is_ipv4 = |run: &str| run.split('.').filter(|octet| !octet.is_empty()).count() >= 4;
         let is_ipv6 = |run: &str| run.contains("::") || run.matches(':').count() >= 7;
-        !marks.chain(self.hosts.iter().map(String::as_str)).any(|it| text.contains(it))
-            && !text.split(|it: char| !it.is_ascii_digit() && it != '.').any(is_ipv4)
-            && !text.split(|it: char| !it.is_ascii_hexdigit() && it != ':').any(is_ipv6)
+        !marks.chain(self.hosts.iter().map(String::as_str)).any(|mark| text.contains(mark))
+            && !text
+                .split(|character: char| !character.is_ascii_digit() && character != '.')
+                .any(is_ipv4)
+            && !text
+                .split(|character: char| !character.is_ascii_hexdigit() && character != ':')
+                .any(is_ipv6)
     }
 
     /// Returns the text, or `instead` if it is not allowed.
@@ -50,17 +57,19 @@ impl Privacy {
     pub(crate) fn passed(&self, Attribute { attribute, value }: &Attribute) -> Option<String> {
         let name = attribute.to_ascii_lowercase();
         let is_hidden = !is_token(&name)
-            || HIDDEN.split(' ').any(|it| it == name)
-            || HIDDEN_PREFIXES.iter().any(|it| name.starts_with(it));
+            || HIDDEN.split(' ').any(|hidden| hidden == name)
+            || HIDDEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         if is_hidden {
             return None;
         }
-        let text =
-            value.as_ref().map_or_else(|| attribute.clone(), |it| format!("{attribute}:{it}"));
+        let text = value
+            .as_ref()
+            .map_or_else(|| attribute.clone(), |value| format!("{attribute}:{value}"));
         self.allows(&text).then_some(text)
     }
 }
 
 pub(crate) fn is_token(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it))
+    !text.is_empty()
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }

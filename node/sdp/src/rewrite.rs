@@ -52,7 +52,7 @@ pub fn rewrite(
     let source = source.unwrap_or_default();
     let privacy = Privacy::of(&source);
     let any = MediaPolicy::default();
-    let from = party.and_then(|it| it.policy_of_author(sdp)).unwrap_or(&any);
+    let from = party.and_then(|party| party.policy_of_author(sdp)).unwrap_or(&any);
     let sections = match role {
         Role::Answer { offer } => match Description::parse(offer) {
             Ok(offer) => answer(party, &offer, &source, from),
@@ -63,7 +63,7 @@ pub fn rewrite(
             None => return Some(rejecting(sdp, &privacy)),
         },
     };
-    let address = party.map_or(Ipv4Addr::UNSPECIFIED.into(), |it| it.media.advertised);
+    let address = party.map_or(Ipv4Addr::UNSPECIFIED.into(), |party| party.media.advertised);
     let mut writer = Writer { text: String::new(), privacy, address: address.to_canonical() };
     writer.session(media, &source, &sections);
     for (stream, section) in sections.iter().enumerate() {
@@ -156,14 +156,16 @@ fn answer<'a>(
         Some(Section { transport, relayed: Some(relayed), ..Section::rejecting(offered) })
     };
     let streams = offer.streams.iter().enumerate();
-    streams.map(|(at, it)| accepted(at, it).unwrap_or_else(|| Section::rejecting(it))).collect()
+    streams
+        .map(|(at, stream)| accepted(at, stream).unwrap_or_else(|| Section::rejecting(stream)))
+        .collect()
 }
 
 /// Rejects all streams of SDP that may be malformed.
 fn rejecting(sdp: &[u8], privacy: &Privacy) -> Vec<u8> {
     let text = String::from_utf8_lossy(sdp);
     let streams = text.split(['\r', '\n']).filter(|line| line.starts_with("m="));
-    let streams: Vec<_> = streams.map(|it| privacy.or(it, "m=audio 0 RTP/AVP 0")).collect();
+    let streams: Vec<_> = streams.map(|line| privacy.or(line, "m=audio 0 RTP/AVP 0")).collect();
     Sdp::rejecting(streams.join("\n").as_bytes()).into()
 }
 
@@ -181,7 +183,8 @@ impl Writer {
 
     fn session(&mut self, media: &CallMedia, source: &Description, sections: &[Section<'_>]) {
         let field = |at: usize| source.origin.get(at).map_or("", String::as_str);
-        let is_number = |it: &&str| !it.is_empty() && it.bytes().all(|it| it.is_ascii_digit());
+        let is_number =
+            |text: &&str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         let id = Some(field(1)).filter(is_number).unwrap_or("0");
         let version = field(2).parse::<u128>().unwrap_or(0).saturating_add(media.moves.into());
         self.line("v=0");
@@ -199,7 +202,7 @@ impl Writer {
         self.line(format_args!("c=IN IP{family} {address}"));
         self.bandwidths(&source.bandwidths);
         self.line("t=0 0");
-        if sections.iter().any(|it| it.relayed.is_some() && it.transport.has_ice) {
+        if sections.iter().any(|section| section.relayed.is_some() && section.transport.has_ice) {
             self.line("a=ice-lite");
         }
         self.attributes(&source.attributes);
@@ -208,26 +211,26 @@ impl Writer {
     fn section(&mut self, section: &Section<'_>, keys: &StreamKeys<'_>) {
         let Section { media, listed, transport, relayed } = section;
         let profile = &transport.profile;
-        let port = relayed.as_ref().map_or(0, |it| it.port);
-        let formats = relayed.iter().flat_map(|it| &it.formats);
-        let numbers: Vec<_> = formats.map(|it| it.number.to_string()).collect();
+        let port = relayed.as_ref().map_or(0, |relayed| relayed.port);
+        let formats = relayed.iter().flat_map(|relayed| &relayed.formats);
+        let numbers: Vec<_> = formats.map(|format| format.number.to_string()).collect();
         let list = if numbers.is_empty() { listed.clone() } else { numbers.join(" ") };
         self.line(format_args!("m={media} {port} {profile} {list}"));
-        self.bandwidths(relayed.as_ref().map_or(&[], |it| &it.source.bandwidths));
+        self.bandwidths(relayed.as_ref().map_or(&[], |relayed| &relayed.source.bandwidths));
         if let Some(mid) = &transport.mid {
             self.line(format_args!("a=mid:{mid}"));
         }
         let Some(Relayed { source, formats, direction, .. }) = relayed else { return };
         for format in formats {
             for (name, value) in [("rtpmap", &format.rtpmap), ("fmtp", &format.fmtp)] {
-                if let Some(value) = value.as_ref().filter(|it| self.privacy.allows(it)) {
+                if let Some(value) = value.as_ref().filter(|value| self.privacy.allows(value)) {
                     self.line(format_args!("a={name}:{} {value}", format.number));
                 }
             }
         }
         for value in source.values("rtcp-fb").filter(|_| transport.has_feedback()) {
             let (of, kind) = value.split_once(' ').unwrap_or_default();
-            let is_listed = of == "*" || numbers.iter().any(|it| it == of);
+            let is_listed = of == "*" || numbers.iter().any(|number| number == of);
             // This kind needs a header extension, and we negotiate none.
             if is_listed && kind != "transport-cc" && self.privacy.allows(value) {
                 self.line(format_args!("a=rtcp-fb:{value}"));
@@ -254,7 +257,7 @@ impl Writer {
             Keying::Dtls { setup } => {
                 let fingerprint = &keys.keys.fingerprint;
                 let digest: Vec<_> =
-                    fingerprint.digest.iter().map(|it| format!("{it:02X}")).collect();
+                    fingerprint.digest.iter().map(|byte| format!("{byte:02X}")).collect();
                 self.line(format_args!(
                     "a=fingerprint:{} {}",
                     fingerprint.algorithm,

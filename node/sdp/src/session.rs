@@ -28,15 +28,18 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 #[must_use]
 pub fn session(record: &CallRecord, learned: MediaState, keys: &MediaKeys) -> Option<Session> {
     let media = record.media.as_deref().filter(|_| record.end.is_none())?;
-    let legs = media.legs.iter().filter(|it| record.leg(it.leg).is_some_and(|it| !it.is_leaving()));
+    let legs = media
+        .legs
+        .iter()
+        .filter(|media| record.leg(media.leg).is_some_and(|leg| !leg.is_leaving()));
     let peers: Vec<_> = legs.map(|media| Peer::new(Party { record, media })).collect();
     let mut endpoints = Vec::new();
     for peer in &peers {
-        let partner = peers.iter().find(|it| Some(it.party.id()) == peer.partner);
+        let partner = peers.iter().find(|other| Some(other.party.id()) == peer.partner);
         for (stream, port) in (0..MAX_STREAMS).zip(&peer.party.media.ports) {
             let mut endpoint = peer.endpoint(stream, *port, keys);
-            let is_alike = |it: &&Peer<'_>| it.kind(stream.into()) == endpoint.kind;
-            endpoint.forward_to = partner.filter(is_alike).map(|it| it.party.id());
+            let is_alike = |other: &&Peer<'_>| other.kind(stream.into()) == endpoint.kind;
+            endpoint.forward_to = partner.filter(is_alike).map(|partner| partner.party.id());
             endpoints.push(endpoint);
         }
     }
@@ -90,10 +93,13 @@ pub fn unusable(record: &CallRecord) -> Option<(Side, SdpError)> {
 /// Returns whether silence means that the call is dead.
 fn expects_packets(record: &CallRecord, media: &CallMedia, peers: &[Peer<'_>]) -> bool {
     let is_talking = |end: &Option<LegId>| {
-        let Some(peer) = peers.iter().find(|it| Some(it.party.id()) == *end) else { return false };
-        let active = || peer.own.streams.iter().filter(|it| it.is_active());
-        let is_held =
-            |it: &Stream| it.kind == Some(StreamKind::Audio) && it.direction() != Direction::BOTH;
+        let Some(peer) = peers.iter().find(|peer| Some(peer.party.id()) == *end) else {
+            return false;
+        };
+        let active = || peer.own.streams.iter().filter(|stream| stream.is_active());
+        let is_held = |stream: &Stream| {
+            stream.kind == Some(StreamKind::Audio) && stream.direction() != Direction::BOTH
+        };
         active().next().is_some() && !active().any(is_held)
     };
     record.answer.is_some()
@@ -128,7 +134,7 @@ impl<'a> Peer<'a> {
 
     fn kind(&self, index: usize) -> StreamKind {
         let stream = self.own.streams.get(index).or_else(|| self.told.streams.get(index));
-        stream.and_then(|it| it.kind).unwrap_or(StreamKind::Audio)
+        stream.and_then(|stream| stream.kind).unwrap_or(StreamKind::Audio)
     }
 
     /// Returns the transport of our first offer.
@@ -139,7 +145,7 @@ impl<'a> Peer<'a> {
 
     /// Returns the peer's stream and what was agreed for it, or `None` if it must be blocked.
     fn negotiated(&self, index: usize) -> Option<(&Stream, Transport, Protection)> {
-        let stream = self.own.streams.get(index).filter(|it| it.is_active())?;
+        let stream = self.own.streams.get(index).filter(|stream| stream.is_active())?;
         let mut transport = Transport::answer(stream, self.party.srtp()).ok()?;
         let mut protection = transport::protection(stream, self.party.srtp()).ok()?;
         let Some(offer) = self.first_offer(index).filter(|_| self.party.has_answered_first_offer())
@@ -166,7 +172,7 @@ impl<'a> Peer<'a> {
 
     /// Checks that the relay can exchange the packets of a stream with the peer.
     fn check(&self, index: usize) -> Result<(), SdpError> {
-        let stream = self.own.streams.get(index).filter(|it| it.is_active());
+        let stream = self.own.streams.get(index).filter(|stream| stream.is_active());
         let stream = stream.ok_or(SdpError::NoStream)?;
         let mismatch = match transport::protection(stream, self.party.srtp())? {
             Protection::Plain => SdpError::Unencrypted,
@@ -179,8 +185,8 @@ impl<'a> Peer<'a> {
     fn payloads(&self, index: usize) -> Payloads {
         let Some(own) = self.own.streams.get(index) else { return Payloads::default() };
         let any = MediaPolicy::default();
-        let other = self.told.streams.get(index).filter(|it| it.kind == own.kind);
-        let other = other.map(|it| (it, self.told_policy.unwrap_or(&any)));
+        let other = self.told.streams.get(index).filter(|stream| stream.kind == own.kind);
+        let other = other.map(|stream| (stream, self.told_policy.unwrap_or(&any)));
         Payloads::agreed(own, &self.party.media.policy, other)
     }
 
@@ -225,7 +231,7 @@ impl<'a> Peer<'a> {
             }
             Protection::Dtls { is_client, peer } => Security::Dtls { is_client, peer },
         };
-        let address = own.address().filter(|it| self.is_permitted(*it));
+        let address = own.address().filter(|address| self.is_permitted(*address));
         endpoint.sources = [self.party.sip_source()].into_iter().chain(address).collect();
         endpoint.sources.dedup();
         if transport.has_ice {
@@ -245,7 +251,8 @@ impl<'a> Peer<'a> {
     /// Returns where RTCP is sent without multiplexing (RFC 3605).
     fn rtcp_destination(&self, own: &Stream) -> Option<SocketAddr> {
         let mut fields = own.value("rtcp").unwrap_or_default().split(' ');
-        let port = fields.next().and_then(|it| it.parse().ok()).or_else(|| own.port.checked_add(1));
+        let port =
+            fields.next().and_then(|field| field.parse().ok()).or_else(|| own.port.checked_add(1));
         let address = fields.nth(2).map_or_else(|| own.address(), description::address);
         self.destination(address, port).filter(|_| own.is_rtp())
     }
@@ -260,18 +267,19 @@ impl<'a> Peer<'a> {
     /// Returns whether the peer may direct packets to an address. Without this check, its SDP could
     /// reach hosts behind our firewall.
     fn is_permitted(&self, address: IpAddr) -> bool {
-        let is_broadcast = matches!(address, IpAddr::V4(it) if it.is_broadcast());
+        let is_broadcast = matches!(address, IpAddr::V4(ip) if ip.is_broadcast());
         let is_unicast = !(address.is_unspecified() || address.is_multicast() || is_broadcast);
-        let is_listed = self.party.media.policy.networks.iter().any(|it| it.contains(address));
+        let is_listed =
+            self.party.media.policy.networks.iter().any(|network| network.contains(address));
         is_unicast && (address == self.party.sip_source() || is_listed || is_public(address))
     }
 }
 
 fn is_public(address: IpAddr) -> bool {
     match address {
-        IpAddr::V4(it) => matches!(it.octets()[0], 1..=126 | 128..=223) && !is_private(address),
+        IpAddr::V4(ip) => matches!(ip.octets()[0], 1..=126 | 128..=223) && !is_private(address),
         // Global unicast without 6to4, which like the ranges outside can embed any IPv4 address.
-        IpAddr::V6(it) => matches!(it.segments()[0], 0x2000 | 0x2001 | 0x2003..=0x3fff),
+        IpAddr::V6(ip) => matches!(ip.segments()[0], 0x2000 | 0x2001 | 0x2003..=0x3fff),
     }
 }
 

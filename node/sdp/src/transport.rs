@@ -94,28 +94,30 @@ impl Transport {
     ) -> Self {
         let same = known.streams.get(index);
         // A new stream is protected like those that the party already has.
-        let mut models =
-            same.into_iter().chain(&known.streams).filter(|it| it.is_active() && it.is_rtp());
-        let established = models.find_map(|it| Self::answer(it, to.srtp()).ok());
+        let mut models = same
+            .into_iter()
+            .chain(&known.streams)
+            .filter(|stream| stream.is_active() && stream.is_rtp());
+        let established = models.find_map(|model| Self::answer(model, to.srtp()).ok());
         let first = Self::first_offer(to, source);
         let mut transport = match established {
             _ if !source.is_rtp() => Self::plain(&source.profile),
             // What the party has declined stays on offer, so that its answer does not change the
             // bytes of a retransmission.
-            Some(it) if matches!(it.keying, Keying::Dtls { .. }) => {
+            Some(established) if matches!(established.keying, Keying::Dtls { .. }) => {
                 let again = first.keying == Keying::DTLS_OFFER;
-                let has_ice = it.has_ice || first.has_ice;
-                let rtcp_mux = it.rtcp_mux || again;
-                Self { keying: Keying::DTLS_OFFER, has_ice, rtcp_mux, ..it }
+                let has_ice = established.has_ice || first.has_ice;
+                let rtcp_mux = established.rtcp_mux || again;
+                Self { keying: Keying::DTLS_OFFER, has_ice, rtcp_mux, ..established }
             }
-            Some(it) => it,
+            Some(established) => established,
             None => first,
         };
         let mids: Vec<_> = known.streams.iter().filter_map(mid).collect();
         let needs_mid = !mids.is_empty() || transport.keying == Keying::DTLS_OFFER;
         // Each index has its own candidates, so that two new streams never get the same.
         let unused = (0..=mids.len()).map(|round| format!("{}{index}", "m".repeat(round)));
-        let mut unused = unused.filter(|it| needs_mid && !mids.contains(it));
+        let mut unused = unused.filter(|mid| needs_mid && !mids.contains(mid));
         transport.mid = same.and_then(mid).or_else(|| unused.next());
         transport
     }
@@ -145,7 +147,7 @@ impl Transport {
 }
 
 pub(crate) fn mid(stream: &Stream) -> Option<String> {
-    stream.value("mid").filter(|it| is_token(it)).map(str::to_owned)
+    stream.value("mid").filter(|mid| is_token(mid)).map(str::to_owned)
 }
 
 /// Returns the protection that a stream asks for, whether or not we support its keys.
@@ -170,7 +172,7 @@ pub(crate) fn protection(stream: &Stream, srtp: SrtpMode) -> Result<Protection, 
         (Offered::BestEffort | Offered::Sdes, _) => sdes(),
         (Offered::Dtls, _) => {
             let is_client =
-                stream.value("setup").is_some_and(|it| it.eq_ignore_ascii_case("passive"));
+                stream.value("setup").is_some_and(|setup| setup.eq_ignore_ascii_case("passive"));
             let peer = fingerprint(stream).ok_or(SdpError::NoCryptoSuite)?;
             Ok(Protection::Dtls { is_client, peer })
         }
@@ -189,11 +191,13 @@ fn crypto(value: &str) -> Option<Protection> {
     let mut fields = value.split(' ');
     let tag = fields.next()?.parse().ok()?;
     let name = fields.next()?;
-    let suite = SUITES.into_iter().find(|it| suite_name(*it).eq_ignore_ascii_case(name))?;
+    let suite = SUITES.into_iter().find(|suite| suite_name(*suite).eq_ignore_ascii_case(name))?;
     let info = fields.next()?.strip_prefix("inline:")?;
     // Only an MKI or a second key has a further colon. Session parameters other than the window
     // size hint and optional ones change the packet format or the key derivation.
-    if info.contains(':') || !fields.all(|it| it.starts_with("WSH=") || it.starts_with('-')) {
+    if info.contains(':')
+        || !fields.all(|field| field.starts_with("WSH=") || field.starts_with('-'))
+    {
         return None;
     }
     let key = BASE64_STANDARD.decode(info.split('|').next()?).ok()?;
@@ -202,7 +206,7 @@ fn crypto(value: &str) -> Option<Protection> {
 
 fn fingerprint(stream: &Stream) -> Option<Fingerprint> {
     HASHES.into_iter().find_map(|hash| {
-        let mut values = stream.values("fingerprint").filter_map(|it| it.split_once(' '));
+        let mut values = stream.values("fingerprint").filter_map(|value| value.split_once(' '));
         let (_, digest) = values.find(|(name, _)| name.eq_ignore_ascii_case(hash))?;
         let digest = hex::decode(digest.replace(':', "")).ok()?;
         (20..=64).contains(&digest.len()).then(|| Fingerprint { algorithm: hash.into(), digest })

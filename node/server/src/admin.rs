@@ -4,10 +4,11 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use holdline_admin::{AdminLimits, AdminOptions, AdminServer, Audience, token};
+use holdline_admin::{
+    AdminLimits, AdminOptions, AdminServer, Audience, ConsoleOptions, router_with_console, token,
+};
 use holdline_config::{Config, files};
-use holdline_console::ConsoleOptions;
-use holdline_control::NodeApi;
+use holdline_control::Control;
 use holdline_control::active_config::CERTIFICATE_POLL_INTERVAL;
 use holdline_model::NodeAddress;
 use holdline_switch::runtime::NodeRuntime;
@@ -19,11 +20,12 @@ use crate::NodeError;
 /// Starts the servers. Returns the certificates that were loaded from files.
 pub(crate) async fn start(
     runtime: &NodeRuntime,
-    api: Arc<NodeApi>,
+    control: Arc<Control>,
     keyring: &ClusterKeyring,
 ) -> Result<Vec<(Tls, TlsFiles)>, NodeError> {
     let NodeRuntime { config, tasks, halt, .. } = runtime;
-    let (admin, directory) = (&config.admin, &config.node.data_dir);
+    let admin = &config.admin;
+    let directory = &config.node.data_dir;
     let token = token::publish(directory, admin.token.as_ref())
         .map_err(|cause| NodeError::Write { path: directory.join(token::TOKEN_FILE), cause })?;
     let tls = Tls::for_port("admin");
@@ -39,13 +41,12 @@ pub(crate) async fn start(
         None => follow_key(config, keyring, tls.clone()),
     }
     let console = ConsoleOptions {
-        cluster: Arc::clone(&api),
+        pages: holdline_console::router(halt.clone()),
         urls: admin.console_urls.clone(),
         oidc: admin.oidc.clone(),
-        stop: halt.clone(),
     };
     let options = AdminOptions {
-        api,
+        control,
         audience: Audience::Operators,
         token,
         metrics_are_open: admin.token.is_none(),
@@ -60,15 +61,15 @@ pub(crate) async fn start(
         }
         AdminServer::start(customer_api.listen, tls, options, tasks, halt.clone()).await?;
     }
-    let around = |api| holdline_console::router(api, console);
-    AdminServer::start_with(admin.listen, tls, options, around, tasks, halt.clone()).await?;
+    let router = router_with_console(&options, console);
+    AdminServer::start_with(admin.listen, tls, &options, router, tasks, halt.clone()).await?;
     Ok(certificates)
 }
 
 /// Derives the admin certificate from the cluster key, now and after each key rotation.
 fn follow_key(config: &Config, keyring: &ClusterKeyring, tls: Tls) {
     let mut addresses = vec![config.admin.listen.ip(), config.cluster.rpc.ip()];
-    addresses.extend(config.customer_api.iter().map(|it| it.listen.ip()));
+    addresses.extend(config.customer_api.iter().map(|api| api.listen.ip()));
     let mut names = config.admin.tls_names.clone();
     names.extend(addresses.iter().filter(|ip| !ip.is_unspecified()).map(ToString::to_string));
     if let NodeAddress::Name { host, .. } = &config.cluster.advertise {

@@ -47,7 +47,7 @@ pub(crate) async fn enroll<M: Machine>(
         // needed to verify the peer's certificate.
         if config.node.id == NodeId(0) {
             config.node.id =
-                name::of_file(&files.certificate).map(|it| it.node).unwrap_or_default();
+                name::of_file(&files.certificate).map(|name| name.node).unwrap_or_default();
         }
         if config.cluster.name.is_empty() {
             return Err(NodeError::ClusterNameRequired);
@@ -55,7 +55,8 @@ pub(crate) async fn enroll<M: Machine>(
     }
     let links = PeerLinks::new(machine, config)?;
     let secret = keys::cluster_secret(&config.cluster.key);
-    let (connect, tuning) = (links.connect.clone(), config.cluster.raft.clone());
+    let connect = links.connect.clone();
+    let tuning = config.cluster.raft.clone();
     let client = JoinClient::new(&secret, ClusterIdCell::default(), connect, tuning);
     let named = !config.cluster.name.is_empty();
     let joining = Joining {

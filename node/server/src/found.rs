@@ -28,7 +28,9 @@ use crate::{NodeError, store};
 pub async fn found(config: Config) -> Result<(), NodeError> {
     let (data_dir, storage) = store::open(&config, GROUP)?;
     let links = PeerLinks::new(&RealMachine, &config)?;
-    let (tasks, halt, failed) = (TaskTracker::new(), CancellationToken::new(), mpsc::channel(1).0);
+    let tasks = TaskTracker::new();
+    let halt = CancellationToken::new();
+    let failed = mpsc::channel(1).0;
     let _halt = halt.clone().drop_guard();
     let runtime =
         NodeRuntime { config: Arc::new(config), clock: Clock::start(), tasks, halt, failed };

@@ -77,7 +77,7 @@ async fn record_exits(mut received: mpsc::Receiver<ExitedRun>, raft: RaftHandle)
 /// Returns the configured seeds, which may be out of date, and the nodes in the replicated state.
 fn seeds(config: &Config, raft: &RaftHandle) -> BTreeSet<NodeAddress> {
     let mut seeds: BTreeSet<_> = config.cluster.seeds.iter().cloned().collect();
-    let is_peer = |it: &NodeRecord| it.node != config.node.id && it.removed.is_none();
+    let is_peer = |record: &NodeRecord| record.node != config.node.id && record.removed.is_none();
     for node in raft.state().nodes().into_iter().filter(is_peer) {
         seeds.insert(match &node.rpc {
             NodeAddress::Name { .. } => node.rpc.with_port(node.gossip.port()),
@@ -106,12 +106,13 @@ impl MemberAddresses {
         let mut datagram: Option<Vec<u8>> = None;
         loop {
             let mut others = seeds(&self.config, &self.raft);
-            others.retain(|it| *it != own && it.socket() != Some(listen));
-            let named: Vec<_> = others.iter().filter(|it| it.socket().is_none()).cloned().collect();
+            others.retain(|seed| *seed != own && seed.socket() != Some(listen));
+            let named: Vec<_> =
+                others.iter().filter(|seed| seed.socket().is_none()).cloned().collect();
             let mut to = self.raft.names().resolve_all(&named).await;
             self.gossip.set_contacts(to.clone());
             to.extend(others.iter().filter_map(NodeAddress::socket));
-            if !datagram.as_ref().is_some_and(|it| self.keyring.is_current(it)) {
+            if !datagram.as_ref().is_some_and(|datagram| self.keyring.is_current(datagram)) {
                 datagram = run.encrypt(&self.keyring);
             }
             let from = listen.ip();

@@ -1,11 +1,10 @@
 //! The composition root: builds a running node from a configuration.
 //!
 //! This crate contains wiring, not policy. The message path is in `node/switch`, the background
-//! tasks and the backend of the admin API are in `node/control`, and TLS between nodes is in
-//! `node/trust`.
+//! tasks are in `node/control` and `node/delivery`, and TLS between nodes is in `node/trust`.
 //!
-//! Startup order: data directory, storage, Raft, sockets, switch, RPC server, gossip, control,
-//! admin API. Shutdown order: drain the slots, transfer leadership, stop everything else.
+//! Startup order: data directory, storage, Raft, sockets, switch, RPC server, gossip, delivery,
+//! control, admin API. Shutdown order: drain the slots, transfer leadership, stop everything else.
 
 mod admin;
 mod enroll;
@@ -30,7 +29,7 @@ mod store;
 pub use error::NodeError;
 pub use found::found;
 pub use holdline_cluster::gossip::ExitNotice;
-pub use holdline_control::alarms::AlarmSender;
+pub use holdline_delivery::receivers::AlarmSender;
 pub use holdline_switch::clock::Clock;
 pub use holdline_switch::media::{ChildRelay, Relay};
 pub use machine::{Machine, RealMachine};

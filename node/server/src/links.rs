@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_config::{Config, name_hash};
-use holdline_control::NodeApi;
+use holdline_control::JoinTokens;
 use holdline_rpc::Connect;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_transport::{Tls, TlsFiles};
@@ -42,7 +42,8 @@ impl PeerLinks {
         let cluster = name_hash(&config.cluster.name);
         let Some(files) = &config.cluster.tls else {
             let trust = NodeTls::new(None, Tls::for_port("cluster"));
-            let (renewed, node) = (trust.clone(), config.node.id);
+            let renewed = trust.clone();
+            let node = config.node.id;
             keyring.subscribe(move |ring| {
                 if let Err(error) = renewed.renew(ring, cluster, node) {
                     error!(
@@ -92,7 +93,7 @@ impl PeerLinks {
         runtime: &NodeRuntime,
         incoming: M::Incoming,
         routes: Routes,
-        api: Arc<NodeApi>,
+        join_tokens: Arc<JoinTokens>,
         threads: &Handle,
     ) {
         let NodeRuntime { tasks, halt, .. } = runtime;
@@ -103,8 +104,8 @@ impl PeerLinks {
             tasks.spawn(trust.tls.clone().watch(files, CERTIFICATE_POLL_INTERVAL, halt.clone()));
         }
         let respond: Arc<JoinHandler> = Arc::new(move |request, peer| {
-            let api = Arc::clone(&api);
-            Box::pin(async move { api.respond_to_key_request(&request, peer).await })
+            let join_tokens = Arc::clone(&join_tokens);
+            Box::pin(async move { join_tokens.respond(&request, peer).await })
         });
         trust.joins = Some(JoinEndpoint { keys: self.keyring.watch(), respond });
         let inspector = ConnectionInspector { peer_of: M::peer_of, permit_of: M::permit_of };

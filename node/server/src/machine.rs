@@ -16,10 +16,10 @@ use futures::Stream;
 use futures::stream::BoxStream;
 use holdline_cluster::gossip::GossipNetwork;
 use holdline_config::{Config, VirtualIpConfig};
-use holdline_control::alarms::{AlarmSender, HttpSender};
-use holdline_control::{NodeApi, raft_timing};
+use holdline_control::{Control, raft_timing};
+use holdline_delivery::receivers::{AlarmSender, HttpSender};
 use holdline_model::{GroupId, Transport};
-use holdline_raft::{RaftHandle, Storage};
+use holdline_raft::Storage;
 use holdline_rpc::Connect;
 use holdline_storage::{DataDir, Space};
 use holdline_transport::dns::{DnsOptions, NameServers, Resolver};
@@ -130,7 +130,7 @@ pub trait Machine: Debug + Send + Sync + 'static {
     }
 
     /// Called once the node has started. Returns whether to start the admin server.
-    fn started(&self, raft: &RaftHandle, api: &Arc<NodeApi>) -> bool;
+    fn started(&self, control: &Arc<Control>) -> bool;
 }
 
 /// The real machine: RocksDB, TCP, UDP.
@@ -217,7 +217,7 @@ impl Machine for RealMachine {
         Ok(Some(Arc::new(NameServers::new(options)?)))
     }
 
-    fn started(&self, _raft: &RaftHandle, _api: &Arc<NodeApi>) -> bool {
+    fn started(&self, _control: &Arc<Control>) -> bool {
         true
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use holdline_cluster::gossip::ExitNotice;
 use holdline_config::Config;
-use holdline_control::NodeApi;
+use holdline_control::NodeMonitor;
 use holdline_control::health::readiness::checks;
 use holdline_switch::clock::Clock;
 use holdline_switch::media::Relay;
@@ -54,7 +54,7 @@ pub enum NodePhase {
 /// The operations that a process performs on its running node.
 #[derive(Clone, Debug)]
 pub struct NodeHandle {
-    pub(crate) api: Arc<NodeApi>,
+    pub(crate) node: Arc<NodeMonitor>,
     /// The certificates that the node file names.
     pub(crate) certificates: Vec<(Tls, TlsFiles)>,
     pub(crate) exit_notice: watch::Receiver<Option<ExitNotice>>,
@@ -64,14 +64,15 @@ impl NodeHandle {
     /// Returns the name of a loop that has stopped running, if there is one.
     #[must_use]
     pub fn stalled(&self) -> Option<&'static str> {
-        self.api.stalled()
+        self.node.stalled()
     }
 
     /// Returns one line that says whether the node is ready, and if not, why.
     #[must_use]
     pub fn status(&self) -> String {
-        let local = self.api.local();
-        let failed = checks(&local).into_iter().filter_map(|it| Some((it.name, it.failure?)));
+        let local = self.node.status();
+        let failed =
+            checks(&local).into_iter().filter_map(|check| Some((check.name, check.failure?)));
         // That check names the next step for a node that is not part of a cluster.
         match failed.min_by_key(|(name, _)| *name != "admitted") {
             Some((_, why)) => format!("node {} is not ready: {why}", local.node),

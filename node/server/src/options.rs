@@ -25,14 +25,22 @@ pub(crate) fn raft(
     connect: Connect,
 ) -> RaftOptions {
     let config = &runtime.config;
-    let member =
-        |it: &ConfiguredMember| Member { rpc: it.rpc.clone(), pop: it.pop.clone(), role: it.role };
+    let member = |member: &ConfiguredMember| Member {
+        rpc: member.rpc.clone(),
+        pop: member.pop.clone(),
+        role: member.role,
+    };
     RaftOptions {
         node: config.node.id,
         cluster: join_state.admitted_to.map(Into::into).unwrap_or_default(),
         name: config.cluster.name.clone(),
         group: GROUP,
-        members: config.cluster.members.iter().map(|it| (it.id, member(it))).collect(),
+        members: config
+            .cluster
+            .members
+            .iter()
+            .map(|configured| (configured.id, member(configured)))
+            .collect(),
         member: member(&config.this_member()),
         seeds: join_state.seeds,
         quarantined: data_dir.has_quarantined_store(),
@@ -44,7 +52,8 @@ pub(crate) fn raft(
 }
 
 pub(crate) fn forwarding(config: &Config, connect: Connect, raft: &RaftHandle) -> ForwardOptions {
-    let (state, secret) = (raft.state(), cluster_secret(&config.cluster.key));
+    let state = raft.state();
+    let secret = cluster_secret(&config.cluster.key);
     ForwardOptions {
         connect,
         active_format: ActiveFormat::new(move || state.format()),
@@ -61,7 +70,9 @@ pub(crate) fn mover(mode: &VirtualIpConfig) -> Arc<dyn AddressMover> {
             Arc::new(Netlink::new(options))
         }
         VirtualIpConfig::Command { program, args, timeout, .. } => {
-            let (program, args, timeout) = (program.clone(), args.clone(), *timeout);
+            let program = program.clone();
+            let args = args.clone();
+            let timeout = *timeout;
             Arc::new(CommandMover::new(CommandOptions { program, args, timeout }))
         }
     }

@@ -51,7 +51,8 @@ impl<M: Machine> NodeRunner for Node<M> {
             enrolled = enroll(&self.machine, &mut config, &clock) => enrolled?,
         };
         phase.send_replace(NodePhase::Starting);
-        let (me, data_dir) = (config.node.id, config.node.data_dir.clone());
+        let me = config.node.id;
+        let data_dir = config.node.data_dir.clone();
         let names = names::resolver(&self.machine, &config)?;
         let measure = |nodes: Vec<_>| async move {
             self.machine.round_trip(&names.resolve_all(&nodes).await).await

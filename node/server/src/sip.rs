@@ -52,7 +52,9 @@ pub(crate) fn locator(machine: &impl Machine, runtime: &NodeRuntime) -> Locator 
         None
     });
     match resolver {
-        Some(it) => Locator::new(it, capabilities, locator.clone(), tasks.clone(), halt.clone()),
+        Some(resolver) => {
+            Locator::new(resolver, capabilities, locator.clone(), tasks.clone(), halt.clone())
+        }
         None => Locator::without_dns(capabilities),
     }
 }

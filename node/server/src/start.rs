@@ -6,8 +6,9 @@ use std::time::Duration;
 use holdline_cluster::forward::{self, Forwarder};
 use holdline_control::active_config::ConfigLoader;
 use holdline_control::raft_timing::RaftTiming;
-use holdline_control::{ControlParts, NodeApi, alarms};
+use holdline_control::{Control, ControlParts, NodeMonitor, alarms};
 use holdline_raft::{Lease, RaftHandle, RaftNode};
+use holdline_replica::Replica;
 use holdline_switch::media::Relay;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_switch::{Sources, Switch, SwitchParts};
@@ -82,10 +83,14 @@ pub(crate) async fn start<M: Machine>(
     };
     let switch = Switch::start(runtime, &parts)?;
 
-    let (revocations, stopping) = (links.revocations(), watch::Sender::new(false));
+    let replica = Replica::new(runtime, raft.clone());
+    let outbox = holdline_delivery::start(runtime, &replica, &switch, machine.alarm_sender());
+    let revocations = links.revocations();
+    let stopping = watch::Sender::new(false);
     let parts = ControlParts {
-        raft: raft.clone(),
+        replica,
         switch: switch.clone(),
+        outbox,
         forwarder: parts.forwarder.clone(),
         gossip,
         data_dir: Arc::new(data_dir),
@@ -96,29 +101,24 @@ pub(crate) async fn start<M: Machine>(
         metrics: metrics.clone(),
         stopping: stopping.subscribe(),
     };
-    let api = holdline_control::start(runtime, &parts, loader, active)?;
+    let control = holdline_control::start(runtime, &parts, loader, active)?;
 
     let (service, nodes) = forward::service(&parts.forwarder);
     switch.receive(runtime, Sources { sockets: datagrams, undelivered, streams, nodes });
-    links.serve::<M>(
-        runtime,
-        incoming,
-        routes.add_service(service),
-        Arc::clone(&api),
-        raft_threads,
-    );
+    let join_tokens = Arc::clone(&control.join_tokens);
+    links.serve::<M>(runtime, incoming, routes.add_service(service), join_tokens, raft_threads);
 
-    let watchdog = decline_lease_if_stalled(Arc::clone(&api), raft.lease());
+    let watchdog = decline_lease_if_stalled(Arc::clone(&control.node), raft.lease());
     tasks.spawn_on(halt.clone().run_until_cancelled_owned(watchdog), raft_threads);
-    let certificates = open_admin(machine, runtime, (&api, &parts), &links).await?;
-    let handle = NodeHandle { api, certificates, exit_notice };
+    let certificates = open_admin(machine, runtime, &control, &parts.sip_tls, &links).await?;
+    let handle = NodeHandle { node: Arc::clone(&control.node), certificates, exit_notice };
     Ok(RunningNode { raft, switch, revocations, stopping, handle })
 }
 
 /// Runs on Raft's threads, which would otherwise keep the lease of a node that serves no call.
-async fn decline_lease_if_stalled(api: Arc<NodeApi>, lease: Lease) {
+async fn decline_lease_if_stalled(node: Arc<NodeMonitor>, lease: Lease) {
     loop {
-        lease.set_loop_stalled(api.stalled().is_some());
+        lease.set_loop_stalled(node.stalled().is_some());
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
 }
@@ -128,20 +128,22 @@ async fn decline_lease_if_stalled(api: Arc<NodeApi>, lease: Lease) {
 async fn open_admin(
     machine: &impl Machine,
     runtime: &NodeRuntime,
-    (api, parts): (&Arc<NodeApi>, &ControlParts),
+    control: &Arc<Control>,
+    sip_tls: &Tls,
     links: &PeerLinks,
 ) -> Result<Vec<(Tls, TlsFiles)>, NodeError> {
-    let (config, of_cluster) = (&runtime.config, links.certificate());
-    let of_admin = match machine.started(&parts.raft, api) {
-        true => admin::start(runtime, Arc::clone(api), &links.keyring).await?,
+    let config = &runtime.config;
+    let of_cluster = links.certificate();
+    let of_admin = match machine.started(control) {
+        true => admin::start(runtime, Arc::clone(control), &links.keyring).await?,
         false => Vec::new(),
     };
     let watched = of_admin.iter().map(|(tls, files)| (files.certificate.clone(), tls.clone()));
     let watched = of_cluster.clone().into_iter().chain(watched).collect();
-    alarms::start(runtime, api, machine.alarm_sender(), watched, machine.watches_stalls());
+    alarms::start(runtime, control, watched, machine.watches_stalls());
     let certificates = [
         of_cluster.map(|(_, tls)| tls).zip(config.cluster.tls.clone()),
-        config.sip.tls.clone().map(|files| (parts.sip_tls.clone(), files)),
+        config.sip.tls.clone().map(|files| (sip_tls.clone(), files)),
     ];
     Ok(certificates.into_iter().flatten().chain(of_admin).collect())
 }

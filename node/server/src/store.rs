@@ -27,7 +27,8 @@ use crate::keys::sdes_storage_key;
 /// Opens or creates the store in the data directory.
 pub(crate) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage), NodeError> {
     let data_dir = DataDir::open(&config.node.data_dir, &config.identity())?;
-    let (found, max_format) = (data_dir.format(), config.cluster.max_format);
+    let found = data_dir.format();
+    let max_format = config.cluster.max_format;
     if found > max_format {
         return Err(NodeError::Format { path: data_dir.path().to_owned(), found, max_format });
     }
@@ -82,7 +83,8 @@ pub type OpenedEngine = (Arc<dyn Engine>, Arc<Keyring>);
 /// configured, and otherwise only the values that contain SDES keys.
 pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, NodeError> {
     let db = directory.join("db");
-    let (mut random, mut nonce) = ([0; 72], [0; 16]);
+    let mut random = [0; 72];
+    let mut nonce = [0; 16];
     getrandom::fill(&mut random)?;
     getrandom::fill(&mut nonce)?;
     let keys = Keyring::open(directory, &config.storage.keys, !db.exists(), random)?;
@@ -107,10 +109,12 @@ pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, No
 /// therefore change only until the node has entered a cluster or was restored.
 fn default_key(directory: &Path, config: &Config) -> Result<EncryptionKey, NodeError> {
     let key = sdes_storage_key(&config.cluster.key);
-    let (file, id) = (NumberFile::new(directory, "KEY_ID"), u32::from_be_bytes(key.id().0).into());
+    let file = NumberFile::new(directory, "KEY_ID");
+    let id = u32::from_be_bytes(key.id().0).into();
     let io = |cause| DataDirError::Io { path: directory.to_owned(), cause };
     let has_data = directory.join("CLUSTER_ID").exists()
-        || fs::read_dir(directory.join("snapshots")).is_ok_and(|mut it| it.next().is_some());
+        || fs::read_dir(directory.join("snapshots"))
+            .is_ok_and(|mut entries| entries.next().is_some());
     match file.read().map_err(io)? {
         Some(stored) if stored == id => {}
         Some(_) if has_data => return Err(NodeError::ClusterKey { path: directory.to_owned() }),

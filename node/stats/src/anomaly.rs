@@ -74,7 +74,8 @@ impl<S: RollupStore> StatsReader<'_, S> {
         tenant: Option<Name>,
         known: &[Anomaly],
     ) -> Result<Comparison, S::Error> {
-        let step = Resolution::ALL.into_iter().find(|it| before_ms <= MAX_STEPS * it.ms());
+        let step =
+            Resolution::ALL.into_iter().find(|resolution| before_ms <= MAX_STEPS * resolution.ms());
         let mut query = StatsQuery {
             last_ms: before_ms,
             filter: Subject::default().with(Tenant, tenant),
@@ -85,7 +86,7 @@ impl<S: RollupStore> StatsReader<'_, S> {
         let mut found = Vec::new();
         let mut evaluated = 0;
         let mut defect = None;
-        let reported: Vec<_> = known.iter().map(|it| &it.subject).collect();
+        let reported: Vec<_> = known.iter().map(|anomaly| &anomaly.subject).collect();
         for by in [vec![Destination], vec![Trunk], vec![Destination, Trunk]] {
             if self.is_behind || (query.filter.has(Tenant) && by.contains(&Trunk)) {
                 continue;
@@ -94,10 +95,9 @@ impl<S: RollupStore> StatsReader<'_, S> {
             let mut set = self.sums(&query, &reported)?;
             defect = set.defect.max(defect);
             set.rows.retain(|subject, row| {
-                let is_mixed = query
-                    .by
-                    .iter()
-                    .any(|it| subject.value(*it).is_some_and(|it| it.as_str() == OTHER));
+                let is_mixed = query.by.iter().any(|dimension| {
+                    subject.value(*dimension).is_some_and(|name| name.as_str() == OTHER)
+                });
                 let is_known = reported.contains(&subject);
                 !is_mixed && (is_known || row.stats.tally.attempts() >= MIN_BEFORE + MIN_AFTER)
             });
@@ -116,20 +116,24 @@ impl<S: RollupStore> StatsReader<'_, S> {
 }
 
 fn detect(now: Millis, row: &StatsRow, known: &[Anomaly]) -> Option<Anomaly> {
-    let known = known.iter().find(|it| it.subject == row.subject);
-    let known = known.filter(|it| now.since(it.since) < Resolution::Day.ms() && it.is_ongoing(row));
-    let known = known.map(|it| Anomaly::new(row, it.metric, it.since, it.before.clone()));
+    let known = known.iter().find(|anomaly| anomaly.subject == row.subject);
+    let known = known.filter(|anomaly| {
+        now.since(anomaly.since) < Resolution::Day.ms() && anomaly.is_ongoing(row)
+    });
+    let known = known
+        .map(|anomaly| Anomaly::new(row, anomaly.metric, anomaly.since, anomaly.before.clone()));
     // A new anomaly is detected again each time, which refines its start. An older one is kept as
     // it is, because its baseline moves out of the examined period.
-    if known.as_ref().is_some_and(|it| now.since(it.since) > SETTLED_MS) {
+    if known.as_ref().is_some_and(|anomaly| now.since(anomaly.since) > SETTLED_MS) {
         return known;
     }
     let metrics = [AnomalyMetric::Asr, AnomalyMetric::Ner, AnomalyMetric::Mos].into_iter();
     let found = metrics.chain(slow_ms(row).map(AnomalyMetric::Pdd)).find_map(|metric| {
-        let shares: Vec<_> = row.series.iter().map(|(_, it)| metric.good(&it.tally)).collect();
+        let shares: Vec<_> =
+            row.series.iter().map(|(_, stats)| metric.good(&stats.tally)).collect();
         let (before, after) = row.series.split_at(change_point(&shares, metric)?);
         Some(Anomaly::new(row, metric, after.first()?.0, sum(before)))
-            .filter(|it| it.is_ongoing(row))
+            .filter(|anomaly| anomaly.is_ongoing(row))
     });
     found.or(known)
 }
@@ -140,7 +144,7 @@ fn change_point(shares: &[Ratio], metric: AnomalyMetric) -> Option<usize> {
     let mut before = Ratio::default();
     let mut best = None;
     let mut most = 0.0;
-    for (index, share) in shares.iter().enumerate().filter(|(_, it)| it.whole > 0) {
+    for (index, share) in shares.iter().enumerate().filter(|(_, share)| share.whole > 0) {
         let after = Ratio { part: all.part - before.part, whole: all.whole - before.whole };
         if before.whole >= MIN_BEFORE
             && after.whole >= MIN_AFTER
@@ -168,7 +172,7 @@ fn likelihood(ratio: Ratio) -> f64 {
 ///
 /// Only adjacent steps are compared, so that an earlier outage does not mask the next one.
 fn dispersion(shares: &[Ratio]) -> f64 {
-    let shares: Vec<_> = shares.iter().copied().filter(|it| it.whole > 0).collect();
+    let shares: Vec<_> = shares.iter().copied().filter(|share| share.whole > 0).collect();
     let g = |two: &[Ratio]| {
         2.0 * (likelihood(two[0]) + likelihood(two[1]) - likelihood(two[0].plus(two[1])))
     };
@@ -198,22 +202,26 @@ fn sum(points: &[(Millis, CallStats)]) -> CallStats {
 /// destination is reported by itself only if no trunk explains it. Subjects that were `reported`
 /// last time are preferred, so that alarms do not flap.
 fn root_causes(found: &[Anomaly], reported: &[&Subject]) -> Vec<Anomaly> {
-    let pairs = || found.iter().filter(|it| it.subject.has(Trunk) && it.subject.has(Destination));
+    let pairs = || {
+        found
+            .iter()
+            .filter(|anomaly| anomaly.subject.has(Trunk) && anomaly.subject.has(Destination))
+    };
     let is_whole_trunk = |trunk: &Anomaly| {
-        let mut own = pairs().filter(|it| it.subject.only(&[Trunk]) == trunk.subject);
+        let mut own = pairs().filter(|pair| pair.subject.only(&[Trunk]) == trunk.subject);
         let fifths = |pair: &Anomaly| if reported.contains(&&pair.subject) { 3 } else { 4 };
         reported.contains(&&trunk.subject)
             || own.all(|pair| pair.affected_calls() * 5 < trunk.affected_calls() * fifths(pair))
     };
     let is_cause = |one: &&Anomaly| match (one.subject.has(Trunk), one.subject.has(Destination)) {
-        (true, true) => {
-            !found.iter().any(|it| it.subject == one.subject.only(&[Trunk]) && is_whole_trunk(it))
-        }
+        (true, true) => !found
+            .iter()
+            .any(|other| other.subject == one.subject.only(&[Trunk]) && is_whole_trunk(other)),
         (true, false) => is_whole_trunk(one),
-        (false, _) => pairs().all(|it| it.subject.only(&[Destination]) != one.subject),
+        (false, _) => pairs().all(|pair| pair.subject.only(&[Destination]) != one.subject),
     };
     let mut root_causes: Vec<_> = found.iter().filter(is_cause).cloned().collect();
-    root_causes.sort_by_key(|it| Reverse(it.affected_calls()));
+    root_causes.sort_by_key(|anomaly| Reverse(anomaly.affected_calls()));
     root_causes
 }
 
@@ -221,10 +229,11 @@ impl Anomaly {
     fn new(row: &StatsRow, metric: AnomalyMetric, since: Millis, before: CallStats) -> Self {
         let after = sum(&row.series[row.series.partition_point(|(at, _)| *at < since)..]);
         let growth = |status: u16| {
-            let share = |of: &CallStats| of.tally.ratio(|it| it == u64::from(status)).share();
+            let share = |of: &CallStats| of.tally.ratio(|code| code == u64::from(status)).share();
             share(&after) - share(&before)
         };
-        let failures = after.tally.statuses().map(|(status, _)| status).filter(|it| *it >= 300);
+        let failures =
+            after.tally.statuses().map(|(status, _)| status).filter(|status| *status >= 300);
         let status = failures.max_by(|a, b| growth(*a).total_cmp(&growth(*b)));
         let status = status.filter(|_| matches!(metric, AnomalyMetric::Asr | AnomalyMetric::Ner));
         Self { subject: row.subject.clone(), metric, since, status, before, after }
@@ -233,7 +242,8 @@ impl Anomaly {
     /// Returns whether the latest attempts are closer to the degraded share than to the baseline.
     /// It samples just enough attempts to distinguish the two.
     fn is_ongoing(&self, row: &StatsRow) -> bool {
-        let [good, bad] = [&self.before, &self.after].map(|it| self.metric.of(&it.tally).share());
+        let [good, bad] =
+            [&self.before, &self.after].map(|stats| self.metric.of(&stats.tally).share());
         let middle = f64::midpoint(good, bad);
         let enough = 36.0 * middle * (1.0 - middle) / (good - bad).powi(2);
         let mut latest = Ratio::default();
@@ -249,7 +259,7 @@ impl Anomaly {
 
     /// Estimates how many more calls would have been good at the baseline share.
     fn affected_calls(&self) -> u64 {
-        let [before, after] = [&self.before, &self.after].map(|it| self.metric.of(&it.tally));
+        let [before, after] = [&self.before, &self.after].map(|stats| self.metric.of(&stats.tally));
         ((before.share() - after.share()) * after.whole as f64) as u64
     }
 }
@@ -259,13 +269,13 @@ impl fmt::Display for Anomaly {
         write!(f, "{}: ", self.subject)?;
         let both = [&self.before.tally, &self.after.tally];
         if let AnomalyMetric::Pdd(_) = self.metric {
-            let [before, after] = both.map(|it| it.pdd_ms(50).unwrap_or(0) as f64 / 1_000.0);
+            let [before, after] = both.map(|stats| stats.pdd_ms(50).unwrap_or(0) as f64 / 1_000.0);
             write!(f, "median PDD rose from {before:.1} s to {after:.1} s")?;
         } else if self.metric == AnomalyMetric::Mos {
-            let [before, after] = both.map(|it| it.mos().unwrap_or_default());
+            let [before, after] = both.map(|stats| stats.mos().unwrap_or_default());
             write!(f, "mean MOS fell from {before:.1} to {after:.1}")?;
         } else {
-            let [before, after] = both.map(|it| self.metric.of(it).share() * 100.0);
+            let [before, after] = both.map(|stats| self.metric.of(stats).share() * 100.0);
             write!(f, "{} fell from {before:.0}% to {after:.0}%", self.metric.as_str())?;
         }
         let minutes = self.since.0 / 60_000;

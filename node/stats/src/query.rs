@@ -129,8 +129,9 @@ impl StatsQuery {
         let to = self.to.unwrap_or(Millis(u64::MAX)).min(now.plus_ms(1));
         let from = self.from.unwrap_or(Millis(to.0.saturating_sub(self.last_ms)));
         let from = from.max(Resolution::Day.oldest(now)).min(to);
-        let unit =
-            Resolution::ALL.into_iter().find(|it| Some(*it) >= self.step && from >= it.oldest(now));
+        let unit = Resolution::ALL
+            .into_iter()
+            .find(|resolution| Some(*resolution) >= self.step && from >= resolution.oldest(now));
         let unit = unit.unwrap_or(Resolution::Day);
         unit.floor(from)..unit.floor(to.plus_ms(unit.ms() - 1))
     }
@@ -144,7 +145,8 @@ impl StatsQuery {
 
     /// Returns the subject under which the load of `row` is stored, if there is one.
     pub(crate) fn load_of(&self, row: &Subject) -> Option<Subject> {
-        let is_single = Dimension::ALL.into_iter().filter(|it| self.names(*it)).count() <= 1;
+        let is_single =
+            Dimension::ALL.into_iter().filter(|dimension| self.names(*dimension)).count() <= 1;
         match self.by.is_empty() {
             // A destination filter is a prefix, so it may match many stored subjects.
             true if self.filter.has(Dimension::Destination) => None,

@@ -69,8 +69,8 @@ impl<S: RollupStore> StatsReader<'_, S> {
         if points > MAX_POINTS {
             return Ok(Err(StatsQueryError::TooManyPoints(points)));
         }
-        let is_total = !Dimension::ALL.into_iter().any(|it| query.names(it));
-        let defect = set.defect.filter(|it| !is_total || *it != RollupDefect::Overflowed);
+        let is_total = !Dimension::ALL.into_iter().any(|dimension| query.names(dimension));
+        let defect = set.defect.filter(|defect| !is_total || *defect != RollupDefect::Overflowed);
         let coverage = self.coverage(period.start, defect);
         let omitted = set.omitted;
         let mut rejections = set.rejections();
@@ -195,7 +195,7 @@ impl<S: RollupStore> StatsReader<'_, S> {
                 let own = live.entry(row.subject.clone()).or_default();
                 let mut load = own.take(at);
                 if let Some(ended) =
-                    set.query.load_of(&row.subject).and_then(|it| rollup.loads.get(&it))
+                    set.query.load_of(&row.subject).and_then(|subject| rollup.loads.get(&subject))
                 {
                     load.merge(ended);
                 }
@@ -218,8 +218,9 @@ impl RowSet<'_> {
         let mut keys = Vec::new();
         let mut at = self.period.start;
         while at < self.period.end {
-            let fits =
-                |it: &Resolution| it.floor(at) == at && at.plus_ms(it.ms()) <= self.period.end;
+            let fits = |resolution: &Resolution| {
+                resolution.floor(at) == at && at.plus_ms(resolution.ms()) <= self.period.end
+            };
             let resolution =
                 self.query.step.or(Resolution::ALL.into_iter().rfind(fits)).unwrap_or(Minute);
             keys.push((resolution, at));
@@ -232,11 +233,10 @@ impl RowSet<'_> {
         let mut subject = self.query.row_of(subject)?;
         if self.rows.len() >= MAX_ROWS && !self.rows.contains_key(&subject) {
             self.defect.get_or_insert(RollupDefect::Overflowed);
-            subject = self
-                .query
-                .by
-                .iter()
-                .fold(subject, |all, it| all.with(*it, Some(crate::OTHER.into())));
+            subject =
+                self.query.by.iter().fold(subject, |all, dimension| {
+                    all.with(*dimension, Some(crate::OTHER.into()))
+                });
         }
         let new = |subject: &Subject| StatsRow { subject: subject.clone(), ..StatsRow::default() };
         Some(self.rows.entry(subject).or_insert_with_key(new))
@@ -244,8 +244,12 @@ impl RowSet<'_> {
 
     fn add_rejected(&mut self, group: RejectedGroup, count: u64) {
         let subject = Seizure::of_rejected(&group).subject;
-        let is_merged = |it| subject.value(it).is_some_and(|it| it.as_str() == crate::OTHER);
-        if Dimension::ALL.into_iter().any(|it| self.query.names(it) && is_merged(it)) {
+        let is_merged =
+            |dimension| subject.value(dimension).is_some_and(|name| name.as_str() == crate::OTHER);
+        if Dimension::ALL
+            .into_iter()
+            .any(|dimension| self.query.names(dimension) && is_merged(dimension))
+        {
             self.defect.get_or_insert(RollupDefect::Overflowed);
         }
         let Some(row) = self.row(&subject) else { return };
@@ -265,7 +269,7 @@ impl RowSet<'_> {
             RejectedCalls { tenant, trunk_in, reason, status, count }
         });
         let mut all: Vec<_> = all.collect();
-        all.sort_by_key(|it| Reverse(it.count));
+        all.sort_by_key(|rejection| Reverse(rejection.count));
         all
     }
 

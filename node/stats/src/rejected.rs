@@ -34,7 +34,9 @@ impl<S: RollupStore> StatsReader<'_, S> {
         self.add_series(&mut set)?;
         let mut shares = BTreeMap::new();
         // The loss of the quorum has its own alarm, and is over when its rejections are committed.
-        for calls in set.rejections().into_iter().filter(|it| it.reason.as_str() != "no_quorum") {
+        for calls in
+            set.rejections().into_iter().filter(|calls| calls.reason.as_str() != "no_quorum")
+        {
             let subject = Subject::default()
                 .with(Tenant, Some(calls.tenant.clone()))
                 .with(TrunkIn, Some(calls.trunk_in.clone()));
@@ -49,7 +51,7 @@ impl<S: RollupStore> StatsReader<'_, S> {
             }
         }
         let mut shares: Vec<_> = shares.into_values().collect();
-        shares.sort_by_key(|it| std::cmp::Reverse(it.share.part));
+        shares.sort_by_key(|rejected| std::cmp::Reverse(rejected.share.part));
         Ok(shares)
     }
 }

@@ -77,7 +77,7 @@ impl Rollup {
     }
 
     pub(crate) fn raise(&mut self, subject: &Subject, peak: Peak) {
-        if !change(&mut self.peaks, MAX_PEAKS, subject, |it| it.raise(peak)) {
+        if !change(&mut self.peaks, MAX_PEAKS, subject, |highest| highest.raise(peak)) {
             self.defect.get_or_insert(RollupDefect::Overflowed);
         }
     }

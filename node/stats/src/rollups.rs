@@ -57,13 +57,18 @@ impl<S: RollupStore> Rollups<S> {
         let seizures = Seizure::from_cdr(cdr);
         let lasted = cdr.started_at.max(recent(cdr.ended_at))..cdr.ended_at;
         let mut keys: Vec<_> = Minute.within(lasted).map(|at| (Minute, at)).collect();
-        keys.extend(Resolution::ALL.map(|it| (it, it.floor(cdr.ended_at))));
+        keys.extend(Resolution::ALL.map(|resolution| (resolution, resolution.floor(cdr.ended_at))));
         let mut loads = Vec::with_capacity(8);
         for seizure in &seizures {
-            keys.extend(Resolution::ALL.map(|it| (it, it.floor(seizure.started_at))));
+            keys.extend(
+                Resolution::ALL
+                    .map(|resolution| (resolution, resolution.floor(seizure.started_at))),
+            );
             let subject = &seizure.subject;
             loads.extend((!subject.has(Dimension::Trunk)).then(|| (Subject::default(), seizure)));
-            loads.extend(subject.counts_in().map(|(it, _)| (subject.only(&[it]), seizure)));
+            loads.extend(
+                subject.counts_in().map(|(dimension, _)| (subject.only(&[dimension]), seizure)),
+            );
         }
         for (resolution, at) in keys {
             let rollup = self.changed((resolution, at))?;
@@ -73,7 +78,8 @@ impl<S: RollupStore> Rollups<S> {
             if resolution.floor(cdr.ended_at) == at {
                 rollup.totals.add(resolution, cdr);
             }
-            let started = seizures.iter().filter(|it| resolution.floor(it.started_at) == at);
+            let started =
+                seizures.iter().filter(|seizure| resolution.floor(seizure.started_at) == at);
             started.for_each(|seizure| rollup.count(seizure));
             if resolution == Minute {
                 loads.iter().for_each(|(subject, seizure)| rollup.load(at, subject, seizure));
@@ -130,7 +136,10 @@ impl<S: RollupStore> Rollups<S> {
         // they have expired.
         let needed = recent(progress.ended_at.unwrap_or_default());
         let mut all = Resolution::ALL.into_iter();
-        all.try_for_each(|it| self.store.remove_before(it, it.oldest(now).min(it.floor(needed))))
+        all.try_for_each(|resolution| {
+            self.store
+                .remove_before(resolution, resolution.oldest(now).min(resolution.floor(needed)))
+        })
     }
 
     pub(crate) fn read(&self, key: RollupKey) -> Result<Cow<'_, Rollup>, S::Error> {
@@ -163,8 +172,8 @@ impl<S: RollupStore> Rollups<S> {
             self.store.write(key.0, key.1, rollup)?;
         }
         let peaks: Vec<_> =
-            rollup.loads.iter().map(|(it, load)| (it.clone(), load.peak())).collect();
-        let defect = rollup.defect.filter(|it| *it == RollupDefect::Overflowed);
+            rollup.loads.iter().map(|(subject, load)| (subject.clone(), load.peak())).collect();
+        let defect = rollup.defect.filter(|defect| *defect == RollupDefect::Overflowed);
         for resolution in [Hour, Day].into_iter().filter(|_| key.0 == Minute) {
             let longer = self.changed((resolution, resolution.floor(key.1)))?;
             longer.defect = longer.defect.max(defect);

@@ -61,7 +61,7 @@ impl Seizure {
     #[must_use]
     pub fn from_cdr(cdr: &Cdr) -> Vec<Self> {
         let decision = cdr.decision.as_ref();
-        let to = destination(cdr.callee(), decision.and_then(|it| it.route.as_deref()));
+        let to = destination(cdr.callee(), decision.and_then(|decision| decision.route.as_deref()));
         let attempts = &*cdr.attempts;
         let is_answered = cdr.answered_at.is_some();
         let media = cdr.details.media.as_deref().filter(|_| is_answered);
@@ -74,16 +74,16 @@ impl Seizure {
             duration_ms: is_answered.then_some(cdr.duration_ms),
             is_completed: is_answered
                 && matches!(cdr.hangup_by, HangupBy::Caller | HangupBy::Callee),
-            stir: decision.and_then(|it| Some(it.verification.as_ref()?.result)),
-            quality: media.map(|it| it.caller),
+            stir: decision.and_then(|decision| Some(decision.verification.as_ref()?.result)),
+            quality: media.map(|media| media.caller),
             is_ended_locally: matches!(cdr.hangup_by, HangupBy::Switch | HangupBy::Admin),
-            has_rung: attempts
-                .iter()
-                .any(|it| it.rang_ms.is_some() && Some(&it.trunk) == cdr.trunk_out.as_ref()),
+            has_rung: attempts.iter().any(|attempt| {
+                attempt.rang_ms.is_some() && Some(&attempt.trunk) == cdr.trunk_out.as_ref()
+            }),
         };
         let mut all = call.at_trunks(attempts, cdr.trunk_out.as_ref());
         for seizure in &mut all {
-            seizure.quality = seizure.duration_ms.and(media).map(|it| it.callee);
+            seizure.quality = seizure.duration_ms.and(media).map(|media| media.callee);
         }
         // A call whose redirection we follow goes on as another record, and its caller sees one call.
         if !(call.is_ended_locally && matches!(call.status, Some(300..=399))) {
@@ -108,7 +108,8 @@ impl Seizure {
         let mut all = call.at_trunks(attempts, current);
         // The current trunk has no attempt in the record if nothing was committed since its INVITE
         // was sent.
-        let uncommitted = current.filter(|trunk| attempts.iter().all(|it| it.trunk != **trunk));
+        let uncommitted =
+            current.filter(|trunk| attempts.iter().all(|attempt| attempt.trunk != **trunk));
         all.extend(uncommitted.map(|trunk| call.at(trunk)));
         all.push(call);
         all
@@ -143,11 +144,11 @@ impl Seizure {
     fn at_trunks(&self, attempts: &[TrunkAttempt], current: Option<&Name>) -> Vec<Self> {
         let mut all = Vec::with_capacity(2);
         for (index, first) in attempts.iter().enumerate() {
-            if attempts.iter().take(index).any(|it| it.trunk == first.trunk) {
+            if attempts.iter().take(index).any(|attempt| attempt.trunk == first.trunk) {
                 continue;
             }
-            let own = || attempts.iter().filter(|it| it.trunk == first.trunk);
-            let last = own().max_by_key(|it| is_success(it)).unwrap_or(first);
+            let own = || attempts.iter().filter(|attempt| attempt.trunk == first.trunk);
+            let last = own().max_by_key(|attempt| is_success(attempt)).unwrap_or(first);
             let mut seizure = self.at(&first.trunk);
             seizure.started_at = self.started_at.plus_ms(first.sent_ms.into());
             seizure.pdd_ms =

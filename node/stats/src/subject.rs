@@ -53,17 +53,21 @@ impl Subject {
     }
 
     pub(crate) fn only(&self, dimensions: &[Dimension]) -> Self {
-        dimensions.iter().fold(Self::default(), |only, it| only.with(*it, self.value(*it).cloned()))
+        dimensions.iter().fold(Self::default(), |only, dimension| {
+            only.with(*dimension, self.value(*dimension).cloned())
+        })
     }
 
     /// Returns whether the subject has every value of `filter`. Destinations match by prefix.
     pub(crate) fn matches(&self, filter: &Self) -> bool {
-        Dimension::ALL.into_iter().all(|it| match (filter.value(it), self.value(it)) {
-            (None, _) => true,
-            (Some(prefix), Some(own)) if it == Dimension::Destination => {
-                own.starts_with(prefix.as_str())
+        Dimension::ALL.into_iter().all(|dimension| {
+            match (filter.value(dimension), self.value(dimension)) {
+                (None, _) => true,
+                (Some(prefix), Some(own)) if dimension == Dimension::Destination => {
+                    own.starts_with(prefix.as_str())
+                }
+                (wanted, own) => wanted == own,
             }
-            (wanted, own) => wanted == own,
         })
     }
 
@@ -71,9 +75,10 @@ impl Subject {
     /// trunk counts only for that trunk, and the caller's view counts in all other dimensions.
     pub fn counts_in(&self) -> impl Iterator<Item = (Dimension, &Name)> {
         let is_attempt = self.has(Dimension::Trunk);
-        let own =
-            Dimension::ALL.into_iter().filter(move |it| (*it == Dimension::Trunk) == is_attempt);
-        own.filter_map(|it| Some((it, self.value(it)?)))
+        let own = Dimension::ALL
+            .into_iter()
+            .filter(move |dimension| (*dimension == Dimension::Trunk) == is_attempt);
+        own.filter_map(|dimension| Some((dimension, self.value(dimension)?)))
     }
 }
 

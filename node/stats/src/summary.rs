@@ -85,7 +85,7 @@ impl<S: RollupStore> StatsReader<'_, S> {
     pub fn summary(&self, query: SummaryQuery) -> Result<Result<Summary, SummaryError>, S::Error> {
         let period = query.period(self.now);
         let step = query.step;
-        let (keys, gaps) = match query.by.iter().all(|it| it.is_stored()) {
+        let (keys, gaps) = match query.by.iter().all(|dimension| dimension.is_stored()) {
             true => split(period.clone(), step, self.now),
             false => (Vec::new(), vec![period.clone()]),
         };
@@ -95,7 +95,7 @@ impl<S: RollupStore> StatsReader<'_, S> {
         let mut defect = None;
         for key in &keys {
             let rollup = self.rollups.read(*key)?;
-            defect = defect.max(rollup.defect.filter(|it| *it == RollupDefect::Unreadable));
+            defect = defect.max(rollup.defect.filter(|defect| *defect == RollupDefect::Unreadable));
             for (group, totals) in &rollup.totals.0 {
                 if let Err(error) = summary.add(key.1, group, totals) {
                     return Ok(Err(error));
@@ -131,7 +131,9 @@ impl SummaryQuery {
     fn period(&self, now: Millis) -> Range<Millis> {
         let to = self.to.filter(|to| *to <= now);
         let start = Millis(to.unwrap_or(now).0.saturating_sub(self.last_ms));
-        let is_usable = |it: &Resolution| Some(*it) >= self.step && start >= it.oldest(now);
+        let is_usable = |resolution: &Resolution| {
+            Some(*resolution) >= self.step && start >= resolution.oldest(now)
+        };
         let unit = Resolution::ALL.into_iter().find(is_usable).unwrap_or(Resolution::Day);
         let to = to.unwrap_or(ceil(Resolution::Minute, now.plus_ms(1)));
         self.from.unwrap_or(unit.floor(start)).min(to)..to
@@ -146,7 +148,7 @@ impl Summary {
     pub fn add_cdr(&mut self, cdr: &Cdr) -> Result<(), SummaryError> {
         let prefix = cdr.pricing().rate().map(|rate| format!("+{}", rate.prefix).into());
         // The user of another tenant does not pay for a forwarded call, and this tenant must not see it.
-        let is_own = cdr.decision.as_ref().is_none_or(|it| !it.has_foreign_caller);
+        let is_own = cdr.decision.as_ref().is_none_or(|decision| !decision.has_foreign_caller);
         let user = cdr.details.user.as_ref().filter(|_| is_own).map(|user| user.as_str().into());
         let group = CdrGroup::of_cdr(cdr).with(CdrDimension::Prefix, prefix);
         self.add(cdr.ended_at, &group.with(CdrDimension::User, user), &CdrTotals::of_cdr(cdr))
@@ -157,11 +159,13 @@ impl Summary {
         let mut is_merged = false;
         row.currency = group.currency;
         let mut is_match = true;
-        for dimension in CdrDimension::ALL.into_iter().filter(|it| self.query.names(*it)) {
+        for dimension in
+            CdrDimension::ALL.into_iter().filter(|dimension| self.query.names(*dimension))
+        {
             let own = group.value(dimension);
             let wanted = self.query.filter.value(dimension);
             let is_wanted = wanted.is_none_or(|wanted| is_selected(dimension, own, wanted));
-            if own.is_some_and(|it| it.as_str() == OTHER) {
+            if own.is_some_and(|name| name.as_str() == OTHER) {
                 is_merged = true;
                 is_match = is_match && is_wanted;
             } else if !is_wanted {
@@ -175,7 +179,10 @@ impl Summary {
             self.coverage = Coverage::Overflowed;
         }
         if is_match {
-            self.sums.entry((self.query.step.map(|it| it.floor(at)), row)).or_default().merge(more);
+            self.sums
+                .entry((self.query.step.map(|step| step.floor(at)), row))
+                .or_default()
+                .merge(more);
         }
         if self.sums.len() > MAX_ROWS { Err(SummaryError::TooManyRows) } else { Ok(()) }
     }
@@ -231,22 +238,25 @@ fn split(
     step: Option<Resolution>,
     now: Millis,
 ) -> (Vec<RollupKey>, Vec<Range<Millis>>) {
-    let usable = || Resolution::ALL.into_iter().filter(|it| step.is_none_or(|step| *it <= step));
+    let usable = || {
+        Resolution::ALL.into_iter().filter(|resolution| step.is_none_or(|step| *resolution <= step))
+    };
     let mut keys = Vec::new();
     let mut gaps = Vec::<Range<Millis>>::new();
     let mut at = period.start;
     while at < period.end {
         // No call has ended in the future, so the current rollups fit a period that includes now.
-        let fits = |it: &Resolution| {
-            let is_within = at.plus_ms(it.ms()) <= period.end || period.end > now;
-            it.floor(at) == at && at >= it.oldest(now) && is_within
+        let fits = |resolution: &Resolution| {
+            let is_within = at.plus_ms(resolution.ms()) <= period.end || period.end > now;
+            resolution.floor(at) == at && at >= resolution.oldest(now) && is_within
         };
         if let Some(resolution) = usable().rfind(fits) {
             keys.push((resolution, at));
             at = at.plus_ms(resolution.ms());
             continue;
         }
-        let starts = usable().map(|it| ceil(it, at.plus_ms(1)).max(it.oldest(now)));
+        let starts =
+            usable().map(|resolution| ceil(resolution, at.plus_ms(1)).max(resolution.oldest(now)));
         let end = starts.fold(period.end, Millis::min);
         let start = gaps.pop_if(|last| last.end == at).map_or(at, |last| last.start);
         gaps.push(start..end);

@@ -196,7 +196,7 @@ impl Tally {
     /// Returns the share of seizures whose post-dial delay is at most `ms`, among those that have
     /// one.
     pub(crate) fn rang_within(&self, ms: u64) -> Ratio {
-        Ratio { part: self.pdd.sum(|it| it <= bin(ms)), whole: self.pdd.sum(|_| true) }
+        Ratio { part: self.pdd.sum(|key| key <= bin(ms)), whole: self.pdd.sum(|_| true) }
     }
 
     pub(crate) fn ratio(&self, is_status: impl Fn(u64) -> bool) -> Ratio {

@@ -60,7 +60,7 @@ impl CdrGroup {
 
     /// Returns the group of a CDR in the dimensions that rollups store.
     pub(crate) fn of_cdr(cdr: &Cdr) -> Self {
-        let route = cdr.decision.as_ref().and_then(|it| it.route.as_deref());
+        let route = cdr.decision.as_ref().and_then(|decision| decision.route.as_deref());
         let tenant = Some(cdr.tenant.clone());
         let trunk_in = Some(cdr.trunk_in.clone());
         let to = Some(destination(cdr.callee(), route));
@@ -70,7 +70,7 @@ impl CdrGroup {
 
     pub(crate) fn of_rejected(group: &RejectedGroup) -> Self {
         let [tenant, trunk_in, to] =
-            [&group.tenant, &group.trunk, &group.destination].map(|it| Some(it.clone()));
+            [&group.tenant, &group.trunk, &group.destination].map(|name| Some(name.clone()));
         Self { values: [tenant, trunk_in, None, to, None, None], currency: None }
     }
 }

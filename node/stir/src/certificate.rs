@@ -24,11 +24,11 @@ impl TnAuthList {
     /// Returns `None` if the extension is missing, or has no valid entry.
     pub(crate) fn of(certificate: &X509Certificate<'_>) -> Option<Self> {
         let mut extensions = certificate.extensions().iter();
-        let extension = extensions.find(|it| it.oid.as_bytes() == TN_AUTH_LIST)?;
+        let extension = extensions.find(|extension| extension.oid.as_bytes() == TN_AUTH_LIST)?;
         let mut list = Self::default();
         let text = |any: Any<'_>| String::from_utf8_lossy(any.data).into_owned();
         let entries = elements(elements(extension.value).next()?.data);
-        for entry in entries.filter(|it| it.class() == Class::ContextSpecific) {
+        for entry in entries.filter(|entry| entry.class() == Class::ContextSpecific) {
             let value = elements(entry.data).next()?;
             match entry.tag().0 {
                 0 => list.has_code |= !value.data.is_empty(),
@@ -80,8 +80,8 @@ pub(crate) fn es256_key<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a 
 
 /// Returns the period in which all of the certificates are valid.
 pub(crate) fn validity(chain: &[X509Certificate<'_>]) -> Range<Millis> {
-    let start = chain.iter().map(|it| millis(it.validity().not_before)).max();
-    let end = chain.iter().map(|it| millis(it.validity().not_after)).min();
+    let start = chain.iter().map(|certificate| millis(certificate.validity().not_before)).max();
+    let end = chain.iter().map(|certificate| millis(certificate.validity().not_after)).min();
     start.unwrap_or_default()..end.unwrap_or_default()
 }
 
@@ -133,7 +133,8 @@ impl Roots {
             })?;
         let mut roots = self.anchors.iter().zip(&self.certificates);
         let root = roots.find(|(anchor, _)| *anchor == found.anchor()).map(|(_, der)| der.clone());
-        let between = found.intermediate_certificates().map(|it| it.der().to_vec());
+        let between =
+            found.intermediate_certificates().map(|certificate| certificate.der().to_vec());
         Ok([first.to_vec()].into_iter().chain(between).chain(root).collect())
     }
 }

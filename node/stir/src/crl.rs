@@ -52,7 +52,8 @@ impl Revoked {
 /// Returns the directory name in an entry's Certificate Issuer extension.
 fn issuer_of(entry: &RevokedCertificate<'_>) -> Option<Vec<u8>> {
     const DIRECTORY_NAME: u32 = 4;
-    let extension = entry.extensions().iter().find(|it| it.oid == OID_X509_EXT_ISSUER)?;
+    let extension =
+        entry.extensions().iter().find(|extension| extension.oid == OID_X509_EXT_ISSUER)?;
     let mut names = elements(elements(extension.value).next()?.data);
     Some(names.find(|name| name.tag().0 == DIRECTORY_NAME)?.data.to_vec())
 }
@@ -62,14 +63,18 @@ pub(crate) fn is_signed_by(list: &CertificateRevocationList<'_>, by: &X509Certif
     let key = &by.public_key().subject_public_key.data;
     let signature = &list.signature_value.data;
     let mut algorithms = webpki::ALL_VERIFICATION_ALGS.iter();
-    algorithms.any(|it| it.verify_signature(key, list.tbs_cert_list.as_ref(), signature).is_ok())
+    algorithms.any(|algorithm| {
+        algorithm.verify_signature(key, list.tbs_cert_list.as_ref(), signature).is_ok()
+    })
 }
 
 /// Returns the first HTTP or HTTPS URL among a certificate's CRL distribution points.
 pub(crate) fn url_of<'a>(certificate: &X509Certificate<'a>) -> Option<&'a str> {
-    let points = certificate.extensions().iter().find_map(|it| match it.parsed_extension() {
-        ParsedExtension::CRLDistributionPoints(points) => Some(points),
-        _ => None,
+    let points = certificate.extensions().iter().find_map(|extension| {
+        match extension.parsed_extension() {
+            ParsedExtension::CRLDistributionPoints(points) => Some(points),
+            _ => None,
+        }
     })?;
     let names = points.iter().filter_map(|point| match &point.distribution_point {
         Some(DistributionPointName::FullName(names)) => Some(names),

@@ -40,12 +40,12 @@ impl Stir {
     pub fn reload(&self, options: &StirOptions) -> (Self, Vec<String>) {
         let mut problems = Vec::new();
         let signer = options.signing.as_ref().and_then(|options| {
-            let known = self.signer.as_ref().filter(|it| it.options == *options);
+            let known = self.signer.as_ref().filter(|signer| signer.options == *options);
             let loaded = Signer::load(options, known).map_err(|cause| problems.push(cause));
             loaded.ok().or_else(|| known.cloned())
         });
         let verifier = options.verifying.as_ref().and_then(|options| {
-            let known = self.verifier.as_ref().filter(|it| it.options == *options);
+            let known = self.verifier.as_ref().filter(|verifier| verifier.options == *options);
             let loaded = Verifier::load(options, known).map_err(|cause| problems.push(cause));
             loaded.ok().or_else(|| known.cloned())
         });
@@ -62,7 +62,9 @@ impl Stir {
     /// Returns the file of our certificate, and when its chain expires.
     #[must_use]
     pub fn expiry(&self) -> Option<(&Path, Millis)> {
-        self.signer.as_ref().map(|it| (it.options.certificate.as_path(), it.validity.end))
+        self.signer
+            .as_ref()
+            .map(|signer| (signer.options.certificate.as_path(), signer.validity.end))
     }
 
     /// Fetches and validates the certificate at `url`, so that [`StirKeys::verify`] knows the
@@ -76,7 +78,7 @@ impl Stir {
 
 impl StirKeys for Stir {
     fn certificate_url(&self, now: Millis) -> Option<&str> {
-        let signer = self.signer.as_ref().filter(|it| it.validity.contains(&now))?;
+        let signer = self.signer.as_ref().filter(|signer| signer.validity.contains(&now))?;
         Some(&signer.options.certificate_url)
     }
 
@@ -85,7 +87,7 @@ impl StirKeys for Stir {
     }
 
     fn verify_times(&self) -> Option<VerifyTimes> {
-        self.verifier.as_ref().map(|it| it.options.times)
+        self.verifier.as_ref().map(|verifier| verifier.options.times)
     }
 
     fn verify(&self, now: Millis, signed: &Signed<'_>) -> Option<Result<(), Cause>> {

@@ -46,7 +46,7 @@ pub struct VerifyOptions {
 pub(crate) fn read(key: &str, path: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let read =
-        open_regular(path).and_then(|it| it.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
+        open_regular(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
     match read {
         Ok(length) if length as u64 <= MAX_FILE_BYTES => Ok(bytes),
         Ok(_) => Err(unusable(key, path, "it is larger than 16 MiB")),

@@ -40,7 +40,7 @@ impl Server {
         let mut stream = StreamOwned::new(ServerConnection::new(tls).unwrap(), stream);
         let lines = BufReader::new(&mut stream).lines().map_while(Result::ok);
         let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-        let path = head.first().and_then(|it| it.split(' ').nth(1)).unwrap_or_default();
+        let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
         self.requests.lock().push(path.to_owned());
         let page = self.pages.lock().get(path).cloned();
         if let Some(page) = page {
@@ -66,7 +66,7 @@ fn authority(name: &str, issuer: Option<&Ca>) -> (String, Ca) {
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let certificate =
-        issuer.map_or_else(|| params.self_signed(&key), |it| params.signed_by(&key, it));
+        issuer.map_or_else(|| params.self_signed(&key), |issuer| params.signed_by(&key, issuer));
     (certificate.unwrap().pem(), Issuer::new(params, key))
 }
 
@@ -206,11 +206,11 @@ async fn a_certificate_is_fetched_once_until_it_leaves_the_cache() {
 #[tokio::test]
 async fn unsuitable_certificates_get_437() {
     let mut pki = Pki::new();
-    pki.issue(|it| it.custom_extensions.clear());
+    pki.issue(|params| params.custom_extensions.clear());
     assert_eq!(pki.outcome().await, "437 the certificate has no TNAuthList");
-    pki.issue(|it| it.custom_extensions = tn_auth_list(b"\x30\x00"));
+    pki.issue(|params| params.custom_extensions = tn_auth_list(b"\x30\x00"));
     assert_eq!(pki.outcome().await, "437 the certificate has no TNAuthList");
-    pki.issue(|it| it.not_after = date_time_ymd(2027, 1, 1));
+    pki.issue(|params| params.not_after = date_time_ymd(2027, 1, 1));
     assert_eq!(pki.outcome().await, "437 the certificate has expired");
     pki.serve("/a.pem", "<html>");
     assert_eq!(pki.outcome().await, "437 the certificate is malformed");
@@ -222,7 +222,7 @@ async fn unsuitable_certificates_get_437() {
 #[tokio::test]
 async fn a_range_of_numbers_limits_the_authority() {
     let pki = Pki::new();
-    pki.issue(|it| it.custom_extensions = tn_auth_list(RANGE));
+    pki.issue(|params| params.custom_extensions = tn_auth_list(RANGE));
     let stir = pki.load();
     let url = pki.url("/a.pem");
     for (number, is_covered) in
@@ -248,7 +248,7 @@ async fn a_configured_list_revokes_as_soon_as_it_changes() {
 async fn the_list_that_a_certificate_names_must_be_authentic_and_outlasts_an_outage() {
     let pki = Pki::new();
     let point = CrlDistributionPoint { uris: vec![pki.url("/crl")] };
-    pki.issue(|it| it.crl_distribution_points = vec![point]);
+    pki.issue(|params| params.crl_distribution_points = vec![point]);
     pki.serve("/crl", revocation_of(SERIAL, &authority("ca", None).1));
     assert_eq!(pki.outcome().await, "ok", "another key has signed the list");
     pki.serve("/crl", revocation_of(SERIAL, &pki.ca.1));

@@ -108,7 +108,7 @@ impl Verifier {
         // The calls' own deadline is the timeout. They should get this result rather than reach it.
         let deadline = Instant::now() + self.options.times.fetch_timeout * 9 / 10;
         let fetch = |previous: Option<Result<_, _>>| async move {
-            let was_valid = previous.is_some_and(|it| it.is_ok());
+            let was_valid = previous.is_some_and(|result| result.is_ok());
             let pool = if was_valid { &self.trusted_downloads } else { &self.downloads };
             let found = self.credential(now, url, pool, deadline).await;
             count("certificate", found.is_ok());

@@ -114,8 +114,8 @@ impl fmt::Display for NodeProblem {
 impl ActiveConfig {
     /// Returns the trunks that are unusable on this node, with the first cause.
     pub fn unusable_trunks(&self) -> BTreeMap<Name, Name> {
-        let trunks = self.problems.iter().rev().filter_map(|it| match &it.resource {
-            Resource::Trunk(name) => Some((name.clone(), it.cause.as_str().into())),
+        let trunks = self.problems.iter().rev().filter_map(|problem| match &problem.resource {
+            Resource::Trunk(name) => Some((name.clone(), problem.cause.as_str().into())),
             Resource::Deck(_)
             | Resource::Receiver(_)
             | Resource::Sink(_)
@@ -203,7 +203,8 @@ impl ActiveConfig {
 
     /// Returns whether any trunk is authenticated by this TLS certificate.
     pub(crate) fn knows(&self, certificate: &PeerCertificate) -> bool {
-        let mut policies = self.shared.trunks.iter().flat_map(|it| &it.policy.proof.by_certificate);
+        let mut policies =
+            self.shared.trunks.iter().flat_map(|trunk| &trunk.policy.proof.by_certificate);
         policies.any(|policy| policy.accepts(certificate))
     }
 }

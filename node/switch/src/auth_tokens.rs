@@ -68,7 +68,7 @@ impl AuthTokens {
         let tenant = tenant.clone();
         let read = offload(&self.tasks, move || state.keyed::<AuthToken>(tenant.as_bytes()));
         let token = read.await.map_err(unavailable)??;
-        Ok(token.map(|it| self.cipher.decrypt_auth_token(&it)).transpose()?)
+        Ok(token.map(|token| self.cipher.decrypt_auth_token(&token)).transpose()?)
     }
 
     async fn put(&self, tenant: &Name, is_rotation: bool) -> Result<String, AuthTokenError> {

@@ -52,30 +52,37 @@ struct Pending {
 impl PendingReplies {
     /// Returns whether another request may wait.
     pub(crate) fn has_capacity(&mut self, now: Millis) -> bool {
-        self.0.retain(|_, it| now.since(it.since) < MAX_AGE_MS);
+        self.0.retain(|_, pending| now.since(pending.since) < MAX_AGE_MS);
         self.0.len() < MAX_PENDING
     }
 
     /// Returns whether the admission of a call with this idempotency key is undecided.
     pub(crate) fn is_placing(&self, key: &Sha256Hash) -> bool {
-        self.0.values().any(|it| it.key.as_ref() == Some(key))
+        self.0.values().any(|pending| pending.key.as_ref() == Some(key))
     }
 
     pub(crate) fn wait(
         &mut self,
         now: Millis,
-        id: (CallId, Option<u64>),
+        call: CallId,
+        order: Option<u64>,
         key: Option<Sha256Hash>,
         reply: CallReply,
     ) {
-        let pending = self.0.entry(id).or_insert(Pending { since: now, key, replies: Vec::new() });
-        pending.replies.retain(|it| !it.is_closed());
+        let pending =
+            self.0.entry((call, order)).or_insert(Pending { since: now, key, replies: Vec::new() });
+        pending.replies.retain(|reply| !reply.is_closed());
         pending.replies.push(reply);
     }
 
-    pub(crate) fn decided(&mut self, id: (CallId, Option<u64>), result: &Result<(), CallError>) {
-        for reply in self.0.remove(&id).into_iter().flat_map(|it| it.replies) {
-            _ = reply.send(result.clone().map(|()| id.0));
+    pub(crate) fn decided(
+        &mut self,
+        call: CallId,
+        order: Option<u64>,
+        result: &Result<(), CallError>,
+    ) {
+        for reply in self.0.remove(&(call, order)).into_iter().flat_map(|pending| pending.replies) {
+            _ = reply.send(result.clone().map(|()| call));
         }
     }
 
@@ -89,9 +96,10 @@ impl PendingReplies {
 /// with the slot.
 pub(crate) fn local_address(table: &SlotTable, me: NodeId, slot: SlotId) -> Option<SocketAddr> {
     let home = table.ownership(slot)?.preferred_owner;
-    let usable = table.addresses_of(me).into_iter().filter(|it| !table.rejects_new_calls(*it));
-    usable.min_by_key(|it| {
-        let preferred_owner = table.preferred_owner_of(*it);
+    let usable =
+        table.addresses_of(me).into_iter().filter(|address| !table.rejects_new_calls(*address));
+    usable.min_by_key(|address| {
+        let preferred_owner = table.preferred_owner_of(*address);
         (preferred_owner != Some(home), preferred_owner != Some(me))
     })
 }
@@ -116,11 +124,11 @@ mod tests {
         let mut pending = PendingReplies::default();
         let [mut first, mut again, mut order] = [None, None, Some(3)].map(|order| {
             let (reply, outcome) = oneshot::channel();
-            pending.wait(Millis(0), (CALL, order), order.is_none().then_some([1; 32]), reply);
+            pending.wait(Millis(0), CALL, order, order.is_none().then_some([1; 32]), reply);
             outcome
         });
         assert!(pending.is_placing(&[1; 32]) && !pending.is_placing(&[2; 32]));
-        pending.decided((CALL, None), &Ok(()));
+        pending.decided(CALL, None, &Ok(()));
         assert_eq!([first.try_recv(), again.try_recv()], [Ok(Ok(CALL)), Ok(Ok(CALL))]);
         assert!(!pending.is_placing(&[1; 32]));
         assert_eq!(order.try_recv(), Err(TryRecvError::Empty));
@@ -133,7 +141,7 @@ mod tests {
         let mut pending = PendingReplies::default();
         for order in 0..MAX_PENDING as u64 {
             assert!(pending.has_capacity(Millis(0)));
-            pending.wait(Millis(0), (CALL, Some(order)), None, oneshot::channel().0);
+            pending.wait(Millis(0), CALL, Some(order), None, oneshot::channel().0);
         }
         assert!(!pending.has_capacity(Millis(1)));
         assert!(pending.has_capacity(Millis(MAX_AGE_MS)));

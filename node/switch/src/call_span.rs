@@ -84,9 +84,11 @@ fn enter(span: Span, slot: SlotId, call: Option<CallId>) -> EnteredSpan {
 /// Returns the call that our To tag or our branch names. The signature is not verified.
 fn call_of(message: &Message) -> Option<CallId> {
     let tag = message.to().tag.and_then(|tag| CallIdentifier::from_tag(tag.as_bytes()));
-    let branch = message.top_via().branch.and_then(|it| CallIdentifier::from_branch(it.as_bytes()));
+    let branch =
+        message.top_via().branch.and_then(|branch| CallIdentifier::from_branch(branch.as_bytes()));
     let mut ours = tag.into_iter().chain(branch);
-    ours.find(|it| it.kind != IdentifierKind::Stateless).map(|it| it.call)
+    ours.find(|identifier| identifier.kind != IdentifierKind::Stateless)
+        .map(|identifier| identifier.call)
 }
 
 fn log_message(message: &Message, direction: &str) {

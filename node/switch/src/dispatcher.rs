@@ -219,10 +219,11 @@ impl Dispatcher {
     fn unsent(&self, table: &SlotTable, flow: Flow, bytes: Bytes, hops: u8) {
         let Ok(message) = Message::parse(bytes.clone()) else { return };
         if let Some(slot) = registration_slot(&message).filter(|_| message.is_request()) {
-            return self.to_registration(table, slot, (flow, message), hops);
+            return self.to_registration(table, slot, flow, message, hops);
         }
         let branch = message.top_via().branch.filter(|_| message.is_request());
-        let Some(call) = branch.and_then(|it| CallIdentifier::from_branch(it.as_bytes())) else {
+        let Some(call) = branch.and_then(|branch| CallIdentifier::from_branch(branch.as_bytes()))
+        else {
             return;
         };
         let slot = call.call.slot;
@@ -310,7 +311,7 @@ impl Dispatcher {
                 return;
             }
             Destination::Registration(slot) => {
-                return self.to_registration(table, slot, (flow, message), hops);
+                return self.to_registration(table, slot, flow, message, hops);
             }
             Destination::UnknownAddress => {
                 dropped("unknown_address");
@@ -409,8 +410,8 @@ impl Dispatcher {
         if *message.method() == Method::Invite
             && let Some(trunk) = self.config.borrow().routing.source_of(&sender, &NoNames, uri)
         {
-            let caller = (&trunk.tenant, &trunk.name);
-            self.rejected.count(&RejectedCall::of_invite(&message, caller, reason, 503));
+            let call = RejectedCall::of_invite(&message, &trunk.tenant, &trunk.name, reason, 503);
+            self.rejected.count(&call);
         }
         let request = ReceivedRequest { flow, message };
         let response = request.stateless_response(503, "").header(HeaderName::RetryAfter, "1");
@@ -422,8 +423,8 @@ impl Dispatcher {
     fn stateless(&self, table: &SlotTable, flow: Flow, message: Message, hops: u8) {
         // A slot that was taken over can fail back at any time. Its shard may learn that from a
         // rejected proposal before the table shows it, and would drop the message.
-        let owned = || table.iter().filter(|(_, it)| it.owner == self.me);
-        let preferred = owned().find(|(_, it)| it.preferred_owner == self.me);
+        let owned = || table.iter().filter(|(_, ownership)| ownership.owner == self.me);
+        let preferred = owned().find(|(_, ownership)| ownership.preferred_owner == self.me);
         if let Some((slot, _)) = preferred.or_else(|| owned().next()) {
             self.to_shard(shard_of(slot, self.shards.len()), Input::Sip { flow, message, slot });
             return;
@@ -447,7 +448,7 @@ impl Dispatcher {
                 .egress
                 .ports
                 .certificate(&flow)
-                .is_some_and(|it| self.config.borrow().knows(&it))
+                .is_some_and(|certificate| self.config.borrow().knows(&certificate))
     }
 
     /// Handles a response to a trunk probe. A response to another node's probe is stale, because
@@ -468,7 +469,8 @@ impl Dispatcher {
         &self,
         table: &SlotTable,
         slot: SlotId,
-        (flow, message): (Flow, Message),
+        flow: Flow,
+        message: Message,
         hops: u8,
     ) {
         let bytes = message.bytes().clone();

@@ -78,7 +78,9 @@ impl Egress {
     pub(crate) fn send_parked(&self) {
         let is_ours = |address| self.table.load().holder_of(address) == Some(self.me);
         let listeners = self.parked.expire(self.uptime(), is_ours).into_iter();
-        listeners.filter(|(over, at)| self.ports.is_open(*over, *at)).for_each(|it| self.flush(it));
+        listeners
+            .filter(|(over, at)| self.ports.is_open(*over, *at))
+            .for_each(|listener| self.flush(listener));
     }
 
     fn flush(&self, listener: Listener) {

@@ -69,10 +69,15 @@ impl KeepaliveSender {
                 let phones = location.bindings.into_iter();
                 let is_held = |flow: &Flow| match flow.transport {
                     Transport::Udp => held.contains(&flow.local),
-                    _ => self.egress.ports.streams().is_some_and(|it| it.is_connected(flow)),
+                    _ => self
+                        .egress
+                        .ports
+                        .streams()
+                        .is_some_and(|streams| streams.is_connected(flow)),
                 };
-                let phones = phones.filter(|it| walk.needs_keepalive(now, it, is_held(&it.flow)));
-                due.extend(phones.map(|it| (it.flow, it.contact)));
+                let phones = phones
+                    .filter(|binding| walk.needs_keepalive(now, binding, is_held(&binding.flow)));
+                due.extend(phones.map(|binding| (binding.flow, binding.contact)));
             }
             self.send(now, due);
         }
@@ -106,7 +111,7 @@ impl KeepaliveSender {
             };
             let table = self.egress.table.load();
             let owner = table.slot_of_aor(aor.as_str()).and_then(|slot| table.ownership(slot));
-            if owner.is_some_and(|it| it.owner == self.egress.me)
+            if owner.is_some_and(|ownership| ownership.owner == self.egress.me)
                 && self.raft.lease().is_valid(self.clock.monotonic())
             {
                 self.push.refresh(aor, to, by);

@@ -237,7 +237,7 @@ impl SlotReconciler {
     /// read, a call still finds a lower limit at its next renewal.
     async fn follow_revocations(&self, sent: &mut Arc<BTreeMap<Name, u64>>) {
         let read = self.state.limits(|table| table.accounts().revocations()).ok();
-        if let Some(revocations) = read.filter(|it| *it != **sent) {
+        if let Some(revocations) = read.filter(|revocations| *revocations != **sent) {
             *sent = Arc::new(revocations);
             let sent = &*sent;
             self.broadcast(|| ToShard::Engine(Input::Revoked(Arc::clone(sent)))).await;

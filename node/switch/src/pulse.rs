@@ -44,12 +44,14 @@ impl Pulses {
     #[must_use]
     pub fn stalled(&self, now: Instant) -> Option<&'static str> {
         let mut loops = self.0.lock();
-        for watched in loops.iter_mut().filter(|it| it.pulse.0.swap(false, Ordering::Relaxed)) {
+        for watched in
+            loops.iter_mut().filter(|watched| watched.pulse.0.swap(false, Ordering::Relaxed))
+        {
             watched.noticed_at = Some(now);
         }
         let is_stalled =
-            |it: &&WatchedLoop| it.noticed_at.is_some_and(|at| now >= at + STALLED_AFTER);
-        loops.iter().find(is_stalled).map(|it| it.name)
+            |watched: &&WatchedLoop| watched.noticed_at.is_some_and(|at| now >= at + STALLED_AFTER);
+        loops.iter().find(is_stalled).map(|watched| watched.name)
     }
 }
 

@@ -106,11 +106,11 @@ impl PushSender {
         }
         let mut notification = Notification::new("call", format!("call_{call}_{attempt}"), aor, to);
         let from = Address::parse(from.as_bytes()).ok();
-        let name = from.as_ref().map(|it| String::from_utf8_lossy(it.display));
+        let name = from.as_ref().map(|address| String::from_utf8_lossy(address.display));
         notification.data["call_id"] = json!(call_id);
-        notification.data["from"] = json!(from.as_ref().map(|it| it.uri));
+        notification.data["from"] = json!(from.as_ref().map(|address| address.uri));
         notification.data["from_name"] =
-            json!(name.as_deref().map(|it| it.trim().trim_matches('"')));
+            json!(name.as_deref().map(|name| name.trim().trim_matches('"')));
         let is_sent = self.post(notification).await;
         let mut calls = self.calls.lock();
         calls.entry(tenant.clone()).and_modify(|count| *count -= 1);
@@ -129,7 +129,7 @@ impl PushSender {
     async fn post(&self, notification: Notification) -> bool {
         let Some(webhook) = self.config.borrow().shared.push.clone() else { return false };
         let result = self.send(&webhook, &notification).await;
-        let outcome = if result.as_ref().is_ok_and(|it| *it) { "sent" } else { "failed" };
+        let outcome = if result.as_ref().is_ok_and(|is_sent| *is_sent) { "sent" } else { "failed" };
         holdline_metrics::push_notifications_total(notification.reason, outcome).increment(1);
         let mut failures = self.failures.lock();
         let before = failures.take().map_or(0, |(count, ..)| count);
@@ -163,15 +163,18 @@ impl PushSender {
         let body = json!({"type": format!("push.{reason}"), "data": data}).to_string();
         let mut client = Client::new(TIMEOUT);
         if let Some(path) = &webhook.tls_ca {
-            let roots = holdline_transport::read_authorities(path).map_err(|it| it.to_string())?;
+            let roots =
+                holdline_transport::read_authorities(path).map_err(|error| error.to_string())?;
             client.roots = roots.iter().map(|der| der.to_vec()).collect();
         }
-        let signed = (webhook.secret.as_deref(), webhook.authorization.as_deref());
-        let headers = holdline_http::webhook_headers(id, &body, self.clock.utc(), signed);
+        let secret = webhook.secret.as_deref();
+        let authorization = webhook.authorization.as_deref();
+        let headers =
+            holdline_http::webhook_headers(id, &body, self.clock.utc(), secret, authorization);
         let request = Request::post(&webhook.url, body);
         let request =
             headers.into_iter().fold(request, |all, (name, value)| all.header(name, value));
-        match client.send(request).await.map_err(|it| it.to_string())?.status {
+        match client.send(request).await.map_err(|error| error.to_string())?.status {
             200..300 => Ok(true),
             410 | 422 => Ok(false),
             status => Err(format!("HTTP status {status}")),

@@ -108,7 +108,7 @@ impl Registrant {
             return;
         }
         let has_accounts =
-            self.config.borrow().shared.trunks.iter().any(|it| it.policy.account.is_some());
+            self.config.borrow().shared.trunks.iter().any(|trunk| trunk.policy.account.is_some());
         if !has_accounts && reported.is_empty() && stored(&state).is_none_or(|all| all.is_empty()) {
             return;
         }
@@ -116,7 +116,7 @@ impl Registrant {
         let now = self.clock.now();
         let Some(stored) = stored(&state) else { return };
         reported.values_mut().for_each(|count| *count = 0);
-        for trunk in env.routing.trunks().iter().filter(|it| it.policy.account.is_some()) {
+        for trunk in env.routing.trunks().iter().filter(|trunk| trunk.policy.account.is_some()) {
             reported.entry(trunk.name.clone()).or_default();
         }
         for record in stored.iter().filter(|record| record.is_registered(now)) {
@@ -144,9 +144,9 @@ impl Registrant {
             Some(Site { address, pop, holder: node(table.holder_of(address)?)?.incarnation })
         });
         let is_leased = self.raft.lease().is_valid(self.clock.monotonic());
-        let slots = table
-            .iter()
-            .map(|(slot, it)| (slot, (is_leased && it.owner == me).then_some(it.epoch)));
+        let slots = table.iter().map(|(slot, ownership)| {
+            (slot, (is_leased && ownership.owner == me).then_some(ownership.epoch))
+        });
         Surroundings {
             routing: Arc::clone(&config.routing),
             names: Arc::new(self.names.clone()),

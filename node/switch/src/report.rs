@@ -13,7 +13,6 @@ use tracing::{debug, error, info, warn};
 use crate::protect::allowances;
 
 /// Counts and logs an engine event.
-#[expect(clippy::too_many_lines, reason = "it is one exhaustive match over the events")]
 pub(crate) fn event(event: &Event) {
     match event {
         Event::Request { method } => {

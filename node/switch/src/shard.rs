@@ -335,7 +335,7 @@ impl Shard {
         let disabled = self.state.disabled_trunks();
         if self.disabled.as_ref() != Some(&disabled) {
             let unusable = self.parts.config.borrow().unusable_trunks().into_keys();
-            let names = disabled.outbound().map(|it| it.trunk.clone());
+            let names = disabled.outbound().map(|disabled| disabled.trunk.clone());
             self.parts.engine.set_excluded_trunks(names.chain(unusable).collect());
             self.disabled = Some(disabled);
         }
@@ -435,9 +435,9 @@ impl Shard {
                     .queue
                     .take(&slot)
                     .into_iter()
-                    .for_each(|it| self.forward(record.owner, it));
+                    .for_each(|input| self.forward(record.owner, input));
             } else if self.served_epoch(slot) == Some(record.epoch) {
-                self.held.queue.take(&slot).into_iter().for_each(|it| self.handle(it));
+                self.held.queue.take(&slot).into_iter().for_each(|input| self.handle(input));
             }
         }
     }
@@ -459,7 +459,7 @@ impl Shard {
             ToShard::Engine(input) => self.engine(now, input),
             ToShard::Originate(order, reply) => {
                 match self.parts.engine.originate(now, &order) {
-                    Ok(call) => self.replies.wait(now, (call, None), None, reply),
+                    Ok(call) => self.replies.wait(now, call, None, None, reply),
                     Err(error) => _ = reply.send(Err(error)),
                 }
                 self.drain(now);
@@ -495,14 +495,14 @@ impl Shard {
         match request {
             CallRequest::Place(_, call) => match self.place(now, slot, &call) {
                 Ok(id) if mutant::is("ack-before-commit") => _ = reply.send(Ok(id)),
-                Ok(id) => self.replies.wait(now, (id, None), Some(call.key.key), reply),
+                Ok(id) => self.replies.wait(now, id, None, Some(call.key.key), reply),
                 Err(error) => {
                     self.parts.tap.not_placed(now, &call, &error);
                     _ = reply.send(Err(error));
                 }
             },
             CallRequest::Order(call, id, order) => {
-                self.replies.wait(now, (call, Some(id)), None, reply);
+                self.replies.wait(now, call, Some(id), None, reply);
                 self.parts.tap.ordered(now, call, &order);
                 self.parts.engine.order(now, call, id, *order);
             }
@@ -731,11 +731,11 @@ impl Shard {
     /// Counts and logs an engine event.
     fn report(&mut self, now: Millis, event: &Event) {
         match event {
-            Event::Admitted { call, .. } => self.replies.decided((*call, None), &Ok(())),
+            Event::Admitted { call, .. } => self.replies.decided(*call, None, &Ok(())),
             Event::NotPlaced { call, error } => {
-                self.replies.decided((*call, None), &Err(error.clone()));
+                self.replies.decided(*call, None, &Err(error.clone()));
             }
-            Event::Ordered { call, id, result } => self.replies.decided((*call, Some(*id)), result),
+            Event::Ordered { call, id, result } => self.replies.decided(*call, Some(*id), result),
             Event::Authenticated { outcome: Authentication::Wrong { issued_to } } => {
                 self.parts.protection.auth_failed(*issued_to);
                 let reason = "wrong_password";

@@ -341,8 +341,8 @@ impl Switch {
         );
         let (in_use, media_addresses) = watch::channel(BTreeSet::new());
         if let Some(relay) = &parts.media {
-            let node = (&parts.raft, &parts.announcement);
-            media::start(runtime, node, relay, Arc::clone(&self.media), in_use);
+            let health = Arc::clone(&self.media);
+            media::start(runtime, &parts.raft, &parts.announcement, relay, health, in_use);
         }
         let reconciler = SlotReconciler {
             me: runtime.config.node.id,
@@ -379,7 +379,8 @@ fn start_protection(
         clock.clone(),
         active.shared.protection.clone(),
         config.sip.shards.get(),
-        (parts.nonce_key.clone(), getrandom::u64()?),
+        parts.nonce_key.clone(),
+        getrandom::u64()?,
     );
     protection.follow_limits(&parts.raft.state());
     let renewer = LeaseRenewer {
@@ -420,11 +421,11 @@ fn all_addresses(parts: &SwitchParts) -> BTreeSet<IpAddr> {
     let me = &parts.announcement;
     let ours = (me.listeners.clone(), me.sip.clone());
     let mut nodes = parts.raft.state().nodes();
-    nodes.retain(|it| it.address_scope.includes((it.node, &it.pop), (me.node, &me.pop)));
+    nodes.retain(|node| node.address_scope.includes(node.node, &node.pop, me.node, &me.pop));
     let theirs = nodes.into_iter().map(|node| (node.listeners, node.sip));
-    let addresses = theirs
-        .chain([ours])
-        .flat_map(|(listeners, sip)| listeners.into_iter().map(|it| it.addr).chain(sip));
+    let addresses = theirs.chain([ours]).flat_map(|(listeners, sip)| {
+        listeners.into_iter().map(|listener| listener.addr).chain(sip)
+    });
     addresses.map(|address| address.ip()).collect()
 }
 

@@ -146,7 +146,9 @@ impl TrunkMonitor {
         let reports = self.cluster_reports();
         self.feed(TrunkInput::Cluster(reports));
         let disabled = self.state.disabled_trunks();
-        self.feed(TrunkInput::Disabled(disabled.outbound().map(|it| it.trunk.clone()).collect()));
+        self.feed(TrunkInput::Disabled(
+            disabled.outbound().map(|disabled| disabled.trunk.clone()).collect(),
+        ));
         let named = self.config.borrow().host_names();
         let unresolved: BTreeSet<Name> = named
             .iter()

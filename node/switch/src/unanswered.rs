@@ -268,7 +268,8 @@ mod tests {
         let cancel = message("CANCEL sip:h SIP/2.0", "CANCEL");
         requests.track(now, flow(Transport::Tcp), &message("INVITE sip:h SIP/2.0", "INVITE"));
         requests.track(now, flow(Transport::Tcp), &cancel);
-        let due: Vec<_> = requests.due(now.plus_ms(500)).into_iter().map(|it| it.1).collect();
+        let due: Vec<_> =
+            requests.due(now.plus_ms(500)).into_iter().map(|request| request.1).collect();
         assert_eq!(due, [cancel.bytes().clone()]);
     }
 }

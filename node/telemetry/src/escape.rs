@@ -11,19 +11,21 @@ pub fn escape(text: &str) -> Cow<'_, str> {
         return Cow::Borrowed(text);
     }
     let mut escaped = String::with_capacity(text.len() + 8);
-    for it in text.chars() {
-        match it {
-            '\n' | '\r' | '\t' => escaped.extend(it.escape_default()),
-            _ if is_unsafe(it) => escaped.push_str(&format!("\\u{:04x}", u32::from(it))),
-            _ => escaped.push(it),
+    for character in text.chars() {
+        match character {
+            '\n' | '\r' | '\t' => escaped.extend(character.escape_default()),
+            _ if is_unsafe(character) => {
+                escaped.push_str(&format!("\\u{:04x}", u32::from(character)))
+            }
+            _ => escaped.push(character),
         }
     }
     Cow::Owned(escaped)
 }
 
-fn is_unsafe(it: char) -> bool {
-    it.is_control()
-        || matches!(it, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+fn is_unsafe(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]

@@ -64,8 +64,10 @@ impl EventFields {
         let _ = SystemTime.format_time(&mut Writer::new(&mut line));
         let _ = write!(line, " {level} {name}");
         for (key, value) in &self.0 {
-            let id =
-                value.as_str().filter(|_| IDS.contains(key)).and_then(|it| it.parse::<u64>().ok());
+            let id = value
+                .as_str()
+                .filter(|_| IDS.contains(key))
+                .and_then(|text| text.parse::<u64>().ok());
             let id = id.map(Value::from);
             if let Some(value) = if value.is_string() { id.as_ref() } else { Some(value) } {
                 let _ = write!(line, " {key}={value}");
@@ -126,9 +128,12 @@ mod tests {
         );
         let lines = recent_events();
         assert!(
-            lines.iter().any(|it| it.ends_with("Z WARN test.rare node=2 status=503")),
+            lines.iter().any(|line| line.ends_with("Z WARN test.rare node=2 status=503")),
             "{lines:?}"
         );
-        assert_eq!(lines.iter().filter(|it| it.contains("test.often")).count(), LINES_PER_EVENT);
+        assert_eq!(
+            lines.iter().filter(|line| line.contains("test.often")).count(),
+            LINES_PER_EVENT
+        );
     }
 }

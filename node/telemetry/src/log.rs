@@ -176,7 +176,7 @@ mod tests {
         tracing::subscriber::with_default(json.finish(), log);
         let written = String::from_utf8(buffer.0.lock().clone()).unwrap();
         assert_eq!(written.lines().count(), 2, "{written}");
-        assert!(written.lines().all(|it| it.is_ascii() && it.contains(r"a\u009b\u202e\nb")));
+        assert!(written.lines().all(|line| line.is_ascii() && line.contains(r"a\u009b\u202e\nb")));
     }
 
     #[test]

@@ -96,7 +96,10 @@ mod tests {
             "holdline_calls_ended_total{disposition=\"BUSY\",ended_by=\"callee\"} 3",
             "holdline_calls_lost_total 0",
         ] {
-            assert!(text.lines().any(|it| it == line), "{line:?} is missing from\n{text}");
+            assert!(
+                text.lines().any(|rendered| rendered == line),
+                "{line:?} is missing from\n{text}"
+            );
         }
     }
 }

@@ -48,7 +48,9 @@ pub(crate) fn mask(body: &[u8], content_type: &[u8], options: &TraceOptions, kep
             };
             let (shown, secret) = line.split_at(shown);
             kept.extend_from_slice(shown);
-            kept.extend(secret.iter().map(|it| if it.is_ascii_whitespace() { *it } else { b'X' }));
+            kept.extend(
+                secret.iter().map(|byte| if byte.is_ascii_whitespace() { *byte } else { b'X' }),
+            );
         }
     }
 }
@@ -57,14 +59,16 @@ pub(crate) fn mask(body: &[u8], content_type: &[u8], options: &TraceOptions, kep
 /// needed to debug SRTP negotiation.
 fn secret_at(line: &[u8]) -> Option<usize> {
     let indent = line.len() - line.trim_ascii_start().len();
-    let prefix = SECRET_LINES.into_iter().find(|it| starts_with(line.trim_ascii_start(), it));
-    let marked = SECRETS.into_iter().filter_map(|it| Some(find(line, it)? + it.len())).min();
+    let prefix =
+        SECRET_LINES.into_iter().find(|prefix| starts_with(line.trim_ascii_start(), prefix));
+    let marked =
+        SECRETS.into_iter().filter_map(|marker| Some(find(line, marker)? + marker.len())).min();
     marked.filter(|_| prefix != Some("k=")).or(prefix.map(|prefix| indent + prefix.len()))
 }
 
 fn is_sdp(content_type: &[u8]) -> bool {
     let types = ["application/sdp", "application/trickle-ice-sdpfrag"];
-    types.iter().any(|it| starts_with(content_type, it))
+    types.iter().any(|prefix| starts_with(content_type, prefix))
 }
 
 fn boundary(content_type: &[u8]) -> Option<&[u8]> {
@@ -73,15 +77,15 @@ fn boundary(content_type: &[u8]) -> Option<&[u8]> {
     value
         .split(|byte| matches!(byte, b'"' | b';'))
         .map(<[u8]>::trim_ascii)
-        .find(|it| !it.is_empty())
+        .find(|part| !part.is_empty())
 }
 
 fn starts_with(text: &[u8], prefix: &str) -> bool {
-    text.get(..prefix.len()).is_some_and(|it| it.eq_ignore_ascii_case(prefix.as_bytes()))
+    text.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
 }
 
 fn find(text: &[u8], word: &str) -> Option<usize> {
-    text.windows(word.len()).position(|it| it.eq_ignore_ascii_case(word.as_bytes()))
+    text.windows(word.len()).position(|window| window.eq_ignore_ascii_case(word.as_bytes()))
 }
 
 #[cfg(test)]

@@ -117,7 +117,9 @@ impl TraceEntry {
     pub(crate) fn bytes(&self) -> usize {
         size_of::<Self>()
             + match &self.event {
-                TraceEvent::Message(it) | TraceEvent::RecoveredInvite(it) => it.bytes.len(),
+                TraceEvent::Message(message) | TraceEvent::RecoveredInvite(message) => {
+                    message.bytes.len()
+                }
                 _ => 0,
             }
     }
@@ -128,12 +130,14 @@ impl LegQuality {
     #[must_use]
     pub fn all(record: &CallRecord, learned: &MediaState) -> Vec<Self> {
         let of = |&(leg, quality): &(LegId, MediaQuality)| {
-            let flow = record.target(leg).map_or(record.admission.flow, |it| it.flow);
-            let mut endpoints = learned.endpoints.iter().filter(|it| it.leg == leg);
-            let latched = endpoints.find_map(|it| Some((it.stream, it.latch?.rtp?)));
+            let flow = record.target(leg).map_or(record.admission.flow, |target| target.flow);
+            let mut endpoints = learned.endpoints.iter().filter(|endpoint| endpoint.leg == leg);
+            let latched =
+                endpoints.find_map(|endpoint| Some((endpoint.stream, endpoint.latch?.rtp?)));
             let (stream, peer) = latched.unwrap_or((0, (flow.peer.ip(), 0).into()));
-            let ours = record.media.as_ref().and_then(|it| it.leg(leg));
-            let local = ours.and_then(|it| Some((it.address, *it.ports.get(usize::from(stream))?)));
+            let ours = record.media.as_ref().and_then(|media| media.leg(leg));
+            let local = ours
+                .and_then(|media| Some((media.address, *media.ports.get(usize::from(stream))?)));
             Self { leg, peer, local: local.unwrap_or((flow.local.ip(), 0)).into(), quality }
         };
         learned.quality.iter().filter(|(_, quality)| quality.packets > 0).map(of).collect()

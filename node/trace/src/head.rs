@@ -170,7 +170,8 @@ fn split(text: &[u8], mark: u8) -> (&[u8], &[u8]) {
 
 fn tag(value: &[u8]) -> &[u8] {
     let (_, behind_uri) = value.split_at(memchr::memrchr(b'>', value).unwrap_or(0));
-    let mut parameters = behind_uri.split(|byte| *byte == b';').skip(1).map(|it| split(it, b'='));
+    let mut parameters =
+        behind_uri.split(|byte| *byte == b';').skip(1).map(|parameter| split(parameter, b'='));
     parameters.find(|(name, _)| is(name, &["tag"])).unwrap_or_default().1
 }
 

@@ -123,7 +123,9 @@ impl TraceBatch {
     #[must_use]
     pub fn packet_count(&self) -> usize {
         let events = self.entries.iter().take(self.call_ids.len()).map(|entry| &entry.event);
-        events.filter(|it| matches!(it, TraceEvent::Message(_) | TraceEvent::Quality(_))).count()
+        events
+            .filter(|event| matches!(event, TraceEvent::Message(_) | TraceEvent::Quality(_)))
+            .count()
     }
 }
 

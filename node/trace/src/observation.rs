@@ -114,7 +114,7 @@ impl UnplacedCall {
     /// Describes a request that failed validation. `key` identifies its trace, and its tenant may
     /// read `reason`.
     #[must_use]
-    pub fn invalid(key: [u8; 32], tenant: Name, [from, to]: [Name; 2], reason: Name) -> Self {
+    pub fn invalid(key: [u8; 32], tenant: Name, from: Name, to: Name, reason: Name) -> Self {
         let ending = CallEnding::rejected(EndReason::InvalidApiRequest.cause_with(400, reason));
         Self { key, tenant, from, to, ending }
     }

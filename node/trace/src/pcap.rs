@@ -33,7 +33,7 @@ impl Ladder {
                 notes.push(comment(row.text.clone()));
                 continue;
             };
-            let [from, to] = [row.from, to].map(|it| &self.participants[it].name);
+            let [from, to] = [row.from, to].map(|index| &self.participants[index].name);
             notes.push(comment(format!("{from} to {to} over {}", message.flow.transport)));
             let data = datagram(message);
             packets.push(EnhancedPacketBlock {
@@ -46,7 +46,7 @@ impl Ladder {
         }
         if let Some(last) = packets.last_mut() {
             last.options.append(&mut notes);
-            last.options.extend(self.verdict.as_ref().map(|it| comment(it.text.clone())));
+            last.options.extend(self.verdict.as_ref().map(|verdict| comment(verdict.text.clone())));
         }
         let mut file = PcapNgWriter::new(Vec::new()).map_err(io::Error::other)?;
         let interface = InterfaceDescriptionBlock::new(DataLink::RAW, u16::MAX.into());
@@ -86,7 +86,7 @@ fn datagram(message: &CapturedMessage) -> Vec<u8> {
 fn escaped(message: &[u8]) -> Vec<u8> {
     let (head, body) = message.split_at(message.len() - MessageHead::read(message).body.len());
     let head: String =
-        String::from_utf8_lossy(head).lines().map(|it| printable(it) + "\r\n").collect();
+        String::from_utf8_lossy(head).lines().map(|line| printable(line) + "\r\n").collect();
     let is_text =
         body.starts_with(b"v=0") || std::str::from_utf8(body).is_ok() && !body.contains(&0);
     let is_control = |byte: u8| is_text && byte.is_ascii_control() && !byte.is_ascii_whitespace();
@@ -99,8 +99,9 @@ fn escaped(message: &[u8]) -> Vec<u8> {
 /// Computes the Internet checksum (RFC 1071). Only the last part may have an odd length.
 fn checksum(parts: &[&[u8]]) -> [u8; 2] {
     let words = parts.iter().flat_map(|part| part.chunks(2));
-    let sum: u64 =
-        words.map(|it| u64::from(u16::from_be_bytes([it[0], *it.get(1).unwrap_or(&0)]))).sum();
+    let sum: u64 = words
+        .map(|word| u64::from(u16::from_be_bytes([word[0], *word.get(1).unwrap_or(&0)])))
+        .sum();
     (!((sum % 0xffff) as u16)).to_be_bytes()
 }
 

@@ -62,7 +62,8 @@ pub(crate) struct BlockLocation {
 impl RingWriter {
     pub(crate) fn open(directory: &Path, key: [u8; 32]) -> io::Result<Self> {
         let segments = Segment::list(directory)?.into_iter().map(|segment| {
-            let lengths = segment.files().map(|file| fs::metadata(file).map_or(0, |it| it.len()));
+            let lengths =
+                segment.files().map(|file| fs::metadata(file).map_or(0, |metadata| metadata.len()));
             (segment, lengths.iter().sum())
         });
         let compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL)?;
@@ -152,7 +153,9 @@ impl RingWriter {
     /// Removes segments that wrong clocks dated in the future. New segments are named after them,
     /// so none would expire.
     fn remove_after(&mut self, latest: Millis) -> io::Result<()> {
-        while let Some((segment, _)) = self.segments.back().filter(|(it, _)| it.first > latest) {
+        while let Some((segment, _)) =
+            self.segments.back().filter(|(segment, _)| segment.first > latest)
+        {
             self.open = None;
             for file in segment.files() {
                 unless_gone(fs::remove_file(file))?;
@@ -226,7 +229,8 @@ impl Segment {
         let mut offset = 0;
         let mut found = Vec::new();
         while let Some((at, length, terms)) = index_line(&mut rest) {
-            let has = |term| terms.binary_search_by_key(term, |it| u32::from_le_bytes(*it)).is_ok();
+            let has =
+                |term| terms.binary_search_by_key(term, |bytes| u32::from_le_bytes(*bytes)).is_ok();
             if wanted.is_none_or(|wanted| wanted.iter().any(has)) {
                 found.push(BlockLocation { at, offset, length });
             }

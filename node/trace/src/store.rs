@@ -130,8 +130,8 @@ impl TraceWriter {
                 Some(RingBlock::Loss(loss)) => copy.write_loss(location.at, loss)?,
                 None => {}
             }
-            batch.summaries.retain(|it| !erasure.traces.contains(&it.trace));
-            batch.entries.retain(|it| !erasure.traces.contains(&it.trace));
+            batch.summaries.retain(|summary| !erasure.traces.contains(&summary.trace));
+            batch.entries.retain(|entry| !erasure.traces.contains(&entry.trace));
             copy.write(location.at, &batch)?;
         }
         self.ring.replace(segment)
@@ -198,8 +198,8 @@ impl TraceReader {
     /// Reads the whole ring, and returns the traces that contain a number in any message.
     pub fn find_number(&self, number: &PersonalNumber) -> io::Result<TraceErasure> {
         let is_in = |entry: &&TraceEntry| match &entry.event {
-            TraceEvent::Message(it) | TraceEvent::RecoveredInvite(it) => {
-                number.is_in_text(&it.bytes)
+            TraceEvent::Message(message) | TraceEvent::RecoveredInvite(message) => {
+                number.is_in_text(&message.bytes)
             }
             TraceEvent::Remark(text) | TraceEvent::Application(text) => {
                 number.is_in_text(text.as_bytes())
@@ -211,12 +211,14 @@ impl TraceReader {
             for location in segment.blocks()? {
                 match read_block(&segment, location, &self.keys) {
                     Some(RingBlock::Summaries(all)) => {
-                        found
-                            .traces
-                            .extend(all.iter().filter(|it| it.contains(number)).map(|it| it.trace));
+                        found.traces.extend(
+                            all.iter()
+                                .filter(|summary| summary.contains(number))
+                                .map(|summary| summary.trace),
+                        );
                     }
                     Some(RingBlock::Entries(all)) => {
-                        found.traces.extend(all.iter().filter(is_in).map(|it| it.trace))
+                        found.traces.extend(all.iter().filter(is_in).map(|entry| entry.trace))
                     }
                     Some(RingBlock::Loss(_)) | None => {}
                 }
@@ -225,7 +227,7 @@ impl TraceReader {
         let terms = found
             .traces
             .iter()
-            .flat_map(|it| [IndexTerm::Entries(*it), IndexTerm::Call(it.as_call())]);
+            .flat_map(|trace| [IndexTerm::Entries(*trace), IndexTerm::Call(trace.as_call())]);
         let terms: Vec<u32> = terms.map(|term| self.keys.term(term)).collect();
         for segment in Segment::list(&self.directory)? {
             if !segment.find(&terms)?.is_empty() {
@@ -290,7 +292,7 @@ impl NodeTraces {
     fn take(&mut self, request: &TraceRequest, block: RingBlock) -> Millis {
         match (request, block) {
             (TraceRequest::SearchTraces(search), RingBlock::Summaries(more)) => {
-                let more = more.into_iter().filter(|it| search.matches(it));
+                let more = more.into_iter().filter(|summary| search.matches(summary));
                 self.summaries = newest_first(self.summaries.drain(..).chain(more));
                 self.summaries.truncate(search.limit);
                 let last = self.summaries.last().filter(|_| self.summaries.len() == search.limit);
@@ -299,11 +301,11 @@ impl NodeTraces {
             // The block was selected by a hash collision in the index.
             (TraceRequest::SearchTraces(_), RingBlock::Entries(_) | RingBlock::Loss(_)) => {}
             (TraceRequest::ReadTrace(trace, _), RingBlock::Summaries(more)) => {
-                let more = more.into_iter().filter(|it| it.trace == *trace);
+                let more = more.into_iter().filter(|summary| summary.trace == *trace);
                 self.summaries = newest_first(self.summaries.drain(..).chain(more));
             }
             (TraceRequest::ReadTrace(trace, _), RingBlock::Entries(more)) => {
-                self.entries.extend(more.into_iter().rev().filter(|it| it.trace == *trace));
+                self.entries.extend(more.into_iter().rev().filter(|entry| entry.trace == *trace));
             }
             (TraceRequest::ReadTrace(_, started), RingBlock::Loss(loss)) => {
                 // Keep the earliest losses: they determine whether the call was affected.
@@ -341,7 +343,7 @@ impl GatheredTraces {
                 "node {node} did not respond: any part of the trace that it recorded is missing until it is back"
             )
         });
-        let partial = self.nodes.iter().filter_map(|(node, it)| match (it.is_damaged, it.is_cut) {
+        let partial = self.nodes.iter().filter_map(|(node, traces)| match (traces.is_damaged, traces.is_cut) {
             (true, _) => Some(format!(
                 "node {node} cannot read some of its trace data: the data is damaged, or its \
                  encryption key was removed"
@@ -362,14 +364,14 @@ fn read_block(segment: &Segment, location: BlockLocation, keys: &TraceKeys) -> O
 fn unfinished_erasures(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let files = unless_gone(std::fs::read_dir(directory))?.into_iter().flatten().flatten();
     Ok(files
-        .map(|it| it.path())
-        .filter(|it| it.extension().is_some_and(|it| it == ERASING))
+        .map(|file| file.path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == ERASING))
         .collect())
 }
 
 fn newest_first(summaries: impl Iterator<Item = CallSummary>) -> Vec<CallSummary> {
     let mut summaries: Vec<_> = summaries.collect();
-    summaries.sort_by_key(|it| it.trace);
+    summaries.sort_by_key(|summary| summary.trace);
     summaries.dedup_by(|other, kept| {
         let is_same = other.trace == kept.trace;
         if is_same {
@@ -377,7 +379,7 @@ fn newest_first(summaries: impl Iterator<Item = CallSummary>) -> Vec<CallSummary
         }
         is_same
     });
-    summaries.sort_by_key(|it| Reverse(it.position()));
+    summaries.sort_by_key(|summary| Reverse(summary.position()));
     summaries
 }
 

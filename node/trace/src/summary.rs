@@ -80,8 +80,9 @@ impl CallSummary {
     pub(crate) fn is_selected(&self, options: &TraceOptions, targets: &[Name]) -> bool {
         let mut trunks = self.trunk.iter().chain(targets);
         let is_listed = |number| options.numbers.iter().any(|pattern| pattern.matches(number));
-        (options.tenants.is_empty() || self.tenant.iter().any(|it| options.tenants.contains(it)))
-            && (options.trunks.is_empty() || trunks.any(|it| options.trunks.contains(it)))
+        (options.tenants.is_empty()
+            || self.tenant.iter().any(|tenant| options.tenants.contains(tenant)))
+            && (options.trunks.is_empty() || trunks.any(|trunk| options.trunks.contains(trunk)))
             && (options.numbers.is_empty() || self.numbers().any(is_listed))
             && self.trace.0.is_multiple_of(options.one_in.get())
     }
@@ -127,7 +128,7 @@ impl CallSummary {
         // A summary with a final status wins even if it is older, because a partitioned former
         // owner does not know that the call has ended.
         let is_same = self.id() == other.id();
-        let rank = |it: &Self| (is_same && it.status.is_some(), it.updated);
+        let rank = |summary: &Self| (is_same && summary.status.is_some(), summary.updated);
         if rank(&other) > rank(self) {
             std::mem::swap(self, &mut other);
         }
@@ -189,7 +190,7 @@ impl TraceSearch {
     #[must_use]
     pub fn matches(&self, summary: &CallSummary) -> bool {
         let text = self.text.as_deref().map(|text| text.trim_start_matches('+'));
-        let is_text = |it: &str| Some(it.trim_start_matches('+')) == text;
+        let is_text = |candidate: &str| Some(candidate.trim_start_matches('+')) == text;
         let has_text = match self.criteria.is_for_tenant && summary.has_foreign_caller {
             true if summary.hides_caller => is_text(&summary.to),
             true => summary.numbers().any(is_text),

@@ -68,7 +68,7 @@ impl TracingNode {
 
     fn round(&mut self, observed: impl IntoIterator<Item = Observation>) {
         self.now = self.now.plus_ms(1);
-        observed.into_iter().for_each(|it| self.recorder.observe(self.now, it));
+        observed.into_iter().for_each(|observation| self.recorder.observe(self.now, observation));
         for batch in self.recorder.finish(self.now) {
             self.writer.write(self.now, &batch).unwrap();
         }
@@ -123,15 +123,18 @@ impl TracingNode {
     }
 
     fn files(&self) -> Vec<std::path::PathBuf> {
-        let mut files: Vec<_> =
-            fs::read_dir(&self.reader.directory).unwrap().map(|it| it.unwrap().path()).collect();
+        let mut files: Vec<_> = fs::read_dir(&self.reader.directory)
+            .unwrap()
+            .map(|file| file.unwrap().path())
+            .collect();
         files.sort();
         files
     }
 }
 
 fn ladder(nodes: &[&TracingNode], n: u64) -> Ladder {
-    let found = nodes.iter().find_map(|it| it.find(&format!("call-{n}")).summaries.pop()).unwrap();
+    let found =
+        nodes.iter().find_map(|node| node.find(&format!("call-{n}")).summaries.pop()).unwrap();
     let request = TraceRequest::ReadTrace(found.trace, found.started);
     let responses =
         nodes.iter().map(|node| node.reader.query(&request, Millis(0), || false).unwrap());
@@ -186,7 +189,10 @@ fn failures_only_works_across_takeovers() {
         new.end(1, 503, "No");
         let ladder = ladder(&[&old, &new], 1);
         assert_eq!(texts(&ladder, RowKind::Message), ["INVITE", "503 No"]);
-        assert_eq!([RowKind::Takeover, RowKind::Gap].map(|it| texts(&ladder, it).len()), [1, gaps]);
+        assert_eq!(
+            [RowKind::Takeover, RowKind::Gap].map(|kind| texts(&ladder, kind).len()),
+            [1, gaps]
+        );
         assert!(ladder.verdict.unwrap().failed);
     }
 }
@@ -226,10 +232,13 @@ fn the_ring_respects_its_size_and_age_limits_across_restarts() {
             node.writer.set_limits(MIB / 16, Millis(0)).unwrap();
         }
         node.begin(n);
-        let bytes: u64 = node.files().iter().map(|it| fs::metadata(it).unwrap().len()).sum();
+        let bytes: u64 = node.files().iter().map(|file| fs::metadata(file).unwrap().len()).sum();
         assert!(bytes <= MIB / 16 && bytes == node.writer.bytes(), "{bytes}");
     }
-    assert_eq!(["491", "49299", "+49399"].map(|it| node.find(it).summaries.len()), [0, 1, 1]);
+    assert_eq!(
+        ["491", "49299", "+49399"].map(|number| node.find(number).summaries.len()),
+        [0, 1, 1]
+    );
     assert!(node.find("491").since > Some(Millis(1_100)));
     let all = TraceRequest::SearchTraces(TraceSearch { limit: 9, ..TraceSearch::default() });
     assert_eq!(node.reader.query(&all, node.now, || false).unwrap().summaries.len(), 1);
@@ -244,14 +253,18 @@ fn blocks_are_encrypted_and_a_search_reads_only_matching_ones() {
     let mut node = TracingNode::new(TraceOptions::default());
     (0..10).for_each(|n| node.begin(n));
     let [data, index] = &node.files()[..] else { panic!() };
-    let [mut blocks, lines] = [data, index].map(|it| fs::read(it).unwrap());
-    assert!(![&blocks, &lines].iter().any(|it| String::from_utf8_lossy(it).contains("alice")));
+    let [mut blocks, lines] = [data, index].map(|file| fs::read(file).unwrap());
+    assert!(
+        ![&blocks, &lines].iter().any(|bytes| String::from_utf8_lossy(bytes).contains("alice"))
+    );
     blocks[..1_000].fill(0);
     fs::write(data, blocks).unwrap();
     fs::write(index, &lines[..lines.len() - 3]).unwrap();
-    let found = |node: &TracingNode, it| (node.find(it).summaries.len(), node.find(it).is_damaged);
+    let found = |node: &TracingNode, number| {
+        (node.find(number).summaries.len(), node.find(number).is_damaged)
+    };
     assert_eq!(
-        ["490", "498", "499"].map(|it| found(&node, it)),
+        ["490", "498", "499"].map(|number| found(&node, number)),
         [(0, true), (1, false), (0, false)]
     );
     node.reader.keys.encryption = vec![[3; 32], [2; 32]];
@@ -273,7 +286,10 @@ fn pagination_returns_each_call_once_with_its_final_status() {
         );
     }
     assert!(
-        found.iter().map(|it| (it.id(), it.status)).eq((0..10).rev().map(|n| (id(n), Some(486))))
+        found
+            .iter()
+            .map(|summary| (summary.id(), summary.status))
+            .eq((0..10).rev().map(|n| (id(n), Some(486))))
     );
 }
 
@@ -392,7 +408,9 @@ fn a_script_failure_is_shown_once_and_names_no_limit_to_a_tenant() {
     node.begin(1);
     let notes =
         ["url failed: why", "application failed: why", "not dialed: 1: rejected by limit a"];
-    node.round(notes.map(|it| Observation::Call(id(1), TraceEvent::Application(it.to_owned()))));
+    node.round(
+        notes.map(|note| Observation::Call(id(1), TraceEvent::Application(note.to_owned()))),
+    );
     let ladder = ladder(&[&node], 1).for_tenant(is_callers_trunk);
     let expected = ["url failed: why", "not dialed: 1: rejected by limit (hidden)"];
     assert_eq!(texts(&ladder, RowKind::Application), expected);
@@ -433,8 +451,9 @@ fn a_tenant_does_not_see_the_messages_of_a_caller_that_its_number_has_forwarded(
 
 #[test]
 fn a_tenant_sees_only_the_arrows_of_the_callee_leg() {
-    let shows = |it: &Ladder| {
-        ["180 X", "secret", "192.0.2.8", "selected"].map(|word| format!("{it:?}").contains(word))
+    let shows = |ladder: &Ladder| {
+        ["180 X", "secret", "192.0.2.8", "selected"]
+            .map(|word| format!("{ladder:?}").contains(word))
     };
     let ladder = canceled("SIP/2.0 180 X");
     let reduced = ladder.clone().for_tenant(is_callers_trunk);

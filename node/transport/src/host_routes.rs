@@ -36,33 +36,35 @@ impl HostRoutes {
     /// `None` if there is no route, or `local` is in no interface's subnet. Does not block.
     pub(crate) fn leads_to(&self, local: IpAddr, peer: IpAddr) -> Option<bool> {
         let mut cached = self.0.lock();
-        cached.take_if(|it| it.taken_at.elapsed() > LIFETIME || it.sources.len() >= MAX_PEERS);
+        cached.take_if(|snapshot| {
+            snapshot.taken_at.elapsed() > LIFETIME || snapshot.sources.len() >= MAX_PEERS
+        });
         let snapshot = cached.get_or_insert_with(Snapshot::take);
         let mut around =
-            snapshot.addresses.iter().filter(|it| it.subnet.contains(local)).peekable();
+            snapshot.addresses.iter().filter(|address| address.subnet.contains(local)).peekable();
         around.peek()?;
         let source = (*snapshot.sources.entry(peer).or_insert_with(|| source_for(peer)))?;
-        let outgoing = snapshot.addresses.iter().find(|it| it.ip == source)?;
-        Some(around.any(|it| it.interface == outgoing.interface))
+        let outgoing = snapshot.addresses.iter().find(|address| address.ip == source)?;
+        Some(around.any(|address| address.interface == outgoing.interface))
     }
 }
 
 impl Snapshot {
     fn take() -> Self {
-        let ip = |it: SockaddrStorage| {
-            let v4 = it.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
-            v4.or_else(|| it.as_sockaddr_in6().map(|it| IpAddr::V6(it.ip())))
+        let ip = |address: SockaddrStorage| {
+            let v4 = address.as_sockaddr_in().map(|v4| IpAddr::V4(v4.ip()));
+            v4.or_else(|| address.as_sockaddr_in6().map(|v6| IpAddr::V6(v6.ip())))
         };
         let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
-        let all = all.filter(|it| !it.flags.contains(InterfaceFlags::IFF_LOOPBACK));
-        let addresses = all.filter_map(|it| {
-            let prefix = match ip(it.netmask?)? {
+        let all = all.filter(|interface| !interface.flags.contains(InterfaceFlags::IFF_LOOPBACK));
+        let addresses = all.filter_map(|address| {
+            let prefix = match ip(address.netmask?)? {
                 IpAddr::V4(mask) => mask.to_bits().count_ones(),
                 IpAddr::V6(mask) => mask.to_bits().count_ones(),
             };
             // `eth0:1` is a label for an address of `eth0`.
-            let ip = ip(it.address?)?;
-            let interface = it.interface_name.split(':').next()?.into();
+            let ip = ip(address.address?)?;
+            let interface = address.interface_name.split(':').next()?.into();
             Some(InterfaceAddress {
                 interface,
                 ip,
@@ -76,13 +78,13 @@ impl Snapshot {
 /// Returns the interface that has a subnet around `addr`, if `configured` has subnets but none around it.
 pub(crate) fn other_interface(configured: &str, addr: IpAddr) -> Option<String> {
     let mut all = Snapshot::take().addresses;
-    all.retain(|it| it.ip != addr && it.subnet != Cidr::host(it.ip));
-    let mut own = all.iter().filter(|it| it.interface == configured).peekable();
-    if own.peek().is_none() || own.any(|it| it.subnet.contains(addr)) {
+    all.retain(|address| address.ip != addr && address.subnet != Cidr::host(address.ip));
+    let mut own = all.iter().filter(|address| address.interface == configured).peekable();
+    if own.peek().is_none() || own.any(|address| address.subnet.contains(addr)) {
         return None;
     }
-    let around = all.into_iter().filter(|it| it.subnet.contains(addr));
-    around.max_by_key(|it| it.subnet.prefix()).map(|it| it.interface)
+    let around = all.into_iter().filter(|address| address.subnet.contains(addr));
+    around.max_by_key(|address| address.subnet.prefix()).map(|address| address.interface)
 }
 
 /// Connecting a UDP socket selects a route and sends nothing.

@@ -58,8 +58,9 @@ pub(crate) fn next_error(socket: &impl AsRawFd, local: SocketAddr) -> Option<Opt
     let read =
         recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut slices, Some(&mut control), flags);
     let read = read.ok()?;
-    let is_unreachable =
-        read.cmsgs().is_ok_and(|mut messages| messages.any(|it| is_icmp_unreachable(&it)));
+    let is_unreachable = read
+        .cmsgs()
+        .is_ok_and(|mut messages| messages.any(|message| is_icmp_unreachable(&message)));
     let peer = read.address.and_then(address);
     let length = read.bytes;
     let peer = peer.filter(|_| is_unreachable);

@@ -392,9 +392,10 @@ fn a_lingering_address_is_renewed_until_another_host_has_it() {
     let unannounced = [("10.77.0.111:5060", false), ("[fd77::111]:5060", false)];
     let stop = CancellationToken::new();
     let mut hosts = Vec::new();
-    let all = cases.into_iter().chain(unannounced).map(|(it, is)| (it.parse().unwrap(), is));
+    let all =
+        cases.into_iter().chain(unannounced).map(|(address, is)| (address.parse().unwrap(), is));
     let all: Vec<(SocketAddr, bool)> = all.collect();
-    let wanted = all.iter().map(|it| it.0).collect::<BTreeSet<_>>();
+    let wanted = all.iter().map(|case| case.0).collect::<BTreeSet<_>>();
     let stopped = stop.clone();
     let (lingering, is_lingering) = std::sync::mpsc::sync_channel(1);
     hosts.push(lan.on(OLD, async move || {

@@ -181,7 +181,8 @@ impl Bench {
 
     /// Returns a flow from a new TLS listener to a new one of `far`.
     fn flow_to(&self, far: &Self) -> Flow {
-        let [local, peer] = [self, far].map(|it| it.streams.listen(Transport::Tls, HERE).unwrap());
+        let [local, peer] =
+            [self, far].map(|side| side.streams.listen(Transport::Tls, HERE).unwrap());
         Flow::new(Transport::Tls, local, peer)
     }
 
@@ -541,7 +542,8 @@ async fn the_certificate_is_chosen_by_sni() {
         ("b.x.test", wildcard.sign_own("*.x.test")),
         ("unknown.test", default),
     ];
-    let others = [&wildcard, &exact].map(|it| (it.files.certificate.clone(), it.files.key.clone()));
+    let others = [&wildcard, &exact]
+        .map(|identity| (identity.files.certificate.clone(), identity.files.key.clone()));
     far.streams.tls().load(&TlsFiles { others: others.into(), ..far.files.clone() }).unwrap();
     assert_eq!(far.streams.tls().certificate_files().len(), 3);
     let flow = near.flow_to(&far);

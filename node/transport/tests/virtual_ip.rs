@@ -295,7 +295,7 @@ async fn an_address_that_is_handed_over_stays_for_the_overlap_unless_the_lease_e
     let mut rig = rig(Arc::clone(&mover) as Arc<dyn AddressMover>, VirtualIpOptions::default());
     let wanted = addresses(&["127.0.2.41"]);
     let addr = *wanted.first().unwrap();
-    let releases = || mover.actions().into_iter().filter(|it| *it == "release").count();
+    let releases = || mover.actions().into_iter().filter(|action| *action == "release").count();
     for (round, has_lease) in [true, false].into_iter().enumerate() {
         rig.virtual_ips.hold(wanted.clone());
         rig.holds(&wanted).await;

@@ -73,11 +73,19 @@ pub fn admin_identity(
     Ok((identity, pem))
 }
 
+/// What a derived CA is for.
+struct Purpose {
+    /// The label from which its key is derived.
+    label: &'static str,
+    common_name: &'static str,
+}
+
 /// Derives a CA from a cluster key.
 fn authority(
     key: &ClusterKey,
-    (label, common_name): (&str, &str),
+    purpose: Purpose,
 ) -> Result<(CertificateParams, KeyPair), rcgen::Error> {
+    let Purpose { label, common_name } = purpose;
     let der = derive_private_key(key, label);
     let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)?;
     let mut params = CertificateParams::default();
@@ -93,9 +101,9 @@ pub(crate) fn derive_private_key(key: &ClusterKey, label: &str) -> PrivatePkcs8K
     [ED25519_PKCS8, derive_secret(key.link(), label).as_slice()].concat().into()
 }
 
-/// The derivation label and the common name of each of the two CAs.
-const NODES: (&str, &str) = ("holdline node authority v1", "holdline key");
-const ADMIN_PORTS: (&str, &str) = ("holdline admin authority v1", "holdline admin authority");
+const NODES: Purpose = Purpose { label: "holdline node authority v1", common_name: "holdline key" };
+const ADMIN_PORTS: Purpose =
+    Purpose { label: "holdline admin authority v1", common_name: "holdline admin authority" };
 
 /// The PKCS #8 prefix of a 32-byte Ed25519 private key (RFC 8410, section 7).
 const ED25519_PKCS8: &[u8] = &[

@@ -139,7 +139,7 @@ pub type JoinHandler =
 
 impl JoinEndpoint {
     pub(crate) fn is_selected_by(hello: &ClientHello<'_>) -> bool {
-        hello.alpn().is_some_and(|mut protocols| protocols.any(|it| it == PROTOCOL))
+        hello.alpn().is_some_and(|mut protocols| protocols.any(|protocol| protocol == PROTOCOL))
     }
 
     /// Completes the handshake, and responds to one request.

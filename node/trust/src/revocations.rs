@@ -58,9 +58,9 @@ impl Revocations {
     pub fn follow_roster(&self, roster: &Roster, now: Millis) {
         let grace_ms = Millis::from(GRACE).0;
         // The date can step in either direction, which must neither prolong nor repeat the grace.
-        let removed = roster.entries.iter().filter(|it| {
-            it.state == MemberState::Removed
-                && (it.at.0.abs_diff(now.0) >= grace_ms || self.is_removed(it.node))
+        let removed = roster.entries.iter().filter(|member| {
+            member.state == MemberState::Removed
+                && (member.at.0.abs_diff(now.0) >= grace_ms || self.is_removed(member.node))
         });
         let removed: BTreeSet<NodeId> = removed.map(|entry| entry.node).collect();
         if **self.removed.load() != removed {

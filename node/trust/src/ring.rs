@@ -166,8 +166,8 @@ mod tests {
                     3..=5 => received[me][other] = Some(rings[other].status()),
                     _ => {
                         let others: Vec<_> = (0..members)
-                            .filter(|it| *it != me)
-                            .map(|it| received[me][it].clone())
+                            .filter(|member| *member != me)
+                            .map(|member| received[me][member].clone())
                             .collect();
                         rings[me].advance(&others);
                     }
@@ -190,8 +190,8 @@ mod tests {
                 }
                 for me in 0..members {
                     let others: Vec<_> = (0..members)
-                        .filter(|it| *it != me)
-                        .map(|it| Some(rings[it].status()))
+                        .filter(|member| *member != me)
+                        .map(|member| Some(rings[member].status()))
                         .collect();
                     rings[me].advance(&others);
                 }

@@ -66,8 +66,10 @@ async fn listening(
 ) -> (SocketAddr, Pin<Box<dyn Stream<Item = std::io::Result<AcceptedStreams>> + Send>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let inspector =
-        ConnectionInspector { peer_of: |it: &TcpStream| it.peer_addr().ok(), permit_of: |_| None };
+    let inspector = ConnectionInspector {
+        peer_of: |stream: &TcpStream| stream.peer_addr().ok(),
+        permit_of: |_| None,
+    };
     let accepted = secure(TcpIncoming::from(listener), trust, inspector);
     (address, Box::pin(accepted))
 }
@@ -77,7 +79,7 @@ async fn next(
     accepted: &mut Pin<Box<dyn Stream<Item = std::io::Result<AcceptedStreams>> + Send>>,
 ) -> Option<AcceptedStreams> {
     let within = tokio::time::timeout(Duration::from_millis(500), accepted.next()).await;
-    within.ok().flatten().map(|it| it.unwrap())
+    within.ok().flatten().map(|connection| connection.unwrap())
 }
 
 #[tokio::test]

@@ -60,7 +60,7 @@ impl DocumentError {
     }
 
     pub(crate) fn unknown(name: &str) -> Self {
-        let audio = NEED_AUDIO.into_iter().find(|it| it.eq_ignore_ascii_case(name));
+        let audio = NEED_AUDIO.into_iter().find(|verb| verb.eq_ignore_ascii_case(name));
         audio.map_or_else(|| Self::UnknownVerb(quoted(name)), Self::NeedsAudio)
     }
 }
@@ -121,13 +121,13 @@ impl WrittenVerb {
     pub(crate) fn validate(self, base: Option<&str>) -> Result<Verb, DocumentError> {
         Ok(match self {
             Self::Dial { to, sequential, caller_id, timeout_s, time_limit_s, action, method } => {
-                let timeout = timeout_s.map(|it| seconds("timeout", it, 1..=600));
-                let time_limit = time_limit_s.map(|it| seconds("time limit", it, 1..=86_400));
-                let caller_id = caller_id.map(|it| destination("caller ID", &it));
+                let timeout = timeout_s.map(|timeout| seconds("timeout", timeout, 1..=600));
+                let time_limit = time_limit_s.map(|limit| seconds("time limit", limit, 1..=86_400));
+                let caller_id = caller_id.map(|caller_id| destination("caller ID", &caller_id));
                 Verb::Dial(DialVerb {
                     parties: to.validate()?,
                     is_sequential: sequential,
-                    caller_id: caller_id.transpose()?.map(|it| it.to_string()),
+                    caller_id: caller_id.transpose()?.map(|caller_id| caller_id.to_string()),
                     timeout: timeout.transpose()?.unwrap_or(DialVerb::TIMEOUT),
                     time_limit: time_limit.transpose()?,
                     action: action.map(|url| resolve(base, &url, method.as_deref())).transpose()?,
@@ -196,8 +196,8 @@ pub fn endpoint(url: &str, method: Option<&str>) -> Result<Endpoint, DocumentErr
 fn resolve(base: Option<&str>, url: &str, method: Option<&str>) -> Result<Endpoint, DocumentError> {
     let base = base.and_then(|base| Url::parse(base).ok());
     let resolved = Url::options().base_url(base.as_ref()).parse(url).ok();
-    let resolved = resolved.filter(|it| matches!(it.scheme(), "http" | "https"));
-    let Some(mut resolved) = resolved.filter(|it| it.as_str().len() <= MAX_URL_BYTES) else {
+    let resolved = resolved.filter(|url| matches!(url.scheme(), "http" | "https"));
+    let Some(mut resolved) = resolved.filter(|url| url.as_str().len() <= MAX_URL_BYTES) else {
         let expected = format!("expected an absolute https:// URL of up to {MAX_URL_BYTES} bytes");
         return Err(DocumentError::invalid("URL", url, expected));
     };

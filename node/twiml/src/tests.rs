@@ -31,7 +31,7 @@ fn twiml_and_json_give_the_same_verbs() {
     let expected = vec![
         Verb::Pause(Duration::from_secs(2)),
         Verb::Dial(DialVerb {
-            parties: parties.map(|it| it.parse().unwrap()).to_vec(),
+            parties: parties.map(|party| party.parse().unwrap()).to_vec(),
             is_sequential: true,
             caller_id: Some("+4930555100".to_owned()),
             timeout: Duration::from_secs(10),

@@ -126,7 +126,10 @@ pub fn signed(
     };
     let mut mac = Hmac::<Sha1>::new_from_slice(token.as_bytes()).expect("HMAC takes any key");
     mac.update(without_credentials(&url).as_bytes());
-    fields.iter().flat_map(|(name, value)| [name, value]).for_each(|it| mac.update(it.as_bytes()));
+    fields
+        .iter()
+        .flat_map(|(name, value)| [name, value])
+        .for_each(|text| mac.update(text.as_bytes()));
     headers.push(("X-Twilio-Signature".to_owned(), STANDARD.encode(mac.finalize().into_bytes())));
     HttpRequest { url, headers, body }
 }

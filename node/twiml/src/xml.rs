@@ -35,7 +35,8 @@ fn verb(node: Node<'_, '_>) -> Result<WrittenVerb, DocumentError> {
     let text = |name| node.attribute(name).map(str::to_owned);
     let seconds = |name| {
         let expected = "expected a number of seconds";
-        let parse = |it: &str| it.parse().map_err(|_| DocumentError::invalid(name, it, expected));
+        let parse =
+            |text: &str| text.parse().map_err(|_| DocumentError::invalid(name, text, expected));
         node.attribute(name).map(parse).transpose()
     };
     let (verb, attributes): (_, &[&str]) = match node.tag_name().name() {
@@ -85,7 +86,7 @@ fn parties(dial: Node<'_, '_>) -> Result<Parties, DocumentError> {
         };
         check(node, &[]).map(|()| Some(party))
     };
-    let plain = Some(content(dial)).filter(|it| !it.is_empty());
+    let plain = Some(content(dial)).filter(|text| !text.is_empty());
     let nouns = dial.children().filter(Node::is_element).map(noun);
     let parties = [Ok(plain)].into_iter().chain(nouns).filter_map(Result::transpose);
     parties.collect::<Result<_, _>>().map(Parties::Several)
@@ -99,15 +100,18 @@ fn check(node: Node<'_, '_>, attributes: &[&str]) -> Result<(), DocumentError> {
         is_dial && IMPLIED.iter().any(|(known, values)| *known == name && values.contains(&value))
     };
     let unsupported = (node.attributes())
-        .find(|it| !attributes.contains(&it.name()) && !is_implied(it.name(), it.value()))
-        .map(|it| format!("attribute {} of <{element}>", quoted(it.name())));
+        .find(|attribute| {
+            !attributes.contains(&attribute.name())
+                && !is_implied(attribute.name(), attribute.value())
+        })
+        .map(|attribute| format!("attribute {} of <{element}>", quoted(attribute.name())));
     let child = node.first_element_child().filter(|_| !is_dial);
-    let child = child.map(|it| format!("<{}> in <{element}>", quoted(it.tag_name().name())));
+    let child = child.map(|child| format!("<{}> in <{element}>", quoted(child.tag_name().name())));
     unsupported.or(child).map_or(Ok(()), |what| Err(DocumentError::Unsupported(what)))
 }
 
 /// Returns the element's own text, without the whitespace around it.
 fn content(node: Node<'_, '_>) -> String {
-    let texts = node.children().filter(Node::is_text).filter_map(|it| it.text());
+    let texts = node.children().filter(Node::is_text).filter_map(|child| child.text());
     texts.collect::<String>().trim().to_owned()
 }

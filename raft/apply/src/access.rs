@@ -91,7 +91,7 @@ fn put_token<S: State>(
         return Ok(Ok(()));
     }
     let (replaced, others): (Vec<_>, Vec<_>) =
-        all.into_iter().map(|(_, it)| it).partition(|it| Some(it.digest) == replaces);
+        all.into_iter().map(|(_, token)| token).partition(|token| Some(token.digest) == replaces);
     let checked = match (replaces, replaced.is_empty()) {
         (Some(_), true) => Err(ApiTokenError::Gone),
         (Some(_), false) => check_unique(token, &others),
@@ -118,9 +118,12 @@ fn check_unique(token: &ApiToken, others: &[ApiToken]) -> Result<(), ApiTokenErr
 }
 
 fn check_quota(token: &ApiToken, others: &[ApiToken]) -> Result<(), ApiTokenError> {
-    let counts =
-        |it: &ApiToken| it.tenant.is_some() && it.tenant == token.tenant && !it.is_session();
-    if counts(token) && others.iter().filter(|it| counts(it)).count() >= ApiToken::MAX_OF_TENANT {
+    let counts = |other: &ApiToken| {
+        other.tenant.is_some() && other.tenant == token.tenant && !other.is_session()
+    };
+    if counts(token)
+        && others.iter().filter(|other| counts(other)).count() >= ApiToken::MAX_OF_TENANT
+    {
         return Err(ApiTokenError::TooManyOfTenant);
     }
     let mut usage = Usage::default();
@@ -217,8 +220,9 @@ fn purge<'a, S: State>(
     let mut left = PURGE_LIMIT;
     for name in names {
         let Some(mut chain) = state.keyed::<AuditChain>(name.as_bytes())? else { continue };
-        let is_due =
-            |it: &AuditChain| it.has_expired_entries(retention, now) || it.is_too_large(retention);
+        let is_due = |chain: &AuditChain| {
+            chain.has_expired_entries(retention, now) || chain.is_too_large(retention)
+        };
         while left > 0 && is_due(&chain) {
             let first = AuditEntry::key(name, chain.purged + 1);
             let found = state.scan_keyed::<AuditEntry>(&first, 2)?.into_iter();

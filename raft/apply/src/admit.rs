@@ -14,7 +14,8 @@ use crate::{Action, ApplyOutcome, LogPosition, idempotency, media, merged, stand
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
-    (proposer, position): (NodeId, LogPosition),
+    proposer: NodeId,
+    position: LogPosition,
     command: &CallCommand,
     admit: &Admit,
     existing: Option<&CallRecord>,
@@ -51,7 +52,8 @@ pub(crate) fn apply<S: LimitState>(
         && let Some(rejection) =
             crate::customer::disabled_trunk(state, &admit.trunk, &admit.demand)?
     {
-        let first = state.limits(|it| it.reject_invite(proposer, command.at, admit, rejection))?;
+        let first =
+            state.limits(|table| table.reject_invite(proposer, command.at, admit, rejection))?;
         return Ok(Ok(Reply::Limited(first)));
     }
     let verdict = state.limits(|table| {
@@ -80,7 +82,7 @@ pub(crate) fn apply<S: LimitState>(
 
 /// Returns the reply to an admission. It is `Done` unless the limits impose conditions.
 fn admitted(record: &CallRecord) -> Reply {
-    let permit = Some(&record.admission.permit).filter(|it| !it.is_plain()).cloned();
+    let permit = Some(&record.admission.permit).filter(|permit| !permit.is_plain()).cloned();
     match record.funds.clone() {
         Some(funds) => Reply::Reserved(funds, permit),
         None => permit.map_or(Reply::Done, Reply::Admitted),
@@ -114,8 +116,8 @@ pub(crate) fn dial_out_of_bounds(known: usize, dial: &Dial) -> Option<&'static s
     if dial.targets.first().is_none_or(|first| first.parallel) {
         return Some("first target");
     }
-    let charge = dial.transfer.as_ref().and_then(|it| it.charge.as_ref());
-    if charge.is_some_and(|it| is_too_long(&it.demand)) {
+    let charge = dial.transfer.as_ref().and_then(|transfer| transfer.charge.as_ref());
+    if charge.is_some_and(|charge| is_too_long(&charge.demand)) {
         return Some("length of a number");
     }
     let size = (dial.invite.len() > limits::MAX_MESSAGE_BYTES).then_some("size of the INVITE");

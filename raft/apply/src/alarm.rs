@@ -32,7 +32,10 @@ pub(crate) fn apply<S: State>(
             review(state, &mut table, decided, &mut Events::new(position, actions))?;
         }
         AlarmCommand::Acknowledge { id, note } => {
-            let open = table.active.iter_mut().find(|it| it.id == *id && it.acknowledged.is_none());
+            let open = table
+                .active
+                .iter_mut()
+                .find(|alarm| alarm.id == *id && alarm.acknowledged.is_none());
             if let Some(alarm) = open {
                 alarm.acknowledged = Some(note.clone());
                 let alarm = alarm.clone();
@@ -67,7 +70,9 @@ fn review<S: State>(
     let at = review.at;
     table.revision += 1;
     // A silence that was set while the clocks were ahead would otherwise last until that date.
-    table.silences.retain(|_, it| it.until > at && it.note.at.since(at) < SILENCE_AHEAD_MS);
+    table
+        .silences
+        .retain(|_, silence| silence.until > at && silence.note.at.since(at) < SILENCE_AHEAD_MS);
     table.receivers.retain(|name, _| review.receivers.contains(name));
     for name in &review.receivers {
         table.receivers.entry(name.clone()).or_insert_with(|| ReceiverCursor {
@@ -137,7 +142,7 @@ fn append<S: State>(
 
 /// Returns the ID of the existing silence with the same matcher.
 fn replaced(table: &AlarmTable, silence: &Silence) -> Option<u64> {
-    table.silences.iter().find(|(_, it)| it.matcher == silence.matcher).map(|(id, _)| *id)
+    table.silences.iter().find(|(_, other)| other.matcher == silence.matcher).map(|(id, _)| *id)
 }
 
 fn out_of_bounds(table: &AlarmTable, command: &AlarmCommand) -> Option<&'static str> {
@@ -159,7 +164,7 @@ fn out_of_bounds(table: &AlarmTable, command: &AlarmCommand) -> Option<&'static 
         AlarmCommand::Review(review) => review.begin.iter().any(of_finding),
         AlarmCommand::Acknowledge { note, .. } => of_note(note),
         AlarmCommand::Silence(Silence { matcher, note, .. }) => {
-            of_note(note) || matcher.kind.iter().chain(&matcher.subject).any(|it| is_long(it))
+            of_note(note) || matcher.kind.iter().chain(&matcher.subject).any(|text| is_long(text))
         }
         AlarmCommand::Unsilence { .. } | AlarmCommand::Delivered { .. } => false,
     };

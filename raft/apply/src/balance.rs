@@ -33,7 +33,7 @@ pub(crate) fn top_up<S: LimitState>(
         });
     }
     let account =
-        state.limits(|it| it.accounts_mut().top_up(tenant, *amount, *at, index).clone())?;
+        state.limits(|table| table.accounts_mut().top_up(tenant, *amount, *at, index).clone())?;
     actions.extend((account.revoked_at == index).then_some(Action::ReservationsRevoked));
     let number = account.top_ups;
     let entry = LedgerEntry { number, top_up: top_up.clone(), balance: account.balance(), index };

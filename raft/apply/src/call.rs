@@ -34,7 +34,8 @@ pub(crate) fn apply<S: LimitState>(
     if let CallChange::Admit(admission) = &command.change {
         return admit::apply(
             state,
-            (slot.owner, position),
+            slot.owner,
+            position,
             command,
             admission,
             record.as_ref(),
@@ -71,14 +72,14 @@ pub(crate) fn apply<S: LimitState>(
     }
     if matches!(command.change, CallChange::Interim) {
         let ending = CallEnding::of(command, &record, media::learned(state, &record)?);
-        interim::put(state, position, (&record, &slot), ending)?;
+        interim::put(state, position, &record, &slot, ending)?;
     }
     if !charged.is_empty() {
         let mut ending = CallEnding::of(command, &record, media::learned(state, &record)?);
         if let Some(loss) = lost_party(&command.change) {
             end::estimate(state, &record, &loss, &mut ending)?;
         }
-        cdr::put_charged(state, position, (&record, &slot), &charged, &ending)?;
+        cdr::put_charged(state, position, &record, &slot, &charged, &ending)?;
     }
     let renews = matches!(command.change, CallChange::Reserve);
     state.limits(|table| {
@@ -108,7 +109,7 @@ fn check_dial<S: LimitState>(
     record: &CallRecord,
 ) -> Result<Option<LimitRejection>, S::Error> {
     let charge = if let CallChange::Dial(dial) = &command.change {
-        dial.transfer.as_ref().and_then(|it| it.charge.as_ref())
+        dial.transfer.as_ref().and_then(|transfer| transfer.charge.as_ref())
     } else if matches!(command.change, CallChange::Attempt(_) | CallChange::Redial(_)) {
         None
     } else {
@@ -170,14 +171,15 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
             may_answer && forwarder.is_some() && (is_bridged || is_established)
         }
         CallChange::Link(_) => may_replace,
-        CallChange::Ordered(it) => {
-            let is_transfer = matches!(it.order, holdline_model::program::Order::Transfer { .. });
-            is_active && !is_transfer && record.check_order(&it.order).is_ok()
+        CallChange::Ordered(ordered) => {
+            let is_transfer =
+                matches!(ordered.order, holdline_model::program::Order::Transfer { .. });
+            is_active && !is_transfer && record.check_order(&ordered.order).is_ok()
         }
         CallChange::DigitSent(_) => record.pending_digits().next().is_some(),
-        CallChange::Notify(it) => record.is_notifying(it.request.to),
+        CallChange::Notify(notify) => record.is_notifying(notify.request.to),
         CallChange::Notified(_) => {
-            is_active && record.referral().is_some_and(|it| it.notice.is_some())
+            is_active && record.referral().is_some_and(|referral| referral.notice.is_some())
         }
         CallChange::Left(leg) => is_established && record.may_leave(*leg),
         CallChange::Dial(dial) if dial.is_scripted() => {
@@ -188,7 +190,7 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
         CallChange::Attempt(_) | CallChange::Early(_) | CallChange::BranchFailed(_) => {
             has_targets_ringing
         }
-        CallChange::Woken(it) => may_answer && record.asleep(it.attempt).is_some(),
+        CallChange::Woken(woken) => may_answer && record.asleep(woken.attempt).is_some(),
         CallChange::Cancel(_) => record.is_dialing(),
         CallChange::Answer(_) => may_answer && is_bridged,
         CallChange::Redial(_) => may_answer && is_bridged && record.may_redial(),
@@ -209,8 +211,10 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
         | CallChange::Verified(_)
         | CallChange::CseqAdvanced(_) => is_established,
         CallChange::Retargeted { leg, .. } => is_established && record.dialog(*leg).is_some(),
-        CallChange::Offer(it) => is_active && record.dialog(it.request.to).is_some(),
-        CallChange::OfferAnswered(it) => record.leg(it.leg).and_then(LegRecord::offer).is_some(),
+        CallChange::Offer(offer) => is_active && record.dialog(offer.request.to).is_some(),
+        CallChange::OfferAnswered(answered) => {
+            record.leg(answered.leg).and_then(LegRecord::offer).is_some()
+        }
         CallChange::Updated(_)
         | CallChange::Pracked(_)
         | CallChange::Reserve
@@ -220,9 +224,9 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
 
 /// Returns `false` if a tenant's order is to replace an end that it may not replace.
 fn is_permitted(record: &CallRecord, dial: &Dial) -> bool {
-    let charge = dial.transfer.as_ref().and_then(|it| it.charge.as_ref());
-    charge.is_none_or(|it| {
-        it.order.is_none() || record.admission.may_order_transfer(&it.tenant, dial.side)
+    let charge = dial.transfer.as_ref().and_then(|transfer| transfer.charge.as_ref());
+    charge.is_none_or(|charge| {
+        charge.order.is_none() || record.admission.may_order_transfer(&charge.tenant, dial.side)
     })
 }
 
@@ -238,12 +242,11 @@ fn is_awaited(record: &CallRecord, change: &ScriptChange) -> bool {
 }
 
 /// Returns the part of a command that exceeds a limit or refers to nothing.
-#[expect(clippy::too_many_lines, reason = "it is one exhaustive match over the changes")]
 fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static str> {
     let size =
         |bytes: &[u8]| (bytes.len() > limits::MAX_MESSAGE_BYTES).then_some("size of a message");
     let index = |is_valid: bool| (!is_valid).then_some("index of the target");
-    if command.attempts.as_ref().is_some_and(|it| it.len() > limits::MAX_TARGETS) {
+    if command.attempts.as_ref().is_some_and(|attempts| attempts.len() > limits::MAX_TARGETS) {
         return Some("number of attempts");
     }
     if let Some(what) = command.media.as_deref().and_then(media::out_of_bounds) {
@@ -251,7 +254,7 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
     }
     match &command.change {
         CallChange::Dial(dial) => dial_out_of_bounds(usize::from(record.round().end), dial),
-        CallChange::Script(it) => match &**it {
+        CallChange::Script(script) => match &**script {
             ScriptChange::Fetched(Ok(verbs)) => Verb::out_of_bounds(verbs),
             ScriptChange::Fetched(Err(cause))
             | ScriptChange::Skipped(cause)
@@ -260,52 +263,62 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
             }
             ScriptChange::Resumed => None,
         },
-        CallChange::Link(it) => {
-            size(&it.offer).or(index(record.spare_targets() > 0 && !it.target.parallel))
+        CallChange::Link(link) => {
+            size(&link.offer).or(index(record.spare_targets() > 0 && !link.target.parallel))
         }
-        CallChange::Attempt(it) => {
-            let at = usize::from(it.index);
+        CallChange::Attempt(attempt) => {
+            let at = usize::from(attempt.index);
             let known = record.targets.len();
-            index(it.index >= record.round().end && at <= known && at < known + it.targets.len())
-                .or_else(|| targets_out_of_bounds(known, &it.targets))
-                .or_else(|| size(&it.best.as_ref()?.response))
+            index(
+                attempt.index >= record.round().end
+                    && at <= known
+                    && at < known + attempt.targets.len(),
+            )
+            .or_else(|| targets_out_of_bounds(known, &attempt.targets))
+            .or_else(|| size(&attempt.best.as_ref()?.response))
         }
-        CallChange::Redial(targets) => index(targets.first().is_some_and(|it| !it.parallel))
-            .or_else(|| targets_out_of_bounds(usize::from(record.round().end), targets)),
-        CallChange::Woken(it) => index(record.is_pending(it.attempt)),
-        CallChange::Early(it) => {
+        CallChange::Redial(targets) => {
+            index(targets.first().is_some_and(|target| !target.parallel))
+                .or_else(|| targets_out_of_bounds(usize::from(record.round().end), targets))
+        }
+        CallChange::Woken(woken) => index(record.is_pending(woken.attempt)),
+        CallChange::Early(early) => {
             let sent = record.leg(LegId::Inbound).map_or(0, |leg| leg.reliable().count());
-            let is_full = it.rseq.is_some() && sent >= limits::MAX_RELIABLE;
-            size(&it.response)
-                .or(size(&it.ringing))
-                .or(index(record.is_pending(it.attempt)))
+            let is_full = early.rseq.is_some() && sent >= limits::MAX_RELIABLE;
+            size(&early.response)
+                .or(size(&early.ringing))
+                .or(index(record.is_pending(early.attempt)))
                 .or(is_full.then_some("number of reliable provisional responses"))
         }
-        CallChange::BranchFailed(it) => {
-            let has_others = record.pending().any(|other| other != it.attempt);
-            index(record.is_pending(it.attempt) && (has_others || it.retry.is_some()))
+        CallChange::BranchFailed(failed) => {
+            let has_others = record.pending().any(|other| other != failed.attempt);
+            index(record.is_pending(failed.attempt) && (has_others || failed.retry.is_some()))
                 .or_else(|| {
-                    let retry = std::slice::from_ref(it.retry.as_ref()?);
+                    let retry = std::slice::from_ref(failed.retry.as_ref()?);
                     targets_out_of_bounds(record.targets.len(), retry)
                 })
-                .or_else(|| size(&it.best.as_ref()?.response))
+                .or_else(|| size(&failed.best.as_ref()?.response))
         }
-        CallChange::Answer(it) => {
-            size(&it.callee.response).or(index(record.is_pending(it.callee.attempt)))
+        CallChange::Answer(answer) => {
+            size(&answer.callee.response).or(index(record.is_pending(answer.callee.attempt)))
         }
-        CallChange::Accepted(it) => size(&it.response).or(index(record.is_pending(it.attempt))),
-        CallChange::Fail(it) | CallChange::DialFailed(it) => {
-            let is_known = usize::from(it.attempt) < record.targets.len().max(1);
-            let may_have_answered = it.late_answer.is_none() || record.is_pending(it.attempt);
-            size(&it.response).or(index(is_known && may_have_answered))
+        CallChange::Accepted(accepted) => {
+            size(&accepted.response).or(index(record.is_pending(accepted.attempt)))
+        }
+        CallChange::Fail(fail) | CallChange::DialFailed(fail) => {
+            let is_known = usize::from(fail.attempt) < record.targets.len().max(1);
+            let may_have_answered = fail.late_answer.is_none() || record.is_pending(fail.attempt);
+            size(&fail.response).or(index(is_known && may_have_answered))
         }
         CallChange::AckSeen(ack) | CallChange::ReinviteAcked { ack, .. } => size(ack),
-        CallChange::Reinviting(it) => size(&it.request),
-        CallChange::Reinvited(it) => size(&it.reinvite.request).or(size(&it.response)),
-        CallChange::Updated(it) => it.sdp.iter().find_map(|sdp| size(sdp)),
-        CallChange::Pracked(it) => it.sdp.iter().find_map(|sdp| size(sdp)),
-        CallChange::Offer(it) => size(&it.sdp),
-        CallChange::OfferAnswered(it) => size(&it.sdp),
+        CallChange::Reinviting(reinvite) => size(&reinvite.request),
+        CallChange::Reinvited(reinvited) => {
+            size(&reinvited.reinvite.request).or(size(&reinvited.response))
+        }
+        CallChange::Updated(updated) => updated.sdp.iter().find_map(|sdp| size(sdp)),
+        CallChange::Pracked(pracked) => pracked.sdp.iter().find_map(|sdp| size(sdp)),
+        CallChange::Offer(offer) => size(&offer.sdp),
+        CallChange::OfferAnswered(answered) => size(&answered.sdp),
         CallChange::Admit(_)
         | CallChange::Cancel(_)
         | CallChange::End(_)

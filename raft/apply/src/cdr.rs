@@ -41,20 +41,20 @@ impl CallEnding {
         let transferred =
             || (HangupBy::Switch, EndReason::Transferred.cause(200), Disposition::Answered, None);
         let (by, cause, disposition, q850) = match &command.change {
-            CallChange::End(it) => (it.by, it.cause.clone(), Disposition::Answered, it.q850),
-            CallChange::Fail(it) | CallChange::DialFailed(it) => {
-                (it.by, it.cause.clone(), it.disposition, it.q850)
+            CallChange::End(end) => (end.by, end.cause.clone(), Disposition::Answered, end.q850),
+            CallChange::Fail(fail) | CallChange::DialFailed(fail) => {
+                (fail.by, fail.cause.clone(), fail.disposition, fail.q850)
             }
             CallChange::Dial(dial) => {
-                let charge = dial.transfer.as_ref().and_then(|it| it.charge.as_ref());
+                let charge = dial.transfer.as_ref().and_then(|transfer| transfer.charge.as_ref());
                 let cause = EndReason::Redirected
-                    .cause_with(302, charge.map_or("", |it| &it.demand.called));
+                    .cause_with(302, charge.map_or("", |charge| &charge.demand.called));
                 (HangupBy::Switch, cause, Disposition::Failed, None)
             }
             CallChange::BranchFailed(_) => {
                 (HangupBy::Timer, EndReason::NoResponse.cause(408), Disposition::NoAnswer, None)
             }
-            CallChange::Script(it) => match &**it {
+            CallChange::Script(script) => match &**script {
                 ScriptChange::Dropped { by, cause } => {
                     (*by, cause.clone(), Disposition::Answered, None)
                 }
@@ -65,16 +65,18 @@ impl CallEnding {
             }
             _ => transferred(),
         };
-        let is_ack_missing = matches!(&command.change, CallChange::End(it) if it.is_ack_missing);
+        let is_ack_missing = matches!(&command.change, CallChange::End(end) if end.is_ack_missing);
         let late = match &command.change {
-            CallChange::Fail(it) | CallChange::DialFailed(it) if it.is_answered_late => {
-                Some(LegId::Outbound(it.attempt))
+            CallChange::Fail(fail) | CallChange::DialFailed(fail) if fail.is_answered_late => {
+                Some(LegId::Outbound(fail.attempt))
             }
             _ => None,
         };
         let failed = match &command.change {
-            CallChange::Fail(it) | CallChange::DialFailed(it) if it.by == HangupBy::Callee => {
-                Some(LegId::Outbound(it.attempt))
+            CallChange::Fail(fail) | CallChange::DialFailed(fail)
+                if fail.by == HangupBy::Callee =>
+            {
+                Some(LegId::Outbound(fail.attempt))
             }
             _ => None,
         };
@@ -127,14 +129,15 @@ pub(crate) fn compose(
     // The caller may have transferred the call since. A call that the switch originated has no
     // inbound leg.
     let has_inbound =
-        ending.learned.as_ref().and_then(|it| it.quality_of(LegId::Inbound)).is_some();
+        ending.learned.as_ref().and_then(|learned| learned.quality_of(LegId::Inbound)).is_some();
     let caller = if has_inbound { Some(LegId::Inbound) } else { record.end_leg(Side::Caller) };
     let answered_at = record.answer.as_ref().map(|answer| answer.at);
     let utc_offset = admission.utc_offset;
     let started_at = utc_offset.to_utc(admission.at);
     let duration_ms = answered_at.map_or(0, |answered| ending.at.since(answered));
     let decision = record.terms().map(|terms| &terms.decision);
-    let is_own = |it: &&TrunkAttempt| record.charged_party(LegId::Outbound(it.target)).is_none();
+    let is_own =
+        |attempt: &&TrunkAttempt| record.charged_party(LegId::Outbound(attempt.target)).is_none();
     waive_if_abandoned(Cdr {
         id: CdrId { index: position.index, position: position.position },
         call: record.call,
@@ -167,14 +170,15 @@ pub(crate) fn compose(
             q850: ending.q850,
             is_end_estimated: ending.is_estimated,
             media: ending.media(record, [caller, callee]),
-            program: record.program.as_deref().map(|it| Box::new(it.into())),
+            program: record.program.as_deref().map(|program| Box::new(program.into())),
             ..CdrDetails::of_callee(record, callee)
         },
         rating: Rating {
             is_ack_missing: ending.is_ack_missing,
             ..rating(
                 record,
-                (callee, late.is_some()),
+                callee,
+                late.is_some(),
                 decision,
                 duration_ms.min(most_ms),
                 ending.by,
@@ -216,13 +220,14 @@ pub(crate) fn active_parties(record: &CallRecord) -> Vec<usize> {
 pub(crate) fn put_charged<S: LimitState>(
     state: &mut S,
     position: LogPosition,
-    (record, slot): (&CallRecord, &SlotRecord),
+    record: &CallRecord,
+    slot: &SlotRecord,
     active: &[usize],
     ending: &CallEnding,
 ) -> Result<(), S::Error> {
     let parties = active.iter().filter_map(|at| record.charged().get(*at));
     let ended = parties.filter(|party| !party.is_active);
-    for (party, cdr) in ended.clone().zip(of_parties(position, (record, slot), ended, ending)) {
+    for (party, cdr) in ended.clone().zip(of_parties(position, record, slot, ended, ending)) {
         crate::events::add_price(state, &cdr)?;
         put(state, cdr, record.reservation(Some(party.tried.start)))?;
     }
@@ -233,7 +238,8 @@ pub(crate) fn put_charged<S: LimitState>(
 /// the entry can have.
 pub(crate) fn of_parties<'a>(
     position: LogPosition,
-    (record, slot): (&'a CallRecord, &'a SlotRecord),
+    record: &'a CallRecord,
+    slot: &'a SlotRecord,
     parties: impl Iterator<Item = &'a ChargedParty>,
     ending: &'a CallEnding,
 ) -> impl Iterator<Item = Cdr> {
@@ -241,8 +247,7 @@ pub(crate) fn of_parties<'a>(
     parties.zip(offsets).map(move |(party, offset)| {
         let position = LogPosition { position: position.position + offset, ..position };
         let late = ending.late.filter(|leg| party.answer.is_none() && party.has(*leg));
-        let mut cdr =
-            of_party(compose(position, record, slot, ending), record, slot, (party, late));
+        let mut cdr = of_party(compose(position, record, slot, ending), record, slot, party, late);
         if party.answer.is_none() && ending.failed.is_none_or(|leg| !party.has(leg)) {
             own_failure(&mut cdr, record, party, ending);
         }
@@ -255,12 +260,16 @@ pub(crate) fn of_parties<'a>(
 
 /// Gives a party that rang together with others its own outcome, instead of that of the `Dial`.
 fn own_failure(cdr: &mut Cdr, record: &CallRecord, party: &ChargedParty, ending: &CallEnding) {
-    let is_shared = record.targets.get(usize::from(party.tried.end)).is_some_and(|it| it.parallel)
-        || record.targets.get(usize::from(party.tried.start)).is_some_and(|it| it.parallel);
+    let is_shared = record
+        .targets
+        .get(usize::from(party.tried.end))
+        .is_some_and(|target| target.parallel)
+        || record.targets.get(usize::from(party.tried.start)).is_some_and(|target| target.parallel);
     // A 487 only confirms our CANCEL.
-    let is_last = |it: &&TrunkAttempt| party.retries.last().is_none_or(|last| it.target == *last);
-    let statuses = cdr.attempts.iter().filter(is_last).filter_map(|it| it.status);
-    let status = statuses.filter(|it| *it >= 400 && *it != 487).max();
+    let is_last =
+        |attempt: &&TrunkAttempt| party.retries.last().is_none_or(|last| attempt.target == *last);
+    let statuses = cdr.attempts.iter().filter(is_last).filter_map(|attempt| attempt.status);
+    let status = statuses.filter(|status| *status >= 400 && *status != 487).max();
     let is_unreachable =
         cdr.attempts.last().is_some_and(|last| last.end_reason == Some(EndReason::Unreachable));
     (cdr.hangup_by, cdr.disposition, cdr.cause) = match status {
@@ -283,7 +292,8 @@ fn of_party(
     call: Cdr,
     record: &CallRecord,
     slot: &SlotRecord,
-    (party, late): (&ChargedParty, Option<LegId>),
+    party: &ChargedParty,
+    late: Option<LegId>,
 ) -> Cdr {
     let charge = party.charge.clone();
     let leg = late.unwrap_or(party.leg());
@@ -306,19 +316,19 @@ fn of_party(
         }
         (by, _) => by,
     };
-    let callee = (Some(leg), late.is_some());
     let decision = charge.decision.as_ref();
-    let rating = rating(record, callee, decision, duration_ms, call.hangup_by);
+    let rating = rating(record, Some(leg), late.is_some(), decision, duration_ms, call.hangup_by);
     let late_ms = u32::try_from(party.started_at.since(record.admission.at)).unwrap_or(u32::MAX);
     // A script or an API request may present a user, who has not placed the call.
     let is_programmed = charge.kind == TransferKind::Dial || charge.order.is_some();
     let is_by_user = charge.trunk.as_str() == Target::USERS && !is_programmed;
-    let attempts = record.attempts.iter().filter(|it| party.has(LegId::Outbound(it.target)));
-    let attempts = attempts.map(|it| TrunkAttempt {
-        sent_ms: it.sent_ms.saturating_sub(late_ms),
-        rang_ms: it.rang_ms.map(|ms| ms.saturating_sub(late_ms)),
-        over_ms: it.over_ms.map(|ms| ms.saturating_sub(late_ms)),
-        ..it.clone()
+    let attempts =
+        record.attempts.iter().filter(|attempt| party.has(LegId::Outbound(attempt.target)));
+    let attempts = attempts.map(|attempt| TrunkAttempt {
+        sent_ms: attempt.sent_ms.saturating_sub(late_ms),
+        rang_ms: attempt.rang_ms.map(|ms| ms.saturating_sub(late_ms)),
+        over_ms: attempt.over_ms.map(|ms| ms.saturating_sub(late_ms)),
+        ..attempt.clone()
     });
     Cdr {
         details: CdrDetails {
@@ -328,9 +338,11 @@ fn of_party(
             diverted_by: Some(charge.from.clone()),
             q850: call.details.q850,
             is_end_estimated: call.details.is_end_estimated && answered_at.is_some(),
-            program: (call.details.program)
-                .filter(|it| it.tenant == charge.tenant)
-                .map(|it| Box::new(CdrProgram { from: String::new(), to: String::new(), ..*it })),
+            program: (call.details.program).filter(|program| program.tenant == charge.tenant).map(
+                |program| {
+                    Box::new(CdrProgram { from: String::new(), to: String::new(), ..*program })
+                },
+            ),
             ..CdrDetails::of_callee(record, Some(leg))
         },
         tenant: charge.tenant,
@@ -362,16 +374,17 @@ fn of_party(
 /// script and a transferor can all time that on purpose.
 fn rating(
     record: &CallRecord,
-    (callee, is_answered_late): (Option<LegId>, bool),
+    callee: Option<LegId>,
+    is_answered_late: bool,
     decision: Option<&RouteDecision>,
     duration_ms: u64,
     by: HangupBy,
 ) -> Rating {
     // A callee that has forwarded the call never answered it.
     let has_forwarded = callee == record.billed_callee()
-        && record.charged().first().is_some_and(|it| it.charge.kind == TransferKind::Forward);
+        && record.charged().first().is_some_and(|party| party.charge.kind == TransferKind::Forward);
     let cost_rate =
-        callee.filter(|_| !has_forwarded).and_then(|it| record.target(it)?.cost.clone());
+        callee.filter(|_| !has_forwarded).and_then(|leg| record.target(leg)?.cost.clone());
     if !is_answered_late {
         return Rating::new(decision, cost_rate, duration_ms);
     }
@@ -382,7 +395,7 @@ fn rating(
     let is_paid = matches!(by, HangupBy::Caller | HangupBy::Admin)
         || is_replaced_by_caller
         || record.program.is_some()
-        || party.is_some_and(|it| it.charge.kind != TransferKind::Forward);
+        || party.is_some_and(|party| party.charge.kind != TransferKind::Forward);
     let Rating { billed_seconds, price, .. } = Rating::new(decision, None, u64::from(is_paid));
     Rating { billed_seconds, price, is_answered_late, ..Rating::new(None, cost_rate, 1) }
 }

@@ -121,7 +121,7 @@ fn raise_floor(
         return Err(out_of_bounds("purge"));
     }
     // The CDR at a cursor has been read, so that one may be purged too.
-    let held = retention.slowest().filter(|it| purge.before > successor(it.position));
+    let held = retention.slowest().filter(|cursor| purge.before > successor(cursor.position));
     if let Some(cursor) = held.filter(|_| !purge.forced) {
         return Err(Rejection::CdrHeld { name: cursor.name.clone(), position: cursor.position });
     }

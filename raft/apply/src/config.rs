@@ -38,7 +38,9 @@ pub(crate) fn set<S: LimitState>(
             return Ok(Err(out_of_bounds(what)));
         }
     }
-    if let Err(rejection) = state.limits(|it| it.accounts().check_limits(&set.spend_limits))? {
+    if let Err(rejection) =
+        state.limits(|table| table.accounts().check_limits(&set.spend_limits))?
+    {
         return Ok(Err(rejection));
     }
     if set.customers.fraud.len() > limits::MAX_FRAUD_RULES {

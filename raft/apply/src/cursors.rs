@@ -29,7 +29,9 @@ pub(crate) fn apply(
             return create(retention, CdrCursor { at: *at, ..cursor }, filter);
         }
         CursorChange::Remove => {
-            retention.cursors.retain(|it| it.kind != CursorKind::Consumer || it.name != *name);
+            retention
+                .cursors
+                .retain(|cursor| cursor.kind != CursorKind::Consumer || cursor.name != *name);
             return Ok(());
         }
         CursorChange::Commit { .. } => CursorKind::Consumer,
@@ -38,7 +40,8 @@ pub(crate) fn apply(
         | CursorChange::Advance { .. }
         | CursorChange::Seek(_) => CursorKind::Sink,
     };
-    let cursor = retention.cursors.iter_mut().find(|it| it.kind == kind && it.name == *name);
+    let cursor =
+        retention.cursors.iter_mut().find(|cursor| cursor.kind == kind && cursor.name == *name);
     let cursor = cursor.ok_or_else(|| Rejection::UnknownCursor { name: name.clone() })?;
     let moved = Rejection::CursorMoved { name: name.clone(), position: cursor.position };
     match *change {
@@ -62,14 +65,16 @@ pub(crate) fn apply(
         }
         // A plan is never replaced, because its batch may have been written.
         CursorChange::Plan { batch, .. } => {
-            if cursor.planned.is_some_and(|it| it != batch) || batch.first <= cursor.position {
+            if cursor.planned.is_some_and(|planned| planned != batch)
+                || batch.first <= cursor.position
+            {
                 return Err(moved);
             }
             cursor.planned = Some(batch);
         }
         CursorChange::Advance { to, .. } => {
             cursor.position = resolve(CursorStart::After(to), oldest, entry)?;
-            cursor.planned = cursor.planned.filter(|it| it.last > to);
+            cursor.planned = cursor.planned.filter(|batch| batch.last > to);
             cursor.at = *at;
         }
         CursorChange::Seek(start) => {
@@ -90,7 +95,8 @@ pub(crate) fn configure(
     at: Millis,
 ) {
     let oldest = retention.last_purged();
-    for cursor in retention.cursors.iter_mut().filter(|it| it.kind != CursorKind::Consumer) {
+    for cursor in retention.cursors.iter_mut().filter(|cursor| cursor.kind != CursorKind::Consumer)
+    {
         let is_configured = sinks.iter().any(|(name, _)| *name == cursor.name);
         cursor.kind = if is_configured { CursorKind::Sink } else { CursorKind::RemovedSink };
     }
@@ -121,7 +127,7 @@ pub(crate) fn skip_purged(retention: &mut CdrRetention) {
         if cursor.kind == CursorKind::Sink && cursor.position < purged {
             cursor.position = purged;
             cursor.missed_before = Some(floor);
-            cursor.planned = cursor.planned.filter(|it| it.last > purged);
+            cursor.planned = cursor.planned.filter(|batch| batch.last > purged);
         }
     }
 }
@@ -155,7 +161,7 @@ fn new(kind: CursorKind, name: &Name, position: CdrId, entry: LogPosition) -> Cd
 }
 
 fn count(retention: &CdrRetention, kind: CursorKind) -> usize {
-    retention.cursors.iter().filter(|it| it.kind == kind).count()
+    retention.cursors.iter().filter(|cursor| cursor.kind == kind).count()
 }
 
 fn resolve(start: CursorStart, oldest: CdrId, entry: LogPosition) -> Result<CdrId, Rejection> {

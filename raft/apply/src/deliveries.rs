@@ -25,8 +25,8 @@ pub(crate) fn wants<S: State>(
     tenant: Option<&Name>,
     program: Option<&Program>,
 ) -> Result<bool, S::Error> {
-    Ok(program.is_some_and(|it| it.callback.is_some())
-        || table(state)?.filters.iter().any(|it| it.sees(tenant)))
+    Ok(program.is_some_and(|program| program.callback.is_some())
+        || table(state)?.filters.iter().any(|filter| filter.sees(tenant)))
 }
 
 /// Adds an event to each queue that wants it. `at` is its time on the cluster clock.
@@ -40,9 +40,9 @@ pub(crate) fn enqueue<S: State>(
     let table = table(state)?;
     let kind = event.kind();
     let webhooks = (table.filters.iter())
-        .filter(|it| it.events.contains(&kind) && it.sees(event.tenant.as_ref()))
-        .map(|it| (QueueId::Webhook(it.name.clone()), None));
-    for (id, callback) in webhooks.chain(program.and_then(|it| callback(it, kind))) {
+        .filter(|filter| filter.events.contains(&kind) && filter.sees(event.tenant.as_ref()))
+        .map(|filter| (QueueId::Webhook(filter.name.clone()), None));
+    for (id, callback) in webhooks.chain(program.and_then(|program| callback(program, kind))) {
         let queue = state.keyed(&id.key())?.unwrap_or_else(|| Queue::new(id, table.first_number));
         let mut queue = QueueWriter { state, queue, at };
         if queue.is_full(List::Pending) {
@@ -62,7 +62,7 @@ pub(crate) fn enqueue<S: State>(
 fn callback(program: &Program, kind: EventType) -> Option<(QueueId, Option<Callback>)> {
     let (EventType::Call(kind), Some(wanted)) = (kind, &program.callback) else { return None };
     wanted.events.contains(&kind).then(|| {
-        let earlier = wanted.events.iter().filter(|it| **it < kind).count();
+        let earlier = wanted.events.iter().filter(|other| **other < kind).count();
         let callback = Callback {
             endpoint: wanted.endpoint.clone(),
             dialect: program.dialect,
@@ -94,7 +94,7 @@ pub(crate) fn apply<S: State>(
     let mut writer = QueueWriter { state, queue, at: *at };
     let count = match change {
         DeliveryChange::Acknowledge { numbers, error } => {
-            let is_long = error.as_ref().is_some_and(|it| it.len() > MAX_ERROR_BYTES);
+            let is_long = error.as_ref().is_some_and(|error| error.len() > MAX_ERROR_BYTES);
             if is_long || numbers.len() > MAX_PER_COMMAND {
                 return Ok(Err(out_of_bounds("size of an acknowledgement")));
             }
@@ -181,9 +181,11 @@ impl<S: State> QueueWriter<'_, S> {
             oldest = state.keyed(&id.key_of(list, first + 1))?;
         }
         if oldest.is_none() && len > 0 {
-            oldest = state.scan_keyed(&id.key_of(list, first), 1)?.pop().map(|(_, it)| it);
+            oldest =
+                state.scan_keyed(&id.key_of(list, first), 1)?.pop().map(|(_, delivery)| delivery);
         }
-        let (first, oldest) = oldest.map_or((next, None), |it| (it.number, Some(it.since)));
+        let (first, oldest) =
+            oldest.map_or((next, None), |delivery| (delivery.number, Some(delivery.since)));
         *self.extent(list) = Extent { first, next, len, oldest };
         Ok(())
     }

@@ -50,7 +50,7 @@ pub(crate) fn apply<S: LimitState>(
         table.settle(&record, ending.at);
         table.untrack_call(record.call);
     })?;
-    cdr::put_charged(state, position, (&record, slot), &charged, &ending)?;
+    cdr::put_charged(state, position, &record, slot, &charged, &ending)?;
     Events::new(position, actions).ended(state, &record, outcome, at)?;
     record.funds = None;
     if mutant::is("no-tombstone") && record.answer.is_some() {
@@ -73,7 +73,8 @@ pub(crate) fn estimate<S: LimitState>(
         && !end.ack_timed_out
         && end.cause.reason != EndReason::Restored;
     let outage = if is_unseen { outage::last_activity(state, record, ending.at)? } else { None };
-    let last_packet = ending.learned.as_ref().and_then(|it| it.last_packet).unwrap_or_default();
+    let last_packet =
+        ending.learned.as_ref().and_then(|learned| learned.last_packet).unwrap_or_default();
     if end.cause.reason == EndReason::MediaTimeout {
         let silent = media::silent_since(record, ending.at);
         ending.at = outage.map_or(silent, |at| at.min(silent)).max(last_packet).min(ending.at);

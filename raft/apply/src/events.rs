@@ -88,8 +88,8 @@ impl<'a> Events<'a> {
                 // A tenant sees only the dialed parties that it pays for.
                 let party = new
                     .and_then(|leg| record.charged_party(leg))
-                    .filter(|it| it.charge.tenant == *tenant_of(record))
-                    .map(|it| without_host(&it.charge.to));
+                    .filter(|party| party.charge.tenant == *tenant_of(record))
+                    .map(|party| without_host(&party.charge.to));
                 let event = body(record, CallEventKind::Transferred);
                 emit(CallEvent { side: Some(side), party, ..event })?;
             }
@@ -122,7 +122,8 @@ impl<'a> Events<'a> {
         }
         let own = outcome.price.filter(|_| record.admission.tenant == *tenant_of(record));
         let total = own.into_iter().chain(parties).reduce(|a, b| (a.0 + b.0, a.1.or(b.1)));
-        let concealed = record.program.as_ref().and_then(|it| it.concealed_failure(&outcome.cause));
+        let concealed =
+            record.program.as_ref().and_then(|program| program.concealed_failure(&outcome.cause));
         let cause = concealed.unwrap_or(&outcome.cause);
         let end = CallEnd {
             duration_ms: outcome.duration_ms,
@@ -177,31 +178,35 @@ impl<'a> Events<'a> {
     pub(crate) fn bindings<S: State>(
         &mut self,
         state: &mut S,
-        (before, after): (Option<&LocationRecord>, &LocationRecord),
+        before: Option<&LocationRecord>,
+        after: &LocationRecord,
         reason: RemovalReason,
         at: Millis,
     ) -> Result<(), S::Error> {
         let lacks = |all: &[Binding], one: &Binding| {
-            all.iter().all(|it| it.key != one.key || it.contact != one.contact)
+            all.iter().all(|other| other.key != one.key || other.contact != one.contact)
         };
-        let contact = |it: &Binding| RegisteredContact {
+        let contact = |binding: &Binding| RegisteredContact {
             aor: after.aor.clone(),
-            contact: it.contact.clone(),
+            contact: binding.contact.clone(),
         };
-        let old = before.map_or(&[][..], |it| &it.bindings);
-        let removed = old.iter().filter(|it| lacks(&after.bindings, it)).map(|it| {
-            let reason = if it.until <= at { RemovalReason::Expired } else { reason };
-            EventBody::RegistrationRemoved(contact(it), reason)
+        let old = before.map_or(&[][..], |record| &record.bindings);
+        let removed = old.iter().filter(|binding| lacks(&after.bindings, binding)).map(|binding| {
+            let reason = if binding.until <= at { RemovalReason::Expired } else { reason };
+            EventBody::RegistrationRemoved(contact(binding), reason)
         });
-        let added = after.bindings.iter().filter(|it| lacks(old, it));
-        let bodies: Vec<_> =
-            removed.chain(added.map(|it| EventBody::RegistrationAdded(contact(it)))).collect();
+        let added = after.bindings.iter().filter(|binding| lacks(old, binding));
+        let bodies: Vec<_> = removed
+            .chain(added.map(|binding| EventBody::RegistrationAdded(contact(binding))))
+            .collect();
         if bodies.is_empty() {
             return Ok(());
         }
         let tenant = state.user(&after.aor)?.map(|user| user.tenant);
         let utc = state.cached::<StreamInterests>()?.utc_offset.to_utc(at);
-        bodies.into_iter().try_for_each(|it| self.emit(state, (at, utc), tenant.clone(), it, None))
+        bodies
+            .into_iter()
+            .try_for_each(|body| self.emit(state, at, utc, tenant.clone(), body, None))
     }
 
     /// Reports an alarm that was just raised or cleared. A silence does not suppress the event.
@@ -216,7 +221,7 @@ impl<'a> Events<'a> {
         let utc = alarm.ended_at.unwrap_or(alarm.began_at);
         let at = state.cached::<StreamInterests>()?.utc_offset.to_cluster(utc);
         let mut bodies = [of_alarm].into_iter().chain(of_trunk);
-        bodies.try_for_each(|body| self.emit(state, (at, utc), None, body, None))
+        bodies.try_for_each(|body| self.emit(state, at, utc, None, body, None))
     }
 
     fn of_call<S: State>(
@@ -228,13 +233,14 @@ impl<'a> Events<'a> {
     ) -> Result<(), S::Error> {
         let utc = record.admission.utc_offset.to_utc(at);
         let tenant = tenant_of(record).clone();
-        self.emit(state, (at, utc), Some(tenant), EventBody::Call(event), record.program.as_deref())
+        self.emit(state, at, utc, Some(tenant), EventBody::Call(event), record.program.as_deref())
     }
 
     fn emit<S: State>(
         &mut self,
         state: &mut S,
-        (at, utc): (Millis, Millis),
+        at: Millis,
+        utc: Millis,
         tenant: Option<Name>,
         body: EventBody,
         program: Option<&Program>,
@@ -270,7 +276,7 @@ impl Progress {
         Self {
             // A leg that rang is removed when it fails, but its attempt remains.
             has_rung: record.legs.iter().any(|leg| leg.early.is_some())
-                || record.attempts.iter().any(|it| it.rang_ms.is_some()),
+                || record.attempts.iter().any(|attempt| attempt.rang_ms.is_some()),
             is_answered: record.answer.is_some(),
             is_held: record.is_held(),
             ends: record.ends,
@@ -326,15 +332,16 @@ fn is_transferee(record: &CallRecord, leg: LegId) -> bool {
 
 fn body(record: &CallRecord, kind: CallEventKind) -> CallEvent {
     let program = record.program.as_deref();
-    let (from, to) = program.map_or_else(|| parties(record), |it| (it.from.clone(), it.to.clone()));
+    let (from, to) = program
+        .map_or_else(|| parties(record), |program| (program.from.clone(), program.to.clone()));
     CallEvent {
         call: record.call,
         kind,
         status: CallStatus::of_active(record).unwrap_or(CallStatus::Completed),
-        origin: program.map_or(Origin::Inbound, |it| it.origin),
+        origin: program.map_or(Origin::Inbound, |program| program.origin),
         from,
         to,
-        metadata: program.map(|it| it.metadata.clone()).unwrap_or_default(),
+        metadata: program.map(|program| program.metadata.clone()).unwrap_or_default(),
         side: None,
         party: None,
         end: None,

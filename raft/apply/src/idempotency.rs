@@ -60,7 +60,8 @@ fn enqueue<S: State>(
     let (owner, random) = key.split_at(IdempotencyRecord::OWNER_BYTES);
     // A queue that is no longer used never fills up, so each attempt also checks one at random.
     let sample = state.scan_keyed::<IdempotencyExpiry>(random, SWEPT)?;
-    let is_expired = |it: &IdempotencyExpiry| record.at.since(it.at) >= IdempotencyRecord::KEEP_MS;
+    let is_expired =
+        |expiry: &IdempotencyExpiry| record.at.since(expiry.at) >= IdempotencyRecord::KEEP_MS;
     for (place, entry) in sample.iter().filter(|(_, entry)| is_expired(entry)) {
         forget(state, place, entry)?;
     }
@@ -68,7 +69,8 @@ fn enqueue<S: State>(
     let place = |number: u64| [owner, &(!number).to_be_bytes()].concat();
     let newest = state.scan_keyed::<IdempotencyExpiry>(owner, 1)?.pop();
     let newest = newest.filter(|(place, _)| place.starts_with(owner));
-    let (number, mut oldest) = newest.map_or((0, 0), |(_, it)| (it.number + 1, it.oldest));
+    let (number, mut oldest) =
+        newest.map_or((0, 0), |(_, newest)| (newest.number + 1, newest.oldest));
     for candidate in (oldest..number).take(SWEPT) {
         match state.keyed::<IdempotencyExpiry>(&place(candidate))? {
             Some(entry) if !is_expired(&entry) && number - candidate < max_count => break,
@@ -86,7 +88,10 @@ fn forget<S: State>(
     place: &[u8],
     entry: &IdempotencyExpiry,
 ) -> Result<(), S::Error> {
-    if state.keyed::<IdempotencyRecord>(&entry.key)?.is_some_and(|it| it.attempt == entry.attempt) {
+    if state
+        .keyed::<IdempotencyRecord>(&entry.key)?
+        .is_some_and(|record| record.attempt == entry.attempt)
+    {
         state.delete_keyed::<IdempotencyRecord>(&entry.key)?;
     }
     state.delete_keyed::<IdempotencyExpiry>(place)
@@ -118,7 +123,10 @@ mod tests {
         let key = IdempotencyRecord::key("a", AccessRole::Admin, tenant, &key.to_be_bytes());
         let record = IdempotencyRecord { attempt, fingerprint: [0; 32], at: Millis(at), state };
         apply(map, &key, &record).unwrap();
-        map.keyed::<IdempotencyRecord>(&key).unwrap().map(|it| (it.attempt, it.state)).unwrap()
+        map.keyed::<IdempotencyRecord>(&key)
+            .unwrap()
+            .map(|record| (record.attempt, record.state))
+            .unwrap()
     }
 
     #[test]
@@ -174,12 +182,13 @@ mod tests {
         let map = &mut MapState::default();
         let tenant = &"acme".into();
         let call = |nonce| CallId { slot: holdline_model::SlotId(1), nonce };
-        let drawn = |it: u64| RequestKey::new(tenant, None, u128::from(it).to_be_bytes(), b"");
+        let drawn =
+            |number: u64| RequestKey::new(tenant, None, u128::from(number).to_be_bytes(), b"");
         let sent = RequestKey::new(tenant, Some(b"k"), [0; 16], b"");
         put(map, 0, 1, 0, InProgress);
         placed(map, &sent, call(0), Millis(0)).unwrap();
-        for it in 0..=RequestKey::MAX_DRAWN {
-            placed(map, &drawn(it), call(it), Millis(0)).unwrap();
+        for number in 0..=RequestKey::MAX_DRAWN {
+            placed(map, &drawn(number), call(number), Millis(0)).unwrap();
         }
         let is_kept = |key| duplicate(map, &key, Millis(0)).unwrap().is_some();
         assert_eq!([sent, drawn(0), drawn(1)].map(is_kept), [true, false, true]);

@@ -12,15 +12,16 @@ pub(crate) const PER_PURGE: usize = 256;
 pub(crate) fn put<S: State>(
     state: &mut S,
     position: LogPosition,
-    (record, slot): (&CallRecord, &SlotRecord),
+    record: &CallRecord,
+    slot: &SlotRecord,
     mut ending: CallEnding,
 ) -> Result<(), S::Error> {
     // A timer that fires a millisecond late must not add a billing increment.
     ending.at = record.last_interim().unwrap_or(ending.at);
     let ending = &ending;
-    let parties = record.charged().iter().filter(|it| it.is_active && it.answer.is_some());
+    let parties = record.charged().iter().filter(|party| party.is_active && party.answer.is_some());
     let own = cdr::compose(position, record, slot, ending);
-    let all = [own].into_iter().chain(cdr::of_parties(position, (record, slot), parties, ending));
+    let all = [own].into_iter().chain(cdr::of_parties(position, record, slot, parties, ending));
     for mut cdr in all {
         cdr.normalize();
         state.put_keyed(&InterimRecord::key(cdr.id), &InterimRecord(cdr))?;

@@ -35,9 +35,9 @@ pub(crate) fn replace<S: State>(
 /// contact again.
 fn forget_former(record: &mut LocationRecord) {
     let LocationRecord { bindings, former, .. } = record;
-    former.retain(|it| {
-        bindings.iter().any(|binding| binding.key == it.key)
-            && bindings.iter().all(|binding| binding.contact != it.contact)
+    former.retain(|former| {
+        bindings.iter().any(|binding| binding.key == former.key)
+            && bindings.iter().all(|binding| binding.contact != former.contact)
     });
     let forgotten = former.len().saturating_sub(limits::MAX_FORMER_CONTACTS);
     former.drain(..forgotten);

@@ -33,19 +33,20 @@ pub(crate) fn apply<S: State>(
         return Ok(Err(outcome::out_of_bounds("number of media reports")));
     }
     for report in &command.reports {
-        let record = state.call(report.call)?.filter(|it| it.phase != Phase::Finished);
-        let media = record.and_then(|it| it.media).filter(|it| it.moves == report.moves);
+        let record = state.call(report.call)?.filter(|record| record.phase != Phase::Finished);
+        let media =
+            record.and_then(|record| record.media).filter(|media| media.moves == report.moves);
         let Some(media) = media else { continue };
         let key = MediaState::key(report.call);
         let before = state.keyed::<MediaState>(&key)?.unwrap_or_default();
         let mut learned = before.clone();
-        learn(&mut learned, &media, (report, command.at), actions);
+        learn(&mut learned, &media, report, command.at, actions);
         if learned.endpoints != before.endpoints {
             actions.push(Action::MediaChanged(report.call));
         }
         if learned != before {
             // The quality of a leg that has left stays, because its CDR may not be written yet.
-            learned.endpoints.retain(|it| media.leg(it.leg).is_some());
+            learned.endpoints.retain(|endpoint| media.leg(endpoint.leg).is_some());
             state.put_keyed(&key, &learned)?;
         }
     }
@@ -55,7 +56,8 @@ pub(crate) fn apply<S: State>(
 fn learn(
     learned: &mut MediaState,
     media: &CallMedia,
-    (report, at): (&MediaReport, Millis),
+    report: &MediaReport,
+    at: Millis,
     actions: &mut Vec<Action>,
 ) {
     let last_packet = |idle_ms: Option<u32>| Some(Millis(at.0.saturating_sub(idle_ms?.into())));
@@ -101,11 +103,11 @@ fn endpoint<'a>(
     stream: u8,
 ) -> Option<&'a mut LearnedEndpoint> {
     media.leg(leg)?.ports.get(usize::from(stream))?;
-    let is_it = |it: &LearnedEndpoint| (it.leg, it.stream) == (leg, stream);
+    let is_it = |endpoint: &LearnedEndpoint| (endpoint.leg, endpoint.stream) == (leg, stream);
     if !learned.endpoints.iter().any(is_it) {
         learned.endpoints.push(LearnedEndpoint { leg, stream, latch: None, keys: None });
     }
-    learned.endpoints.iter_mut().find(|it| is_it(it))
+    learned.endpoints.iter_mut().find(|endpoint| is_it(endpoint))
 }
 
 /// Replaces the totals of a leg, unless they come from a relay that has counted fewer packets.
@@ -141,7 +143,7 @@ pub(crate) fn learned<S: State>(
 /// Returns the earliest time at which a call can have fallen silent if it times out at `at`. Its last
 /// packet may be older, because the timeout does not run on hold, and that time is billed.
 pub(crate) fn silent_since(record: &CallRecord, at: Millis) -> Millis {
-    let timeout = record.media.as_ref().and_then(|it| it.timeout).unwrap_or_default();
+    let timeout = record.media.as_ref().and_then(|media| media.timeout).unwrap_or_default();
     let since = Millis(at.since(Millis::from(timeout).plus_ms(TIMEOUT_DELAY_MS)));
     record.answer.as_ref().map_or(at, |answer| since.max(answer.at))
 }

@@ -85,9 +85,10 @@ pub(crate) fn node_up<S: LimitState>(
         return Ok(Ok(Reply::Done));
     }
     let last_sip = known.iter().flat_map(|known| &known.sip);
-    let abandoned = last_sip.copied().filter(|it| !up.sip.contains(it)).collect();
+    let abandoned = last_sip.copied().filter(|address| !up.sip.contains(address)).collect();
     let earlier = known.into_iter().flat_map(|known| known.sip.into_iter().chain(known.former_sip));
-    let former_sip = earlier.filter(|it| !up.sip.contains(it)).take(limits::MAX_FORMER_ADDRESSES);
+    let former_sip =
+        earlier.filter(|address| !up.sip.contains(address)).take(limits::MAX_FORMER_ADDRESSES);
     if let Some(mut cluster) = state.cluster()?
         && cluster.roster.highest < up.node
     {
@@ -122,7 +123,7 @@ pub(crate) fn node_up<S: LimitState>(
             owned.push(slot.slot);
         }
     }
-    outage::interrupted(state, (owned, abandoned), None, up.at, actions)?;
+    outage::interrupted(state, owned, abandoned, None, up.at, actions)?;
     assert_slots(state)?;
     Ok(Ok(Reply::Done))
 }
@@ -160,14 +161,20 @@ pub(crate) fn set_failed<S: LimitState>(
         actions.push(Action::NodeChanged(set.node));
         // Calls of any slot can have legs at its addresses, and at those that it held for others.
         let mut scope = state.nodes()?;
-        scope.retain(|it| it.removed.is_none() && node.shares_addresses_with(it));
+        scope.retain(|other| other.removed.is_none() && node.shares_addresses_with(other));
         let has_left = |slot: &SlotRecord| {
-            slot.preferred_owner == node.node && scope.iter().all(|it| it.node != slot.owner)
+            slot.preferred_owner == node.node
+                && scope.iter().all(|member| member.node != slot.owner)
         };
-        if set.failed && (scope.iter().all(|it| it.failed) || state.slots()?.iter().any(has_left)) {
-            let addresses =
-                scope.into_iter().filter(|it| it.failed).flat_map(|it| it.sip).collect();
-            outage::interrupted(state, (Vec::new(), addresses), Some(set.since), set.at, actions)?;
+        if set.failed
+            && (scope.iter().all(|member| member.failed) || state.slots()?.iter().any(has_left))
+        {
+            let addresses = scope
+                .into_iter()
+                .filter(|member| member.failed)
+                .flat_map(|member| member.sip)
+                .collect();
+            outage::interrupted(state, Vec::new(), addresses, Some(set.since), set.at, actions)?;
         }
     }
     Ok(Ok(Reply::Done))

@@ -33,7 +33,10 @@ fn stage<S: State>(
     at: Millis,
 ) -> Result<Result<(), Rejection>, S::Error> {
     let all = state.scan_keyed::<StagedNumbers>(&[], MAX_STAGED_CHANGES)?;
-    let staged = all.iter().find(|(_, it)| it.change == id.change).map_or(0, |(_, it)| it.pages);
+    let staged = all
+        .iter()
+        .find(|(_, staged)| staged.change == id.change)
+        .map_or(0, |(_, staged)| staged.pages);
     if id.index > staged {
         return Ok(Err(Rejection::NumbersNotStaged));
     }
@@ -44,7 +47,7 @@ fn stage<S: State>(
     if !page.is_well_formed() {
         return Ok(Err(out_of_bounds("a page of numbers")));
     }
-    let total: usize = all.iter().map(|(_, it)| it.pages as usize).sum();
+    let total: usize = all.iter().map(|(_, staged)| staged.pages as usize).sum();
     if total >= MAX_PAGES || (staged == 0 && all.len() == MAX_STAGED_CHANGES) {
         return Ok(Err(out_of_bounds("the size of the unfinished changes to numbers")));
     }

@@ -43,7 +43,8 @@ pub(crate) fn in_service<S: LimitState>(
 /// the time in which all nodes were down.
 pub(crate) fn interrupted<S: LimitState>(
     state: &mut S,
-    (slots, addresses): (Vec<SlotId>, Vec<SocketAddr>),
+    slots: Vec<SlotId>,
+    addresses: Vec<SocketAddr>,
     silent_since: Option<Millis>,
     at: Millis,
     actions: &mut Vec<Action>,
@@ -54,7 +55,8 @@ pub(crate) fn interrupted<S: LimitState>(
         return Ok(());
     }
     let mut history = history(state)?;
-    let since = silent_since.map_or(history.in_service_at, |it| it.min(history.in_service_at));
+    let since =
+        silent_since.map_or(history.in_service_at, |since| since.min(history.in_service_at));
     let outage = Outage { since, until: at.max(since), slots: Some(slots), addresses };
     add(&mut history, outage, actions);
     state.put_keyed(&[], &history)
@@ -74,13 +76,14 @@ pub(crate) fn taken_over<S: LimitState>(
     // The calls arrived at the preferred owner's address, but may since have moved to that of `from`.
     let homes = BTreeSet::from([slot.preferred_owner, from]).into_iter().filter_map(record);
     let left_behind: Vec<_> = homes
-        .filter(|home| record(slot.owner).is_some_and(|it| !home.shares_addresses_with(it)))
+        .filter(|home| record(slot.owner).is_some_and(|owner| !home.shares_addresses_with(owner)))
         .collect();
     let history = history(state)?;
-    let is_ongoing = |it: &Outage| it.slots.is_some() && it.since == history.in_service_at;
+    let is_ongoing =
+        |outage: &Outage| outage.slots.is_some() && outage.since == history.in_service_at;
     if !left_behind.is_empty() || history.outages.last().is_some_and(is_ongoing) {
         let dead = left_behind.iter().filter(|home| home.failed).flat_map(|home| home.sip.clone());
-        interrupted(state, (vec![slot.slot], dead.collect()), None, at, actions)?;
+        interrupted(state, vec![slot.slot], dead.collect(), None, at, actions)?;
     }
     Ok(())
 }
@@ -96,7 +99,12 @@ pub(crate) fn last_activity<S: LimitState>(
     else {
         return Ok(None);
     };
-    let recorded = history.outages.iter().filter(|it| it.affects(record)).map(|it| it.since).min();
+    let recorded = history
+        .outages
+        .iter()
+        .filter(|outage| outage.affects(record))
+        .map(|outage| outage.since)
+        .min();
     // A deadline that passed during an outage can be committed before the outage is recorded.
     let is_out = at.since(history.in_service_at.max(answer.verified_at)) > limits::OUTAGE_MS;
     let since = recorded.or(is_out.then_some(history.in_service_at));

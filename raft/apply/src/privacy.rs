@@ -20,7 +20,7 @@ pub(crate) fn erase<S: State>(
     }
     for erasure in cdrs {
         let key = CdrErasure::key(erasure.id);
-        let earlier = state.keyed::<CdrErasure>(&key)?.map_or(0, |it| it.fields);
+        let earlier = state.keyed::<CdrErasure>(&key)?.map_or(0, |earlier| earlier.fields);
         state.put_keyed(&key, &CdrErasure { fields: erasure.fields | earlier, ..*erasure })?;
     }
     for erasure in interim {

@@ -73,12 +73,7 @@ pub(crate) fn remove_user<S: State>(
             requests: Vec::new(),
             former: Vec::new(),
         };
-        Events::new(position, actions).bindings(
-            state,
-            (Some(&before), &none),
-            Admin,
-            command.at,
-        )?;
+        Events::new(position, actions).bindings(state, Some(&before), &none, Admin, command.at)?;
         location::replace(state, Some(&before), none)?;
     }
     state.delete_user(&command.aor)?;
@@ -124,8 +119,13 @@ pub(crate) fn register<S: State>(
             return Ok(Err(Rejection::RegistrarFull { what, limit }));
         }
     }
-    let change = (before.as_ref(), &after);
-    Events::new(position, actions).bindings(state, change, Unregistered, command.at)?;
+    Events::new(position, actions).bindings(
+        state,
+        before.as_ref(),
+        &after,
+        Unregistered,
+        command.at,
+    )?;
     location::replace(state, before.as_ref(), after)?;
     Ok(Ok(Reply::At(position.index)))
 }
@@ -179,7 +179,7 @@ fn remember_former(record: &mut LocationRecord, binding: &Binding) {
         |known: &&Binding| known.key == binding.key && known.contact != binding.contact;
     let Some(known) = record.bindings.iter().find(is_changed) else { return };
     let former = FormerContact { key: known.key.clone(), contact: known.contact.clone() };
-    record.former.retain(|it| *it != former);
+    record.former.retain(|other| *other != former);
     record.former.push(former);
 }
 
@@ -221,8 +221,9 @@ fn exceeded_bound(command: &Register) -> Option<&'static str> {
     let bad = command.changes.iter().any(|change| match change {
         BindingChange::Put(binding) => {
             let Binding { key, contact, path, instance, call_id, push, .. } = binding.as_ref();
-            let push =
-                push.iter().flat_map(|it| [&it.provider, &it.prid].into_iter().chain(&it.param));
+            let push = push
+                .iter()
+                .flat_map(|push| [&push.provider, &push.prid].into_iter().chain(&push.param));
             path.len() > limits::MAX_PATH_VALUES
                 || [key, contact, call_id]
                     .into_iter()
@@ -250,12 +251,7 @@ pub(crate) fn remove_bindings<S: State>(
     after.bindings.retain(|binding| command.key.as_ref().is_some_and(|key| *key != binding.key));
     let gone = before.bindings.len() - after.bindings.len();
     if gone > 0 {
-        Events::new(position, actions).bindings(
-            state,
-            (Some(&before), &after),
-            Admin,
-            command.at,
-        )?;
+        Events::new(position, actions).bindings(state, Some(&before), &after, Admin, command.at)?;
         location::replace(state, Some(&before), after)?;
     }
     Ok(Ok(Reply::Count(u32::try_from(gone).unwrap_or(u32::MAX))))
@@ -280,7 +276,7 @@ pub(crate) fn sweep_bindings<S: State>(
         after.bindings.retain(|binding| binding.until > sweep.up_to);
         let gone = before.bindings.len() - after.bindings.len();
         swept = swept.saturating_add(u32::try_from(gone).unwrap_or(u32::MAX));
-        events.bindings(state, (Some(&before), &after), Expired, sweep.up_to)?;
+        events.bindings(state, Some(&before), &after, Expired, sweep.up_to)?;
         location::replace(state, Some(&before), after)?;
     }
     Ok(Ok(Reply::Count(swept)))

@@ -105,7 +105,8 @@ pub(crate) fn assert_slots<S: State>(state: &mut S) -> Result<(), S::Error> {
         return Ok(());
     }
     let nodes = state.nodes()?;
-    let is_removed = |node| nodes.iter().any(|it| it.node == node && it.removed.is_some());
+    let is_removed =
+        |node| nodes.iter().any(|record| record.node == node && record.removed.is_some());
     for slot in state.slots()? {
         let history = &slot.history;
         let latest = history.last().map(|span| (span.node, span.epoch));

@@ -33,7 +33,7 @@ pub(crate) fn apply<S: LimitState>(
             state.limits(|table| table.users_mut().add(record))?;
             state.put_keyed(&key, record)?;
             // The proposer has not been notified of the changes that precede this entry.
-            actions.extend(record.watch().map(|it| Action::CallsChanged(it.user.digest())));
+            actions.extend(record.watch().map(|watch| Action::CallsChanged(watch.user.digest())));
         }
         (StandaloneChange::Create(record, _) | StandaloneChange::Update(record), Some(stored)) => {
             if record.call.step > stored.call.step {

@@ -17,7 +17,8 @@ pub(crate) fn set<S: State>(
         return Ok(Err(rejection));
     }
     let key = record.id.key();
-    let stored = state.keyed::<TrunkRegistration>(&key)?.map_or(0, |it| it.version);
+    let stored =
+        state.keyed::<TrunkRegistration>(&key)?.map_or(0, |registration| registration.version);
     if stored.checked_add(1) != Some(record.version) {
         return Ok(Err(out_of_bounds("version of the registration")));
     }

@@ -117,7 +117,9 @@ impl GapFiller {
             let store = move || -> Result<(), CdrBatchError> {
                 state.fill_cdr_gap(&batch)?;
                 // The rest of the gap may be unavailable, in which case no other flush follows.
-                if batch.range.to == gap.to && state.cdr_gaps().iter().any(|it| it.from == gap.to) {
+                if batch.range.to == gap.to
+                    && state.cdr_gaps().iter().any(|next| next.from == gap.to)
+                {
                     state.flush_cdrs()?;
                 }
                 Ok(())
@@ -211,7 +213,8 @@ impl RaftHandle {
         if !self.shared.observer.leads() {
             return;
         }
-        let both = |range: CdrRange| suspected.iter().find_map(|it| it.intersection(range));
+        let both =
+            |range: CdrRange| suspected.iter().find_map(|suspect| suspect.intersection(range));
         let lost: Vec<_> = confirmed.without_copy().filter_map(both).collect();
         for range in lost {
             let lose = Command::Cdr(CdrCommand::Lose { range, at });

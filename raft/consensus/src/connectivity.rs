@@ -147,7 +147,7 @@ fn publish_detours(shared: &RaftShared) {
     let detours = shared.peers.reachability().detours(clock::now());
     holdline_metrics::members_unreachable().set(u32::try_from(detours.len()).unwrap_or(u32::MAX));
     shared.detours.send_if_modified(|known| {
-        for (node, relay) in detours.iter().filter(|(node, it)| known.get(node) != Some(it)) {
+        for (node, relay) in detours.iter().filter(|(node, relay)| known.get(node) != Some(relay)) {
             let relay = relay.map(|relay| relay.0);
             warn!(event = "peer.unreachable", %node, relay, "this node cannot reach a member");
         }
@@ -205,7 +205,7 @@ fn better_connected(handle: &RaftHandle, now: Instant) -> Option<NodeId> {
     let impairments = handle.impairments();
     let status = handle.status();
     let is_eligible = |node| {
-        contacts.nodes.get(&node).is_some_and(|it| it.verdict == Liveness::Alive)
+        contacts.nodes.get(&node).is_some_and(|contact| contact.verdict == Liveness::Alive)
             && !impairments.contains_key(&node)
             && status.lag.get(&node).is_some_and(|lag| *lag <= CAUGHT_UP)
     };

@@ -34,7 +34,8 @@ pub(crate) async fn run(handle: RaftHandle) {
         };
         let followed = leader.filter(|node| *node != handle.shared.peers.node());
         let exited = followed.filter(|leader| has_exited(&handle, *leader));
-        let is_due = exited.is_some() || followed.is_none_or(|it| is_silent(&handle, it, now));
+        let is_due =
+            exited.is_some() || followed.is_none_or(|leader| is_silent(&handle, leader, now));
         let may_elect = is_due && participation.may_campaign();
         if raft.runtime_config().is_elect_enabled() != may_elect {
             raft.runtime_config().elect(may_elect);

@@ -326,7 +326,7 @@ impl RaftHandle {
         let attempt = self.shared.founding.tasks.spawn(async move {
             let RaftShared { founding, raft, participation, .. } = &*handle.shared;
             let is_whole = || handle.founding_problems().is_empty();
-            founding.init(raft, participation, (fresh, force), is_whole).await
+            founding.init(raft, participation, fresh, force, is_whole).await
         });
         attempt.await.map_err(|error| InitError::Storage(error.to_string()))?
     }

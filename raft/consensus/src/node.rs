@@ -231,7 +231,7 @@ impl RaftParts {
         let routes =
             server.routes(join_service, &options.secret, active_format(&handle.shared.reader));
         start_monitors(&handle, &leadership, &tasks, &cancel);
-        leader_affinity(tuning, &handle, (proposed, origins), &tasks, &cancel);
+        leader_affinity(tuning, &handle, proposed, origins, &tasks, &cancel);
         let join_tasks = JoinTasks { handle: handle.clone(), log, evict };
         join_tasks.start(options, is_admitted, &tasks, cancel);
         (handle, routes)
@@ -242,7 +242,8 @@ impl RaftParts {
 fn leader_affinity(
     tuning: &RaftTuning,
     handle: &RaftHandle,
-    (proposed, origins): (ProposalCount, ProposalOrigins),
+    proposed: ProposalCount,
+    origins: ProposalOrigins,
     tasks: &TaskTracker,
     cancel: &CancellationToken,
 ) {

@@ -309,7 +309,7 @@ mod tests {
     fn a_relay_reaches_both_ends() {
         let detours = |broken| {
             let (view, now) = view(1, 4, broken);
-            Vec::from_iter(view.detours(now).iter().map(|(to, by)| (to.0, by.map(|it| it.0))))
+            Vec::from_iter(view.detours(now).iter().map(|(to, by)| (to.0, by.map(|relay| relay.0))))
         };
         assert_eq!(detours(&[(2, 3)]), []);
         assert_eq!(detours(&[(1, 4)]), [(4, Some(2))]);

@@ -48,7 +48,8 @@ pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
         let leads =
             status.quorum_age.is_some_and(|age| age < handle.shared.peers.tuning().election_max());
         let contacts = handle.contacts().nodes;
-        let is_running = |node| contacts.get(node).is_some_and(|it| it.verdict != Liveness::Dead);
+        let is_running =
+            |node| contacts.get(node).is_some_and(|contact| contact.verdict != Liveness::Dead);
         let others =
             status.lag.iter().filter(|(node, _)| status.voters.contains(node) && is_running(*node));
         let best = others.min_by_key(|(node, lag)| (impairments.contains_key(node), **lag));

@@ -116,7 +116,7 @@ impl Restore<'_> {
         self.take_members(&mut batch, ClusterRecord { formed_at, ..cluster })?;
         self.configs.iter().try_for_each(|config| batch.put_config(config)).map_err(storage)?;
         for (key, _) in batch.scan_keyed::<AuthToken>(&[], usize::MAX).map_err(storage)? {
-            match self.auth_tokens.iter().find(|it| it.tenant.as_bytes() == key) {
+            match self.auth_tokens.iter().find(|token| token.tenant.as_bytes() == key) {
                 Some(token) => batch.put_keyed(&key, token).map_err(storage)?,
                 None => batch.delete_keyed::<AuthToken>(&key).map_err(storage)?,
             }
@@ -304,7 +304,8 @@ impl RaftHandle {
     /// lower CDR ID is from before the restore.
     #[must_use]
     pub fn first_index(&self) -> u64 {
-        let first = self.shared.reader.cluster().map_or(0, |it| first_index_at(it.formed_at));
+        let first =
+            self.shared.reader.cluster().map_or(0, |cluster| first_index_at(cluster.formed_at));
         if self.applied_index().is_some_and(|applied| applied >= first) { first } else { 0 }
     }
 }

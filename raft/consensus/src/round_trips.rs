@@ -56,7 +56,8 @@ impl RoundTrips {
     /// sample may span a stall of either node.
     pub(crate) fn best(&self) -> BTreeMap<NodeId, Duration> {
         let all = self.0.lock();
-        let measured = all.iter().filter(|(_, it)| it.latest.times.iter().flatten().count() > 1);
+        let measured =
+            all.iter().filter(|(_, peer)| peer.latest.times.iter().flatten().count() > 1);
         measured.filter_map(|(node, known)| Some((*node, known.latest.best()?))).collect()
     }
 

@@ -146,7 +146,7 @@ impl RaftService {
         let acked = acked.filter(|acked| *acked >= self.peers.time().awake_since());
         let now = clock::now();
         if !request.unsupported.is_empty() && !self.observer.is_reconfigured() {
-            self.failure_detector.on_unsupported((request.term, from), &request.unsupported, now);
+            self.failure_detector.on_unsupported(request.term, from, &request.unsupported, now);
         }
         // Record the request before granting it, so that no lease outlasts what the failure
         // detector assumes.

@@ -76,7 +76,7 @@ impl Accounts {
     /// [`Rejection::CurrencyInUse`] for the first such tenant.
     pub fn check_limits(&self, all: &BTreeMap<Name, SpendLimits>) -> Result<(), Rejection> {
         for (tenant, account) in self.all() {
-            let new = all.get(tenant).and_then(|it| it.currency);
+            let new = all.get(tenant).and_then(|limits| limits.currency);
             let has_money = (account.top_ups > 0 || account.limits.credit.is_some())
                 && (account.balance() != Money::ZERO || account.reservations > 0);
             if let Some((currency, new)) = account.limits.currency.zip(new)
@@ -155,14 +155,16 @@ impl Accounts {
         let mut reservations = Vec::new();
         for payer in record.payers() {
             let held = record.reservation(payer.party);
-            let is_current = |it: &&Reservation| match payer.final_ms {
-                Some(ms) => it.until.is_none() && it.amount == payer.rate.charge(ms),
-                None => payer.answered_at.is_none() || (it.until.is_some() && !renews),
+            let is_current = |reservation: &&Reservation| match payer.final_ms {
+                Some(ms) => {
+                    reservation.until.is_none() && reservation.amount == payer.rate.charge(ms)
+                }
+                None => payer.answered_at.is_none() || (reservation.until.is_some() && !renews),
             };
             if let Some(held) = held.filter(is_current) {
                 reservations.push(held.clone());
             } else if held.is_some() || self.is_limited(payer.tenant) {
-                reservations.extend(reserve(self.edit(payer.tenant), &payer, held, (at, utc)));
+                reservations.extend(reserve(self.edit(payer.tenant), &payer, held, at, utc));
             }
         }
         if renews || (record.funds.is_none() && !reservations.is_empty()) {
@@ -179,8 +181,10 @@ impl Accounts {
     pub fn ran_out_at(&self, record: &CallRecord, at: Millis) -> Option<Millis> {
         let utc = record.admission.utc_offset.to_utc(at);
         let ends = record.payers().filter_map(|payer| {
-            let held = record.reservation(payer.party).filter(|it| it.paid_ms > 0)?;
-            let until = held.until.filter(|it| (1..=limits::OUTAGE_MS).contains(&at.since(*it)))?;
+            let held =
+                record.reservation(payer.party).filter(|reservation| reservation.paid_ms > 0)?;
+            let until =
+                held.until.filter(|until| (1..=limits::OUTAGE_MS).contains(&at.since(*until)))?;
             let (left, _) = self.get(payer.tenant)?.available(utc)?;
             let missing = payer.rate.charge(at.since(payer.answered_at?)) - held.amount;
             (missing > left).then_some(until)
@@ -198,7 +202,8 @@ impl Accounts {
         let utc = cdr.ended_at;
         let account = self.edit(&cdr.tenant);
         if let Some((left, _)) = account.available(utc) {
-            let covered = held.map_or(Money::ZERO, |it| it.amount) + left.max(Money::ZERO);
+            let covered =
+                held.map_or(Money::ZERO, |reservation| reservation.amount) + left.max(Money::ZERO);
             cdr.rating.overrun = (price - covered).max(Money::ZERO);
         }
         release(account, held);
@@ -220,7 +225,8 @@ fn reserve(
     account: &mut Account,
     payer: &Payer<'_>,
     held: Option<&Reservation>,
-    (at, utc): (Millis, Millis),
+    at: Millis,
+    utc: Millis,
 ) -> Option<Reservation> {
     release(account, held);
     let (mut left, reason) = account.available(utc)?;
@@ -232,7 +238,9 @@ fn reserve(
     let party = payer.party;
     if let Some(paid_ms) = payer.final_ms {
         // The price is known, and is held until the end of the call writes its CDR.
-        let amount = rate.charge(paid_ms).min(left.max(held.map_or(Money::ZERO, |it| it.amount)));
+        let amount = rate
+            .charge(paid_ms)
+            .min(left.max(held.map_or(Money::ZERO, |reservation| reservation.amount)));
         account.reserved += amount;
         return Some(Reservation { party, amount, paid_ms, until: None, exhausted: None });
     }
@@ -243,7 +251,8 @@ fn reserve(
     let spare = (left - rate.charge(needed_ms)).max(Money::ZERO);
     let share = spare.scaled(1, SHARES * u64::from(account.reservations));
     let budget = left.min(rate.charge(needed_ms) + share);
-    let kept_ms = held.map_or(0, |it| it.paid_ms.min(needed_ms.saturating_add(SETTLE_MS)));
+    let kept_ms =
+        held.map_or(0, |reservation| reservation.paid_ms.min(needed_ms.saturating_add(SETTLE_MS)));
     let paid_ms = affordable_ms(rate, budget, wanted_ms).max(kept_ms);
     let paid_ms = rate.billed_seconds(paid_ms).saturating_mul(1_000);
     let exhausted = (paid_ms < needed_ms && payer.answered_at.is_some()).then_some(reason);

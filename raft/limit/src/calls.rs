@@ -73,7 +73,7 @@ impl ActiveCall {
             route: record.terms().and_then(|terms| terms.decision.route.clone()),
             started_at: admission.at,
             attempts: record.attempts.clone(),
-            has_callback: record.program.as_ref().is_some_and(|it| it.callback.is_some()),
+            has_callback: record.program.as_ref().is_some_and(|program| program.callback.is_some()),
             payer: Payer::of_record(record),
             answered_at: record.answer.as_ref().map(|answer| answer.at),
             final_ms: record.dismissal().map(holdline_model::Dismissal::rated_ms),
@@ -197,9 +197,9 @@ impl ActiveCalls {
     }
 
     /// Returns whether a call, or a charged party of it, already has an outbound leg on a trunk.
-    pub(crate) fn is_on_trunk(&self, (call, party): (CallId, Option<u16>), trunk: &str) -> bool {
+    pub(crate) fn is_on_trunk(&self, call: CallId, party: Option<u16>, trunk: &str) -> bool {
         let counted = self.active.get(&call).and_then(|call| call.party(party));
-        counted.is_some_and(|call| call.trunks_out().any(|it| self.trunks.resolve(it) == trunk))
+        counted.is_some_and(|call| call.trunks_out().any(|name| self.trunks.resolve(name) == trunk))
     }
 
     /// Adds a call, or updates it after it has moved to another outbound trunk.
@@ -259,12 +259,13 @@ impl ActiveCalls {
     pub(crate) fn rejects(
         &self,
         plan: &LimitPlan,
-        (call, party): (CallId, Option<u16>),
+        call: CallId,
+        party: Option<u16>,
         request: &LimitRequest<'_>,
         trunk_out: Option<&str>,
     ) -> Option<LimitRejection> {
         let counted = self.active.get(&call).and_then(|call| call.party(party));
-        if let Some(limit) = self.full_channels(plan, (call, party), request, trunk_out) {
+        if let Some(limit) = self.full_channels(plan, call, party, request, trunk_out) {
             return Some(rejection(limit.into(), plan.status));
         }
         for (at, concurrent) in plan.concurrent.iter().enumerate() {
@@ -283,7 +284,8 @@ impl ActiveCalls {
     fn full_channels(
         &self,
         plan: &LimitPlan,
-        (call, party): (CallId, Option<u16>),
+        call: CallId,
+        party: Option<u16>,
         request: &LimitRequest<'_>,
         trunk_out: Option<&str>,
     ) -> Option<&'static str> {
@@ -295,7 +297,7 @@ impl ActiveCalls {
         // The leg of a party that transfers or forwards a call is counted already.
         let inbound = (is_new && party.is_none()).then(|| self.trunks.resolve(request.trunk));
         let outbound = trunk_out.map(|name| self.trunks.resolve(name));
-        let outbound = outbound.filter(|trunk| !self.is_on_trunk((call, party), trunk));
+        let outbound = outbound.filter(|trunk| !self.is_on_trunk(call, party, trunk));
         let needed = if inbound == outbound { 2 } else { 1 };
         let is_full = |trunk: &str| {
             let most = plan.of_trunk(trunk).channels;
@@ -353,7 +355,8 @@ impl ActiveCalls {
     /// Returns the keys under which a limit counts an active call, each once.
     fn values_in(&self, concurrent: &ConcurrentLimit, call: &ActiveCall) -> BTreeSet<Box<str>> {
         let trunk_out = call.trunk_out.as_ref().filter(|_| !call.is_callee_charged);
-        let trunks = trunk_out.into_iter().chain(&call.other_trunks).map(|it| Some(it.as_str()));
+        let trunks =
+            trunk_out.into_iter().chain(&call.other_trunks).map(|trunk| Some(trunk.as_str()));
         let nowhere = (trunk_out.is_none() && call.other_trunks.is_empty()).then_some(None);
         let trunks = trunks.chain(nowhere);
         trunks.filter_map(|trunk| self.value_in(concurrent, &call.request(), trunk)).collect()

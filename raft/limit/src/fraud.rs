@@ -90,7 +90,7 @@ impl FraudCounter {
 
     /// Returns the attempts, and the spend of ended calls, within the window.
     pub(crate) fn usage(&self, rule: &FraudRule, now: Millis) -> FraudUsage {
-        let recent = self.slices.iter().filter(|it| it.until.plus_ms(rule.window_ms) > now);
+        let recent = self.slices.iter().filter(|slice| slice.until.plus_ms(rule.window_ms) > now);
         recent.fold(FraudUsage::default(), |sum, slice| FraudUsage {
             attempts: sum.attempts.saturating_add(slice.attempts),
             spend: sum.spend + slice.spend,

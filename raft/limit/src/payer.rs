@@ -21,30 +21,37 @@ pub(crate) struct Payer {
 }
 
 impl Payer {
-    pub(crate) fn of_admit(it: &Admit) -> Self {
-        let terms = it.terms.as_deref();
-        let target = it.targets.first();
-        let user = calling_user(&it.trunk, &it.from, terms);
-        Self::new((&it.tenant, user), &it.demand, terms.map(|it| &it.decision), target)
+    pub(crate) fn of_admit(admit: &Admit) -> Self {
+        let terms = admit.terms.as_deref();
+        let target = admit.targets.first();
+        let user = calling_user(&admit.trunk, &admit.from, terms);
+        Self::new(&admit.tenant, user, &admit.demand, terms.map(|terms| &terms.decision), target)
     }
 
     pub(crate) fn of_record(record: &CallRecord) -> Self {
-        let it = &record.admission;
+        let admission = &record.admission;
         let terms = record.terms();
         let target = record.targets.first();
-        let user = calling_user(&it.trunk, &it.from, terms);
-        Self::new((&it.tenant, user), &it.demand, terms.map(|it| &it.decision), target)
+        let user = calling_user(&admission.trunk, &admission.from, terms);
+        Self::new(
+            &admission.tenant,
+            user,
+            &admission.demand,
+            terms.map(|terms| &terms.decision),
+            target,
+        )
     }
 
     pub(crate) fn of_party(record: &CallRecord, party: &ChargedParty) -> Self {
-        let it = &party.charge;
+        let charge = &party.charge;
         let target = record.targets.get(usize::from(party.tried.start));
-        let user = calling_user(&it.trunk, &it.from, None);
-        Self::new((&it.tenant, user), &it.demand, it.decision.as_ref(), target)
+        let user = calling_user(&charge.trunk, &charge.from, None);
+        Self::new(&charge.tenant, user, &charge.demand, charge.decision.as_ref(), target)
     }
 
     fn new(
-        (tenant, user): (&Name, Option<Aor>),
+        tenant: &Name,
+        user: Option<Aor>,
         demand: &Demand,
         decision: Option<&RouteDecision>,
         first: Option<&Target>,
@@ -55,7 +62,7 @@ impl Payer {
             }
             None => (Customer { tenant: tenant.clone(), user }, None),
         };
-        let rate = match decision.map(|it| &it.pricing) {
+        let rate = match decision.map(|decision| &decision.pricing) {
             Some(Pricing::Rated(rate)) => Some(Arc::clone(rate)),
             _ => first.and_then(|target| target.cost.clone()),
         };
@@ -78,7 +85,7 @@ impl Payer {
         let as_rated = self.rate.is_some().then(|| international(called));
         let has_prefix = |prefix: &Name| {
             called.starts_with(prefix.as_str())
-                || as_rated.is_some_and(|it| it.starts_with(prefix.trim_start_matches('+')))
+                || as_rated.is_some_and(|number| number.starts_with(prefix.trim_start_matches('+')))
         };
         let is_listed = || rule.prefixes.iter().any(has_prefix);
         let is_costly = || rule.min_rate.is_some_and(|least| self.minute_price() >= Some(least));
@@ -102,6 +109,6 @@ impl Payer {
 }
 
 fn calling_user(trunk: &str, from: &str, terms: Option<&CallTerms>) -> Option<Aor> {
-    let named = || terms.and_then(|it| it.calling_user.clone());
+    let named = || terms.and_then(|terms| terms.calling_user.clone());
     (trunk == Target::USERS).then(|| named().or_else(|| Aor::in_uri(from)))?
 }

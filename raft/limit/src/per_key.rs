@@ -41,7 +41,8 @@ impl PerKeyBuckets {
     /// Returns a refilled copy of the bucket for `value`, and the key under which to store it.
     pub(crate) fn peek(
         &self,
-        (limit, shape): (&Name, BucketShape),
+        limit: &Name,
+        shape: BucketShape,
         value: &str,
         now_ms: u64,
     ) -> (BucketKey, Bucket) {

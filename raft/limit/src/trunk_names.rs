@@ -39,9 +39,9 @@ impl TrunkNames {
             return name;
         }
         let former = self.former.get(&Name::from(name));
-        let latest = former.and_then(|it| it.renamed_to.as_deref()).unwrap_or(name);
+        let latest = former.and_then(|former| former.renamed_to.as_deref()).unwrap_or(name);
         let Some(removed) = self.former.get(&Name::from(latest)) else { return latest };
-        let mut survivors = self.current.iter().filter(|it| it.address == removed.address);
+        let mut survivors = self.current.iter().filter(|trunk| trunk.address == removed.address);
         match (survivors.next(), survivors.next()) {
             (Some(only), None) => only.name.as_str(),
             _ => latest,
@@ -50,14 +50,14 @@ impl TrunkNames {
 
     /// Returns the former and the current name of each renamed trunk.
     pub fn renamed(&self) -> impl Iterator<Item = (&Name, &Name)> {
-        self.former.iter().filter_map(|(old, it)| Some((old, it.renamed_to.as_ref()?)))
+        self.former.iter().filter_map(|(old, former)| Some((old, former.renamed_to.as_ref()?)))
     }
 
     /// Returns every name that the given trunks have had, before or after a rename.
     #[must_use]
     pub fn aliases(&self, names: &[Name]) -> Vec<Name> {
         let latest = names.iter().map(|name| {
-            self.former.get(name).and_then(|it| it.renamed_to.as_ref()).unwrap_or(name)
+            self.former.get(name).and_then(|former| former.renamed_to.as_ref()).unwrap_or(name)
         });
         let latest: BTreeSet<_> = latest.collect();
         let former = self.renamed().filter(|(_, new)| latest.contains(new)).map(|(old, _)| old);
@@ -72,20 +72,23 @@ impl TrunkNames {
     pub(crate) fn update(&mut self, trunks: &[TrunkIdentity]) -> Vec<(Name, Name)> {
         self.updates += 1;
         let before = std::mem::replace(&mut self.current, trunks.to_vec());
-        let [was, is] =
-            [&before[..], trunks].map(|all| all.iter().map(|it| &it.name).collect::<BTreeSet<_>>());
-        for (position, trunk) in before.iter().enumerate().filter(|it| !is.contains(&it.1.name)) {
+        let [was, is] = [&before[..], trunks]
+            .map(|all| all.iter().map(|trunk| &trunk.name).collect::<BTreeSet<_>>());
+        for (position, trunk) in before.iter().enumerate().filter(|pair| !is.contains(&pair.1.name))
+        {
             let address = trunk.address.clone();
             let removed_in = self.updates;
             let former = FormerTrunk { address, removed_in, position, renamed_to: None };
             self.former.insert(trunk.name.clone(), former);
         }
-        let mut added: Vec<_> = trunks.iter().filter(|it| !was.contains(&it.name)).collect();
+        let mut added: Vec<_> = trunks.iter().filter(|trunk| !was.contains(&trunk.name)).collect();
         // A trunk that returns unchanged is not a rename, even if others share its address.
-        added.retain(|trunk| !self.former.remove(&trunk.name).is_some_and(|it| it.is_at(trunk)));
+        added.retain(|trunk| {
+            !self.former.remove(&trunk.name).is_some_and(|former| former.is_at(trunk))
+        });
         let renames = added.into_iter().filter_map(|trunk| self.rename_to(trunk)).collect();
         while self.former.len() > MAX_FORMER {
-            let oldest = self.former.iter().min_by_key(|(_, it)| it.removed_in);
+            let oldest = self.former.iter().min_by_key(|(_, former)| former.removed_in);
             let Some(name) = oldest.map(|(name, _)| name.clone()) else { break };
             self.former.remove(&name);
         }
@@ -95,9 +98,9 @@ impl TrunkNames {
     /// Makes `trunk` the successor of the most recently removed trunk that had its address. Trunks that
     /// share an address are paired in document order.
     fn rename_to(&mut self, trunk: &TrunkIdentity) -> Option<(Name, Name)> {
-        let candidates = self.former.iter().filter(|(_, it)| it.is_at(trunk));
-        let (old, _) =
-            candidates.min_by_key(|(_, it)| (std::cmp::Reverse(it.removed_in), it.position))?;
+        let candidates = self.former.iter().filter(|(_, former)| former.is_at(trunk));
+        let (old, _) = candidates
+            .min_by_key(|(_, former)| (std::cmp::Reverse(former.removed_in), former.position))?;
         let old = old.clone();
         for (name, former) in &mut self.former {
             if *name == old || former.renamed_to.as_ref() == Some(&old) {

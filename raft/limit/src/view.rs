@@ -190,7 +190,7 @@ mod tests {
     fn the_selection_equals_the_start_of_a_stable_sort() {
         let names: Vec<String> = (0..1_000).map(|n| format!("{n:04}")).collect();
         let values = names.iter().zip((0..1_000_u32).map(|n| n * 7 % 500));
-        let shown = first(values.clone().map(|(name, what)| (name.as_str(), what)), |it| it.1);
+        let shown = first(values.clone().map(|(name, what)| (name.as_str(), what)), |pair| pair.1);
         let mut sorted: Vec<_> = values.map(|(name, what)| (name.clone(), what)).collect();
         sorted.sort_by_key(|(_, what)| *what);
         assert_eq!(shown, sorted[..PerKeyView::SHOWN]);

@@ -114,7 +114,11 @@ impl AlarmTable {
     /// Returns the end of the longest silence that matches the key.
     #[must_use]
     pub fn silenced_until(&self, key: &AlarmKey) -> Option<Millis> {
-        self.silences.values().filter(|it| it.matcher.matches(key)).map(|it| it.until).max()
+        self.silences
+            .values()
+            .filter(|silence| silence.matcher.matches(key))
+            .map(|silence| silence.until)
+            .max()
     }
 }
 

@@ -47,7 +47,7 @@ impl Aor {
     #[must_use]
     pub fn in_uri(uri: &str) -> Option<Self> {
         let (user, rest) = uri.split_once(':')?.1.split_once('@')?;
-        let end = rest.find(']').map(|it| it + 1).or_else(|| rest.find([':', ';', '?']));
+        let end = rest.find(']').map(|bracket| bracket + 1).or_else(|| rest.find([':', ';', '?']));
         Self::new(user.split(':').next()?, rest.get(..end.unwrap_or(rest.len()))?).ok()
     }
 

@@ -49,10 +49,11 @@ impl CallCriteria {
     pub fn has_call_id(
         &self,
         wanted: &str,
-        [caller, callee]: [&str; 2],
+        caller: &str,
+        callee: &str,
         decision: Option<&crate::RouteDecision>,
     ) -> bool {
-        let is_foreign = decision.is_some_and(|it| it.has_foreign_caller);
+        let is_foreign = decision.is_some_and(|decision| decision.has_foreign_caller);
         (wanted == caller && !(self.is_for_tenant && is_foreign))
             || (wanted == callee && !self.is_for_tenant)
     }
@@ -66,10 +67,14 @@ impl CallCriteria {
             call.into();
         let numbers = &numbers[usize::from(hides_caller && self.is_for_tenant)..];
         let uses = |trunk| trunk_in == Some(trunk) || trunks_out.contains(&trunk);
-        self.number.as_ref().is_none_or(|number| numbers.iter().any(|it| number.matches(it)))
+        self.number
+            .as_ref()
+            .is_none_or(|number| numbers.iter().any(|candidate| number.matches(candidate)))
             && self.trunk.as_ref().is_none_or(uses)
-            && self.status.is_none_or(|wanted| status.is_some_and(|it| wanted.matches(it)))
-            && self.address.is_none_or(|net| addresses.iter().flatten().any(|it| net.contains(*it)))
+            && self.status.is_none_or(|wanted| status.is_some_and(|status| wanted.matches(status)))
+            && self
+                .address
+                .is_none_or(|net| addresses.iter().flatten().any(|address| net.contains(*address)))
     }
 }
 
@@ -80,9 +85,14 @@ impl<'a> From<&'a Cdr> for SearchedCall<'a> {
             numbers: [cdr.caller(), cdr.callee()],
             hides_caller: cdr.hides_caller(),
             trunk_in: Some(&cdr.trunk_in),
-            trunks_out: cdr.attempts.iter().map(|it| &it.trunk).chain(&cdr.trunk_out).collect(),
+            trunks_out: cdr
+                .attempts
+                .iter()
+                .map(|attempt| &attempt.trunk)
+                .chain(&cdr.trunk_out)
+                .collect(),
             status: Some(cdr.cause.status),
-            addresses: addresses.map(|address| address.map(|it| it.ip())),
+            addresses: addresses.map(|address| address.map(|address| address.ip())),
         }
     }
 }
@@ -96,12 +106,12 @@ impl<'a> From<&'a CallRecord> for SearchedCall<'a> {
             hides_caller: call.terms().is_some_and(|terms| terms.decision.hides_caller),
             trunk_in: Some(&admission.trunk),
             trunks_out: target
-                .map(|it| &it.trunk)
+                .map(|target| &target.trunk)
                 .into_iter()
                 .chain(call.trunk(Side::Callee))
                 .collect(),
             status: call.end.as_ref().map(|end| end.cause.status),
-            addresses: [Some(admission.flow.peer.ip()), target.map(|it| it.flow.peer.ip())],
+            addresses: [Some(admission.flow.peer.ip()), target.map(|target| target.flow.peer.ip())],
         }
     }
 }
@@ -129,7 +139,9 @@ impl FromStr for StatusPattern {
                 let first = u16::from(class.parse::<u8>().map_err(|_| InvalidStatusPattern)?) * 100;
                 (first, first + 99)
             }
-            (_, None) => text.parse().map(|it| (it, it)).map_err(|_| InvalidStatusPattern)?,
+            (_, None) => {
+                text.parse().map(|status| (status, status)).map_err(|_| InvalidStatusPattern)?
+            }
         };
         (200..700).contains(&first).then_some(Self { first, last }).ok_or(InvalidStatusPattern)
     }
@@ -154,7 +166,7 @@ mod tests {
         ] {
             let pattern: StatusPattern = text.parse().unwrap();
             let mut statuses = vec![200, 300, 486, 500, 599, 603];
-            statuses.retain(|it| pattern.matches(*it));
+            statuses.retain(|status| pattern.matches(*status));
             assert_eq!(statuses, expected, "{text}");
         }
         for text in ["", "xx", "180", "1xx", "7xx", "255xx", "700", "48x", "busy"] {

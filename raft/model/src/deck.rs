@@ -86,21 +86,30 @@ impl StoredRates {
     pub fn garbage(all: &[Self], configs: &[Arc<ConfigVersion>], now: Millis) -> Vec<DeckCommand> {
         let version = configs.last().map_or(0, |config| config.version);
         let named_by_last = |count| -> BTreeSet<_> {
-            configs.iter().rev().take(count).flat_map(|it| RatesId::named_in(&it.text)).collect()
+            configs
+                .iter()
+                .rev()
+                .take(count)
+                .flat_map(|config| RatesId::named_in(&config.text))
+                .collect()
         };
         // The last confirmed version is restored automatically unless the later ones are confirmed,
         // so its rates are still needed.
         let needed = named_by_last(
-            1 + configs.iter().rev().take_while(|it| it.confirm_by.is_some()).count(),
+            1 + configs.iter().rev().take_while(|config| config.confirm_by.is_some()).count(),
         );
         if all.iter().all(|rates| needed.contains(&rates.id)) {
             return Vec::new();
         }
         let named = named_by_last(configs.len());
         let is_garbage = |rates: &&Self| {
-            let of_deck = all.iter().filter(|it| it.deck == rates.deck && named.contains(&it.id));
+            let of_deck =
+                all.iter().filter(|other| other.deck == rates.deck && named.contains(&other.id));
             let is_old = match named.contains(&rates.id) {
-                true => of_deck.filter(|it| it.pinned_for > rates.pinned_for).count() >= KEPT_RATES,
+                true => {
+                    of_deck.filter(|other| other.pinned_for > rates.pinned_for).count()
+                        >= KEPT_RATES
+                }
                 false => now.since(rates.touched_at) >= ABANDONED_MS,
             };
             is_old && !needed.contains(&rates.id) && rates.pinned_for <= version

@@ -15,7 +15,7 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
     if text.len() > 64 || text.split(char::is_alphabetic).any(|number| digits(number) > 10) {
         return Err(DurationError::NumberOverflow);
     }
-    if text.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M") {
+    if text.split(|character: char| !character.is_alphabetic()).any(|unit| unit == "M") {
         return Err(DurationError::InvalidCharacter(text.find('M').unwrap_or_default()));
     }
     humantime::parse_duration(text)

@@ -52,7 +52,8 @@ impl FromStr for EventId {
     type Err = InvalidEventId;
 
     fn from_str(text: &str) -> Result<Self, InvalidEventId> {
-        let is_valid = |it: &&str| it.len() == 28 && it.bytes().all(|it| it.is_ascii_hexdigit());
+        let is_valid =
+            |text: &&str| text.len() == 28 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         let parse = |digits: &str| {
             Some(Self {
                 index: u64::from_str_radix(digits.get(..16)?, 16).ok()?,
@@ -121,8 +122,9 @@ impl EventType {
     /// The pattern selects no type.
     pub fn matching(pattern: &str) -> Result<Vec<Self>, UnknownEventType> {
         let group = pattern.strip_suffix(".*").unwrap_or(pattern);
-        let matches =
-            |it: &Self| it.as_str() == pattern || it.as_str().split('.').next() == Some(group);
+        let matches = |kind: &Self| {
+            kind.as_str() == pattern || kind.as_str().split('.').next() == Some(group)
+        };
         let types: Vec<_> = Self::ALL.into_iter().filter(matches).collect();
         if types.is_empty() { Err(UnknownEventType) } else { Ok(types) }
     }

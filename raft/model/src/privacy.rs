@@ -45,7 +45,7 @@ impl FromStr for PersonalNumber {
         let international = text.strip_prefix('+').or_else(|| text.strip_prefix("00"));
         let digits = international.unwrap_or(&text).to_owned();
         let is_valid =
-            (3..=20).contains(&digits.len()) && digits.bytes().all(|it| it.is_ascii_digit());
+            (3..=20).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
         let number = Self { digits, is_international: international.is_some() };
         is_valid.then_some(number).ok_or(InvalidPersonalNumber)
     }
@@ -68,13 +68,14 @@ impl PersonalNumber {
     /// Returns the erasure that removes the number from a CDR, or `None` if it does not contain it.
     #[must_use]
     pub fn find_in(&self, cdr: &Cdr) -> Option<CdrErasure> {
-        let found = CdrField::ALL.map(|it| it.of(cdr).map_or(Match::None, |it| self.in_field(it)));
+        let found = CdrField::ALL
+            .map(|field| field.of(cdr).map_or(Match::None, |text| self.in_field(text)));
         let mut fields = 0;
         for field in CdrField::ALL {
             let party = field.party();
-            let number = user_of(party.and_then(|it| it.of(cdr)).unwrap_or_default());
+            let number = user_of(party.and_then(|party| party.of(cdr)).unwrap_or_default());
             // All forms of a party's number go with it, including an extension or a prefixed one.
-            let is_party = party.is_some_and(|it| found[it as usize] != Match::None);
+            let is_party = party.is_some_and(|party| found[party as usize] != Match::None);
             let is_erased = match found[field as usize] {
                 Match::Exact => true,
                 Match::National => is_party || !number.starts_with('+'),
@@ -82,7 +83,7 @@ impl PersonalNumber {
             };
             fields |= u16::from(is_erased) << field as u16;
         }
-        let mut metadata = cdr.details.program.iter().flat_map(|it| &it.metadata);
+        let mut metadata = cdr.details.program.iter().flat_map(|program| &program.metadata);
         let is_found = fields != 0
             || metadata.any(|(key, value)| self.is_in_field(key) || self.is_in_field(value));
         is_found.then_some(CdrErasure { id: cdr.id, fields })
@@ -95,11 +96,12 @@ impl PersonalNumber {
             EventBody::Call(call) => {
                 let metadata = call.metadata.iter().flat_map(|(key, value)| [key, value]);
                 let parties = [&call.from, &call.to].into_iter().chain(&call.party);
-                let cause = call.end.iter().flat_map(|it| &it.cause);
-                parties.chain(metadata).chain(cause).any(|it| self.is_in_field(it))
+                let cause = call.end.iter().flat_map(|end| &end.cause);
+                parties.chain(metadata).chain(cause).any(|field| self.is_in_field(field))
             }
-            EventBody::RegistrationAdded(it) | EventBody::RegistrationRemoved(it, _) => {
-                self.is_in_field(it.aor.user()) || self.is_in_field(&it.contact)
+            EventBody::RegistrationAdded(registration)
+            | EventBody::RegistrationRemoved(registration, _) => {
+                self.is_in_field(registration.aor.user()) || self.is_in_field(&registration.contact)
             }
             EventBody::TrunkUp(_)
             | EventBody::TrunkDown(_)
@@ -110,7 +112,8 @@ impl PersonalNumber {
 
     fn in_field(&self, field: &str) -> Match {
         let user = normalized(user_of(field)).replace(' ', "");
-        let (has_plus, digits) = user.strip_prefix('+').map_or((false, &*user), |it| (true, it));
+        let (has_plus, digits) =
+            user.strip_prefix('+').map_or((false, &*user), |digits| (true, digits));
         self.compare(has_plus, digits.as_bytes()).max(self.in_text(field.as_bytes()))
     }
 
@@ -130,7 +133,7 @@ impl PersonalNumber {
         let own = self.digits.as_bytes();
         let has = |prefixes: &[&str], rest: &[u8]| {
             let prefix = digits.strip_suffix(rest);
-            prefixes.iter().any(|it| prefix == Some(it.as_bytes()))
+            prefixes.iter().any(|known| prefix == Some(known.as_bytes()))
         };
         let is_long = own.len() >= MIN_DIGITS_IN_TEXT;
         if digits == own || (!has_plus && is_long && has(&["00", "011"], own)) {
@@ -150,7 +153,7 @@ impl PersonalNumber {
         };
         match has_plus {
             // As in +49(0)30123456.
-            true if digits.strip_prefix(code).and_then(|it| it.strip_prefix(b"0"))
+            true if digits.strip_prefix(code).and_then(|national| national.strip_prefix(b"0"))
                 == Some(national) =>
             {
                 Match::Exact
@@ -249,17 +252,24 @@ impl CdrField {
                 details.callee_address.take_if(|_| cdr.trunk_out.as_deref() == Some(Target::USERS));
                 (Some(&mut cdr.to), ERASED_URI)
             }
-            Self::ReceivedFrom => (decision.and_then(|it| it.received_from.as_mut()), ERASED_URI),
-            Self::ReceivedTo => (decision.and_then(|it| it.received_to.as_mut()), ERASED_URI),
-            Self::VerifiedCaller => {
-                (decision.and_then(|it| it.verification.as_mut()?.number.as_mut()), ERASED)
+            Self::ReceivedFrom => {
+                (decision.and_then(|decision| decision.received_from.as_mut()), ERASED_URI)
             }
+            Self::ReceivedTo => {
+                (decision.and_then(|decision| decision.received_to.as_mut()), ERASED_URI)
+            }
+            Self::VerifiedCaller => (
+                decision.and_then(|decision| decision.verification.as_mut()?.number.as_mut()),
+                ERASED,
+            ),
             Self::SentCaller => (details.sent_caller.as_mut(), ERASED),
             Self::SentCallee => (details.sent_callee.as_mut(), ERASED),
             Self::DivertedBy => (details.diverted_by.as_mut(), ERASED_URI),
             Self::CallerCallId => (Some(&mut cdr.caller_call_id), ERASED),
-            Self::ProgramFrom => (details.program.as_mut().map(|it| &mut it.from), ERASED),
-            Self::ProgramTo => (details.program.as_mut().map(|it| &mut it.to), ERASED),
+            Self::ProgramFrom => {
+                (details.program.as_mut().map(|program| &mut program.from), ERASED)
+            }
+            Self::ProgramTo => (details.program.as_mut().map(|program| &mut program.to), ERASED),
             Self::User => {
                 details.user = None;
                 return;
@@ -297,8 +307,9 @@ impl CdrErasure {
     /// Erases the fields, and always the client's metadata, which may identify the person in any
     /// form. Times, durations, trunks, rates and amounts stay as they are.
     pub fn apply(self, cdr: &mut Cdr) {
-        cdr.details.program.iter_mut().for_each(|it| it.metadata.clear());
-        let fields = CdrField::ALL.into_iter().filter(|it| self.fields & (1 << *it as u16) != 0);
+        cdr.details.program.iter_mut().for_each(|program| program.metadata.clear());
+        let fields =
+            CdrField::ALL.into_iter().filter(|field| self.fields & (1 << *field as u16) != 0);
         fields.for_each(|field| field.erase(cdr));
     }
 }
@@ -315,11 +326,12 @@ pub fn erase_event(event: &mut Event) {
                 ERASED.clone_into(party);
             }
             call.metadata.clear();
-            call.end.iter_mut().for_each(|it| it.cause = None);
+            call.end.iter_mut().for_each(|end| end.cause = None);
         }
-        EventBody::RegistrationAdded(it) | EventBody::RegistrationRemoved(it, _) => {
-            it.aor = erased_aor();
-            ERASED_URI.clone_into(&mut it.contact);
+        EventBody::RegistrationAdded(registration)
+        | EventBody::RegistrationRemoved(registration, _) => {
+            registration.aor = erased_aor();
+            ERASED_URI.clone_into(&mut registration.contact);
         }
         EventBody::TrunkUp(_)
         | EventBody::TrunkDown(_)

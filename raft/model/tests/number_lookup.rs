@@ -21,7 +21,8 @@ fn a_lookup_among_a_million_numbers_takes_under_5_microseconds() {
     let edits: Vec<_> = (0..ENTRIES).map(edit).collect();
     let table = NumberTable::default().edited(&edits, |_| PageId { change: 0, index: 0 });
     // Random order defeats the caches. Every other number is not in the table.
-    let dialed = (0..ENTRIES).map(|it| format!("+49{:09}7", mix(it) % ENTRIES * 97 + it % 2));
+    let dialed =
+        (0..ENTRIES).map(|index| format!("+49{:09}7", mix(index) % ENTRIES * 97 + index % 2));
     let dialed: Vec<String> = dialed.collect();
     let began = Instant::now();
     let found = dialed.iter().filter(|text| {

@@ -74,9 +74,9 @@ impl NodeNames {
     /// Returns the socket addresses of those nodes whose names resolve within a second.
     pub async fn resolve_all(&self, addresses: &[NodeAddress]) -> Vec<SocketAddr> {
         let deadline = Instant::now() + REFRESH;
-        let pending = addresses.iter().map(|it| timeout_at(deadline, self.resolve(it)));
+        let pending = addresses.iter().map(|address| timeout_at(deadline, self.resolve(address)));
         let found = futures::future::join_all(pending).await;
-        found.into_iter().filter_map(|it| it.ok()?.ok()).flatten().collect()
+        found.into_iter().filter_map(|result| result.ok()?.ok()).flatten().collect()
     }
 
     /// Returns when `host` resolves to addresses other than `ip`.
@@ -111,7 +111,9 @@ impl Default for NodeNames {
     fn default() -> Self {
         Self::new(|host| async move {
             let found = tokio::net::lookup_host((host.as_str(), 0)).await;
-            found.map(|all| all.map(|it| it.ip()).collect()).map_err(|error| error.to_string())
+            found
+                .map(|all| all.map(|address| address.ip()).collect())
+                .map_err(|error| error.to_string())
         })
     }
 }

@@ -271,7 +271,10 @@ mod tests {
             ("-0.00665", "-0.00665"),
             ("999999999999999.000000000001", "999999999999999.000000000001"),
         ] {
-            assert_eq!(text.parse::<Money>().map(|it| it.to_string()).as_deref(), Ok(printed));
+            assert_eq!(
+                text.parse::<Money>().map(|amount| amount.to_string()).as_deref(),
+                Ok(printed)
+            );
         }
         for text in ["", "-", ".5", "5.", "+5", "--5", "1e3", "1,5", "0.0000000000001", "1.-5"] {
             assert_eq!(text.parse::<Money>(), Err(InvalidMoney(text.to_owned())));

@@ -107,7 +107,7 @@ fn is_host_name(host: &str) -> bool {
     let last = host.rsplit('.').next().unwrap_or_default();
     host.len() <= 253
         && host.split('.').all(is_label)
-        && !last.bytes().all(|it| it.is_ascii_digit())
+        && !last.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 impl fmt::Display for NodeAddress {
@@ -131,7 +131,8 @@ mod tests {
 
     #[test]
     fn addresses_and_names_are_parsed_and_mistakes_are_rejected() {
-        let parsed = |text: &str| text.parse::<NodeAddress>().map(|it| it.to_string()).ok();
+        let parsed =
+            |text: &str| text.parse::<NodeAddress>().map(|address| address.to_string()).ok();
         for text in ["192.0.2.1:7060", "[2001:db8::1]:1", "h-0.h:7060", "app_node_1:1", "a.b.:1"] {
             assert_eq!(parsed(text).as_deref(), Some(text));
         }

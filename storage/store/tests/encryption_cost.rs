@@ -52,7 +52,7 @@ fn write_and_read(encrypted: bool) -> (Duration, Duration) {
     for number in 0..BATCHES {
         for value in 0..VALUES {
             let found = engine.get(Table::Calls, &key(number, value)).unwrap();
-            assert_eq!(found.map(|it| it.len()), Some(BYTES));
+            assert_eq!(found.map(|bytes| bytes.len()), Some(BYTES));
         }
     }
     let count = BATCHES * VALUES;

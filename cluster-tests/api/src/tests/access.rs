@@ -22,7 +22,7 @@ async fn without_the_token_only_probes_are_open() {
     let cluster = TestCluster::of(1);
     for path in PROBES {
         let probe = async || send_without_token(cluster.options(), request(path, &[])).await;
-        eventually(probe, |it| it.status == 200).await;
+        eventually(probe, |response| response.status == 200).await;
     }
     for path in document::paths().iter().filter(|path| !PROBES.contains(&path.as_str())) {
         let rejected = send_without_token(cluster.options(), request(path, &[])).await;
@@ -80,17 +80,17 @@ async fn a_web_page_cannot_use_the_browsers_client_certificate() {
         created_by: "root".into(),
         expires_at: None,
     };
-    cluster.api.change_access(AccessCommand::PutToken { token, replaces: None }).await.unwrap();
-    let (json, text) = (("content-type", "application/json"), ("content-type", "text/plain"));
-    let create = ("POST", "/v1/tokens", r#"{"name": "new", "role": "admin"}"#);
-    let (drain, read) = (("POST", "/v1/nodes/2/drain", ""), ("GET", "/v1/nodes", ""));
-    let status = async |(method, path, body): (&str, &str, &str),
-                        headers: &[(&'static str, &str)]| {
-        let (mut head, _) = request(path, headers).into_parts();
-        head.method = method.parse().unwrap();
-        let (fingerprint, not_after) = ([7; 32], Millis(u64::MAX));
-        head.extensions.insert(ChannelSecurity::CertifiedNode { fingerprint, not_after });
-        let request = Request::from_parts(head, Body::from(body.to_owned()));
+    cluster.control.access.change(AccessCommand::PutToken { token, replaces: None }).await.unwrap();
+    let json = ("content-type", "application/json");
+    let text = ("content-type", "text/plain");
+    let create = r#"POST /v1/tokens {"name": "new", "role": "admin"}"#;
+    let drain = "POST /v1/nodes/2/drain";
+    let read = "GET /v1/nodes";
+    let status = async |line: &str, headers: &[(&'static str, &str)]| {
+        let mut request = with_headers(super::request(line), headers);
+        let fingerprint = [7; 32];
+        let not_after = Millis(u64::MAX);
+        request.extensions_mut().insert(ChannelSecurity::CertifiedNode { fingerprint, not_after });
         send_without_token(cluster.options(), request).await.status.as_u16()
     };
     for call in [create, drain, read] {
@@ -109,7 +109,9 @@ async fn a_web_page_cannot_use_the_browsers_client_certificate() {
     assert_eq!(status(create, &[("content-type", "text/plain; application/json")]).await, 415);
     assert_eq!(status(create, &[]).await, 415);
     assert_eq!(status(drain, &[("content-type", "application/x-www-form-urlencoded")]).await, 415);
-    assert!(cluster.api.tokens().await.unwrap().iter().all(|it| &*it.name != "new"));
+    assert!(
+        cluster.control.access.tokens().await.unwrap().iter().all(|token| &*token.name != "new")
+    );
     assert!(!is_draining(&cluster, 2));
 
     assert_eq!(status(read, &[("sec-fetch-site", "none")]).await, 200);
@@ -167,7 +169,8 @@ async fn body_size_concurrency_and_duration_are_limited() {
 #[tokio::test]
 async fn an_address_in_use_is_reported() {
     let cluster = TestCluster::of(1);
-    let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+    let tasks = TaskTracker::new();
+    let stop = CancellationToken::new();
     let loopback = "127.0.0.1:0".parse().unwrap();
     let first =
         AdminServer::start(loopback, Default::default(), cluster.options(), &tasks, stop.clone())
@@ -197,7 +200,8 @@ fn the_body_of_a_rejected_request_is_read_so_that_the_connection_stays_usable() 
     let cluster = TestCluster::of(1);
     let stream = std::net::TcpStream::connect(cluster.admin).unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();
-    let (token, body) = (format!("Authorization: Bearer {TOKEN}\r\n"), " ".repeat(1 << 20));
+    let token = format!("Authorization: Bearer {TOKEN}\r\n");
+    let body = " ".repeat(1 << 20);
     let mut lines = BufReader::new(&stream).lines().map(Result::unwrap);
     for (line, headers, status) in [
         ("PUT /v1/config", "Origin: https://web.example\r\n", 403),
@@ -210,7 +214,7 @@ fn the_body_of_a_rejected_request_is_read_so_that_the_connection_stays_usable() 
         let head = format!("{line} HTTP/1.1\r\nHost: a\r\n{headers}Content-Length: {}", body.len());
         (&stream).write_all(format!("{head}\r\n\r\n{body}").as_bytes()).unwrap();
         // The status line follows the previous response's body on the same line.
-        let response = lines.find(|it| it.contains("HTTP/1.1 ")).expect(line);
+        let response = lines.find(|line| line.contains("HTTP/1.1 ")).expect(line);
         assert!(response.contains(&format!("HTTP/1.1 {status} ")), "{line}: {response}");
     }
 }

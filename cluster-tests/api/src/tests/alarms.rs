@@ -1,6 +1,7 @@
 //! Alarms and silences.
 
-use holdline_model::alarm::{AlarmCommand, AlarmReview, OperatorNote};
+use holdline_model::Command;
+use holdline_model::alarm::{AlarmCommand, AlarmReview, AlarmTable, OperatorNote};
 
 use super::*;
 
@@ -9,7 +10,8 @@ async fn invalid_acknowledgements_and_silences_are_explained() {
     let cluster = TestCluster::of(1);
     cluster.raise_alarms();
     let note = OperatorNote { by: "ann".into(), ..OperatorNote::default() };
-    cluster.api.change_alarms(AlarmCommand::Acknowledge { id: 1, note }).await.unwrap();
+    let acknowledge = Command::Alarm(Box::new(AlarmCommand::Acknowledge { id: 1, note }));
+    cluster.control.replica.committed(&acknowledge).await.unwrap();
     for (path, status, why) in [
         ("/v1/alarms/1/ack", 409, "ann has already acknowledged"),
         ("/v1/alarms/2/ack", 404, "is not active"),
@@ -29,12 +31,11 @@ async fn invalid_acknowledgements_and_silences_are_explained() {
 async fn the_history_is_paged() {
     let cluster = TestCluster::of(1);
     cluster.raise_alarms();
-    let end = vec![cluster.api.alarms().await.unwrap().active[0].finding.key.clone()];
-    cluster
-        .api
-        .change_alarms(AlarmCommand::Review(AlarmReview { revision: 2, end, ..Default::default() }))
-        .await
-        .unwrap();
+    let replica = &cluster.control.replica;
+    let table = replica.singleton::<AlarmTable>().await.unwrap();
+    let end = vec![table.active[0].finding.key.clone()];
+    let review = AlarmCommand::Review(AlarmReview { revision: 2, end, ..Default::default() });
+    replica.committed(&Command::Alarm(Box::new(review))).await.unwrap();
     let first = get(&cluster, "/v1/alarms/history?limit=1").await.json();
     let path = format!("/v1/alarms/history?limit=1&cursor={}", first["next"].as_str().unwrap());
     let second = get(&cluster, &path).await.json();

@@ -1,6 +1,7 @@
 //! Placing calls, their views, and orders for them.
 
 use holdline_model::access::AccessRole::{Operator, Support};
+use holdline_model::access::AuditChain;
 use holdline_model::program::{Dialect, Instructions, Order, Origin, Verb};
 use holdline_model::{Cdr, CdrProgram, TransferKind};
 
@@ -96,7 +97,8 @@ async fn an_invalid_request_is_rejected_with_its_cause_before_anything_rings() {
 #[tokio::test]
 async fn a_tenant_controls_only_its_own_calls_and_orders_have_their_own_audit_chain() {
     let cluster = cluster().await;
-    let (call, ended) = (cluster.call("49691", 200), cluster.call("49692", 486));
+    let call = cluster.call("49691", 200);
+    let ended = cluster.call("49692", 486);
     let other = cluster.grant("app", Operator, Some("acme"));
     assert_eq!(send_as(&cluster, &other, create(&json!({"tenant": "default"}))).await.status, 403);
     for order in [
@@ -114,9 +116,9 @@ async fn a_tenant_controls_only_its_own_calls_and_orders_have_their_own_audit_ch
     }
     let held = run(&cluster, &format!("POST /v1/calls/{call}/hold")).await;
     assert_eq!((held.status.as_u16(), &held.json()["held"]), (202, &json!(true)));
-    cluster.api.commit_audit().await.unwrap();
-    let chains = cluster.api.audit_log().await.unwrap().1;
-    assert!(chains.iter().any(|it| it.name == "*/admin/call"), "{chains:?}");
+    cluster.control.audit.committed().await.unwrap();
+    let chains = cluster.raft.state().scan_keyed::<AuditChain>(&[], usize::MAX).unwrap();
+    assert!(chains.iter().any(|(_, chain)| chain.name == "*/admin/call"), "{chains:?}");
 }
 
 #[tokio::test]
@@ -135,7 +137,9 @@ async fn a_call_for_another_tenants_application_shows_neither_tenant_the_others_
     for (cdr, (tenant, price)) in
         cdrs.iter_mut().zip([("acme", "0.25"), ("acme", "1"), ("default", "4")])
     {
-        (cdr.call, cdr.tenant, cdr.rating.price) = (call, tenant.into(), price.parse().ok());
+        cdr.call = call;
+        cdr.tenant = tenant.into();
+        cdr.rating.price = price.parse().ok();
         cdr.details.kind = (tenant == "acme").then_some(TransferKind::Dial);
         cdr.details.program = Some(Box::new(program.clone()));
         // The index finds the CDRs of a call by this field.
@@ -154,7 +158,7 @@ async fn a_call_for_another_tenants_application_shows_neither_tenant_the_others_
     assert_eq!(fields(&seen.json(), names), json!(["acme", "ivr", {"order": "A-17"}]));
     assert_eq!(price(&seen.json()), "1.25");
     assert!(
-        !["carrier", "default", "15112"].iter().any(|it| seen.body.contains(it)),
+        !["carrier", "default", "15112"].iter().any(|word| seen.body.contains(word)),
         "{}",
         seen.body
     );
@@ -175,7 +179,7 @@ async fn the_tenant_that_sent_a_call_to_an_application_can_only_hang_up() {
     let call = cluster.call("49691", 200);
     let instructions = Instructions::Verbs(vec![Verb::Pause(std::time::Duration::from_secs(60))]);
     let order = Order::Redirect { tenant: "acme".into(), dialect: Dialect::Json, instructions };
-    cluster.api.order_call(call, order).await.unwrap().unwrap();
+    cluster.control.calls.order(call, order).await.unwrap().unwrap();
     let sender = cluster.grant("peer", Operator, Some("default"));
     for order in ["hold", "resume", r#"digits {"digits": "1"}"#] {
         let line = format!("POST /v1/calls/{call}/{order}");
@@ -198,7 +202,8 @@ async fn a_suspended_tenant_is_told_so() {
 #[tokio::test]
 async fn a_rejected_request_has_a_trace_that_shows_the_reason_only_to_its_tenant() {
     let cluster = cluster().await;
-    let [own, other] = ["acme", "globex"].map(|it| cluster.grant(it, Operator, Some(it)));
+    let [own, other] =
+        ["acme", "globex"].map(|tenant| cluster.grant(tenant, Operator, Some(tenant)));
     for (changes, reason) in [
         (json!({"to": "+49 30"}), "to \"+49 30\" is invalid"),
         (json!({"to": "+4931", "connect_to": null, "instructions": "<Response"}), "instructions"),
@@ -206,10 +211,14 @@ async fn a_rejected_request_has_a_trace_that_shows_the_reason_only_to_its_tenant
     ] {
         assert!(send_as(&cluster, &own, create(&changes)).await.status.is_client_error());
         let list = async || send_as(&cluster, &own, request("GET /v1/traces?rejected=true")).await;
-        let found = eventually(list, |it| it.json()["items"][0]["to"] == changes["to"]).await;
+        let found =
+            eventually(list, |response| response.json()["items"][0]["to"] == changes["to"]).await;
         let line = format!("GET /v1/traces/{}", found.json()["items"][0]["id"].as_str().unwrap());
         let trace = send_as(&cluster, &own, request(&line)).await.json();
-        assert!(trace["verdict"]["text"].as_str().is_some_and(|it| it.contains(reason)), "{trace}");
+        assert!(
+            trace["verdict"]["text"].as_str().is_some_and(|text| text.contains(reason)),
+            "{trace}"
+        );
         assert_eq!(send_as(&cluster, &other, request(&line)).await.status, 404);
     }
 }

@@ -11,7 +11,8 @@ async fn cdrs_are_found_by_numbers_and_call_id() {
         let uri = uri.as_str().unwrap().split_once(':').unwrap().1;
         uri.split_once('@').map_or(uri, |(user, _)| user).replace('+', "%2B")
     };
-    let (caller, callee) = (number(&first["from"]), number(&first["to"]));
+    let caller = number(&first["from"]);
+    let callee = number(&first["to"]);
     let call_id = first["caller_call_id"].as_str().unwrap();
     for query in [
         format!("caller={caller}&callee={callee}"),
@@ -142,7 +143,8 @@ async fn reads_name_the_lost_ranges_that_they_skip_even_after_the_loss_is_accept
         (format!("cdrs/export?after={}", id(5)), false),
     ] {
         let response = get(&cluster, &format!("/v1/{path}")).await;
-        let named = response.headers.get("holdline-lost").map(|it| it.to_str().unwrap().to_owned());
+        let named =
+            response.headers.get("holdline-lost").map(|header| header.to_str().unwrap().to_owned());
         assert_eq!(named, is_named.then(|| format!("{}-{}", id(2), id(5))), "{path}");
     }
     let page = get(&cluster, "/v1/cdrs").await.json();

@@ -23,7 +23,7 @@ async fn reads_are_linearizable_by_default() {
     let cluster = TestCluster::of(1);
     eventually(
         async || get(&cluster, "/v1/trunks").await,
-        |it| it.json()["items"][0]["state"] == "up",
+        |response| response.json()["items"][0]["state"] == "up",
     )
     .await;
     for path in READS {

@@ -2,11 +2,9 @@
 
 use axum::Router;
 use axum::body::BodyDataStream;
-use axum::extract::FromRequestParts as _;
 use axum::response::Response;
 use futures::StreamExt as _;
-use holdline_admin::{ChannelSecurity, ClientConnection, Person, Sessions};
-use holdline_console::ConsoleOptions;
+use holdline_admin::{ChannelSecurity, ConsoleOptions, Person, Sessions, router_with_console};
 use holdline_model::Cdr;
 use holdline_model::access::AccessRole::{Admin, Billing, Operator, Support, Viewer};
 use tokio_util::sync::CancellationToken;
@@ -17,10 +15,9 @@ const HOST: &str = "sip1.example.com:8060";
 
 fn console(cluster: &TestCluster) -> Router {
     let urls =
-        [HOST, "Sip2.example.com:443/"].map(|it| format!("https://{it}").try_into().unwrap());
-    let (api, stop) = (router(cluster.options()), CancellationToken::new());
-    let cluster = cluster.api.clone();
-    holdline_console::router(api, ConsoleOptions { cluster, urls: urls.into(), oidc: None, stop })
+        [HOST, "Sip2.example.com:443/"].map(|host| format!("https://{host}").try_into().unwrap());
+    let pages = holdline_console::router(CancellationToken::new());
+    router_with_console(&cluster.options(), ConsoleOptions { pages, urls: urls.into(), oidc: None })
 }
 
 fn request(token: &str, line: &str) -> Request<Body> {
@@ -64,11 +61,11 @@ async fn each_role_sees_only_the_pages_and_actions_that_it_may_use() {
     let nav = html(&console, TOKEN, "home", "nav").await;
     let sections = attributes(&nav, "href").into_iter().zip(attributes(&nav, "data-key"));
     for (role, tenant, keys, may_act) in [
-        (Admin, None, "ocsaedibtrmlnfxyu", true),
-        (Operator, None, "ocsaedibtrmlnfx", true),
+        (Admin, None, "ocsaeditrmlnfxyu", true),
+        (Operator, None, "ocsaeditrmlnfx", true),
         (Viewer, None, "osaetrmnfx", false),
         (Billing, None, "csemx", false),
-        (Admin, Some("acme"), "csedibtyu", false),
+        (Admin, Some("acme"), "csedityu", false),
         (Viewer, Some("acme"), "set", false),
     ] {
         let token = cluster.grant(keys, role, tenant);
@@ -92,9 +89,9 @@ async fn each_role_sees_only_the_pages_and_actions_that_it_may_use() {
             assert!(tenant.is_none() || !main.contains("49691"), "another tenant's call: {main}");
             actions.extend(attributes(&main, "data-action"));
         }
-        actions.retain(|it| !it.contains("revoke_token"));
+        actions.retain(|action| !action.contains("revoke_token"));
         assert_eq!(!actions.is_empty(), may_act, "{role:?}: {actions:?}");
-        actions.retain(|it| !it.contains("drain"));
+        actions.retain(|action| !action.contains("drain"));
         actions.push(r#"{"drain": 2}"#.to_owned());
         for action in actions {
             let response = send(&console, &token, &format!("POST /console/act {action}")).await;
@@ -111,7 +108,8 @@ async fn markup_from_the_network_the_configuration_and_the_url_is_escaped() {
     let cdrs = vec![Cdr { from: format!("sip:{EVIL}@x"), ..records::cdr(0) }];
     let cluster = Setup { cdrs, config: None, ..Setup::default() }.start();
     cluster.configure(&cluster.fill_in(CONFIG), EVIL);
-    let (console, evil) = (console(&cluster), "%22%3E%3Cscript%3E%E2%80%AE%1B");
+    let console = console(&cluster);
+    let evil = "%22%3E%3Cscript%3E%E2%80%AE%1B";
     for page in [
         "calls",
         "config",
@@ -225,8 +223,10 @@ async fn live_stream(response: Response) -> Option<BodyDataStream> {
 
 #[tokio::test]
 async fn streams_and_render_rate_are_limited_under_a_thousand_consoles() {
-    let (cluster, began) = (TestCluster::of(1), tokio::time::Instant::now());
-    let (console, tenant) = (console(&cluster), cluster.grant("acme", Viewer, Some("acme")));
+    let cluster = TestCluster::of(1);
+    let began = tokio::time::Instant::now();
+    let console = console(&cluster);
+    let tenant = cluster.grant("acme", Viewer, Some("acme"));
     let others: Vec<_> = (0..9).map(|n| cluster.grant(&format!("t{n}"), Billing, None)).collect();
     let tokens = std::iter::repeat_n(&tenant, 100).chain(others.iter().cycle().take(900));
     let mut responses = Vec::new();
@@ -234,7 +234,7 @@ async fn streams_and_render_rate_are_limited_under_a_thousand_consoles() {
         responses.push(send(&console, token, "GET /console/live/none").await);
     }
     let all = join_all(responses.into_iter().map(live_stream)).await;
-    assert_eq!([&all[..100], &all[..]].map(|it| it.iter().flatten().count()), [7, 36]);
+    assert_eq!([&all[..100], &all[..]].map(|streams| streams.iter().flatten().count()), [7, 36]);
     let least = Duration::from_millis(2_400);
     assert!(began.elapsed() > least, "29 pages at 20 per second, plus one update interval");
     // The streams are still open, and an admin gets one.
@@ -281,7 +281,8 @@ async fn a_plan_changes_nothing_and_is_not_applied_over_a_concurrent_change() {
 #[tokio::test]
 async fn a_form_needs_its_right_repeats_no_password_and_adds_a_top_up_once() {
     let cluster = TestCluster::of(1);
-    let (console, viewer) = (console(&cluster), cluster.grant("vic", Viewer, None));
+    let console = console(&cluster);
+    let viewer = cluster.grant("vic", Viewer, None);
     for (form, entries) in [
         ("users/edit", "name=bob@example.com&password=open+sesame+1234"),
         ("trunks/edit", "name=a&key.credentials.username=u&key.credentials.password=open+sesame"),
@@ -301,6 +302,24 @@ async fn a_form_needs_its_right_repeats_no_password_and_adds_a_top_up_once() {
     let payments = get(&cluster, "/v1/tenants/acme/top-ups").await.json();
     assert_eq!(payments["items"].as_array().unwrap().len(), 1, "{payments}");
     assert_eq!(get(&cluster, "/v1/users/bob@example.com").await.status, 200);
+}
+
+#[tokio::test]
+async fn a_sink_is_added_edited_and_removed_without_showing_its_secret() {
+    let cluster = TestCluster::of(1);
+    let console = console(&cluster);
+    let new = "name=erp&new=true&key.type=https&key.url=https://127.0.0.1:9/&key.token=open-sesame";
+    let (shown, apply) = plan(&console, "sinks/edit", new).await;
+    assert!(shown.contains("sink add erp token=@FILE") && !shown.contains("sesame"), "{shown}");
+    assert_eq!(send(&console, TOKEN, &apply).await.status(), 200);
+    eventually(async || get(&cluster, "/v1/sinks/erp").await, |sink| sink.status == 200).await;
+    let form = html(&console, TOKEN, "sinks/edit?name=erp", "main").await;
+    assert!(form.contains("https://127.0.0.1:9/") && !form.contains("sesame"), "{form}");
+    for entries in ["name=erp&key.batch_size=7", "name=erp&remove=true"] {
+        let (_, apply) = plan(&console, "sinks/edit", entries).await;
+        assert_eq!(send(&console, TOKEN, &apply).await.status(), 200, "{entries}");
+    }
+    assert!(!cluster.config().1.contains("[[sink]]"));
 }
 
 #[tokio::test]
@@ -337,7 +356,8 @@ async fn an_emptied_device_limit_is_shown_in_the_plan_and_removed() {
 /// Sends an INVITE from trunk `carrier-a` that is rejected with 483 before admission.
 fn reject(cluster: &TestCluster, number: &str, call_id: &str) {
     let socket = std::net::UdpSocket::bind(cluster.fill_in("NET.32:0")).unwrap();
-    let (local, switch) = (socket.local_addr().unwrap(), cluster.fill_in("NET.11:PORT"));
+    let local = socket.local_addr().unwrap();
+    let switch = cluster.fill_in("NET.11:PORT");
     let invite = format!(
         "INVITE sip:{number}@{switch} SIP/2.0\r\nVia: SIP/2.0/UDP {local};branch=z9hG4bK{number}\r\n\
          Max-Forwards: 0\r\nFrom: <sip:eve@office.example>;tag=a\r\nTo: <sip:{number}@{switch}>\r\n\
@@ -363,13 +383,16 @@ async fn a_search_lists_each_call_once_across_pages_and_in_a_safe_csv_file() {
     }
     cluster.call("7799", 200);
     let listed = async || get(&cluster, "/v1/traces?rejected=true").await;
-    eventually(listed, |it| it.json()["items"].as_array().unwrap().len() == 50).await;
+    eventually(listed, |response| response.json()["items"].as_array().unwrap().len() == 50).await;
 
-    let (mut rows, mut pages) = (Vec::new(), vec!["#/calls".to_owned()]);
+    let mut rows = Vec::new();
+    let mut pages = vec!["#/calls".to_owned()];
     while let Some(page) = pages.pop() {
         let main = html(&console, TOKEN, &page[2..].replace("&amp;", "&"), "main").await;
         rows.extend(attributes(&main, "id").into_iter().filter(|id| id.contains('-')));
-        pages.extend(attributes(&main, "href").into_iter().filter(|it| it.starts_with("#/calls?")));
+        pages.extend(
+            attributes(&main, "href").into_iter().filter(|link| link.starts_with("#/calls?")),
+        );
     }
     let count = |kind: &str| rows.iter().filter(|id| id.starts_with(kind)).count();
     assert_eq!([count("active-"), count("cdr-"), count("rejected-")], [1, 43, 50]);
@@ -404,14 +427,19 @@ async fn a_search_lists_each_call_once_across_pages_and_in_a_safe_csv_file() {
 
 #[tokio::test]
 async fn sessions_are_bounded_and_signing_out_revokes_no_other_token() {
-    let (cluster, mut parts) = (TestCluster::of(1), request("", "GET /").into_parts().0);
-    let Ok(connection) = ClientConnection::from_request_parts(&mut parts, &()).await;
-    let sessions = Sessions { api: &cluster.api, connection: &connection };
+    let cluster = TestCluster::of(1);
+    let sessions = Sessions::new(&cluster.control);
+    let mut secret = String::new();
     for (subject, hours) in [("expired", 0)].into_iter().chain([("ann", 1); 12]) {
         let person =
             Person { subject: subject.into(), name: "ä".repeat(99), role: Viewer, tenant: None };
-        sessions.open(person, Duration::from_hours(hours)).await.unwrap();
+        secret = sessions.open(person, Duration::from_hours(hours), None).await.unwrap();
     }
-    sessions.close("hlt_grafana").await.unwrap();
-    assert_eq!(cluster.api.tokens().await.unwrap().len(), 8 + 1);
+    let console = console(&cluster);
+    let sign_out =
+        async |token: &str| send(&console, token, "POST /console/sign-out").await.status();
+    assert_eq!(sign_out("hlt_grafana").await, 204);
+    assert_eq!(cluster.control.access.tokens().await.unwrap().len(), 8 + 1);
+    assert_eq!(sign_out(&secret).await, 204);
+    assert_eq!(sign_out(&secret).await, 401);
 }

@@ -10,8 +10,13 @@ use holdline_model::{CallId, InterimRecord, State as _};
 
 use super::*;
 
-/// An operation's method, path template and OpenAPI description.
-pub(super) type Documented = (Method, String, Value);
+/// An operation of the OpenAPI document.
+pub(super) struct Documented {
+    pub(super) method: Method,
+    /// The template, such as `/v1/calls/{id}`.
+    pub(super) path: String,
+    pub(super) operation: Value,
+}
 
 pub(super) static PARSED: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(&DOCUMENT).unwrap());
@@ -21,7 +26,7 @@ pub(super) fn operations() -> Vec<Documented> {
     let operations = paths.iter().flat_map(|(path, methods)| {
         methods.as_object().unwrap().iter().map(move |(method, operation)| {
             let method = Method::from_bytes(method.to_uppercase().as_bytes()).unwrap();
-            (method, path.clone(), operation.clone())
+            Documented { method, path: path.clone(), operation: operation.clone() }
         })
     });
     operations.collect()
@@ -32,11 +37,11 @@ pub(super) fn paths() -> Vec<String> {
 }
 
 /// Builds a request from the document's examples. `call` replaces the example of a call's id, and
-/// `and` adds a query parameter.
+/// `and` adds a query parameter, as `NAME=VALUE`.
 pub(super) fn example(
-    (method, path, operation): &Documented,
+    Documented { method, path, operation }: &Documented,
     call: CallId,
-    and: Option<(&str, &str)>,
+    and: Option<String>,
 ) -> Request<Body> {
     let mut uri = path.clone();
     let mut query = Vec::new();
@@ -63,7 +68,7 @@ pub(super) fn example(
             query.push("version=1".to_owned());
         }
     }
-    query.extend(and.map(|(name, value)| format!("{name}={value}")));
+    query.extend(and);
     let body = &operation["requestBody"]["content"]["application/json"]["example"];
     let csv = operation["requestBody"]["content"]["text/csv"]["example"].as_str();
     let body = if body.is_null() { csv.unwrap_or_default().to_owned() } else { body.to_string() };
@@ -96,7 +101,8 @@ pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
 }
 
 /// Asserts that a response is a success with the documented content.
-fn assert_succeeded((method, path, documented): &Documented, response: &TestResponse) {
+fn assert_succeeded(operation: &Documented, response: &TestResponse) {
+    let Documented { method, path, operation: documented } = operation;
     let at = format!("{method} {path}");
     for text in ["summary", "operationId"] {
         assert!(documented[text].is_string(), "{at} has no {text}");
@@ -118,9 +124,15 @@ async fn every_example_of_a_read_gets_the_documented_response() {
     assert_eq!(PARSED["openapi"], "3.1.0");
     let (mut cluster, call) = populated(3).await;
     put(&cluster, "/v1/nodes/2/test-calls/monday", "{}").await;
-    let top_up = operations().into_iter().find(|it| it.2["operationId"] == "topUp").unwrap();
+    let top_up = operations()
+        .into_iter()
+        .find(|documented| documented.operation["operationId"] == "topUp")
+        .unwrap();
     assert_eq!(send(cluster.options(), example(&top_up, call, None)).await.status, 201);
-    let import = operations().into_iter().find(|it| it.2["operationId"] == "putDeck").unwrap();
+    let import = operations()
+        .into_iter()
+        .find(|documented| documented.operation["operationId"] == "putDeck")
+        .unwrap();
     assert_eq!(send(cluster.options(), example(&import, call, None)).await.status, 200);
     // No call of a test lasts the hour after which it would get an interim record.
     let interim = InterimRecord(records::cdr(0));
@@ -128,11 +140,12 @@ async fn every_example_of_a_read_gets_the_documented_response() {
     // A dead node ensures that lists of problems are not empty.
     cluster.kill_last_node();
     cluster.call("49692", 486);
-    for operation in operations().iter().filter(|it| it.0 == Method::GET) {
+    for operation in operations().iter().filter(|documented| documented.method == Method::GET) {
         // Traces, top talkers and readiness follow a call or a takeover with a delay.
         let read = async || send(cluster.options(), example(operation, call, None)).await;
-        let has_items = |it: &TestResponse| !it.body.contains(r#""items":[]"#);
-        let response = eventually(read, |it| it.status.is_success() && has_items(it)).await;
+        let has_items = |response: &TestResponse| !response.body.contains(r#""items":[]"#);
+        let response =
+            eventually(read, |response| response.status.is_success() && has_items(response)).await;
         assert_succeeded(operation, &response);
     }
 }
@@ -140,9 +153,10 @@ async fn every_example_of_a_read_gets_the_documented_response() {
 #[tokio::test]
 async fn every_example_of_a_change_succeeds_and_logs_its_intent_and_then_its_effects() {
     let mut silent = Vec::new();
-    for operation in operations().iter().filter(|it| it.0 != Method::GET) {
-        let (method, path, documented) = operation;
-        let needs_peers = ["/v1/nodes", "/v1/members", "/v1/leader"].map(|it| path.starts_with(it));
+    for operation in operations().iter().filter(|documented| documented.method != Method::GET) {
+        let Documented { method, path, operation: documented } = operation;
+        let needs_peers =
+            ["/v1/nodes", "/v1/members", "/v1/leader"].map(|prefix| path.starts_with(prefix));
         let (cluster, call) = populated(if needs_peers.contains(&true) { 3 } else { 1 }).await;
         if documented["operationId"] == "resumeCall" {
             assert_eq!(run(&cluster, &format!("POST /v1/calls/{call}/hold")).await.status, 202);
@@ -172,20 +186,22 @@ async fn every_example_of_a_change_succeeds_and_logs_its_intent_and_then_its_eff
 
 #[tokio::test]
 async fn values_outside_a_parameters_bounds_are_rejected() {
-    let ((cluster, call), mut bounds) = (populated(1).await, 0);
-    for operation in operations() {
+    let (cluster, call) = populated(1).await;
+    let mut bounds = 0;
+    for documented in operations() {
         let none = Vec::new();
-        for parameter in operation.2["parameters"].as_array().unwrap_or(&none) {
-            let (name, schema) = (parameter["name"].as_str().unwrap(), &parameter["schema"]);
+        for parameter in documented.operation["parameters"].as_array().unwrap_or(&none) {
+            let name = parameter["name"].as_str().unwrap();
+            let schema = &parameter["schema"];
             let beyond = match (schema["maximum"].as_u64(), &schema["enum"]) {
                 (Some(maximum), _) => (maximum + 1).to_string(),
                 (None, Value::Array(_)) => "another".to_owned(),
                 (None, _) => continue,
             };
             if parameter["in"] == "query" {
-                let request = example(&operation, call, Some((name, &beyond)));
+                let request = example(&documented, call, Some(format!("{name}={beyond}")));
                 let rejected = send(cluster.options(), request).await;
-                assert_eq!(rejected.problem().status, 400, "{} {name}={beyond}", operation.1);
+                assert_eq!(rejected.problem().status, 400, "{} {name}={beyond}", documented.path);
                 bounds += 1;
             }
         }
@@ -197,16 +213,17 @@ async fn values_outside_a_parameters_bounds_are_rejected() {
 /// response goes through this.
 pub(super) fn assert_documented(method: &Method, path: &str, response: &TestResponse) {
     let fits = |documented: &str| {
-        let (mut given, mut known) = (path.split('/'), documented.split('/'));
+        let mut given = path.split('/');
+        let mut known = documented.split('/');
         let alike = known.by_ref().zip(given.by_ref()).all(|(a, b)| a == b || a.starts_with('{'));
         alike && known.count() == 0 && path.split('/').count() == documented.split('/').count()
     };
     static ALL: LazyLock<Vec<Documented>> = LazyLock::new(operations);
-    let mut all = ALL.iter().filter(|it| it.0 == *method && fits(&it.1));
+    let all =
+        ALL.iter().filter(|documented| documented.method == *method && fits(&documented.path));
     // A literal segment takes precedence over a parameter.
-    let Some((_, path, operation)) = all.by_ref().min_by_key(|it| it.1.matches('{').count()) else {
-        return;
-    };
+    let best = all.min_by_key(|known| known.path.matches('{').count());
+    let Some(Documented { path, operation, .. }) = best else { return };
     let documented = resolved(&operation["responses"][response.status.as_str()]);
     assert!(
         documented.is_object(),
@@ -227,7 +244,8 @@ pub(super) fn resolved(schema: &Value) -> Value {
         return resolved(found);
     }
     let Some(parts) = schema["allOf"].as_array() else { return schema.clone() };
-    let (mut properties, mut required) = (serde_json::Map::new(), Vec::new());
+    let mut properties = serde_json::Map::new();
+    let mut required = Vec::new();
     for part in parts.iter().map(resolved) {
         properties.extend(part["properties"].as_object().unwrap().clone());
         required.extend(part["required"].as_array().cloned().unwrap_or_default());

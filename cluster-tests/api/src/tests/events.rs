@@ -60,7 +60,8 @@ async fn a_stream_resumes_after_its_last_id_with_the_same_events() {
     let types = "type=call.initiated,call.answered,call.completed";
     let mut listener = Listener::open(cluster.options(), TOKEN, types, "").await;
     let start = listener.last_id.clone();
-    let (answered, busy) = (cluster.call("49691", 200), cluster.call("49692", 486));
+    let answered = cluster.call("49691", 200);
+    let busy = cluster.call("49692", 486);
     let mut events = Vec::new();
     for (kind, call, status) in [
         ("call.initiated", answered, "queued"),
@@ -119,7 +120,7 @@ async fn a_tenant_sees_only_its_own_events_and_support_sees_masked_numbers() {
     let [others, own, masked] = [read(&other).await, read(&own).await, read(&support).await];
     assert!(!others.contains("data:"), "{others}");
     assert!(own.contains(&call) && own.contains(r#"4969123456""#), "{own}");
-    assert!(!["alarm", "trunk", "carrier", "127."].iter().any(|it| own.contains(it)), "{own}");
+    assert!(!["alarm", "trunk", "carrier", "127."].iter().any(|word| own.contains(word)), "{own}");
     assert!(masked.contains(&call) && masked.contains("49691xxxxx"), "{masked}");
     assert_eq!(
         send_as(&cluster, &other, request("GET /v1/events?tenant=default")).await.status,
@@ -167,7 +168,7 @@ async fn a_call_of_a_killed_node_is_reported_as_taken_over() {
     cluster.kill_last_node();
     let path = format!("/v1/events?follow=false&type=call.taken_over&after={start}");
     let read = async || get(&cluster, &path).await;
-    let body = eventually(read, |it| it.body.contains("data:")).await.body;
+    let body = eventually(read, |response| response.body.contains("data:")).await.body;
     assert_eq!(body.matches(&call.to_string()).count(), 1, "{body}");
 }
 

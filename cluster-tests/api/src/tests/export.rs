@@ -25,8 +25,8 @@ async fn an_export_has_one_line_per_cdr() {
          call,,,,,,,,,false,,,cdr,alice,49691,alice,49691,,fra,,false,false,no_deck,,,,,,,,,,,,,,,,,,,,,,\
          inbound"
     );
-    assert_eq!(cells.split(',').count() + 1, lines[0].split(',').count());
-    let attempts = attempts.strip_suffix('"').unwrap().replace("\"\"", "\"");
+    assert_eq!(cells.split(',').count() + 3, lines[0].split(',').count());
+    let attempts = attempts.strip_suffix("\",busy,false").unwrap().replace("\"\"", "\"");
     assert_eq!(serde_json::from_str::<Value>(&attempts).unwrap(), list["items"][1]["attempts"]);
 }
 
@@ -40,7 +40,7 @@ async fn a_tenant_is_not_shown_a_carriers_address_or_prefix() {
     let cluster = setup.start();
     let secret = cluster.grant("bill", holdline_model::access::AccessRole::Billing, Some("acme"));
     for path in ["/v1/cdrs", "/v1/cdrs/export", "/v1/cdrs/export?format=csv"] {
-        let shown = |body: &str| ["acme", "198.51.100.77", "7701#"].map(|it| body.contains(it));
+        let shown = |body: &str| ["acme", "198.51.100.77", "7701#"].map(|text| body.contains(text));
         assert_eq!(shown(&get(&cluster, path).await.body), [true; 3], "{path}");
         let own = send_as(&cluster, &secret, request(&format!("GET {path}"))).await;
         assert_eq!(shown(&own.body), [true, false, false], "{path}");
@@ -96,7 +96,8 @@ async fn an_export_is_rate_limited_and_sent_page_by_page() {
     let router = router(AdminOptions { limits, ..cluster.options() });
     let began = tokio::time::Instant::now();
     let mut body = router.oneshot(export_request()).await.unwrap().into_body().into_data_stream();
-    let (mut bytes, mut lines) = (0, 0);
+    let mut bytes = 0;
+    let mut lines = 0;
     while let Some(chunk) = body.next().await {
         let chunk = chunk.unwrap();
         assert!(chunk.len() < 256 << 10, "a page at a time");

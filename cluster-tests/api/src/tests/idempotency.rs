@@ -11,7 +11,8 @@ async fn keyed(cluster: &TestCluster, token: &str, line: &str) -> TestResponse {
 
 #[tokio::test]
 async fn a_retry_has_no_effect_and_gets_the_first_response() {
-    let (cluster, drain) = (TestCluster::of(2), "POST /v1/nodes/2/drain");
+    let cluster = TestCluster::of(2);
+    let drain = "POST /v1/nodes/2/drain";
     let first = keyed(&cluster, TOKEN, drain).await;
     assert_eq!(first.headers["holdline-version"], env!("CARGO_PKG_VERSION"));
     assert!(is_draining(&cluster, 2));
@@ -37,11 +38,12 @@ async fn a_retry_after_a_disconnect_gets_the_response() {
     let nodes = async || get(&cluster, "/v1/nodes").await;
     tokio::select! {
         early = demote() => panic!("{}", early.body),
-        _ = eventually(nodes, |it| it.json()["items"][1]["draining"] == true) => {}
+        _ = eventually(nodes, |response| response.json()["items"][1]["draining"] == true) => {}
     }
     assert!(demote().await.problem().kind.ends_with("in-progress"));
-    cluster.api.set_draining(NodeId(1), false).await.unwrap();
-    let replayed = eventually(demote, |it| it.headers.contains_key("idempotent-replayed")).await;
+    cluster.control.membership.set_draining(NodeId(1), false).await.unwrap();
+    let replayed =
+        eventually(demote, |response| response.headers.contains_key("idempotent-replayed")).await;
     assert_eq!(replayed.status, 200, "{}", replayed.body);
 }
 

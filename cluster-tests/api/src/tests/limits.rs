@@ -19,7 +19,7 @@ pub(super) static LIMITS: LazyLock<Value> = LazyLock::new(|| {
 /// Returns the concurrent call limits that the state machine enforces.
 fn concurrent_limits(cluster: &TestCluster) -> Vec<(String, u32)> {
     let limits = cluster.raft.state().limits(|table| table.settings().config.concurrent.clone());
-    limits.unwrap().iter().map(|it| (it.name.to_string(), it.calls)).collect()
+    limits.unwrap().iter().map(|limit| (limit.name.to_string(), limit.calls)).collect()
 }
 
 const CONCURRENT: &str = "/v1/limits/concurrent";
@@ -143,14 +143,14 @@ async fn a_rate_limited_request_gets_429_unless_it_shows_or_fixes_the_limits() {
     let cluster = TestCluster::of(1);
     limit_requests(&cluster, "1/h", 2).await;
     let nodes = async || get(&cluster, "/v1/nodes").await;
-    let response = eventually(nodes, |it| it.status == 429).await;
+    let response = eventually(nodes, |response| response.status == 429).await;
     assert!(response.headers["retry-after"].to_str().unwrap().parse::<u32>().unwrap() > 0);
     assert!(response.problem().detail.contains("\"operators\""), "{}", response.body);
     for path in ["/livez", "/metrics", "/v1/limits", "/v1/config", "/v1/protection"] {
         assert_eq!(get(&cluster, path).await.status, 200, "{path}");
     }
     assert_eq!(put(&cluster, "/v1/limits?yes=true&version=2", "{}").await.status, 200);
-    eventually(nodes, |it| it.status == 200).await;
+    eventually(nodes, |response| response.status == 200).await;
 }
 
 #[tokio::test]
@@ -161,9 +161,10 @@ async fn a_request_waits_a_bounded_time_for_a_token_lease() {
         assert_eq!(get(&cluster, "/v1/nodes").await.status, 200, "it waits for the first lease");
         get(&cluster, "/v1/protection").await
     };
-    eventually(leases, |it| it.json()["leases"][0]["class"] == "operators").await;
+    eventually(leases, |response| response.json()["leases"][0]["class"] == "operators").await;
     cluster.lose_quorum();
     let response =
-        eventually(async || get(&cluster, "/v1/nodes").await, |it| it.status != 200).await;
+        eventually(async || get(&cluster, "/v1/nodes").await, |response| response.status != 200)
+            .await;
     assert_eq!(response.problem().status, 429);
 }

@@ -23,6 +23,7 @@ mod reads;
 mod reference;
 mod removals;
 mod roles;
+mod sinks;
 mod slips;
 mod tenants;
 mod twilio;
@@ -77,7 +78,8 @@ fn with_token(request: Request<Body>) -> Request<Body> {
 }
 
 async fn send_without_token(options: AdminOptions, request: Request<Body>) -> TestResponse {
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let method = request.method().clone();
+    let path = request.uri().path().to_owned();
     let response = exchange(options, request).await;
     document::assert_documented(&method, &path, &response);
     response
@@ -86,7 +88,8 @@ async fn send_without_token(options: AdminOptions, request: Request<Body>) -> Te
 /// Sends a request as it is, without checking the response against the OpenAPI document.
 async fn exchange(options: AdminOptions, request: Request<Body>) -> TestResponse {
     let response = router(options).oneshot(request).await.unwrap();
-    let (status, headers) = (response.status(), response.headers().clone());
+    let status = response.status();
+    let headers = response.headers().clone();
     let body = to_bytes(response.into_body(), 1 << 20).await.unwrap();
     TestResponse { status, headers, body: String::from_utf8_lossy(&body).into_owned() }
 }
@@ -141,7 +144,7 @@ async fn eventually(
 
 /// Returns the audit entries that match a query, including those of the latest request.
 async fn audit_entries(cluster: &TestCluster, query: &str) -> Vec<Value> {
-    cluster.api.commit_audit().await.unwrap();
+    cluster.control.audit.committed().await.unwrap();
     get(cluster, &format!("/v1/audit?{query}")).await.json()["items"].as_array().unwrap().clone()
 }
 

@@ -77,9 +77,10 @@ async fn a_user_or_trunk_that_numbers_route_to_is_not_removed_by_accident() {
 #[tokio::test]
 async fn changes_beside_an_import_are_all_kept() {
     let cluster = TestCluster::of(1);
-    let file: String = (0..20_000).map(|it| format!("+4960{:06},,trunk:a\n", 2 * it)).collect();
-    let lines = (0..8).map(|it| {
-        format!(r#"PUT /v1/numbers/+4960{:06} {{"target": "trunk:a"}}"#, 4_001 + 4_000 * it)
+    let file: String =
+        (0..20_000).map(|index| format!("+4960{:06},,trunk:a\n", 2 * index)).collect();
+    let lines = (0..8).map(|index| {
+        format!(r#"PUT /v1/numbers/+4960{:06} {{"target": "trunk:a"}}"#, 4_001 + 4_000 * index)
     });
     let lines: Vec<_> = [format!("PATCH /v1/numbers {file}")].into_iter().chain(lines).collect();
     for response in join_all(lines.iter().map(|line| run(&cluster, line))).await {

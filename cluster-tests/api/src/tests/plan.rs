@@ -33,7 +33,7 @@ pub(super) fn with_query(line: &str, query: &str) -> String {
 pub(super) fn advance(cluster: &TestCluster, ms: u64) {
     cluster.advance_clock(ms);
     wait_until("no version is overdue", || {
-        deadline(cluster).is_none_or(|deadline| cluster.api.clock().now < deadline)
+        deadline(cluster).is_none_or(|deadline| cluster.control.replica.clock.now() < deadline)
     });
 }
 
@@ -141,7 +141,7 @@ async fn a_setting_that_lifts_a_limit_or_drops_records_needs_confirmation() {
 async fn rates_that_expire_within_a_day_count_as_removed() {
     let cluster = configured().await;
     let expiring_in = |hours: u64| {
-        let at = cluster.api.now().plus_ms(hours * 3_600_000);
+        let at = cluster.control.replica.clock.utc().plus_ms(hours * 3_600_000);
         let second = holdline_api::time::format(at)[..19].replace('T', " ");
         expired_deck().replace("2020-01-01", &second)
     };
@@ -304,7 +304,8 @@ async fn a_name_that_does_not_exist_is_rejected_with_a_suggestion() {
 #[tokio::test]
 async fn a_timed_rollback_reverts_only_its_own_change() {
     let cluster = TestCluster::of(1);
-    let (operator, before) = (cluster.grant("ops", Operator, None), text(&cluster));
+    let operator = cluster.grant("ops", Operator, None);
+    let before = text(&cluster);
     let timed = r#"PUT /v1/routes/+33?confirm_within_s=600 {"trunks": ["a"]}"#;
     let deadline = send_as(&cluster, &operator, request(timed)).await.json()["confirm_by"].clone();
     for line in [
@@ -384,7 +385,13 @@ async fn rights_follow_the_effect_and_not_the_form_of_the_change() {
     let apply = async |more: &str| {
         let to = NewConfig::Text(text(&cluster) + more);
         let change = ConfigChange { role: Operator, ..ConfigChange::new(to) };
-        cluster.api.change_config(change).await.map(drop).map_err(|it| it.to_string())
+        cluster
+            .control
+            .configuration
+            .change(change)
+            .await
+            .map(drop)
+            .map_err(|error| error.to_string())
     };
     assert_eq!(apply("[[route]]\nprefix = '+33'\ntrunks = ['a']\n").await, Ok(()));
     assert!(apply("[retention]\ncdrs = '400d'").await.unwrap_err().contains("section `retention`"));

@@ -11,7 +11,8 @@ const NUMBER: &str = "+4930123456";
 
 /// Runs all steps of an export or erasure, and returns the responses.
 pub(super) async fn steps(cluster: &TestCluster, path: &str, number: &str) -> Vec<Value> {
-    let (mut pages, mut cursor) = (Vec::new(), Value::Null);
+    let mut pages = Vec::new();
+    let mut cursor = Value::Null;
     loop {
         let body = json!({"number": number, "cursor": cursor});
         let response = run(cluster, &format!("POST /v1/privacy/{path} {body}")).await;
@@ -75,7 +76,8 @@ async fn an_erasure_removes_the_number_from_every_field_and_keeps_the_rest() {
     assert_eq!([count(&erased, "cdrs"), count(&erased, "interim_records")], [5, 1]);
     let after = get(&cluster, "/v1/cdrs").await.json();
     for n in 0..7 {
-        let (before, after) = (&before["items"][n], &after["items"][n]);
+        let before = &before["items"][n];
+        let after = &after["items"][n];
         assert!(
             if n < 5 { !after.to_string().contains("123456") } else { before == after },
             "{after}"
@@ -94,7 +96,8 @@ async fn an_erasure_removes_the_number_from_every_field_and_keeps_the_rest() {
 #[tokio::test]
 async fn an_erasure_covers_traces_and_ended_calls_and_reports_active_calls() {
     let cluster = TestCluster::of(2);
-    let (ended, other) = (cluster.call("4930123456", 486), cluster.call("4930123457", 486));
+    let ended = cluster.call("4930123456", 486);
+    let other = cluster.call("4930123457", 486);
     let active = cluster.call("4930777777", 200);
     let found = steps(&cluster, "export", NUMBER).await;
     assert_eq!([count(&found, "cdrs"), count(&found, "traces")], [1, 1]);
@@ -124,7 +127,8 @@ async fn an_erasure_of_many_records_continues_with_its_cursor() {
 #[tokio::test]
 async fn an_erasure_of_many_dead_letters_continues_with_its_cursor() {
     let cluster = TestCluster::of(1);
-    let (aor, contact) = (Aor::new(NUMBER, "acme.test").unwrap(), format!("sip:{NUMBER}@h"));
+    let aor = Aor::new(NUMBER, "acme.test").unwrap();
+    let contact = format!("sip:{NUMBER}@h");
     let body = EventBody::RegistrationAdded(RegisteredContact { aor, contact });
     let event = Event { id: EventId::default(), at: START, tenant: None, body };
     let letter = Delivery { number: 0, since: START, has_overflowed: false, callback: None, event };

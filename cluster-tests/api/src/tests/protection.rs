@@ -41,8 +41,9 @@ async fn invalid_bans_are_explained() {
         let problem = run(&cluster, &format!("POST {path}")).await.problem();
         assert!(problem.status == 400 && problem.detail.contains(part), "{path}: {problem:?}");
     }
+    let bans = cluster.control.switch.protection.bans.load();
     assert_eq!(
-        cluster.api.protection().bans().len(),
+        bans.active(cluster.control.replica.clock.now()).count(),
         1,
         "only the ban that the cluster starts with"
     );
@@ -57,9 +58,12 @@ async fn heavy_hitters_are_listed_by_dimension() {
     }
     let top = async |dimension| {
         let list = async || get(&cluster, &format!("/v1/top/{dimension}?limit=1")).await;
-        eventually(list, |it| it.json()["nodes"] == 2 && it.json()["total"] == 3).await.json()
+        eventually(list, |response| response.json()["nodes"] == 2 && response.json()["total"] == 3)
+            .await
+            .json()
     };
-    let (callers, destinations) = (top("callers").await, top("destinations").await);
+    let callers = top("callers").await;
+    let destinations = top("destinations").await;
     let first = &callers["items"][0];
     assert_eq!((&first["key"], &first["count"]), (&json!("alice"), &json!(3)));
     assert!(first["per_second_milli"].as_u64().unwrap() > 0, "{callers}");

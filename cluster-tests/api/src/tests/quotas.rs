@@ -51,8 +51,10 @@ async fn status(address: SocketAddr, secret: &str, line: &str) -> u16 {
 }
 
 async fn serve(cluster: &TestCluster, limits: AdminLimits) -> (SocketAddr, DropGuard) {
-    let (stop, options) = (CancellationToken::new(), AdminOptions { limits, ..cluster.options() });
-    let (any, tasks) = ("127.0.0.1:0".parse().unwrap(), TaskTracker::new());
+    let stop = CancellationToken::new();
+    let options = AdminOptions { limits, ..cluster.options() };
+    let any = "127.0.0.1:0".parse().unwrap();
+    let tasks = TaskTracker::new();
     let server =
         AdminServer::start(any, Default::default(), options, &tasks, stop.clone()).await.unwrap();
     (server.address(), stop.drop_guard())
@@ -61,7 +63,8 @@ async fn serve(cluster: &TestCluster, limits: AdminLimits) -> (SocketAddr, DropG
 #[tokio::test]
 async fn idle_connections_are_limited_per_token_and_closed_on_revocation() {
     let cluster = TestCluster::of(1);
-    let (address, other) = (cluster.admin, cluster.grant("other", Viewer, Some("acme")));
+    let address = cluster.admin;
+    let other = cluster.grant("other", Viewer, Some("acme"));
     let mut held = Vec::new();
     for _ in 0..230 {
         let mut connection = Connection::open(address, "hlt_grafana", "GET /v1/whoami", "").await;
@@ -75,7 +78,12 @@ async fn idle_connections_are_limited_per_token_and_closed_on_revocation() {
     let mut kept = Connection::open(address, &other, "GET /v1/whoami", "").await;
     assert_eq!(kept.status().await, 200);
     assert_eq!(status(address, TOKEN, "DELETE /v1/tokens/grafana?yes=true").await, 204);
-    assert!(join_all(held.iter_mut().map(Connection::is_closed_soon)).await.iter().all(|it| *it));
+    assert!(
+        join_all(held.iter_mut().map(Connection::is_closed_soon))
+            .await
+            .iter()
+            .all(|closed| *closed)
+    );
     kept.send(&other, "GET /v1/whoami", "").await;
     assert_eq!(kept.status().await, 200, "the connections of other tokens stay open");
 }
@@ -87,18 +95,20 @@ async fn expiry_ends_a_request_whose_body_never_arrives() {
     let head = "Content-Length: 9\r\n";
     assert_eq!(status(cluster.admin, &secret, "GET /v1/whoami").await, 200);
     let mut stuck = Connection::open(cluster.admin, &secret, "PUT /v1/users/a@b", head).await;
-    let tokens = cluster.api.tokens().await.unwrap();
-    let old = tokens.into_iter().find(|it| &*it.name == "brief").unwrap();
-    let (replaces, expires_at) = (Some(old.digest), Some(cluster.api.now().plus_ms(1_000)));
+    let tokens = cluster.control.access.tokens().await.unwrap();
+    let old = tokens.into_iter().find(|token| &*token.name == "brief").unwrap();
+    let replaces = Some(old.digest);
+    let expires_at = Some(cluster.control.replica.clock.utc().plus_ms(1_000));
     let token = ApiToken { expires_at, ..old };
-    cluster.api.change_access(AccessCommand::PutToken { token, replaces }).await.unwrap();
+    cluster.control.access.change(AccessCommand::PutToken { token, replaces }).await.unwrap();
     assert!(stuck.is_closed_soon().await);
 }
 
 #[tokio::test]
 async fn bodies_that_never_arrive_block_no_other_tenant_and_no_admin() {
     let cluster = TestCluster::of(1);
-    let (address, mut stuck) = (cluster.admin, Vec::new());
+    let address = cluster.admin;
+    let mut stuck = Vec::new();
     let secrets = [0, 1, 2, 3].map(|n| cluster.grant(&format!("t{n}"), Operator, Some("acme")));
     let other = cluster.grant("other", Viewer, Some("default"));
     let head = "Content-Length: 9\r\n";
@@ -142,12 +152,13 @@ async fn unread_exports_of_one_tenant_leave_capacity_for_others() {
             with_headers(request("GET /v1/cdrs/export"), &[("authorization", &authorization)]);
         router.clone().oneshot(request).await.unwrap()
     };
-    let (secret, mut unread) = (cluster.grant("slow", Billing, Some("acme")), Vec::new());
+    let secret = cluster.grant("slow", Billing, Some("acme"));
+    let mut unread = Vec::new();
     for _ in 0..40 {
         unread.push(export(&secret).await);
     }
     let statuses =
-        [200, 429].map(|it| unread.iter().filter(|export| export.status() == it).count());
+        [200, 429].map(|status| unread.iter().filter(|export| export.status() == status).count());
     assert_eq!(statuses, [4, 36]);
     for secret in [&*cluster.grant("other", Billing, Some("default")), TOKEN] {
         let response = export(secret).await;
@@ -159,23 +170,24 @@ async fn unread_exports_of_one_tenant_leave_capacity_for_others() {
 #[tokio::test]
 async fn invalid_requests_evict_no_record_of_a_change() {
     let cluster = TestCluster::of(1);
-    cluster.api.change_access(AccessCommand::RetainAudit(AuditRetention::MIN)).await.unwrap();
-    let secrets = ["acme", "default"].map(|it| cluster.grant(it, Admin, Some(it)));
+    cluster.control.access.change(AccessCommand::RetainAudit(AuditRetention::MIN)).await.unwrap();
+    let secrets = ["acme", "default"].map(|tenant| cluster.grant(tenant, Admin, Some(tenant)));
     for secret in [&*secrets[0], &secrets[1], TOKEN] {
         let create = r#"POST /v1/tokens {"name": "kept", "role": "viewer"}"#;
         assert_eq!(status_as(&cluster, secret, create).await, 201);
     }
-    let (router, line) =
-        (router(cluster.options()), format!("DELETE /v1/tokens/{}", "x".repeat(990)));
+    let router = router(cluster.options());
+    let line = format!("DELETE /v1/tokens/{}", "x".repeat(990));
     let authorization = format!("Bearer {}", secrets[0]);
     for _ in 0..50 {
         let flood =
             (0..10).map(|_| with_headers(request(&line), &[("authorization", &authorization)]));
-        let responses = join_all(flood.map(|it| router.clone().oneshot(it))).await;
-        assert!(responses.into_iter().all(|it| it.unwrap().status() == 404));
+        let responses = join_all(flood.map(|request| router.clone().oneshot(request))).await;
+        assert!(responses.into_iter().all(|response| response.unwrap().status() == 404));
     }
     let entries = audit_entries(&cluster, "kind=change&limit=1000").await;
-    let created = entries.iter().filter(|it| it["status"] == 201).map(|it| &it["tenant"]);
+    let created =
+        entries.iter().filter(|entry| entry["status"] == 201).map(|entry| &entry["tenant"]);
     assert_eq!(json!(created.collect::<Vec<_>>()), json!(["acme", "default", null]));
     assert!(entries.len() < 300, "the flood has evicted its own entries");
     assert_eq!(audit_entries(&cluster, "kind=change&tenant=*").await.len(), 2);
@@ -191,7 +203,8 @@ async fn a_tenant_cannot_fill_the_table_of_users() {
     let config = Some(CONFIG.replace("[[domain]]\n", "[[domain]]\ntenant = 'acme'\n"));
     let cluster = Setup { config, ..Setup::default() }.start();
     let secret = cluster.grant("ops", Operator, Some("acme"));
-    cluster.tamper(|it| it.put_keyed(b"acme", &UserCount(UserCount::SELF_SERVICE - 1)).unwrap());
+    cluster
+        .tamper(|batch| batch.put_keyed(b"acme", &UserCount(UserCount::SELF_SERVICE - 1)).unwrap());
     for (secret, request, expected) in [
         (&*secret, "PUT /v1/users/a", 200),
         (&secret, "PUT /v1/users/b", 409),

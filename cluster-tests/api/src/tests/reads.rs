@@ -10,7 +10,7 @@ fn ids(page: &Value) -> Vec<String> {
 #[tokio::test]
 async fn probes_report_failed_checks() {
     let well = TestCluster::of(1);
-    eventually(async || get(&well, "/readyz").await, |it| it.status == 200).await;
+    eventually(async || get(&well, "/readyz").await, |response| response.status == 200).await;
     assert_eq!(get(&well, "/livez").await.body, "alive\n");
     assert_eq!(get(&well, "/readyz").await.body, "ready\n");
     let verbose = get(&well, "/readyz?verbose").await.body;
@@ -19,7 +19,7 @@ async fn probes_report_failed_checks() {
     );
     let ill = TestCluster::without_quorum();
     // A node stays ready for a moment, in case the cause is an election.
-    eventually(async || get(&ill, "/readyz").await, |it| it.status == 503).await;
+    eventually(async || get(&ill, "/readyz").await, |response| response.status == 503).await;
     let response = get(&ill, "/readyz").await;
     assert!(response.problem().detail.contains("no lease is held"), "{}", response.body);
     let verbose = get(&ill, "/readyz?verbose").await;
@@ -49,7 +49,7 @@ async fn health_has_a_status_members_and_counts() {
     for (key, value) in [
         ("status", json!("green")),
         ("reasons", json!([])),
-        ("leader", json!(cluster.api.local().leader.unwrap().0)),
+        ("leader", json!(cluster.control.node.status().leader.unwrap().0)),
         ("failure_tolerance", json!(1)),
         ("calls", json!(1)),
         ("slots", json!(6)),
@@ -61,7 +61,9 @@ async fn health_has_a_status_members_and_counts() {
     cluster.kill_last_node();
     let health = get(&cluster, "/v1/cluster/health").await.json();
     assert!(health["status"] != "green" && health["failure_tolerance"] == 0, "{health}");
-    assert!(health["reasons"].as_array().unwrap().iter().any(|it| it["code"] == "node_down"));
+    assert!(
+        health["reasons"].as_array().unwrap().iter().any(|reason| reason["code"] == "node_down")
+    );
     assert_eq!(get(&cluster, "/v1/nodes").await.json()["items"][2]["alive"], false);
 }
 
@@ -120,14 +122,18 @@ async fn a_call_has_both_legs_owners_and_deadlines() {
     let show = async || get(&cluster, &path).await;
     let first = call["owner"].as_u64().unwrap();
     run(&cluster, &format!("POST /v1/nodes/{first}/drain")).await;
-    eventually(show, |it| it.json()["owner"] != first).await;
-    eventually(async || run(&cluster, &format!("DELETE {path}")).await, |it| it.status == 204)
-        .await;
+    eventually(show, |response| response.json()["owner"] != first).await;
+    eventually(
+        async || run(&cluster, &format!("DELETE {path}")).await,
+        |response| response.status == 204,
+    )
+    .await;
     run(&cluster, &format!("DELETE /v1/nodes/{first}/drain")).await;
-    let over = eventually(show, |it| it.json()["owner"] == first).await.json();
+    let over = eventually(show, |response| response.json()["owner"] == first).await.json();
     assert_eq!(over["end"]["hangup_by"], "admin");
     assert_eq!(ms(&over["end"]["expires_at"]) - ms(&over["end"]["at"]), 32_000);
-    let owners: Vec<_> = over["owners"].as_array().unwrap().iter().map(|it| &it["node"]).collect();
+    let owners: Vec<_> =
+        over["owners"].as_array().unwrap().iter().map(|owner| &owner["node"]).collect();
     assert_eq!(owners, [first, 3 - first], "later owners of the slot are excluded");
 }
 
@@ -192,8 +198,8 @@ async fn cdrs_are_filtered_paged_and_served_as_ndjson() {
 
 #[tokio::test]
 async fn since_selects_cdrs_back_from_now() {
-    let cdr = |(n, minutes)| records::cdr_at(n, records::ago(minutes * MINUTE_MS));
-    let cdrs = [(0, 120), (1, 20), (2, 10)].map(cdr).into();
+    let cdr = |n, minutes| records::cdr_at(n, records::ago(minutes * MINUTE_MS));
+    let cdrs = vec![cdr(0, 120), cdr(1, 20), cdr(2, 10)];
     let cluster = Setup { cdrs, ..Setup::default() }.start();
     assert_eq!(ids(&get(&cluster, "/v1/cdrs?since=1h").await.json()), ["1.1", "1.2"]);
     assert_eq!(ids(&get(&cluster, "/v1/cdrs?since=3h").await.json()).len(), 3);
@@ -209,7 +215,8 @@ async fn cdrs_are_paged_backwards_through_bursts_and_gaps() {
     while cluster.raft.applied_index() < Some(1_200) {
         cluster.raft.propose(&Command::Cdr(CdrCommand::Resume)).await.unwrap();
     }
-    let (mut found, mut query) = (Vec::new(), Some(String::new()));
+    let mut found = Vec::new();
+    let mut query = Some(String::new());
     while let Some(cursor) = query {
         let page = get(&cluster, &format!("/v1/cdrs?reverse=true&limit=70{cursor}")).await.json();
         found.extend(ids(&page));

@@ -14,9 +14,9 @@ use super::document::{self, Documented, PARSED};
 #[test]
 fn api_reference_is_current() {
     let mut sections: BTreeMap<String, Vec<Documented>> = BTreeMap::new();
-    for operation in document::operations() {
-        let tag = operation.2["tags"][0].as_str().unwrap().to_owned();
-        sections.entry(tag).or_default().push(operation);
+    for documented in document::operations() {
+        let tag = documented.operation["tags"][0].as_str().unwrap().to_owned();
+        sections.entry(tag).or_default().push(documented);
     }
     let mut page = String::from("\n## Endpoints\n\n");
     page += "**Roles** lists the roles that may call an endpoint. A token that is restricted to one \
@@ -25,9 +25,10 @@ fn api_reference_is_current() {
     for (tag, title) in SECTIONS {
         writeln!(page, "\n### {title}\n").unwrap();
         page += "| Endpoint | Roles | Summary | Query parameters |\n|---|---|---|---|\n";
-        for (method, path, operation) in sections.remove(tag).expect(tag) {
+        for Documented { method, path, operation } in sections.remove(tag).expect(tag) {
             let summary = cell(operation["summary"].as_str(), &path);
-            let (roles, parameters) = (roles(&operation), query_parameters(&operation, &path));
+            let roles = roles(&operation);
+            let parameters = query_parameters(&operation, &path);
             writeln!(page, "| `{method} {path}` | {roles} | {summary} | {parameters} |").unwrap();
         }
     }
@@ -36,7 +37,8 @@ fn api_reference_is_current() {
     page += "\n## Problem types\n\nA problem's `type` is `urn:holdline:problem:` followed by one of \
              these names.\n\n| Name | Status | Meaning |\n|---|---|---|\n";
     for (name, status, description) in PROBLEM_TYPES {
-        let (status, description) = (status.as_u16(), cell(Some(description), name));
+        let status = status.as_u16();
+        let description = cell(Some(description), name);
         writeln!(page, "| `{name}` | {status} | {description} |").unwrap();
     }
     check("api.md", "HTTP API", &[include_str!("reference/api.md"), &page].concat());
@@ -99,14 +101,19 @@ fn roles(operation: &Value) -> String {
 
 fn query_parameters(operation: &Value, path: &str) -> String {
     let parameters = operation["parameters"].as_array().into_iter().flatten();
-    let names =
-        parameters.filter(|it| it["in"] == "query" && it["name"] != "consistency").map(|it| {
-            let name = it["name"].as_str().unwrap();
+    let names = parameters
+        .filter(|parameter| parameter["in"] == "query" && parameter["name"] != "consistency")
+        .map(|parameter| {
+            let name = parameter["name"].as_str().unwrap();
             assert!(
-                it["description"].is_string(),
+                parameter["description"].is_string(),
                 "{path}: the parameter {name} has no description"
             );
-            if it["required"] == true { format!("**`{name}`**") } else { format!("`{name}`") }
+            if parameter["required"] == true {
+                format!("**`{name}`**")
+            } else {
+                format!("`{name}`")
+            }
         });
     names.collect::<Vec<_>>().join(", ")
 }
@@ -125,7 +132,7 @@ fn fields(schema: &str, columns: &[&str]) -> String {
     for (name, field) in properties {
         // utoipa writes an optional reference as a choice between null and the reference.
         let choices = field["oneOf"].as_array();
-        let inner = choices.and_then(|all| all.iter().find(|it| it["type"] != "null"));
+        let inner = choices.and_then(|all| all.iter().find(|choice| choice["type"] != "null"));
         let inner = inner.unwrap_or(field);
         let description = field["description"].as_str().or_else(|| inner["description"].as_str());
         let kind = type_name(inner) + if choices.is_some() { " or null" } else { "" };
@@ -150,7 +157,8 @@ fn type_name(schema: &Value) -> String {
     }
     let schema = document::resolved(schema);
     let join = |values: &[Value], quote: &str, separator: &str| {
-        let values = values.iter().map(|it| format!("{quote}{}{quote}", it.as_str().unwrap()));
+        let values =
+            values.iter().map(|value| format!("{quote}{}{quote}", value.as_str().unwrap()));
         values.collect::<Vec<_>>().join(separator)
     };
     match (schema["enum"].as_array(), &schema["type"]) {

@@ -18,7 +18,12 @@ fn unlisted_endpoints_need_an_admin_and_every_listed_endpoint_exists() {
     assert_eq!(Right::of(&Method::GET, "/v1/new"), Right { audit: AuditRule::Read, ..closed });
     let operations = document::operations();
     for holdline_api::Endpoint { method, path, right } in holdline_api::endpoints() {
-        assert!(operations.iter().any(|it| it.0 == method && it.1 == path), "{method} {path}");
+        assert!(
+            operations
+                .iter()
+                .any(|documented| documented.method == method && documented.path == path),
+            "{method} {path}"
+        );
         let is_audited = right.audit != AuditRule::Never;
         assert!(method == Method::GET || is_audited, "{method} {path}");
         assert!(!right.roles.contains(&Viewer) || !is_audited, "{method} {path}");
@@ -30,17 +35,18 @@ fn unlisted_endpoints_need_an_admin_and_every_listed_endpoint_exists() {
 async fn every_operation_enforces_its_documented_roles_and_isolates_tenants() {
     let (cluster, call) = document::populated(1).await;
     let mut operations = document::operations();
-    operations.retain(|it| it.1.starts_with("/v1"));
+    operations.retain(|documented| documented.path.starts_with("/v1"));
     // The tenant's own audit entries will name the resources that it asks for.
-    operations.sort_by_key(|it| it.1 != "/v1/audit");
+    operations.sort_by_key(|documented| documented.path != "/v1/audit");
     // The tenant goes first, while all resources still exist.
     for tenant in [Some("third"), None] {
         let name = |role: AccessRole| format!("{}-{}", role.as_str(), tenant.unwrap_or("all"));
         let secrets = AccessRole::ALL.map(|role| (role, cluster.grant(&name(role), role, tenant)));
-        for operation in &operations {
-            let (method, path, access) = (&operation.0, &operation.1, &operation.2["x-access"]);
+        for documented in &operations {
+            let document::Documented { method, path, operation } = documented;
+            let access = &operation["x-access"];
             for (role, secret) in &secrets {
-                let request = document::example(operation, call, None);
+                let request = document::example(documented, call, None);
                 let TestResponse { status, body, .. } = send_as(&cluster, secret, request).await;
                 let at = format!("{secret}: {method} {path}: {body}");
                 let may = access["roles"].as_array().unwrap().contains(&json!(role))
@@ -78,7 +84,7 @@ async fn a_rejection_names_the_required_role_and_is_audited() {
     let output: Vec<_> = audit_entries(&cluster, "")
         .await
         .iter()
-        .map(|it| json!([it["kind"], it["actor"], it["action"]]))
+        .map(|entry| json!([entry["kind"], entry["actor"], entry["action"]]))
         .collect();
     let expected = json!([
         ["rejection", "bill", "POST /v1/nodes/2/drain"],
@@ -117,7 +123,7 @@ async fn a_tenant_admin_cannot_escalate_and_no_secret_is_audited() {
     let new = new["secret"].as_str().unwrap();
     assert_eq!(status(&cluster, old, "GET /v1/whoami").await, 401);
     assert_eq!(status(&cluster, new, "GET /v1/whoami").await, 200);
-    cluster.api.commit_audit().await.unwrap();
+    cluster.control.audit.committed().await.unwrap();
     let output = get(&cluster, "/v1/audit").await.body + &get(&cluster, "/v1/tokens").await.body;
     assert!(
         output.contains("password changed") && output.contains(r#"token.role: none -> \"admin\""#)
@@ -200,21 +206,23 @@ async fn without_a_quorum_an_operator_can_only_read_and_ban() {
         ("hlt_made_elsewhere", "GET /v1/nodes", 503),
     ];
     let statuses = join_all(requests.map(|(secret, line, _)| status(&cluster, secret, line))).await;
-    assert_eq!(statuses, requests.map(|it| it.2));
+    assert_eq!(statuses, requests.map(|request| request.2));
 }
 
 #[tokio::test]
 async fn audit_pages_contain_each_entry_once_in_either_order() {
     use holdline_model::access::{AccessCommand, AuditEvent, AuditKind, AuditLog};
     let cluster = TestCluster::of(1);
-    let (node, at) = (holdline_model::NodeId(1), cluster.api.now());
+    let node = holdline_model::NodeId(1);
+    let at = cluster.control.replica.clock.utc();
     let event = |request: u64| {
-        let (kind, actor) = (AuditKind::ALL[(request % 7).min(2) as usize], "ann".into());
+        let kind = AuditKind::ALL[(request % 7).min(2) as usize];
+        let actor = "ann".into();
         AuditEvent { kind, at, request, actor, node: Some(node), ..AuditEvent::default() }
     };
     for events in (1..=700).map(event).collect::<Vec<_>>().chunks(AuditLog::MAX_APPEND) {
         let command = AccessCommand::Audit { node, events: events.to_vec(), at };
-        cluster.api.change_access(command).await.unwrap();
+        cluster.control.access.change(command).await.unwrap();
     }
     for (reverse, mut cursor) in [(false, json!("0")), (true, json!("9999"))] {
         let mut seen = Vec::new();
@@ -226,7 +234,11 @@ async fn audit_pages_contain_each_entry_once_in_either_order() {
             .await
             .json();
             seen.extend(
-                page["items"].as_array().unwrap().iter().map(|it| it["seq"].as_u64().unwrap()),
+                page["items"]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .map(|entry| entry["seq"].as_u64().unwrap()),
             );
             cursor = page["next"].clone();
         }

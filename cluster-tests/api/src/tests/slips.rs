@@ -4,9 +4,10 @@
 //! Each case starts a node. The test runs the leader's purge after every step, instead of waiting
 //! for it. Set `PROPTEST_CASES` for a longer run.
 
-use holdline_control::ClusterApiError;
+use holdline_control::purge_cdrs;
 use holdline_model::access::AccessRole::{Billing, Operator};
 use holdline_model::{Cdr, CdrCommand, CdrRetention, Command};
+use holdline_replica::ReplicaError;
 use proptest::prelude::*;
 use proptest::sample::select;
 
@@ -50,11 +51,13 @@ fn step() -> impl Strategy<Value = Step> {
         ])
     };
     let change = prop_oneof![
-        period().prop_map(|it| format!("PUT /v1/cdrs/retention {}", json!({ "cdrs": it }))),
-        section()
-            .prop_map(|it| format!("PUT /v1/config {}", json!({"text": TRUNK.to_owned() + &it}))),
-        (1..6).prop_map(|it| format!("PUT /v1/config {}", json!({ "rollback_to": it }))),
-        (1..3).prop_map(|it| format!(r#"PUT /v1/routes/{it} {{"trunks": ["a"]}}"#)),
+        period().prop_map(|period| format!("PUT /v1/cdrs/retention {}", json!({ "cdrs": period }))),
+        section().prop_map(|section| format!(
+            "PUT /v1/config {}",
+            json!({"text": TRUNK.to_owned() + &section})
+        )),
+        (1..6).prop_map(|version| format!("PUT /v1/config {}", json!({ "rollback_to": version }))),
+        (1..3).prop_map(|route| format!(r#"PUT /v1/routes/{route} {{"trunks": ["a"]}}"#)),
         Just("PUT /v1/cdrs/retention {}".to_owned()),
     ];
     let line = prop_oneof![
@@ -64,7 +67,7 @@ fn step() -> impl Strategy<Value = Step> {
             let before = records::ago(days * DAY_MS).0;
             format!("POST /v1/cdrs/purge?before={before}&force={force}")
         }),
-        1 => (0..60).prop_map(|it| format!("PUT /v1/cdrs/consumers/billing {{\"start\": \"1.{it}\"}}")),
+        1 => (0..60).prop_map(|position| format!("PUT /v1/cdrs/consumers/billing {{\"start\": \"1.{position}\"}}")),
         1 => Just("DELETE /v1/cdrs/consumers/billing".to_owned()),
         1 => Just("POST /v1/cdrs/retention/resume".to_owned()),
     ];
@@ -97,7 +100,8 @@ impl Scene {
 
     /// Runs a step, and then the leader's purge.
     async fn run(&self, step: &Step) {
-        let (cluster, (version, text)) = (&self.cluster, self.cluster.config());
+        let cluster = &self.cluster;
+        let (version, text) = self.cluster.config();
         let send = async |line: &str, token: &str| {
             let line = line.replace("ACTIVE", &version.to_string());
             let TestResponse { status, body, .. } = send_as(cluster, token, request(&line)).await;
@@ -114,19 +118,19 @@ impl Scene {
             Step::Wait { ms } => advance(cluster, *ms),
         }
         // Stricter than the leader, which does not purge while a version is unconfirmed.
-        let at = cluster.api.clock().now;
+        let at = cluster.control.replica.clock.now();
         cluster.raft.propose(&Command::Cdr(CdrCommand::Shorten { at })).await.unwrap();
         if let Some(cutoff) = cluster.raft.state().cdr_retention().cutoff(at) {
             // A timed rollback may change the retention meanwhile, which voids the purge.
-            let purged = cluster.api.purge_cdrs(cutoff, false).await;
-            assert!(matches!(purged, Ok(_) | Err(ClusterApiError::Rejected(_))), "{purged:?}");
+            let purged = purge_cdrs(&cluster.control.replica, cutoff, false).await;
+            assert!(matches!(purged, Ok(_) | Err(ReplicaError::Rejected(_))), "{purged:?}");
         }
     }
 
     /// Returns the number of purged CDRs that are within the original retention.
     fn lost(&self) -> usize {
         let floor = self.cluster.raft.state().cdr_retention().floor;
-        let now = self.cluster.api.clock().now;
+        let now = self.cluster.control.replica.clock.now();
         let purged = self.cdrs.iter().filter(|cdr| cdr.id < floor);
         purged.filter(|cdr| now.since(cdr.ended_at) <= self.keep_days * DAY_MS).count()
     }

@@ -21,7 +21,8 @@ async fn one_request_creates_or_edits_a_tenant_with_its_limits() {
     accepted(&cluster, &format!("PUT /v1/trunks/globex-pbx {trunk}")).await;
     accepted(&cluster, r#"PUT /v1/fraud/rules/sat {"prefixes": ["+881"], "max_spend": 5}"#).await;
     let shown = accepted(&cluster, "GET /v1/tenants/globex").await;
-    let fields = ["state", "cps", "channels", "trunks", "other_limits"].map(|it| shown[it].clone());
+    let fields =
+        ["state", "cps", "channels", "trunks", "other_limits"].map(|field| shown[field].clone());
     let trunks = json!([{"name": "globex-pbx", "cps": null, "channels": 4, "calls": 0}]);
     assert_eq!(json!(fields), json!(["active", 10, 30, trunks, ["fraud rule sat"]]));
     assert_eq!(accepted(&cluster, "GET /v1/tenants/acme").await["user_count"], 1);

@@ -26,7 +26,7 @@ impl Account {
         let line = format!("{method} /v1/tenants/{tenant}/auth-token{query}");
         let view = run(cluster, &line).await.json();
         let [sid, token] =
-            ["account_sid", "auth_token"].map(|it| view[it].as_str().unwrap().into());
+            ["account_sid", "auth_token"].map(|field| view[field].as_str().unwrap().into());
         Self { sid, token }
     }
 
@@ -49,7 +49,8 @@ fn for_customers(cluster: &TestCluster) -> AdminOptions {
 
 /// Returns the status and the code of an error, and checks its form.
 fn error(response: &TestResponse) -> (u16, u64) {
-    let (body, status) = (response.json(), response.status.as_u16());
+    let body = response.json();
+    let status = response.status.as_u16();
     assert_eq!(response.headers["content-type"], "application/json", "{body}");
     assert!(body["status"] == status && body["message"].is_string(), "{body}");
     assert!(body["more_info"].as_str().unwrap().ends_with(&body["code"].to_string()), "{body}");
@@ -70,8 +71,8 @@ async fn an_auth_token_is_created_once_stored_encrypted_and_never_recorded() {
     let cluster = TestCluster::of(1);
     let racing = join_all((0..4).map(|_| Account::of(&cluster, "GET", "acme"))).await;
     let first = &racing[0];
-    assert!(racing.iter().all(|it| it == first), "{racing:?}");
-    assert!(first.token.len() == 32 && first.token.bytes().all(|it| it.is_ascii_hexdigit()));
+    assert!(racing.iter().all(|account| account == first), "{racing:?}");
+    assert!(first.token.len() == 32 && first.token.bytes().all(|byte| byte.is_ascii_hexdigit()));
     let stored = cluster.raft.state().keyed::<AuthToken>(b"acme").unwrap().unwrap();
     assert!(!String::from_utf8_lossy(&stored.encrypted).contains(&first.token[..8]));
 
@@ -102,7 +103,7 @@ async fn a_new_tenant_does_not_inherit_the_token_of_a_removed_one() {
     let old = Account::of(&cluster, "GET", "acme").await;
     for text in [CONFIG.replace("[[tenant]]\nname = \"acme\"\n", ""), CONFIG.to_owned()] {
         let change = ConfigChange::new(NewConfig::Text(cluster.fill_in(&text)));
-        cluster.api.change_config(ConfigChange { yes: true, ..change }).await.unwrap();
+        cluster.control.configuration.change(ConfigChange { yes: true, ..change }).await.unwrap();
         assert_eq!(error(&old.run(&cluster, "GET ~.json").await), (401, 20_003));
     }
     assert_ne!(Account::of(&cluster, "GET", "acme").await, old);
@@ -182,21 +183,24 @@ async fn a_call_is_placed_once_listed_in_pages_and_canceled() {
         assert_eq!(response.status, 201, "{}", response.body);
         response.json()
     };
-    let (first, again, second) = (create("a").await, create("a").await, create("b").await);
+    let first = create("a").await;
+    let again = create("a").await;
+    let second = create("b").await;
     assert!(first["sid"] == again["sid"] && first["sid"] != second["sid"]);
     let shown =
-        ["account_sid", "to", "from", "status", "direction", "duration"].map(|it| &first[it]);
+        ["account_sid", "to", "from", "status", "direction", "duration"].map(|field| &first[field]);
     let expected = json!([account.sid, "+49691", "+4930555100", "queued", "outbound-api", null]);
     assert_eq!(json!(shown), expected);
     assert!(first["date_created"].as_str().unwrap().ends_with(" +0000"));
 
     let list = async |query: &str| {
-        let (mut next, mut sids) = (json!(format!("~/Calls.json?To=%2B49691&{query}")), Vec::new());
+        let mut next = json!(format!("~/Calls.json?To=%2B49691&{query}"));
+        let mut sids = Vec::new();
         while let Some(uri) = next.as_str() {
             let page = account.run(&cluster, &format!("GET {uri}")).await.json();
             let calls = page["calls"].as_array().unwrap();
             assert!(calls.len() as u64 <= page["page_size"].as_u64().unwrap());
-            sids.extend(calls.iter().map(|it| it["sid"].clone()));
+            sids.extend(calls.iter().map(|call| call["sid"].clone()));
             next = page["next_page_uri"].clone();
         }
         sids
@@ -210,7 +214,7 @@ async fn a_call_is_placed_once_listed_in_pages_and_canceled() {
     let uri = first["uri"].as_str().unwrap();
     assert_eq!(account.run(&cluster, &format!("POST {uri} Status=canceled")).await.status, 200);
     let show = async || account.run(&cluster, &format!("GET {uri}")).await;
-    let ended = eventually(show, |it| it.json()["end_time"].is_string()).await.json();
+    let ended = eventually(show, |response| response.json()["end_time"].is_string()).await.json();
     assert_eq!([&ended["status"], &ended["duration"]], ["canceled", "0"]);
     assert_eq!(list("EndTime%3E=2020-01-01").await, [first["sid"].clone()]);
     let redirect = account.run(&cluster, &format!("POST {uri} {HANG_UP}")).await;
@@ -224,7 +228,11 @@ async fn only_completed_ends_an_answered_call() {
     let update =
         async |status| account.run(&cluster, &format!("POST {call} Status={status}")).await;
     assert_eq!(update("canceled").await.json()["status"], "in-progress");
-    eventually(async || update("completed").await, |it| it.json()["status"] == "completed").await;
+    eventually(
+        async || update("completed").await,
+        |response| response.json()["status"] == "completed",
+    )
+    .await;
     let audited = json!(audit_entries(&cluster, &format!("actor={}", account.sid)).await);
     assert!(audited.to_string().contains("hung up call"), "{audited}");
 }
@@ -232,8 +240,8 @@ async fn only_completed_ends_an_answered_call() {
 #[tokio::test]
 async fn the_customer_listener_serves_only_the_call_api_and_only_to_tenants() {
     let cluster = TestCluster::of(1);
-    let (boss, everyone) =
-        (cluster.grant("boss", Admin, Some("acme")), cluster.grant("everyone", Admin, None));
+    let boss = cluster.grant("boss", Admin, Some("acme"));
+    let everyone = cluster.grant("everyone", Admin, None);
     let ask = async |secret: &str, line: &str| {
         let request =
             with_headers(request(line), &[("authorization", &format!("Bearer {secret}"))]);
@@ -242,9 +250,9 @@ async fn the_customer_listener_serves_only_the_call_api_and_only_to_tenants() {
     let served = ["/v1/calls", "/v1/events", "/v1/dead-letters", "/v1/whoami", "/livez", "/readyz"];
     let own = ["/v1/cdrs", "/v1/cdrs/export", "/v1/traces/{id}"];
     for path in document::paths() {
-        let is_served = served.iter().any(|it| path.starts_with(it))
+        let is_served = served.iter().any(|prefix| path.starts_with(prefix))
             || own.contains(&path.as_str())
-            || ["/balance", "/auth-token"].iter().any(|it| path.ends_with(it));
+            || ["/balance", "/auth-token"].iter().any(|suffix| path.ends_with(suffix));
         let response = ask("wrong", &format!("GET {}", path.replace(['{', '}'], ""))).await;
         assert_eq!(response.status != 404, is_served, "{path}");
     }
@@ -262,8 +270,10 @@ async fn a_tenant_has_one_request_rate_across_nodes_and_dialects() {
     let cluster = Setup { nodes: 2, config, ..Setup::default() }.start();
     let acme = Account::of(&cluster, "GET", "acme").await;
     let boss = cluster.grant("boss", Admin, Some("acme"));
-    let second = AdminOptions { api: cluster.node(2).api.clone(), ..cluster.options() };
-    let (started, mut passed, mut rejected) = (tokio::time::Instant::now(), 0, [0, 0]);
+    let second = AdminOptions { control: cluster.node(2).control.clone(), ..cluster.options() };
+    let started = tokio::time::Instant::now();
+    let mut passed = 0;
+    let mut rejected = [0, 0];
     while rejected.contains(&0) {
         let twilio = exchange(second.clone(), acme.request("GET ~.json")).await;
         let native = send_as(&cluster, &boss, request("GET /v1/calls")).await;
@@ -285,7 +295,7 @@ async fn a_tenant_has_one_request_rate_across_nodes_and_dialects() {
     assert_eq!(exchange(for_customers(&cluster), rotate).await.status, 200);
     eventually(
         async || send_as(&cluster, &boss, request("GET /v1/calls")).await,
-        |it| it.status == 200,
+        |response| response.status == 200,
     )
     .await;
 }

@@ -11,19 +11,20 @@ fn assert_logged(cluster: &TestCluster, response: &TestResponse, before: u64) {
 #[tokio::test]
 async fn hangup_ends_only_an_active_call() {
     let cluster = TestCluster::of(1);
-    let (active, ended) = (cluster.call("49691", 200), cluster.call("49692", 486));
+    let active = cluster.call("49691", 200);
+    let ended = cluster.call("49692", 486);
     let hang_up = async |id: String| run(&cluster, &format!("DELETE /v1/calls/{id}")).await;
     assert_eq!(hang_up(ended.to_string()).await.status, 204, "the call had already ended");
     assert_eq!(hang_up("0001000000000000dead".into()).await.problem().status, 404);
     assert_eq!(hang_up(active.to_string()).await.status, 202);
     let show = async || get(&cluster, &format!("/v1/calls/{active}")).await;
-    eventually(show, |it| it.json()["end"]["hangup_by"] == "admin").await;
+    eventually(show, |response| response.json()["end"]["hangup_by"] == "admin").await;
 }
 
 #[tokio::test]
 async fn a_node_is_drained_and_undrained() {
     let cluster = TestCluster::of(2);
-    let before = cluster.api.local().applied_index;
+    let before = cluster.control.node.status().applied_index;
     let drained = run(&cluster, "POST /v1/nodes/2/drain").await;
     assert_eq!((drained.status.as_u16(), &drained.json()["draining"]), (202, &true.into()));
     assert_logged(&cluster, &drained, before);
@@ -69,7 +70,8 @@ async fn without_a_quorum_changes_fail_and_stale_reads_work() {
 #[tokio::test]
 async fn a_user_is_created_replaced_and_removed_without_exposing_its_password() {
     let cluster = TestCluster::of(1);
-    let (path, before) = ("/v1/users/bob@example.com", cluster.api.local().applied_index);
+    let path = "/v1/users/bob@example.com";
+    let before = cluster.control.node.status().applied_index;
     let body = r#"{"password": "correct horse", "tenant": "acme", "max_bindings": 2}"#;
     let response = put(&cluster, path, body).await;
     assert_eq!(response.status, StatusCode::OK, "{}", response.body);
@@ -146,16 +148,16 @@ async fn bindings_are_removed_by_key_or_all_at_once() {
         let line = format!("DELETE /v1/registrations/{aor}{query}");
         assert_eq!(run(&cluster, &line).await.status, status, "{line}");
         let location = cluster.raft.state().location(&aor).unwrap();
-        assert_eq!(location.map_or(0, |it| it.bindings.len()), left, "{line}");
+        assert_eq!(location.map_or(0, |location| location.bindings.len()), left, "{line}");
     }
 }
 
 #[tokio::test]
 async fn a_trunk_is_disabled_and_enabled() {
     let cluster = TestCluster::of(1);
-    let (list, before) =
-        (async || get(&cluster, "/v1/trunks").await, cluster.api.local().applied_index);
-    eventually(list, |it| it.json()["items"][1]["state"] == "up").await;
+    let list = async || get(&cluster, "/v1/trunks").await;
+    let before = cluster.control.node.status().applied_index;
+    eventually(list, |response| response.json()["items"][1]["state"] == "up").await;
     let is_disabled = || {
         cluster
             .raft

@@ -33,7 +33,7 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
             rig.system.stop()?;
 
             let parameters = load.parameters(json!({ "billing": is_billed }));
-            let rated = cdrs.iter().filter(|it| is_rated(it)).count();
+            let rated = cdrs.iter().filter(|cdr| is_rated(cdr)).count();
             let expected = if is_billed { cdrs.len() } else { 0 };
             ensure!(rated == expected, "{parameters}: {rated} of {} CDRs are rated", cdrs.len());
             recorder.expect_none(&parameters, run.failed, "calls failed");

@@ -56,8 +56,9 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
             sample.add("cpu_ratio", "x", cpu.zip(baseline).map(|(cpu, baseline)| cpu / baseline));
             let events: Vec<_> = std::iter::from_fn(|| arrived.try_recv().ok()).collect();
             for name in ["answered", "completed"].into_iter().filter(|_| listener != "none") {
-                let of_kind = events.iter().filter(|it| it.0.strip_prefix("call.") == Some(name));
-                let delays: Vec<_> = of_kind.map(|it| it.1).collect();
+                let of_kind =
+                    events.iter().filter(|event| event.0.strip_prefix("call.") == Some(name));
+                let delays: Vec<_> = of_kind.map(|event| event.1).collect();
                 sample.add_latency(name, &delays);
                 let missing = (run.calls - run.failed).saturating_sub(delays.len() as u64);
                 recorder.expect_none(&parameters, missing, &format!("calls lack call.{name}"));
@@ -119,7 +120,7 @@ async fn respond(stream: TcpStream, arrivals: Arrivals) -> Result<Infallible> {
     loop {
         let mut head = String::new();
         while stream.read_line(&mut head).await? > 2 {}
-        let length = head.lines().find_map(|it| it.strip_prefix("content-length: "));
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
         let mut body = vec![0; length.context("the connection has ended")?.parse()?];
         stream.read_exact(&mut body).await?;
         arrivals.try_send(arrival(&body)?)?;

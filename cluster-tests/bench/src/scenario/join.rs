@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
+use holdline_api::MemberKind;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, Metrics, RPC_PORT};
 use holdline_model::hash::mix;
 use holdline_model::{
@@ -84,7 +85,7 @@ async fn join(system: &mut System) -> Result<Sample> {
         let members = cluster.admin(1).members().await?;
         let caught_up =
             members.members.iter().any(|member| member.id == NEW_NODE && member.failover_ready);
-        if caught_up && members.state(NEW_NODE) == "voter" {
+        if caught_up && members.state(NEW_NODE) == Some(MemberKind::Voter) {
             break;
         }
         ensure!(start.elapsed() < TIMEOUT, "node {NEW_NODE} did not catch up within {TIMEOUT:?}");
@@ -125,7 +126,8 @@ async fn wait_indexed(system: &System, cdrs: u64) -> Result<()> {
 async fn prepare(options: &ClusterOptions, cdrs: u64) -> Result<Cluster> {
     let mut cluster = Cluster::start(options).await?;
     let path = |name: &str| cluster.dir().join(name).display().to_string();
-    let (backup, key) = (path("backup"), path("backup.key"));
+    let backup = path("backup");
+    let key = path("backup.key");
     fs::write(&key, "5e".repeat(32))?;
     fs::set_permissions(&key, Permissions::from_mode(0o600))?;
     // Create enough log entries for the IDs of the CDRs. Each command must change the value.

@@ -138,8 +138,9 @@ impl Phones {
             caller.order(vec![Order::Place(CallerPlan::hold(number.clone(), *to))]).await?;
             sleep(SETUP_INTERVAL).await;
         }
-        let are_up =
-            |ledger: &Ledger| numbers.iter().all(|it| ledger.call(it).is_some_and(|it| it.up()));
+        let are_up = |ledger: &Ledger| {
+            numbers.iter().all(|number| ledger.call(number).is_some_and(|call| call.up()))
+        };
         callee.wait(SETUP_LIMIT, "all calls are established", are_up).await?;
         caller.wait(SETUP_LIMIT, "all calls are established", are_up).await?;
         for number in numbers {

@@ -57,7 +57,7 @@ async fn measure(args: &Args, nodes: u8, entries: u32, recorder: &mut Recorder<'
             }
         }
         let cdrs = rig.system.cluster()?.any_admin()?.cdrs().await?;
-        let unrated = cdrs.iter().filter(|it| !is_rated(it)).count();
+        let unrated = cdrs.iter().filter(|cdr| !is_rated(cdr)).count();
         recorder.expect_none(&parameters, unrated as u64, "CDRs are not rated");
     }
     rig.system.stop()

@@ -79,8 +79,8 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
     while start.elapsed().as_secs() + u64::from(ROUND_SECONDS) + 1 < load.seconds.into() {
         let round = talk(&mut phones, &agents, &rig.system, args.calls.unwrap_or(20)).await;
         let packets = recorder.ok(round).unwrap_or_default();
-        sent = sent + f64::from(packets.0);
-        received = received + f64::from(packets.1);
+        sent += f64::from(packets.0);
+        received += f64::from(packets.1);
         rig.system.check_alive()?;
         recorder.ok(take_samples(rig.system.cluster()?, start, &mut history));
         count_events();
@@ -154,7 +154,8 @@ async fn talk(
     calls: u32,
 ) -> Result<(u32, u32)> {
     let placed = agents[0].ledger().entries().len();
-    let numbers: Vec<_> = (placed..).take(calls as usize).map(|it| format!("1{it:06}")).collect();
+    let numbers: Vec<_> =
+        (placed..).take(calls as usize).map(|index| format!("1{index:06}")).collect();
     let packets = match phones.connect(agents, &numbers, &system.ingress).await {
         Ok(()) => phones.talk(ROUND_SECONDS).await,
         Err(error) => Err(error),
@@ -170,7 +171,8 @@ fn take_samples(cluster: &Cluster, start: Instant, history: &mut History) -> Res
         let kib = procfs::field(&format!("/proc/{pid}/status"), "VmRSS:");
         kib.map(|kib| kib / 1024.0).context("a process has exited")
     };
-    let files = |pid: u32| fs::read_dir(format!("/proc/{pid}/fd")).map(|it| it.count() as f64);
+    let files =
+        |pid: u32| fs::read_dir(format!("/proc/{pid}/fd")).map(|entries| entries.count() as f64);
     for node in cluster.nodes() {
         let (pid, relay) = node.pid().zip(node.relay_pid()).context("a relay is not running")?;
         let du = procfs::first_line("du", &["-sk", &node.data_dir.to_string_lossy()]);

@@ -144,7 +144,7 @@ impl AudioCall {
 
     /// Waits for a request with this method, and returns the first.
     pub async fn request_received(&self, method: UaMethod) -> Result<UaMessage, AudioError> {
-        let is_it = |it: &UaMessage| it.status().is_none() && it.cseq().1 == method;
+        let is_it = |message: &UaMessage| message.status().is_none() && message.cseq().1 == method;
         found(&format!("{method}"), || self.received().into_iter().find(is_it)).await
     }
 
@@ -164,7 +164,9 @@ impl AudioCall {
     #[must_use]
     pub fn remote_sdp(&self) -> String {
         let latest = self.received().into_iter().rfind(UaMessage::has_sdp);
-        latest.map(|it| String::from_utf8_lossy(&it.body).into_owned()).unwrap_or_default()
+        latest
+            .map(|message| String::from_utf8_lossy(&message.body).into_owned())
+            .unwrap_or_default()
     }
 
     /// Returns the audio address in the latest SDP received.
@@ -177,7 +179,7 @@ impl AudioCall {
     async fn accepted(&self, cseq: u32) -> Result<(), AudioError> {
         let status = || {
             let dialog = self.dialog.lock();
-            let responses = dialog.received.iter().filter(|it| it.cseq().0 == cseq);
+            let responses = dialog.received.iter().filter(|message| message.cseq().0 == cseq);
             responses.filter_map(UaMessage::status).find(|status| *status >= 200)
         };
         match found(&format!("the response to CSeq {cseq}"), status).await? {
@@ -220,12 +222,12 @@ impl Dialog {
     }
 
     pub(super) fn receive(&mut self, message: UaMessage, from: SocketAddr) {
-        let is_new = !self.received.iter().any(|it| it.raw == message.raw);
+        let is_new = !self.received.iter().any(|earlier| earlier.raw == message.raw);
         let (cseq, method) = message.cseq();
         match (message.status(), method) {
             (Some(status), _) => self.on_response(&message, status, is_new),
             (None, UaMethod::Ack) => {
-                self.unconfirmed.take_if(|it| (it.0, it.1) == (cseq, method));
+                self.unconfirmed.take_if(|pending| (pending.0, pending.1) == (cseq, method));
                 self.follow(&message);
             }
             (None, UaMethod::Invite) if message.tag("to").is_none() => {
@@ -248,7 +250,7 @@ impl Dialog {
     fn on_response(&mut self, response: &UaMessage, status: u16, is_new: bool) {
         let (cseq, method) = response.cseq();
         if status >= 200 {
-            self.unconfirmed.take_if(|it| (it.0, it.1) == (cseq, method));
+            self.unconfirmed.take_if(|pending| (pending.0, pending.1) == (cseq, method));
         }
         if method != UaMethod::Invite {
             return;
@@ -275,15 +277,16 @@ impl Dialog {
         self.cseq += 1;
         let request = finish(self.draft(method, self.cseq, method));
         self.send(&request, self.peer);
-        self.retransmit((self.cseq, method, request));
+        self.retransmit(self.cseq, method, request);
         self.cseq
     }
 
     fn draft(&self, method: UaMethod, cseq: u32, transaction: UaMethod) -> Draft {
         let branch = format!("z9hG4bK{}-{cseq}-{transaction}", self.tag());
+        let [from, to, call_id] = &self.identity;
         Draft::request(method, &self.target)
             .line("Via", &format!("SIP/2.0/UDP {};branch={branch};rport", self.local))
-            .identify(self.identity.each_ref().map(String::as_str), cseq, method)
+            .identify(from, to, call_id, cseq, method)
             .line("Contact", &format!("<sip:phone@{}>", self.local))
     }
 
@@ -304,13 +307,13 @@ impl Dialog {
             .end(has_sdp.then(|| self.sdp()).as_deref());
         self.send(&response, to);
         if is_invite && status >= 200 {
-            self.retransmit((cseq, UaMethod::Ack, response.clone()));
+            self.retransmit(cseq, UaMethod::Ack, response.clone());
         }
         response
     }
 
-    fn retransmit(&mut self, unconfirmed: (u32, UaMethod, Bytes)) {
-        self.unconfirmed = Some(unconfirmed);
+    fn retransmit(&mut self, cseq: u32, method: UaMethod, message: Bytes) {
+        self.unconfirmed = Some((cseq, method, message));
         self.retransmit_at = self.stream.now() + T1;
     }
 
@@ -333,7 +336,7 @@ impl Dialog {
         }
         let sdp = String::from_utf8_lossy(&message.body);
         let codec = self.options.codec.payload_type().to_string();
-        let has_codec = words(&sdp, "m=audio ").skip(2).any(|it| it == codec);
+        let has_codec = words(&sdp, "m=audio ").skip(2).any(|payload_type| payload_type == codec);
         let receives = !sdp.contains("a=sendonly") && !sdp.contains("a=inactive");
         self.stream.send_to(audio_address(&sdp).filter(|_| has_codec && receives));
     }

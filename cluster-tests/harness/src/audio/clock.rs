@@ -51,7 +51,10 @@ impl AudioClock {
                 let clock = Self { started, members };
                 let now = clock.now();
                 let mut alive = Vec::new();
-                clock.members.lock().retain(|it| it.upgrade().map(|it| alive.push(it)).is_some());
+                clock
+                    .members
+                    .lock()
+                    .retain(|weak| weak.upgrade().map(|member| alive.push(member)).is_some());
                 for member in alive {
                     member.lock().tick(now);
                 }

@@ -55,7 +55,8 @@ impl Conversation {
 
     /// Places and answers a call with default options, and waits for two-way audio.
     pub async fn start(
-        (from, to): (&AudioPhone, &AudioPhone),
+        from: &AudioPhone,
+        to: &AudioPhone,
         number: &str,
         node: SocketAddr,
     ) -> Result<Self, AudioError> {
@@ -110,7 +111,7 @@ mod tests {
         let clock = AudioClock::start().unwrap();
         let [alice, bob] =
             [site.caller(), site.callee()].map(|at| AudioPhone::bind(&clock, at).unwrap());
-        let call = Conversation::start((&alice, &bob), "1", site.callee()).await.unwrap();
+        let call = Conversation::start(&alice, &bob, "1", site.callee()).await.unwrap();
         let since = clock.now();
         call.audio_from(since + 5).await.unwrap();
         assert_eq!((call.gaps(since), call.foreign_packets()), ([Duration::ZERO; 2], 0));

@@ -102,8 +102,8 @@ impl AudioStream {
 
     /// Waits for at least `count` RTP events, and returns the codes of all.
     pub async fn digits(&self, count: usize) -> Result<Vec<u8>, AudioError> {
-        let digits = || self.state.lock().digits.iter().map(|it| it.1).collect::<Vec<_>>();
-        found("RTP events", || Some(digits()).filter(|it| it.len() >= count)).await
+        let digits = || self.state.lock().digits.iter().map(|digit| digit.1).collect::<Vec<_>>();
+        found("RTP events", || Some(digits()).filter(|received| received.len() >= count)).await
     }
 
     /// Waits for a packet that `sender` sends at `tick` or later.
@@ -116,7 +116,8 @@ impl AudioStream {
     /// none has arrived in that time, all of it is missing.
     #[must_use]
     pub fn longest_gap(&self, sender: &Self, since: Tick) -> Duration {
-        let latest = self.state.lock().ticks.get(&sender.id).and_then(|it| it.last().copied());
+        let latest =
+            self.state.lock().ticks.get(&sender.id).and_then(|ticks| ticks.last().copied());
         let until = latest.filter(|tick| *tick >= since).unwrap_or_else(|| self.now().max(since));
         let gaps = self.gaps(sender, since..until).into_iter();
         PACKET_TIME * gaps.map(|gap| gap.end - gap.start).max().unwrap_or(0)
@@ -126,8 +127,11 @@ impl AudioStream {
     #[must_use]
     pub fn gaps(&self, sender: &Self, ticks: Range<Tick>) -> Vec<Range<Tick>> {
         let state = self.state.lock();
-        let arrived =
-            state.ticks.get(&sender.id).into_iter().flat_map(|it| it.range(ticks.clone()));
+        let arrived = state
+            .ticks
+            .get(&sender.id)
+            .into_iter()
+            .flat_map(|arrivals| arrivals.range(ticks.clone()));
         let mut expected = ticks.start;
         let gap = |tick: Tick| std::mem::replace(&mut expected, tick + 1)..tick;
         arrived.copied().chain([ticks.end]).map(gap).filter(|gap| !gap.is_empty()).collect()

@@ -46,7 +46,7 @@ impl G711 {
     }
 
     fn compress(self, linear: i32) -> u8 {
-        (0..=u8::MAX).min_by_key(|it| (self.expand(*it) - linear).abs()).unwrap_or_default()
+        (0..=u8::MAX).min_by_key(|byte| (self.expand(*byte) - linear).abs()).unwrap_or_default()
     }
 }
 
@@ -64,7 +64,7 @@ impl Tone {
         let period = PERIOD.map(|linear| codec.compress(linear));
         let mut magnitudes = [0; 256];
         for (sample, magnitude) in (0..=u8::MAX).zip(&mut magnitudes) {
-            let is_close = |it: &i32| (codec.expand(sample).abs() - it).abs() < it / 12;
+            let is_close = |level: &i32| (codec.expand(sample).abs() - level).abs() < level / 12;
             *magnitude = PERIOD.into_iter().find(is_close).unwrap_or(0);
         }
         Self { codec, samples: std::array::from_fn(|at| period[at % 8]), magnitudes }

@@ -334,7 +334,7 @@ impl NodeProcess {
 
 /// Returns whether a file of a process in `/proc` contains `text`.
 fn has(pid: u32, file: &str, text: &str) -> bool {
-    fs::read_to_string(format!("/proc/{pid}/{file}")).is_ok_and(|it| it.contains(text))
+    fs::read_to_string(format!("/proc/{pid}/{file}")).is_ok_and(|contents| contents.contains(text))
 }
 
 /// Parses a `/proc` stat line, `PID (NAME) STATE …`, and returns whether the state is stopped.

@@ -372,7 +372,7 @@ impl Cluster {
                         .try_init(&all)
                         .await
                         .err()
-                        .map(|it| it.to_string())
+                        .map(|error| error.to_string())
                         .unwrap_or_default();
                 } else if met(&all) {
                     return Ok(());

@@ -37,8 +37,9 @@ impl PostgresServer {
     /// Returns the directory of PostgreSQL's binaries, or an error that names the package.
     pub fn programs() -> anyhow::Result<PathBuf> {
         let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-        let programs =
-            versions.map(|it| it.path().join("bin")).find(|it| it.join("initdb").exists());
+        let programs = versions
+            .map(|version| version.path().join("bin"))
+            .find(|dir| dir.join("initdb").exists());
         programs.context("PostgreSQL is not installed: apt-get install postgresql")
     }
 
@@ -210,10 +211,10 @@ impl S3Server {
         let mut names = Vec::<String>::new();
         loop {
             let after =
-                names.last().map(|it| format!("&start-after={}", holdline_api::encoded(it)));
+                names.last().map(|name| format!("&start-after={}", holdline_api::encoded(name)));
             let query = format!("?list-type=2&prefix={prefix}{}", after.unwrap_or_default());
             let page = request(self.at, "GET", &[query])?;
-            let keys = page.split("<Key>").skip(1).filter_map(|it| it.split_once('<'));
+            let keys = page.split("<Key>").skip(1).filter_map(|part| part.split_once('<'));
             names.extend(keys.map(|(key, _)| key.to_owned()));
             if !page.contains("<IsTruncated>true") {
                 return Ok(names);
@@ -223,7 +224,7 @@ impl S3Server {
 
     /// Returns the contents of these objects, one after the other.
     pub fn contents(&self, names: &[String]) -> anyhow::Result<String> {
-        request(self.at, "GET", &names.iter().map(|it| format!("/{it}")).collect::<Vec<_>>())
+        request(self.at, "GET", &names.iter().map(|name| format!("/{name}")).collect::<Vec<_>>())
     }
 
     /// Returns a `[[sink]]` that connects to `via`, and whose prefix is its name.

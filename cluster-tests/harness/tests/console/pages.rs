@@ -21,7 +21,7 @@ async fn every_page_works_through_a_config_change_a_drain_a_takeover_and_as_a_vi
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options, 1).unwrap();
     stage.cluster.start_all().await.unwrap();
     let [ann, vic] = ["ann --role admin", "vic --role viewer"]
-        .map(|it| run(&stage.cluster, &format!("token create {it}")));
+        .map(|arguments| run(&stage.cluster, &format!("token create {arguments}")));
     let mut tab = Browser::start(stage.cluster.dir()).await;
     tab.open(stage.cluster.admin(1).url()).await;
     sign_in(&mut tab, "hlt_wrong").await;
@@ -168,7 +168,7 @@ async fn traffic(stage: &mut Stage) -> Vec<String> {
     let over = stage.bring_up(12, 2).await.unwrap();
     for status in [486, 502] {
         let numbers = stage.numbers(2, CalleeScript::reject(status)).await.unwrap();
-        let plans = numbers.iter().map(|it| CallerPlan::hold(it, stage.cluster.sip(3)));
+        let plans = numbers.iter().map(|number| CallerPlan::hold(number, stage.cluster.sip(3)));
         stage.place(plans.collect()).await.unwrap();
         stage.wait_over(&numbers).await.unwrap();
     }
@@ -186,7 +186,7 @@ async fn traffic(stage: &mut Stage) -> Vec<String> {
 async fn look_around(tab: &mut Browser) {
     for (page, selector, text) in [
         ("Overview", ".tiles", "80.0 %"),
-        ("Trunks", "#trunk-callee", "486 × 2"),
+        ("Trunks", "#trunk-callee", "2×486"),
         ("Audit", "td", "POST /v1/nodes/3/drain"),
         ("Statistics", "td", "502 × 2"),
         ("Limits", "td", "no tokens"),

@@ -54,7 +54,8 @@ impl Provider {
             "issuer": issuer, "authorization_endpoint": format!("{issuer}/authorize?realm=1"),
             "token_endpoint": format!("{issuer}/token"), "jwks_uri": format!("{issuer}/keys"),
         });
-        let [x, y] = [1..33, 33..65].map(|it| URL_SAFE_NO_PAD.encode(&key.public_key_raw()[it]));
+        let [x, y] =
+            [1..33, 33..65].map(|range| URL_SAFE_NO_PAD.encode(&key.public_key_raw()[range]));
         let keys = json!({"keys": [
             {"kty": "unknown"}, {"kty": "oct", "kid": "shared", "k": "b3BlbmVk"},
             {"kty": "EC", "crv": "P-256", "kid": "good", "x": x, "y": y},
@@ -90,7 +91,7 @@ impl Provider {
         let Query(params) = Query::<Fields>::try_from_uri(uri).unwrap();
         let fixed = ["realm", "response_type", "client_id", "scope", "code_challenge_method"];
         assert_eq!(
-            fixed.map(|it| &*params[it]),
+            fixed.map(|name| &*params[name]),
             ["1", "code", "holdline", "openid email profile", "S256"]
         );
         let code = format!("code-{}", params["state"]);
@@ -117,7 +118,7 @@ impl Provider {
             Some("shared key") => (Algorithm::HS256, "shared", EncodingKey::from_secret(b"opened")),
             Some(_) => {
                 let parts = [json!({"alg": "none", "kid": "good"}), claims.clone()];
-                return parts.map(|it| URL_SAFE_NO_PAD.encode(it.to_string()) + ".").concat();
+                return parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string()) + ".").concat();
             }
         };
         jsonwebtoken::encode(
@@ -144,8 +145,8 @@ async fn token(
     );
     let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&form["code_verifier"]));
     let params = provider.codes.lock().remove(&form["code"]);
-    match params.filter(|it| {
-        it["code_challenge"] == challenge && it["redirect_uri"] == form["redirect_uri"]
+    match params.filter(|params| {
+        params["code_challenge"] == challenge && params["redirect_uri"] == form["redirect_uri"]
     }) {
         Some(params) => {
             (StatusCode::OK, Json(json!({"id_token": provider.id_token(&params["nonce"])})))

@@ -155,7 +155,7 @@ async fn set_up_the_tenant(tab: &mut Browser, cluster: &Cluster) {
     tab.wait_for("#money", "50.00 EUR").await;
     tab.accepts_leaving = false;
     let account = cluster.admin(1).fetch(api::get_balance("caller")).await.unwrap();
-    assert_eq!(account.balance.parse::<f64>().unwrap().to_string(), "50");
+    assert_eq!(account.balance.to_string(), "50.0000");
 }
 
 async fn add_a_trunk_and_a_route(tab: &mut Browser, cluster: &Cluster) {

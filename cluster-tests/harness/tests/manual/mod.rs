@@ -141,8 +141,10 @@ impl Phone {
 /// Establishes a call. Returns the caller's dialog, the callee's dialog and the INVITE that the
 /// callee received.
 pub(crate) async fn call(
-    (caller, callee): (&Phone, &Phone),
-    (uri, via): (&str, SocketAddr),
+    caller: &Phone,
+    callee: &Phone,
+    uri: &str,
+    via: SocketAddr,
     id: &str,
     more: &str,
 ) -> (ManualDialog, ManualDialog, String) {

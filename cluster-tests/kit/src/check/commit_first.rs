@@ -110,12 +110,14 @@ impl Committed {
     fn is_tried(&self, target: u16) -> bool {
         let after = usize::from(self.attempt) + 1..=usize::from(target);
         target <= self.attempt
-            || after.into_iter().all(|index| self.targets.get(index).is_some_and(|it| it.parallel))
+            || after
+                .into_iter()
+                .all(|index| self.targets.get(index).is_some_and(|later| later.parallel))
     }
 
     /// Replaces the untried targets, and moves on to the first of the new ones.
     fn start_party(&mut self, targets: &[Target]) {
-        let tried = (0..).take_while(|it| self.is_tried(*it)).count();
+        let tried = (0..).take_while(|index| self.is_tried(*index)).count();
         self.targets.truncate(tried);
         self.targets.extend_from_slice(targets);
         self.attempt = u16::try_from(tried).unwrap_or(u16::MAX);
@@ -127,7 +129,10 @@ impl Committed {
         self.start_party(targets);
         if std::mem::replace(&mut self.is_ringing, true) {
             let first = std::mem::replace(&mut self.attempt, round);
-            self.targets.get_mut(usize::from(first)).into_iter().for_each(|it| it.parallel = true);
+            self.targets
+                .get_mut(usize::from(first))
+                .into_iter()
+                .for_each(|target| target.parallel = true);
         }
         self.is_scripted = true;
     }
@@ -141,7 +146,9 @@ impl Committed {
     fn is_response_in(&self, exchange: &Exchange, response: &UaMessage) -> bool {
         let party = match exchange.from {
             LegId::Inbound => None,
-            LegId::Outbound(index) => self.targets.get(usize::from(index)).map(|it| it.party),
+            LegId::Outbound(index) => {
+                self.targets.get(usize::from(index)).map(|target| target.party)
+            }
         };
         let is_leg = match party {
             None => response.call_id() == self.caller_call_id,
@@ -200,7 +207,8 @@ impl CommitFirst {
     /// Checks that the log entry that the message depends on is committed.
     fn missing(&mut self, message: &UaMessage) -> Option<CommitViolation> {
         // The tag of a stateless response need not belong to a call.
-        let is_stateless = self.is_strict && message.tag("to").is_some_and(|it| it.ends_with('s'));
+        let is_stateless =
+            self.is_strict && message.tag("to").is_some_and(|tag| tag.ends_with('s'));
         let id = call_of(message).filter(|id| !is_stateless || self.calls.contains_key(*id));
         let id = id.or_else(|| self.by_caller.get(message.call_id()).map(String::as_str));
         match (message.status(), message.cseq().1, id.and_then(|id| self.calls.get_mut(id))) {
@@ -255,7 +263,7 @@ fn record(call: &mut Committed, change: &CallChange) {
                 call.redialed = call.attempt;
             }
             let transfer = dial.transfer.as_ref();
-            call.refers.extend(transfer.and_then(|it| Some(it.refer?.cseq)));
+            call.refers.extend(transfer.and_then(|transfer| Some(transfer.refer?.cseq)));
             call.canceled = false;
             call.declined = false;
             call.has_joined = false;
@@ -264,23 +272,23 @@ fn record(call: &mut Committed, change: &CallChange) {
             call.start_party(targets);
             call.redialed = call.attempt;
         }
-        CallChange::Woken(it) => {
-            if let Some(target) = call.targets.get_mut(usize::from(it.attempt)) {
-                target.flow = it.flow;
+        CallChange::Woken(woken) => {
+            if let Some(target) = call.targets.get_mut(usize::from(woken.attempt)) {
+                target.flow = woken.flow;
                 target.asleep = None;
             }
         }
-        CallChange::Relocated(it) => {
-            call.offers.remove(&it.leg);
-            call.relocated.insert(it.leg);
+        CallChange::Relocated(relocated) => {
+            call.offers.remove(&relocated.leg);
+            call.relocated.insert(relocated.leg);
         }
-        CallChange::Accepted(it) => {
-            call.accepted.insert(it.attempt, call.late_offer);
+        CallChange::Accepted(accepted) => {
+            call.accepted.insert(accepted.attempt, call.late_offer);
             call.answered = true;
             call.is_ringing = false;
         }
-        CallChange::Script(it) => {
-            call.has_dropped |= matches!(**it, ScriptChange::Dropped { .. });
+        CallChange::Script(script) => {
+            call.has_dropped |= matches!(**script, ScriptChange::Dropped { .. });
             call.has_left |= call.has_dropped;
         }
         CallChange::DialFailed(_) => {
@@ -291,11 +299,12 @@ fn record(call: &mut Committed, change: &CallChange) {
             call.local_requests.insert((offer.request.to, offer.request.cseq));
             call.offers.insert(offer.request.to, offer.request.cseq);
         }
-        CallChange::OfferAnswered(it) => {
-            call.offers.remove(&it.leg);
-            call.has_joined |= it.status < 300;
+        CallChange::OfferAnswered(answered) => {
+            call.offers.remove(&answered.leg);
+            call.has_joined |= answered.status < 300;
             // This commits the caller's SDP answer, as its ACK would have.
-            call.ack_seen |= it.status < 300 && it.leg == LegId::Inbound && !it.sdp.is_empty();
+            call.ack_seen |=
+                answered.status < 300 && answered.leg == LegId::Inbound && !answered.sdp.is_empty();
         }
         CallChange::Attempt(attempt) => {
             call.attempt = call.attempt.max(attempt.index);
@@ -304,8 +313,9 @@ fn record(call: &mut Committed, change: &CallChange) {
         }
         CallChange::BranchFailed(over) => {
             call.over.insert(over.attempt);
-            let end = (0..).take_while(|it| call.is_tried(*it)).count().min(call.targets.len());
-            let retry = over.retry.clone().map(|it| Target { parallel: true, ..it });
+            let end =
+                (0..).take_while(|index| call.is_tried(*index)).count().min(call.targets.len());
+            let retry = over.retry.clone().map(|target| Target { parallel: true, ..target });
             call.targets.splice(end..end, retry);
             call.declined |= over.best.as_ref().is_some_and(|best| best.status >= 600);
         }
@@ -319,7 +329,7 @@ fn record(call: &mut Committed, change: &CallChange) {
             call.answered = true;
             call.is_ringing = false;
             if call.is_scripted {
-                let tried = (0..).take_while(|it| call.is_tried(*it)).count();
+                let tried = (0..).take_while(|index| call.is_tried(*index)).count();
                 call.bridged = u16::try_from(tried).unwrap_or(u16::MAX);
             }
         }
@@ -329,20 +339,23 @@ fn record(call: &mut Committed, change: &CallChange) {
             call.late_answer |= fail.late_answer.is_some();
         }
         CallChange::End(_) => call.ended = true,
-        CallChange::Reinviting(it) => call.reinviting.push(it.exchange),
-        CallChange::Reinvited(it) => {
-            let exchange = it.reinvite.exchange;
-            call.reinvited.push((exchange, it.status));
+        CallChange::Reinviting(reinvite) => call.reinviting.push(reinvite.exchange),
+        CallChange::Reinvited(reinvited) => {
+            let exchange = reinvited.reinvite.exchange;
+            call.reinvited.push((exchange, reinvited.status));
             call.late_reinvites.remove(&exchange.from);
-            call.late_reinvites.extend(has_no_body(&it.reinvite.request).then_some(exchange.from));
+            call.late_reinvites
+                .extend(has_no_body(&reinvited.reinvite.request).then_some(exchange.from));
         }
         CallChange::ReinviteAcked { from, .. } => _ = call.late_reinvites.remove(from),
-        CallChange::Updated(it) => call.updated.push(it.exchange),
+        CallChange::Updated(updated) => call.updated.push(updated.exchange),
         CallChange::Pracked(_) => call.pracked = true,
-        CallChange::Notify(it) => _ = call.local_requests.insert((it.request.to, it.request.cseq)),
+        CallChange::Notify(notify) => {
+            _ = call.local_requests.insert((notify.request.to, notify.request.cseq))
+        }
         CallChange::Left(_) => call.has_left = true,
-        CallChange::Link(it) => {
-            call.start_party(std::slice::from_ref(&it.target));
+        CallChange::Link(link) => {
+            call.start_party(std::slice::from_ref(&link.target));
             call.accepted.insert(call.attempt, false);
             call.has_joined = false;
         }
@@ -394,7 +407,7 @@ fn missing_for_response(
             100..=199 => (call.reinviting.iter().any(is_it), "the pending re-INVITE"),
             487 | 408 if call.ended => (true, ""),
             _ => (
-                call.reinvited.iter().any(|it| is_it(&it.0) && it.1 == status),
+                call.reinvited.iter().any(|outcome| is_it(&outcome.0) && outcome.1 == status),
                 "the re-INVITE's final response",
             ),
         };
@@ -455,12 +468,12 @@ fn missing_for_request(call: &mut Committed, message: &UaMessage) -> Option<&'st
         || call.declined
         || call.over.contains(&target);
     // Once a parallel branch has answered, the others have lost.
-    let party = |index: u16| call.targets.get(usize::from(index)).map(|it| it.party);
-    let is_first_party = party(target).is_none_or(|it| it == Target::CALLEE)
+    let party = |index: u16| call.targets.get(usize::from(index)).map(|target| target.party);
+    let is_first_party = party(target).is_none_or(|party| party == Target::CALLEE)
         || target < call.bridged
         || (call.redialed > 0 && party(target) == party(call.redialed));
-    let has_winner =
-        (call.answered && is_first_party) || call.accepted.keys().any(|it| *it >= call.attempt);
+    let has_winner = (call.answered && is_first_party)
+        || call.accepted.keys().any(|index| *index >= call.attempt);
     let has_lost = has_winner && call.is_tried(target);
     let (allowed, entry) = match (message.cseq().1.as_str(), kind) {
         ("INVITE", 'i') => (call.is_tried(target), "the attempt"),
@@ -496,14 +509,16 @@ fn missing_in_dialog(
     let (cseq, method) = message.cseq();
     let is_own = call.local_requests.contains(&(to, cseq));
     let is_renumbered = call.local_requests.range((to, cseq)..=(to, u32::MAX)).next().is_some();
-    let outcome = call.reinvited.iter().find(|(it, _)| (it.to, it.sent_cseq) == (to, cseq));
+    let outcome =
+        call.reinvited.iter().find(|(exchange, _)| (exchange.to, exchange.sent_cseq) == (to, cseq));
     // The response to a relayed re-INVITE is unknown, or the switch has given that request up.
     let is_unsettled = !is_own && outcome.is_none_or(|(_, status)| *status == 500);
     let (allowed, entry) = match (method.as_str(), kind, outcome) {
         ("ACK", ..) if call.ended || call.failed => (true, ""),
         ("ACK", 'k', _) if call.relocated.contains(&to) && is_unsettled => (true, ""),
         ("ACK", _, Some((exchange, status))) => {
-            let is_last = call.reinvited.iter().rfind(|it| it.0.from == exchange.from) == outcome;
+            let is_last =
+                call.reinvited.iter().rfind(|other| other.0.from == exchange.from) == outcome;
             let is_waiting =
                 *status < 300 && is_last && call.late_reinvites.contains(&exchange.from);
             (

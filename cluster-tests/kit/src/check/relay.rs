@@ -54,8 +54,11 @@ impl Relay {
     pub fn peer_sent(&mut self, message: UaMessage) {
         self.bodies.insert(message.body.clone());
         if message.status().is_some_and(|status| status >= 300) {
-            for it in &mut self.requests {
-                it.is_rejected |= it.forwarded.as_ref().is_some_and(|it| it.1 == message.branch());
+            for original in &mut self.requests {
+                original.is_rejected |= original
+                    .forwarded
+                    .as_ref()
+                    .is_some_and(|forwarded| forwarded.1 == message.branch());
             }
         } else if message.header(MARKER).is_some() && self.original(&message).is_none() {
             self.requests.push(Original { request: message, forwarded: None, is_rejected: false });
@@ -100,12 +103,14 @@ impl Relay {
                 return Some(RelayViolation::TwoBranches);
             }
             // A party that joins later has another Call-ID, and is not sent the caller's headers.
-            let was_called = self.requests.iter().any(|it| it.request.tag("to").is_none());
+            let was_called =
+                self.requests.iter().any(|original| original.request.tag("to").is_none());
             if was_called && request.call_id().ends_with('c') && self.original(request).is_none() {
                 return Some(RelayViolation::DroppedHeader);
             }
         }
-        let original = self.original(request).filter(|it| it.request.cseq().1 == method)?;
+        let original =
+            self.original(request).filter(|original| original.request.cseq().1 == method)?;
         original.forwarded.get_or_insert_with(|| (node, request.branch().to_owned()));
         let body = original.request.body.clone();
         (!self.carries(request, &body)).then_some(RelayViolation::ChangedBody)
@@ -118,9 +123,11 @@ impl Relay {
     }
 
     fn check_rejection(&self, node: NodeId, response: &UaMessage) -> Option<RelayViolation> {
-        let Original { request, forwarded, is_rejected } = self.requests.iter().find(|it| {
-            it.request.branch() == response.branch() && it.request.cseq() == response.cseq()
-        })?;
+        let Original { request, forwarded, is_rejected } =
+            self.requests.iter().find(|original| {
+                original.request.branch() == response.branch()
+                    && original.request.cseq() == response.cseq()
+            })?;
         let by_predecessor = forwarded.as_ref().is_some_and(|(by, _)| *by != node);
         // An initial INVITE may fail for reasons of the switch's own, such as a full trunk.
         (by_predecessor && !is_rejected && request.tag("to").is_some())
@@ -129,7 +136,7 @@ impl Relay {
 
     fn original(&mut self, request: &UaMessage) -> Option<&mut Original> {
         let marker = request.header(MARKER)?;
-        self.requests.iter_mut().find(|it| it.request.get(MARKER) == marker)
+        self.requests.iter_mut().find(|original| original.request.get(MARKER) == marker)
     }
 }
 

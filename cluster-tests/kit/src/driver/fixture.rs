@@ -121,21 +121,23 @@ pub fn request_from_caller(method: &str, cseq: u32, answer: &Message, sdp: &str)
     let from = answer.from().text();
     let to = answer.to().text();
     let call_id = answer.call_id();
-    in_dialog(method, cseq, "192.0.2.10", (&from, &to, call_id), sdp)
+    in_dialog(method, cseq, "192.0.2.10", &from, &to, call_id, sdp)
 }
 
 /// Returns a request from the callee in the dialog that `invite` created.
 pub fn request_from_callee(method: &str, cseq: u32, invite: &Message) -> String {
     let from = format!("{};tag=callee", invite.to().text());
     let to = invite.from().text();
-    in_dialog(method, cseq, "198.51.100.1", (&from, &to, invite.call_id()), "")
+    in_dialog(method, cseq, "198.51.100.1", &from, &to, invite.call_id(), "")
 }
 
 fn in_dialog(
     method: &str,
     cseq: u32,
     host: &str,
-    (from, to, call_id): (&str, &str, &str),
+    from: &str,
+    to: &str,
+    call_id: &str,
     sdp: &str,
 ) -> String {
     let content = if sdp.is_empty() { "" } else { "Content-Type: application/sdp\r\n" };

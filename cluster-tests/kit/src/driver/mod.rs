@@ -107,7 +107,7 @@ pub fn extend(engine: &mut CallEngine, change: impl FnOnce(CallEngine) -> CallEn
 
 /// Returns the depth of one of the engine's queues.
 pub fn waiting(engine: &mut CallEngine, queue: &str) -> usize {
-    engine.wait_reports().into_iter().find(|it| it.reason == queue).unwrap().len
+    engine.wait_reports().into_iter().find(|report| report.reason == queue).unwrap().len
 }
 
 impl Default for World {
@@ -331,7 +331,7 @@ impl World {
         self.load_revocations();
         self.input(self.state.gained(SLOT));
         let records = self.state.scan_keyed(&[], usize::MAX).unwrap().into_iter();
-        self.input(Input::Standalone { slot: SLOT, records: records.map(|it| it.1).collect() });
+        self.input(Input::Standalone { slot: SLOT, records: records.map(|pair| pair.1).collect() });
         old
     }
 

@@ -186,8 +186,8 @@ impl<T: Time> Call<T> {
     }
 
     pub(super) fn deadline(&self) -> Option<T> {
-        let clients = self.clients.iter().filter_map(|it| it.resend.as_ref());
-        let servers = self.servers.iter().filter_map(|it| it.resend.as_ref());
+        let clients = self.clients.iter().filter_map(|client| client.resend.as_ref());
+        let servers = self.servers.iter().filter_map(|server| server.resend.as_ref());
         let step = self.next_step().map(|(_, at)| at);
         clients.chain(servers).map(|resend| resend.deadline()).chain(step).min()
     }
@@ -228,7 +228,7 @@ impl<T: Time> Call<T> {
         if self.has_ended() {
             return;
         }
-        for planned in self.in_dialog().map_or(&[][..], |it| it.requests) {
+        for planned in self.in_dialog().map_or(&[][..], |script| script.requests) {
             self.schedule(cx.now, When::ms(planned.after_ms), Step::Send(*planned));
         }
         let (Role::Caller(CallerPlan { hang_up, .. }) | Role::Callee(CalleeScript { hang_up, .. })) =
@@ -260,7 +260,7 @@ impl<T: Time> Call<T> {
 
     /// Ends the call without the peer's knowledge, as when a BYE times out.
     pub(super) fn forget(&mut self, cx: &mut Cx<'_, T>) {
-        let byes = self.clients.iter_mut().filter(|it| it.method == UaMethod::Bye);
+        let byes = self.clients.iter_mut().filter(|client| client.method == UaMethod::Bye);
         byes.for_each(Client::abandon);
         self.is_forgotten = true;
         cx.entry.over = true;
@@ -268,19 +268,19 @@ impl<T: Time> Call<T> {
 
     /// Returns whether a BYE was sent or accepted.
     pub(super) fn has_ended(&self) -> bool {
-        self.clients.iter().any(|it| it.method == UaMethod::Bye)
+        self.clients.iter().any(|client| client.method == UaMethod::Bye)
             || self.servers.iter().any(Server::is_accepted_bye)
     }
 
     fn awaits_response(&self) -> bool {
-        self.clients.iter().any(|it| it.planned.is_some() && it.is_pending())
+        self.clients.iter().any(|client| client.planned.is_some() && client.is_pending())
     }
 
     /// Returns whether an in-dialog transaction is scheduled or in progress.
     fn is_busy(&self) -> bool {
         let mut in_dialog = self.servers.iter().skip(usize::from(!self.is_caller()));
         self.agenda.iter().any(|(_, step)| matches!(step, Step::Send(_) | Step::Respond(..)))
-            || in_dialog.any(|it| it.resend.is_some())
+            || in_dialog.any(|transaction| transaction.resend.is_some())
             || (self.awaits_response() && !self.has_ended())
     }
 
@@ -292,25 +292,26 @@ impl<T: Time> Call<T> {
 
     /// Returns the messages whose retransmission timer is running.
     pub(super) fn retransmissions(&self) -> impl Iterator<Item = UaDatagram> {
-        let requests = self.clients.iter().filter(|it| it.resend.is_some());
-        let responses = self.servers.iter().filter(|it| it.resend.is_some());
-        let requests = requests.map(|it| (it.to, &it.request.raw));
-        let responses = responses.filter_map(|it| Some((it.reply_to, &it.response.as_ref()?.1)));
+        let requests = self.clients.iter().filter(|client| client.resend.is_some());
+        let responses = self.servers.iter().filter(|server| server.resend.is_some());
+        let requests = requests.map(|client| (client.to, &client.request.raw));
+        let responses =
+            responses.filter_map(|server| Some((server.reply_to, &server.response.as_ref()?.1)));
         requests.chain(responses).map(|(to, bytes)| UaDatagram { to, bytes: bytes.clone() })
     }
 
     pub(super) fn exchanges(&self) -> impl Iterator<Item = Exchange<'_>> {
-        let sent = self.clients.iter().map(|it| Exchange {
+        let sent = self.clients.iter().map(|client| Exchange {
             way: Way::Sent,
-            request: &it.request,
-            status: it.status(),
-            is_acked: it.ack.is_some(),
+            request: &client.request,
+            status: client.status(),
+            is_acked: client.ack.is_some(),
         });
-        sent.chain(self.servers.iter().map(|it| Exchange {
+        sent.chain(self.servers.iter().map(|server| Exchange {
             way: Way::Received,
-            request: &it.request,
-            status: it.status(),
-            is_acked: it.is_acked,
+            request: &server.request,
+            status: server.status(),
+            is_acked: server.is_acked,
         }))
     }
 
@@ -341,7 +342,7 @@ impl<T: Time> Call<T> {
         let who = if self.is_caller() { "caller" } else { "callee" };
         let ip = path.host.ip();
         let family = if ip.is_ipv4() { "IP4" } else { "IP6" };
-        let has_moved = !is_initial && self.in_dialog().is_some_and(|it| it.changes_port);
+        let has_moved = !is_initial && self.in_dialog().is_some_and(|script| script.changes_port);
         let (Role::Caller(CallerPlan { audio_port, .. })
         | Role::Callee(CalleeScript { audio_port, .. })) = self.role;
         let port = if has_moved { audio_port + 2 } else { audio_port };

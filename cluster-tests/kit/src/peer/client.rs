@@ -64,8 +64,8 @@ impl<T> Client<T> {
         let invite = &self.request;
         let draft = Draft::request(method, invite.uri()).line("Via", invite.get("via"));
         let draft = invite.all("route").fold(draft, |draft, route| draft.line("Route", route));
-        let names = [invite.get("from"), to.get("to"), invite.call_id()];
-        draft.identify(names, invite.cseq().0, method).end(None)
+        let cseq = invite.cseq().0;
+        draft.identify(invite.get("from"), to.get("to"), invite.call_id(), cseq, method).end(None)
     }
 }
 
@@ -80,7 +80,7 @@ impl<T: Time> Call<T> {
         let draft = path.request(UaMethod::Invite, &uri, &cx.ids.branch());
         let draft = path
             .record_route(draft)
-            .identify([&from, &format!("<{uri}>"), &cx.entry.call_id], 1, UaMethod::Invite)
+            .identify(&from, &format!("<{uri}>"), &cx.entry.call_id, 1, UaMethod::Invite)
             .line("Contact", &format!("<{}>", path.contact(&user)));
         let draft = match path.flavor {
             Flavor::Plain => draft.line("Allow", "INVITE, ACK, BYE, CANCEL, OPTIONS"),
@@ -130,7 +130,10 @@ impl<T: Time> Call<T> {
             _ => draft.line(MARKER, &marker),
         };
         let extend = |draft: Draft| {
-            planned.headers.iter().fold(extend(draft), |it, (name, value)| it.line(name, value))
+            planned
+                .headers
+                .iter()
+                .fold(extend(draft), |draft, (name, value)| draft.line(name, value))
         };
         if let Some(index) = self.request(cx, planned.method, offer.as_deref(), extend) {
             self.clients[index].planned = Some(planned);
@@ -212,8 +215,8 @@ impl<T: Time> Call<T> {
         from: SocketAddr,
     ) {
         let kind = Kind::of(response);
-        let is_its = |it: &Client<T>| {
-            it.request.branch() == response.branch() && it.request.cseq() == response.cseq()
+        let is_its = |client: &Client<T>| {
+            client.request.branch() == response.branch() && client.request.cseq() == response.cseq()
         };
         let Some(index) = self.clients.iter().position(is_its) else {
             cx.record_received(kind, false);
@@ -293,7 +296,7 @@ impl<T: Time> Call<T> {
         let kind = Kind::of(response);
         let is_initial = self.is_initial(index);
         cx.record_received(kind, false);
-        self.agenda.retain(|(_, it)| ![Step::Cancel(index), Step::GiveUp(index)].contains(it));
+        self.agenda.retain(|(_, step)| ![Step::Cancel(index), Step::GiveUp(index)].contains(step));
         let client = &mut self.clients[index];
         client.resend = None;
         client.state = State::Completed(status, response.raw.clone());
@@ -426,8 +429,11 @@ impl<T: Time> Call<T> {
     }
 
     fn pending_invite(&self, branch: &str) -> Option<usize> {
-        let is_invite = |it: &Client<T>| it.method == UaMethod::Invite && it.is_pending();
-        self.clients.iter().position(|it| is_invite(it) && it.request.branch() == branch)
+        let is_invite =
+            |client: &Client<T>| client.method == UaMethod::Invite && client.is_pending();
+        self.clients
+            .iter()
+            .position(|client| is_invite(client) && client.request.branch() == branch)
     }
 
     const fn is_initial(&self, index: usize) -> bool {

@@ -182,7 +182,7 @@ impl UaDialog {
             draft = draft.line("Route", &format!("<{}>", self.target));
         }
         let to = self.fixed.or_else(|| syntax::address(first.unwrap_or(&self.target)))?;
-        Some((to, draft.identify([&self.local, &self.remote, &self.call_id], cseq, method)))
+        Some((to, draft.identify(&self.local, &self.remote, &self.call_id, cseq, method)))
     }
 
     /// Returns whether a request that arrived at `at` follows our Contact and route set, and has the

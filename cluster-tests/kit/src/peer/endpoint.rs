@@ -98,7 +98,7 @@ impl<T: Time> Endpoint<T> {
     /// Handles a datagram.
     pub fn receive(&mut self, now: T, ledger: &mut Ledger<T>, from: SocketAddr, datagram: &Bytes) {
         match UaMessage::parse(datagram) {
-            Ok(message) => self.receive_at(now, ledger, (from, self.path.source), message),
+            Ok(message) => self.receive_at(now, ledger, from, self.path.source, message),
             Err(error) => {
                 ledger.stray(Stray { at: now, from, what: Err(error), call_id: String::new() });
             }
@@ -110,7 +110,8 @@ impl<T: Time> Endpoint<T> {
         &mut self,
         now: T,
         ledger: &mut Ledger<T>,
-        (from, at): (SocketAddr, SocketAddr),
+        from: SocketAddr,
+        at: SocketAddr,
         message: UaMessage,
     ) {
         self.from = from;
@@ -119,7 +120,7 @@ impl<T: Time> Endpoint<T> {
         };
         self.with(now, ledger, index, |call, cx| match message.status() {
             Some(status) => call.on_response(cx, &message, status, from),
-            None => call.on_request(cx, message, (from, at)),
+            None => call.on_request(cx, message, from, at),
         });
     }
 

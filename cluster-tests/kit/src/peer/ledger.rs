@@ -306,7 +306,9 @@ impl<T> Ledger<T> {
     #[must_use]
     pub fn anomalies(&self) -> Vec<(&str, &Anomaly)> {
         let entries = self.entries.iter();
-        entries.flat_map(|it| it.anomalies.iter().map(|one| (it.number.as_str(), one))).collect()
+        entries
+            .flat_map(|entry| entry.anomalies.iter().map(|one| (entry.number.as_str(), one)))
+            .collect()
     }
 
     pub(super) fn open(&mut self, entry: Entry<T>) -> usize {

@@ -54,7 +54,11 @@ impl UaMethod {
         let basic =
             [Self::Invite, Self::Ack, Self::Bye, Self::Cancel, Self::Options, Self::Register];
         let extensions = [Self::Prack, Self::Update, Self::Info, Self::Refer, Self::Notify];
-        basic.into_iter().chain(extensions).find(|it| it.as_str() == text).unwrap_or(Self::Other)
+        basic
+            .into_iter()
+            .chain(extensions)
+            .find(|method| method.as_str() == text)
+            .unwrap_or(Self::Other)
     }
 }
 
@@ -282,7 +286,14 @@ impl Draft {
 
     /// Adds the mandatory headers of a request, apart from Via.
     #[must_use]
-    pub fn identify(self, [from, to, call_id]: [&str; 3], cseq: u32, method: UaMethod) -> Self {
+    pub fn identify(
+        self,
+        from: &str,
+        to: &str,
+        call_id: &str,
+        cseq: u32,
+        method: UaMethod,
+    ) -> Self {
         self.line("Max-Forwards", "70")
             .line("From", from)
             .line("To", to)

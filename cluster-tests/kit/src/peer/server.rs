@@ -122,11 +122,15 @@ impl<T: Time> Call<T> {
         if let (Role::Callee(script), true) = (&self.role, is_initial) {
             if (101..300).contains(&status) {
                 let routes = request.all("record-route");
-                draft = routes
-                    .fold(path.record_route(draft), |it, route| it.line("Record-Route", route));
+                draft = routes.fold(path.record_route(draft), |draft, route| {
+                    draft.line("Record-Route", route)
+                });
             }
             if status >= 200 && status != 487 {
-                draft = script.headers.iter().fold(draft, |it, (name, value)| it.line(name, value));
+                draft = script
+                    .headers
+                    .iter()
+                    .fold(draft, |draft, (name, value)| draft.line(name, value));
             } else if status == 183 && script.is_reliable {
                 draft = draft.line("Require", "100rel").line("RSeq", RSEQ);
                 is_retransmitted = true;
@@ -152,21 +156,23 @@ impl<T: Time> Call<T> {
         &mut self,
         cx: &mut Cx<'_, T>,
         request: UaMessage,
-        (from, at): (SocketAddr, SocketAddr),
+        from: SocketAddr,
+        at: SocketAddr,
     ) {
         let kind = Kind::of(&request);
         let method = request.cseq().1;
         if method == UaMethod::Ack {
             return self.on_ack(cx, &request, at);
         }
-        if let Some(server) = self.servers.iter().find(|it| it.is(method, request.branch())) {
+        if let Some(server) = self.servers.iter().find(|server| server.is(method, request.branch()))
+        {
             cx.record_received(kind, true);
             if server.request.raw != request.raw {
                 cx.anomaly(Anomaly::Altered(kind));
             }
             // RFC 6026 section 7.1 absorbs an INVITE after the 2xx. Older stacks resend the 2xx.
             let is_accepted =
-                method == UaMethod::Invite && server.status().is_some_and(|it| it < 300);
+                method == UaMethod::Invite && server.status().is_some_and(|status| status < 300);
             if !is_accepted || cx.path.flavor != Flavor::Plain {
                 server.send(cx, true);
             }
@@ -206,7 +212,7 @@ impl<T: Time> Call<T> {
         if number <= dialog.remote_cseq {
             // The network may reorder a keepalive and a relayed request. The 500 still shows the
             // switch that the dialog exists.
-            let is_reused = self.servers.iter().any(|it| it.request.cseq().0 == number);
+            let is_reused = self.servers.iter().any(|server| server.request.cseq().0 == number);
             if is_reused || !request.is_keepalive() {
                 cx.anomaly(Anomaly::CSeqBackwards);
             }
@@ -224,7 +230,8 @@ impl<T: Time> Call<T> {
         let kind = Kind::of(request);
         let method = request.cseq().1;
         let is_relayed = request.header(MARKER).is_some();
-        let is_glare = self.clients.iter().any(|it| it.method == method && it.is_pending());
+        let is_glare =
+            self.clients.iter().any(|client| client.method == method && client.is_pending());
         let (status, wait_ms) = match (method, self.in_dialog()) {
             (UaMethod::Bye, _) => {
                 self.agenda.retain(|(_, step)| matches!(step, Step::Ack));
@@ -271,14 +278,17 @@ impl<T: Time> Call<T> {
 
     fn on_cancel(&mut self, cx: &mut Cx<'_, T>, index: usize) {
         let branch = self.servers[index].request.branch();
-        let Some(invite) = self.servers.iter().position(|it| it.is(UaMethod::Invite, branch))
+        let Some(invite) =
+            self.servers.iter().position(|server| server.is(UaMethod::Invite, branch))
         else {
             cx.anomaly(Anomaly::Unexpected(Kind::Request(UaMethod::Cancel)));
             return self.respond(cx, index, 481);
         };
         self.respond(cx, index, 200);
         if !matches!((&self.role, invite), (Role::Callee(script), 0) if script.ignores_cancel) {
-            self.agenda.retain(|(_, step)| !matches!(step, Step::Respond(it, _) if *it == invite));
+            self.agenda.retain(
+                |(_, step)| !matches!(step, Step::Respond(request, _) if *request == invite),
+            );
             self.respond(cx, invite, 487);
         }
     }
@@ -286,9 +296,10 @@ impl<T: Time> Call<T> {
     fn on_ack(&mut self, cx: &mut Cx<'_, T>, ack: &UaMessage, at: SocketAddr) {
         let kind = Kind::of(ack);
         let has_ended = self.has_ended();
-        let is_its = |it: &Server<T>| it.request.cseq() == (ack.cseq().0, UaMethod::Invite);
+        let is_its = |server: &Server<T>| server.request.cseq() == (ack.cseq().0, UaMethod::Invite);
         let index = self.servers.iter().position(is_its);
-        let Some((index, status)) = index.and_then(|it| Some((it, self.servers[it].status()?)))
+        let Some((index, status)) =
+            index.and_then(|index| Some((index, self.servers[index].status()?)))
         else {
             cx.record_received(kind, false);
             return cx.anomaly(Anomaly::Unexpected(kind));
@@ -300,7 +311,7 @@ impl<T: Time> Call<T> {
         cx.record_received(kind, is_repeat);
         // Only the ACK for a failure belongs to the INVITE's transaction.
         let is_addressed =
-            self.dialog.as_ref().is_some_and(|it| it.is_addressed_by(ack, at, cx.path));
+            self.dialog.as_ref().is_some_and(|dialog| dialog.is_addressed_by(ack, at, cx.path));
         let is_in_transaction = ack.branch() == server.request.branch();
         if is_in_transaction != (status >= 300) || (status < 300 && !is_addressed) {
             cx.anomaly(Anomaly::Misaddressed(kind));

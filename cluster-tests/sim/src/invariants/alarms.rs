@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use holdline_config::AlarmReceiver;
-use holdline_control::alarms::Notification;
+use holdline_delivery::receivers::Notification;
 use holdline_model::Millis;
 use holdline_model::alarm::{AlarmEvent, AlarmTable};
 use holdline_server::AlarmSender;
@@ -48,7 +48,7 @@ impl Pager {
     /// Fails if the state cannot be read.
     pub fn missing(&self) -> anyhow::Result<Option<String>> {
         let state = self.checker.state();
-        let Some(config) = state.config().filter(|it| it.text.contains("[alarms]")) else {
+        let Some(config) = state.config().filter(|config| config.text.contains("[alarms]")) else {
             return Ok(None);
         };
         let table: AlarmTable = state.keyed(&[])?.unwrap_or_default();
@@ -56,9 +56,9 @@ impl Pager {
         // These alarms may outlast healing: it does not reset clocks, rejected calls count for two
         // minutes, and only a call shows that a user agent is reachable again.
         let keys = table.active.iter().map(|alarm| &alarm.finding.key);
-        let keys = keys.filter(|it| {
-            !["clock_skew", "calls_rejected"].contains(&&*it.kind)
-                && !["callee", "backup"].contains(&&*it.subject)
+        let keys = keys.filter(|key| {
+            !["clock_skew", "calls_rejected"].contains(&&*key.kind)
+                && !["callee", "backup"].contains(&&*key.subject)
         });
         let lasting: Vec<_> = keys.collect();
         let is_right = matches!(lasting[..], [one] if config.text.contains(&format!("{:?}\naddress", one.subject)));
@@ -73,16 +73,16 @@ impl Pager {
     /// Checks a notification, and returns whether the sender receives a success response.
     fn receive(&self, to: &AlarmReceiver, notification: &Notification) -> bool {
         let id = &notification.id;
-        let seq: u64 = id.rsplit('_').next().and_then(|it| it.parse().ok()).unwrap_or(0);
+        let seq: u64 = id.rsplit('_').next().and_then(|digits| digits.parse().ok()).unwrap_or(0);
         let event = self.checker.state().keyed::<AlarmEvent>(&seq.to_be_bytes()).ok().flatten();
-        if event.is_none_or(|it| Notification::of("sim", to.format, &it) != *notification) {
+        if event.is_none_or(|event| Notification::of("sim", to.format, &event) != *notification) {
             self.checker.report(format!("alarms: uncommitted notification: {notification:?}"));
         }
         let (posts, taken) = &mut *self.received.lock();
         // Events from before the receiver was configured are not delivered to it.
         let table =
             self.checker.state().keyed::<AlarmTable>(&[]).ok().flatten().unwrap_or_default();
-        let added_after = table.receivers.get(&to.name).map_or(0, |it| it.added_after);
+        let added_after = table.receivers.get(&to.name).map_or(0, |receiver| receiver.added_after);
         if seq > added_after.max(*taken) + 1 {
             self.checker.report(format!(
                 "alarms: {id} is out of order: the last accepted event is {taken}"

@@ -11,7 +11,7 @@ use std::time::Duration;
 use holdline_check::History;
 use holdline_check::api::{self, Progress, Request};
 use holdline_cluster_tests::ua::{CalleeScript, InDialog, Order as UaOrder, When};
-use holdline_control::NodeApi;
+use holdline_control::Calls;
 use holdline_model::program::{
     Destination, DialVerb, Dialect, Instructions, NewCall, Order, RequestKey, Verb,
 };
@@ -35,7 +35,7 @@ impl ApiClient {
         let stays = CalleeScript { in_dialog, ..CalleeScript::answer_after_ms(100) };
         let leaves = CalleeScript { hang_up: When::ms(2_500), ..stays };
         [(0, leaves), (1, stays)]
-            .map(|(party, it)| UaOrder::Script(format!("{API_PREFIX}{party}"), it))
+            .map(|(party, script)| UaOrder::Script(format!("{API_PREFIX}{party}"), script))
     }
 
     /// Sends the requests that are due.
@@ -46,14 +46,15 @@ impl ApiClient {
         let round = now_ms / EVERY_MS;
         let hosts = hosts.iter().cycle().skip(usize::try_from(round).unwrap_or(0));
         for (host, request) in hosts.zip([round, round, round.saturating_sub(1)]) {
-            let Some(api) = host.started().map(|started| started.api) else { continue };
+            let Some(started) = host.started() else { continue };
+            let calls = Arc::clone(&started.control.calls);
             let acknowledged = Arc::clone(&self.0);
             acknowledged.lock().entry(request).or_default();
             host.spawn(async move {
                 // Any request may fail during a fault.
-                let Ok(Ok(call)) = api.create_call(new_call(request)).await else { return };
+                let Ok(Ok(call)) = calls.create(new_call(request)).await else { return };
                 acknowledged.lock().entry(request).or_default().insert(call.to_string());
-                hold_and_resume(&api, call).await;
+                hold_and_resume(&calls, call).await;
             });
         }
     }
@@ -68,7 +69,7 @@ impl ApiClient {
             let parties = [0, 1].map(|party| number(party, *request));
             let sent = Request { parties, ids: ids.clone(), is_rejected: false };
             let problems = api::problems(history, &sent, progress).into_iter();
-            violations.extend(problems.map(|it| format!("API: request {request} {it}")));
+            violations.extend(problems.map(|problem| format!("API: request {request} {problem}")));
         }
         let is_connected = |request: &u64| history.calls.contains_key(&number(1, *request));
         if is_quiet && !requests.keys().any(is_connected) {
@@ -101,10 +102,10 @@ fn new_call(request: u64) -> NewCall {
     }
 }
 
-async fn hold_and_resume(api: &NodeApi, call: CallId) {
+async fn hold_and_resume(calls: &Calls, call: CallId) {
     for order in [Order::Hold, Order::Resume] {
         tokio::time::sleep(Duration::from_millis(600)).await;
         // The call may not be answered yet, or may have ended.
-        _ = api.order_call(call, order).await;
+        _ = calls.order(call, order).await;
     }
 }

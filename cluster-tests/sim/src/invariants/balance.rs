@@ -7,10 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use futures::FutureExt as _;
 use holdline_check::cluster::Funds;
 use holdline_model::balance::{Account, LedgerEntry, TopUp};
-use holdline_model::{Cdr, Money};
+use holdline_model::{Cdr, Command, Money};
 use holdline_storage::StateReader;
 
 use crate::host::Host;
@@ -24,15 +23,16 @@ pub(crate) fn pay(hosts: &[Host], now_ms: u64) {
     let turn = usize::try_from(now_ms / EVERY_MS).unwrap_or(0);
     let due = if now_ms.is_multiple_of(EVERY_MS) { 2 } else { 0 };
     for host in hosts.iter().cycle().skip(turn).take(due) {
-        let Some(api) = host.started().map(|started| started.api) else { continue };
+        let Some(started) = host.started() else { continue };
+        let replica = started.control.replica.clone();
         let key = turn.to_string();
         let note = String::new();
         let actor = host.id.to_string();
         host.spawn(async move {
-            let at = api.now();
+            let at = replica.clock.utc();
             let top_up = TopUp { tenant: TENANT.into(), key, amount: AMOUNT, note, actor, at };
             // It may fail during a fault.
-            api.balances().top_up(top_up).map(drop).await;
+            _ = replica.committed(&Command::TopUp(Box::new(top_up))).await;
         });
     }
 }
@@ -50,7 +50,7 @@ impl Charges {
     /// Reads the state after an entry. The limit is taken from the configuration and not from the
     /// account, so that a limit that never takes effect is still detected.
     pub(crate) fn follow(&mut self, state: &StateReader) -> anyhow::Result<()> {
-        let has_limit = state.config().is_some_and(|it| it.text.contains("credit_limit"));
+        let has_limit = state.config().is_some_and(|config| config.text.contains("credit_limit"));
         self.record(&account(state)?, has_limit);
         Ok(())
     }
@@ -94,8 +94,8 @@ pub(crate) fn violations(
     let keys = ledger.into_iter().map(|(_, entry): (_, LedgerEntry)| entry.top_up.key);
     let paid = AMOUNT.scaled(keys.collect::<BTreeSet<_>>().len() as u64, 1);
     let ratings = || cdrs.iter().map(|cdr| &cdr.rating);
-    let charged: Money = ratings().filter_map(|it| it.price).sum();
-    let overrun: Money = ratings().map(|it| it.overrun).sum();
+    let charged: Money = ratings().filter_map(|rating| rating.price).sum();
+    let overrun: Money = ratings().map(|rating| rating.overrun).sum();
     let mut violations = Vec::new();
     let expected = Funds::settled(paid, charged, overrun);
     if funds(&account) != expected {

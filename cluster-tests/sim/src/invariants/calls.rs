@@ -109,7 +109,8 @@ pub fn violations(
     report: &Report,
     state: &StateReader,
 ) -> anyhow::Result<Vec<String>> {
-    let harms = report.harms().map(|it| format!("harm: {it}{}", history.calls[&it.number]));
+    let harms =
+        report.harms().map(|finding| format!("harm: {finding}{}", history.calls[&finding.number]));
     let active: u64 = state.count_calls()?.values().map(|counts| counts.active()).sum();
     let leak = (active > 0).then(|| format!("leak: {active} calls are still active"));
     Ok(harms.chain(leak).collect())

@@ -127,7 +127,8 @@ pub struct WireTap {
 
 impl WireTap {
     fn out_of_scope(&self, host: HostId, what: &str, address: SocketAddr) -> Option<String> {
-        let can_hold = config::sip_node(address).is_some_and(|it| self.layout.can_hold(host.0, it));
+        let can_hold =
+            config::sip_node(address).is_some_and(|node| self.layout.can_hold(host.0, node));
         (!can_hold).then(|| format!("scope: {what} {address}, which it cannot hold"))
     }
 }
@@ -149,7 +150,8 @@ impl Tap for WireTap {
                     message = at_first_address(&message, &all);
                 }
                 let early = state.commit_first.sent(&message);
-                let early = early.map(|it| format!("commit first: {it}: {}", message.brief()));
+                let early = early
+                    .map(|violation| format!("commit first: {violation}: {}", message.brief()));
                 [foreign, early, state.sequence.sent(to, &message)]
             }
             Err(error) => [foreign, Some(format!("sent a malformed message: {error}")), None],

@@ -135,7 +135,7 @@ impl Committed {
             let replayed = self.replay.apply(&entry);
             let replayed = replayed.map_err(|error| format!("committed: entry {next}: {error}"))?;
             self.expired_admissions +=
-                replayed.expired.iter().filter(|it| is_admission(it)).count();
+                replayed.expired.iter().filter(|command| is_admission(command)).count();
             let followed = self.charges.follow(&self.reader());
             followed.map_err(|error| format!("committed: entry {next}: {error}"))?;
             accepted.extend(replayed.accepted().cloned());

@@ -24,7 +24,7 @@ pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
         if !started.raft.state().audit_spool().is_ok_and(|spool| spool.waiting().len() == 0) {
             return Some(format!("{} has uncommitted audit events", host.id));
         }
-        let local = host.within(|started, _| started.api.local());
+        let local = host.within(|started, _| started.control.node.status());
         let Some(local) = local else { return Some(format!("{} is not up", host.id)) };
         let is_serving = local.is_ready && local.lease_held;
         if !is_serving || local.slots_recovering > 0 || local.addresses_missing > 0 {

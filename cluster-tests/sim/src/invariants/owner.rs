@@ -22,7 +22,7 @@ pub struct Acting {
 
 /// Returns the violations among the active owners at one instant.
 pub fn violations(owners: &mut Owners, mut acting: Vec<Acting>) -> Vec<String> {
-    acting.sort_by_key(|it| it.epoch);
+    acting.sort_by_key(|owner| owner.epoch);
     let mut earlier = BTreeMap::new();
     let mut violations = Vec::new();
     for Acting { node, slot, epoch, reason } in acting {

@@ -30,10 +30,10 @@ pub fn violations(
 
 fn is_right(ping: &Ping, incidents: &Incidents) -> bool {
     let may_be_silent =
-        incidents.at(ping.to, ping.at_ms, ping.at_ms).any(|it| match it.condition {
-            _ if it.site.is_some_and(|site| site.scope != Scope::Fixed) => true,
+        incidents.at(ping.to, ping.at_ms, ping.at_ms).any(|incident| match incident.condition {
+            _ if incident.site.is_some_and(|site| site.scope != Scope::Fixed) => true,
             Condition::Isolated | Condition::PathDown => false,
-            _ => ping.at_ms < it.until.saturating_add(SILENCE_MS),
+            _ => ping.at_ms < incident.until.saturating_add(SILENCE_MS),
         });
     match incidents.owed(ping.to, ping.at_ms, ping.at_ms) {
         None => ping.status.is_some() || may_be_silent,

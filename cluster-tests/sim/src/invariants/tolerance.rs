@@ -39,17 +39,17 @@ impl Tolerance {
         if let Some((host, started)) = due {
             let claims = Arc::clone(&self.claims);
             host.spawn(async move {
-                let green = started.api.health().await.ok();
+                let green = started.control.health.verdict().await.ok();
                 let green = green.filter(|verdict| verdict.status == HealthStatus::Green);
                 claims.lock().extend(green.map(|verdict| (now_ms, verdict.failure_tolerance)));
             });
         }
         let claims = std::mem::take(&mut *self.claims.lock());
         self.checked += claims.len();
-        claims.into_iter().find_map(|claim| self.violation(claim, hosts.len()))
+        claims.into_iter().find_map(|(at, claimed)| self.violation(at, claimed, hosts.len()))
     }
 
-    fn violation(&self, (requested_ms, claimed): (u64, usize), nodes: usize) -> Option<String> {
+    fn violation(&self, requested_ms: u64, claimed: usize, nodes: usize) -> Option<String> {
         let healthy = self.healthy_at.values().filter(|at| **at >= requested_ms).count();
         (!may_claim(claimed as u64, healthy as u64, nodes as u64)).then(|| {
             format!(
@@ -73,7 +73,7 @@ mod tests {
         let tolerance = Tolerance { healthy_at, ..Tolerance::default() };
         let claims = [(10, 1), (11, 1), (10, 2), (10, 0)];
         assert_eq!(
-            claims.map(|it| tolerance.violation(it, 3).is_none()),
+            claims.map(|claim| tolerance.violation(claim.0, claim.1, 3).is_none()),
             [true, false, false, false]
         );
     }

@@ -109,19 +109,19 @@ pub struct Acceptor {
 impl NetState {
     /// Sends a segment from one end to the other.
     fn put(&mut self, connection: u64, from: usize, kind: SegmentKind) {
-        let Some(it) = self.streams.connections.get_mut(&connection) else { return };
-        let hosts = [it.ends[0].host, it.ends[1].host];
+        let Some(current) = self.streams.connections.get_mut(&connection) else { return };
+        let hosts = [current.ends[0].host, current.ends[1].host];
         let link = self.link(hosts[from], hosts[1 - from]);
         let takes = link.segment(kind.bytes(), &mut self.rng);
-        let Some(it) = self.streams.connections.get_mut(&connection) else { return };
+        let Some(stream) = self.streams.connections.get_mut(&connection) else { return };
         let is_late = |way: &Way| way.last_at_us > self.now_us + LATE_US;
-        if let Some(pong) = kind.pong().filter(|_| from == 1 && is_late(&it.ways[0])) {
+        if let Some(pong) = kind.pong().filter(|_| from == 1 && is_late(&stream.ways[0])) {
             // The server would close the connection after 2 s and never read the late segments, so
             // respond to its keepalive as a proxy does.
-            it.ways[0].bytes += pong.len();
+            stream.ways[0].bytes += pong.len();
             return self.segment_arrives(connection, 1, SegmentKind::Data(pong));
         }
-        let way = &mut it.ways[from];
+        let way = &mut stream.ways[from];
         // Late segments are paced, so that the server handles a request before its cancellation.
         let pace_us = if is_late(way) { 5_000 } else { 0 };
         let at_us = (self.now_us + takes).max(way.last_at_us + pace_us);
@@ -137,21 +137,21 @@ impl NetState {
     pub(super) fn stream_event(&mut self, event: StreamEvent) {
         let StreamEvent { connection, from } = event;
         loop {
-            let Some(it) = self.streams.connections.get_mut(&connection) else { return };
-            let Some(segment) = it.ways[from].segments.front_mut() else { return };
+            let Some(current) = self.streams.connections.get_mut(&connection) else { return };
+            let Some(segment) = current.ways[from].segments.front_mut() else { return };
             if segment.at_us > self.now_us {
                 return;
             }
             let bytes = segment.kind.bytes();
-            let hosts = [it.ends[0].host, it.ends[1].host];
-            let to_is_off = !self.runs.contains_key(&hosts[1 - from]) && !it.dead(1 - from);
+            let hosts = [current.ends[0].host, current.ends[1].host];
+            let to_is_off = !self.runs.contains_key(&hosts[1 - from]) && !current.dead(1 - from);
             if self.link(hosts[from], hosts[1 - from]).drops(bytes) || to_is_off {
                 let again = self.now_us + RESEND_US;
                 self.push(again, super::NetEvent::Stream(event));
                 return;
             }
-            let Some(it) = self.streams.connections.get_mut(&connection) else { return };
-            let Some(Segment { kind, .. }) = it.ways[from].segments.pop_front() else { return };
+            let Some(stream) = self.streams.connections.get_mut(&connection) else { return };
+            let Some(Segment { kind, .. }) = stream.ways[from].segments.pop_front() else { return };
             self.trace.note(
                 self.now_us,
                 format_args!(
@@ -200,7 +200,7 @@ impl NetState {
     fn syn_arrives(&mut self, connection: u64, address: SocketAddr) {
         let runs = &self.runs;
         let listener = self.streams.listeners.get_mut(&address);
-        let listener = listener.filter(|it| runs.get(&it.host) == Some(&it.run));
+        let listener = listener.filter(|listener| runs.get(&listener.host) == Some(&listener.run));
         let Some(listener) = listener else {
             return self.put(connection, 1, SegmentKind::Reset);
         };
@@ -231,12 +231,12 @@ impl NetState {
         self.streams.listeners.retain(|_, listener| listener.host != host);
         let mut ended = Vec::new();
         for (number, connection) in &mut self.streams.connections {
-            for (end, it) in
-                connection.ends.iter_mut().enumerate().filter(|(_, it)| it.host == host)
+            for (end, socket) in
+                connection.ends.iter_mut().enumerate().filter(|(_, socket)| socket.host == host)
             {
-                it.open = false;
+                socket.open = false;
                 connection.ways[end].segments.clear();
-                if it.state != StreamEndState::Reset {
+                if socket.state != StreamEndState::Reset {
                     ended.push((*number, end));
                 }
             }
@@ -279,8 +279,9 @@ impl SegmentKind {
     /// Returns the response if this is an HTTP/2 PING frame (RFC 9113 section 6.7).
     fn pong(&self) -> Option<Bytes> {
         let Self::Data(bytes) = self else { return None };
-        let payload =
-            bytes.strip_prefix(&[0, 0, 8, 6, 0, 0, 0, 0, 0]).filter(|it| it.len() == 8)?;
+        let payload = bytes
+            .strip_prefix(&[0, 0, 8, 6, 0, 0, 0, 0, 0])
+            .filter(|payload| payload.len() == 8)?;
         Some([&[0, 0, 8, 6, 1, 0, 0, 0, 0], payload].concat().into())
     }
 
@@ -328,8 +329,9 @@ impl Interface {
         state.sequence += 1;
         let client = SimStreamEnd::new(self.host, self.run, StreamEndState::Connecting);
         let server = SimStreamEnd::new(to_host, u64::MAX, StreamEndState::Connecting);
-        let it = SimConnection { ends: [client, server], ways: [Way::default(), Way::default()] };
-        state.streams.connections.insert(connection, it);
+        let stream =
+            SimConnection { ends: [client, server], ways: [Way::default(), Way::default()] };
+        state.streams.connections.insert(connection, stream);
         state.put(connection, 0, SegmentKind::Syn(to));
         connection
     }
@@ -363,10 +365,10 @@ impl AsyncRead for SimStream {
     ) -> Poll<io::Result<()>> {
         let net: &Net = &self.interface.net;
         let mut state = net.lock();
-        let Some(it) = state.streams.connections.get_mut(&self.connection) else {
+        let Some(connection) = state.streams.connections.get_mut(&self.connection) else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
         };
-        let [client, server] = &mut it.ends;
+        let [client, server] = &mut connection.ends;
         let (end, other) = if self.end == 0 { (client, server) } else { (server, client) };
         if end.state == StreamEndState::Reset {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
@@ -383,7 +385,7 @@ impl AsyncRead for SimStream {
         if !first.has_remaining() {
             end.received.pop_front();
         }
-        it.ways[1 - self.end].bytes -= length;
+        connection.ways[1 - self.end].bytes -= length;
         let waker = other.writer.take();
         state.later.extend(waker.map(Later::Wake));
         net.release(state);
@@ -398,11 +400,11 @@ impl AsyncWrite for SimStream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let mut state = self.interface.net.lock();
-        let Some(it) = state.streams.connections.get_mut(&self.connection) else {
+        let Some(connection) = state.streams.connections.get_mut(&self.connection) else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
         };
-        let window = WINDOW_BYTES.saturating_sub(it.ways[self.end].bytes);
-        let Some(end) = it.ends.get_mut(self.end) else {
+        let window = WINDOW_BYTES.saturating_sub(connection.ways[self.end].bytes);
+        let Some(end) = connection.ends.get_mut(self.end) else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
         };
         if end.state == StreamEndState::Reset || self.shut {
@@ -443,7 +445,7 @@ impl Drop for SimStream {
             state.put(self.connection, self.end, SegmentKind::Fin);
         }
         let all = state.streams.connections.get(&self.connection);
-        if all.is_some_and(|it| it.ends.iter().all(|end| !end.open)) {
+        if all.is_some_and(|connection| connection.ends.iter().all(|end| !end.open)) {
             state.streams.connections.remove(&self.connection);
         }
     }

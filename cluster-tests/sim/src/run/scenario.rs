@@ -37,7 +37,8 @@ pub enum Scenario {
 impl Run {
     pub(super) fn play(&mut self, scenario: Scenario) -> anyhow::Result<()> {
         let leader = self.world.leader().context("the cluster has no leader")?;
-        let followers: Vec<_> = (0..self.world.hosts.len()).filter(|it| *it != leader).collect();
+        let followers: Vec<_> =
+            (0..self.world.hosts.len()).filter(|host| *host != leader).collect();
         let &[other, .., follower] = followers.as_slice() else {
             anyhow::bail!("a scenario needs at least three nodes");
         };
@@ -78,7 +79,8 @@ impl Run {
 
     fn stall(&mut self, leader: usize, follower: usize) -> anyhow::Result<()> {
         let terms_and_epochs = |world: &World| {
-            let epochs: Vec<_> = world.checker.state().slots().iter().map(|it| it.epoch).collect();
+            let epochs: Vec<_> =
+                world.checker.state().slots().iter().map(|slot| slot.epoch).collect();
             (world.leaders.elections(), epochs)
         };
         let before = terms_and_epochs(&self.world);
@@ -120,7 +122,7 @@ impl Run {
         self.pass(REACTION_MS, true)?;
         for (node, host) in self.world.hosts.iter().enumerate() {
             let expected = if node == survivor { "members_empty" } else { "not_admitted" };
-            let local = host.within(|started, _| started.api.local());
+            let local = host.within(|started, _| started.control.node.status());
             let is_waiting = local.as_ref().is_some_and(|local| {
                 let codes = local.founding_problems.iter().map(|problem| problem.code());
                 !local.takes_part && codes.eq([expected])
@@ -159,8 +161,8 @@ impl Run {
             return Some(format!("a healthy node has lost slot {}", slot.slot));
         }
         self.world.hosts.iter().find_map(|host| {
-            let status =
-                host.within(|started, _| (started.raft.impairments(), started.api.local()));
+            let status = host
+                .within(|started, _| (started.raft.impairments(), started.control.node.status()));
             let Some((found, local)) = status else { return Some(format!("{} is down", host.id)) };
             let is_path = |why: &Impairment| matches!(why, Impairment::LargePacketsLost { .. });
             let is_known = found.keys().eq(&expected) && found.values().all(is_path);

@@ -21,9 +21,12 @@ impl Run {
         self.workload.favor(config::sip_address(target));
         self.work(LEAD_MS)?;
         let site = layout.site_with(target);
-        let outside = |hosts: usize| (0..hosts).filter(|it| !site.contains(it)).collect::<Vec<_>>();
+        let outside =
+            |hosts: usize| (0..hosts).filter(|host| !site.contains(host)).collect::<Vec<_>>();
         let cuts = |others: &[usize]| -> Vec<Fault> {
-            site.iter().flat_map(|one| others.iter().map(|it| Fault::Cut(*one, *it))).collect()
+            site.iter()
+                .flat_map(|one| others.iter().map(|other| Fault::Cut(*one, *other)))
+                .collect()
         };
         match fault {
             SiteFault::Any | SiteFault::Power => self.lose_power(site, false)?,
@@ -94,8 +97,10 @@ impl Run {
         self.world.begin(Fault::Stop(node));
         self.work_until("a graceful stop", |world| !world.hosts[node].is_up())?;
         self.work_until("a failback", |world| {
-            let local = world.hosts[node].within(|started, _| started.api.local());
-            local.is_some_and(|it| it.is_ready && it.slots_owned > 0 && it.slots_away == 0)
+            let local = world.hosts[node].within(|started, _| started.control.node.status());
+            local.is_some_and(|status| {
+                status.is_ready && status.slots_owned > 0 && status.slots_away == 0
+            })
         })?;
         self.close();
         Ok(())
@@ -129,8 +134,8 @@ impl Run {
 
     /// Ends all incidents that are open.
     pub(super) fn close(&mut self) {
-        for it in self.incidents.iter_mut().filter(|it| it.until == u64::MAX) {
-            *it = incident(it.condition, it.site, it.from, self.world.now_ms());
+        for ongoing in self.incidents.iter_mut().filter(|incident| incident.until == u64::MAX) {
+            *ongoing = incident(ongoing.condition, ongoing.site, ongoing.from, self.world.now_ms());
         }
     }
 }

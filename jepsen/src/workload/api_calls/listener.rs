@@ -31,7 +31,7 @@ impl Listener {
     }
 
     async fn read(&self, admin: &Admin) -> Result<(), ClientError> {
-        let after = Some(self.position.borrow().clone()).filter(|it| !it.is_empty());
+        let after = Some(self.position.borrow().clone()).filter(|position| !position.is_empty());
         let query = EventsQuery { types: Some("call.*".into()), after, ..EventsQuery::default() };
         let body = admin.stream(stream_events(&query)).await?.body;
         let (sender, mut lines) = mpsc::channel(1024);

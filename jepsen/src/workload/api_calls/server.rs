@@ -92,7 +92,7 @@ async fn respond(
     headers: HeaderMap,
     body: String,
 ) -> (StatusCode, String) {
-    let id = headers.get("webhook-id").and_then(|it| it.to_str().ok());
+    let id = headers.get("webhook-id").and_then(|header| header.to_str().ok());
     let id = id.unwrap_or_default().to_owned();
     let channel = match path.as_str() {
         "webhook" => Channel::Webhook,

@@ -5,16 +5,17 @@
 //! who knows a tenant's name knows its SID.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use axum::http::{HeaderValue, Method};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use holdline_api::kind::{Unauthorized, Unavailable};
 use holdline_api::{self as api, Problem, Right};
-use holdline_control::NodeApi;
+use holdline_control::Control;
 use holdline_model::Name;
-use holdline_model::access::Sha256Hash;
+use holdline_model::access::{DefinedTenants, Sha256Hash};
+use holdline_replica::{Replica, ReplicaError};
+use holdline_switch::auth_tokens::AuthTokens;
 use holdline_twiml::twilio::account_sid;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
@@ -42,35 +43,53 @@ impl Basic {
     }
 }
 
-/// The tenant of each Account SID, as of a configuration version. Clones share the state.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Accounts(Arc<Mutex<(u64, BTreeMap<String, Name>)>>);
+pub(super) struct Accounts {
+    replica: Replica,
+    auth_tokens: AuthTokens,
+    known: Mutex<KnownAccounts>,
+}
+
+/// The tenant of each Account SID, as of a configuration version.
+#[derive(Default)]
+struct KnownAccounts {
+    version: u64,
+    tenants: BTreeMap<String, Name>,
+}
 
 impl Accounts {
+    pub(super) fn new(control: &Control) -> Self {
+        Self {
+            replica: control.replica.clone(),
+            auth_tokens: control.switch.auth_tokens.clone(),
+            known: Mutex::default(),
+        }
+    }
+
     /// Resolves credentials to their caller. The token may just have been rotated on another node,
     /// so this node catches up first.
-    pub(super) async fn identify(&self, api: &NodeApi, basic: &Basic) -> Result<Caller, Problem> {
-        api.linearize().await.map_err(|_| {
+    pub(super) async fn identify(&self, basic: &Basic) -> Result<Caller, Problem> {
+        self.replica.linearize().await.map_err(|_| {
             let detail = "cannot validate the auth token: this node has no quorum";
             Unavailable::problem(detail, "retry, or try another node")
         })?;
         let invalid = || unauthorized("the Account SID or the auth token is not valid");
-        let tenant = self.tenant(api, &basic.sid).await?.ok_or_else(invalid)?;
-        let token = api.tenants().stored_auth_token(&tenant).await?.ok_or_else(invalid)?;
+        let tenant = self.tenant(&basic.sid).await?.ok_or_else(invalid)?;
+        let token = self.auth_tokens.stored(&tenant).await.map_err(ReplicaError::from)?;
+        let token = token.ok_or_else(invalid)?;
         match basic.digest.ct_eq(Sha256::digest(token).as_slice()).into() {
             true => Ok(Caller::account(&basic.sid, tenant, basic.digest)),
             false => Err(invalid()),
         }
     }
 
-    async fn tenant(&self, api: &NodeApi, sid: &str) -> Result<Option<Name>, Problem> {
-        let version = api.tenants().config_version();
-        if self.0.lock().0 != version {
-            let tenants = api.tenants().defined().await?.into_iter();
-            let by_sid = tenants.map(|tenant| (account_sid(&tenant), tenant)).collect();
-            *self.0.lock() = (version, by_sid);
+    async fn tenant(&self, sid: &str) -> Result<Option<Name>, Problem> {
+        let version = self.replica.state.config().map_or(0, |config| config.version);
+        if self.known.lock().version != version {
+            let defined = self.replica.singleton::<DefinedTenants>().await?.0.into_iter();
+            let tenants = defined.map(|tenant| (account_sid(&tenant), tenant)).collect();
+            *self.known.lock() = KnownAccounts { version, tenants };
         }
-        Ok(self.0.lock().1.get(sid).cloned())
+        Ok(self.known.lock().tenants.get(sid).cloned())
     }
 }
 

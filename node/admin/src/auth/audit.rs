@@ -4,100 +4,156 @@
 //! only after the read has been spooled. Request bodies and headers are never recorded. Placing a
 //! call is the exception: its CDR is its record.
 
+use std::net::IpAddr;
+use std::sync::Arc;
+
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdline_api::kind::{BadRequest, Unavailable};
 use holdline_api::{AuditRule, Problem};
-use holdline_control::NodeApi;
+use holdline_control::{AuditTrail, Control};
 use holdline_model::access::{AuditEvent, AuditKind};
+use holdline_switch::clock::Clock;
 
 use super::Caller;
 use crate::connection::RequestSource;
 use crate::request_span::RequestId;
 use crate::token::PREFIX;
 
-/// Builds the audit event for a request, without its result.
-pub(super) fn event(api: &NodeApi, request: &Request, caller: Option<&Caller>) -> AuditEvent {
-    let source = request.extensions().get::<RequestSource>();
-    let id = request.extensions().get::<RequestId>().map(|id| id.0);
-    let uri = request.uri();
-    let target = if caller.is_some() { redacted(uri) } else { uri.path().to_owned() };
-    AuditEvent {
-        at: api.now(),
-        request: id.or_else(|| getrandom::u64().ok()).unwrap_or_else(|| api.now().0),
-        actor: caller.map(|it| it.name.to_string()).unwrap_or_default(),
-        tenant: caller.and_then(|it| it.tenant.as_deref()).unwrap_or_default().to_owned(),
-        role: caller.map(|it| it.role),
-        source: source.map(|it| it.0.to_canonical().to_string()).unwrap_or_default(),
-        action: line(&format!("{} {target}", request.method())),
-        count: 1,
-        ..AuditEvent::default()
+#[derive(Clone, Debug)]
+pub(super) struct Auditor {
+    trail: Arc<AuditTrail>,
+    clock: Clock,
+}
+
+impl Auditor {
+    pub(super) fn new(control: &Control) -> Self {
+        Self { trail: Arc::clone(&control.audit), clock: control.replica.clock.clone() }
     }
-}
 
-/// Audits a rejected request and returns the problem as the response.
-pub(super) async fn reject(api: &NodeApi, event: AuditEvent, problem: Problem) -> Response {
-    let (status, details) = (Some(problem.status), vec![line(&problem.detail)]);
-    let _counted =
-        api.audit(AuditEvent { kind: AuditKind::Rejection, status, details, ..event }).await;
-    problem.into_response()
-}
+    /// Builds the event for a request, without its result.
+    pub(super) fn event(&self, request: &Request, caller: Option<&Caller>) -> AuditEvent {
+        let uri = request.uri();
+        let target = if caller.is_some() { redacted(uri) } else { uri.path().to_owned() };
+        let action = format!("{} {target}", request.method());
+        let id = request.extensions().get().copied();
+        self.action(&action, id, RequestSource::of(request.extensions()), caller)
+    }
 
-/// Runs an authorized request and audits it according to its rule.
-pub(super) async fn run(
-    api: &NodeApi,
-    (caller, rule): (Caller, AuditRule),
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let event = event(api, &request, Some(&caller));
-    request.extensions_mut().insert(caller.clone());
-    match rule {
-        AuditRule::Never => next.run(request).await,
-        AuditRule::Cdr => {
-            let response = next.run(request).await;
-            if response.status() == StatusCode::FORBIDDEN {
-                let (kind, status) = (AuditKind::Rejection, Some(response.status().as_u16()));
-                let _counted = api.audit(AuditEvent { kind, status, ..event }).await;
+    /// Builds the event for any action, without its result.
+    pub(super) fn action(
+        &self,
+        action: &str,
+        id: Option<RequestId>,
+        source: Option<IpAddr>,
+        caller: Option<&Caller>,
+    ) -> AuditEvent {
+        let at = self.clock.utc();
+        let tenant = caller.and_then(|caller| caller.tenant.as_deref());
+        AuditEvent {
+            at,
+            request: id.map(|id| id.0).or_else(|| getrandom::u64().ok()).unwrap_or(at.0),
+            actor: caller.map(|caller| caller.name.to_string()).unwrap_or_default(),
+            tenant: tenant.unwrap_or_default().to_owned(),
+            role: caller.map(|caller| caller.role),
+            source: source.map(|source| source.to_canonical().to_string()).unwrap_or_default(),
+            action: line(action),
+            count: 1,
+            ..AuditEvent::default()
+        }
+    }
+
+    /// Audits a rejected request and returns the problem as the response.
+    pub(super) async fn reject(&self, event: AuditEvent, problem: Problem) -> Response {
+        self.record_rejection(event, &problem).await;
+        problem.into_response()
+    }
+
+    pub(super) async fn record_rejection(&self, event: AuditEvent, problem: &Problem) {
+        let status = Some(problem.status);
+        let details = vec![line(&problem.detail)];
+        let rejection = AuditEvent { kind: AuditKind::Rejection, status, details, ..event };
+        let _counted = self.trail.record(rejection).await;
+    }
+
+    /// Runs an authorized request and audits it according to its rule.
+    pub(super) async fn run(
+        &self,
+        caller: Caller,
+        rule: AuditRule,
+        mut request: Request,
+        next: Next,
+    ) -> Response {
+        let event = self.event(&request, Some(&caller));
+        request.extensions_mut().insert(caller.clone());
+        match rule {
+            AuditRule::Never => next.run(request).await,
+            AuditRule::Cdr => {
+                let response = next.run(request).await;
+                if response.status() == StatusCode::FORBIDDEN {
+                    let kind = AuditKind::Rejection;
+                    let status = Some(response.status().as_u16());
+                    let _counted = self.trail.record(AuditEvent { kind, status, ..event }).await;
+                }
+                response
             }
-            response
-        }
-        // Otherwise a client could pad the query to push its real parameters out of the audit
-        // entry.
-        _ if request.uri().query().is_some() && request.uri().to_string().len() > URI_BYTES => {
-            let detail =
-                format!("the path and query exceed the {URI_BYTES} bytes that can be audited");
-            reject(api, event, BadRequest::problem(detail, "shorten the query")).await
-        }
-        AuditRule::Read => {
-            let response = next.run(request).await;
-            let is_rejected = response.status() == StatusCode::FORBIDDEN;
-            let kind = if is_rejected { AuditKind::Rejection } else { AuditKind::Read };
-            let status = Some(response.status().as_u16());
-            match api.audit(AuditEvent { kind, status, ..event }).await {
-                Err(error) if !is_rejected => unrecorded("shown", &error),
-                Ok(()) | Err(_) => response,
+            // Otherwise a client could pad the query to push its real parameters out of the audit
+            // entry.
+            _ if request.uri().query().is_some() && request.uri().to_string().len() > URI_BYTES => {
+                let detail =
+                    format!("the path and query exceed the {URI_BYTES} bytes that can be audited");
+                self.reject(event, BadRequest::problem(detail, "shorten the query")).await
+            }
+            AuditRule::Read => {
+                let response = next.run(request).await;
+                let is_rejected = response.status() == StatusCode::FORBIDDEN;
+                let kind = if is_rejected { AuditKind::Rejection } else { AuditKind::Read };
+                let status = Some(response.status().as_u16());
+                match self.trail.record(AuditEvent { kind, status, ..event }).await {
+                    Err(error) if !is_rejected => unrecorded("shown", &error),
+                    Ok(()) | Err(_) => response,
+                }
+            }
+            AuditRule::Change | AuditRule::Urgent => {
+                if let Err(error) = self.trail.record(event.clone()).await {
+                    return unrecorded("changed", &error);
+                }
+                let committed =
+                    if rule == AuditRule::Change { self.trail.committed().await } else { Ok(()) };
+                let response = match committed {
+                    Ok(()) => next.run(request).await,
+                    Err(error) => unrecorded("changed", &error),
+                };
+                let details = bounded(&caller.take_changes());
+                self.record_result(event, response.status().as_u16(), details).await;
+                response
             }
         }
-        AuditRule::Change | AuditRule::Urgent => {
-            if let Err(error) = api.audit(event.clone()).await {
-                return unrecorded("changed", &error);
-            }
-            let committed =
-                if rule == AuditRule::Change { api.commit_audit().await } else { Ok(()) };
-            let response = match committed {
-                Ok(()) => next.run(request).await,
-                Err(error) => unrecorded("changed", &error),
-            };
-            let status = Some(response.status().as_u16());
-            let details = bounded(&caller.take_changes());
-            // The change has happened and its intent is logged, so failing to log the result does
-            // not fail the request.
-            let _counted = api.audit(AuditEvent { at: api.now(), status, details, ..event }).await;
-            response
-        }
+    }
+
+    /// Runs a change that is not a request to the API. Commits its intent first, and then logs the
+    /// result.
+    pub(super) async fn change(
+        &self,
+        event: AuditEvent,
+        details: Vec<String>,
+        change: impl Future<Output = Result<u64, Problem>>,
+    ) -> Result<(), Problem> {
+        self.trail.record(event.clone()).await?;
+        self.trail.committed().await?;
+        let outcome = change.await;
+        let status = outcome.as_ref().map_or_else(|problem| problem.status, |_| 200);
+        self.record_result(event, status, details).await;
+        outcome.map(drop)
+    }
+
+    async fn record_result(&self, intent: AuditEvent, status: u16, details: Vec<String>) {
+        let result = AuditEvent { at: self.clock.utc(), status: Some(status), details, ..intent };
+        // The change has happened and its intent is logged, so failing to log the result does not
+        // fail the request.
+        let _counted = self.trail.record(result).await;
     }
 }
 
@@ -128,7 +184,7 @@ pub(super) fn line(text: &str) -> String {
     let mut parts = text[..text.floor_char_boundary(LINE_BYTES)].split(PREFIX);
     let mut line = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let rest = part.trim_start_matches(|it: char| it.is_ascii_hexdigit());
+        let rest = part.trim_start_matches(|digit: char| digit.is_ascii_hexdigit());
         // Fewer than 16 hex digits after the prefix are part of a name, not a secret.
         line.extend(if part.len() - rest.len() < 16 {
             [PREFIX, "", part]
@@ -164,7 +220,8 @@ mod tests {
 
     #[test]
     fn the_largest_event_is_within_the_limit_that_apply_accepts() {
-        let (name, long) = ("n".repeat(64), "€\u{1b}hlt_".repeat(999));
+        let name = "n".repeat(64);
+        let long = "€\u{1b}hlt_".repeat(999);
         let event = AuditEvent {
             actor: name.clone(),
             tenant: name.clone(),

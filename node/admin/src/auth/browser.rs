@@ -82,8 +82,7 @@ pub(super) fn check_content_type(request: &Request) -> Result<(), Problem> {
 
 /// Returns whether an authority, such as `[::1]:8060`, names its host in a way that DNS rebinding
 /// cannot redirect.
-#[must_use]
-pub fn is_address_or_localhost(authority: &str) -> bool {
+pub(crate) fn is_address_or_localhost(authority: &str) -> bool {
     let name = match authority.strip_prefix('[') {
         Some(v6) => v6.split(']').next().unwrap_or_default(),
         None => authority.split(':').next().unwrap_or_default(),

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::credential::unauthorized;
 use crate::connection::PresentedSecret;
 use crate::params::shortened;
 
@@ -23,7 +24,6 @@ use crate::params::shortened;
 pub struct Caller {
     /// The token's name.
     pub name: Name,
-    /// The token's role.
     pub role: AccessRole,
     /// The tenant that the token is restricted to; `None` for all tenants.
     pub tenant: Option<Name>,
@@ -39,14 +39,22 @@ pub struct Caller {
 impl Caller {
     /// Returns the caller that presents the root token.
     pub(super) fn root() -> Self {
-        let (name, role) = (ApiToken::ROOT.into(), AccessRole::Admin);
+        let name = ApiToken::ROOT.into();
+        let role = AccessRole::Admin;
         let changes = Arc::default();
         Self { name, role, tenant: None, expires_at: None, digest: None, auth_token: None, changes }
     }
 
+    /// Returns the caller of an endpoint that is served without a token.
+    pub(crate) fn anonymous() -> Self {
+        Self { name: Name::default(), role: AccessRole::Viewer, ..Self::root() }
+    }
+
     /// Returns the caller that presents a tenant's auth token. Its name is the Account SID.
     pub(super) fn account(sid: &str, tenant: Name, auth_token: Sha256Hash) -> Self {
-        let (name, role, tenant) = (sid.into(), AccessRole::Operator, Some(tenant));
+        let name = sid.into();
+        let role = AccessRole::Operator;
+        let tenant = Some(tenant);
         Self { name, role, tenant, auth_token: Some(auth_token), ..Self::root() }
     }
 
@@ -88,7 +96,8 @@ impl Caller {
     pub(crate) fn resolve_tenant(&self, named: Option<Name>) -> Result<Option<Name>, Problem> {
         match named {
             Some(other) if !self.can_see(&other) => {
-                let (role, other) = (self.role.as_str(), shortened(&other));
+                let role = self.role.as_str();
+                let other = shortened(&other);
                 Err(Forbidden::problem(
                     format!("this request requires the role {role} for tenant \"{other}\"; {self}"),
                     "omit the tenant, or have an admin create a token for it",
@@ -106,12 +115,14 @@ impl Caller {
     /// Adds every field that differs between `before` and `after` to the audit entry. Pass `None`
     /// or `()` for a resource that does not exist.
     pub(crate) fn changed(&self, what: &str, before: &impl Serialize, after: &impl Serialize) {
-        let (mut old, mut new) = (BTreeMap::new(), BTreeMap::new());
+        let mut old = BTreeMap::new();
+        let mut new = BTreeMap::new();
         flatten(what, serde_json::to_value(before).unwrap_or_default(), &mut old);
         flatten(what, serde_json::to_value(after).unwrap_or_default(), &mut new);
         let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
         self.audit(keys.into_iter().filter(|key| old.get(*key) != new.get(*key)).map(|key| {
-            let [old, new] = [&old, &new].map(|side| side.get(key).map_or("none", String::as_str));
+            let old = old.get(key).map_or("none", String::as_str);
+            let new = new.get(key).map_or("none", String::as_str);
             format!("{key}: {old} -> {new}")
         }));
     }
@@ -145,7 +156,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
             .extensions
             .get()
             .cloned()
-            .ok_or_else(|| super::unauthorized("the request is not authenticated"))
+            .ok_or_else(|| unauthorized("the request is not authenticated"))
     }
 }
 

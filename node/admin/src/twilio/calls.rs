@@ -1,37 +1,35 @@
 //! Creates, shows and updates one call.
 
 use axum::Json;
+use axum::body::Bytes;
 use axum::extract::RawQuery;
-use axum::http::{HeaderMap, StatusCode};
-use holdline_api::{CallBody, CallView, Problem, RedirectBody};
+use axum::http::StatusCode;
+use holdline_api::{CallBody, CallView, RedirectBody};
 use holdline_model::CallId;
+use holdline_model::program::Dialect;
 use serde_json::Value;
 
 use super::error::{Code, TwilioError};
 use super::form::Form;
 use super::{Account, resource};
-use crate::idempotency;
-use crate::params::{RequestBody, shortened};
+use crate::params::shortened;
 
 /// The events that a status callback can ask for.
 const EVENTS: [&str; 4] = ["initiated", "ringing", "answered", "completed"];
 
 pub(super) async fn create(
     account: Account,
-    headers: HeaderMap,
     RawQuery(query): RawQuery,
-    body: Result<RequestBody, Problem>,
+    body: Bytes,
 ) -> Result<(StatusCode, Json<Value>), TwilioError> {
-    let form = Form::new(query.as_deref(), &body?.0)?;
-    let [from, to] = ["From", "To"].map(|name| {
-        form.0.iter().find(|it| it.0 == name).map(|it| it.1.clone()).unwrap_or_default()
-    });
+    let form = Form::new(query.as_deref(), &body)?;
+    let from = form.peek("From").trim().to_owned();
+    let to = form.peek("To").trim().to_owned();
+    let control = &account.handles.call_control;
     let body = call_body(form).inspect_err(|error| {
-        let tenant = account.tenant.clone();
-        account.calls.trace_invalid(tenant, [from.trim(), to.trim()], &error.message);
+        control.trace_invalid(account.tenant.clone(), &from, &to, &error.message);
     })?;
-    let key = idempotency::key(&headers)?;
-    let call = account.calls.create(&body, key).await?.call;
+    let call = control.place(&account.context, &body, Dialect::Twilio).await?.call;
     Ok((StatusCode::CREATED, Json(resource::call(&account, &call))))
 }
 
@@ -46,29 +44,31 @@ pub(super) async fn show(
 pub(super) async fn update(
     account: Account,
     RawQuery(query): RawQuery,
-    body: Result<RequestBody, Problem>,
+    body: Bytes,
 ) -> Result<Json<Value>, TwilioError> {
-    let (call, mut form) = (account.call()?, Form::new(query.as_deref(), &body?.0)?);
-    let expected = (Code::Parameter, "completed or canceled");
-    let ends_answered = form.parsed("Status", expected, |status| match status {
+    let call = account.call()?;
+    let mut form = Form::new(query.as_deref(), &body)?;
+    let read_status = |status: &str| match status {
         "completed" => Some(true),
         "canceled" => Some(false),
         _ => None,
-    })?;
-    if let Some(ends_answered) = ends_answered {
+    };
+    let expected = "completed or canceled";
+    if let Some(ends_answered) = form.parsed("Status", Code::Parameter, expected, read_status)? {
         form.finish().map_err(|error| error.with_hint("together with Status"))?;
         if ends_answered || view(&account, call).await?.answered_at.is_none() {
-            account.calls.hang_up(call).await?;
+            account.handles.calls.hang_up(&account.context.caller, call).await?;
         }
-    } else {
-        let body = instructions(&mut form)?;
-        form.finish()?;
-        if body.url.is_none() && body.instructions.is_none() {
-            return Err(TwilioError::invalid(Code::Url, "Status, Url or Twiml is required"));
-        }
-        account.calls.redirect(call, &body).await?;
+        return respond(&account, call).await;
     }
-    respond(&account, call).await
+    let body = instructions(&mut form)?;
+    form.finish()?;
+    if body.url.is_none() && body.instructions.is_none() {
+        return Err(TwilioError::invalid(Code::Url, "Status, Url or Twiml is required"));
+    }
+    let control = &account.handles.call_control;
+    let redirected = control.redirect(&account.context, call, &body, Dialect::Twilio).await?;
+    Ok(Json(resource::call(&account, &redirected.call)))
 }
 
 pub(super) async fn delete(_account: Account) -> TwilioError {
@@ -78,7 +78,7 @@ pub(super) async fn delete(_account: Account) -> TwilioError {
 }
 
 async fn view(account: &Account, call: CallId) -> Result<CallView, TwilioError> {
-    Ok(account.calls.show(call).await?.call)
+    Ok(account.handles.calls.details(&account.context, call).await?.call)
 }
 
 async fn respond(account: &Account, call: CallId) -> Result<Json<Value>, TwilioError> {
@@ -96,7 +96,7 @@ fn call_body(mut form: Form) -> Result<CallBody, TwilioError> {
     let events = events(&form.list("StatusCallbackEvent"))?;
     let only_completed = || status_callback.as_ref().map(|_| vec!["completed".to_owned()]);
     let is_false = |value: &str| value.eq_ignore_ascii_case("false").then_some(());
-    form.parsed("Record", (Code::Parameter, "false, because calls cannot be recorded"), is_false)?;
+    form.parsed("Record", Code::Parameter, "false, because calls cannot be recorded", is_false)?;
     let body = CallBody {
         to,
         from,
@@ -106,7 +106,9 @@ fn call_body(mut form: Form) -> Result<CallBody, TwilioError> {
         fallback_method,
         instructions,
         application: form.text("ApplicationSid")?,
-        status_callback_events: Some(events).filter(|it| !it.is_empty()).or_else(only_completed),
+        status_callback_events: Some(events)
+            .filter(|named| !named.is_empty())
+            .or_else(only_completed),
         status_callback,
         status_callback_method: form.text("StatusCallbackMethod")?,
         timeout_s: form.number("Timeout")?,
@@ -137,7 +139,8 @@ fn instructions(form: &mut Form) -> Result<RedirectBody, TwilioError> {
 fn events(values: &[String]) -> Result<Vec<String>, TwilioError> {
     let check = |event: &str| {
         EVENTS.contains(&event).then(|| event.to_owned()).ok_or_else(|| {
-            let (event, all) = (shortened(event), EVENTS.join(", "));
+            let event = shortened(event);
+            let all = EVENTS.join(", ");
             let message = format!("invalid StatusCallbackEvent \"{event}\": expected {all}");
             TwilioError::invalid(Code::CallbackEvent, message)
         })

@@ -11,7 +11,7 @@ use holdline_model::program::CallError;
 use serde_json::json;
 
 use crate::audience;
-use crate::handler::call_service::CallRequestError;
+use crate::call_error::CallRequestError;
 
 /// The error codes that Holdline uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +90,8 @@ impl From<Problem> for TwilioError {
 
 impl From<CallRequestError> for TwilioError {
     fn from(error: CallRequestError) -> Self {
-        let (mut status, mut retry_after_s) = (StatusCode::BAD_REQUEST, 1);
+        let mut status = StatusCode::BAD_REQUEST;
+        let mut retry_after_s = 1;
         let code = match &error {
             CallRequestError::Invalid { field, detail } => {
                 let (name, code) = parameter(field);
@@ -167,7 +168,7 @@ pub(crate) async fn convert_problems(request: Request, next: Next) -> Response {
     let is_twilio = audience::is_twilio(request.uri().path());
     let response = next.run(request).await;
     let media_type = response.headers().get(header::CONTENT_TYPE);
-    if !is_twilio || media_type.is_none_or(|it| it != MEDIA_TYPE) {
+    if !is_twilio || media_type.is_none_or(|media_type| media_type != MEDIA_TYPE) {
         return response;
     }
     let (head, body) = response.into_parts();

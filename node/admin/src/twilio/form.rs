@@ -17,9 +17,16 @@ impl Form {
         let mut pairs = Vec::new();
         for encoded in [query.unwrap_or_default().as_bytes(), body] {
             let more = serde_urlencoded::from_bytes::<Vec<_>>(encoded);
-            pairs.extend(more.map_err(|it| TwilioError::invalid(Code::Parameter, it.to_string()))?);
+            pairs.extend(
+                more.map_err(|error| TwilioError::invalid(Code::Parameter, error.to_string()))?,
+            );
         }
         Ok(Self(pairs))
+    }
+
+    /// Returns the first value of a parameter without taking it, or an empty text.
+    pub(super) fn peek(&self, name: &str) -> &str {
+        self.0.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value)
     }
 
     /// Takes all values of a parameter.
@@ -40,7 +47,8 @@ impl Form {
     pub(super) fn parsed<T>(
         &mut self,
         name: &str,
-        (code, expected): (Code, &str),
+        code: Code,
+        expected: &str,
         parse: impl FnOnce(&str) -> Option<T>,
     ) -> Result<Option<T>, TwilioError> {
         let Some(text) = self.text(name)? else { return Ok(None) };
@@ -51,7 +59,7 @@ impl Form {
     }
 
     pub(super) fn number<T: FromStr>(&mut self, name: &str) -> Result<Option<T>, TwilioError> {
-        self.parsed(name, (Code::Parameter, "a whole number"), |text| text.parse().ok())
+        self.parsed(name, Code::Parameter, "a whole number", |text| text.parse().ok())
     }
 
     /// Takes a party, and returns it in the form of `/v1`.
@@ -59,8 +67,8 @@ impl Form {
         let expected = "a number such as +4930555100, sip:USER@HOST or client:NAME@DOMAIN";
         // A plus sign that the client has not encoded arrives as a space.
         let plus = |text: &str| text.strip_prefix(' ').map(|digits| format!("+{digits}"));
-        self.parsed(name, (code, expected), |text| {
-            party(plus(text).as_deref().unwrap_or(text)).ok().map(|it| it.to_string())
+        self.parsed(name, code, expected, |text| {
+            party(plus(text).as_deref().unwrap_or(text)).ok().map(|party| party.to_string())
         })
     }
 

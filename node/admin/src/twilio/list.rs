@@ -4,15 +4,14 @@ use std::ops::Range;
 
 use axum::Json;
 use axum::extract::RawQuery;
-use holdline_api::{CallView, time};
+use holdline_api::{CallStatusName, CallView, time};
 use holdline_model::Millis;
-use holdline_model::program::CallStatus;
 use serde_json::{Value, json};
 
 use super::error::{Code, TwilioError};
 use super::form::Form;
+use super::history::HistoryQuery;
 use super::{Account, resource};
-use crate::handler::call_service::HistoryQuery;
 
 const DEFAULT_PAGE_SIZE: usize = 50;
 const MAX_PAGE_SIZE: usize = 1_000;
@@ -29,11 +28,12 @@ pub(super) async fn list(
 ) -> Result<Json<Value>, TwilioError> {
     let mut form = Form::new(query.as_deref(), &[])?;
     let is_valid = |size: &usize| (1..=MAX_PAGE_SIZE).contains(size);
-    let size = form.parsed("PageSize", (Code::PageSize, "from 1 to 1000"), |text| {
+    let size = form.parsed("PageSize", Code::PageSize, "from 1 to 1000", |text| {
         text.parse().ok().filter(is_valid)
     })?;
     let size = size.unwrap_or(DEFAULT_PAGE_SIZE);
-    let (page, token) = (form.number::<u32>("Page")?.unwrap_or(0), form.text("PageToken")?);
+    let page = form.number::<u32>("Page")?.unwrap_or(0);
+    let token = form.text("PageToken")?;
     if page > 0 && token.is_none() {
         let message = "a Page after the first needs its PageToken: follow next_page_uri";
         return Err(TwilioError::invalid(Code::Parameter, message));
@@ -65,8 +65,9 @@ pub(super) async fn list(
 
 /// Returns the query, and the period in which the calls must have ended.
 fn read_filters(mut form: Form) -> Result<(HistoryQuery, Option<Range<Millis>>), TwilioError> {
-    let statuses = CallStatus::ALL.map(CallStatus::as_str).join(", ");
-    let status = |text: &str| CallStatus::ALL.into_iter().find(|it| it.as_str() == text);
+    let statuses = CallStatusName::ALL.map(CallStatusName::as_str).join(", ");
+    let status =
+        |text: &str| CallStatusName::ALL.into_iter().find(|status| status.as_str() == text);
     let (started_from, started_before) = period(&mut form, "StartTime")?;
     let ended = match period(&mut form, "EndTime")? {
         (None, None) => None,
@@ -75,7 +76,7 @@ fn read_filters(mut form: Form) -> Result<(HistoryQuery, Option<Range<Millis>>),
     let query = HistoryQuery {
         to: form.party("To", Code::InvalidTo)?,
         from: form.party("From", Code::InvalidFrom)?,
-        status: form.parsed("Status", (Code::Parameter, &statuses), status)?,
+        status: form.parsed("Status", Code::Parameter, &statuses, status)?,
         started_from,
         started_before,
         ..HistoryQuery::default()
@@ -87,13 +88,15 @@ fn read_filters(mut form: Form) -> Result<(HistoryQuery, Option<Range<Millis>>),
 /// Returns the first time that is included and the first that is not. `NAME` selects a day in UTC,
 /// `NAME>` a first second and `NAME<` a last one.
 fn period(form: &mut Form, name: &str) -> Result<(Option<Millis>, Option<Millis>), TwilioError> {
-    let expected = (Code::Parameter, "YYYY-MM-DD or YYYY-MM-DDThh:mm:ssZ");
+    let expected = "YYYY-MM-DD or YYYY-MM-DDThh:mm:ssZ";
     // Digits alone would be read as Unix milliseconds.
     let parse = |text: &str| time::parse(text).filter(|_| text.contains('-'));
-    let mut read = |suffix| form.parsed(&format!("{name}{suffix}"), expected, parse);
+    let mut read =
+        |suffix| form.parsed(&format!("{name}{suffix}"), Code::Parameter, expected, parse);
     let day = read("")?.map(|at| Millis(at.0 - at.0 % DAY_MS));
-    let (first, last) = (read(">")?, read("<")?);
-    let ends = [day.map(|it| it.plus_ms(DAY_MS)), last.map(|it| it.plus_ms(1_000))];
+    let first = read(">")?;
+    let last = read("<")?;
+    let ends = [day.map(|day| day.plus_ms(DAY_MS)), last.map(|last| last.plus_ms(1_000))];
     Ok((day.max(first), ends.into_iter().flatten().min()))
 }
 
@@ -111,7 +114,7 @@ async fn fill_page(
     let mut calls = Vec::new();
     for _ in 0..MAX_READS {
         query.limit = size - calls.len();
-        let page = account.calls.history(&query).await?;
+        let page = account.history(&query).await?;
         calls.extend(page.items.into_iter().filter(matches));
         query.cursor = page.next;
         if query.cursor.is_none() || calls.len() >= size {

@@ -1,60 +1,86 @@
 //! The Twilio-compatible API: `/2010-04-01/Accounts/{sid}/…` (docs/reference/twilio.md).
 //!
-//! It only translates. [`Calls`] validates and acts, as it does for `/v1/calls`, and the middleware
-//! of the router authenticates, audits and limits the requests.
+//! It only translates. [`Calls`] and [`CallControl`] validate and act, as they do for `/v1/calls`, and
+//! the middleware of the router authenticates, audits and limits the requests.
 //!
 //! Invariant: a parameter is either honored or rejected by name, never ignored.
 
 mod calls;
 mod error;
 mod form;
+mod history;
 mod list;
 mod resource;
+
+use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::routing::get;
 use axum::{Json, Router};
-use holdline_model::program::Dialect;
+use holdline_api::Problem;
+use holdline_control::Control;
+use holdline_model::limit::Customer;
 use holdline_model::{CallId, Name};
+use holdline_replica::Replica;
+use holdline_switch::active_config::ActiveConfig;
 use holdline_twiml::twilio::{API_VERSION, account_sid, parse_call_sid};
 use serde_json::{Value, json};
+use tokio::sync::watch;
 
 pub(crate) use self::error::convert_problems;
 use self::error::{Code, TwilioError};
-use crate::AdminOptions;
-use crate::handler::call_service::Calls;
+use crate::Caller;
+use crate::dispatch::Context;
+use crate::resource::call::Calls;
+use crate::resource::call_control::CallControl;
+use crate::view::View;
 
 /// Returns the routes. A parameter must be a whole segment, so the last one includes `.json`.
-pub(crate) fn router() -> Router<AdminOptions> {
+pub(crate) fn router(control: &Control) -> Router {
+    let handles = Handles {
+        calls: Calls::new(control),
+        call_control: CallControl::new(control),
+        replica: control.replica.clone(),
+        config: control.switch.config.clone(),
+    };
     let path = |rest| format!("/{API_VERSION}/Accounts/{{account}}{rest}");
     Router::new()
         .route(&path(""), get(show_account))
         .route(&path("/Calls.json"), get(list::list).post(calls::create))
         .route(&path("/Calls/{call}"), get(calls::show).post(calls::update).delete(calls::delete))
+        .with_state(Arc::new(handles))
+}
+
+struct Handles {
+    calls: Calls,
+    call_control: CallControl,
+    replica: Replica,
+    config: watch::Receiver<Arc<ActiveConfig>>,
 }
 
 /// The account that a request has authenticated as, and has named in its path.
 struct Account {
     tenant: Name,
     sid: String,
-    calls: Calls,
     /// The call in the path, if it has a valid one.
     call: Option<CallId>,
+    context: Context,
+    handles: Arc<Handles>,
 }
 
-impl FromRequestParts<AdminOptions> for Account {
+impl FromRequestParts<Arc<Handles>> for Account {
     type Rejection = TwilioError;
 
     async fn from_request_parts(
         parts: &mut Parts,
-        options: &AdminOptions,
+        handles: &Arc<Handles>,
     ) -> Result<Self, TwilioError> {
-        let calls = Calls::from_request_parts(parts, options).await?;
-        let segments = RawPathParams::from_request_parts(parts, options).await;
+        let caller = Caller::from_request_parts(parts, handles).await?;
+        let segments = RawPathParams::from_request_parts(parts, handles).await;
         let segments = segments.ok().filter(|_| parts.uri.path().ends_with(".json"));
-        let (Some(segments), Some(tenant)) = (segments, calls.caller.tenant.clone()) else {
+        let (Some(segments), Some(tenant)) = (segments, caller.tenant.clone()) else {
             return Err(TwilioError::not_found());
         };
         let segment = |name| {
@@ -66,8 +92,10 @@ impl FromRequestParts<AdminOptions> for Account {
             let message = "the credentials are not those of the account in the path";
             return Err(TwilioError::new(StatusCode::FORBIDDEN, Code::Authentication, message));
         }
-        let calls = Calls { dialect: Dialect::Twilio, ..calls };
-        Ok(Self { tenant, sid, calls, call: segment("call").and_then(parse_call_sid) })
+        let call = segment("call").and_then(parse_call_sid);
+        let view = View::new(&caller, &handles.config);
+        let context = Context { caller, view, head: parts.clone() };
+        Ok(Self { tenant, sid, call, context, handles: Arc::clone(handles) })
     }
 }
 
@@ -84,8 +112,11 @@ impl Account {
 
 /// The auth token is left out, because the client has just sent it.
 async fn show_account(account: Account) -> Result<Json<Value>, TwilioError> {
-    let suspended = account.calls.options.api.tenants().is_suspended(&account.tenant).await;
-    let is_suspended = suspended.map_err(holdline_api::Problem::from)?;
+    let customer = Customer::of_tenant(&account.tenant);
+    let replica = &account.handles.replica;
+    let is_suspended =
+        replica.read(move |state| state.limits(|table| table.suspension(&customer).is_some()));
+    let is_suspended = is_suspended.await.map_err(Problem::from)?;
     Ok(Json(json!({
         "sid": account.sid,
         "owner_account_sid": account.sid,

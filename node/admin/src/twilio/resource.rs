@@ -1,7 +1,7 @@
 //! Twilio's representation of a call.
 
-use holdline_api::CallView;
 use holdline_api::time::{self, Timestamp};
+use holdline_api::{CallView, Money};
 use holdline_twiml::twilio::{API_VERSION, call_sid, party_name};
 use serde_json::{Value, json};
 
@@ -9,8 +9,9 @@ use super::Account;
 
 /// Returns a call with all of Twilio's fields. Those that Holdline has no value for are `null`.
 pub(super) fn call(account: &Account, call: &CallView) -> Value {
-    let sid = call.id.parse().ok().map(call_sid).unwrap_or_default();
-    let (from, to) = (party_name(&call.calling_party), party_name(&call.called_party));
+    let sid = call_sid(call.id);
+    let from = party_name(&call.calling_party);
+    let to = party_name(&call.called_party);
     let updated = call.ended_at.as_ref().or(call.answered_at.as_ref()).unwrap_or(&call.started_at);
     json!({
         "account_sid": account.sid,
@@ -28,7 +29,7 @@ pub(super) fn call(account: &Account, call: &CallView) -> Value {
         "start_time": date(&call.started_at),
         "end_time": call.ended_at.as_ref().and_then(date),
         "duration": call.duration_s.map(|seconds| seconds.to_string()),
-        "price": call.price.as_deref().map(debit),
+        "price": call.price.map(debit),
         "price_unit": call.currency,
         "queue_time": "0",
         "answered_by": null,
@@ -48,9 +49,8 @@ fn date(at: &Timestamp) -> Option<String> {
 }
 
 /// Twilio shows what a call has cost as a negative amount.
-fn debit(price: &str) -> String {
-    let is_zero = price.bytes().all(|it| matches!(it, b'0' | b'.'));
-    if is_zero { price.to_owned() } else { format!("-{price}") }
+fn debit(price: Money) -> String {
+    (-price).to_string()
 }
 
 #[cfg(test)]
@@ -63,6 +63,6 @@ mod tests {
     fn dates_and_prices_have_the_form_that_the_sdk_reads() {
         let at = time::format(Millis(1_800_000_000_123));
         assert_eq!(date(&at).unwrap(), "Fri, 15 Jan 2027 08:00:00 +0000");
-        assert_eq!(["0.0300", "0.00"].map(debit), ["-0.0300", "0.00"]);
+        assert_eq!(["0.03", "0"].map(|price| debit(price.parse().unwrap())), ["-0.0300", "0.0000"]);
     }
 }

@@ -19,14 +19,14 @@ pub(super) fn json(key: &str, value: &mut Value) {
 
 /// Returns whether a field is an id, a cursor or an amount of money.
 fn is_plain(key: &str, value: &str) -> bool {
-    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|it| it.is_ascii_digit());
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
     let parts = value.trim_start_matches('-').split_once('.');
     match key {
         "id" | "call" | "next" => true,
         // A SIP Call-ID has the same key, and may contain a number.
         "call_id" if value.parse::<holdline_model::CallId>().is_ok() => true,
         "from" | "to" => false,
-        _ if ["caller", "callee", "party"].iter().any(|it| key.ends_with(it)) => false,
+        _ if ["caller", "callee", "party"].iter().any(|suffix| key.ends_with(suffix)) => false,
         _ => parts.is_some_and(|(whole, fraction)| is_digits(whole) && is_digits(fraction)),
     }
 }
@@ -43,15 +43,15 @@ pub(super) fn text(text: &str) -> String {
             rest = &rest[start..];
             let plain = address_or_date(rest);
             let (run, after) = rest.split_at(plain.unwrap_or_else(|| run_length(rest)));
-            let digits = run.chars().filter(|it| it.is_numeric()).count();
+            let digits = run.chars().filter(|character| character.is_numeric()).count();
             let is_number = plain.is_none() && digits >= MIN_DIGITS;
             let mut shown = if is_number { MAX_SHOWN.min(digits - MIN_MASKED) } else { digits };
-            masked.extend(run.chars().map(|it| match (it.is_numeric(), shown) {
-                (false, _) => it,
+            masked.extend(run.chars().map(|character| match (character.is_numeric(), shown) {
+                (false, _) => character,
                 (true, 0) => 'x',
                 (true, _) => {
                     shown -= 1;
-                    it
+                    character
                 }
             }));
             rest = after;
@@ -64,13 +64,13 @@ pub(super) fn text(text: &str) -> String {
 /// Returns the length of the digits and separators that `text` starts with.
 fn run_length(text: &str) -> usize {
     let mut end = 0;
-    for (at, it) in text.char_indices() {
-        if it.is_numeric() {
+    for (at, character) in text.char_indices() {
+        if character.is_numeric() {
             if text[..at].ends_with(' ') && address_or_date(&text[at..]).is_some() {
                 break;
             }
-            end = at + it.len_utf8();
-        } else if !"-.()/% ".contains(it) || at - end >= MAX_SEPARATORS {
+            end = at + character.len_utf8();
+        } else if !"-.()/% ".contains(character) || at - end >= MAX_SEPARATORS {
             break;
         }
     }
@@ -80,10 +80,12 @@ fn run_length(text: &str) -> usize {
 /// Returns the length of the IPv4 address or the date that `text` starts with.
 fn address_or_date(text: &str) -> Option<usize> {
     let token = |separator: char| {
-        let end = text.find(|it: char| !it.is_ascii_digit() && it != separator);
+        let end =
+            text.find(|character: char| !character.is_ascii_digit() && character != separator);
         text[..end.unwrap_or(text.len())].trim_end_matches(separator)
     };
-    let (address, date) = (token('.'), token('-'));
+    let address = token('.');
+    let date = token('-');
     let is_date = date.starts_with("20") && date.split('-').map(str::len).eq([4, 2, 2]);
     match address.parse::<Ipv4Addr>() {
         Ok(_) => Some(address.len()),

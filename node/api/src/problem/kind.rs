@@ -1,5 +1,5 @@
-//! The problem types, each declared once with its status, name, title and description. A handler lists
-//! the types that it can return in its `responses`.
+//! The problem types, each declared once with its status, name, title and description. An endpoint
+//! lists the types that it can return in its `problems`.
 
 use std::collections::BTreeMap;
 

@@ -1,23 +1,68 @@
 //! Alarms and silences.
 
-use holdline_model::alarm::{Alarm, Finding, Silence};
-use holdline_model::{Millis, NodeId};
+use holdline_derive::{View, endpoints};
+use holdline_model::alarm::{Alarm, Finding, Severity, Silence};
+use holdline_model::{Millis, Name, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::endpoint::declare;
-use crate::enums;
+use crate::operation::{Segment, SegmentForm, status};
 use crate::page::{PageView, PagingQuery};
+use crate::schema;
+use crate::table::Cell;
 use crate::time::{self, Timestamp};
 
-declare! {
-    list_alarms() -> AlarmsView: GET "/v1/alarms", VIEWER, AllTenants, Never;
-    list_ended_alarms() ?PagingQuery -> PageView<AlarmView>:
-        GET "/v1/alarms/history", VIEWER, AllTenants, Never;
-    acknowledge_alarm(id: u64) ?AcknowledgeQuery -> ():
-        POST "/v1/alarms/{id}/ack", OPERATOR, AllTenants, Change;
-    add_silence() ?SilenceQuery -> SilenceView: POST "/v1/silences", OPERATOR, AllTenants, Change;
-    remove_silence(id: u64) -> (): DELETE "/v1/silences/{id}", OPERATOR, AllTenants, Change;
+/// The id of an alarm or a silence.
+const ID: Segment = Segment { description: "The id", example: "1", form: SegmentForm::Number };
+
+endpoints! {
+    handler: AlarmApi,
+    tag: "alarms",
+
+    /// List active alarms, silences and receivers; works without a quorum
+    fn list_alarms() -> AlarmsView {
+        route: GET "/v1/alarms",
+        roles: VIEWER,
+        audit: Never,
+        consistency: Local,
+        responses: [status(200, "The alarms; check `warning`")],
+    }
+
+    /// List ended alarms, newest first
+    fn list_ended_alarms(query: PagingQuery) -> PageView<AlarmView> {
+        route: GET "/v1/alarms/history",
+        roles: VIEWER,
+        audit: Never,
+        responses: [status(200, "A page")],
+        command: "alarm history",
+    }
+
+    /// Acknowledge an alarm; it stays active until its cause is resolved
+    fn acknowledge_alarm(#[path(ID)] id: u64, query: AcknowledgeQuery) {
+        route: POST "/v1/alarms/{id}/ack",
+        roles: OPERATOR,
+        audit: Change,
+        responses: [status(204, "Acknowledged")],
+        problems: [NotFound, ChangeRejected],
+    }
+
+    /// Suppress notifications for matching alarms; replaces a silence with the same kind and subject
+    fn add_silence(query: SilenceQuery) -> SilenceView {
+        route: POST "/v1/silences",
+        roles: OPERATOR,
+        audit: Change,
+        responses: [status(201, "The silence")],
+        problems: [ChangeRejected],
+    }
+
+    /// Remove a silence; notifications are sent for alarms that started during it and are still active
+    fn remove_silence(#[path(ID)] id: u64) {
+        route: DELETE "/v1/silences/{id}",
+        roles: OPERATOR,
+        audit: Change,
+        responses: [status(204, "Ended")],
+        problems: [NotFound],
+    }
 }
 
 /// The active alarms, with silences and receivers.
@@ -37,36 +82,52 @@ pub struct AlarmsView {
 }
 
 /// An alarm.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct AlarmView {
     /// The alarm's id; `null` for a finding of the responding node that could not be committed.
+    #[view(column = "ID", cell = Self::number)]
     pub id: Option<u64>,
+    /// `warning` or `critical`.
+    #[view(column = "Severity")]
+    pub severity: AlarmSeverity,
     /// The kind, such as `trunk_down` (docs/reference/alarms.md). New kinds may be added.
+    #[view(column = "Kind")]
     pub kind: String,
     /// The affected object: `cluster`, `node-2`, or a trunk's name.
+    #[view(column = "Subject")]
     pub subject: String,
-    /// `warning` or `critical`.
-    #[schema(value_type = enums::AlarmSeverity)]
-    pub severity: String,
+    /// When the alarm was raised; `null` if it has no id.
+    #[view(column = "Started")]
+    pub started_at: Option<Timestamp>,
+    /// When the alarm was cleared; `null` while it is active.
+    #[view(column = "Ended")]
+    pub ended_at: Option<Timestamp>,
     /// What was wrong when the alarm was raised.
+    #[view(column = "Cause")]
     pub cause: String,
     /// How to fix it.
     pub next_step: String,
-    /// When the alarm was raised; `null` if it has no id.
-    pub started_at: Option<Timestamp>,
-    /// When the alarm was cleared; `null` while it is active.
-    pub ended_at: Option<Timestamp>,
     /// The acknowledgement, if any.
     pub acknowledged: Option<AcknowledgementView>,
     /// The end of the silence that covers the alarm, if any.
     pub silenced_until: Option<Timestamp>,
 }
 
+/// How urgent an alarm is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
+#[view(from = Severity)]
+pub enum AlarmSeverity {
+    Warning,
+    Critical,
+}
+
 /// The acknowledgement of an alarm.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AcknowledgementView {
     /// The name of the acknowledging token.
-    pub by: String,
+    #[schema(value_type = schema::Name)]
+    pub by: Name,
     /// When the alarm was acknowledged.
     pub at: Timestamp,
     /// The operator's comment; may be empty.
@@ -74,19 +135,25 @@ pub struct AcknowledgementView {
 }
 
 /// A silence, which suppresses notifications for matching alarms.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct SilenceView {
     /// The silence's id.
     pub id: u64,
     /// The alarm kind to match; `null` matches all.
+    #[view(column = "Kind", cell = Self::kind_or_any)]
     pub kind: Option<String>,
     /// The subject to match; `null` matches all.
+    #[view(column = "Subject", cell = Self::subject_or_any)]
     pub subject: Option<String>,
     /// When the silence ends.
+    #[view(column = "Until")]
     pub until: Timestamp,
     /// The name of the token that created it.
-    pub by: String,
+    #[view(column = "By")]
+    #[schema(value_type = schema::Name)]
+    pub by: Name,
     /// The operator's comment; may be empty.
+    #[view(column = "Comment")]
     pub comment: String,
 }
 
@@ -94,7 +161,8 @@ pub struct SilenceView {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlarmReceiverView {
     /// The receiver's name in the configuration.
-    pub name: String,
+    #[schema(value_type = schema::Name)]
+    pub name: Name,
     /// The number of events waiting to be delivered.
     pub pending: u64,
     /// The number of events that expired from the history before they were delivered.
@@ -110,13 +178,17 @@ impl AlarmView {
             started_at: Some(time::format(alarm.began_at)),
             ended_at: alarm.ended_at.map(time::format),
             acknowledged: alarm.acknowledged.as_ref().map(|note| AcknowledgementView {
-                by: note.by.to_string(),
+                by: note.by.clone(),
                 at: time::format(note.at),
                 comment: note.comment.clone(),
             }),
             silenced_until: silenced_until.map(time::format),
             ..Self::from(&alarm.finding)
         }
+    }
+
+    fn number(&self) -> Option<Cell> {
+        self.id.map(|id| Cell::Number(id.to_string()))
     }
 }
 
@@ -126,7 +198,7 @@ impl From<&Finding> for AlarmView {
             id: None,
             kind: finding.key.kind.clone(),
             subject: finding.key.subject.clone(),
-            severity: finding.severity.as_str().to_owned(),
+            severity: finding.severity.into(),
             cause: finding.cause.clone(),
             next_step: finding.next_step.clone(),
             started_at: None,
@@ -146,9 +218,17 @@ impl SilenceView {
             kind: silence.matcher.kind.clone(),
             subject: silence.matcher.subject.clone(),
             until: time::format(silence.until),
-            by: silence.note.by.to_string(),
+            by: silence.note.by.clone(),
             comment: silence.note.comment.clone(),
         }
+    }
+
+    fn kind_or_any(&self) -> &str {
+        self.kind.as_deref().unwrap_or("any")
+    }
+
+    fn subject_or_any(&self) -> &str {
+        self.subject.as_deref().unwrap_or("any")
     }
 }
 

@@ -2,26 +2,110 @@
 
 use std::collections::BTreeMap;
 
-use holdline_model::Side;
+use holdline_derive::{View, endpoints};
+use holdline_model::{CallId, Side};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::CallDetailView;
-use crate::endpoint::declare;
+use super::{CALL_ID, CallDetailView};
+use crate::operation::{RequestBody, ResponseHeader, status};
+use crate::route::Reply;
 
-declare! {
-    create_call() +CallBody -> CallDetailView: POST "/v1/calls", OPERATOR, OwnTenant, Cdr;
-    hold_call(id: &str) -> CallDetailView: POST "/v1/calls/{id}/hold", OPERATOR, OwnTenant, Change;
-    resume_call(id: &str) -> CallDetailView:
-        POST "/v1/calls/{id}/resume", OPERATOR, OwnTenant, Change;
-    transfer_call(id: &str) +CallTransferBody -> CallDetailView:
-        POST "/v1/calls/{id}/transfer", OPERATOR, OwnTenant, Change;
-    redirect_call(id: &str) +RedirectBody -> CallDetailView:
-        POST "/v1/calls/{id}/redirect", OPERATOR, OwnTenant, Change;
-    send_digits(id: &str) +DigitsBody -> CallDetailView:
-        POST "/v1/calls/{id}/digits", OPERATOR, OwnTenant, Change;
+endpoints! {
+    handler: CallControlApi,
+    tag: "calls",
+
+    /// Place a call, and connect it to a second party or hand it to an application
+    ///
+    /// The response is sent once a quorum has the call. The `Idempotency-Key` is committed with it, so a
+    /// retry at any node returns the same call. See docs/how-to/control-calls-by-api.md.
+    fn create_call(body: CallBody) -> Reply<CallDetailView> {
+        route: POST "/v1/calls",
+        roles: OPERATOR,
+        scope: OwnTenant,
+        audit: Cdr,
+        body: RequestBody::json(
+            r#"{
+                "tenant": "acme", "from": "+4930555100", "to": "+4930555101",
+                "connect_to": "+4930555102", "metadata": {"order": "A-17"}
+            }"#,
+            r#"send, for example, {"from": "+4930555100", "to": "+4930555101", "connect_to": "+4930555102"}"#,
+        ),
+        responses: [status(201, "The call").headers(&[CALL_LOCATION])],
+        problems: [CallerIdRejected, CallRejected, InsufficientFunds, CallLimited],
+    }
+
+    /// Put both parties of an answered call on hold
+    fn hold_call(#[path(CALL_ID)] id: CallId) -> CallDetailView {
+        route: POST "/v1/calls/{id}/hold",
+        roles: OPERATOR,
+        scope: OwnTenant,
+        audit: Change,
+        responses: [status(202, "The order is committed")],
+        problems: [NotFound, CallConflict, CallLimited],
+    }
+
+    /// Resume a call that the API has put on hold
+    fn resume_call(#[path(CALL_ID)] id: CallId) -> CallDetailView {
+        route: POST "/v1/calls/{id}/resume",
+        roles: OPERATOR,
+        scope: OwnTenant,
+        audit: Change,
+        responses: [status(202, "The order is committed")],
+        problems: [NotFound, CallConflict, CallLimited],
+    }
+
+    /// Replace one party of an answered call; the new party gets a CDR of its own
+    fn transfer_call(#[path(CALL_ID)] id: CallId, body: CallTransferBody) -> CallDetailView {
+        route: POST "/v1/calls/{id}/transfer",
+        roles: OPERATOR,
+        scope: OwnTenant,
+        audit: Change,
+        body: RequestBody::json(
+            r#"{"to": "+4930555103", "side": "callee"}"#,
+            r#"send, for example, {"to": "+4930555103"}"#,
+        ),
+        responses: [status(202, "The new party is being dialed")],
+        problems: [
+            NotFound, CallConflict, CallerIdRejected, CallRejected, InsufficientFunds, CallLimited,
+        ],
+    }
+
+    /// Hand a call to another application, or give it new verbs
+    ///
+    /// The caller of an inbound call stays, and so does the `to` of a call that the API has placed. The
+    /// other party is hung up.
+    fn redirect_call(#[path(CALL_ID)] id: CallId, body: RedirectBody) -> CallDetailView {
+        route: POST "/v1/calls/{id}/redirect",
+        roles: OPERATOR,
+        scope: OwnTenant,
+        audit: Change,
+        body: RequestBody::json(
+            r#"{"instructions": [{"verb": "dial", "to": "+4930555103"}]}"#,
+            r#"send, for example, {"url": "https://app.example.com/next"}"#,
+        ),
+        responses: [status(202, "The order is committed")],
+        problems: [NotFound, CallConflict, CallLimited],
+    }
+
+    /// Send DTMF digits to one party of an answered call
+    fn send_digits(#[path(CALL_ID)] id: CallId, body: DigitsBody) -> CallDetailView {
+        route: POST "/v1/calls/{id}/digits",
+        roles: OPERATOR,
+        scope: OwnTenant,
+        audit: Change,
+        body: RequestBody::json(
+            r##"{"digits": "12w3#", "side": "callee"}"##,
+            r##"send, for example, {"digits": "123#"}"##,
+        ),
+        responses: [status(202, "The order is committed")],
+        problems: [NotFound, CallConflict, CallLimited],
+    }
 }
+
+pub const CALL_LOCATION: ResponseHeader =
+    ResponseHeader { name: "location", description: "The call's path", is_integer: false };
 
 /// A call to place. It needs exactly one of `connect_to`, `url`, `application` and `instructions`,
 /// which take effect when `to` has answered.
@@ -125,24 +209,14 @@ pub struct DigitsBody {
 }
 
 /// One end of a call. In a call that the API has placed, `to` is the callee.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
+#[view(from = Side)]
 #[schema(default = "callee")]
 pub enum CallSide {
     Caller,
     #[default]
     Callee,
-}
-
-impl CallSide {
-    /// Returns the name used in the API.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Caller => "caller",
-            Self::Callee => "callee",
-        }
-    }
 }
 
 impl From<CallSide> for Side {

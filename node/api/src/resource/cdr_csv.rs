@@ -25,9 +25,7 @@ impl CdrView {
     pub fn csv(&self) -> String {
         let fields = serde_json::to_value(self).unwrap_or_default();
         let cells = CSV_HEADER.trim_end().split(',').map(|name| match &fields[name] {
-            _ if name == "owners" => {
-                self.owners.iter().map(|it| it.node.to_string()).collect::<Vec<_>>().join(">")
-            }
+            _ if name == "owners" => self.owner_nodes(),
             Value::Null => String::new(),
             Value::String(text) => csv_field(text),
             other => csv_field(&other.to_string()),

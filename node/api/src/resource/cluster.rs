@@ -1,27 +1,74 @@
-//! The cluster's health, nodes, key and backups.
+//! The cluster as a whole: its founding, its health, and its nodes and their drains.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::SocketAddr;
 
-use holdline_model::NodeId;
+use holdline_derive::{View, endpoints};
+use holdline_model::{AddressScope, CallId, Name, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::PopLossView;
-use crate::endpoint::{Raw, declare};
+use super::{NODE_ID, PopLossView};
+use crate::operation::{LOG_INDEX, status};
 use crate::page::PageView;
+use crate::route::Reply;
+use crate::table::{Cell, Tone};
 use crate::time::Timestamp;
+use crate::{as_text, schema};
 
-declare! {
-    cluster_health() -> ClusterHealthView: GET "/v1/cluster/health", VIEWER, AllTenants, Never;
-    init_cluster() ?InitQuery -> ClusterInitView:
-        POST "/v1/cluster/init", ADMIN, AllTenants, Urgent;
-    list_nodes() -> PageView<NodeView>: GET "/v1/nodes", VIEWER, AllTenants, Never;
-    drain_node(id: u64) -> NodeView: POST "/v1/nodes/{id}/drain", OPERATOR, AllTenants, Change;
-    undrain_node(id: u64) -> NodeView: DELETE "/v1/nodes/{id}/drain", OPERATOR, AllTenants, Change;
-    show_key() -> KeyView: GET "/v1/key", VIEWER, AllTenants, Never;
-    rotate_key() -> KeyView: POST "/v1/key/rotate", ADMIN, AllTenants, Change;
-    back_up() -> Raw: GET "/v1/snapshot", ADMIN, AllTenants, Read;
+endpoints! {
+    handler: ClusterApi,
+    tag: "cluster",
+
+    /// Show the cluster's health: green, yellow or red, with reasons
+    fn cluster_health() -> ClusterHealthView {
+        route: GET "/v1/cluster/health",
+        roles: VIEWER,
+        audit: Never,
+        consistency: Local,
+        responses: [status(200, "The health; the status is 200 for every colour")],
+    }
+
+    /// Initialize a new cluster
+    ///
+    /// Send this once, to one node. All members must be running and empty, except that this node may
+    /// hold a restored backup. If the node already belongs to a cluster, nothing changes.
+    fn init_cluster(query: InitQuery) -> ClusterInitView {
+        route: POST "/v1/cluster/init",
+        roles: ADMIN,
+        audit: Urgent,
+        consistency: Local,
+        responses: [status(200, "The cluster exists, and elects a leader within moments")],
+        problems: [InitRejected],
+    }
+
+    /// List nodes, ordered by id
+    fn list_nodes() -> PageView<NodeView> {
+        route: GET "/v1/nodes",
+        roles: VIEWER,
+        audit: Never,
+        consistency: Local,
+        responses: [status(200, "All nodes, on one page")],
+    }
+
+    /// Drain a node: move its slots and calls to other nodes without dropping any
+    fn drain_node(#[path(NODE_ID)] id: NodeId) -> Reply<NodeView> {
+        route: POST "/v1/nodes/{id}/drain",
+        roles: OPERATOR,
+        audit: Change,
+        responses: [status(202, "The slots are being moved").headers(&[LOG_INDEX])],
+        problems: [NotFound, NoSuccessor],
+    }
+
+    /// Undrain a node, so that it can own slots again
+    fn undrain_node(#[path(NODE_ID)] id: NodeId) -> Reply<NodeView> {
+        route: DELETE "/v1/nodes/{id}/drain",
+        roles: OPERATOR,
+        audit: Change,
+        responses: [status(202, "The slots will fail back").headers(&[LOG_INDEX])],
+        problems: [NotFound],
+    }
 }
 
 /// The cluster's health. It is the leader's verdict, or red if the responding node cannot get it.
@@ -35,7 +82,8 @@ pub struct ClusterHealthView {
     #[serde(default)]
     pub failed_checks: BTreeMap<String, String>,
     /// The cluster's name.
-    pub cluster: String,
+    #[schema(value_type = schema::Name)]
+    pub cluster: Name,
     /// The cluster's random ID; `null` until the responding node belongs to a cluster.
     pub cluster_id: Option<String>,
     /// The responding node.
@@ -71,14 +119,26 @@ pub struct ClusterHealthView {
     pub layout_warnings: Vec<String>,
 }
 
+impl ClusterHealthView {
+    /// Returns whether this is the verdict of a leader with a quorum.
+    #[must_use]
+    pub fn has_quorum(&self) -> bool {
+        self.leader.is_some() && self.reasons.iter().all(|reason| reason.code != "no_quorum")
+    }
+}
+
 /// A node's status.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct NodeView {
     /// The node id.
+    #[view(column = "Node")]
     pub id: u64,
     /// The node's PoP.
-    pub pop: String,
+    #[view(column = "PoP")]
+    #[schema(value_type = schema::Name)]
+    pub pop: Name,
     /// Whether the node is alive.
+    #[view(column = "State", cell = Self::state)]
     pub alive: bool,
     /// Why the node cannot serve calls although it is running; `null` if it is not impaired.
     #[serde(default)]
@@ -89,21 +149,14 @@ pub struct NodeView {
     pub voter: bool,
     /// Whether the node is draining or drained.
     pub draining: bool,
-    /// The Holdline version; `null` if the node has never started.
-    pub version: Option<String>,
-    /// The newest format that the node supports; `null` if unknown.
-    pub max_format: Option<u8>,
-    /// When the node last started.
-    pub started_at: Option<Timestamp>,
-    /// Replication lag in log entries; `null` if the responding node does not know it.
-    pub lag: Option<u64>,
-    /// Whether the node has a copy of all CDRs; `null` if it has not reported.
-    pub has_all_cdrs: Option<bool>,
     /// The number of slots that the node owns.
+    #[view(column = "Slots")]
     pub slots_owned: usize,
     /// The number of slots whose preferred owner it is.
+    #[view(column = "Preferred")]
     pub slots_preferred: usize,
     /// The number of active calls that it owns.
+    #[view(column = "Calls")]
     pub calls: usize,
     /// While the node is draining, the number of active calls whose signaling or audio uses an
     /// address that it holds; otherwise 0. The drain is complete when this and `slots_owned` are 0.
@@ -111,40 +164,96 @@ pub struct NodeView {
     /// The first 20 legs of those calls that have not left.
     #[serde(default)]
     pub legs_at_address: Vec<StayingLegView>,
+    /// Replication lag in log entries; `null` if the responding node does not know it.
+    #[view(column = "Lag")]
+    pub lag: Option<u64>,
+    /// Whether the node has a copy of all CDRs; `null` if it has not reported.
+    pub has_all_cdrs: Option<bool>,
+    /// The Holdline version; `null` if the node has never started.
+    #[view(column = "Version")]
+    pub version: Option<String>,
+    /// The newest format that the node supports; `null` if unknown.
+    pub max_format: Option<u8>,
+    /// When the node last started.
+    pub started_at: Option<Timestamp>,
     /// How far the node's SIP addresses can move: `node`, `pop` or `cluster`; `null` if the node
     /// has never started.
-    pub address_scope: Option<String>,
+    pub address_scope: Option<SipAddressScope>,
     /// The node's SIP addresses.
-    #[schema(value_type = Vec<String>)]
+    #[view(column = "SIP", cell = Self::first_address)]
+    #[schema(value_type = Vec<schema::SocketAddr>)]
     pub sip: Vec<SocketAddr>,
     /// The address for inter-node RPC.
     pub rpc: Option<String>,
     /// The address of the admin API.
-    #[schema(value_type = Option<String>)]
+    #[schema(value_type = Option<schema::SocketAddr>)]
     pub admin: Option<SocketAddr>,
+}
+
+impl NodeView {
+    /// Returns the state in one word: `impaired`, `down`, `drained`, `draining`, `leader` or `up`.
+    #[must_use]
+    pub fn state(&self) -> Cell {
+        let is_idle = self.slots_owned == 0 && self.calls_at_address == 0;
+        let (tone, word) = match (self.alive, self.draining) {
+            (false, _) if self.impairment.is_some() => (Tone::Bad, "impaired"),
+            (false, _) => (Tone::Bad, "down"),
+            (true, true) if is_idle => (Tone::Warn, "drained"),
+            (true, true) => (Tone::Warn, "draining"),
+            (true, false) if self.leader => (Tone::Good, "leader"),
+            (true, false) => (Tone::Good, "up"),
+        };
+        Cell::State(tone, word.to_owned())
+    }
+
+    fn first_address(&self) -> Option<SocketAddr> {
+        self.sip.first().copied()
+    }
+}
+
+/// How far a node's SIP addresses can move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
+#[view(from = AddressScope)]
+pub enum SipAddressScope {
+    Node,
+    Pop,
+    Cluster,
 }
 
 /// A leg that a draining node still serves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StayingLegView {
     /// The call id.
-    pub call: String,
+    #[serde(with = "as_text")]
+    #[schema(value_type = schema::CallId)]
+    pub call: CallId,
     /// The user, or else the trunk.
     pub party: String,
     /// The peer's SIP address.
-    #[schema(value_type = String)]
+    #[schema(value_type = schema::SocketAddr)]
     pub peer: SocketAddr,
     /// `ringing`; `moving` while its re-INVITE is pending; `rejected` if the peer did not accept that;
     /// `unreachable` if no other node reaches the peer; `media` if only the audio is still relayed here.
-    pub reason: String,
+    pub reason: StayingReason,
 }
 
-impl ClusterHealthView {
-    /// Returns whether this is the verdict of a leader with a quorum.
-    #[must_use]
-    pub fn has_quorum(&self) -> bool {
-        self.leader.is_some() && self.reasons.iter().all(|it| it.code != "no_quorum")
+impl fmt::Display for StayingLegView {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { call, party, peer, reason } = self;
+        write!(f, "{party} at {peer} in call {call} ({reason})")
     }
+}
+
+/// Why a leg has not left a draining node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
+pub enum StayingReason {
+    Ringing,
+    Moving,
+    Rejected,
+    Unreachable,
+    Media,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
@@ -167,20 +276,11 @@ pub struct ClusterInitView {
     pub unreachable: Vec<u64>,
 }
 
-/// The cluster keys on the responding node, by key id.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct KeyView {
-    /// The key that the node authenticates with.
-    pub active: String,
-    /// The keys that the node accepts; more than one during a rotation.
-    pub accepted: Vec<String>,
-    /// Members that a rotation is waiting for.
-    pub pending_nodes: Vec<u64>,
-}
-
 /// The cluster's overall health.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, View,
+)]
+#[serde(rename_all = "snake_case")]
 pub enum HealthStatus {
     /// Every node is ready, no alarm is active, and the failure tolerance is at least 1.
     Green,
@@ -188,18 +288,6 @@ pub enum HealthStatus {
     Yellow,
     /// Calls or records are affected: there is no quorum, or a critical condition holds.
     Red,
-}
-
-impl HealthStatus {
-    /// Returns the name that the API uses.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Green => "green",
-            Self::Yellow => "yellow",
-            Self::Red => "red",
-        }
-    }
 }
 
 /// One reason why the cluster is not green.

@@ -1,33 +1,86 @@
-//! The cluster configuration: its versions, and the resources in it.
+//! The cluster configuration and its versions.
 
-use axum::http::Method;
+use axum::http::{HeaderMap, header};
+use holdline_derive::{View, endpoints};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
 use super::ReroutedView;
-use crate::endpoint::{Endpoint, Request, declare};
+use crate::operation::{ETAG, RequestBody, ResponseHeader, status};
 use crate::page::PageView;
-use crate::rights::AuditRule::{Change, Never, Read};
-use crate::rights::TenantScope::AllTenants;
-use crate::rights::{ADMIN, OPERATOR, Right, VIEWER};
+use crate::route::Reply;
 use crate::time::Timestamp;
 
-declare! {
-    get_config() -> ConfigView: GET "/v1/config", VIEWER, AllTenants, Never;
-    list_config_versions() -> PageView<ConfigView>:
-        GET "/v1/config/versions", VIEWER, AllTenants, Never;
-    diff_config() ?DiffQuery -> ConfigDiffView: GET "/v1/config/diff", VIEWER, AllTenants, Never;
-    set_config() ?ConfigQuery +ConfigBody -> ConfigChangedView:
-        PUT "/v1/config", ADMIN, AllTenants, Change;
-    confirm_config() ?ConfirmQuery -> ConfigView:
-        POST "/v1/config/confirm", OPERATOR, AllTenants, Change;
+const VERSION_ETAG: ResponseHeader =
+    ResponseHeader { description: "The version, for If-Match", ..ETAG };
+
+endpoints! {
+    handler: ConfigApi,
+    tag: "configuration",
+
+    /// Show the cluster configuration
+    fn get_config() -> Reply<ConfigView> {
+        route: GET "/v1/config",
+        roles: VIEWER,
+        audit: Never,
+        responses: [status(200, "The active version").headers(&[VERSION_ETAG])],
+    }
+
+    /// List configuration versions, newest first
+    fn list_config_versions() -> PageView<ConfigView> {
+        route: GET "/v1/config/versions",
+        roles: VIEWER,
+        audit: Never,
+        responses: [status(200, "All retained versions")],
+    }
+
+    /// Compare two configuration versions
+    fn diff_config(query: DiffQuery) -> ConfigDiffView {
+        route: GET "/v1/config/diff",
+        roles: VIEWER,
+        audit: Never,
+        responses: [status(200, "The differences")],
+        problems: [NotFound],
+    }
+
+    /// Replace the cluster configuration; it applies to new calls on all nodes, and active calls are
+    /// unaffected
+    fn set_config(query: ConfigQuery, body: ConfigBody) -> Reply<ConfigChangedView> {
+        route: PUT "/v1/config",
+        roles: ADMIN,
+        audit: Change,
+        parameters: [ConfigHeaders],
+        body: RequestBody::json(
+            r#"{
+                "text": "[[trunk]]\nname = \"carrier-c\"\naddress = \"192.0.2.30:5060\"\n",
+                "comment": "a new carrier"
+            }"#,
+            ConfigBody::NEXT_STEP,
+        ),
+        responses: [status(200, "The changes")],
+        problems: [
+            NotFound, ConfigChanged, PreconditionFailed, ConfirmationRequired, AwaitingConfirmation,
+            InvalidConfig,
+        ],
+    }
+
+    /// Confirm a configuration version, so that it is not rolled back
+    ///
+    /// The caller's role must permit the changes that the version made.
+    fn confirm_config(query: ConfirmQuery) -> Reply<ConfigView> {
+        route: POST "/v1/config/confirm",
+        roles: OPERATOR,
+        audit: Change,
+        responses: [status(200, "The confirmed version")],
+        problems: [ConfigChanged],
+    }
 }
 
 /// A version of the cluster configuration.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema, View)]
 pub struct ConfigView {
     /// The version number; 0 if the cluster has no configuration yet.
+    #[view(column = "Version", cell = Self::number)]
     pub version: u64,
     /// When the version became active.
     pub at: Option<Timestamp>,
@@ -38,10 +91,17 @@ pub struct ConfigView {
     /// The version is rolled back unless it is confirmed by this time.
     pub confirm_by: Option<Timestamp>,
     /// The changes from the previous version.
+    #[view(column = "Changes")]
     pub changes: Vec<String>,
     /// The TOML document. Passwords appear as `<unchanged>`, and keep their value if sent back that
     /// way.
     pub text: String,
+}
+
+impl ConfigView {
+    fn number(&self) -> String {
+        self.version.to_string()
+    }
 }
 
 /// The result of a configuration change.
@@ -101,6 +161,11 @@ pub struct ConfigBody {
     pub confirm_within_s: Option<u64>,
 }
 
+impl ConfigBody {
+    /// The next step of the problem for an invalid body.
+    pub const NEXT_STEP: &str = r#"send {"text": "…"} with TOML, or {"rollback_to": 3}"#;
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -132,114 +197,27 @@ pub struct ConfigQuery {
     pub confirm_within_s: Option<u64>,
 }
 
-/// A resource of the configuration, such as a route.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct ResourceView {
-    /// The name. An unnamed route is identified by its prefix, or by `any` if the prefix is empty.
-    pub name: String,
-    /// The keys, in the form that PUT accepts. Secrets appear as `<unchanged>`, and keep their
-    /// value if sent back that way.
-    #[schema(value_type = Object)]
-    pub config: toml::Table,
+/// The preconditions of a configuration change (RFC 9110, section 13).
+#[derive(Clone, Debug, IntoParams)]
+#[into_params(parameter_in = Header)]
+pub struct ConfigHeaders {
+    /// Only if the ETag still matches; with `*`, only if the resource exists
+    #[param(rename = "If-Match", nullable = false)]
+    pub if_match: Option<String>,
+    /// With `*`, only if the resource does not exist
+    #[param(rename = "If-None-Match", nullable = false)]
+    pub if_none_match: Option<String>,
 }
 
-/// The endpoints of one kind of resource in the configuration, such as routes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ResourceKind {
-    /// The path template of one resource.
-    pub path: &'static str,
-    /// The right to list and show them; `None` if they are read together with their state, through
-    /// other endpoints.
-    pub read: Option<Right>,
-    /// The right to change them.
-    pub write: Right,
+impl From<&HeaderMap> for ConfigHeaders {
+    fn from(headers: &HeaderMap) -> Self {
+        let text = |name| Some(headers.get(name)?.to_str().unwrap_or_default().to_owned());
+        Self { if_match: text(header::IF_MATCH), if_none_match: text(header::IF_NONE_MATCH) }
+    }
 }
 
-const VIEW: Option<Right> = Some(Right::new(VIEWER, AllTenants, Never));
-const OPERATE: Right = Right::new(OPERATOR, AllTenants, Change);
-const ADMINISTER: Right = Right::new(ADMIN, AllTenants, Change);
-
-pub const TRUNKS: ResourceKind =
-    ResourceKind { path: super::get_trunk::PATH, read: None, write: ADMINISTER };
-pub const GROUPS: ResourceKind =
-    ResourceKind { path: "/v1/groups/{name}", read: VIEW, write: OPERATE };
-pub const ROUTES: ResourceKind =
-    ResourceKind { path: "/v1/routes/{name}", read: VIEW, write: OPERATE };
-pub const BARRINGS: ResourceKind = ResourceKind {
-    path: "/v1/barrings/{name}",
-    read: Some(Right::new(OPERATOR, AllTenants, Read)),
-    write: OPERATE,
-};
-pub const TENANTS: ResourceKind =
-    ResourceKind { path: super::get_tenant::PATH, read: None, write: ADMINISTER };
-pub const FRAUD_RULES: ResourceKind =
-    ResourceKind { path: "/v1/fraud/rules/{name}", read: VIEW, write: OPERATE };
-pub const DOMAINS: ResourceKind =
-    ResourceKind { path: "/v1/domains/{name}", read: VIEW, write: ADMINISTER };
-pub const APPLICATIONS: ResourceKind =
-    ResourceKind { path: "/v1/applications/{name}", read: VIEW, write: ADMINISTER };
-pub const WEBHOOKS: ResourceKind =
-    ResourceKind { path: "/v1/webhooks/{name}", read: None, write: ADMINISTER };
-pub const CONCURRENT_LIMITS: ResourceKind =
-    ResourceKind { path: "/v1/limits/concurrent/{name}", read: None, write: OPERATE };
-
-impl ResourceKind {
-    pub(super) const ALL: [Self; 10] = [
-        TRUNKS,
-        GROUPS,
-        ROUTES,
-        APPLICATIONS,
-        BARRINGS,
-        FRAUD_RULES,
-        TENANTS,
-        DOMAINS,
-        CONCURRENT_LIMITS,
-        WEBHOOKS,
-    ];
-
-    /// Returns the path of the list.
-    pub fn list_path(self) -> &'static str {
-        self.path.trim_end_matches("/{name}")
-    }
-
-    /// Lists the resources. Only for kinds that have a `read` right.
-    pub fn list(self) -> Request<PageView<ResourceView>> {
-        Request::new(self.endpoint(Method::GET, self.list_path()), &[])
-    }
-
-    /// Shows a resource. Only for kinds that have a `read` right.
-    pub fn show(self, name: &str) -> Request<ResourceView> {
-        Request::new(self.endpoint(Method::GET, self.path), &[&name])
-    }
-
-    /// Creates or replaces a resource.
-    pub fn put(self, name: &str, query: &ConfigQuery, keys: &Value) -> Request<ConfigChangedView> {
-        Request::new(self.endpoint(Method::PUT, self.path), &[&name]).query(query).json(keys)
-    }
-
-    /// Changes some keys of a resource (RFC 7396).
-    pub fn set(self, name: &str, query: &ConfigQuery, keys: &Value) -> Request<ConfigChangedView> {
-        Request::new(self.endpoint(Method::PATCH, self.path), &[&name]).query(query).json(keys)
-    }
-
-    /// Removes a resource.
-    pub fn remove(self, name: &str, query: &ConfigQuery) -> Request<ConfigChangedView> {
-        Request::new(self.endpoint(Method::DELETE, self.path), &[&name]).query(query)
-    }
-
-    fn endpoint(self, method: Method, path: &'static str) -> Endpoint {
-        let right = self.read.filter(|_| method == Method::GET).unwrap_or(self.write);
-        Endpoint { method, path, right }
-    }
-
-    pub(super) fn endpoints(self) -> impl Iterator<Item = Endpoint> {
-        let reads =
-            self.read.map(|_| [self.list_path(), self.path].map(|path| (Method::GET, path)));
-        let writes = [Method::PUT, Method::PATCH, Method::DELETE].map(|method| (method, self.path));
-        reads
-            .into_iter()
-            .flatten()
-            .chain(writes)
-            .map(move |(method, path)| self.endpoint(method, path))
-    }
+/// Returns the detail of the problem for a body that should contain configuration keys.
+#[must_use]
+pub fn invalid_keys(error: &serde_json::Error) -> String {
+    format!("the body is not a JSON object of configuration keys: {error}")
 }

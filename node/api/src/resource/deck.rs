@@ -2,71 +2,178 @@
 
 use std::collections::BTreeMap;
 
-use holdline_deck::{DialPrefix, ImportReport, Jurisdiction, RateStatus, RateTable, Tariff};
-use holdline_model::Millis;
+use axum::body::Body;
+pub use holdline_deck::DialPrefix;
+use holdline_deck::{ImportReport, Jurisdiction, RateStatus, RateTable, Tariff};
+use holdline_derive::{View, endpoints};
+use holdline_model::{Currency, Millis, Name, Price};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use utoipa::{IntoParams, ToSchema};
 
-use super::{ConfigChangedView, ConfigQuery};
-use crate::endpoint::{Raw, declare};
+use super::{ConfigChangedView, ConfigHeaders, ConfigQuery};
+use crate::endpoint::Raw;
+use crate::operation::{RequestBody, Segment, SegmentForm, status};
 use crate::page::PageView;
+use crate::route::Reply;
+use crate::schema;
+use crate::table::{Cell, Tone};
 use crate::time::{self, Timestamp};
 
-declare! {
-    list_decks() -> PageView<DeckView>: GET "/v1/decks", ANY, AllTenants, Never;
-    get_deck(name: &str) -> DeckView: GET "/v1/decks/{name}", ANY, AllTenants, Never;
-    remove_deck(name: &str) ?ConfigQuery -> ConfigChangedView:
-        DELETE "/v1/decks/{name}", OPERATOR, AllTenants, Change;
-    list_deck_versions(name: &str) -> PageView<DeckVersionView>:
-        GET "/v1/decks/{name}/versions", RECORDS, AllTenants, Never;
-    export_deck(name: &str) ?DeckExportQuery -> Raw:
-        GET "/v1/decks/{name}/export", RECORDS, AllTenants, Never;
-    look_up_rates() ?RateQuery -> PageView<DeckRateView>:
-        GET "/v1/rates", RECORDS, AllTenants, Never;
-    put_deck(name: &str) ?DeckQuery -> DeckChangedView:
-        PUT "/v1/decks/{name}", OPERATOR, AllTenants, Change;
+const DECK_NAME: Segment =
+    Segment { description: "The deck's name", example: "carrier-a", form: SegmentForm::Name };
+
+endpoints! {
+    handler: DeckApi,
+    tag: "configuration",
+
+    /// List rate decks
+    fn list_decks() -> Reply<PageView<DeckView>> {
+        route: GET "/v1/decks",
+        roles: ANY,
+        audit: Never,
+        responses: [status(200, "All decks, on one page")],
+        command: "deck list",
+    }
+
+    /// Show a rate deck
+    fn get_deck(#[path(DECK_NAME)] name: String) -> Reply<DeckView> {
+        route: GET "/v1/decks/{name}",
+        roles: ANY,
+        audit: Never,
+        responses: [status(200, "The deck")],
+        problems: [NotFound],
+        command: "deck show",
+    }
+
+    /// Import a rate file and activate it atomically; a million rows take about ten seconds
+    fn put_deck(
+        #[path(DECK_NAME)] name: String,
+        query: DeckQuery,
+        file: Body,
+    ) -> Reply<DeckChangedView> {
+        route: PUT "/v1/decks/{name}",
+        roles: OPERATOR,
+        audit: Change,
+        parameters: [ConfigQuery, ConfigHeaders],
+        body: RequestBody::csv("prefix,rate (EUR)\n49,0.0035\n")
+            .description("The carrier's file, unmodified (docs/how-to/import-a-rate-deck.md)"),
+        responses: [status(200, "How the file was interpreted, and the changes")],
+        problems: [
+            NotFound, ConfigChanged, ChangeRejected, PreconditionFailed, ConfirmationRequired,
+            AwaitingConfirmation, InvalidConfig, InvalidDeck,
+        ],
+    }
+
+    /// Remove a rate deck; its trunks become eligible for every number again
+    fn remove_deck(
+        #[path(DECK_NAME)] name: String,
+        query: ConfigQuery,
+    ) -> Reply<ConfigChangedView> {
+        route: DELETE "/v1/decks/{name}",
+        roles: OPERATOR,
+        audit: Change,
+        parameters: [ConfigHeaders],
+        responses: [status(200, "The changes")],
+        problems: [
+            NotFound, ConfigChanged, PreconditionFailed, ConfirmationRequired, AwaitingConfirmation,
+            InvalidConfig,
+        ],
+    }
+
+    /// List the versions of a rate deck, newest first, as far as the configuration history reaches
+    fn list_deck_versions(#[path(DECK_NAME)] name: String) -> PageView<DeckVersionView> {
+        route: GET "/v1/decks/{name}/versions",
+        roles: RECORDS,
+        audit: Never,
+        responses: [status(200, "The versions, on one page")],
+        problems: [NotFound],
+        command: "deck history",
+    }
+
+    /// Export the rates of a deck as a CSV file that can be imported again
+    fn export_deck(#[path(DECK_NAME)] name: String, query: DeckExportQuery) -> Reply<Raw> {
+        route: GET "/v1/decks/{name}/export",
+        roles: RECORDS,
+        audit: Never,
+        responses: [
+            status(200, "One row per prefix and effective date")
+                .content(&[("text/csv", schema::text)]),
+        ],
+        problems: [NotFound],
+        // A deck has prefixes, not the numbers of people.
+        handler_filters: true,
+    }
+
+    /// Look up the price of a call in each rate deck
+    fn look_up_rates(query: RateQuery) -> PageView<DeckRateView> {
+        route: GET "/v1/rates",
+        roles: RECORDS,
+        audit: Never,
+        responses: [status(200, "One item per deck")],
+        problems: [NotFound],
+    }
 }
 
 /// A rate deck.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema, View)]
 pub struct DeckView {
     /// The deck's name.
-    pub name: String,
+    #[view(column = "Deck")]
+    #[schema(value_type = schema::Name)]
+    pub name: Name,
     /// The trunks whose calls it prices.
-    pub trunks: Vec<String>,
-    /// The version of the current rates, as CDRs cite it; `null` until a file has been imported.
-    pub rates: Option<String>,
+    #[view(column = "Trunks")]
+    #[schema(value_type = Vec<schema::Name>)]
+    pub trunks: Vec<Name>,
     /// The number of prefixes.
+    #[view(column = "Prefixes")]
     pub prefixes: usize,
     /// The memory that the rates use on each node.
+    #[view(column = "Memory", cell = Self::memory)]
     pub memory_bytes: usize,
     /// The currency of the prices.
-    pub currency: Option<String>,
+    #[view(column = "Currency")]
+    #[schema(value_type = Option<schema::Currency>)]
+    pub currency: Option<Currency>,
     /// The factor that converts that currency when trunks are compared for LCR.
-    pub exchange_rate: Option<String>,
+    #[view(column = "Exchange rate", cell = Self::factor)]
+    #[schema(value_type = Option<schema::Money>)]
+    pub exchange_rate: Option<Price>,
+    /// The version of the current rates, as CDRs cite it; `null` until a file has been imported.
+    #[view(column = "Version")]
+    pub rates: Option<String>,
     /// The layout stored for the next import: columns, currency, dates, utc_offset and
     /// country_code.
+    #[view(detail = "Layout", cell = Self::saved_layout)]
     #[schema(value_type = Object)]
     pub layout: holdline_deck::DeckLayout,
 }
 
 /// A version of a deck's rates, and when it was active.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct DeckVersionView {
     /// The version, as in a CDR's `sell_deck_version` and `cost_deck_version`.
+    #[view(column = "Version")]
     pub version: String,
     /// The configuration version that activated it, or the oldest one that is retained.
+    #[view(column = "Config")]
     pub config_version: u64,
     /// When that configuration version became active.
+    #[view(column = "Activated")]
     pub activated_at: Timestamp,
     /// When the rates were replaced; `null` for the current ones.
+    #[view(column = "Replaced")]
     pub replaced_at: Option<Timestamp>,
+    /// Whether the rates are still stored, so that they can be looked up, exported and restored.
+    #[view(column = "Stored")]
+    pub stored: bool,
     /// The author of the configuration version.
+    #[view(column = "Author")]
     pub author: String,
     /// The author's comment.
+    #[view(column = "Comment")]
     pub comment: String,
-    /// Whether the rates are still stored, so that they can be looked up, exported and restored.
-    pub stored: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
@@ -93,7 +200,8 @@ pub struct DeckFileView {
     /// The number of prices that are far out of line. `warnings` lists the most extreme.
     pub outliers: usize,
     /// The currency of the prices.
-    pub currency: Option<String>,
+    #[schema(value_type = Option<schema::Currency>)]
+    pub currency: Option<Currency>,
     /// The file's column headings, by field.
     pub columns: BTreeMap<String, Vec<String>>,
     /// The fields whose column was specified, in this import or an earlier one. The others were
@@ -106,41 +214,67 @@ pub struct DeckFileView {
 }
 
 /// One deck's rate for a call.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema, View)]
 pub struct DeckRateView {
     /// The deck's name.
-    pub deck: String,
+    #[view(column = "Deck")]
+    #[schema(value_type = schema::Name)]
+    pub deck: Name,
     /// The longest matching prefix; `null` if none matches, in which case the deck's trunks are not
     /// tried.
+    #[view(column = "Prefix", cell = Self::matched_prefix)]
     pub prefix: Option<String>,
     /// The carrier's name for the destination.
+    #[view(column = "Destination")]
     pub destination: Option<String>,
     /// Whether the carrier blocks the prefix. A blocked prefix has no prices.
     pub blocked: bool,
     /// When the rate takes effect.
+    #[view(column = "Effective")]
     pub effective_at: Option<Timestamp>,
     /// When the rate expires.
     pub expires_at: Option<Timestamp>,
     /// The currency of the prices.
-    pub currency: Option<String>,
+    #[schema(value_type = Option<schema::Currency>)]
+    pub currency: Option<Currency>,
     /// The call's jurisdiction, if the deck distinguishes them.
-    pub jurisdiction: Option<String>,
+    pub jurisdiction: Option<CallJurisdiction>,
     /// The price per minute for this call.
-    pub rate: Option<String>,
+    #[view(column = "Per minute", cell = Self::per_minute)]
+    #[schema(value_type = Option<schema::Money>)]
+    pub rate: Option<Price>,
     /// The interstate price per minute.
-    pub interstate: Option<String>,
+    #[schema(value_type = Option<schema::Money>)]
+    pub interstate: Option<Price>,
     /// The intrastate price per minute.
-    pub intrastate: Option<String>,
+    #[schema(value_type = Option<schema::Money>)]
+    pub intrastate: Option<Price>,
     /// The fee per answered call.
-    pub connect_fee: Option<String>,
+    #[view(column = "Connect fee", cell = Self::fee)]
+    #[schema(value_type = Option<schema::Money>)]
+    pub connect_fee: Option<Price>,
     /// The minimum billed duration.
     pub minimum_s: Option<u16>,
     /// The billing increment after the minimum.
+    #[view(column = "Increment", cell = Self::increments)]
     pub increment_s: Option<u16>,
     /// The billed duration for this call.
+    #[view(column = "Billed", cell = Self::billed)]
     pub billed_seconds: Option<u64>,
     /// The total price of this call.
-    pub price: Option<String>,
+    #[view(column = "Price", cell = Self::total)]
+    #[schema(value_type = Option<schema::Money>)]
+    pub price: Option<Price>,
+}
+
+/// Whether a call stays within one US state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
+#[view(from = Jurisdiction)]
+pub enum CallJurisdiction {
+    Interstate,
+    Intrastate,
+    Indeterminate,
 }
 
 /// A call to be priced.
@@ -148,43 +282,47 @@ pub struct DeckRateView {
 pub struct RatedCall {
     /// The called number.
     pub to: DialPrefix,
-    /// The start time.
+    /// When the call starts.
     pub at: Millis,
-    /// The jurisdiction, which selects the rate.
+    /// Selects one of the prefix's three rates.
     pub jurisdiction: Jurisdiction,
     /// The duration.
     pub seconds: u32,
 }
 
+impl DeckView {
+    fn memory(&self) -> Cell {
+        Cell::Number(format!("{} KiB", self.memory_bytes.div_ceil(1 << 10)))
+    }
+
+    fn factor(&self) -> Option<Cell> {
+        self.exchange_rate.map(exact)
+    }
+
+    /// Returns the import options that are set, except for the currency, which has a column.
+    fn saved_layout(&self) -> Vec<String> {
+        let layout = json!(self.layout);
+        let options = layout.as_object().into_iter().flatten();
+        let options = options.filter(|(key, value)| *key != "currency" && !value.is_null());
+        options.map(|(key, value)| format!("{key} = {value}")).collect()
+    }
+}
+
 impl From<ImportReport> for DeckFileView {
     fn from(report: ImportReport) -> Self {
-        let ImportReport {
-            layout,
-            columns,
-            guesses,
-            warnings,
-            rows,
-            prefixes,
-            blocked,
-            later,
-            start,
-            outliers,
-        } = report;
-        let columns = columns.into_iter().map(|(column, at)| (column.to_string(), at)).collect();
-        let explicit_columns = layout.columns.keys().map(ToString::to_string).collect();
-        let currency = layout.currency.map(|currency| currency.to_string());
+        let columns = report.columns.into_iter();
         Self {
-            rows,
-            prefixes,
-            blocked,
-            future: later,
-            effective_at: start.map(time::format),
-            outliers,
-            currency,
-            columns,
-            explicit_columns,
-            guesses,
-            warnings,
+            rows: report.rows,
+            prefixes: report.prefixes,
+            blocked: report.blocked,
+            future: report.later,
+            effective_at: report.start.map(time::format),
+            outliers: report.outliers,
+            currency: report.layout.currency,
+            columns: columns.map(|(column, headings)| (column.to_string(), headings)).collect(),
+            explicit_columns: report.layout.columns.keys().map(ToString::to_string).collect(),
+            guesses: report.guesses,
+            warnings: report.warnings,
         }
     }
 }
@@ -192,9 +330,9 @@ impl From<ImportReport> for DeckFileView {
 impl DeckRateView {
     /// Looks up a call in a deck's rates.
     #[must_use]
-    pub fn new(deck: &str, table: &RateTable, call: RatedCall) -> Self {
+    pub fn new(deck: Name, table: &RateTable, call: RatedCall) -> Self {
         let RatedCall { to, at, jurisdiction, seconds } = call;
-        let (deck, currency) = (deck.to_owned(), table.currency().map(ToString::to_string));
+        let currency = table.currency().copied();
         let Some(rate) = table.lookup(to, at) else {
             return Self { deck, currency, ..Self::default() };
         };
@@ -209,17 +347,54 @@ impl DeckRateView {
             effective_at: (from.0 > 0).then(|| time::format(from)),
             expires_at: (until < Tariff::NO_END).then(|| time::format(until)),
             currency,
-            jurisdiction: by_state.map(|_| jurisdiction.as_str().to_owned()),
-            rate: priced.map(|it| it.rate(jurisdiction).to_string()),
-            interstate: by_state.map(|it| it.rate(Jurisdiction::Interstate).to_string()),
-            intrastate: by_state.map(|it| it.rate(Jurisdiction::Intrastate).to_string()),
-            connect_fee: priced.map(|it| it.connect_fee.to_string()),
-            minimum_s: priced.map(|it| it.minimum_s),
-            increment_s: priced.map(|it| it.increment_s),
-            billed_seconds: priced.map(|it| it.billed_s(seconds)),
-            price: priced.map(|it| it.price(jurisdiction, seconds).to_string()),
+            jurisdiction: by_state.map(|_| jurisdiction.into()),
+            rate: priced.map(|tariff| tariff.rate(jurisdiction)),
+            interstate: by_state.map(|tariff| tariff.rate(Jurisdiction::Interstate)),
+            intrastate: by_state.map(|tariff| tariff.rate(Jurisdiction::Intrastate)),
+            connect_fee: priced.map(|tariff| tariff.connect_fee),
+            minimum_s: priced.map(|tariff| tariff.minimum_s),
+            increment_s: priced.map(|tariff| tariff.increment_s),
+            billed_seconds: priced.map(|tariff| tariff.billed_s(seconds)),
+            price: priced.map(|tariff| tariff.price(jurisdiction, seconds)),
         }
     }
+
+    fn matched_prefix(&self) -> Option<&str> {
+        self.prefix.as_deref().map(|prefix| if prefix.is_empty() { "any" } else { prefix })
+    }
+
+    fn per_minute(&self) -> Cell {
+        match (self.rate, self.jurisdiction, self.interstate.zip(self.intrastate)) {
+            (None, ..) if self.blocked => Cell::State(Tone::Bad, "blocked".to_owned()),
+            (None, ..) => Cell::State(Tone::Plain, "no rate".to_owned()),
+            (Some(rate), Some(kind), Some((inter, intra))) => {
+                Cell::Number(format!("{rate} {kind} (inter {inter}, intra {intra})"))
+            }
+            (Some(rate), ..) => exact(rate),
+        }
+    }
+
+    fn fee(&self) -> Option<Cell> {
+        self.connect_fee.map(exact)
+    }
+
+    fn increments(&self) -> Option<String> {
+        Some(format!("{}/{}", self.minimum_s?, self.increment_s?))
+    }
+
+    fn billed(&self) -> Option<Cell> {
+        self.billed_seconds.map(|seconds| Cell::Number(format!("{seconds} s")))
+    }
+
+    fn total(&self) -> Option<Cell> {
+        let currency = self.currency.map(|currency| format!(" {currency}")).unwrap_or_default();
+        self.price.map(|price| Cell::Number(format!("{price}{currency}")))
+    }
+}
+
+/// Returns a price with all its digits. The console would round a [`Cell::Money`].
+fn exact(price: Price) -> Cell {
+    Cell::Number(price.to_string())
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]

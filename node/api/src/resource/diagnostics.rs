@@ -1,21 +1,38 @@
-//! Host checks, support reports and test calls.
+//! Host checks and support reports.
 
 use std::collections::BTreeMap;
 
+use holdline_derive::endpoints;
+use holdline_model::NodeId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::HealthStatus;
-use super::PopLossView;
-use crate::endpoint::declare;
+use super::{HealthStatus, NODE_ID, PopLossView};
+use crate::operation::status;
 
-declare! {
-    doctor() -> DoctorView: GET "/v1/doctor", VIEWER, AllTenants, Never;
-    node_report(id: u64) -> NodeReportView: GET "/v1/nodes/{id}/report", VIEWER, AllTenants, Never;
-    place_test_call(id: u64, name: &str) +TestCallBody -> TestCallView:
-        PUT "/v1/nodes/{id}/test-calls/{name}", OPERATOR, AllTenants, Change;
-    show_test_call(id: u64, name: &str) -> TestCallView:
-        GET "/v1/nodes/{id}/test-calls/{name}", OPERATOR, AllTenants, Never;
+endpoints! {
+    handler: DiagnosticsApi,
+    tag: "cluster",
+
+    /// Check every node's host and the cluster for problems, and suggest fixes
+    fn doctor() -> DoctorView {
+        route: GET "/v1/doctor",
+        roles: VIEWER,
+        audit: Never,
+        consistency: Local,
+        responses: [status(200, "The findings; the status is 200 even if there are problems")],
+    }
+
+    /// Show a node's host details, metrics and recent events, without personal data
+    fn node_report(#[path(NODE_ID)] id: NodeId) -> NodeReportView {
+        route: GET "/v1/nodes/{id}/report",
+        tag: "node",
+        roles: VIEWER,
+        audit: Never,
+        consistency: Local,
+        responses: [status(200, "The report")],
+        problems: [NotFound],
+    }
 }
 
 /// The findings of all nodes.
@@ -58,40 +75,6 @@ pub struct NodeReportView {
     pub metrics: Vec<String>,
     /// Recent log events, oldest first: time, level, event name and the non-text fields.
     pub events: Vec<String>,
-}
-
-/// Where a test call goes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct TestCallBody {
-    /// The number to call, in the form that routes match. If omitted, the node calls itself and no
-    /// trunk is used.
-    pub to: Option<String>,
-    /// The calling number.
-    pub from: Option<String>,
-    /// Use this trunk group, regardless of the routes.
-    pub group: Option<String>,
-}
-
-/// The status of a test call.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct TestCallView {
-    /// Whether the call was answered, rang or was busy, and produced a CDR; `null` while it is in
-    /// progress.
-    pub passed: Option<bool>,
-    /// A description of the outcome.
-    pub detail: String,
-    /// The call's id, which finds its trace and CDR; `null` unless the call has been admitted.
-    pub call: Option<String>,
-    /// The last trunk tried.
-    pub trunk: Option<String>,
-    /// The status of the final response to the INVITE.
-    pub status: Option<u16>,
-    /// Why the call ended or was rejected; `null` if that is not known.
-    #[schema(value_type = Option<crate::enums::EndReason>)]
-    pub end_reason: Option<holdline_model::EndReason>,
-    /// Post-dial delay: the time from the callee's INVITE to the first response other than 100.
-    pub pdd_ms: Option<u64>,
 }
 
 impl FindingView {

@@ -2,99 +2,153 @@
 
 use std::collections::BTreeMap;
 
+use holdline_derive::{TenantQuery, View, endpoints};
 use holdline_model::alarm::Finding;
 use holdline_model::event::{CallEvent, Event, EventBody, RegisteredContact};
-use holdline_model::{EndReason, Side};
+use holdline_model::{CallId, Currency, EndReason, Money, Name};
 use holdline_sip::message::reason_phrase;
-use holdline_twiml::twilio::direction;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::endpoint::{Raw, declare};
+use super::{AlarmSeverity, CallSide, CallStatusName};
+use crate::endpoint::Raw;
+use crate::enums::CallDirection;
+use crate::operation::status;
+use crate::route::Reply;
 use crate::time::{self, Timestamp};
+use crate::{as_text, schema};
 
-declare! {
-    stream_events() ?EventsQuery -> Raw: GET "/v1/events", SUPPORT, OwnTenant, Read;
+endpoints! {
+    handler: EventApi,
+    tag: "events",
+
+    /// Stream events
+    ///
+    /// Server-sent events, whose `event` is the type and whose `data` is the event as JSON. To resume, on
+    /// any node, send the last `id` as `Last-Event-ID`. `stream.gap` reports that events are missing.
+    fn stream_events(query: EventsQuery) -> Reply<Raw> {
+        route: GET "/v1/events",
+        roles: SUPPORT,
+        scope: OwnTenant,
+        audit: Read,
+        responses: [
+            status(200, "The events").content(&[("text/event-stream", schema::named::<EventView>)]),
+        ],
+        handler_filters: true,
+    }
 }
 
 /// The SSE event that tells a client that it has missed events.
 pub const GAP_EVENT: &str = "stream.gap";
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams, TenantQuery)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct EventsQuery {
     /// Only these types or groups, separated by commas, such as `call.completed,trunk.*`
+    #[view(tenant)]
     #[serde(rename = "type")]
     pub types: Option<String>,
     /// Only the events of this tenant
+    #[view(tenant)]
     pub tenant: Option<String>,
     /// Only the events of the call with this id
+    #[view(tenant)]
     pub call: Option<String>,
     /// Start after the event with this id, or with the `oldest` stored event; the header
     /// `Last-Event-ID` takes precedence
+    #[view(tenant)]
     pub after: Option<String>,
     /// With `false`, the response ends after the stored events
+    #[view(tenant)]
     #[param(default = true)]
     pub follow: Option<bool>,
 }
 
 /// An event.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct EventView {
     /// The event's id, which is the same on every node. Later events have greater ids.
+    #[view(tenant)]
     pub id: String,
     /// The type, such as `call.completed` (docs/how-to/receive-events.md). New types may be added.
+    #[view(tenant)]
     #[serde(rename = "type")]
     pub kind: String,
     /// When it happened.
+    #[view(tenant)]
     pub timestamp: Timestamp,
     /// The tenant; `null` for trunks and alarms.
-    pub tenant: Option<String>,
+    #[view(tenant)]
+    #[schema(value_type = Option<schema::Name>)]
+    pub tenant: Option<Name>,
     /// The fields of the type.
+    #[view(tenant)]
     pub data: EventDataView,
 }
 
 /// The fields of an event. Streams and webhooks omit those that are `null`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct EventDataView {
     /// The call's id.
-    pub call_id: Option<String>,
+    #[view(tenant)]
+    #[serde(default, with = "as_text::optional")]
+    #[schema(value_type = Option<schema::CallId>)]
+    pub call_id: Option<CallId>,
     /// The call's status after the event.
-    pub status: Option<String>,
+    #[view(tenant)]
+    pub status: Option<CallStatusName>,
     /// `inbound`, or `outbound-api` for a call that the API has placed.
-    pub direction: Option<String>,
+    #[view(tenant)]
+    pub direction: Option<CallDirection>,
     /// The calling party, or `anonymous`.
+    #[view(tenant)]
     pub from: Option<String>,
     /// The called party.
+    #[view(tenant)]
     pub to: Option<String>,
     /// The metadata with which the call was placed.
+    #[view(tenant)]
     pub metadata: Option<BTreeMap<String, String>>,
     /// The end that was transferred: `caller` or `callee`.
-    pub side: Option<String>,
+    #[view(tenant)]
+    pub side: Option<CallSide>,
     /// The new party at that end, if it was dialed at the tenant's expense.
+    #[view(tenant)]
     pub party: Option<String>,
     /// The time from the answer to the end, in seconds, rounded up.
+    #[view(tenant)]
     pub duration_s: Option<u64>,
     /// The sum of the tenant's CDRs of the call, if any has a price.
-    pub price: Option<String>,
+    #[view(tenant)]
+    #[schema(value_type = Option<schema::Money>)]
+    pub price: Option<Money>,
     /// The currency of the price.
-    pub currency: Option<String>,
+    #[view(tenant)]
+    #[schema(value_type = Option<schema::Currency>)]
+    pub currency: Option<Currency>,
     /// The SIP status with which the call ended; 200 if it was hung up normally.
+    #[view(tenant)]
     pub sip_status: Option<u16>,
     /// Why the call ended, as its tenant sees it (docs/reference/cdr.md).
+    #[view(tenant)]
     #[schema(value_type = Option<crate::enums::EndReason>)]
     pub end_reason: Option<EndReason>,
     /// Why the call ended in words, or what was wrong when the alarm was raised.
+    #[view(tenant)]
     pub cause: Option<String>,
     /// The registered user.
+    #[view(tenant)]
     pub aor: Option<String>,
     /// The URI of the user's device.
+    #[view(tenant)]
     pub contact: Option<String>,
     /// Why the binding was removed: `unregistered`, `expired` or `admin`.
+    #[view(tenant)]
     pub reason: Option<String>,
     /// The trunk's name.
-    pub trunk: Option<String>,
+    #[schema(value_type = Option<schema::Name>)]
+    pub trunk: Option<Name>,
     /// The alarm's id.
     pub alarm_id: Option<u64>,
     /// The alarm's kind.
@@ -102,7 +156,7 @@ pub struct EventDataView {
     /// The object that the alarm concerns.
     pub subject: Option<String>,
     /// `warning` or `critical`.
-    pub severity: Option<String>,
+    pub severity: Option<AlarmSeverity>,
     /// How to fix the alarm's cause.
     pub next_step: Option<String>,
 }
@@ -123,13 +177,13 @@ impl EventView {
     pub fn of(event: &Event) -> Self {
         let data = match &event.body {
             EventBody::Call(call) => EventDataView::of_call(call),
-            EventBody::RegistrationAdded(it) => EventDataView::of_contact(it),
-            EventBody::RegistrationRemoved(it, reason) => EventDataView {
+            EventBody::RegistrationAdded(contact) => EventDataView::of_contact(contact),
+            EventBody::RegistrationRemoved(contact, reason) => EventDataView {
                 reason: Some(reason.as_str().to_owned()),
-                ..EventDataView::of_contact(it)
+                ..EventDataView::of_contact(contact)
             },
             EventBody::TrunkUp(trunk) | EventBody::TrunkDown(trunk) => {
-                EventDataView { trunk: Some(trunk.to_string()), ..EventDataView::default() }
+                EventDataView { trunk: Some(trunk.clone()), ..EventDataView::default() }
             }
             EventBody::AlarmRaised(id, finding) | EventBody::AlarmCleared(id, finding) => {
                 EventDataView::of_alarm(*id, finding)
@@ -139,7 +193,7 @@ impl EventView {
             id: event.id.to_string(),
             kind: event.kind().as_str().to_owned(),
             timestamp: time::format(event.at),
-            tenant: event.tenant.as_ref().map(ToString::to_string),
+            tenant: event.tenant.clone(),
             data,
         }
     }
@@ -148,25 +202,22 @@ impl EventView {
 impl EventDataView {
     fn of_call(call: &CallEvent) -> Self {
         let end = call.end.as_ref();
-        let side = call.side.map(|side| match side {
-            Side::Caller => "caller",
-            Side::Callee => "callee",
-        });
+        let cause = end.map(|end| end.cause.as_deref().unwrap_or(reason_phrase(end.sip_status)));
         Self {
-            call_id: Some(call.call.to_string()),
-            status: Some(call.status.as_str().to_owned()),
-            direction: Some(direction(call.origin).to_owned()),
+            call_id: Some(call.call),
+            status: Some(call.status.into()),
+            direction: Some(call.origin.into()),
             from: Some(call.from.clone()),
             to: Some(call.to.clone()),
             metadata: Some(call.metadata.clone()),
-            side: side.map(str::to_owned),
+            side: call.side.map(CallSide::from),
             party: call.party.clone(),
-            duration_s: end.map(|it| it.duration_s()),
-            price: end.and_then(|it| it.price).map(|it| it.to_string()),
-            currency: end.and_then(|it| it.currency).map(|it| it.to_string()),
-            sip_status: end.map(|it| it.sip_status),
+            duration_s: end.map(|end| end.duration_s()),
+            price: end.and_then(|end| end.price),
+            currency: end.and_then(|end| end.currency),
+            sip_status: end.map(|end| end.sip_status),
             end_reason: end.map(|end| end.end_reason),
-            cause: end.map(|it| it.cause.as_deref().unwrap_or(reason_phrase(it.sip_status)).into()),
+            cause: cause.map(str::to_owned),
             ..Self::default()
         }
     }
@@ -180,7 +231,7 @@ impl EventDataView {
             alarm_id: Some(id),
             kind: Some(finding.key.kind.clone()),
             subject: Some(finding.key.subject.clone()),
-            severity: Some(finding.severity.as_str().to_owned()),
+            severity: Some(finding.severity.into()),
             cause: Some(finding.cause.clone()),
             next_step: Some(finding.next_step.clone()),
             ..Self::default()

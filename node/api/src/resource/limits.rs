@@ -1,21 +1,80 @@
 //! Rate limits and concurrent call limits.
 
+use holdline_derive::{View, endpoints};
 use holdline_limit::{ClassView, ConcurrentView, PerKeyView};
-use holdline_model::limit::LimitConfig;
+use holdline_model::Name;
+use holdline_model::limit::{Dimension, LimitConfig};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-use super::{ConfigChangedView, ConfigQuery};
-use crate::endpoint::declare;
+use super::{ConfigChangedView, ConfigHeaders, ConfigQuery, invalid_keys};
+use crate::operation::{RequestBody, status};
+use crate::route::Reply;
+use crate::schema;
+use crate::table::Cell;
 use crate::time::Timestamp;
 
-declare! {
-    // Per-key limits reveal phone numbers and addresses.
-    get_limits() -> LimitsView: GET "/v1/limits", OPERATOR, AllTenants, Read;
-    set_limits() ?ConfigQuery +Value -> ConfigChangedView:
-        PUT "/v1/limits", OPERATOR, AllTenants, Change;
-    reset_limits() ?ResetQuery -> LimitsView: POST "/v1/limits/reset", OPERATOR, AllTenants, Change;
+endpoints! {
+    handler: LimitsApi,
+    tag: "limits",
+
+    /// Show all limits and their current usage
+    fn get_limits() -> LimitsView {
+        route: GET "/v1/limits",
+        // Per-key limits reveal phone numbers and addresses.
+        roles: OPERATOR,
+        audit: Read,
+        responses: [status(200, "The limits")],
+    }
+
+    /// Replace the `[limits]` section of the configuration
+    ///
+    /// Buckets that keep their name keep their tokens. The emergency numbers are replaced only if the body has the key `emergency`. Only an admin may change them.
+    fn set_limits(query: ConfigQuery, body: Value) -> Reply<ConfigChangedView> {
+        route: PUT "/v1/limits",
+        roles: OPERATOR,
+        audit: Change,
+        parameters: [ConfigHeaders],
+        body: RequestBody::json(
+            r#"{
+                "class": [{"name": "all", "assured": "100/s", "burst": 200}],
+                "concurrent": [{"name": "lines", "by": "trunk_out", "calls": 480}]
+            }"#,
+            "send, for example, the field `config` of GET /v1/limits",
+        )
+        .detail(invalid_keys)
+        .description("The keys of the `[limits]` section"),
+        responses: [status(200, "The changes and the new version")],
+        problems: [
+            ConfigChanged, PreconditionFailed, ConfirmationRequired, AwaitingConfirmation,
+            InvalidConfig,
+        ],
+    }
+
+    /// Refill token buckets
+    fn reset_limits(query: ResetQuery) -> LimitsView {
+        route: POST "/v1/limits/reset",
+        roles: OPERATOR,
+        audit: Change,
+        responses: [status(200, "The limits")],
+        problems: [InvalidLimits],
+    }
+}
+
+/// The attribute of a request by which a limit counts separately.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
+#[view(from = Dimension)]
+pub enum LimitDimension {
+    Pop,
+    Tenant,
+    Trunk,
+    TrunkOut,
+    Source,
+    Caller,
+    #[serde(rename = "callee")]
+    Called,
 }
 
 /// All limits and their current usage.
@@ -37,48 +96,67 @@ pub struct LimitsView {
 }
 
 /// A rate-limit class. Rates and token amounts are strings, such as `25/s` and `12.5`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct LimitClassView {
     /// The class's name.
-    pub name: String,
+    #[view(column = "Class")]
+    #[schema(value_type = schema::Name)]
+    pub name: Name,
     /// The parent class, if any.
-    pub parent: Option<String>,
+    #[view(column = "Parent")]
+    #[schema(value_type = Option<schema::Name>)]
+    pub parent: Option<Name>,
     /// The guaranteed rate.
+    #[view(column = "Assured")]
     pub assured: String,
     /// The burst size of the class and its children together.
     pub burst: String,
     /// The maximum rate including borrowing, if it is above the guaranteed rate.
+    #[view(column = "Ceiling")]
     pub ceiling: Option<String>,
     /// The tokens in the class's own bucket.
+    #[view(column = "Tokens", cell = Self::level)]
     pub tokens: String,
     /// The capacity of that bucket.
     pub size: String,
     /// The tokens leased to nodes.
+    #[view(column = "Leased", cell = Self::whole_leased)]
     pub leased: String,
     /// Whether the class tried to borrow in the last second.
     pub borrows: bool,
     /// The number of requests admitted, including marked ones.
+    #[view(column = "Admitted")]
     pub admitted: u64,
     /// The number of requests admitted without tokens.
+    #[view(column = "Marked")]
     pub marked: u64,
     /// The number of requests rejected.
+    #[view(column = "Rejected")]
     pub rejected: u64,
 }
 
 /// A per-key limit, which has one bucket for each value of a dimension.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct LimitPerKeyView {
     /// The limit's name.
-    pub name: String,
+    #[view(column = "Per-key limit")]
+    #[schema(value_type = schema::Name)]
+    pub name: Name,
     /// The dimension, such as `source`.
-    pub by: String,
+    #[view(column = "By")]
+    pub by: LimitDimension,
     /// The refill rate of each bucket.
+    #[view(column = "Rate")]
     pub rate: String,
     /// The capacity of each bucket.
+    #[view(column = "Burst")]
     pub size: String,
     /// The number of buckets that are not full.
+    #[view(column = "Keys in use")]
     pub count: u64,
     /// The buckets with the fewest tokens.
+    #[view(column = "Busiest key", cell = Self::busiest_key)]
+    #[view(detail = "Tokens", cell = Self::lowest_level)]
     pub emptiest: Vec<LimitValueView>,
 }
 
@@ -92,15 +170,21 @@ pub struct LimitValueView {
 }
 
 /// A concurrent call limit.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct LimitConcurrentView {
     /// The limit's name.
-    pub name: String,
+    #[view(column = "Concurrent limit")]
+    #[schema(value_type = schema::Name)]
+    pub name: Name,
     /// The dimension that is counted separately per value; `null` if all calls count together.
-    pub by: Option<String>,
+    #[view(column = "By")]
+    pub by: Option<LimitDimension>,
     /// The maximum number of concurrent calls.
+    #[view(column = "Max calls")]
     pub calls: u32,
     /// The values with the most active calls.
+    #[view(column = "Active", cell = Self::most_calls)]
+    #[view(column = "Busiest key", cell = Self::busiest_key)]
     pub fullest: Vec<LimitCountView>,
 }
 
@@ -113,11 +197,57 @@ pub struct LimitCountView {
     pub calls: u32,
 }
 
+impl LimitClassView {
+    fn level(&self) -> Cell {
+        level(&self.tokens, &self.size)
+    }
+
+    fn whole_leased(&self) -> Cell {
+        Cell::Number(whole_tokens(&self.leased).to_owned())
+    }
+}
+
+impl LimitPerKeyView {
+    /// Returns the tokens in the emptiest bucket.
+    #[must_use]
+    pub fn fewest_tokens(&self) -> &str {
+        self.emptiest.first().map_or(&self.size, |bucket| &bucket.tokens)
+    }
+
+    fn lowest_level(&self) -> Cell {
+        level(self.fewest_tokens(), &self.size)
+    }
+
+    fn busiest_key(&self) -> Option<&String> {
+        self.emptiest.first().map(|bucket| &bucket.value)
+    }
+}
+
+impl LimitConcurrentView {
+    /// Returns the active calls of the busiest key.
+    #[must_use]
+    pub fn most_calls(&self) -> u32 {
+        self.fullest.first().map_or(0, |count| count.calls)
+    }
+
+    fn busiest_key(&self) -> Option<&String> {
+        self.fullest.first().map(|count| &count.value)
+    }
+}
+
+fn level(tokens: &str, size: &str) -> Cell {
+    Cell::Number(format!("{}/{}", whole_tokens(tokens), whole_tokens(size)))
+}
+
+fn whole_tokens(tokens: &str) -> &str {
+    tokens.split_once('.').map_or(tokens, |(whole, _)| whole)
+}
+
 impl From<&ClassView> for LimitClassView {
     fn from(class: &ClassView) -> Self {
         Self {
-            name: class.name.to_string(),
-            parent: class.parent.as_ref().map(ToString::to_string),
+            name: class.name.clone(),
+            parent: class.parent.clone(),
             assured: class.assured.to_string(),
             burst: class.burst.to_string(),
             ceiling: class.ceiling.map(|ceiling| ceiling.to_string()),
@@ -134,30 +264,29 @@ impl From<&ClassView> for LimitClassView {
 
 impl From<&PerKeyView> for LimitPerKeyView {
     fn from(limit: &PerKeyView) -> Self {
-        let value = |(value, tokens): &(String, holdline_model::limit::Tokens)| LimitValueView {
+        let emptiest = limit.emptiest.iter().map(|(value, tokens)| LimitValueView {
             value: value.clone(),
             tokens: tokens.to_string(),
-        };
+        });
         Self {
-            name: limit.name.to_string(),
-            by: limit.by.as_str().to_owned(),
+            name: limit.name.clone(),
+            by: limit.by.into(),
             rate: limit.rate.to_string(),
             size: limit.size.to_string(),
             count: limit.count,
-            emptiest: limit.emptiest.iter().map(value).collect(),
+            emptiest: emptiest.collect(),
         }
     }
 }
 
 impl From<&ConcurrentView> for LimitConcurrentView {
     fn from(limit: &ConcurrentView) -> Self {
-        let count =
-            |(value, calls): &(String, u32)| LimitCountView { value: value.clone(), calls: *calls };
+        let fullest = limit.fullest.iter().cloned();
         Self {
-            name: limit.name.to_string(),
-            by: limit.by.map(|by| by.as_str().to_owned()),
+            name: limit.name.clone(),
+            by: limit.by.map(Into::into),
             calls: limit.calls,
-            fullest: limit.fullest.iter().map(count).collect(),
+            fullest: fullest.map(|(value, calls)| LimitCountView { value, calls }).collect(),
         }
     }
 }

@@ -2,32 +2,42 @@
 
 use std::net::SocketAddr;
 
+use holdline_derive::View;
 use holdline_model::media::{CdrMedia, MediaQuality, MediaState};
 use holdline_model::{CallRecord, LegId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::schema;
+
 /// The audio quality of a relayed call.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct CdrMediaView {
     /// The audio that the relay received from the caller.
+    #[view(tenant)]
     pub caller: MediaQualityView,
     /// The audio that the relay received from the callee.
+    #[view(tenant)]
     pub callee: MediaQualityView,
 }
 
 /// The audio that the relay received from one leg, as of its last report.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema, View)]
 pub struct MediaQualityView {
     /// The number of RTP packets.
+    #[view(tenant)]
     pub packets: u64,
     /// The lost share of the packets, 0 to 100.
+    #[view(tenant)]
     pub loss_percent: f64,
     /// The mean interarrival jitter (RFC 3550).
+    #[view(tenant)]
     pub jitter_ms: f64,
     /// The mean round-trip time between the relay and the peer; `null` without RTCP.
+    #[view(tenant)]
     pub round_trip_ms: Option<f64>,
     /// The estimated mean opinion score, 1 to 4.4 (ITU-T G.107); `null` without packets.
+    #[view(tenant)]
     pub mos: Option<f64>,
 }
 
@@ -35,19 +45,24 @@ pub struct MediaQualityView {
 impl Eq for MediaQualityView {}
 
 /// The relay's side of one leg.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct LegMediaView {
     /// The relay's RTP address for the first stream, as in our SDP; `null` if only the CDR remains.
-    #[schema(value_type = Option<String>)]
+    #[view(tenant)]
+    #[schema(value_type = Option<schema::SocketAddr>)]
     pub relay: Option<SocketAddr>,
     /// The address from which that stream last came; `null` before the first packet and after the end.
-    #[schema(value_type = Option<String>)]
+    #[view(tenant)]
+    #[schema(value_type = Option<schema::SocketAddr>)]
     pub latched: Option<SocketAddr>,
     /// The audio codec, such as `PCMA`; `null` before the answer and after the end.
+    #[view(tenant)]
     pub codec: Option<String>,
     /// `off`, or how the SRTP keys were exchanged: `sdes` or `dtls`; `null` if `codec` is.
+    #[view(tenant)]
     pub srtp: Option<String>,
     /// The quality so far; `null` before the first report.
+    #[view(tenant)]
     pub quality: Option<MediaQualityView>,
 }
 
@@ -90,14 +105,15 @@ impl MediaQualityView {
 impl LegMediaView {
     pub(super) fn new(record: &CallRecord, leg: LegId, learned: &MediaState) -> Option<Self> {
         let media = record.media.as_ref()?.leg(leg)?;
-        let endpoint = learned.endpoints.iter().find(|it| it.leg == leg && it.stream == 0);
+        let endpoint =
+            learned.endpoints.iter().find(|endpoint| endpoint.leg == leg && endpoint.stream == 0);
         let audio = record.leg(leg).and_then(|leg| holdline_sdp::agreed_audio(&leg.sdp));
         let (codec, srtp) = audio.map(|(codec, srtp)| (codec, srtp.to_owned())).unzip();
         Some(Self {
             codec,
             srtp,
             relay: media.ports.first().map(|port| SocketAddr::new(media.advertised, *port)),
-            latched: endpoint.and_then(|it| it.latch?.rtp),
+            latched: endpoint.and_then(|endpoint| endpoint.latch?.rtp),
             quality: learned.quality_of(leg).map(Into::into),
         })
     }
@@ -107,9 +123,9 @@ impl LegMediaView {
     pub fn summary(&self) -> String {
         let parts = [
             self.codec.clone(),
-            self.srtp.as_ref().map(|it| format!("SRTP {it}")),
-            self.relay.map(|it| format!("relay {it}")),
-            self.latched.map(|it| format!("latched to {it}")),
+            self.srtp.as_ref().map(|keying| format!("SRTP {keying}")),
+            self.relay.map(|address| format!("relay {address}")),
+            self.latched.map(|address| format!("latched to {address}")),
             self.quality.as_ref().map(MediaQualityView::summary),
         ];
         parts.into_iter().flatten().collect::<Vec<_>>().join(", ")

@@ -1,30 +1,101 @@
 //! Members, PoPs and leadership.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::time::Duration;
 
+use holdline_derive::{View, endpoints};
+use holdline_model::{Name, NodeId, NodeRole};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::endpoint::declare;
-use crate::enums;
+use super::NODE_ID;
+use crate::operation::status;
+use crate::schema;
+use crate::table::{Cell, Tone};
 use crate::time::Timestamp;
 
-declare! {
-    list_members() -> MembersView: GET "/v1/members", VIEWER, AllTenants, Never;
-    add_member() ?ExpectQuery -> MembershipChangeView:
-        POST "/v1/members", ADMIN, AllTenants, Change;
-    promote_member(id: u64) -> MembershipChangeView:
-        POST "/v1/members/{id}/promote", ADMIN, AllTenants, Change;
-    demote_member(id: u64) -> MembershipChangeView:
-        POST "/v1/members/{id}/demote", ADMIN, AllTenants, Change;
-    remove_member(id: u64) ?SuccessorQuery -> MembershipChangeView:
-        DELETE "/v1/members/{id}", ADMIN, AllTenants, Change;
-    replace_member(id: u64) ?ReplaceQuery -> MembershipChangeView:
-        POST "/v1/members/{id}/replace", ADMIN, AllTenants, Change;
-    transfer_leader() ?TransferQuery -> MembershipChangeView:
-        POST "/v1/leader/transfer", OPERATOR, AllTenants, Urgent;
-    list_pops() -> PopsView: GET "/v1/pops", VIEWER, AllTenants, Never;
+endpoints! {
+    handler: MemberApi,
+    tag: "members",
+
+    /// List members, including expected and removed ones, with the quorum status
+    fn list_members() -> MembersView {
+        route: GET "/v1/members",
+        roles: VIEWER,
+        audit: Never,
+        consistency: Local,
+        responses: [status(200, "The members, ordered by id")],
+    }
+
+    /// Reserve a node id for a node that will join from an address
+    fn add_member(query: ExpectQuery) -> MembershipChangeView {
+        route: POST "/v1/members",
+        roles: ADMIN,
+        audit: Change,
+        consistency: Local,
+        responses: [status(201, "The id is reserved")],
+        problems: [NotFound, MembershipChangeRejected],
+    }
+
+    /// Promote a learner to voter
+    fn promote_member(#[path(NODE_ID)] id: NodeId) -> MembershipChangeView {
+        route: POST "/v1/members/{id}/promote",
+        roles: ADMIN,
+        audit: Change,
+        consistency: Local,
+        responses: [status(200, "The change is committed")],
+        problems: [NotFound, MembershipChangeRejected],
+    }
+
+    /// Demote a voter to learner, after moving its slots
+    fn demote_member(#[path(NODE_ID)] id: NodeId) -> MembershipChangeView {
+        route: POST "/v1/members/{id}/demote",
+        roles: ADMIN,
+        audit: Change,
+        consistency: Local,
+        responses: [status(200, "The change is committed")],
+        problems: [NotFound, MembershipChangeRejected],
+    }
+
+    /// Remove a node permanently, after moving its slots
+    fn remove_member(#[path(NODE_ID)] id: NodeId, query: SuccessorQuery) -> MembershipChangeView {
+        route: DELETE "/v1/members/{id}",
+        roles: ADMIN,
+        audit: Change,
+        consistency: Local,
+        responses: [status(200, "The change is committed")],
+        problems: [NotFound, MembershipChangeRejected, ConfirmationRequired],
+    }
+
+    /// Replace a node with another member
+    fn replace_member(#[path(NODE_ID)] id: NodeId, query: ReplaceQuery) -> MembershipChangeView {
+        route: POST "/v1/members/{id}/replace",
+        roles: ADMIN,
+        audit: Change,
+        consistency: Local,
+        responses: [status(200, "The change is committed")],
+        problems: [NotFound, MembershipChangeRejected, ConfirmationRequired],
+    }
+
+    /// Transfer leadership to another node
+    fn transfer_leader(query: TransferQuery) -> MembershipChangeView {
+        route: POST "/v1/leader/transfer",
+        roles: OPERATOR,
+        audit: Urgent,
+        consistency: Local,
+        responses: [status(200, "The change is committed")],
+        problems: [NotFound, MembershipChangeRejected],
+    }
+
+    /// List PoPs and the measured round-trip times between nodes
+    fn list_pops() -> PopsView {
+        route: GET "/v1/pops",
+        roles: VIEWER,
+        audit: Never,
+        consistency: Local,
+        responses: [status(200, "The PoPs, ordered by name")],
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
@@ -40,13 +111,14 @@ pub struct ExpectQuery {
     /// The new node's role; a witness votes but owns no calls
     #[serde(default)]
     #[param(inline)]
-    pub role: ExpectedRole,
+    pub role: MemberRole,
 }
 
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
 #[schema(default = "full")]
-pub enum ExpectedRole {
+#[view(from = NodeRole)]
+pub enum MemberRole {
     #[default]
     Full,
     Witness,
@@ -110,56 +182,111 @@ pub struct MembersView {
     pub changes: Vec<MemberChangeView>,
 }
 
+impl MembersView {
+    /// Returns the member with this node id.
+    #[must_use]
+    pub fn get(&self, id: u64) -> Option<&MemberView> {
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    /// Returns the state of a member, or `None` if there is none with this node id.
+    #[must_use]
+    pub fn state(&self, id: u64) -> Option<MemberKind> {
+        self.get(id).map(|member| member.state)
+    }
+}
+
 /// A requested membership change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct MemberChangeView {
     /// When the change was requested.
+    #[view(column = "Requested")]
     pub requested_at: Timestamp,
     /// A description of the change.
     #[schema(example = "remove node 3")]
+    #[view(column = "Change")]
     pub change: String,
     /// `in progress`, `done`, or the error.
     #[schema(example = "made")]
+    #[view(column = "Outcome")]
     pub outcome: String,
 }
 
 /// A current, expected or removed member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct MemberView {
     /// The node id.
+    #[view(column = "Node")]
     pub id: u64,
     /// `voter`, `learner`, `expected` or `removed`.
-    #[schema(value_type = enums::MemberKind)]
-    pub state: String,
+    #[view(column = "Membership", cell = Self::membership)]
+    pub state: MemberKind,
     /// `full` or `witness`.
-    #[schema(value_type = enums::MemberRole)]
-    pub role: String,
+    #[view(column = "Role")]
+    pub role: MemberRole,
     /// The member's PoP.
-    pub pop: String,
-    /// The address for inter-node RPC.
-    pub rpc: String,
+    #[view(column = "PoP")]
+    #[schema(value_type = schema::Name)]
+    pub pop: Name,
     /// Whether the member is alive.
+    #[view(column = "State", cell = Self::liveness)]
     pub alive: bool,
     /// Whether the member is the leader.
     pub leader: bool,
     /// Whether calls can fail over to the member: it is a voter, alive and caught up.
+    #[view(column = "Failover ready")]
     pub failover_ready: bool,
     /// Whether the member stays a learner until an operator promotes it.
     pub manual_promotion: bool,
-    /// Replication lag in log entries; `null` if the responding node does not know it.
-    pub lag: Option<u64>,
     /// Whether the member has a copy of all CDRs; `null` if it has not reported.
+    #[view(column = "All CDRs")]
     pub has_all_cdrs: Option<bool>,
+    /// Replication lag in log entries; `null` if the responding node does not know it.
+    #[view(column = "Lag")]
+    pub lag: Option<u64>,
     /// The number of slots that the member owns.
+    #[view(column = "Slots")]
     pub slots_owned: usize,
     /// The number of slots whose preferred owner it is.
     pub slots_preferred: usize,
     /// The number of active calls that it owns.
+    #[view(column = "Calls")]
     pub calls: usize,
     /// The round-trip time from the responding node, in microseconds; `null` if unknown.
+    #[view(column = "RTT")]
     pub round_trip_us: Option<u64>,
+    /// The address for inter-node RPC.
+    #[view(column = "RPC")]
+    pub rpc: String,
     /// When the member was removed.
     pub removed_at: Option<Timestamp>,
+}
+
+impl MemberView {
+    fn membership(&self) -> String {
+        let is_manual = self.manual_promotion && self.state == MemberKind::Learner;
+        format!("{}{}", self.state, if is_manual { " (manual)" } else { "" })
+    }
+
+    fn liveness(&self) -> Cell {
+        let (tone, word) = match self.state {
+            MemberKind::Expected | MemberKind::Removed => return Cell::Empty,
+            MemberKind::Voter | MemberKind::Learner if !self.alive => (Tone::Bad, "down"),
+            MemberKind::Voter | MemberKind::Learner if self.leader => (Tone::Good, "leader"),
+            MemberKind::Voter | MemberKind::Learner => (Tone::Good, "up"),
+        };
+        Cell::State(tone, word.to_owned())
+    }
+}
+
+/// A node's place in the membership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
+pub enum MemberKind {
+    Voter,
+    Learner,
+    Expected,
+    Removed,
 }
 
 /// The quorum status.
@@ -201,32 +328,55 @@ pub struct PopsView {
 }
 
 /// A point of presence.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct PopView {
     /// The PoP's name.
-    pub pop: String,
+    #[view(column = "PoP")]
+    #[schema(value_type = schema::Name)]
+    pub pop: Name,
     /// The ids of its members.
+    #[view(column = "Nodes")]
     pub nodes: Vec<u64>,
     /// The number of members that are alive.
+    #[view(column = "Up")]
     pub alive: usize,
     /// The number of voters.
+    #[view(column = "Voters")]
     pub voters: usize,
     /// The number of witnesses.
+    #[view(column = "Witnesses")]
     pub witnesses: usize,
     /// Whether the leader is in this PoP.
+    #[view(column = "Leader")]
     pub has_leader: bool,
     /// The shortest measured round trip to each other PoP, in microseconds.
+    #[view(column = "RTT", cell = Self::round_trips)]
     pub round_trips_us: BTreeMap<String, u64>,
 }
 
+impl PopView {
+    fn round_trips(&self) -> Vec<String> {
+        let trips = self.round_trips_us.iter();
+        trips
+            .map(|(pop, micros)| {
+                format!("{pop} {}", Cell::Duration(Duration::from_micros(*micros)))
+            })
+            .collect()
+    }
+}
+
 /// What the loss of a PoP would do, given the members that are up now.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct PopLossView {
     /// The PoP's name.
-    pub pop: String,
+    #[view(column = "PoP")]
+    #[schema(value_type = schema::Name)]
+    pub pop: Name,
     /// The worst effect.
+    #[view(column = "Outcome", cell = Self::worst_effect)]
     pub outcome: PopLossOutcome,
     /// The effects in one line.
+    #[view(column = "Effect")]
     pub summary: String,
     /// What they mean for carriers and phones.
     pub notes: Vec<String>,
@@ -234,10 +384,10 @@ pub struct PopLossView {
     pub voters_left: usize,
     /// The SIP addresses that another PoP would take over. In an outage, this and the following
     /// fields are empty or 0.
-    #[schema(value_type = Vec<String>)]
+    #[schema(value_type = Vec<schema::SocketAddr>)]
     pub moving_addresses: Vec<SocketAddr>,
     /// The SIP addresses that would be out of service.
-    #[schema(value_type = Vec<String>)]
+    #[schema(value_type = Vec<schema::SocketAddr>)]
     pub lost_addresses: Vec<SocketAddr>,
     /// The number of calls that would continue at the same address.
     pub calls_taken_over: usize,
@@ -250,8 +400,19 @@ pub struct PopLossView {
 impl PopLossView {
     /// Returns the distinct notes of several PoPs, in order.
     pub fn notes_of(losses: &[Self]) -> impl Iterator<Item = &String> {
-        let mut seen = std::collections::BTreeSet::new();
+        let mut seen = BTreeSet::new();
         losses.iter().flat_map(|loss| &loss.notes).filter(move |note| seen.insert(*note))
+    }
+
+    fn worst_effect(&self) -> Cell {
+        let (tone, words) = match self.outcome {
+            PopLossOutcome::Outage => (Tone::Bad, "outage"),
+            PopLossOutcome::AlreadyDown => (Tone::Bad, "down"),
+            PopLossOutcome::DialogsMove => (Tone::Good, "calls move"),
+            PopLossOutcome::AddressesMove => (Tone::Good, "addresses move"),
+            PopLossOutcome::NoCalls => (Tone::Good, "no calls"),
+        };
+        Cell::State(tone, words.to_owned())
     }
 }
 
@@ -273,26 +434,17 @@ pub enum PopLossOutcome {
 }
 
 /// A round-trip time measured by one node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, View,
+)]
 pub struct RoundTripView {
     /// The measuring node.
+    #[view(column = "From")]
     pub from: u64,
     /// The peer.
+    #[view(column = "To")]
     pub to: u64,
     /// The minimum of the recent samples, in microseconds.
+    #[view(column = "RTT")]
     pub round_trip_us: u64,
-}
-
-impl MembersView {
-    /// Returns the member with this node id.
-    #[must_use]
-    pub fn get(&self, id: u64) -> Option<&MemberView> {
-        self.members.iter().find(|member| member.id == id)
-    }
-
-    /// Returns the state of a member, or `-` if there is none with this node id.
-    #[must_use]
-    pub fn state(&self, id: u64) -> &str {
-        self.get(id).map_or("-", |member| &member.state)
-    }
 }

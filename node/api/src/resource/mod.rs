@@ -10,10 +10,14 @@ mod cdr_csv;
 mod cdr_summary;
 mod cluster;
 mod config;
+mod config_resource;
 mod deck;
 mod diagnostics;
 mod event;
+mod fraud;
+mod key;
 mod limits;
+mod listener;
 mod media;
 mod member;
 mod node;
@@ -22,11 +26,14 @@ mod privacy;
 mod protection;
 mod retention;
 mod route;
+mod segment;
 mod sink;
 mod slot;
+mod snapshot;
 mod stats;
 mod subscription;
 mod tenant;
+mod test_call;
 mod token;
 mod trace;
 mod trunk;
@@ -43,10 +50,14 @@ pub use cdr_csv::*;
 pub use cdr_summary::*;
 pub use cluster::*;
 pub use config::*;
+pub use config_resource::*;
 pub use deck::*;
 pub use diagnostics::*;
 pub use event::*;
+pub use fraud::*;
+pub use key::*;
 pub use limits::*;
+pub use listener::*;
 pub use media::*;
 pub use member::*;
 pub use node::*;
@@ -55,11 +66,14 @@ pub use privacy::*;
 pub use protection::*;
 pub use retention::*;
 pub use route::*;
+pub use segment::*;
 pub use sink::*;
 pub use slot::*;
+pub use snapshot::*;
 pub use stats::*;
 pub use subscription::*;
 pub use tenant::*;
+pub use test_call::*;
 pub use token::*;
 pub use trace::*;
 pub use trunk::*;
@@ -69,45 +83,56 @@ pub use webhook::*;
 use axum::http::Method;
 
 use crate::endpoint::Endpoint;
+use crate::operation::Operation;
 use crate::rights::AuditRule::{Change, Read};
 use crate::rights::{ADMIN, Right, TenantScope};
 
+/// Returns the declarations of all endpoints.
+pub fn operations() -> impl Iterator<Item = &'static Operation> {
+    const RESOURCES: &[&[Operation]] = &[
+        alarm::OPERATIONS,
+        audit::OPERATIONS,
+        balance::OPERATIONS,
+        call::OPERATIONS,
+        call_control::OPERATIONS,
+        cdr::OPERATIONS,
+        cdr_summary::OPERATIONS,
+        cluster::OPERATIONS,
+        config::OPERATIONS,
+        deck::OPERATIONS,
+        diagnostics::OPERATIONS,
+        event::OPERATIONS,
+        fraud::OPERATIONS,
+        key::OPERATIONS,
+        limits::OPERATIONS,
+        listener::OPERATIONS,
+        member::OPERATIONS,
+        node::OPERATIONS,
+        number::OPERATIONS,
+        privacy::OPERATIONS,
+        protection::OPERATIONS,
+        retention::OPERATIONS,
+        route::OPERATIONS,
+        sink::OPERATIONS,
+        slot::OPERATIONS,
+        snapshot::OPERATIONS,
+        stats::OPERATIONS,
+        subscription::OPERATIONS,
+        tenant::OPERATIONS,
+        test_call::OPERATIONS,
+        token::OPERATIONS,
+        trace::OPERATIONS,
+        trunk::OPERATIONS,
+        user::OPERATIONS,
+        webhook::OPERATIONS,
+    ];
+    let in_configuration = ResourceKind::ALL.into_iter().flat_map(ResourceKind::operations);
+    RESOURCES.iter().copied().flatten().chain(in_configuration)
+}
+
 /// Returns all endpoints.
 pub fn endpoints() -> impl Iterator<Item = Endpoint> {
-    const DECLARED: &[&[Endpoint]] = &[
-        alarm::ENDPOINTS,
-        audit::ENDPOINTS,
-        balance::ENDPOINTS,
-        call::ENDPOINTS,
-        call_control::ENDPOINTS,
-        cdr::ENDPOINTS,
-        cdr_summary::ENDPOINTS,
-        cluster::ENDPOINTS,
-        config::ENDPOINTS,
-        deck::ENDPOINTS,
-        diagnostics::ENDPOINTS,
-        event::ENDPOINTS,
-        limits::ENDPOINTS,
-        member::ENDPOINTS,
-        node::ENDPOINTS,
-        number::ENDPOINTS,
-        privacy::ENDPOINTS,
-        protection::ENDPOINTS,
-        retention::ENDPOINTS,
-        route::ENDPOINTS,
-        sink::ENDPOINTS,
-        slot::ENDPOINTS,
-        stats::ENDPOINTS,
-        subscription::ENDPOINTS,
-        tenant::ENDPOINTS,
-        token::ENDPOINTS,
-        trace::ENDPOINTS,
-        trunk::ENDPOINTS,
-        user::ENDPOINTS,
-        webhook::ENDPOINTS,
-    ];
-    let resources = ResourceKind::ALL.into_iter().flat_map(ResourceKind::endpoints);
-    DECLARED.iter().copied().flatten().cloned().chain(resources)
+    operations().map(|operation| operation.endpoint.clone())
 }
 
 impl Right {
@@ -117,8 +142,8 @@ impl Right {
     pub fn of(method: &Method, path: &str) -> Self {
         let method = if method == Method::HEAD { &Method::GET } else { method };
         let audit = if method == Method::GET { Read } else { Change };
-        let found = endpoints().find(|it| it.method == method && it.path == path);
-        found.map_or(Self::new(ADMIN, TenantScope::AllTenants, audit), |it| it.right)
+        let found = endpoints().find(|endpoint| endpoint.method == method && endpoint.path == path);
+        found.map_or(Self::new(ADMIN, TenantScope::AllTenants, audit), |endpoint| endpoint.right)
     }
 
     /// Returns the right to change a top-level section of the configuration by any means. It is
@@ -127,10 +152,10 @@ impl Right {
     #[must_use]
     pub fn of_section(section: &str) -> Self {
         match section {
-            "route" => ROUTES.write,
-            "trunk_group" => GROUPS.write,
-            "barring" => BARRINGS.write,
-            "fraud_rule" => FRAUD_RULES.write,
+            "route" => ROUTES.write(),
+            "trunk_group" => GROUPS.write(),
+            "barring" => BARRINGS.write(),
+            "fraud_rule" => FRAUD_RULES.write(),
             "deck" => put_deck::ENDPOINT.right,
             "limits" => set_limits::ENDPOINT.right,
             _ => set_config::ENDPOINT.right,

@@ -1,18 +1,49 @@
 //! The export and erasure of the data about one phone number. The number is sent in the body, so
 //! that it reaches neither the audit log nor a proxy's access log.
 
+use holdline_derive::endpoints;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::{CdrView, EventView, RegistrationView, TracedCallView};
-use crate::endpoint::declare;
+use crate::operation::{RequestBody, status};
 
-declare! {
-    export_personal_data() +PrivacyBody -> PersonalDataView:
-        POST "/v1/privacy/export", ADMIN, AllTenants, Read;
-    erase_personal_data() ?EraseQuery +PrivacyBody -> ErasureView:
-        POST "/v1/privacy/erase", ADMIN, AllTenants, Change;
+endpoints! {
+    handler: PrivacyApi,
+    tag: "cdrs",
+
+    /// Export the CDRs, traces, events and registrations that contain a phone number
+    ///
+    /// The search reads all records. Repeat the request with `cursor` until `next` is `null`.
+    fn export_personal_data(body: PrivacyBody) -> PersonalDataView {
+        route: POST "/v1/privacy/export",
+        roles: ADMIN,
+        audit: Read,
+        body: PRIVACY_BODY,
+        responses: [status(200, "A page, which may be empty although `next` is set")],
+        problems: [RecordsGone],
+    }
+
+    /// Erase a phone number from CDRs, traces, events and registrations; times and amounts are kept
+    ///
+    /// The erasure reads all records. Repeat the request with `cursor` until `next` is `null`. See
+    /// docs/how-to/export-or-erase-personal-data.md for the copies that remain.
+    fn erase_personal_data(query: EraseQuery, body: PrivacyBody) -> ErasureView {
+        route: POST "/v1/privacy/erase",
+        roles: ADMIN,
+        audit: Change,
+        body: PRIVACY_BODY,
+        responses: [status(200, "What this step has erased")],
+        problems: [ConfirmationRequired, RecordsGone],
+    }
 }
+
+/// Omits the parser's message, which could quote the number.
+const PRIVACY_BODY: RequestBody = RequestBody::json(
+    r#"{"number": "+4930123456"}"#,
+    r#"send, for example, {"number": "+4930123456"}"#,
+)
+.detail(|_| "invalid request body".to_owned());
 
 /// The number whose data is exported or erased.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
@@ -75,4 +106,15 @@ pub struct ErasureView {
     pub warnings: Vec<String>,
     /// The cursor with which the erasure must be continued; `null` once it is complete.
     pub next: Option<String>,
+}
+
+impl ErasureView {
+    /// Returns the counts, such as `3 CDRs, 0 interim records, 1 bindings, 0 events and 2 traces`.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let Self { cdrs, interim_records, bindings, events, traces, .. } = self;
+        format!(
+            "{cdrs} CDRs, {interim_records} interim records, {bindings} bindings, {events} events and {traces} traces"
+        )
+    }
 }

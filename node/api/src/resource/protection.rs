@@ -1,51 +1,127 @@
 //! Bans, heavy hitters and overload.
 
-use holdline_guard::{Ban, BanScope, LeaseStatus, TopDimension, TopList};
-use holdline_model::limit::Tokens;
+use holdline_derive::{View, endpoints};
+use holdline_guard::{
+    Ban, BanReason, BanScope, HeavyHitter, LeaseStatus, SourceLimitCause, TopDimension, TopList,
+};
+use holdline_model::{Cidr, Name};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::endpoint::declare;
-use crate::enums;
+use crate::operation::{Segment, SegmentForm, status};
 use crate::page::PageView;
 use crate::time::{self, Timestamp};
+use crate::{as_text, schema};
 
-declare! {
-    list_bans() -> PageView<BanView>: GET "/v1/bans", OPERATOR, AllTenants, Read;
-    add_ban(cidr: &str) ?BanQuery -> BanView: POST "/v1/bans/{cidr}", OPERATOR, AllTenants, Urgent;
-    remove_ban(cidr: &str) -> (): DELETE "/v1/bans/{cidr}", OPERATOR, AllTenants, Urgent;
-    // Heavy hitters and bans reveal phone numbers and addresses.
-    top(dimension: &str) ?TopQuery -> TopView:
-        GET "/v1/top/{dimension}", OPERATOR, AllTenants, Read;
-    show_protection() -> ProtectionView: GET "/v1/protection", VIEWER, AllTenants, Never;
+const BANNED: Segment = Segment {
+    description: "An IP address, or a CIDR prefix such as 192.0.2.0/24 with the slash encoded as %2F",
+    example: "198.51.100.7",
+    form: SegmentForm::Text,
+};
+
+const DIMENSION: Segment = Segment {
+    description: "What to rank: `sources` counts packets, the others count new calls",
+    example: "callers",
+    form: SegmentForm::OneOf(&["sources", "tenants", "callers", "destinations"]),
+};
+
+// Bans and heavy hitters reveal addresses and phone numbers, so reading them is audited.
+endpoints! {
+    handler: ProtectionApi,
+    tag: "protection",
+
+    /// List active bans
+    fn list_bans() -> PageView<BanView> {
+        route: GET "/v1/bans",
+        roles: OPERATOR,
+        audit: Read,
+        responses: [status(200, "All active bans")],
+        command: "ban list",
+    }
+
+    /// Ban an IP address or CIDR prefix on all nodes
+    fn add_ban(#[path(BANNED)] cidr: String, query: BanQuery) -> BanView {
+        route: POST "/v1/bans/{cidr}",
+        roles: OPERATOR,
+        audit: Urgent,
+        consistency: Local,
+        responses: [status(201, "The ban; other nodes apply it within about a second")],
+        problems: [TrustedPeer, TooManyBans],
+    }
+
+    /// Remove a ban from all nodes
+    fn remove_ban(#[path(BANNED)] cidr: String) {
+        route: DELETE "/v1/bans/{cidr}",
+        roles: OPERATOR,
+        audit: Urgent,
+        consistency: Local,
+        responses: [status(204, "Lifted")],
+        problems: [NotFound],
+    }
+
+    /// List the busiest sources, tenants, callers or destinations
+    fn top(#[path(DIMENSION)] dimension: String, query: TopQuery) -> TopView {
+        route: GET "/v1/top/{dimension}",
+        roles: OPERATOR,
+        audit: Read,
+        consistency: Local,
+        responses: [status(200, "The items, busiest first")],
+        problems: [NotFound],
+    }
+
+    /// Show this node's overload control, per-source rate limiter and bans
+    fn show_protection() -> ProtectionView {
+        route: GET "/v1/protection",
+        operation_id: "protection",
+        roles: VIEWER,
+        audit: Never,
+        consistency: Local,
+        responses: [status(200, "The status")],
+    }
 }
 
 /// A ban.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct BanView {
     /// The banned IP address or CIDR prefix.
-    pub cidr: String,
+    #[view(column = "Address")]
+    #[serde(with = "as_text")]
+    #[schema(value_type = schema::Cidr)]
+    pub cidr: Cidr,
     /// When the ban expires.
+    #[view(column = "Until")]
     pub until: Timestamp,
     /// When the ban was added.
     pub since: Timestamp,
-    /// The node that added the ban.
-    pub node: u64,
     /// `operator`, or the per-source limit that was exceeded.
-    #[schema(value_type = enums::BanCause)]
-    pub reason: String,
+    #[view(column = "Reason")]
+    pub reason: BanCause,
     /// `new` drops everything except in-dialog messages and emergency calls; `all` drops
     /// everything.
-    #[schema(value_type = enums::BanExtent)]
-    pub scope: String,
+    #[view(column = "Scope")]
+    pub scope: BanExtent,
+    /// The node that added the ban.
+    #[view(column = "Node")]
+    pub node: u64,
+}
+
+/// Why a source is banned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
+pub enum BanCause {
+    Operator,
+    Packets,
+    Transactions,
+    AuthFailures,
+    Exempt,
+    Untracked,
 }
 
 /// The heavy hitters of one dimension.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TopView {
     /// `sources`, `tenants`, `callers` or `destinations`.
-    #[schema(value_type = enums::TopDimensionName)]
-    pub dimension: String,
+    pub dimension: TopDimensionName,
     /// The length of the counting window.
     pub window_ms: u64,
     /// The total number of packets or new calls in the window.
@@ -58,14 +134,28 @@ pub struct TopView {
     pub items: Vec<TopItemView>,
 }
 
+/// What heavy hitters are ranked by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
+#[view(from = TopDimension)]
+pub enum TopDimensionName {
+    Sources,
+    Tenants,
+    Callers,
+    Destinations,
+}
+
 /// A heavy hitter.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct TopItemView {
     /// The address, tenant or number.
+    #[view(column = "Key")]
     pub key: String,
     /// An upper bound on its count.
+    #[view(column = "Count")]
     pub count: u64,
     /// The count per second, multiplied by 1000.
+    #[view(column = "Per second", cell = Self::per_second)]
     pub per_second_milli: u64,
 }
 
@@ -94,19 +184,26 @@ pub struct ProtectionView {
 
 /// A node's token lease for one class, with totals since startup. Amounts are strings, such as
 /// `12.5`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct TokenLeaseView {
     /// The class's name.
-    pub class: String,
+    #[view(column = "Class")]
+    #[schema(value_type = schema::Name)]
+    pub class: Name,
     /// Tokens leased.
+    #[view(column = "Leased")]
     pub leased: String,
     /// Tokens spent.
+    #[view(column = "Spent")]
     pub spent: String,
     /// Tokens returned unused.
+    #[view(column = "Returned")]
     pub returned: String,
     /// Tokens that were needed when none were available.
+    #[view(column = "Missed")]
     pub missed: String,
     /// Tokens currently held.
+    #[view(column = "Held", cell = Self::held_or_expired)]
     pub held: String,
     /// Whether the held tokens may be spent. If not, they are returned with the next lease request.
     pub valid: bool,
@@ -130,16 +227,25 @@ pub struct OverloadView {
 impl From<&Ban> for BanView {
     fn from(ban: &Ban) -> Self {
         Self {
-            cidr: ban.block.to_string(),
+            cidr: ban.block,
             until: time::format(ban.until),
             since: time::format(ban.at),
             node: ban.by.0,
-            reason: ban.reason.to_string(),
-            scope: match ban.scope {
-                BanScope::New => "new",
-                BanScope::All => "all",
-            }
-            .to_owned(),
+            reason: ban.reason.into(),
+            scope: ban.scope.into(),
+        }
+    }
+}
+
+impl From<BanReason> for BanCause {
+    fn from(reason: BanReason) -> Self {
+        match reason {
+            BanReason::Operator => Self::Operator,
+            BanReason::RateLimit(SourceLimitCause::Packets) => Self::Packets,
+            BanReason::RateLimit(SourceLimitCause::Transactions) => Self::Transactions,
+            BanReason::RateLimit(SourceLimitCause::AuthFailures) => Self::AuthFailures,
+            BanReason::RateLimit(SourceLimitCause::Exempt) => Self::Exempt,
+            BanReason::RateLimit(SourceLimitCause::Untracked) => Self::Untracked,
         }
     }
 }
@@ -149,14 +255,14 @@ impl TopView {
     #[must_use]
     pub fn new(dimension: TopDimension, list: TopList) -> Self {
         let TopList { items, over_ms, total, error, nodes } = list;
-        let item = |heavy: holdline_guard::HeavyHitter<String>| TopItemView {
+        let item = |heavy: HeavyHitter<String>| TopItemView {
             per_second_milli: (heavy.count * 1_000_000).checked_div(over_ms).unwrap_or(0),
             key: heavy.key,
             count: heavy.count,
         };
         let items = items.into_iter().map(item).collect();
         Self {
-            dimension: dimension.as_str().to_owned(),
+            dimension: dimension.into(),
             window_ms: over_ms,
             total,
             max_error: error,
@@ -166,16 +272,27 @@ impl TopView {
     }
 }
 
+impl TopItemView {
+    fn per_second(&self) -> f64 {
+        self.per_second_milli as f64 / 1e3
+    }
+}
+
+impl TokenLeaseView {
+    fn held_or_expired(&self) -> String {
+        format!("{}{}", self.held, if self.valid { "" } else { " (expired)" })
+    }
+}
+
 impl From<&LeaseStatus> for TokenLeaseView {
     fn from(status: &LeaseStatus) -> Self {
-        let text = |tokens: Tokens| tokens.to_string();
         Self {
-            class: status.class.to_string(),
-            leased: text(status.counts.granted),
-            spent: text(status.counts.taken),
-            returned: text(status.counts.returned),
-            missed: text(status.counts.rejected),
-            held: text(status.counts.left),
+            class: status.class.clone(),
+            leased: status.counts.granted.to_string(),
+            spent: status.counts.taken.to_string(),
+            returned: status.counts.returned.to_string(),
+            missed: status.counts.rejected.to_string(),
+            held: status.counts.left.to_string(),
             valid: status.is_valid,
         }
     }
@@ -194,9 +311,10 @@ pub struct BanQuery {
     pub scope: BanExtent,
 }
 
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
 #[schema(default = "new")]
+#[view(from = BanScope)]
 pub enum BanExtent {
     #[default]
     New,

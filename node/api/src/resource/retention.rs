@@ -1,35 +1,97 @@
 //! CDR retention and lost CDRs.
 
-use holdline_model::{CdrRetention, ClockReading, LostCdrs, Millis};
+use std::time::Duration;
+
+use holdline_derive::{View, endpoints};
+use holdline_model::{CdrId, CdrRetention, ClockReading, LostCdrs, Millis, duration};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-use super::{ConfigChangedView, ConfigQuery};
-use crate::endpoint::declare;
+use super::{ConfigChangedView, ConfigHeaders, ConfigQuery, invalid_keys};
+use crate::operation::{RequestBody, status};
+use crate::route::Reply;
+use crate::table::ToCell as _;
 use crate::time::{self, Timestamp};
+use crate::{as_text, schema};
 
-declare! {
-    accept_cdr_loss() ?LossQuery -> AcceptedLossView:
-        POST "/v1/cdrs/accept-loss", ADMIN, AllTenants, Change;
-    get_cdr_retention() -> CdrRetentionView: GET "/v1/cdrs/retention", ANY, AllTenants, Never;
-    set_cdr_retention() ?ConfigQuery +Value -> ConfigChangedView:
-        PUT "/v1/cdrs/retention", ADMIN, AllTenants, Change;
-    purge_cdrs() ?PurgeQuery -> PurgedView: POST "/v1/cdrs/purge", ADMIN, AllTenants, Change;
-    resume_cdr_retention() ?YesQuery -> CdrRetentionView:
-        POST "/v1/cdrs/retention/resume", ADMIN, AllTenants, Change;
+endpoints! {
+    handler: RetentionApi,
+    tag: "cdrs",
+
+    /// Show the CDR retention period and the cursor that delays purging
+    fn get_cdr_retention() -> CdrRetentionView {
+        route: GET "/v1/cdrs/retention",
+        roles: ANY,
+        audit: Never,
+        responses: [status(200, "The retention")],
+    }
+
+    /// Replace the `[retention]` section of the configuration
+    ///
+    /// A shorter retention takes effect after 24 hours. It deletes CDRs permanently, so it requires confirmation with `yes=true`.
+    fn set_cdr_retention(query: ConfigQuery, body: Value) -> Reply<ConfigChangedView> {
+        route: PUT "/v1/cdrs/retention",
+        roles: ADMIN,
+        audit: Change,
+        parameters: [ConfigHeaders],
+        body: RequestBody::json(r#"{"cdrs": "365d"}"#, r#"send, for example, {"cdrs": "365d"}"#)
+            .detail(invalid_keys)
+            .description("The keys of the `[retention]` section"),
+        responses: [status(200, "The changes and the new version")],
+        problems: [
+            ConfigChanged,
+            PreconditionFailed,
+            ConfirmationRequired,
+            AwaitingConfirmation,
+            InvalidConfig,
+        ],
+    }
+
+    /// Resume purging by retention, which a restore pauses
+    fn resume_cdr_retention(query: YesQuery) -> CdrRetentionView {
+        route: POST "/v1/cdrs/retention/resume",
+        roles: ADMIN,
+        audit: Change,
+        responses: [status(200, "The retention")],
+        problems: [ConfirmationRequired],
+    }
+
+    /// Purge old CDRs now, up to the slowest sink or consumer unless forced
+    fn purge_cdrs(query: PurgeQuery) -> PurgedView {
+        route: POST "/v1/cdrs/purge",
+        roles: ADMIN,
+        audit: Change,
+        responses: [status(200, "The number of purged CDRs")],
+        problems: [CdrsHeld, ConfirmationRequired],
+    }
+
+    /// Accept the loss of CDRs, which clears the alarm `cdrs_lost`
+    ///
+    /// Applies to the ranges that are already recorded as lost and lie between `from` and `to`.
+    fn accept_cdr_loss(query: LossQuery) -> AcceptedLossView {
+        route: POST "/v1/cdrs/accept-loss",
+        roles: ADMIN,
+        audit: Change,
+        responses: [status(200, "The accepted ranges")],
+        problems: [ConfirmationRequired],
+    }
 }
 
 /// A range of CDRs of which no member has a copy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct LostCdrsView {
     /// The first id of the range.
+    #[view(tenant)]
     pub from: String,
     /// The first id after the range.
+    #[view(tenant)]
     pub to: String,
     /// When the loss was detected. All of the calls had ended by then.
+    #[view(tenant)]
     pub detected_at: Timestamp,
     /// Whether an operator has accepted the loss.
+    #[view(tenant)]
     pub accepted: bool,
 }
 
@@ -88,22 +150,32 @@ pub struct YesQuery {
 }
 
 /// The CDR retention period.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct CdrRetentionView {
     /// How long a record is kept after its call's end, in seconds; 0: for ever.
+    #[view(column = "Retention", cell = Self::period)]
     pub retention_s: u64,
     /// A shorter retention that is configured, and takes effect after a grace period of 24 hours.
+    #[view(column = "Pending", cell = Self::pending_period)]
+    #[view(column = "Warning", cell = Self::pending_warning)]
     pub pending: Option<PendingRetentionView>,
     /// True after a restore, until purging is resumed. The retention then purges nothing.
+    #[view(column = "Paused", cell = Self::pause_warning)]
     pub paused: bool,
     /// CDRs before this id have been purged.
-    pub purged_before: String,
+    #[serde(with = "as_text")]
+    #[schema(value_type = schema::CdrId)]
+    pub purged_before: CdrId,
     /// The total number of purged CDRs.
+    #[view(column = "Purged", cell = Self::purged_so_far)]
     pub purged: u64,
     /// The sink or consumer that is furthest behind, such as `consumer billing`.
+    #[view(column = "Slowest", cell = Self::slowest)]
     pub held_by: Option<String>,
     /// Its cursor. CDRs after it are not purged.
-    pub held_after: Option<String>,
+    #[serde(with = "as_text::optional")]
+    #[schema(value_type = Option<schema::CdrId>)]
+    pub held_after: Option<CdrId>,
     /// The ranges of CDRs that the cluster has lost.
     pub lost: Vec<LostCdrsView>,
 }
@@ -128,7 +200,8 @@ pub struct PurgedView {
 
 impl From<&LostCdrs> for LostCdrsView {
     fn from(lost: &LostCdrs) -> Self {
-        let (from, to) = (lost.range.from.to_string(), lost.range.to.to_string());
+        let from = lost.range.from.to_string();
+        let to = lost.range.to.to_string();
         Self { from, to, detected_at: time::format(lost.at), accepted: lost.accepted }
     }
 }
@@ -145,14 +218,15 @@ impl CdrRetentionView {
                 purges_before: time::format(Millis(due.0.saturating_sub(pending.keep_ms))),
             }
         });
+        let slowest = retention.slowest();
         Self {
             retention_s: retention.keep_ms / 1_000,
             pending,
             paused: retention.is_paused,
-            purged_before: retention.floor.to_string(),
+            purged_before: retention.floor,
             purged: retention.purged,
-            held_by: retention.slowest().map(|it| format!("{} {}", it.kind.as_str(), it.name)),
-            held_after: retention.slowest().map(|it| it.position.to_string()),
+            held_by: slowest.map(|cursor| format!("{} {}", cursor.kind.as_str(), cursor.name)),
+            held_after: slowest.map(|cursor| cursor.position),
             lost: retention.lost.iter().map(LostCdrsView::from).collect(),
         }
     }
@@ -176,4 +250,44 @@ impl CdrRetentionView {
             "to keep them, restore the previous period with `holdline cdr retention set`",
         ))
     }
+
+    fn period(&self) -> String {
+        match self.retention_s {
+            0 => "forever".to_owned(),
+            seconds => format!("{} after the end of the call", period_text(seconds)),
+        }
+    }
+
+    fn pending_period(&self) -> Option<String> {
+        let PendingRetentionView { retention_s, effective_at, .. } = self.pending.as_ref()?;
+        Some(format!("{} from {} UTC", period_text(*retention_s), effective_at.to_cell()))
+    }
+
+    fn pending_warning(&self) -> Option<String> {
+        self.warning_line().filter(|_| !self.paused)
+    }
+
+    fn pause_warning(&self) -> Option<String> {
+        self.warning_line().filter(|_| self.paused)
+    }
+
+    fn warning_line(&self) -> Option<String> {
+        self.warning().map(|(warning, next_step)| format!("{warning}; {next_step}"))
+    }
+
+    fn purged_so_far(&self) -> String {
+        match self.purged {
+            0 => "none".to_owned(),
+            count => format!("{count} CDRs, all before {}", self.purged_before),
+        }
+    }
+
+    fn slowest(&self) -> Option<String> {
+        Some(format!("{}, at {}", self.held_by.as_ref()?, self.held_after?))
+    }
+}
+
+/// Formats a retention period. Minutes are `min`, because `m` is mistaken for months here.
+fn period_text(seconds: u64) -> String {
+    duration::format(Duration::from_secs(seconds)).replace('m', "min")
 }

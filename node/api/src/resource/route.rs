@@ -1,13 +1,30 @@
 //! Route tests, and how a planned configuration would have routed the last hour's calls.
 
-use crate::endpoint::declare;
+use holdline_derive::{View, endpoints};
+use holdline_model::Name;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-declare! {
-    // Audited because it can reveal a past call.
-    test_route() +RouteTestBody -> RouteTestView:
-        POST "/v1/route-tests", OPERATOR, AllTenants, Read;
+use crate::operation::{RequestBody, status};
+use crate::schema;
+
+endpoints! {
+    handler: RouteApi,
+    tag: "configuration",
+
+    /// Explain how a call would be routed, without placing it
+    fn test_route(body: RouteTestBody) -> RouteTestView {
+        route: POST "/v1/route-tests",
+        roles: OPERATOR,
+        // It can reveal a past call.
+        audit: Read,
+        body: RequestBody::json(
+            r#"{"to": "+4969123", "trunk": "carrier-a"}"#,
+            r#"send, for example, {"to": "+4969123"}"#,
+        ),
+        responses: [status(200, "The routing decisions")],
+        problems: [NotFound, RecordsGone],
+    }
 }
 
 /// A comparison of how the active and the planned configuration route the calls that ended in the
@@ -74,13 +91,17 @@ pub struct RouteTestView {
 }
 
 /// A target of a route test.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema, View)]
 pub struct RouteTargetView {
     /// The outbound trunk.
-    pub trunk: String,
+    #[view(column = "Trunk")]
+    #[schema(value_type = schema::Name)]
+    pub trunk: Name,
     /// The Request-URI.
+    #[view(column = "Request-URI")]
     pub uri: String,
     /// The transport and destination address.
+    #[view(column = "Address")]
     pub address: String,
     /// The header fields that would be sent, without Via, Call-ID, CSeq and tags.
     pub headers: Vec<String>,

@@ -1,16 +1,26 @@
 //! Slots and their owners.
 
-use holdline_model::{OwnerSpan, SlotRecord};
+use holdline_derive::{View, endpoints};
+use holdline_model::{OwnerSpan, SlotRecord, TransferReason};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::endpoint::declare;
-use crate::enums;
+use crate::operation::status;
 use crate::page::PageView;
 use crate::time::{self, Timestamp};
 
-declare! {
-    list_slots() -> PageView<SlotView>: GET "/v1/slots", VIEWER, AllTenants, Never;
+endpoints! {
+    handler: SlotApi,
+    tag: "cluster",
+
+    /// List slots and their owners
+    fn list_slots() -> PageView<SlotView> {
+        route: GET "/v1/slots",
+        roles: VIEWER,
+        audit: Never,
+        consistency: Local,
+        responses: [status(200, "All slots, on one page")],
+    }
 }
 
 /// A slot: a group of calls that one node owns.
@@ -29,17 +39,32 @@ pub struct SlotView {
 }
 
 /// One period of ownership.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct OwnerView {
     /// The owning node.
+    #[view(tenant)]
     pub node: u64,
     /// The slot's epoch during this period.
+    #[view(tenant)]
     pub epoch: u64,
     /// When the node became the slot's owner.
+    #[view(tenant)]
     pub since: Timestamp,
     /// Why the node became the owner.
-    #[schema(value_type = enums::OwnerReason)]
-    pub reason: String,
+    #[view(tenant)]
+    pub reason: OwnerReason,
+}
+
+/// Why a slot went to a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
+#[view(from = TransferReason)]
+pub enum OwnerReason {
+    Formed,
+    Failure,
+    Drain,
+    Failback,
+    Restart,
 }
 
 impl From<&SlotRecord> for SlotView {
@@ -60,7 +85,7 @@ impl From<&OwnerSpan> for OwnerView {
             node: span.node.0,
             epoch: span.epoch.0,
             since: time::format(span.since),
-            reason: span.reason.as_str().to_owned(),
+            reason: span.reason.into(),
         }
     }
 }

@@ -1,84 +1,214 @@
-//! Tenants with their usage, suspensions, and the counters of fraud rules.
+//! Tenants with their usage, and the credentials of their programmable calls. The configuration of a
+//! tenant is changed like that of other resources (`config_resource.rs`).
 
+use holdline_derive::{View, endpoints};
+use holdline_model::{Aor, Money, Name};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::YesQuery;
-use crate::endpoint::declare;
+use super::{BalanceView, SuspensionView, TENANT_NAME, YesQuery};
+use crate::operation::{ETAG, status};
 use crate::page::PageView;
-use crate::time::Timestamp;
+use crate::route::Reply;
+use crate::schema;
+use crate::table::{Cell, ToCell as _, Tone};
 
-declare! {
-    list_tenants() -> PageView<TenantView>: GET "/v1/tenants", ANY, OwnTenant, Never;
-    get_tenant(name: &str) -> TenantDetailView: GET "/v1/tenants/{name}", ANY, OwnTenant, Never;
-    suspend_tenant(name: &str) +SuspendBody -> SuspensionView:
-        POST "/v1/tenants/{name}/suspend", OPERATOR, AllTenants, Change;
-    resume_tenant(name: &str) -> (): POST "/v1/tenants/{name}/resume", OPERATOR, AllTenants, Change;
-    get_auth_token(name: &str) -> AuthTokenView:
-        GET "/v1/tenants/{name}/auth-token", ADMIN, OwnTenant, Read;
-    rotate_auth_token(name: &str) ?YesQuery -> AuthTokenView:
-        POST "/v1/tenants/{name}/auth-token", ADMIN, OwnTenant, Change;
-    suspend_user(id: &str) +SuspendBody -> SuspensionView:
-        POST "/v1/users/{id}/suspend", OPERATOR, AllTenants, Change;
-    resume_user(id: &str) -> (): POST "/v1/users/{id}/resume", OPERATOR, AllTenants, Change;
-    get_fraud_status() -> FraudStatusView: GET "/v1/fraud", OPERATOR, AllTenants, Read;
+endpoints! {
+    handler: TenantApi,
+    tag: "tenants",
+
+    /// List tenants with their state, limits and usage
+    fn list_tenants() -> Reply<PageView<TenantView>> {
+        route: GET "/v1/tenants",
+        roles: ANY,
+        scope: OwnTenant,
+        audit: Never,
+        responses: [status(200, "All tenants, on one page")],
+        command: "tenant list",
+    }
+
+    /// Show a tenant's trunks, users, numbers, limits, usage and spend
+    fn get_tenant(#[path(TENANT_NAME)] name: String) -> Reply<TenantDetailView> {
+        route: GET "/v1/tenants/{name}",
+        roles: ANY,
+        scope: OwnTenant,
+        audit: Never,
+        responses: [status(200, "The tenant").headers(&[ETAG])],
+        problems: [NotFound],
+    }
+
+    /// Show a tenant's auth token, which is created on first use
+    fn get_auth_token(#[path(TENANT_NAME)] name: String) -> Reply<AuthTokenView> {
+        route: GET "/v1/tenants/{name}/auth-token",
+        roles: ADMIN,
+        scope: OwnTenant,
+        audit: Read,
+        responses: [status(200, "The credentials")],
+        problems: [NotFound],
+    }
+
+    /// Replace a tenant's auth token; the previous one stops working at once
+    fn rotate_auth_token(
+        #[path(TENANT_NAME)] name: String,
+        query: YesQuery,
+    ) -> Reply<AuthTokenView> {
+        route: POST "/v1/tenants/{name}/auth-token",
+        roles: ADMIN,
+        scope: OwnTenant,
+        audit: Change,
+        responses: [status(200, "The new credentials")],
+        problems: [NotFound, ConfirmationRequired],
+    }
 }
 
 /// A tenant with its limits and its current usage.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema, View)]
 pub struct TenantView {
     /// The tenant's name.
-    pub name: String,
+    #[view(tenant, column = "Tenant")]
+    #[schema(value_type = schema::Name)]
+    pub name: Name,
     /// `active` or `suspended`.
-    pub state: String,
+    #[view(tenant, column = "State", cell = Self::health)]
+    pub state: TenantState,
     /// The suspension, if the tenant is suspended.
+    #[view(tenant)]
     pub suspension: Option<SuspensionView>,
     /// The number of the tenant's users that are suspended individually.
+    #[view(tenant)]
     pub suspended_users: u64,
-    /// The limit on calls per second; `null` if there is none.
-    pub cps: Option<u32>,
-    /// The limit on concurrent calls; `null` if there is none.
-    pub channels: Option<u32>,
     /// The active calls that are charged to the tenant, across the cluster.
+    #[view(tenant, column = "Calls")]
     pub calls: u32,
+    /// The limit on concurrent calls; `null` if there is none.
+    #[view(tenant, column = "Channels")]
+    pub channels: Option<u32>,
+    /// The limit on calls per second; `null` if there is none.
+    #[view(tenant, column = "CPS limit")]
+    pub cps: Option<u32>,
     /// The balance and the spend; `null` if no call has been charged and there is no `[[tenant]]`.
-    pub balance: Option<super::BalanceView>,
+    #[view(tenant, column = "Balance", cell = Self::balance)]
+    #[view(detail = "Spent today", cell = Self::spent_today)]
+    pub balance: Option<BalanceView>,
     /// The tenant's trunks.
+    #[view(tenant, column = "Trunks", cell = Self::trunk_count)]
     pub trunks: Vec<TenantTrunkView>,
     /// The tenant's SIP domains.
+    #[view(tenant)]
     pub domains: Vec<String>,
     /// The keys, in the form that PUT accepts. Empty for a tenant that is only named by a trunk,
     /// domain or user, and for a token that may not read the configuration.
+    #[view(tenant(only = VISIBLE_KEYS))]
+    #[view(detail = "Sell deck", cell = Self::sell_deck)]
+    #[view(column = "Description", cell = Self::description)]
     #[schema(value_type = Object)]
     pub config: toml::Table,
 }
 
+/// The keys of its own configuration that a tenant sees.
+const VISIBLE_KEYS: [&str; 12] = [
+    "name",
+    "cps",
+    "channels",
+    "sell_deck",
+    "currency",
+    "unpriced",
+    "prepaid",
+    "credit_limit",
+    "daily_limit",
+    "low_balance",
+    "api_requests_per_second",
+    "api_burst",
+];
+
+impl TenantView {
+    /// Returns the state, or the spend limit that stops the calls of an active tenant.
+    #[must_use]
+    pub fn health(&self) -> Cell {
+        let reached = self.balance.as_ref().and_then(|account| account.limit_reached);
+        match (self.state, reached) {
+            (TenantState::Suspended, _) | (TenantState::Active, None) => self.state.to_cell(),
+            (TenantState::Active, Some(limit)) => Cell::State(Tone::Bad, limit.effect().to_owned()),
+        }
+    }
+
+    /// Returns the tenant's description from the configuration.
+    #[must_use]
+    pub fn description(&self) -> Option<&str> {
+        self.config.get("description")?.as_str()
+    }
+
+    fn sell_deck(&self) -> Option<&str> {
+        self.config.get("sell_deck")?.as_str()
+    }
+
+    fn trunk_count(&self) -> usize {
+        self.trunks.len()
+    }
+
+    fn balance(&self) -> Option<Cell> {
+        self.amount(|account| account.balance)
+    }
+
+    fn spent_today(&self) -> Option<Cell> {
+        self.amount(|account| account.spent_today)
+    }
+
+    /// A tenant without a currency is not charged, so its amounts say nothing.
+    fn amount(&self, select: fn(&BalanceView) -> Money) -> Option<Cell> {
+        let account = self.balance.as_ref().filter(|account| account.currency.is_some())?;
+        Some(Cell::Money(select(account), account.currency))
+    }
+}
+
+/// Whether a tenant may place calls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
+pub enum TenantState {
+    #[default]
+    #[view(tone = Good)]
+    Active,
+    #[view(tone = Bad)]
+    Suspended,
+}
+
 /// A trunk of a tenant.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema, View)]
 pub struct TenantTrunkView {
     /// The trunk's name.
-    pub name: String,
-    /// The limit on calls per second; `null` if there is none.
-    pub cps: Option<u32>,
-    /// The limit on concurrent calls; `null` if there is none.
-    pub channels: Option<u32>,
+    #[view(tenant, column = "Trunk")]
+    #[schema(value_type = schema::Name)]
+    pub name: Name,
     /// The active calls from and to the trunk, across the cluster.
+    #[view(tenant, column = "Calls")]
     pub calls: u32,
+    /// The limit on concurrent calls; `null` if there is none.
+    #[view(tenant, column = "Channels")]
+    pub channels: Option<u32>,
+    /// The limit on calls per second; `null` if there is none.
+    #[view(tenant, column = "CPS limit")]
+    pub cps: Option<u32>,
 }
 
 /// A tenant with everything that belongs to it.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema, View)]
 pub struct TenantDetailView {
     /// The limits and the usage.
+    #[view(tenant)]
     #[serde(flatten)]
     pub tenant: TenantView,
     /// The number of users.
+    #[view(tenant)]
     pub user_count: u64,
     /// The first 20 users. Empty for a token that may not list users.
-    pub users: Vec<String>,
+    #[view(tenant)]
+    #[schema(value_type = Vec<schema::Aor>)]
+    pub users: Vec<Aor>,
     /// The number of telephone numbers, with ranges expanded.
+    #[view(tenant)]
     pub number_count: u64,
     /// The first 20 numbers and ranges. Empty for a token that may not list numbers.
+    #[view(tenant)]
     pub numbers: Vec<String>,
     /// The limits in `[limits]` and the fraud rules that can apply to the tenant's calls. Empty for
     /// a token that may not read the configuration.
@@ -91,13 +221,16 @@ impl TenantDetailView {
 }
 
 /// The credentials of a tenant's programmable calls.
-#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Serialize, Deserialize, ToSchema, View)]
 pub struct AuthTokenView {
     /// The user name for the Twilio-compatible API. It is not a secret, and never changes.
+    #[view(tenant, detail = "Account SID")]
     pub account_sid: String,
     /// The password for the Twilio-compatible API, and the key of `X-Twilio-Signature`.
+    #[view(tenant, detail = "Auth token")]
     pub auth_token: String,
     /// The same key in the form of Standard Webhooks, for requests and callbacks in JSON.
+    #[view(tenant, detail = "Webhook secret")]
     pub webhook_secret: String,
 }
 
@@ -108,61 +241,19 @@ impl std::fmt::Debug for AuthTokenView {
     }
 }
 
-/// A request to suspend a tenant or a user.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields, default)]
-pub struct SuspendBody {
-    /// Also end the active calls, except emergency calls.
-    pub hang_up: bool,
-    /// A note for operators, at most 256 bytes. The tenant does not see it.
-    pub reason: String,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::SpendLimit;
 
-/// The suspension of a tenant or a user.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct SuspensionView {
-    /// The tenant.
-    pub tenant: String,
-    /// The suspended user; `null` if the whole tenant is suspended.
-    pub user: Option<String>,
-    /// When the suspension began.
-    pub since: Timestamp,
-    /// The token that requested it; `null` if a fraud rule did, and for a tenant's token.
-    pub by: Option<String>,
-    /// The fraud rule that caused it; `null` if an operator did, and for a tenant's token.
-    pub rule: Option<String>,
-    /// The operator's note, or the threshold that was exceeded; `null` for a tenant's token.
-    pub reason: Option<String>,
-    /// Whether the calls that were active are ended.
-    pub hang_up: bool,
-}
-
-/// The state of fraud control. Each list has at most 1,000 items.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct FraudStatusView {
-    /// The suspended tenants and users, ordered by tenant.
-    pub suspensions: Vec<SuspensionView>,
-    /// The usage under each fraud rule. Counters that have exceeded a threshold come first.
-    pub counters: Vec<FraudCounterView>,
-    /// The accounts, such as `user alice@example.com`, that have had too many wrong passwords.
-    pub throttled_logins: Vec<String>,
-}
-
-/// The usage of one tenant or user under one fraud rule.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct FraudCounterView {
-    /// The rule's name.
-    pub rule: String,
-    /// The tenant.
-    pub tenant: String,
-    /// The user; `null` if the tenant's calls count together.
-    pub user: Option<String>,
-    /// The matching call attempts within the rule's window.
-    pub attempts: u32,
-    /// The matching calls that are active.
-    pub calls: u32,
-    /// The price of the matching calls that are active or ended within the window, as a decimal.
-    pub spend: String,
-    /// The threshold that was exceeded within the window, if any.
-    pub exceeded: Option<String>,
+    #[test]
+    fn the_state_names_a_reached_spend_limit_unless_the_tenant_is_suspended() {
+        let health = |state, limit_reached| {
+            let balance = Some(BalanceView { limit_reached, ..BalanceView::default() });
+            TenantView { state, balance, ..TenantView::default() }.health().to_string()
+        };
+        assert_eq!(health(TenantState::Active, None), "active");
+        assert_eq!(health(TenantState::Active, Some(SpendLimit::Balance)), "balance used up");
+        assert_eq!(health(TenantState::Suspended, Some(SpendLimit::DailyLimit)), "suspended");
+    }
 }

@@ -1,24 +1,88 @@
 //! API tokens and identities.
 
+use holdline_derive::{View, endpoints};
+use holdline_model::Name;
 use holdline_model::access::AccessRole;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::endpoint::{Endpoint, declare};
-use crate::enums;
+use crate::endpoint::Endpoint;
+use crate::operation::{RequestBody, Segment, SegmentForm, status};
 use crate::page::PageView;
+use crate::route::Reply;
+use crate::schema;
+use crate::table::{Cell, ToCell as _, Tone};
 use crate::time::Timestamp;
 
-declare! {
-    whoami() -> IdentityView: GET "/v1/whoami", ANY, OwnTenant, Never;
-    list_tokens() -> PageView<TokenView>: GET "/v1/tokens", ADMIN, OwnTenant, Never;
-    create_token() +TokenBody -> TokenView: POST "/v1/tokens", ADMIN, OwnTenant, Change;
-    renew_token(name: &str) ?RenewQuery -> TokenView:
-        POST "/v1/tokens/{name}/renew", ADMIN, OwnTenant, Change;
-    revoke_token(name: &str) ?TokenQuery -> ():
-        DELETE "/v1/tokens/{name}", ADMIN, OwnTenant, Change;
-    create_join_token() ?JoinTokenQuery -> JoinTokenView:
-        POST "/v1/join-tokens", ADMIN, AllTenants, Change;
+const TOKEN_NAME: Segment =
+    Segment { description: "The token's name", example: "grafana", form: SegmentForm::Name };
+
+endpoints! {
+    handler: TokenApi,
+    tag: "access",
+
+    /// Show the caller's identity and role
+    fn whoami() -> IdentityView {
+        route: GET "/v1/whoami",
+        roles: ANY,
+        scope: OwnTenant,
+        audit: Never,
+        consistency: Local,
+        responses: [status(200, "The caller")],
+    }
+
+    /// List tokens, without their secrets
+    fn list_tokens() -> PageView<TokenView> {
+        route: GET "/v1/tokens",
+        roles: ADMIN,
+        scope: OwnTenant,
+        audit: Never,
+        responses: [status(200, "All tokens, on one page")],
+        command: "token list",
+    }
+
+    /// Create a token; its secret is returned only in this response
+    fn create_token(body: TokenBody) -> Reply<TokenView> {
+        route: POST "/v1/tokens",
+        roles: ADMIN,
+        scope: OwnTenant,
+        audit: Change,
+        body: RequestBody::json(
+            r#"{"name": "ann", "role": "operator", "ttl_s": 86400}"#,
+            r#"send, for example, {"name": "ann", "role": "operator"}"#,
+        ),
+        responses: [status(201, "Made")],
+        problems: [ChangeRejected],
+    }
+
+    /// Extend a token's lifetime, even after it has expired, and optionally rotate its secret
+    fn renew_token(#[path(TOKEN_NAME)] name: String, query: RenewQuery) -> Reply<TokenView> {
+        route: POST "/v1/tokens/{name}/renew",
+        roles: ADMIN,
+        scope: OwnTenant,
+        audit: Change,
+        responses: [status(200, "Renewed")],
+        problems: [NotFound, ChangeRejected, ConfirmationRequired],
+    }
+
+    /// Revoke a token, and close its connections on all nodes
+    fn revoke_token(#[path(TOKEN_NAME)] name: String, query: TokenQuery) {
+        route: DELETE "/v1/tokens/{name}",
+        roles: ADMIN,
+        scope: OwnTenant,
+        audit: Change,
+        responses: [status(204, "The token is revoked")],
+        problems: [NotFound, ChangeRejected, ConfirmationRequired],
+    }
+
+    /// Create a single-use token with which `holdline init --join` obtains the cluster key
+    fn create_join_token(query: JoinTokenQuery) -> Reply<JoinTokenView> {
+        route: POST "/v1/join-tokens",
+        roles: ADMIN,
+        audit: Change,
+        responses: [status(201, "Created")],
+        problems: [ChangeRejected],
+    }
 }
 
 /// The start of the name under which a join token is listed. No other token's name has a colon.
@@ -47,34 +111,47 @@ pub struct JoinTokenView {
 }
 
 /// A token's name and permissions.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema, View)]
 pub struct IdentityView {
     /// The name used in the audit log. `root` is the token in a node's token file.
-    pub name: String,
+    #[view(tenant, column = "Token")]
+    #[schema(value_type = schema::Name)]
+    pub name: Name,
     /// The role.
-    #[schema(value_type = enums::TokenRole)]
+    #[view(tenant, column = "Role", cell = Self::role)]
+    #[schema(value_type = schema::TokenRole)]
     pub role: AccessRole,
     /// The tenant that the token is restricted to; `null` for all tenants.
-    pub tenant: Option<String>,
+    #[view(tenant, column = "Tenant", cell = Self::tenant)]
+    #[schema(value_type = Option<schema::Name>)]
+    pub tenant: Option<Name>,
     /// When the token expires; `null` if it does not.
+    #[view(tenant)]
     pub expires_at: Option<Timestamp>,
 }
 
 /// An API token.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema, View)]
 pub struct TokenView {
     /// The name and permissions.
+    #[view(tenant, columns)]
     #[serde(flatten)]
     pub identity: IdentityView,
     /// Whether the token has expired.
+    #[view(tenant, column = "Expires", cell = Self::expiry)]
     pub expired: bool,
     /// When the token was created.
+    #[view(tenant, column = "Created")]
     pub created_at: Timestamp,
     /// The name of the token that created it.
-    pub created_by: String,
+    #[view(tenant, column = "Created by")]
+    #[schema(value_type = schema::Name)]
+    pub created_by: Name,
     /// The SHA-256 fingerprint of the client certificate, if the token is one.
+    #[view(tenant, column = "Credential", cell = Self::credential)]
     pub certificate: Option<String>,
     /// The bearer token. It is returned only when it is created or rotated.
+    #[view(tenant)]
     pub secret: Option<String>,
 }
 
@@ -86,7 +163,7 @@ pub struct TokenBody {
     #[schema(pattern = "^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$")]
     pub name: String,
     /// The role.
-    #[schema(value_type = enums::TokenRole)]
+    #[schema(value_type = schema::TokenRole)]
     pub role: AccessRole,
     /// Restrict the token to this tenant; defaults to the caller's restriction.
     #[schema(min_length = 1, max_length = 64)]
@@ -133,5 +210,35 @@ impl IdentityView {
     #[must_use]
     pub fn may(&self, endpoint: &Endpoint) -> bool {
         endpoint.right.allows(self.role, self.tenant.as_deref())
+    }
+
+    /// Returns whether this is a token with which a node joins the cluster.
+    #[must_use]
+    pub fn is_join_token(&self) -> bool {
+        self.name.starts_with(JOIN_TOKEN_NAME_PREFIX)
+    }
+
+    fn role(&self) -> &'static str {
+        if self.is_join_token() { "(joins a node)" } else { self.role.as_str() }
+    }
+
+    fn tenant(&self) -> &str {
+        self.tenant.as_deref().unwrap_or("(all)")
+    }
+}
+
+impl TokenView {
+    fn expiry(&self) -> Cell {
+        match &self.identity.expires_at {
+            None => "never".to_cell(),
+            Some(at) if self.expired => {
+                Cell::State(Tone::Bad, format!("{} (expired)", at.to_cell()))
+            }
+            Some(at) => at.to_cell(),
+        }
+    }
+
+    fn credential(&self) -> &'static str {
+        if self.certificate.is_some() { "certificate" } else { "secret" }
     }
 }

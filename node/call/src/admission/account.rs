@@ -52,7 +52,9 @@ pub(super) fn adapt(
         return None;
     }
     // Of several servers, only the one that got the REGISTER may know the binding.
-    targets.sort_by_key(|it| (it.flow.transport, it.flow.peer) != (flow.transport, flow.peer));
+    targets.sort_by_key(|target| {
+        (target.flow.transport, target.flow.peer) != (flow.transport, flow.peer)
+    });
     for target in targets {
         let Flow { transport, peer, .. } = target.flow;
         target.flow =

@@ -22,10 +22,10 @@ pub(super) fn check(
     uri: &str,
 ) -> Result<(), Unroutable> {
     if *method != Method::Invite {
-        return Err(Unroutable::Rejected((ErrorResponse::Forbidden, RejectReason::Method)));
+        return Err(Unroutable::Rejected(RejectReason::Method.with(ErrorResponse::Forbidden)));
     }
     let routing = &env.routing;
-    let application = numbers.screened.application().and_then(|it| routing.application(it));
+    let application = numbers.screened.application().and_then(|name| routing.application(name));
     let is_reached =
         numbers.trunk(routing, &caller.trunk).zip(application).is_none_or(|(from, to)| {
             // The numbers in the table are public.
@@ -44,7 +44,7 @@ pub(super) fn program(
 ) -> Option<Program> {
     let is_handed_over = admit.targets.is_empty() && screened.rejection.is_none();
     let to = routing.application(screened.application().filter(|_| is_handed_over)?)?;
-    let shown = Address::parse(admit.caller_id.as_bytes()).map_or("", |it| it.uri);
+    let shown = Address::parse(admit.caller_id.as_bytes()).map_or("", |address| address.uri);
     let party = |uri: &str, number: &str| match is_number(uri) {
         true => number.to_owned(),
         false => caller_id::without_parameters(uri),

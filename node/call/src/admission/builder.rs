@@ -41,7 +41,6 @@ pub(crate) struct AdmissionBuilder<'a> {
 
 impl AdmissionBuilder<'_> {
     /// Builds the admission of a routed call. Returns it with the INVITE as it is stored.
-    #[expect(clippy::too_many_lines, reason = "much of it is the list of the entry's fields")]
     pub(crate) fn admission(
         &mut self,
         id: CallId,

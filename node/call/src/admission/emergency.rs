@@ -30,7 +30,8 @@ impl Router<'_> {
     pub(crate) fn is_routed_emergency(
         &self,
         now: Millis,
-        (caller, numbers): (&Caller, &CallNumbers),
+        caller: &Caller,
+        numbers: &CallNumbers,
         uri: &str,
     ) -> bool {
         let origin = self.origin(now, caller, &numbers.caller);
@@ -41,7 +42,7 @@ impl Router<'_> {
 /// Removes all parameters but `user=phone` from the URI of an emergency call. A carrier that routes
 /// by To could otherwise be sent to another number, for example with `rn`.
 pub(crate) fn without_parameters(uri: &str) -> String {
-    let is_sip = Uri::parse(uri).is_ok_and(|it| it.is_sip());
+    let is_sip = Uri::parse(uri).is_ok_and(|uri| uri.is_sip());
     let Some((user, host)) = uri.split_once('@').filter(|_| is_sip) else {
         return uri.split([';', '?']).next().unwrap_or_default().to_owned();
     };

@@ -42,8 +42,9 @@ use holdline_routing::{
 };
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 
-use crate::controller::{Outbox, Rejected};
+use crate::controller::Outbox;
 use crate::environment::Environment;
+use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
 
 use builder::AdmissionBuilder;
@@ -93,18 +94,19 @@ pub(crate) struct IdentifiedCall {
 /// Why a call is not admitted. It then gets no CDR.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Unroutable {
-    Rejected(Rejected),
+    Rejected(Rejection),
     /// The user is unknown or not registered, unless this node's state is stale.
-    NoUser(Rejected),
+    NoUser(Rejection),
     Dropped(DropReason),
 }
 
 impl Unroutable {
     /// Explains the outcome to an operator.
     pub(crate) fn cause(self) -> Cause {
-        let (Self::Rejected((error, reason)) | Self::NoUser((error, reason))) = self else {
+        let (Self::Rejected(rejection) | Self::NoUser(rejection)) = self else {
             return EndReason::StaleState.cause_with(500, "the replicated state cannot be read");
         };
+        let Rejection { error, reason } = rejection;
         let known = REASONS.iter().find(|(known, _)| *known == reason);
         Cause {
             reason: reason.end_reason(),
@@ -126,9 +128,10 @@ const REASONS: [(RejectReason, &str); 6] = [
     (RejectReason::Absent, "the user is not registered"),
 ];
 
-const TRANSIT: Unroutable = Unroutable::Rejected((ErrorResponse::Forbidden, RejectReason::Transit));
+const TRANSIT: Unroutable =
+    Unroutable::Rejected(RejectReason::Transit.with(ErrorResponse::Forbidden));
 const NOT_SECURE: Unroutable =
-    Unroutable::Rejected((ErrorResponse::NotSecure, RejectReason::NotSecure));
+    Unroutable::Rejected(RejectReason::NotSecure.with(ErrorResponse::NotSecure));
 
 /// The routing result for a new call.
 #[derive(Debug)]
@@ -156,11 +159,6 @@ pub(crate) struct CallNumbers {
 }
 
 impl Caller {
-    /// Returns the tenant and the inbound trunk.
-    pub(crate) const fn names(&self) -> (&Name, &Name) {
-        (&self.tenant, &self.trunk)
-    }
-
     /// Returns the attributes that routes match on, for a call from the number `caller`.
     pub(crate) fn origin<'a>(
         &'a self,
@@ -237,8 +235,9 @@ impl<'r> Router<'r> {
     ) -> Result<Destinations, Unroutable> {
         // The configuration may have changed while the request waited for the read barrier.
         let caller = self.caller_now(&call.caller.trunk, &call.caller.tenant);
-        let caller = caller
-            .ok_or(Unroutable::Rejected((ErrorResponse::Forbidden, RejectReason::UnknownSource)))?;
+        let caller = caller.ok_or(Unroutable::Rejected(
+            RejectReason::UnknownSource.with(ErrorResponse::Forbidden),
+        ))?;
         let IdentifiedCall { request, named, .. } = call;
         let request_uri = request.message.request_uri().unwrap_or_default();
         let in_to =
@@ -270,12 +269,11 @@ impl<'r> Router<'r> {
         } else if numbers.screened.application().is_some() {
             application::check(self.env, request.message.method(), &caller, &numbers, dialled)?;
             Vec::new()
-        } else if named.trunk.is_some()
-            || self.is_routed_emergency(now, (&caller, &numbers), dialled)
+        } else if named.trunk.is_some() || self.is_routed_emergency(now, &caller, &numbers, dialled)
         {
             self.by_trunks(now, request, &caller, &mut numbers)?
         } else {
-            match self.by_location(now, &request.message, (&caller, &numbers), dialled)? {
+            match self.by_location(now, &request.message, &caller, &numbers, dialled)? {
                 Some(targets) => targets,
                 None => self.by_trunks(now, request, &caller, &mut numbers)?,
             }
@@ -298,7 +296,8 @@ impl<'r> Router<'r> {
         &self,
         now: Millis,
         request: &Message,
-        (caller, numbers): (&Caller, &CallNumbers),
+        caller: &Caller,
+        numbers: &CallNumbers,
         uri: &str,
     ) -> Result<Option<Vec<Target>>, Unroutable> {
         let env = self.env;
@@ -308,16 +307,16 @@ impl<'r> Router<'r> {
             LocatedUri::Foreign => Ok(None),
             LocatedUri::Targets(_) if !callee.is_reached_from(&caller.trunk) => Err(TRANSIT),
             LocatedUri::Targets(targets) => {
-                let targets = Some(secured(uri, targets)).filter(|it| !it.is_empty());
+                let targets = Some(secured(uri, targets)).filter(|targets| !targets.is_empty());
                 Ok(Some(one_by_one_if_reliable(request, targets.ok_or(NOT_SECURE)?)))
             }
             // Not a user, but a phone number dialed at one of our domains.
             LocatedUri::Unknown if is_number(uri) && numbers.screened.user().is_none() => Ok(None),
             LocatedUri::Unknown => {
-                Err(Unroutable::NoUser((ErrorResponse::NotFound, RejectReason::UnknownUser)))
+                Err(Unroutable::NoUser(RejectReason::UnknownUser.with(ErrorResponse::NotFound)))
             }
             LocatedUri::Absent => {
-                Err(Unroutable::NoUser((ErrorResponse::Absent, RejectReason::Absent)))
+                Err(Unroutable::NoUser(RejectReason::Absent.with(ErrorResponse::Absent)))
             }
             LocatedUri::Unreadable => Err(Unroutable::Dropped(DropReason::Unreadable)),
         }
@@ -397,13 +396,12 @@ impl<'r> Router<'r> {
             TrunkChoice::NotSecure => Err(NOT_SECURE),
             TrunkChoice::AllDown { until } => {
                 // Retry-After is the time until a trunk is usable, if that is known.
-                let after = until.map_or(self.env.options.retry_after, |it| {
-                    Duration::from_millis(it.since(now))
+                let after = until.map_or(self.env.options.retry_after, |until| {
+                    Duration::from_millis(until.since(now))
                 });
-                Err(Unroutable::Rejected((
-                    ErrorResponse::Unavailable(after),
-                    RejectReason::TrunksDown,
-                )))
+                Err(Unroutable::Rejected(
+                    RejectReason::TrunksDown.with(ErrorResponse::Unavailable(after)),
+                ))
             }
         }
     }

@@ -119,7 +119,7 @@ impl Router<'_> {
             }
             // The transferor has not waited for the answer, so its callee is dialed again.
             (Some(name), Some(other)) if name.is_ringing_caller_of(other) => {
-                let received = other.terms().and_then(|it| it.decision.received_to.as_ref());
+                let received = other.terms().and_then(|terms| terms.decision.received_to.as_ref());
                 uri = received.unwrap_or(&other.admission.to);
             }
             (Some(name), other) => {
@@ -129,8 +129,10 @@ impl Router<'_> {
                         && authorized(
                             &name,
                             other,
-                            (&payer.caller, &payer.account),
-                            (self.registrar, &*self.env.routing),
+                            &payer.caller,
+                            &payer.account,
+                            self.registrar,
+                            &self.env.routing,
                         )
                 };
                 let other = other.filter(is_allowed).ok_or_else(unknown)?;
@@ -155,7 +157,7 @@ impl Router<'_> {
             is_attended.then(|| ("Require", "replaces".to_owned())),
         ];
         let headers: Vec<_> =
-            headers.into_iter().flatten().map(|(name, it)| (name.to_owned(), it)).collect();
+            headers.into_iter().flatten().map(|(name, value)| (name.to_owned(), value)).collect();
         let invite = synthetic_invite(payer.flow, &payer.account, uri, &headers, None)?.message;
         let order = Order {
             kind: TransferKind::Transfer,
@@ -179,7 +181,8 @@ impl Router<'_> {
 
     /// Like [`shown`], but screens a party that an application or an API request may have named.
     fn shown_party(&mut self, now: Millis, record: &CallRecord, leg: LegId) -> (String, bool) {
-        let is_ordered = record.charged_party(leg).is_some_and(|it| it.charge.order.is_some());
+        let is_ordered =
+            record.charged_party(leg).is_some_and(|party| party.charge.order.is_some());
         match is_ordered || record.program.is_some() {
             true => self.present_screened(now, record, leg),
             false => shown(record, leg),
@@ -232,10 +235,10 @@ impl Router<'_> {
         let has_rung = record
             .attempts
             .iter()
-            .any(|it| LegId::Outbound(it.target) == leg && it.rang_ms.is_some());
+            .any(|attempt| LegId::Outbound(attempt.target) == leg && attempt.rang_ms.is_some());
         let mut hop = hop(record, leg, if has_rung { "deflection" } else { "unconditional" });
         if let Some(own) =
-            redirect.list(HeaderName::Diversion).first().and_then(|it| Hop::parse(it))
+            redirect.list(HeaderName::Diversion).first().and_then(|header| Hop::parse(header))
         {
             hop.reason = own.reason;
             hop.is_private = own.is_private;
@@ -244,18 +247,18 @@ impl Router<'_> {
         let is_user = forwarder.trunk.as_str() == USERS;
         let is_inherited = |name: &str| {
             (is_user && is_editable(name))
-                || [DIVERSION, HISTORY_INFO].iter().any(|it| is_named(name, it))
+                || [DIVERSION, HISTORY_INFO].iter().any(|header| is_named(name, header))
         };
         let inherited = forwarder
             .fields
             .iter()
-            .filter(|it| it.split_once(": ").is_some_and(|it| is_inherited(it.0)));
+            .filter(|field| field.split_once(": ").is_some_and(|parts| is_inherited(parts.0)));
         let fields: AddedFields = [format!("{DIVERSION}: {}", hop.value())]
             .into_iter()
             .chain(inherited.cloned())
             .collect();
         let removed: Vec<_> =
-            forwarder.removed_fields.iter().filter(|it| is_inherited(it)).cloned().collect();
+            forwarder.removed_fields.iter().filter(|name| is_inherited(name)).cloned().collect();
         let from = forwarder.from.as_ref().unwrap_or(&record.admission.caller_id);
 
         let mut outcome = Err(denied("the redirect has no contact"));
@@ -272,9 +275,11 @@ impl Router<'_> {
                 self.plan_for(now, record, &payer, order, &|_| (fields.clone(), removed.clone()));
             outcome = planned.and_then(|(dial, charge)| {
                 let dialed = (record.phase == Phase::Inviting).then_some(&record.admission.to);
-                let earlier = before.iter().flat_map(|it| [&it.charge.from, &it.charge.to]);
+                let earlier =
+                    before.iter().flat_map(|party| [&party.charge.from, &party.charge.to]);
                 let mut earlier = earlier.chain(dialed).chain([&payer.account]);
-                let is_loop = earlier.any(|it| Routing::number(it) == Routing::number(&charge.to));
+                let is_loop =
+                    earlier.any(|uri| Routing::number(uri) == Routing::number(&charge.to));
                 let transfer = Some(Box::new(Transfer { leg, refer: None, charge: Some(charge) }));
                 let dial = Dial { invite: bytes::Bytes::new(), transfer, ..dial };
                 (!is_loop).then_some(dial).ok_or(denied("the call is forwarded in a loop"))
@@ -341,7 +346,7 @@ impl Router<'_> {
         // A forwarded INVITE stays as it is stored, so what this party may not see is removed per target.
         let names = invite.headers().map(|header| header.raw_name);
         let hidden: Vec<_> = names
-            .filter(|name| !filtered.headers().any(|it| is_named(it.raw_name, name)))
+            .filter(|name| !filtered.headers().any(|header| is_named(header.raw_name, name)))
             .collect();
         for target in &mut admit.targets {
             target.removed_fields.extend(hidden.iter().map(|name| (*name).to_owned()));
@@ -440,7 +445,7 @@ fn denied(text: &str) -> Cause {
 fn hop(record: &CallRecord, leg: LegId, reason: &'static str) -> Hop {
     let admission = &record.admission;
     // This has our address in place of the caller's own.
-    let presented = Address::parse(admission.caller_id.as_bytes()).ok().map(|it| it.uri);
+    let presented = Address::parse(admission.caller_id.as_bytes()).ok().map(|address| address.uri);
     let presented = presented.filter(|uri| leg == LegId::Inbound && !caller_id::is_anonymous(uri));
     let is_private = leg == LegId::Inbound && admission.presentation.is_withheld;
     Hop { uri: presented.unwrap_or(uri_of(record, leg)).to_owned(), reason, counter: 1, is_private }

@@ -145,7 +145,7 @@ impl Router<'_> {
         let named = NamedDialogs { trunk, ..NamedDialogs::default() };
         let call = IdentifiedCall { request, slot: id.slot, caller, named };
         let destinations = match to {
-            Some(_) => self.route(now, &call).map_err(|it| not_routed(it.cause()))?,
+            Some(_) => self.route(now, &call).map_err(|error| not_routed(error.cause()))?,
             // It is not a number, so no barring or number rule applies.
             None => Destinations {
                 caller: call.caller,
@@ -185,9 +185,9 @@ impl Router<'_> {
 /// Accepts only extension headers, so that a request cannot assert an identity or alter a dialog.
 fn check_headers(headers: &[(String, String)]) -> Result<(), Cause> {
     let is_valid = |(name, value): &(String, String)| {
-        let rest = name.strip_prefix(['X', 'x']).and_then(|it| it.strip_prefix('-'));
+        let rest = name.strip_prefix(['X', 'x']).and_then(|rest| rest.strip_prefix('-'));
         let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        rest.is_some_and(|it| !it.is_empty() && it.bytes().all(is_token))
+        rest.is_some_and(|rest| !rest.is_empty() && rest.bytes().all(is_token))
             && !value.contains(char::is_control)
     };
     let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();

@@ -57,7 +57,8 @@ impl Lookup<'_> {
         self,
         router: &mut Router<'_>,
         now: Millis,
-        (caller, invite): (&Caller, &Message),
+        caller: &Caller,
+        invite: &Message,
         result: &RouteBy,
     ) -> Redirected {
         let Self { record, from } = self;
@@ -75,7 +76,7 @@ impl Lookup<'_> {
             call_id: &admission.call_id,
             source: admission.flow.peer.ip(),
             local: admission.flow.local,
-            from: routing.trunk(&admission.trunk).filter(|it| it.tenant == admission.tenant),
+            from: routing.trunk(&admission.trunk).filter(|trunk| trunk.tenant == admission.tenant),
             is_emergency: false,
             origin: routed,
         };
@@ -96,7 +97,8 @@ impl Lookup<'_> {
             origin,
             is_on_behalf: router.is_on_behalf,
         };
-        let diversions = || from.fields.iter().filter(|it| it.starts_with("Diversion:")).cloned();
+        let diversions =
+            || from.fields.iter().filter(|field| field.starts_with("Diversion:")).cloned();
         let mut targets = Vec::new();
         for target in found {
             if target.trunk != from.trunk && router.may_receive_invite(record, &target) {

@@ -187,12 +187,13 @@ impl Router<'_> {
         }
         // These describe the caller, whom the party is not shown.
         let names = caller_id::ASSERTING.into_iter().chain(["Privacy", "Identity"]);
-        let is_kept = |name: &str| !names.clone().any(|it| is_named(name, it));
-        fields.retain(|field| field.split_once(": ").is_some_and(|it| is_kept(it.0)));
+        let is_kept = |name: &str| !names.clone().any(|header| is_named(name, header));
+        fields.retain(|field| field.split_once(": ").is_some_and(|parts| is_kept(parts.0)));
         removed_fields.extend(names.clone().map(str::to_owned));
         let builder = Builder::request(&Method::Invite, invite.request_uri().unwrap_or_default());
-        let kept = invite.headers().filter(|it| is_kept(it.raw_name));
-        let builder = kept.fold(builder, |all, it| all.header_named(it.raw_name, it.value));
+        let kept = invite.headers().filter(|header| is_kept(header.raw_name));
+        let builder =
+            kept.fold(builder, |all, header| all.header_named(header.raw_name, header.value));
         let invite = Message::parse(builder.body(invite.body())).map_err(|_| unusable())?;
         Ok((invite, (fields, removed_fields)))
     }
@@ -212,8 +213,9 @@ impl Router<'_> {
         let mut steps = Steps::default();
         let mut out = Outbox::default();
         let mut router = Router::new(self.env, self.registrar, &mut selector, &mut steps, &mut out);
-        let dials =
-            verbs.iter().filter_map(|it| if let Verb::Dial(it) = it { Some(it) } else { None });
+        let dials = verbs
+            .iter()
+            .filter_map(|verb| if let Verb::Dial(verb) = verb { Some(verb) } else { None });
         let parties = dials.flat_map(|dial| dial.parties.iter().map(move |to| (dial, to)));
         for (dial, to) in parties.take(MAX_CHECKED) {
             let order = PartyOrder {

@@ -16,7 +16,7 @@ pub(super) fn price(
     let number = &admit.demand.called;
     let is_emergency = admit.demand.is_emergency;
     // A target that replaces another dialog was not selected by a route.
-    for target in admit.targets.iter_mut().filter(|it| it.cost.is_none() && !is_emergency) {
+    for target in admit.targets.iter_mut().filter(|target| target.cost.is_none() && !is_emergency) {
         target.cost = routing.cost_rate(&target.trunk, number, origin);
     }
     // Other trunks of the same tenant may be carriers, so they are not free.
@@ -27,7 +27,7 @@ pub(super) fn price(
         (None, Some(RouteBy::Trunk(name))) => {
             // An application may name any number at a trunk.
             let stays = origin.owns(number) || !routing.avoids_price(&admit.tenant, name);
-            let is_own = routing.trunk(name).is_some_and(|it| it.tenant == admit.tenant);
+            let is_own = routing.trunk(name).is_some_and(|trunk| trunk.tenant == admit.tenant);
             target.cost.is_none() && is_own && stays
         }
         (None, _) => target.trunk.as_str() == USERS,

@@ -78,13 +78,14 @@ impl Router<'_> {
         // A free call must not reach a carrier, so its contacts are priced as new calls.
         let is_free = record
             .terms()
-            .map(|it| &it.decision)
+            .map(|terms| &terms.decision)
             .is_some_and(|decision| decision.pricing == Pricing::Free && !decision.is_emergency);
         let is_over = version != self.env.routing.version() || is_free;
         let redirected = self.contacts_of(now, record, from, message, is_over);
         // A successor call needs an inbound INVITE, and would not continue a script.
-        Some(redirected)
-            .filter(|it| !matches!(it, Redirected::Number { .. }) || record.program.is_none())
+        Some(redirected).filter(|redirected| {
+            !matches!(redirected, Redirected::Number { .. }) || record.program.is_none()
+        })
     }
 
     /// Resolves a trunk's redirect for a party that is not the caller's own. Only further targets for
@@ -149,17 +150,17 @@ impl Router<'_> {
             return Redirected::Targets(targets);
         };
         let lookup = Lookup { record, from };
-        let result = contacts(message).first().and_then(|it| lookup.result(self, it));
+        let result = contacts(message).first().and_then(|contact| lookup.result(self, contact));
         match result.filter(|_| !is_over) {
-            Some(result) => return lookup.route(self, now, (&caller, &invite), &result),
+            Some(result) => return lookup.route(self, now, &caller, &invite, &result),
             None if from.is_lookup => return Redirected::Targets(targets),
             None => {}
         }
         let routing = Arc::clone(&self.env.routing);
         // Interpret contacts in the number format of the redirecting trunk, or the caller's if it
         // has no rules.
-        let inbound = routing.trunk(&from.trunk).map(|it| &it.policy.inbound);
-        let dialled_by = inbound.filter(|it| !it.callee.is_empty());
+        let inbound = routing.trunk(&from.trunk).map(|trunk| &trunk.policy.inbound);
+        let dialled_by = inbound.filter(|rules| !rules.callee.is_empty());
         for contact in contacts(message) {
             let mut numbers = match self.is_same_number(&contact, record, from) {
                 true => self.screen(now, &caller, &invite, to, Some(Rules::NONE)),
@@ -175,13 +176,13 @@ impl Router<'_> {
                 self.deliver(now, &caller, &mut numbers, &uri);
             }
             let mut found =
-                secured(&uri, self.allowed(now, record, (&caller, &numbers), &uri, is_same));
+                secured(&uri, self.allowed(now, record, &caller, &numbers, &uri, is_same));
             if found.is_empty() {
                 self.out.dropped(DropReason::Redirection);
             }
             for target in &mut found {
                 target.redirects = from.redirects.saturating_add(1);
-                self.add_redirect_fields(&from.trunk, target, &contact, (message, &invite));
+                self.add_redirect_fields(&from.trunk, target, &contact, message, &invite);
             }
             if is_same {
                 found.retain(|target| {
@@ -233,7 +234,8 @@ impl Router<'_> {
         from: &Name,
         target: &mut Target,
         contact: &str,
-        (redirection, invite): (&Message, &Message),
+        redirection: &Message,
+        invite: &Message,
     ) {
         let from = self.env.routing.trust(from);
         let to = self.env.routing.trust(&target.trunk);
@@ -241,8 +243,8 @@ impl Router<'_> {
         let mut fields = embedded_fields(contact);
         for name in CARRIED {
             if !fields.iter().any(|(other, _)| is_named(other, name)) {
-                let own = redirection.headers().filter(|it| is_named(it.raw_name, name));
-                let own = own.filter_map(|it| std::str::from_utf8(it.value).ok());
+                let own = redirection.headers().filter(|header| is_named(header.raw_name, name));
+                let own = own.filter_map(|header| std::str::from_utf8(header.value).ok());
                 fields.extend(own.map(|value| (name.to_owned(), value.to_owned())));
             }
         }
@@ -258,9 +260,10 @@ impl Router<'_> {
         let has_base = Passports::parse(identities.map(|(_, value)| value)).has_base();
         for (name, value) in fields {
             // History accumulates, and a `div` PASSporT needs the caller's own to refer to.
-            let is_added = ["Diversion", "History-Info"].iter().any(|it| is_named(&name, it))
-                || (is_named(&name, IDENTITY) && !has_base);
-            if !is_added && invite.headers().any(|it| is_named(it.raw_name, &name)) {
+            let is_added =
+                ["Diversion", "History-Info"].iter().any(|header| is_named(&name, header))
+                    || (is_named(&name, IDENTITY) && !has_base);
+            if !is_added && invite.headers().any(|header| is_named(header.raw_name, &name)) {
                 target.removed_fields.push(name.clone());
             }
             target.fields.push(format!("{name}: {value}"));
@@ -272,7 +275,8 @@ impl Router<'_> {
         &mut self,
         now: Millis,
         record: &CallRecord,
-        (caller, numbers): (&Caller, &CallNumbers),
+        caller: &Caller,
+        numbers: &CallNumbers,
         uri: &str,
         is_same: bool,
     ) -> Vec<Target> {
@@ -297,7 +301,7 @@ impl Router<'_> {
             let target = self.env.routing.redirected_to(target, &trunk_request);
             return self.env.reached_from(flow, target.into_iter().collect());
         }
-        let is_emergency = self.is_routed_emergency(now, (caller, numbers), uri);
+        let is_emergency = self.is_routed_emergency(now, caller, numbers, uri);
         let env = self.env;
         let registrar = self.registrar;
         let callee = Callee { env, registrar, call: &numbers.screened, uri: routed };
@@ -327,7 +331,9 @@ impl Router<'_> {
             TrunkChoice::Targets(mut targets) => {
                 // Prefer the trunk that the contact names, if the route includes it.
                 let named = named.map(|target| target.trunk);
-                targets.sort_by_key(|it| (!it.is_lookup, named.as_ref() != Some(&it.trunk)));
+                targets.sort_by_key(|target| {
+                    (!target.is_lookup, named.as_ref() != Some(&target.trunk))
+                });
                 self.env.reached_from(flow, targets)
             }
             TrunkChoice::NoRoute
@@ -434,7 +440,7 @@ fn embedded_fields(uri: &str) -> Vec<(String, String)> {
     let is_safe = |name: &String| {
         let is_token = !name.is_empty()
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-        is_token && is_editable(name) && !NOT_EMBEDDED.iter().any(|it| is_named(name, it))
+        is_token && is_editable(name) && !NOT_EMBEDDED.iter().any(|header| is_named(name, header))
     };
     let pairs = headers.split('&').filter_map(|field| field.split_once('='));
     pairs

@@ -73,7 +73,8 @@ impl Rewriter<'_> {
             let keeps_caller = self.is_on_behalf && stage == RuleStage::Inbound;
             // An INVITE with Replaces has no route: it goes to a Contact rather than a number.
             draft.identities(
-                (stage, &self.origin_at(stage)),
+                stage,
+                &self.origin_at(stage),
                 rules,
                 self.route.is_some(),
                 keeps_caller,
@@ -87,7 +88,7 @@ impl Rewriter<'_> {
             for action in rules
                 .headers
                 .iter()
-                .filter(|it| !is_hidden || !matches!(it, HeaderAction::Copy { .. }))
+                .filter(|action| !is_hidden || !matches!(action, HeaderAction::Copy { .. }))
             {
                 draft.act(action, &record.admission.tenant);
             }
@@ -137,7 +138,8 @@ impl DraftInvite<'_> {
     /// `keeps_caller`, screening leaves From alone and only removes asserted identities.
     fn identities(
         &mut self,
-        (stage, origin): (RuleStage, &CallOrigin<'_>),
+        stage: RuleStage,
+        origin: &CallOrigin<'_>,
         rules: &Rules,
         is_routed: bool,
         keeps_caller: bool,
@@ -174,7 +176,8 @@ impl DraftInvite<'_> {
             is_routed && !is_urn && stage != RuleStage::Inbound && !rules.callee.is_empty();
         let called = is_translated.then(|| Routing::number(&self.target.uri));
         // A target without a number yields its whole URI.
-        let called = called.filter(|it| !it.contains(':')).unwrap_or_else(|| number_in(&self.to));
+        let called =
+            called.filter(|number| !number.contains(':')).unwrap_or_else(|| number_in(&self.to));
         if let Some(to) = rewritten(&self.to, &called, hosts.to.as_deref()) {
             self.to = to;
         }
@@ -186,7 +189,7 @@ impl DraftInvite<'_> {
             let new: Vec<String> = old
                 .iter()
                 .flat_map(|value| items(value.as_bytes()))
-                .filter_map(|it| calling(&it, &hosts.asserted))
+                .filter_map(|identity| calling(&identity, &hosts.asserted))
                 .collect();
             if new != old {
                 self.set(name, new);
@@ -209,8 +212,9 @@ impl DraftInvite<'_> {
         for name in ASSERTING.into_iter().chain(NAMING) {
             let values = self.values(name);
             let all = values.iter().flat_map(|value| ListItems::new(value.as_bytes()).flatten());
-            let old: Vec<String> = all.map(|it| String::from_utf8_lossy(it).into_owned()).collect();
-            let new: Vec<String> = old.iter().filter_map(|it| screened(it)).collect();
+            let old: Vec<String> =
+                all.map(|bytes| String::from_utf8_lossy(bytes).into_owned()).collect();
+            let new: Vec<String> = old.iter().filter_map(|identity| screened(identity)).collect();
             if new != old {
                 self.set(name, new);
             }
@@ -221,7 +225,8 @@ impl DraftInvite<'_> {
     fn mark_numbers(&mut self) {
         let marked = |identity: &str| {
             let address = Address::parse(identity.as_bytes()).ok();
-            let new = address.and_then(|it| with_uri(identity, &with_user_phone(it.uri)?, true));
+            let new = address
+                .and_then(|address| with_uri(identity, &with_user_phone(address.uri)?, true));
             new.unwrap_or_else(|| identity.to_owned())
         };
         self.from = marked(&self.from);
@@ -281,8 +286,8 @@ impl DraftInvite<'_> {
     }
 
     fn passing(&self, pattern: &str) -> impl Iterator<Item = Header<'_>> {
-        self.invite.headers().filter(move |it| {
-            is_named(it.raw_name, pattern) && !is_removed(&self.target, it.raw_name)
+        self.invite.headers().filter(move |header| {
+            is_named(header.raw_name, pattern) && !is_removed(&self.target, header.raw_name)
         })
     }
 
@@ -303,11 +308,11 @@ impl DraftInvite<'_> {
 pub(crate) fn asserted_numbers(invite: &Message) -> Vec<String> {
     let fields = invite
         .headers()
-        .filter(|it| ASSERTING.iter().any(|name| it.raw_name.eq_ignore_ascii_case(name)));
+        .filter(|header| ASSERTING.iter().any(|name| header.raw_name.eq_ignore_ascii_case(name)));
     fields
         .flat_map(|field| items(field.value))
         .take(MAX_IDENTITIES)
-        .map(|it| number_in(&it))
+        .map(|identity| number_in(&identity))
         .collect()
 }
 

@@ -16,7 +16,7 @@ use crate::controller::{DIALOG_INFO, event_package, token_and};
 use crate::{DropReason, RejectReason};
 
 const BAD_EVENT: Unroutable =
-    Unroutable::Rejected((ErrorResponse::BadEvent, RejectReason::BadEvent));
+    Unroutable::Rejected(RejectReason::BadEvent.with(ErrorResponse::BadEvent));
 
 impl Router<'_> {
     /// Builds the record of a MESSAGE, NOTIFY or SUBSCRIBE.
@@ -86,7 +86,7 @@ impl Router<'_> {
         }
         let mut numbers = self.screen(now, &call.caller, message, uri, None);
         self.deliver(now, &call.caller, &mut numbers, uri);
-        let user = numbers.screened.user().filter(|it| !it.is_pbx)?.aor.clone();
+        let user = numbers.screened.user().filter(|user| !user.is_pbx)?.aor.clone();
         self.tenant_of(&user).map(|_| user)
     }
 
@@ -108,19 +108,20 @@ impl Router<'_> {
         let accepted = message.list(HeaderName::Accept);
         let is_ours = |range: &&str| {
             let range = range.split(';').next().unwrap_or_default().trim();
-            [DIALOG_INFO, "application/*", "*/*"].iter().any(|it| it.eq_ignore_ascii_case(range))
+            [DIALOG_INFO, "application/*", "*/*"]
+                .iter()
+                .any(|media_type| media_type.eq_ignore_ascii_case(range))
         };
         if !accepted.is_empty() && !accepted.iter().any(is_ours) {
-            return Err(Unroutable::Rejected((
-                ErrorResponse::Status(406),
-                RejectReason::BadRequest,
-            )));
+            return Err(Unroutable::Rejected(
+                RejectReason::BadRequest.with(ErrorResponse::Status(406)),
+            ));
         }
         let key = self.registrar.directory.identifier_key();
         Ok(Admit {
             tenant: call.caller.tenant.clone(),
             trunk: call.caller.trunk.clone(),
-            from: self.sender_of(call).map(|it| format!("sip:{it}")).unwrap_or_default(),
+            from: self.sender_of(call).map(|user| format!("sip:{user}")).unwrap_or_default(),
             to: message.request_uri().unwrap_or_default().to_owned(),
             call_id: message.call_id().to_owned(),
             cseq: message.cseq().number,
@@ -144,7 +145,7 @@ impl Router<'_> {
         let message = &call.request.message;
         let routing = &self.env.routing;
         let names = &*self.env.names;
-        let targets = self.selector.voicemail(routing, names, (&tenant, user.user()), flow.local);
+        let targets = self.selector.voicemail(routing, names, &tenant, user.user(), flow.local);
         let targets = self.env.reached_from(flow, targets);
         let Some(first) = targets.first() else {
             // The request would return to the phone that sent it.
@@ -181,12 +182,12 @@ impl Router<'_> {
         // tenant, but not watch or signal them.
         let transit = routing.trunk(&caller.trunk).filter(|_| !is_lamp);
         let is_open = |tenant: &Name| {
-            *tenant == caller.tenant || transit.is_some_and(|it| it.reaches(tenant))
+            *tenant == caller.tenant || transit.is_some_and(|trunk| trunk.reaches(tenant))
         };
         let is_allowed = |target: &Target| match &target.user {
-            Some(user) => self.tenant_of(user).is_some_and(|it| is_open(&it)),
+            Some(user) => self.tenant_of(user).is_some_and(|tenant| is_open(&tenant)),
             None if is_lamp || screened.is_own_number() && screened.payer().is_none() => {
-                routing.trunk(&target.trunk).is_some_and(|it| is_open(&it.tenant))
+                routing.trunk(&target.trunk).is_some_and(|trunk| is_open(&trunk.tenant))
             }
             None => true,
         };
@@ -205,26 +206,28 @@ impl Router<'_> {
         }
         Err(match admit.terms.as_ref().and_then(|terms| terms.rejection.as_ref()) {
             Some(cause) => {
-                Unroutable::Rejected((ErrorResponse::Status(cause.status), RejectReason::Barred))
+                Unroutable::Rejected(RejectReason::Barred.with(ErrorResponse::Status(cause.status)))
             }
             // A user who has just been added is unknown to a node that lags.
-            None => Unroutable::NoUser((ErrorResponse::NotFound, RejectReason::NoRoute)),
+            None => Unroutable::NoUser(RejectReason::NoRoute.with(ErrorResponse::NotFound)),
         })
     }
 
     fn tenant_of(&self, user: &Aor) -> Option<Name> {
-        self.registrar.directory.user(user).ok().flatten().map(|it| it.tenant)
+        self.registrar.directory.user(user).ok().flatten().map(|user| user.tenant)
     }
 }
 
 /// Makes all devices of a user one round, whatever their q-values. Their further flows follow.
 fn to_every_device(targets: &mut [Target]) {
-    let devices: Vec<_> = targets.iter().map(|it| it.device).collect();
-    for (index, target) in targets.iter_mut().enumerate().filter(|(_, it)| it.user.is_some()) {
-        target.parallel =
-            target.device.is_none() || !devices.iter().take(index).any(|it| *it == target.device);
+    let devices: Vec<_> = targets.iter().map(|target| target.device).collect();
+    for (index, target) in
+        targets.iter_mut().enumerate().filter(|(_, target)| target.user.is_some())
+    {
+        target.parallel = target.device.is_none()
+            || !devices.iter().take(index).any(|device| *device == target.device);
     }
-    targets.sort_by_key(|it| !it.parallel);
+    targets.sort_by_key(|target| !target.parallel);
     if let Some(first) = targets.first_mut() {
         first.parallel = false;
     }

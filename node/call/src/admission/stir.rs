@@ -96,10 +96,12 @@ impl<'a> StirCall<'a> {
 impl Router<'_> {
     /// Rejects a call if its trunk's policy does not accept the result of its verification.
     pub(super) fn enforce_verification(&self, trunk: &Name, screened: &mut ScreenedCall) {
-        let policy = self.env.routing.trunk(trunk).map(|it| it.policy.stir.verify);
+        let policy = self.env.routing.trunk(trunk).map(|trunk| trunk.policy.stir.verify);
         let is_exempt = screened.is_emergency || self.presented.is_some();
         let verified = policy.zip(self.verification.as_ref()).filter(|_| !is_exempt);
-        if let Some(cause) = verified.and_then(|(policy, it)| verify::rejection(policy, it)) {
+        if let Some(cause) =
+            verified.and_then(|(policy, verification)| verify::rejection(policy, verification))
+        {
             screened.rejection = Some(cause);
         }
     }
@@ -124,7 +126,7 @@ impl Router<'_> {
                 self.registrar.tenant_of(user.as_deref().unwrap_or_else(|| uri_of(record, leg)))
             }),
         };
-        let received = record.terms().and_then(|it| it.decision.received_to.as_ref());
+        let received = record.terms().and_then(|terms| terms.decision.received_to.as_ref());
         let called = Routing::number(received.unwrap_or(&record.admission.to));
         self.presented = Some(Presented { trunk, tenant, called });
     }
@@ -132,7 +134,7 @@ impl Router<'_> {
     /// Continues with the verification of an existing call, for its redirects.
     pub(super) fn inherit_verification(&mut self, record: &CallRecord) {
         self.verification =
-            record.terms().and_then(|it| it.decision.verification.as_deref().cloned());
+            record.terms().and_then(|terms| terms.decision.verification.as_deref().cloned());
     }
 }
 
@@ -152,7 +154,9 @@ impl StirEditor<'_> {
             invite,
             tenant,
             trunk,
-            has_foreign_caller: terms.as_ref().is_some_and(|it| it.decision.has_foreign_caller),
+            has_foreign_caller: terms
+                .as_ref()
+                .is_some_and(|terms| terms.decision.has_foreign_caller),
             caller_id,
             caller,
             to,
@@ -165,7 +169,7 @@ impl StirEditor<'_> {
             .collect();
         if let Some(terms) = terms.as_mut().map(std::sync::Arc::make_mut) {
             terms.decision.verification = self.verification.cloned().map(Box::new);
-            terms.decision.attestation = call.signed.iter().find_map(|it| match it {
+            terms.decision.attestation = call.signed.iter().find_map(|signature| match signature {
                 (Claims { kind: Kind::Shaken { attest, .. }, .. }, Some(_)) => Some(*attest),
                 _ => None,
             });
@@ -180,15 +184,17 @@ impl StirEditor<'_> {
         target: Target,
     ) -> Target {
         let routing = &self.env.routing;
-        let stir = |name| routing.trunk(name).map(|it| it.policy.stir).unwrap_or_default();
+        let stir = |name| routing.trunk(name).map(|trunk| trunk.policy.stir).unwrap_or_default();
         let signs = stir(&target.trunk).sign && *call.invite.method() == Method::Invite;
         // We replace the result of a peer whose calls we verify, and remove a customer's. A user's From
         // has no parameters.
-        let is_customer = |it: &Trunk| {
-            it.policy.trust != Trust::Internal && it.policy.stir.strongest() != Attestation::C
+        let is_customer = |trunk: &Trunk| {
+            trunk.policy.trust != Trust::Internal && trunk.policy.stir.strongest() != Attestation::C
         };
         let stamps = stir(call.trunk).verify != VerifyPolicy::Off
-            || routing.trunk(call.trunk).is_some_and(|it| it.policy.trust == Trust::Untrusted)
+            || routing
+                .trunk(call.trunk)
+                .is_some_and(|trunk| trunk.policy.trust == Trust::Untrusted)
             || self.origin(call).is_some_and(is_customer)
             || self.verification.is_some();
         if !signs && !stamps {
@@ -208,7 +214,7 @@ impl StirEditor<'_> {
 
     /// Returns the trunk of the party that the INVITE presents, unless that is a user.
     fn origin(&self, call: &StirCall<'_>) -> Option<&Trunk> {
-        let name = self.presented.map_or(Some(call.trunk), |it| it.trunk.as_ref());
+        let name = self.presented.map_or(Some(call.trunk), |party| party.trunk.as_ref());
         self.env.routing.trunk(name?)
     }
 
@@ -219,17 +225,22 @@ impl StirEditor<'_> {
         // The signature may cover P-Asserted-Identity, while From shows another number.
         let received = Routing::number(call.invite.from().uri);
         let is_covered = verification
-            .and_then(|it| it.number.as_deref())
+            .and_then(|verification| verification.number.as_deref())
             .is_some_and(|orig| verify::is_caller(rules, &received, orig));
-        let ours = verification.map(|it| verstat_of(it, &draft.from, is_covered));
-        if let Some(from) = verstat::replaced(&draft.from, ours).filter(|it| *it != draft.from) {
+        let ours =
+            verification.map(|verification| verstat_of(verification, &draft.from, is_covered));
+        if let Some(from) = verstat::replaced(&draft.from, ours).filter(|from| *from != draft.from)
+        {
             draft.target.from = Some(from);
         }
         for name in ASSERTING {
             let old = values(draft, name);
             let stamped = |identity: &String| {
                 let ours = verification.filter(|_| name == ASSERTED);
-                verstat::replaced(identity, ours.map(|it| verstat_of(it, identity, true)))
+                verstat::replaced(
+                    identity,
+                    ours.map(|verification| verstat_of(verification, identity, true)),
+                )
             };
             let new: Vec<String> = old.iter().filter_map(stamped).collect();
             if new != old {
@@ -238,10 +249,13 @@ impl StirEditor<'_> {
         }
         // `verstat` is the same for all attestations (3GPP TS 24.229 section 7.2.18).
         let is_network = self.env.routing.trust(&draft.target.trunk) != Trust::Untrusted;
-        let attestation = verification
-            .map(|it| it.result)
-            .filter(|it| is_network && matches!(it, StirResult::A | StirResult::B | StirResult::C));
-        draft.set("Attestation-Info", attestation.iter().map(|it| it.as_str().into()).collect());
+        let attestation = verification.map(|verification| verification.result).filter(|result| {
+            is_network && matches!(result, StirResult::A | StirResult::B | StirResult::C)
+        });
+        draft.set(
+            "Attestation-Info",
+            attestation.iter().map(|result| result.as_str().into()).collect(),
+        );
     }
 
     fn sign_like_previous(
@@ -250,9 +264,9 @@ impl StirEditor<'_> {
         call: &mut StirCall<'_>,
         draft: &mut DraftInvite<'_>,
     ) {
-        let edits = |it: &Target| (it.fields.clone(), it.removed_fields.clone());
+        let edits = |target: &Target| (target.fields.clone(), target.removed_fields.clone());
         let trunk = self.env.routing.trunk(&draft.target.trunk);
-        let default = trunk.and_then(|it| it.policy.outbound.default_caller_id.clone());
+        let default = trunk.and_then(|trunk| trunk.policy.outbound.default_caller_id.clone());
         let called = Routing::number(&draft.target.uri);
         let numbers = [draft.from.clone(), draft.to.clone(), called, default.unwrap_or_default()];
         let input = SigningInput { numbers, edits: edits(&draft.target) };
@@ -282,7 +296,11 @@ impl StirEditor<'_> {
             let dest = claims.dest.join(", ");
             format!("trunk \"{trunk}\": signed from {orig} to {dest} as {kind}")
         });
-        let known = call.signed.iter().find(|(known, _)| *known == claims).map(|it| it.1.clone());
+        let known = call
+            .signed
+            .iter()
+            .find(|(known, _)| *known == claims)
+            .map(|signature| signature.1.clone());
         let identity = known.unwrap_or_else(|| {
             let identity = self.env.stir.as_ref().and_then(|keys| claims.signed(&**keys, utc));
             self.out.event(Event::Signed { kind, has_key: identity.is_some() });
@@ -307,19 +325,24 @@ impl StirEditor<'_> {
         // Verifiers prefer P-Asserted-Identity to From (ATIS-1000074).
         let mut calling = values(draft, ASSERTED);
         calling.push(draft.from.clone());
-        let calling: Vec<String> = calling.iter().map(|it| number::in_identity(it)).collect();
-        let orig = calling.iter().find_map(|it| number::canonical(it, &known))?;
+        let calling: Vec<String> =
+            calling.iter().map(|identity| number::in_identity(identity)).collect();
+        let orig = calling.iter().find_map(|caller| number::canonical(caller, &known))?;
         let called = [Routing::number(&draft.target.uri), number::in_identity(&draft.to)];
         let routed = Routing::number(call.to);
-        let dest = called.iter().find_map(|it| number::canonical(it, &[&routed, &called[1]]))?;
+        let dest =
+            called.iter().find_map(|callee| number::canonical(callee, &[&routed, &called[1]]))?;
         let passports = Passports::parse(values(draft, IDENTITY));
-        let base = passports.bases.iter().find(|it| number::is_format_of(orig, &it.claims.orig));
+        let base = passports
+            .bases
+            .iter()
+            .find(|passport| number::is_format_of(orig, &passport.claims.orig));
         let attest = self.attestation(call, orig);
         // A customer must not avoid our signature by sending an unverified one.
         let is_relayed = attest == Attestation::C || is_signed_by_service(&draft.target);
         let stands = is_relayed
-            || self.verification.is_some_and(|it| it.failure.is_none())
-            || self.origin(call).is_some_and(|it| it.policy.trust == Trust::Internal);
+            || self.verification.is_some_and(|verification| verification.failure.is_none())
+            || self.origin(call).is_some_and(|trunk| trunk.policy.trust == Trust::Internal);
         let div = base.and_then(|base| {
             let signed_for = &passports.chain(base).pop()?.claims.dest;
             Some((self.diverted_from(call, signed_for, dest)?, base.claims.orig.as_str()))
@@ -334,15 +357,15 @@ impl StirEditor<'_> {
     }
 
     fn attestation(&self, call: &StirCall<'_>, orig: &str) -> Attestation {
-        let presented = self.presented.and_then(|it| it.trunk.as_ref());
+        let presented = self.presented.and_then(|party| party.trunk.as_ref());
         let trunks = [call.trunk].into_iter().chain(presented);
         let trunks = trunks.filter_map(|name| self.env.routing.trunk(name));
         // A tenant may have forwarded another's call, whose From proves nothing.
         let is_own = !call.has_foreign_caller
-            && trunks.clone().all(|it| it.tenant == *call.tenant)
-            && self.presented.is_none_or(|it| it.tenant.as_ref() == Some(call.tenant));
+            && trunks.clone().all(|trunk| trunk.tenant == *call.tenant)
+            && self.presented.is_none_or(|party| party.tenant.as_ref() == Some(call.tenant));
         let best = if is_own && self.owns(call, orig) { Attestation::A } else { Attestation::B };
-        trunks.map(|it| it.policy.stir.strongest()).fold(best, Ord::max)
+        trunks.map(|trunk| trunk.policy.stir.strongest()).fold(best, Ord::max)
     }
 
     /// Returns the number from which a signed call is diverted to `dest`, if we vouch for that.
@@ -352,15 +375,19 @@ impl StirEditor<'_> {
         signed_for: &[String],
         dest: &str,
     ) -> Option<String> {
-        let is_diverted = !signed_for.iter().any(|it| number::is_format_of(dest, it));
+        let is_diverted = !signed_for.iter().any(|signed| number::is_format_of(dest, signed));
         // The call must have been for us, or else a customer could replay a captured signature.
         let received = Routing::number(call.invite.request_uri().unwrap_or_default());
-        let arrived = self.presented.map_or(&received, |it| &it.called);
-        let is_verified = self.verification.is_some_and(|it| it.failure.is_none());
-        let is_ours =
-            |it: &&String| is_verified || number::is_format_of(arrived, it) || self.owns(call, it);
-        let is_sound =
-            is_diverted && self.verification.is_none_or(|it| it.result != StirResult::Failed);
+        let arrived = self.presented.map_or(&received, |party| &party.called);
+        let is_verified =
+            self.verification.is_some_and(|verification| verification.failure.is_none());
+        let is_ours = |signed: &&String| {
+            is_verified || number::is_format_of(arrived, signed) || self.owns(call, signed)
+        };
+        let is_sound = is_diverted
+            && self
+                .verification
+                .is_none_or(|verification| verification.result != StirResult::Failed);
         signed_for.iter().find(is_ours).filter(|_| is_sound).cloned()
     }
 
@@ -372,7 +399,8 @@ impl StirEditor<'_> {
 /// Returns whether a redirect has supplied the target with a signature for the caller.
 fn is_signed_by_service(target: &Target) -> bool {
     let fields = target.fields.iter().filter_map(|field| field.split_once(": "));
-    Passports::parse(fields.filter(|it| is_named(it.0, IDENTITY)).map(|it| it.1)).has_base()
+    Passports::parse(fields.filter(|field| is_named(field.0, IDENTITY)).map(|field| field.1))
+        .has_base()
 }
 
 /// Returns the `verstat` for one identity. Only the signed number itself has passed, and not one that

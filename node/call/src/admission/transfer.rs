@@ -34,12 +34,13 @@ pub(crate) struct NamedDialogs {
 pub(crate) fn named_dialogs(
     invite: &Message,
     caller: &Caller,
-    (users, routing): (&Registrar, &Routing),
+    users: &Registrar,
+    routing: &Routing,
     find: impl Fn(CallId) -> Option<CallRecord>,
 ) -> Option<NamedDialogs> {
     let referenced = |name: &DialogName<'_>| {
         let record = find(name.call()?)?;
-        authorized(name, &record, (caller, invite.from().uri), (users, routing)).then_some(record)
+        authorized(name, &record, caller, invite.from().uri, users, routing).then_some(record)
     };
     let mut fields = Vec::new();
     if let Some(name) = field(invite, "Target-Dialog").and_then(DialogName::of_target_dialog)
@@ -62,8 +63,10 @@ pub(crate) fn named_dialogs(
 pub(super) fn authorized(
     name: &DialogName<'_>,
     record: &CallRecord,
-    (caller, from): (&Caller, &str),
-    (users, routing): (&Registrar, &Routing),
+    caller: &Caller,
+    from: &str,
+    users: &Registrar,
+    routing: &Routing,
 ) -> bool {
     let Some(leg) = name.side_in(record).and_then(|side| record.end_leg(side)) else {
         return false;
@@ -80,7 +83,7 @@ pub(super) fn authorized(
     // The dialog with a carrier is not the tenant's, although the call is.
     let trunk = record.trunk_of(leg).and_then(|name| routing.trunk(name));
     let is_tenants = record.admission.tenant == caller.tenant
-        && trunk.is_none_or(|it| it.tenant == caller.tenant);
+        && trunk.is_none_or(|trunk| trunk.tenant == caller.tenant);
     name.is_handed_over() || is_tenants || is_party
 }
 

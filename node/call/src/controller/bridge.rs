@@ -75,7 +75,7 @@ impl Bridge {
             send_failure(cx, Some(resend_at));
         } else if record
             .pending()
-            .any(|it| record.early_of(it).is_some_and(|it| !it.response.is_empty()))
+            .any(|attempt| record.early_of(attempt).is_some_and(|early| !early.response.is_empty()))
         {
             self.early_again_at = Some(resend_at).filter(|_| !record.is_given_up());
         }
@@ -103,7 +103,8 @@ impl Bridge {
         let mut caller = cx.leg(CALLER);
         caller.leg.observe(invite.flow, &invite.message);
         caller.on_retransmission(Served::Invite, invite);
-        let has_responded = caller.leg.served(Served::Invite).is_none_or(|it| it.has_responded());
+        let has_responded =
+            caller.leg.served(Served::Invite).is_none_or(|transaction| transaction.has_responded());
         if cx.record.step == Step(0) && !cx.is_finished() {
             // Without a 100 the caller keeps retransmitting, so a new owner would still receive the
             // INVITE.
@@ -166,7 +167,7 @@ impl Bridge {
     ) -> Option<Early> {
         let (attempt, ringing) = self.ringing.as_deref()?;
         let is_only_target = record.is_pending(*attempt) && record.round().len() == 1;
-        let is_known = record.early_of(*attempt).is_some_and(|it| !it.response.is_empty());
+        let is_known = record.early_of(*attempt).is_some_and(|early| !early.response.is_empty());
         let is_new =
             is_only_target && !record.is_given_up() && !is_known && ringing.to().tag.is_some();
         (is_new && is_in_early_dialog(record, from, request, ringing)).then(|| Early {
@@ -335,7 +336,8 @@ pub(super) fn answer(cx: &Scope<'_>, callee: Accepted, success: &Message) -> Opt
     let invite = invite_of(cx)?;
     let tag = caller_tag(record, callee.attempt, success);
     let caller = cx.view(CALLER).inbound_dialog(invite, &tag, cx.env.hosts());
-    let longest = record.terms().map_or(cx.env.options.max_call_duration, |it| it.max_duration);
+    let longest =
+        record.terms().map_or(cx.env.options.max_call_duration, |terms| terms.max_duration);
     let longest = if mutant::is("hangs-up") { Some(Duration::from_millis(400)) } else { longest };
     let timer = session_timer::to_caller(record, invite, success);
     let session_by = session_timer::expiry(record, cx.now, timer, success);
@@ -357,10 +359,10 @@ pub(super) fn send_failure(cx: &mut Scope<'_>, resend_at: Option<Millis>) {
     // Use the same tag as in this callee's provisional responses (section 8.2.6.2).
     let tag = content.map_or_else(
         || record.identifiers().caller_tag(),
-        |it| caller_tag(record, record.attempt, it),
+        |failure| caller_tag(record, record.attempt, failure),
     );
-    let timer =
-        content.map_or(TimerRewrite::Keep, |it| session_timer::to_caller(record, invite, it));
+    let timer = content
+        .map_or(TimerRewrite::Keep, |failure| session_timer::to_caller(record, invite, failure));
     let response =
         InviteResponse { status: end.cause.status, tag: &tag, content, rseq: None, timer };
     let mut caller = cx.leg(CALLER);
@@ -374,7 +376,8 @@ pub(super) fn send_failure(cx: &mut Scope<'_>, resend_at: Option<Millis>) {
 /// Handles the ACK of our final response. Returns whether a BYE has been waiting for it.
 pub(super) fn on_ack(cx: &mut Scope<'_>, ack: ReceivedRequest) -> bool {
     let mut caller = cx.leg(CALLER);
-    let was_awaited = caller.leg.served(Served::Invite).is_some_and(|it| it.awaits_ack());
+    let was_awaited =
+        caller.leg.served(Served::Invite).is_some_and(|transaction| transaction.awaits_ack());
     caller.on_ack(Served::Invite);
     match cx.record.phase {
         // There is no 2xx to acknowledge yet (section 13.2.2.4).
@@ -419,7 +422,7 @@ fn reliable<'a>(
 fn rseq_of(cx: &Scope<'_>, attempt: u16, response: &Message) -> Option<u32> {
     let rseq = response.rseq().filter(|_| !cx.record.is_branch(attempt))?;
     let lists = |message: &Message, name| {
-        message.list(name).iter().any(|it| it.eq_ignore_ascii_case("100rel"))
+        message.list(name).iter().any(|option| option.eq_ignore_ascii_case("100rel"))
     };
     let invite = invite_of(cx)?;
     let is_supported = lists(invite, HeaderName::Supported) || lists(invite, HeaderName::Require);

@@ -31,7 +31,9 @@ impl Budget {
     pub(super) fn act(&mut self, cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
         let reservations = cx.record.reservations();
         let now = cx.now;
-        let Some((reason, until)) = reservations.iter().find_map(|it| it.exhausted.zip(it.until))
+        let Some((reason, until)) = reservations
+            .iter()
+            .find_map(|reservation| reservation.exhausted.zip(reservation.until))
         else {
             self.verify_by = None;
             let is_due =
@@ -58,7 +60,7 @@ impl Budget {
             true => EndReason::DailyLimitReached,
             false => EndReason::BalanceExhausted,
         };
-        hangup::end(cx, liveness, (HangupBy::Switch, reason.cause(PAYMENT_REQUIRED)), None);
+        hangup::end(cx, liveness, HangupBy::Switch, reason.cause(PAYMENT_REQUIRED), None);
         true
     }
 }

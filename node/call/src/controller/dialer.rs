@@ -98,7 +98,8 @@ struct Branch {
 impl Branch {
     fn new(record: &CallRecord, attempt: u16) -> Self {
         let early = record.early_of(attempt);
-        let early = early.map(|it| if it.response.is_empty() { &it.ringing } else { &it.response });
+        let early = early
+            .map(|early| if early.response.is_empty() { &early.ringing } else { &early.response });
         Self { attempt, early: early.cloned(), ..Self::default() }
     }
 
@@ -119,8 +120,8 @@ impl Branch {
         }
         let record = cx.record;
         let attempt = self.attempt;
-        let early = self.early.take().and_then(|it| Message::parse(it).ok());
-        let early = early.filter(|it| it.to().tag.is_some());
+        let early = self.early.take().and_then(|bytes| Message::parse(bytes).ok());
+        let early = early.filter(|response| response.to().tag.is_some());
         let dialog = early.and_then(|early| callee_dialog(record, attempt, &early, cx.env.hosts()));
         let is_old = record.end.as_ref().is_some_and(|end| cx.now.since(end.at) > SILENT_NODE_MS);
         let mut leg = cx.leg(LegId::Outbound(attempt));
@@ -168,7 +169,8 @@ impl Dialer {
         if record.is_gathering() {
             return;
         }
-        for target in record.pending().filter_map(|it| record.target(LegId::Outbound(it))) {
+        for target in record.pending().filter_map(|attempt| record.target(LegId::Outbound(attempt)))
+        {
             cx.out.event(Event::Attempted { call: record.call, trunk: target.trunk.clone() });
         }
         self.cancel_unwanted(cx, None);
@@ -268,7 +270,7 @@ impl Dialer {
         if let Some(branch) = self.branch(attempt) {
             // A lookup has only a final response, so its 100 Trying is no progress.
             if status >= 200
-                || !record.targets.get(usize::from(attempt)).is_some_and(|it| it.is_lookup)
+                || !record.targets.get(usize::from(attempt)).is_some_and(|target| target.is_lookup)
             {
                 branch.silent_at = None;
             }
@@ -387,7 +389,9 @@ impl Dialer {
             }
             _ if !is_open => None,
             Some(to) if is_redirection(&message) => Some(to),
-            Some(_) | None => retry(cx, attempt, &message).map(|it| Redirected::Targets(vec![it])),
+            Some(_) | None => {
+                retry(cx, attempt, &message).map(|target| Redirected::Targets(vec![target]))
+            }
         };
         let trigger = CallEvent::Response(leg, RequestKind::Invite, message);
         match follow_up {
@@ -436,7 +440,8 @@ impl Dialer {
     /// responded. Only the recipient of the INVITE knows the branch that the error must quote.
     pub(super) fn on_unreachable(cx: &mut Scope<'_>, attempt: u16) {
         let leg = cx.state(LegId::Outbound(attempt));
-        let is_silent = leg.is_some_and(|it| it.is_proceeding(RequestKind::Invite) == Some(false));
+        let is_silent =
+            leg.is_some_and(|leg| leg.is_proceeding(RequestKind::Invite) == Some(false));
         if is_silent && cx.record.is_pending(attempt) {
             trunk_outcome::note_unreachable(cx, LegId::Outbound(attempt));
             cx.push(CallEvent::Silent(attempt));
@@ -567,13 +572,14 @@ impl Dialer {
 
     fn reason_for(&self, record: &CallRecord, leg: LegId) -> CancelReason {
         let party = |id| record.target(id).map(|target| target.party);
-        let mut answered = record.legs.iter().filter(|it| it.dialog.is_some());
+        let mut answered = record.legs.iter().filter(|leg| leg.dialog.is_some());
         // The parties that a script rings at once share a round.
         let is_winner = |id| party(id) == party(leg) || share_round(record, id, leg);
-        let has_winner = record.cancel.is_none() && answered.any(|it| is_winner(it.id));
+        let has_winner = record.cancel.is_none() && answered.any(|leg| is_winner(leg.id));
         // A trunk is given up before the next one is tried, and its CANCEL must not change afterward.
-        let is_device = record.trunk_of(leg).is_some_and(|it| it.as_str() == Target::USERS);
-        let is_rival = is_device || matches!(leg, LegId::Outbound(it) if record.is_branch(it));
+        let is_device = record.trunk_of(leg).is_some_and(|trunk| trunk.as_str() == Target::USERS);
+        let is_rival =
+            is_device || matches!(leg, LegId::Outbound(attempt) if record.is_branch(attempt));
         if has_winner && is_rival {
             CancelReason::completed_elsewhere()
         } else {
@@ -614,7 +620,8 @@ impl Dialer {
             return false;
         }
         let is_over = self.over_at.is_some_and(|at| at <= now);
-        let silent = self.branches.iter_mut().find(|it| it.deadline().is_some_and(|at| at <= now));
+        let silent =
+            self.branches.iter_mut().find(|branch| branch.deadline().is_some_and(|at| at <= now));
         match (record.cancel, record.best.as_deref(), silent) {
             _ if record.is_unroutable() => {
                 let (cause, reason) = rejection_of(record);
@@ -656,8 +663,9 @@ fn progress_deadline(cx: &Scope<'_>, attempt: u16, resend_at: Option<Millis>) ->
     round_after_slow(cx, attempt)?;
     let trunk = cx.env.routing.trunk(cx.record.trunk_of(LegId::Outbound(attempt))?);
     let own = trunk.and_then(|trunk| trunk.policy.progress_timeout);
-    let limit = Some(own.unwrap_or(cx.env.options.progress_timeout)).filter(|it| !it.is_zero())?;
-    let sent = cx.agenda.attempts.iter().find(|it| it.target == attempt);
+    let limit =
+        Some(own.unwrap_or(cx.env.options.progress_timeout)).filter(|limit| !limit.is_zero())?;
+    let sent = cx.agenda.attempts.iter().find(|sent| sent.target == attempt);
     Some(match (resend_at, sent.filter(|_| is_bridging(cx.record))) {
         (Some(resend_at), Some(sent)) => {
             let deadline = cx.record.admission.at.plus_ms(sent.sent_ms.into()) + limit;
@@ -726,7 +734,7 @@ pub(super) fn cancel(cx: &mut Scope<'_>, cause: CancelCause, trigger: Option<Cal
 /// continues.
 pub(super) fn fail(cx: &mut Scope<'_>, mut fail: Fail, trigger: Option<CallEvent>) {
     let response = Message::parse(fail.response.clone()).ok();
-    fail.q850 = response.and_then(|it| q850_of(&it)).or(cx.agenda.q850);
+    fail.q850 = response.and_then(|response| q850_of(&response)).or(cx.agenda.q850);
     if fail.is_answered_late && fail.by == HangupBy::Caller {
         fail.cause = cx.cause_if_unwanted(fail.cause);
     }
@@ -777,7 +785,8 @@ pub(super) fn skip_full_target(record: &CallRecord, rejected: CallChange) -> Opt
         let next = Attempt { index, targets: Vec::new(), ..*full };
         (usize::from(index) < record.targets.len()).then(|| CallChange::Attempt(Box::new(next)))
     } else if let CallChange::Dial(mut party) = rejected {
-        party.targets = party.targets.into_iter().skip(1).skip_while(|it| it.parallel).collect();
+        party.targets =
+            party.targets.into_iter().skip(1).skip_while(|target| target.parallel).collect();
         (!party.targets.is_empty()).then_some(CallChange::Dial(party))
     } else {
         None
@@ -804,8 +813,8 @@ fn retry(cx: &Scope<'_>, attempt: u16, failure: &Message) -> Option<Target> {
     let fields = if failure.status() == Some(422) {
         session_timer::longer(target, failure)?
     } else {
-        let is_same = |it: &&Target| {
-            (it.party, &it.trunk, it.flow, &it.uri)
+        let is_same = |other: &&Target| {
+            (other.party, &other.trunk, other.flow, &other.uri)
                 == (target.party, &target.trunk, target.flow, &target.uri)
         };
         let before = digest::credentials_in(target);
@@ -814,7 +823,7 @@ fn retry(cx: &Scope<'_>, attempt: u16, failure: &Message) -> Option<Target> {
         target
             .fields
             .iter()
-            .filter(|it| !digest::is_credentials(it))
+            .filter(|field| !digest::is_credentials(field))
             .cloned()
             .chain([field])
             .collect()
@@ -843,10 +852,12 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
     if record.targets.get(usize::from(attempt)).is_some_and(|target| target.is_lookup) {
         return lookup_failed(cx, attempt, has_responded, trigger);
     }
-    let reached = [Some(&failure), record.best.as_deref()].map(|it| device_reached(record, it?));
+    let reached =
+        [Some(&failure), record.best.as_deref()].map(|failure| device_reached(record, failure?));
     let best = earlier.cloned().unwrap_or(failure);
-    let is_to_user =
-        record.trunk_of(LegId::Outbound(attempt)).is_some_and(|it| it.as_str() == Target::USERS);
+    let is_to_user = record
+        .trunk_of(LegId::Outbound(attempt))
+        .is_some_and(|trunk| trunk.as_str() == Target::USERS);
     if let Some(index) =
         next_round(cx, status, has_responded, is_to_user, &reached).filter(|_| best.status < 600)
     {

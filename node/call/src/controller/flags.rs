@@ -7,15 +7,17 @@ use crate::Event;
 
 /// Reports the flag that a committed change sets, if any.
 pub(super) fn report(cx: &mut Scope<'_>, change: &CallChange) {
-    let is_unpriced = |it: &RouteDecision| it.pricing == Pricing::Unpriced;
+    let is_unpriced = |decision: &RouteDecision| decision.pricing == Pricing::Unpriced;
     let own = &cx.record.admission.trunk;
     let flagged = match change {
         CallChange::Admit(admit) => (admit.terms.as_ref())
             .filter(|terms| is_unpriced(&terms.decision) && !admit.targets.is_empty())
             .map(|_| (own, "unpriced")),
-        CallChange::Dial(dial) => (dial.transfer.as_ref().and_then(|it| it.charge.as_ref()))
-            .filter(|charge| charge.decision.as_ref().is_some_and(is_unpriced))
-            .map(|charge| (&charge.trunk, "unpriced")),
+        CallChange::Dial(dial) => {
+            (dial.transfer.as_ref().and_then(|transfer| transfer.charge.as_ref()))
+                .filter(|charge| charge.decision.as_ref().is_some_and(is_unpriced))
+                .map(|charge| (&charge.trunk, "unpriced"))
+        }
         CallChange::End(end) => end.is_ack_missing.then_some((own, "ack_missing")),
         CallChange::Fail(fail) | CallChange::DialFailed(fail) => {
             fail.is_answered_late.then_some((own, "answered_after_cancel"))

@@ -84,7 +84,8 @@ impl Commit {
         let acked = record
             .ends
             .map(|end| end.filter(|id| !was_late_offer && is_in(*id, LegState::Connected)));
-        let notified = record.referral().map(|it| it.leg).filter(|leg| record.is_notifying(*leg));
+        let notified =
+            record.referral().map(|referral| referral.leg).filter(|leg| record.is_notifying(*leg));
         let released = record.legs.iter().map(|leg| leg.id).filter(|id| {
             is_in(*id, LegState::Closed)
                 || (is_in(*id, LegState::Releasing) && notified != Some(*id))
@@ -236,7 +237,8 @@ impl Handlers {
             }
         }
         let invite = cx.state(LegId::Inbound).and_then(|leg| leg.served(Served::Invite));
-        let unacked = invite.filter(|it| it.awaits_ack()).map(|it| it.request.clone());
+        let unacked =
+            invite.filter(|invite| invite.awaits_ack()).map(|invite| invite.request.clone());
         // The stored messages were parsed at the takeover, so these cannot fail.
         match unacked.filter(|_| record.answer.is_some()) {
             Some(_) if cx.is_finished() => self.hangup.release(cx, LegId::Inbound, None),
@@ -247,7 +249,7 @@ impl Handlers {
             if self.needs_ack(cx, leg) {
                 dialer::ack(cx, leg.id, None);
             }
-            if !cx.is_finished() && leg.reinvite().is_some_and(|it| !it.is_pending()) {
+            if !cx.is_finished() && leg.reinvite().is_some_and(|reinvite| !reinvite.is_pending()) {
                 _ = reinvite::recover(cx, leg.id, now);
             }
         }
@@ -300,7 +302,7 @@ impl Handlers {
                     || cx
                         .record
                         .leg(leg)
-                        .is_some_and(|it| it.offer().is_some() || it.relocation.has_failed())
+                        .is_some_and(|leg| leg.offer().is_some() || leg.relocation.has_failed())
                 {
                     cx.push(CallEvent::Seen(leg, request.flow));
                 }
@@ -318,9 +320,9 @@ impl Handlers {
             Method::Options => {
                 return cx.out.reply(&request, 200, reply::options(&request.message, request.flow));
             }
-            Method::Other(_) => (ErrorResponse::NotImplemented, RejectReason::Method),
+            Method::Other(_) => RejectReason::Method.with(ErrorResponse::NotImplemented),
             Method::Ack | Method::Cancel | Method::Register | Method::Publish => {
-                (ErrorResponse::NotAllowed, RejectReason::Method)
+                RejectReason::Method.with(ErrorResponse::NotAllowed)
             }
             // It is not yet known whether this leg will be an end of the call.
             _ if !is_end || state == Some(LegState::Joining) => OVERLAPPING,
@@ -346,7 +348,7 @@ impl Handlers {
         {
             cx.push(CallEvent::Request(leg, request));
         } else if *request.message.method() == Method::Invite {
-            self.reinvites.on_request(cx, (&mut self.relay, &mut self.bridge), leg, request);
+            self.reinvites.on_request(cx, &mut self.relay, &mut self.bridge, leg, request);
         } else if self.bridge.early_to_commit(cx.record, leg, &request.message).is_some() {
             cx.push(CallEvent::Request(leg, request));
         } else {
@@ -367,7 +369,8 @@ impl Handlers {
     pub(super) fn on_response(
         &mut self,
         cx: &mut Scope<'_>,
-        (leg, kind): (LegId, RequestKind),
+        leg: LegId,
+        kind: RequestKind,
         flow: Flow,
         message: Message,
     ) {
@@ -383,7 +386,7 @@ impl Handlers {
         }
         let was_pending = cx.leg(leg).on_response(kind, &message);
         let is_first_final = was_pending == Some(true) && status >= 200;
-        if script::intercept_loss(cx, (leg, kind), &message) {
+        if script::intercept_loss(cx, leg, kind, &message) {
             return;
         }
         match (kind, message.method(), leg) {
@@ -415,14 +418,14 @@ impl Handlers {
                 cx.push(CallEvent::Notified(leg, cseq, status));
             }
             (RequestKind::Own(_), ..) if is_first_final => {
-                self.liveness.on_response(cx, (leg, kind), message)
+                self.liveness.on_response(cx, leg, kind, message)
             }
             (RequestKind::Relayed(cseq), ..) if is_first_final => {
                 if !matches!(status, 481 | 408) {
                     self.liveness.mark_active(cx.record, leg);
                 }
                 let is_refer = *message.method() == Method::Refer;
-                if !is_refer || !transfer::on_declined(cx, &mut self.relay, (leg, cseq), status) {
+                if !is_refer || !transfer::on_declined(cx, &mut self.relay, leg, cseq, status) {
                     relay::on_response(cx, leg, cseq, message);
                 }
             }
@@ -497,7 +500,6 @@ impl Handlers {
     }
 
     /// Handles an event while no proposal is in flight.
-    #[expect(clippy::too_many_lines, reason = "it is one exhaustive match over the events")]
     pub(super) fn work(&mut self, cx: &mut Scope<'_>, event: CallEvent) {
         match event {
             CallEvent::Request(leg, request) => self.work_on_request(cx, leg, request),
@@ -509,17 +511,12 @@ impl Handlers {
                     if !matches!(status_of(&message), ..200 | 481 | 408) {
                         self.liveness.mark_active(cx.record, leg);
                     }
-                    reinvite::on_response(
-                        cx,
-                        (&self.relay, &mut self.bridge),
-                        (leg, cseq),
-                        message,
-                    );
+                    reinvite::on_response(cx, &self.relay, &mut self.bridge, leg, cseq, message);
                 }
                 (RequestKind::Relayed(cseq), _) => relay::commit_response(cx, leg, cseq, message),
                 (RequestKind::Own(_), _) if *message.method() == Method::Invite => {
-                    if !media::on_late_acceptance(cx, (leg, kind), &message) {
-                        join::on_response(cx, (leg, kind), message);
+                    if !media::on_late_acceptance(cx, leg, kind, &message) {
+                        join::on_response(cx, leg, kind, message);
                     }
                 }
                 _ => liveness::on_refreshed(cx, leg, &message),
@@ -540,7 +537,8 @@ impl Handlers {
                     hangup::end(
                         cx,
                         &mut self.liveness,
-                        (HangupBy::Timer, reason.cause(408)),
+                        HangupBy::Timer,
+                        reason.cause(408),
                         Some(event),
                     );
                 }
@@ -557,12 +555,12 @@ impl Handlers {
                 Phase::Inviting => dialer::cancel(cx, CancelCause::Admin, Some(event)),
                 Phase::Answered | Phase::Confirmed => {
                     let cause = EndReason::AdminHangup.cause(200);
-                    hangup::end(cx, &mut self.liveness, (HangupBy::Admin, cause), Some(event));
+                    hangup::end(cx, &mut self.liveness, HangupBy::Admin, cause, Some(event));
                 }
                 Phase::Finished => cx.out.dropped(DropReason::UnknownCall),
             },
-            CallEvent::Referred(it) => {
-                transfer::on_routed(cx, (&mut self.relay, &mut self.bridge), it)
+            CallEvent::Referred(referred) => {
+                transfer::on_routed(cx, &mut self.relay, &mut self.bridge, referred)
             }
             CallEvent::Fetched(number, result) => script::on_fetched(cx, number, result),
             CallEvent::Routed(step, party) => self.script.on_routed(cx, step, *party),
@@ -572,7 +570,7 @@ impl Handlers {
                 if cx.record.answer.is_none() || cx.record.vacant_end().is_some() => {}
             CallEvent::MediaTimedOut => {
                 let cause = EndReason::MediaTimeout.cause(408);
-                hangup::end(cx, &mut self.liveness, (HangupBy::Timer, cause), Some(event));
+                hangup::end(cx, &mut self.liveness, HangupBy::Timer, cause, Some(event));
             }
             CallEvent::Digit(digit) => media::on_digit(cx, digit),
             CallEvent::Copied { copy, arrived, is_served } => {
@@ -586,7 +584,8 @@ impl Handlers {
         &mut self,
         cx: &mut Scope<'_>,
         rejected: Proposal,
-        (error, cause): (ErrorResponse, Cause),
+        error: ErrorResponse,
+        cause: Cause,
     ) {
         let change = rejected.command.change;
         let is_transfer = matches!(&change, CallChange::Dial(party) if party.transfer.is_some());
@@ -595,10 +594,10 @@ impl Handlers {
         match (dialer::skip_full_target(cx.record, change), rejected.trigger) {
             (Some(change), trigger) => cx.propose(change, trigger),
             (None, _) if is_scripted => script::skip(cx, &cause),
-            (None, _) if order.is_some() => self.orders.on_limited(cx, order, (error, cause)),
+            (None, _) if order.is_some() => self.orders.on_limited(cx, order, error, cause),
             (None, Some(CallEvent::Request(leg, refer))) if is_transfer => {
                 transfer::report(cx, TransferKind::Transfer, TransferOutcome::Rejected(cause));
-                self.relay.reject(cx, leg, &refer, (error, RejectReason::Limited));
+                self.relay.reject(cx, leg, &refer, RejectReason::Limited.with(error));
             }
             (None, Some(redirect)) if is_transfer => dialer::not_forwarded(cx, cause, redirect),
             (None, trigger) => dialer::on_all_full(cx, trigger),
@@ -626,7 +625,9 @@ impl Handlers {
             ScriptChange::Skipped(_) => self.dialer.on_attempt(cx),
             ScriptChange::Dropped { .. } => {
                 let side = cx.record.scripted_side();
-                side.and_then(|it| cx.record.end_leg(it)).into_iter().for_each(|it| vacate(cx, it));
+                side.and_then(|side| cx.record.end_leg(side))
+                    .into_iter()
+                    .for_each(|leg| vacate(cx, leg));
                 self.release_legs(cx, commit);
             }
             ScriptChange::Fetched(_) | ScriptChange::Resumed => {}
@@ -643,7 +644,7 @@ impl Handlers {
             return;
         }
         if let Some(needed) = media::needed(cx, leg, message) {
-            if let Err(rejection) = media::propose(cx, (leg, &request), &needed) {
+            if let Err(rejection) = media::propose(cx, leg, &request, &needed) {
                 self.relay.reject(cx, leg, &request, rejection);
             }
             return;
@@ -731,10 +732,10 @@ impl Handlers {
                 self.leave_early_dialog(cx);
                 self.dialer.on_attempt(cx);
             }
-            (CallChange::Woken(it), _) => self.dialer.start_target(cx, it.attempt, None),
-            (CallChange::BranchFailed(it), trigger) => {
+            (CallChange::Woken(woken), _) => self.dialer.start_target(cx, woken.attempt, None),
+            (CallChange::BranchFailed(failed), trigger) => {
                 self.dialer.settle(cx, trigger.as_ref());
-                self.dialer.on_branch_failed(cx, it);
+                self.dialer.on_branch_failed(cx, failed);
             }
             (CallChange::Cancel(_), trigger) => {
                 self.hangup.confirm(cx, trigger);
@@ -807,14 +808,18 @@ impl Handlers {
             (CallChange::CseqAdvanced(_), Some((leg, request)), _) => {
                 self.forward_queued(cx, leg, request)
             }
-            (CallChange::Reinviting(it), _, response) => {
-                reinvite::send_provisional(cx, it.exchange.from, response.as_ref().map(|it| &it.2));
+            (CallChange::Reinviting(reinviting), _, response) => {
+                reinvite::send_provisional(
+                    cx,
+                    reinviting.exchange.from,
+                    response.as_ref().map(|response| &response.2),
+                );
             }
-            (CallChange::Reinvited(it), _, Some((.., message))) => {
-                reinvite::on_committed(cx, it.reinvite.exchange, &message)
+            (CallChange::Reinvited(reinvited), _, Some((.., message))) => {
+                reinvite::on_committed(cx, reinvited.reinvite.exchange, &message)
             }
-            (CallChange::Reinvited(it), Some((leg, request)), _) => {
-                self.reinvites.respond(cx, leg, request, &it.response)
+            (CallChange::Reinvited(reinvited), Some((leg, request)), _) => {
+                self.reinvites.respond(cx, leg, request, &reinvited.response)
             }
             (CallChange::Updated(_), Some((leg, request)), _) => {
                 vacancy::confirm_update(cx, leg, &request)
@@ -825,32 +830,32 @@ impl Handlers {
             (CallChange::Updated(_) | CallChange::Pracked(_), _, Some((leg, kind, message))) => {
                 relay::relay_response(cx, leg, kind.cseq().unwrap_or_default(), &message);
             }
-            (CallChange::LocalRequest(it), _, response) => {
-                cx.leg(it.to).leg.cseq_committed();
+            (CallChange::LocalRequest(request), _, response) => {
+                cx.leg(request.to).leg.cseq_committed();
                 match response {
-                    None => self.liveness.send_probe(cx, *it),
-                    Some((leg, kind, message)) => relay::on_renumbered(cx, (leg, kind), &message),
+                    None => self.liveness.send_probe(cx, *request),
+                    Some((leg, kind, message)) => relay::on_renumbered(cx, leg, kind, &message),
                 }
             }
-            (CallChange::Offer(it), _, challenge) => {
+            (CallChange::Offer(offer), _, challenge) => {
                 if let Some((leg, kind, message)) = challenge {
-                    join::finish_offer(cx, (leg, kind), &message);
+                    join::finish_offer(cx, leg, kind, &message);
                 }
-                self.on_offer(cx, it.request.to);
+                self.on_offer(cx, offer.request.to);
             }
-            (CallChange::OfferAnswered(it), _, response) => {
+            (CallChange::OfferAnswered(answered), _, response) => {
                 if let Some((leg, kind, message)) = response {
-                    join::finish_offer(cx, (leg, kind), &message);
+                    join::finish_offer(cx, leg, kind, &message);
                 }
-                self.on_offer_answered(cx, it, commit);
+                self.on_offer_answered(cx, answered, commit);
             }
             (CallChange::Media, _, Some((leg, kind, message))) => {
-                join::finish_offer(cx, (leg, kind), &message);
+                join::finish_offer(cx, leg, kind, &message);
             }
-            (CallChange::Relocated(it), ..) => self.on_relocated(cx, it),
+            (CallChange::Relocated(relocated), ..) => self.on_relocated(cx, relocated),
             (CallChange::Link(_), ..) => cx.agenda.attempts = cx.record.attempts.to_vec(),
-            (CallChange::Notify(it), ..) => {
-                cx.leg(it.request.to).leg.cseq_committed();
+            (CallChange::Notify(notify), ..) => {
+                cx.leg(notify.request.to).leg.cseq_committed();
                 transfer::send_notify(cx, None);
             }
             (CallChange::Notified(_), ..) => {
@@ -1014,7 +1019,7 @@ impl Handlers {
     fn is_ack_in_doubt(&self, cx: &Scope<'_>) -> bool {
         let timeout_ms = cx.env.options.timers.transaction_timeout_ms();
         self.has_moved_in_setup
-            && cx.record.answer.as_ref().is_some_and(|it| cx.now.since(it.at) < timeout_ms)
+            && cx.record.answer.as_ref().is_some_and(|answer| cx.now.since(answer.at) < timeout_ms)
     }
 
     /// Sends our committed re-INVITE. A callee that is being moved retransmits its 2xx to the lost
@@ -1093,7 +1098,7 @@ impl Handlers {
         if cx.record.step == Step(0) || cx.is_finished() || cx.agenda.hold_until.is_some() {
             return false;
         }
-        if let Some((leg, request)) = self.reinvites.release(cx, (&self.relay, &self.bridge)) {
+        if let Some((leg, request)) = self.reinvites.release(cx, &self.relay, &self.bridge) {
             self.forward(cx, leg, request);
             return true;
         }
@@ -1150,7 +1155,7 @@ fn offer_cseq(leg: &LegRecord) -> Option<u32> {
 
 fn dead_addresses(cx: &Scope<'_>) -> u8 {
     let addresses = &cx.env.addresses;
-    let dead = addresses.lost.iter().filter(|it| addresses.is_dead(**it));
+    let dead = addresses.lost.iter().filter(|address| addresses.is_dead(**address));
     u8::try_from(dead.count()).unwrap_or(u8::MAX)
 }
 

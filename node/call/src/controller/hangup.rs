@@ -43,7 +43,9 @@ impl Hangup {
         let content = self.content(cx, id);
         let is_cut = cx.view(id).is_cut();
         let mut leg = cx.leg(id);
-        if is_due && (is_cut || !leg.leg.served(Served::Invite).is_some_and(|it| it.awaits_ack())) {
+        if is_due
+            && (is_cut || !leg.leg.served(Served::Invite).is_some_and(|invite| invite.awaits_ack()))
+        {
             leg.leg.forget(Served::Invite);
             leg.bye(content, resend_at);
         }
@@ -68,11 +70,12 @@ impl Hangup {
         if is_paid || (cx.record.program.is_some() && to != LegId::Inbound) {
             return Content::Empty;
         }
-        let bye =
-            self.request().filter(|it| *it.method() == Method::Bye && cx.record.answer.is_some());
+        let bye = self
+            .request()
+            .filter(|request| *request.method() == Method::Bye && cx.record.answer.is_some());
         // The recipient would reject an unknown extension, and may never get a large message.
-        let bye =
-            bye.filter(|it| it.require().is_empty() && it.bytes().len() <= MAX_RELAYED_BYE_BYTES);
+        let bye = bye
+            .filter(|bye| bye.require().is_empty() && bye.bytes().len() <= MAX_RELAYED_BYE_BYTES);
         bye.map_or(Content::Empty, Content::Relayed)
     }
 }
@@ -115,7 +118,7 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
             for (other, number) in &mut end.byes {
                 // The relayed BYE takes its translated CSeq number in the other dialog, but leaves one
                 // for a retry.
-                let relayed = record.dialog(*other).map_or(0, |it| it.relayed_cseq(cseq));
+                let relayed = record.dialog(*other).map_or(0, |dialog| dialog.relayed_cseq(cseq));
                 *number = relayed.min(Dialog::MAX_CSEQ - 1).max(*number);
             }
             end.hung_up = Some((leg, cseq));
@@ -143,7 +146,7 @@ fn shows_unwanted_answer(cx: &Scope<'_>, leg: LegId, bye: &Message) -> bool {
 /// Returns whether our 2xx to the caller is still being retransmitted.
 fn awaits_ack(cx: &Scope<'_>) -> bool {
     let invite = cx.state(LegId::Inbound).and_then(|leg| leg.served(Served::Invite));
-    cx.record.phase == Phase::Answered && invite.is_some_and(|it| it.awaits_ack())
+    cx.record.phase == Phase::Answered && invite.is_some_and(|invite| invite.awaits_ack())
 }
 
 /// Handles a peer that has lost its dialog or has stopped responding (section 12.2.1.2). An early
@@ -156,7 +159,7 @@ pub(super) fn on_gone(cx: &mut Scope<'_>, liveness: &mut Liveness, leg: LegId, s
         Some(Side::Callee) => EndReason::CalleeGone.cause(status),
         None => return,
     };
-    end(cx, liveness, (HangupBy::Switch, cause), Some(CallEvent::Gone(leg, status)));
+    end(cx, liveness, HangupBy::Switch, cause, Some(CallEvent::Gone(leg, status)));
 }
 
 /// Ends an answered call that has reached its maximum duration, or whose session was not refreshed
@@ -164,7 +167,7 @@ pub(super) fn on_gone(cx: &mut Scope<'_>, liveness: &mut Liveness, leg: LegId, s
 pub(super) fn end_if_expired(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
     let Some(answer) = &cx.record.answer else { return false };
     let is_due = |at: Option<Millis>| at.is_some_and(|at| at <= cx.now);
-    let ending = match (is_due(answer.end_by), is_due(answer.session_by)) {
+    let (by, cause) = match (is_due(answer.end_by), is_due(answer.session_by)) {
         // Only a test call has a maximum duration of zero.
         (true, _) if answer.end_by == Some(answer.at) => {
             (HangupBy::Switch, EndReason::TestCompleted.cause(200))
@@ -173,7 +176,7 @@ pub(super) fn end_if_expired(cx: &mut Scope<'_>, liveness: &mut Liveness) -> boo
         (false, true) => (HangupBy::Timer, EndReason::SessionExpired.cause(408)),
         (false, false) => return false,
     };
-    end(cx, liveness, ending, None);
+    end(cx, liveness, by, cause, None);
     true
 }
 
@@ -193,7 +196,8 @@ pub(super) fn record_interim(cx: &mut Scope<'_>) -> bool {
 pub(super) fn end(
     cx: &mut Scope<'_>,
     liveness: &mut Liveness,
-    (by, cause): (HangupBy, Cause),
+    by: HangupBy,
+    cause: Cause,
     trigger: Option<CallEvent>,
 ) {
     if cx.is_finished() {
@@ -206,8 +210,9 @@ pub(super) fn end(
     };
     let ack_timed_out = matches!(trigger, Some(CallEvent::AckMissing(_, Served::Invite)));
     // Only a 481 from a peer that has not been up since the outage outweighs the other peer.
-    let has_hung_up =
-        without_dialog.and_then(|leg| cx.record.side_of(leg)).is_some_and(|it| !liveness.is_up(it));
+    let has_hung_up = without_dialog
+        .and_then(|leg| cx.record.side_of(leg))
+        .is_some_and(|side| !liveness.is_up(side));
     if by != HangupBy::Admin && !ack_timed_out && !has_hung_up && liveness.confirm_survival(cx) {
         return trigger.into_iter().for_each(|trigger| cx.push(trigger));
     }

@@ -204,7 +204,7 @@ pub(super) fn send_offer(cx: &mut Scope<'_>, leg: LegId, resend_at: Option<Milli
         Method::Invite,
         Content::Offer(&offer.sdp),
     );
-    let timer = offer.session_s.map(|it| session_timer::request(it.into(), "uas"));
+    let timer = offer.session_s.map(|seconds| session_timer::request(seconds.into(), "uas"));
     cx.leg(leg).send(
         dialog,
         Request {
@@ -217,19 +217,15 @@ pub(super) fn send_offer(cx: &mut Scope<'_>, leg: LegId, resend_at: Option<Milli
 }
 
 /// Handles the final response to our re-INVITE.
-pub(super) fn on_response(
-    cx: &mut Scope<'_>,
-    (leg, kind): (LegId, RequestKind),
-    response: Message,
-) {
+pub(super) fn on_response(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, response: Message) {
     let record = cx.record;
     let offer = record
         .leg(leg)
         .and_then(LegRecord::offer)
-        .filter(|it| Some(it.request.cseq) == kind.cseq());
+        .filter(|offer| Some(offer.request.cseq) == kind.cseq());
     let Some((offer, dialog)) = offer.zip(record.dialog(leg)) else {
         // The outcome is committed, so our ACK was lost.
-        return finish_offer(cx, (leg, kind), &response);
+        return finish_offer(cx, leg, kind, &response);
     };
     let before = offer.authorization.as_deref();
     let authorization =
@@ -253,7 +249,8 @@ pub(super) fn on_response(
 /// Proposes that our re-INVITE has failed without a response, as if with this status.
 pub(super) fn on_lost(cx: &mut Scope<'_>, leg: LegId, cseq: u32, status: u16) {
     cx.leg(leg).leg.finish(RequestKind::Own(cseq));
-    if cx.record.leg(leg).and_then(LegRecord::offer).is_some_and(|it| it.request.cseq == cseq) {
+    if cx.record.leg(leg).and_then(LegRecord::offer).is_some_and(|offer| offer.request.cseq == cseq)
+    {
         let (sdp, target, session_by) = Default::default();
         let change = OfferAnswered { leg, status, sdp, target, session_by };
         cx.propose(CallChange::OfferAnswered(Box::new(change)), None);
@@ -261,11 +258,7 @@ pub(super) fn on_lost(cx: &mut Scope<'_>, leg: LegId, cseq: u32, status: u16) {
 }
 
 /// Acknowledges the final response to an in-dialog INVITE that carried an offer.
-pub(super) fn finish_offer(
-    cx: &mut Scope<'_>,
-    (leg, kind): (LegId, RequestKind),
-    response: &Message,
-) {
+pub(super) fn finish_offer(cx: &mut Scope<'_>, leg: LegId, kind: RequestKind, response: &Message) {
     let mut leg = cx.leg(leg);
     leg.leg.finish(kind);
     if status_of(response) < 300 {

@@ -104,17 +104,21 @@ fn schedule(cx: &Scope<'_>, side: Side) -> Option<Schedule> {
     let alive = record.trunk(side).and_then(|trunk| cx.env.routing.terms_in(record, trunk)?.alive);
     let expires = session_timer::is_ours(record).then_some(cx.env.options.session_expires);
     // Refresh at half the session interval (RFC 4028 section 7.4).
-    let usual = alive.map(|it| it.interval).into_iter().chain(expires.map(|it| it / 2)).min();
+    let usual = alive
+        .map(|keepalive| keepalive.interval)
+        .into_iter()
+        .chain(expires.map(|expires| expires / 2))
+        .min();
     let interval = usual.into_iter().chain(unmoved_interval(cx, side)).min()?;
     // The other peer refreshes at the interval of its move, which this one has not accepted.
     let is_rejected = |leg| record.relocation_of(leg) == Relocation::Rejected;
-    let refresh_s = expires.map(|it| it.as_secs()).or_else(|| {
+    let refresh_s = expires.map(|expires| expires.as_secs()).or_else(|| {
         record.end_leg(side).filter(|leg| is_rejected(*leg))?;
         join::session_interval(cx).map(u64::from)
     });
     let is_excused = usual.is_none()
         || record.end_leg(side).is_some_and(|leg| relocation::is_unsettled(cx, leg));
-    let failures = alive.map_or(1, |it| it.failures.get());
+    let failures = alive.map_or(1, |keepalive| keepalive.failures.get());
     let failures = if is_excused { failures.max(MIN_SILENT_ROUNDS) } else { failures };
     Some(Schedule { interval, failures, refresh_s, is_excused })
 }
@@ -151,7 +155,7 @@ impl Liveness {
         for side in Side::BOTH {
             let latest = unmoved_interval(cx, side).map(|interval| cx.now + interval);
             let is_late = |at: Millis| latest.is_some_and(|latest| at > latest);
-            if self.watch(side).is_some_and(|it| it.probe_at.is_none_or(is_late)) {
+            if self.watch(side).is_some_and(|watch| watch.probe_at.is_none_or(is_late)) {
                 self.schedule_next(cx, side);
             }
         }
@@ -188,15 +192,15 @@ impl Liveness {
 
     /// Notes that an end is vacant or silent. It shows nothing, so the other one alone verifies the call.
     pub(super) fn stop_verifying(&mut self, side: Side) {
-        let probing = self.watch(side).filter(|it| it.verification == Verification::Probing);
-        probing.into_iter().for_each(|it| it.verification = Verification::Silent);
+        let probing = self.watch(side).filter(|watch| watch.verification == Verification::Probing);
+        probing.into_iter().for_each(|watch| watch.verification = Verification::Silent);
     }
 
     /// Returns whether a side has shown since the last outage that it still has its dialog.
     pub(super) fn is_up(&self, side: Side) -> bool {
         side.of(&self.watches)
             .as_ref()
-            .is_none_or(|it| it.is_active || it.verification == Verification::Alive)
+            .is_none_or(|watch| watch.is_active || watch.verification == Verification::Alive)
     }
 
     /// Proposes that the call has survived the outage if either side is up. Returns whether it did.
@@ -223,7 +227,8 @@ impl Liveness {
     /// `false` if there is nothing to do.
     pub(super) fn act_on_deadline(&mut self, cx: &mut Scope<'_>) -> bool {
         for side in Side::BOTH {
-            let due = self.watch(side).and_then(|it| it.silent_at.take_if(|at| *at <= cx.now));
+            let due =
+                self.watch(side).and_then(|watch| watch.silent_at.take_if(|at| *at <= cx.now));
             if due.is_some() && self.is_up(side.other()) {
                 self.stop_verifying(side);
             }
@@ -235,8 +240,10 @@ impl Liveness {
         let record = cx.record;
         let now = cx.now;
         for side in Side::BOTH.into_iter().filter(|_| record.phase == Phase::Confirmed) {
-            let is_due =
-                self.watch(side).and_then(|it| it.probe_at.take_if(|at| *at <= now)).is_some();
+            let is_due = self
+                .watch(side)
+                .and_then(|watch| watch.probe_at.take_if(|at| *at <= now))
+                .is_some();
             if !is_due {
                 continue;
             }
@@ -280,7 +287,7 @@ impl Liveness {
         let is_verified = watch.verification == Verification::Probing
             && watch.is_active
             && cx.record.relocation_of(leg) == Relocation::Moved
-            && schedule(cx, side).is_none_or(|it| it.refresh_s.is_none());
+            && schedule(cx, side).is_none_or(|schedule| schedule.refresh_s.is_none());
         if is_verified {
             watch.verification = Verification::Alive;
         }
@@ -311,11 +318,13 @@ impl Liveness {
         self.abandon_probe(cx, side);
         let Some(watch) = self.watch(side) else { return };
         watch.cseq = Some(cseq);
-        let (method, fields) =
-            match schedule(cx, side).and_then(|it| it.refresh_s).filter(|_| !watch.no_update) {
-                Some(expires_s) => (Method::Update, session_timer::request(expires_s, "uac")),
-                None => (Method::Options, vec![(HeaderName::Accept, "application/sdp".into())]),
-            };
+        let (method, fields) = match schedule(cx, side)
+            .and_then(|schedule| schedule.refresh_s)
+            .filter(|_| !watch.no_update)
+        {
+            Some(expires_s) => (Method::Update, session_timer::request(expires_s, "uac")),
+            None => (Method::Options, vec![(HeaderName::Accept, "application/sdp".into())]),
+        };
         cx.leg(to).send(
             dialog,
             Request { fields, ..Request::new(RequestKind::Own(cseq), method, Content::Empty) },
@@ -327,7 +336,8 @@ impl Liveness {
     pub(super) fn on_response(
         &mut self,
         cx: &mut Scope<'_>,
-        (leg, kind): (LegId, RequestKind),
+        leg: LegId,
+        kind: RequestKind,
         response: Message,
     ) {
         let Some((side, watch)) =
@@ -335,7 +345,9 @@ impl Liveness {
         else {
             return;
         };
-        if status_of(&response) == 408 && schedule(cx, side).is_some_and(|it| it.is_excused) {
+        if status_of(&response) == 408
+            && schedule(cx, side).is_some_and(|schedule| schedule.is_excused)
+        {
             return self.on_timeout(cx, leg);
         }
         let status = status_of(&response);
@@ -367,10 +379,10 @@ impl Liveness {
         }
         watch.missed = watch.missed.saturating_add(1);
         let is_silent = |side: Side| {
-            let missed = side.of(&self.watches).as_ref().map_or(0, |it| it.missed);
-            schedule(cx, side).is_some_and(|it| missed >= it.failures)
+            let missed = side.of(&self.watches).as_ref().map_or(0, |watch| watch.missed);
+            schedule(cx, side).is_some_and(|schedule| missed >= schedule.failures)
         };
-        let is_excused = schedule(cx, side).is_some_and(|it| it.is_excused);
+        let is_excused = schedule(cx, side).is_some_and(|schedule| schedule.is_excused);
         if is_silent(side) && (!is_excused || is_silent(side.other())) {
             cx.push(CallEvent::Gone(leg, 408));
         } else {
@@ -389,7 +401,7 @@ impl Liveness {
         let is_gone = |side| self.verification(side) == Verification::Silent && !self.is_up(side);
         let limits = Side::BOTH
             .into_iter()
-            .filter_map(|it| Some((schedule(cx, it)?.failures, cx.record.end_leg(it)?)));
+            .filter_map(|side| Some((schedule(cx, side)?.failures, cx.record.end_leg(side)?)));
         let Some((failures, leg)) = limits.max().filter(|_| Side::BOTH.into_iter().all(is_gone))
         else {
             return;
@@ -408,7 +420,7 @@ impl Liveness {
         let interval_ms = match watch.verification {
             Verification::Probing => Some(u64::from(cx.env.options.timers.t2_ms())),
             Verification::Alive | Verification::Silent => {
-                schedule(cx, side).map(|it| Millis::from(it.interval).0)
+                schedule(cx, side).map(|schedule| Millis::from(schedule.interval).0)
             }
         };
         watch.probe_at = interval_ms.map(|ms| cx.now.plus_ms(ms.max(1)));
@@ -416,7 +428,7 @@ impl Liveness {
 
     fn abandon_probe(&mut self, cx: &mut Scope<'_>, side: Side) {
         if let Some((cseq, leg)) =
-            self.watch(side).and_then(|it| it.cseq.take()).zip(cx.record.end_leg(side))
+            self.watch(side).and_then(|watch| watch.cseq.take()).zip(cx.record.end_leg(side))
         {
             cx.leg(leg).leg.finish(RequestKind::Own(cseq));
         }

@@ -46,7 +46,7 @@ impl Call {
     pub(crate) fn is_of_invite(&self, env: &Environment, request: &ReceivedRequest) -> bool {
         let branch = request.message.top_via().branch.unwrap_or_default();
         let is_restarted =
-            || self.invite().is_some_and(|it| it.message.top_via().branch == Some(branch));
+            || self.invite().is_some_and(|invite| invite.message.top_via().branch == Some(branch));
         (self.record.admission.branch == branch || is_restarted())
             && self.is_from(env, request.flow, LegId::Inbound, None)
     }
@@ -90,7 +90,8 @@ impl Call {
     pub(crate) fn check_response(
         &self,
         env: &Environment,
-        (id, kind): (LegId, RequestKind),
+        id: LegId,
+        kind: RequestKind,
         flow: Flow,
         response: &Message,
     ) -> Result<(), DropReason> {
@@ -147,6 +148,6 @@ impl Call {
     /// Returns whether a message that arrived on `came` is from the peer of a leg. See [`is_from`].
     fn is_from(&self, env: &Environment, came: Flow, id: LegId, dialog: Option<Flow>) -> bool {
         let latest = self.leg(id).and_then(|leg| leg.peer.connection).filter(|_| dialog.is_some());
-        is_from(env, LegView::of(&self.record, id), came, [dialog, latest])
+        is_from(env, LegView::of(&self.record, id), came, dialog, latest)
     }
 }

@@ -11,13 +11,14 @@ use holdline_sdp::{check_offer, inspect, receives_events, unusable};
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
 use super::liveness::Liveness;
-use super::scope::{CallEvent, Rejection, Scope, TOO_MANY};
+use super::scope::{CallEvent, Scope, TOO_MANY};
 use super::{hangup, join, relocation};
 use crate::media::{bad_media, reason_phrase, return_to_former, successor};
+use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
 
 const NO_PORTS: Rejection =
-    (ErrorResponse::NotAcceptable("No Media Ports"), RejectReason::NoMediaPorts);
+    RejectReason::NoMediaPorts.with(ErrorResponse::NotAcceptable("No Media Ports"));
 
 const DTMF_RELAY: &str = "application/dtmf-relay";
 
@@ -51,7 +52,7 @@ pub(super) fn needed(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<N
 }
 
 fn has_ports(media: &CallMedia, legs: [LegId; 2], streams: u8) -> bool {
-    legs.iter().all(|id| media.leg(*id).is_some_and(|it| it.ports.len() >= streams.into()))
+    legs.iter().all(|id| media.leg(*id).is_some_and(|leg| leg.ports.len() >= streams.into()))
 }
 
 /// Proposes what a request needs. The request returns with the commit.
@@ -60,7 +61,8 @@ fn has_ports(media: &CallMedia, legs: [LegId; 2], streams: u8) -> bool {
 /// Returns the response if that is not possible.
 pub(super) fn propose(
     cx: &mut Scope<'_>,
-    (from, request): (LegId, &ReceivedRequest),
+    from: LegId,
+    request: &ReceivedRequest,
     needed: &Needed,
 ) -> Result<(), Rejection> {
     let record = cx.record;
@@ -69,7 +71,7 @@ pub(super) fn propose(
     match *needed {
         Needed::Reject(rejection) => return Err(rejection),
         Needed::Play(digit)
-            if media.digits.iter().any(|it| (it.cseq, it.digit) == (cseq, digit)) =>
+            if media.digits.iter().any(|played| (played.cseq, played.digit) == (cseq, digit)) =>
         {
             cx.reply_ok(request);
             return Ok(());
@@ -139,7 +141,8 @@ fn watch(cx: &mut Scope<'_>, media: &CallMedia) -> bool {
 /// whether it proposed where that peer now sends its audio.
 pub(super) fn on_late_acceptance(
     cx: &mut Scope<'_>,
-    (id, kind): (LegId, RequestKind),
+    id: LegId,
+    kind: RequestKind,
     response: &Message,
 ) -> bool {
     let record = cx.record;
@@ -147,7 +150,7 @@ pub(super) fn on_late_acceptance(
         leg.relocation == Relocation::Rejected
             && !leg.is_leaving()
             && leg.offer().is_none()
-            && leg.session.as_ref().is_some_and(|it| it.offer_cseq == kind.cseq())
+            && leg.session.as_ref().is_some_and(|session| session.offer_cseq == kind.cseq())
     });
     let is_accepted = is_late && response.status().is_some_and(|status| status < 300);
     let Some(mut media) = record.media.as_deref().filter(|_| is_accepted).cloned() else {
@@ -205,10 +208,10 @@ pub(super) fn end_if_unusable(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bo
         return false;
     }
     if has_declined_relay(cx) {
-        hangup::end(cx, liveness, (HangupBy::Switch, EndReason::MediaLost.cause(503)), None);
+        hangup::end(cx, liveness, HangupBy::Switch, EndReason::MediaLost.cause(503), None);
         return true;
     }
-    let is_settled = record.media.as_deref().is_some_and(|it| it.outdated.is_empty())
+    let is_settled = record.media.as_deref().is_some_and(|media| media.outdated.is_empty())
         && record.answer.is_some()
         && !record.is_dialing()
         && record.legs.iter().all(|leg| leg.offer().is_none());
@@ -221,7 +224,7 @@ pub(super) fn end_if_unusable(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bo
     };
     let detail = format!("{} ({})", reason_phrase(error), side.of(&["caller", "callee"]));
     let cause = EndReason::UnusableMedia.cause_with(488, detail);
-    hangup::end(cx, liveness, (HangupBy::Switch, cause), None);
+    hangup::end(cx, liveness, HangupBy::Switch, cause, None);
     true
 }
 

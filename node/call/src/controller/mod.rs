@@ -63,6 +63,7 @@ use holdline_model::{
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 
 use crate::capacity::CapacityGuard;
+use crate::rejection::Rejection as Rejected;
 use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall, Undecided};
 
 use caller_wait::CallerWait;
@@ -71,7 +72,7 @@ use handlers::{Commit, Handlers};
 pub(crate) use orders::too_many_orders;
 pub(crate) use scope::PendingOrder;
 use scope::{Agenda, CallLeg, Scope};
-pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred, Rejection as Rejected};
+pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred};
 pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput, event_package, token_and};
 
 /// The maximum exponent of the backoff between retries of a proposal. Backing off avoids adding
@@ -141,8 +142,10 @@ impl Call {
     /// provisional response. Returns `None` if the call is rejected because it cannot be relayed.
     pub(crate) fn admit(
         ctx: &mut Ctx<'_>,
-        (call, epoch): (CallId, Epoch),
-        (admit, invite): (Admit, Message),
+        call: CallId,
+        epoch: Epoch,
+        admit: Admit,
+        invite: Message,
         is_successor: bool,
     ) -> Option<Self> {
         let record = CallRecord::admitted(call, Step(0), epoch, ctx.now, &admit);
@@ -158,10 +161,10 @@ impl Call {
         }
         handlers.start(&mut cx, invite, is_successor);
         let Some(rejection) = rejection else { return Some(this) };
-        if rejection.1 == RejectReason::NoMediaPorts {
+        if rejection.reason == RejectReason::NoMediaPorts {
             ctx.out.event(Event::MediaPortsExhausted);
         }
-        let cause = rejection.1.cause(rejection.0.status());
+        let cause = rejection.reason.cause(rejection.error.status());
         (this.not_admitted(ctx, rejection, cause) == CallFate::Keep).then_some(this)
     }
 
@@ -226,7 +229,7 @@ impl Call {
     /// Returns whether a recovered call has messages to retransmit.
     pub(crate) fn has_resends(&self) -> bool {
         self.handlers.bridge.next_timer().is_some()
-            || self.legs.iter().any(|it| it.next_timer().is_some())
+            || self.legs.iter().any(|leg| leg.next_timer().is_some())
     }
 
     /// Handles one input, and then all events and deadlines until the call has to wait.
@@ -261,7 +264,8 @@ impl Call {
 
     /// Holds the relay's ports that the record or the proposal in flight names, and frees all others.
     pub(crate) fn hold_ports(&self, out: &mut Outbox) {
-        let proposed = self.agenda.proposal.as_ref().and_then(|it| it.command.media.as_deref());
+        let proposed =
+            self.agenda.proposal.as_ref().and_then(|proposal| proposal.command.media.as_deref());
         let committed = self.record.media.as_deref().filter(|_| !self.is_finished());
         out.ports.set(self.record.call, committed.into_iter().chain(proposed));
     }
@@ -288,7 +292,7 @@ impl Call {
         let end = self.record.end.as_ref()?;
         let is_busy = |leg: &CallLeg| {
             let is_releasing =
-                self.record.leg(leg.id).is_some_and(|it| it.state == LegState::Releasing);
+                self.record.leg(leg.id).is_some_and(|leg| leg.state == LegState::Releasing);
             leg.sent().any(|(_, method)| *method == Method::Bye)
                 || (is_releasing && leg.served(Served::Invite).is_some())
         };
@@ -303,7 +307,9 @@ impl Call {
         outcome: Result<Reply, Undecided>,
     ) -> CallFate {
         let call = self.record.call;
-        let Some(mut proposal) = self.agenda.proposal.take_if(|it| it.command.step == step) else {
+        let Some(mut proposal) =
+            self.agenda.proposal.take_if(|proposal| proposal.command.step == step)
+        else {
             ctx.out.dropped(DropReason::StrayDecision);
             return CallFate::Keep;
         };
@@ -332,12 +338,12 @@ impl Call {
                 if is_admission {
                     return self.not_admitted(
                         ctx,
-                        (error, RejectReason::of_limit(shortage)),
+                        RejectReason::of_limit(shortage).with(error),
                         cause,
                     );
                 }
                 let (mut cx, handlers) = self.split(ctx);
-                handlers.on_limited(&mut cx, *proposal, (error, cause));
+                handlers.on_limited(&mut cx, *proposal, error, cause);
                 return CallFate::Keep;
             }
             Ok(Reply::Admitted(permit)) => {
@@ -388,7 +394,7 @@ impl Call {
         }
         if matches!(rejection, Rejection::Merged { .. }) {
             let cause = EndReason::Merged.cause_with(482, "merged request");
-            return self.not_admitted(ctx, (ErrorResponse::Merged, RejectReason::Merged), cause);
+            return self.not_admitted(ctx, RejectReason::Merged.with(ErrorResponse::Merged), cause);
         }
         // Anything else indicates a bug. The call continues without the change, and its deadlines
         // are paused briefly so that the bug cannot cause a storm of proposals.
@@ -398,7 +404,7 @@ impl Call {
             let cause = EndReason::NotAdmitted.cause_with(500, "not admitted");
             return self.not_admitted(
                 ctx,
-                (ErrorResponse::InternalError, RejectReason::NotAdmitted),
+                RejectReason::NotAdmitted.with(ErrorResponse::InternalError),
                 cause,
             );
         }
@@ -408,12 +414,13 @@ impl Call {
 
     /// Rejects the INVITE of a call that has no committed record and no CDR.
     fn not_admitted(&mut self, ctx: &mut Ctx<'_>, rejection: Rejected, cause: Cause) -> CallFate {
-        if rejection.1.fails_the_call() {
-            let call = RejectedCall::of_record(&self.record, rejection.1, rejection.0.status());
+        if rejection.reason.fails_the_call() {
+            let call =
+                RejectedCall::of_record(&self.record, rejection.reason, rejection.error.status());
             ctx.out.event(Event::CallRejected(Box::new(call)));
         }
         let Some(invite) = self.invite() else {
-            let error = not_placed(rejection.0, cause);
+            let error = not_placed(rejection.error, cause);
             ctx.out.event(Event::NotPlaced { call: self.record.call, error });
             return CallFate::Forget;
         };
@@ -423,7 +430,7 @@ impl Call {
         }
         // The caller has a provisional response and no longer retransmits, so the rejection needs a
         // transaction that retransmits it until the ACK.
-        let reason = rejection.1;
+        let reason = rejection.reason;
         let flow = invite.flow;
         ctx.out.event(Event::RequestRejected { reason, method: "INVITE", flow });
         self.record.failed(&Fail::new(0, HangupBy::Switch, cause), ctx.now, CdrId::default());
@@ -435,7 +442,7 @@ impl Call {
 /// Converts the response that an INVITE would have had to the error of an API request.
 fn not_placed(response: ErrorResponse, cause: Cause) -> CallError {
     if let ErrorResponse::Limited { retry_after_ms, .. } = response {
-        CallError::Limited { cause, retry_after_ms: Some(retry_after_ms).filter(|it| *it > 0) }
+        CallError::Limited { cause, retry_after_ms: Some(retry_after_ms).filter(|ms| *ms > 0) }
     } else if let ErrorResponse::Unavailable(after) = response {
         CallError::Limited { cause, retry_after_ms: Some(Millis::from(after).0) }
     } else {
@@ -448,7 +455,7 @@ fn dispatch(cx: &mut Scope<'_>, handlers: &mut Handlers, input: CallInput) {
         CallInput::Request(leg, request) => handlers.on_request(cx, leg, request),
         CallInput::Response(leg, kind, flow, message, redirected) => {
             handlers.dialer.redirected(leg, redirected);
-            handlers.on_response(cx, (leg, kind), flow, message);
+            handlers.on_response(cx, leg, kind, flow, message);
         }
         CallInput::InviteRetransmitted(invite) => handlers.bridge.on_retransmission(cx, &invite),
         CallInput::InviteRestarted(request) => handlers.bridge.on_restart(cx, request),

@@ -81,7 +81,7 @@ impl Orders {
         self.proposed = Some(id);
         match party {
             Some(mut party) => {
-                let charge = party.transfer.as_mut().and_then(|it| it.charge.as_mut());
+                let charge = party.transfer.as_mut().and_then(|transfer| transfer.charge.as_mut());
                 charge.into_iter().for_each(|charge| charge.order = Some(id));
                 dialer::dial(cx, party, None);
             }
@@ -104,7 +104,7 @@ impl Orders {
         if dialed.is_some() {
             transfer::report(cx, TransferKind::Transfer, TransferOutcome::Started);
         }
-        let id = if let CallChange::Ordered(it) = change { Some(it.id) } else { dialed };
+        let id = if let CallChange::Ordered(ordered) = change { Some(ordered.id) } else { dialed };
         if is_oldest(cx, id) {
             self.report(cx, Ok(()));
         }
@@ -115,7 +115,8 @@ impl Orders {
         &mut self,
         cx: &mut Scope<'_>,
         id: Option<u64>,
-        (error, cause): (ErrorResponse, Cause),
+        error: ErrorResponse,
+        cause: Cause,
     ) {
         transfer::report(cx, TransferKind::Transfer, TransferOutcome::Rejected(cause.clone()));
         if let ErrorResponse::Limited { retry_after_ms, .. } = error
@@ -142,7 +143,7 @@ impl Orders {
         }
         // A peer discards the events of a stream that it does not receive.
         let is_heard = record.connected_ends().is_some() && !record.is_held();
-        let relay = record.media.as_deref().filter(|it| it.outdated.is_empty() && is_heard);
+        let relay = record.media.as_deref().filter(|media| media.outdated.is_empty() && is_heard);
         match (next.tone(), relay.filter(|_| receives_events(record, next.to))) {
             (None, _) => cx.propose(CallChange::DigitSent(None), None),
             _ if record.leg(next.to).is_some_and(|leg| leg.offer().is_some()) => return false,
@@ -178,7 +179,7 @@ fn is_early(cx: &Scope<'_>, order: &Order) -> bool {
 }
 
 fn is_oldest(cx: &Scope<'_>, id: Option<u64>) -> bool {
-    id.is_some() && cx.out.orders.get(&cx.record.call).next().map(|it| it.id) == id
+    id.is_some() && cx.out.orders.get(&cx.record.call).next().map(|order| order.id) == id
 }
 
 /// Returns whether an INFO could overtake an earlier request, or would follow a move that is due.

@@ -23,10 +23,11 @@ use holdline_sip::message::{Message, ParseError, ReceivedRequest};
 use super::bridge::Bridge;
 use super::join::finish_offer;
 use super::relay::{self, Relay};
-use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Rejection, Relayed, Scope, TOO_MANY};
+use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY};
+use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
 
-pub(super) const GLARE: Rejection = (ErrorResponse::Pending, RejectReason::Glare);
+pub(super) const GLARE: Rejection = RejectReason::Glare.with(ErrorResponse::Pending);
 
 /// How long after a takeover a 2xx waits for its re-INVITE to be retransmitted, in multiples of T1.
 /// It covers the first four retransmissions.
@@ -46,7 +47,8 @@ impl Reinvites {
     pub(super) fn on_request(
         &mut self,
         cx: &mut Scope<'_>,
-        (relay, bridge): (&mut Relay, &mut Bridge),
+        relay: &mut Relay,
+        bridge: &mut Bridge,
         from: LegId,
         request: ReceivedRequest,
     ) {
@@ -83,12 +85,13 @@ impl Reinvites {
     ) {
         self.acked.retain(|leg| *leg != from);
         let content = Message::parse(content.clone()).ok();
-        let response = content.and_then(|it| relay::compose_response(cx, from, &request, &it));
+        let response =
+            content.and_then(|content| relay::compose_response(cx, from, &request, &content));
         let note =
             Relayed { to: from, sent_cseq: 0, rseq: None, authorization: None, is_canceled: false };
         let mut leg = cx.leg(from);
         leg.serve(Served::Reinvite, request, Some(note));
-        response.into_iter().for_each(|it| leg.respond(Served::Reinvite, it));
+        response.into_iter().for_each(|response| leg.respond(Served::Reinvite, response));
     }
 
     /// Returns the held re-INVITE once it can be relayed. It is dropped when its sender has timed
@@ -96,7 +99,8 @@ impl Reinvites {
     pub(super) fn release(
         &mut self,
         cx: &Scope<'_>,
-        (relay, bridge): (&Relay, &Bridge),
+        relay: &Relay,
+        bridge: &Bridge,
     ) -> Option<(LegId, ReceivedRequest)> {
         let (from, request) = *self.held.take_if(|held| !is_blocked(cx, bridge, held.0))?;
         relay
@@ -110,7 +114,9 @@ impl Reinvites {
         if committed(cx, from).is_none_or(|known| known.exchange.cseq != cseq || known.is_pending())
         {
             // The ACK of a local rejection, or a retransmission.
-            if cx.is_finished() && served(cx, from).is_some_and(|it| it.cseq() == cseq) {
+            if cx.is_finished()
+                && served(cx, from).is_some_and(|transaction| transaction.cseq() == cseq)
+            {
                 return cx.leg(from).leg.forget(Served::Reinvite);
             }
             return cx.out.dropped(DropReason::StrayAck);
@@ -125,7 +131,9 @@ impl Reinvites {
 
     /// Records that a peer has our final response, because it has accepted a later INVITE.
     pub(super) fn mark_acked(&mut self, cx: &mut Scope<'_>, from: LegId) {
-        if committed(cx, from).is_some_and(|it| !it.is_pending()) && !is_late_offer(cx, from) {
+        if committed(cx, from).is_some_and(|reinvite| !reinvite.is_pending())
+            && !is_late_offer(cx, from)
+        {
             cx.leg(from).leg.forget(Served::Reinvite);
             self.acked.push(from);
         }
@@ -135,7 +143,8 @@ impl Reinvites {
     pub(super) fn on_acked(&mut self, cx: &mut Scope<'_>, from: LegId, is_late_offer: bool) {
         let Some(known) = cx.record.leg(from).and_then(LegRecord::reinvite) else { return };
         if is_late_offer {
-            if served(cx, from).is_some_and(|it| it.cseq() == known.exchange.cseq) {
+            if served(cx, from).is_some_and(|transaction| transaction.cseq() == known.exchange.cseq)
+            {
                 cx.leg(from).leg.forget(Served::Reinvite);
             }
             ack(cx, known, None);
@@ -150,22 +159,27 @@ impl Reinvites {
             .leg(from)
             .filter(|leg| leg.state == LegState::Connected)
             .and_then(LegRecord::reinvite);
-        known.is_some_and(|it| it.is_success() && !it.acked) && !self.acked.contains(&from)
+        known.is_some_and(|reinvite| reinvite.is_success() && !reinvite.acked)
+            && !self.acked.contains(&from)
     }
 
     /// Returns the change to commit lazily: that a re-INVITE was acknowledged, or that it is still
     /// pending.
     pub(super) fn lazy_change(&self, cx: &Scope<'_>) -> Option<CallChange> {
         let is_new = |from: &&LegId| {
-            cx.record.leg(**from).and_then(LegRecord::reinvite).is_some_and(|it| !it.acked)
+            cx.record
+                .leg(**from)
+                .and_then(LegRecord::reinvite)
+                .is_some_and(|reinvite| !reinvite.acked)
         };
         if let Some(from) = self.acked.iter().find(is_new) {
             return Some(CallChange::ReinviteAcked { from: *from, ack: Bytes::new() });
         }
         let mut uncommitted = cx.legs.iter().filter(|leg| committed(cx, leg.id).is_none());
-        let pending = uncommitted
-            .find_map(|leg| reinviting(leg.id, served(cx, leg.id).filter(|it| it.is_pending())?));
-        pending.map(|it| CallChange::Reinviting(Box::new(it)))
+        let pending = uncommitted.find_map(|leg| {
+            reinviting(leg.id, served(cx, leg.id).filter(|transaction| transaction.is_pending())?)
+        });
+        pending.map(|reinviting| CallChange::Reinviting(Box::new(reinviting)))
     }
 }
 
@@ -192,14 +206,14 @@ fn reinviting(from: LegId, served: &ServerTransaction<Relayed>) -> Option<Reinvi
 /// Returns whether the 2xx carried the SDP offer, and the sender's ACK with the SDP answer is not
 /// yet committed.
 fn is_late_offer(cx: &Scope<'_>, from: LegId) -> bool {
-    served(cx, from).is_some_and(|it| !it.request.message.has_sdp())
+    served(cx, from).is_some_and(|transaction| !transaction.request.message.has_sdp())
         && committed(cx, from).is_some_and(|known| known.is_success() && !known.acked)
 }
 
 /// Returns whether a leg's unacknowledged re-INVITE carried the SDP offer.
 pub(super) fn had_offer(record: &CallRecord, from: LegId) -> bool {
     let known = record.leg(from).and_then(LegRecord::reinvite);
-    known.is_some_and(|it| !Sdp::in_message(&it.request).is_empty())
+    known.is_some_and(|reinvite| !Sdp::in_message(&reinvite.request).is_empty())
 }
 
 /// Returns whether either end owes us the SDP answer in the ACK of a re-INVITE.
@@ -209,9 +223,11 @@ pub(super) fn has_late_offer(cx: &Scope<'_>) -> bool {
 
 /// Gives up a relayed re-INVITE that has no final response. Returns `false` if there is none.
 pub(super) fn fail_pending(cx: &mut Scope<'_>) -> bool {
-    let mut pending =
-        cx.legs.iter().filter_map(|leg| served(cx, leg.id).filter(|it| it.is_pending()));
-    let note = pending.find_map(|it| it.note.clone());
+    let mut pending = cx
+        .legs
+        .iter()
+        .filter_map(|leg| served(cx, leg.id).filter(|transaction| transaction.is_pending()));
+    let note = pending.find_map(|transaction| transaction.note.clone());
     note.is_some_and(|note| relay::fail(cx, note.to, note.sent_cseq))
 }
 
@@ -233,8 +249,9 @@ fn check(cx: &Scope<'_>, bridge: &Bridge, from: LegId, is_in_doubt: bool) -> Opt
     if is_crossing || is_blocked(cx, bridge, from) {
         return Some(GLARE);
     }
-    (bridge.is_late_offer(cx.record) || served(cx, from).is_some_and(|it| it.is_pending()))
-        .then_some(OVERLAPPING)
+    (bridge.is_late_offer(cx.record)
+        || served(cx, from).is_some_and(|transaction| transaction.is_pending()))
+    .then_some(OVERLAPPING)
 }
 
 /// Handles the CANCEL of a re-INVITE (section 9.2). It needs no commit, because a re-INVITE can
@@ -246,11 +263,12 @@ pub(super) fn on_cancel(cx: &mut Scope<'_>, from: LegId, cancel: &ReceivedReques
         .record
         .leg(from)
         .and_then(LegRecord::reinvite)
-        .is_some_and(|it| it.exchange.cseq == cseq);
+        .is_some_and(|reinvite| reinvite.exchange.cseq == cseq);
     let served = cx.leg(from).leg.served_mut(Served::Reinvite);
-    let served =
-        served.filter(|it| it.cseq() == cseq && it.request.message.top_via().branch == branch);
-    let relayed = served.and_then(|it| it.note.as_mut()).map(|note| {
+    let served = served.filter(|transaction| {
+        transaction.cseq() == cseq && transaction.request.message.top_via().branch == branch
+    });
+    let relayed = served.and_then(|transaction| transaction.note.as_mut()).map(|note| {
         note.is_canceled = true;
         (note.to, RequestKind::Relayed(note.sent_cseq))
     });
@@ -267,8 +285,10 @@ pub(super) fn on_cancel(cx: &mut Scope<'_>, from: LegId, cancel: &ReceivedReques
 /// Handles a response other than 100 to a re-INVITE that was relayed to `to`.
 pub(super) fn on_response(
     cx: &mut Scope<'_>,
-    (relay, bridge): (&Relay, &mut Bridge),
-    (to, sent_cseq): (LegId, u32),
+    relay: &Relay,
+    bridge: &mut Bridge,
+    to: LegId,
+    sent_cseq: u32,
     response: Message,
 ) {
     let status = status_of(&response);
@@ -279,10 +299,10 @@ pub(super) fn on_response(
     }
     let source = relay::source(cx, to, sent_cseq)
         .filter(|(_, served)| served.key == Served::Reinvite)
-        .and_then(|(it, served)| Some((reinviting(it.from, served)?, served)));
+        .and_then(|(exchange, served)| Some((reinviting(exchange.from, served)?, served)));
     let change = match source {
         None if status < 200 => return,
-        None => match settled(cx, relay, (to, sent_cseq), &response) {
+        None => match settled(cx, relay, to, sent_cseq, &response) {
             Some(change) => change,
             None => return,
         },
@@ -317,20 +337,23 @@ pub(super) fn on_response(
 fn settled(
     cx: &mut Scope<'_>,
     relay: &Relay,
-    (to, sent_cseq): (LegId, u32),
+    to: LegId,
+    sent_cseq: u32,
     response: &Message,
 ) -> Option<CallChange> {
     let record = cx.record;
     let is_success = status_of(response) < 300;
     let sessions = record.legs.iter().flat_map(|leg| &leg.session);
-    let known = sessions.flat_map(|it| it.reinvite.iter().chain(&it.previous));
-    let known = known.filter(|it| {
-        it.exchange.to == to && it.exchange.sent_cseq >= sent_cseq && !it.is_pending()
+    let known = sessions.flat_map(|session| session.reinvite.iter().chain(&session.previous));
+    let known = known.filter(|reinvite| {
+        reinvite.exchange.to == to
+            && reinvite.exchange.sent_cseq >= sent_cseq
+            && !reinvite.is_pending()
     });
-    let known = known.min_by_key(|it| it.exchange.sent_cseq);
-    if let Some(known) =
-        known.filter(|it| it.exchange.sent_cseq == sent_cseq && it.is_success() && is_success)
-    {
+    let known = known.min_by_key(|reinvite| reinvite.exchange.sent_cseq);
+    if let Some(known) = known.filter(|reinvite| {
+        reinvite.exchange.sent_cseq == sent_cseq && reinvite.is_success() && is_success
+    }) {
         let is_waiting = is_late_offer(cx, known.exchange.from)
             && committed(cx, known.exchange.from) == Some(known);
         if !is_waiting || cx.is_finished() {
@@ -344,7 +367,7 @@ fn settled(
         || record.dialog(to).is_some_and(|dialog| sent_cseq <= dialog.own_cseq)
         || relay.has_rejected(record, to, sent_cseq);
     if is_over {
-        finish_offer(cx, (to, RequestKind::Relayed(sent_cseq)), response);
+        finish_offer(cx, to, RequestKind::Relayed(sent_cseq), response);
         return None;
     }
     // A previous owner relayed it. Its sender retransmits it, and it is then relayed again. A sender
@@ -365,9 +388,9 @@ fn settled(
 
 /// Sends a provisional response to a committed re-INVITE: the other end's, or else a 100.
 pub(super) fn send_provisional(cx: &mut Scope<'_>, from: LegId, response: Option<&Message>) {
-    let relayed = served(cx, from)
-        .zip(response)
-        .and_then(|(it, content)| relay::compose_response(cx, from, &it.request, content));
+    let relayed = served(cx, from).zip(response).and_then(|(transaction, content)| {
+        relay::compose_response(cx, from, &transaction.request, content)
+    });
     match relayed {
         Some(bytes) => cx.leg(from).respond(Served::Reinvite, bytes),
         None => cx.leg(from).respond_with(Served::Reinvite, 100),
@@ -418,11 +441,15 @@ fn ack(cx: &mut Scope<'_>, known: &Reinvite, resend_at: Option<Millis>) {
 /// Terminates the re-INVITEs of a call that has ended, normally with 487 (section 15.1.2).
 pub(super) fn on_end(cx: &mut Scope<'_>) {
     let record = cx.record;
-    let status =
-        record.end.as_ref().map(|end| end.cause.status).filter(|it| *it != 200).unwrap_or(487);
+    let status = record
+        .end
+        .as_ref()
+        .map(|end| end.cause.status)
+        .filter(|status| *status != 200)
+        .unwrap_or(487);
     for leg in &record.legs {
-        let Some((is_pending, Some(note))) =
-            served(cx, leg.id).map(|it| (it.is_pending(), it.note.clone()))
+        let Some((is_pending, Some(note))) = served(cx, leg.id)
+            .map(|transaction| (transaction.is_pending(), transaction.note.clone()))
         else {
             continue;
         };
@@ -459,7 +486,7 @@ pub(super) fn recover(
         let request =
             ReceivedRequest { flow: known.flow, message: Message::parse(known.request.clone())? };
         if let Some(dialog) = record.dialog(to).filter(|_| known.is_pending()) {
-            relay::start(cx, (from, to), dialog, request, None, Some(resend_at));
+            relay::start(cx, from, to, dialog, request, None, Some(resend_at));
             return Ok(());
         }
         let response =

@@ -28,9 +28,9 @@ use super::bridge::is_in_early_dialog;
 use super::join::finish_offer;
 use super::relocation;
 use super::scope::{
-    CallEvent, NO_DIALOG, OVERLAPPING, Rejection, Relayed, Scope, TOO_MANY, callee_dialog,
-    early_response,
+    CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY, callee_dialog, early_response,
 };
+use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason, replaces, session_timer};
 
 /// How many rejected requests a call remembers, to handle their retransmissions and responses to
@@ -90,7 +90,9 @@ impl Relay {
         if is_superseded(cx, from, message) {
             return true;
         }
-        if let Some((.., error)) = self.rejected.iter().find(|it| (it.0, it.1) == (from, cseq)) {
+        if let Some((.., error)) =
+            self.rejected.iter().find(|rejection| (rejection.0, rejection.1) == (from, cseq))
+        {
             // Repeat the rejection even if its cause is gone, because the sender may have it.
             cx.out.reply(request, error.status(), reply::reject(message, request.flow, *error));
             return true;
@@ -98,20 +100,22 @@ impl Relay {
         let is_invite = *message.method() == Method::Invite;
         let key = if is_invite { Served::Reinvite } else { Served::Other(cseq) };
         let session = cx.record.leg(from).and_then(|leg| leg.session.as_deref());
-        let mut committed =
-            session.into_iter().flat_map(|it| it.reinvite.iter().chain(&it.previous));
-        let committed = committed.find(|it| is_invite && it.exchange.cseq == cseq);
+        let mut committed = session
+            .into_iter()
+            .flat_map(|session| session.reinvite.iter().chain(&session.previous));
+        let committed = committed.find(|reinvite| is_invite && reinvite.exchange.cseq == cseq);
         let mut leg = cx.leg(from);
-        let is_same = |it: &&ServerTransaction<Relayed>| {
-            it.cseq() == cseq
-                && it.request.message.method() == message.method()
-                && (is_invite || it.request.message.top_via().branch == message.top_via().branch)
+        let is_same = |transaction: &&ServerTransaction<Relayed>| {
+            transaction.cseq() == cseq
+                && transaction.request.message.method() == message.method()
+                && (is_invite
+                    || transaction.request.message.top_via().branch == message.top_via().branch)
         };
         match leg.leg.served(key).filter(is_same).map(ServerTransaction::is_pending) {
             Some(true) if committed.is_some() => leg.respond_with(key, 100),
             Some(_) => leg.on_retransmission(key, request),
             // A late copy of a completed re-INVITE is absorbed.
-            None => return committed.is_some_and(|it| !it.is_pending()),
+            None => return committed.is_some_and(|reinvite| !reinvite.is_pending()),
         }
         true
     }
@@ -130,9 +134,9 @@ impl Relay {
         // The numbers at the top of the other dialog's range must remain for our BYE.
         if to
             .and_then(|to| cx.dialog(to))
-            .is_some_and(|it| it.relayed_cseq(cseq) > Dialog::MAX_CSEQ - RESERVED_CSEQS)
+            .is_some_and(|dialog| dialog.relayed_cseq(cseq) > Dialog::MAX_CSEQ - RESERVED_CSEQS)
         {
-            return Some((ErrorResponse::BadRequest("CSeq too high"), RejectReason::BadRequest));
+            return Some(RejectReason::BadRequest.with(ErrorResponse::BadRequest("CSeq too high")));
         }
         cx.leg(from).leg.peer.seen_cseq = seen.max(cseq);
         // Two requests with one number would be relayed with one number, and their responses could
@@ -140,9 +144,11 @@ impl Relay {
         let method = request.method();
         let mut served = cx.state(from).into_iter().flat_map(|leg| leg.all_served());
         let is_reused = *method != Method::Bye
-            && served.any(|it| it.cseq() == cseq && it.request.message.method() != method);
+            && served.any(|transaction| {
+                transaction.cseq() == cseq && transaction.request.message.method() != method
+            });
         let is_old = is_reused || (cseq < seen && !self.may_predate_takeover(cx, from, cseq));
-        is_old.then_some((ErrorResponse::InternalError, RejectReason::OldCSeq))
+        is_old.then_some(RejectReason::OldCSeq.with(ErrorResponse::InternalError))
     }
 
     /// Relays a request other than INVITE, queues it behind a commit, or rejects it.
@@ -159,7 +165,7 @@ impl Relay {
     /// Relays a request that has passed all checks.
     pub(super) fn send(&mut self, cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest) {
         match cx.record.opposite(from).and_then(|to| Some((to, cx.dialog(to)?))) {
-            Some((to, dialog)) => start(cx, (from, to), &dialog, request, None, None),
+            Some((to, dialog)) => start(cx, from, to, &dialog, request, None, None),
             // The dialog ended while the request waited for a commit.
             None => self.reject(cx, from, &request, NO_DIALOG),
         }
@@ -173,7 +179,7 @@ impl Relay {
         request: &ReceivedRequest,
         rejection: Rejection,
     ) {
-        self.rejected.insert(0, (from, request.message.cseq().number, rejection.0));
+        self.rejected.insert(0, (from, request.message.cseq().number, rejection.error));
         self.rejected.truncate(MAX_REJECTED);
         cx.out.reject(request, rejection);
     }
@@ -187,7 +193,8 @@ fn is_superseded(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
     let has_waited = request.arrived().is_some_and(|at| cx.now.since(at) >= t1_ms);
     let state = cx.state(from);
     let served = state.and_then(|leg| leg.served(Served::Reinvite)).map(ServerTransaction::cseq);
-    let committed = cx.record.leg(from).and_then(LegRecord::reinvite).map(|it| it.exchange.cseq);
+    let committed =
+        cx.record.leg(from).and_then(LegRecord::reinvite).map(|reinvite| reinvite.exchange.cseq);
     let last = state.filter(|_| cx.is_finished()).map(|leg| leg.peer.seen_cseq);
     has_waited
         && *request.method() == Method::Invite
@@ -198,10 +205,10 @@ fn is_superseded(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
 pub(super) fn check_dialogs(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<Rejection> {
     let record = cx.record;
     if request.max_forwards() == Some(0) {
-        return Some((ErrorResponse::TooManyHops, RejectReason::TooManyHops));
+        return Some(RejectReason::TooManyHops.with(ErrorResponse::TooManyHops));
     }
     if reply::has_bad_extension(request) {
-        return Some((ErrorResponse::BadExtension, RejectReason::BadExtension));
+        return Some(RejectReason::BadExtension.with(ErrorResponse::BadExtension));
     }
     // The sender would end the call when such a request times out.
     let is_unreachable = |to| relocation::is_unreachable(cx, to);
@@ -229,12 +236,13 @@ fn check(cx: &mut Scope<'_>, from: LegId, request: &Message) -> Option<Rejection
         return Some(rejection);
     }
     if *request.method() == Method::Notify && !may_notify(cx, from, request) {
-        return Some((ErrorResponse::BadEvent, RejectReason::BadRequest));
+        return Some(RejectReason::BadRequest.with(ErrorResponse::BadEvent));
     }
-    let names_a_number =
-        request.header(HeaderName::ReferTo).is_some_and(|it| replaces::dialog_in(it).is_none());
+    let names_a_number = request
+        .header(HeaderName::ReferTo)
+        .is_some_and(|header| replaces::dialog_in(header).is_none());
     if names_a_number && cx.record.opposite(from).is_some_and(|to| !cx.may_direct(from, to)) {
-        return Some((ErrorResponse::Forbidden, RejectReason::Transit));
+        return Some(RejectReason::Transit.with(ErrorResponse::Forbidden));
     }
     let is_change =
         *request.method() == Method::Update || cseq_to_commit(cx.record, from, request).is_some();
@@ -275,22 +283,23 @@ fn make_room(cx: &mut Scope<'_>) -> Option<Rejection> {
     for (leg, key, _) in &completed {
         cx.leg(*leg).leg.forget(*key);
     }
-    (completed.len() < excess).then_some((ErrorResponse::Overlapping, reason))
+    (completed.len() < excess).then_some(reason.with(ErrorResponse::Overlapping))
 }
 
 /// Returns the received requests other than INVITEs, each with whether it is pending.
 fn requests(cx: &Scope<'_>) -> Vec<(LegId, Served, bool)> {
-    let all = cx
-        .legs
-        .iter()
-        .flat_map(|leg| leg.all_served().iter().map(|it| (leg.id, it.key, it.is_pending())));
+    let all = cx.legs.iter().flat_map(|leg| {
+        leg.all_served()
+            .iter()
+            .map(|transaction| (leg.id, transaction.key, transaction.is_pending()))
+    });
     all.filter(|(_, key, _)| matches!(key, Served::Other(_))).collect()
 }
 
 /// Returns whether a request must be queued: its CSeq number needs a commit, or it must follow a
 /// request of ours whose number is being committed.
 pub(super) fn must_wait(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
-    let is_reserving = match cx.agenda.proposal.as_ref().map(|it| &it.command.change) {
+    let is_reserving = match cx.agenda.proposal.as_ref().map(|proposal| &proposal.command.change) {
         Some(
             CallChange::LocalRequest(request)
             | CallChange::DigitSent(Some(request))
@@ -325,7 +334,8 @@ pub(super) fn cseq_to_commit(
 /// callee's RSeq for a PRACK.
 pub(super) fn start(
     cx: &mut Scope<'_>,
-    (from, to): (LegId, LegId),
+    from: LegId,
+    to: LegId,
     dialog: &Dialog,
     request: ReceivedRequest,
     rseq: Option<u32>,
@@ -340,7 +350,7 @@ pub(super) fn start(
         authorization: None,
         is_canceled: false,
     };
-    transmit(cx, from, dialog, (&request.message, &note), resend_at);
+    transmit(cx, from, dialog, &request.message, &note, resend_at);
     cx.leg(from).serve(
         if is_invite { Served::Reinvite } else { Served::Other(cseq) },
         request,
@@ -352,7 +362,8 @@ fn transmit(
     cx: &mut Scope<'_>,
     from: LegId,
     dialog: &Dialog,
-    (message, note): (&Message, &Relayed),
+    message: &Message,
+    note: &Relayed,
     resend_at: Option<Millis>,
 ) {
     let kind = RequestKind::Relayed(note.sent_cseq);
@@ -365,7 +376,7 @@ fn transmit(
             .push((HeaderName::RAck, format!("{rseq} {} INVITE", to.invite_cseq()).into()));
     }
     if let Some((value, source)) =
-        message.header(HeaderName::ReferTo).and_then(|it| Some((it, cx.dialog(from)?)))
+        message.header(HeaderName::ReferTo).and_then(|header| Some((header, cx.dialog(from)?)))
     {
         let there = cx.view(from).contact(&source);
         let here = to.contact(dialog);
@@ -388,11 +399,16 @@ pub(super) fn on_prack(cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest
     let rack = request
         .message
         .rack()
-        .filter(|it| it.method == Method::Invite && it.cseq == record.admission.cseq);
+        .filter(|rack| rack.method == Method::Invite && rack.cseq == record.admission.cseq);
     let known =
         rack.and_then(|rack| record.leg(from)?.reliable().find(|(ours, _)| *ours == rack.rseq));
-    let dialog = known.and_then(|(_, it)| {
-        callee_dialog(record, it.attempt, &Message::parse(it.response.clone()).ok()?, None)
+    let dialog = known.and_then(|(_, provisional)| {
+        callee_dialog(
+            record,
+            provisional.attempt,
+            &Message::parse(provisional.response.clone()).ok()?,
+            None,
+        )
     });
     // It matches no reliable provisional response (section 3).
     let Some(((_, known), dialog)) = known.zip(dialog) else {
@@ -405,7 +421,7 @@ pub(super) fn on_prack(cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest
     }
     match runs_ahead(record, from, &request.message).then_some(TOO_MANY).or_else(|| make_room(cx)) {
         Some(rejection) => cx.out.reject(&request, rejection),
-        None => start(cx, (from, to), &dialog, request, Some(known.rseq), None),
+        None => start(cx, from, to, &dialog, request, Some(known.rseq), None),
     }
 }
 
@@ -417,10 +433,9 @@ pub(super) fn source<'a>(
 ) -> Option<(Exchange, &'a ServerTransaction<Relayed>)> {
     cx.legs.iter().find_map(|leg| {
         let is_it = |note: &Relayed| (note.to, note.sent_cseq) == (to, sent_cseq);
-        let served = leg
-            .all_served()
-            .iter()
-            .find(|it| it.is_pending() && it.note.as_ref().is_some_and(is_it))?;
+        let served = leg.all_served().iter().find(|transaction| {
+            transaction.is_pending() && transaction.note.as_ref().is_some_and(is_it)
+        })?;
         Some((Exchange { from: leg.id, cseq: served.cseq(), to, sent_cseq }, served))
     })
 }
@@ -455,9 +470,9 @@ pub(super) fn commit_response(cx: &mut Scope<'_>, to: LegId, sent_cseq: u32, res
                 Some(CallChange::Updated(Box::new(Updated { exchange, targets, sdp, session_by })))
             } else {
                 let mut sent = record.leg(exchange.from).into_iter().flat_map(|leg| leg.reliable());
-                let rack = request
-                    .rack()
-                    .filter(|rack| !sent.any(|(ours, it)| ours == rack.rseq && it.acked));
+                let rack = request.rack().filter(|rack| {
+                    !sent.any(|(ours, provisional)| ours == rack.rseq && provisional.acked)
+                });
                 rack.map(|rack| CallChange::Pracked(Box::new(Pracked { rseq: rack.rseq, sdp })))
             }
         }
@@ -557,14 +572,10 @@ fn authorization(cx: &Scope<'_>, to: LegId, sent_cseq: u32, response: &Message) 
 
 /// Acts on a committed shift of the CSeq numbers: finishes the request to which `response` belongs,
 /// and retries it if that was a challenge.
-pub(super) fn on_renumbered(
-    cx: &mut Scope<'_>,
-    (to, kind): (LegId, RequestKind),
-    response: &Message,
-) {
+pub(super) fn on_renumbered(cx: &mut Scope<'_>, to: LegId, kind: RequestKind, response: &Message) {
     let sent_cseq = kind.cseq().unwrap_or_default();
     if *response.method() == Method::Invite {
-        finish_offer(cx, (to, kind), response);
+        finish_offer(cx, to, kind, response);
     }
     let authorization = authorization(cx, to, sent_cseq, response);
     let Some(((exchange, served), dialog)) = source(cx, to, sent_cseq).zip(cx.record.dialog(to))
@@ -575,7 +586,7 @@ pub(super) fn on_renumbered(
     let key = served.key;
     let message = served.request.message.clone();
     let note = Relayed { sent_cseq: dialog.relayed_cseq(exchange.cseq), authorization, ..note };
-    transmit(cx, exchange.from, dialog, (&message, &note), None);
+    transmit(cx, exchange.from, dialog, &message, &note, None);
     if let Some(served) = cx.leg(exchange.from).leg.served_mut(key) {
         served.note = Some(note);
     }

@@ -92,7 +92,7 @@ struct Move {
 impl Relocator {
     pub(super) fn next_deadline(&self) -> Option<Millis> {
         let moves = self.moves.iter().flat_map(|moves| moves.iter());
-        moves.filter_map(|it| it.wake_at).chain(self.redial_at).min()
+        moves.filter_map(|relocation| relocation.wake_at).chain(self.redial_at).min()
     }
 
     /// Proposes the next step of a move. Returns `false` if there is none.
@@ -241,7 +241,7 @@ impl Move {
             return false;
         }
         // Any of our addresses reaches the other end of a link.
-        if let Some(flow) = flow_from_home(cx, leg.id).filter(|it| it.peer == it.local) {
+        if let Some(flow) = flow_from_home(cx, leg.id).filter(|flow| flow.peer == flow.local) {
             propose(cx, leg.id, flow.into(), Relocation::Pending);
             return true;
         }
@@ -343,7 +343,7 @@ impl Move {
         // Only one INVITE may be in progress (RFC 3261 section 14.1), but the ACK or response that
         // completes the last one may have gone to the lost address.
         let is_unacked = (leg.id == LegId::Inbound && bridge.is_unacked(record))
-            || cx.state(leg.id).is_some_and(|it| it.served(Served::Reinvite).is_some());
+            || cx.state(leg.id).is_some_and(|state| state.served(Served::Reinvite).is_some());
         let wait_ms = match (is_relaying(cx), is_unacked) {
             (true, _) => timers.t2_ms(),
             (false, true) => 2 * timers.t1_ms(),
@@ -498,10 +498,10 @@ fn is_relaying(cx: &Scope<'_>) -> bool {
 pub(super) fn settle_invites(cx: &mut Scope<'_>, id: LegId) {
     let record = cx.record;
     let addresses = &cx.env.addresses;
-    let offered = record.leg(id).and_then(|it| it.session.as_ref()?.offer_cseq);
+    let offered = record.leg(id).and_then(|leg| leg.session.as_ref()?.offer_cseq);
     let relayed = record.opposite(id).and_then(|from| record.leg(from)?.reinvite());
-    let relayed = relayed.filter(|it| it.exchange.to == id && it.is_pending());
-    let is_any_dead = addresses.lost.iter().any(|it| addresses.is_dead(*it));
+    let relayed = relayed.filter(|reinvite| reinvite.exchange.to == id && reinvite.is_pending());
+    let is_any_dead = addresses.lost.iter().any(|address| addresses.is_dead(*address));
     let mut leg = cx.leg(id);
     if let Some(kind) = offered.map(RequestKind::Own) {
         let is_pending = leg.leg.is_proceeding(kind).is_some();
@@ -573,7 +573,7 @@ fn is_caller_reachable(cx: &Scope<'_>) -> bool {
     admission.flow.transport == Transport::Udp
         && cx.env.addresses.moved(&cx.env.listeners, admission.flow).is_some()
         && (admission.trunk.as_str() != Target::USERS
-            || invite.is_some_and(|it| is_direct(&it.request.message)))
+            || invite.is_some_and(|invite| is_direct(&invite.request.message)))
 }
 
 /// Returns the pending and untried targets as a new party, each from an address that works. The new

@@ -27,6 +27,7 @@ use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 use super::caller_wait::CallerWait;
 use crate::environment::Environment;
 use crate::media::{self, Planner, PortPool};
+use crate::rejection::Rejection;
 use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall};
 
 /// The rate at which each end may change a call: 2 per second with a burst of 30.
@@ -225,7 +226,8 @@ impl Outbox {
     }
 
     /// Rejects a request without a transaction.
-    pub(crate) fn reject(&mut self, request: &ReceivedRequest, (error, reason): Rejection) {
+    pub(crate) fn reject(&mut self, request: &ReceivedRequest, rejection: Rejection) {
+        let Rejection { error, reason } = rejection;
         let ReceivedRequest { flow, message } = request;
         self.event(Event::RequestRejected { reason, method: label(message.method()), flow: *flow });
         self.register_failed(request, error.status(), reason.as_str(), reason.end_reason());
@@ -236,25 +238,28 @@ impl Outbox {
     pub(crate) fn reject_call(
         &mut self,
         request: &ReceivedRequest,
-        caller: (&Name, &Name),
-        (error, reason): Rejection,
+        tenant: &Name,
+        trunk: &Name,
+        rejection: Rejection,
     ) {
+        let Rejection { error, reason } = rejection;
         if reason.fails_the_call() {
-            self.count_rejected(&request.message, caller, reason.as_str(), error.status());
+            self.count_rejected(&request.message, tenant, trunk, reason.as_str(), error.status());
         }
-        self.reject(request, (error, reason));
+        self.reject(request, rejection);
     }
 
     /// Reports a rejected call if the request is an INVITE.
     pub(crate) fn count_rejected(
         &mut self,
         request: &Message,
-        caller: (&Name, &Name),
+        tenant: &Name,
+        trunk: &Name,
         reason: &'static str,
         status: u16,
     ) {
         if *request.method() == Method::Invite {
-            let call = RejectedCall::of_invite(request, caller, reason, status);
+            let call = RejectedCall::of_invite(request, tenant, trunk, reason, status);
             self.event(Event::CallRejected(Box::new(call)));
         }
     }
@@ -294,12 +299,11 @@ impl Outbox {
     }
 }
 
-/// The response to a rejected request, and the reason to report.
-pub(crate) type Rejection = (ErrorResponse, RejectReason);
-
-pub(crate) const NO_DIALOG: Rejection = (ErrorResponse::NoDialog, RejectReason::NoDialog);
-pub(super) const OVERLAPPING: Rejection = (ErrorResponse::Overlapping, RejectReason::Overlapping);
-pub(super) const TOO_MANY: Rejection = (ErrorResponse::Overlapping, RejectReason::TooManyRequests);
+pub(crate) const NO_DIALOG: Rejection = RejectReason::NoDialog.with(ErrorResponse::NoDialog);
+pub(super) const OVERLAPPING: Rejection =
+    RejectReason::Overlapping.with(ErrorResponse::Overlapping);
+pub(super) const TOO_MANY: Rejection =
+    RejectReason::TooManyRequests.with(ErrorResponse::Overlapping);
 
 /// The surroundings of a call while it handles one input.
 #[derive(Debug)]
@@ -386,7 +390,9 @@ impl<'a> Scope<'a> {
         let leg = &mut self.legs[index];
         let lost = &self.env.addresses.lost;
         let is_left = |local| view.dialog().is_some_and(|dialog| dialog.flow.local != local);
-        leg.peer.connection.take_if(|it| lost.contains(&it.local) && is_left(it.local));
+        leg.peer
+            .connection
+            .take_if(|connection| lost.contains(&connection.local) && is_left(connection.local));
         ActiveLeg { leg, view, env, out: self.out }
     }
 
@@ -432,7 +438,7 @@ impl<'a> Scope<'a> {
     pub(super) fn is_from_peer(&self, id: LegId, came: Flow) -> bool {
         // A request has just been observed, so its own connection proves nothing.
         let dialog = self.record.dialog(id).map(|dialog| dialog.flow);
-        dialog.is_some() && is_from(self.env, self.view(id), came, [dialog, None])
+        dialog.is_some() && is_from(self.env, self.view(id), came, dialog, None)
     }
 
     /// Returns the reservation of a CSeq number for a request of our own.
@@ -449,7 +455,9 @@ impl<'a> Scope<'a> {
     /// number (RFC 3261 section 12.2.2).
     pub(super) fn is_relaying_to(&self, to: LegId) -> bool {
         let mut served = self.legs.iter().flat_map(Leg::all_served);
-        served.any(|it| it.is_pending() && it.note.as_ref().is_some_and(|note| note.to == to))
+        served.any(|transaction| {
+            transaction.is_pending() && transaction.note.as_ref().is_some_and(|note| note.to == to)
+        })
     }
 
     /// Charges one change against a leg's rate limit and returns whether it is allowed. Each change
@@ -467,7 +475,7 @@ impl<'a> Scope<'a> {
         let record = self.record;
         let is_foreign_user = |leg| {
             let tenant =
-                record.user_of(leg).and_then(|it| self.users.tenant_of(&format!("sip:{it}")));
+                record.user_of(leg).and_then(|user| self.users.tenant_of(&format!("sip:{user}")));
             leg != LegId::Inbound && tenant.as_ref() != Some(&record.admission.tenant)
         };
         let legs = [from, to];
@@ -529,7 +537,7 @@ impl<'a> Scope<'a> {
     pub(super) fn has_queued_provisional(&self) -> bool {
         let deciding = self.agenda.proposal.iter().flat_map(|proposal| &proposal.trigger);
         deciding.chain(self.out.waiting.get(&self.record.call)).any(|event| {
-            matches!(event, CallEvent::Response(_, RequestKind::Invite, it) if it.status() < Some(200))
+            matches!(event, CallEvent::Response(_, RequestKind::Invite, response) if response.status() < Some(200))
         })
     }
 
@@ -548,7 +556,7 @@ impl<'a> Scope<'a> {
             let Outbox { waiting, queries, .. } = &mut *self.out;
             let deciding = self.agenda.proposal.iter().flat_map(|proposal| &proposal.trigger);
             let mut known =
-                deciding.chain(waiting.get(&call)).chain(queries.get(&call).map(|it| &it.1));
+                deciding.chain(waiting.get(&call)).chain(queries.get(&call).map(|query| &query.1));
             if known.any(|other| other.is_duplicate_of(&event)) {
                 continue;
             }
@@ -575,8 +583,9 @@ impl<'a> Scope<'a> {
         media: &mut CallMedia,
         streams: u8,
     ) -> bool {
-        let is_complete =
-            self.planner(record).is_some_and(|mut it| it.assign(media, streams, streams > 0));
+        let is_complete = self
+            .planner(record)
+            .is_some_and(|mut planner| planner.assign(media, streams, streams > 0));
         if !is_complete {
             self.out.event(Event::MediaPortsExhausted);
         }
@@ -592,11 +601,11 @@ impl<'a> Scope<'a> {
         self.env.media.as_ref().filter(|_| adds_party || is_relayed)?;
         let record = self.record;
         // A failover to known targets does not need the changed record to stay direct.
-        if let (C::Attempt(it), None) = (change, &record.media)
-            && it.targets.is_empty()
+        if let (C::Attempt(attempt), None) = (change, &record.media)
+            && attempt.targets.is_empty()
             && !self
                 .planner(record)?
-                .is_needed_by_any(record.round_from(it.index).map(LegId::Outbound))
+                .is_needed_by_any(record.round_from(attempt.index).map(LegId::Outbound))
         {
             return None;
         }
@@ -664,7 +673,8 @@ pub(super) fn is_from(
     env: &Environment,
     view: LegView<'_>,
     came: Flow,
-    [dialog, latest]: [Option<Flow>; 2],
+    dialog: Option<Flow>,
+    latest: Option<Flow>,
 ) -> bool {
     let went = dialog.unwrap_or_else(|| view.invite_flow());
     let is_host = |flow: Flow| flow.peer.ip().to_canonical() == came.peer.ip().to_canonical();

@@ -82,7 +82,7 @@ impl Interpreter {
                 let cause = EndReason::TimeLimit.cause(200);
                 match script.outlasts_party() {
                     true => propose(cx, ScriptChange::Dropped { by, cause }, None),
-                    false => hangup::end(cx, liveness, (by, cause), None),
+                    false => hangup::end(cx, liveness, by, cause, None),
                 }
             }
             ScriptStep::Ending(end) => finish(cx, liveness, script, end),
@@ -146,8 +146,9 @@ fn propose(cx: &mut Scope<'_>, change: ScriptChange, trigger: Option<CallEvent>)
 
 /// Proposes the result of a request, unless the script no longer waits for it.
 pub(super) fn on_fetched(cx: &mut Scope<'_>, number: u16, result: Result<Vec<Verb>, String>) {
-    let is_awaited =
-        |it: &Script| matches!(it.step, ScriptStep::Fetching { .. }) && it.fetches == number;
+    let is_awaited = |script: &Script| {
+        matches!(script.step, ScriptStep::Fetching { .. }) && script.fetches == number
+    };
     if !cx.record.script().is_some_and(is_awaited) || cx.record.cancel.is_some() {
         return;
     }
@@ -191,7 +192,7 @@ pub(super) fn report_end(cx: &mut Scope<'_>) {
 
 /// Returns the end of a leg if it is the script's party, and the script continues without it.
 fn outlasted_side(record: &CallRecord, leg: LegId) -> Option<Side> {
-    let continues = |it: &Script| it.outlasts_party() || it.step == ScriptStep::Pending;
+    let continues = |script: &Script| script.outlasts_party() || script.step == ScriptStep::Pending;
     let side = record.scripted_side().filter(|side| record.end_leg(*side) == Some(leg));
     side.filter(|_| record.script().is_some_and(continues))
 }
@@ -201,7 +202,8 @@ fn outlasted_side(record: &CallRecord, leg: LegId) -> Option<Side> {
 /// other response.
 pub(super) fn intercept_loss(
     cx: &mut Scope<'_>,
-    (leg, kind): (LegId, RequestKind),
+    leg: LegId,
+    kind: RequestKind,
     response: &Message,
 ) -> bool {
     let (RequestKind::Relayed(cseq), Some(status @ (481 | 408))) = (kind, response.status()) else {
@@ -288,7 +290,8 @@ fn displace(cx: &mut Scope<'_>) -> bool {
 fn finish(cx: &mut Scope<'_>, liveness: &mut Liveness, script: &Script, end: &ScriptEnd) {
     let record = cx.record;
     // The call's own CDR may be that of a caller who must not see what another tenant's script did.
-    let is_own = record.program.as_ref().is_some_and(|it| it.tenant == record.admission.tenant);
+    let is_own =
+        record.program.as_ref().is_some_and(|program| program.tenant == record.admission.tenant);
     let shown =
         |cause: Cause| if is_own { cause } else { EndReason::ScriptEnded.cause(cause.status) };
     if record.phase != Phase::Inviting {
@@ -297,14 +300,16 @@ fn finish(cx: &mut Scope<'_>, liveness: &mut Liveness, script: &Script, end: &Sc
             (_, Some(failure)) => EndReason::NotConnected.cause_with(200, &failure.cause.text),
             (_, None) => EndReason::ScriptEnded.cause(200),
         };
-        return hangup::end(cx, liveness, (HangupBy::Switch, shown(cause)), None);
+        return hangup::end(cx, liveness, HangupBy::Switch, shown(cause), None);
     }
     let (by, mut cause, disposition) = match (end, &script.failure) {
         (ScriptEnd::Failed(cause), _) => (HangupBy::Switch, cause.clone(), Disposition::Failed),
         (ScriptEnd::Rejected(status), _) => {
             (HangupBy::Switch, EndReason::ScriptRejected.cause(*status), Disposition::Busy)
         }
-        (ScriptEnd::Finished, Some(it)) => (it.by, it.cause.clone(), it.disposition),
+        (ScriptEnd::Finished, Some(failure)) => {
+            (failure.by, failure.cause.clone(), failure.disposition)
+        }
         (ScriptEnd::Finished, None) => {
             let cause = EndReason::ScriptEnded.cause(TEMPORARILY_UNAVAILABLE);
             (HangupBy::Switch, cause, Disposition::NoAnswer)

@@ -22,7 +22,8 @@ use crate::{DropReason, RejectReason};
 pub(crate) fn accepts(
     env: &Environment,
     out: &mut Outbox,
-    (record, leg): (&CallRecord, LegId),
+    record: &CallRecord,
+    leg: LegId,
     request: &ReceivedRequest,
 ) -> bool {
     if is_peer(env, record, leg, request.flow) {
@@ -31,7 +32,7 @@ pub(crate) fn accepts(
     if matches!(request.message.method(), Method::Ack) {
         out.dropped(DropReason::UnexpectedSource);
     } else {
-        out.reject(request, (ErrorResponse::Forbidden, RejectReason::UnexpectedSource));
+        out.reject(request, RejectReason::UnexpectedSource.with(ErrorResponse::Forbidden));
     }
     false
 }
@@ -51,11 +52,12 @@ fn is_peer(env: &Environment, record: &CallRecord, leg: LegId, came: Flow) -> bo
     let sources = env.sources(came);
     let is_source_of = |name: &str| sources.iter().any(|trunk| trunk.name.as_str() == name);
     let other = record.opposite(leg).map(|other| LegView::of(record, other));
-    let other = other.filter(|it| it.trunk() != view.trunk() || is_user(view));
-    let is_other = other.is_some_and(|it| flows(it).iter().any(|it| is_same(it.peer, came.peer)));
+    let other = other.filter(|other| other.trunk() != view.trunk() || is_user(view));
+    let is_other =
+        other.is_some_and(|other| flows(other).iter().any(|flow| is_same(flow.peer, came.peer)));
     if is_user(view) {
         // A device may change networks, and its NAT may give it another address at any time.
-        let is_other_trunk = other.is_some_and(|it| is_source_of(it.trunk()));
+        let is_other_trunk = other.is_some_and(|other| is_source_of(other.trunk()));
         return !is_other && (is_known_host || !is_other_trunk);
     }
     if is_source_of(view.trunk()) {
@@ -63,11 +65,13 @@ fn is_peer(env: &Environment, record: &CallRecord, leg: LegId, came: Flow) -> bo
         return !(is_other && other.is_some_and(is_user));
     }
     if is_known_host {
-        let has_port =
-            |trunk: &&Trunk| trunk.policy.source_ports.iter().any(|it| is_same(*it, came.peer));
+        let has_port = |trunk: &&Trunk| {
+            trunk.policy.source_ports.iter().any(|source| is_same(*source, came.peer))
+        };
         return !is_other && !sources.iter().any(has_port);
     }
-    let is_server = || env.routing.trunk(view.trunk()).is_some_and(|it| it.is_at(ip, &*env.names));
+    let is_server =
+        || env.routing.trunk(view.trunk()).is_some_and(|trunk| trunk.is_at(ip, &*env.names));
     !is_other && sources.is_empty() && (is_named_by(view, ip) || is_server())
 }
 
@@ -87,7 +91,7 @@ fn is_same(one: SocketAddr, other: SocketAddr) -> bool {
 /// Returns whether the peer has named a host in its Contact or Record-Route.
 fn is_named_by(view: LegView<'_>, ip: IpAddr) -> bool {
     let Some(dialog) = view.dialog() else { return false };
-    let routes = dialog.route_set.iter().filter_map(|it| Address::parse(it.as_bytes()).ok());
+    let routes = dialog.route_set.iter().filter_map(|route| Address::parse(route.as_bytes()).ok());
     let uris = routes.map(|route| route.uri).chain([dialog.remote_target.as_str()]);
     uris.filter_map(|uri| Uri::parse(uri).ok()?.host_ip()).any(|host| host.to_canonical() == ip)
 }

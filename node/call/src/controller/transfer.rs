@@ -29,8 +29,9 @@ use holdline_sip::message::{HeaderName, Method, ReceivedRequest, reason_phrase};
 use super::bridge::Bridge;
 use super::liveness::Liveness;
 use super::relay::{self, Relay};
-use super::scope::{CallEvent, NO_DIALOG, Referred, Rejection, Scope, TOO_MANY};
+use super::scope::{CallEvent, NO_DIALOG, Referred, Scope, TOO_MANY};
 use super::{dialer, hangup, relocation};
+use crate::rejection::Rejection;
 use crate::{DropReason, Event, RejectReason, TransferOutcome, link, replaces};
 
 /// The lifetime of the subscription that we announce, in seconds. It covers the longest ringing.
@@ -38,8 +39,8 @@ const SUBSCRIPTION_S: u32 = 600;
 
 /// The response to a transfer that is not possible. A 404 or 480 would end the sender's dialog (RFC
 /// 5057 section 5.1).
-const FORBIDDEN: Rejection = (ErrorResponse::Forbidden, RejectReason::Transfer);
-const PENDING: Rejection = (ErrorResponse::Pending, RejectReason::Overlapping);
+const FORBIDDEN: Rejection = RejectReason::Transfer.with(ErrorResponse::Forbidden);
+const PENDING: Rejection = RejectReason::Overlapping.with(ErrorResponse::Pending);
 
 /// The unreplicated state of transfers.
 #[derive(Debug, Default)]
@@ -56,7 +57,9 @@ impl Transfers {
     /// retransmits within T2.
     pub(super) fn recover(&mut self, cx: &mut Scope<'_>, resend_at: Millis) {
         let timers = cx.env.options.timers;
-        let is_new = |it: &Referral| it.is_open && it.notified == 0 && it.notice.is_none();
+        let is_new = |referral: &Referral| {
+            referral.is_open && referral.notified == 0 && referral.notice.is_none()
+        };
         if cx.record.referral().is_some_and(is_new) {
             self.notify_at = Some(resend_at.plus_ms((timers.t2_ms() + timers.t1_ms()).into()));
         }
@@ -83,7 +86,9 @@ impl Transfers {
         let record = cx.record;
         let is_it = |leg: &LegId| {
             record.is_accepted_link(*leg)
-                && record.dialog(*leg).is_some_and(|it| it.call_id == request.message.call_id())
+                && record
+                    .dialog(*leg)
+                    .is_some_and(|dialog| dialog.call_id == request.message.call_id())
         };
         if let Some(leg) = record.legs.iter().map(|leg| leg.id).find(is_it) {
             self.link = Some(Box::new((leg, *request)));
@@ -105,7 +110,7 @@ impl Transfers {
     fn answer_link(&mut self, cx: &mut Scope<'_>) {
         let record = cx.record;
         let is_decided =
-            |leg: LegId| record.leg(leg).is_none_or(|it| it.state != LegState::Joining);
+            |leg: LegId| record.leg(leg).is_none_or(|leg| leg.state != LegState::Joining);
         if let Some(held) = self.link.take_if(|held| is_decided(held.0)) {
             let leg = record.leg(held.0).filter(|leg| leg.state == LegState::Connected);
             let answer = leg.map(|leg| cx.view(leg.id).answer(&leg.sdp.local));
@@ -119,7 +124,9 @@ impl Transfers {
         self.answer_link(cx);
         self.notify_at.take_if(|at| *at <= cx.now);
         let record = cx.record;
-        if let Some(referral) = record.referral().filter(|it| it.is_open && it.notice.is_none()) {
+        if let Some(referral) =
+            record.referral().filter(|referral| referral.is_open && referral.notice.is_none())
+        {
             let leg = referral.leg;
             let status = progress(record, referral);
             if status > referral.notified && self.notify_at.is_none() && !is_busy(cx, leg) {
@@ -131,7 +138,7 @@ impl Transfers {
         let is_lost = |side: &Side| !record.is_dialing() && record.scripted_side() != Some(*side);
         let Some(side) = record.vacant_end().filter(is_lost) else { return false };
         let by = if side == Side::Caller { HangupBy::Caller } else { HangupBy::Callee };
-        hangup::end(cx, liveness, (by, EndReason::TransferFailed.cause(200)), None);
+        hangup::end(cx, liveness, by, EndReason::TransferFailed.cause(200), None);
         true
     }
 }
@@ -166,7 +173,7 @@ fn progress(record: &CallRecord, referral: &Referral) -> u16 {
 }
 
 fn policy(cx: &Scope<'_>, leg: LegId) -> ReferPolicy {
-    cx.env.routing.trunk(cx.view(leg).trunk()).map(|it| it.policy.refer).unwrap_or_default()
+    cx.env.routing.trunk(cx.view(leg).trunk()).map(|trunk| trunk.policy.refer).unwrap_or_default()
 }
 
 fn is_user(cx: &Scope<'_>, leg: LegId) -> bool {
@@ -211,14 +218,17 @@ pub(super) fn on_refer(
 pub(super) fn on_declined(
     cx: &mut Scope<'_>,
     relay: &mut Relay,
-    (to, sent_cseq): (LegId, u32),
+    to: LegId,
+    sent_cseq: u32,
     status: u16,
 ) -> bool {
     let is_declined = matches!(status, 403 | 405 | 501)
         && policy(cx, to) == ReferPolicy::Auto
         && cx.record.answer.is_some();
     let source = relay::source(cx, to, sent_cseq).filter(|_| is_declined);
-    let Some((exchange, request)) = source.map(|(it, served)| (it, served.request.clone())) else {
+    let Some((exchange, request)) =
+        source.map(|(exchange, served)| (exchange, served.request.clone()))
+    else {
         return false;
     };
     cx.leg(exchange.from).leg.forget(Served::Other(exchange.cseq));
@@ -231,7 +241,7 @@ fn carry_out(cx: &mut Scope<'_>, relay: &mut Relay, from: LegId, request: Receiv
     let rejection = match relay::check_dialogs(cx, from, &request.message) {
         Some(rejection) => rejection,
         None if request.message.header(HeaderName::ReferTo).is_none() => {
-            (ErrorResponse::BadRequest("Missing Refer-To"), RejectReason::BadRequest)
+            RejectReason::BadRequest.with(ErrorResponse::BadRequest("Missing Refer-To"))
         }
         // The sender pays, so knowing its dialog is not enough.
         None if !cx.is_from_peer(from, request.flow) => FORBIDDEN,
@@ -244,7 +254,8 @@ fn carry_out(cx: &mut Scope<'_>, relay: &mut Relay, from: LegId, request: Receiv
 /// Proposes dialing the target of a REFER, or rejects it.
 pub(super) fn on_routed(
     cx: &mut Scope<'_>,
-    (relay, bridge): (&mut Relay, &mut Bridge),
+    relay: &mut Relay,
+    bridge: &mut Bridge,
     referred: Box<Referred>,
 ) {
     let record = cx.record;
@@ -262,14 +273,15 @@ pub(super) fn on_routed(
     }
     let Referred { request, party, .. } = *referred;
     let is_end = record.side_of(leg).is_some() && !cx.is_finished();
-    let is_old =
-        record.dialog(leg).is_some_and(|it| request.message.cseq().number <= it.remote_cseq);
+    let is_old = record
+        .dialog(leg)
+        .is_some_and(|dialog| request.message.cseq().number <= dialog.remote_cseq);
     let rejection = match party {
         _ if !is_end => NO_DIALOG,
-        _ if is_old => (ErrorResponse::InternalError, RejectReason::OldCSeq),
+        _ if is_old => RejectReason::OldCSeq.with(ErrorResponse::InternalError),
         _ if !record.may_replace() => PENDING,
         // The previous transferor is about to have its last NOTIFY.
-        _ if record.referral().is_some_and(|it| it.is_open) => {
+        _ if record.referral().is_some_and(|referral| referral.is_open) => {
             return cx.out.dropped(DropReason::Waiting);
         }
         Ok(party) if record.spare_targets() > 0 => {
@@ -295,8 +307,8 @@ pub(super) fn on_routed(
 pub(super) fn is_retransmission(cx: &mut Scope<'_>, leg: LegId, request: &ReceivedRequest) -> bool {
     let record = cx.record;
     let message = &request.message;
-    let is_it = |it: &&Referral| {
-        (it.leg, it.refer.cseq) == (leg, message.cseq().number)
+    let is_it = |referral: &&Referral| {
+        (referral.leg, referral.refer.cseq) == (leg, message.cseq().number)
             && *message.method() == Method::Refer
     };
     let Some((referral, dialog)) = record.referral().filter(is_it).zip(record.dialog(leg)) else {
@@ -315,7 +327,9 @@ pub(super) fn is_retransmission(cx: &mut Scope<'_>, leg: LegId, request: &Receiv
 /// Sends the committed NOTIFY, if there is one (RFC 3515 section 2.4.5).
 pub(super) fn send_notify(cx: &mut Scope<'_>, resend_at: Option<Millis>) {
     let record = cx.record;
-    let Some((referral, notice)) = record.referral().and_then(|it| Some((it, it.notice?))) else {
+    let Some((referral, notice)) =
+        record.referral().and_then(|referral| Some((referral, referral.notice?)))
+    else {
         return;
     };
     let Some(dialog) = record.dialog(referral.leg) else { return };
@@ -336,8 +350,9 @@ pub(super) fn send_notify(cx: &mut Scope<'_>, resend_at: Option<Millis>) {
 
 /// Proposes the outcome of our NOTIFY with this CSeq number.
 pub(super) fn on_notified(cx: &mut Scope<'_>, leg: LegId, cseq: u32, status: u16) {
-    let notice = cx.record.referral().and_then(|it| it.notice).filter(|_| !cx.is_finished());
-    if notice.is_some_and(|it| (it.request.to, it.request.cseq) == (leg, cseq)) {
+    let notice =
+        cx.record.referral().and_then(|referral| referral.notice).filter(|_| !cx.is_finished());
+    if notice.is_some_and(|notice| (notice.request.to, notice.request.cseq) == (leg, cseq)) {
         cx.propose(CallChange::Notified(status), None);
     }
 }
@@ -348,18 +363,21 @@ pub(super) fn report(cx: &mut Scope<'_>, kind: TransferKind, outcome: TransferOu
 
 /// Returns whether the target of a REFER or of an order is being dialed or joined.
 pub(super) fn is_in_progress(record: &CallRecord) -> bool {
-    let is_referred = record.referral().is_some_and(|it| it.outcome.is_none());
+    let is_referred = record.referral().is_some_and(|referral| referral.outcome.is_none());
     record.is_dialing() && (is_referred || ordered_party(record).is_some())
 }
 
 /// Returns the party that was dialed last, if an order of the API has asked for it.
 fn ordered_party(record: &CallRecord) -> Option<&ChargedParty> {
-    record.charged_party(LegId::Outbound(record.attempt)).filter(|it| it.charge.order.is_some())
+    record
+        .charged_party(LegId::Outbound(record.attempt))
+        .filter(|party| party.charge.order.is_some())
 }
 
 /// Reports how the transfer that was in progress has ended.
 pub(super) fn report_outcome(cx: &mut Scope<'_>) {
-    let is_referred = || matches!(cx.record.referral().and_then(|it| it.outcome), Some(..300));
+    let is_referred =
+        || matches!(cx.record.referral().and_then(|referral| referral.outcome), Some(..300));
     let is_completed = ordered_party(cx.record).map_or_else(is_referred, |party| party.is_active);
     let outcome = if is_completed { TransferOutcome::Completed } else { TransferOutcome::Failed };
     report(cx, TransferKind::Transfer, outcome);

@@ -40,9 +40,10 @@ pub(super) fn attempt_sent(cx: &mut Scope<'_>, target: u16, since: Option<Millis
     }
     // A link always answers at once, which would distort the statistics.
     let is_link = record.target(LegId::Outbound(target)).is_some_and(link::is_link);
-    if !is_link && known.iter().all(|it| it.target != target) {
+    if !is_link && known.iter().all(|attempt| attempt.target != target) {
         let released = record.admission.at.plus_ms(record.admission.permit.hold_ms);
-        let last_over = known.iter().filter_map(|it| it.over_ms).max().filter(|_| since.is_none());
+        let last_over =
+            known.iter().filter_map(|attempt| attempt.over_ms).max().filter(|_| since.is_none());
         let sent_ms = last_over.unwrap_or_else(|| age_ms(record, since.unwrap_or(released)));
         known.push(TrunkAttempt { target, trunk, sent_ms, ..TrunkAttempt::default() });
     }
@@ -130,7 +131,7 @@ impl TrunkReport {
     /// Reports that a trunk sent 100 Trying but did not ring in time.
     pub(super) fn on_slow(&mut self, cx: &mut Scope<'_>, attempt: u16) {
         record_result(cx, attempt, None);
-        for known in cx.agenda.attempts.iter_mut().filter(|it| it.target == attempt) {
+        for known in cx.agenda.attempts.iter_mut().filter(|known| known.target == attempt) {
             known.end_reason = Some(EndReason::NoRinging);
         }
         if !std::mem::replace(&mut self.is_outcome_reported, true) {
@@ -155,7 +156,7 @@ impl TrunkReport {
 /// Identifies the customer who placed a call to `trunk`: another tenant than the trunk's, or a user.
 fn customer(cx: &Scope<'_>, trunk: &Name) -> Option<u64> {
     let admission = &cx.record.admission;
-    if cx.env.routing.trunk(trunk).is_some_and(|it| it.tenant != admission.tenant) {
+    if cx.env.routing.trunk(trunk).is_some_and(|trunk| trunk.tenant != admission.tenant) {
         return Some(fnv1a(admission.tenant.as_bytes()));
     }
     let is_user = admission.trunk.as_str() == Target::USERS;
@@ -166,8 +167,8 @@ fn customer(cx: &Scope<'_>, trunk: &Name) -> Option<u64> {
 fn record_result(cx: &mut Scope<'_>, target: u16, status: Option<u16>) {
     let age_ms = Some(age_ms(cx.record, cx.now));
     let is_canceled = cx.record.is_given_up();
-    let mut open = cx.agenda.attempts.iter_mut().filter(|it| it.over_ms.is_none());
-    let Some(attempt) = open.find(|it| it.target == target) else { return };
+    let mut open = cx.agenda.attempts.iter_mut().filter(|attempt| attempt.over_ms.is_none());
+    let Some(attempt) = open.find(|attempt| attempt.target == target) else { return };
     attempt.end_reason = match status {
         None => attempt.end_reason.or(Some(EndReason::NoResponse)),
         Some(..=299) => None,

@@ -15,10 +15,11 @@ use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedReques
 
 use super::reinvite::{self, GLARE};
 use super::relay;
-use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Rejection, Scope, TOO_MANY};
+use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Scope, TOO_MANY};
 use crate::RejectReason;
+use crate::rejection::Rejection;
 
-const NOT_ACCEPTABLE: Rejection = (ErrorResponse::NotAcceptable(""), RejectReason::BadMedia);
+const NOT_ACCEPTABLE: Rejection = RejectReason::BadMedia.with(ErrorResponse::NotAcceptable(""));
 
 /// Returns whether the switch itself responds to a request.
 pub(super) fn is_ours(record: &CallRecord, from: LegId, request: &Message) -> bool {
@@ -43,7 +44,7 @@ pub(super) fn on_request(
     let cseq = message.cseq().number;
     let is_invite = *message.method() == Method::Invite;
     if reply::has_bad_extension(message) {
-        return Err((ErrorResponse::BadExtension, RejectReason::BadExtension));
+        return Err(RejectReason::BadExtension.with(ErrorResponse::BadExtension));
     }
     if *message.method() == Method::Info {
         cx.reply_ok(request);
@@ -80,7 +81,9 @@ pub(super) fn on_request(
 pub(super) fn confirm_update(cx: &mut Scope<'_>, from: LegId, request: &ReceivedRequest) {
     let leg = cx.record.leg(from).filter(|_| !Sdp::in_message(request.message.bytes()).is_empty());
     let content = success(&request.message, leg.map_or(&[], |leg| &leg.sdp.local));
-    if let Some(bytes) = content.and_then(|it| relay::compose_response(cx, from, request, &it)) {
+    if let Some(bytes) =
+        content.and_then(|content| relay::compose_response(cx, from, request, &content))
+    {
         cx.out.reply(request, 200, bytes);
     }
 }
@@ -92,8 +95,8 @@ fn next_sdp(cx: &Scope<'_>, leg: &LegRecord, offer: &[u8]) -> Result<Bytes, Reje
     if leg.offer().is_some() {
         return Err(GLARE);
     }
-    let served = cx.state(leg.id).and_then(|it| it.served(Served::Reinvite));
-    if reinvite::has_late_offer(cx) || served.is_some_and(|it| it.is_pending()) {
+    let served = cx.state(leg.id).and_then(|state| state.served(Served::Reinvite));
+    if reinvite::has_late_offer(cx) || served.is_some_and(|reinvite| reinvite.is_pending()) {
         return Err(OVERLAPPING);
     }
     // The relay fits its own description to the offer, so that may change even if ours does not.

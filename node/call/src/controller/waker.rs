@@ -80,7 +80,10 @@ impl Waker {
             // The app may be running, and its flow intact.
             None if wait.has_push_failed => {
                 let last = record.target(LegId::Outbound(attempt));
-                ("push_failed", last.filter(|it| !cx.env.addresses.is_dead(it.flow.local)).cloned())
+                (
+                    "push_failed",
+                    last.filter(|target| !cx.env.addresses.is_dead(target.flow.local)).cloned(),
+                )
             }
             None if wait.until <= now => ("timeout", None),
             None => {

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use holdline_leg::reply::ErrorResponse;
 use holdline_model::{Aor, EndReason, Epoch, Millis, SlotId, UserRecord};
 use holdline_registrar::{
-    ChallengeScope, CheckedRequest, CredentialVerdict, Login, Registrar, USERS, hash_request,
+    ChallengeScope, CheckedRequest, CredentialVerdict, DigestCheck, Login, Registrar, USERS,
+    hash_request,
 };
 use holdline_routing::{PeerSecret, Routing, Trunk};
 use holdline_sip::digest::{Algorithms, Credentials, NonceUse};
@@ -22,6 +23,7 @@ use super::read_barrier::{AwaitingApply, ReadBarrier};
 use crate::admission::{Caller, holder, with_request_uri};
 use crate::controller::Outbox;
 use crate::environment::Environment;
+use crate::rejection::Rejection;
 use crate::{Authentication, DropReason, Event, RejectReason};
 
 /// The sender of a request.
@@ -79,7 +81,9 @@ impl Authenticator<'_> {
         let aor = self.claimed_user(message);
         let named = named_in(self.env, request);
         let mut checked = match &named {
-            Some(named) => self.check_trunk(now, scope, request, named),
+            Some((credentials, trunk, secret)) => {
+                self.check_trunk(now, scope, request, credentials, trunk, secret)
+            }
             None => Checked::Absent(Authentication::Challenged),
         };
         // A trunk and a user may have the same login. At a trunk's address, only the credentials of
@@ -87,14 +91,16 @@ impl Authenticator<'_> {
         let is_open =
             matches!(checked, Checked::Absent(_) | Checked::Invalid(Authentication::Wrong { .. }));
         let is_named = |aor: &&Aor| {
-            Credentials::all_in(message)
-                .any(|it| it.realm == aor.domain() && (source.is_none() || it.user() == aor.user()))
+            Credentials::all_in(message).any(|credentials| {
+                credentials.realm == aor.domain()
+                    && (source.is_none() || credentials.user() == aor.user())
+            })
         };
         if let Some(aor) = aor.as_ref().filter(|_| is_open).filter(is_named) {
             checked = self.check_user(now, scope, request, aor);
         }
         // Guessing a trunk's login must have the same effect as guessing its password.
-        let needs_digest = source.is_none_or(|it| it.policy.proof.by_digest.is_some());
+        let needs_digest = source.is_none_or(|trunk| trunk.policy.proof.by_digest.is_some());
         if needs_digest && matches!(checked, Checked::Absent(Authentication::Challenged)) {
             checked = self.check_unknown_login(now, scope, request);
         }
@@ -129,7 +135,7 @@ impl Authenticator<'_> {
         };
         // A phone at the address of a trunk has no hashes for that trunk's realm.
         let is_user = || self.registrar.tenant_of(message.from().uri).is_some();
-        let of_source = source.and_then(|it| it.policy.proof.by_digest.as_ref());
+        let of_source = source.and_then(|trunk| trunk.policy.proof.by_digest.as_ref());
         let realm = (of_source.filter(|_| !is_user()).map(|secret| secret.realm.as_str()))
             .or(aor.as_ref().map(Aor::domain))
             .or(named.as_ref().map(|(credentials, ..)| credentials.realm.as_str()))
@@ -139,7 +145,7 @@ impl Authenticator<'_> {
                 self.send_challenge(now, &ChallengeScope { realm, ..scope }, request, why)
             }
             None => {
-                self.out.reject(request, (ErrorResponse::Forbidden, RejectReason::UnknownSource))
+                self.out.reject(request, RejectReason::UnknownSource.with(ErrorResponse::Forbidden))
             }
         }
         None
@@ -155,8 +161,8 @@ impl Authenticator<'_> {
     ) {
         let salt = self.rng.next_u64();
         let of_domain = self.registrar.algorithms(scope.realm);
-        let trunk =
-            claimed_trunk(self.env, request).and_then(|it| it.policy.proof.by_digest.as_ref());
+        let trunk = claimed_trunk(self.env, request)
+            .and_then(|trunk| trunk.policy.proof.by_digest.as_ref());
         // A wrong password must not reveal that its login is a trunk's.
         let trunk = trunk.filter(|secret| {
             why == Authentication::Stale || of_domain.is_none() || *secret.realm == *scope.realm
@@ -167,16 +173,22 @@ impl Authenticator<'_> {
         });
         let default = Algorithms::default();
         let algorithms = trunk.map(|secret| &secret.algorithms).or(of_domain).unwrap_or(&default);
-        let bytes = self.registrar.challenge(now, scope, request, (algorithms, salt), why);
+        let bytes = self.registrar.challenge(now, scope, request, algorithms, salt, why);
         self.out.event(Event::Authenticated { outcome: why });
         if matches!(why, Authentication::Wrong { .. }) {
             let reason = EndReason::WrongPassword;
             self.out.register_failed(request, scope.status(), reason.as_str(), reason);
             // Anybody can name a user in From, so a user's wrong password is no call of the tenant.
             let trunk = claimed_trunk(self.env, request);
-            if let Some(trunk) = trunk.filter(|it| it.policy.proof.by_digest.is_some()) {
-                let caller = (&trunk.tenant, &trunk.name);
-                self.out.count_rejected(&request.message, caller, "wrong_password", scope.status());
+            if let Some(trunk) = trunk.filter(|trunk| trunk.policy.proof.by_digest.is_some()) {
+                let Trunk { tenant, name, .. } = trunk;
+                self.out.count_rejected(
+                    &request.message,
+                    tenant,
+                    name,
+                    "wrong_password",
+                    scope.status(),
+                );
             }
         }
         self.out.reply(request, scope.status(), bytes);
@@ -199,19 +211,16 @@ impl Authenticator<'_> {
         now: Millis,
         scope: ChallengeScope<'_>,
         request: &ReceivedRequest,
-        (credentials, trunk, secret): &Named<'_>,
+        credentials: &Credentials,
+        trunk: &Trunk,
+        secret: &PeerSecret,
     ) -> Checked {
         let scope = ChallengeScope { realm: &credentials.realm, ..scope };
         let hash = hash_request(request);
         let hashes = [secret.ha1(credentials)];
         let login = Login::Trunk(&trunk.name);
-        match self.registrar.verify_login(
-            now,
-            &scope,
-            (request, hash),
-            login,
-            (credentials, &hashes),
-        ) {
+        let digest = DigestCheck { credentials, hashes: &hashes };
+        match self.registrar.verify_login(now, &scope, request, hash, login, digest) {
             // The first challenge was sent before the trunk was known.
             CredentialVerdict::Verified(_) if !secret.algorithms.allows(credentials.algorithm) => {
                 Checked::Invalid(Authentication::Stale)
@@ -235,7 +244,8 @@ impl Authenticator<'_> {
     ) -> Checked {
         for credentials in Credentials::all_in(&request.message) {
             let scope = ChallengeScope { realm: &credentials.realm, ..scope };
-            let verdict = self.registrar.verify(now, &scope, request, 0, (&credentials, &[]));
+            let digest = DigestCheck { credentials: &credentials, hashes: &[] };
+            let verdict = self.registrar.verify(now, &scope, request, 0, digest);
             if let CredentialVerdict::Wrong(issued_to) = verdict {
                 return Checked::Invalid(Authentication::Wrong { issued_to });
             }
@@ -259,8 +269,8 @@ impl Authenticator<'_> {
                 valid(request, caller, nonce)
             }
             Ok(CheckedRequest::Verified(user, _)) => {
-                let other = (ErrorResponse::Forbidden, RejectReason::OtherUser);
-                self.out.reject_call(request, (&user.tenant, &USERS.into()), other);
+                let other = RejectReason::OtherUser.with(ErrorResponse::Forbidden);
+                self.out.reject_call(request, &user.tenant, &USERS.into(), other);
                 Checked::Answered
             }
             Ok(CheckedRequest::Missing) => Checked::Absent(Authentication::Challenged),
@@ -323,10 +333,10 @@ pub(super) fn reject_from(
     out: &mut Outbox,
     request: &ReceivedRequest,
     caller: Option<&Caller>,
-    rejection: crate::controller::Rejected,
+    rejection: Rejection,
 ) {
-    match caller.filter(|it| !it.tenant.is_empty()) {
-        Some(caller) => out.reject_call(request, caller.names(), rejection),
+    match caller.filter(|caller| !caller.tenant.is_empty()) {
+        Some(caller) => out.reject_call(request, &caller.tenant, &caller.trunk, rejection),
         None => out.reject(request, rejection),
     }
 }
@@ -352,7 +362,7 @@ fn source_of<'a>(env: &'a Environment, request: &ReceivedRequest) -> Option<&'a 
     let uri = request.message.request_uri().unwrap_or_default();
     let sender = env.sender(request.flow);
     let trunk = env.routing.source_of(&sender, &*env.names, uri)?;
-    env.routing.account_called(trunk, (&sender, &*env.names), &request.message)
+    env.routing.account_called(trunk, &sender, &*env.names, &request.message)
 }
 
 /// Returns the secret whose realm is used for an unknown source: that of a trunk which may be at any

@@ -244,7 +244,6 @@ impl CallEngine {
     /// Handles one input. Drain [`CallEngine::poll`] afterwards.
     ///
     /// This never fails: unusable input is dropped and reported as an [`Event`].
-    #[expect(clippy::too_many_lines, reason = "it is one exhaustive match over the inputs")]
     pub fn handle(&mut self, now: Millis, input: Input) {
         match input {
             Input::Gained { slot, epoch, reason, calls } => {
@@ -632,7 +631,7 @@ impl CallEngine {
 
     fn response(&mut self, now: Millis, flow: Flow, message: Message) {
         let branch = parse_branch(message.top_via().branch.unwrap_or_default());
-        if let Some((id, leg, kind)) = branch.map(|it| (it.0.call, it.1, it.2))
+        if let Some((id, leg, kind)) = branch.map(|branch| (branch.0.call, branch.1, branch.2))
             && self.standalone.contains(id)
         {
             return self.feed_standalone(
@@ -641,8 +640,8 @@ impl CallEngine {
                 StandaloneInput::Response(leg, kind, flow, message),
             );
         }
-        let found = branch.and_then(|it| {
-            Some((self.calls.get(it.0.call).filter(|call| call.is_admitted())?, it))
+        let found = branch.and_then(|branch| {
+            Some((self.calls.get(branch.0.call).filter(|call| call.is_admitted())?, branch))
         });
         let Some((call, (branch, leg, kind))) = found else {
             return self.dropped(DropReason::StrayResponse);
@@ -650,7 +649,7 @@ impl CallEngine {
         if !call.record().identifiers().has(&branch) {
             return self.dropped(DropReason::Forged);
         }
-        if let Err(reason) = call.check_response(&self.env, (leg, kind), flow, &message) {
+        if let Err(reason) = call.check_response(&self.env, leg, kind, flow, &message) {
             return self.dropped(reason);
         }
         let id = branch.call;
@@ -704,7 +703,7 @@ impl CallEngine {
         }
         match known.and_then(|(call, tag)| Some((call, call.leg_of(&self.env, tag, &request)?))) {
             Some((call, leg)) => {
-                if !sender::accepts(&self.env, &mut self.out, (call.record(), leg), &request) {
+                if !sender::accepts(&self.env, &mut self.out, call.record(), leg, &request) {
                     return;
                 }
                 let id = call.record().call;
@@ -755,7 +754,7 @@ impl CallEngine {
         error: ErrorResponse,
         reason: RejectReason,
     ) {
-        self.out.reject(request, (error, reason));
+        self.out.reject(request, reason.with(error));
     }
 
     /// Continues [`Self::route_call`] after verification.
@@ -766,12 +765,12 @@ impl CallEngine {
         verification: Option<Verification>,
         is_current: bool,
     ) {
-        let busy =
-            (ErrorResponse::Unavailable(self.env.options.retry_after), RejectReason::TooManyCalls);
+        let busy = RejectReason::TooManyCalls
+            .with(ErrorResponse::Unavailable(self.env.options.retry_after));
         let routed =
             Router { verification: verification.clone(), ..self.router() }.route(now, &call);
-        let routed = routed.and_then(|it| {
-            Ok((it, self.new_call_id(call.slot).ok_or(Unroutable::Rejected(busy))?))
+        let routed = routed.and_then(|routed| {
+            Ok((routed, self.new_call_id(call.slot).ok_or(Unroutable::Rejected(busy))?))
         });
         match routed {
             Ok((destinations, id)) => {
@@ -782,7 +781,7 @@ impl CallEngine {
                 let arrived = call.request.message.arrived();
                 match router.builder(now).admission(id, call.request, destinations) {
                     Ok((admit, invite)) => {
-                        self.admit(now, id, (admit, invite.with_arrival(arrived)), false)
+                        self.admit(now, id, admit, invite.with_arrival(arrived), false)
                     }
                     Err(why) => self.not_admitted(why),
                 }
@@ -791,7 +790,8 @@ impl CallEngine {
                 self.read_barrier.hold(&mut self.out, AwaitingApply::Call(Box::new(call)));
             }
             Err(Unroutable::NoUser(rejection) | Unroutable::Rejected(rejection)) => {
-                self.out.reject_call(&call.request, call.caller.names(), rejection)
+                let IdentifiedCall { request, caller, .. } = &call;
+                self.out.reject_call(request, &caller.tenant, &caller.trunk, rejection);
             }
             Err(why @ Unroutable::Dropped(_)) => self.not_admitted(why),
         }
@@ -804,11 +804,18 @@ impl CallEngine {
     }
 
     /// Creates a call and proposes its admission.
-    fn admit(&mut self, now: Millis, id: CallId, admission: (Admit, Message), is_successor: bool) {
+    fn admit(
+        &mut self,
+        now: Millis,
+        id: CallId,
+        admit: Admit,
+        invite: Message,
+        is_successor: bool,
+    ) {
         let Some(epoch) = self.slots.get(&id.slot).copied() else {
             return self.dropped(DropReason::NotOwner);
         };
-        let call = Call::admit(&mut self.split(now).1, (id, epoch), admission, is_successor);
+        let call = Call::admit(&mut self.split(now).1, id, epoch, admit, invite, is_successor);
         call.into_iter().for_each(|call| self.insert(call));
     }
 
@@ -836,7 +843,7 @@ impl CallEngine {
             let record = call.record().clone();
             let flow = call.caller_flow();
             match self.router().successor(now, &record, id, flow) {
-                Ok(admission) => self.admit(now, id, admission, true),
+                Ok((admit, invite)) => self.admit(now, id, admit, invite, true),
                 Err(why) => self.not_admitted(why),
             }
         }
@@ -852,7 +859,9 @@ impl CallEngine {
     fn insert(&mut self, mut call: Call) {
         let admission = &call.record().admission;
         let originator = match call.record().program.as_deref() {
-            Some(it) if it.origin == Origin::Api => Originator::Api(it.tenant.clone()),
+            Some(program) if program.origin == Origin::Api => {
+                Originator::Api(program.tenant.clone())
+            }
             Some(_) | None => self.originator(&admission.trunk, &call.record().caller_uri()),
         };
         call.capacity = Some(self.env.capacity.take(originator, call.record()));

@@ -14,6 +14,7 @@ use super::rejected_invites::Rejected;
 use crate::admission::{Caller, IdentifiedCall, calling_user, is_emergency, named_dialogs};
 use crate::capacity::Originator;
 use crate::controller::{CallInput, NO_DIALOG};
+use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason, session_timer};
 
 impl CallEngine {
@@ -61,7 +62,7 @@ impl CallEngine {
             if *request.message.method() == Method::Invite {
                 self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
             }
-            let stale = (ErrorResponse::Unavailable(retry_after), RejectReason::NotCurrent);
+            let stale = RejectReason::NotCurrent.with(ErrorResponse::Unavailable(retry_after));
             return reject_from(&mut self.out, request, waiting.caller(), stale);
         }
         match waiting {
@@ -150,19 +151,19 @@ impl CallEngine {
             return true;
         }
         if let Some(rejected) = self.rejected.find(&request.message) {
-            let (error, reason) = match rejected {
+            let rejection = match rejected {
                 Rejected::Unavailable(after) => {
-                    (ErrorResponse::Unavailable(after), RejectReason::Overload)
+                    RejectReason::Overload.with(ErrorResponse::Unavailable(after))
                 }
-                Rejected::Merged => (ErrorResponse::Merged, RejectReason::Merged),
+                Rejected::Merged => RejectReason::Merged.with(ErrorResponse::Merged),
             };
-            self.reject(request, error, reason);
+            self.out.reject(request, rejection);
             return true;
         }
         if let Some(retry_after) = self.shedding {
             // Shed before authentication, which costs more than the rejection.
             self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
-            let overload = (ErrorResponse::Unavailable(retry_after), RejectReason::Overload);
+            let overload = RejectReason::Overload.with(ErrorResponse::Unavailable(retry_after));
             let caller = claimed_caller(&self.env, &self.registrar, now, request);
             reject_from(&mut self.out, request, caller.as_ref(), overload);
             return true;
@@ -193,18 +194,19 @@ impl CallEngine {
         };
         let request = without_tech_prefix(&self.env.routing, &caller, request);
         if let Some(rejection) = self.check_invite(now, &request, &caller) {
-            return self.out.reject_call(&request, caller.names(), rejection);
+            return self.out.reject_call(&request, &caller.tenant, &caller.trunk, rejection);
         }
         if !self.has_capacity(now, &request.message, &caller) {
             let retry_after = self.env.options.retry_after;
             self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
-            let full = (ErrorResponse::Unavailable(retry_after), RejectReason::NoCapacity);
-            return self.out.reject_call(&request, caller.names(), full);
+            let full = RejectReason::NoCapacity.with(ErrorResponse::Unavailable(retry_after));
+            return self.out.reject_call(&request, &caller.tenant, &caller.trunk, full);
         }
         let find = |call| self.find_call(call);
-        let known = (&self.registrar, &*self.env.routing);
-        let Some(named) = named_dialogs(&request.message, &caller, known, find) else {
-            return self.out.reject_call(&request, caller.names(), NO_DIALOG);
+        let routing = &*self.env.routing;
+        let Some(named) = named_dialogs(&request.message, &caller, &self.registrar, routing, find)
+        else {
+            return self.out.reject_call(&request, &caller.tenant, &caller.trunk, NO_DIALOG);
         };
         self.route_call(now, IdentifiedCall { request, slot, caller, named }, is_current);
     }
@@ -234,22 +236,24 @@ impl CallEngine {
         now: Millis,
         request: &ReceivedRequest,
         caller: &Caller,
-    ) -> Option<(ErrorResponse, RejectReason)> {
+    ) -> Option<Rejection> {
         let message = &request.message;
         if message.max_forwards() == Some(0) {
-            return Some((ErrorResponse::TooManyHops, RejectReason::TooManyHops));
+            return Some(RejectReason::TooManyHops.with(ErrorResponse::TooManyHops));
         }
         if is_loop(message) {
-            return Some((ErrorResponse::Merged, RejectReason::Merged));
+            return Some(RejectReason::Merged.with(ErrorResponse::Merged));
         }
         if reply::has_bad_extension(message) {
-            return Some((ErrorResponse::BadExtension, RejectReason::BadExtension));
+            return Some(RejectReason::BadExtension.with(ErrorResponse::BadExtension));
         }
         if let Some(min_se) = session_timer::too_small(&self.env.options, message) {
-            return Some((ErrorResponse::TooSmall(min_se), RejectReason::SessionTimer));
+            return Some(RejectReason::SessionTimer.with(ErrorResponse::TooSmall(min_se)));
         }
         if message.contact_uri().is_none() {
-            return Some((ErrorResponse::BadRequest("Missing Contact"), RejectReason::BadRequest));
+            return Some(
+                RejectReason::BadRequest.with(ErrorResponse::BadRequest("Missing Contact")),
+            );
         }
         let counts = [
             (self.live_calls(), self.env.options.max_calls.get()),
@@ -261,10 +265,10 @@ impl CallEngine {
                 && (count - max >= max.div_ceil(8)
                     || !is_emergency(&self.env, now, caller, message))
         });
-        full.then_some((
-            ErrorResponse::Unavailable(self.env.options.retry_after),
-            RejectReason::TooManyCalls,
-        ))
+        full.then_some(
+            RejectReason::TooManyCalls
+                .with(ErrorResponse::Unavailable(self.env.options.retry_after)),
+        )
     }
 }
 
@@ -273,7 +277,8 @@ impl CallEngine {
 /// and counts as a new call.
 pub(super) fn is_loop(invite: &Message) -> bool {
     let identifier = CallIdentifier::from_tag(invite.call_id().as_bytes());
-    let is_ours = identifier.is_some_and(|it| it.kind == IdentifierKind::CalleeCallId);
+    let is_ours =
+        identifier.is_some_and(|identifier| identifier.kind == IdentifierKind::CalleeCallId);
     let dialled = invite.request_uri().map(Routing::number);
     // The To header that we sent holds the originally dialed number.
     is_ours && dialled == Some(Routing::number(invite.to().uri))

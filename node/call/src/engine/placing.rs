@@ -58,8 +58,8 @@ impl CallEngine {
             return Ok(id);
         }
         let placed = self.id_for(slot, &call.tenant).and_then(|id| {
-            let admission = self.router().place(now, id, local, call)?;
-            self.admit(now, id, admission, false);
+            let (admit, invite) = self.router().place(now, id, local, call)?;
+            self.admit(now, id, admit, invite, false);
             Ok(id)
         });
         match &placed {
@@ -81,7 +81,8 @@ impl CallEngine {
         if let Some(active) = active {
             self.env.routing = active;
         }
-        self.admit(now, id, admission?, false);
+        let (admit, invite) = admission?;
+        self.admit(now, id, admit, invite, false);
         Ok(id)
     }
 

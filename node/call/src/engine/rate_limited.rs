@@ -93,7 +93,7 @@ impl RateLimiter {
         let Throttled { class, status, retry_after_ms } = throttled;
         out.event(Event::Throttled { class, operation: demand.operation, status });
         let error = ErrorResponse::Limited { status, retry_after_ms };
-        out.reject(request, (error, RejectReason::Limited));
+        out.reject(request, RejectReason::Limited.with(error));
         false
     }
 

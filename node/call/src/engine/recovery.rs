@@ -168,10 +168,11 @@ fn turn(record: &CallRecord) -> (Option<Reverse<Millis>>, u64, CallId) {
 /// Returns whether a confirmed call has nothing to retransmit: no leg that joins or leaves, no
 /// late-offer ACK and no incomplete re-INVITE.
 fn has_nothing_to_resend(record: &CallRecord) -> bool {
-    let is_notifying = record.referral().is_some_and(|it| it.notice.is_some());
+    let is_notifying = record.referral().is_some_and(|referral| referral.notice.is_some());
     !is_notifying
         && record.legs.iter().all(|leg| {
-            let is_settled = leg.reinvite().is_none_or(|it| it.acked && it.ack.is_empty());
+            let is_settled =
+                leg.reinvite().is_none_or(|reinvite| reinvite.acked && reinvite.ack.is_empty());
             leg.state == LegState::Connected
                 && is_settled
                 && leg.ack.is_none()

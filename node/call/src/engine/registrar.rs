@@ -13,6 +13,7 @@ use holdline_sip::message::ReceivedRequest;
 use super::CallEngine;
 use super::identify::named_in;
 use super::read_barrier::AwaitingApply;
+use crate::rejection::Rejection;
 use crate::{CallOptions, DropReason, Event, Output, RejectReason, Undecided};
 
 impl CallEngine {
@@ -117,8 +118,7 @@ impl CallEngine {
                 self.out.reply(&request, 200, response);
             }
             RegistrarOutput::Reject { request, error } => {
-                let (response, reason) = rejection(error, &self.env.options);
-                self.reject(&request, response, reason);
+                self.out.reject(&request, rejection(error, &self.env.options));
             }
             RegistrarOutput::Propose { ticket, command } => {
                 self.out.outputs.push_back(Output::Register { ticket, command });
@@ -135,25 +135,25 @@ impl CallEngine {
     }
 }
 
-const fn rejection(error: RegisterError, options: &CallOptions) -> (ErrorResponse, RejectReason) {
+const fn rejection(error: RegisterError, options: &CallOptions) -> Rejection {
     match error {
         RegisterError::BadRequest(reason) => {
-            (ErrorResponse::BadRequest(reason), RejectReason::BadRequest)
+            RejectReason::BadRequest.with(ErrorResponse::BadRequest(reason))
         }
-        RegisterError::UnknownUser => (ErrorResponse::Forbidden, RejectReason::OtherUser),
-        RegisterError::TooManyBindings => (ErrorResponse::Forbidden, RejectReason::TooManyBindings),
-        RegisterError::TooBrief(min) => (ErrorResponse::TooBrief(min), RejectReason::TooBrief),
+        RegisterError::UnknownUser => RejectReason::OtherUser.with(ErrorResponse::Forbidden),
+        RegisterError::TooManyBindings => {
+            RejectReason::TooManyBindings.with(ErrorResponse::Forbidden)
+        }
+        RegisterError::TooBrief(min) => RejectReason::TooBrief.with(ErrorResponse::TooBrief(min)),
         RegisterError::PushUnsupported => {
-            (ErrorResponse::PushUnsupported, RejectReason::PushUnsupported)
+            RejectReason::PushUnsupported.with(ErrorResponse::PushUnsupported)
         }
-        RegisterError::OldCSeq => (ErrorResponse::InternalError, RejectReason::OldCSeq),
-        RegisterError::Internal => (ErrorResponse::InternalError, RejectReason::NotAdmitted),
-        RegisterError::TooManyChanges => (
-            ErrorResponse::Limited { status: 503, retry_after_ms: 1_000 },
-            RejectReason::TooManyRequests,
-        ),
+        RegisterError::OldCSeq => RejectReason::OldCSeq.with(ErrorResponse::InternalError),
+        RegisterError::Internal => RejectReason::NotAdmitted.with(ErrorResponse::InternalError),
+        RegisterError::TooManyChanges => RejectReason::TooManyRequests
+            .with(ErrorResponse::Limited { status: 503, retry_after_ms: 1_000 }),
         RegisterError::Full => {
-            (ErrorResponse::Unavailable(options.retry_after), RejectReason::TooManyBindings)
+            RejectReason::TooManyBindings.with(ErrorResponse::Unavailable(options.retry_after))
         }
     }
 }

@@ -85,7 +85,7 @@ impl TestedCall {
                 found.targets = record.targets.iter().cloned().zip(headers).collect();
                 if let Some(longest) = record
                     .terms()
-                    .map_or(engine.env.options.max_call_duration, |it| it.max_duration)
+                    .map_or(engine.env.options.max_call_duration, |terms| terms.max_duration)
                 {
                     engine.steps.record(|| format!("maximum duration {} s", longest.as_secs()));
                 }
@@ -105,8 +105,10 @@ impl TestedCall {
         let tenant = engine.registrar.tenant_of(&self.from).unwrap_or_else(|| self.tenant.clone());
         let mut router = engine.router();
         if let Some(Caller { tenant, .. }) = router.caller_now(&trunk, &tenant) {
-            let source =
-                self.trunk.as_ref().map_or("a user".to_owned(), |it| format!("trunk \"{it}\""));
+            let source = self
+                .trunk
+                .as_ref()
+                .map_or("a user".to_owned(), |trunk| format!("trunk \"{trunk}\""));
             router.steps.record(|| {
                 format!("call from {source}, tenant {tenant}, at PoP {}", router.env.options.pop)
             });
@@ -132,11 +134,15 @@ fn headers(record: &CallRecord, attempt: u16) -> Option<Vec<String>> {
     let tag = format!(";tag={}", record.identifiers().outbound_tag(Target::CALLEE));
     let fields = ours
         .headers()
-        .filter(|it| !matches!(it.name, H::Via | H::CallId | H::CSeq | H::ContentLength));
+        .filter(|header| !matches!(header.name, H::Via | H::CallId | H::CSeq | H::ContentLength));
     Some(
         fields
-            .map(|it| {
-                format!("{}: {}", it.raw_name, String::from_utf8_lossy(it.value).replace(&tag, ""))
+            .map(|header| {
+                format!(
+                    "{}: {}",
+                    header.raw_name,
+                    String::from_utf8_lossy(header.value).replace(&tag, "")
+                )
             })
             .collect(),
     )

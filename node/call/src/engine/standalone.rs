@@ -15,9 +15,8 @@ use super::identify::{Identified, without_tech_prefix};
 use super::read_barrier::AwaitingApply;
 use super::timers::Timers;
 use crate::admission::{IdentifiedCall, NamedDialogs, Unroutable};
-use crate::controller::{
-    CallFate, Ctx, NO_DIALOG, Rejected, Standalone, StandaloneInput, token_and,
-};
+use crate::controller::{CallFate, Ctx, NO_DIALOG, Standalone, StandaloneInput, token_and};
+use crate::rejection::Rejection;
 use crate::{CallOptions, DropReason, RejectReason};
 
 /// The maximum number of records in one engine. Apply enforces lower limits on the committed ones.
@@ -58,7 +57,7 @@ impl StandaloneTable {
 
     fn insert(&mut self, mut standalone: Standalone, check_at: Millis) {
         let id = standalone.record().call.call;
-        self.watchers.extend(standalone.record().watch().map(|it| (it.user.digest(), id)));
+        self.watchers.extend(standalone.record().watch().map(|watch| (watch.user.digest(), id)));
         standalone.check_by(check_at);
         self.timers.set(id, standalone.next_timer());
         self.all.insert(id, Box::new(standalone));
@@ -67,8 +66,10 @@ impl StandaloneTable {
     /// Schedules a check of the subscriptions to a user, or of all.
     pub(crate) fn calls_changed(&mut self, now: Millis, user: Option<u64>) {
         let from = (user.unwrap_or(0), CallId { slot: SlotId(0), nonce: 0 });
-        let watchers =
-            self.watchers.range(from..).take_while(|it| user.is_none_or(|user| it.0 == user));
+        let watchers = self
+            .watchers
+            .range(from..)
+            .take_while(|watcher| user.is_none_or(|user| watcher.0 == user));
         for ((_, id), index) in watchers.zip(0..) {
             if let Some(standalone) = self.all.get_mut(id) {
                 // At most 16 per millisecond.
@@ -79,28 +80,28 @@ impl StandaloneTable {
     }
 
     /// Returns the rejection of a request that is unacceptable from any sender.
-    fn check(&self, options: &CallOptions, request: &ReceivedRequest) -> Option<Rejected> {
+    fn check(&self, options: &CallOptions, request: &ReceivedRequest) -> Option<Rejection> {
         let message = &request.message;
         let (package, _) = token_and(message, HeaderName::Event, "");
-        let is_one_of = |all: &[&str]| all.iter().any(|it| it.eq_ignore_ascii_case(package));
+        let is_one_of = |all: &[&str]| all.iter().any(|name| name.eq_ignore_ascii_case(package));
         let is_subscribe = *message.method() == Method::Subscribe;
         Some(if *message.method() == Method::Notify && is_one_of(&["", "keep-alive", "refer"]) {
             // These concern us, not a user, and phones accept any response to a keepalive.
             NO_DIALOG
         } else if is_subscribe && !is_one_of(&[DIALOG_EVENT, MESSAGE_SUMMARY_EVENT]) {
-            (ErrorResponse::BadEvent, RejectReason::BadEvent)
+            RejectReason::BadEvent.with(ErrorResponse::BadEvent)
         } else if is_subscribe && message.contact_uri().is_none() {
-            (ErrorResponse::BadRequest("Missing Contact"), RejectReason::BadRequest)
+            RejectReason::BadRequest.with(ErrorResponse::BadRequest("Missing Contact"))
         } else if message.bytes().len() > options.max_user_message_bytes {
-            (ErrorResponse::TooLong, RejectReason::TooLong)
+            RejectReason::TooLong.with(ErrorResponse::TooLong)
         } else if message.max_forwards() == Some(0) {
-            (ErrorResponse::TooManyHops, RejectReason::TooManyHops)
+            RejectReason::TooManyHops.with(ErrorResponse::TooManyHops)
         } else if super::out_of_dialog::is_loop(message) {
-            (ErrorResponse::Merged, RejectReason::Merged)
+            RejectReason::Merged.with(ErrorResponse::Merged)
         } else if reply::has_bad_extension(message) {
-            (ErrorResponse::BadExtension, RejectReason::BadExtension)
+            RejectReason::BadExtension.with(ErrorResponse::BadExtension)
         } else if self.all.len() >= MAX_RECORDS {
-            (ErrorResponse::Unavailable(options.retry_after), RejectReason::TooManySubscriptions)
+            RejectReason::TooManySubscriptions.with(ErrorResponse::Unavailable(options.retry_after))
         } else {
             return None;
         })
@@ -121,7 +122,9 @@ impl StandaloneTable {
 
     fn forget(&mut self, id: CallId) {
         self.timers.set(id, None);
-        if let Some(watch) = self.all.remove(&id).as_ref().and_then(|it| it.record().watch()) {
+        if let Some(watch) =
+            self.all.remove(&id).as_ref().and_then(|standalone| standalone.record().watch())
+        {
             self.watchers.remove(&(watch.user.digest(), id));
         }
     }

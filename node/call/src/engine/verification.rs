@@ -44,7 +44,9 @@ impl Default for AwaitingCertificates {
     fn default() -> Self {
         let waiting = WaitQueue::new("certificate", MAX_WAITING)
             .max_per_key(MAX_WAITING_PER_URL)
-            .max_bytes(MAX_WAITING_BYTES, |it: &Unverified| it.call.request.message.bytes().len());
+            .max_bytes(MAX_WAITING_BYTES, |unverified: &Unverified| {
+                unverified.call.request.message.bytes().len()
+            });
         Self { waiting, transactions: BTreeSet::new(), due: None }
     }
 }
@@ -61,7 +63,7 @@ impl AwaitingCertificates {
 
     /// Drops the calls of a lost slot. Their retransmissions reach the new owner.
     pub(crate) fn lost(&mut self, slot: SlotId) {
-        for lost in self.waiting.take_if(|_, it| it.call.slot == slot) {
+        for lost in self.waiting.take_if(|_, unverified| unverified.call.slot == slot) {
             self.transactions.remove(&rejected_invites::key(&lost.call.request.message));
         }
     }
@@ -70,7 +72,8 @@ impl AwaitingCertificates {
     /// wait, it is returned with its result.
     fn hold(
         &mut self,
-        (env, out): (&Environment, &mut Outbox),
+        env: &Environment,
+        out: &mut Outbox,
         now: Millis,
         url: String,
         unverified: Unverified,
@@ -128,15 +131,17 @@ impl CallEngine {
         if self.unverified.next_timer().is_some_and(|due| due <= now) {
             self.unverified.due = Some(now.plus_ms(DEADLINE_GRAIN_MS));
             let calls = self.unverified.waiting.expire(now);
-            let calls = calls.into_iter().map(|it| Unverified { fetches: 0, ..it }).collect();
+            let calls = calls.into_iter().map(|call| Unverified { fetches: 0, ..call }).collect();
             self.resume_unverified(now, calls);
         }
     }
 
     fn resume_unverified(&mut self, now: Millis, calls: Vec<Unverified>) {
-        for it in calls {
-            self.unverified.transactions.remove(&rejected_invites::key(&it.call.request.message));
-            self.verify_call(now, it);
+        for unverified in calls {
+            self.unverified
+                .transactions
+                .remove(&rejected_invites::key(&unverified.call.request.message));
+            self.verify_call(now, unverified);
         }
     }
 
@@ -145,7 +150,7 @@ impl CallEngine {
             None => (unverified, None),
             Some(Ok(verification)) => (unverified, Some(verification)),
             Some(Err(Missing(url))) => {
-                match self.unverified.hold((&self.env, &mut self.out), now, url, unverified) {
+                match self.unverified.hold(&self.env, &mut self.out, now, url, unverified) {
                     Ok(()) => return,
                     Err(outcome) => *outcome,
                 }

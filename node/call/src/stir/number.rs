@@ -13,7 +13,9 @@ pub(crate) fn digits(number: &str) -> Option<&str> {
 
 /// Returns the number or name in a value of From, To or P-Asserted-Identity.
 pub(crate) fn in_identity(identity: &str) -> String {
-    Address::parse(identity.as_bytes()).map(|it| Routing::number(it.uri)).unwrap_or_default()
+    Address::parse(identity.as_bytes())
+        .map(|address| Routing::number(address.uri))
+        .unwrap_or_default()
 }
 
 /// Returns whether a number that a peer sent is `canonical`. The only national format that is

@@ -85,7 +85,7 @@ impl Passport {
         let (token, parameters) = value.split_once(';').unwrap_or((value, ""));
         let (info, others) = split_info(parameters);
         let parameter = |name: &str| {
-            let mut pairs = others.split(';').filter_map(|it| it.split_once('='));
+            let mut pairs = others.split(';').filter_map(|parameter| parameter.split_once('='));
             let (_, value) = pairs.find(|(other, _)| other.trim().eq_ignore_ascii_case(name))?;
             Some(value.trim().trim_matches('"'))
         };
@@ -93,8 +93,10 @@ impl Passport {
         if is_unsupported(parameter("ppt")) {
             return Ok(None);
         }
-        let token = Some(token.trim().trim_matches('"')).filter(|it| it.len() <= MAX_TOKEN_BYTES);
-        let (message, signature) = token.and_then(|it| it.rsplit_once('.')).ok_or(MALFORMED)?;
+        let token =
+            Some(token.trim().trim_matches('"')).filter(|token| token.len() <= MAX_TOKEN_BYTES);
+        let (message, signature) =
+            token.and_then(|token| token.rsplit_once('.')).ok_or(MALFORMED)?;
         let (header, claims) = message.split_once('.').ok_or(MALFORMED)?;
         if claims.is_empty() {
             return Err("the PASSporT is in compact form, which SHAKEN does not allow");
@@ -110,7 +112,9 @@ impl Passport {
         let x5u = header["x5u"].as_str().filter(|url| url.len() <= MAX_URL_BYTES);
         let x5u = x5u.filter(|_| header["typ"] == "passport" && header["crit"].is_null());
         let x5u = x5u.ok_or(MALFORMED)?;
-        if info.is_some_and(|it| it != x5u) || parameter("ppt").is_some_and(|it| Some(it) != ppt) {
+        if info.is_some_and(|url| url != x5u)
+            || parameter("ppt").is_some_and(|extension| Some(extension) != ppt)
+        {
             return Err("the Identity header's parameters contradict its PASSporT");
         }
         Ok(Some(Self {
@@ -128,8 +132,10 @@ impl Passports {
         let mut all = Self::default();
         for value in values.into_iter().take(MAX_PASSPORTS) {
             match Passport::parse(value.as_ref()) {
-                Ok(Some(it)) if matches!(it.claims.kind, Kind::Div(_)) => all.divs.push(it),
-                Ok(Some(it)) => all.bases.push(it),
+                Ok(Some(passport)) if matches!(passport.claims.kind, Kind::Div(_)) => {
+                    all.divs.push(passport)
+                }
+                Ok(Some(passport)) => all.bases.push(passport),
                 Ok(None) => {}
                 Err(why) => _ = all.malformed.get_or_insert(why),
             }
@@ -146,9 +152,9 @@ impl Passports {
     pub(crate) fn chain<'a>(&'a self, base: &'a Passport) -> Vec<&'a Passport> {
         let mut unused: Vec<&Passport> = self.divs.iter().collect();
         let next = |last: &&Passport| {
-            let follows = |it: &&Passport| {
-                matches!(&it.claims.kind, Kind::Div(from) if last.claims.dest.contains(from))
-                    && it.claims.orig == base.claims.orig
+            let follows = |passport: &&Passport| {
+                matches!(&passport.claims.kind, Kind::Div(from) if last.claims.dest.contains(from))
+                    && passport.claims.orig == base.claims.orig
             };
             unused.iter().position(follows).map(|index| unused.remove(index))
         };
@@ -175,9 +181,10 @@ fn read_claims(ppt: Option<&str>, claims: &Value) -> Result<Claims, &'static str
         None => Kind::Base,
         Some("div") => Kind::Div(number(&claims["div"]["tn"]).ok_or("the div claim is invalid")?),
         Some(_) => {
-            let attest = Attestation::ALL.into_iter().find(|it| claims["attest"] == it.as_str());
-            let origid = claims["origid"].as_str().filter(|it| {
-                (1..=MAX_ORIGID_BYTES).contains(&it.len()) && !it.contains(char::is_control)
+            let attest =
+                Attestation::ALL.into_iter().find(|level| claims["attest"] == level.as_str());
+            let origid = claims["origid"].as_str().filter(|id| {
+                (1..=MAX_ORIGID_BYTES).contains(&id.len()) && !id.contains(char::is_control)
             });
             Kind::Shaken {
                 attest: attest.ok_or("the attestation is not A, B or C")?,

@@ -44,7 +44,8 @@ impl Verifier<'_> {
 
     /// Verifies a PASSporT and the diversions that lead from it to the called number.
     fn chain(&self, chain: &[&Passport]) -> Result<Verification, Missing> {
-        let reaching = |uri: &str| chain.iter().position(|it| self.is_dest(uri, &it.claims));
+        let reaching =
+            |uri: &str| chain.iter().position(|passport| self.is_dest(uri, &passport.claims));
         let used = reaching(self.called).and_then(|last| chain.get(..=last));
         let Some(used @ ([base, .., last] | [base @ last])) = used else {
             // A network without `div` has forwarded the call, or someone replays its signature.
@@ -58,11 +59,11 @@ impl Verifier<'_> {
         }
         let now = self.now.0 / 1_000;
         let max_age = self.times.max_age.as_secs();
-        if used.iter().any(|it| it.claims.iat > now + max_age) {
+        if used.iter().any(|passport| passport.claims.iat > now + max_age) {
             return Ok(invalid("the signature's date is in the future"));
         }
-        let age = |it: &Passport| now.saturating_sub(it.claims.iat);
-        if age(last) > max_age || used.iter().any(|it| age(it) > max_age + RINGING_S) {
+        let age = |passport: &Passport| now.saturating_sub(passport.claims.iat);
+        if age(last) > max_age || used.iter().any(|passport| age(passport) > max_age + RINGING_S) {
             return Ok(invalid("the signature is stale"));
         }
         for Passport { claims, x5u: url, message, signature } in used {
@@ -80,7 +81,7 @@ impl Verifier<'_> {
         let mut asserted = self.invite.list(HeaderName::PAssertedIdentity);
         asserted.retain(|_| self.trunk.policy.trust != Trust::Untrusted);
         let mut asserted = asserted.into_iter().map(number::in_identity);
-        let asserted = asserted.find(|it| number::digits(it).is_some());
+        let asserted = asserted.find(|number| number::digits(number).is_some());
         asserted.unwrap_or_else(|| Routing::number(self.invite.from().uri))
     }
 

@@ -85,8 +85,8 @@ pub(crate) fn respond(script: &Script, fetch: &Fetch) -> Input {
 /// Checks that each callee that was invited has exactly one CDR.
 pub(crate) fn violations(world: &World) -> Vec<String> {
     let is_placed = world.script().callers.is_empty();
-    let cdrs = || world.consensus.cdrs.iter().filter(|it| is_placed || it.details.kind.is_some());
-    let callees = world.parties.iter().filter(|it| it.role == UaRole::Callee);
+    let cdrs = || world.consensus.cdrs.iter().filter(|cdr| is_placed || cdr.details.kind.is_some());
+    let callees = world.parties.iter().filter(|party| party.role == UaRole::Callee);
     let billed = callees.filter_map(|callee| {
         let call_id = callee.invite()?.request.call_id();
         let count = cdrs().filter(|cdr| cdr.callee_call_id == call_id).count();

@@ -29,8 +29,9 @@ pub(crate) const RESUME: Injection = Injection {
     after_ms: 6_000,
     input: |state| {
         let mut orders = state.calls.values().filter_map(|call| call.orders.as_deref());
-        let is_held = orders.any(|it| it.is_held && it.outdated.is_empty());
-        order(state, 2, Order::Resume).map(|it| if is_held { it } else { Input::Tick.into() })
+        let is_held = orders.any(|orders| orders.is_held && orders.outdated.is_empty());
+        order(state, 2, Order::Resume)
+            .map(|stimulus| if is_held { stimulus } else { Input::Tick.into() })
     },
 };
 
@@ -55,9 +56,10 @@ pub(crate) fn transfer(side: Side) -> Injection {
 /// Returns an order until it is committed or the call has ended.
 fn order(state: &Consensus, id: u64, order: Order) -> Option<Stimulus> {
     let call = state.calls.values().next();
-    let is_due = state.cdrs.is_empty() && call.is_none_or(|it| !it.has_order(id));
+    let is_due = state.cdrs.is_empty() && call.is_none_or(|record| !record.has_order(id));
     // Until the call exists, there is nothing to do but to try again.
-    is_due.then(|| call.map_or(Input::Tick.into(), |it| Stimulus::Order(it.call, id, order)))
+    is_due
+        .then(|| call.map_or(Input::Tick.into(), |record| Stimulus::Order(record.call, id, order)))
 }
 
 /// Checks the effect of the orders, if the call was answered.
@@ -78,10 +80,14 @@ pub(crate) fn violation(world: &World) -> Option<String> {
 }
 
 fn digits_violation(world: &World) -> Option<String> {
-    let infos =
-        world.parties.last()?.exchanges().filter(|it| it.request.cseq().1 == UaMethod::Info);
-    let digits: Vec<u8> =
-        infos.filter_map(|it| it.request.body.strip_prefix(b"Signal=")?.first().copied()).collect();
+    let infos = world
+        .parties
+        .last()?
+        .exchanges()
+        .filter(|exchange| exchange.request.cseq().1 == UaMethod::Info);
+    let digits: Vec<u8> = infos
+        .filter_map(|info| info.request.body.strip_prefix(b"Signal=")?.first().copied())
+        .collect();
     let may_lose = usize::try_from(world.takeovers).unwrap_or(usize::MAX);
     let is_right = digits.is_sorted_by(|one, next| one < next)
         && (digits.len() + may_lose >= 3 || world.is_lossy());

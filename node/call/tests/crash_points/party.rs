@@ -100,7 +100,7 @@ impl Party {
     pub(crate) fn receives(&self, from: SocketAddr, message: &UaMessage) -> bool {
         let is_reinvite =
             Kind::of(message) == Kind::Request(UaMethod::Invite) && message.tag("to").is_some();
-        let is_ignored = self.ignores.is_some_and(|it| match it {
+        let is_ignored = self.ignores.is_some_and(|ignores| match ignores {
             Ignores::Reinvites => is_reinvite,
             Ignores::Unsolicited => !self.opened.contains(&from),
             Ignores::OtherRelays => {
@@ -122,15 +122,17 @@ impl Party {
     }
 
     pub(crate) fn invite(&self) -> Option<Exchange<'_>> {
-        let mut invites = self.exchanges().filter(|it| it.request.cseq().1 == UaMethod::Invite);
-        invites.find(|it| it.request.tag("to").is_none())
+        let mut invites =
+            self.exchanges().filter(|exchange| exchange.request.cseq().1 == UaMethod::Invite);
+        invites.find(|invite| invite.request.tag("to").is_none())
     }
 
     /// Returns the bodies of the NOTIFYs that have ended a subscription of this peer.
     pub(crate) fn last_notifications(&self) -> impl Iterator<Item = &[u8]> {
-        let is_last =
-            |it: &Exchange<'_>| it.request.get("subscription-state").starts_with("terminated");
-        self.exchanges().filter(is_last).map(|it| &*it.request.body)
+        let is_last = |exchange: &Exchange<'_>| {
+            exchange.request.get("subscription-state").starts_with("terminated")
+        };
+        self.exchanges().filter(is_last).map(|exchange| &*exchange.request.body)
     }
 
     pub(crate) fn outcome(&self, is_lossy: bool) -> PartyOutcome {
@@ -142,29 +144,32 @@ impl Party {
             (received(Kind::Request(UaMethod::Bye)), Way::Received),
         ];
         // The number of keepalives, of progress reports and of retries after glare depends on takeovers.
-        let in_dialog = self.exchanges().filter(|it| {
-            it.request.tag("to").is_some()
-                && !matches!(it.request.cseq().1, UaMethod::Bye | UaMethod::Cancel)
-                && !it.request.is_keepalive()
-                && it.request.header("subscription-state").is_none()
-                && it.status != Some(491)
+        let in_dialog = self.exchanges().filter(|exchange| {
+            exchange.request.tag("to").is_some()
+                && !matches!(exchange.request.cseq().1, UaMethod::Bye | UaMethod::Cancel)
+                && !exchange.request.is_keepalive()
+                && exchange.request.header("subscription-state").is_none()
+                && exchange.status != Some(491)
         });
         let in_dialog: Vec<_> = in_dialog.collect();
-        let mut reinvites = in_dialog.iter().filter(|it| it.request.cseq().1 == UaMethod::Invite);
-        let summary =
-            |it: Exchange<'_>| (it.way, it.request.cseq().1, it.request.has_sdp(), it.status);
-        let is_ringing = invite.is_some_and(|it| it.way == Way::Received && it.status.is_none());
+        let mut reinvites =
+            in_dialog.iter().filter(|exchange| exchange.request.cseq().1 == UaMethod::Invite);
+        let summary = |exchange: Exchange<'_>| {
+            (exchange.way, exchange.request.cseq().1, exchange.request.has_sdp(), exchange.status)
+        };
+        let is_ringing =
+            invite.is_some_and(|invite| invite.way == Way::Received && invite.status.is_none());
         PartyOutcome {
             role: self.role,
             has_call: invite.is_some(),
-            status: invite.and_then(|it| it.status),
-            acked: invite.is_some_and(|it| it.is_acked),
-            reinvites_acked: reinvites.all(|it| it.is_acked),
+            status: invite.and_then(|invite| invite.status),
+            acked: invite.is_some_and(|invite| invite.is_acked),
+            reinvites_acked: reinvites.all(|reinvite| reinvite.is_acked),
             ended: byes
                 .into_iter()
-                .filter(|it| it.0.is_some())
-                .min_by_key(|it| it.0)
-                .map(|it| it.1),
+                .filter(|bye| bye.0.is_some())
+                .min_by_key(|bye| bye.0)
+                .map(|bye| bye.1),
             early_sdp: received(Kind::Response(183, UaMethod::Invite)).is_some(),
             in_dialog: in_dialog.iter().copied().map(summary).collect(),
             never_reached_owner: is_lossy && is_ringing && !self.reached_owner,
@@ -173,8 +178,9 @@ impl Party {
 
     /// Returns the protocol violations that this peer saw, except the `excused` anomalies.
     pub(crate) fn violations(&self, excused: &[Anomaly], is_in_order: bool) -> Vec<String> {
-        let anomalies = self.ledger.anomalies().into_iter().filter(|(_, it)| !excused.contains(it));
-        let mut found: Vec<String> = anomalies.map(|(_, it)| format!("{it:?}")).collect();
+        let anomalies =
+            self.ledger.anomalies().into_iter().filter(|(_, anomaly)| !excused.contains(anomaly));
+        let mut found: Vec<String> = anomalies.map(|(_, anomaly)| format!("{anomaly:?}")).collect();
         // If the INVITE was lost, a new owner cannot know whether a losing branch received it.
         let is_excused =
             |what| what == Ok(Kind::Request(UaMethod::Cancel)) && self.invite().is_none();
@@ -184,14 +190,18 @@ impl Party {
             found.push("a second call".to_owned());
         }
         let ended = self.calls().any(|(_, entry)| entry.over);
-        for it in self.exchanges().filter(|it| it.way == Way::Received) {
-            let is_accepted = it.request.cseq().1 == UaMethod::Invite && it.status == Some(200);
+        for exchange in self.exchanges().filter(|exchange| exchange.way == Way::Received) {
+            let is_accepted =
+                exchange.request.cseq().1 == UaMethod::Invite && exchange.status == Some(200);
             // SIPp stops retransmitting at the BYE, so a lost 2xx or ACK may stay lost.
-            if is_accepted && !it.is_acked && (self.endpoint.path.flavor.is_strict() || !ended) {
-                found.push(format!("a 2xx got no ACK: {}", it.request.brief()));
+            if is_accepted
+                && !exchange.is_acked
+                && (self.endpoint.path.flavor.is_strict() || !ended)
+            {
+                found.push(format!("a 2xx got no ACK: {}", exchange.request.brief()));
             }
-            if is_in_order && it.request.is_keepalive() && it.status == Some(500) {
-                found.push(format!("a keepalive had too low a CSeq: {}", it.request.brief()));
+            if is_in_order && exchange.request.is_keepalive() && exchange.status == Some(500) {
+                found.push(format!("a keepalive had too low a CSeq: {}", exchange.request.brief()));
             }
         }
         found.into_iter().map(|what| format!("{}: {what}", self.name)).collect()

@@ -67,20 +67,20 @@ pub(crate) fn violations(world: &World) -> Vec<String> {
         .flat_map(|party| party.ledger.entries().iter().map(move |entry| Dialog { party, entry }));
     let dialogs: Vec<Dialog<'_>> = dialogs.collect();
     // A re-INVITE that was sent to the lost address blocks its dialog until it times out.
-    let is_stuck =
-        dialogs.iter().any(|it| it.has_timed_out(UaMethod::Invite)) || lacks_sdp_answer(world);
+    let is_stuck = dialogs.iter().any(|dialog| dialog.has_timed_out(UaMethod::Invite))
+        || lacks_sdp_answer(world);
     let mut found = Vec::new();
-    for dialog in dialogs.iter().filter(|it| it.is_reachable(world)) {
+    for dialog in dialogs.iter().filter(|dialog| dialog.is_reachable(world)) {
         let name = &dialog.party.name;
         let anomalies = dialog.entry.anomalies.iter();
-        let anomalies = anomalies.filter(|it| !is_excused(world, dialog, it, is_stuck));
-        found.extend(anomalies.map(|it| format!("{name}: {it:?}")));
-        if dialog.entry.final_status().is_none_or(|it| it == 200) && !dialog.entry.over {
+        let anomalies = anomalies.filter(|anomaly| !is_excused(world, dialog, anomaly, is_stuck));
+        found.extend(anomalies.map(|anomaly| format!("{name}: {anomaly:?}")));
+        if dialog.entry.final_status().is_none_or(|status| status == 200) && !dialog.entry.over {
             found.push(format!("{name} is left connected or ringing"));
         }
     }
     let own: Vec<&Cdr> =
-        world.consensus.cdrs.iter().filter(|it| it.details.kind.is_none()).collect();
+        world.consensus.cdrs.iter().filter(|cdr| cdr.details.kind.is_none()).collect();
     match own.as_slice() {
         // The owner crashed before it had admitted the call.
         [] if dialogs.len() == 1
@@ -88,7 +88,7 @@ pub(crate) fn violations(world: &World) -> Vec<String> {
                 .entry
                 .events
                 .iter()
-                .all(|it| it.kind == Kind::Request(UaMethod::Invite)) => {}
+                .all(|event| event.kind == Kind::Request(UaMethod::Invite)) => {}
         [cdr] if cdr.disposition == Disposition::Answered => {
             found.extend(ending_violation(world, &dialogs, cdr, is_stuck));
         }
@@ -110,14 +110,16 @@ fn lacks_sdp_answer(world: &World) -> bool {
 
 pub(crate) fn has_late_reinvite(world: &World) -> bool {
     let plans = world.script().callers.iter().flat_map(|(_, plan)| &plan.in_dialog);
-    plans.flat_map(|it| it.requests).any(|it| it.method == UaMethod::Invite && !it.has_offer)
+    plans
+        .flat_map(|plan| plan.requests)
+        .any(|request| request.method == UaMethod::Invite && !request.has_offer)
 }
 
 /// Returns whether a peer that does not accept the move has lost the relay that it knew.
 fn loses_audio(world: &World) -> bool {
     let is_first_lost = world.losses.len() == world.takeovers as usize && world.takeovers > 0;
     // Only this peer lets a drain move the relay to the node that then crashes.
-    let has_left = world.parties.iter().any(|it| it.ignores == Some(Ignores::OtherRelays));
+    let has_left = world.parties.iter().any(|party| party.ignores == Some(Ignores::OtherRelays));
     let is_lost = is_first_lost || (has_left && !world.losses.is_empty());
     world.script().relays && world.script().moves != Some(Moves::Always) && is_lost
 }
@@ -131,13 +133,14 @@ pub(crate) fn has_settled(world: &World) -> bool {
         && !loses_audio(world)
         && !world.consensus.cdrs.is_empty()
         && !lacks_sdp_answer(world)
-        && (world.takeovers == 0 || entries.all(|it| it.sent(BYE).is_none_or(|at| at > settled_at)))
+        && (world.takeovers == 0
+            || entries.all(|entry| entry.sent(BYE).is_none_or(|at| at > settled_at)))
 }
 
 /// Returns whether the switch gave up a relayed re-INVITE, which it then acknowledges as a failure too.
 fn was_told_to_retry(world: &World) -> bool {
     let mut entries = world.parties.iter().flat_map(|party| party.ledger.entries());
-    entries.any(|it| it.received(Kind::Response(500, UaMethod::Invite)).is_some())
+    entries.any(|entry| entry.received(Kind::Response(500, UaMethod::Invite)).is_some())
 }
 
 /// Returns whether an anomaly is the unavoidable result of losing an address.
@@ -185,7 +188,7 @@ fn ending_violation(
     let since_start = |at: u64| Duration::from_millis(at - START);
     let answered_at = since_start(cdr.answered_at?.0);
     let billed_until = answered_at + Duration::from_millis(cdr.duration_ms);
-    let ends: Vec<_> = dialogs.iter().filter(|it| it.was_established()).collect();
+    let ends: Vec<_> = dialogs.iter().filter(|dialog| dialog.was_established()).collect();
     let takeovers = world.takeover_delay() * world.takeovers;
     let outage = takeovers + world.silent_delay() * world.takeovers;
     let first_loss = world.losses.first().copied();
@@ -201,8 +204,9 @@ fn ending_violation(
     }
     // A party that is replaced leaves early, but two must stay, unless a script runs the call.
     let needed = if world.script().is_programmed() { 1 } else { ends.len().min(2) };
-    let hung_up_at = ends.iter().filter_map(|it| it.entry.sent(BYE)).min();
-    let stayed = |at| ends.iter().filter(|it| it.ended_at().is_none_or(|end| end >= at)).count();
+    let hung_up_at = ends.iter().filter_map(|dialog| dialog.entry.sent(BYE)).min();
+    let stayed =
+        |at| ends.iter().filter(|dialog| dialog.ended_at().is_none_or(|end| end >= at)).count();
     let Some(hung_up_at) = hung_up_at.filter(|at| stayed(*at) >= needed) else {
         // The 2xx may never have reached a caller behind a firewall.
         let is_dropped = ends.len() > 1 && !lacks_sdp_answer(world);
@@ -212,8 +216,8 @@ fn ending_violation(
         world.losses.is_empty() || (world.script().moves == Some(Moves::Always) && !is_stuck);
     let deadline =
         hung_up_at.max(world.taken_over_at) + if is_prompt { PROMPTLY } else { EVENTUALLY };
-    let mut reachable = ends.iter().filter(|it| it.is_reachable(world));
-    if let Some(late) = reachable.find(|it| it.ended_at().is_none_or(|at| at > deadline)) {
+    let mut reachable = ends.iter().filter(|dialog| dialog.is_reachable(world));
+    if let Some(late) = reachable.find(|dialog| dialog.ended_at().is_none_or(|at| at > deadline)) {
         let name = &late.party.name;
         let at = late.ended_at();
         return Some(format!("{name} got the BYE of {hung_up_at:?} at {at:?}"));

@@ -119,7 +119,7 @@ pub(crate) fn script(name: &str) -> &'static Script {
     lists
         .into_iter()
         .flat_map(|list| list.iter())
-        .find(|it| it.name == name)
+        .find(|script| script.name == name)
         .expect("no such script")
 }
 

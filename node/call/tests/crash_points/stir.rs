@@ -49,8 +49,9 @@ pub(crate) fn signing(policy: TrunkPolicy) -> TrunkPolicy {
 
 /// Checks that every INVITE to a callee was signed.
 pub(crate) fn violations(world: &World) -> impl Iterator<Item = String> {
-    let callees = world.parties.iter().filter(|it| it.role == UaRole::Callee);
-    let unsigned =
-        callees.filter_map(|it| it.invite()).filter(|it| it.request.get("Identity").is_empty());
+    let callees = world.parties.iter().filter(|party| party.role == UaRole::Callee);
+    let unsigned = callees
+        .filter_map(|callee| callee.invite())
+        .filter(|invite| invite.request.get("Identity").is_empty());
     unsigned.map(|_| "a callee received an unsigned INVITE".to_owned())
 }

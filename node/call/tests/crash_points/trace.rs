@@ -22,8 +22,10 @@ pub(crate) enum TraceEntry {
 impl TraceEntry {
     /// Formats the entry, with its time relative to `start`.
     pub(crate) fn line(&self, start: u64) -> String {
-        let brief =
-            |bytes| UaMessage::parse(bytes).map_or_else(|it| it.to_string(), |it| it.brief());
+        let brief = |bytes| {
+            UaMessage::parse(bytes)
+                .map_or_else(|error| error.to_string(), |message| message.brief())
+        };
         match self {
             Self::Sent { at, node, from, to, bytes } => {
                 format!("{:>7} node {node} {from} -> {to}  {}", at - start, brief(bytes))

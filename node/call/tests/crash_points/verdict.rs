@@ -90,7 +90,7 @@ pub(crate) fn run(point: &Point) -> Run {
             .consensus
             .cdrs
             .iter()
-            .rfind(|it| it.details.kind.is_none())
+            .rfind(|cdr| cdr.details.kind.is_none())
             .map_or(0, |cdr| cdr.duration_ms),
         is_ack_missing: world.consensus.cdrs.iter().any(|cdr| cdr.rating.is_ack_missing),
         is_abandoned: world
@@ -129,7 +129,8 @@ fn violations_at_one_address(world: &World, outcome: &Outcome) -> Vec<String> {
     // Each callee has its own early dialog with the caller.
     excused.extend((script.callees.len() > 1).then_some(Anomaly::TagChanged));
     let is_in_order = world.is_in_order();
-    violations.extend(world.parties.iter().flat_map(|it| it.violations(&excused, is_in_order)));
+    violations
+        .extend(world.parties.iter().flat_map(|party| party.violations(&excused, is_in_order)));
     violations
 }
 
@@ -186,8 +187,9 @@ fn allowed_duration_error_ms(run: &Run) -> u64 {
 fn without_formats(mut media: Media) -> Media {
     for sdp in &mut media.remote {
         let text = String::from_utf8_lossy(sdp).into_owned();
-        let lines =
-            text.lines().filter(|it| !it.starts_with("a=rtpmap") && !it.starts_with("a=fmtp"));
+        let lines = text
+            .lines()
+            .filter(|line| !line.starts_with("a=rtpmap") && !line.starts_with("a=fmtp"));
         let lines = lines.map(|line| line.split(" RTP/").next().unwrap_or(line));
         *sdp = lines.collect::<Vec<_>>().join("\r\n").into();
     }
@@ -205,20 +207,22 @@ fn rtp_address(sdp: &[u8]) -> Option<SocketAddr> {
 fn relayed_to(world: &World, peer: &Media) -> Option<SocketAddr> {
     let local = rtp_address(peer.remote.last()?)?;
     let endpoints = &world.session.as_ref()?.endpoints;
-    let from = endpoints.iter().find(|it| it.local == local)?;
-    endpoints.iter().find(|it| Some(it.leg) == from.forward_to)?.remote
+    let from = endpoints.iter().find(|endpoint| endpoint.local == local)?;
+    endpoints.iter().find(|endpoint| Some(endpoint.leg) == from.forward_to)?.remote
 }
 
 fn outcome(world: &World) -> Outcome {
     let cdrs = |is_charged| {
         let cdrs =
-            world.consensus.cdrs.iter().filter(move |it| it.details.kind.is_some() == is_charged);
+            world.consensus.cdrs.iter().filter(move |cdr| cdr.details.kind.is_some() == is_charged);
         cdrs.map(|cdr| (cdr.disposition, cdr.cause.status, cdr.hangup_by)).collect()
     };
     let media = |index: usize| world.parties[index].media();
     let pairs = (0..world.parties.len()).flat_map(|one| (0..one).map(move |other| [other, one]));
     let reaches = |from: &Media, to: &Media| match world.script().relays {
-        true => relayed_to(world, from).is_some_and(|it| Some(it) == rtp_address(&to.local)),
+        true => {
+            relayed_to(world, from).is_some_and(|address| Some(address) == rtp_address(&to.local))
+        }
         false => from.reaches(to),
     };
     let is_connected = |[one, other]: &[usize; 2]| {
@@ -238,7 +242,7 @@ fn contradictions(outcome: &Outcome, limit: Limit) -> Vec<String> {
     let callees = outcome.parties.iter().filter(|party| party.role == UaRole::Callee);
     // The first caller, if there is one, is the one that the CDR describes.
     let caller = outcome.parties.iter().find(|party| party.role == UaRole::Caller);
-    let saw = |status| caller.is_none_or(|it| it.status == Some(status));
+    let saw = |status| caller.is_none_or(|caller| caller.status == Some(status));
     if limit.may_reject() && outcome.cdrs.is_empty() {
         if !saw(limit.status()) || callees.clone().any(|callee| callee.has_call) {
             violations.push(format!("rejected, but the peers saw {:?}", outcome.parties));
@@ -253,7 +257,7 @@ fn contradictions(outcome: &Outcome, limit: Limit) -> Vec<String> {
     };
     let is_answered = *disposition == Disposition::Answered;
     if !saw(if is_answered { 200 } else { *status })
-        || (!is_answered && caller.is_some_and(|it| it.ended.is_some()))
+        || (!is_answered && caller.is_some_and(|caller| caller.ended.is_some()))
     {
         violations.push(format!(
             "billed as {disposition:?} with {status}, but the caller saw {caller:?}"
@@ -262,7 +266,9 @@ fn contradictions(outcome: &Outcome, limit: Limit) -> Vec<String> {
     if is_answered && !callees.clone().any(|callee| callee.status == Some(200)) {
         violations.push("billed as answered, but no callee answered".to_owned());
     }
-    for party in outcome.parties.iter().filter(|it| it.status == Some(200) && it.ended.is_none()) {
+    for party in
+        outcome.parties.iter().filter(|party| party.status == Some(200) && party.ended.is_none())
+    {
         violations.push(format!("a peer is left connected: {party:?}"));
     }
     for callee in callees.filter(|callee| callee.has_call && !callee.never_reached_owner) {
@@ -279,11 +285,11 @@ fn media_violations(world: &World, outcome: &Outcome) -> Option<String> {
     let script = world.script();
     let is_answered = outcome.cdrs.iter().any(|cdr| cdr.0 == Disposition::Answered);
     let anomalies = world.parties.iter().flat_map(|party| party.ledger.anomalies());
-    let lacks_answer = anomalies.into_iter().any(|(_, it)| *it == NO_SDP_ANSWER);
+    let lacks_answer = anomalies.into_iter().any(|(_, anomaly)| *anomaly == NO_SDP_ANSWER);
     // The peers of the scripts that name their ends make one offer at a time.
     let is_in_order = script.ends.is_some() && world.is_in_order();
     let media = world.parties.iter().filter_map(|party| party.media().cloned());
-    let mut media = media.map(|it| if script.relays { without_formats(it) } else { it });
+    let mut media = media.map(|media| if script.relays { without_formats(media) } else { media });
     if let Some(media) = media.find(|media| !media.has_one_origin(is_in_order)) {
         return Some(format!("the origin of the SDP changed: {:?}", media.remote));
     }
@@ -294,8 +300,9 @@ fn media_violations(world: &World, outcome: &Outcome) -> Option<String> {
         return None;
     }
     // An order fails if its INVITE has been sent from an address that is then lost.
-    let is_cut =
-        |it: &Injection| world.losses.iter().any(|at| at.as_millis() >= it.after_ms.into());
+    let is_cut = |injection: &Injection| {
+        world.losses.iter().any(|at| at.as_millis() >= injection.after_ms.into())
+    };
     if script.injections.iter().any(is_cut) {
         return outcome.ends.is_empty().then(|| "no two peers have each other's SDP".to_owned());
     }
@@ -317,12 +324,16 @@ fn transfer_violations(world: &World) -> Vec<String> {
     let mut violations = Vec::new();
     let charged = world.consensus.cdrs.iter().filter(|cdr| cdr.details.kind.is_some());
     let billed: Vec<&str> = charged.map(|cdr| cdr.callee_call_id.as_str()).collect();
-    let dialed = world.parties.last().and_then(|it| it.invite()).filter(|_| script.transfers);
-    if billed.len() > 1 || dialed.is_some_and(|it| billed != [it.request.call_id()]) {
+    let dialed = world.parties.last().and_then(|party| party.invite()).filter(|_| script.transfers);
+    if billed.len() > 1 || dialed.is_some_and(|invite| billed != [invite.request.call_id()]) {
         violations.push(format!("the CDRs of the transfer name {billed:?}"));
     }
-    let notified: Vec<_> = world.parties.iter().flat_map(|it| it.last_notifications()).collect();
-    if script.notified.is_some_and(|it| notified != [format!("SIP/2.0 {it}\r\n").as_bytes()]) {
+    let notified: Vec<_> =
+        world.parties.iter().flat_map(|party| party.last_notifications()).collect();
+    if script
+        .notified
+        .is_some_and(|status| notified != [format!("SIP/2.0 {status}\r\n").as_bytes()])
+    {
         violations.push(format!("the transferor was notified of {notified:?}"));
     }
     violations
@@ -351,7 +362,8 @@ fn money_violation(world: &World) -> Option<String> {
 
 fn cdr_violations(world: &World, outcome: &Outcome) -> Vec<String> {
     let mut violations = Vec::new();
-    let call_id = |index: usize| world.parties[index].invite().map(|it| it.request.call_id());
+    let call_id =
+        |index: usize| world.parties[index].invite().map(|invite| invite.request.call_id());
     for cdr in world.consensus.cdrs.iter().filter(|cdr| cdr.details.kind.is_none()) {
         if cdr.owners.len() != cdr.takeovers as usize + 1 || cdr.takeovers > world.takeovers {
             violations.push(format!("{} takeovers, owners {:?}", cdr.takeovers, cdr.owners));

@@ -11,7 +11,9 @@ use super::world::World;
 /// Returns the trunks of `plain` with the rules of `version`.
 pub(crate) fn routing(plain: &Routing, version: u64) -> Arc<Routing> {
     let mut trunks = plain.trunks().to_vec();
-    for (index, trunk) in trunks.iter_mut().filter(|it| it.name.starts_with("out")).enumerate() {
+    for (index, trunk) in
+        trunks.iter_mut().filter(|trunk| trunk.name.starts_with("out")).enumerate()
+    {
         let mark = mark(version, index);
         let edit = NumberEdit::Splice { strip: 1, prepend: mark.clone() };
         trunk.policy.outbound = Rules {
@@ -24,8 +26,8 @@ pub(crate) fn routing(plain: &Routing, version: u64) -> Arc<Routing> {
     let route = Route {
         trunks: trunks
             .iter()
-            .filter(|it| it.name.starts_with("out"))
-            .map(|it| it.name.clone())
+            .filter(|trunk| trunk.name.starts_with("out"))
+            .map(|trunk| trunk.name.clone())
             .collect(),
         ..Route::default()
     };
@@ -42,7 +44,9 @@ pub(crate) fn violations(world: &World) -> Vec<String> {
         return vec!["the CDR has no configuration version".to_owned()];
     };
     let mut violations = Vec::new();
-    for (index, callee) in world.parties.iter().filter(|it| it.role == UaRole::Callee).enumerate() {
+    for (index, callee) in
+        world.parties.iter().filter(|party| party.role == UaRole::Callee).enumerate()
+    {
         let Some(invite) = callee.invite() else { continue };
         let values = ["From", "To", "X-Version"].map(|name| invite.request.get(name));
         if !values.iter().all(|value| value.contains(&mark(decision.version, index))) {

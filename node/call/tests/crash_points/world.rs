@@ -160,7 +160,10 @@ impl World {
         if script.moves.is_some() {
             self.separate_pops();
         }
-        script.injections.iter().for_each(|it| self.at(it.after_ms, Due::Inject(*it)));
+        script
+            .injections
+            .iter()
+            .for_each(|injection| self.at(injection.after_ms, Due::Inject(*injection)));
         for (index, (after_ms, _)) in script.callers.iter().enumerate() {
             self.at(*after_ms, Due::Call(index));
         }
@@ -190,7 +193,8 @@ impl World {
 
     /// Returns whether the run drops datagrams.
     pub(crate) fn is_lossy(&self) -> bool {
-        self.point.loss > 0 || self.point.faults.iter().any(|it| matches!(it, Fault::LostSend(_)))
+        self.point.loss > 0
+            || self.point.faults.iter().any(|fault| matches!(fault, Fault::LostSend(_)))
     }
 
     /// Returns whether all datagrams arrive, in order. A nonzero seed adds jitter.
@@ -216,10 +220,9 @@ impl World {
             || !self.losses.is_empty()
             || !self.consensus.cdrs.is_empty())
             && self.consensus.calls.is_empty()
-            && self
-                .parties
-                .iter()
-                .all(|it| it.endpoint.is_idle() || (it.is_firewalled() && self.has_lost_address()))
+            && self.parties.iter().all(|party| {
+                party.endpoint.is_idle() || (party.is_firewalled() && self.has_lost_address())
+            })
             && self.nodes.iter().all(ModelNode::is_empty)
             && self.due.values().all(is_periodic)
     }
@@ -333,7 +336,7 @@ impl World {
         let receives = |index: &usize| self.parties[*index].receives(from, &message);
         if let Some(index) = self.party(to).filter(receives) {
             self.with_party(index, |party, now| {
-                party.endpoint.receive_at(now, &mut party.ledger, (from, to), message);
+                party.endpoint.receive_at(now, &mut party.ledger, from, to, message);
             });
         }
     }
@@ -390,8 +393,9 @@ impl World {
             to,
             bytes: bytes.clone(),
         });
-        let is_complete =
-            |it: &UaMessage| it.header("content-length").is_some() && !it.branch().is_empty();
+        let is_complete = |message: &UaMessage| {
+            message.header("content-length").is_some() && !message.branch().is_empty()
+        };
         let (Some(message), Some(party)) =
             (UaMessage::parse(&bytes).ok().filter(is_complete), self.party(to))
         else {
@@ -399,14 +403,15 @@ impl World {
                 .flag(format!("node {id} sent to {to}: {}", String::from_utf8_lossy(&bytes)));
         };
         let early = self.commit_first.sent(&self.at_first_address(&message));
-        let early = early.filter(|it| !is_rewritten(self.script(), *it, &message));
+        let early = early.filter(|violation| !is_rewritten(self.script(), *violation, &message));
         // A re-INVITE was acknowledged blindly, in case its 2xx had gone to the lost address. It had not.
         let may_follow_blind_ack = !self.losses.is_empty()
             && has_late_reinvite(self)
             && message.cseq().1 == UaMethod::Ack
             && message.has_sdp();
-        let early = early.filter(|it| !(may_follow_blind_ack && *it == CommitViolation::Altered));
-        let relayed = self.relay.node_sent(id, to, &message).filter(|it| match it {
+        let early = early
+            .filter(|violation| !(may_follow_blind_ack && *violation == CommitViolation::Altered));
+        let relayed = self.relay.node_sent(id, to, &message).filter(|violation| match violation {
             // The relay rewrites SDP. The verdict follows the audio instead.
             RelayViolation::ChangedSdp | RelayViolation::ChangedBody => {
                 !(self.script().relays && message.has_sdp())
@@ -416,12 +421,13 @@ impl World {
         });
         let found = [
             self.topology.find_leak(&self.parties[party].name, &bytes),
-            early.map(|it| format!("{it}: {}", message.brief())),
+            early.map(|violation| format!("{violation}: {}", message.brief())),
             (!self.may_send_from(from)).then(|| format!("sent from {from}: {}", message.brief())),
-            relayed.map(|it| format!("{it}: {}", message.brief())),
+            relayed.map(|violation| format!("{violation}: {}", message.brief())),
             (message.status() == Some(481)).then(|| message.brief()),
         ];
-        self.violations.extend(found.into_iter().flatten().map(|it| format!("node {id}: {it}")));
+        self.violations
+            .extend(found.into_iter().flatten().map(|violation| format!("node {id}: {violation}")));
         let Some(node) = self.node(id) else { return };
         node.counts.sends += 1;
         let fault = node.fault;

@@ -82,7 +82,7 @@ fn contact_has_the_listeners_host_name_on_both_legs_and_after_takeover() {
     let named = Listener { contact_host, ..Listener::new(Transport::Udp, switch()) };
     world.engine.set_listeners(Arc::new(Listeners::new(vec![vec![named]])));
     let find =
-        |sent: Vec<Sent>, what| sent.iter().find(|it| it.summary() == what).unwrap().message();
+        |sent: Vec<Sent>, what| sent.iter().find(|sent| sent.summary() == what).unwrap().message();
     world.receive(caller(), invite("1"));
     let out = find(world.sent(), "INVITE > target0");
     assert_eq!(out.contact_uri(), Some("sip:fra.example.com"));

@@ -47,7 +47,7 @@ fn waiting() -> Allowed {
 
 fn world(script: &Arc<Script>) -> World {
     let mut world = World::new();
-    driver::extend(&mut world.engine, |it| it.with_allowance(Arc::clone(script) as _));
+    driver::extend(&mut world.engine, |engine| engine.with_allowance(Arc::clone(script) as _));
     world
 }
 
@@ -193,7 +193,7 @@ fn only_options_message_subscribe_and_publish_cost_tokens_outside_a_dialog() {
 fn calls_and_in_dialog_requests_use_no_leased_tokens() {
     let script = Script::returning([]);
     let mut world = driver::World::new();
-    driver::extend(&mut world.engine, |it| it.with_allowance(Arc::clone(&script) as _));
+    driver::extend(&mut world.engine, |engine| engine.with_allowance(Arc::clone(&script) as _));
     let (_, ok) = world.up();
     for (cseq, method) in ["INFO", "MESSAGE", "OPTIONS", "UPDATE", "BYE"].into_iter().enumerate() {
         let cseq = u32::try_from(cseq).unwrap() + 2;

@@ -31,7 +31,7 @@ const IVR: &str = "+4930900";
 /// the application `ivr` belong to `acme`.
 fn routing_with(change: impl FnOnce(&mut [Trunk], &mut Vec<Route>)) -> Routing {
     let mut trunks =
-        [("carrier", CARRIER), ("office", OFFICE)].map(|it| driver::trunk(it.0, addr(it.1)));
+        [("carrier", CARRIER), ("office", OFFICE)].map(|peer| driver::trunk(peer.0, addr(peer.1)));
     trunks[0].tenant = "telco".into();
     trunks[1].policy.inbound.caller_ids = Some(["+49307*"].into_iter().collect());
     let mut routes = vec![Route { trunks: vec!["carrier".into()], ..Route::default() }];
@@ -124,7 +124,7 @@ fn outcome(world: &mut driver::World, call: &NewCall) -> String {
 fn receive(world: &mut driver::World, peer: &str, text: &str) -> Option<u16> {
     let message = Message::parse(text.to_owned().into()).unwrap();
     world.input(Input::Sip { flow: Flow::udp(addr(OURS), addr(peer)), message, slot: SLOT });
-    world.sent().last().and_then(|it| it.message().status()).filter(|it| *it >= 200)
+    world.sent().last().and_then(|sent| sent.message().status()).filter(|status| *status >= 200)
 }
 
 /// Returns an INVITE from +4411 with further header fields.
@@ -220,7 +220,8 @@ fn a_party_is_a_user_a_trunk_of_the_tenant_or_a_routed_number() {
     ] {
         assert_eq!(outcome(&mut world(), &new_call(OWN, to)), expected, "{to}");
     }
-    let mut world = world_of(routing_with(|it, _| it[1].policy.transit = vec!["beta".into()]));
+    let mut world =
+        world_of(routing_with(|trunks, _| trunks[1].policy.transit = vec!["beta".into()]));
     assert_eq!(outcome(&mut world, &new_call(OWN, "user:carol@example.com")), "480");
 }
 
@@ -241,7 +242,9 @@ fn only_extension_headers_can_be_added_and_a_rejection_is_counted() {
         let call =
             NewCall { headers: vec![(name.into(), value.into())], ..new_call(OWN, "+33123") };
         assert_eq!(outcome(&mut world, &call), "400", "{name}");
-        assert!(matches!(world.events.last(), Some(Event::CallRejected(it)) if it.status == 400));
+        assert!(
+            matches!(world.events.last(), Some(Event::CallRejected(rejected)) if rejected.status == 400)
+        );
     }
 }
 
@@ -288,7 +291,7 @@ fn a_call_needs_a_lease_and_passes_the_limits() {
     place(world, &call).unwrap();
     let last = world.events.last();
     assert!(matches!(last, Some(Event::NotPlaced { error: CallError::Limited { .. }, .. })));
-    assert!(world.events.iter().any(|it| matches!(it, Event::CallRejected(_))));
+    assert!(world.events.iter().any(|event| matches!(event, Event::CallRejected(_))));
     assert_eq!((world.engine.live_calls(), world.sent().len()), (0, 0));
 }
 
@@ -477,7 +480,7 @@ fn redirected(number: &str, verbs: Vec<Verb>) -> World {
     let sdp = sdp(1);
     let text = invite(number, "Content-Type: application/sdp\r\n").replace("+4411", "+49307123");
     let (head, _) = text.split_once("\r\n\r\n").unwrap();
-    let head: Vec<_> = head.lines().filter(|it| !it.starts_with("Content-Length")).collect();
+    let head: Vec<_> = head.lines().filter(|line| !line.starts_with("Content-Length")).collect();
     let text = format!("{}\r\nContent-Length: {}\r\n\r\n{sdp}", head.join("\r\n"), sdp.len());
     let inner: &mut driver::World = &mut world;
     inner.receive(addr(OFFICE), text);
@@ -490,8 +493,8 @@ fn redirected(number: &str, verbs: Vec<Verb>) -> World {
 }
 
 fn next_invite(world: &mut driver::World) -> driver::Sent {
-    let is_invite = |it: &Message| it.is_request() && *it.method() == Method::Invite;
-    world.sent().into_iter().find(|it| is_invite(&it.message())).unwrap()
+    let is_invite = |message: &Message| message.is_request() && *message.method() == Method::Invite;
+    world.sent().into_iter().find(|sent| is_invite(&sent.message())).unwrap()
 }
 
 fn sdp(version: u32) -> String {
@@ -525,8 +528,8 @@ fn a_transfer_screens_a_party_that_stays_on_the_tenants_own_trunk() {
         let world: &mut driver::World = &mut redirected("+33999", dial(to, None));
         let party = next_invite(world);
         world.respond(&party, 200, &sdp(1));
-        let mut sent = world.sent().into_iter().map(|it| it.message());
-        let ok = sent.find(|it| it.status() == Some(200)).unwrap();
+        let mut sent = world.sent().into_iter().map(|sent| sent.message());
+        let ok = sent.find(|message| message.status() == Some(200)).unwrap();
         let ack = driver::request_from_caller("ACK", ok.cseq().number, &ok, "");
         world.receive(addr(OFFICE), ack);
         world.sent();

@@ -35,7 +35,7 @@ fn programmed(fallback_to: Option<&str>, mode: MediaMode) -> Arc<Routing> {
         name: Some("app".into()),
         endpoint: endpoint("voice"),
         fallback: None,
-        fallback_to: fallback_to.map(|it| it.parse().unwrap()),
+        fallback_to: fallback_to.map(|destination| destination.parse().unwrap()),
         timeout: FETCH_TIMEOUT,
     };
     let route = ApplicationRoute { tenant: "acme".into(), dialect: Dialect::Json, application };
@@ -129,9 +129,9 @@ fn carol_joins(world: &mut World, carol: &Sent, stays: &str) -> Sent {
 
 /// Returns the trunk, disposition, status and duration of the CDRs of dialed parties.
 fn parties(world: &World) -> Vec<(&str, Disposition, u16, u64)> {
-    let cdrs = world.state.cdrs.iter().filter(|it| it.details.kind == Some(TransferKind::Dial));
-    let cdrs = cdrs.map(|it| {
-        (it.trunk_out.as_deref().unwrap(), it.disposition, it.cause.status, it.duration_ms)
+    let cdrs = world.state.cdrs.iter().filter(|cdr| cdr.details.kind == Some(TransferKind::Dial));
+    let cdrs = cdrs.map(|cdr| {
+        (cdr.trunk_out.as_deref().unwrap(), cdr.disposition, cdr.cause.status, cdr.duration_ms)
     });
     cdrs.collect()
 }
@@ -195,7 +195,8 @@ fn an_unanswered_call_ends_as_its_script_says() {
         reply(&mut world, &fetch, result);
         world.expect([&format!("{status} INVITE > caller")]);
         assert!(world.cdr().cause.text.starts_with(text), "{:?}", world.cdr().cause);
-        let is_reported = world.events.iter().any(|it| matches!(it, Event::ScriptFailed { .. }));
+        let is_reported =
+            world.events.iter().any(|event| matches!(event, Event::ScriptFailed { .. }));
         assert_eq!(is_reported, matches!(status, 404 | 502));
     }
 }
@@ -235,7 +236,8 @@ fn redirects_are_bounded() {
     }
     reply(&mut world, &request, Ok(vec![Verb::Redirect(endpoint("next"))]));
     world.expect(["502 INVITE > caller"]);
-    let is_it = |it: &Event| matches!(it, Event::ScriptFailed { reason: "too_many_requests", .. });
+    let is_it =
+        |event: &Event| matches!(event, Event::ScriptFailed { reason: "too_many_requests", .. });
     assert!(world.events.iter().any(is_it));
 }
 
@@ -392,8 +394,8 @@ fn the_caller_can_cancel_in_every_state() {
         world.pass(1_000);
         reply(&mut world, &fetch, Ok(vec![Verb::Dial(dial(&[CAROL]))]));
         let sent = world.summaries();
-        assert!(sent.iter().any(|it| it == "487 INVITE > caller"), "{sent:?}");
-        assert!(sent.iter().all(|it| it != "INVITE > target1"), "{sent:?}");
+        assert!(sent.iter().any(|summary| summary == "487 INVITE > caller"), "{sent:?}");
+        assert!(sent.iter().all(|summary| summary != "INVITE > target1"), "{sent:?}");
         assert_eq!(own_cdr(&world).hangup_by, HangupBy::Caller);
     }
 }
@@ -583,7 +585,7 @@ fn a_redirect_displaces_a_ringing_or_a_connected_party() {
         world.pass(1_000);
         let sent = world.summaries();
         assert_eq!(sent[0], if is_answered { "BYE > target0" } else { "CANCEL > target0" });
-        assert!(sent.iter().any(|it| it == "INVITE > target1"), "{sent:?}");
+        assert!(sent.iter().any(|summary| summary == "INVITE > target1"), "{sent:?}");
         assert!(world.requests.is_empty(), "the action of the old script is not requested");
         assert_eq!(world.cdr().cause.reason, EndReason::Displaced);
     }
@@ -600,7 +602,10 @@ fn the_relay_is_chosen_when_a_party_that_needs_it_is_dialed() {
     let [carol] = world.expect(["INVITE > target1"]);
     world.respond(&carol, 200, &sdp("carol", 6000));
     let ok = world.expect_sent("200 INVITE > caller");
-    assert!([&carol, &ok].iter().all(|it| body(it).contains("m=audio 200")), "{carol:?} {ok:?}");
+    assert!(
+        [&carol, &ok].iter().all(|message| body(message).contains("m=audio 200")),
+        "{carol:?} {ok:?}"
+    );
 }
 
 /// Places a call to Bob, who answers. Returns his INVITE.
@@ -623,7 +628,7 @@ fn place(world: &mut World, verbs: Vec<Verb>) -> Message {
     world.pump();
     let [bob] = world.expect(["INVITE > target0"]);
     world.respond(&bob, 200, &sdp("bob", 5000));
-    assert_eq!(world.record().answer.as_ref().map(|it| it.at), Some(world.now));
+    assert_eq!(world.record().answer.as_ref().map(|answer| answer.at), Some(world.now));
     bob.message()
 }
 

@@ -178,7 +178,7 @@ fn with_paying_callee(limit: i128) -> World {
         trunk.policy.transit = vec!["*".into()];
         trunk.policy.refer = ReferPolicy::Handle;
     }
-    let callee = trunks.iter_mut().find(|it| it.name.as_str() == "carrier-a").unwrap();
+    let callee = trunks.iter_mut().find(|trunk| trunk.name.as_str() == "carrier-a").unwrap();
     callee.tenant = "bobs".into();
     callee.policy.redirect = RedirectPolicy::Forward;
     let mut routes = routes();

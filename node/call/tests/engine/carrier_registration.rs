@@ -35,7 +35,9 @@ fn account(name: &str, user: &str) -> Trunk {
 }
 
 fn listeners() -> Listeners {
-    let of = |address| [Transport::Udp, Transport::Tcp].map(|it| Listener::new(it, address)).into();
+    let of = |address| {
+        [Transport::Udp, Transport::Tcp].map(|transport| Listener::new(transport, address)).into()
+    };
     Listeners::new(vec![of(switch()), of(second_address())])
 }
 
@@ -56,16 +58,18 @@ impl Carrier {
     fn receive(&mut self, now: Millis, flow: Flow, bytes: Bytes) -> Option<Message> {
         let request = Message::parse(bytes).unwrap();
         if let Some((.., last)) =
-            self.requests.iter().rfind(|it| it.2.call_id() == request.call_id())
+            self.requests.iter().rfind(|earlier| earlier.2.call_id() == request.call_id())
         {
             assert!(request.cseq().number > last.cseq().number || request == *last, "{request:?}");
         }
         self.requests.push((now, flow, request.clone()));
         let response = |status| Builder::response_to(&request, status, "").to_tag("c");
         let lacks = |header| {
-            let given = request.header(header).and_then(|it| Credentials::parse(it).ok());
+            let given = request.header(header).and_then(|header| Credentials::parse(header).ok());
             let uri = request.request_uri().unwrap();
-            !given.is_some_and(|it| it.verify(&ha1(&it.username, "c", PASSWORD), "REGISTER", uri))
+            !given.is_some_and(|credentials| {
+                credentials.verify(&ha1(&credentials.username, "c", PASSWORD), "REGISTER", uri)
+            })
         };
         let challenge = "Digest realm=\"c\", nonce=\"n\", qop=\"auth\"";
         let response = if self.silent.contains(&flow.peer) {
@@ -169,7 +173,7 @@ impl Cluster {
         for _ in 0..ms / 250 {
             self.now = self.now.plus_ms(250);
             self.env.slots =
-                self.state.slots.values().map(|it| (it.slot, Some(it.epoch))).collect();
+                self.state.slots.values().map(|slot| (slot.slot, Some(slot.epoch))).collect();
             self.core.reconcile(self.now, self.env.clone(), self.state.trunk_registrations());
             while let Some(output) = self.core.poll() {
                 self.execute(output);
@@ -190,8 +194,11 @@ impl Cluster {
             }
             RegistrationOutput::Send { flow, bytes } => {
                 let stored = self.state.trunk_registrations();
-                assert!(stored.iter().any(|it| it.request == bytes), "sent before its commit");
-                assert!(self.env.sites.iter().any(|it| it.address == flow.local), "{flow}");
+                assert!(
+                    stored.iter().any(|registration| registration.request == bytes),
+                    "sent before its commit"
+                );
+                assert!(self.env.sites.iter().any(|site| site.address == flow.local), "{flow}");
                 let response = self.carrier.receive(self.now, flow, bytes);
                 if let Some(response) = response.filter(|_| self.survives()) {
                     self.core.response(self.now, flow, &response);
@@ -209,7 +216,8 @@ impl Cluster {
     /// Returns the seconds at which exchanges started.
     fn exchanges(&self) -> Vec<u64> {
         let all = self.carrier.requests.iter();
-        let first = all.filter(|(.., it)| it.header(HeaderName::ProxyAuthorization).is_none());
+        let first =
+            all.filter(|(.., request)| request.header(HeaderName::ProxyAuthorization).is_none());
         first.map(|(at, ..)| at.since(START) / 1_000).collect()
     }
 
@@ -221,8 +229,9 @@ impl Cluster {
 
 #[test]
 fn the_binding_survives_a_crash_between_any_two_steps() {
-    for (transport, loses_address) in
-        [Transport::Udp, Transport::Tcp].into_iter().flat_map(|it| [(it, false), (it, true)])
+    for (transport, loses_address) in [Transport::Udp, Transport::Tcp]
+        .into_iter()
+        .flat_map(|transport| [(transport, false), (transport, true)])
     {
         for crash_at in 1.. {
             let mut cluster = Cluster::new(vec![Trunk { transport, ..account("carrier", "acme") }]);
@@ -237,7 +246,9 @@ fn the_binding_survives_a_crash_between_any_two_steps() {
                 assert_eq!(cluster.record().failure, None);
             }
             let call_id = cluster.carrier.requests[0].2.call_id();
-            assert!(cluster.carrier.requests.iter().all(|(.., it)| it.call_id() == call_id));
+            assert!(
+                cluster.carrier.requests.iter().all(|(.., request)| request.call_id() == call_id)
+            );
             if cluster.steps < crash_at {
                 assert_eq!((cluster.exchanges(), cluster.steps), (vec![0, 60, 120], 46));
                 break;
@@ -286,7 +297,7 @@ fn a_removed_trunk_is_unregistered_and_a_renamed_one_is_not() {
     cluster.pass(1_000);
     cluster.configure(vec![account("renamed", "acme")]);
     cluster.pass(1_000);
-    assert!(cluster.carrier.requests.iter().all(|(.., it)| it.expires() == Some(600)));
+    assert!(cluster.carrier.requests.iter().all(|(.., request)| request.expires() == Some(600)));
     assert_eq!(cluster.record().trunk.as_str(), "renamed");
     cluster.configure(Vec::new());
     cluster.pass(1_000);

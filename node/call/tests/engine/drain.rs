@@ -56,8 +56,8 @@ fn accept_new_contact(world: &mut World, invites: &[Sent]) -> [Sent; 2] {
         accept(world, invite);
     }
     let mut sent = world.sent();
-    sent.retain(|it| it.summary().starts_with("INVITE"));
-    assert!(sent.iter().all(|it| body(it).contains(NEW_RELAY)));
+    sent.retain(|sent| sent.summary().starts_with("INVITE"));
+    assert!(sent.iter().all(|invite| body(invite).contains(NEW_RELAY)));
     sent.try_into().unwrap()
 }
 
@@ -86,7 +86,7 @@ fn a_trunk_that_no_other_address_reaches_stays_with_its_audio() {
     accept(&mut world, &invite);
     world.sent();
     world.pass(200_000);
-    assert!(world.summaries().iter().all(|it| it == "OPTIONS > target0"));
+    assert!(world.summaries().iter().all(|summary| summary == "OPTIONS > target0"));
     assert_eq!((relay_of(&world), states(&world)), (before, [Relocation::Moved, Relocation::None]));
     world.receive_over(invite.flow, request_from_caller("BYE", 2, &ok, ""));
     assert_eq!(world.expect_sent("BYE > target0").flow.local, switch());
@@ -102,7 +102,7 @@ fn a_peer_that_does_not_accept_the_move_stays_with_its_audio() {
         status.inspect(|status| reply(&mut world, &to_callee, *status, ""));
         world.pass(25_000);
         assert_eq!(states(&world), [Relocation::Moved, Relocation::Rejected], "{status:?}");
-        assert_eq!(world.dialogs().map(|it| it.flow.local), [second_address(), switch()]);
+        assert_eq!(world.dialogs().map(|dialog| dialog.flow.local), [second_address(), switch()]);
         assert_eq!(relay_of(&world), before);
         assert!(world.state.cdrs.is_empty());
     }
@@ -221,7 +221,7 @@ fn drained_behind_nat() -> (World, Message, Message) {
     let to_caller = world.expect_sent("INVITE > caller");
     assert_eq!(to_caller.flow.local, switch());
     let second = accept_new_contact(&mut world, &[to_caller]);
-    assert_eq!(second.each_ref().map(|it| it.flow.local), [switch(), second_address()]);
+    assert_eq!(second.each_ref().map(|sent| sent.flow.local), [switch(), second_address()]);
     second.iter().for_each(|invite| accept(&mut world, invite));
     world.pass(100_000);
     world.sent();
@@ -254,7 +254,7 @@ fn a_peer_behind_nat_keeps_its_call_if_the_draining_node_stops() {
     let (mut world, ok, _) = drained_behind_nat();
     lose_address(&mut world, false);
     world.pass(200_000);
-    assert!(world.summaries().iter().all(|it| it == "OPTIONS > caller"));
+    assert!(world.summaries().iter().all(|summary| summary == "OPTIONS > caller"));
     assert_eq!(relay_of(&world).watched, [LegId::Inbound], "its BYE may go to the old address");
     let flow = Flow::udp(second_address(), caller());
     world.receive_over(flow, request_from_caller("BYE", 2, &ok, ""));

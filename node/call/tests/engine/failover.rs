@@ -244,8 +244,9 @@ fn the_cdr_lists_all_attempts_and_their_times_across_a_takeover_without_extra_co
         world.receive(target(1), response(&second, status, ""));
     }
     let attempts = world.cdr().attempts.iter();
-    let timeline: Vec<_> =
-        attempts.map(|it| (it.sent_ms, it.rang_ms, it.over_ms, it.status)).collect();
+    let timeline: Vec<_> = attempts
+        .map(|attempt| (attempt.sent_ms, attempt.rang_ms, attempt.over_ms, attempt.status))
+        .collect();
     assert_eq!(timeline, [(0, None, Some(30), Some(503)), (30, Some(60), Some(100), Some(486))]);
     assert_eq!(
         world.record().step.0,

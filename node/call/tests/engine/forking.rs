@@ -365,7 +365,7 @@ fn the_next_flow_of_a_device_is_tried_only_if_the_first_did_not_reach_it() {
         let mut call = ForkedCall::start(world, "");
         assert_eq!(call.sent(), ["100 INVITE > caller", "INVITE > desk"], "one flow at a time");
         let mut sent = call.answer(DESK, status, "");
-        sent.retain(|it| !it.starts_with("ACK"));
+        sent.retain(|summary| !summary.starts_with("ACK"));
         assert!(matches!(&sent[..], [only] if only.starts_with(next)), "{status}: {sent:?}");
     }
 }

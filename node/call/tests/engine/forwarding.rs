@@ -28,7 +28,7 @@ fn ringing(phones: usize, fields: &str) -> (registrar_world::World, Vec<Sent>) {
         .engine
         .set_routing(Routing::new(trunks, routes()).unwrap().with_barrings(vec![premium]).into());
     world.state.put_user(aor("bob"), "bobs", PASSWORD);
-    let devices: Vec<(SocketAddr, u16)> = PHONES.iter().map(|it| (addr(it), 1_000)).collect();
+    let devices: Vec<(SocketAddr, u16)> = PHONES.iter().map(|phone| (addr(phone), 1_000)).collect();
     world.state.bind(aor("bob"), switch(), &devices[..phones]);
     world.state.bind(aor("alice"), switch(), &devices[2..]);
     let text = invite("1").replacen("+1555@192.0.2.1", "bob@example.com", 1);
@@ -37,7 +37,7 @@ fn ringing(phones: usize, fields: &str) -> (registrar_world::World, Vec<Sent>) {
         caller(),
         text.replace("X-Custom", &format!("{fields}X-Custom")),
     );
-    let invites = world.sent().into_iter().filter(|it| it.message().is_request()).collect();
+    let invites = world.sent().into_iter().filter(|sent| sent.message().is_request()).collect();
     (world, invites)
 }
 
@@ -82,13 +82,13 @@ fn a_forwarded_call_is_billed_to_the_caller_and_to_the_forwarder() {
     world.pass(3_000);
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
     let billed: Vec<_> = (world.state.cdrs.iter())
-        .map(|it| {
+        .map(|cdr| {
             (
-                it.tenant.as_str(),
-                it.callee(),
-                it.trunk_out.as_deref().unwrap(),
-                it.duration_ms,
-                it.details.kind,
+                cdr.tenant.as_str(),
+                cdr.callee(),
+                cdr.trunk_out.as_deref().unwrap(),
+                cdr.duration_ms,
+                cdr.details.kind,
             )
         })
         .collect();
@@ -129,7 +129,7 @@ fn each_diversion_is_listed_and_a_loop_is_stopped() {
         forward(world, &alice, &format!("<sip:{last}@example.com>"));
         let sent = world.expect_sent(sent).message();
         let ended: Vec<_> =
-            world.state.cdrs.iter().map(|it| (it.callee(), it.cause.status)).collect();
+            world.state.cdrs.iter().map(|cdr| (cdr.callee(), cdr.cause.status)).collect();
         let expected: &[_] =
             if last == "bob" { &[("bob", 480), ("alice", 480)] } else { &[("alice", 302)] };
         assert_eq!(ended, expected);
@@ -137,8 +137,10 @@ fn each_diversion_is_listed_and_a_loop_is_stopped() {
             continue;
         }
         let diversions = values(&sent, "Diversion");
-        let diversions: Vec<_> =
-            diversions.iter().map(|it| it.split(";counter").next().unwrap()).collect();
+        let diversions: Vec<_> = diversions
+            .iter()
+            .map(|diversion| diversion.split(";counter").next().unwrap())
+            .collect();
         assert_eq!(
             diversions,
             [
@@ -185,7 +187,7 @@ fn the_history_is_translated_into_the_header_that_the_trunk_expects() {
         ] {
             let invite = translated(policy, fields);
             assert_eq!(
-                ["Diversion", "History-Info"].map(|it| values(&invite, it)),
+                ["Diversion", "History-Info"].map(|name| values(&invite, name)),
                 expected,
                 "{policy:?} {fields}"
             );

@@ -25,7 +25,7 @@ struct Counts {
 
 impl LoginCounts for Counts {
     fn may_guess(&self, key: &str) -> bool {
-        self.failures.lock().unwrap().get(key).is_none_or(|it| it.len() < GUESSES)
+        self.failures.lock().unwrap().get(key).is_none_or(|failures| failures.len() < GUESSES)
     }
 
     fn failed(&self, key: &str, request: u128) {
@@ -82,7 +82,9 @@ fn world() -> (World, Arc<Counts>) {
     let counts = Arc::<Counts>::default();
     let directory = Arc::new(Counted(world.state.directory(IDENTIFIER_KEY), Arc::clone(&counts)));
     let options = RegistrarOptions { domains: vec![DOMAIN.to_owned()], ..Default::default() };
-    extend(&mut world.engine, |it| it.with_registrar(options, NonceKey::new(NONCE_KEY), directory));
+    extend(&mut world.engine, |engine| {
+        engine.with_registrar(options, NonceKey::new(NONCE_KEY), directory)
+    });
     let mut pbx = trunk("pbx", addr("192.0.2.77:5060"));
     pbx.policy.proof.by_source = false;
     pbx.policy.proof.by_digest = Some(PeerSecret::new("pbx", DOMAIN, PASSWORD));
@@ -131,9 +133,12 @@ fn at_the_limit_a_right_password_looks_like_a_wrong_one_and_like_an_unknown_user
             let response = attempt(&mut world, &elsewhere(9), method, login);
             assert!(is_challenged(&response), "{method} {login:?}");
             let challenges =
-                ["WWW-Authenticate", "Proxy-Authenticate"].map(|it| values(&response, it));
-            let is_stale: Vec<_> =
-                challenges.concat().iter().map(|it| it.contains("stale=true")).collect();
+                ["WWW-Authenticate", "Proxy-Authenticate"].map(|name| values(&response, name));
+            let is_stale: Vec<_> = challenges
+                .concat()
+                .iter()
+                .map(|challenge| challenge.contains("stale=true"))
+                .collect();
             (response.status(), is_stale)
         });
         assert!(seen[0] == seen[1] && seen[1] == seen[2], "{seen:?}");

@@ -42,7 +42,7 @@ fn challenges(response: &Message) -> Vec<String> {
 }
 
 /// Adds credentials for a challenge to a request.
-fn signed(request: &str, challenge: &str, (username, password): (&str, &str), uri: &str) -> String {
+fn signed(request: &str, challenge: &str, username: &str, password: &str, uri: &str) -> String {
     let challenge = Challenge::best([challenge.as_bytes()].into_iter()).unwrap();
     let ha1 = &ha1(username, &challenge.realm, password);
     let method = request.split(' ').next();
@@ -52,10 +52,10 @@ fn signed(request: &str, challenge: &str, (username, password): (&str, &str), ur
 }
 
 /// Sends a request, responds to its first challenge, and returns the first message that results.
-fn log_in(world: &mut World, method: &str, from: &str, account: (&str, &str)) -> Message {
+fn log_in(world: &mut World, method: &str, from: &str, username: &str, password: &str) -> Message {
     let text = request(method, NUMBER, from, world.events.len());
     let challenge = challenges(&world.answer(&text)).remove(0);
-    world.receive(&signed(&text, &challenge, account, NUMBER)).remove(0)
+    world.receive(&signed(&text, &challenge, username, password, NUMBER)).remove(0)
 }
 
 fn admitted(world: &World) -> Vec<&str> {
@@ -71,12 +71,12 @@ fn a_trunk_is_identified_by_its_credentials_whatever_its_from_and_realm() {
     let mut world = world_with(vec![pbx("one", "one", "holdline"), pbx("two", "two", "other")]);
     for from in ["sip:+4940@203.0.113.5", "sip:+4940@example.com", "sip:alice@example.com"] {
         for login in ["one", "two"] {
-            assert_eq!(log_in(&mut world, "INVITE", from, (login, "secret")).status(), Some(100));
+            assert_eq!(log_in(&mut world, "INVITE", from, login, "secret").status(), Some(100));
             assert_eq!(admitted(&world).last(), Some(&login));
-            assert_eq!(log_in(&mut world, "OPTIONS", from, (login, "secret")).status(), Some(200));
+            assert_eq!(log_in(&mut world, "OPTIONS", from, login, "secret").status(), Some(200));
         }
     }
-    log_in(&mut world, "INVITE", "sip:1@example.com", ("two@example.com", "secret"));
+    log_in(&mut world, "INVITE", "sip:1@example.com", "two@example.com", "secret");
     assert_eq!(admitted(&world)[6..], ["two"]);
 }
 
@@ -85,8 +85,11 @@ fn a_wrong_login_and_a_wrong_password_are_both_challenged_and_counted() {
     let mut world = world_with(vec![pbx("one", "one", "holdline")]);
     for from in ["sip:+4940@203.0.113.5", "sip:+4940@example.com"] {
         for (method, status) in [("INVITE", 407), ("OPTIONS", 401)] {
-            for account in [("one", "wrong"), ("unknown", "secret")] {
-                assert_eq!(log_in(&mut world, method, from, account).status(), Some(status));
+            for (login, password) in [("one", "wrong"), ("unknown", "secret")] {
+                assert_eq!(
+                    log_in(&mut world, method, from, login, password).status(),
+                    Some(status)
+                );
             }
         }
     }
@@ -100,7 +103,7 @@ fn a_wrong_login_and_a_wrong_password_are_both_challenged_and_counted() {
 fn a_user_and_a_trunk_with_the_same_login_are_distinguished_by_the_password() {
     let mut world = world_with(vec![pbx("one", "alice", "holdline")]);
     for password in [PASSWORD, "secret"] {
-        log_in(&mut world, "INVITE", "sip:alice@example.com", ("alice", password));
+        log_in(&mut world, "INVITE", "sip:alice@example.com", "alice", password);
     }
     assert_eq!(admitted(&world), ["users", "one"]);
 }
@@ -109,13 +112,14 @@ fn a_user_and_a_trunk_with_the_same_login_are_distinguished_by_the_password() {
 fn credentials_take_precedence_over_the_source_unless_they_are_for_another_server() {
     let mut world = world_with(vec![trunk("office", addr(PHONE)), pbx("one", "one", "holdline")]);
     let alice = "sip:alice@example.com";
-    for (id, account) in [("alice", PASSWORD), ("one", "secret")].into_iter().enumerate() {
+    for (id, (login, password)) in [("alice", PASSWORD), ("one", "secret")].into_iter().enumerate()
+    {
         let challenge = world.answer(&request("REGISTER", "sip:example.com", alice, 9));
         let invite = request("INVITE", NUMBER, alice, id);
-        world.receive(&signed(&invite, &challenges(&challenge)[0], account, NUMBER));
+        world.receive(&signed(&invite, &challenges(&challenge)[0], login, password, NUMBER));
     }
     let foreign = "Digest realm=\"example.com\", nonce=\"00\", qop=\"auth\"";
-    world.receive(&signed(&request("INVITE", NUMBER, alice, 3), foreign, ("alice", "x"), NUMBER));
+    world.receive(&signed(&request("INVITE", NUMBER, alice, 3), foreign, "alice", "x", NUMBER));
     assert_eq!(admitted(&world), ["users", "one", "office"]);
 }
 
@@ -128,9 +132,9 @@ fn trunks_at_one_address_are_distinguished_by_port_prefix_or_login() {
         trunk
     };
     let mut world = world_with(vec![
-        at("port", |it| it.policy.source_ports = vec![addr("203.0.113.5:5070")]),
-        at("short", |it| it.policy.tech_prefix = "12".to_owned()),
-        at("long", |it| it.policy.tech_prefix = "123#".to_owned()),
+        at("port", |trunk| trunk.policy.source_ports = vec![addr("203.0.113.5:5070")]),
+        at("short", |trunk| trunk.policy.tech_prefix = "12".to_owned()),
+        at("long", |trunk| trunk.policy.tech_prefix = "123#".to_owned()),
     ]);
     let calls = [("5070", ""), ("5071", "12"), ("5071", "123#"), ("5071", "123%23")];
     for (id, (port, prefix)) in calls.into_iter().enumerate() {
@@ -145,11 +149,15 @@ fn trunks_at_one_address_are_distinguished_by_port_prefix_or_login() {
     assert_eq!(world.answer(&request("INVITE", NUMBER, "sip:1@h", 7)).status(), Some(403));
     assert_eq!(world.answer(&request("OPTIONS", "sip:h", "sip:1@h", 8)).status(), Some(200));
     let mut world = world_with(vec![
-        at("one", |it| it.policy.proof.by_digest = Some(PeerSecret::new("one", "a", "secret"))),
-        at("two", |it| it.policy.proof.by_digest = Some(PeerSecret::new("two", "b", "secret"))),
+        at("one", |trunk| {
+            trunk.policy.proof.by_digest = Some(PeerSecret::new("one", "a", "secret"))
+        }),
+        at("two", |trunk| {
+            trunk.policy.proof.by_digest = Some(PeerSecret::new("two", "b", "secret"))
+        }),
     ]);
     for login in ["one", "two"] {
-        log_in(&mut world, "INVITE", "sip:1@h", (login, "secret"));
+        log_in(&mut world, "INVITE", "sip:1@h", login, "secret");
     }
     assert_eq!(admitted(&world), ["one", "two"]);
 }
@@ -170,7 +178,7 @@ fn md5_is_offered_first_or_alone_unless_the_domain_lists_algorithms() {
     assert!(offered.len() == 1 && offered[0].contains("=SHA-256"), "{offered:?}");
     for (algorithm, status) in [("MD5", 401), ("SHA-256", 200)] {
         let challenge = offered[0].replace("SHA-256", algorithm);
-        let text = signed(&register, &challenge, ("alice", PASSWORD), "sip:example.com");
+        let text = signed(&register, &challenge, "alice", PASSWORD, "sip:example.com");
         assert_eq!(world.answer(&text).status(), Some(status), "{algorithm}");
     }
 }
@@ -180,10 +188,10 @@ fn a_trunk_that_requires_sha_256_is_challenged_again_after_the_md5_of_a_domain()
     let mut strict = pbx("one", "one", "holdline");
     strict.policy.proof.by_digest.as_mut().unwrap().algorithms.0 = vec![Algorithm::Sha256];
     let mut world = world_with(vec![strict]);
-    let again = challenges(&log_in(&mut world, "INVITE", "sip:1@example.com", ("one", "secret")));
+    let again = challenges(&log_in(&mut world, "INVITE", "sip:1@example.com", "one", "secret"));
     assert!(again.len() == 1 && again[0].contains("SHA-256") && again[0].contains("stale=true"));
     let invite = request("INVITE", NUMBER, "sip:1@example.com", 99);
-    world.receive(&signed(&invite, &again[0], ("one", "secret"), NUMBER));
+    world.receive(&signed(&invite, &again[0], "one", "secret", NUMBER));
     assert_eq!(admitted(&world), ["one"]);
 }
 
@@ -207,7 +215,7 @@ fn the_logins_and_digests_of_common_clients_are_accepted_once() {
         if !qop {
             challenge = challenge.replace(", qop=\"auth\"", "");
         }
-        let text = |id| signed(&register(id), &challenge, (login, PASSWORD), digest_uri);
+        let text = |id| signed(&register(id), &challenge, login, PASSWORD, digest_uri);
         assert_eq!(world.answer(&text(id)).status(), Some(status), "{login} {digest_uri}");
         assert_eq!(world.answer(&text(id + 100)).status(), Some(401), "a replay");
         world.skip(10_000);
@@ -217,9 +225,9 @@ fn the_logins_and_digests_of_common_clients_are_accepted_once() {
 #[test]
 fn a_failed_register_is_reported_with_its_user_but_a_first_challenge_is_not() {
     let mut world = world_with(vec![pbx("one", "one", "holdline")]);
-    log_in(&mut world, "REGISTER", "sip:one@example.com", ("one", "secret"));
-    log_in(&mut world, "REGISTER", "sip:alice@example.com", ("alice", "wrong"));
-    log_in(&mut world, "REGISTER", "sip:alice@example.com", ("alice", PASSWORD));
+    log_in(&mut world, "REGISTER", "sip:one@example.com", "one", "secret");
+    log_in(&mut world, "REGISTER", "sip:alice@example.com", "alice", "wrong");
+    log_in(&mut world, "REGISTER", "sip:alice@example.com", "alice", PASSWORD);
     world.answer(&request("REGISTER", "sip:h", "sip:carol@example.net", 99));
     let failures = world.events.iter().filter_map(|event| match event {
         Event::RegisterFailed { user: Some(user), status, cause, .. } => {

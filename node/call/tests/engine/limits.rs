@@ -161,8 +161,9 @@ fn an_emergency_call_carries_no_routing_parameter_in_to() {
 
 #[test]
 fn emergency_calls_have_a_bounded_reserve_above_max_calls() {
-    let mut world =
-        with_emergency_route(World::with(|it| it.max_calls = std::num::NonZeroUsize::MIN));
+    let mut world = with_emergency_route(World::with(|options| {
+        options.max_calls = std::num::NonZeroUsize::MIN
+    }));
     for (id, sent) in
         [("1", "INVITE > target0"), ("2", "INVITE > target0"), ("3", "503 INVITE > caller")]
     {

@@ -169,7 +169,7 @@ fn a_transferee_that_has_no_connection_keeps_its_call() {
 #[test]
 fn each_party_pays_for_where_it_has_passed_the_call() {
     let (mut world, bob, ok) =
-        connected(|it| it[2].policy.redirect = holdline_routing::RedirectPolicy::Forward);
+        connected(|trunks| trunks[2].policy.redirect = holdline_routing::RedirectPolicy::Forward);
     let carol = start(&mut world, &ok);
     let moved = String::from_utf8(response(&carol.message(), 302, "").into()).unwrap();
     world.receive(target(1), moved.replace("sip:bob@198.51.100.2:5060", "sip:+44777@192.0.2.1"));
@@ -201,7 +201,7 @@ fn each_party_pays_for_where_it_has_passed_the_call() {
         .state
         .cdrs
         .iter()
-        .map(|it| (it.trunk_in.as_str(), it.callee(), it.cause.status, it.duration_ms));
+        .map(|cdr| (cdr.trunk_in.as_str(), cdr.callee(), cdr.cause.status, cdr.duration_ms));
     assert_eq!(
         billed.collect::<Vec<_>>(),
         [
@@ -229,8 +229,8 @@ fn the_call_ends_if_the_transfer_fails_after_the_transferor_has_hung_up() {
 fn a_refer_is_carried_out_unless_the_trunk_may_be_referred_and_takes_it() {
     let outcome = |refer_policy, trust, allow: &str| {
         let mut world = World::new();
-        world.engine.set_routing(routing_with(|it| {
-            (it[1].policy.refer, it[0].policy.trust) = (refer_policy, trust)
+        world.engine.set_routing(routing_with(|trunks| {
+            (trunks[1].policy.refer, trunks[0].policy.trust) = (refer_policy, trust)
         }));
         let invite = world.inviting();
         let answer = String::from_utf8(response(&invite, 200, SDP).into()).unwrap();
@@ -257,7 +257,7 @@ fn a_refer_is_carried_out_unless_the_trunk_may_be_referred_and_takes_it() {
 
 #[test]
 fn a_relayed_refer_that_the_trunk_declines_is_carried_out() {
-    let (mut world, _, ok) = connected(|it| it[1].policy.refer = ReferPolicy::Auto);
+    let (mut world, _, ok) = connected(|trunks| trunks[1].policy.refer = ReferPolicy::Auto);
     world.receive(caller(), refer(&ok, 2, CAROL));
     let [relayed] = world.expect(["REFER > target0"]);
     world.respond(&relayed, 501, "");
@@ -277,8 +277,8 @@ fn a_transferor_reaches_only_what_it_could_call() {
     world.receive(target(1), refer(&ok, 9, CAROL).replace("UDP 192.0.2.10", "UDP 198.51.100.2"));
     assert_eq!(world.summaries(), ["403 REFER > target1"]);
     // The carrier has no transit to Carol's tenant.
-    world.engine.set_routing(routing_with(|it| {
-        (it[0].policy.refer, it[2].tenant) = (ReferPolicy::Handle, "b".into())
+    world.engine.set_routing(routing_with(|trunks| {
+        (trunks[0].policy.refer, trunks[2].tenant) = (ReferPolicy::Handle, "b".into())
     }));
     let from_bob = request_from_callee("REFER", 1, &bob).replacen(
         "\r\n",
@@ -330,7 +330,7 @@ fn refer_sub_false_suppresses_the_notifications() {
 #[test]
 fn a_caller_that_withheld_its_number_stays_anonymous_after_a_transfer() {
     let mut world = World::new();
-    world.engine.set_routing(routing_with(|it| it[0].policy.refer = ReferPolicy::Handle));
+    world.engine.set_routing(routing_with(|trunks| trunks[0].policy.refer = ReferPolicy::Handle));
     world.receive(caller(), invite("1").replace("X-Custom", "Privacy: id\r\nX-Custom"));
     let bob = world.expect_sent("INVITE > target0");
     world.respond(&bob, 200, SDP);
@@ -446,8 +446,9 @@ impl Attended {
     /// Retransmits the responses to INVITEs that have no ACK.
     fn retransmit(&mut self) {
         for ((peer, ..), invite) in self.received.clone() {
-            let is_its_ack = |it: &&Message| {
-                (it.call_id(), it.cseq().number) == (invite.call_id(), invite.cseq().number)
+            let is_its_ack = |message: &&Message| {
+                (message.call_id(), message.cseq().number)
+                    == (invite.call_id(), invite.cseq().number)
             };
             if *invite.method() == Method::Invite
                 && !self.requests(peer, &Method::Ack).iter().any(is_its_ack)
@@ -490,14 +491,17 @@ impl Attended {
     }
 
     fn requests(&self, peer: SocketAddr, method: &Method) -> Vec<&Message> {
-        let all = self.received.iter().filter(|(key, it)| key.0 == peer && it.method() == method);
+        let all = self
+            .received
+            .iter()
+            .filter(|(key, message)| key.0 == peer && message.method() == method);
         all.map(|(_, message)| message).collect()
     }
 
     /// Returns the outcome that Alice was notified of, and the number of her dialogs that were ended.
     fn at_alice(&self) -> (String, usize) {
         let notifies = self.requests(caller(), &Method::Notify);
-        let last = notifies.iter().max_by_key(|it| it.cseq().number).unwrap();
+        let last = notifies.iter().max_by_key(|notify| notify.cseq().number).unwrap();
         let ended = self.requests(caller(), &Method::Bye).into_iter().map(Message::call_id);
         (
             String::from_utf8_lossy(last.body()).trim().to_owned(),
@@ -522,7 +526,7 @@ impl Attended {
 
 /// Runs an attended transfer with the owner dying after each step in turn.
 fn at_every_step(carol: ReferPolicy, rejecting: Option<SocketAddr>, check: impl Fn(Attended)) {
-    at_every_step_with(&routing_with(|it| it[2].policy.refer = carol), rejecting, check);
+    at_every_step_with(&routing_with(|trunks| trunks[2].policy.refer = carol), rejecting, check);
 }
 
 fn at_every_step_with(
@@ -540,35 +544,43 @@ fn at_every_step_with(
 
 #[test]
 fn an_attended_transfer_between_carriers_needs_only_reinvites() {
-    at_every_step(ReferPolicy::Auto, None, |mut it| {
-        assert_eq!(it.at_alice(), ("SIP/2.0 200 OK".to_owned(), 2));
-        assert_eq!(it.offered(target(0)), "audio 5000 RTP/AVP 8");
-        assert_eq!(it.offered(target(1)), "audio 4000 RTP/AVP 8", "Bob is no longer on hold");
-        let at_bob = it.requests(target(0), &Method::Invite)[0].clone();
-        it.world.receive(
+    at_every_step(ReferPolicy::Auto, None, |mut transfer| {
+        assert_eq!(transfer.at_alice(), ("SIP/2.0 200 OK".to_owned(), 2));
+        assert_eq!(transfer.offered(target(0)), "audio 5000 RTP/AVP 8");
+        assert_eq!(transfer.offered(target(1)), "audio 4000 RTP/AVP 8", "Bob is no longer on hold");
+        let at_bob = transfer.requests(target(0), &Method::Invite)[0].clone();
+        transfer.world.receive(
             target(0),
             request_from_callee("BYE", 1, &at_bob).replace(";tag=callee;tag=", ";tag="),
         );
-        it.received.clear();
-        it.world.decide = Decide::Commit;
-        it.world.pump();
-        while let Some(sent) = it.world.sent().into_iter().find(|sent| sent.message().is_request())
+        transfer.received.clear();
+        transfer.world.decide = Decide::Commit;
+        transfer.world.pump();
+        while let Some(sent) =
+            transfer.world.sent().into_iter().find(|sent| sent.message().is_request())
         {
-            it.deliver(&sent);
+            transfer.deliver(&sent);
         }
-        assert_eq!(it.requests(target(1), &Method::Bye).len(), 1);
-        let billed =
-            it.world.state.cdrs.iter().map(|cdr| (cdr.callee(), cdr.trunk_out.as_deref().unwrap()));
+        assert_eq!(transfer.requests(target(1), &Method::Bye).len(), 1);
+        let billed = transfer
+            .world
+            .state
+            .cdrs
+            .iter()
+            .map(|cdr| (cdr.callee(), cdr.trunk_out.as_deref().unwrap()));
         assert_eq!(billed.collect::<Vec<_>>(), [("+1555", "carrier-a"), ("+44555", "carrier-b")]);
     });
 }
 
 #[test]
 fn both_calls_stay_if_the_target_of_an_attended_transfer_rejects_the_offer() {
-    at_every_step(ReferPolicy::Auto, Some(target(1)), |it| {
-        assert_eq!(it.at_alice(), ("SIP/2.0 488 Not Acceptable Here".to_owned(), 0));
+    at_every_step(ReferPolicy::Auto, Some(target(1)), |transfer| {
+        assert_eq!(transfer.at_alice(), ("SIP/2.0 488 Not Acceptable Here".to_owned(), 0));
         assert_eq!(
-            (it.world.engine.live_calls(), it.requests(target(0), &Method::Invite).len()),
+            (
+                transfer.world.engine.live_calls(),
+                transfer.requests(target(0), &Method::Invite).len()
+            ),
             (2, 0)
         );
     });
@@ -576,13 +588,17 @@ fn both_calls_stay_if_the_target_of_an_attended_transfer_rejects_the_offer() {
 
 #[test]
 fn a_target_that_supports_replaces_gets_its_own_dialog_named() {
-    at_every_step(ReferPolicy::Relay, None, |it| {
-        assert_eq!(it.at_alice(), ("SIP/2.0 200 OK".to_owned(), 1), "Carol ends the other call");
-        assert_eq!(it.offered(target(0)), "audio 5000 RTP/AVP 8");
-        let [invite] = it.requests(target(1), &Method::Invite)[..] else { panic!() };
+    at_every_step(ReferPolicy::Relay, None, |transfer| {
+        assert_eq!(
+            transfer.at_alice(),
+            ("SIP/2.0 200 OK".to_owned(), 1),
+            "Carol ends the other call"
+        );
+        assert_eq!(transfer.offered(target(0)), "audio 5000 RTP/AVP 8");
+        let [invite] = transfer.requests(target(1), &Method::Invite)[..] else { panic!() };
         assert!(values(invite, "Replaces")[0].contains("c;to-tag=callee;from-tag=hl"));
         assert_eq!(
-            (values(invite, "Require"), charged(&it.world).len()),
+            (values(invite, "Require"), charged(&transfer.world).len()),
             (vec!["replaces".to_owned()], 0)
         );
     });
@@ -613,7 +629,7 @@ fn relay() -> MediaRelay {
 
 /// Relays the media of Alice's calls.
 fn relayed_routing() -> Arc<Routing> {
-    routing_with(|it| Arc::make_mut(&mut it[0].policy.media).mode = MediaMode::Relay)
+    routing_with(|trunks| Arc::make_mut(&mut trunks[0].policy.media).mode = MediaMode::Relay)
 }
 
 /// Follows audio that is sent to the SDP in a message through the committed sessions, and returns the
@@ -626,11 +642,14 @@ fn receiver_of(world: &World, message: &Message) -> u16 {
     let mut from: IpAddr = PHONES.parse().unwrap();
     let session = |record| holdline_sdp::session(record, Default::default(), &Default::default());
     let mut sessions: Vec<_> = world.state.calls.values().filter_map(session).collect();
-    while let Some(at) = sessions.iter().position(|it| it.endpoints.iter().any(|it| it.local == to))
+    while let Some(at) = sessions
+        .iter()
+        .position(|session| session.endpoints.iter().any(|endpoint| endpoint.local == to))
     {
         let endpoints = sessions.remove(at).endpoints;
-        let entry = endpoints.iter().find(|it| it.local == to).unwrap();
-        let exit = endpoints.iter().find(|it| Some(it.leg) == entry.forward_to).unwrap();
+        let entry = endpoints.iter().find(|endpoint| endpoint.local == to).unwrap();
+        let exit =
+            endpoints.iter().find(|endpoint| Some(endpoint.leg) == entry.forward_to).unwrap();
         assert!(entry.sources.contains(&from), "{entry:?} drops packets from {from}");
         assert_eq!([&entry.security, &exit.security], [&Security::Plain; 2]);
         assert_eq!(endpoints.len(), 2, "Alice has left the session");
@@ -667,12 +686,12 @@ fn a_blind_transfer_of_a_relayed_call_has_audio_in_both_directions() {
 
 #[test]
 fn an_attended_transfer_of_relayed_calls_has_audio_in_both_directions() {
-    at_every_step_with(&relayed_routing(), None, |it| {
-        assert_eq!(it.at_alice(), ("SIP/2.0 200 OK".to_owned(), 2));
+    at_every_step_with(&relayed_routing(), None, |transfer| {
+        assert_eq!(transfer.at_alice(), ("SIP/2.0 200 OK".to_owned(), 2));
         for (peer, other) in [(target(0), 5000), (target(1), 4000)] {
-            let offers = it.requests(peer, &Method::Invite).into_iter();
-            let last = offers.max_by_key(|it| it.cseq().number).unwrap();
-            assert_eq!(receiver_of(&it.world, last), other);
+            let offers = transfer.requests(peer, &Method::Invite).into_iter();
+            let last = offers.max_by_key(|offer| offer.cseq().number).unwrap();
+            assert_eq!(receiver_of(&transfer.world, last), other);
         }
     });
 }

@@ -73,7 +73,7 @@ use holdline_kit::driver;
 fn was_rejected(events: &[holdline_call::Event], wanted: holdline_call::RejectReason) -> bool {
     events
         .iter()
-        .any(|it| matches!(it, holdline_call::Event::RequestRejected { reason, .. } if *reason == wanted))
+        .any(|event| matches!(event, holdline_call::Event::RequestRejected { reason, .. } if *reason == wanted))
 }
 
 /// Returns the trunk, reason and status of each rejected call, and whether it also has a CDR.

@@ -151,7 +151,8 @@ fn a_digit_by_info_is_played_once_even_if_a_successor_gets_it_again() {
     world.replace_engine(|engine| configure(engine, &relay(), 2));
     world.receive(caller(), info);
     world.expect_sent("200 INFO > caller");
-    let played = world.record().media.iter().flat_map(|it| &it.digits).map(|it| it.digit);
+    let played =
+        world.record().media.iter().flat_map(|media| &media.digits).map(|played| played.digit);
     assert_eq!(played.collect::<Vec<_>>(), [Digit { to: CALLEE, event: 11, duration_ms: 250 }]);
 }
 
@@ -231,7 +232,7 @@ fn an_encoded_or_second_sdp_part_is_dropped_and_other_parts_pass() {
     let offer = body(&world.expect_sent("INVITE > target0"));
     assert!(offer.starts_with("--x\r\nContent-Type: application/sdp\r\n\r\nv=0"), "{offer}");
     assert!(offer.ends_with("pidf+xml\r\n\r\n<here/>\r\n--x--\r\n"), "{offer}");
-    assert!(!["dj0w", "Encoding", "192.0.2.10"].iter().any(|it| offer.contains(it)), "{offer}");
+    assert!(!["dj0w", "Encoding", "192.0.2.10"].iter().any(|text| offer.contains(text)), "{offer}");
 }
 
 #[test]
@@ -283,7 +284,7 @@ fn an_answer_that_the_relay_cannot_carry_ends_the_call() {
         world.engine.set_routing(Routing::new(trunks, routes()).unwrap().into());
         let invite = dial(&mut world, "1", "+1555", &sdp("192.0.2.10"));
         world.respond(&invite, 200, &answer);
-        assert!(world.sent().iter().any(|it| it.summary() == "BYE > target0"), "{detail}");
+        assert!(world.sent().iter().any(|sent| sent.summary() == "BYE > target0"), "{detail}");
         assert_eq!(world.cdr().cause, EndReason::UnusableMedia.cause_with(488, detail));
     }
 }

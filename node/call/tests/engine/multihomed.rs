@@ -24,8 +24,9 @@ impl HostRoutes for TwoInterfaces {
 }
 
 fn two_nodes() -> Listeners {
-    let node =
-        |inside, outside| [inside, addr(outside)].map(|it| Listener::new(Transport::Udp, it));
+    let node = |inside, outside| {
+        [inside, addr(outside)].map(|address| Listener::new(Transport::Udp, address))
+    };
     Listeners::new(vec![
         node(switch(), OUTSIDE[0]).into(),
         node(second_address(), OUTSIDE[1]).into(),
@@ -50,7 +51,10 @@ fn world(routing: Arc<Routing>, listeners: Listeners) -> World {
 }
 
 fn find(sent: &[Sent], summary: &str) -> Sent {
-    sent.iter().find(|it| it.summary() == summary).unwrap_or_else(|| panic!("no {summary}")).clone()
+    sent.iter()
+        .find(|sent| sent.summary() == summary)
+        .unwrap_or_else(|| panic!("no {summary}"))
+        .clone()
 }
 
 /// Sets up a call. Returns our INVITE and our 200.
@@ -148,8 +152,8 @@ fn every_message_of_a_tls_leg_has_the_identity_of_its_trunk_also_after_takeover(
     for summary in ["ACK > target0", "BYE > target0", "200 BYE > caller"] {
         find(&sent, summary);
     }
-    for it in sent {
-        let trunk = if it.to == caller() { "pbx" } else { "carrier-a" };
-        assert_eq!(it.flow.trunk, Some(TrunkKey::of(trunk)), "{}", it.summary());
+    for sent in sent {
+        let trunk = if sent.to == caller() { "pbx" } else { "carrier-a" };
+        assert_eq!(sent.flow.trunk, Some(TrunkKey::of(trunk)), "{}", sent.summary());
     }
 }

@@ -52,7 +52,7 @@ fn world(names: FakeDns, proxy: Option<TrunkProxy>) -> World {
     let routing = Arc::new(Routing::new(trunks, vec![route]).unwrap());
     let mut world = World::new();
     world.engine.set_routing(routing);
-    extend(&mut world.engine, |it| it.with_names(Arc::new(names)));
+    extend(&mut world.engine, |engine| engine.with_names(Arc::new(names)));
     world
 }
 
@@ -152,7 +152,7 @@ impl Names for Cache {
 fn answering_by_name() -> (World, Arc<Cache>, String) {
     let mut world = World::new();
     let cache = Arc::new(Cache::default());
-    extend(&mut world.engine, |it| it.with_names(cache.clone()));
+    extend(&mut world.engine, |engine| engine.with_names(cache.clone()));
     let ok = String::from_utf8(response(&world.ringing(), 200, SDP).into()).unwrap();
     (world, cache, ok.replace(&format!("bob@{}", target(0)), "bob@media.test"))
 }
@@ -190,7 +190,7 @@ fn a_query_without_a_result_times_out_and_later_events_follow_in_order() {
 fn the_wait_of_a_bye_for_a_peers_slow_name_server_is_billed() {
     let mut world = World::new();
     let cache = Arc::new(Cache::default());
-    extend(&mut world.engine, |it| it.with_names(cache));
+    extend(&mut world.engine, |engine| engine.with_names(cache));
     let (ok, reinvite) = reinviting(&mut world);
     let accepted = String::from_utf8(response(&reinvite, 200, SDP).into()).unwrap();
     world.receive(target(0), accepted.replace(&format!("bob@{}", target(0)), "bob@media.test"));

@@ -24,7 +24,7 @@ fn ruled_world(
     change: impl FnOnce(&mut [holdline_routing::Trunk], &mut Vec<Route>),
 ) -> World {
     let mut trunks =
-        [("carrier", CARRIER), ("office", OFFICE)].map(|it| driver::trunk(it.0, addr(it.1)));
+        [("carrier", CARRIER), ("office", OFFICE)].map(|peer| driver::trunk(peer.0, addr(peer.1)));
     trunks[0].tenant = "telco".into();
     let mut routes = vec![Route { trunks: vec!["carrier".into()], ..Route::default() }];
     change(&mut trunks, &mut routes);
@@ -85,8 +85,9 @@ fn dial(world: &mut World, number: &str) -> Vec<Message> {
 /// Calls out as `alice` with `from` as the user in From.
 fn call_as(world: &mut World, from: &str) -> Vec<Message> {
     let mut device = Device { call_id: from.to_owned().leak(), ..Device::new() };
-    let invite = |it: &mut Device| {
-        it.invite("sip:+33155@example.com")
+    let invite = |device: &mut Device| {
+        device
+            .invite("sip:+33155@example.com")
             .replace("From: <sip:alice", &format!("From: <sip:{from}"))
     };
     let challenge = world.answer(&invite(&mut device));
@@ -159,13 +160,14 @@ fn screening(default: Option<&str>) -> World {
 
 /// Lets `peer` forward the INVITE in `sent` to a number. Returns the caller ID of the new INVITE.
 fn forwarded(world: &mut World, sent: &[Message], peer: &str, to: &str) -> Option<String> {
-    let is_invite = |it: &&Message| it.is_request() && *it.method() == Method::Invite;
+    let is_invite =
+        |message: &&Message| message.is_request() && *message.method() == Method::Invite;
     let invite = sent.iter().find(is_invite).unwrap();
     let moved = String::from_utf8(driver::response(invite, 302, "").into()).unwrap();
     let moved = moved
         .replace("Contact: <sip:bob@198.51.100.1:5060", &format!("Contact: <sip:{to}@example.com"));
     let sent = world.receive_from(peer, &moved);
-    sent.iter().find(is_invite).map(|it| Routing::number(it.from().uri))
+    sent.iter().find(is_invite).map(|invite| Routing::number(invite.from().uri))
 }
 
 #[test]
@@ -181,7 +183,8 @@ fn a_screened_phone_or_pbx_forwards_a_call_with_the_callers_number() {
                     }
                     _ => dial(&mut world, number),
                 };
-                let expected = expected.map(|it| if number == "alice" { "+4930117" } else { it });
+                let expected =
+                    expected.map(|expected| if number == "alice" { "+4930117" } else { expected });
                 let shown = forwarded(&mut world, &sent, peer, to);
                 assert_eq!(shown.as_deref(), expected, "{default:?} {number} {to}");
             }
@@ -214,7 +217,7 @@ fn a_successor_retransmits_the_invite_although_the_number_has_been_removed() {
     world.take_over();
     world.pass(1_000);
     let resent = driver::World::sent(&mut world);
-    assert!(resent.iter().any(|it| it.bytes == first.bytes()), "{resent:?}");
+    assert!(resent.iter().any(|sent| sent.bytes == first.bytes()), "{resent:?}");
 }
 
 #[test]
@@ -251,7 +254,7 @@ fn a_user_calls_with_its_own_numbers_only() {
 fn a_route_gives_a_user_a_number_or_a_block_within_the_rules_of_transit() {
     let routed = |transit: &'static [&str]| {
         let mut world = world_with(|trunks, routes| {
-            trunks[0].policy.transit = transit.iter().map(|it| (*it).into()).collect();
+            trunks[0].policy.transit = transit.iter().map(|tenant| (*tenant).into()).collect();
             let user = Some(aor("alice"));
             let to_alice = |prefix: &str| Route {
                 prefix: prefix.into(),

@@ -77,8 +77,9 @@ fn give(world: &mut World, id: u64, order: Order) {
 
 /// Takes the outcomes that were reported since the last call.
 fn outcomes(world: &mut World) -> Vec<Result<(), CallError>> {
-    let taken = world.events.extract_if(.., |it| matches!(it, Event::Ordered { .. }));
-    let result = |it| if let Event::Ordered { result, .. } = it { Some(result) } else { None };
+    let taken = world.events.extract_if(.., |event| matches!(event, Event::Ordered { .. }));
+    let result =
+        |event| if let Event::Ordered { result, .. } = event { Some(result) } else { None };
     taken.filter_map(result).collect()
 }
 
@@ -91,7 +92,10 @@ fn order(world: &mut World, id: u64, order: Order) -> Result<(), CallError> {
 
 #[track_caller]
 fn assert_conflict(outcome: Result<(), CallError>, part: &str) {
-    assert!(matches!(&outcome, Err(CallError::Conflict(it)) if it.contains(part)), "{outcome:?}");
+    assert!(
+        matches!(&outcome, Err(CallError::Conflict(reason)) if reason.contains(part)),
+        "{outcome:?}"
+    );
 }
 
 /// Lets both parties accept our re-INVITEs, and returns the offers to Alice and to Bob.
@@ -190,7 +194,8 @@ fn the_state_of_the_call_decides_which_orders_it_accepts() {
 
 #[test]
 fn an_order_waits_for_the_callers_ack_but_not_for_its_lazy_commit() {
-    let mut world = World::with(|it| it.lazy_commit_interval = Duration::from_millis(250));
+    let mut world =
+        World::with(|options| options.lazy_commit_interval = Duration::from_millis(250));
     let ok = answer(&mut world, MediaMode::Direct);
     give(&mut world, 1, transfer("+2555"));
     assert_eq!(outcomes(&mut world), []);
@@ -306,7 +311,7 @@ fn a_successor_sends_the_remaining_digits_and_repeats_none() {
     assert!(body(&second).starts_with("Signal=2"));
     world.respond(&second, 200, "");
     world.pass(10_000);
-    assert!(!world.summaries().iter().any(|it| it.starts_with("INFO")));
+    assert!(!world.summaries().iter().any(|summary| summary.starts_with("INFO")));
 }
 
 #[test]
@@ -315,8 +320,8 @@ fn the_relay_plays_digits_for_a_peer_that_takes_events() {
     order(&mut world, 1, digits("77*")).unwrap();
     world.pass(600);
     world.expect([]);
-    let played = world.record().media.iter().flat_map(|it| &it.digits);
-    let played: Vec<_> = played.map(|it| (it.number, it.digit.event)).collect();
+    let played = world.record().media.iter().flat_map(|media| &media.digits);
+    let played: Vec<_> = played.map(|played| (played.number, played.digit.event)).collect();
     assert_eq!(played, [(1, 7), (2, 7), (3, 10)]);
 }
 
@@ -410,7 +415,10 @@ fn a_transfer_keeps_the_hold() {
 fn a_transfer_without_a_route_or_within_a_limit_is_rejected_before_anything_rings() {
     let (mut world, _) = call();
     let outcome = order(&mut world, 1, transfer("+9"));
-    assert!(matches!(&outcome, Err(CallError::Unroutable(it)) if it.status == 404), "{outcome:?}");
+    assert!(
+        matches!(&outcome, Err(CallError::Unroutable(rejection)) if rejection.status == 404),
+        "{outcome:?}"
+    );
     let concurrent = vec![concurrent_limit(Dimension::Tenant, 0)];
     world.state.limits.set(&LimitConfig { concurrent, ..LimitConfig::default() }, START).unwrap();
     let outcome = order(&mut world, 2, transfer("+2555"));
@@ -483,7 +491,7 @@ fn redirect(world: &mut World) {
     let instructions = Instructions::Verbs(verbs);
     order(world, 5, Order::Redirect { tenant, dialect: Dialect::Json, instructions }).unwrap();
     let sent = world.sent();
-    assert!(sent.iter().any(|it| it.summary() == "BYE > target0"), "{sent:?}");
+    assert!(sent.iter().any(|sent| sent.summary() == "BYE > target0"), "{sent:?}");
     for request in &sent {
         let is_invite = request.summary() == "INVITE > caller";
         world.respond(
@@ -607,8 +615,8 @@ fn connect(world: &mut World, invite: &Sent) -> Message {
 /// Returns the billed seconds of the call's own CDR and of its parties, once all money is settled.
 fn billed(world: &World) -> (u64, Vec<u64>) {
     let seconds = |is_own: bool| {
-        let cdrs = world.state.cdrs.iter().filter(move |it| it.details.kind.is_none() == is_own);
-        cdrs.map(|it| it.rating.billed_seconds.unwrap())
+        let cdrs = world.state.cdrs.iter().filter(move |cdr| cdr.details.kind.is_none() == is_own);
+        cdrs.map(|cdr| cdr.rating.billed_seconds.unwrap())
     };
     assert_eq!((world.state.account("acme").reserved, seconds(true).count()), (cents(0), 1));
     (seconds(true).sum(), seconds(false).collect())

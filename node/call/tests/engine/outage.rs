@@ -119,7 +119,7 @@ fn an_election_soon_after_a_restart_causes_no_probes() {
     outage(&mut world, 1_000);
     serve(&mut world, 1_000);
     let sent = world.summaries();
-    assert!(!sent.iter().any(|it| it.starts_with("OPTIONS")), "{sent:?}");
+    assert!(!sent.iter().any(|summary| summary.starts_with("OPTIONS")), "{sent:?}");
 }
 
 #[test]

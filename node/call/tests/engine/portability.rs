@@ -56,7 +56,10 @@ fn a_ported_number_is_routed_by_its_routing_number_and_stays_the_called_number()
         assert_eq!(invite.request_uri(), Some(uri), "{contact}");
         world.receive(target(1), response(&invite, 503, ""));
         let sent = world.summaries();
-        assert!(!sent.iter().any(|it| it.starts_with("INVITE")), "no fallback remains: {sent:?}");
+        assert!(
+            !sent.iter().any(|summary| summary.starts_with("INVITE")),
+            "no fallback remains: {sent:?}"
+        );
         let called: Vec<_> = world.state.cdrs.iter().map(|cdr| cdr.callee()).collect();
         assert_eq!(called, ["+12025550123"]);
     }
@@ -83,7 +86,7 @@ fn a_failed_lookup_falls_back_to_the_route_of_the_called_number() {
         if let Some(status) = status {
             world.receive(target(2), response(&lookup, status, ""));
         }
-        world.pass(if status.is_none_or(|it| it == 100) { 4_000 } else { 0 });
+        world.pass(if status.is_none_or(|status| status == 100) { 4_000 } else { 0 });
         let uri = next_uri(&mut world, "INVITE > target0");
         assert_eq!(uri, "sip:+12025550123@198.51.100.1:5060", "{status:?}");
     }
@@ -94,7 +97,7 @@ fn a_barred_routing_number_rejects_the_call_and_does_not_fall_back() {
     let mut world = world_with(true, |_, _| {});
     let lookup = dial(&mut world, "+12025550123", DIP);
     world.receive(target(2), moved(&lookup, "tel:+12025550123;npdi;rn=+19005550000"));
-    assert!(!world.summaries().iter().any(|it| it.starts_with("INVITE")));
+    assert!(!world.summaries().iter().any(|summary| summary.starts_with("INVITE")));
     assert_eq!(
         (world.cdr().cause.status, world.cdr().cause.text.as_str()),
         (403, "barred by premium")

@@ -41,8 +41,12 @@ fn a_slow_trunk_is_canceled_after_the_commit_and_reported() {
     world.respond(&first, 487, "");
     world.expect(["ACK > target0"]);
     world.respond(&second, 486, "");
-    let attempts: Vec<_> =
-        world.cdr().attempts.iter().map(|it| (it.over_ms, it.status, it.end_reason)).collect();
+    let attempts: Vec<_> = world
+        .cdr()
+        .attempts
+        .iter()
+        .map(|attempt| (attempt.over_ms, attempt.status, attempt.end_reason))
+        .collect();
     assert_eq!(
         attempts,
         [
@@ -50,7 +54,7 @@ fn a_slow_trunk_is_canceled_after_the_commit_and_reported() {
             (Some(10_000), Some(486), Some(EndReason::Busy))
         ]
     );
-    let is_slow = |event: &&Event| matches!(event, Event::Trunk(it) if it.result == InviteOutcome::Slow && &*it.trunk == "carrier-a");
+    let is_slow = |event: &&Event| matches!(event, Event::Trunk(report) if report.result == InviteOutcome::Slow && &*report.trunk == "carrier-a");
     assert_eq!(world.events.iter().filter(is_slow).count(), 1);
 }
 

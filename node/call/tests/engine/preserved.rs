@@ -107,7 +107,10 @@ fn provisional_responses_keep_their_order_while_one_is_committed() {
     world.expect([]);
     world.decide = Decide::Commit;
     world.commit_held();
-    assert_eq!(world.summaries(), [183, 180, 182, 199].map(|it| format!("{it} INVITE > caller")));
+    assert_eq!(
+        world.summaries(),
+        [183, 180, 182, 199].map(|status| format!("{status} INVITE > caller"))
+    );
 }
 
 #[test]

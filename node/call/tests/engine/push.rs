@@ -18,8 +18,8 @@ fn contact(host: &str, params: &str) -> String {
 }
 
 fn caps(response: &Message) -> Vec<String> {
-    let caps = response.headers().filter(|it| it.raw_name == "Feature-Caps");
-    caps.map(|it| String::from_utf8_lossy(it.value).into_owned()).collect()
+    let caps = response.headers().filter(|header| header.raw_name == "Feature-Caps");
+    caps.map(|header| String::from_utf8_lossy(header.value).into_owned()).collect()
 }
 
 fn with_webhook() -> World {
@@ -62,11 +62,12 @@ fn wake(world: &mut World, register: &Command) {
 
 fn pushes(world: &mut World) -> Vec<CallPush> {
     let all = std::mem::take(&mut world.requests).into_iter();
-    all.filter_map(|it| if let Output::Push(push) = it { Some(*push) } else { None }).collect()
+    all.filter_map(|output| if let Output::Push(push) = output { Some(*push) } else { None })
+        .collect()
 }
 
 fn to_devices(world: &mut World) -> Vec<Sent> {
-    world.sent().into_iter().filter(|it| it.to != addr(CARRIER)).collect()
+    world.sent().into_iter().filter(|sent| sent.to != addr(CARRIER)).collect()
 }
 
 #[test]
@@ -175,7 +176,7 @@ fn an_app_that_stays_asleep_is_sent_nothing_however_the_call_ends() {
     wake(&mut world, &again);
     world.take_over();
     world.pass(5_000);
-    assert!(to_devices(&mut world).iter().all(|it| it.to == addr(DESK)));
+    assert!(to_devices(&mut world).iter().all(|sent| sent.to == addr(DESK)));
     assert_eq!(pushes(&mut world).len(), 1);
 }
 
@@ -192,7 +193,7 @@ fn the_last_address_is_tried_if_the_webhook_fails() {
 fn an_app_that_registered_at_a_lost_address_is_still_woken() {
     let (mut world, again) = asleep();
     let lost = addr("192.0.2.9:5060");
-    world.state.locations.values_mut().for_each(|it| it.bindings[0].flow.local = lost);
+    world.state.locations.values_mut().for_each(|location| location.bindings[0].flow.local = lost);
     world.state.put_user(super::registrar_world::aor("bob"), "acme", "replicates the change");
     let addresses =
         Addresses { lost: [lost].into(), home: Some(addr(OURS)), ..Addresses::default() };
@@ -240,7 +241,7 @@ fn the_app_rings_once_whichever_step_the_owner_dies_after() {
         assert!(
             notified
                 .iter()
-                .all(|it| (it.call, &it.call_id) == (notified[0].call, &notified[0].call_id))
+                .all(|push| (push.call, &push.call_id) == (notified[0].call, &notified[0].call_id))
         );
         invites.dedup();
         let [invite] = invites.try_into().unwrap();

@@ -49,7 +49,7 @@ fn all_work(odd: &[(&str, &str)], of_caller: bool) {
     let mut failed = Vec::new();
     for (plain, other) in odd {
         let write = |text: String| text.replacen(plain, other, 1);
-        let outcome = if of_caller { call(write, |it| it) } else { call(|it| it, write) };
+        let outcome = if of_caller { call(write, |text| text) } else { call(|text| text, write) };
         failed.extend(outcome.err().map(|why| format!("{other:?}: {why}")));
     }
     assert!(failed.is_empty(), "{}", failed.join("\n"));

@@ -90,15 +90,16 @@ fn talk(world: &mut World, ms: u64) {
 
 /// Formats the billed seconds, price and cost of a CDR.
 fn amounts(cdr: &holdline_model::Cdr) -> String {
-    let text = |it: Option<Money>| it.map_or("-".to_owned(), |it| it.to_string());
+    let text = |amount: Option<Money>| amount.map_or("-".to_owned(), |money| money.to_string());
     let rating = &cdr.rating;
     let pricing = cdr.pricing().as_str();
-    let seconds = rating.billed_seconds.map_or("-".to_owned(), |it| it.to_string());
+    let seconds = rating.billed_seconds.map_or("-".to_owned(), |seconds| seconds.to_string());
     format!("{pricing} {seconds} {} {}", text(rating.price), text(rating.cost))
 }
 
 fn flags(world: &World) -> Vec<&'static str> {
-    let flag = |it: &Event| if let Event::Flagged { flag, .. } = it { Some(*flag) } else { None };
+    let flag =
+        |event: &Event| if let Event::Flagged { flag, .. } = event { Some(*flag) } else { None };
     world.events.iter().filter_map(flag).collect()
 }
 
@@ -167,7 +168,7 @@ impl Oracle {
     /// Returns the prefix, the billed seconds, and the amount in units of 10^-12.
     fn price(&self, number: &str, ms: u64) -> (String, u64, i128) {
         let mut prefixes = (1..=number.len()).rev().map(|length| &number[..length]);
-        let (prefix, row) = prefixes.find_map(|it| self.0.get_key_value(it)).unwrap();
+        let (prefix, row) = prefixes.find_map(|prefix| self.0.get_key_value(prefix)).unwrap();
         let mut seconds = row.minimum;
         while seconds * 1_000 < ms {
             seconds += row.increment;
@@ -406,7 +407,8 @@ fn a_retransmitted_invite_does_not_make_a_call_that_rang_in_time_free() {
 
 #[test]
 fn a_call_is_billed_if_no_fault_can_have_kept_its_100_from_the_caller() {
-    let planned = [TransferReason::Drain, TransferReason::Failback].map(|it| (1_200, Some(it)));
+    let planned =
+        [TransferReason::Drain, TransferReason::Failback].map(|reason| (1_200, Some(reason)));
     let late = [(8_500, Some(TransferReason::Failure)), (4_500, None)];
     for (after_ms, reason) in planned.into_iter().chain(late) {
         let mut world = Setup::default().world();
@@ -541,7 +543,7 @@ fn a_customer_cannot_make_the_carrier_place_a_call() {
         let refer_to = "Refer-To: <sip:+8821@192.0.2.1>\r\nMax-Forwards";
         world.receive(caller(), refer.replace("Max-Forwards", refer_to));
         world.expect_sent(if has_deck { "INVITE > target0" } else { "REFER > target0" });
-        let charged = world.record().charged().iter().filter_map(|it| it.charge.sell_rate());
+        let charged = world.record().charged().iter().filter_map(|party| party.charge.sell_rate());
         assert!(charged.map(|rate| rate.prefix.as_str()).eq(has_deck.then_some("882")));
 
         // Carrier B stands for a customer's PBX, which redirects a call from the carrier.

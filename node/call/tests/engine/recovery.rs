@@ -95,7 +95,7 @@ fn a_call_that_moved_during_setup_still_repeats_its_ack_after_another_move() {
         }
         world.pass(5);
         let mut sent = world.sent();
-        sent.retain(|it| it.to == target(0));
+        sent.retain(|sent| sent.to == target(0));
         let summaries: Vec<_> = sent.iter().map(Sent::summary).collect();
         assert_eq!(summaries, ["ACK > target0", "BYE > target0"], "ended: {has_ended}");
         assert_eq!(sent[0], lost_ack);

@@ -92,7 +92,8 @@ fn the_next_contact_is_tried_when_the_first_one_fails() {
     for (status, goes_on) in [(480, true), (603, false)] {
         let mut world = world();
         let sent = redirected(&mut world, "tel:+1900>;q=0.7, <tel:+1901>;q=0.5, <tel:+1902");
-        let invite = sent.iter().find(|it| it.summary().starts_with("INVITE")).unwrap().message();
+        let invite =
+            sent.iter().find(|sent| sent.summary().starts_with("INVITE")).unwrap().message();
         assert!(invite.request_uri().unwrap().starts_with("sip:+1902@"), "q defaults to 1");
         world.receive(target(0), response(&invite, status, ""));
         if !goes_on {

@@ -571,7 +571,9 @@ fn concurrent_calls_and_message_size_are_limited_per_user() {
     let user_calls = NonZeroUsize::new(2).unwrap();
     let options = || CapacityOptions { user_calls, ..CapacityOptions::default() };
     let capacity = Arc::new(CallCapacity::new(options()));
-    super::driver::extend(&mut world.engine, |it| it.with_shared_capacity(Arc::clone(&capacity)));
+    super::driver::extend(&mut world.engine, |engine| {
+        engine.with_shared_capacity(Arc::clone(&capacity))
+    });
     let place = |world: &mut World, call_id: &'static str, more: &str| {
         let fields = format!("Contact: <sip:alice@203.0.113.5:5062>\r\n{more}");
         let mut device = Device { call_id, fields, ..Device::new() };

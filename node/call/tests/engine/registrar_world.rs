@@ -174,7 +174,8 @@ impl World {
     }
 
     pub(super) fn contacts(&self) -> Vec<String> {
-        let bindings = self.state.locations.get(&aor("alice")).map(|it| it.bindings.clone());
+        let bindings =
+            self.state.locations.get(&aor("alice")).map(|location| location.bindings.clone());
         bindings.unwrap_or_default().into_iter().map(|binding| binding.contact).collect()
     }
 }

@@ -42,7 +42,7 @@ fn moving(world: &mut World) -> [Message; 2] {
     world.take_over();
     lose_address(world, false);
     let sent = world.sent();
-    assert!(sent.iter().all(|it| it.flow.local == second_address()));
+    assert!(sent.iter().all(|sent| sent.flow.local == second_address()));
     let summaries: Vec<_> = sent.iter().map(Sent::summary).collect();
     assert_eq!(summaries, ["INVITE > caller", "INVITE > target0"]);
     [sent[0].message(), sent[1].message()]
@@ -55,7 +55,7 @@ fn respond(world: &mut World, side: usize, request: &Message, status: u16, sdp: 
     let text = String::from_utf8(response(request, status, sdp).to_vec()).unwrap();
     let lines = text
         .split_inclusive("\r\n")
-        .map(|it| if it.starts_with("Contact:") { &contact } else { it });
+        .map(|line| if line.starts_with("Contact:") { &contact } else { line });
     world.receive_over(flow, lines.collect::<String>());
 }
 
@@ -147,9 +147,11 @@ fn a_request_at_another_address_moves_its_leg_unless_it_is_forged() {
         world.sent();
         let flow = Flow { transport: Transport::Tcp, ..Flow::udp(second_address(), from) };
         world.receive_over(flow, request_from_caller("OPTIONS", cseq, &ok, ""));
-        let invites =
-            world.sent().into_iter().filter(|it| it.message().is_request() && it.flow == flow);
-        assert_eq!(invites.filter(|it| it.summary().starts_with("INVITE")).count(), offers);
+        let invites = world
+            .sent()
+            .into_iter()
+            .filter(|sent| sent.message().is_request() && sent.flow == flow);
+        assert_eq!(invites.filter(|sent| sent.summary().starts_with("INVITE")).count(), offers);
         assert_eq!(world.dialogs()[0].flow == flow, offers == 1);
     }
 }
@@ -164,7 +166,7 @@ fn an_abandoned_reinvite_is_acknowledged_unprompted_only_until_its_rejection_arr
     let flow = Flow { transport: Transport::Tcp, ..Flow::udp(second_address(), moved) };
     world.receive_over(flow, request_from_caller("OPTIONS", 2, &ok, ""));
     assert!(is_acked(&mut world, &abandoned), "its 2xx may have been lost");
-    respond(&mut world, 0, &abandoned, 488, "");
+    world.receive_over(flow, response(&abandoned, 488, ""));
     assert!(is_acked(&mut world, &abandoned));
     world.pass(10_000);
     assert!(!is_acked(&mut world, &abandoned));
@@ -200,13 +202,13 @@ fn three_calls() -> World {
 fn a_trunks_own_rate_overrides_the_default() {
     let mut world = three_calls();
     let mut trunks = routing().trunks().to_vec();
-    let carrier = trunks.iter_mut().find(|it| &*it.name == "carrier-a").unwrap();
+    let carrier = trunks.iter_mut().find(|trunk| &*trunk.name == "carrier-a").unwrap();
     carrier.policy.relocation_rate = NonZeroU32::new(5);
     world.engine.set_routing(Arc::new(Routing::new(trunks, routes()).unwrap()));
     lose_address(&mut world, false);
     for expected in [(1, 1), (1, 0), (1, 1), (0, 0), (0, 1)] {
         let sent = world.summaries();
-        let count = |summary: &str| sent.iter().filter(|it| *it == summary).count();
+        let count = |summary: &str| sent.iter().filter(|line| *line == summary).count();
         assert_eq!((count("INVITE > caller"), count("INVITE > target0")), expected);
         world.pass(100);
     }
@@ -264,7 +266,7 @@ fn a_call_rings_on_at_a_draining_address_and_moves_after_the_answer() {
     lose_address(&mut world, true);
     world.receive(target(0), response(&ours, 200, SDP));
     let sent = world.sent();
-    assert_eq!(sent.iter().map(|it| it.flow.local).collect::<Vec<_>>(), [switch(); 2]);
+    assert_eq!(sent.iter().map(|sent| sent.flow.local).collect::<Vec<_>>(), [switch(); 2]);
     world.receive(caller(), request_from_caller("ACK", 1, &sent[0].message(), ""));
     assert_eq!(world.summaries(), ["OPTIONS > caller", "OPTIONS > target0"]);
 }
@@ -293,11 +295,12 @@ fn a_silent_leg_returns_to_its_first_address_once_that_is_back() {
         let home = Some(second_address());
         world.input(Input::Addresses(Arc::new(Addresses { home, ..Addresses::default() })));
         world.pass(4_000);
-        let is_back = |it: &Sent| it.summary() == "INVITE > caller" && it.flow.local == switch();
+        let is_back =
+            |sent: &Sent| sent.summary() == "INVITE > caller" && sent.flow.local == switch();
         let invite = world.sent().into_iter().find(is_back).expect("a re-INVITE");
         world.respond(&invite, 200, SDP);
         assert_eq!(states(&world), [Relocation::Moved; 2]);
-        assert_eq!(world.dialogs().map(|it| it.flow.local), [switch(), second_address()]);
+        assert_eq!(world.dialogs().map(|dialog| dialog.flow.local), [switch(), second_address()]);
     }
 }
 
@@ -321,7 +324,7 @@ fn a_phone_behind_a_nat_is_moved_when_it_registers_again() {
         world.in_service();
         world.pass(4_000);
         let sent = world.sent();
-        sent.iter().any(|it| it.flow == flow && it.summary().starts_with("INVITE"))
+        sent.iter().any(|sent| sent.flow == flow && sent.summary().starts_with("INVITE"))
     };
     assert!(!register(1, Flow::udp(second_address(), other)), "that is another device");
     assert!(register(0, Flow::udp(second_address(), mapped)));
@@ -386,7 +389,7 @@ fn after_an_outage_both_sides_of_a_call_that_cannot_be_moved_are_probed() {
     world.in_service();
     lose_address(&mut world, false);
     for _ in 0..100 {
-        for sent in world.sent().iter().filter(|it| it.to == target(0)) {
+        for sent in world.sent().iter().filter(|sent| sent.to == target(0)) {
             if !sent.summary().starts_with("ACK") {
                 respond(&mut world, 1, &sent.message(), 200, SDP);
             }
@@ -427,7 +430,7 @@ fn a_forged_request_moves_no_leg_that_is_moving_or_unreachable() {
             let contact = format!("Contact: <sip:{FORGER}>\r\nMax-Forwards");
             let forged = request_from_caller(method, 2, &ok, "").replace("Max-Forwards", &contact);
             world.receive_over(Flow::udp(second_address(), FORGER.parse().unwrap()), forged);
-            for relayed in world.sent().iter().filter(|it| it.to == target(0)) {
+            for relayed in world.sent().iter().filter(|sent| sent.to == target(0)) {
                 respond(&mut world, 1, &relayed.message(), 200, SDP);
             }
             let after = world.dialogs()[0];
@@ -462,7 +465,7 @@ fn timed_call(local: SocketAddr) -> World {
     let relayed = world.expect_sent("UPDATE > caller");
     accept_with_timer(&mut world, &relayed, 90);
     world.expect_sent("200 UPDATE > target0");
-    assert_eq!(world.dialogs().map(|it| it.flow.local), [switch(), local]);
+    assert_eq!(world.dialogs().map(|dialog| dialog.flow.local), [switch(), local]);
     world
 }
 
@@ -482,7 +485,7 @@ fn both_peers_get_the_new_session_interval_once_even_if_only_one_leg_moves() {
         lose_address(&mut world, false);
         let mut refreshed = Vec::new();
         for _ in 0..10 {
-            for sent in world.sent().iter().filter(|it| it.summary().starts_with("INVITE")) {
+            for sent in world.sent().iter().filter(|sent| sent.summary().starts_with("INVITE")) {
                 assert_eq!(values(&sent.message(), "Session-Expires"), ["1800;refresher=uas"]);
                 assert_eq!(sent.message().body(), SDP.as_bytes());
                 refreshed.push(sent.to);
@@ -566,7 +569,7 @@ fn late_offer_without_ack(world: &mut World) -> [Message; 2] {
     lose_address(world, false);
     world.pass(1_000);
     let mut sent = world.sent();
-    sent.retain(|it| it.summary() != "200 INVITE > caller");
+    sent.retain(|sent| sent.summary() != "200 INVITE > caller");
     assert_eq!(sent.iter().map(Sent::summary).collect::<Vec<_>>(), ["INVITE > caller"]);
     assert_eq!(sent[0].message().body(), ok.body());
     [ok, sent[0].message()]
@@ -587,13 +590,14 @@ fn the_callers_2xx_replaces_the_sdp_answer_in_a_lost_ack() {
     respond(&mut world, 1, &sent[2].message(), 500, "");
     world.sent();
     world.pass(4_000);
-    let again: Vec<_> = world.sent().into_iter().filter(|it| it.to == target(0)).collect();
+    let again: Vec<_> = world.sent().into_iter().filter(|sent| sent.to == target(0)).collect();
     assert_eq!(again[0], sent[1]);
     respond(&mut world, 1, &again[1].message(), 200, SDP);
     world.pass(60_000);
     assert_eq!(states(&world), [Relocation::Moved; 2]);
     assert!(world.record().end.is_none());
-    let is_verified = world.record().answer.as_ref().is_some_and(|it| it.verified_at > it.at);
+    let is_verified =
+        world.record().answer.as_ref().is_some_and(|answer| answer.verified_at > answer.at);
     assert!(is_verified, "a later timeout must not date the end back to the outage");
 }
 
@@ -639,7 +643,10 @@ fn an_answer_that_arrives_just_after_the_loss_is_kept() {
     world.pass(1_000);
     let sent = world.summaries();
     assert_eq!(sent[..2], ["200 INVITE > caller", "ACK > target0"]);
-    assert!(!sent.iter().any(|it| it.starts_with("CANCEL") || it.starts_with("BYE")), "{sent:?}");
+    assert!(
+        !sent.iter().any(|summary| summary.starts_with("CANCEL") || summary.starts_with("BYE")),
+        "{sent:?}"
+    );
     assert_eq!(world.record().targets.len(), 1);
 }
 
@@ -668,7 +675,7 @@ fn a_device_that_rings_at_a_live_address_is_not_dialed_again() {
             world.pass(100);
         }
         world.expect(["CANCEL > 203.0.113.5:1000", "BYE > 203.0.113.5:1000"]);
-        reply(world, invites.iter().find(|it| it.to == live).unwrap(), 200, SDP);
+        reply(world, invites.iter().find(|invite| invite.to == live).unwrap(), 200, SDP);
         world.expect(["200 INVITE > target0"]);
     }
 }
@@ -738,7 +745,7 @@ fn a_move_outlasts_a_reinvite_that_the_peer_has_sent_to_the_lost_address() {
     respond(&mut world, 0, &to_caller, 200, SDP);
     respond(&mut world, 1, &to_callee, 491, "");
     for _ in 0..400 {
-        for invite in world.sent().iter().filter(|it| it.summary() == "INVITE > target0") {
+        for invite in world.sent().iter().filter(|sent| sent.summary() == "INVITE > target0") {
             let (status, sdp) = if world.now < timed_out_at { (491, "") } else { (200, SDP) };
             reply(&mut world, invite, status, sdp);
         }
@@ -755,7 +762,7 @@ fn a_peer_cannot_prolong_a_move_in_which_it_declines_the_relay() {
         lose_address(&mut world, false);
         let mut statuses = [491, 408].into_iter().cycle();
         for second in 0..70 {
-            for invite in world.sent().iter().filter(|it| it.summary().starts_with("INVITE")) {
+            for invite in world.sent().iter().filter(|sent| sent.summary().starts_with("INVITE")) {
                 match invite.to == target(0) {
                     true => reply(&mut world, invite, 200, &media::sdp("198.51.100.1")),
                     false => reply(&mut world, invite, statuses.next().unwrap(), ""),
@@ -785,7 +792,7 @@ fn a_leg_at_a_live_address_is_offered_the_new_relay_again_after_a_503() {
     lose_address(&mut world, false);
     let mut rejections = 0;
     for _ in 0..300 {
-        for invite in world.sent().iter().filter(|it| it.summary().starts_with("INVITE")) {
+        for invite in world.sent().iter().filter(|sent| sent.summary().starts_with("INVITE")) {
             if invite.to == caller() && rejections < 6 {
                 rejections += 1;
                 reply(&mut world, invite, 503, "");
@@ -832,7 +839,7 @@ fn a_peer_is_not_given_up_while_another_flow_waits_for_its_turn() {
     }
     lose_address(&mut world, false);
     for _ in 0..100 {
-        for invite in world.sent().iter().filter(|it| it.summary().starts_with("INVITE")) {
+        for invite in world.sent().iter().filter(|sent| sent.summary().starts_with("INVITE")) {
             if invite.to.port() == 5060 {
                 reply(&mut world, invite, 200, SDP);
             }
@@ -933,7 +940,7 @@ fn the_silence_of_our_own_address_is_not_taken_for_that_of_a_trunk() {
             Input::Addresses(Arc::new(Addresses { forwarded, home, ..Addresses::default() }));
         world.replace_engine(|engine| engine.handle(START, silent));
         world.pass(5_000);
-        assert!(world.sent().iter().all(|it| it.to != target(1)));
+        assert!(world.sent().iter().all(|sent| sent.to != target(1)));
         if is_lost {
             lose_address_while_ringing(&mut world);
             world.expect(["CANCEL > target0", "INVITE > target0"]);
@@ -960,7 +967,7 @@ fn a_481_shortens_the_bill_only_within_32_s_of_an_ignored_move() {
             world.pass(1_000);
             world.in_service();
         }
-        let probe = world.sent().into_iter().rfind(|it| it.summary() == "OPTIONS > caller");
+        let probe = world.sent().into_iter().rfind(|sent| sent.summary() == "OPTIONS > caller");
         reply(&mut world, &probe.unwrap(), 481, "");
         let expected = if is_dated_back { 1_000 } else { 6_500 + after_ms };
         assert_eq!(world.cdr().duration_ms, expected);

@@ -290,7 +290,7 @@ fn changing_weights_moves_a_proportional_share_of_replayed_calls() {
         cdr.call.nonce = *nonce;
         let [was, is] = both
             .each_ref()
-            .map(|it| it.destination(&cdr, holdline_call::USERS, &Default::default()));
+            .map(|routing| routing.destination(&cdr, holdline_call::USERS, &Default::default()));
         was != is
     };
     let moved = (0..1_000).filter(is_moved).count();
@@ -390,7 +390,7 @@ fn a_route_test_explains_the_call_without_using_a_trial_call() {
     let real = String::from_utf8(calling(&mut ruled(|_| {})).bytes().to_vec()).unwrap();
     let (target, headers) = &found.targets[0];
     assert!(
-        headers.len() >= 7 && headers.iter().chain([&target.uri]).all(|it| real.contains(it)),
+        headers.len() >= 7 && headers.iter().chain([&target.uri]).all(|text| real.contains(text)),
         "{headers:?}"
     );
 }

@@ -437,7 +437,8 @@ fn excessive_session_changes_are_rejected_but_bye_is_accepted() {
         let passed = (2..62).filter(|number| {
             world.receive(caller(), request_from_caller(method, *number, &ok, SDP));
             let sent = world.sent();
-            let Some(passed) = sent.iter().find(|it| it.summary() == format!("{method} > target0"))
+            let Some(passed) =
+                sent.iter().find(|sent| sent.summary() == format!("{method} > target0"))
             else {
                 assert_eq!(sent[0].summary(), format!("500 {method} > caller"));
                 return false;

@@ -155,7 +155,7 @@ fn change_trunks(world: &mut World, change: impl FnOnce(&mut Vec<holdline_routin
 fn rejects(world: &mut World, flow: Flow, request: &str) {
     let before = (world.record().clone(), world.state.cdrs.len());
     world.receive_over(flow, request.to_owned());
-    let statuses: Vec<_> = world.sent().iter().map(|it| it.message().status()).collect();
+    let statuses: Vec<_> = world.sent().iter().map(|sent| sent.message().status()).collect();
     assert_eq!(statuses, [Some(403)], "{flow}: {request}");
     assert_eq!((world.record().clone(), world.state.cdrs.len()), before, "{flow}: {request}");
 }

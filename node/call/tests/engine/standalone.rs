@@ -19,7 +19,8 @@ const WAITING: &str = "Event: message-summary\r\nSubscription-State: active\r\n\
 /// Sends one request outside a dialog and returns its final response.
 fn send(
     world: &mut World,
-    (at, user): (&'static str, &'static str),
+    at: &'static str,
+    user: &'static str,
     to: &str,
     method: &str,
     fields: &str,
@@ -66,7 +67,7 @@ fn at_every_crash_point(flow: fn(&mut World)) {
 fn a_message_reaches_all_devices_without_untrusted_headers_and_leaves_no_text_behind() {
     let mut world = World::new();
     let fields = format!("{TEXT}P-Asserted-Identity: <sip:boss@example.com>\r\nX-Thread: 7\r\n");
-    let response = send(&mut world, (ALICE, "alice"), "bob", "MESSAGE", &fields);
+    let response = send(&mut world, ALICE, "alice", "bob", "MESSAGE", &fields);
     assert_eq!((status(&response), response.contact_uri()), (200, None));
     assert_eq!(world.received[0].summary(), format!("407 MESSAGE > {ALICE}"));
     for device in [BOB, BOB_MOBILE] {
@@ -79,7 +80,9 @@ fn a_message_reaches_all_devices_without_untrusted_headers_and_leaves_no_text_be
         }
     }
     assert_eq!(world.records().len(), 1);
-    assert!(!world.state.keyed.values().any(|it| it.windows(5).any(|it| it == b"hello")));
+    assert!(
+        !world.state.keyed.values().any(|bytes| bytes.windows(5).any(|window| window == b"hello"))
+    );
     world.assert_ends_within(40);
     assert_eq!(world.state.cdrs, []);
 }
@@ -111,16 +114,17 @@ fn requests_are_rejected_like_calls() {
         ((ALICE, "alice"), "bob", "SUBSCRIBE", "Event: presence\r\n", 489),
     ] {
         let mut world = World::new();
-        let response = send(&mut world, from, to, method, fields);
+        let (address, name) = from;
+        let response = send(&mut world, address, name, to, method, fields);
         assert_eq!(status(&response), expected, "{from:?} {method} {to} {fields}");
         let allowed = (expected == 489).then_some("dialog, message-summary");
         assert_eq!(values(&response, "Allow-Events"), allowed.as_slice());
         assert!(
-            world.received.iter().all(|it| it.to == addr(from.0)) && world.records().is_empty()
+            world.received.iter().all(|sent| sent.to == addr(from.0)) && world.records().is_empty()
         );
     }
     let mut world = World::new();
-    assert_eq!(status(&send(&mut world, (VOICEMAIL, "x"), "bob", "NOTIFY", check_sync)), 200);
+    assert_eq!(status(&send(&mut world, VOICEMAIL, "x", "bob", "NOTIFY", check_sync)), 200);
 }
 
 #[test]
@@ -133,7 +137,7 @@ fn a_replayed_message_is_not_delivered_again() {
     assert_eq!(status(&world.transact(ALICE, &text)), 200, "a retransmission");
     world.assert_ends_within(40);
     assert_eq!(status(&world.transact(ALICE, &text)), 407);
-    assert!(world.received[known..].iter().all(|it| it.to == addr(ALICE)));
+    assert!(world.received[known..].iter().all(|sent| sent.to == addr(ALICE)));
 }
 
 #[test]
@@ -150,7 +154,7 @@ fn the_sender_gets_the_best_response_and_never_a_carriers_503() {
     for (to, respond, expected) in cases {
         let mut world = World::new();
         world.status = respond;
-        let response = send(&mut world, (ALICE, "alice"), to, "MESSAGE", TEXT);
+        let response = send(&mut world, ALICE, "alice", to, "MESSAGE", TEXT);
         assert_eq!((status(&response), values(&response, "Retry-After")), (expected, vec![]));
         world.assert_ends_within(40);
     }
@@ -178,7 +182,7 @@ fn message_waiting_reaches_every_device_whatever_its_q_value() {
         super::driver::switch(),
         &[(addr(BOB), 1_000), (addr(BOB_MOBILE), 100)],
     );
-    assert_eq!(status(&send(&mut world, (CARRIER, "vm"), "bob", "NOTIFY", WAITING)), 200);
+    assert_eq!(status(&send(&mut world, CARRIER, "vm", "bob", "NOTIFY", WAITING)), 200);
     for device in [BOB, BOB_MOBILE] {
         let notify = world.requests_at(device, "NOTIFY").remove(0).message();
         assert_eq!(values(&notify, "Event"), ["message-summary"]);
@@ -210,15 +214,15 @@ fn the_first_device_to_notify_becomes_the_notifier_even_before_its_200() {
 fn a_lamp_follows_incoming_and_outgoing_calls_and_discloses_nothing_else() {
     let mut world = World::new();
     watch(&mut world);
-    let mut call = world.call_to(&aor("bob"));
-    world.answer_at(BOB, &mut call);
+    let (mut caller, invite) = world.call_to(&aor("bob"));
+    world.answer_at(BOB, &mut caller, &invite);
     let mut bob = world.agent(BOB, "bob", "+1777");
     world.invite(&mut bob);
     let ringing = world.requests_at(CARRIER, "INVITE").remove(0);
     world.respond_to(&ringing, 486);
     world.settle();
     world.wait(100);
-    world.request(&mut call.0, "BYE", "", "");
+    world.request(&mut caller, "BYE", "", "");
     world.call_to(&aor("eve"));
     assert_eq!(
         world.lamps(ALICE),
@@ -241,7 +245,7 @@ fn a_number_of_the_table_stands_for_its_user() {
     world
         .state
         .put_numbers("+4930100,acme,user:bob@example.com\n+4930200,acme,user:carol@example.com");
-    assert_eq!(status(&send(&mut world, (FOREIGN, "x"), "+4930100", "MESSAGE", TEXT)), 200);
+    assert_eq!(status(&send(&mut world, FOREIGN, "x", "+4930100", "MESSAGE", TEXT)), 200);
     assert_eq!(world.requests_at(BOB, "MESSAGE").len(), 1);
     for (from, to, expected) in [
         ((EVE, "eve"), "+4930100", 403),
@@ -249,12 +253,17 @@ fn a_number_of_the_table_stands_for_its_user() {
         // Carol is not registered.
         ((BOB, "bob"), "+4930200", 200),
     ] {
-        assert_eq!(status(&send(&mut world, from, to, "SUBSCRIBE", LAMP)), expected, "{from:?}");
+        let (address, name) = from;
+        assert_eq!(
+            status(&send(&mut world, address, name, to, "SUBSCRIBE", LAMP)),
+            expected,
+            "{from:?}"
+        );
     }
     let mut caller = world.agent(CARRIER, "x", "+4930100");
     world.invite(&mut caller);
     assert_eq!(world.lamps(ALICE), ["", "early"]);
-    send(&mut world, (BOB, "bob"), "+4930100", "SUBSCRIBE", MAILBOX);
+    send(&mut world, BOB, "bob", "+4930100", "SUBSCRIBE", MAILBOX);
     let subscribe = world.requests_at(VOICEMAIL, "SUBSCRIBE").remove(0).message();
     assert_eq!(subscribe.request_uri(), Some("sip:bob@198.51.100.3:5060"));
 }
@@ -281,10 +290,11 @@ fn only_its_tenant_and_trunks_with_transit_may_signal_or_subscribe_to_a_number_o
             let mut world = World::new();
             world.engine.set_routing(routing_with(false, has_transit));
             world.state.put_numbers(&format!("+4930100,acme,{target}"));
-            let response = send(&mut world, from, "+4930100", method, fields);
+            let (address, name) = from;
+            let response = send(&mut world, address, name, "+4930100", method, fields);
             let case = format!("{from:?} {has_transit} {method} {target} {fields}");
             assert_eq!(status(&response), expected, "{case}");
-            let is_relayed = world.received.iter().any(|it| it.to != addr(from.0));
+            let is_relayed = world.received.iter().any(|sent| sent.to != addr(from.0));
             assert_eq!(is_relayed, expected == 200, "{case}");
         }
     }
@@ -302,13 +312,13 @@ fn a_second_event_does_not_reach_a_phone_outside_or_within_a_call() {
     for fields in TWO_EVENTS {
         let mut world = World::new();
         for method in ["NOTIFY", "SUBSCRIBE"] {
-            let response = send(&mut world, (CARRIER, "x"), "bob", method, fields);
+            let response = send(&mut world, CARRIER, "x", "bob", method, fields);
             assert_eq!(status(&response), 489, "{method} {fields}");
         }
-        let mut call = world.call_to(&aor("bob"));
-        world.answer_at(BOB, &mut call);
+        let (mut caller, invite) = world.call_to(&aor("bob"));
+        world.answer_at(BOB, &mut caller, &invite);
         let in_call = fields.replace("message-summary", "refer");
-        assert_eq!(status(&world.request(&mut call.0, "NOTIFY", &in_call, "")), 489, "{in_call}");
+        assert_eq!(status(&world.request(&mut caller, "NOTIFY", &in_call, "")), 489, "{in_call}");
         assert!(world.requests_at(BOB, "NOTIFY").is_empty());
     }
 }
@@ -336,7 +346,8 @@ fn a_fetch_gets_the_current_state_once() {
     world.call_to(&aor("bob"));
     let response = send(
         &mut world,
-        (ALICE, "alice"),
+        ALICE,
+        "alice",
         "bob",
         "SUBSCRIBE",
         "Event: dialog;id=7\r\nExpires: 0\r\n",
@@ -420,13 +431,14 @@ fn a_lamp_goes_out_when_either_user_leaves_the_tenant() {
 #[test]
 fn subscriptions_are_limited_per_user_and_tenant() {
     let mut world = World::new();
-    let mut subscribe = |from, to| status(&send(&mut world, from, to, "SUBSCRIBE", LAMP));
+    let mut subscribe =
+        |address, name, to| status(&send(&mut world, address, name, to, "SUBSCRIBE", LAMP));
     for _ in 0..PER_USER {
-        assert_eq!(subscribe((ALICE, "alice"), "bob"), 200);
+        assert_eq!(subscribe(ALICE, "alice", "bob"), 200);
     }
-    assert_eq!(subscribe((ALICE, "alice"), "carol"), 503);
-    assert_eq!([(); 2].map(|()| subscribe((BOB, "bob"), "carol")), [200, 503]);
-    assert_eq!(subscribe((EVE, "eve"), "eve"), 200);
+    assert_eq!(subscribe(ALICE, "alice", "carol"), 503);
+    assert_eq!([(); 2].map(|()| subscribe(BOB, "bob", "carol")), [200, 503]);
+    assert_eq!(subscribe(EVE, "eve", "eve"), 200);
     assert_eq!(world.requests_at(ALICE, "NOTIFY").len(), 3);
     world.assert_ends_within(700);
     watch(&mut world);
@@ -435,17 +447,17 @@ fn subscriptions_are_limited_per_user_and_tenant() {
 #[test]
 fn calls_cause_no_work_unless_their_user_is_watched() {
     let mut world = World::new();
-    send(&mut world, (ALICE, "alice"), "carol", "SUBSCRIBE", LAMP);
+    send(&mut world, ALICE, "alice", "carol", "SUBSCRIBE", LAMP);
     world.wait(10_000);
     let records = world.records();
     let known = world.received.len();
-    let mut call = world.call_to(&aor("bob"));
-    world.answer_at(BOB, &mut call);
-    world.request(&mut call.0, "BYE", "", "");
+    let (mut caller, invite) = world.call_to(&aor("bob"));
+    world.answer_at(BOB, &mut caller, &invite);
+    world.request(&mut caller, "BYE", "", "");
     world.fail_over();
     world.wait(10_000);
     assert_eq!(world.records(), records);
-    assert!(world.received[known..].iter().all(|it| it.to != addr(ALICE)));
+    assert!(world.received[known..].iter().all(|sent| sent.to != addr(ALICE)));
     assert_eq!(world.state.limits.users().calls_of(&aor("bob")).count(), 0);
 }
 
@@ -478,7 +490,7 @@ fn nothing_is_sent_while_a_commit_is_undecided_or_after_it_is_fenced() {
 #[test]
 fn crash_points_of_a_message_to_two_devices() {
     at_every_crash_point(|world| {
-        assert_eq!(status(&send(world, (ALICE, "alice"), "bob", "MESSAGE", TEXT)), 200);
+        assert_eq!(status(&send(world, ALICE, "alice", "bob", "MESSAGE", TEXT)), 200);
         world.assert_ends_within(80);
         assert_eq!([BOB, BOB_MOBILE].map(|at| world.requests_at(at, "MESSAGE").len()), [1, 1]);
     });
@@ -488,7 +500,7 @@ fn crash_points_of_a_message_to_two_devices() {
 fn crash_points_of_a_message_that_fails_over() {
     at_every_crash_point(|world| {
         world.status = |at, _| Some(if at == CARRIER { 503 } else { 202 });
-        assert_eq!(status(&send(world, (ALICE, "alice"), "+1555", "MESSAGE", TEXT)), 202);
+        assert_eq!(status(&send(world, ALICE, "alice", "+1555", "MESSAGE", TEXT)), 202);
         world.assert_ends_within(80);
         assert_eq!([CARRIER, BACKUP].map(|at| world.requests_at(at, "MESSAGE").len()), [1, 1]);
     });
@@ -498,7 +510,7 @@ fn crash_points_of_a_message_that_fails_over() {
 fn crash_points_of_a_notify_without_a_subscription() {
     at_every_crash_point(|world| {
         world.status = |at, _| Some(if at == BOB { 481 } else { 200 });
-        assert_eq!(status(&send(world, (ALICE, "alice"), "bob", "NOTIFY", WAITING)), 200);
+        assert_eq!(status(&send(world, ALICE, "alice", "bob", "NOTIFY", WAITING)), 200);
         world.assert_ends_within(80);
         assert_eq!([BOB, BOB_MOBILE].map(|at| world.requests_at(at, "NOTIFY").len()), [1, 1]);
     });
@@ -507,10 +519,10 @@ fn crash_points_of_a_notify_without_a_subscription() {
 #[test]
 fn crash_points_of_a_subscription_to_a_voicemail_server_that_challenges() {
     at_every_crash_point(|world| {
-        world.status = |at, it| {
+        world.status = |at, request| {
             // The server challenges the first SUBSCRIBE, and each first try of a refresh.
-            let is_first_try =
-                it.cseq().number == 1 || it.cseq().number > 2 && it.cseq().number % 2 == 0;
+            let is_first_try = request.cseq().number == 1
+                || request.cseq().number > 2 && request.cseq().number % 2 == 0;
             Some(if at == VOICEMAIL && is_first_try { 401 } else { 200 })
         };
         let mut alice = world.agent(ALICE, "alice", "alice");
@@ -534,10 +546,13 @@ fn crash_points_of_a_subscription_to_a_voicemail_server_that_challenges() {
         assert_eq!(status(&last), 200);
         world.assert_ends_within(80);
         let notifies = world.requests_at(ALICE, "NOTIFY");
-        let bodies: Vec<_> = notifies.iter().map(|it| it.message().body().to_vec()).collect();
+        let bodies: Vec<_> =
+            notifies.iter().map(|notify| notify.message().body().to_vec()).collect();
         assert_eq!(bodies, ["one", "two", "three"].map(str::as_bytes));
         assert!(
-            notifies.iter().all(|it| !String::from_utf8_lossy(&it.bytes).contains("198.51.100.3"))
+            notifies
+                .iter()
+                .all(|notify| !String::from_utf8_lossy(&notify.bytes).contains("198.51.100.3"))
         );
         assert_eq!(world.requests_at(VOICEMAIL, "SUBSCRIBE").len(), 8);
     });
@@ -553,13 +568,13 @@ fn crash_points_of_a_busy_lamp() {
         };
         let mut alice = watch(world);
         shows(world, &[""]);
-        let mut call = world.call_to(&aor("bob"));
+        let (mut caller, invite) = world.call_to(&aor("bob"));
         shows(world, &["early"]);
-        world.answer_at(BOB, &mut call);
+        world.answer_at(BOB, &mut caller, &invite);
         shows(world, &["confirmed"]);
         assert_eq!(status(&world.request(&mut alice, "SUBSCRIBE", LAMP, "")), 200);
         shows(world, &["confirmed"]);
-        world.request(&mut call.0, "BYE", "", "");
+        world.request(&mut caller, "BYE", "", "");
         shows(world, &["terminated"]);
         assert_eq!(
             status(&world.request(&mut alice, "SUBSCRIBE", &LAMP.replace("600", "0"), "")),

@@ -193,8 +193,8 @@ impl World {
         fields: &str,
         body: &str,
     ) -> String {
-        agent.cseq = agent.cseq + 1;
-        self.branches = self.branches + 1;
+        agent.cseq += 1;
+        self.branches += 1;
         let Agent { at, user, uri, from, to, call_id, cseq } = agent;
         format!(
             "{method} {uri} SIP/2.0\r\nVia: SIP/2.0/UDP {at};branch=z9hG4bK{};rport\r\nMax-Forwards: 70\r\n\
@@ -239,8 +239,9 @@ impl World {
         for _ in 0..64 {
             self.deliver(at, text);
             let mut responses = self.received[known..].iter().map(Sent::message);
-            let is_final = |it: &Message| {
-                it.status() >= Some(200) && it.top_via().branch == request.top_via().branch
+            let is_final = |response: &Message| {
+                response.status() >= Some(200)
+                    && response.top_via().branch == request.top_via().branch
             };
             if let Some(response) = responses.find(is_final) {
                 return response;
@@ -293,9 +294,9 @@ impl World {
             if sent.is_empty() && requests.is_empty() {
                 return;
             }
-            sent.iter().for_each(|it| self.assert_committed(&it.message()));
-            let is_alive = sent.into_iter().all(|it| !self.dies() && self.reach(it));
-            let _is_alive = is_alive && requests.into_iter().all(|it| self.complete(it));
+            sent.iter().for_each(|sent| self.assert_committed(&sent.message()));
+            let is_alive = sent.into_iter().all(|sent| !self.dies() && self.reach(sent));
+            let _is_alive = is_alive && requests.into_iter().all(|request| self.complete(request));
         }
     }
 
@@ -327,8 +328,9 @@ impl World {
         let is_ours =
             matches!(message.method(), Method::Message | Method::Notify | Method::Subscribe);
         let ours = if message.is_request() { message.from().tag } else { message.to().tag };
-        let id =
-            ours.and_then(|it| CallIdentifier::from_tag(it.as_bytes())).filter(|it| it.is_signed());
+        let id = ours
+            .and_then(|tag| CallIdentifier::from_tag(tag.as_bytes()))
+            .filter(|identifier| identifier.is_signed());
         let Some(id) = id.filter(|_| is_ours && message.status() < Some(300)) else { return };
         let record = self.state.keyed::<StandaloneRecord>(&StandaloneRecord::key(id.call)).unwrap();
         let record = record.unwrap_or_else(|| panic!("no record for {message:?}"));
@@ -342,7 +344,7 @@ impl World {
                 );
             }
             (true, None) => {
-                assert!(record.call.legs.iter().filter(|it| it.dialog.is_some()).count() == 2)
+                assert!(record.call.legs.iter().filter(|leg| leg.dialog.is_some()).count() == 2)
             }
             (false, _) => {
                 let granted = u64::from(message.expires().unwrap_or(0)) * 1_000;
@@ -389,11 +391,14 @@ impl World {
     pub(super) fn requests_at(&self, at: &str, method: &str) -> Vec<Sent> {
         let at: SocketAddr = addr(at);
         let mut distinct: Vec<Sent> = Vec::new();
-        for sent in
-            self.received.iter().filter(|it| it.to == at && it.bytes.starts_with(method.as_bytes()))
+        for sent in self
+            .received
+            .iter()
+            .filter(|sent| sent.to == at && sent.bytes.starts_with(method.as_bytes()))
         {
-            let key = |it: &Sent| (it.message().call_id().to_owned(), it.message().cseq().number);
-            match distinct.iter().find(|it| key(it) == key(sent)) {
+            let key =
+                |sent: &Sent| (sent.message().call_id().to_owned(), sent.message().cseq().number);
+            match distinct.iter().find(|earlier| key(earlier) == key(sent)) {
                 Some(first) => assert_eq!(first.bytes, sent.bytes, "not a true retransmission"),
                 None => distinct.push(sent.clone()),
             }
@@ -419,11 +424,13 @@ impl World {
                 .unwrap();
             let numbers = (message.cseq().number, version);
             assert!(
-                before.replace(numbers).is_none_or(|it| it.0 < numbers.0 && it.1 < numbers.1),
+                before
+                    .replace(numbers)
+                    .is_none_or(|previous| previous.0 < numbers.0 && previous.1 < numbers.1),
                 "{numbers:?}"
             );
             let states: Vec<_> =
-                body.split("<state>").skip(1).map(|it| it.split('<').next().unwrap()).collect();
+                body.split("<state>").skip(1).map(|part| part.split('<').next().unwrap()).collect();
             let is_final =
                 driver::values(&message, "Subscription-State")[0].starts_with("terminated");
             states.join("+") + if is_final { "." } else { "" }
@@ -432,7 +439,7 @@ impl World {
     }
 
     pub(super) fn records(&self) -> Vec<StandaloneRecord> {
-        self.state.scan_keyed(&[], usize::MAX).unwrap().into_iter().map(|it| it.1).collect()
+        self.state.scan_keyed(&[], usize::MAX).unwrap().into_iter().map(|entry| entry.1).collect()
     }
 
     /// Waits until everything has expired, and checks that nothing is left.
@@ -454,9 +461,9 @@ impl World {
         let mut invite = self.compose(caller, "INVITE", "", "");
         self.deliver(caller.at, &invite);
         let last = self.received.last().map(Sent::message);
-        if let Some(challenge) =
-            last.and_then(|it| Challenge::best(it.header_values(HeaderName::ProxyAuthenticate)))
-        {
+        if let Some(challenge) = last.and_then(|response| {
+            Challenge::best(response.header_values(HeaderName::ProxyAuthenticate))
+        }) {
             let credentials = caller.credentials("INVITE", &challenge);
             invite = self.compose(caller, "INVITE", &credentials, "");
             self.deliver(caller.at, &invite);
@@ -466,12 +473,14 @@ impl World {
     }
 
     /// Makes a device answer the last INVITE that it received, and the caller acknowledge that.
-    pub(super) fn answer_at(&mut self, device: &str, (caller, invite): &mut (Agent, String)) {
+    pub(super) fn answer_at(&mut self, device: &str, caller: &mut Agent, invite: &str) {
         let ringing = self.requests_at(device, "INVITE").pop().unwrap();
         self.respond_to(&ringing, 200);
         self.settle();
         self.wait(1_000);
-        let is_ok = |it: &Message| it.status() == Some(200) && invite.contains(it.call_id());
+        let is_ok = |response: &Message| {
+            response.status() == Some(200) && invite.contains(response.call_id())
+        };
         caller.to =
             self.received.iter().map(Sent::message).find(is_ok).unwrap().to().text().into_owned();
         caller.cseq -= 1;

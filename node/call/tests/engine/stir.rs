@@ -90,7 +90,7 @@ fn world(change: impl FnOnce(&mut Vec<Trunk>, &mut Vec<Route>)) -> (World, Arc<K
 
 fn signing(change: impl FnOnce(&mut Vec<Trunk>)) -> (World, Arc<Keys>) {
     let (world, keys) = world(|trunks, _| {
-        trunks[1..].iter_mut().for_each(|it| it.policy.stir.sign = true);
+        trunks[1..].iter_mut().for_each(|trunk| trunk.policy.stir.sign = true);
         change(trunks);
     });
     world.state.put_numbers(&format!("+{ORIG},acme,trunk:pbx\n+12025550177,other,trunk:x"));
@@ -119,7 +119,7 @@ fn identity(change: impl FnOnce(&mut Value, &mut Value)) -> String {
     });
     change(&mut header, &mut claims);
     let info = header["x5u"].as_str().unwrap().to_owned();
-    let [header, claims] = [header, claims].map(|it| BASE64.encode(it.to_string()));
+    let [header, claims] = [header, claims].map(|part| BASE64.encode(part.to_string()));
     format!("Identity: {header}.{claims}.{};info=<{info}>\r\n", BASE64.encode("good"))
 }
 
@@ -142,7 +142,7 @@ fn decoded(identity: &str, part: usize) -> String {
 /// Returns the claims of each PASSporT in an INVITE.
 fn claims(invite: &Message) -> Vec<Value> {
     let all = values(invite, "Identity");
-    all.iter().map(|it| serde_json::from_str(&decoded(it, 1)).unwrap()).collect()
+    all.iter().map(|identity| serde_json::from_str(&decoded(identity, 1)).unwrap()).collect()
 }
 
 fn forwarded(world: &mut World, invite: String) -> Message {
@@ -158,7 +158,10 @@ fn status(world: &mut World, invite: String) -> u16 {
 
 fn verstat(invite: &Message, name: &str) -> Vec<String> {
     let text = values(invite, name).join(",");
-    text.split("verstat=").skip(1).map(|it| it.split(['@', '>']).next().unwrap().into()).collect()
+    text.split("verstat=")
+        .skip(1)
+        .map(|part| part.split(['@', '>']).next().unwrap().into())
+        .collect()
 }
 
 fn fetches(world: &mut World) -> Vec<Input> {
@@ -193,13 +196,16 @@ fn the_attestation_follows_from_ownership_and_the_inbound_trunk() {
     let attest = |from: &str, change: fn(&mut Trunk)| {
         let (mut world, _) = signing(|trunks| change(&mut trunks[0]));
         let invite = forwarded(&mut world, call("1", from, "+12025550101", ""));
-        claims(&invite).first().map(|it| it["attest"].as_str().unwrap().to_owned())
+        claims(&invite).first().map(|claims| claims["attest"].as_str().unwrap().to_owned())
     };
     assert_eq!(attest("+12025550177", |_| {}).unwrap(), "B", "another tenant's number");
     assert_eq!(attest("+12025550188", |_| {}).unwrap(), "B");
     let own = "+12025550100";
-    assert_eq!(attest(own, |it| it.policy.stir.attestation = Some(Attestation::B)).unwrap(), "B");
-    assert_eq!(attest(own, |it| it.policy.stir.sign = true).unwrap(), "C", "from a carrier");
+    assert_eq!(
+        attest(own, |trunk| trunk.policy.stir.attestation = Some(Attestation::B)).unwrap(),
+        "B"
+    );
+    assert_eq!(attest(own, |trunk| trunk.policy.stir.sign = true).unwrap(), "C", "from a carrier");
     assert_eq!(attest("anonymous", |_| {}), None);
 }
 
@@ -244,7 +250,8 @@ fn one_signature_serves_all_targets_and_a_successor() {
 fn an_invite_that_the_signature_makes_large_uses_tcp() {
     for (signs, transport) in [(false, Transport::Udp), (true, Transport::Tcp)] {
         let (mut world, _) = signing(|trunks| trunks[1].policy.stir.sign = signs);
-        let listeners = [Transport::Udp, Transport::Tcp].map(|it| Listener::new(it, switch()));
+        let listeners =
+            [Transport::Udp, Transport::Tcp].map(|transport| Listener::new(transport, switch()));
         world.engine.set_listeners(Arc::new(Listeners::new(vec![listeners.into()])));
         world.receive(caller(), signed_call("1", &format!("X-Pad: {}\r\n", "x".repeat(300))));
         assert_eq!(world.expect_sent("INVITE > target0").flow.transport, transport);
@@ -290,17 +297,17 @@ fn a_customer_cannot_avoid_our_signature_but_a_carriers_passes_unchanged() {
     type Change = fn(&mut Vec<Trunk>);
     let cases: [(Change, [bool; 2]); 6] = [
         (|_| {}, [false, false]),
-        (|it| it[0].policy.trust = Trust::Untrusted, [false, false]),
-        (|it| it[0].policy.trust = Trust::Internal, [true, false]),
+        (|trunks| trunks[0].policy.trust = Trust::Untrusted, [false, false]),
+        (|trunks| trunks[0].policy.trust = Trust::Internal, [true, false]),
         (
-            |it| {
-                it[0].policy.stir.verify = VerifyPolicy::Pass;
-                it[0].policy.stir.attestation = Some(Attestation::A);
+            |trunks| {
+                trunks[0].policy.stir.verify = VerifyPolicy::Pass;
+                trunks[0].policy.stir.attestation = Some(Attestation::A);
             },
             [true, false],
         ),
-        (|it| it[0].policy.stir.attestation = Some(Attestation::C), [true, true]),
-        (|it| it[1].policy.stir.sign = false, [true, true]),
+        (|trunks| trunks[0].policy.stir.attestation = Some(Attestation::C), [true, true]),
+        (|trunks| trunks[1].policy.stir.sign = false, [true, true]),
     ];
     for (index, (change, kept)) in cases.into_iter().enumerate() {
         for (field, is_kept) in [valid(), "Identity: junk\r\n".to_owned()].iter().zip(kept) {
@@ -392,7 +399,11 @@ fn the_result_reaches_the_callee_and_the_cdr() {
     let stale = identity(|_, claims| claims["iat"] = json!(NOW_S - 61));
     for (fields, stamped, result) in [
         (valid(), "TN-Validation-Passed", StirResult::A),
-        (identity(|_, it| it["attest"] = json!("C")), "TN-Validation-Passed", StirResult::C),
+        (
+            identity(|_, claims| claims["attest"] = json!("C")),
+            "TN-Validation-Passed",
+            StirResult::C,
+        ),
         (stale, "TN-Validation-Failed", StirResult::Failed),
         (String::new(), "No-TN-Validation", StirResult::Unsigned),
     ] {
@@ -523,7 +534,10 @@ fn calls_share_one_download_and_delay_no_other_call() {
     let [fetched] = &fetches(&mut world)[..] else { panic!("one download") };
     keys.fetched.lock().insert("https://slow".into(), Ok(()));
     world.input(fetched.clone());
-    assert_eq!(world.summaries().iter().filter(|it| *it == "INVITE > target0").count(), 2);
+    assert_eq!(
+        world.summaries().iter().filter(|summary| *summary == "INVITE > target0").count(),
+        2
+    );
 }
 
 #[test]
@@ -545,7 +559,7 @@ fn a_successor_verifies_a_waiting_call_from_its_retransmission() {
     world.take_over();
     world.receive(caller(), signed_call("1", &valid()));
     keys.fetched.lock().insert(URL.into(), Ok(()));
-    fetches(&mut world).into_iter().for_each(|it| world.input(it));
+    fetches(&mut world).into_iter().for_each(|input| world.input(input));
     let invite = world.expect_sent("INVITE > target0").message();
     assert_eq!(verstat(&invite, "From"), ["TN-Validation-Passed"]);
 }
@@ -600,7 +614,7 @@ fn a_signing_service_supplies_headers_in_its_redirect() {
         assert!(
             ["body", "Content-Language", "X-Callee"]
                 .iter()
-                .all(|it| values(&invite, it).is_empty())
+                .all(|name| values(&invite, name).is_empty())
         );
     }
 }

@@ -141,7 +141,8 @@ fn the_replaced_call_may_be_owned_by_another_node() {
     let (_, to_carol) = call(&mut world, "2", "+44", 1);
     let mut calls = world.state.calls.values();
     let record = calls.find(|record| record.admission.call_id == to_carol.call_id()).unwrap();
-    let own = world.state.calls.values().filter(|it| it.call != record.call).cloned().collect();
+    let own =
+        world.state.calls.values().filter(|other| other.call != record.call).cloned().collect();
     world.input(Input::Lost { slot: SLOT });
     world.input(Input::Gained {
         slot: SLOT,
@@ -152,7 +153,7 @@ fn the_replaced_call_may_be_owned_by_another_node() {
     let directory = world.state.directory(IDENTIFIER_KEY);
     let options = RegistrarOptions::default();
     let key = NonceKey::new(NONCE_KEY);
-    extend(&mut world.engine, |it| it.with_registrar(options, key, directory));
+    extend(&mut world.engine, |engine| engine.with_registrar(options, key, directory));
     world.receive(caller(), refer(&to_bob, &replaces(&to_carol)));
     let refer = world.expect_sent("REFER > target0").message();
     world.receive(target(0), referred("198.51.100.1:5060", &refer));

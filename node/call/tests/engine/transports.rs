@@ -184,7 +184,7 @@ fn a_caller_may_restart_its_invite_on_a_new_connection_in_any_phase() {
     let assert_responses = |world: &mut World, statuses: &[&str]| {
         let sent = world.sent();
         let sent: Vec<_> = sent.into_iter().filter(|sent| sent.flow == anew).collect();
-        assert!(sent.iter().all(|it| it.message().top_via().branch == Some("z9hG4bKanew")));
+        assert!(sent.iter().all(|sent| sent.message().top_via().branch == Some("z9hG4bKanew")));
         let received: Vec<_> = sent.iter().map(|sent| sent.message().status().unwrap()).collect();
         assert_eq!(received.iter().map(u16::to_string).collect::<Vec<_>>(), statuses);
     };
@@ -221,7 +221,7 @@ fn a_caller_may_restart_its_invite_on_a_new_connection_in_any_phase() {
         world.receive_over(flow, again.clone());
         let received = world.sent();
         assert_eq!(
-            received.iter().map(|it| it.message().status()).collect::<Vec<_>>(),
+            received.iter().map(|sent| sent.message().status()).collect::<Vec<_>>(),
             [Some(482)]
         );
     }

@@ -182,10 +182,9 @@ fn a_rejected_bye_is_reported_once() {
         world.receive(target(0), response(&bye, status, ""));
         world.receive(target(0), response(&bye, status, ""));
         let what = Unconfirmed::Bye;
-        let reports = world
-            .events
-            .iter()
-            .filter(|event| matches!(event, Event::GaveUp { what: it, .. } if *it == what));
+        let reports = world.events.iter().filter(
+            |event| matches!(event, Event::GaveUp { what: reported, .. } if *reported == what),
+        );
         assert_eq!(reports.count(), usize::from(is_reported), "{status}");
     }
 }

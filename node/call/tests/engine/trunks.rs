@@ -127,7 +127,7 @@ fn an_emergency_call_tries_trunks_that_are_down_but_not_disabled_ones() {
 #[test]
 fn a_percent_encoded_emergency_number_is_still_throttled() {
     let mut world = World::new();
-    extend(&mut world.engine, |it| it.with_emergency_rate(Arc::new(Exhausted)));
+    extend(&mut world.engine, |engine| engine.with_emergency_rate(Arc::new(Exhausted)));
     world.receive(caller(), invite_to("1", "%31%31%32", SDP));
     let admission = &world.record().admission;
     assert_eq!(admission.demand.called, "112");

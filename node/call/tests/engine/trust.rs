@@ -116,7 +116,7 @@ fn answer(invite: &Message, status: &str, fields: &str) -> String {
 }
 
 /// Returns an in-dialog request.
-fn within(peer: &str, cseq: &str, [from, to, call_id]: [&str; 3], fields: &str) -> String {
+fn within(peer: &str, cseq: &str, from: &str, to: &str, call_id: &str, fields: &str) -> String {
     let (number, method) = cseq.split_once(' ').unwrap();
     format!(
         "{method} sip:{OURS} SIP/2.0\r\nVia: SIP/2.0/UDP {peer};branch=z9hG4bK{method}{number}\r\nFrom: {from}\r\n\
@@ -137,9 +137,9 @@ fn a_carrier_cannot_control_a_phone_and_privacy_lasts_for_the_whole_call() {
         let ok = sent.iter().find(|(flow, _)| flow.peer == addr(CARRIER)).unwrap().1.clone();
         let from = values(&ok, "From")[0].clone();
         let to = values(&ok, "To")[0].clone();
-        let names = [from.as_str(), to.as_str(), "c1"];
         let mut phone_receives = |cseq: &str, fields: &str| {
-            let sent = receive(&mut world, CARRIER, &within(CARRIER, cseq, names, fields));
+            let sent =
+                receive(&mut world, CARRIER, &within(CARRIER, cseq, &from, &to, "c1", fields));
             sent.into_iter().find(|(flow, _)| flow.peer == addr(PHONE)).map(|(_, message)| message)
         };
         assert_eq!(
@@ -184,7 +184,9 @@ fn directed(trust: Trust) -> [Option<String>; 3] {
         let text = within(
             PHONE,
             &format!("{number} REFER"),
-            [&from, &ours, &call_id],
+            &from,
+            &ours,
+            &call_id,
             &format!("Refer-To: {uri}\r\n"),
         );
         at_carrier(&receive(&mut world, PHONE, &text), "Refer-To")
@@ -257,7 +259,7 @@ fn a_phone_may_change_networks_but_its_carrier_cannot_speak_for_it() {
         [("198.51.100.1:5060", 403), ("198.51.100.1:999", 403), ("203.0.113.99:1", 200)]
     {
         let sent = receive(&mut world, peer, &from_phone("BYE", 99));
-        assert!(sent.iter().any(|it| it.1.status() == Some(status)), "{peer}: {sent:?}");
+        assert!(sent.iter().any(|sent| sent.1.status() == Some(status)), "{peer}: {sent:?}");
     }
 }
 
@@ -346,14 +348,14 @@ fn bob_can_redirect(tenant: &str) -> [bool; 2] {
     let moved = answer(&invite, "302 Moved", "").replace("sip:alice@", "sip:+1900@");
     let names_it = |sent: &[(Flow, Message)]| {
         let mut at_phone = sent.iter().filter(|(flow, _)| flow.peer == addr(PHONE));
-        at_phone.any(|(_, it)| String::from_utf8_lossy(it.bytes()).contains("sip:+1900@"))
+        at_phone.any(|(_, message)| String::from_utf8_lossy(message.bytes()).contains("sip:+1900@"))
     };
     let moved = names_it(&receive(&mut world, PHONE, &moved));
     receive(&mut world, PHONE, &answer(&second, "200 OK", ""));
     let field = |name: &str| values(&second, name)[0].clone();
-    let names = [format!("{};tag=2", field("To")), field("From"), field("Call-ID")];
+    let from = format!("{};tag=2", field("To"));
     let fields = "Refer-To: <sip:+1900@example.com>\r\n";
-    let refer = within(PHONE, "1 REFER", names.each_ref().map(String::as_str), fields);
+    let refer = within(PHONE, "1 REFER", &from, &field("From"), &field("Call-ID"), fields);
     [moved, names_it(&receive(&mut world, PHONE, &refer))]
 }
 

@@ -1,11 +1,9 @@
-//! `holdline alarm list`, `history`, `ack`, `silence` and `unsilence`.
+//! `holdline alarm list`, `ack`, `silence` and `unsilence`.
 
 use clap::{ArgGroup, Subcommand};
 use holdline_api as api;
 use holdline_api::{AcknowledgeQuery, AlarmView, SilenceQuery, SilenceView};
 
-use super::options::PageArgs;
-use super::paged;
 use crate::error::CliError;
 use crate::human;
 use crate::output::Console;
@@ -15,8 +13,6 @@ use crate::target::ClusterTarget;
 pub(crate) enum AlarmCommand {
     /// List active alarms and silences
     List,
-    /// List resolved alarms, newest first
-    History(PageArgs),
     /// Acknowledge an alarm. It stays active until its cause is resolved
     Ack {
         /// Alarm ID
@@ -64,12 +60,6 @@ pub(crate) fn run(
 ) -> Result<(), CliError> {
     match command {
         AlarmCommand::List => list(target, output),
-        AlarmCommand::History(page) => {
-            let request = api::list_ended_alarms(&page.query());
-            let Some(page) = target.fetch(request, output)? else { return Ok(()) };
-            let header = ["ID", "SEVERITY", "KIND", "SUBJECT", "STARTED", "ENDED", "CAUSE"];
-            paged::print(&page, (&header, &[0]), ended, output)
-        }
         AlarmCommand::Ack { id, comment } => {
             let query = AcknowledgeQuery { comment: comment.clone() };
             let done =
@@ -88,12 +78,14 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     let mut response = client.send(api::list_alarms())?;
     if response.read()?.warning.is_some() {
         // The responding node may be the only one without a quorum, so prefer another node's list.
-        let mut all = client.send_to_all(&api::list_alarms()).into_iter().flat_map(|it| it.1);
-        let current = all.find(|it| it.read().is_ok_and(|it| it.warning.is_none()));
+        let mut all =
+            client.send_to_all(&api::list_alarms()).into_iter().flat_map(|(_, other)| other);
+        let current = all.find(|other| other.read().is_ok_and(|view| view.warning.is_none()));
         response = current.unwrap_or(response);
     }
     let Some(view) = target.view(&response, output)? else { return Ok(()) };
-    let mut lines = Vec::from_iter(view.warning.into_iter().flat_map(|it| [it, String::new()]));
+    let mut lines =
+        Vec::from_iter(view.warning.into_iter().flat_map(|warning| [warning, String::new()]));
     lines.extend(view.items.is_empty().then(|| "no active alarms".to_owned()));
     lines.extend(view.items.iter().flat_map(active));
     lines.extend(view.silences.iter().map(silenced));
@@ -102,8 +94,12 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
             "no notifications are sent: the configuration has no [[alarms.receiver]]".to_owned(),
         );
     }
-    for it in view.receivers.iter().filter(|it| it.pending + it.dropped > 0) {
-        lines.push(format!("receiver {}: {} pending, {} dropped", it.name, it.pending, it.dropped));
+    for receiver in view.receivers.iter().filter(|receiver| receiver.pending + receiver.dropped > 0)
+    {
+        lines.push(format!(
+            "receiver {}: {} pending, {} dropped",
+            receiver.name, receiver.pending, receiver.dropped
+        ));
     }
     Ok(lines.iter().try_for_each(|line| output.line(line))?)
 }
@@ -114,13 +110,16 @@ fn silence(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let client = target.client()?;
-    let (mut kind, mut subject) = (args.kind.clone(), args.subject.clone());
+    let mut kind = args.kind.clone();
+    let mut subject = args.subject.clone();
     if let Some(id) = args.id {
         let mut all = client.fetch(api::list_alarms())?.items.into_iter();
         let alarm = all.find(|alarm| alarm.id == Some(id)).ok_or(CliError::NoAlarm(id))?;
-        (kind, subject) = (Some(alarm.kind), Some(alarm.subject));
+        kind = Some(alarm.kind);
+        subject = Some(alarm.subject);
     }
-    let (duration_s, comment) = (Some(args.duration_s), args.comment.clone());
+    let duration_s = Some(args.duration_s);
+    let comment = args.comment.clone();
     let request = api::add_silence(&SilenceQuery { kind, subject, duration_s, comment });
     let Some(silence) = target.fetch(request, output)? else { return Ok(()) };
     output.line(&silenced(&silence))?;
@@ -138,17 +137,18 @@ fn silence(
 fn active(alarm: &AlarmView) -> Vec<String> {
     let AlarmView { kind, subject, severity, cause, next_step, .. } = alarm;
     let since = alarm.started_at.as_ref().map(|at| format!(", since {} UTC", human::time(at)));
-    let (id, severity) = (human::dash(alarm.id), severity.to_uppercase());
+    let id = human::dash(alarm.id);
+    let severity = severity.as_str().to_uppercase();
     let mut lines = vec![
         format!("{id:<4} {severity} {kind} {subject}{}", since.unwrap_or_default()),
         format!("     {cause}"),
         format!("     action: {next_step}"),
     ];
-    if let Some(it) = &alarm.acknowledged {
+    if let Some(note) = &alarm.acknowledged {
         lines.push(format!(
             "     acknowledged at {} {}",
-            human::time(&it.at),
-            by(&it.by, &it.comment)
+            human::time(&note.at),
+            by(&note.by, &note.comment)
         ));
     }
     if let Some(until) = &alarm.silenced_until {
@@ -157,17 +157,12 @@ fn active(alarm: &AlarmView) -> Vec<String> {
     lines
 }
 
-fn ended(alarm: &AlarmView) -> Vec<Vec<String>> {
-    let AlarmView { id, kind, subject, severity, cause, started_at, ended_at, .. } = alarm.clone();
-    let [began, ended] =
-        [started_at, ended_at].map(|at| human::dash(at.as_deref().map(human::time)));
-    vec![vec![human::dash(id), severity, kind, subject, began, ended, cause]]
-}
-
 fn silenced(silence: &SilenceView) -> String {
     let kind = silence.kind.as_deref().unwrap_or("all alarms");
-    let subject = silence.subject.as_ref().map(|it| format!(" for {it}")).unwrap_or_default();
-    let (until, by) = (human::time(&silence.until), by(&silence.by, &silence.comment));
+    let subject =
+        silence.subject.as_ref().map(|subject| format!(" for {subject}")).unwrap_or_default();
+    let until = human::time(&silence.until);
+    let by = by(&silence.by, &silence.comment);
     format!("silence {}: {kind}{subject} until {until} UTC, {by}", silence.id)
 }
 

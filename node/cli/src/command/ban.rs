@@ -1,8 +1,8 @@
-//! `holdline ban add`, `list` and `remove`.
+//! `holdline ban add` and `remove`.
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{BanExtent, BanQuery, BanView};
+use holdline_api::{BanExtent, BanQuery};
 
 use crate::error::CliError;
 use crate::human;
@@ -11,8 +11,6 @@ use crate::target::ClusterTarget;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BanCommand {
-    /// List active bans
-    List,
     /// Ban a source address on all nodes
     ///
     /// Configured peers are never banned.
@@ -40,12 +38,12 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     match command {
-        BanCommand::List => list(target, output),
         BanCommand::Add { cidr, duration_s, all } => {
             let scope = if *all { BanExtent::All } else { BanExtent::New };
             let request = api::add_ban(cidr, &BanQuery { duration_s: Some(*duration_s), scope });
             let Some(ban) = target.fetch(request, output)? else { return Ok(()) };
-            let (cidr, until) = (ban.cidr, human::time(&ban.until));
+            let cidr = ban.cidr;
+            let until = human::time(&ban.until);
             let calls = if *all { "are blocked too" } else { "are not affected" };
             Ok(output.line(&format!("{cidr} is banned until {until} UTC; active calls {calls}"))?)
         }
@@ -53,20 +51,4 @@ pub(crate) fn run(
             target.perform(api::remove_ban(cidr), &format!("ban of {cidr} lifted"), output)
         }
     }
-}
-
-fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
-    let Some(page) = target.fetch(api::list_bans(), output)? else { return Ok(()) };
-    let row = |ban: &BanView| {
-        vec![
-            ban.cidr.clone(),
-            human::time(&ban.until),
-            ban.reason.clone(),
-            ban.scope.clone(),
-            ban.node.to_string(),
-        ]
-    };
-    let header = ["ADDRESS", "UNTIL", "REASON", "SCOPE", "NODE"];
-    output.table(&header, &[4], page.items.iter().map(row).collect())?;
-    Ok(())
 }

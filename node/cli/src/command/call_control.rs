@@ -144,14 +144,14 @@ pub(super) fn run(
         ControlCommand::Resume { id } => (api::resume_call(id), format!("resuming call {id}")),
         ControlCommand::Transfer { id, party, side } => (
             api::transfer_call(id, &CallTransferBody { to: party.clone(), side: *side }),
-            format!("dialing {party}, which replaces the {} of call {id}", side.as_str()),
+            format!("dialing {party}, which replaces the {side} of call {id}"),
         ),
         ControlCommand::Redirect { id, next } => {
             (api::redirect_call(id, &next.body()?), format!("redirecting call {id}"))
         }
         ControlCommand::Digits { id, digits, side } => (
             api::send_digits(id, &DigitsBody { digits: digits.clone(), side: *side }),
-            format!("sending the digits to the {} of call {id}", side.as_str()),
+            format!("sending the digits to the {side} of call {id}"),
         ),
     };
     let response = target.client()?.with_header(KEY, human::random_key()).send(request)?;
@@ -178,10 +178,11 @@ fn create(target: &ClusterTarget, args: &CreateArgs, output: &mut Console) -> Re
         metadata: args.metadata.iter().cloned().collect(),
         ..CallBody::default()
     };
-    let (client, key) = (target.client()?, args.key.clone().unwrap_or_else(human::random_key));
+    let client = target.client()?;
+    let key = args.key.clone().unwrap_or_else(human::random_key);
     let mut response =
-        place(client.clone().with_header(KEY, key.clone()), &body).inspect_err(|it| {
-            if is_undecided(it) {
+        place(client.clone().with_header(KEY, key.clone()), &body).inspect_err(|error| {
+            if is_undecided(error) {
                 output.note(&format!("the call may have been placed: retry with --key {key}"));
             }
         })?;
@@ -239,7 +240,7 @@ fn pair(text: &str) -> Result<(String, String), &'static str> {
 }
 
 const KEY: &str = "idempotency-key";
-const SIDES: [&str; 2] = ["caller", "callee"];
+const SIDES: [&str; 2] = [CallSide::Caller.as_str(), CallSide::Callee.as_str()];
 /// The attempts outlast an election and a takeover.
 const ATTEMPTS: usize = 4;
 const RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -9,13 +9,11 @@ use std::time::Duration;
 
 use holdline_api as api;
 use holdline_api::{
-    Client, Participant, Request, RowKind, TraceRowView, TraceView, TracedCallView, TracesQuery,
-    TracesView,
+    CallId, Client, Grid, Participant, Request, RowKind, ToCell as _, TraceRowView, TraceView,
+    TracedCallView, TracesQuery, TracesView,
 };
-use holdline_model::CallId;
 
 use crate::error::CliError;
-use crate::human;
 use crate::output::Console;
 use crate::repeat::pause;
 use crate::target::ClusterTarget;
@@ -44,7 +42,8 @@ pub(super) fn run(
     args: &TraceArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let (client, is_json) = (target.client()?, target.is_json());
+    let client = target.client()?;
+    let is_json = target.is_json();
     let Some(wanted) = &args.call else { return list(target, args, output) };
     let id = find(&client, args, wanted, output)?;
     let mut drawing = LadderDrawing { has_messages: args.messages, ..LadderDrawing::default() };
@@ -65,7 +64,10 @@ pub(super) fn run(
         }
         pause(POLL);
         match client.send(api::show_trace(&id)) {
-            Ok(newer) => (response, misses) = (newer, 0),
+            Ok(newer) => {
+                response = newer;
+                misses = 0;
+            }
             // The owner has failed, and its successor has not traced anything yet.
             Err(error) if misses < MAX_MISSES && (error.is_transient() || error.is_not_found()) => {
                 misses += 1
@@ -86,7 +88,8 @@ pub(super) fn run(
 }
 
 fn search(args: &TraceArgs) -> Request<TracesView> {
-    let (q, limit) = (args.call.clone(), Some(if args.call.is_some() { 5 } else { 50 }));
+    let q = args.call.clone();
+    let limit = Some(if args.call.is_some() { 5 } else { 50 });
     api::list_traces(&TracesQuery {
         q,
         failed: args.failed.then_some(true),
@@ -98,20 +101,7 @@ fn search(args: &TraceArgs) -> Request<TracesView> {
 fn list(target: &ClusterTarget, args: &TraceArgs, output: &mut Console) -> Result<(), CliError> {
     let Some(found) = target.fetch(search(args), output)? else { return Ok(()) };
     found.gaps.iter().for_each(|gap| output.note(gap));
-    let header = ["ID", "STARTED", "TRUNK", "FROM", "TO", "STATUS"];
-    Ok(output.table(&header, &[], found.items.iter().map(cells).collect())?)
-}
-
-fn cells(call: &TracedCallView) -> Vec<String> {
-    let (started, trunk) = (human::time(&call.started_at), human::dash(call.trunk.as_ref()));
-    vec![
-        call.id.clone(),
-        started,
-        trunk,
-        call.from.clone(),
-        call.to.clone(),
-        human::dash(call.status),
-    ]
+    Ok(output.table(&found.items)?)
 }
 
 /// Resolves a call ID, phone number or Call-ID to the ID of the newest matching call.
@@ -122,9 +112,10 @@ fn find(
     output: &mut Console,
 ) -> Result<String, CliError> {
     let TracesView { items, since, gaps, .. } = client.fetch(search(args))?;
-    let is_number = |call: &TracedCallView| call.call_id != wanted && !wanted.contains(&call.id);
+    let is_number =
+        |call: &TracedCallView| call.call_id != wanted && !wanted.contains(&call.id.to_string());
     if api::is_call_sid(wanted) || wanted.parse::<CallId>().is_ok() {
-        return Ok(items.first().map_or(wanted, |call| &call.id).to_owned());
+        return Ok(items.first().map_or_else(|| wanted.to_owned(), |call| call.id.to_string()));
     }
     if args.follow && items.first().is_none_or(|call| call.status.is_some() && is_number(call)) {
         output.note("waiting for the next matching call");
@@ -132,7 +123,7 @@ fn find(
             pause(POLL);
             let newest = client.fetch(search(args))?.items.into_iter().next();
             if let Some(call) = newest.filter(|call| items.iter().all(|old| old.id != call.id)) {
-                return Ok(call.id);
+                return Ok(call.id.to_string());
             }
         }
     }
@@ -147,10 +138,11 @@ fn find(
         }
         return Err(CliError::NoTrace { wanted: wanted.to_owned(), kept });
     };
-    earlier
-        .iter()
-        .for_each(|call| output.note(&format!("earlier call: {}", cells(call).join("  "))));
-    Ok(newest.id.clone())
+    for row in Grid::new(earlier).rows {
+        let cells: Vec<_> = row.iter().map(ToString::to_string).collect();
+        output.note(&format!("earlier call: {}", cells.join("  ")));
+    }
+    Ok(newest.id.to_string())
 }
 
 /// Renders a ladder diagram incrementally.
@@ -169,16 +161,16 @@ impl LadderDrawing {
         let mut lines = Vec::new();
         if self.columns.is_empty() {
             let TracedCallView { id, from, to, started_at, call_id, .. } = &trace.call;
-            lines.push(format!("call {id} from {from} to {to}, {} UTC", human::time(started_at)));
+            lines.push(format!("call {id} from {from} to {to}, {} UTC", started_at.to_cell()));
             lines.push(format!("Call-ID {call_id}"));
         }
         if self.columns != trace.participants {
             self.columns.clone_from(&trace.participants);
-            let names = self.heading(|it| &it.name);
+            let names = self.heading(|participant| &participant.name);
             lines.extend([
                 String::new(),
                 names,
-                self.heading(|it| it.address.as_deref().unwrap_or("")),
+                self.heading(|participant| participant.address.as_deref().unwrap_or("")),
             ]);
         }
         let mut known = self.drawn.clone();
@@ -203,7 +195,7 @@ impl LadderDrawing {
 
     fn heading(&self, text: fn(&Participant) -> &str) -> String {
         let cells: Vec<_> =
-            self.columns.iter().map(|it| format!("{:1$}", text(it), WIDTH - 1)).collect();
+            self.columns.iter().map(|column| format!("{:1$}", text(column), WIDTH - 1)).collect();
         format!("{:14}{}", "", cells.join(" ")).trim_end().to_owned()
     }
 

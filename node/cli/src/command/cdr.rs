@@ -1,20 +1,40 @@
-//! `holdline cdr list`, and dispatch of the other `cdr` commands.
+//! `holdline cdr`: the lists, `purge` and `accept-loss`, and the dispatch of the other commands.
 
+use std::fmt::Display;
 use std::process::ExitCode;
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{CdrPageView, CdrView, CdrsQuery, PageView};
-use holdline_model::{EndReason, Millis};
+use holdline_api::{
+    CdrsQuery, Grid, InterimQuery, LossQuery, LostCdrsView, Millis, PurgeQuery, PurgedView,
+};
 
+use super::cdr_consumer::{self, ConsumerCommand};
 use super::cdr_export::{self, CdrExportArgs};
 use super::cdr_retention::{self, RetentionCommand};
+use super::cdr_summary::{self, SummaryArgs};
 use super::options::{CdrFilterArgs, PageArgs};
-use super::{cdr_loss, paged};
 use crate::error::{CDRS_MISSING, CliError};
 use crate::human;
 use crate::output::Console;
 use crate::target::ClusterTarget;
+
+/// The order of a CDR's fields is that of the export, so a list puts its columns in its own order.
+const CDR_COLUMNS: [&str; 10] = [
+    "ID",
+    "Ended",
+    "Tenant",
+    "From",
+    "To",
+    "Disposition",
+    "End reason",
+    "Duration",
+    "Price",
+    "Owners",
+];
+
+const INTERIM_COLUMNS: [&str; 7] =
+    ["Call", "At", "Tenant", "From", "To", "Duration", "Price so far"];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CdrCommand {
@@ -32,7 +52,7 @@ pub(crate) enum CdrCommand {
     ///
     /// The time options select calls by their end time, and default to the last 30 days. Exits with
     /// code 6 if the totals are incomplete.
-    Summary(super::cdr_summary::SummaryArgs),
+    Summary(SummaryArgs),
     /// List the interim records of long calls, oldest first
     ///
     /// An interim record shows what a call has used so far. It is not a CDR, and must not be billed.
@@ -58,7 +78,7 @@ pub(crate) enum CdrCommand {
     AcceptLoss,
     /// Manage consumers: the cursors and filters of clients that pull CDRs
     #[command(subcommand)]
-    Consumer(super::sink::ConsumerCommand),
+    Consumer(ConsumerCommand),
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -92,14 +112,14 @@ pub(crate) fn run(
     match command {
         CdrCommand::List(args) => return list(target, args, output),
         CdrCommand::Export(args) => return cdr_export::run(target, args, output),
-        CdrCommand::Summary(args) => return super::cdr_summary::run(target, args, output),
-        CdrCommand::Retention(command) => cdr_retention::retention(target, command, output)?,
+        CdrCommand::Summary(args) => return cdr_summary::run(target, args, output),
+        CdrCommand::Retention(command) => cdr_retention::run(target, command, output)?,
         CdrCommand::Purge { before, force, dry_run } => {
-            cdr_retention::purge(target, *before, *force, *dry_run, output)?
+            purge(target, *before, *force, *dry_run, output)?
         }
         CdrCommand::Interim(args) => interim(target, args, output)?,
-        CdrCommand::AcceptLoss => cdr_loss::accept(target, output)?,
-        CdrCommand::Consumer(command) => super::sink::consumer(target, command, output)?,
+        CdrCommand::AcceptLoss => accept_loss(target, output)?,
+        CdrCommand::Consumer(command) => cdr_consumer::run(target, command, output)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -127,24 +147,15 @@ fn list(
         limit: Some(page.limit),
         cursor: page.cursor,
     };
-    let header = [
-        "ID",
-        "ENDED",
-        "TENANT",
-        "FROM",
-        "TO",
-        "DISPOSITION",
-        "END REASON",
-        "DURATION",
-        "PRICE",
-        "OWNERS",
-    ];
     let response = target.client()?.send(api::list_cdrs(&query))?;
-    if let Some(CdrPageView { items, next, .. }) = target.view(&response, output)? {
-        paged::print(&PageView { items, next }, (&header, &[7, 8]), |cdr| vec![row(cdr)], output)?;
+    if let Some(page) = target.view(&response, output)? {
+        output.grid(&Grid::new(&page.items).only(&CDR_COLUMNS))?;
+        output.next_page(page.next.as_deref())?;
     }
     let lost = response.read()?.lost;
-    lost.iter().for_each(|it| output.note(&cdr_loss::notice(&it.from, &it.to)));
+    for range in &lost {
+        output.note(&loss_notice(&range.from, &range.to));
+    }
     Ok(if lost.is_empty() { ExitCode::SUCCESS } else { CDRS_MISSING.into() })
 }
 
@@ -154,41 +165,49 @@ fn interim(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let InterimArgs { tenant, call, page } = args.clone();
-    let query = api::InterimQuery { tenant, call, limit: Some(page.limit), cursor: page.cursor };
-    let response = target.client()?.send(api::list_interim_records(&query))?;
-    let Some(page) = target.view(&response, output)? else { return Ok(()) };
-    let header = ["CALL", "AT", "TENANT", "FROM", "TO", "DURATION", "PRICE SO FAR"];
-    let row = |it: &CdrView| {
-        let (from, to) = (human::user(&it.from), human::user(&it.to) + &it.kind_note());
-        let (at, duration) = (human::time(&it.ended_at), human::duration(it.duration_ms));
-        vec![vec![it.call.clone(), at, it.tenant.clone(), from, to, duration, price(it)]]
+    let query = InterimQuery { tenant, call, limit: Some(page.limit), cursor: page.cursor };
+    let Some(page) = target.fetch(api::list_interim_records(&query), output)? else {
+        return Ok(());
     };
-    paged::print(&page, (&header, &[5, 6]), row, output)
+    output.grid(&Grid::wide(&page.items).only(&INTERIM_COLUMNS))?;
+    Ok(output.next_page(page.next.as_deref())?)
 }
 
-fn price(cdr: &CdrView) -> String {
-    match (&cdr.price, &cdr.currency) {
-        (Some(price), Some(currency)) => format!("{price} {currency}"),
-        (Some(price), None) => price.clone(),
-        // A call that failed for another reason has lost no revenue.
-        (None, _) if cdr.rating == "unpriced" && cdr.answered_at.is_some() => cdr.rating.clone(),
-        (None, _) if cdr.end_reason == EndReason::Unpriced => cdr.rating.clone(),
-        (None, _) => "-".to_owned(),
+fn purge(
+    target: &ClusterTarget,
+    before: Millis,
+    force: bool,
+    dry_run: bool,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let before = api::time::format(before);
+    let request =
+        |yes| api::purge_cdrs(&PurgeQuery { before: before.to_string(), force, dry_run, yes });
+    let Some(PurgedView { purged }) = target.fetch_confirmed(request, output)? else {
+        return Ok(());
+    };
+    let verb = if dry_run { "would be purged" } else { "purged" };
+    Ok(output.line(&format!("{purged} CDRs {verb}"))?)
+}
+
+fn accept_loss(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
+    let mut lost = target.client()?.fetch(api::get_cdr_retention())?.lost;
+    lost.retain(|range| !range.accepted);
+    let Some((first, last)) = lost.first().zip(lost.last()) else {
+        let is_json = target.is_json();
+        output.line(if is_json { r#"{"accepted":[]}"# } else { "there is no loss to accept" })?;
+        return Ok(());
+    };
+    let request = |yes| {
+        api::accept_cdr_loss(&LossQuery { from: first.from.clone(), to: last.to.clone(), yes })
+    };
+    let Some(view) = target.fetch_confirmed(request, output)? else { return Ok(()) };
+    for LostCdrsView { from, to, .. } in view.accepted {
+        output.line(&format!("accepted the loss of CDRs from {from} up to but excluding {to}"))?;
     }
+    Ok(())
 }
 
-fn row(cdr: &CdrView) -> Vec<String> {
-    let owners: Vec<_> = cdr.owners.iter().map(|owner| owner.node.to_string()).collect();
-    vec![
-        cdr.id.clone(),
-        human::time(&cdr.ended_at),
-        cdr.tenant.clone(),
-        human::user(&cdr.from),
-        human::user(&cdr.to) + &cdr.kind_note(),
-        cdr.disposition.clone(),
-        cdr.end_reason.as_str().to_owned(),
-        human::duration(cdr.duration_ms),
-        price(cdr),
-        owners.join(">") + &api::relocation_note(&cdr.relocation),
-    ]
+pub(super) fn loss_notice(from: impl Display, to: impl Display) -> String {
+    format!("CDRs from {from} up to but excluding {to} are lost: no member had a copy of them")
 }

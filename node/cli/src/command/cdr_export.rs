@@ -14,10 +14,9 @@ use std::time::Duration;
 
 use holdline_api as api;
 use holdline_api::{
-    CSV_HEADER, Client, ClientError, CommitQuery, ExportFormat, ExportQuery, LOST_HEADER,
+    CSV_HEADER, CdrId, Client, ClientError, CommitQuery, ExportFormat, ExportQuery, LOST_HEADER,
     RESTORED_HEADER, ResponseStream,
 };
-use holdline_model::CdrId;
 
 use super::cdr_file::{ExportFile, id_of};
 use super::options::CdrFilterArgs;
@@ -37,10 +36,10 @@ pub(crate) struct CdrExportArgs {
     format: ExportFormat,
     /// Resume after the CDR with this ID
     #[arg(long, value_name = "ID")]
-    after: Option<String>,
+    after: Option<CdrId>,
     /// Export the CDRs after this consumer's cursor that pass its filter. The cursor moves only
     /// with --output
-    #[arg(long, value_name = "NAME", alias = "sink", conflicts_with_all = OTHER_SELECTIONS)]
+    #[arg(long, value_name = "NAME", conflicts_with_all = OTHER_SELECTIONS)]
     consumer: Option<String>,
     /// Append the consumer's CDRs to this file, each exactly once, and commit its cursor
     #[arg(long = "output", value_name = "FILE", requires = "consumer")]
@@ -57,16 +56,22 @@ pub(crate) fn run(
     args: &CdrExportArgs,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let (mut client, after) = (target.client()?, args.after.clone());
-    let (resumes, lost) = (after.is_some(), BTreeSet::new());
-    let mut export =
-        CdrDownload { args, after, resumes, restored: None, lost, failures: 0, consumer: None };
+    let mut client = target.client()?;
+    let mut export = CdrDownload {
+        args,
+        after: args.after,
+        resumes: args.after.is_some(),
+        restored: None,
+        lost: BTreeSet::new(),
+        failures: 0,
+        consumer: None,
+    };
     if let Some(name) = &args.consumer {
         // A stale node could make the cursor pass CDRs that it does not have yet.
         client = client.with_stale_reads(false);
         export.start_consumer(&client, name, output)?;
     }
-    let start = export.after.clone();
+    let start = export.after;
     loop {
         match export.batch(&client, output)? {
             BatchOutcome::Some => {}
@@ -78,8 +83,9 @@ pub(crate) fn run(
             BatchOutcome::ReaderGone => return Ok(export.exit_code()),
         }
     }
-    if let (Some(name), None, Some((from, to))) =
-        (&args.consumer, &args.file, start.zip(export.after.clone()))
+    if let Some(name) = &args.consumer
+        && args.file.is_none()
+        && let Some((from, to)) = start.zip(export.after)
         && from != to
     {
         output.note(&format!(
@@ -123,14 +129,10 @@ fn unwritable(path: &Path) -> impl Fn(io::Error) -> CliError {
     move |error| CliError::failed(format!("cannot export to {}: {error}", path.display()))
 }
 
-fn parse_id(text: &str) -> Result<CdrId, CliError> {
-    text.parse::<CdrId>().map_err(CliError::failed)
-}
-
 struct CdrDownload<'a> {
     args: &'a CdrExportArgs,
     /// ID of the last record written.
-    after: Option<String>,
+    after: Option<CdrId>,
     /// Whether the consumer has been up to date at some point. If so, a later restore may have lost
     /// records that it has already seen.
     resumes: bool,
@@ -165,13 +167,15 @@ impl<'a> CdrDownload<'a> {
             let mut file = ExportFile::lock(path).map_err(unwritable(path))?;
             // The previous holder of the lock may have committed meanwhile.
             view = client.fetch(api::get_cdr_consumer(name))?;
-            let (committed, run) = (parse_id(&view.cursor)?, getrandom::u64().ok());
+            let committed = view.cursor;
+            let run = getrandom::u64().ok();
             file.resume(args.format, committed).map_err(unwritable(path))?;
             self.consumer = Some(FileConsumer { name, path, file, committed, run });
         } else if args.format == ExportFormat::Csv {
             output.data(CSV_HEADER.as_bytes())?;
         }
-        (self.after, self.resumes) = (Some(view.cursor), view.restored);
+        self.after = Some(view.cursor);
+        self.resumes = view.restored;
         Ok(())
     }
 
@@ -208,9 +212,11 @@ impl<'a> CdrDownload<'a> {
     /// Ends a consumer's batch. `examined` is the newest CDR from before a batch that ran to the end.
     fn checkpoint(&mut self, client: &Client, examined: Option<CdrId>) -> Result<(), CliError> {
         let has_gaps = self.has_gaps();
-        let (Some(_), Some(after)) = (&self.args.consumer, &self.after) else { return Ok(()) };
-        let reached = parse_id(after)?.max(examined.unwrap_or_default());
-        self.after = Some(reached.to_string());
+        let Some(after) = self.after.filter(|_| self.args.consumer.is_some()) else {
+            return Ok(());
+        };
+        let reached = after.max(examined.unwrap_or_default());
+        self.after = Some(reached);
         let Some(consumer) = &mut self.consumer else { return Ok(()) };
         if examined.is_some() {
             consumer.file.check_end(has_gaps).map_err(unwritable(consumer.path))?;
@@ -222,7 +228,7 @@ impl<'a> CdrDownload<'a> {
         // Each failure moves on to the next node.
         let node = client.clone().rotated(self.failures).with_timeout(BATCH_TIMEOUT);
         let view = self.args.consumer.as_ref().map(|name| node.fetch(api::get_cdr_consumer(name)));
-        let newest = view.transpose()?.and_then(|it| it.newest?.parse::<CdrId>().ok());
+        let newest = view.transpose()?.and_then(|consumer| consumer.newest);
         let mut stream = node.stream(api::export_cdrs(&self.query()))?;
         self.warn_about_restore(&stream, output);
         self.warn_about_losses(&stream, output);
@@ -245,7 +251,7 @@ impl<'a> CdrDownload<'a> {
                 return Ok(BatchOutcome::ReaderGone);
             }
             if let Some(id) = id {
-                self.after = Some(id.to_string());
+                self.after = Some(id);
                 records += 1;
             }
         };
@@ -273,43 +279,33 @@ impl<'a> CdrDownload<'a> {
     }
 
     fn query(&self) -> ExportQuery {
-        let CdrFilterArgs {
-            period,
-            tenant,
-            caller,
-            callee,
-            number,
-            trunk,
-            status,
-            address,
-            call_id,
-        } = self.args.filter.clone();
-        let ((from, to), after, limit) = (period.query(), self.after.clone(), Some(BATCH_SIZE));
-        let format = self.args.format;
+        let filter = self.args.filter.clone();
+        let (from, to) = filter.period.query();
         ExportQuery {
-            format,
-            after,
+            format: self.args.format,
+            after: self.after.map(|id| id.to_string()),
             consumer: self.args.consumer.clone(),
             since: None,
             from,
             to,
-            tenant,
-            caller,
-            callee,
-            number,
-            trunk,
-            status,
-            address,
-            call_id,
-            limit,
+            tenant: filter.tenant,
+            caller: filter.caller,
+            callee: filter.callee,
+            number: filter.number,
+            trunk: filter.trunk,
+            status: filter.status,
+            address: filter.address,
+            call_id: filter.call_id,
+            limit: Some(BATCH_SIZE),
         }
     }
 
     /// Warns when the export crosses a restore, because the consumer may already have billed some
     /// of the calls that the restore ended.
     fn warn_about_restore(&mut self, stream: &ResponseStream, output: &mut Console) {
-        let generation = stream.headers.get(RESTORED_HEADER).and_then(|it| it.to_str().ok());
-        if let (Some(generation), Some(after), true) = (generation, &self.after, self.resumes)
+        if self.resumes
+            && let Some(after) = self.after
+            && let Some(generation) = header(stream, RESTORED_HEADER.name)
             && self.restored.as_deref() != Some(generation)
         {
             output.note(&format!(
@@ -324,16 +320,19 @@ impl<'a> CdrDownload<'a> {
 
     /// Warns once about each lost range that the export skips.
     fn warn_about_losses(&mut self, stream: &ResponseStream, output: &mut Console) {
-        let ranges = stream.headers.get(LOST_HEADER).and_then(|it| it.to_str().ok());
-        for range in ranges.unwrap_or_default().split(", ") {
+        for range in header(stream, LOST_HEADER.name).unwrap_or_default().split(", ") {
             if let Some((from, to)) = range.split_once('-')
                 && self.lost.insert(range.to_owned())
             {
-                let notice = super::cdr_loss::notice(from, to);
+                let notice = super::cdr::loss_notice(from, to);
                 output.note(&format!("{notice}; the export continues after them"));
             }
         }
     }
+}
+
+fn header<'a>(stream: &'a ResponseStream, name: &str) -> Option<&'a str> {
+    stream.headers.get(name)?.to_str().ok()
 }
 
 /// A consumer has its own position and filter. Another filter would move its cursor past the CDRs

@@ -12,8 +12,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-use holdline_api::{CSV_HEADER, ExportFormat};
-use holdline_model::CdrId;
+use holdline_api::{CSV_HEADER, CdrId, ExportFormat};
 use serde::Deserialize;
 
 pub(super) struct ExportFile {
@@ -37,7 +36,7 @@ impl ExportFile {
             TryLockError::WouldBlock => io::Error::other("another export is writing to it"),
             TryLockError::Error(error) => error,
         })?;
-        let directory = path.parent().filter(|it| !it.as_os_str().is_empty());
+        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         File::open(directory.unwrap_or_else(|| Path::new(".")))?.sync_all()?;
         Ok(Self { file, previous_length: 0, uncommitted: VecDeque::new(), unwritten: Vec::new() })
     }
@@ -70,7 +69,7 @@ impl ExportFile {
 
     /// Adds a CDR, unless the file has it. With `has_gaps`, the cluster may lack CDRs of the file.
     pub(super) fn add(&mut self, id: CdrId, line: &[u8], has_gaps: bool) -> io::Result<()> {
-        while has_gaps && self.uncommitted.front().is_some_and(|it| *it < id) {
+        while has_gaps && self.uncommitted.front().is_some_and(|present| *present < id) {
             self.uncommitted.pop_front();
         }
         match self.uncommitted.pop_front() {
@@ -135,7 +134,7 @@ impl LinesBackward<'_> {
                 return Ok(Some(line));
             }
             if self.unread == 0 {
-                return Ok(Some(std::mem::take(&mut self.buffer)).filter(|it| !it.is_empty()));
+                return Ok(Some(std::mem::take(&mut self.buffer)).filter(|line| !line.is_empty()));
             }
             if self.buffer.len() > MAX_LINE_BYTES {
                 return Err(foreign());
@@ -191,8 +190,10 @@ mod tests {
     #[test]
     fn a_run_that_is_killed_after_any_byte_is_completed_exactly() {
         for (format, header) in [(ExportFormat::Jsonl, ""), (ExportFormat::Csv, CSV_HEADER)] {
-            let whole = header.to_owned() + &[1, 2, 3].map(|it| line(format, it)).concat();
-            for length in (0..=whole.len()).filter(|it| *it < 8 || *it + 8 > header.len()) {
+            let whole = header.to_owned() + &[1, 2, 3].map(|index| line(format, index)).concat();
+            for length in
+                (0..=whole.len()).filter(|length| *length < 8 || *length + 8 > header.len())
+            {
                 assert_eq!(export(format, &whole[..length], &[1, 2, 3], false).unwrap(), whole);
                 if length >= header.len() + line(format, 1).len() {
                     assert_eq!(export(format, &whole[..length], &[2, 3], false).unwrap(), whole);
@@ -204,7 +205,7 @@ mod tests {
     #[test]
     fn another_consumers_file_is_rejected_unless_the_cluster_has_lost_its_cdrs() {
         let format = ExportFormat::Jsonl;
-        let lines = |all: &[u64]| all.iter().map(|it| line(format, *it)).collect::<String>();
+        let lines = |all: &[u64]| all.iter().map(|index| line(format, *index)).collect::<String>();
         for text in
             [lines(&[1, 2, 3]), lines(&[3]), lines(&[1, 3, 4]), "notes".into(), CSV_HEADER.into()]
         {

@@ -1,13 +1,11 @@
-//! `holdline cdr retention` and `purge`.
+//! `holdline cdr retention`.
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{PurgeQuery, PurgedView, YesQuery};
-use holdline_model::Millis;
+use holdline_api::{Grid, LostCdrsView, ToCell as _, YesQuery};
 
 use super::config::{self, ApplyArgs};
 use crate::error::CliError;
-use crate::human;
 use crate::output::Console;
 use crate::target::ClusterTarget;
 
@@ -28,83 +26,30 @@ pub(crate) enum RetentionCommand {
     },
 }
 
-pub(crate) fn retention(
+pub(super) fn run(
     target: &ClusterTarget,
     command: &RetentionCommand,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let client = target.client()?;
-    let response = match command {
-        RetentionCommand::Show => client.send(api::get_cdr_retention())?,
-        RetentionCommand::Resume => target.send_confirmed(&client, output, |yes, _| {
-            api::resume_cdr_retention(&YesQuery { yes })
-        })?,
+    let retention = match command {
+        RetentionCommand::Show => target.fetch(api::get_cdr_retention(), output)?,
+        RetentionCommand::Resume => {
+            target.fetch_confirmed(|yes| api::resume_cdr_retention(&YesQuery { yes }), output)?
+        }
         RetentionCommand::Set { period, options } => {
             let keys = serde_json::json!({ "cdrs": period });
-            return config::change(target, options, output, |it| api::set_cdr_retention(it, &keys));
+            return config::change(target, options, output, |query| {
+                api::set_cdr_retention(query, &keys)
+            });
         }
     };
-    let Some(retention) = target.view(&response, output)? else { return Ok(()) };
-    let purged = match retention.purged {
-        0 => "none".to_owned(),
-        count => format!("{count} CDRs, all before {}", retention.purged_before),
-    };
-    let mut lines = vec![("retention", period(retention.retention_s))];
-    lines.extend(retention.pending.as_ref().map(|it| {
-        (
-            "pending",
-            format!("{} from {} UTC", duration(it.retention_s), human::time(&it.effective_at)),
-        )
-    }));
-    if let Some((warning, next_step)) = retention.warning() {
-        lines.push((
-            if retention.paused { "paused" } else { "warning" },
-            format!("{warning}; {next_step}"),
-        ));
-    }
-    let held = retention.held_by.zip(retention.held_after).map(|(by, at)| format!("{by}, at {at}"));
-    lines.extend([("purged", purged), ("slowest", human::dash(held))]);
-    for (label, value) in lines {
-        output.line(&format!("{label:<10} {value}"))?;
-    }
-    for lost in &retention.lost {
-        let (from, to, at) = (&lost.from, &lost.to, human::time(&lost.detected_at));
-        let state = if lost.accepted { "accepted" } else { "not accepted" };
+    let Some(retention) = retention else { return Ok(()) };
+    output.pairs(&Grid::new(&[&retention]).without_empty(&["Pending", "Warning", "Paused"]))?;
+    for LostCdrsView { from, to, detected_at, accepted } in &retention.lost {
+        let at = detected_at.to_cell();
+        let state = if *accepted { "accepted" } else { "not accepted" };
         let range = format!("from {from} up to but excluding {to}");
         output.line(&format!("{:<10} {range} (detected {at} UTC, {state})", "lost"))?;
     }
-    Ok(())
-}
-
-fn duration(seconds: u64) -> String {
-    holdline_config::format_retention(seconds.saturating_mul(1_000))
-}
-
-fn period(seconds: u64) -> String {
-    match seconds {
-        0 => "forever".to_owned(),
-        seconds => format!("{} after the end of the call", duration(seconds)),
-    }
-}
-
-pub(crate) fn purge(
-    target: &ClusterTarget,
-    before: Millis,
-    force: bool,
-    dry_run: bool,
-    output: &mut Console,
-) -> Result<(), CliError> {
-    let client = target.client()?;
-    let response = target.send_confirmed(&client, output, |yes, _| {
-        api::purge_cdrs(&PurgeQuery {
-            before: api::time::format(before).to_string(),
-            force,
-            dry_run,
-            yes,
-        })
-    })?;
-    let Some(PurgedView { purged }) = target.view(&response, output)? else { return Ok(()) };
-    output
-        .line(&format!("{purged} CDRs {}", if dry_run { "would be purged" } else { "purged" }))?;
     Ok(())
 }

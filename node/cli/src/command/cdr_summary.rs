@@ -3,11 +3,10 @@
 use std::process::ExitCode;
 
 use holdline_api as api;
-use holdline_api::{SummaryParams, SummaryRowView, SummaryView};
+use holdline_api::{Cell, Grid, SummaryParams, SummaryView, ToCell as _};
 
 use super::options::PeriodArgs;
 use crate::error::{CDRS_MISSING, CliError};
-use crate::human::{self, dash};
 use crate::output::Console;
 use crate::target::ClusterTarget;
 
@@ -62,39 +61,25 @@ pub(super) fn run(
 
 impl SummaryArgs {
     fn show(&self, summary: &SummaryView, output: &mut Console) -> Result<(), CliError> {
-        let (from, to) = (human::time(&summary.from), human::time(&summary.to));
+        let from = summary.from.to_cell();
+        let to = summary.to.to_cell();
         output.line(&format!("calls that ended between {from} and {to} UTC"))?;
+        let mut columns: Vec<_> = self.by.iter().map(|dimension| column_of(dimension)).collect();
+        columns.extend(["Attempts", "Answered", "Rejected", "ASR", "Minutes", "Billed seconds"]);
+        let has_findings =
+            summary.totals.iter().any(|total| total.unpriced + total.ack_missing > 0);
+        if self.wide || has_findings {
+            columns.extend(["PDD", "Unpriced", "No ACK"]);
+        }
+        columns.extend(["Price", "Cost", "Margin", "Currency"]);
+        let mut grid = Grid::wide(&summary.rows).only(&columns);
+        for mut total in Grid::wide(&summary.totals).only(&columns).rows {
+            total[..self.by.len()].fill(Cell::Text(String::new()));
+            total[0] = "total".to_cell();
+            grid.rows.push(total);
+        }
         // A tenant's token sees no costs.
-        let has_costs = summary.totals.iter().any(|it| it.cost.is_some());
-        let has_findings = summary.totals.iter().any(|it| it.unpriced + it.ack_missing > 0);
-        let is_wide = self.wide || has_findings;
-        let groups: Vec<_> = self.by.iter().map(|it| it.to_uppercase()).collect();
-        let mut header: Vec<_> = groups.iter().map(String::as_str).collect();
-        header.extend(["ATTEMPTS", "ANSWERED", "REJECTED", "ASR", "MINUTES", "BILLED SECONDS"]);
-        header.extend(["PDD", "UNPRICED", "NO ACK"].iter().filter(|_| is_wide));
-        header.push("PRICE");
-        header.extend(["COST", "MARGIN"].iter().filter(|_| has_costs));
-        let right: Vec<_> = (groups.len()..header.len()).collect();
-        header.push("CURRENCY");
-        let row = |row: &SummaryRowView, mut cells: Vec<String>| {
-            cells.resize(groups.len(), String::new());
-            cells.extend([row.attempts, row.answered, row.rejected].map(|it| it.to_string()));
-            cells.push(human::percent(row.asr_percent));
-            cells.push(format!("{:.1}", row.duration_ms as f64 / 60_000.0));
-            cells.push(row.billed_seconds.to_string());
-            if is_wide {
-                cells.push(dash(row.pdd_avg_ms.map(human::duration)));
-                cells.extend([row.unpriced, row.ack_missing].map(|it| it.to_string()));
-            }
-            cells.push(row.price.clone());
-            cells.extend([&row.cost, &row.margin].into_iter().flatten().cloned());
-            cells.push(dash(row.currency.as_ref()));
-            cells
-        };
-        let names = |row: &SummaryRowView| self.by.iter().map(|by| name(row, by)).collect();
-        let rows = summary.rows.iter().map(|it| row(it, names(it)));
-        let totals = summary.totals.iter().map(|it| row(it, vec!["total".to_owned()]));
-        output.table(&header, &right, rows.chain(totals).collect())?;
+        output.grid(&grid.without_empty(&["Cost", "Margin"]))?;
         if summary.rows.is_empty() {
             output.note("no calls match; check the period and the spelling of the filters");
         }
@@ -102,16 +87,16 @@ impl SummaryArgs {
     }
 }
 
-/// Returns a row's value in one dimension.
-fn name(row: &SummaryRowView, dimension: &str) -> String {
-    dash(match dimension {
-        "tenant" => row.tenant.clone(),
-        "trunk" => row.trunk.clone(),
-        "trunk_in" => row.trunk_in.clone(),
-        "destination" => row.destination.clone(),
-        "prefix" => row.prefix.clone(),
-        "user" => row.user.clone(),
-        "day" => row.day.clone(),
-        _ => row.from.as_deref().map(human::time),
-    })
+/// Returns the column that holds a row's value in one dimension.
+fn column_of(dimension: &str) -> &'static str {
+    match dimension {
+        "tenant" => "Tenant",
+        "trunk" => "Trunk",
+        "trunk_in" => "Inbound trunk",
+        "destination" => "Destination",
+        "prefix" => "Prefix",
+        "user" => "User",
+        "day" => "Day",
+        _ => "From",
+    }
 }

@@ -53,7 +53,8 @@ pub(crate) fn run(
         Ok(failed.into_values().next().or(config))
     })?;
     let Some(init) = target.view(&response, output)? else { return Ok(()) };
-    let (name, id) = (client.fetch(api::cluster_health())?.cluster, init.cluster_id);
+    let name = client.fetch(api::cluster_health())?.cluster;
+    let id = init.cluster_id;
     output.line(&match init.created {
         true => format!("initialized cluster {name} with ID {id}"),
         false => format!("cluster {name} is already initialized with ID {id}; nothing was changed"),

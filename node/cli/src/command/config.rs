@@ -1,6 +1,5 @@
 //! `holdline config`: validates configuration files and manages the cluster configuration.
 
-use std::io::Read;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,14 +10,11 @@ use holdline_api::{
     ConfigBody, ConfigChangedView, ConfigDiffView, ConfigQuery, ConfigView, ConfirmQuery,
     DiffQuery, Request,
 };
-use holdline_config::{
-    CLUSTER_EXAMPLE, Config, EXAMPLE, Environment, SharedConfig, is_node_file, read_cluster_file,
-    validate_cluster_text,
-};
 
 use super::config_import;
 use crate::error::CliError;
 use crate::human;
+use crate::local::config_file;
 use crate::output::Console;
 use crate::target::ClusterTarget;
 
@@ -113,8 +109,14 @@ impl ApplyArgs {
     /// `planned` is the version whose destructive effects the user has confirmed.
     pub(super) fn query(&self, yes: bool, planned: Option<u64>) -> ConfigQuery {
         let Self { if_version, comment, confirm: confirm_within_s, dry_run } = self.clone();
-        let (version, comment) = (if_version.or(planned), Some(comment));
+        let version = if_version.or(planned);
+        let comment = Some(comment);
         ConfigQuery { version, dry_run, yes, replace: None, comment, confirm_within_s }
+    }
+
+    /// Makes the change fail unless `version` is still active, if the user has named no version.
+    pub(super) fn based_on(&self, version: u64) -> Self {
+        Self { if_version: self.if_version.or(Some(version)), ..self.clone() }
     }
 }
 
@@ -130,9 +132,8 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     match command {
-        ConfigCommand::Example { cluster: false } => output.document(EXAMPLE)?,
-        ConfigCommand::Example { cluster: true } => output.document(CLUSTER_EXAMPLE)?,
-        ConfigCommand::Validate { file } => validate(file.as_deref(), output)?,
+        ConfigCommand::Example { cluster } => output.document(config_file::example(*cluster))?,
+        ConfigCommand::Validate { file } => config_file::validate(file.as_deref(), output)?,
         ConfigCommand::Show { version } => show(target, *version, output)?,
         ConfigCommand::History => history(target, output)?,
         ConfigCommand::Diff { from, to } => diff(target, *from, *to, output)?,
@@ -142,17 +143,7 @@ pub(crate) fn run(
         ConfigCommand::Apply { file, options } => apply(target, file, options, output)?,
         ConfigCommand::Import(args) => config_import::run(target, args, output)?,
         ConfigCommand::Rollback { version, options } => {
-            let active = current(target)?.version;
-            let rollback_to = version.or((active > 1).then(|| active - 1));
-            let rollback_to = rollback_to.ok_or(CliError::NoEarlierVersion)?;
-            let options =
-                ApplyArgs { if_version: options.if_version.or(Some(active)), ..options.clone() };
-            send(
-                target,
-                &ConfigBody { rollback_to: Some(rollback_to), ..ConfigBody::default() },
-                &options,
-                output,
-            )?;
+            rollback(target, *version, options, output)?
         }
         ConfigCommand::Edit { options } => edit(target, options, output)?,
         ConfigCommand::Confirm => {
@@ -163,53 +154,6 @@ pub(crate) fn run(
             }
         }
     }
-    Ok(())
-}
-
-fn validate(file: Option<&Path>, output: &mut Console) -> Result<(), CliError> {
-    let name = file.unwrap_or(Path::new("environment")).display();
-    let warn = |output: &mut Console, warnings: &[String]| {
-        for warning in warnings {
-            output.error(&format!("{name}: warning: {warning}"));
-        }
-    };
-    // A read error is reported by `Config::load_from` below.
-    if let Some(file) = file
-        && let Some(text) = std::fs::read_to_string(file).ok().filter(|text| !is_node_file(text))
-    {
-        let (shared, warnings) = validate_cluster_text(&text, file)?;
-        warn(output, &warnings);
-        let SharedConfig { trunks, routes, .. } = &shared;
-        let (trunks, routes) = (trunks.len(), routes.len());
-        output.line(&format!(
-            "{name}: valid cluster configuration with {trunks} trunks and {routes} routes; \
-             apply it with: holdline config apply {name}"
-        ))?;
-        return Ok(());
-    }
-    let config = Config::load_from(file, &Environment::of_process(), None)?;
-    warn(output, &config.warnings);
-    // Only a warning: a cluster that already has a configuration does not need the file.
-    match config.cluster.initial_config.as_deref().map(read_cluster_file) {
-        Some(Ok((_, warnings))) => warn(output, &warnings),
-        Some(Err(error)) => {
-            warn(
-                output,
-                &[format!("a new cluster cannot start with cluster.initial_config:\n{error}")],
-            );
-        }
-        None => {}
-    }
-    let (node, cluster) = (config.node.id, &config.cluster);
-    if !cluster.join.is_empty() {
-        output.line(&format!("{name}: valid configuration for a node that joins a cluster"))?;
-        return Ok(());
-    }
-    output.line(&format!(
-        "{name}: valid configuration for node {node} of {} in cluster \"{}\"",
-        cluster.members.len(),
-        cluster.name,
-    ))?;
     Ok(())
 }
 
@@ -277,14 +221,24 @@ fn apply(
     options: &ApplyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let text = read(file)?;
-    if is_node_file(&text) {
-        return Err(CliError::NodeFile);
-    }
+    let text = config_file::read(file)?;
+    config_file::reject_node_file(&text)?;
     send(target, &ConfigBody { text: Some(text), ..ConfigBody::default() }, options, output)
 }
 
-fn send(
+fn rollback(
+    target: &ClusterTarget,
+    version: Option<u64>,
+    options: &ApplyArgs,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let active = current(target)?.version;
+    let version = version.or((active > 1).then(|| active - 1)).ok_or(CliError::NoEarlierVersion)?;
+    let body = ConfigBody { rollback_to: Some(version), ..ConfigBody::default() };
+    send(target, &body, &options.based_on(active), output)
+}
+
+pub(super) fn send(
     target: &ClusterTarget,
     body: &ConfigBody,
     options: &ApplyArgs,
@@ -361,7 +315,7 @@ fn edit(target: &ClusterTarget, options: &ApplyArgs, output: &mut Console) -> Re
     let dir = std::env::temp_dir().join(format!("holdline-config-{}", std::process::id()));
     std::fs::DirBuilder::new().mode(0o700).create(&dir).map_err(|error| file(&dir, error))?;
     let path = dir.join("cluster.toml");
-    let options = ApplyArgs { if_version: options.if_version.or(Some(version)), ..options.clone() };
+    let options = options.based_on(version);
     let done = match edit_file(&path, &text) {
         Ok(edited) if edited != text => {
             if let Err(error) = apply(target, &path, &options, output) {
@@ -391,17 +345,7 @@ fn edit_file(path: &Path, text: &str) -> Result<String, CliError> {
     if !status.success() {
         return Err(CliError::Editor(editor));
     }
-    read(path)
-}
-
-pub(super) fn read(path: &Path) -> Result<String, CliError> {
-    let mut text = String::new();
-    let read = match path.as_os_str() == "-" {
-        true => std::io::stdin().read_to_string(&mut text),
-        false => std::fs::File::open(path).and_then(|mut file| file.read_to_string(&mut text)),
-    };
-    read.map_err(|error| file(path, error))?;
-    Ok(text)
+    config_file::read(path)
 }
 
 fn file(path: &Path, error: std::io::Error) -> CliError {

@@ -25,7 +25,7 @@ pub(crate) fn run(
     let mut in_service = Vec::new();
     if draining && ids.len() > 1 {
         let members = client.fetch(api::cluster_health())?.members;
-        in_service.extend(members.iter().filter(|it| !it.draining).map(|it| it.id));
+        in_service.extend(members.iter().filter(|node| !node.draining).map(|node| node.id));
     }
     let mut nodes: Vec<NodeView> = Vec::new();
     for id in ids {
@@ -33,7 +33,7 @@ pub(crate) fn run(
             Ok(node) => nodes.push(node),
             Err(rejection) => {
                 // Drain all of the nodes, or none.
-                for node in nodes.iter().filter(|it| in_service.contains(&it.id)) {
+                for node in nodes.iter().filter(|node| in_service.contains(&node.id)) {
                     client.send(api::undrain_node(node.id))?;
                 }
                 return Err(rejection.into());
@@ -73,11 +73,8 @@ pub(super) fn pending(node: &NodeView, draining: bool) -> Option<String> {
     if !has_moved {
         return Some(format!("node {id} owns {owned} slots"));
     }
-    let named =
-        node.legs_at_address.iter().take(MAX_NAMED).map(|leg| {
-            format!("{} at {} in call {} ({})", leg.party, leg.peer, leg.call, leg.reason)
-        });
-    let mut named: Vec<String> = named.collect();
+    let mut named: Vec<_> =
+        node.legs_at_address.iter().take(MAX_NAMED).map(ToString::to_string).collect();
     if node.legs_at_address.len() > MAX_NAMED {
         named.push("and more".to_owned());
     }
@@ -94,7 +91,8 @@ fn summary(node: &NodeView, draining: bool, wait: WaitArgs) -> String {
     } else if let Some(calls) = pending(node, true).filter(|_| draining && node.slots_owned == 0) {
         format!("draining node {id}: {calls}; follow with: holdline status --watch")
     } else if draining {
-        let (slots, calls) = (node.slots_owned, node.calls);
+        let slots = node.slots_owned;
+        let calls = node.calls;
         format!(
             "draining node {id}: moving {slots} slots with {calls} calls; follow with: holdline status --watch"
         )

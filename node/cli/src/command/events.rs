@@ -32,9 +32,6 @@ pub(crate) struct EventsArgs {
     /// Start after the event with this ID, or with the `oldest` stored one
     #[arg(long, value_name = "ID")]
     after: Option<String>,
-    /// Print each event as one line of JSON, like --output json
-    #[arg(long)]
-    json: bool,
 }
 
 pub(crate) fn run(
@@ -50,7 +47,7 @@ pub(crate) fn run(
         follow: Some(args.follow),
     };
     let mut client = target.client()?.with_timeout(CONNECTION_LIFETIME);
-    let mut printer = Printer { is_json: args.json || target.is_json(), last: None, count: 0 };
+    let mut printer = Printer { is_json: target.is_json(), last: None, count: 0 };
     loop {
         let mut stream = match client.stream(api::stream_events(&query)) {
             Err(error) if args.follow && printer.last.is_some() && error.is_transient() => {
@@ -171,7 +168,8 @@ mod tests {
     fn a_message_that_is_cut_off_does_not_move_the_position() {
         let text = ": keep-alive\nid: a\n\nid: b\nevent: e\ndata: {\"k\": 1}\n\nid: c\nevent: e\n";
         let mut body = text.as_bytes();
-        let mut next = || Message::read(&mut body).unwrap().map(|it| (it.id, it.data));
+        let mut next =
+            || Message::read(&mut body).unwrap().map(|message| (message.id, message.data));
         assert_eq!(next(), Some(("a".to_owned(), String::new())));
         assert_eq!(next(), Some(("b".to_owned(), "{\"k\": 1}".to_owned())));
         assert_eq!(next(), None);

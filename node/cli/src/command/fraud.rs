@@ -2,12 +2,9 @@
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{FraudCounterView, SuspensionView};
 
 use super::resource::{self, SectionCommand};
-use super::tenant;
 use crate::error::CliError;
-use crate::human;
 use crate::output::Console;
 use crate::target::ClusterTarget;
 
@@ -26,7 +23,7 @@ pub(crate) fn run(
 ) -> Result<(), CliError> {
     match command {
         FraudCommand::Status => status(target, output),
-        FraudCommand::Rule(it) => resource::run(target, resource::FRAUD_RULES, it, output),
+        FraudCommand::Rule(rule) => resource::run(target, resource::FRAUD_RULES, rule, output),
     }
 }
 
@@ -35,28 +32,11 @@ fn status(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> 
     if status.suspensions.is_empty() {
         output.line("no tenant or user is suspended")?;
     } else {
-        let row = |it: &SuspensionView| {
-            let (user, cause) = (human::dash(it.user.as_ref()), human::dash(tenant::cause(it)));
-            vec![it.tenant.clone(), user, human::time(&it.since), cause]
-        };
-        let rows = status.suspensions.iter().map(row).collect();
-        output.table(&["TENANT", "USER", "SUSPENDED SINCE", "BY"], &[], rows)?;
+        output.table(&status.suspensions)?;
     }
     if !status.counters.is_empty() {
-        let row = |it: &FraudCounterView| {
-            vec![
-                it.rule.clone(),
-                it.tenant.clone(),
-                human::dash(it.user.as_ref()),
-                it.attempts.to_string(),
-                it.calls.to_string(),
-                it.spend.clone(),
-                human::dash(it.exceeded.as_ref()),
-            ]
-        };
-        let header = ["RULE", "TENANT", "USER", "ATTEMPTS", "CALLS", "SPEND", "EXCEEDED"];
         output.line("")?;
-        output.table(&header, &[3, 4, 5], status.counters.iter().map(row).collect())?;
+        output.table(&status.counters)?;
     }
     for account in &status.throttled_logins {
         output.line(&format!("too many wrong passwords for {account}"))?;

@@ -3,10 +3,9 @@
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    ExpectQuery, ExpectedRole, JoinTokenQuery, MemberChangeView, MemberView, ReplaceQuery,
-    SuccessorQuery, ToleranceView, TransferQuery,
+    ExpectQuery, JoinTokenQuery, MemberRole, NodeAddress, ReplaceQuery, SuccessorQuery,
+    ToleranceView, TransferQuery,
 };
-use holdline_model::NodeAddress;
 
 use crate::error::CliError;
 use crate::human;
@@ -107,7 +106,7 @@ pub(crate) fn run(
             return super::member_prune::run(target, keep, wait, output);
         }
         MemberCommand::Add { ref rpc, ref pop, witness } => {
-            let role = if witness { ExpectedRole::Witness } else { ExpectedRole::Full };
+            let role = if witness { MemberRole::Witness } else { MemberRole::Full };
             let query = ExpectQuery { rpc: rpc.to_string(), pop: Some(pop.clone()), role };
             (target.client()?.send(api::add_member(&query))?, None)
         }
@@ -143,7 +142,8 @@ pub(crate) fn run(
 fn join_token(target: &ClusterTarget, ttl: u64, output: &mut Console) -> Result<(), CliError> {
     let request = api::create_join_token(&JoinTokenQuery { ttl_s: Some(ttl) });
     let Some(view) = target.fetch(request, output)? else { return Ok(()) };
-    let (name, until) = (view.name, human::time(&view.expires_at));
+    let name = view.name;
+    let until = human::time(&view.expires_at);
     output.note(&format!("Run this on the new host. Token {name} works once, until {until} UTC."));
     Ok(output
         .line(&format!("holdline init --join {} --join-token {}", view.address, view.token))?)
@@ -172,56 +172,10 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
         output.line(&format!("  {warning}"))?;
     }
     output.line("")?;
-    let header = [
-        "NODE",
-        "MEMBERSHIP",
-        "ROLE",
-        "POP",
-        "STATE",
-        "FAILOVER READY",
-        "ALL CDRS",
-        "LAG",
-        "SLOTS",
-        "CALLS",
-        "RTT",
-        "RPC",
-    ];
-    output.table(&header, &[0, 7, 8, 9, 10], view.members.iter().map(row).collect())?;
+    output.table(&view.members)?;
     if !view.changes.is_empty() {
         output.line("")?;
-        let changes = view.changes.iter();
-        let row = |it: &MemberChangeView| {
-            vec![human::time(&it.requested_at), it.change.clone(), it.outcome.clone()]
-        };
-        output.table(&["REQUESTED", "CHANGE", "OUTCOME"], &[], changes.map(row).collect())?;
+        output.table(&view.changes)?;
     }
     Ok(())
-}
-
-fn row(member: &MemberView) -> Vec<String> {
-    let state = match (member.alive, member.leader) {
-        (true, true) => "leader",
-        (true, false) => "up",
-        (false, _) if member.state == "removed" || member.state == "expected" => "-",
-        (false, _) => "down",
-    };
-    let membership = if member.manual_promotion && member.state == "learner" {
-        "learner (manual)"
-    } else {
-        &member.state
-    };
-    vec![
-        member.id.to_string(),
-        membership.to_owned(),
-        member.role.clone(),
-        member.pop.clone(),
-        state.to_owned(),
-        if member.failover_ready { "yes" } else { "no" }.to_owned(),
-        human::dash(member.has_all_cdrs.map(|all| if all { "yes" } else { "no" })),
-        human::dash(member.lag),
-        member.slots_owned.to_string(),
-        member.calls.to_string(),
-        member.round_trip_us.map_or_else(|| "-".to_owned(), super::pop::millis),
-        member.rpc.clone(),
-    ]
 }

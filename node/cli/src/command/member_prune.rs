@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::{MemberView, SuccessorQuery};
-use holdline_model::NodeAddress;
+use holdline_api::{MemberKind, MemberRole, NodeAddress, SuccessorQuery};
 
 use super::drain;
 use crate::error::CliError;
@@ -20,25 +19,28 @@ pub(super) fn run(
 ) -> Result<(), CliError> {
     let client = target.client()?;
     let mut members = client.fetch(api::list_members())?.members;
-    members.retain(|member| member.state != "removed");
+    members.retain(|member| member.state != MemberKind::Removed);
     let keep: Vec<_> = keep.iter().map(ToString::to_string).collect();
-    let mut surplus: Vec<_> = members.iter().rev().filter(|it| !keep.contains(&it.rpc)).collect();
+    let mut surplus: Vec<_> =
+        members.iter().rev().filter(|member| !keep.contains(&member.rpc)).collect();
     // Dead members go first, because the quorum may need all of the others until then.
-    surplus.sort_by_key(|it| it.alive);
+    surplus.sort_by_key(|member| member.alive);
     if surplus.is_empty() {
         return Ok(output.line("there is no member to remove; nothing was changed")?);
     }
     // A misspelled address would otherwise remove the member that it was meant to keep.
-    if let Some(unknown) = keep.iter().find(|rpc| members.iter().all(|it| it.rpc != **rpc)) {
+    if let Some(unknown) = keep.iter().find(|rpc| members.iter().all(|member| member.rpc != **rpc))
+    {
         return Err(CliError::failed(format!(
             "no member has the address {unknown}, so nothing was changed; see: holdline member list"
         )));
     }
-    let names: Vec<_> = surplus.iter().map(|it| format!("node {} ({})", it.id, it.rpc)).collect();
+    let names: Vec<_> =
+        surplus.iter().map(|member| format!("node {} ({})", member.id, member.rpc)).collect();
     target.confirm(&format!("Permanently remove {}?", names.join(", ")), output)?;
 
-    let serves_calls = |it: &&&MemberView| it.alive && it.role == "full";
-    let running: Vec<_> = surplus.iter().filter(serves_calls).map(|it| it.id).collect();
+    let serving = surplus.iter().filter(|member| member.alive && member.role == MemberRole::Full);
+    let running: Vec<_> = serving.map(|member| member.id).collect();
     if !running.is_empty() {
         drain::run(target, &running, true, wait.or_default(), output)?;
         pause(LINGER);

@@ -1,45 +1,40 @@
 //! The commands. Each module holds the arguments and the implementation of one command; this one
-//! lists and dispatches them.
+//! lists and dispatches them. Plain lists need no module: [`declared`] generates them. What works
+//! on this host's files and processes is in [`crate::local`].
 //!
 //! The doc comments of arguments become the text of `--help`, the man pages and
 //! `docs/reference/cli.md`.
 
 mod access;
 mod alarm;
-mod balance;
 mod ban;
-mod ca;
 mod call;
 mod call_control;
 mod call_trace;
 mod cdr;
+mod cdr_consumer;
 mod cdr_export;
 mod cdr_file;
-mod cdr_loss;
 mod cdr_retention;
 mod cdr_summary;
-mod certificate;
 mod cluster;
 mod config;
 mod config_import;
 mod deck;
+mod declared;
 mod doctor;
 mod drain;
 mod events;
 mod fraud;
 mod healthcheck;
-mod help;
-mod init;
+pub(crate) mod help;
 mod key;
 mod limit;
-mod limit_simulate;
-mod listener;
 mod manual;
 mod member;
 mod member_prune;
 mod number;
 mod options;
-mod paged;
 mod pop;
 mod pop_dns;
 mod privacy;
@@ -48,11 +43,10 @@ mod registration;
 mod resource;
 mod route;
 mod selftest;
+mod settings;
 mod sink;
-mod snapshot;
 mod stats;
 mod status;
-mod subscription;
 mod support_bundle;
 mod tenant;
 mod top;
@@ -64,23 +58,57 @@ mod webhook;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser, Subcommand};
-use holdline_server::NodeRunner;
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches, Parser, Subcommand};
 
 use crate::error::CliError;
+use crate::local::{NodeRunner, ca, dev, init, node, snapshot};
 use crate::output::Console;
 use crate::repeat::WaitArgs;
 use crate::target::ClusterTarget;
-use crate::{dev, node};
 
 /// A clustered SIP switch that keeps calls up when a node fails.
 #[derive(Debug, Parser)]
 #[command(name = "holdline", version)]
 pub(crate) struct Args {
     #[command(subcommand)]
-    pub(crate) command: CliCommand,
+    pub(crate) command: AnyCommand,
     #[command(flatten)]
     pub(crate) target: ClusterTarget,
+}
+
+/// clap cannot derive this, because a noun may have both declared and written verbs.
+#[derive(Debug)]
+pub(crate) enum AnyCommand {
+    Declared(Box<declared::DeclaredCommand>),
+    Written(Box<CliCommand>),
+}
+
+impl FromArgMatches for AnyCommand {
+    fn from_arg_matches(line: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(match declared::DeclaredCommand::parse(line) {
+            Some(command) => Self::Declared(Box::new(command)),
+            None => Self::Written(Box::new(CliCommand::from_arg_matches(line)?)),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, line: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(line)?;
+        Ok(())
+    }
+}
+
+impl Subcommand for AnyCommand {
+    fn augment_subcommands(root: clap::Command) -> clap::Command {
+        declared::add_to(CliCommand::augment_subcommands(root))
+    }
+
+    fn augment_subcommands_for_update(root: clap::Command) -> clap::Command {
+        Self::augment_subcommands(root)
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        CliCommand::has_subcommand(name) || declared::has_noun(name)
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -121,7 +149,7 @@ pub(crate) enum CliCommand {
     /// List, export and purge call detail records (CDRs)
     #[command(subcommand)]
     Cdr(cdr::CdrCommand),
-    /// Show and move the sinks to which the cluster pushes CDRs
+    /// Manage the sinks to which the cluster pushes CDRs
     #[command(subcommand)]
     Sink(sink::SinkCommand),
     /// Manage the webhooks to which the cluster posts events, and replay dead letters
@@ -166,9 +194,6 @@ pub(crate) enum CliCommand {
     /// Export or erase the data about a phone number
     #[command(subcommand)]
     Privacy(privacy::PrivacyCommand),
-    /// List subscriptions for busy lamps and message waiting
-    #[command(subcommand)]
-    Subscription(subscription::SubscriptionCommand),
     /// Manage rate limits and concurrent call limits
     #[command(subcommand)]
     Limit(limit::LimitCommand),
@@ -212,12 +237,6 @@ pub(crate) enum CliCommand {
     /// Show, drain or publish points of presence (PoPs)
     #[command(subcommand)]
     Pop(pop::PopCommand),
-    /// Show SIP listeners
-    #[command(subcommand)]
-    Listener(listener::ListenerCommand),
-    /// Show a node's SIP TLS certificates
-    #[command(subcommand)]
-    Certificate(certificate::CertificateCommand),
     /// Save, inspect and restore backups
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
@@ -297,13 +316,26 @@ pub(super) fn run(
     runner: &dyn NodeRunner,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let target = &args.target;
-    let done = match args.command {
+    match args.command {
+        AnyCommand::Declared(command) => {
+            command.run(&args.target, output).map(|()| ExitCode::SUCCESS)
+        }
+        AnyCommand::Written(command) => run_written(*command, &args.target, runner, output),
+    }
+}
+
+fn run_written(
+    command: CliCommand,
+    target: &ClusterTarget,
+    runner: &dyn NodeRunner,
+    output: &mut Console,
+) -> Result<ExitCode, CliError> {
+    let done = match command {
         // These commands report their result in the exit code.
         CliCommand::Status(wait) => return status::run(target, wait, output),
         CliCommand::Doctor => return doctor::run(target, output),
         CliCommand::Selftest(args) => return selftest::run(target, &args, output),
-        CliCommand::Cdr(it) => return cdr::run(target, &it, output),
+        CliCommand::Cdr(command) => return cdr::run(target, &command, output),
         CliCommand::Stats(args) => return stats::run(target, &args, output),
 
         CliCommand::Node(node) => match node.command {
@@ -318,46 +350,45 @@ pub(super) fn run(
         },
         CliCommand::Healthcheck { live } => healthcheck::run(target, live, output),
         CliCommand::Dev(args) => dev::run(&args, output),
-        CliCommand::Group(it) => resource::run(target, resource::GROUPS, &it, output),
-        CliCommand::Tenant(it) => tenant::run(target, &it, output),
-        CliCommand::Application(it) => resource::run(target, resource::APPLICATIONS, &it, output),
-        CliCommand::Barring(it) => resource::run(target, resource::BARRINGS, &it, output),
-        CliCommand::Domain(it) => resource::run(target, resource::DOMAINS, &it, output),
+        CliCommand::Group(command) => resource::run(target, resource::GROUPS, &command, output),
+        CliCommand::Tenant(command) => tenant::run(target, &command, output),
+        CliCommand::Application(command) => {
+            resource::run(target, resource::APPLICATIONS, &command, output)
+        }
+        CliCommand::Barring(command) => resource::run(target, resource::BARRINGS, &command, output),
+        CliCommand::Domain(command) => resource::run(target, resource::DOMAINS, &command, output),
         CliCommand::SupportBundle { file } => support_bundle::run(target, &file, output),
         CliCommand::Completion { shell } => manual::completion(shell, tree(), output),
         CliCommand::Man { dir } => manual::man(&dir, tree(), output),
-        CliCommand::Leader(it) => member::leader(target, &it, output),
-        CliCommand::Listener(_) => listener::list(target, output),
-        CliCommand::Certificate(_) => certificate::list(target, output),
-        CliCommand::Pop(it) => pop::run(target, &it, output),
+        CliCommand::Leader(command) => member::leader(target, &command, output),
+        CliCommand::Pop(command) => pop::run(target, &command, output),
         CliCommand::Monitor => crate::monitor::run(target),
         CliCommand::Protection => protection::run(target, output),
-        CliCommand::Access(it) => access::run(target, &it, output),
-        CliCommand::Alarm(it) => alarm::run(target, &it, output),
-        CliCommand::Ban(it) => ban::run(target, &it, output),
-        CliCommand::Ca(it) => ca::run(target, &it, output),
-        CliCommand::Call(it) => call::run(target, &it, output),
-        CliCommand::Cluster(it) => cluster::run(target, &it, output),
-        CliCommand::Config(it) => config::run(target, &it, output),
-        CliCommand::Number(it) => number::run(target, it, output),
-        CliCommand::Deck(it) => deck::run(target, &it, output),
-        CliCommand::Events(it) => events::run(target, &it, output),
-        CliCommand::Fraud(it) => fraud::run(target, &it, output),
-        CliCommand::Init(it) => init::run(target, &it, output),
-        CliCommand::Key(it) => key::run(target, &it, output),
-        CliCommand::Limit(it) => limit::run(target, &it, output),
-        CliCommand::Member(it) => member::run(target, &it, output),
-        CliCommand::Registration(it) => registration::run(target, &it, output),
-        CliCommand::Privacy(it) => privacy::run(target, &it, output),
-        CliCommand::Webhook(it) => webhook::run(target, &it, output),
-        CliCommand::Sink(it) => sink::run(target, &it, output),
-        CliCommand::Subscription(it) => subscription::run(target, &it, output),
-        CliCommand::Route(it) => route::run(target, &it, output),
-        CliCommand::Snapshot(it) => snapshot::run(target, &it, output),
-        CliCommand::Top(it) => top::run(target, &it, output),
-        CliCommand::Trunk(it) => trunk::run(target, &it, output),
-        CliCommand::Upgrade(it) => upgrade::run(target, &it, output),
-        CliCommand::User(it) => user::run(target, &it, output),
+        CliCommand::Access(command) => access::run(target, &command, output),
+        CliCommand::Alarm(command) => alarm::run(target, &command, output),
+        CliCommand::Ban(command) => ban::run(target, &command, output),
+        CliCommand::Ca(command) => ca::run(target, &command, output),
+        CliCommand::Call(command) => call::run(target, &command, output),
+        CliCommand::Cluster(command) => cluster::run(target, &command, output),
+        CliCommand::Config(command) => config::run(target, &command, output),
+        CliCommand::Number(command) => number::run(target, command, output),
+        CliCommand::Deck(command) => deck::run(target, &command, output),
+        CliCommand::Events(args) => events::run(target, &args, output),
+        CliCommand::Fraud(command) => fraud::run(target, &command, output),
+        CliCommand::Init(args) => init::run(target, &args, output),
+        CliCommand::Key(command) => key::run(target, &command, output),
+        CliCommand::Limit(command) => limit::run(target, &command, output),
+        CliCommand::Member(command) => member::run(target, &command, output),
+        CliCommand::Registration(command) => registration::run(target, &command, output),
+        CliCommand::Privacy(command) => privacy::run(target, &command, output),
+        CliCommand::Webhook(command) => webhook::run(target, &command, output),
+        CliCommand::Sink(command) => sink::run(target, &command, output),
+        CliCommand::Route(command) => route::run(target, &command, output),
+        CliCommand::Snapshot(command) => snapshot::run(target, &command, output),
+        CliCommand::Top(args) => top::run(target, &args, output),
+        CliCommand::Trunk(command) => trunk::run(target, &command, output),
+        CliCommand::Upgrade(args) => upgrade::run(target, &args, output),
+        CliCommand::User(command) => user::run(target, &command, output),
     };
     done.map(|()| ExitCode::SUCCESS)
 }
@@ -390,6 +421,10 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Append each CDR to a file exactly once", "cdr export --consumer billing --output cdrs.jsonl"),
     ("Create a consumer for one tenant's CDRs", "cdr consumer create billing --tenant acme"),
     ("Show the margin per carrier and day", "cdr summary --by trunk,day --since 7d"),
+    (
+        "Push all CDRs to PostgreSQL",
+        "sink add billing type=postgres url=postgres://db/billing username=cdrs password=@password.txt",
+    ),
     ("Skip a CDR that a sink rejects", "sink seek billing 4711.0"),
     (
         "Post the end of every call to a URL",

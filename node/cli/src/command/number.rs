@@ -1,4 +1,4 @@
-//! `holdline number add`, `list`, `show`, `remove`, `import` and `export`.
+//! `holdline number add`, `remove`, `import` and `export`.
 
 use std::io::BufRead as _;
 use std::path::PathBuf;
@@ -7,14 +7,11 @@ use std::time::Duration;
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    NumberBody, NumberChangeQuery, NumberExportQuery, NumberQuery, NumberView, NumbersChangedView,
-    Request,
+    MAX_NUMBER_FILE_BYTES, NumberBody, NumberChangeQuery, NumberExportQuery, NumberRange,
+    NumbersChangedView, Request,
 };
-use holdline_model::number::NumberRange;
-use holdline_routing::numbers::MAX_FILE_BYTES;
 
-use super::options::PageArgs;
-use super::{deck, paged};
+use super::deck;
 use crate::error::CliError;
 use crate::output::Console;
 use crate::target::ClusterTarget;
@@ -33,24 +30,6 @@ pub(crate) enum NumberCommand {
         tenant: Option<String>,
         #[command(flatten)]
         options: ChangeArgs,
-    },
-    /// List numbers and ranges
-    List {
-        /// Only entries that have this number, or numbers of this range
-        number: Option<NumberRange>,
-        /// Only entries of this tenant
-        #[arg(long, value_name = "NAME")]
-        tenant: Option<String>,
-        /// Only entries with this target, such as trunk:office. user: also matches pbx:
-        #[arg(long, value_name = "TARGET")]
-        target: Option<String>,
-        #[command(flatten)]
-        page: PageArgs,
-    },
-    /// Show the entry that has a number
-    Show {
-        /// Number in E.164 form
-        number: NumberRange,
     },
     /// Remove a number, or all numbers of a range
     Remove {
@@ -90,29 +69,15 @@ pub(super) fn run(
 ) -> Result<(), CliError> {
     match command {
         NumberCommand::Add { number, target, tenant, options } => {
-            let (number, body) = (number.to_string(), NumberBody { target, tenant });
+            let number = number.to_string();
+            let body = NumberBody { target, tenant };
             change(cluster, options, output, |query| api::put_number(&number, query, &body))
-        }
-        NumberCommand::List { number, tenant, target, page: PageArgs { limit, cursor } } => {
-            let number = number.map(|it| it.to_string());
-            let query = NumberQuery { number, tenant, target, limit: Some(limit), cursor };
-            let Some(page) = cluster.fetch(api::list_numbers(&query), output)? else {
-                return Ok(());
-            };
-            paged::print(&page, (&HEADER, &[1]), |entry| vec![row(entry)], output)
-        }
-        NumberCommand::Show { number } => {
-            let entry = cluster.fetch(api::show_number(&number.to_string()), output)?;
-            for (name, value) in HEADER.iter().zip(entry.iter().flat_map(row)) {
-                output.line(&format!("{:<8} {value}", name.to_lowercase()))?;
-            }
-            Ok(())
         }
         NumberCommand::Remove { number, options } => {
             change(cluster, options, output, |query| api::remove_number(&number.to_string(), query))
         }
         NumberCommand::Import { file, options } => {
-            let file = deck::read(&file, MAX_FILE_BYTES)?;
+            let file = deck::read(&file, MAX_NUMBER_FILE_BYTES)?;
             change(cluster, options, output, |query| api::import_numbers(query).csv(file.clone()))
         }
         NumberCommand::Export { tenant } => {
@@ -159,13 +124,6 @@ pub(super) fn download(
         stream.body.consume(length);
     }
 }
-
-fn row(entry: &NumberView) -> Vec<String> {
-    let NumberView { number, count, tenant, target } = entry.clone();
-    vec![number, count.to_string(), tenant, target]
-}
-
-const HEADER: [&str; 4] = ["NUMBER", "COUNT", "TENANT", "TARGET"];
 
 /// As long as a node allows for an import.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30 * 60);

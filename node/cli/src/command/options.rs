@@ -1,7 +1,6 @@
 //! Options that several commands share, so that each has one name and one meaning.
 
-use holdline_api::PagingQuery;
-use holdline_model::Millis;
+use holdline_api::Millis;
 
 use crate::human;
 
@@ -14,12 +13,6 @@ pub(crate) struct PageArgs {
     /// Show the next page, using the cursor printed after the previous one
     #[arg(long, value_name = "CURSOR")]
     pub(crate) cursor: Option<String>,
-}
-
-impl PageArgs {
-    pub(crate) fn query(&self) -> PagingQuery {
-        PagingQuery { limit: Some(self.limit), cursor: self.cursor.clone() }
-    }
 }
 
 /// A period of time.

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{PopLossView, PopView};
+use holdline_api::PopLossView;
 
 use super::{drain, pop_dns};
 use crate::error::CliError;
@@ -58,7 +58,7 @@ pub(crate) fn run(
 
 fn nodes_in(target: &ClusterTarget, name: &str) -> Result<Vec<u64>, CliError> {
     let pops = target.client()?.fetch(api::list_pops())?.pops;
-    let pop = pops.into_iter().find(|pop| pop.pop == name);
+    let pop = pops.into_iter().find(|pop| pop.pop.as_str() == name);
     pop.map(|pop| pop.nodes).ok_or_else(|| CliError::UnknownPop(name.to_owned()))
 }
 
@@ -67,14 +67,9 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     for warning in &view.warnings {
         output.line(warning)?;
     }
-    let header = ["POP", "NODES", "UP", "VOTERS", "WITNESSES", "LEADER", "RTT"];
-    output.table(&header, &[2, 3, 4], view.pops.iter().map(row).collect())?;
+    output.table(&view.pops)?;
     output.line("")?;
-    let trips = view
-        .round_trips
-        .iter()
-        .map(|it| vec![it.from.to_string(), it.to.to_string(), millis(it.round_trip_us)]);
-    output.table(&["FROM", "TO", "RTT"], &[0, 1, 2], trips.collect())?;
+    output.table(&view.round_trips)?;
     output.line("")?;
     let fit = view.max_round_trip_ms;
     output.line(&format!(
@@ -88,42 +83,10 @@ pub(super) fn show_losses(losses: &[PopLossView], output: &mut Console) -> Resul
     output.line("If a PoP is lost now:")?;
     let width = losses.iter().map(|loss| loss.pop.len()).max().unwrap_or(0);
     for loss in losses {
-        output.line(&format!("  {:width$}  {}", loss.pop, loss.summary))?;
+        output.line(&format!("  {:width$}  {}", loss.pop.as_str(), loss.summary))?;
     }
     for note in PopLossView::notes_of(losses) {
         output.line(note)?;
     }
     Ok(())
-}
-
-fn row(pop: &PopView) -> Vec<String> {
-    let nodes: Vec<_> = pop.nodes.iter().map(ToString::to_string).collect();
-    let trips: Vec<_> =
-        pop.round_trips_us.iter().map(|(to, us)| format!("{to} {}", millis(*us))).collect();
-    vec![
-        pop.pop.clone(),
-        nodes.join(","),
-        pop.alive.to_string(),
-        pop.voters.to_string(),
-        pop.witnesses.to_string(),
-        if pop.has_leader { "yes" } else { "no" }.to_owned(),
-        if trips.is_empty() { "-".to_owned() } else { trips.join(", ") },
-    ]
-}
-
-/// Formats microseconds as milliseconds with two decimals.
-pub(super) fn millis(micros: u64) -> String {
-    format!("{}.{:02} ms", micros / 1_000, micros % 1_000 / 10)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn round_trips_are_shown_in_milliseconds() {
-        assert_eq!(millis(0), "0.00 ms");
-        assert_eq!(millis(87), "0.08 ms");
-        assert_eq!(millis(12_345), "12.34 ms");
-    }
 }

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
 use holdline_api as api;
-use holdline_api::ListenerView;
+use holdline_api::enums::SipTransport;
 use serde::Serialize;
 
 use crate::error::CliError;
@@ -38,16 +38,16 @@ struct Record {
 /// A listener as peers see it.
 struct Server<'a> {
     pop: &'a str,
-    transport: &'a str,
+    transport: SipTransport,
     address: SocketAddr,
 }
 
 /// Each transport with its NAPTR service and SRV prefix, most preferred first. WebSocket clients
 /// are configured with a URL, so they need only address records.
-const SERVICES: [(&str, &str, &str); 3] = [
-    ("tls", "SIPS+D2T", "_sips._tcp"),
-    ("tcp", "SIP+D2T", "_sip._tcp"),
-    ("udp", "SIP+D2U", "_sip._udp"),
+const SERVICES: [(SipTransport, &str, &str); 3] = [
+    (SipTransport::Tls, "SIPS+D2T", "_sips._tcp"),
+    (SipTransport::Tcp, "SIP+D2T", "_sip._tcp"),
+    (SipTransport::Udp, "SIP+D2U", "_sip._udp"),
 ];
 
 pub(super) fn run(
@@ -56,14 +56,18 @@ pub(super) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let client = target.client()?;
-    let (nodes, listeners) =
-        (client.fetch(api::list_nodes())?, client.fetch(api::list_listeners())?);
+    let nodes = client.fetch(api::list_nodes())?;
+    let listeners = client.fetch(api::list_listeners())?;
     let pops: BTreeMap<_, _> =
         nodes.items.iter().map(|node| (node.id, node.pop.as_str())).collect();
-    let servers = listeners.items.iter().filter_map(|it: &ListenerView| {
+    let servers = listeners.items.iter().filter_map(|listener| {
         // The addresses of a removed node are not published.
-        let pop = *pops.get(&it.preferred_owner)?;
-        Some(Server { pop, transport: &it.transport, address: it.advertised.unwrap_or(it.address) })
+        let pop = *pops.get(&listener.preferred_owner)?;
+        Some(Server {
+            pop,
+            transport: listener.transport,
+            address: listener.advertised.unwrap_or(listener.address),
+        })
     });
     let records = records(args, &servers.collect::<Vec<_>>());
     if target.is_json() {
@@ -92,8 +96,11 @@ fn records(DnsArgs { domain, ttl }: &DnsArgs, servers: &[Server<'_>]) -> Vec<Rec
         };
         let is_preferred = |server: &Server<'_>| preferred.is_none_or(|pop| pop == server.pop);
         // For clients that do not look up SRV records.
-        let mut group: BTreeSet<_> =
-            servers.iter().filter(|it| is_preferred(it)).map(|it| address(&name, it)).collect();
+        let mut group: BTreeSet<_> = servers
+            .iter()
+            .filter(|server| is_preferred(server))
+            .map(|server| address(&name, server))
+            .collect();
         for ((transport, service, prefix), order) in SERVICES.into_iter().zip([10, 20, 30]) {
             let srv = format!("{prefix}.{name}");
             for server in servers.iter().filter(|server| server.transport == transport) {
@@ -106,7 +113,9 @@ fn records(DnsArgs { domain, ttl }: &DnsArgs, servers: &[Server<'_>]) -> Vec<Rec
         }
         all.extend(group);
     }
-    all.extend(servers.iter().map(|it| address(&host(it), it)).collect::<BTreeSet<_>>());
+    all.extend(
+        servers.iter().map(|server| address(&host(server), server)).collect::<BTreeSet<_>>(),
+    );
     all
 }
 
@@ -138,14 +147,16 @@ mod tests {
         let server =
             |pop, transport, text: &str| Server { pop, transport, address: text.parse().unwrap() };
         let servers = [
-            server("ams", "udp", "192.0.2.1:5060"),
-            server("ams", "wss", "192.0.2.1:443"),
-            server("US_1", "udp", "[2001:db8::]:5070"),
+            server("ams", SipTransport::Udp, "192.0.2.1:5060"),
+            server("ams", SipTransport::Wss, "192.0.2.1:443"),
+            server("US_1", SipTransport::Udp, "[2001:db8::]:5070"),
         ];
         let args = DnsArgs { domain: domain("X.test.").unwrap(), ttl: 60 };
         let records = records(&args, &servers);
-        let lines: Vec<_> =
-            records.iter().map(|it| format!("{} {} {}", it.name, it.kind, it.data)).collect();
+        let lines: Vec<_> = records
+            .iter()
+            .map(|record| format!("{} {} {}", record.name, record.kind, record.data))
+            .collect();
         let expected = r#"_sip._udp.x.test. SRV 10 10 5060 ip-192-0-2-1.x.test.
 _sip._udp.x.test. SRV 10 10 5070 ip-2001-db8-0-0-0-0-0-0.x.test.
 x.test. A 192.0.2.1

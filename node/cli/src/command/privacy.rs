@@ -95,18 +95,15 @@ fn erase(target: &ClusterTarget, number: &str, output: &mut Console) -> Result<(
         all.next = more.next;
     }
     all.warnings.iter().for_each(|warning| output.note(warning));
-    let ErasureView { cdrs, interim_records, bindings, events, traces, active_calls, .. } = &all;
     output.line(&match target.is_json() {
         true => json!(all).to_string(),
-        false => format!(
-            "erased the number from {cdrs} CDRs, {interim_records} interim records, {bindings} bindings, {events} events and {traces} traces"
-        ),
+        false => format!("erased the number from {}", all.summary()),
     })?;
-    if active_calls.is_empty() {
+    if all.active_calls.is_empty() {
         return Ok(());
     }
     Err(CliError::failed(format!(
         "the erasure is incomplete, because these calls of the number are active: {}; run the command again after they have ended",
-        active_calls.join(", ")
+        all.active_calls.join(", ")
     )))
 }

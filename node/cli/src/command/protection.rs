@@ -2,7 +2,6 @@
 //! node.
 
 use holdline_api as api;
-use holdline_api::TokenLeaseView;
 
 use crate::error::CliError;
 use crate::output::Console;
@@ -37,14 +36,7 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<(), Cl
     if !view.leases.is_empty() {
         output
             .line("  rate limit tokens leased since startup, for requests other than new calls:")?;
-        let rows = view.leases.iter().map(|lease| {
-            let held =
-                if lease.valid { lease.held.clone() } else { format!("{} (expired)", lease.held) };
-            let TokenLeaseView { class, leased, spent, returned, missed, .. } = lease.clone();
-            vec![class, leased, spent, returned, missed, held]
-        });
-        let header = ["CLASS", "LEASED", "SPENT", "RETURNED", "MISSED", "HELD"];
-        output.table(&header, &[1, 2, 3, 4, 5], rows.collect())?;
+        output.table(&view.leases)?;
     }
     Ok(())
 }

@@ -1,18 +1,13 @@
 //! `add`, `set`, `remove`, `show` and `list` for trunks, routes and the other resources in the
 //! cluster configuration.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
-
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{ConfigQuery, ResourceKind, ResourceView};
-use holdline_config::{ConfigSection as Section, is_secret};
-use toml::Value;
 
-use super::config::{self, ApplyArgs, read};
+use super::config::{self, ApplyArgs};
+use super::settings::{self, Section};
 use crate::error::CliError;
-use crate::human;
 use crate::output::Console;
 use crate::target::ClusterTarget;
 
@@ -86,6 +81,7 @@ pub(super) const FRAUD_RULES: Kind =
 pub(super) const DOMAINS: Kind = kind("domain", "domain", Section::Domain, api::DOMAINS);
 pub(super) const APPLICATIONS: Kind =
     kind("application", "application", Section::Application, api::APPLICATIONS);
+pub(super) const SINKS: Kind = kind("sink", "sink", Section::Sink, api::SINKS);
 pub(super) const WEBHOOKS: Kind = kind("webhook", "webhook", Section::Webhook, api::WEBHOOKS);
 pub(super) const CONCURRENT_LIMITS: Kind = kind(
     "limit concurrent",
@@ -93,7 +89,7 @@ pub(super) const CONCURRENT_LIMITS: Kind = kind(
     Section::ConcurrentLimit,
     api::CONCURRENT_LIMITS,
 );
-pub(super) const ALL: [Kind; 10] = [
+pub(super) const ALL: [Kind; 11] = [
     TRUNKS,
     GROUPS,
     ROUTES,
@@ -103,6 +99,7 @@ pub(super) const ALL: [Kind; 10] = [
     FRAUD_RULES,
     DOMAINS,
     CONCURRENT_LIMITS,
+    SINKS,
     WEBHOOKS,
 ];
 
@@ -116,7 +113,7 @@ pub(super) fn run(
         SectionCommand::Change(command) => change(target, kind, command, output),
         SectionCommand::List => {
             let Some(page) = target.fetch(kind.api.list(), output)? else { return Ok(()) };
-            Ok(list(&page.items, output)?)
+            Ok(output.grid(&ResourceView::grid(&page.items))?)
         }
         SectionCommand::Show { name } => {
             let Some(resource) = target.fetch(kind.api.show(name), output)? else { return Ok(()) };
@@ -133,13 +130,13 @@ pub(super) fn change(
 ) -> Result<(), CliError> {
     match command {
         ResourceCommand::Add(ResourceArgs { name, keys, options }) => {
-            let keys = body(kind.section, keys)?;
+            let keys = settings::body(kind.section, keys)?;
             config::change(target, options, output, |query| {
                 kind.api.put(name, &ConfigQuery { replace: Some(false), ..query.clone() }, &keys)
             })
         }
         ResourceCommand::Set(ResourceArgs { name, keys, options }) => {
-            let keys = body(kind.section, keys)?;
+            let keys = settings::body(kind.section, keys)?;
             config::change(target, options, output, |query| kind.api.set(name, query, &keys))
         }
         ResourceCommand::Remove { name, options } => {
@@ -148,42 +145,7 @@ pub(super) fn change(
     }
 }
 
-fn body(section: Section, keys: &[String]) -> Result<serde_json::Value, CliError> {
-    let mut all = BTreeMap::new();
-    for text in keys {
-        let (key, text) = text.split_once('=').ok_or_else(|| CliError::Key(text.clone()))?;
-        let value = match text.strip_prefix('@').filter(|_| is_secret(key)) {
-            Some(file) => Some(read(Path::new(file))?.trim().into()),
-            None => (!text.is_empty()).then(|| section.read_value(key, text)),
-        };
-        all.insert(key, value);
-    }
-    Ok(serde_json::json!(all))
-}
-
 /// Prints settings in TOML syntax.
 pub(super) fn show(keys: &toml::Table, output: &mut Console) -> std::io::Result<()> {
     keys.iter().try_for_each(|(key, value)| output.line(&format!("{key} = {value}")))
-}
-
-/// Prints a table with a column for each key that any resource sets.
-fn list(items: &[ResourceView], output: &mut Console) -> std::io::Result<()> {
-    let keys = items.iter().flat_map(|item| item.config.keys());
-    let keys: BTreeSet<&String> = keys.filter(|key| *key != "name").collect();
-    let titles: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
-    let header: Vec<&str> =
-        std::iter::once("NAME").chain(titles.iter().map(String::as_str)).collect();
-    let row = |item: &ResourceView| {
-        let cells = keys.iter().map(|key| human::dash(item.config.get(*key).map(cell)));
-        std::iter::once(item.name.clone()).chain(cells).collect()
-    };
-    output.table(&header, &[], items.iter().map(row).collect())
-}
-
-fn cell(value: &Value) -> String {
-    match value.get("trunk").unwrap_or(value) {
-        Value::String(text) if !text.is_empty() => text.clone(),
-        Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(","),
-        other => other.to_string(),
-    }
 }

@@ -2,8 +2,7 @@
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{RouteTestBody, RouteTestView};
-use holdline_model::Millis;
+use holdline_api::{Millis, RouteTestBody, RouteTestView};
 
 use super::resource::{self, SectionCommand};
 use crate::error::CliError;

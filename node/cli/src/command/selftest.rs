@@ -42,8 +42,10 @@ pub(crate) fn run(
     {
         target.confirm(&format!("Place {count} calls, which carriers may charge for?"), output)?;
     }
-    let (mut items, mut failed) = (Vec::new(), 0);
-    for (call, node) in calls.iter().flat_map(|call| nodes.iter().map(move |it| (call, it.id))) {
+    let mut items = Vec::new();
+    let mut failed = 0;
+    for (call, node) in calls.iter().flat_map(|call| nodes.iter().map(move |node| (call, node.id)))
+    {
         let result = place(&client, node, call)?;
         if !target.is_json() {
             output.line(&line(node, call, &result))?;
@@ -70,8 +72,9 @@ pub(crate) fn run(
             "a group passes if any of its trunks passes; trunks outside groups are tested only \
          if the number is routed to them",
         );
-        for group in
-            groups.iter().filter(|it| calls.iter().all(|call| call.group.as_ref() != Some(it)))
+        for group in groups
+            .iter()
+            .filter(|group| calls.iter().all(|call| call.group.as_ref() != Some(group)))
         {
             output.note(&format!("not tested: group {group}; add --callee {group}=NUMBER"));
         }
@@ -139,7 +142,10 @@ pub(super) fn place(
             Err(error) if view.detail.is_empty() && !error.is_transient() => {
                 return Err(error.into());
             }
-            Err(error) => (view.passed, view.detail) = (Some(false), error.to_string()),
+            Err(error) => {
+                view.passed = Some(false);
+                view.detail = error.to_string();
+            }
         }
         if view.passed.is_some() {
             return Ok(view);

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use holdline_api as api;
 use holdline_api::{
-    CallStatsView, ClientError, CompareParams, Request, StatsComparisonView, StatsParams,
-    StatsRowView, StatsStep, StatsView,
+    Cell, ClientError, CompareParams, Grid, Request, StatsComparisonView, StatsParams,
+    StatsRowView, StatsStep, StatsView, Table as _, ToCell as _,
 };
 
 use super::options::PeriodArgs;
@@ -68,7 +68,8 @@ pub(crate) fn run(
     args: &StatsArgs,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let (client, is_json) = (target.client()?, target.is_json());
+    let client = target.client()?;
+    let is_json = target.is_json();
     if let Some(StatsCommand::Compare { since }) = &args.command {
         let query = CompareParams { since: Some(format!("{since}s")), tenant: args.tenant.clone() };
         let response = client.send(api::compare_stats(&query))?;
@@ -112,111 +113,81 @@ impl StatsArgs {
     }
 
     fn show(&self, stats: &StatsView, by: &str, output: &mut Console) -> Result<(), CliError> {
-        let (from, to) = (human::time(&stats.from), human::time(&stats.to));
+        let from = stats.from.to_cell();
+        let to = stats.to.to_cell();
         output.line(&format!("calls started between {from} and {to} UTC"))?;
-        let by = by.to_uppercase();
-        let mut header = vec![by.as_str()];
-        header.extend(human::STATS_COLUMNS.iter().chain(&["MINUTES", "ACTIVE", "PEAK"]));
-        header.extend(
-            ["SEER", "ISA", "SDC", "PDD P99", "CPS", "CPS PEAK"].iter().filter(|_| self.wide),
-        );
-        let has_mos = stats.rows.iter().chain([&stats.total]).any(|it| it.stats.mos.is_some());
-        header.extend(["MOS", "LOSS"].iter().filter(|_| has_mos));
-        let right: Vec<_> = (1..header.len()).collect();
-        header.push("FAILURES");
-        let has_stir = !stats.total.stats.stir_results.is_empty();
-        header.extend(has_stir.then_some("STIR"));
-        let mut rows = Vec::new();
-        // With filters, the API names the total after them, which does not fit the column heading.
-        let filters = [&self.trunk, &self.trunk_in, &self.tenant, &self.destination, &self.pop];
-        let renames_total = !by.is_empty() && filters.iter().any(|it| it.is_some());
-        for (index, row) in stats.rows.iter().chain([&stats.total]).enumerate() {
-            let is_renamed = renames_total && index == stats.rows.len();
-            let name = if is_renamed { "total".to_owned() } else { row.subject.name.clone() };
-            rows.push(self.row(name, &row.stats, Some(row), (has_mos, has_stir)));
-            let points = row.series.iter().skip_while(|it| it.stats.attempts == 0);
-            rows.extend(points.map(|it| {
-                self.row(format!("  {}", human::time(&it.at)), &it.stats, None, (has_mos, has_stir))
-            }));
-        }
-        output.table(&header, &right, rows)?;
+        output.grid(&self.grid(stats, by))?;
         if stats.total.stats.attempts == 0 {
             output.note("no calls match; check the period and the spelling of the filters");
         }
         if stats.omitted > 0 {
             output.line(&format!("{} more rows; raise --limit to show them", stats.omitted))?;
         }
-        show_rejections(&stats.rejections, output)?;
+        if !stats.rejections.is_empty() {
+            output.line("")?;
+            output.line("rejected by Holdline, and included in the total:")?;
+            output.table(&stats.rejections)?;
+        }
         if let Some(why) = &stats.incomplete {
             output.line(&format!("incomplete: {why}"))?;
         }
         Ok(())
     }
 
-    fn row(
-        &self,
-        name: String,
-        stats: &CallStatsView,
-        current: Option<&StatsRowView>,
-        (has_mos, has_stir): (bool, bool),
-    ) -> Vec<String> {
-        let mut row = vec![name];
-        row.extend(human::stats_cells(stats));
-        row.push(format!("{:.1}", stats.minutes));
-        row.extend([human::dash(current.map(|it| it.active_calls)), human::dash(stats.calls_peak)]);
+    fn grid(&self, stats: &StatsView, by: &str) -> Grid {
+        let mut total = with_series(&stats.total);
+        // With filters, the API names the total after them, which does not fit the column heading.
+        let filters = [&self.trunk, &self.trunk_in, &self.tenant, &self.destination, &self.pop];
+        if !by.is_empty() && filters.into_iter().any(Option::is_some) {
+            total.rows[0][0] = "total".to_cell();
+        }
+        let rows = stats.rows.iter().flat_map(|row| with_series(row).rows).chain(total.rows);
+        let grid = Grid { columns: total.columns, rows: rows.collect() };
+        let mut columns = vec!["Name", "Attempts", "ASR", "NER", "ACD", "PDD", "PDD p95"];
+        columns.extend(["Minutes", "Active", "Peak"]);
         if self.wide {
-            row.extend([
-                human::percent(stats.seer_percent),
-                human::percent(stats.isa_percent),
-                stats.sdc.to_string(),
-                human::dash(stats.pdd_p99_ms.map(human::duration)),
-                human::dash(current.and_then(|it| it.current_cps)),
-                human::dash(stats.cps_peak),
-            ]);
+            columns.extend(["SEER", "ISA", "SDC", "PDD p99", "CPS", "CPS peak"]);
         }
-        if has_mos {
-            row.push(human::dash(stats.mos.map(|it| format!("{it:.1}"))));
-            row.push(human::percent(stats.loss_percent));
-        }
-        row.push(human::failures(stats, if self.wide { usize::MAX } else { 3 }));
-        let results = stats.stir_results.iter().map(|it| format!("{}×{}", it.count, it.result));
-        row.extend(has_stir.then(|| results.collect::<Vec<_>>().join(" ")));
-        row
+        columns.extend([
+            "MOS",
+            "Loss",
+            if self.wide { "All failures" } else { "Failures" },
+            "STIR",
+        ]);
+        let mut grid = grid.only(&columns).without_empty(&["MOS", "Loss", "STIR"]);
+        grid.columns[0] = by.to_owned();
+        grid
     }
 }
 
-fn show_rejections(all: &[api::RejectedCallsView], output: &mut Console) -> Result<(), CliError> {
-    if all.is_empty() {
-        return Ok(());
+/// Returns a row, followed by its time series from the first call on.
+fn with_series(row: &StatsRowView) -> Grid {
+    let mut grid = Grid::wide(&[row]);
+    for point in row.series.iter().skip_while(|point| point.stats.attempts == 0) {
+        let mut cells = vec![Cell::Text(format!("  {}", point.at.to_cell()))];
+        cells.extend(point.stats.rows().concat());
+        // The last columns are current values, which a past interval does not have.
+        cells.resize(grid.columns.len(), Cell::Empty);
+        grid.rows.push(cells);
     }
-    output.line("")?;
-    output.line("rejected by Holdline, and included in the total:")?;
-    let rows = all.iter().cloned().map(|it| {
-        vec![it.tenant, it.trunk_in, it.reason, it.status.to_string(), it.count.to_string()]
-    });
-    Ok(output.table(
-        &["TENANT", "TRUNK_IN", "REASON", "STATUS", "CALLS"],
-        &[3, 4],
-        rows.collect(),
-    )?)
+    grid
 }
 
 fn describe(found: &StatsComparisonView) -> Vec<String> {
     let mut lines = Vec::new();
-    for it in &found.anomalies {
-        let filters = [("trunk", &it.subject.trunk), ("destination", &it.subject.destination)];
-        let filters = filters
-            .iter()
-            .filter_map(|(key, value)| Some(format!(" --{key} '{}'", value.as_ref()?)));
-        lines.push(it.summary.clone());
+    for anomaly in &found.anomalies {
+        let mut command = "holdline stats --step minute".to_owned();
+        let subject = &anomaly.subject;
+        command.extend(subject.trunk.iter().map(|trunk| format!(" --trunk '{trunk}'")));
+        command
+            .extend(subject.destination.iter().map(|prefix| format!(" --destination '{prefix}'")));
+        lines.push(anomaly.summary.clone());
         lines.push(format!(
-            "  {} attempts before the change, {} after; see: holdline stats --step minute{}",
-            it.before.attempts,
-            it.after.attempts,
-            filters.collect::<String>()
+            "  {} attempts before the change, {} after; see: {command}",
+            anomaly.before.attempts, anomaly.after.attempts,
         ));
     }
-    let from = human::time(&found.from);
+    let from = found.from.to_cell();
     lines.extend(found.anomalies.is_empty().then(|| match found.evaluated {
         0 => format!("too few calls since {from} UTC to compare; use a longer --since"),
         evaluated => {

@@ -6,7 +6,7 @@
 use std::process::ExitCode;
 
 use holdline_api as api;
-use holdline_api::{Client, ClientError, ClusterHealthView, HealthStatus, NodeView, Response};
+use holdline_api::{Client, ClientError, ClusterHealthView, HealthStatus, Response};
 
 use crate::error::{CliError, UNHEALTHY};
 use crate::human;
@@ -42,7 +42,9 @@ pub(crate) fn run(
 pub(super) fn best(
     client: &Client,
 ) -> Result<(Response<ClusterHealthView>, ClusterHealthView, Vec<String>), ClientError> {
-    let (mut views, mut failures, mut rejection) = (Vec::new(), Vec::new(), None);
+    let mut views = Vec::new();
+    let mut failures = Vec::new();
+    let mut rejection = None;
     for (url, response) in client.send_to_all(&api::cluster_health()) {
         match response {
             Ok(response) => views.push((response.read()?, response)),
@@ -90,8 +92,7 @@ fn show(
         output.line(&format!("  no response from {node}"))?;
     }
     output.line("")?;
-    let header = ["NODE", "POP", "STATE", "SLOTS", "PREFERRED", "CALLS", "LAG", "VERSION", "SIP"];
-    output.table(&header, &[0, 3, 4, 5, 6], health.members.iter().map(row).collect())?;
+    output.table(&health.members)?;
     // Without a quorum the reasons above are what matters, and every loss would read as an outage.
     if health.has_quorum() {
         output.line("")?;
@@ -106,7 +107,8 @@ fn show(
 /// Returns a line that names the nodes blocking a format upgrade, if there are any.
 pub(super) fn format_line(health: &ClusterHealthView) -> Option<String> {
     let newest = health.members.iter().filter_map(|node| node.max_format).max()?;
-    let behind = health.members.iter().filter(|node| node.max_format.is_none_or(|it| it < newest));
+    let behind =
+        health.members.iter().filter(|node| node.max_format.is_none_or(|format| format < newest));
     let behind: Vec<_> = behind.map(|node| node.id.to_string()).collect();
     (newest > health.format && !behind.is_empty()).then(|| {
         format!(
@@ -117,18 +119,4 @@ pub(super) fn format_line(health: &ClusterHealthView) -> Option<String> {
             behind.join(", "),
         )
     })
-}
-
-fn row(node: &NodeView) -> Vec<String> {
-    vec![
-        node.id.to_string(),
-        node.pop.clone(),
-        human::node_state(node).to_owned(),
-        node.slots_owned.to_string(),
-        node.slots_preferred.to_string(),
-        node.calls.to_string(),
-        human::dash(node.lag),
-        human::dash(node.version.as_ref()),
-        human::dash(node.sip.first()),
-    ]
 }

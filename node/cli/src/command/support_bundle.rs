@@ -7,8 +7,7 @@
 use std::path::Path;
 
 use holdline_api as api;
-use holdline_api::Request;
-use holdline_control::health::AlarmKind;
+use holdline_api::{AlarmKind, Request};
 use serde_json::{Value, json};
 
 use crate::error::CliError;
@@ -40,7 +39,9 @@ pub(crate) fn run(
     // Alarms quote peers' addresses, dialed prefixes and receivers' errors.
     for (list, code) in [("/health/reasons", "code"), ("/doctor/items", "check")] {
         let items = bundle.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
-        for item in items.filter(|it| it[code].as_str().and_then(AlarmKind::from_name).is_some()) {
+        for item in
+            items.filter(|item| item[code].as_str().and_then(AlarmKind::from_name).is_some())
+        {
             for key in ["detail", "subject"] {
                 item.get_mut(key).into_iter().for_each(|text| *text = LEFT_OUT.into());
             }
@@ -73,7 +74,7 @@ pub(crate) fn run(
 fn redact(path: &str, value: &mut Value) {
     match value {
         Value::Object(fields) => {
-            fields.iter_mut().for_each(|(key, it)| redact(&format!("{path}.{key}"), it))
+            fields.iter_mut().for_each(|(key, field)| redact(&format!("{path}.{key}"), field))
         }
         Value::Array(items) => items.iter_mut().for_each(|item| redact(path, item)),
         Value::String(_) if !KEPT.iter().any(|end| path.ends_with(end)) => *value = LEFT_OUT.into(),

@@ -1,8 +1,10 @@
-//! `holdline tenant list`, `show`, `suspend`, `resume` and `auth-token`.
+//! `holdline tenant show`, `suspend`, `resume`, `auth-token` and `top-up`.
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{SuspendBody, SuspensionView, TenantDetailView, TenantView};
+use holdline_api::{
+    Cell, Money, SuspendBody, SuspensionView, TenantDetailView, TopUpBody, TopUpView,
+};
 
 use super::resource::{self, ResourceCommand};
 use crate::error::CliError;
@@ -12,8 +14,6 @@ use crate::target::ClusterTarget;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TenantCommand {
-    /// List tenants with their state, limits and active calls
-    List,
     /// Show a tenant's trunks, users, numbers, limits, usage and spend
     Show {
         /// Tenant name
@@ -45,8 +45,23 @@ pub(crate) enum TenantCommand {
         #[arg(long)]
         rotate: bool,
     },
-    #[command(flatten)]
-    Money(super::balance::BalanceCommand),
+    /// Add money to a tenant's balance
+    ///
+    /// The top-up takes effect at once, also for active calls. Running the command again with the
+    /// same --key adds nothing.
+    #[command(allow_negative_numbers = true)]
+    TopUp {
+        /// Tenant name
+        name: String,
+        /// Amount in the tenant's currency, such as 50 or 12.50; negative for a correction
+        amount: Money,
+        /// Identifies the payment, such as an invoice number [default: a random key]
+        #[arg(long)]
+        key: Option<String>,
+        /// Note for other operators
+        #[arg(long, value_name = "TEXT")]
+        note: Option<String>,
+    },
     #[command(flatten)]
     Change(ResourceCommand),
 }
@@ -67,7 +82,6 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     match command {
-        TenantCommand::List => list(target, output),
         TenantCommand::Show { name } => show(target, name, output),
         TenantCommand::Suspend { name, options } => {
             suspend(target, options, |body| api::suspend_tenant(name, body), output)
@@ -76,8 +90,14 @@ pub(crate) fn run(
             target.perform(api::resume_tenant(name), &format!("tenant {name} is active"), output)
         }
         TenantCommand::AuthToken { name, rotate } => auth_token(target, name, *rotate, output),
-        TenantCommand::Money(it) => super::balance::run(target, it, output),
-        TenantCommand::Change(it) => resource::change(target, resource::TENANTS, it, output),
+        TenantCommand::TopUp { name, amount, key, note } => {
+            let key = Some(key.clone().unwrap_or_else(human::random_key));
+            let note = note.clone().unwrap_or_default();
+            top_up(target, name, &TopUpBody { amount: *amount, key, note }, output)
+        }
+        TenantCommand::Change(change) => {
+            resource::change(target, resource::TENANTS, change, output)
+        }
     }
 }
 
@@ -100,16 +120,6 @@ pub(super) fn suspend(
     ))?)
 }
 
-/// Returns who caused a suspension and why, as far as the caller may see it.
-pub(super) fn cause(suspension: &SuspensionView) -> Option<String> {
-    let rule = suspension.rule.as_ref().map(|rule| format!("fraud rule {rule}"));
-    let author = rule.or_else(|| suspension.by.clone())?;
-    Some(match suspension.reason.as_deref() {
-        None | Some("") => author,
-        Some(reason) => format!("{author}: {reason}"),
-    })
-}
-
 fn auth_token(
     target: &ClusterTarget,
     name: &str,
@@ -120,32 +130,37 @@ fn auth_token(
         true => api::rotate_auth_token(name, &api::YesQuery { yes }),
         false => api::get_auth_token(name),
     };
-    let Some(it) = target.fetch_confirmed(request, output)? else { return Ok(()) };
-    for (label, value) in [
-        ("account SID", it.account_sid),
-        ("auth token", it.auth_token),
-        ("webhook secret", it.webhook_secret),
-    ] {
-        output.line(&format!("{label:<15} {value}"))?;
-    }
-    Ok(())
+    let Some(credentials) = target.fetch_confirmed(request, output)? else { return Ok(()) };
+    Ok(output.details(&credentials)?)
 }
 
-fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
-    let Some(page) = target.fetch(api::list_tenants(), output)? else { return Ok(()) };
-    let row = |tenant: &TenantView| {
-        vec![
-            tenant.name.clone(),
-            tenant.state.clone(),
-            tenant.calls.to_string(),
-            human::dash(tenant.channels),
-            human::dash(tenant.cps),
-            tenant.trunks.len().to_string(),
-            human::dash(tenant.config.get("description").and_then(toml::Value::as_str)),
-        ]
-    };
-    let header = ["NAME", "STATE", "CALLS", "CHANNELS", "CPS", "TRUNKS", "DESCRIPTION"];
-    Ok(output.table(&header, &[2, 3, 4, 5], page.items.iter().map(row).collect())?)
+fn top_up(
+    target: &ClusterTarget,
+    name: &str,
+    body: &TopUpBody,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let client = target.client()?;
+    let key = body.key.as_deref().unwrap_or_default();
+    let response = client.send(api::top_up(name, body)).inspect_err(|error| {
+        if error.is_transient() {
+            output.note(&format!("the top-up may have taken effect: retry with --key {key}"));
+        }
+    })?;
+    let Some(made) = target.view(&response, output)? else { return Ok(()) };
+    let TopUpView { amount, balance, at, .. } = made;
+    output.line(&match response.status.as_u16() {
+        201 => format!("added {amount} to tenant {name} (key {key}); the balance is {balance}"),
+        _ => {
+            format!("top-up {key} of {amount} was made at {}; nothing was added", human::time(&at))
+        }
+    })?;
+    if client.fetch(api::get_balance(name)).is_ok_and(|account| account.credit_limit.is_none()) {
+        output.note(&format!(
+            "the balance does not limit calls: run `holdline tenant set {name} prepaid=true`"
+        ));
+    }
+    Ok(())
 }
 
 fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), CliError> {
@@ -162,32 +177,31 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
 /// Returns the labeled lines of `tenant show`.
 fn summary(detail: &TenantDetailView) -> Vec<(&'static str, String)> {
     let tenant = &detail.tenant;
-    let suspension = tenant.suspension.as_ref().map(|it| {
-        let by = cause(it).map(|cause| format!(" by {cause}")).unwrap_or_default();
-        format!(" since {}{by}", human::time(&it.since))
-    });
+    let state = match &tenant.suspension {
+        Some(suspension) => format!("{} {}", tenant.state, suspension.summary()),
+        None => tenant.health().to_string(),
+    };
     let mut lines = vec![
-        ("tenant", tenant.name.clone()),
-        ("state", format!("{}{}", tenant.state, suspension.unwrap_or_default())),
+        ("tenant", tenant.name.to_string()),
+        ("state", state),
         ("usage", usage(tenant.calls, tenant.channels, tenant.cps)),
     ];
-    if let Some(it) = &detail.tenant.balance {
-        let unit = it.currency.as_ref().map(|code| format!(" {code}")).unwrap_or_default();
-        let of = |text: &str, limit: Option<&String>| {
-            limit.map(|limit| format!(", {text} {limit}")).unwrap_or_default()
+    if let Some(account) = &tenant.balance {
+        let optional = |label: &str, amount: Option<Money>| {
+            amount.map(|amount| format!(", {label} {amount}")).unwrap_or_default()
         };
-        let daily = of("daily limit", it.daily_limit.as_ref());
-        let credit = of("credit limit", it.credit_limit.as_ref());
-        let available = of("available", it.available.as_ref());
-        lines.push((
-            "spend",
-            format!("{}{unit} today{daily}, {} in total", it.spent_today, it.charged),
-        ));
-        lines.push(("balance", format!("{}{unit}{credit}{available}", it.balance)));
+        let today = Cell::Money(account.spent_today, account.currency);
+        let daily = optional("daily limit", account.daily_limit);
+        lines.push(("spend", format!("{today} today{daily}, {} in total", account.charged)));
+        let balance = Cell::Money(account.balance, account.currency);
+        let credit = optional("credit limit", account.credit_limit);
+        let available = optional("available", account.available);
+        lines.push(("balance", format!("{balance}{credit}{available}")));
     }
     lines.extend(detail.other_limits.iter().map(|limit| ("limit", limit.clone())));
-    for it in &tenant.trunks {
-        lines.push(("trunk", format!("{}: {}", it.name, usage(it.calls, it.channels, it.cps))));
+    for trunk in &tenant.trunks {
+        let usage = usage(trunk.calls, trunk.channels, trunk.cps);
+        lines.push(("trunk", format!("{}: {usage}", trunk.name)));
     }
     lines.extend(tenant.domains.iter().map(|domain| ("domain", domain.clone())));
     lines.push(("users", counted(detail.user_count, &detail.users)));
@@ -208,10 +222,11 @@ fn usage(calls: u32, channels: Option<u32>, cps: Option<u32>) -> String {
 }
 
 /// Formats a count with the first items.
-fn counted(count: u64, first: &[String]) -> String {
-    match first {
-        [] => count.to_string(),
-        _ if first.len() < TenantDetailView::LISTED => format!("{count}: {}", first.join(", ")),
-        _ => format!("{count}, starting with {}", first.join(", ")),
+fn counted(count: u64, first: &[impl ToString]) -> String {
+    let listed = first.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    match first.len() {
+        0 => count.to_string(),
+        TenantDetailView::LISTED.. => format!("{count}, starting with {listed}"),
+        _ => format!("{count}: {listed}"),
     }
 }

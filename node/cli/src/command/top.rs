@@ -1,7 +1,7 @@
 //! `holdline top`: the busiest sources, tenants, callers or destinations.
 
 use holdline_api as api;
-use holdline_api::{TopItemView, TopQuery, TopScope};
+use holdline_api::{TopDimensionName, TopItemView, TopQuery, TopScope, View};
 
 use crate::error::CliError;
 use crate::human;
@@ -21,6 +21,14 @@ pub(crate) struct TopArgs {
     local: bool,
 }
 
+#[derive(View)]
+struct TopRow<'a> {
+    #[view(columns)]
+    item: &'a TopItemView,
+    #[view(column = "Share")]
+    share_percent: f64,
+}
+
 pub(crate) fn run(
     target: &ClusterTarget,
     args: &TopArgs,
@@ -29,7 +37,7 @@ pub(crate) fn run(
     let scope = if args.local { TopScope::Node } else { TopScope::Cluster };
     let query = TopQuery { limit: Some(args.limit), scope };
     let Some(top) = target.fetch(api::top(&args.dimension, &query), output)? else { return Ok(()) };
-    let unit = if top.dimension == "sources" { "datagrams" } else { "new calls" };
+    let unit = if top.dimension == TopDimensionName::Sources { "datagrams" } else { "new calls" };
     let nodes = if top.nodes == 1 { "node" } else { "nodes" };
     output.line(&format!(
         "{} {unit} in the last {} on {} {nodes}; each count may be up to {} too high",
@@ -38,19 +46,8 @@ pub(crate) fn run(
         top.nodes,
         top.max_error
     ))?;
-    let row = |item: &TopItemView| {
-        let per_mille = (item.count * 1000).checked_div(top.total).unwrap_or(0).min(1000);
-        vec![
-            item.key.clone(),
-            item.count.to_string(),
-            format!("{}.{}", item.per_second_milli / 1000, item.per_second_milli % 1000 / 100),
-            format!("{}.{}%", per_mille / 10, per_mille % 10),
-        ]
-    };
-    output.table(
-        &["KEY", "COUNT", "PER SECOND", "SHARE"],
-        &[1, 2, 3],
-        top.items.iter().map(row).collect(),
-    )?;
-    Ok(())
+    // A count is an upper bound, so it may exceed the total.
+    let share = |count: u64| count.min(top.total) as f64 * 100.0 / top.total.max(1) as f64;
+    let rows = top.items.iter().map(|item| TopRow { item, share_percent: share(item.count) });
+    Ok(output.table(&rows.collect::<Vec<_>>())?)
 }

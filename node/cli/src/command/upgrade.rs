@@ -63,7 +63,7 @@ pub(crate) fn run(
 ) -> Result<(), CliError> {
     let mut upgrade = Upgrade { client: target.client()?, args, output };
     let version = args.wanted.as_str();
-    let voters = upgrade.health()?.members.iter().filter(|it| it.voter).count();
+    let voters = upgrade.health()?.members.iter().filter(|node| node.voter).count();
     if voters < 3 {
         return Err(UpgradeError::TooFewVoters(voters).into());
     }
@@ -71,10 +71,10 @@ pub(crate) fn run(
     loop {
         let health = upgrade.wait(|health| {
             // A node that is already out of service goes first, whatever its own problems are.
-            obstacle(health, next_node(health, version).filter(|it| is_out(it)))
+            obstacle(health, next_node(health, version).filter(|node| is_out(node)))
         })?;
         // An earlier run may have ended between a node's restart and its verification.
-        for node in health.members.iter().filter(|it| runs(it, version)) {
+        for node in health.members.iter().filter(|node| runs(node, version)) {
             if verified.insert(node.id) {
                 upgrade.test_call(node).map_err(|cause| UpgradeError::Stopped {
                     node: node.id,
@@ -107,7 +107,8 @@ struct Upgrade<'a> {
 impl Upgrade<'_> {
     /// Upgrades one node, or goes back. `format` is the cluster's format before that.
     fn step(&mut self, node: &NodeView, format: u8) -> Result<(), CliError> {
-        let (id, version) = (node.id, self.args.wanted.as_str());
+        let id = node.id;
+        let version = self.args.wanted.as_str();
         let old = human::dash(node.version.as_ref());
         self.output.line(&format!("node {id}: upgrading from {old} to {version}"))?;
         let upgraded = self.drain(id).and_then(|drained| self.replace(&drained, version));
@@ -155,7 +156,7 @@ impl Upgrade<'_> {
             let has_restarted = node.started_at != before.started_at && !node.draining;
             (!has_restarted).then(|| format!("node {id} has not restarted"))
         })?;
-        if let Some(other) = member(&health, id).filter(|it| !runs(it, version)) {
+        if let Some(other) = member(&health, id).filter(|node| !runs(node, version)) {
             return Err(UpgradeError::OtherVersion(human::dash(other.version.as_ref())).into());
         }
         let health = self.wait(|health| {
@@ -165,7 +166,8 @@ impl Upgrade<'_> {
     }
 
     fn test_call(&mut self, node: &NodeView) -> Result<(), CliError> {
-        let (id, version) = (node.id, human::dash(node.version.as_ref()));
+        let id = node.id;
+        let version = human::dash(node.version.as_ref());
         // A witness or a learner handles no calls.
         if node.slots_owned == 0 {
             return Ok(self
@@ -207,12 +209,13 @@ impl Upgrade<'_> {
     /// Waits for the format upgrade, which the leader starts when all members allow it.
     fn finish(&mut self) -> Result<(), CliError> {
         let health = self.wait(|health| {
-            let common = health.members.iter().map(|it| it.max_format).min().flatten();
+            let common = health.members.iter().map(|node| node.max_format).min().flatten();
             common
-                .is_none_or(|it| it > health.format)
+                .is_none_or(|format| format > health.format)
                 .then(|| "the format upgrade is pending".into())
         })?;
-        let (count, version) = (health.members.len(), &self.args.wanted);
+        let count = health.members.len();
+        let version = &self.args.wanted;
         self.output.line(&format!("all {count} nodes run {version}"))?;
         let format = status::format_line(&health);
         Ok(self.output.line(&format.unwrap_or_else(|| format!("format {}", health.format)))?)
@@ -228,7 +231,8 @@ impl Upgrade<'_> {
         &mut self,
         missing: impl Fn(&ClusterHealthView) -> Option<String>,
     ) -> Result<ClusterHealthView, CliError> {
-        let (mut last, mut polls) = (None, 0_u32);
+        let mut last = None;
+        let mut polls = 0_u32;
         WaitArgs::seconds(self.args.timeout).until(|| {
             let missing = match self.health() {
                 Ok(health) if health.has_quorum() => missing(last.insert(health)),
@@ -261,7 +265,7 @@ fn run_hook(command: &str, node: u64, host: &str, version: &str) -> Result<(), U
 }
 
 fn member(health: &ClusterHealthView, id: u64) -> Option<&NodeView> {
-    health.members.iter().find(|it| it.id == id)
+    health.members.iter().find(|node| node.id == id)
 }
 
 fn runs(node: &NodeView, version: &str) -> bool {
@@ -274,14 +278,14 @@ const fn is_out(node: &NodeView) -> bool {
 
 /// Returns the node to upgrade next. The leader goes last, which saves an election.
 fn next_node<'a>(health: &'a ClusterHealthView, version: &str) -> Option<&'a NodeView> {
-    let pending = health.members.iter().filter(|it| !runs(it, version));
-    pending.min_by_key(|it| (!is_out(it), it.leader, it.id))
+    let pending = health.members.iter().filter(|node| !runs(node, version));
+    pending.min_by_key(|node| (!is_out(node), node.leader, node.id))
 }
 
 /// Returns the format that the cluster may switch to once `node` is upgraded, if it is a newer one.
 fn format_after(health: &ClusterHealthView, node: &NodeView) -> Option<u8> {
-    let others = health.members.iter().filter(|it| it.id != node.id);
-    others.map(|it| it.max_format).min().flatten().filter(|it| *it > health.format)
+    let others = health.members.iter().filter(|other| other.id != node.id);
+    others.map(|other| other.max_format).min().flatten().filter(|format| *format > health.format)
 }
 
 /// Returns why the upgrade must not continue. `out` is the node that is being upgraded: its own

@@ -1,4 +1,4 @@
-//! `holdline user add`, `list`, `show`, `remove` and `import`.
+//! `holdline user add`, `remove`, `suspend`, `resume` and `import`.
 //!
 //! A password is read from standard input or a file, or generated locally. It is never an argument,
 //! which other users could see in the process list. Only its digest hashes (HA1) are sent to the
@@ -10,14 +10,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{MIN_PASSWORD, UserBody, UserView, YesQuery};
-use holdline_model::Aor;
-use holdline_sip::digest::{ha1, qualified_logins};
+use holdline_api::{Aor, MIN_PASSWORD, UserBody, YesQuery};
 
-use super::options::PageArgs;
-use super::{paged, tenant};
+use super::tenant;
 use crate::error::CliError;
-use crate::human;
 use crate::output::Console;
 use crate::target::ClusterTarget;
 
@@ -27,13 +23,6 @@ pub(crate) enum UserCommand {
     ///
     /// The password is read from standard input unless --password-file or --generate is given.
     Add(UserAddArgs),
-    /// List users
-    List(PageArgs),
-    /// Show a user
-    Show {
-        /// Address of record: user@domain
-        aor: String,
-    },
     /// Remove a user and its registrations
     Remove {
         /// Address of record: user@domain
@@ -98,8 +87,6 @@ pub(crate) fn run(
 ) -> Result<(), CliError> {
     match command {
         UserCommand::Add(args) => add(target, args, output)?,
-        UserCommand::List(page) => list(target, page, output)?,
-        UserCommand::Show { aor } => show(target, aor, output)?,
         UserCommand::Remove { aor } => {
             let done = format!("user {aor} and its registrations removed");
             target.perform_confirmed(
@@ -126,7 +113,8 @@ fn add(target: &ClusterTarget, args: &UserAddArgs, output: &mut Console) -> Resu
         Some(made) => made.clone(),
         None => read_password(&args.password)?,
     };
-    let (tenant, max_bindings) = (args.tenant.clone(), args.max_bindings);
+    let tenant = args.tenant.clone();
+    let max_bindings = args.max_bindings;
     let user = UserBody { tenant, max_bindings, replace: args.replace, ..hashed(&aor, &password)? };
     let response = target.client()?.send(api::put_user(aor.as_str(), &user))?;
     if target.is_json() && made.is_none() {
@@ -145,17 +133,7 @@ fn hashed(aor: &Aor, password: &str) -> Result<UserBody, CliError> {
     if length < MIN_PASSWORD {
         return Err(CliError::Password { aor: aor.to_string(), length, min: MIN_PASSWORD });
     }
-    let hashes = |login: &str| {
-        let ha1 = ha1(login, aor.domain(), password);
-        api::LoginHashes { ha1_md5: hex::encode(ha1.md5), ha1_sha256: hex::encode(ha1.sha256) }
-    };
-    let own = hashes(aor.user());
-    Ok(UserBody {
-        ha1_md5: Some(own.ha1_md5),
-        ha1_sha256: Some(own.ha1_sha256),
-        login_hashes: qualified_logins(aor.user(), aor.domain()).map(|it| hashes(&it)).into(),
-        ..UserBody::default()
-    })
+    Ok(UserBody::hashed(aor, password))
 }
 
 fn read_aor(text: &str) -> Result<Aor, CliError> {
@@ -194,29 +172,6 @@ fn generate() -> Result<String, CliError> {
     Ok(bytes.iter().map(|byte| char::from(alphabet[usize::from(byte & 31)])).collect())
 }
 
-fn list(target: &ClusterTarget, page: &PageArgs, output: &mut Console) -> Result<(), CliError> {
-    let Some(page) = target.fetch(api::list_users(&page.query()), output)? else { return Ok(()) };
-    let row = |user: &UserView| {
-        let changed = human::time(&user.changed_at);
-        vec![vec![user.aor.clone(), user.tenant.clone(), human::dash(user.max_bindings), changed]]
-    };
-    let header = ["USER", "TENANT", "MAX BINDINGS", "UPDATED"];
-    paged::print(&page, (&header, &[2]), row, output)
-}
-
-fn show(target: &ClusterTarget, aor: &str, output: &mut Console) -> Result<(), CliError> {
-    let Some(user) = target.fetch(api::show_user(aor), output)? else { return Ok(()) };
-    for (name, value) in [
-        ("user", user.aor),
-        ("tenant", user.tenant),
-        ("max bindings", user.max_bindings.map_or("default".to_owned(), |max| max.to_string())),
-        ("updated", human::time(&user.changed_at)),
-    ] {
-        output.line(&format!("{name:<13} {value}"))?;
-    }
-    Ok(())
-}
-
 /// Imports lines of the form `user@domain,password[,tenant]`. All lines are validated first. The
 /// import is not atomic: users that were saved before a failure remain.
 fn import(
@@ -226,7 +181,8 @@ fn import(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let text = read_file(file)?;
-    let (mut users, mut lines) = (Vec::new(), BTreeMap::new());
+    let mut users = Vec::new();
+    let mut lines = BTreeMap::new();
     for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
         let line = line.trim_end_matches('\r');
         if line.is_empty() || line.starts_with('#') || (number == 1 && line.starts_with("aor,")) {
@@ -238,9 +194,11 @@ fn import(
         else {
             return Err(CliError::Line { path: file.to_owned(), line: number });
         };
-        let (aor, tenant) = (read_aor(aor)?, tenant.filter(|it| !it.is_empty()).map(str::to_owned));
+        let aor = read_aor(aor)?;
+        let tenant = tenant.filter(|tenant| !tenant.is_empty()).map(str::to_owned);
         if let Some(first) = lines.insert(aor.clone(), number) {
-            let (path, aor) = (file.to_owned(), aor.to_string());
+            let path = file.to_owned();
+            let aor = aor.to_string();
             return Err(CliError::DuplicateUser { path, aor, line: number, first });
         }
         let user = UserBody { tenant, replace, ..hashed(&aor, password)? };
@@ -248,12 +206,14 @@ fn import(
     }
     let client = target.client()?;
     if replace && !target.yes {
-        let (mut existing, mut moved) = (0, 0);
+        let mut existing = 0;
+        let mut moved = 0;
         for (aor, user) in &users {
             match client.fetch(api::show_user(aor.as_str())) {
                 Ok(old) => {
                     existing += 1;
-                    moved += usize::from(user.tenant.as_ref().is_some_and(|it| *it != old.tenant));
+                    moved +=
+                        usize::from(user.tenant.as_deref().is_some_and(|new| new != &*old.tenant));
                 }
                 Err(error) if error.is_not_found() => {}
                 Err(error) => return Err(error.into()),
@@ -268,7 +228,8 @@ fn import(
     }
     for (saved, (aor, user)) in users.iter().enumerate() {
         client.send(api::put_user(aor.as_str(), user)).inspect_err(|_| {
-            let (line, total) = (lines[aor], users.len());
+            let line = lines[aor];
+            let total = users.len();
             output.note(&format!(
                 "the import stopped at line {line} ({aor}), after saving {saved} of {total} users"
             ));

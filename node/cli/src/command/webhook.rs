@@ -2,11 +2,11 @@
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{DeadLetterQuery, DeadLetterSelection, DeadLetterView, WebhookView};
+use holdline_api::{DeadLetterQuery, DeadLetterSelection, WebhookView};
 
+use super::options::PageArgs;
 use super::resource::{self, ResourceCommand};
 use crate::error::CliError;
-use crate::human;
 use crate::output::Console;
 use crate::target::ClusterTarget;
 
@@ -18,12 +18,8 @@ pub(crate) enum WebhookCommand {
     DeadLetters {
         #[command(flatten)]
         queue: QueueArgs,
-        /// Maximum number of dead letters
-        #[arg(long, default_value_t = 100, value_name = "N")]
-        limit: usize,
-        /// Show the next page, using the cursor printed after the previous one
-        #[arg(long)]
-        cursor: Option<String>,
+        #[command(flatten)]
+        page: PageArgs,
     },
     /// Queue dead letters again, for another day of retries
     Replay(SelectionArgs),
@@ -65,14 +61,11 @@ pub(crate) fn run(
 ) -> Result<(), CliError> {
     let (verb, changed) = match command {
         WebhookCommand::List => return list(target, output),
-        WebhookCommand::Change(it) => {
-            return resource::change(target, resource::WEBHOOKS, it, output);
+        WebhookCommand::Change(change) => {
+            return resource::change(target, resource::WEBHOOKS, change, output);
         }
-        WebhookCommand::DeadLetters { queue, limit, cursor } => {
-            let QueueArgs { name: webhook, tenant } = queue.clone();
-            let query =
-                DeadLetterQuery { webhook, tenant, cursor: cursor.clone(), limit: Some(*limit) };
-            return dead_letters(target, &query, output);
+        WebhookCommand::DeadLetters { queue, page } => {
+            return dead_letters(target, queue, page, output);
         }
         WebhookCommand::Replay(args) => {
             ("replayed", target.fetch(api::replay_dead_letters(&args.query(false)), output)?)
@@ -95,13 +88,7 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     if page.items.is_empty() {
         return Ok(output.line("no webhooks: add one with `holdline webhook add`")?);
     }
-    let row = |it: &WebhookView| {
-        let [pending, dead, lost] = [it.pending, it.dead_letters, it.lost].map(|it| it.to_string());
-        let (lag, url) = (human::long(it.lag_s), human::dash(it.url.as_ref()));
-        vec![it.name.clone(), it.kind.clone(), it.state.clone(), lag, pending, dead, lost, url]
-    };
-    let header = ["NAME", "TYPE", "STATE", "LAG", "PENDING", "DEAD LETTERS", "LOST", "URL"];
-    output.table(&header, &[3, 4, 5, 6], page.items.iter().map(row).collect())?;
+    output.table(&page.items)?;
     for WebhookView { kind, name, error, .. } in &page.items {
         if let Some(error) = error {
             output.line(&format!("{kind} {name}: {error}"))?;
@@ -112,21 +99,19 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
 
 fn dead_letters(
     target: &ClusterTarget,
-    query: &DeadLetterQuery,
+    queue: &QueueArgs,
+    page: &PageArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let Some(page) = target.fetch(api::list_dead_letters(query), output)? else { return Ok(()) };
+    let query = DeadLetterQuery {
+        webhook: queue.name.clone(),
+        tenant: queue.tenant.clone(),
+        cursor: page.cursor.clone(),
+        limit: Some(page.limit),
+    };
+    let Some(page) = target.fetch(api::list_dead_letters(&query), output)? else { return Ok(()) };
     if page.items.is_empty() {
         return Ok(output.line("no dead letters")?);
     }
-    let row = |it: DeadLetterView| {
-        let (at, call) = (human::time(&it.event.timestamp), human::dash(it.event.data.call_id));
-        vec![it.id, it.reason, it.event.kind, at, call]
-    };
-    let header = ["ID", "REASON", "EVENT", "TIME", "CALL"];
-    output.table(&header, &[], page.items.into_iter().map(row).collect())?;
-    if let Some(next) = page.next {
-        output.line(&format!("there are more: continue with --cursor {next}"))?;
-    }
-    Ok(())
+    Ok(output.page(&page)?)
 }

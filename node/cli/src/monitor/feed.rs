@@ -5,7 +5,9 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use holdline_api as api;
-use holdline_api::{Client, ClientError, ClusterHealthView, StatsParams, StatsView, TrunkView};
+use holdline_api::{
+    Client, ClientError, ClusterHealthView, NodeAddress, StatsParams, StatsView, TrunkView,
+};
 
 use crate::contexts::ClusterContext;
 use crate::error::CliError;
@@ -52,14 +54,12 @@ impl MonitorFeed {
         target.stale = true;
         let context = ClusterContext::of(&target)?;
         let client = target.client_for(context.clone())?.with_timeout(TIMEOUT);
-        let stats = Err("not fetched yet".to_owned());
-        let (trunks, rates, error) = Default::default();
         let state = MonitorState {
             health: client.fetch(api::cluster_health())?,
-            trunks,
-            stats,
-            rates,
-            error,
+            trunks: Vec::new(),
+            stats: Err("not fetched yet".to_owned()),
+            rates: VecDeque::new(),
+            error: None,
             polled_at: Instant::now(),
         };
         Ok(Self {
@@ -83,7 +83,8 @@ impl MonitorFeed {
             }
         }
         let stats = self.state.stats.as_ref().ok().filter(|_| self.state.error.is_none());
-        let rate = stats.and_then(|it| it.total.current_cps).map(|cps| (cps * 10.0).round() as u64);
+        let rate =
+            stats.and_then(|stats| stats.total.current_cps).map(|cps| (cps * 10.0).round() as u64);
         self.state.rates.push_front(rate);
         self.state.rates.truncate(MAX_RATES);
         self.state.polled_at = Instant::now();
@@ -115,10 +116,9 @@ impl MonitorFeed {
 
     fn poll_stats(&mut self, client: &Client) -> Result<StatsView, ClientError> {
         self.state.trunks = client.fetch(api::list_trunks())?.items;
-        let (by, since) = (Some("trunk".to_owned()), Some("5m".to_owned()));
         client.fetch(api::show_stats(&StatsParams {
-            by,
-            since,
+            by: Some("trunk".to_owned()),
+            since: Some("5m".to_owned()),
             limit: Some(1_000),
             ..Default::default()
         }))
@@ -130,7 +130,7 @@ impl MonitorFeed {
     fn learn_members(&mut self, current: &str) {
         let scheme = current.split_once("://").map_or("https", |(scheme, _)| scheme);
         let members = self.state.health.members.iter().filter_map(|node| {
-            let rpc: holdline_model::NodeAddress = node.rpc.as_ref()?.parse().ok()?;
+            let rpc: NodeAddress = node.rpc.as_ref()?.parse().ok()?;
             Some(format!("{scheme}://{}", rpc.of_service(node.admin?)))
         });
         let mut members: Vec<_> = members.collect();

@@ -1,8 +1,9 @@
 //! Draws the monitor: problems first, then nodes, CPS and trunks. Colour is never the only
 //! indicator of a state.
 
-use holdline_api::{CallStatsView, HealthStatus, StatsRowView};
-use holdline_telemetry::escape;
+use holdline_api::{
+    CallStatsView, Cell, Grid, HealthStatus, StatsRowView, Tone, TrunkState, TrunkView, View,
+};
 use ratatui::Frame;
 use ratatui::layout::Constraint::{Fill, Length};
 use ratatui::layout::{Layout, Rect};
@@ -12,15 +13,38 @@ use ratatui::widgets::{Block, Borders, Paragraph, RenderDirection, Row, Sparklin
 
 use super::feed::MonitorState;
 use crate::human;
+use crate::output::escape;
+
+/// The maximum width of a column, except for a last one that holds text.
+const MAX_COLUMN_WIDTH: usize = 20;
+
+#[derive(View)]
+struct TrunkRow<'a> {
+    #[view(column = "Trunk")]
+    name: &'a str,
+    #[view(column = "State", cell = Self::state)]
+    trunk: Option<&'a TrunkView>,
+    #[view(column = "Active")]
+    active_calls: u64,
+    #[view(columns)]
+    stats: &'a CallStatsView,
+}
+
+impl TrunkRow<'_> {
+    fn state(&self) -> Option<Cell> {
+        self.trunk.map(|trunk| Cell::State(trunk.tone(), trunk.state.to_string()))
+    }
+}
 
 /// Draws one frame. `scroll` is the number of trunk rows to skip, and is clamped to the rows
 /// available.
 pub(crate) fn draw(frame: &mut Frame<'_>, state: &MonitorState, scroll: &mut usize) {
-    let (area, lines) = (frame.area(), headlines(state));
+    let area = frame.area();
+    let lines = headlines(state);
     let height =
         |lines: usize| Length(u16::try_from(lines).unwrap_or(u16::MAX).min(area.height / 3));
     let wrapped =
-        lines.iter().map(|it| it.width().div_ceil(area.width.max(1).into())).sum::<usize>();
+        lines.iter().map(|line| line.width().div_ceil(area.width.max(1).into())).sum::<usize>();
     let parts =
         [height(wrapped + 1), height(state.health.members.len().max(4) + 2), Fill(1), Length(1)];
     let [head, middle, bottom, keys] = Layout::vertical(parts).areas(area);
@@ -46,11 +70,13 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
         return vec![line(&old).red().bold(), line(error)];
     }
     if let Some(age) = state.overdue() {
-        let (cluster, age) = (&health.cluster, age.as_secs());
+        let cluster = &health.cluster;
+        let age = age.as_secs();
         let old = format!("cluster {cluster}: no response for {age} s. The data below is stale.");
         return vec![line(&old).fg(colour(health.status.max(HealthStatus::Yellow))).bold()];
     }
-    let (word, leader) = (health.status.as_str(), human::dash(health.leader));
+    let word = health.status.as_str();
+    let leader = human::dash(health.leader);
     let first = format!(
         "cluster {} is {word}: leader {leader}, {}, failure tolerance {}",
         health.cluster,
@@ -58,7 +84,8 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
         health.failure_tolerance
     );
     let mut lines = vec![line(&first).fg(colour(health.status)).bold()];
-    lines.extend(health.reasons.iter().map(|it| line(&it.detail).fg(colour(it.status))));
+    lines
+        .extend(health.reasons.iter().map(|reason| line(&reason.detail).fg(colour(reason.status))));
     lines.extend(
         state
             .stats
@@ -66,29 +93,25 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
             .err()
             .map(|why| line(&format!("statistics unavailable: {why}")).yellow()),
     );
-    let incomplete = state.stats.iter().flat_map(|it| &it.incomplete);
+    let incomplete = state.stats.iter().flat_map(|stats| &stats.incomplete);
     lines.extend(incomplete.map(|why| line(&format!("incomplete: {why}")).yellow()));
-    lines.extend(health.reasons.first().map(|it| line(&format!("action: {}", it.next_step))));
+    lines.extend(
+        health.reasons.first().map(|reason| line(&format!("action: {}", reason.next_step))),
+    );
     lines
 }
 
 fn nodes(state: &MonitorState) -> Table<'static> {
     let mut members: Vec<_> = state.health.members.iter().collect();
     members.sort_by_key(|node| node.alive);
-    let rows = members.into_iter().map(|node| {
-        let mut cells =
-            vec![node.id.to_string(), node.pop.clone(), human::node_state(node).to_owned()];
-        cells.extend([node.slots_owned.to_string(), node.calls.to_string(), human::dash(node.lag)]);
-        (cells, !node.alive)
-    });
-    table(&["NODE", "POP", "STATE", "SLOTS", "CALLS", "LAG"], 3..6, rows.collect())
-        .block(titled("Nodes"))
+    let grid = Grid::new(&members).only(&["Node", "PoP", "State", "Slots", "Calls", "Lag"]);
+    table(&grid).block(titled("Nodes"))
 }
 
 fn rate(frame: &mut Frame<'_>, state: &MonitorState, area: Rect) {
-    let total = state.stats.as_ref().ok().map(|it| &it.total);
-    let now = human::dash(total.and_then(|it| it.current_cps));
-    let peak = human::dash(total.and_then(|it| it.stats.cps_peak));
+    let total = state.stats.as_ref().ok().map(|stats| &stats.total);
+    let now = human::dash(total.and_then(|total| total.current_cps));
+    let peak = human::dash(total.and_then(|total| total.stats.cps_peak));
     let chart = Sparkline::default().data(state.rates.iter().copied().take(area.width.into()));
     let chart = chart.direction(RenderDirection::RightToLeft).cyan();
     frame.render_widget(chart.block(titled(&format!("CPS: {now}, peak {peak}"))), area);
@@ -96,58 +119,56 @@ fn rate(frame: &mut Frame<'_>, state: &MonitorState, area: Rect) {
 
 /// Builds the trunk table: the total first, then trunks that are not up, then the busiest.
 fn trunks(state: &MonitorState, area: Rect, scroll: &mut usize) -> Table<'static> {
-    // A narrow screen omits the last statistic.
-    let shown = human::STATS_COLUMNS.len() - usize::from(area.width < 100);
-    let row = |name: &str, of: Option<&StatsRowView>| {
-        let trunk_state =
-            state.trunks.iter().find(|it| it.name == name).map_or("", |it| it.state.as_str());
-        let call_stats = of.map_or_else(CallStatsView::default, |it| it.stats.clone());
-        let mut cells = vec![
-            name.to_owned(),
-            trunk_state.to_owned(),
-            of.map_or(0, |it| it.active_calls).to_string(),
-        ];
-        cells.extend(human::stats_cells(&call_stats).into_iter().take(shown));
-        cells.push(human::failures(&call_stats, 6));
-        (cells, !["", "up"].contains(&trunk_state))
-    };
-    let used = state.stats.as_ref().map_or(&[][..], |it| &it.rows);
-    let idle =
-        state.trunks.iter().filter(|trunk| used.iter().all(|it| it.subject.name != trunk.name));
-    let mut rows: Vec<_> = used.iter().map(|it| row(&it.subject.name, Some(it))).collect();
-    rows.extend(idle.map(|it| row(&it.name, None)));
-    rows.sort_by_key(|(_, is_bad)| !is_bad);
+    let unused = CallStatsView::default();
+    let used = state.stats.as_ref().map_or(&[][..], |stats| &stats.rows);
+    let mut rows: Vec<_> = used.iter().map(|row| trunk_row(state, row)).collect();
+    for trunk in &state.trunks {
+        let name = trunk.name.as_str();
+        if used.iter().all(|row| row.subject.name != name) {
+            rows.push(TrunkRow { name, trunk: Some(trunk), active_calls: 0, stats: &unused });
+        }
+    }
+    rows.sort_by_key(|row| row.trunk.is_none_or(|trunk| trunk.state == TrunkState::Up));
     let title = format!("Trunks ({}): calls admitted in the last 5 minutes", rows.len());
     *scroll = (*scroll).min(rows.len().saturating_sub(area.height.saturating_sub(3).into()));
-    rows.splice(
-        ..*scroll,
-        state.stats.iter().map(|it| row(&it.total.subject.name, Some(&it.total))),
-    );
-    let header =
-        [&["TRUNK", "STATE", "ACTIVE"], &human::STATS_COLUMNS[..shown], &["FAILURES"]].concat();
-    table(&header, 2..header.len() - 1, rows).block(titled(&title))
+    rows.splice(..*scroll, state.stats.iter().map(|stats| trunk_row(state, &stats.total)));
+    let mut columns = vec!["Trunk", "State", "Active", "Attempts", "ASR", "NER", "ACD", "PDD"];
+    columns.extend((area.width >= 100).then_some("PDD p95"));
+    columns.push("All failures");
+    table(&Grid::wide(&rows).only(&columns)).block(titled(&title))
 }
 
-/// Builds a table whose last column takes the remaining width. Rows flagged `true` are drawn in
-/// red.
-fn table(
-    header: &[&str],
-    numbers: std::ops::Range<usize>,
-    rows: Vec<(Vec<String>, bool)>,
-) -> Table<'static> {
-    let widths = header.iter().enumerate().map(|(column, title)| {
-        let cells = rows.iter().filter_map(|(cells, _)| cells.get(column));
-        let widest = cells.map(|it| escape(it).chars().count()).fold(title.len(), usize::max);
-        if column < numbers.end { Length(widest.min(20) as u16) } else { Fill(1) }
-    });
-    let cell = |(column, text): (usize, &str)| {
-        if numbers.contains(&column) { line(text).right_aligned() } else { line(text) }
+fn trunk_row<'a>(state: &'a MonitorState, row: &'a StatsRowView) -> TrunkRow<'a> {
+    let name = row.subject.name.as_str();
+    let trunk = state.trunks.iter().find(|trunk| trunk.name.as_str() == name);
+    TrunkRow { name, trunk, active_calls: row.active_calls, stats: &row.stats }
+}
+
+/// Builds a table whose rows have the color of their state.
+fn table(grid: &Grid) -> Table<'static> {
+    let is_numeric: Vec<_> = (0..grid.columns.len()).map(|index| grid.is_numeric(index)).collect();
+    let aligned = |index: usize, text: &str| match is_numeric[index] {
+        true => line(text).right_aligned(),
+        false => line(text),
     };
-    let body = rows.iter().map(|(cells, is_bad)| {
-        let row = Row::new(cells.iter().map(String::as_str).enumerate().map(cell));
-        if *is_bad { row.red() } else { row }
+    let widths = grid.columns.iter().enumerate().map(|(index, name)| {
+        let cells = grid.rows.iter().map(|row| line(&row[index].to_string()).width());
+        match index + 1 == grid.columns.len() && !is_numeric[index] {
+            true => Fill(1),
+            false => Length(cells.fold(name.len(), usize::max).min(MAX_COLUMN_WIDTH) as u16),
+        }
     });
-    let head = Row::new(header.iter().copied().enumerate().map(cell)).bold();
+    let body = grid.rows.iter().map(|cells| {
+        let texts = cells.iter().enumerate().map(|(index, cell)| aligned(index, &cell.to_string()));
+        let row = Row::new(texts);
+        match cells.iter().find(|cell| matches!(cell, Cell::State(..))) {
+            Some(Cell::State(Tone::Bad, _)) => row.red(),
+            Some(Cell::State(Tone::Warn, _)) => row.yellow(),
+            _ => row,
+        }
+    });
+    let names = grid.columns.iter().enumerate();
+    let head = Row::new(names.map(|(index, name)| aligned(index, &name.to_uppercase()))).bold();
     Table::new(body, widths).header(head).column_spacing(2)
 }
 

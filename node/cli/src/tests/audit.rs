@@ -12,7 +12,7 @@ fn audited() -> TestCluster {
     let cluster = TestCluster::of(1);
     shown(&cluster, &["trunk", "disable", "a"]);
     shown(&cluster, &["token", "revoke", "grafana", "--yes"]);
-    cluster.block_on(cluster.api.commit_audit()).unwrap();
+    cluster.block_on(cluster.control.audit.committed()).unwrap();
     cluster
 }
 
@@ -23,7 +23,7 @@ fn a_missing_entry_is_detected_at_the_start_middle_and_end() {
     {
         let cluster = audited();
         shown(&cluster, &["trunk", "enable", "a"]);
-        cluster.block_on(cluster.api.commit_audit()).unwrap();
+        cluster.block_on(cluster.control.audit.committed()).unwrap();
         assert!(
             shown(&cluster, &["audit", "verify"])
                 .contains("6 entries verified, none altered or missing")
@@ -76,14 +76,17 @@ fn a_syslog_server_receives_rfc_5424_messages() {
             &[&["audit", "export", "--kind", "change", "--after", "3"], options].concat(),
         )
     };
-    let (line, json) = (export(&["--format", "syslog"]), export(&[]));
+    let line = export(&["--format", "syslog"]);
+    let json = export(&[]);
     let rest = format!("Z node-1 holdline - change [meta sequenceId=\"4\"] {json}");
     assert!(line.starts_with("<109>1 20") && line.ends_with(&rest), "{line}");
-    let (tcp, mut got) = (std::net::TcpListener::bind("127.0.0.1:0").unwrap(), String::new());
+    let tcp = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut got = String::new();
     export(&["--syslog", &format!("tcp://{}", tcp.local_addr().unwrap())]);
     tcp.accept().unwrap().0.read_to_string(&mut got).unwrap();
     assert_eq!(got, format!("{} {}", line.len() - 1, line.trim_end()));
-    let (udp, mut got) = (std::net::UdpSocket::bind("127.0.0.1:0").unwrap(), [0; 2048]);
+    let udp = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let mut got = [0; 2048];
     export(&["--syslog", &format!("udp://{}", udp.local_addr().unwrap())]);
     let length = udp.recv(&mut got).unwrap();
     assert_eq!(&got[..length], line.trim_end().as_bytes());

@@ -52,7 +52,8 @@ fn a_call_needs_exactly_one_kind_of_instructions() {
 #[test]
 fn orders_are_confirmed_or_rejected_with_their_cause() {
     let cluster = TestCluster::of(1);
-    let (call, ended) = (cluster.call("49691", 200), cluster.call("49692", 486));
+    let call = cluster.call("49691", 200);
+    let ended = cluster.call("49692", 486);
     has(&line(&cluster, &format!("call digits {call} 12#")).out, &["digits to the callee"]);
     has(&line(&cluster, &format!("call hold {call}")).out, &[&format!("holding call {call}")]);
     has(&line(&cluster, &format!("call show {call}")).out, &["in-progress, inbound, on hold"]);

@@ -27,8 +27,8 @@ const FORMS: [&str; 14] = [
 fn every_command_shown_in_the_console_parses() {
     let cluster = TestCluster::of(2);
     cluster.raise_alarms();
-    let (agent, bearer) =
-        (ureq::Agent::config_builder().proxy(None).build().new_agent(), format!("Bearer {TOKEN}"));
+    let agent = ureq::Agent::config_builder().proxy(None).build().new_agent();
+    let bearer = format!("Bearer {TOKEN}");
     let limits = r#"{"class": [{"name": "all", "assured": "1/s", "burst": 1, "match": {"operation": ["invite"]}}]}"#;
     agent
         .put(format!("{}/v1/limits", cluster.url))

@@ -12,18 +12,19 @@ fn export(cluster: &TestCluster, consumer: &str, file: &Path) -> Ran {
 }
 
 fn ids(text: &str) -> Vec<String> {
-    let records = text.lines().map(|it| serde_json::from_str::<serde_json::Value>(it).unwrap());
+    let records = text.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
     records.map(|record| record["id"].as_str().unwrap().to_owned()).collect()
 }
 
 fn cursor(cluster: &TestCluster, consumer: &str) -> String {
     let text = shown(cluster, &["cdr", "consumer", "show", consumer, "-o", "json"]);
-    serde_json::from_str::<holdline_api::CdrConsumerView>(&text).unwrap().cursor
+    serde_json::from_str::<holdline_api::CdrConsumerView>(&text).unwrap().cursor.to_string()
 }
 
 #[test]
 fn a_filter_belongs_to_its_consumer_and_moves_no_other_cursor() {
-    let (cluster, directory) = (TestCluster::of(1), tempfile::tempdir().unwrap());
+    let cluster = TestCluster::of(1);
+    let directory = tempfile::tempdir().unwrap();
     let filtered = ["holdline", "cdr", "export", "--consumer", "billing", "--tenant", "acme"];
     assert!(Args::try_parse_from(filtered).is_err());
     let created = shown(&cluster, &["cdr", "consumer", "create", "own", "--tenant", "default"]);
@@ -51,8 +52,10 @@ fn a_pipe_never_moves_the_cursor() {
 
 #[test]
 fn a_run_that_was_terminated_before_its_commit_repeats_nothing() {
-    let (cluster, directory) = (TestCluster::of(1), tempfile::tempdir().unwrap());
-    let (all, file) = (shown(&cluster, &["cdr", "export"]), directory.path().join("cdrs"));
+    let cluster = TestCluster::of(1);
+    let directory = tempfile::tempdir().unwrap();
+    let all = shown(&cluster, &["cdr", "export"]);
+    let file = directory.path().join("cdrs");
     fs::write(&file, &all[..all.len() - 20]).unwrap();
     for _ in 0..2 {
         export(&cluster, "billing", &file).result.unwrap();
@@ -63,12 +66,14 @@ fn a_run_that_was_terminated_before_its_commit_repeats_nothing() {
 
 #[test]
 fn overlapping_runs_write_each_cdr_once() {
-    let (cluster, directory) = (TestCluster::of(1), tempfile::tempdir().unwrap());
+    let cluster = TestCluster::of(1);
+    let directory = tempfile::tempdir().unwrap();
     for (round, names) in [["a", "a"], ["b", "c"], ["d", "e"]].into_iter().enumerate() {
         let consumer = format!("round-{round}");
         shown(&cluster, &["cdr", "consumer", "create", &consumer]);
         let mut files = names.map(|name| directory.path().join(name)).to_vec();
-        let (target, consumer) = (&cluster, &consumer);
+        let target = &cluster;
+        let consumer = &consumer;
         std::thread::scope(|scope| {
             for file in &files {
                 scope.spawn(move || export(target, consumer, file).result.is_ok());
@@ -82,7 +87,8 @@ fn overlapping_runs_write_each_cdr_once() {
 
 #[test]
 fn a_misspelled_name_is_an_error_and_creates_nothing() {
-    let (cluster, directory) = (TestCluster::of(1), tempfile::tempdir().unwrap());
+    let cluster = TestCluster::of(1);
+    let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("cdrs");
     assert_eq!(export(&cluster, "biling", &file).error().0, NOT_FOUND);
     assert!(!file.exists());

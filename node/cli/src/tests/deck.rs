@@ -13,7 +13,7 @@ fn written(text: &str) -> tempfile::NamedTempFile {
 }
 
 #[test]
-fn validate_and_lookup_work_without_a_cluster() {
+fn validate_works_without_a_cluster() {
     let checked = holdline(&["deck", "validate", &sample("az-spreadsheet")]).out;
     assert!(
         checked.contains("detected: prefix is in column \"Country Code\" + \"Area Code\""),
@@ -22,6 +22,12 @@ fn validate_and_lookup_work_without_a_cluster() {
     let (code, error) =
         holdline(&["deck", "validate", &sample("damaged-by-a-spreadsheet")]).error();
     assert!(code == 2 && error.matches("\nline ").count() == 4, "{error}");
+}
+
+#[test]
+fn a_lookup_prices_a_call_by_its_jurisdiction() {
+    let cluster = TestCluster::of(1);
+    shown(&cluster, &["deck", "apply", "a", &sample("us-jurisdiction"), "--yes"]);
     let lookup = [
         "deck",
         "lookup",
@@ -30,7 +36,7 @@ fn validate_and_lookup_work_without_a_cluster() {
         "--at=2026-12-18",
         "--duration=205s",
     ];
-    let found = holdline(&[&lookup[..], &["--file", &sample("us-jurisdiction")]].concat()).out;
+    let found = shown(&cluster, &lookup);
     assert!(found.ends_with("210 s  0.00665 USD\n"), "{found}");
 }
 
@@ -42,7 +48,7 @@ fn the_column_mapping_is_remembered_and_config_apply_keeps_the_rates() {
     };
     let price = || shown(&cluster, &["deck", "lookup", "+4930", "--deck", "a"]);
     with(&["deck", "apply", "a", "--yes", "--column=prefix=X", "--column=rate=Y"], "X,Y\n49,0.1 €");
-    let planned = with(&["deck", "plan", "a"], "Y;X\n0,2;49");
+    let planned = with(&["deck", "apply", "a", "--dry-run"], "Y;X\n0,2;49");
     assert!(planned.contains("explicit: rate") && planned.contains("1 increased"), "{planned}");
     assert!(price().ends_with("0.1000 EUR\n"), "a plan changes nothing");
     with(&["deck", "apply", "a"], "Y;X\n0,2;49");
@@ -90,13 +96,14 @@ fn changes_are_merged_and_each_version_can_be_looked_up() {
     has(&with(&["deck", "apply", "a", "--merge"], changes).error().1, &["no rates to merge into"]);
     let complete = "code,EUR,increment\n49,0.005,1/1\n4915,0.09,1/1\n";
     with(&["deck", "apply", "a", "--yes"], complete).result.unwrap();
-    let planned = with(&["deck", "plan", "a", "--merge"], changes).out;
+    let planned = with(&["deck", "apply", "a", "--merge", "--dry-run"], changes).out;
     has(&planned, &["0 removed or blocked", "1 decreased", "prices far out of line: 1"]);
     with(&["deck", "apply", "a", "--merge"], changes).result.unwrap();
     has(&price(&[]), &["1/1 60 s 0.0090 EUR"]);
     has(&shown(&cluster, &["deck", "export", "a"]), &["49,\"\",0.0050,", "4915,\"\",0.0090,"]);
     let history = shown(&cluster, &["deck", "history", "a"]);
-    let versions: Vec<_> = history.lines().skip(1).filter_map(|it| it.split(' ').next()).collect();
+    let versions: Vec<_> =
+        history.lines().skip(1).filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(versions.len(), 2, "{history}");
     has(&shown(&cluster, &["deck", "show", "a"]), &[versions[0]]);
     has(&price(&["--deck-version", versions[1]]), &["0.0900 EUR"]);
@@ -115,6 +122,7 @@ fn a_large_file_that_is_confirmed_in_advance_is_uploaded_once() {
         shown(&cluster, &["deck", "apply", "a", "--yes", file.path().to_str().unwrap()]);
         shown(&cluster, &["audit", "export"]).matches("/v1/decks/a").count()
     };
-    let (small, large) = (audited_uploads(0), audited_uploads(5 << 20));
+    let small = audited_uploads(0);
+    let large = audited_uploads(5 << 20);
     assert!(large > 0 && small == 2 * large, "{small} and {large} audit entries");
 }

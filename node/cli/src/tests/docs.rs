@@ -13,13 +13,15 @@ fn documents() -> Vec<PathBuf> {
     fn entries(dir: &Path, recursive: bool) -> Vec<PathBuf> {
         let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
         paths
-            .flat_map(|it| if recursive && it.is_dir() { entries(&it, true) } else { vec![it] })
+            .flat_map(
+                |path| if recursive && path.is_dir() { entries(&path, true) } else { vec![path] },
+            )
             .collect()
     }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut paths = entries(&root, false);
     paths.extend(["docs", "deploy"].iter().flat_map(|dir| entries(&root.join(dir), true)));
-    paths.retain(|path| path.extension().is_some_and(|it| it == "md"));
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
     paths
 }
 
@@ -44,7 +46,8 @@ fn command_lines(text: &str) -> Vec<String> {
 
 /// Returns whether a word stands for something that the reader fills in, such as `NAME`.
 fn is_placeholder(word: &str) -> bool {
-    word.starts_with(['[', '$']) || word.chars().all(|it| it.is_ascii_uppercase() || it == '_')
+    word.starts_with(['[', '$'])
+        || word.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_')
 }
 
 /// Reports the first unknown command or option in a line. Arguments may be missing or be
@@ -62,7 +65,7 @@ fn unknown_word(line: &str) -> Option<String> {
         if word.starts_with('-') && !name.is_empty() {
             let Some(option) = command.get_arguments().find(|option| {
                 option.get_long() == Some(name)
-                    || option.get_short().is_some_and(|it| name == it.to_string())
+                    || option.get_short().is_some_and(|short| name == short.to_string())
             }) else {
                 return Some(format!("unknown option {word}"));
             };
@@ -81,12 +84,14 @@ fn unknown_word(line: &str) -> Option<String> {
 
 #[test]
 fn documented_commands_and_options_exist() {
-    let (mut count, mut errors) = (0, Vec::new());
+    let mut count = 0;
+    let mut errors = Vec::new();
     for path in documents() {
         for line in command_lines(&fs::read_to_string(&path).unwrap()) {
             count += 1;
-            errors
-                .extend(unknown_word(&line).map(|it| format!("{}: {line}: {it}", path.display())));
+            errors.extend(
+                unknown_word(&line).map(|word| format!("{}: {line}: {word}", path.display())),
+            );
         }
     }
     assert!(errors.is_empty(), "{}", errors.join("\n"));

@@ -2,17 +2,22 @@
 
 use std::path::Path;
 
-use holdline_api::HealthStatus;
+use holdline_api::{Cell, Grid, HealthStatus};
 
 use super::*;
 
 const HOSTILE: &str = "a\u{9b}2J\u{1b}[H\r\u{202e}\u{7f}\nforged";
 
+fn hostile_grid() -> Grid {
+    Grid { columns: vec!["A".to_owned()], rows: vec![vec![Cell::Text(HOSTILE.to_owned())]] }
+}
+
 #[track_caller]
 fn assert_harmless(text: &str) {
     assert!(text.contains("2J"), "the hostile text is missing from {text:?}");
     assert!(
-        !text.contains(|it: char| it.is_control() && it != '\n' || it == '\u{202e}'),
+        !text.contains(|character: char| character.is_control() && character != '\n'
+            || character == '\u{202e}'),
         "{text:?}"
     );
     assert!(!text.lines().any(|line| line.starts_with("forged")), "{text:?}");
@@ -33,16 +38,17 @@ fn every_way_to_write_escapes_and_only_our_colors_remain() {
     let mut console = Console::plain(Box::new(buffer.clone()), Box::new(buffer.clone()))
         .on_terminal()
         .with_input(Box::new(&b"y\n"[..]));
-    let writes: [fn(&mut Console); 9] = [
-        |it| it.line(HOSTILE).unwrap(),
-        |it| assert!(it.record(HOSTILE).unwrap()),
-        |it| assert!(it.data(HOSTILE.as_bytes()).unwrap()),
-        |it| it.document(&HOSTILE.replace('\n', "")).unwrap(),
-        |it| it.table(&["A"], &[], vec![vec![HOSTILE.to_owned()]]).unwrap(),
-        |it| it.status(HOSTILE, HealthStatus::Red, HOSTILE).unwrap(),
-        |it| it.note(HOSTILE),
-        |it| it.error(HOSTILE),
-        |it| drop(it.confirm(HOSTILE)),
+    let writes: [fn(&mut Console); 10] = [
+        |output| output.line(HOSTILE).unwrap(),
+        |output| assert!(output.record(HOSTILE).unwrap()),
+        |output| assert!(output.data(HOSTILE.as_bytes()).unwrap()),
+        |output| output.document(&HOSTILE.replace('\n', "")).unwrap(),
+        |output| output.grid(&hostile_grid()).unwrap(),
+        |output| output.pairs(&hostile_grid()).unwrap(),
+        |output| output.status(HOSTILE, HealthStatus::Red, HOSTILE).unwrap(),
+        |output| output.note(HOSTILE),
+        |output| output.error(HOSTILE),
+        |output| drop(output.confirm(HOSTILE)),
     ];
     let mut colored = 0;
     for write in writes {

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use clap::{Arg, Command};
+use clap::{Arg, Command, Subcommand as _};
 
 use super::*;
-use crate::command::EXAMPLES;
+use crate::command::{CliCommand, EXAMPLES, help};
 
-/// Returns every command with its path, such as `holdline trunk add`, in the order of `--help`.
+/// Returns every command with its path, such as `holdline trunk add`.
 pub(super) fn commands() -> Vec<(String, Command)> {
     fn visit(path: String, command: &Command, all: &mut Vec<(String, Command)>) {
         all.push((path.clone(), command.clone()));
-        for subcommand in command.get_subcommands().filter(|it| it.get_name() != "help") {
+        for subcommand in command.get_subcommands().filter(|below| below.get_name() != "help") {
             visit(format!("{path} {}", subcommand.get_name()), subcommand, all);
         }
     }
@@ -60,6 +60,31 @@ fn the_command_tree_is_valid_and_has_no_aliases() {
 }
 
 #[test]
+fn every_command_is_in_exactly_one_group_of_the_help() {
+    let root = crate::command::tree();
+    let text = root.clone().render_help().to_string();
+    let listed: Vec<&str> = help::GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
+    for name in &listed {
+        assert!(root.find_subcommand(name).is_some(), "{name} is in a group, but is not a command");
+    }
+    for command in root.get_subcommands() {
+        let name = command.get_name();
+        assert!(listed.contains(&name) || !CliCommand::has_subcommand(name), "{name} has no group");
+        let about = command.get_about().unwrap().to_string();
+        let is_own =
+            |line: &&str| line.starts_with(&format!("  {name} ")) && line.ends_with(&about);
+        assert_eq!(text.lines().filter(is_own).count(), 1, "{name} in\n{text}");
+    }
+}
+
+#[test]
+fn a_new_noun_is_in_the_last_group() {
+    let root = crate::command::tree().subcommand(Command::new("queue"));
+    let (_, last) = help::groups(&root).pop().unwrap();
+    assert!(last.iter().any(|command| command.get_name() == "queue"));
+}
+
+#[test]
 fn an_option_takes_the_same_kind_of_value_in_every_command() {
     let mut expected: BTreeMap<String, String> = [
         ("from", "TIME"),
@@ -88,7 +113,8 @@ fn an_option_takes_the_same_kind_of_value_in_every_command() {
 
 #[test]
 fn times_accept_dates_and_durations_need_a_unit() {
-    let (mut times, mut durations) = (0, 0);
+    let mut times = 0;
+    let mut durations = 0;
     for (path, command) in commands() {
         for arg in own_arguments(&command) {
             let (valid, invalid) = match value_name(arg) {
@@ -173,7 +199,8 @@ fn every_example_parses_and_appears_in_the_help_of_its_command() {
             panic!("{line}: {error}");
         }
     }
-    let (_, mut add) = commands().into_iter().find(|it| it.0 == "holdline trunk add").unwrap();
+    let (_, mut add) =
+        commands().into_iter().find(|(path, _)| path == "holdline trunk add").unwrap();
     let help = add.render_help().to_string();
     assert!(help.contains("  holdline trunk add carrier-a address="), "{help}");
     assert!(!help.contains("holdline trunk disable"), "{help}");

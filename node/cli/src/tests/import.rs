@@ -12,11 +12,13 @@ fn import(option: &str, text: &str, more: &[&str]) -> Imported {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(text.as_bytes()).unwrap();
     let path = file.path().to_str().unwrap();
-    let (out, err) = (Buffer::default(), Buffer::default());
+    let out = Buffer::default();
+    let err = Buffer::default();
     let console = Console::plain(Box::new(out.clone()), Box::new(err.clone()));
     let ran = run_with(&[&["config", "import", option, path], more].concat(), |_| console);
-    let (errors, prefix) = (err.text(), format!("holdline: warning: {path}:"));
-    let warnings = errors.lines().filter_map(|it| it.strip_prefix(&prefix)).map(str::to_owned);
+    let errors = err.text();
+    let prefix = format!("holdline: warning: {path}:");
+    let warnings = errors.lines().filter_map(|line| line.strip_prefix(&prefix)).map(str::to_owned);
     Imported { ran: Ran { out: out.text(), ..ran }, warnings: warnings.collect() }
 }
 

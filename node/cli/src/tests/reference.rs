@@ -5,6 +5,7 @@ use std::path::Path;
 use clap::{Arg, Command};
 
 use super::grammar::{commands, own_arguments, value_name};
+use crate::command::help::groups;
 use crate::error::EXIT_CODES;
 
 const INTRODUCTION: &str = "\
@@ -25,13 +26,17 @@ The text on this page is also available with `--help` and as man pages.
 fn render() -> String {
     let commands = commands();
     let ((_, root), subcommands) = commands.split_first().unwrap();
-    let mut page = format!("{INTRODUCTION}\n## Commands\n\n| Command | Description |\n|---|---|\n");
-    for command in root.get_subcommands().filter(|it| it.get_name() != "help") {
-        let (name, about) = (command.get_name(), command.get_about().unwrap());
-        page += &format!("| [`{name}`](#holdline-{name}) | {} |\n", escape(&about.to_string()));
+    let mut page = format!("{INTRODUCTION}\n## Commands\n");
+    for (heading, members) in groups(root) {
+        page += &format!("\n### {heading}\n\n| Command | Description |\n|---|---|\n");
+        for command in members {
+            let name = command.get_name();
+            let about = escape(&command.get_about().unwrap().to_string());
+            page += &format!("| [`{name}`](#holdline-{name}) | {about} |\n");
+        }
     }
     page += "\n## Global options\n\nThese options are accepted by every command.\n";
-    page += &table("holdline", root.get_arguments().filter(|it| it.is_global_set()));
+    page += &table("holdline", root.get_arguments().filter(|arg| arg.is_global_set()));
     page += "\n## Exit codes\n\n| Code | Meaning |\n|---|---|\n";
     for (code, meaning) in EXIT_CODES {
         page += &format!("| {code} | {meaning} |\n");
@@ -69,7 +74,8 @@ fn section(path: &str, command: &Command) -> String {
 }
 
 fn table<'a>(path: &str, arguments: impl Iterator<Item = &'a Arg>) -> String {
-    let rows: String = arguments.filter(|it| !it.is_hide_set()).map(|it| row(path, it)).collect();
+    let rows: String =
+        arguments.filter(|arg| !arg.is_hide_set()).map(|arg| row(path, arg)).collect();
     if rows.is_empty() {
         return rows;
     }
@@ -81,13 +87,13 @@ fn row(path: &str, arg: &Arg) -> String {
     let mut description = format!("{}.", escape(&help.to_string()));
     let values = arg.get_possible_values();
     if value_name(arg).is_some() && !values.is_empty() {
-        let values: Vec<_> = values.iter().map(|it| format!("`{}`", it.get_name())).collect();
+        let values: Vec<_> = values.iter().map(|value| format!("`{}`", value.get_name())).collect();
         description += &format!(" One of {}.", values.join(", "));
     }
     if let Some(variable) = arg.get_env() {
         description += &format!(" Environment variable: `{}`.", variable.to_string_lossy());
     }
-    let default = match arg.get_default_values().first().filter(|it| !it.is_empty()) {
+    let default = match arg.get_default_values().first().filter(|value| !value.is_empty()) {
         _ if arg.is_required_set() => "required".to_owned(),
         Some(value) if value_name(arg).is_some() => format!("`{}`", value.to_string_lossy()),
         _ => String::new(),
@@ -114,10 +120,10 @@ fn escape(text: &str) -> String {
 fn cli_reference_is_current() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/cli.md");
     let page = render();
-    if std::env::var_os("HOLDLINE_UPDATE_DOCS").is_some_and(|it| it == "1") {
+    if std::env::var_os("HOLDLINE_UPDATE_DOCS").is_some_and(|value| value == "1") {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(&path, &page).unwrap();
     }
-    let is_current = std::fs::read_to_string(&path).is_ok_and(|it| it == page);
+    let is_current = std::fs::read_to_string(&path).is_ok_and(|stored| stored == page);
     assert!(is_current, "docs/reference/cli.md is out of date: run `make reference`");
 }

@@ -37,7 +37,7 @@ fn stats_prints_a_table_and_compare_reports_anomalies() {
     let time = |minute| holdline_api::time::format(at(minute))[11..16].to_owned();
     has(&stats(&[]), &["carrier-a 60 65.0% 66.7% 57.5s - - 37.4 0 1 20×503 1×404"]);
     has(&stats(&["--trunk", "carrier-a"]), &["total 60 65.0%"]);
-    has(&stats(&["--wide"]), &["37.4 0 1 65.0% 33.3% 39 - 0 1"]);
+    has(&stats(&["--wide"]), &["37.4 0 1 65.0% 33.3% 39 - 0.0 1"]);
     has(
         &stats(&["--step", "minute", "--destination", "4"]),
         &[&format!("{}:00 1 100.0%", time(39)), &format!("{}:00 1 0.0%", time(40))],
@@ -65,7 +65,8 @@ fn the_monitor_fails_over_and_reports_when_no_node_responds() {
         let cdrs = (0..5).map(|n| failed(cdr(n), trunk, 503)).collect();
         Setup { nodes, cdrs, ..Setup::default() }.start()
     };
-    let (first, mut second) = (start(3, "carrier-a"), start(2, "x\u{1b}[2J"));
+    let first = start(3, "carrier-a");
+    let mut second = start(2, "x\u{1b}[2J");
     second.lose_quorum();
     first.wait_until_green();
     let urls = format!("{},{}", first.url, second.url);
@@ -97,7 +98,8 @@ fn cdr_summary_totals_by_tenant_trunk_and_day_also_after_a_purge() {
         let mut cdr = records::cdr_at(n, start.plus_ms(u64::from(n) * 1_000));
         cdr.decision.get_or_insert_default().currency = "EUR".parse().ok();
         if cdr.answered_at.is_some() {
-            (cdr.rating.price, cdr.rating.cost) = ("0.1".parse().ok(), "0.033333".parse().ok());
+            cdr.rating.price = "0.1".parse().ok();
+            cdr.rating.cost = "0.033333".parse().ok();
             cdr.rating.billed_seconds = Some(60);
         }
         cdr

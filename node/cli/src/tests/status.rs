@@ -6,8 +6,11 @@ use super::*;
 fn status_shows_health_and_nodes() {
     let cluster = TestCluster::of(3);
     cluster.wait_until_green();
-    let (text, status) = (shown(&cluster, &["status"]), cluster.api.status_without_calls());
-    let (leader, term, id) = (status.leader.unwrap().0, status.term, status.cluster_id.unwrap());
+    let text = shown(&cluster, &["status"]);
+    let status = cluster.control.cluster.status_without_calls();
+    let leader = status.leader.unwrap().0;
+    let term = status.term;
+    let id = status.cluster_id.unwrap();
     let head = format!(
         "cluster test is green\nleader {leader}, term {term}, 0 active calls, failure tolerance 1\n\
          cluster ID {id}\n\nNODE  POP  STATE   SLOTS  PREFERRED  CALLS  LAG  VERSION  SIP\n"
@@ -27,7 +30,8 @@ fn status_shows_health_and_nodes() {
 
 #[test]
 fn a_red_status_shows_its_reasons_unless_another_node_has_a_quorum() {
-    let (cut_off, other) = (TestCluster::without_quorum(), TestCluster::of(3));
+    let cut_off = TestCluster::without_quorum();
+    let other = TestCluster::of(3);
     let ran = holdline(&["status", "--url", &cut_off.url]);
     assert_eq!(ran.result.unwrap(), ExitCode::from(UNHEALTHY));
     assert!(ran.out.starts_with("cluster test is red\n"), "{}", ran.out);

@@ -229,7 +229,9 @@ fn replace<T: PartialEq>(value: &mut T, new: T) -> bool {
 
 /// Starts an exchange with each contact that chitchat would not choose on its own.
 fn greet(chitchat: &ChitchatHandle, contacts: &[SocketAddr], view: &ClusterView) {
-    for contact in contacts.iter().filter(|it| view.live.values().all(|live| live.gossip != **it)) {
+    for contact in
+        contacts.iter().filter(|contact| view.live.values().all(|live| live.gossip != **contact))
+    {
         // This fails only if chitchat has ended, which `run` reports.
         let _ended = chitchat.gossip(*contact);
     }

@@ -110,8 +110,8 @@ async fn a_restarted_node_wins_even_if_its_last_run_had_a_higher_generation() {
     for (generation, text) in [(7_200_000, "old"), (2, "new")] {
         let run = start(GossipOptions { generation, ..options(2, free(), seed) }).await;
         assert!(run.gossip.broadcast().publish("bans", text.to_owned()));
-        let update =
-            remote.wait_for(|remote| remote.get(&NodeId(2)).is_some_and(|it| it["bans"] == text));
+        let update = remote
+            .wait_for(|remote| remote.get(&NodeId(2)).is_some_and(|state| state["bans"] == text));
         tokio::time::timeout(Duration::from_secs(40), update).await.expect(text).unwrap();
         run.stop().await;
     }

@@ -160,13 +160,16 @@ impl<'a> Planner<'a> {
         owner.node != preferred_owner
             && (self.is_settled(preferred_owner)
                 || (!can_hold(owner)
-                    && self.nodes.values().any(|it| can_hold(it) && self.is_settled(it.node))))
+                    && self
+                        .nodes
+                        .values()
+                        .any(|node| can_hold(node) && self.is_settled(node.node))))
     }
 
     /// Returns whether `other` can hold the addresses of `home`.
     fn is_in_scope(&self, home: NodeId, other: &NodeState) -> bool {
         self.nodes.get(&home).is_none_or(|home| {
-            home.address_scope.includes((home.node, &home.pop), (other.node, &other.pop))
+            home.address_scope.includes(home.node, &home.pop, other.node, &other.pop)
         })
     }
 

@@ -92,8 +92,11 @@ impl SlotTable {
             inner.by_preferred_owner.entry(ownership.preferred_owner).or_default().push(*slot);
         }
         let mut nodes: Vec<_> = nodes.iter().collect();
-        let has_left_host = |it: &NodeRecord| it.failed && it.address_scope == AddressScope::Node;
-        nodes.sort_unstable_by_key(|it| (it.removed.is_some(), has_left_host(it), it.node));
+        let has_left_host =
+            |record: &NodeRecord| record.failed && record.address_scope == AddressScope::Node;
+        nodes.sort_unstable_by_key(|record| {
+            (record.removed.is_some(), has_left_host(record), record.node)
+        });
         for record in &nodes {
             inner.listeners.insert(record.node, record.listeners.clone());
             inner.place_addresses(record, &nodes);

@@ -34,6 +34,15 @@ pub struct AlarmsConfig {
     pub receivers: Vec<AlarmReceiver>,
 }
 
+impl AlarmsConfig {
+    /// Returns the interval at which conditions are observed and notifications are sent: one second,
+    /// or less if alarms are raised faster.
+    #[must_use]
+    pub fn period(&self) -> Duration {
+        (self.raise_after / 2).min(Duration::from_secs(1))
+    }
+}
+
 impl Default for AlarmsConfig {
     fn default() -> Self {
         let raise_after = Duration::from_secs(10);

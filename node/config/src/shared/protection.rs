@@ -26,10 +26,18 @@ pub struct ProtectionConfig {
     pub ban_for: Duration,
     /// Sources that are never limited or banned. [`crate::SharedConfig::sources`] adds the trunks.
     pub allow: Vec<Cidr>,
-    /// The rates of emergency calls that bypass all limits: per source, and per tenant.
-    pub emergencies: (MeterRate, MeterRate),
+    /// The rates of emergency calls that bypass all limits.
+    pub emergencies: EmergencyRates,
     /// `None` disables overload control.
     pub overload: Option<OverloadOptions>,
+}
+
+/// The rates that limit a tenant's emergency calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EmergencyRates {
+    pub per_source: MeterRate,
+    /// For all of its sources together.
+    pub per_tenant: MeterRate,
 }
 
 pub(super) fn read(table: &Table<'_>) -> Option<ProtectionConfig> {
@@ -67,7 +75,10 @@ pub(super) fn read(table: &Table<'_>) -> Option<ProtectionConfig> {
         source_limit,
         ban_for: ban_duration_ms,
         allow,
-        emergencies: (MeterRate::new(per_source, per_source * 3), MeterRate::new(total, total * 3)),
+        emergencies: EmergencyRates {
+            per_source: MeterRate::new(per_source, per_source * 3),
+            per_tenant: MeterRate::new(total, total * 3),
+        },
         overload: overload.then_some(targets),
     })
 }

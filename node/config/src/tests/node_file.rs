@@ -92,7 +92,6 @@ fn the_example_is_valid() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn an_error_has_the_position_the_key_the_problem_and_a_fix() {
     for (from, to, expected) in [
         (

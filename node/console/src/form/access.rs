@@ -5,8 +5,9 @@ use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdline_api as api;
-use holdline_api::{MIN_PASSWORD, Problem, RenewQuery, TokenBody, UserBody, YesQuery, time};
-use holdline_model::access::AccessRole;
+use holdline_api::{
+    AccessRole, MIN_PASSWORD, Problem, RenewQuery, TokenBody, UserBody, YesQuery, time,
+};
 use serde_json::json;
 
 use super::field::{Field, Input};
@@ -17,16 +18,17 @@ use crate::text::{quoted, with_options};
 
 pub(super) async fn user_layout(user: &ConsoleUser, aor: &str) -> Result<Layout, Problem> {
     let known = if aor.is_empty() { None } else { Some(user.read(api::show_user(aor)).await?) };
-    let (tenant, devices) = known.map(|it| (it.tenant, it.max_bindings)).unwrap_or_default();
+    let (tenant, devices) =
+        known.map(|known| (known.tenant, known.max_bindings)).unwrap_or_default();
     let hint = format!("At least {MIN_PASSWORD} characters. Leave it empty to generate a new one.");
     let default_tenant = if aor.is_empty() { "that of the domain" } else { "unchanged" };
     let fields = vec![
         Field::subject("Address", aor).placeholder("alice@example.com"),
         Field::new("password", "Password").input(Input::Password).hint(&hint),
         Field::new("tenant", "Tenant").value(&tenant).placeholder(default_tenant),
-        Field::new("max_bindings", "Devices")
-            .value(&devices.map(|it| it.to_string()).unwrap_or_default())
-            .hint("How many may be registered at the same time, 1 to 32."),
+        Field::new("max_bindings", "Max bindings")
+            .value(&devices.map(|most| most.to_string()).unwrap_or_default())
+            .hint("How many devices may be registered at the same time, 1 to 32."),
     ];
     let title = if aor.is_empty() { "Add a user".into() } else { format!("Edit user {aor}") };
     Ok(Layout { title, fields, can_remove: !aor.is_empty(), ..Layout::default() })
@@ -47,11 +49,11 @@ pub(super) async fn submit_user(user: &ConsoleUser, draft: &Draft) -> Result<Out
         }
         return Ok(outcome);
     }
-    let entered = draft.entries.get("password").filter(|it| !it.is_empty());
-    if entered.is_some_and(|it| it.chars().count() < MIN_PASSWORD) {
+    let entered = draft.entries.get("password").filter(|password| !password.is_empty());
+    if entered.is_some_and(|password| password.chars().count() < MIN_PASSWORD) {
         return Err(invalid(format!("the password is shorter than {MIN_PASSWORD} characters")));
     }
-    let tenant = draft.optional("tenant").or_else(|| Some(known.as_ref()?.tenant.clone()));
+    let tenant = draft.optional("tenant").or_else(|| Some(known.as_ref()?.tenant.to_string()));
     let limit: Option<u16> = draft.number("max_bindings")?;
     // The API keeps a limit that the request omits, so an emptied field is sent as 0.
     let max_bindings = limit.or_else(|| known.as_ref()?.max_bindings.and(Some(0)));
@@ -79,7 +81,8 @@ pub(super) async fn submit_user(user: &ConsoleUser, draft: &Draft) -> Result<Out
         let password = entered.cloned().map_or_else(random_text, Ok)?;
         outcome.secret = entered.is_none().then(|| ("password", password.clone()));
         // A user that was added after the plan is not replaced.
-        let (password, replace) = (Some(password), draft.is_set("yes"));
+        let password = Some(password);
+        let replace = draft.is_set("yes");
         let body = UserBody { tenant, password, max_bindings, replace, ..UserBody::default() };
         user.client.send(api::put_user(aor, &body)).await?;
     }
@@ -114,8 +117,9 @@ pub(super) fn token_layout(user: &ConsoleUser) -> Layout {
 }
 
 pub(super) async fn create_token(user: &ConsoleUser, draft: &Draft) -> Result<Outcome, Problem> {
-    let (name, role, tenant) =
-        (draft.required("name")?, draft.text("role"), draft.optional("tenant"));
+    let name = draft.required("name")?;
+    let role = draft.text("role");
+    let tenant = draft.optional("tenant");
     let body = json!({ "name": name, "role": role, "tenant": tenant, "ttl_s": ttl_s(draft)? });
     let body: TokenBody = serde_json::from_value(body).map_err(invalid)?;
     let scope = tenant.map_or("all tenants".into(), |tenant| format!("tenant {tenant}"));
@@ -144,7 +148,8 @@ pub(super) fn renewal_layout(id: &str) -> Layout {
 }
 
 pub(super) async fn renew_token(user: &ConsoleUser, draft: &Draft) -> Result<Outcome, Problem> {
-    let (name, rotate) = (draft.required("name")?, draft.is_set("rotate"));
+    let name = draft.required("name")?;
+    let rotate = draft.is_set("rotate");
     let command = format!("token renew {}{}", quoted(name), if rotate { " --rotate" } else { "" });
     let mut outcome = Outcome {
         changes: vec![format!("renew token {name}"), expiry(user, draft)?],
@@ -153,7 +158,8 @@ pub(super) async fn renew_token(user: &ConsoleUser, draft: &Draft) -> Result<Out
     };
     outcome.effects.extend(rotate.then(|| "makes the present secret invalid at once".to_owned()));
     if !draft.is_plan {
-        let (ttl_s, tenant) = (Some(ttl_s(draft)?), draft.optional("tenant"));
+        let ttl_s = Some(ttl_s(draft)?);
+        let tenant = draft.optional("tenant");
         let query = RenewQuery { tenant, ttl_s, rotate, yes: draft.is_set("yes") };
         let token = user.client.fetch(api::renew_token(name, &query)).await?;
         outcome.secret = token.secret.map(|secret| ("token", secret));

@@ -16,18 +16,19 @@ pub(super) fn transfer_layout(id: &str) -> Layout {
             .hint("A number, `sip:USER@HOST` or `user:NAME@DOMAIN`."),
         Field::new("caller", "Replace the caller instead of the callee").input(Input::Check),
     ];
-    let (title, back) = (format!("Transfer call {id}"), Some(format!("#/calls/{}", encoded(id))));
+    let title = format!("Transfer call {id}");
+    let back = Some(format!("#/calls/{}", encoded(id)));
     Layout { title, fields, back, ..Layout::default() }
 }
 
 pub(super) async fn transfer(user: &ConsoleUser, draft: &Draft) -> Result<Outcome, Problem> {
-    let (id, to) = (draft.required("name")?, draft.required("to")?);
+    let id = draft.required("name")?;
+    let to = draft.required("to")?;
     let side = if draft.is_set("caller") { CallSide::Caller } else { CallSide::Callee };
     if !draft.is_plan {
         let body = CallTransferBody { to: to.to_owned(), side };
         user.client.send(api::transfer_call(id, &body)).await?;
     }
-    let side = side.as_str();
     Ok(Outcome {
         changes: vec![format!("dial {to} at the expense of the call's tenant")],
         effects: vec![format!("hangs up the {side} when the new party answers")],

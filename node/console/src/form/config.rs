@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 
 use holdline_api as api;
+use holdline_api::console::KeyDescription;
 use holdline_api::{ConfigBody, ConfigQuery, Endpoint, Problem, ResourceKind};
-use holdline_config::{ConfigKey, ConfigSection, is_secret};
 use serde_json::json;
 use toml::{Table, Value};
 
 use super::field::{Field, Input};
-use super::{Draft, Layout, Outcome};
+use super::{Draft, Layout, Outcome, Resource, key_text};
 use crate::client::ConsoleUser;
 use crate::text::{quoted, with_options};
 
@@ -51,7 +51,7 @@ pub(super) async fn submit_document(user: &ConsoleUser, draft: &Draft) -> Result
         changed.changes.push("No changes that affect calls.".to_owned());
     }
     let verb = body.rollback_to.map_or("apply cluster.toml".into(), |to| format!("rollback {to}"));
-    let confirm = body.confirm_within_s.map(|it| format!("{it}s")).unwrap_or_default();
+    let confirm = body.confirm_within_s.map(|seconds| format!("{seconds}s")).unwrap_or_default();
     let command = with_options(
         &format!("config {verb} --if-version {}", changed.version),
         &[("comment", &body.comment), ("confirm", &confirm)],
@@ -59,115 +59,130 @@ pub(super) async fn submit_document(user: &ConsoleUser, draft: &Draft) -> Result
     Ok(Outcome::of_config(changed, command))
 }
 
-/// A kind of resource in the configuration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Resource {
-    Tenant,
-    Trunk,
-    Route,
-    Group,
-    Domain,
+/// Returns the CLI's command and the endpoints.
+const fn kind(resource: Resource) -> (&'static str, ResourceKind) {
+    match resource {
+        Resource::Tenant => ("tenant", api::TENANTS),
+        Resource::Trunk => ("trunk", api::TRUNKS),
+        Resource::Route => ("route", api::ROUTES),
+        Resource::Group => ("group", api::GROUPS),
+        Resource::Domain => ("domain", api::DOMAINS),
+        Resource::Sink => ("sink", api::SINKS),
+    }
 }
 
-impl Resource {
-    /// Returns the CLI's command, the section and the endpoints.
-    const fn kind(self) -> (&'static str, ConfigSection, ResourceKind) {
-        match self {
-            Self::Tenant => ("tenant", ConfigSection::Tenant, api::TENANTS),
-            Self::Trunk => ("trunk", ConfigSection::Trunk, api::TRUNKS),
-            Self::Route => ("route", ConfigSection::Route, api::ROUTES),
-            Self::Group => ("group", ConfigSection::TrunkGroup, api::GROUPS),
-            Self::Domain => ("domain", ConfigSection::Domain, api::DOMAINS),
-        }
-    }
+/// Returns whether a key is shown even if it is not set.
+fn is_common(resource: Resource, key: &str) -> bool {
+    let common: &[&str] = match resource {
+        Resource::Trunk => &["tenant", "address", "transport", "sources", "cps", "channels"],
+        Resource::Route => &["prefix", "trunks", "group", "priority"],
+        Resource::Sink => &["type", "url", "username", "password", "secret", "token", "start"],
+        Resource::Tenant => return key != "inbound" && !key.contains('.'),
+        Resource::Group | Resource::Domain => return true,
+    };
+    common.contains(&key)
+}
 
-    /// Returns whether a key is shown even if it is not set.
-    fn is_common(self, key: &str) -> bool {
-        let common: &[&str] = match self {
-            Self::Trunk => &["tenant", "address", "transport", "sources", "cps", "channels"],
-            Self::Route => &["prefix", "trunks", "group", "priority"],
-            Self::Tenant => return key != "inbound" && !key.contains('.'),
-            Self::Group | Self::Domain => return true,
-        };
-        common.contains(&key)
-    }
+/// Returns an endpoint that has the right to change the resource.
+pub(super) fn endpoint(resource: Resource) -> Endpoint {
+    let (_, endpoints) = kind(resource);
+    endpoints.remove("", &ConfigQuery::default()).endpoint().clone()
+}
 
-    pub(super) fn endpoint(self) -> Endpoint {
-        self.kind().2.remove("", &ConfigQuery::default()).endpoint().clone()
+pub(super) async fn resource_layout(
+    user: &ConsoleUser,
+    resource: Resource,
+    name: &str,
+) -> Result<Layout, Problem> {
+    let (noun, endpoints) = kind(resource);
+    let is_new = name.is_empty();
+    let values = match resource {
+        _ if is_new => Table::new(),
+        Resource::Sink => sink_keys(user, name).await?,
+        _ => user.read(endpoints.show(name)).await?.config,
+    };
+    let keys = user.client.host.keys(resource);
+    let mut subject = Field::subject("name", name);
+    if is_new {
+        let declared = keys.iter().find(|key| key.path == "name");
+        subject.hint = declared.map_or("", |key| key.description).to_owned();
+        subject.is_required = resource != Resource::Route;
     }
+    let mut layout = Layout {
+        title: if is_new { format!("Add a {noun}") } else { format!("Edit {noun} {name}") },
+        fields: vec![subject, Field::hidden("new", if is_new { "true" } else { "" })],
+        can_remove: !values.is_empty(),
+        ..Layout::default()
+    };
+    let values = Value::Table(values);
+    for key in keys.iter().filter(|key| key.path != "name") {
+        let value = key.path.split('.').try_fold(&values, |table, name| table.get(name));
+        let field = key_field(key, &value.map(key_text).unwrap_or_default());
+        if !field.value.is_empty() {
+            layout.fields.push(Field::hidden(&format!("{OLD}{}", key.path), &field.value));
+        }
+        let is_shown = !field.value.is_empty() || is_common(resource, &key.path);
+        if is_shown { layout.fields.push(field) } else { layout.more.push(field) }
+    }
+    layout.fields.push(Field::comment());
+    Ok(layout)
+}
 
-    pub(super) async fn layout(self, user: &ConsoleUser, name: &str) -> Result<Layout, Problem> {
-        let (noun, section, endpoints) = self.kind();
-        let is_new = name.is_empty();
-        let keys =
-            if is_new { Table::new() } else { user.read(endpoints.show(name)).await?.config };
-        let mut subject = Field::subject("name", name);
-        if is_new {
-            let declared = section.keys().iter().find(|key| key.name == "name");
-            subject.hint = declared.map_or("", |key| key.description).to_owned();
-            subject.is_required = self != Self::Route;
-        }
-        let mut layout = Layout {
-            title: if is_new { format!("Add a {noun}") } else { format!("Edit {noun} {name}") },
-            fields: vec![subject, Field::hidden("new", if is_new { "true" } else { "" })],
-            can_remove: !keys.is_empty(),
-            ..Layout::default()
-        };
-        let mut all = Vec::new();
-        key_fields("", section.keys(), Some(&keys), &mut all);
-        for field in all.into_iter().filter(|field| field.label != "name") {
-            if !field.value.is_empty() {
-                layout.fields.push(Field::hidden(&format!("{OLD}{}", field.label), &field.value));
-            }
-            let is_shown = !field.value.is_empty() || self.is_common(&field.label);
-            if is_shown { layout.fields.push(field) } else { layout.more.push(field) }
-        }
-        layout.fields.push(Field::comment());
-        Ok(layout)
-    }
+/// Takes a sink's keys from the document. Its own view omits them, because every role may read that.
+async fn sink_keys(user: &ConsoleUser, name: &str) -> Result<Table, Problem> {
+    // This reports a sink that does not exist.
+    user.read(api::get_sink(name)).await?;
+    let document: Table = user.read(api::get_config()).await?.text.parse().unwrap_or_default();
+    let sinks = document.get("sink").and_then(Value::as_array).into_iter().flatten();
+    let mut sinks = sinks.filter_map(Value::as_table);
+    let found = sinks.find(|sink| sink.get("name").and_then(Value::as_str) == Some(name));
+    Ok(found.cloned().unwrap_or_default())
+}
 
-    pub(super) async fn submit(
-        self,
-        user: &ConsoleUser,
-        draft: &Draft,
-    ) -> Result<Outcome, Problem> {
-        let (noun, section, endpoints) = self.kind();
-        let (query, is_new) = (draft.config_query()?, draft.is_set("new"));
-        let mut edits = edits(draft);
-        let name = match (self, draft.text("name"), draft.text("key.prefix")) {
-            (Self::Route, "", "") => "any",
-            (Self::Route, "", prefix) => prefix,
-            _ => draft.required("name")?,
-        };
-        // An empty prefix is a value, which matches every number.
-        if self == Self::Route
-            && !draft.is_set("key.prefix")
-            && (is_new || edits.contains_key("prefix"))
-        {
-            edits.insert("prefix", "\"\"");
-        }
-        let read =
-            |key: &str, text: &str| (!text.is_empty()).then(|| section.read_value(key, text));
-        let keys: BTreeMap<_, _> =
-            edits.iter().map(|(key, text)| (*key, read(key, text))).collect();
-        let keys = json!(keys);
-        let (verb, request) = if draft.is_set("remove") {
-            edits.clear();
-            ("remove", endpoints.remove(name, &query))
-        } else if is_new {
-            ("add", endpoints.put(name, &ConfigQuery { replace: Some(false), ..query }, &keys))
-        } else {
-            ("set", endpoints.set(name, &query, &keys))
-        };
-        let mut words = vec![noun.to_owned(), verb.to_owned(), quoted(name)];
-        words.extend(edits.iter().map(|(key, text)| match *text {
-            "" => format!("{key}="),
-            _ if is_secret(key) => format!("{key}=@FILE"),
-            text => format!("{key}={}", quoted(text)),
-        }));
-        let command = with_options(&words.join(" "), &[("comment", draft.text("comment"))]);
-        Ok(Outcome::of_config(user.client.fetch(request).await?, command))
+pub(super) async fn submit_resource(
+    user: &ConsoleUser,
+    resource: Resource,
+    draft: &Draft,
+) -> Result<Outcome, Problem> {
+    let (noun, endpoints) = kind(resource);
+    let query = draft.config_query()?;
+    let is_new = draft.is_set("new");
+    let mut edits = edits(draft);
+    let name = match (resource, draft.text("name"), draft.text("key.prefix")) {
+        (Resource::Route, "", "") => "any",
+        (Resource::Route, "", prefix) => prefix,
+        _ => draft.required("name")?,
+    };
+    // An empty prefix is a value, which matches every number.
+    if resource == Resource::Route
+        && !draft.is_set("key.prefix")
+        && (is_new || edits.contains_key("prefix"))
+    {
+        edits.insert("prefix", "\"\"");
     }
+    let read = |key: &str, text: &str| {
+        (!text.is_empty()).then(|| user.client.host.read_value(resource, key, text))
+    };
+    let keys: BTreeMap<_, _> = edits.iter().map(|(key, text)| (*key, read(key, text))).collect();
+    let keys = json!(keys);
+    let (verb, request) = if draft.is_set("remove") {
+        edits.clear();
+        ("remove", endpoints.remove(name, &query))
+    } else if is_new {
+        ("add", endpoints.put(name, &ConfigQuery { replace: Some(false), ..query }, &keys))
+    } else {
+        ("set", endpoints.set(name, &query, &keys))
+    };
+    let declared = user.client.host.keys(resource);
+    let is_secret = |path: &str| declared.iter().any(|key| key.is_secret && key.path == path);
+    let mut words = vec![noun.to_owned(), verb.to_owned(), quoted(name)];
+    words.extend(edits.iter().map(|(key, text)| match *text {
+        "" => format!("{key}="),
+        _ if is_secret(key) => format!("{key}=@FILE"),
+        text => format!("{key}={}", quoted(text)),
+    }));
+    let command = with_options(&words.join(" "), &[("comment", draft.text("comment"))]);
+    Ok(Outcome::of_config(user.client.fetch(request).await?, command))
 }
 
 /// Returns the changed keys with their new text, which is empty for a key to remove.
@@ -179,48 +194,39 @@ fn edits(draft: &Draft) -> BTreeMap<&str, &str> {
     for key in changed {
         // A table whose last key is removed goes too, because it may be invalid when empty.
         let emptied = key.split_once('.').map(|(table, _)| table).filter(|table| {
-            let mut others = named(NEW).filter(|it| it.split('.').next() == Some(*table));
-            others.all(|it| text(NEW, it).is_empty())
+            let mut others = named(NEW).filter(|other| other.split('.').next() == Some(*table));
+            others.all(|other| text(NEW, other).is_empty())
         });
         edits.insert(emptied.unwrap_or(key), text(NEW, key));
     }
     edits
 }
 
-/// Adds a field for each key. The keys of a table get dotted names.
-fn key_fields(path: &str, keys: &[ConfigKey], values: Option<&Table>, fields: &mut Vec<Field>) {
-    for key in keys {
-        let (label, value) =
-            (format!("{path}{}", key.name), values.and_then(|it| it.get(key.name)));
-        if key.type_name == "table" {
-            key_fields(&format!("{label}."), &key.keys, value.and_then(Value::as_table), fields);
-            continue;
-        }
-        let default = match key.default.as_str() {
-            "none" | "unset" | "required" => String::new(),
-            default => default.replace(['`', '"'], ""),
-        };
-        let value = value.map(key_text).unwrap_or_default();
-        let mut field = Field::new(&format!("{NEW}{label}"), &label).hint(key.description);
-        field.input = input(key, &default, &value);
-        field.is_required = key.default == "required" && path.is_empty() && key.name != "prefix";
-        if key.is_list {
-            field.hint.push_str(match (key.name, key.keys.is_empty()) {
-                (_, true) => " Separate items with commas.",
-                ("members", _) => {
-                    " Write `a, b` or `{ trunk = \"a\", weight = 3 }, { trunk = \"b\" }`."
-                }
-                _ => " Write each as `{ key = \"value\" }`, and separate them with commas.",
-            });
-        }
-        fields.push(field.value(&value).placeholder(&default));
+fn key_field(key: &KeyDescription, value: &str) -> Field {
+    let path = key.path.as_str();
+    let default = match key.default.as_str() {
+        "none" | "unset" | "required" => String::new(),
+        default => default.replace(['`', '"'], ""),
+    };
+    let mut field = Field::new(&format!("{NEW}{path}"), path).hint(key.description);
+    field.input = input(key, &default, value);
+    field.is_required = key.default == "required" && !path.contains('.') && path != "prefix";
+    if key.is_list {
+        field.hint.push_str(match (path, key.has_tables) {
+            (_, false) => " Separate items with commas.",
+            ("members", true) => {
+                " Write `a, b` or `{ trunk = \"a\", weight = 3 }, { trunk = \"b\" }`."
+            }
+            (_, true) => " Write each as `{ key = \"value\" }`, and separate them with commas.",
+        });
     }
+    field.value(value).placeholder(&default)
 }
 
-fn input(key: &ConfigKey, default: &str, value: &str) -> Input {
+fn input(key: &KeyDescription, default: &str, value: &str) -> Input {
     let mut words: Vec<_> = match key.type_name.as_str() {
-        _ if is_secret(key.name) => return Input::Password,
-        _ if !key.keys.is_empty() || value.contains('\n') => return Input::Lines(3),
+        _ if key.is_secret => return Input::Password,
+        _ if key.has_tables || value.contains('\n') => return Input::Lines(3),
         "boolean" => vec!["true", "false"],
         names if names.starts_with('`') => names.split('`').skip(1).step_by(2).collect(),
         _ => return Input::Text,
@@ -233,32 +239,6 @@ fn input(key: &ConfigKey, default: &str, value: &str) -> Input {
     Input::Choice([(String::new(), unset)].into_iter().chain(options).collect())
 }
 
-/// Formats a value so that [`ConfigSection::read_value`] reads it back.
-pub(crate) fn key_text(value: &Value) -> String {
-    let is_plain = |text: &str| {
-        !text.is_empty() && text == text.trim() && !text.starts_with(['"', '\'', '[', '{'])
-    };
-    match value {
-        Value::String(text) if is_plain(text) => text.clone(),
-        Value::Array(items) if !items.is_empty() => {
-            let words = items.iter().map(|item| {
-                // A member of a trunk group that has no other keys is written as its name.
-                let member =
-                    item.as_table().filter(|it| it.len() == 1).and_then(|it| it.get("trunk"));
-                member.unwrap_or(item).as_str().filter(|it| is_plain(it) && !it.contains(','))
-            });
-            match words.collect::<Option<Vec<_>>>() {
-                Some(words) => words.join(", "),
-                None if items.iter().any(Value::is_table) => {
-                    items.iter().map(Value::to_string).collect::<Vec<_>>().join(",\n")
-                }
-                None => value.to_string(),
-            }
-        }
-        other => other.to_string(),
-    }
-}
-
 /// The prefixes of the entries that hold a key's new text and its text when the form was opened.
 const NEW: &str = "key.";
 const OLD: &str = "old.";
@@ -266,30 +246,6 @@ const OLD: &str = "old.";
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn every_value_is_read_back_from_its_text() {
-        let keys: Table = r#"
-            address = "sip.example.com"
-            tech_prefix = "[1"
-            sources = []
-            transit = ["a", "b"]
-            local = ["a,b", "c"]
-            probe = true
-            progress_timeout_ms = 5
-            "inbound.callee" = [{ strip = 1, prepend = "+" }, { strip = 2 }]
-        "#
-        .parse()
-        .unwrap();
-        for (key, value) in &keys {
-            assert_eq!(&ConfigSection::Trunk.read_value(key, &key_text(value)), value, "{key}");
-        }
-        for members in [r#"[{ trunk = "a" }, { trunk = "b" }]"#, r#"[{ trunk = "a", weight = 2 }]"#]
-        {
-            let value: Value = members.parse().unwrap();
-            assert_eq!(ConfigSection::TrunkGroup.read_value("members", &key_text(&value)), value);
-        }
-    }
 
     #[test]
     fn only_changed_keys_are_sent_and_an_emptied_table_is_removed() {

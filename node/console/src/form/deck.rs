@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use holdline_api as api;
-use holdline_api::{DeckChangedView, DeckFileView, DeckQuery, Problem};
+use holdline_api::{DeckChangedView, DeckFileView, DeckQuery, Name, Problem};
 use maud::{Markup, html};
 
 use super::field::{Field, Input};
@@ -12,7 +12,8 @@ use crate::text::{dash, grouped, quoted, with_options};
 
 pub(super) async fn layout(user: &ConsoleUser, name: &str) -> Result<Layout, Problem> {
     let known = if name.is_empty() { None } else { Some(user.read(api::get_deck(name)).await?) };
-    let trunks = known.as_ref().map(|deck| deck.trunks.join(", ")).unwrap_or_default();
+    let trunks = known.iter().flat_map(|deck| &deck.trunks).map(Name::as_str);
+    let trunks = trunks.collect::<Vec<_>>().join(", ");
     let hint = "The carrier's CSV file as it is, or your own price list.";
     let mut fields = vec![
         Field::subject("Name", name),
@@ -51,7 +52,8 @@ pub(super) async fn submit(
     draft: &Draft,
     file: Body,
 ) -> Result<Outcome, Problem> {
-    let (name, options) = (draft.required("name")?, draft.config_query()?);
+    let name = draft.required("name")?;
+    let options = draft.config_query()?;
     if draft.is_set("remove") {
         let changed = user.client.fetch(api::remove_deck(name, &options)).await?;
         return Ok(Outcome::of_config(changed, format!("deck remove {}", quoted(name))));

@@ -59,7 +59,8 @@ impl Field {
     }
 
     pub(super) fn choice(self, options: &[(&str, &str)]) -> Self {
-        self.input(Input::Choice(options.iter().map(|it| (it.0.into(), it.1.into())).collect()))
+        let options = options.iter().map(|&(value, label)| (value.to_owned(), label.to_owned()));
+        self.input(Input::Choice(options.collect()))
     }
 
     pub(super) fn value(self, value: &str) -> Self {
@@ -82,7 +83,8 @@ impl Field {
 impl Render for Field {
     fn render(&self) -> Markup {
         let Self { name, label, input, value, hint, placeholder, is_required } = self;
-        let (id, required) = (format!("field-{name}"), *is_required);
+        let id = format!("field-{name}");
+        let required = *is_required;
         let about = (!hint.is_empty()).then(|| format!("hint-{name}"));
         let about = about.as_deref();
         let line = |kind: &str, completion: &str| {

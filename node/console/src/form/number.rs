@@ -12,7 +12,7 @@ use crate::text::{quoted, with_options};
 pub(super) async fn layout(user: &ConsoleUser, number: &str) -> Result<Layout, Problem> {
     let known =
         if number.is_empty() { None } else { Some(user.read(api::show_number(number)).await?) };
-    let (target, tenant) = known.map(|it| (it.target, it.tenant)).unwrap_or_default();
+    let (target, tenant) = known.map(|entry| (entry.target, entry.tenant)).unwrap_or_default();
     let fields = vec![
         Field::subject("Number or range", number)
             .hint("Such as `+4930555100`, `+49305551XX` or `+4930555100..+4930555149`."),
@@ -25,11 +25,13 @@ pub(super) async fn layout(user: &ConsoleUser, number: &str) -> Result<Layout, P
 }
 
 pub(super) async fn submit(user: &ConsoleUser, draft: &Draft) -> Result<Outcome, Problem> {
-    let (number, query) = (draft.required("name")?, query(draft));
+    let number = draft.required("name")?;
+    let query = query(draft);
     let (request, command) = if draft.is_set("remove") {
         (api::remove_number(number, &query), format!("number remove {}", quoted(number)))
     } else {
-        let (target, tenant) = (draft.required("target")?, draft.optional("tenant"));
+        let target = draft.required("target")?;
+        let tenant = draft.optional("tenant");
         let command = format!("number add {} {}", quoted(number), quoted(target));
         let request =
             api::put_number(number, &query, &NumberBody { target: target.into(), tenant });

@@ -7,8 +7,9 @@ use maud::html;
 use super::field::Field;
 use super::{Draft, Layout, Outcome};
 use crate::client::ConsoleUser;
+use crate::list::List;
 use crate::text::{quoted, with_options};
-use crate::widget::{Tone, notice, table};
+use crate::widget::{Tone, notice};
 
 /// `call` is the id of a past call to route again, if any.
 pub(super) fn layout(call: &str) -> Layout {
@@ -32,10 +33,18 @@ pub(super) fn layout(call: &str) -> Layout {
 }
 
 pub(super) async fn submit(user: &ConsoleUser, draft: &Draft) -> Result<Outcome, Problem> {
-    let [to, from, trunk, tenant, pop, at, cdr] =
-        ["to", "from", "trunk", "tenant", "pop", "at", "cdr"].map(|name| draft.optional(name));
-    let head = to.as_ref().map_or("route test".into(), |to| format!("route test {}", quoted(to)));
-    let body = RouteTestBody { to, from, trunk, tenant, pop, at, cdr, ..RouteTestBody::default() };
+    let body = RouteTestBody {
+        to: draft.optional("to"),
+        from: draft.optional("from"),
+        trunk: draft.optional("trunk"),
+        tenant: draft.optional("tenant"),
+        pop: draft.optional("pop"),
+        at: draft.optional("at"),
+        headers: Vec::new(),
+        cdr: draft.optional("cdr"),
+    };
+    let head =
+        body.to.as_ref().map_or("route test".into(), |to| format!("route test {}", quoted(to)));
     let test = user.client.fetch(api::test_route(&body)).await?;
     let details = html! {
         @if let Some(status) = test.status {
@@ -43,12 +52,7 @@ pub(super) async fn submit(user: &ConsoleUser, draft: &Draft) -> Result<Outcome,
         } @else {
             (notice(Tone::Good, "the call would be routed", ""))
             // A call that is handed to an application has no targets.
-            @if !test.targets.is_empty() {
-                (table("Trunk|Request-URI and address", "", &html! { @for target in &test.targets { tr {
-                    th { (target.trunk) }
-                    td.wrap { code { (target.uri) } small { (target.address) } }
-                } } }))
-            }
+            @if !test.targets.is_empty() { (List::new(&test.targets, user.now()).render_or("")) }
         }
         ol.changes {
             @for step in &test.steps { li { (step) } }

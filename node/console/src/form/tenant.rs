@@ -1,8 +1,7 @@
 //! Forms for the state of a tenant that is not configuration.
 
 use holdline_api as api;
-use holdline_api::{PagingQuery, Problem, SuspendBody, TopUpBody};
-use holdline_model::Money;
+use holdline_api::{Money, PagingQuery, Problem, SuspendBody, TopUpBody};
 
 use super::access::random_text;
 use super::field::{Field, Input};
@@ -16,13 +15,15 @@ pub(super) fn suspension_layout(name: &str) -> Layout {
         Field::new("reason", "Reason").hint("A note for operators. The tenant does not see it."),
         Field::new("hang_up", "Also hang up the active calls").input(Input::Check),
     ];
-    let (title, back) = (format!("Suspend tenant {name}"), Some(tenant_url(name)));
+    let title = format!("Suspend tenant {name}");
+    let back = Some(tenant_url(name));
     Layout { title, fields, back, ..Layout::default() }
 }
 
 pub(super) async fn suspend(user: &ConsoleUser, draft: &Draft) -> Result<Outcome, Problem> {
-    let (name, hang_up, reason) =
-        (draft.required("name")?, draft.is_set("hang_up"), draft.text("reason"));
+    let name = draft.required("name")?;
+    let hang_up = draft.is_set("hang_up");
+    let reason = draft.text("reason");
     let tenant = user.client.fetch(api::get_tenant(name)).await?.tenant;
     let calls = counted(tenant.calls as usize, "active call");
     let command =
@@ -45,25 +46,27 @@ pub(super) async fn suspend(user: &ConsoleUser, draft: &Draft) -> Result<Outcome
 }
 
 pub(super) fn top_up_layout(name: &str) -> Layout {
-    let hint = "Such as an invoice number. A payment with the same reference is added only once.";
+    let hint = "Such as an invoice number. A payment with the same key is added only once.";
     let fields = vec![
         Field::hidden("name", name),
         Field::new("amount", "Amount")
             .required()
             .hint("Such as `50` or `12.50`; negative for a correction."),
-        Field::new("key", "Reference").hint(hint),
+        Field::new("key", "Key").hint(hint),
         Field::new("note", "Note").hint("For operators. The tenant does not see it."),
     ];
-    let (title, back) = (format!("Top up tenant {name}"), Some(tenant_url(name)));
+    let title = format!("Top up tenant {name}");
+    let back = Some(tenant_url(name));
     Layout { title, fields, back, ..Layout::default() }
 }
 
 pub(super) async fn top_up(user: &ConsoleUser, draft: &Draft) -> Result<Outcome, Problem> {
-    let (name, note) = (draft.required("name")?, draft.text("note"));
+    let name = draft.required("name")?;
+    let note = draft.text("note");
     let amount: Money = draft.required("amount")?.parse().map_err(invalid)?;
     if !draft.is_plan {
         let key = Some(draft.required("key")?.to_owned());
-        let body = TopUpBody { amount: amount.to_string(), key, note: note.to_owned() };
+        let body = TopUpBody { amount, key, note: note.to_owned() };
         user.client.send(api::top_up(name, &body)).await?;
         return Ok(Outcome::default());
     }
@@ -73,16 +76,15 @@ pub(super) async fn top_up(user: &ConsoleUser, draft: &Draft) -> Result<Outcome,
     let command = with_options(&command, &[("key", &key), ("note", note)]);
     let mut outcome = Outcome { command, ..Outcome::default() };
     let recent = user.client.fetch(api::list_top_ups(name, &PagingQuery::default())).await?.items;
-    if let Some(made) = recent.iter().find(|it| it.key == key) {
-        outcome.warnings.push(format!(
-            "a top-up of {} with this reference was made at {}",
-            made.amount, made.at
-        ));
+    if let Some(made) = recent.iter().find(|top_up| top_up.key == key) {
+        outcome
+            .warnings
+            .push(format!("a top-up of {} with this key was made at {}", made.amount, made.at));
         return Ok(outcome);
     }
     let account = user.client.fetch(api::get_balance(name)).await?;
-    let before: Money = account.balance.parse().map_err(invalid)?;
-    let currency = account.currency.map(|it| format!(" {it}")).unwrap_or_default();
+    let before = account.balance;
+    let currency = account.currency.map(|code| format!(" {code}")).unwrap_or_default();
     outcome.changes = vec![
         format!("add {amount}{currency} to tenant {name}"),
         format!("balance: {before} → {}{currency}", before + amount),

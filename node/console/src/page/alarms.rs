@@ -1,14 +1,15 @@
 //! The alarms page: active alarms with next steps, silences, and ended alarms.
 
 use holdline_api as api;
-use holdline_api::{AlarmView, PagingQuery, SilenceView};
+use holdline_api::{AlarmSeverity, AlarmView, Grid, PagingQuery, SilenceView};
 use maud::{Markup, html};
 
 use super::{PageQuery, older};
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
+use crate::list::List;
 use crate::text::{given, sentence};
-use crate::widget::{Tone, badge, card, notice, render, table, timestamp};
+use crate::widget::{Tone, badge, card, notice, render, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let history = PagingQuery { limit: Some(25), cursor: given(&query.cursor) };
@@ -22,28 +23,25 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
                 @if let Some(warning) = &alarms.warning { (notice(Tone::Warn, warning, "")) }
                 p.more.muted {
                     @if alarms.receivers.is_empty() { "No receiver is configured, so no notifications are sent." }
-                    @for it in &alarms.receivers {
-                        "Receiver " (it.name) ": " (it.pending) " pending, " (it.dropped) " dropped. "
+                    @for receiver in &alarms.receivers {
+                        "Receiver " (receiver.name) ": " (receiver.pending) " pending, " (receiver.dropped) " dropped. "
                     }
                 }
             }))
             (card("Silences", "", &silences(user, &alarms.silences)))
             (card("Ended", "alarm history", &render(&history, |page| html! {
-                (table("Severity|Cause|Started|Ended", "None.", &html! { @for alarm in &page.items { tr {
-                    td { (badge(Tone::Plain, &alarm.severity)) }
-                    td.wrap { (sentence(&alarm.cause)) }
-                    @for at in [&alarm.started_at, &alarm.ended_at] {
-                        td { @if let Some(at) = at { (timestamp(at, user.now())) } }
-                    }
-                } } }))
+                (ended(user, &page.items))
                 (older("#/alarms", page.next.as_deref()))
             })))
         }
     })
 }
 
-pub(super) fn tone(alarm: &AlarmView) -> Tone {
-    if alarm.severity == "critical" { Tone::Bad } else { Tone::Warn }
+pub(super) const fn tone(alarm: &AlarmView) -> Tone {
+    match alarm.severity {
+        AlarmSeverity::Warning => Tone::Warn,
+        AlarmSeverity::Critical => Tone::Bad,
+    }
 }
 
 fn active(user: &ConsoleUser, alarm: &AlarmView) -> Markup {
@@ -54,14 +52,14 @@ fn active(user: &ConsoleUser, alarm: &AlarmView) -> Markup {
     };
     let now = user.now();
     html! { article.alarm id=[alarm.id.map(|id| format!("alarm-{id}"))] {
-        (badge(tone(alarm), &alarm.severity))
+        (badge(tone(alarm), alarm.severity.as_str()))
         div {
             h3 { (sentence(&alarm.cause)) }
             p.next { (alarm.next_step) }
             small {
                 (alarm.kind) " · " (alarm.subject)
                 @if let Some(at) = &alarm.started_at { " · since " (timestamp(at, now)) }
-                @if let Some(it) = &alarm.acknowledged { " · acknowledged by " (it.by) " " (it.comment) }
+                @if let Some(note) = &alarm.acknowledged { " · acknowledged by " (note.by) " " (note.comment) }
                 @if let Some(at) = &alarm.silenced_until { " · silenced until " (timestamp(at, now)) }
             }
         }
@@ -73,15 +71,15 @@ fn active(user: &ConsoleUser, alarm: &AlarmView) -> Markup {
 }
 
 fn silences(user: &ConsoleUser, silences: &[SilenceView]) -> Markup {
-    table(
-        "Kind|Subject|Until|By|",
-        "None.",
-        &html! { @for it in silences { tr id={ "silence-" (it.id) } {
-            th { (it.kind.as_deref().unwrap_or("any")) }
-            td { (it.subject.as_deref().unwrap_or("any")) }
-            td { (timestamp(&it.until, user.now())) }
-            td.wrap { (it.by) small { (it.comment) } }
-            td.num { (ConsoleAction::Unsilence(it.id).button(user)) }
-        } } },
-    )
+    List::new(silences, user.now())
+        .id(|silence| format!("silence-{}", silence.id))
+        .actions(|silence| ConsoleAction::Unsilence(silence.id).button(user))
+        .render_or("None.")
+}
+
+fn ended(user: &ConsoleUser, alarms: &[AlarmView]) -> Markup {
+    let grid = Grid::new(alarms).only(&["Severity", "Cause", "Started", "Ended"]);
+    List::with_columns(alarms, grid, user.now())
+        .cell("Cause", |alarm, _| html! { (sentence(&alarm.cause)) })
+        .render_or("None.")
 }

@@ -1,33 +1,32 @@
 //! The audit log page, newest first.
 
 use holdline_api as api;
-use holdline_api::{AuditEntryView, AuditQuery};
-use holdline_model::access::AuditKind;
+use holdline_api::{AuditEntryView, AuditKind, AuditQuery, Grid};
 use maud::{Markup, html};
 
 use super::{PageQuery, older};
 use crate::client::ConsoleUser;
-use crate::text::{dash, given, with_options, with_query};
-use crate::widget::{Tone, badge, card, render, select, table, timestamp};
+use crate::list::List;
+use crate::text::{given, with_options, with_query};
+use crate::widget::{card, render, select};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
-    let (kind, title) = *KINDS.iter().find(|it| it.0 == query.kind).unwrap_or(&KINDS[0]);
+    let (kind, title) = *KINDS.iter().find(|(kind, _)| *kind == query.kind).unwrap_or(&KINDS[0]);
     let filter = [("kind", kind), ("actor", query.actor.trim())];
     let wanted = AuditQuery {
-        kind: AuditKind::ALL.into_iter().find(|it| it.as_str() == kind),
+        kind: AuditKind::ALL.into_iter().find(|known| known.as_str() == kind),
         actor: given(query.actor.trim()),
         reverse: true,
         cursor: given(&query.cursor),
         ..AuditQuery::default()
     };
     let list = render(&user.read(api::list_audit(&wanted)).await, |page| {
-        // An intent is shown only if its result is missing.
-        let has_result =
-            |of: &str| page.items.iter().any(|it| it.request == of && it.status.is_some());
-        let entries =
-            page.items.iter().filter(|it| it.status.is_some() || !has_result(&it.request));
+        let entries = AuditEntryView::without_completed_intents(&page.items);
+        let list = List::with_columns(&entries, Grid::new(&entries).only(&COLUMNS), user.now())
+            .id(|entry| format!("entry-{}", entry.seq))
+            .cell("Action", |entry, action| with_details(action, &entry.details));
         html! {
-            (table("Time|Actor|Action|Result|Source|>Node", "None.", &html! { @for it in entries { (row(user, it)) } }))
+            (list.render_or("None."))
             (older(&with_query("#/audit", &filter), page.next.as_deref()))
         }
     });
@@ -41,27 +40,16 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     }
 }
 
-fn row(user: &ConsoleUser, entry: &AuditEntryView) -> Markup {
-    let result = match entry.status {
-        None => badge(Tone::Warn, "started"),
-        Some(status) => {
-            badge(if status < 400 { Tone::Good } else { Tone::Bad }, &status.to_string())
-        }
-    };
-    html! { tr id={ "entry-" (entry.seq) } {
-        td { (timestamp(&entry.at, user.now())) }
-        th { @if let Some(tenant) = &entry.tenant { (tenant) "/" } (entry.actor.as_deref().unwrap_or("unauthenticated")) }
-        td.wrap {
-            code { (entry.action) }
-            @let lines = html! { @for line in &entry.details { small { (line) } } };
-            @if entry.details.len() > 3 { details { summary.muted { (entry.details.len()) " changes" } (lines) } }
-            @else { (lines) }
-        }
-        td { (result) @if entry.count > 1 { " × " (entry.count) } }
-        td { (dash(entry.source.as_ref())) }
-        td.num { (dash(entry.node)) }
+fn with_details(action: &Markup, changes: &[String]) -> Markup {
+    let lines = html! { @for change in changes { small { (change) } } };
+    html! { div.wrap {
+        code { (action) }
+        @if changes.len() > 3 { details { summary.muted { (changes.len()) " changes" } (lines) } }
+        @else { (lines) }
     } }
 }
+
+const COLUMNS: [&str; 6] = ["Time", "Actor", "Action", "Status", "Source", "Node"];
 
 const KINDS: [(&str, &str); 3] =
     [("change", "Changes"), ("read", "Reads of personal data"), ("rejection", "Rejections")];

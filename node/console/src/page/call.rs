@@ -3,8 +3,11 @@
 use axum::body::{Body, Bytes};
 use axum::extract::Path;
 use holdline_api as api;
-use holdline_api::{CallDetailView, CdrView, CdrsQuery, Problem, number_of};
-use holdline_model::Money;
+use holdline_api::enums::RelocationState;
+use holdline_api::{
+    CallDetailView, CallStatusName, CdrRating, CdrView, CdrsQuery, Cell, Money, Name, Price,
+    Problem, number_of,
+};
 use maud::{Markup, html};
 
 use super::{calls, ladder};
@@ -12,7 +15,7 @@ use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
 use crate::form::Form;
 use crate::text::{dash, duration, encoded, quoted};
-use crate::widget::{Tone, card, failure, notice, render, timestamp};
+use crate::widget::{card, end_tone, failure, notice, render, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
     let (call, trace) = tokio::join!(user.read(api::show_call(id)), user.read(api::show_trace(id)));
@@ -33,11 +36,11 @@ pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
             @match (&call, &trace) {
                 (Ok(CallDetailView { call, .. }), _) => {
                     h2 { (number_of(&call.from)) " → " (number_of(&call.to)) }
-                    (calls::phase(if call.held { "held" } else { &call.state }))
-                    @if call.ended_at.is_none() { (ConsoleAction::HangUp(call.id.clone()).button(user)) }
-                    @if call.status == "in-progress" {
+                    (calls::phase(call.state_or_held()))
+                    @if call.ended_at.is_none() { (ConsoleAction::HangUp(call.id.to_string()).button(user)) }
+                    @if call.status == CallStatusName::InProgress {
                         @let action = if call.held { ConsoleAction::ResumeCall } else { ConsoleAction::Hold };
-                        (action(call.id.clone()).button(user))
+                        (action(call.id.to_string()).button(user))
                         (Form::Transfer.button(user, "Transfer", id))
                     }
                 }
@@ -51,7 +54,7 @@ pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
             }
         }
         @if let Some(verdict) = verdict {
-            div #verdict { (notice(Tone::of_end(verdict.blame, !verdict.failed), &verdict.text, "")) }
+            div #verdict { (notice(end_tone(verdict.blame, !verdict.failed), &verdict.text, "")) }
         }
         div #call .beside {
             (card("Ladder", &command, &render(&trace, ladder::diagram)))
@@ -74,47 +77,68 @@ pub(crate) async fn pcap(
     user.client.send(api::download_trace(&id)).await
 }
 
+/// The price or the cost of a CDR, and the rate that it comes from.
+struct Charge<'a> {
+    label: &'static str,
+    amount: Option<Money>,
+    seconds: Option<u64>,
+    deck: Option<&'a Name>,
+    prefix: Option<&'a str>,
+    rate: Option<Price>,
+    connect_fee: Option<Price>,
+    /// The minimum duration and the increment, in seconds.
+    steps: Option<(u16, u16)>,
+}
+
 /// Renders the exact amounts of a CDR, and the rates that they come from.
 fn charges(cdr: &CdrView) -> Markup {
-    let currency = cdr.currency.as_deref().unwrap_or_default();
-    let sell = [&cdr.sell_deck, &cdr.sell_prefix, &cdr.sell_rate, &cdr.sell_connect_fee];
-    let cost = [&cdr.cost_deck, &cdr.cost_prefix, &cdr.cost_rate, &cdr.cost_connect_fee];
-    let sides = [
-        (
-            "Price",
-            &cdr.price,
-            cdr.billed_seconds,
-            sell,
-            cdr.sell_minimum_s.zip(cdr.sell_increment_s),
-        ),
-        ("Cost", &cdr.cost, cdr.cost_seconds, cost, cdr.cost_minimum_s.zip(cdr.cost_increment_s)),
-    ];
-    let money = |amount: &Option<String>| amount.as_deref()?.parse::<Money>().ok();
+    let price = Charge {
+        label: "Price",
+        amount: cdr.price,
+        seconds: cdr.billed_seconds,
+        deck: cdr.sell_deck.as_ref(),
+        prefix: cdr.sell_prefix.as_deref(),
+        rate: cdr.sell_rate,
+        connect_fee: cdr.sell_connect_fee,
+        steps: cdr.sell_minimum_s.zip(cdr.sell_increment_s),
+    };
+    let cost = Charge {
+        label: "Cost",
+        amount: cdr.cost,
+        seconds: cdr.cost_seconds,
+        deck: cdr.cost_deck.as_ref(),
+        prefix: cdr.cost_prefix.as_deref(),
+        rate: cdr.cost_rate,
+        connect_fee: cdr.cost_connect_fee,
+        steps: cdr.cost_minimum_s.zip(cdr.cost_increment_s),
+    };
+    let exact = |amount: Money| Cell::Money(amount, cdr.currency).to_string();
     html! { dl.details {
         dt { "Billed to" } dd { (cdr.tenant) }
         dt { "Duration" } dd { (duration(cdr.duration_ms)) @if cdr.ack_missing { ", without an ACK" } }
-        @if cdr.rating != "rated" { dt { "Rating" } dd { (cdr.rating.replace('_', " ")) } }
-        @for (side, amount, seconds, [deck, prefix, rate, fee], steps) in sides { @if let Some(amount) = amount {
-            dt { (side) }
+        @if cdr.rating != CdrRating::Rated { dt { "Rating" } dd { (cdr.rating.as_str().replace('_', " ")) } }
+        @for charge in [price, cost] { @if let Some(amount) = charge.amount {
+            dt { (charge.label) }
             dd {
-                b { (amount) " " (currency) }
-                @if let (Some(deck), Some((first, next))) = (deck, steps) {
-                    small { (dash(seconds)) " s at " (dash(rate.as_ref())) " per minute (" (first) "/" (next) "), connect fee " (dash(fee.as_ref())) }
-                    small { "deck " (deck) ", prefix " (dash(prefix.as_ref())) }
+                b { (exact(amount)) }
+                @if let (Some(deck), Some((first, next))) = (charge.deck, charge.steps) {
+                    small { (dash(charge.seconds)) " s at " (dash(charge.rate)) " per minute (" (first) "/" (next) "), connect fee " (dash(charge.connect_fee)) }
+                    small { "deck " (deck) ", prefix " (dash(charge.prefix)) }
                 }
             }
         } }
-        @if let (Some(price), Some(cost)) = (money(&cdr.price), money(&cdr.cost)) {
-            dt { "Margin" } dd { ((price - cost).to_string()) " " (currency) }
+        @if let (Some(price), Some(cost)) = (cdr.price, cdr.cost) {
+            dt { "Margin" } dd { (exact(price - cost)) }
         }
     } }
 }
 
 fn details(user: &ConsoleUser, detail: &CallDetailView) -> Markup {
-    let (call, now) = (&detail.call, user.now());
+    let call = &detail.call;
+    let now = user.now();
     let [caller, callee] = detail.parties();
     html! { dl.details {
-        dt { "Status" } dd #status { (call.outcome()) ", " (call.direction) @if call.held { ", on hold" } }
+        dt { "Status" } dd #status { (call.summary()) }
         @if let Some(name) = &call.application { dt { "Application" } dd { (name) } }
         @if let Some(position) = &detail.script { dt { "Script" } dd { (position) } }
         @for (key, value) in &call.metadata { dt { "Metadata" } dd { code { (key) "=" (value) } } }
@@ -126,23 +150,20 @@ fn details(user: &ConsoleUser, detail: &CallDetailView) -> Markup {
         dt { "Owners" }
         dd #owners { @for (place, owner) in detail.owners.iter().enumerate() { div {
             "node " (owner.node)
-            @if place > 0 { " since " (timestamp(&owner.since, now)) " (" (owner.reason.replace('_', " ")) ")" }
+            @if place > 0 { " since " (timestamp(&owner.since, now)) " (" (owner.reason.as_str().replace('_', " ")) ")" }
         } } }
-        @if detail.relocation != "none" { dt { "Relocation" } dd #relocation { (detail.relocation) } }
+        @if detail.relocation != RelocationState::None { dt { "Relocation" } dd #relocation { (detail.relocation) } }
         @if let Some(stir) = &detail.stir { dt { "STIR/SHAKEN" } dd #stir { (stir.summary()) } }
         dt { "Media" } dd #media { (detail.media) }
         dt { "Tenant" } dd { (call.tenant) }
         dt { "Trunks" } dd { (call.origin()) " → " (dash(call.trunk_out.as_ref())) }
-        dt { "Route" } dd { (dash(detail.route.as_ref().filter(|it| !it.is_empty()))) }
+        dt { "Route" } dd { (dash(detail.route.as_ref().filter(|route| !route.is_empty()))) }
         @if let Some(outcome) = &detail.last_transfer { dt { "Transfer" } dd { (outcome) } }
         @for (side, party, leg) in [("Caller", caller, &detail.caller), ("Callee", callee, &detail.callee)] {
             dt { (side) } dd { code { (dash(party)) } @if let Some(trunk) = &leg.trunk { " via " (trunk) } }
             dt { "Call-ID" } dd { code { (leg.call_id) } }
             @if let Some(media) = &leg.media { dt { "Audio" } dd { (media.summary()) } }
-            @if let Some(local) = leg.local {
-                dt { "Local address" }
-                dd { code { (local.to_string()) } (api::relocation_note(leg.relocation.as_deref().unwrap_or_default())) }
-            }
+            @if let Some(local) = leg.local_summary() { dt { "Local address" } dd { code { (local) } } }
         }
     } }
 }

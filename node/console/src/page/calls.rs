@@ -1,21 +1,21 @@
 //! The call search: its form and its results.
 
 use holdline_api as api;
-use holdline_api::{Blame, Diagnosis, time};
-use holdline_model::Millis;
+use holdline_api::{Blame, Diagnosis, Millis, time};
 use maud::{Markup, html};
 
 use crate::client::ConsoleUser;
+use crate::list::List;
 use crate::search::{CallSearch, FoundCall, FoundCalls, finds_prefixes};
-use crate::text::{amount, dash, duration, encoded, with_options};
-use crate::widget::{Tone, badge, card, notice, render, select, table, timestamp};
+use crate::text::{encoded, with_options};
+use crate::widget::{Tone, badge, card, end_tone, notice, render, select, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser, search: &CallSearch) -> Markup {
     let limit = if search.state == "active" { ACTIVE_ROWS } else { ROWS };
     let found = Box::pin(search.page(user, limit)).await;
     html! {
         (form(user, search))
-        div #results { (card("Calls", &command(user, search), &render(&found, |it| results(user, search, it)))) }
+        div #results { (card("Calls", &command(user, search), &render(&found, |found| results(user, search, found)))) }
     }
 }
 
@@ -50,7 +50,7 @@ fn form(user: &ConsoleUser, search: &CallSearch) -> Markup {
         }
         (text("Status", "status", &search.status, "486, 5xx or failed"))
         @if user.identity.may(&api::list_traces::ENDPOINT) { (select("Calls", "state", &search.state, &states)) }
-        details open[others.iter().any(|it| !it.is_empty())] {
+        details open[others.iter().any(|filter| !filter.is_empty())] {
             summary { "More filters" }
             div.search {
                 (instant("From (UTC)", "from", from))
@@ -99,10 +99,18 @@ fn results(user: &ConsoleUser, search: &CallSearch, found: &FoundCalls) -> Marku
         }
         (None, None) => "No calls match.",
     };
-    let columns = "To|From|Status|Reason|Time|>Duration|>Price|Trunks|Tenant";
+    let list = List::new(&found.calls, user.now())
+        .id(|call| call.key.clone())
+        .cell("To", |call, _| called_number(user, call))
+        .cell("From", |_, content| html! { span.number { (content) } })
+        .cell("Status", |call, _| match call.status {
+            Some(status) => outcome(call, status),
+            None => phase(&call.state),
+        })
+        .cell("Reason", |call, _| html! { span.reason { (call.reason) } });
     html! {
         @for gap in &found.gaps { (notice(Tone::Warn, gap, "")) }
-        div #list .calls { (table(columns, if_empty, &html! { @for call in &found.calls { (row(user, call)) } })) }
+        div #list .calls { (list.render_or(if_empty)) }
         @if let Some(next) = &found.next { a #older .more href={ "#/calls?" (next.query()) } { "Older" } }
         @if let Some(since) = &found.traced_since { p #traced .more.muted {
             "Rejected calls have no CDR. They are listed from the traces, which begin at " (timestamp(since, user.now())) "."
@@ -110,20 +118,10 @@ fn results(user: &ConsoleUser, search: &CallSearch, found: &FoundCalls) -> Marku
     }
 }
 
-fn row(user: &ConsoleUser, call: &FoundCall) -> Markup {
+fn called_number(user: &ConsoleUser, call: &FoundCall) -> Markup {
     let to = if call.to.is_empty() { "no number" } else { &call.to };
-    html! { tr id=(call.key) {
-        th.number {
-            @if user.identity.may(&api::show_call::ENDPOINT) { a href={ "#/calls/" (encoded(&call.id)) } { (to) } } @else { (to) }
-        }
-        td.number { (call.from) }
-        td { @if let Some(status) = call.status { (outcome(call, status)) } @else { (phase(&call.state)) } }
-        td.reason { (call.reason) }
-        td { @if let Some(at) = call.ended_at.as_ref().or(call.started_at.as_ref()) { (timestamp(at, user.now())) } }
-        td.num { @if let Some(ms) = call.duration_ms { (duration(ms)) } }
-        td.num { @if let Some(price) = &call.price { (amount(price, call.currency.as_deref())) } }
-        td { (dash(call.trunk_in.as_ref())) @if let Some(out) = &call.trunk_out { " → " (out) } }
-        td { (dash(call.tenant.as_ref())) }
+    html! { span.number {
+        @if user.identity.may(&api::show_call::ENDPOINT) { a href={ "#/calls/" (encoded(&call.id)) } { (to) } } @else { (to) }
     } }
 }
 
@@ -132,7 +130,7 @@ fn outcome(call: &FoundCall, status: u16) -> Markup {
     let blame = call.end_reason.map_or(Blame::NoFault, |reason| Diagnosis::new(reason, None).blame);
     let is_answered = call.state == "answered";
     let state = if is_answered && blame.is_failure() { "dropped" } else { call.state.as_str() };
-    badge(Tone::of_end(blame, is_answered), &format!("{status} {state}"))
+    badge(end_tone(blame, is_answered), &format!("{status} {state}"))
 }
 
 const ROWS: usize = 25;

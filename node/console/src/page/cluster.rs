@@ -1,15 +1,23 @@
 //! The nodes page: PoPs, slot ownership, drains, round-trip times and recent slot moves.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::{ClusterHealthView, NodeView, PopLossOutcome, PopLossView, PopsView, SlotView};
+use holdline_api::time::Timestamp;
+use holdline_api::{
+    Cell, ClusterHealthView, Grid, NodeView, OwnerReason, PopLossView, PopsView, SlotView, View,
+};
 use maud::{Markup, html};
 
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
-use crate::text::{counted, dash, grouped};
-use crate::widget::{Tone, badge, card, notice, render, table, timestamp};
+use crate::list::{self, List};
+use crate::text::{counted, dash};
+use crate::widget::{Tone, card, notice, render, timestamp};
+
+/// How many rows of slot moves are shown.
+const MAX_MOVES: usize = 8;
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (health, pops, slots) = tokio::join!(
@@ -17,7 +25,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
         user.read(api::list_pops()),
         user.read(api::list_slots()),
     );
-    let all = slots.as_ref().map_or(&[][..], |it| &it.items);
+    let all = slots.as_ref().map_or(&[][..], |page| &page.items);
     render(&health, |health| {
         let mut seen = BTreeSet::new();
         let pop_names = health.members.iter().map(|node| &node.pop).filter(|pop| seen.insert(*pop));
@@ -25,8 +33,8 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
             (card("PoPs and nodes", "status", &html! {
                 div.pops { @for pop in pop_names { div.pop {
                     h3 { "PoP " (pop) }
-                    div.nodes { @for it in health.members.iter().filter(|it| it.pop == *pop) {
-                        (node(user, it, all, health.failure_tolerance))
+                    div.nodes { @for member in health.members.iter().filter(|member| member.pop == *pop) {
+                        (node(user, member, all, health.failure_tolerance))
                     } }
                 } } }
                 p.legend {
@@ -35,40 +43,27 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
                     span { i.slot.away {} "on another node" }
                 }
             }))
-            (card("If a PoP is lost now", "status", &losses(&health.pop_losses)))
+            (card("If a PoP is lost now", "status", &losses(user, &health.pop_losses)))
             div.columns {
-                (card("Round-trip times", "pop list", &render(&pops, |it| round_trips(it, &health.members))))
-                (card("Slot moves", "", &render(&slots, |it| moves(user, &it.items))))
+                (card("Round-trip times", "pop list", &render(&pops, |pops| round_trips(user, pops, &health.members))))
+                (card("Slot moves", "", &render(&slots, |page| moves(user, &page.items))))
             }
         }
     })
 }
 
-pub(super) fn summary(health: &ClusterHealthView) -> Markup {
-    table(
-        "Node|PoP|State|>Slots|>Calls",
-        "No members.",
-        &html! { @for node in &health.members { tr {
-            th { a href="#/nodes" { "Node " (node.id) } }
-            td { (node.pop) }
-            td { (state(node)) }
-            td.num { (node.slots_owned) }
-            td.num { (grouped(node.calls as u64)) }
-        } } },
-    )
+pub(super) fn summary(user: &ConsoleUser, health: &ClusterHealthView) -> Markup {
+    let grid = Grid::new(&health.members).only(&["Node", "PoP", "State", "Slots", "Calls"]);
+    List::with_columns(&health.members, grid, user.now())
+        .link("Node", |_| "#/nodes".to_owned())
+        .cell("State", |node, _| state(user, node))
+        .render_or("No members.")
 }
 
-fn state(node: &NodeView) -> Markup {
-    let (tone, word) = match (node.alive, node.draining, node.slots_owned + node.calls_at_address) {
-        (false, ..) if node.impairment.is_some() => (Tone::Bad, "impaired"),
-        (false, ..) => (Tone::Bad, "down"),
-        (true, true, 0) => (Tone::Warn, "drained"),
-        (true, true, _) => (Tone::Warn, "draining"),
-        (true, false, _) => (Tone::Good, "up"),
-    };
+fn state(user: &ConsoleUser, node: &NodeView) -> Markup {
     html! {
-        (badge(tone, word))
-        @if node.leader { " " span.tag { "leader" } }
+        (list::cell(&node.state(), user.now()))
+        @if node.leader && (node.draining || !node.alive) { " " span.tag { "leader" } }
         @if !node.voter { " " span.tag { "learner" } }
     }
 }
@@ -80,11 +75,12 @@ fn node(
     failure_tolerance: usize,
 ) -> Markup {
     let action = if node.draining { ConsoleAction::Undrain } else { ConsoleAction::Drain };
-    let preferred = slots.iter().filter(|it| it.preferred_owner == node.id);
-    let taken_over = slots.iter().filter(|it| it.owner == node.id && it.preferred_owner != node.id);
-    let moved = preferred.clone().filter(|it| it.owner != node.id).count();
+    let preferred = slots.iter().filter(|slot| slot.preferred_owner == node.id);
+    let taken_over =
+        slots.iter().filter(|slot| slot.owner == node.id && slot.preferred_owner != node.id);
+    let moved = preferred.clone().filter(|slot| slot.owner != node.id).count();
     html! { article.node.down[!node.alive] id={ "node-" (node.id) } {
-        header { h4 { "Node " (node.id) } (state(node)) (action(node.id).button(user)) }
+        header { h4 { "Node " (node.id) } (state(user, node)) (action(node.id).button(user)) }
         dl.details {
             dt { "Owns" } dd { (counted(node.slots_owned, "slot")) ", " (counted(node.calls, "call")) }
             dt { "SIP" } dd { @for address in &node.sip { (address) " " } }
@@ -108,58 +104,59 @@ fn node(
     } }
 }
 
-fn losses(losses: &[PopLossView]) -> Markup {
-    let outcome = |loss: &PopLossView| match loss.outcome {
-        PopLossOutcome::Outage => badge(Tone::Bad, "outage"),
-        PopLossOutcome::AlreadyDown => badge(Tone::Bad, "down"),
-        PopLossOutcome::DialogsMove => badge(Tone::Good, "calls move"),
-        PopLossOutcome::AddressesMove => badge(Tone::Good, "addresses move"),
-        PopLossOutcome::NoCalls => badge(Tone::Good, "no calls"),
-    };
+fn losses(user: &ConsoleUser, losses: &[PopLossView]) -> Markup {
     html! {
-        (table("PoP|Outcome|Effect", "No members.", &html! { @for loss in losses { tr {
-            th { (loss.pop) }
-            td { (outcome(loss)) }
-            td { (loss.summary) }
-        } } }))
+        (List::new(losses, user.now()).render_or("No members."))
         @for note in PopLossView::notes_of(losses) { p.muted { (note) } }
     }
 }
 
-fn round_trips(pops: &PopsView, nodes: &[NodeView]) -> Markup {
-    let columns = nodes.iter().fold("From".to_owned(), |all, it| format!("{all}|>to {}", it.id));
+fn round_trips(user: &ConsoleUser, pops: &PopsView, nodes: &[NodeView]) -> Markup {
     let between = |from: &NodeView, to: &NodeView| {
-        let found = pops.round_trips.iter().find(|it| (it.from, it.to) == (from.id, to.id));
+        let found = pops.round_trips.iter().find(|trip| trip.from == from.id && trip.to == to.id);
         let found = found.filter(|_| from.alive && to.alive);
-        dash(found.map(|it| format!("{:.1} ms", it.round_trip_us as f64 / 1e3)))
+        found.map_or(Cell::Empty, |trip| Cell::Duration(Duration::from_micros(trip.round_trip_us)))
     };
+    let mut grid = Grid { columns: vec!["From".to_owned()], rows: Vec::new() };
+    for node in nodes {
+        grid.columns.push(format!("To {}", node.id));
+        let mut row = vec![Cell::Text(format!("Node {} ({})", node.id, node.pop))];
+        row.extend(nodes.iter().map(|to| between(node, to)));
+        grid.rows.push(row);
+    }
     html! {
-        (table(&columns, "No members.", &html! { @for from in nodes { tr {
-            th { "Node " (from.id) " " span.muted { (from.pop) } }
-            @for to in nodes { td.num { (between(from, to)) } }
-        } } }))
+        (list::grid(&grid, user.now(), "No members."))
         @for warning in &pops.warnings { (notice(Tone::Warn, warning, "")) }
     }
 }
 
-/// Renders recent slot moves. Moves between the same nodes within one second share a row.
+/// The slots that moved between the same nodes, for the same reason, within one second.
+#[derive(View)]
+struct MoveRow<'a> {
+    #[view(column = "Time")]
+    at: &'a Timestamp,
+    #[view(column = "Nodes")]
+    nodes: String,
+    #[view(column = "Reason")]
+    reason: OwnerReason,
+    #[view(column = "Slots")]
+    slots: usize,
+}
+
 fn moves(user: &ConsoleUser, slots: &[SlotView]) -> Markup {
     let mut moves = BTreeMap::new();
-    for (old, new) in slots.iter().flat_map(|it| it.history.iter().zip(it.history.iter().skip(1))) {
-        let key = (new.since.get(..19), old.node, new.node, &new.reason);
-        moves.entry(key).or_insert((&new.since, 0_usize)).1 += 1;
+    let changes =
+        slots.iter().flat_map(|slot| slot.history.iter().zip(slot.history.iter().skip(1)));
+    for (old, new) in changes.filter(|(old, new)| old.node != new.node) {
+        let key = (new.since.get(..19), old.node, new.node, new.reason.as_str());
+        let row = moves.entry(key).or_insert_with(|| MoveRow {
+            at: &new.since,
+            nodes: format!("{} → {}", old.node, new.node),
+            reason: new.reason,
+            slots: 0,
+        });
+        row.slots += 1;
     }
-    moves.retain(|(_, from, to, _), _| from != to);
-    table(
-        "Time|Nodes|Reason|>Slots",
-        "No slot has moved.",
-        &html! {
-            @for ((_, from, to, reason), (at, count)) in moves.into_iter().rev().take(8) { tr {
-                td { (timestamp(at, user.now())) }
-                td { (from) " → " (to) }
-                td { (reason.replace('_', " ")) }
-                td.num { (count) }
-            } }
-        },
-    )
+    let newest: Vec<_> = moves.into_values().rev().take(MAX_MOVES).collect();
+    List::new(&newest, user.now()).render_or("No slot has moved.")
 }

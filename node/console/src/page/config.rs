@@ -7,7 +7,8 @@ use maud::{Markup, html};
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
 use crate::form::Form;
-use crate::widget::{Tone, card, notice, render, table, timestamp};
+use crate::list::List;
+use crate::widget::{Tone, card, notice, render, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (retention, config, history) = tokio::join!(
@@ -15,7 +16,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
         user.read(api::get_config()),
         user.read(api::list_config_versions()),
     );
-    let warning = retention.and_then(Result::ok).and_then(|it| it.warning());
+    let warning = retention.and_then(Result::ok).and_then(|retention| retention.warning());
     render(&config, |config| {
         html! {
             div.heading {
@@ -29,28 +30,37 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
             @if let Some((what, next_step)) = &warning { div #retention { (notice(Tone::Warn, what, next_step)) } }
             div #config .columns {
                 (card("Active", "config show", &html! { pre { (config.text) } }))
-                (card("History", "config history", &render(&history, |it| versions(user, &it.items, config.version))))
+                (card("History", "config history", &render(&history, |page| versions(user, &page.items, config.version))))
             }
         }
     })
 }
 
-fn versions(user: &ConsoleUser, versions: &[ConfigView], from: u64) -> Markup {
-    table(
-        "Version|Changes|",
-        "No version has been applied yet.",
-        &html! { @for it in versions {
-            tr id={ "version-" (it.version) } {
-                th { (it.version) small { (it.author) } @if let Some(at) = &it.at { small { (timestamp(at, user.now())) } } }
-                td.wrap {
-                    b { (it.comment) }
-                    @for change in it.changes.iter().take(CHANGES) { div { (change) } }
-                    @if it.changes.len() > CHANGES { div.muted { "And " (it.changes.len() - CHANGES) " more." } }
-                }
-                td.num { @if it.version != from { (Form::Rollback.button(user, "Roll back", &it.version.to_string())) } }
+fn versions(user: &ConsoleUser, versions: &[ConfigView], active: u64) -> Markup {
+    List::new(versions, user.now())
+        .id(|config| format!("version-{}", config.version))
+        .cell("Version", |config, number| {
+            html! {
+                (number)
+                small { (config.author) }
+                @if let Some(at) = &config.at { small { (timestamp(at, user.now())) } }
             }
-        } },
-    )
+        })
+        .cell("Changes", |config, _| changes(config))
+        .actions(|config| match config.version == active {
+            true => html! {},
+            false => Form::Rollback.button(user, "Roll back", &config.version.to_string()),
+        })
+        .render_or("No version has been applied yet.")
 }
 
+fn changes(ConfigView { comment, changes, .. }: &ConfigView) -> Markup {
+    html! { div.wrap {
+        b { (comment) }
+        @for change in changes.iter().take(CHANGES) { div { (change) } }
+        @if changes.len() > CHANGES { div.muted { "And " (changes.len() - CHANGES) " more." } }
+    } }
+}
+
+/// The maximum number of changes shown for one version.
 const CHANGES: usize = 6;

@@ -1,27 +1,18 @@
 //! The page of rate decks, with a lookup of the rates for a number.
 
 use holdline_api as api;
-use holdline_api::{DeckRateView, RateQuery};
+use holdline_api::{DeckView, RateQuery};
 use maud::{Markup, html};
 
 use super::PageQuery;
 use crate::client::ConsoleUser;
 use crate::form::Form;
-use crate::text::{dash, given, grouped, quoted};
-use crate::widget::{Tone, badge, card, heading, render, table};
+use crate::list::List;
+use crate::text::quoted;
+use crate::widget::{Tone, badge, card, heading, render};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
-    let list = render(&user.read(api::list_decks()).await, |page| {
-        let rows = html! { @for it in &page.items { tr id={ "deck-" (it.name) } {
-            th { (it.name) }
-            td.num { (grouped(it.prefixes as u64)) }
-            td { (dash(it.currency.as_ref())) }
-            td.wrap { (dash(given(&it.trunks.join(", ")))) }
-            td { @if let Some(id) = &it.rates { code title=(id) { (format!("{id:.12}")) } } @else { (badge(Tone::Warn, "no rates")) } }
-            td.num { (Form::Deck.button(user, "Update", &it.name)) }
-        } } };
-        table("Deck|>Prefixes|Currency|Trunks|Version|", "There are no rate decks yet.", &rows)
-    });
+    let list = render(&user.read(api::list_decks()).await, |page| list(user, &page.items));
     let callee: String = query.number.split_whitespace().collect();
     let command = format!("deck lookup {}", quoted(&callee));
     let rates = match callee.is_empty() {
@@ -37,23 +28,21 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
                 button.primary { "Look up rates" }
             }
         }
-        @if let Some(rates) = &rates { div #rates { (card("Rates", &command, &render(rates, |it| found(&it.items)))) } }
+        @if let Some(rates) = &rates { div #rates {
+            (card("Rates", &command, &render(rates, |page| {
+                List::new(&page.items, user.now()).render_or("No deck has rates.")
+            })))
+        } }
     }
 }
 
-fn found(rates: &[DeckRateView]) -> Markup {
-    let rows = html! { @for it in rates { tr {
-        th { (it.deck) }
-        td { (it.prefix.as_deref().unwrap_or("no match")) @if it.blocked { " " (badge(Tone::Bad, "blocked")) } }
-        td { (dash(it.destination.as_ref())) }
-        td.num { (dash(it.rate.as_ref())) }
-        td.num { (dash(it.connect_fee.as_ref())) }
-        td { (dash(it.currency.as_ref())) }
-        td { (dash(it.minimum_s.zip(it.increment_s).map(|(first, next)| format!("{first}/{next}")))) }
-    } } };
-    table(
-        "Deck|Prefix|Destination|>Per minute|>Connect fee|Currency|Increments",
-        "No deck has rates.",
-        &rows,
-    )
+fn list(user: &ConsoleUser, decks: &[DeckView]) -> Markup {
+    List::new(decks, user.now())
+        .id(|deck| format!("deck-{}", deck.name))
+        .cell("Version", |deck, _| match &deck.rates {
+            Some(id) => html! { code title=(id) { (format!("{id:.12}")) } },
+            None => badge(Tone::Warn, "no rates"),
+        })
+        .actions(|deck| Form::Deck.button(user, "Update", &deck.name))
+        .render_or("There are no rate decks yet.")
 }

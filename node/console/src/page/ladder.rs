@@ -10,10 +10,10 @@ pub(super) fn diagram(trace: &TraceView) -> Markup {
     html! { div.scroll tabindex="0" { div.ladder.wide[trace.participants.len() > 4] {
         div.rung {
             span.offset { "seconds" }
-            div.parties { @for it in &trace.participants {
-                div.ours[it.role == ParticipantRole::Node] {
-                    b { (it.name) }
-                    @if let Some(address) = &it.address { span.muted { (address) } }
+            div.parties { @for participant in &trace.participants {
+                div.ours[participant.role == ParticipantRole::Node] {
+                    b { (participant.name) }
+                    @if let Some(address) = &participant.address { span.muted { (address) } }
                 }
             } }
         }
@@ -76,5 +76,5 @@ fn x(trace: &TraceView, one: usize, other: usize) -> String {
 }
 
 fn name(trace: &TraceView, at: usize) -> &str {
-    trace.participants.get(at).map_or("", |it| &it.name)
+    trace.participants.get(at).map_or("", |participant| &participant.name)
 }

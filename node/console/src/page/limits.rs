@@ -2,13 +2,32 @@
 //! concurrent call limits.
 
 use holdline_api as api;
-use holdline_api::{BanView, LimitsView};
-use maud::{Markup, html};
+use holdline_api::{BanView, Cell, Grid, LimitsView, Name, View};
+use maud::{Markup, Render, html};
 
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
-use crate::text::{dash, grouped};
-use crate::widget::{Tone, badge, card, notice, render, table, timestamp};
+use crate::list::List;
+use crate::text::grouped;
+use crate::widget::{Tone, card, notice, render};
+
+const NONE: &str = "None configured.";
+
+/// The maximum number of bans shown.
+const BANS: usize = 100;
+
+/// A class or a key that has reached its limit.
+#[derive(View)]
+struct Limited<'a> {
+    #[view(column = "Key")]
+    key: String,
+    #[view(column = "State")]
+    state: Cell,
+    #[view(column = "Limit")]
+    limit: String,
+    /// The per-key limit whose buckets an operator may refill.
+    refill: Option<&'a Name>,
+}
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (limits, bans, protection) = tokio::join!(
@@ -18,111 +37,96 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
     );
     render(&limits, |limits| {
         html! {
-            (render(&protection, |it| html! { @if it.overload.limited {
-                (notice(Tone::Bad, &format!("node {} is overloaded and is rejecting some new calls", it.node), "holdline protection"))
+            (render(&protection, |protection| html! { @if protection.overload.limited {
+                (notice(Tone::Bad, &format!("node {} is overloaded and is rejecting some new calls", protection.node), "holdline protection"))
             } }))
             (card("Currently limited", "limit list", &currently_limited(user, limits)))
             (card("Classes", "", &classes(user, limits)))
             div.columns {
-                (card("Per-key limits", "", &buckets(limits)))
-                (card("Concurrent call limits", "limit list", &concurrent(limits)))
+                (card("Per-key limits", "", &buckets(user, limits)))
+                (card("Concurrent call limits", "limit list", &concurrent(user, limits)))
             }
-            (card("Bans", "ban list", &render(&bans, |it| banned(user, &it.items))))
+            (card("Bans", "ban list", &render(&bans, |page| banned(user, &page.items))))
         }
     })
 }
 
 fn currently_limited(user: &ConsoleUser, limits: &LimitsView) -> Markup {
-    let is_empty = |tokens: &str| tokens.parse::<f64>().is_ok_and(|it| it < 1.0);
-    table(
-        "Key|State|Limit|",
-        "None.",
-        &html! {
-            @for class in limits.classes.iter().filter(|it| is_empty(&it.tokens) && (it.borrows || !is_empty(&it.size))) { tr {
-                th { "class " (class.name) }
-                td { @if class.parent.is_some() { (badge(Tone::Warn, "borrowing")) } @else { (badge(Tone::Bad, "no tokens")) } }
-                td { (class.assured) ", " (grouped(class.rejected)) " rejected so far" }
-                td {}
-            } }
-            @for limit in &limits.per_key { @for bucket in limit.emptiest.iter().filter(|it| is_empty(&it.tokens)) { tr {
-                th.number { (limit.by) " " (bucket.value) }
-                td { (badge(Tone::Bad, "no tokens")) }
-                td { (limit.name) ": " (limit.rate) }
-                td.num { (ConsoleAction::Refill(limit.name.clone()).button(user)) }
-            } } }
-            @for limit in &limits.concurrent { @for full in limit.fullest.iter().filter(|it| it.calls >= limit.calls) { tr {
-                th.number { (limit.by.as_deref().unwrap_or("all")) " " (full.value) }
-                td { (badge(Tone::Bad, "full")) }
-                td { (limit.name) ": " (limit.calls) " concurrent calls" }
-                td {}
-            } } }
-        },
-    )
+    let is_empty = |tokens: &str| tokens.parse::<f64>().is_ok_and(|tokens| tokens < 1.0);
+    let bad = |word: &str| Cell::State(Tone::Bad, word.to_owned());
+    let mut rows = Vec::new();
+    for class in &limits.classes {
+        if is_empty(&class.tokens) && (class.borrows || !is_empty(&class.size)) {
+            rows.push(Limited {
+                key: format!("class {}", class.name),
+                state: match class.parent {
+                    Some(_) => Cell::State(Tone::Warn, "borrowing".to_owned()),
+                    None => bad("no tokens"),
+                },
+                limit: format!("{}, {} rejected so far", class.assured, grouped(class.rejected)),
+                refill: None,
+            });
+        }
+    }
+    for limit in &limits.per_key {
+        let empty = limit.emptiest.iter().filter(|bucket| is_empty(&bucket.tokens));
+        rows.extend(empty.map(|bucket| Limited {
+            key: format!("{} {}", limit.by, bucket.value),
+            state: bad("no tokens"),
+            limit: format!("{}: {}", limit.name, limit.rate),
+            refill: Some(&limit.name),
+        }));
+    }
+    for limit in &limits.concurrent {
+        let full = limit.fullest.iter().filter(|count| count.calls >= limit.calls);
+        rows.extend(full.map(|count| Limited {
+            key: format!("{} {}", limit.by.map_or("all", |by| by.as_str()), count.value),
+            state: bad("full"),
+            limit: format!("{}: {} concurrent calls", limit.name, limit.calls),
+            refill: None,
+        }));
+    }
+    List::new(&rows, user.now())
+        .actions(|row| html! { @if let Some(name) = row.refill { (refill(user, name)) } })
+        .render_or("None.")
 }
 
 fn classes(user: &ConsoleUser, limits: &LimitsView) -> Markup {
-    let columns = "Class|Parent|>Assured|>Ceiling|Tokens|>Admitted|>Marked|>Rejected|";
-    table(
-        columns,
-        NONE,
-        &html! { @for class in &limits.classes { tr {
-            th { (class.name) }
-            td { (dash(class.parent.as_ref())) }
-            td.num { (class.assured) }
-            td.num { (dash(class.ceiling.as_ref())) }
-            td { (gauge(&class.tokens, &class.size)) }
-            @for count in [class.admitted, class.marked, class.rejected] { td.num { (grouped(count)) } }
-            td.num { (ConsoleAction::Refill(class.name.clone()).button(user)) }
-        } } },
-    )
+    List::new(&limits.classes, user.now())
+        .cell("Tokens", |class, level| gauge(&class.tokens, &class.size, level))
+        .actions(|class| refill(user, &class.name))
+        .render_or(NONE)
 }
 
-fn buckets(limits: &LimitsView) -> Markup {
-    table(
-        "Name|>Rate|Lowest bucket|Tokens",
-        NONE,
-        &html! { @for limit in &limits.per_key { tr {
-            @let emptiest = limit.emptiest.first();
-            th { (limit.name) }
-            td.num { (limit.rate) }
-            td.number { (dash(emptiest.map(|it| &it.value))) }
-            td { (gauge(emptiest.map_or(&limit.size, |it| &it.tokens), &limit.size)) }
-        } } },
-    )
+fn buckets(user: &ConsoleUser, limits: &LimitsView) -> Markup {
+    let grid =
+        Grid::wide(&limits.per_key).only(&["Per-key limit", "Rate", "Busiest key", "Tokens"]);
+    List::with_columns(&limits.per_key, grid, user.now())
+        .cell("Tokens", |limit, level| gauge(limit.fewest_tokens(), &limit.size, level))
+        .render_or(NONE)
 }
 
-fn concurrent(limits: &LimitsView) -> Markup {
-    table(
-        "Name|Busiest|Calls",
-        NONE,
-        &html! { @for limit in &limits.concurrent { tr {
-            @let fullest = limit.fullest.first();
-            th { (limit.name) }
-            td.number { (dash(fullest.map(|it| &it.value))) }
-            td { (gauge(&fullest.map_or(0, |it| it.calls).to_string(), &limit.calls.to_string())) }
-        } } },
-    )
+fn concurrent(user: &ConsoleUser, limits: &LimitsView) -> Markup {
+    let columns = ["Concurrent limit", "Busiest key", "Active", "Max calls"];
+    List::with_columns(&limits.concurrent, Grid::new(&limits.concurrent).only(&columns), user.now())
+        .cell("Active", |limit, calls| gauge(limit.most_calls(), limit.calls, calls))
+        .render_or(NONE)
 }
 
 fn banned(user: &ConsoleUser, bans: &[BanView]) -> Markup {
+    let list = List::new(&bans[..bans.len().min(BANS)], user.now())
+        .id(|ban| format!("ban-{}", ban.cidr))
+        .actions(|ban| ConsoleAction::LiftBan(ban.cidr.to_string()).button(user));
     html! {
-        (table("Source|Reason|Scope|Until|", "No active bans.", &html! { @for ban in bans.iter().take(BANS) {
-            tr id={ "ban-" (ban.cidr) } {
-                th { (ban.cidr) }
-                td { (ban.reason) }
-                td { (ban.scope) }
-                td { (timestamp(&ban.until, user.now())) }
-                td.num { (ConsoleAction::LiftBan(ban.cidr.clone()).button(user)) }
-            }
-        } }))
+        (list.render_or("No active bans."))
         @if bans.len() > BANS { p.more.muted { "And " (bans.len() - BANS) " more." } }
     }
 }
 
-fn gauge(value: &str, of: &str) -> Markup {
-    let whole = value.split('.').next().unwrap_or(value);
-    html! { progress value=(value) max=(of) aria-hidden="true" {} " " (whole) span.muted { " of " (of) } }
+fn refill(user: &ConsoleUser, limit: &Name) -> Markup {
+    ConsoleAction::Refill(limit.to_string()).button(user)
 }
 
-const NONE: &str = "None configured.";
-const BANS: usize = 100;
+fn gauge(value: impl Render, max: impl Render, label: &Markup) -> Markup {
+    html! { progress value=(value) max=(max) aria-hidden="true" {} " " (label) }
+}

@@ -7,8 +7,9 @@ use maud::{Markup, html};
 use super::PageQuery;
 use crate::client::ConsoleUser;
 use crate::form::Form;
+use crate::list::List;
 use crate::text::{given, with_query};
-use crate::widget::{card, heading, render, table};
+use crate::widget::{card, heading, render};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let number = query.number.trim();
@@ -19,15 +20,11 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
         ..NumberQuery::default()
     };
     let list = render(&user.read(api::list_numbers(&wanted)).await, |page| {
-        let rows = html! { @for it in &page.items { tr {
-            th { (it.number) }
-            td.num { (it.count) }
-            td { (it.tenant) }
-            td { code { (it.target) } }
-            td.num { (Form::Number.button(user, "Edit", &it.number)) }
-        } } };
+        let list = List::new(&page.items, user.now())
+            .cell("Target", |_, target| html! { code { (target) } })
+            .actions(|entry| Form::Number.button(user, "Edit", &entry.number));
         html! {
-            (table("Number|>Count|Tenant|Target|", "None.", &rows))
+            (list.render_or("None."))
             @if let Some(next) = &page.next {
                 a.more href=(with_query("#/numbers", &[("number", number), ("tenant", &query.tenant), ("cursor", next)])) { "Next" }
             }

@@ -25,8 +25,8 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
                 (card("Calls per minute", "stats --since 1h", &chart::attempts(&stats.total.series)))
             }))
             div.columns {
-                (card("Nodes", "status", &cluster::summary(health)))
-                (card("Trunks", "trunk list", &render(&trunks, |it| trunks::summary(&it.items))))
+                (card("Nodes", "status", &cluster::summary(user, health)))
+                (card("Trunks", "trunk list", &render(&trunks, |page| trunks::summary(&page.items))))
             }
         }
     })
@@ -39,16 +39,16 @@ fn verdict(health: &ClusterHealthView) -> Markup {
         HealthStatus::Red => "Red: immediate action required",
     };
     let reasons = &health.reasons;
-    let raised = reasons.iter().filter(|it| it.alarm.is_some()).count();
+    let raised = reasons.iter().filter(|reason| reason.alarm.is_some()).count();
     html! { section.verdict.(tone(health.status)) {
         h2 aria-live="polite" { (words) }
         p.muted {
-            "Cluster " b title=[health.cluster_id.as_ref().map(|id| format!("Cluster ID {id}"))] { (health.cluster) } ": " (health.members.iter().filter(|it| it.alive).count())
+            "Cluster " b title=[health.cluster_id.as_ref().map(|id| format!("Cluster ID {id}"))] { (health.cluster) } ": " (health.members.iter().filter(|node| node.alive).count())
             " of " (counted(health.members.len(), "node")) " up, failure tolerance "
             (health.failure_tolerance) ". "
             @if raised > 0 { a href="#/alarms" { (counted(raised, "alarm")) } }
         }
-        @for it in reasons.iter().take(FINDINGS) { (notice(tone(it.status), &it.detail, &it.next_step)) }
+        @for reason in reasons.iter().take(FINDINGS) { (notice(tone(reason.status), &reason.detail, &reason.next_step)) }
         @if reasons.len() > FINDINGS { p.muted { "And " (reasons.len() - FINDINGS) " more." } }
     } }
 }

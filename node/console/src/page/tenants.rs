@@ -1,42 +1,33 @@
 //! The list of tenants, and the page of one tenant.
 
 use holdline_api as api;
-use holdline_api::{
-    BalanceView, PagingQuery, SuspensionView, TenantDetailView, TenantView, TopUpView,
-};
+use holdline_api::{BalanceView, Grid, Money, PagingQuery, TenantDetailView, TenantView};
 use maud::{Markup, html};
 
 use super::trends::Trends;
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
 use crate::form::{Form, Resource, key_text};
+use crate::list::{self, List};
 use crate::text::{amount, dash, grouped, quoted, tenant_url, with_query};
-use crate::widget::{Tone, badge, card, heading, notice, render, table, tile, timestamp};
+use crate::widget::{Tone, card, heading, notice, render, tile};
 
 const TOP_UPS: usize = 10;
+const COLUMNS: [&str; 7] =
+    ["Tenant", "State", "Calls", "CPS limit", "Balance", "Spent today", "Sell deck"];
 const EDIT: Form = Form::Resource(Resource::Tenant);
 
 pub(super) async fn list(user: &ConsoleUser) -> Markup {
     let list = render(&user.read(api::list_tenants()).await, |page| {
-        let rows = html! { @for it in &page.items { tr id={ "tenant-" (it.name) } {
-            th {
-                a href=(tenant_url(&it.name)) { (it.name) }
-                @if let Some(about) = it.config.get("description") { small.wrap { (key_text(about)) } }
-            }
-            td { (state(it)) }
-            td.num { (usage(it.calls, it.channels)) }
-            td.num { (dash(it.cps)) }
-            @let account = it.balance.as_ref().filter(|it| it.currency.is_some());
-            td.num { (dash(account.map(|it| amount(&it.balance, it.currency.as_deref())))) }
-            td.num { (dash(account.map(|it| amount(&it.spent_today, it.currency.as_deref())))) }
-            td { (dash(it.config.get("sell_deck").map(key_text))) }
-            td.num { (EDIT.button(user, "Edit", &it.name)) }
-        } } };
-        table(
-            "Tenant|State|>Active calls|>CPS limit|>Balance|>Spent today|Sell deck|",
-            "There are no tenants yet.",
-            &rows,
-        )
+        List::with_columns(&page.items, Grid::wide(&page.items).only(&COLUMNS), user.now())
+            .id(|tenant| format!("tenant-{}", tenant.name))
+            .link("Tenant", |tenant| tenant_url(&tenant.name))
+            .cell("Tenant", |tenant, link| {
+                html! { (link) @if let Some(about) = tenant.description() { small.wrap { (about) } } }
+            })
+            .cell("Calls", |tenant, calls| usage(calls, tenant.channels))
+            .actions(|tenant| EDIT.button(user, "Edit", &tenant.name))
+            .render_or("There are no tenants yet.")
     });
     html! {
         (heading("Tenants", &EDIT.button(user, "Add a tenant", "")))
@@ -55,7 +46,7 @@ pub(super) async fn page(user: &ConsoleUser, name: &str) -> Markup {
     render(&detail, |detail| {
         let tenant = &detail.tenant;
         let buttons = html! {
-            (state(tenant))
+            (list::cell(&tenant.health(), user.now()))
             @if user.identity.may(&api::list_cdrs::ENDPOINT) {
                 a.button href=(with_query("#/calls", &[("tenant", name)])) { "Calls" }
             }
@@ -66,10 +57,12 @@ pub(super) async fn page(user: &ConsoleUser, name: &str) -> Markup {
         };
         html! {
             (heading(&format!("Tenant {name}"), &buttons))
-            @if let Some(it) = &tenant.suspension { div #suspended { (suspension(it)) } }
+            @if let Some(suspension) = &tenant.suspension { div #suspended {
+                (notice(Tone::Bad, &format!("new calls are rejected. Suspended {}", suspension.summary()), ""))
+            } }
             @if let Some(account) = &tenant.balance { div #money .stack { (money(account)) } }
             dl #usage .tiles {
-                (tile("Active calls", &grouped(tenant.calls.into()), &tenant.channels.map_or("no limit".into(), |it| format!("limit {it}"))))
+                (tile("Active calls", &grouped(tenant.calls.into()), &tenant.channels.map_or("no limit".into(), |limit| format!("limit {limit}"))))
                 (tile("CPS limit", &dash(tenant.cps), ""))
                 (tile("Users", &grouped(detail.user_count), &format!("{} suspended", tenant.suspended_users)))
                 (tile("Numbers", &grouped(detail.number_count), ""))
@@ -80,93 +73,66 @@ pub(super) async fn page(user: &ConsoleUser, name: &str) -> Markup {
                 (card("Trunks", "", &trunks(user, tenant)))
             }
             @if let Some(payments) = payments.as_ref().filter(|_| tenant.balance.is_some()) { div #top-ups {
-                (card("Latest top-ups", &format!("tenant top-ups {}", quoted(name)), &render(payments, |it| top_ups(user, &it.items))))
+                @let top_ups = render(payments, |page| List::new(&page.items, user.now()).render_or("None."));
+                (card("Latest top-ups", &format!("tenant top-ups {}", quoted(name)), &top_ups))
             } }
         }
     })
 }
 
 fn money(account: &BalanceView) -> Markup {
-    let shown = |decimal: &str| amount(decimal, account.currency.as_deref());
-    let limit = |name: &str, limit: Option<&str>| {
-        limit.map_or_else(|| format!("no {name}"), |it| format!("{name} {}", shown(it)))
+    let shown = |money: Money| amount(money, account.currency);
+    let limit = |name: &str, limit: Option<Money>| match limit {
+        Some(limit) => format!("{name} {}", shown(limit)),
+        None => format!("no {name}"),
     };
     let terms = match account.prepaid {
         true => "prepaid".to_owned(),
-        false => limit("credit limit", account.credit_limit.as_deref()),
+        false => limit("credit limit", account.credit_limit),
     };
+    let available = account.available.map_or_else(|| "unlimited".to_owned(), shown);
     html! {
-        @match account.limit_reached.as_deref() {
-            Some("daily_limit") => { (notice(Tone::Bad, "calls are rejected, because the daily limit is reached", "")) }
-            Some(_) => { (notice(Tone::Bad, "calls are rejected, because the balance is used up", "")) }
-            None => {}
+        @if let Some(reached) = account.limit_reached {
+            (notice(Tone::Bad, &format!("calls are rejected: {}", reached.effect()), ""))
         }
         dl.tiles.amounts {
-            (tile("Balance", &shown(&account.balance), &terms))
-            (tile("Available", &account.available.as_deref().map_or("unlimited".into(), shown), &format!("{} reserved", shown(&account.reserved))))
-            (tile("Spent today", &shown(&account.spent_today), &limit("daily limit", account.daily_limit.as_deref())))
-            (tile("Charged in total", &shown(&account.charged), &format!("{} topped up", shown(&account.topped_up))))
+            (tile("Balance", &shown(account.balance), &terms))
+            (tile("Available", &available, &format!("{} reserved", shown(account.reserved))))
+            (tile("Spent today", &shown(account.spent_today), &limit("daily limit", account.daily_limit)))
+            (tile("Charged in total", &shown(account.charged), &format!("{} topped up", shown(account.topped_up))))
         }
     }
 }
 
-fn top_ups(user: &ConsoleUser, all: &[TopUpView]) -> Markup {
-    let rows = html! { @for it in all { tr {
-        th { (timestamp(&it.at, user.now())) }
-        td.num { (amount(&it.amount, None)) }
-        td.num { (amount(&it.balance, None)) }
-        td.number { (it.key) }
-        td.wrap { (it.actor) small { (it.note) } }
-    } } };
-    table("Time|>Amount|>Balance after|Reference|By", "None.", &rows)
-}
-
-fn state(tenant: &TenantView) -> Markup {
-    match tenant.balance.as_ref().and_then(|it| it.limit_reached.as_deref()) {
-        _ if tenant.suspension.is_some() => badge(Tone::Bad, &tenant.state),
-        Some("daily_limit") => badge(Tone::Bad, "daily limit reached"),
-        Some(_) => badge(Tone::Bad, "balance used up"),
-        None => badge(Tone::Good, &tenant.state),
-    }
-}
-
-fn usage(calls: u32, limit: Option<u32>) -> Markup {
-    html! { (grouped(calls.into())) @if let Some(limit) = limit { span.muted { " of " (grouped(limit.into())) } } }
-}
-
-fn suspension(it: &SuspensionView) -> Markup {
-    let by = it.rule.as_ref().map(|rule| format!("fraud rule {rule}")).or_else(|| it.by.clone());
-    let by = by.map(|by| format!(" by {by}")).unwrap_or_default();
-    let reason = it.reason.as_ref().filter(|it| !it.is_empty()).map(|it| format!(": {it}"));
-    let since = format!("{:.16}", it.since).replace('T', " ");
-    let text =
-        format!("new calls are rejected. Suspended at {since}{by}{}", reason.unwrap_or_default());
-    notice(Tone::Bad, &text, "")
+fn usage(calls: &Markup, channels: Option<u32>) -> Markup {
+    html! { (calls) @if let Some(limit) = channels { span.muted { " of " (grouped(limit.into())) } } }
 }
 
 fn settings(detail: &TenantDetailView) -> Markup {
-    let lists = [
-        ("Domains", &detail.tenant.domains, 0),
-        ("Users", &detail.users, detail.user_count),
-        ("Numbers", &detail.numbers, 0),
-        ("Other limits", &detail.other_limits, 0),
-    ];
+    let keys = detail.tenant.config.iter().filter(|(key, _)| *key != "name");
     html! { dl.details {
         dt { "name" } dd { (detail.tenant.name) }
-        @for (key, value) in detail.tenant.config.iter().filter(|it| it.0 != "name") { dt { (key) } dd { (key_text(value)) } }
-        @for (title, items, count) in lists.into_iter().filter(|it| !it.1.is_empty()) {
-            dt { (title) }
-            dd { (items.join(", ")) @if count > items.len() as u64 || items.len() == TenantDetailView::LISTED { ", …" } }
-        }
+        @for (key, value) in keys { dt { (key) } dd { (key_text(value)) } }
+        (listed("Domains", &detail.tenant.domains))
+        (listed("Users", &detail.users))
+        (listed("Numbers", &detail.numbers))
+        (listed("Other limits", &detail.other_limits))
+    } }
+}
+
+/// Renders an item of `dl.details`, unless the list is empty.
+fn listed(title: &str, items: &[impl ToString]) -> Markup {
+    let texts: Vec<_> = items.iter().map(ToString::to_string).collect();
+    html! { @if !items.is_empty() {
+        dt { (title) }
+        dd { (texts.join(", ")) @if items.len() == TenantDetailView::LISTED { ", …" } }
     } }
 }
 
 fn trunks(user: &ConsoleUser, tenant: &TenantView) -> Markup {
-    let rows = html! { @for it in &tenant.trunks { tr {
-        th { (it.name) }
-        td.num { (usage(it.calls, it.channels)) }
-        td.num { (dash(it.cps)) }
-        td.num { (Form::Resource(Resource::Trunk).button(user, "Edit", &it.name)) }
-    } } };
-    table("Trunk|>Active calls|>CPS limit|", "This tenant has no trunks.", &rows)
+    let grid = Grid::new(&tenant.trunks).only(&["Trunk", "Calls", "CPS limit"]);
+    List::with_columns(&tenant.trunks, grid, user.now())
+        .cell("Calls", |trunk, calls| usage(calls, trunk.channels))
+        .actions(|trunk| Form::Resource(Resource::Trunk).button(user, "Edit", &trunk.name))
+        .render_or("This tenant has no trunks.")
 }

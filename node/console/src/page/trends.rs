@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_api as api;
-use holdline_api::{SummaryParams, SummaryRowView, SummaryView, time};
-use holdline_model::Millis;
+use holdline_api::{
+    Currency, Grid, Millis, Money, SummaryParams, SummaryRowView, SummaryView, View, time,
+};
 use maud::{Markup, html};
 
 use crate::client::ConsoleUser;
+use crate::list::List;
 use crate::search::CallSearch;
-use crate::text::{amount, dash, given, grouped, with_options};
-use crate::widget::{Tone, card, notice, render, table};
+use crate::text::{given, with_options};
+use crate::widget::{Tone, card, notice, render};
 
 /// The calls that the graphs are about. An empty filter selects all.
 #[derive(Clone, Copy)]
@@ -33,19 +35,25 @@ struct Interval<'a> {
 impl Trends<'_> {
     /// Renders the graphs, or nothing if the user may not read CDRs.
     pub(super) async fn graphs(self, user: &ConsoleUser) -> Markup {
-        let [by, since, tenant, trunk] =
-            [self.step, self.since, self.tenant, self.trunk].map(given);
-        let query = SummaryParams { by, since, tenant, trunk, ..SummaryParams::default() };
+        let query = SummaryParams {
+            by: given(self.step),
+            since: given(self.since),
+            tenant: given(self.tenant),
+            trunk: given(self.trunk),
+            ..SummaryParams::default()
+        };
         let summary = user.part(api::summarize_cdrs(&query)).await;
-        html! { @if let Some(summary) = &summary { (render(summary, |it| self.show(it))) } }
+        html! { @if let Some(summary) = &summary {
+            (render(summary, |summary| self.show(summary, user.now())))
+        } }
     }
 
-    fn show(self, summary: &SummaryView) -> Markup {
-        let (all, step) = (self.intervals(summary), self.step);
-        let currencies: BTreeSet<_> =
-            summary.rows.iter().filter_map(|it| it.currency.as_deref()).collect();
-        let asr = bars(&all, "%", Some(100.0), &|it| it.asr());
-        let pdd = bars(&all, "ms", None, &|it| it.pdd());
+    fn show(self, summary: &SummaryView, now: Millis) -> Markup {
+        let all = self.intervals(summary);
+        let step = self.step;
+        let currencies: BTreeSet<_> = summary.rows.iter().filter_map(|row| row.currency).collect();
+        let asr = bars(&all, "%", Some(100.0), &|interval| interval.asr());
+        let pdd = bars(&all, "ms", None, &|interval| interval.pdd());
         let options =
             [("by", step), ("since", self.since), ("tenant", self.tenant), ("trunk", self.trunk)];
         html! {
@@ -54,7 +62,7 @@ impl Trends<'_> {
                 div #asr { (card(&format!("ASR per {step}"), "", &asr)) }
                 div #pdd { (card(&format!("Average PDD per {step}"), "", &pdd)) }
                 @for currency in &currencies { div id={ "spend-" (currency) } {
-                    (card(&format!("Spend per {step}, in {currency}"), "", &bars(&all, currency, None, &|it| it.spend(currency))))
+                    (card(&format!("Spend per {step}, in {currency}"), "", &bars(&all, currency.as_str(), None, &|interval| interval.spend(*currency))))
                 } }
                 @if currencies.is_empty() {
                     div #spend { (card(&format!("Spend per {step}"), "", &html! { p.empty { "No rated calls in this period." } })) }
@@ -62,7 +70,7 @@ impl Trends<'_> {
             }
             div #intervals { (card(&format!("Totals per {step}"), &with_options("cdr summary", &options), &html! { details {
                 summary.more { "Show the graphs as a table" span.muted { ". Click a bar or a row to see its calls." } }
-                (listed(&all))
+                (listed(&all, now))
             } })) }
         }
     }
@@ -81,7 +89,8 @@ impl Trends<'_> {
         let end = time::parse(&summary.to).map_or(0, |at| at.0.div_ceil(width));
         let first = index(&summary.from).max(end.saturating_sub(MAX_BARS));
         let interval = |at: u64| {
-            let [from, to] = [at, at + 1].map(|at| time::format(Millis(at.saturating_mul(width))));
+            let from = time::format(Millis(at.saturating_mul(width)));
+            let to = time::format(Millis((at + 1).saturating_mul(width)));
             let search = CallSearch {
                 from: format!("{from:.16}"),
                 to: format!("{to:.16}"),
@@ -117,8 +126,9 @@ impl Interval<'_> {
         (weights > 0.0).then(|| sum / weights)
     }
 
-    fn spend(&self, currency: &str) -> Option<f64> {
-        self.rows.iter().find(|row| row.currency.as_deref() == Some(currency))?.price.parse().ok()
+    fn spend(&self, currency: Currency) -> Option<f64> {
+        let row = self.rows.iter().find(|row| row.currency == Some(currency))?;
+        Some(row.price.0 as f64 / Money::ONE.0 as f64)
     }
 }
 
@@ -150,21 +160,28 @@ fn bars(
     } }
 }
 
-fn listed(all: &[Interval<'_>]) -> Markup {
-    let rows = html! { @for interval in all.iter().rev() { @for row in &interval.rows { tr {
-        th { a href=(interval.calls_url) { (interval.label) } }
-        @for count in [row.attempts, row.answered, row.rejected] { td.num { (grouped(count)) } }
-        td.num { (dash(row.asr_percent.map(|it| format!("{it:.1} %")))) }
-        td.num { (dash(row.pdd_avg_ms.map(|it| format!("{} ms", grouped(it))))) }
-        @for money in [Some(&row.price), row.cost.as_ref(), row.margin.as_ref()] {
-            td.num { (dash(money.zip(row.currency.as_deref()).map(|(it, currency)| amount(it, Some(currency))))) }
+#[derive(View)]
+struct IntervalRow<'a> {
+    #[view(column = "Interval")]
+    label: &'a str,
+    calls_url: &'a str,
+    #[view(columns)]
+    totals: &'a SummaryRowView,
+}
+
+fn listed(all: &[Interval<'_>], now: Millis) -> Markup {
+    let mut rows = Vec::new();
+    for Interval { label, calls_url, rows: per_currency } in all.iter().rev() {
+        for &totals in per_currency {
+            rows.push(IntervalRow { label, calls_url, totals });
         }
-    } } } };
-    table(
-        "From|>Attempts|>Answered|>Rejected|>ASR|>PDD|>Spend|>Cost|>Margin",
-        "No calls in this period.",
-        &rows,
-    )
+    }
+    let mut columns = vec!["Interval", "Attempts", "Answered", "Rejected", "ASR", "PDD"];
+    columns.extend(["Price", "Cost", "Margin", "Currency"]);
+    let grid = Grid::new(&rows).only(&columns).without_empty(&["Cost", "Margin"]);
+    List::with_columns(&rows, grid, now)
+        .link("Interval", |row| row.calls_url.to_owned())
+        .render_or("No calls in this period.")
 }
 
 /// Returns the next of 1, 2, 4, 6, 8, 10, 20 and so on, so that the scale's midpoint is round too.
@@ -175,8 +192,8 @@ fn round_up(value: f64) -> f64 {
     let unit = 10_f64.powf(value.log10().floor());
     [1.0, 2.0, 4.0, 6.0, 8.0]
         .into_iter()
-        .map(|it| it * unit)
-        .find(|it| *it >= value)
+        .map(|factor| factor * unit)
+        .find(|top| *top >= value)
         .unwrap_or(10.0 * unit)
 }
 
@@ -194,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_scale_ends_at_a_round_number() {
-        let tops = [0.0, 0.013, 1.0, 81.0, 230.0].map(|it| short(round_up(it)));
+        let tops = [0.0, 0.013, 1.0, 81.0, 230.0].map(|value| short(round_up(value)));
         assert_eq!(tops, ["1", "0.02", "1", "100", "400"]);
     }
 }

@@ -1,15 +1,16 @@
 //! The page of SIP users and their domains.
 
 use holdline_api as api;
-use holdline_api::{FraudStatusView, PagingQuery};
+use holdline_api::{FraudStatusView, PagingQuery, ResourceView, View};
 use maud::{Markup, html};
 
 use super::PageQuery;
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
 use crate::form::{Form, Resource, key_text};
-use crate::text::{dash, given, with_query};
-use crate::widget::{card, heading, render, table, timestamp};
+use crate::list::List;
+use crate::text::{given, with_query};
+use crate::widget::{card, heading, render};
 
 const DOMAIN: Form = Form::Resource(Resource::Domain);
 
@@ -20,15 +21,11 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
         aor => user.read(api::show_user(aor)).await.map(|found| (vec![found], None)),
     };
     let users = render(&users, |(users, next)| {
-        let rows = html! { @for it in users { tr id={ "user-" (it.aor) } {
-            th { (it.aor) }
-            td { (it.tenant) }
-            td.num { (dash(it.max_bindings)) }
-            td { (timestamp(&it.changed_at, user.now())) }
-            td.num { (Form::User.button(user, "Edit", &it.aor)) }
-        } } };
+        let list = List::new(users, user.now())
+            .id(|listed| format!("user-{}", listed.aor))
+            .actions(|listed| Form::User.button(user, "Edit", listed.aor.as_str()));
         html! {
-            (table("User|Tenant|>Device limit|Changed|", "There are no users yet.", &rows))
+            (list.render_or("There are no users yet."))
             @if let Some(next) = next { a.more href=(with_query("#/users", &[("cursor", next)])) { "Next" } }
         }
     });
@@ -41,24 +38,40 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
             label { "User" input name="user" value=(query.user) placeholder="user@domain"; }
             button.primary { "Show" }
         }
-        @if let Some(fraud) = &fraud { (render(fraud, |it| suspended(user, it))) }
+        @if let Some(fraud) = &fraud { (render(fraud, |status| suspended(user, status))) }
         (card("Users", "user list", &users))
-        @if let Some(domains) = &domains { (card("Domains", "domain list", &render(domains, |page| {
-            table("Domain|Tenant|", "Add a domain before its users.", &html! { @for it in &page.items { tr {
-                th { (it.name) }
-                td { (dash(it.config.get("tenant").map(key_text))) }
-                td.num { (DOMAIN.button(user, "Edit", &it.name)) }
-            } } })
-        }))) }
+        @if let Some(domains) = &domains {
+            (card("Domains", "domain list", &render(domains, |page| listed_domains(user, &page.items))))
+        }
     }
 }
 
+#[derive(View)]
+struct DomainRow<'a> {
+    #[view(column = "Domain")]
+    name: &'a str,
+    #[view(column = "Tenant")]
+    tenant: Option<String>,
+}
+
+fn listed_domains(user: &ConsoleUser, domains: &[ResourceView]) -> Markup {
+    let rows: Vec<_> = domains
+        .iter()
+        .map(|domain| DomainRow {
+            name: &domain.name,
+            tenant: domain.config.get("tenant").map(key_text),
+        })
+        .collect();
+    List::new(&rows, user.now())
+        .actions(|domain| DOMAIN.button(user, "Edit", domain.name))
+        .render_or("Add a domain before its users.")
+}
+
 fn suspended(user: &ConsoleUser, fraud: &FraudStatusView) -> Markup {
-    let rows = html! { @for it in &fraud.suspensions { @if let Some(aor) = &it.user { tr {
-        th { (aor) }
-        td { (timestamp(&it.since, user.now())) }
-        td.wrap { (dash(it.rule.as_ref().or(it.by.as_ref()))) small { (it.reason.as_deref().unwrap_or_default()) } }
-        td.num { (ConsoleAction::ResumeUser(aor.clone()).button(user)) }
-    } } } };
-    html! { @if !rows.0.is_empty() { div #suspended { (card("Suspended users", "", &table("User|Since|By|", "", &rows))) } } }
+    let users: Vec<_> =
+        fraud.suspensions.iter().filter(|suspension| suspension.user.is_some()).collect();
+    let list = List::new(&users, user.now()).actions(|suspension| {
+        html! { @if let Some(aor) = &suspension.user { (ConsoleAction::ResumeUser(aor.to_string()).button(user)) } }
+    });
+    html! { @if !users.is_empty() { div #suspended { (card("Suspended users", "", &list.render_or(""))) } } }
 }

@@ -65,14 +65,15 @@ impl ConfigLoader {
     /// Returns `previous` itself if nothing has changed.
     pub fn load(&mut self, previous: Option<Arc<ActiveConfig>>) -> Arc<ActiveConfig> {
         self.parse_newest();
-        let (version, shared) = (self.parsed.0, &self.parsed.1);
+        let version = self.parsed.0;
+        let shared = &self.parsed.1;
         let mut known = std::mem::take(&mut self.certificates);
         let setup = NodeSetup { config: &self.config, has_dns: self.has_dns };
         let mut unreadable = Vec::new();
         let mut problems = setup.problems(shared, &mut |trunk, files| {
             let certificate = TrunkCertificate::load(trunk, files, known.remove(trunk));
-            let (error, is_loaded) =
-                (certificate.error.clone(), certificate.tls.not_after().is_some());
+            let error = certificate.error.clone();
+            let is_loaded = certificate.tls.not_after().is_some();
             self.certificates.insert(trunk.clone(), certificate);
             match error {
                 // The files may be in the middle of a renewal, which must not interrupt calls.
@@ -87,18 +88,19 @@ impl ConfigLoader {
         self.stir = setup.stir(shared, &self.stir, &mut problems);
         let tables = self.tables(&mut problems);
         let call_api = call_api(&shared.call_api, previous.as_deref());
-        let is_same = |it: &Arc<ActiveConfig>| {
-            (it.version, it.newest, &it.problems, &it.unreadable_certificates)
+        let is_same = |active: &Arc<ActiveConfig>| {
+            (active.version, active.newest, &active.problems, &active.unreadable_certificates)
                 == (version, self.seen, &problems, &unreadable)
-                && it.stir.is_same(&self.stir)
-                && it.call_api == call_api
+                && active.stir.is_same(&self.stir)
+                && active.call_api == call_api
         };
         if let Some(previous) = previous.filter(is_same) {
             return previous;
         }
         let routing = rated_routing(shared, &tables).with_version(version);
         let certificates = self.certificates.iter();
-        let certificates = certificates.map(|(trunk, it)| (trunk.clone(), it.tls.clone()));
+        let certificates =
+            certificates.map(|(trunk, certificate)| (trunk.clone(), certificate.tls.clone()));
         Arc::new(ActiveConfig {
             version,
             newest: self.seen,
@@ -117,7 +119,7 @@ impl ConfigLoader {
 
     fn parse_newest(&mut self) {
         let stored = self.state.configs();
-        for stored in stored.iter().rev().take_while(|it| it.version > self.seen) {
+        for stored in stored.iter().rev().take_while(|stored| stored.version > self.seen) {
             match parse(&self.config, &stored.text) {
                 Ok(shared) => {
                     self.parsed = (stored.version, shared);
@@ -160,8 +162,8 @@ fn call_api(config: &CallApiConfig, previous: Option<&ActiveConfig>) -> CallApiO
         None => Vec::new(),
         Some(Ok(roots)) => roots.iter().map(|der| der.to_vec()).collect(),
         Some(Err(_)) => {
-            let known = previous.filter(|it| it.shared.call_api.tls_ca == config.tls_ca);
-            known.map(|it| it.call_api.roots.clone()).unwrap_or_default()
+            let known = previous.filter(|active| active.shared.call_api.tls_ca == config.tls_ca);
+            known.map(|active| active.call_api.roots.clone()).unwrap_or_default()
         }
     };
     CallApiOptions { allow_networks: config.allow_networks.clone(), roots }
@@ -172,7 +174,8 @@ impl TrunkCertificate {
     /// place, for all holders of the [`Tls`].
     fn load(trunk: &Name, files: TlsFiles, known: Option<Self>) -> Self {
         let paths = [&files.certificate, &files.key].into_iter().chain(&files.ca);
-        let stamp = |it: std::fs::Metadata| (it.ino(), it.ctime(), it.ctime_nsec());
+        let stamp =
+            |metadata: std::fs::Metadata| (metadata.ino(), metadata.ctime(), metadata.ctime_nsec());
         let stamps: Vec<_> = paths.map(|path| std::fs::metadata(path).ok().map(stamp)).collect();
         let known = match known.filter(|known| known.files == files) {
             Some(known) if known.stamps == stamps && known.error.is_none() => return known,

@@ -37,7 +37,8 @@ pub(crate) async fn run(
     mut loader: ConfigLoader,
     publish: watch::Sender<Arc<ActiveConfig>>,
 ) {
-    let (mut applied, state) = (raft.subscribe(), raft.state());
+    let mut applied = raft.subscribe();
+    let state = raft.state();
     let concerns = |action| matches!(action, Action::ConfigChanged(_) | Action::RatesPinned);
     // The first check finds a version that was applied before the subscription.
     let mut check_at = Instant::now();
@@ -47,9 +48,11 @@ pub(crate) async fn run(
             () = applied.changed(concerns) => false,
             () = sleep_until(check_at) => true,
         };
-        let (previous, seen) = (Arc::clone(&publish.borrow()), loader.seen);
+        let previous = Arc::clone(&publish.borrow());
+        let seen = loader.seen;
         if !is_due && state.config().is_none_or(|newest| newest.version == seen) {
-            let (tracker, rates) = (tasks.clone(), Arc::clone(&previous.rates));
+            let tracker = tasks.clone();
+            let rates = Arc::clone(&previous.rates);
             // A preload error is ignored here. It is reported when a version uses the table.
             tasks.spawn(async move {
                 holdline_raft::low_priority(&tracker, move || rates.preload(seen)).await
@@ -62,7 +65,8 @@ pub(crate) async fn run(
         let Ok((active, used)) = holdline_raft::offload(&tasks, load).await else {
             return;
         };
-        (loader, check_at) = (used, Instant::now() + CERTIFICATE_POLL_INTERVAL);
+        loader = used;
+        check_at = Instant::now() + CERTIFICATE_POLL_INTERVAL;
         // A version's limits must be in place before the shards resume with it.
         switch.protection.follow_limits(&state);
         if Arc::ptr_eq(&active, &previous) {

@@ -2,7 +2,8 @@
 //!
 //! Activation and the validation of a change use the same checks. All of them block.
 
-use holdline_config::{Config, SharedConfig, TrunkConfig, WebhookConfig};
+use holdline_config::{Config, SharedConfig, TrunkConfig};
+use holdline_delivery::webhook_files;
 use holdline_model::{Name, NodeRole};
 use holdline_routing::{LocalAddress, TrunkAddress};
 use holdline_stir::Stir;
@@ -39,13 +40,13 @@ impl NodeSetup<'_> {
             }
         };
         let [before, after] = [active, &proposed].map(|shared| {
-            let mut problems =
-                self.problems(shared, &mut |_, files| files.check().map_err(|it| it.to_string()));
+            let mut problems = self
+                .problems(shared, &mut |_, files| files.check().map_err(|error| error.to_string()));
             self.stir(shared, &Stir::default(), &mut problems);
             problems
         });
         let list = |is_old| {
-            let problems = after.iter().filter(|it| before.contains(it) == is_old);
+            let problems = after.iter().filter(|problem| before.contains(problem) == is_old);
             problems.take(MAX_REPORTED).map(ToString::to_string).collect()
         };
         Validation { added: list(false), remaining: list(true) }
@@ -71,17 +72,20 @@ impl NodeSetup<'_> {
             }
         }
         let receivers = shared.alarms.receivers.iter();
-        let receivers = receivers
-            .filter_map(|it| Some((Resource::Receiver(it.name.clone()), it.tls_ca.as_ref()?)));
+        let receivers = receivers.filter_map(|receiver| {
+            Some((Resource::Receiver(receiver.name.clone()), receiver.tls_ca.as_ref()?))
+        });
         let sinks = shared.sinks.iter();
-        let sinks =
-            sinks.filter_map(|it| Some((Resource::Sink(it.name.clone()), it.tls_ca.as_ref()?)));
+        let sinks = sinks
+            .filter_map(|sink| Some((Resource::Sink(sink.name.clone()), sink.tls_ca.as_ref()?)));
         let collectors = shared.trace.collectors.iter();
-        let collectors = collectors.filter(|it| has_sip && it.transport == HepTransport::Tls);
-        let collectors = collectors.map(|it| (Resource::Collector(it.name.clone()), &it.tls_ca));
+        let collectors =
+            collectors.filter(|collector| has_sip && collector.transport == HepTransport::Tls);
+        let collectors = collectors
+            .map(|collector| (Resource::Collector(collector.name.clone()), &collector.tls_ca));
         let call_api = shared.call_api.tls_ca.iter().map(|path| (Resource::CallApi, path));
         let push = shared.push.iter().filter(|_| has_sip);
-        let push = push.filter_map(|it| Some((Resource::Push, it.tls_ca.as_ref()?)));
+        let push = push.filter_map(|push| Some((Resource::Push, push.tls_ca.as_ref()?)));
         for (resource, path) in receivers.chain(sinks).chain(collectors).chain(call_api).chain(push)
         {
             if let Err(error) = read_authorities(path) {
@@ -120,9 +124,9 @@ impl NodeSetup<'_> {
             // Without a configured transport, DNS selects one that this node has.
             (TrunkAddress::Name(query), _) => (query.transport, None),
         };
-        let mut fitting = self.config.sip.listeners.iter().filter(|it| {
-            transport.is_none_or(|transport| it.transport == transport)
-                && is_v4.is_none_or(|is_v4| it.addr.is_ipv4() == is_v4)
+        let mut fitting = self.config.sip.listeners.iter().filter(|listener| {
+            transport.is_none_or(|transport| listener.transport == transport)
+                && is_v4.is_none_or(|is_v4| listener.addr.is_ipv4() == is_v4)
         });
         let Some(first) = fitting.clone().next() else {
             let family = is_v4.map_or("", |is_v4| if is_v4 { "IPv4 " } else { "IPv6 " });
@@ -132,7 +136,7 @@ impl NodeSetup<'_> {
             ));
         };
         let allowed = &trunk.policy.local.addresses;
-        (!fitting.any(|it| LocalAddress::allows(allowed, it.addr))).then(|| {
+        (!fitting.any(|listener| LocalAddress::allows(allowed, listener.addr))).then(|| {
             format!(
                 "local matches none of the node's listeners for the trunk's transport; add one to it, such as {}",
                 first.addr.ip()
@@ -149,18 +153,12 @@ impl NodeSetup<'_> {
     fn verification(self, trunk: &TrunkConfig) -> Option<String> {
         trunk.policy.proof.by_certificate.as_ref()?;
         let sip = &self.config.sip;
-        let verifies = sip.listeners.iter().any(|it| it.transport.is_secure())
-            && sip.tls.as_ref().is_some_and(|it| it.clients != ClientCertificates::Ignored);
+        let verifies = sip.listeners.iter().any(|listener| listener.transport.is_secure())
+            && sip.tls.as_ref().is_some_and(|tls| tls.clients != ClientCertificates::Ignored);
         let cause = "auth includes \"certificate\", but the node requests no client certificates; \
                      set sip.tls.verify_client and add a TLS listener in its node file";
         (!verifies).then(|| cause.to_owned())
     }
-}
-
-/// Returns the signing key and the CA certificates of a webhook.
-pub(crate) fn webhook_files(webhook: &WebhookConfig) -> Result<(Vec<u8>, Vec<Vec<u8>>), String> {
-    let roots = crate::outbox::trusted_roots(webhook.tls_ca.as_deref());
-    Ok((webhook.signing_key()?, roots.map_err(|error| error.to_string())?))
 }
 
 /// The number of problems of each kind that a node returns for one change.

@@ -99,7 +99,8 @@ impl Node {
     fn issue(&self, name: &str) {
         let mut params = rcgen::CertificateParams::new([name.to_owned()]).unwrap();
         // STIR/SHAKEN needs a TNAuthList (RFC 8226 section 9).
-        let (oid, list) = ([1, 3, 6, 1, 5, 5, 7, 1, 26], b"\x30\x08\xa0\x06\x16\x041234".to_vec());
+        let oid = [1, 3, 6, 1, 5, 5, 7, 1, 26];
+        let list = b"\x30\x08\xa0\x06\x16\x041234".to_vec();
         params.custom_extensions = vec![rcgen::CustomExtension::from_oid_content(&oid, list)];
         let key = rcgen::KeyPair::generate().unwrap();
         let certificate = params.self_signed(&key).unwrap();
@@ -131,8 +132,8 @@ impl Node {
 
     fn commit(&mut self, set: SetConfig) {
         self.index += 1;
-        let (mut batch, position) =
-            (self.store.batch(), LogPosition { index: self.index, position: 0 });
+        let mut batch = self.store.batch();
+        let position = LogPosition { index: self.index, position: 0 };
         let reply =
             apply(&mut batch, position, &Command::SetConfig(Box::new(set)), &mut Vec::new());
         assert_eq!(reply.unwrap(), Reply::At(self.index));
@@ -158,9 +159,11 @@ impl Node {
     /// Builds every component that startup derives from the cluster configuration.
     fn start(&self) -> Arc<ActiveConfig> {
         let active = self.loader().load(None);
-        let (options, secrets) = (active.shared.protection.clone(), (NonceKey::new([7; 32]), 7));
-        let (protection, _bans) = Protection::new(NodeId(1), Clock::start(), options, 1, secrets);
-        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let options = active.shared.protection.clone();
+        let nonces = NonceKey::new([7; 32]);
+        let (protection, _bans) = Protection::new(NodeId(1), Clock::start(), options, 1, nonces, 7);
+        let tasks = TaskTracker::new();
+        let stop = CancellationToken::new();
         let (sockets, _datagrams) = Sockets::new(SocketOptions::default(), tasks, stop);
         active.install(&protection, &Ports::from(sockets));
         let options = self.config.call_options(&active.shared);
@@ -199,7 +202,7 @@ fn candidates(key: &ConfigKey) -> Vec<Value> {
         (false, false) => values.extend([0, i64::MAX].map(Value::from)),
     }
     values.push(true.into());
-    values.into_iter().map(|it| if key.is_list { vec![it].into() } else { it }).collect()
+    values.into_iter().map(|value| if key.is_list { vec![value].into() } else { value }).collect()
 }
 
 fn set(table: &mut Table, path: &[&ConfigKey], value: Value) {
@@ -218,10 +221,13 @@ fn set(table: &mut Table, path: &[&ConfigKey], value: Value) {
 
 #[tokio::test]
 async fn every_accepted_configuration_lets_a_node_start() {
-    let (keys, mut accepted, mut degraded) = (leaves(SharedConfig::keys()), 0, 0);
-    let file_keys: Vec<_> = keys.iter().filter(|it| names_a_file(it.last().unwrap())).collect();
+    let keys = leaves(SharedConfig::keys());
+    let mut accepted = 0;
+    let mut degraded = 0;
+    let file_keys: Vec<_> = keys.iter().filter(|path| names_a_file(path.last().unwrap())).collect();
     for (seed, path) in (0..).zip(&keys) {
-        let (mut rng, mut node) = (SplitMix64::seed_from_u64(seed), Node::new());
+        let mut rng = SplitMix64::seed_from_u64(seed);
+        let mut node = Node::new();
         let mut document: Table = FULL.parse().unwrap();
         node.change(FULL).unwrap();
         let mut running = node.loader();
@@ -233,7 +239,8 @@ async fn every_accepted_configuration_lets_a_node_start() {
                 let mut next = document.clone();
                 set(&mut next, path, value);
                 if node.change(&next.to_string()).is_ok() {
-                    (document, accepted) = (next, accepted + 1);
+                    document = next;
+                    accepted = accepted + 1;
                     break;
                 }
             }
@@ -249,7 +256,7 @@ async fn every_accepted_configuration_lets_a_node_start() {
             assert_eq!((started.version, live.version), (node.index, node.index), "{context}");
             let known = [&live.problems[..], &live.unreadable_certificates].concat();
             assert_eq!(started.problems.len(), known.len(), "{context}");
-            assert!(started.problems.iter().all(|it| known.contains(it)), "{context}");
+            assert!(started.problems.iter().all(|problem| known.contains(problem)), "{context}");
             for (trunk, tls) in &started.certificates {
                 let is_unusable = started.unusable_trunks().contains_key(trunk);
                 assert!(is_unusable || tls.not_after().is_some(), "{context}");
@@ -270,12 +277,14 @@ async fn a_fifo_in_place_of_any_file_is_rejected_and_blocks_no_start() {
         assert!(full.contains_key(list.name), "FULL has no {}", list.name);
     }
     let keys = leaves(SharedConfig::keys());
-    for path in keys.iter().filter(|it| names_a_file(it.last().unwrap())) {
-        let (mut node, mut document) = (Node::new(), full.clone());
+    for path in keys.iter().filter(|path| names_a_file(path.last().unwrap())) {
+        let mut node = Node::new();
+        let mut document = full.clone();
         node.change(FULL).unwrap();
         let is_list = path.last().unwrap().is_list;
         set(&mut document, path, if is_list { vec!["@/fifo"].into() } else { "@/fifo".into() });
-        let (text, names) = (document.to_string(), Vec::from_iter(path.iter().map(|it| it.name)));
+        let text = document.to_string();
+        let names = Vec::from_iter(path.iter().map(|key| key.name));
         let error = node.change(&text).expect_err(&names.join("."));
         assert!(error.contains("not a regular file"), "{names:?}: {error}");
         // A node that was down has not validated the change.

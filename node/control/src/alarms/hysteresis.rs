@@ -35,7 +35,7 @@ impl Hysteresis {
     ) -> Option<AlarmReview> {
         let before = std::mem::replace(self, Self { observed_at: now, ..Self::default() });
         let step_ms = now.since(before.observed_at).min(MAX_STEP_MS);
-        let receivers = config.receivers.iter().map(|it| it.name.clone()).collect();
+        let receivers = config.receivers.iter().map(|receiver| receiver.name.clone()).collect();
         let mut review =
             AlarmReview { revision: table.revision, at: now, receivers, ..AlarmReview::default() };
         // The timers are leaky buckets, so that a flapping condition eventually raises one alarm. A

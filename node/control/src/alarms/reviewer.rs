@@ -2,67 +2,101 @@
 
 use std::sync::Arc;
 
-use holdline_model::alarm::{AlarmCommand, AlarmKey, AlarmReview, Finding};
+use holdline_model::Command;
+use holdline_model::alarm::{AlarmCommand, AlarmKey, AlarmReview, AlarmTable, Finding};
+use holdline_replica::Replica;
+use holdline_switch::active_config::ActiveConfig;
+use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::hysteresis::Hysteresis;
-use super::{period, still_leads};
-use crate::admin_backend::api::NodeApi;
-use crate::admin_backend::health::{REPORT_WITHIN, leading_term, observe, reports};
 use crate::health::{AlarmKind, Observation};
+use crate::health_monitor::HealthMonitor;
 
-pub(super) async fn run(api: Arc<NodeApi>) {
-    api.clock.wait_until_set().await;
-    loop {
-        holdline_metrics::alarms_suppressed().set(0.0);
-        tokio::time::sleep(period(&api)).await;
-        if let Some(term) = leading_term(&api) {
-            lead(&api, term).await;
-        }
-    }
+pub(super) struct Reviewer {
+    pub(super) replica: Replica,
+    pub(super) config: watch::Receiver<Arc<ActiveConfig>>,
+    pub(super) health: Arc<HealthMonitor>,
 }
 
-/// Runs for one leadership term. No in-memory state outlives the term.
-async fn lead(api: &Arc<NodeApi>, term: u64) {
-    let mut hysteresis = Hysteresis::default();
-    while leading_term(api) == Some(term) {
-        let Ok(table) = api.alarms().await else { return };
-        let active = Arc::clone(&api.config.borrow());
-        let config = &active.shared.alarms;
-        let reports = reports(api, REPORT_WITHIN).await;
-        let mut observation = observe(api, &api.status_without_calls(), &reports, &table).await;
-        // `no_quorum` could be committed only once it is no longer true. While it holds, all other
-        // conditions are unknown.
-        if observation.found.iter().any(|it| it.key.kind == AlarmKind::NoQuorum.as_str()) {
-            observation = Observation { found: Vec::new(), unknown: vec![Default::default()] };
+impl Reviewer {
+    pub(super) async fn run(self) {
+        self.replica.clock.wait_until_set().await;
+        loop {
+            holdline_metrics::alarms_suppressed().set(0.0);
+            self.pause().await;
+            if let Some(term) = self.leading_term() {
+                self.lead(term).await;
+            }
         }
-        let review = hysteresis.review(api.clock.utc(), &observation, &table, config);
-        holdline_metrics::alarms_suppressed().set(hysteresis.suppressed() as f64);
-        // A partitioned leader sees all other nodes as down, so confirm leadership after observing.
-        if let Some(mut review) = review
-            && still_leads(api, term).await
+    }
+
+    /// Runs for one leadership term. No in-memory state outlives the term.
+    async fn lead(&self, term: u64) {
+        let mut hysteresis = Hysteresis::default();
+        while self.leading_term() == Some(term) {
+            let Ok(table) = self.replica.singleton::<AlarmTable>().await else { return };
+            let active = Arc::clone(&self.config.borrow());
+            let config = &active.shared.alarms;
+            let mut observation = self.health.conditions(&table).await;
+            // `no_quorum` could be committed only once it is no longer true. While it holds, all other
+            // conditions are unknown.
+            let no_quorum = AlarmKind::NoQuorum.as_str();
+            if observation.found.iter().any(|finding| finding.key.kind == no_quorum) {
+                observation = Observation { found: Vec::new(), unknown: vec![Default::default()] };
+            }
+            let review = hysteresis.review(self.replica.clock.utc(), &observation, &table, config);
+            holdline_metrics::alarms_suppressed().set(hysteresis.suppressed() as f64);
+            // A partitioned leader sees all other nodes as down, so confirm leadership after observing.
+            if let Some(mut review) = review
+                && self.still_leads(term).await
+            {
+                let newest = self.replica.state.config();
+                if newest.is_some_and(|newest| newest.version != active.version) {
+                    review.receivers = table.receivers.keys().cloned().collect();
+                }
+                if review.changes(&table) {
+                    self.propose(review).await;
+                }
+            }
+            self.pause().await;
+        }
+    }
+
+    /// Proposes a review. If it is not committed, the next round decides again.
+    async fn propose(&self, review: AlarmReview) {
+        let command = Command::Alarm(Box::new(AlarmCommand::Review(review.clone())));
+        if self.replica.committed(&command).await.is_err() {
+            return;
+        }
+        for Finding { key: AlarmKey { kind, subject }, severity, cause, next_step } in review.begin
         {
-            if api.state.config().is_some_and(|newest| newest.version != active.version) {
-                review.receivers = table.receivers.keys().cloned().collect();
-            }
-            if review.changes(&table) {
-                propose(api, review).await;
-            }
+            let severity = severity.as_str();
+            warn!(
+                event = "alarm.raised",
+                kind, subject, severity, cause, next_step, "alarm raised"
+            );
         }
-        tokio::time::sleep(period(api)).await;
+        for AlarmKey { kind, subject } in review.end {
+            info!(event = "alarm.cleared", kind, subject, "alarm cleared");
+        }
     }
-}
 
-/// Proposes a review. If it is not committed, the next round decides again.
-async fn propose(api: &NodeApi, review: AlarmReview) {
-    if api.change_alarms(AlarmCommand::Review(review.clone())).await.is_err() {
-        return;
+    /// Returns the current term if this node believes that it is the leader.
+    fn leading_term(&self) -> Option<u64> {
+        let leadership = self.replica.raft.leadership();
+        let now = leadership.borrow();
+        now.is_me.then_some(now.term)
     }
-    for Finding { key: AlarmKey { kind, subject }, severity, cause, next_step } in review.begin {
-        let severity = severity.as_str();
-        warn!(event = "alarm.raised", kind, subject, severity, cause, next_step, "alarm raised");
+
+    /// Returns whether a quorum confirms that this node leads in `term`. If so, the node has also
+    /// applied all earlier commits.
+    async fn still_leads(&self, term: u64) -> bool {
+        self.replica.linearize().await.is_ok() && self.leading_term() == Some(term)
     }
-    for AlarmKey { kind, subject } in review.end {
-        info!(event = "alarm.cleared", kind, subject, "alarm cleared");
+
+    async fn pause(&self) {
+        let period = self.config.borrow().shared.alarms.period();
+        tokio::time::sleep(period).await;
     }
 }

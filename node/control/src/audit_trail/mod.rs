@@ -14,6 +14,7 @@ use std::time::Duration;
 use holdline_model::access::{AccessCommand, AuditChain, AuditEvent, AuditKind, AuditLog, Usage};
 use holdline_model::{Command, NodeId, Reply};
 use holdline_raft::{RaftHandle, offload};
+use holdline_replica::ReplicaError;
 use holdline_storage::{AuditSpool, StateError};
 use holdline_switch::clock::Clock;
 use holdline_switch::runtime::NodeRuntime;
@@ -24,11 +25,9 @@ use tokio_util::task::TaskTracker;
 
 use repeats::AuditRepeats;
 
-use crate::error::ClusterApiError;
-
 /// The spool of audit events and the task that commits them.
 #[derive(Debug)]
-pub(crate) struct AuditTrail {
+pub struct AuditTrail {
     me: NodeId,
     raft: RaftHandle,
     clock: Clock,
@@ -65,7 +64,8 @@ impl AuditTrail {
             progress: watch::Sender::new(progress),
             pushed: Notify::new(),
         });
-        let (this, halt) = (Arc::clone(&trail), runtime.halt.clone());
+        let this = Arc::clone(&trail);
+        let halt = runtime.halt.clone();
         runtime.tasks.spawn(async move {
             halt.run_until_cancelled(this.run()).await;
             let _counted = this.on_disk(Self::close_window).await;
@@ -73,9 +73,10 @@ impl AuditTrail {
         Ok(trail)
     }
 
-    /// Spools an event, or counts it as a duplicate. A client that reads faster than its events are
-    /// committed is slowed down, because every change waits behind them.
-    pub(crate) async fn record(self: &Arc<Self>, event: AuditEvent) -> Result<(), ClusterApiError> {
+    /// Spools an event to disk, which needs no quorum, or counts it as a duplicate. A client that
+    /// reads faster than its events are committed is slowed down, because every change waits behind
+    /// them.
+    pub async fn record(self: &Arc<Self>, event: AuditEvent) -> Result<(), ReplicaError> {
         let event = AuditEvent { node: Some(self.me), ..event };
         let backlog = self.usage.lock().held_by(&event.holder());
         if event.kind == AuditKind::Read && backlog >= AuditLog::MAX_APPEND {
@@ -89,16 +90,19 @@ impl AuditTrail {
     }
 
     /// Waits until every event spooled so far is committed.
-    pub(crate) async fn committed(&self) -> Result<(), ClusterApiError> {
+    pub async fn committed(&self) -> Result<(), ReplicaError> {
         let mut progress = self.progress.subscribe();
         let wanted = progress.borrow().spooled;
-        let waited = timeout(COMMIT_TIMEOUT, progress.wait_for(|it| it.committed >= wanted)).await;
-        waited.map(drop).map_err(|_| ClusterApiError::NoQuorum)
+        let waited =
+            timeout(COMMIT_TIMEOUT, progress.wait_for(|progress| progress.committed >= wanted))
+                .await;
+        waited.map(drop).map_err(|_| ReplicaError::NoQuorum)
     }
 
-    fn push(&self, spool: &mut AuditSpool, event: AuditEvent) -> Result<(), ClusterApiError> {
+    fn push(&self, spool: &mut AuditSpool, event: AuditEvent) -> Result<(), ReplicaError> {
         // Reads and rejections leave capacity for intents, and intents for results.
-        let (holder, spooled) = (event.holder(), spool.waiting().len());
+        let holder = event.holder();
+        let spooled = spool.waiting().len();
         let fits = match (event.kind, event.status) {
             (AuditKind::Change, Some(_)) => spooled < SPOOL_EVENTS,
             (AuditKind::Change, None) => spooled < SPOOL_EVENTS / 8 * 7,
@@ -107,7 +111,7 @@ impl AuditTrail {
         let dropped = holdline_metrics::queue_overflows_total("audit_spool");
         if !fits {
             dropped.increment(1);
-            return Err(ClusterApiError::Overloaded);
+            return Err(ReplicaError::Overloaded);
         }
         spool.push(event).inspect_err(|_| dropped.increment(1))?;
         self.usage.lock().add(&holder);
@@ -116,13 +120,14 @@ impl AuditTrail {
         Ok(())
     }
 
-    fn close_window(&self) -> Result<(), ClusterApiError> {
+    fn close_window(&self) -> Result<(), ReplicaError> {
         let (spool, repeats) = &mut *self.spool.lock();
         repeats.close().map(|event| self.push(spool, event)).fold(Ok(()), Result::and)
     }
 
     async fn run(self: &Arc<Self>) {
-        let (mut window, mut purge_at) = (Instant::now(), Instant::now());
+        let mut window = Instant::now();
+        let mut purge_at = Instant::now();
         loop {
             if Instant::now() >= purge_at {
                 let has_purged = self.purge().await.unwrap_or(false);
@@ -147,7 +152,7 @@ impl AuditTrail {
     }
 
     /// Commits the next batch. Returns whether there was anything to commit.
-    async fn commit_next(self: &Arc<Self>) -> Result<bool, ClusterApiError> {
+    async fn commit_next(self: &Arc<Self>) -> Result<bool, ReplicaError> {
         if !self.raft.knows_time() {
             return Ok(false);
         }
@@ -156,9 +161,10 @@ impl AuditTrail {
             return Ok(false);
         }
         let holders: Vec<_> = events.iter().map(AuditEvent::holder).collect();
-        let (count, at) = (events.len(), self.clock.now());
+        let count = events.len();
+        let at = self.clock.now();
         let command = Command::Access(Box::new(AccessCommand::Audit { node: self.me, events, at }));
-        let reply = self.raft.propose(&command).await.map_err(|_| ClusterApiError::Undecided)?;
+        let reply = self.raft.propose(&command).await.map_err(|_| ReplicaError::Undecided)?;
         if let Reply::Rejected(rejection) = reply {
             // Retrying would block all later events, and with them every change.
             tracing::error!(event = "audit.lost", %rejection, count, "audit events were lost");
@@ -175,7 +181,7 @@ impl AuditTrail {
     }
 
     /// On the leader, purges chains that exceed the retention. Returns whether there were any.
-    async fn purge(self: &Arc<Self>) -> Result<bool, ClusterApiError> {
+    async fn purge(self: &Arc<Self>) -> Result<bool, ReplicaError> {
         let chains = self.on_disk(|this| Ok(this.due_chains()?)).await?;
         if chains.is_empty() || !self.raft.knows_time() || !self.raft.leadership().borrow().is_me {
             return Ok(false);
@@ -186,28 +192,31 @@ impl AuditTrail {
 
     /// Returns some of the chains that exceed the retention, and updates the eviction metric.
     fn due_chains(&self) -> Result<Vec<String>, StateError> {
-        let (state, now) = (self.raft.state(), self.clock.now());
+        let state = self.raft.state();
+        let now = self.clock.now();
         let AuditLog { retention, .. } = state.keyed(&[])?.unwrap_or_default();
         let chains = state.scan_keyed::<AuditChain>(&[], usize::MAX)?;
         let chains = || chains.iter().map(|(_, chain)| chain);
         for kind in AuditKind::ALL {
             // Intents and failures are not counted as changes, so that a flood raises no alert.
-            let counted = chains()
-                .filter(|it| it.kind == kind && (kind != AuditKind::Change || it.is_of_changes()));
+            let counted = chains().filter(|chain| {
+                chain.kind == kind && (kind != AuditKind::Change || chain.is_of_changes())
+            });
             holdline_metrics::audit_events_evicted_total(kind.as_str())
-                .absolute(counted.map(|it| it.evicted).sum());
+                .absolute(counted.map(|chain| chain.evicted).sum());
         }
-        let due = chains()
-            .filter(|it| it.has_expired_entries(retention, now) || it.is_too_large(retention));
-        Ok(due.take(AuditLog::MAX_APPEND).map(|it| it.name.clone()).collect())
+        let due = chains().filter(|chain| {
+            chain.has_expired_entries(retention, now) || chain.is_too_large(retention)
+        });
+        Ok(due.take(AuditLog::MAX_APPEND).map(|chain| chain.name.clone()).collect())
     }
 
     async fn on_disk<T: Send + 'static>(
         self: &Arc<Self>,
-        work: impl FnOnce(&Self) -> Result<T, ClusterApiError> + Send + 'static,
-    ) -> Result<T, ClusterApiError> {
+        work: impl FnOnce(&Self) -> Result<T, ReplicaError> + Send + 'static,
+    ) -> Result<T, ReplicaError> {
         let this = Arc::clone(self);
-        offload(&self.tasks, move || work(&this)).await.map_err(|_| ClusterApiError::Stopping)?
+        offload(&self.tasks, move || work(&this)).await.map_err(|_| ReplicaError::Stopping)?
     }
 }
 

@@ -29,7 +29,8 @@ impl AuditRepeats {
         if event.kind == AuditKind::Change {
             return write(event);
         }
-        let (key, holder) = (key(&event), event.holder());
+        let key = key(&event);
+        let holder = event.holder();
         if let Some(repeated) = self.written.get_mut(&key) {
             count(repeated, event);
             return Ok(());
@@ -72,7 +73,7 @@ fn count(sum: &mut Option<AuditEvent>, event: AuditEvent) {
 fn key(event: &AuditEvent) -> String {
     let parts = event.action.split(['?', '&']);
     let requests: Vec<_> =
-        parts.filter(|it| !it.starts_with("cursor=") && !it.starts_with("after=")).collect();
+        parts.filter(|part| !part.starts_with("cursor=") && !part.starts_with("after=")).collect();
     format!("{:?}", (event.holder(), &event.source, requests, event.status, &event.details))
 }
 
@@ -93,7 +94,8 @@ mod tests {
     /// Returns the number of events written immediately, and the counts written at the end of the
     /// window.
     fn counts(kind: AuditKind, requests: &[(&str, String)]) -> (usize, Vec<u64>) {
-        let (mut repeats, mut written) = (AuditRepeats::default(), 0);
+        let mut repeats = AuditRepeats::default();
+        let mut written = 0;
         for (actor, action) in requests.iter().cloned() {
             let role = (!actor.is_empty()).then_some(holdline_model::access::AccessRole::Viewer);
             let event =
@@ -110,7 +112,7 @@ mod tests {
     #[test]
     fn merges_pages_of_one_read_but_not_other_queries_or_changes() {
         let requests =
-            ["/a", "/a?cursor=1", "/a?cursor=2", "/a?caller=1"].map(|it| ("ann", it.into()));
+            ["/a", "/a?cursor=1", "/a?cursor=2", "/a?caller=1"].map(|path| ("ann", path.into()));
         assert_eq!(counts(AuditKind::Read, &requests), (2, vec![2]));
         assert_eq!(counts(AuditKind::Change, &requests), (4, vec![]));
     }

@@ -12,7 +12,8 @@ use super::AlarmKind::{BalanceLow, DailyLimitReached};
 
 /// Returns the findings about one account at the date `utc`.
 pub(crate) fn of_account(tenant: &Name, account: &Account, utc: Millis) -> Vec<Finding> {
-    let (limits, mut found) = (account.limits, Vec::new());
+    let limits = account.limits;
+    let mut found = Vec::new();
     if let Some((threshold, credit)) = limits.low_balance.zip(limits.credit)
         && (account.balance() + credit < threshold
             || account.reached_limit(utc) == Some(LimitReason::Balance))
@@ -40,7 +41,7 @@ mod tests {
 
     fn kinds(account: &Account, day: u64) -> Vec<String> {
         let found = of_account(&"acme".into(), account, Millis(day * 86_400_000));
-        found.into_iter().map(|it| it.key.kind).collect()
+        found.into_iter().map(|finding| finding.key.kind).collect()
     }
 
     #[test]

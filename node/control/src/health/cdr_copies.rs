@@ -22,37 +22,43 @@ pub fn to_fetch(
     copies: &CdrCopies,
     is_alive: impl Fn(NodeId) -> bool,
 ) -> Option<CdrRange> {
-    let may_exist =
-        |it: &&RangeCopies| !it.holders.is_empty() || it.unknown.iter().any(|it| is_alive(*it));
+    let may_exist = |copies: &&RangeCopies| {
+        !copies.holders.is_empty() || copies.unknown.iter().any(|node| is_alive(*node))
+    };
     let mut ranges = copies.ranges.iter().filter(may_exist);
-    ranges.find_map(|it| gaps.iter().find_map(|gap| gap.intersection(it.range)))
+    ranges.find_map(|copies| gaps.iter().find_map(|gap| gap.intersection(copies.range)))
 }
 
 /// Returns the fewest live copies of any range.
 pub fn fewest(cluster: &ClusterStatus) -> Option<usize> {
-    cluster.cdr_copies.ranges.iter().map(|it| alive(cluster, &it.holders).len()).min()
+    cluster.cdr_copies.ranges.iter().map(|copies| alive(cluster, &copies.holders).len()).min()
 }
 
 /// Returns whether a member has all CDRs, or `None` if that is unknown.
 pub fn has_all(cluster: &ClusterStatus, node: NodeId) -> Option<bool> {
     let ranges = &cluster.cdr_copies.ranges;
-    if ranges.iter().any(|it| it.missing.contains(&node)) {
+    if ranges.iter().any(|copies| copies.missing.contains(&node)) {
         return Some(false);
     }
-    ranges.iter().all(|it| it.holders.contains(&node)).then_some(true)
+    ranges.iter().all(|copies| copies.holders.contains(&node)).then_some(true)
 }
 
 /// Returns the reasons why the copies keep the cluster from being green.
 pub(crate) fn reasons(cluster: &ClusterStatus) -> Vec<Reason> {
     let mut all: Vec<_> = lost(cluster).into_iter().chain(too_few(cluster)).collect();
-    for member in cluster.members.iter().filter(|it| it.alive && cluster.formed) {
-        let (node, ranges) = (member.node, &cluster.cdr_copies.ranges);
-        let missing = ranges.iter().filter(|it| it.missing.contains(&node));
-        let source = missing.filter(|it| !it.holders.is_empty()).min_by_key(|it| it.holders.len());
+    for member in cluster.members.iter().filter(|member| member.alive && cluster.formed) {
+        let node = member.node;
+        let ranges = &cluster.cdr_copies.ranges;
+        let missing = ranges.iter().filter(|copies| copies.missing.contains(&node));
+        let source = missing
+            .filter(|copies| !copies.holders.is_empty())
+            .min_by_key(|copies| copies.holders.len());
         let found = if let Some(RangeCopies { range, holders, .. }) = source {
             let detail = format!("node {node} is fetching CDRs {range} from {}", named(holders));
             reason(HealthStatus::Yellow, "cdr_backfill", detail, WAIT)
-        } else if member.lost.is_none() && ranges.iter().any(|it| it.unknown.contains(&node)) {
+        } else if member.lost.is_none()
+            && ranges.iter().any(|copies| copies.unknown.contains(&node))
+        {
             let detail = format!("node {node} has not confirmed that it has all CDRs");
             let next_step = "wait until it has caught up; if this persists, check its log";
             reason(HealthStatus::Yellow, "cdr_copies_unknown", detail, next_step)
@@ -65,7 +71,7 @@ pub(crate) fn reasons(cluster: &ClusterStatus) -> Vec<Reason> {
 }
 
 fn lost(cluster: &ClusterStatus) -> Option<Reason> {
-    let mut unaccepted = cluster.lost_cdrs.iter().filter(|it| !it.accepted);
+    let mut unaccepted = cluster.lost_cdrs.iter().filter(|loss| !loss.accepted);
     let first = unaccepted.next()?.range;
     let detail = match unaccepted.count() {
         0 => format!("CDRs {first} are lost: no member has a copy"),
@@ -79,13 +85,15 @@ fn lost(cluster: &ClusterStatus) -> Option<Reason> {
 /// Reports the range with the fewest copies, if members lack it and less than a quorum has it. A
 /// member that is merely down has its own reason.
 fn too_few(cluster: &ClusterStatus) -> Option<Reason> {
-    let lacked = cluster.cdr_copies.ranges.iter().filter(|it| !it.missing.is_empty());
+    let lacked = cluster.cdr_copies.ranges.iter().filter(|copies| !copies.missing.is_empty());
     // A live member that has not reported yet may well have a range that all others lack.
-    let is_certain = |it: &&RangeCopies| {
-        !alive(cluster, &it.holders).is_empty() || alive(cluster, &it.unknown).is_empty()
+    let is_certain = |copies: &&RangeCopies| {
+        !alive(cluster, &copies.holders).is_empty() || alive(cluster, &copies.unknown).is_empty()
     };
-    let worst = lacked.filter(is_certain).min_by_key(|it| alive(cluster, &it.holders).len())?;
-    let (range, holders) = (worst.range, alive(cluster, &worst.holders));
+    let worst =
+        lacked.filter(is_certain).min_by_key(|copies| alive(cluster, &copies.holders).len())?;
+    let range = worst.range;
+    let holders = alive(cluster, &worst.holders);
     if holders.is_empty() {
         let possible = &worst.holders | &worst.unknown;
         let (detail, next_step) = if possible.is_empty() {
@@ -104,7 +112,8 @@ fn too_few(cluster: &ClusterStatus) -> Option<Reason> {
     }
     let voters = cluster.members.iter().filter(|member| member.voter).count();
     (holders.len() < quorum_of(voters)).then(|| {
-        let (holders, missing) = (named(&holders), named(&worst.missing));
+        let holders = named(&holders);
+        let missing = named(&worst.missing);
         let detail = format!("CDRs {range} are only on {holders}, and missing on {missing}");
         reason(HealthStatus::Yellow, "cdr_copies_low", detail, WAIT)
     })
@@ -141,7 +150,9 @@ mod tests {
             let all = (1..).map(NodeId).zip(nodes.chars());
             all.filter(|(_, kind)| kinds.contains(*kind)).map(|(node, _)| node).collect()
         };
-        let (holders, missing, unknown) = (those("h"), those("m"), those("?d"));
+        let holders = those("h");
+        let missing = those("m");
+        let unknown = those("?d");
         cluster.cdr_copies.ranges = vec![RangeCopies { range: OLD, holders, missing, unknown }];
         for (member, kind) in cluster.members.iter_mut().zip(nodes.chars()) {
             member.alive = kind != 'd';
@@ -150,7 +161,7 @@ mod tests {
     }
 
     fn codes(cluster: &ClusterStatus) -> String {
-        reasons(cluster).into_iter().map(|it| it.code).collect::<Vec<_>>().join(" ")
+        reasons(cluster).into_iter().map(|reason| reason.code).collect::<Vec<_>>().join(" ")
     }
 
     #[test]

@@ -5,7 +5,6 @@
 //!
 //! Invariant: no alarm depends on the verdict, so an alarm cannot keep itself active.
 
-mod alarm_kind;
 mod balance;
 pub mod cdr_copies;
 pub(crate) mod fraud;
@@ -19,8 +18,8 @@ pub(crate) mod samples;
 pub(crate) mod stalls;
 mod verdict;
 
-pub use alarm_kind::AlarmKind;
 pub(crate) use balance::of_account;
+pub use holdline_api::AlarmKind;
 pub use observation::{NodeReport, NodeVitals, Observation};
 pub(crate) use retention::of_retention;
 pub use stalls::StallVitals;
@@ -57,12 +56,13 @@ pub struct HealthVerdict {
 
 impl HealthVerdict {
     /// Adds the calls that still use a draining node. The leader does not count them for its verdict,
-    /// because that reads all calls, so `cluster` must come from [`crate::NodeApi::cluster`].
+    /// because that reads all calls, so `cluster` must come from [`crate::ClusterMonitor::status`].
     #[must_use]
     pub fn with_calls(mut self, cluster: &ClusterStatus) -> Self {
         for member in cluster.members.iter().filter(|member| member.calls_at_address.count > 0) {
             let counted = draining(member);
-            let is_same = |it: &&mut Reason| it.code == counted.code && it.node == counted.node;
+            let is_same =
+                |reason: &&mut Reason| reason.code == counted.code && reason.node == counted.node;
             if let Some(known) = self.reasons.iter_mut().find(is_same) {
                 *known = counted;
             }
@@ -94,7 +94,7 @@ pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
     }
     reasons.extend(cdr_copies::reasons(cluster));
     if serving && failure_tolerance == 0 && voters_alive >= quorum {
-        let is_joining = cluster.members.iter().any(|it| it.alive && !it.voter);
+        let is_joining = cluster.members.iter().any(|member| member.alive && !member.voter);
         let next_step = if is_joining {
             "wait until the learner has caught up and is promoted (see holdline member list)"
         } else {
@@ -107,7 +107,8 @@ pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
     let failure_tolerance = failure_tolerance.min(copies.saturating_sub(1));
     reasons.sort_by_key(|reason| std::cmp::Reverse(reason.status));
     let status = reasons.iter().map(|reason| reason.status).max().unwrap_or(HealthStatus::Green);
-    let down = cluster.members.iter().filter(|it| !it.alive).map(|it| it.node).collect();
+    let down =
+        cluster.members.iter().filter(|member| !member.alive).map(|member| member.node).collect();
     let advisories = Vec::new();
     HealthVerdict { status, reasons, advisories, quorum, voters_alive, down, failure_tolerance }
 }
@@ -130,7 +131,8 @@ fn founding(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
 
 fn check_quorum(cluster: &ClusterStatus, alive: usize, quorum: usize, reasons: &mut Vec<Reason>) {
     if cluster.leader.is_none() || alive < quorum {
-        let (node, term) = (cluster.served_by, cluster.term);
+        let node = cluster.served_by;
+        let term = cluster.term;
         let detail = if alive < quorum {
             format!("no quorum: node {node} reaches {alive} of the {quorum} voters needed")
         } else {
@@ -205,14 +207,17 @@ fn members(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
         FoundingProblem::MembersEmpty { nodes } => Some(nodes.as_slice()),
         _ => None,
     });
-    for member in cluster.members.iter().filter(|it| !empty.unwrap_or_default().contains(&it.node))
+    for member in
+        cluster.members.iter().filter(|member| !empty.unwrap_or_default().contains(&member.node))
     {
         let node = member.node;
         if let Some(why) = member.impairment {
-            let (detail, next_step) = (format!("node {node} {why}"), why.next_step());
+            let detail = format!("node {node} {why}");
+            let next_step = why.next_step();
             reasons
                 .push(reason(HealthStatus::Yellow, "node_impaired", detail, next_step).about(node));
-        } else if let Some(lost) = member.lost.filter(|it| member.alive || *it == LostMessages::Rpc)
+        } else if let Some(lost) =
+            member.lost.filter(|lost| member.alive || *lost == LostMessages::Rpc)
         {
             // Missing gossip from a node that is not alive is only a symptom.
             reasons.push(traffic_lost(cluster.served_by, member, lost));
@@ -268,12 +273,15 @@ fn versions(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
 
 /// Returns the reason for a member that is up but whose gossip or RPC traffic does not arrive.
 fn traffic_lost(here: NodeId, member: &MemberStatus, lost: LostMessages) -> Reason {
-    let (node, record) = (member.node, member.record.as_ref());
+    let node = member.node;
+    let record = member.record.as_ref();
     let (code, what, way, address) = match lost {
-        LostMessages::Gossip => ("gossip_unreachable", "gossip", "UDP", record.map(|it| it.gossip)),
+        LostMessages::Gossip => {
+            ("gossip_unreachable", "gossip", "UDP", record.map(|record| record.gossip))
+        }
         LostMessages::Rpc => ("rpc_unreachable", "traffic", "TCP", None),
     };
-    let port = address.map_or(member.rpc.port(), |it| it.port());
+    let port = address.map_or(member.rpc.port(), |address| address.port());
     let detail =
         format!("node {node} is up, but its {what} ({way} port {port}) does not reach node {here}");
     let next_step = format!("allow {way} port {port} between all nodes, in both directions");
@@ -281,7 +289,8 @@ fn traffic_lost(here: NodeId, member: &MemberStatus, lost: LostMessages) -> Reas
 }
 
 fn draining(member: &MemberStatus) -> Reason {
-    let (node, calls) = (member.node, &member.calls_at_address);
+    let node = member.node;
+    let calls = &member.calls_at_address;
     let detail = match (member.slots_owned, calls.count) {
         (0, 0) => format!("node {node} is drained"),
         (0, _) => format!("node {node} is draining, and is still used by {calls}"),
@@ -302,7 +311,9 @@ fn is_draining(member: &MemberStatus) -> bool {
 fn reason(status: HealthStatus, code: &str, detail: String, next_step: &str) -> Reason {
     // A code that is not an alarm kind, such as `draining`, is about the state of the members.
     let blocks_restart = AlarmKind::from_name(code).is_none_or(AlarmKind::blocks_restart);
-    let (code, subject, next_step) = (code.to_owned(), alarm_subject(None), next_step.to_owned());
+    let code = code.to_owned();
+    let subject = alarm_subject(None);
+    let next_step = next_step.to_owned();
     Reason {
         status,
         code,

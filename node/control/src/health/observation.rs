@@ -113,12 +113,15 @@ impl Observation {
                 let cause =
                     format!("node {} is running, but is not renewing its lease", member.node);
                 let running = AlarmKind::NodeDown.finding(&subject, &cause, "check its log");
-                if let Some(down) = all.found.iter_mut().find(|it| it.key == running.key) {
+                if let Some(down) = all.found.iter_mut().find(|finding| finding.key == running.key)
+                {
                     *down = running;
                 }
-                let own = report.own.found.iter().filter(|it| it.key.subject == subject);
+                let own = report.own.found.iter().filter(|finding| finding.key.subject == subject);
                 all.found.extend(own.cloned());
-            } else if let Some(report) = reports.get(&member.node).filter(|it| it.is_complete) {
+            } else if let Some(report) =
+                reports.get(&member.node).filter(|report| report.is_complete)
+            {
                 all.found.extend_from_slice(&report.own.found);
                 all.unknown.extend_from_slice(&report.own.unknown);
                 continue;
@@ -135,19 +138,23 @@ impl Observation {
         // Gossip may notice that a node has died before another node's RPC probes do.
         for member in facts.members.iter().filter(|member| !member.alive) {
             let gossip = GossipUnreachable.matcher(Some(&alarm_subject(Some(member.node))));
-            all.found.retain(|it| !gossip.matches(&it.key));
+            all.found.retain(|finding| !gossip.matches(&finding.key));
         }
-        if !reports.values().any(|it| it.has_stats) {
+        if !reports.values().any(|report| report.has_stats) {
             all.unknown.extend([Anomaly, AlarmKind::CallsRejected].map(|kind| kind.matcher(None)));
         }
         for (trunk, _) in trunks_down(table) {
             // A trunk has recovered when one node in each affected PoP has reached it. The nodes of
             // a PoP open their circuit breakers together, but a node that gets no calls stays in
             // `recovering`.
-            let cleared_pops = reports.values().filter(|it| it.trunks_cleared.contains(trunk));
-            let cleared_pops: BTreeSet<_> = cleared_pops.map(|it| &it.pop).collect();
-            let mut recovering = reports.values().filter(|it| it.trunks_recovering.contains(trunk));
-            if cleared_pops.is_empty() || recovering.any(|it| !cleared_pops.contains(&it.pop)) {
+            let cleared_pops =
+                reports.values().filter(|report| report.trunks_cleared.contains(trunk));
+            let cleared_pops: BTreeSet<_> = cleared_pops.map(|report| &report.pop).collect();
+            let mut recovering =
+                reports.values().filter(|report| report.trunks_recovering.contains(trunk));
+            if cleared_pops.is_empty()
+                || recovering.any(|report| !cleared_pops.contains(&report.pop))
+            {
                 all.unknown.push(TrunkDown.matcher(Some(trunk)));
             }
         }
@@ -157,7 +164,8 @@ impl Observation {
     /// Returns whether the state of a condition that was not found is unknown. That includes alarm
     /// kinds from a newer version.
     pub(crate) fn is_unknown(&self, key: &AlarmKey) -> bool {
-        AlarmKind::from_name(&key.kind).is_none() || self.unknown.iter().any(|it| it.matches(key))
+        AlarmKind::from_name(&key.kind).is_none()
+            || self.unknown.iter().any(|matcher| matcher.matches(key))
     }
 }
 
@@ -165,7 +173,8 @@ impl NodeReport {
     /// Builds the local node's report.
     #[must_use]
     pub fn new(
-        (facts, local): (&ClusterStatus, &LocalStatus),
+        facts: &ClusterStatus,
+        local: &LocalStatus,
         vitals: &NodeVitals,
         trunks: &[TrunkStatus],
         table: &AlarmTable,
@@ -178,8 +187,9 @@ impl NodeReport {
         report.own.found.extend(of_resources(local.node, vitals));
         // Customers cause these alarms, so they must not crowd out the others.
         let failing = vitals.failing_applications.iter().take(AlarmTable::MAX_ACTIVE / 8);
-        report.own.found.extend(failing.map(of_application));
-        let is_own = |it: &Finding| BETWEEN_NODES.iter().any(|kind| kind.as_str() == it.key.kind);
+        report.own.found.extend(failing.map(|(name, outcome)| of_application(name, outcome)));
+        let is_own =
+            |finding: &Finding| BETWEEN_NODES.iter().any(|kind| kind.as_str() == finding.key.kind);
         report.own.found.extend(of_health(facts).filter(is_own));
         let down = trunks.iter().filter_map(|trunk| of_trunk(trunk, &report.pop));
         report.own.found.extend(down.take(AlarmTable::MAX_ACTIVE));
@@ -198,9 +208,10 @@ impl NodeReport {
         for (name, cause) in trunks_down(table) {
             let trunk = trunks.iter().find(|trunk| trunk.name.as_str() == name);
             // A trunk that has been tried since startup is up only if its breaker has closed again.
-            let tried = |it: &TrunkHealth| it.latency_ms.or(it.quality.map(u32::from));
-            let health = trunk.map(|it| it.health.as_ref().map(|it| (&it.state, tried(it))));
-            let is_resolved = trunk.is_some_and(|it| !matches!(it.resolves_to, Some(Err(_))));
+            let tried = |health: &TrunkHealth| health.latency_ms.or(health.quality.map(u32::from));
+            let health = trunk
+                .map(|trunk| trunk.health.as_ref().map(|health| (&health.state, tried(health))));
+            let is_resolved = trunk.is_some_and(|trunk| !matches!(trunk.resolves_to, Some(Err(_))));
             match health {
                 None | Some(Some((TrunkState::Disabled, _) | (TrunkState::Up, Some(_)))) => {
                     report.trunks_cleared.insert(name.to_owned());
@@ -235,11 +246,13 @@ impl NodeReport {
     pub fn with_readiness(mut self, local: &LocalStatus) -> Self {
         let checks = readiness::checks(local).into_iter();
         self.failed_checks =
-            checks.filter_map(|it| Some((it.name.to_owned(), it.failure?))).collect();
+            checks.filter_map(|check| Some((check.name.to_owned(), check.failure?))).collect();
         self.is_caught_up = local.safe && local.takes_part;
         // The address may have been acquired since the findings were made.
         if local.addresses_missing + local.addresses_elsewhere == 0 {
-            self.own.found.retain(|it| it.key.kind != AlarmKind::VirtualIpUnavailable.as_str());
+            self.own
+                .found
+                .retain(|finding| finding.key.kind != AlarmKind::VirtualIpUnavailable.as_str());
         }
         self
     }
@@ -269,8 +282,9 @@ fn of_health(facts: &ClusterStatus) -> impl Iterator<Item = Finding> {
 
 #[expect(clippy::too_many_lines, reason = "one message per alarm condition")]
 fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
-    let (node, subject, mut observation) =
-        (local.node, alarm_subject(Some(local.node)), Observation::default());
+    let node = local.node;
+    let subject = alarm_subject(Some(local.node));
+    let mut observation = Observation::default();
     let mut find = |kind: AlarmKind, problem: &str, next_step: &str| {
         observation.found.push(kind.finding(
             &subject,
@@ -318,7 +332,8 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
             "find the address in the node's log, and run `holdline doctor`",
         );
     }
-    let (off_ms, dropped) = (vitals.clock_ahead_ms.unsigned_abs(), vitals.dropped_per_s);
+    let off_ms = vitals.clock_ahead_ms.unsigned_abs();
+    let dropped = vitals.dropped_per_s;
     if off_ms > CLOCK_OFF_MS {
         let direction = if vitals.clock_ahead_ms > 0 { "ahead of" } else { "behind" };
         let problem = format!("has a system clock that is {off_ms} ms {direction} cluster time");
@@ -378,7 +393,7 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
     observation
 }
 
-fn of_application((name, outcome): (&Name, &&str)) -> Finding {
+fn of_application(name: &Name, outcome: &str) -> Finding {
     AlarmKind::ApplicationFailing.finding(
         name,
         &format!("requests to application \"{name}\" keep failing: {}", outcome.replace('_', " ")),
@@ -412,7 +427,8 @@ fn of_resources(node: NodeId, vitals: &NodeVitals) -> impl Iterator<Item = Findi
 }
 
 fn of_trunk(trunk: &TrunkStatus, pop: &str) -> Option<Finding> {
-    let (name, health) = (&trunk.name, trunk.health.as_ref()?);
+    let name = &trunk.name;
+    let health = trunk.health.as_ref()?;
     let why = match (&health.state, &trunk.resolves_to, health.reachability) {
         (TrunkState::Disabled | TrunkState::Unusable(_), ..) => return None,
         (_, Some(Err(error)), _) if error != NOT_RESOLVED_YET => format!("{UNRESOLVED}: {error}"),
@@ -428,7 +444,8 @@ fn of_trunk(trunk: &TrunkStatus, pop: &str) -> Option<Finding> {
 }
 
 fn of_rejected(rejected: &holdline_stats::RejectedShare) -> Finding {
-    let (tenant, trunk) = (&rejected.mostly.tenant, &rejected.mostly.trunk_in);
+    let tenant = &rejected.mostly.tenant;
+    let trunk = &rejected.mostly.trunk_in;
     let next_step = format!("run `holdline stats --tenant {tenant}` to see all reasons");
     AlarmKind::CallsRejected.finding(
         &format!("{tenant}/{trunk}"),
@@ -439,8 +456,10 @@ fn of_rejected(rejected: &holdline_stats::RejectedShare) -> Finding {
 
 fn of_registration(trunk: &TrunkStatus) -> Option<Finding> {
     let mut all = trunk.registrations.iter().filter(|_| trunk.disabled_since.is_none());
-    let (failed, why) = all.find_map(|it| Some((it, it.failure.as_ref()?)))?;
-    let (name, aor) = (&trunk.name, &failed.aor);
+    let (failed, why) =
+        all.find_map(|registration| Some((registration, registration.failure.as_ref()?)))?;
+    let name = &trunk.name;
+    let aor = &failed.aor;
     let pop = failed.pop.as_ref().map(|pop| format!(" from PoP {pop}")).unwrap_or_default();
     let cause = format!("trunk {name} cannot register {aor}{pop}: {why}");
     let next_step =
@@ -451,7 +470,8 @@ fn of_registration(trunk: &TrunkStatus) -> Option<Finding> {
 /// Returns the trunk name and cause of each active `trunk_down` alarm.
 fn trunks_down(table: &AlarmTable) -> impl Iterator<Item = (&str, &str)> {
     let all = table.active.iter().map(|alarm| &alarm.finding);
-    all.filter(|it| it.key.kind == TrunkDown.as_str()).map(|it| (&*it.key.subject, &*it.cause))
+    all.filter(|finding| finding.key.kind == TrunkDown.as_str())
+        .map(|finding| (&*finding.key.subject, &*finding.cause))
 }
 
 /// Conditions between two nodes, which the leader may not see itself.

@@ -46,13 +46,15 @@ impl fmt::Display for LayoutWarning {
 #[must_use]
 pub fn layout(cluster: &ClusterStatus) -> Vec<LayoutWarning> {
     let pops_of = |is: fn(&MemberStatus) -> bool| -> Vec<&str> {
-        let pops = cluster.members.iter().filter(|it| is(it)).map(|it| &*it.pop);
+        let pops = cluster.members.iter().filter(|member| is(member)).map(|member| &*member.pop);
         pops.collect::<BTreeSet<_>>().into_iter().collect()
     };
     let mut found = Vec::new();
     let mut warn = |detail, next_step| found.push(LayoutWarning { detail, next_step });
     let all = pops_of(|_| true);
-    if let ([pop], 2..) = (&pops_of(|it| it.voter && it.role == NodeRole::Full)[..], all.len()) {
+    if let ([pop], 2..) =
+        (&pops_of(|member| member.voter && member.role == NodeRole::Full)[..], all.len())
+    {
         warn(
             format!(
                 "only PoP {pop} can take calls, because the others have only witnesses or learners"
@@ -70,9 +72,12 @@ pub fn layout(cluster: &ClusterStatus) -> Vec<LayoutWarning> {
         // Nodes on loopback share a host, so their round trips show only its load.
         let is_here = |node| {
             let mut members = cluster.members.iter();
-            members.any(|it| it.node == node && &*it.pop == pop && !it.rpc.is_loopback())
+            members.any(|member| {
+                member.node == node && &*member.pop == pop && !member.rpc.is_loopback()
+            })
         };
-        let apart = farthest(&cluster.round_trips, is_here).filter(|it| it.micros > ONE_SITE_US);
+        let apart =
+            farthest(&cluster.round_trips, is_here).filter(|trip| trip.micros > ONE_SITE_US);
         if let Some(RoundTrip { from, to, micros }) = apart {
             let ms = micros / 1_000;
             warn(
@@ -139,7 +144,11 @@ impl From<&ClusterStatus> for PopsView {
         let mut round_trips: Vec<_> = cluster
             .round_trips
             .iter()
-            .map(|it| RoundTripView { from: it.from.0, to: it.to.0, round_trip_us: it.micros })
+            .map(|trip| RoundTripView {
+                from: trip.from.0,
+                to: trip.to.0,
+                round_trip_us: trip.micros,
+            })
             .collect();
         round_trips.sort_unstable();
         Self {
@@ -152,9 +161,11 @@ impl From<&ClusterStatus> for PopsView {
 }
 
 fn pop_view(pop: &str, cluster: &ClusterStatus) -> PopView {
-    let here: Vec<&MemberStatus> = cluster.members.iter().filter(|it| &*it.pop == pop).collect();
-    let count = |is: fn(&MemberStatus) -> bool| here.iter().filter(|it| is(it)).count();
-    let pop_of = |node| cluster.members.iter().find(|it| it.node == node).map(|it| &it.pop);
+    let here: Vec<&MemberStatus> =
+        cluster.members.iter().filter(|member| &*member.pop == pop).collect();
+    let count = |is: fn(&MemberStatus) -> bool| here.iter().filter(|member| is(member)).count();
+    let pop_of =
+        |node| cluster.members.iter().find(|member| member.node == node).map(|member| &member.pop);
     let mut round_trips_us = BTreeMap::new();
     for trip in &cluster.round_trips {
         let (Some(from), Some(to)) = (pop_of(trip.from), pop_of(trip.to)) else { continue };
@@ -164,12 +175,12 @@ fn pop_view(pop: &str, cluster: &ClusterStatus) -> PopView {
         }
     }
     PopView {
-        pop: pop.to_owned(),
-        nodes: here.iter().map(|it| it.node.0).collect(),
-        alive: count(|it| it.alive),
-        voters: count(|it| it.voter),
-        witnesses: count(|it| it.role == NodeRole::Witness),
-        has_leader: here.iter().any(|it| cluster.leader == Some(it.node)),
+        pop: pop.into(),
+        nodes: here.iter().map(|member| member.node.0).collect(),
+        alive: count(|member| member.alive),
+        voters: count(|member| member.voter),
+        witnesses: count(|member| member.role == NodeRole::Witness),
+        has_leader: here.iter().any(|member| cluster.leader == Some(member.node)),
         round_trips_us,
     }
 }
@@ -225,7 +236,10 @@ mod tests {
         cluster.times.adapt = false;
         assert!(warnings(&cluster)[0].contains(": set cluster.round_trip_ms to 61, or remove it"));
         cluster.members[2].voter = false;
-        assert!(!warnings(&cluster).iter().any(|it| it.contains("round trips")), "a learner");
+        assert!(
+            !warnings(&cluster).iter().any(|warning| warning.contains("round trips")),
+            "a learner"
+        );
     }
 
     #[test]
@@ -236,12 +250,14 @@ mod tests {
         assert!(found(&samples::in_pops("abC")).is_empty());
         assert!(found(&samples::in_pops("aBC"))[0].starts_with("only PoP a can take calls"));
         let mut cluster = samples::in_pops("aab");
-        cluster.members.iter_mut().for_each(|it| it.rpc = ([192, 0, 2, 1], 7060).into());
+        cluster.members.iter_mut().for_each(|member| member.rpc = ([192, 0, 2, 1], 7060).into());
         assert!(found(&cluster).is_empty());
         cluster.round_trips[0].micros = 12_000;
         assert_eq!(found(&cluster), ["nodes 1 and 2 are 12 ms apart, but both are in PoP a"]);
         cluster.members[1].pop = Name::from(DEFAULT_POP);
-        assert!(matches!(&found(&cluster)[..], [it] if it.starts_with("some members name no PoP")));
+        assert!(
+            matches!(&found(&cluster)[..], [warning] if warning.starts_with("some members name no PoP"))
+        );
     }
 
     #[test]
@@ -263,9 +279,10 @@ mod tests {
         cluster.round_trips =
             vec![trip(2, 3, 100), trip(1, 3, 7_000), trip(1, 2, 6_000), trip(2, 9, 1)];
         let view = PopsView::from(&cluster);
-        let names: Vec<_> = view.pops.iter().map(|it| it.pop.as_str()).collect();
+        let names: Vec<_> = view.pops.iter().map(|pop| pop.pop.as_str()).collect();
         assert_eq!(names, ["ams", "fra"]);
-        let (ams, fra) = (&view.pops[0], &view.pops[1]);
+        let ams = &view.pops[0];
+        let fra = &view.pops[1];
         assert_eq!(ams.round_trips_us, BTreeMap::from([("fra".to_owned(), 6_000)]));
         assert_eq!(fra.round_trips_us, BTreeMap::new(), "no node in fra has measured it");
         assert_eq!((ams.has_leader, fra.has_leader), (true, false));

@@ -20,15 +20,16 @@ pub fn predict(cluster: &ClusterStatus) -> Vec<PopLossView> {
 }
 
 fn of_pop(pop: &str, members: &[MemberStatus]) -> PopLossView {
-    let (here, elsewhere): (Vec<_>, Vec<_>) = members.iter().partition(|it| &*it.pop == pop);
-    let voters = members.iter().filter(|it| it.voter).count();
-    let left: Vec<_> = elsewhere.iter().filter(|it| it.voter && it.alive).collect();
+    let (here, elsewhere): (Vec<_>, Vec<_>) =
+        members.iter().partition(|member| &*member.pop == pop);
+    let voters = members.iter().filter(|member| member.voter).count();
+    let left: Vec<_> = elsewhere.iter().filter(|member| member.voter && member.alive).collect();
     let takes_calls = |record: &&NodeRecord| record.role == NodeRole::Full && !record.draining;
     let successors: Vec<_> =
-        left.iter().filter_map(|it| it.record.as_ref()).filter(takes_calls).collect();
-    let mut loss =
-        PopLossView { pop: pop.to_owned(), voters_left: left.len(), ..Default::default() };
-    let (quorum, count) = (quorum_of(voters), left.len());
+        left.iter().filter_map(|member| member.record.as_ref()).filter(takes_calls).collect();
+    let mut loss = PopLossView { pop: pop.into(), voters_left: left.len(), ..Default::default() };
+    let quorum = quorum_of(voters);
+    let count = left.len();
     let outage = if elsewhere.is_empty() {
         Some("every node is in this PoP".to_owned())
     } else if count < quorum {
@@ -41,7 +42,8 @@ fn of_pop(pop: &str, members: &[MemberStatus]) -> PopLossView {
         let summary = format!("OUTAGE: {why}");
         return PopLossView { outcome: PopLossOutcome::Outage, summary, notes, ..loss };
     }
-    for (member, record) in here.iter().filter_map(|it| Some((it, it.record.as_ref()?))) {
+    for (member, record) in here.iter().filter_map(|member| Some((member, member.record.as_ref()?)))
+    {
         if successors.iter().any(|successor| record.shares_addresses_with(successor)) {
             loss.moving_addresses.extend(&record.sip);
             loss.calls_taken_over += member.calls;
@@ -51,7 +53,7 @@ fn of_pop(pop: &str, members: &[MemberStatus]) -> PopLossView {
             loss.calls_at_risk += member.ringing;
         }
     }
-    loss.outcome = if here.iter().all(|it| !it.alive) {
+    loss.outcome = if here.iter().all(|member| !member.alive) {
         PopLossOutcome::AlreadyDown
     } else if !loss.lost_addresses.is_empty() {
         PopLossOutcome::DialogsMove
@@ -68,7 +70,8 @@ fn describe(mut loss: PopLossView, voters: usize) -> PopLossView {
     let is_down = loss.outcome == PopLossOutcome::AlreadyDown;
     let state = if is_down { "already down; service continues" } else { "service continues" };
     let mut parts = vec![format!("{state} with {} of {voters} voters", loss.voters_left)];
-    let (moving, lost) = (hosts(&loss.moving_addresses), hosts(&loss.lost_addresses));
+    let moving = hosts(&loss.moving_addresses);
+    let lost = hosts(&loss.lost_addresses);
     if !moving.is_empty() && !is_down {
         let calls = counted(loss.calls_taken_over, "call");
         parts.push(format!("another PoP takes over {moving} and {calls}"));

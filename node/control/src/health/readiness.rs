@@ -30,7 +30,8 @@ impl Readiness {
     /// Returns whether the node is ready. `has_quorum` means that it has a lease, or that a quorum
     /// confirms that there is no leader to grant one.
     pub(crate) fn update(&self, now: Instant, status: &LocalStatus, has_quorum: bool) -> bool {
-        let failed: Vec<_> = checks(status).into_iter().filter(|it| it.failure.is_some()).collect();
+        let failed: Vec<_> =
+            checks(status).into_iter().filter(|check| check.failure.is_some()).collect();
         let has_new_leader = self.observe_leader(now, status);
         let is_failover = (has_quorum || has_new_leader)
             && status.votes
@@ -64,7 +65,6 @@ pub struct ReadinessCheck {
 }
 
 /// Runs all checks, in the order in which an operator should look at them.
-#[expect(clippy::too_many_lines, reason = "one message per check")]
 pub fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
     let check = |name, bad: bool, failure: &dyn Fn() -> String| ReadinessCheck {
         name,
@@ -160,7 +160,8 @@ mod tests {
 
     #[test]
     fn a_ready_node_stays_ready_through_a_short_election_but_not_without_a_quorum() {
-        let (start, well) = (tokio::time::Instant::now().into_std(), samples::local_status());
+        let start = tokio::time::Instant::now().into_std();
+        let well = samples::local_status();
         let electing = LocalStatus { leader: None, lease_held: false, ..well.clone() };
         let draining = LocalStatus { draining: true, ..electing.clone() };
         let readiness = Readiness::default();
@@ -182,7 +183,8 @@ mod tests {
 
     #[test]
     fn a_ready_node_stays_ready_briefly_while_it_waits_for_a_lease_from_a_new_leader() {
-        let (start, well) = (tokio::time::Instant::now().into_std(), samples::local_status());
+        let start = tokio::time::Instant::now().into_std();
+        let well = samples::local_status();
         let readiness = Readiness::default();
         for (second, term, lease_held, expected) in [
             (0, 3, false, false),

@@ -12,8 +12,8 @@ pub(crate) fn of_retention(retention: &CdrRetention, clock: ClockReading) -> Opt
     let (cause, next_step) = CdrRetentionView::new(retention, clock).warning()?;
     // An alarm keeps its text, so each pending retention gets its own.
     Some(match retention.pending.filter(|_| !retention.is_paused) {
-        Some(it) => {
-            RetentionPending.finding(&format!("{}s", it.keep_ms / 1_000), &cause, next_step)
+        Some(pending) => {
+            RetentionPending.finding(&format!("{}s", pending.keep_ms / 1_000), &cause, next_step)
         }
         None => RetentionPaused.finding("cluster", &cause, next_step),
     })

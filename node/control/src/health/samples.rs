@@ -24,7 +24,8 @@ pub(crate) struct AlarmState(RefCell<MapState>);
 
 impl AlarmState {
     pub(crate) fn apply(&self, command: AlarmCommand) -> Reply {
-        let (at, command) = (LogPosition { index: 1, position: 0 }, Command::Alarm(command.into()));
+        let at = LogPosition { index: 1, position: 0 };
+        let command = Command::Alarm(command.into());
         apply(&mut *self.0.borrow_mut(), at, &command, &mut Vec::new()).unwrap()
     }
 
@@ -115,10 +116,12 @@ pub(crate) fn cluster_status() -> ClusterStatus {
 /// a witness.
 pub(crate) fn in_pops(pops: &str) -> ClusterStatus {
     let members = pops.chars().zip(1..).map(|(letter, id)| {
-        let (member, pop) = (member(id), Name::from(letter.to_ascii_lowercase().to_string()));
+        let member = member(id);
+        let pop = Name::from(letter.to_ascii_lowercase().to_string());
         let mut record = NodeRecord { pop: pop.clone(), ..member.record.clone().unwrap() };
         if letter.is_uppercase() {
-            (record.role, record.sip) = (NodeRole::Witness, Vec::new());
+            record.role = NodeRole::Witness;
+            record.sip = Vec::new();
         }
         MemberStatus { pop, role: record.role, record: Some(record), ..member }
     });

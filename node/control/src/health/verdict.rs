@@ -32,32 +32,35 @@ pub(crate) fn verdict(
     for finding in seen.found.iter().rev() {
         let Finding { key, cause, next_step, .. } = finding;
         let list = if is_advisory(key) { &mut *advisories } else { &mut *reasons };
-        match list.iter_mut().find(|it| is_about(it, key)) {
+        match list.iter_mut().find(|reason| is_about(reason, key)) {
             Some(known) => (known.detail, known.next_step) = (cause.clone(), next_step.clone()),
             None => list.push(of_finding(finding)),
         }
     }
     let has_quorum = cluster.leader.is_some()
-        && reasons.iter().all(|it| it.code != AlarmKind::NoQuorum.as_str());
+        && reasons.iter().all(|reason| reason.code != AlarmKind::NoQuorum.as_str());
     for member in &cluster.members {
-        let (node, report) = (member.node, reports.get(&member.node));
+        let node = member.node;
+        let report = reports.get(&member.node);
         if member.alive && report.is_none() {
             // A lease outlasts its node, and a new leader assumes that every member has one.
             let detail = format!("node {node} does not respond to node {}", cluster.served_by);
             reasons.push(reason(Yellow, "no_report", detail, CHECK_LOG).about(node));
             verdict.down.push(node);
             verdict.voters_alive -= usize::from(member.voter);
-        } else if reasons.iter().all(|it| it.node != Some(node.0)) {
-            reasons.extend(report.and_then(|it| readiness(cluster, member, it, has_quorum)));
+        } else if reasons.iter().all(|reason| reason.node != Some(node.0)) {
+            reasons
+                .extend(report.and_then(|report| readiness(cluster, member, report, has_quorum)));
         }
     }
     // A voter that is still catching up could not replace a failed one.
     let is_caught_up = |node| reports.get(node).is_some_and(NodeReport::is_caught_up);
     let voters = cluster.members.iter().filter(|member| member.voter && member.alive);
-    let spare = voters.filter(|it| is_caught_up(&it.node)).count().saturating_sub(verdict.quorum);
+    let spare =
+        voters.filter(|member| is_caught_up(&member.node)).count().saturating_sub(verdict.quorum);
     // Any other problem of such a voter, even clock skew, is listed instead of its readiness.
     let is_explained = if spare < verdict.failure_tolerance {
-        reasons.iter().any(|it| matches!(it.code.as_str(), "not_ready" | "no_report"))
+        reasons.iter().any(|reason| matches!(reason.code.as_str(), "not_ready" | "no_report"))
     } else {
         !reasons.is_empty()
     };
@@ -69,17 +72,17 @@ pub(crate) fn verdict(
     for alarm in &table.active {
         let key = &alarm.finding.key;
         let list = if is_advisory(key) { &mut *advisories } else { &mut *reasons };
-        match list.iter_mut().find(|it| is_about(it, key)) {
+        match list.iter_mut().find(|reason| is_about(reason, key)) {
             Some(known) => known.alarm = Some(alarm.id),
             None => list.push(of_alarm(alarm, has_quorum && !seen.is_unknown(key))),
         }
     }
     if mutant::is("green-while-down") && has_quorum {
-        reasons.retain(|it| it.status == Red);
+        reasons.retain(|reason| reason.status == Red);
         verdict.failure_tolerance = verdict.quorum - 1;
     }
-    reasons.sort_by_key(|it| (it.resolved, Reverse(it.status)));
-    verdict.status = reasons.iter().map(|it| it.status).max().unwrap_or(Green);
+    reasons.sort_by_key(|reason| (reason.resolved, Reverse(reason.status)));
+    verdict.status = reasons.iter().map(|reason| reason.status).max().unwrap_or(Green);
     verdict
 }
 
@@ -130,7 +133,8 @@ fn readiness(
         _ => false,
     };
     let failed = report.failed_checks();
-    let why: Vec<_> = failed.filter(|it| !has_another_reason(it.0)).map(|it| it.1).collect();
+    let why: Vec<_> =
+        failed.filter(|check| !has_another_reason(check.0)).map(|check| check.1).collect();
     let (code, detail) = if !why.is_empty() {
         ("not_ready", format!("node {node} is not ready: {}", why.join("; ")))
     } else if is_serving && !report.is_complete {
@@ -143,7 +147,8 @@ fn readiness(
 
 /// Returns the reason for an active alarm whose condition was not found just now.
 fn of_alarm(alarm: &Alarm, resolved: bool) -> Reason {
-    let (id, raised) = (alarm.id, of_finding(&alarm.finding));
+    let id = alarm.id;
+    let raised = of_finding(&alarm.finding);
     let cause = &raised.detail;
     if !resolved {
         let detail = format!("alarm {id} is still active: {cause}");
@@ -202,20 +207,22 @@ mod tests {
         }
 
         fn raise(&self, kind: AlarmKind, subject: &str) {
-            let (begin, revision) =
-                (vec![kind.finding(subject, "cause", "step")], self.alarms.table().revision);
+            let begin = vec![kind.finding(subject, "cause", "step")];
+            let revision = self.alarms.table().revision;
             let review = AlarmReview { begin, revision, ..AlarmReview::default() };
             self.alarms.apply(AlarmCommand::Review(review));
         }
 
         fn reports(&self) -> BTreeMap<NodeId, NodeReport> {
-            let (vitals, table) = (NodeVitals::default(), self.alarms.table());
-            let report = |local| NodeReport::new((&self.cluster, local), &vitals, &[], &table);
+            let vitals = NodeVitals::default();
+            let table = self.alarms.table();
+            let report = |local| NodeReport::new(&self.cluster, local, &vitals, &[], &table);
             self.nodes.iter().map(|(node, local)| (*node, report(local))).collect()
         }
 
         fn verdict(&self) -> HealthVerdict {
-            let (reports, table) = (self.reports(), self.alarms.table());
+            let reports = self.reports();
+            let table = self.alarms.table();
             let seen = Observation::of_cluster(&self.cluster, &reports, &table);
             verdict(&self.cluster, &reports, &seen, &table)
         }
@@ -223,7 +230,8 @@ mod tests {
         /// Returns the status, the failure tolerance and the reasons' codes.
         fn summary(&self) -> String {
             let verdict = self.verdict();
-            let codes: String = verdict.reasons.iter().flat_map(|it| [" ", &it.code]).collect();
+            let codes: String =
+                verdict.reasons.iter().flat_map(|reason| [" ", &reason.code]).collect();
             format!("{} {}{codes}", verdict.status.as_str(), verdict.failure_tolerance)
         }
     }
@@ -234,7 +242,8 @@ mod tests {
         for kind in AlarmKind::ALL.iter().filter(|kind| **kind != AlarmKind::NodeStalling) {
             let scene = Scene::new();
             scene.raise(*kind, "node-2");
-            let (matcher, until) = (kind.matcher(None), samples::START);
+            let matcher = kind.matcher(None);
+            let until = samples::START;
             let silence = Silence { matcher, until, ..Silence::default() };
             scene.alarms.apply(AlarmCommand::Silence(silence));
             let note = OperatorNote::default();
@@ -249,11 +258,12 @@ mod tests {
     fn an_advisory_is_listed_once_stays_green_and_hides_no_problem_of_its_node() {
         let mut scene = Scene::new();
         let stalling = |scene: &Scene| {
-            let (reports, table) = (scene.reports(), scene.alarms.table());
+            let reports = scene.reports();
+            let table = scene.alarms.table();
             let mut seen = Observation::of_cluster(&scene.cluster, &reports, &table);
             seen.found.push(AlarmKind::NodeStalling.finding("node-2", "cause", "step"));
             let verdict = verdict(&scene.cluster, &reports, &seen, &table);
-            let alarms: Vec<_> = verdict.advisories.iter().map(|it| it.alarm).collect();
+            let alarms: Vec<_> = verdict.advisories.iter().map(|advisory| advisory.alarm).collect();
             (verdict.status, alarms)
         };
         assert_eq!(stalling(&scene), (Green, vec![None]));
@@ -343,7 +353,13 @@ mod tests {
         let mut scene = Scene::new();
         scene.cluster.members[2].alive = false;
         let down = |scene: &Scene| {
-            scene.verdict().reasons.into_iter().find(|it| it.code == "node_down").unwrap().detail
+            scene
+                .verdict()
+                .reasons
+                .into_iter()
+                .find(|reason| reason.code == "node_down")
+                .unwrap()
+                .detail
         };
         assert_eq!(down(&scene), "node 3 is running, but is not renewing its lease");
         scene.nodes.remove(&NodeId(3));
@@ -358,7 +374,7 @@ mod tests {
         scene.raise(AlarmKind::ClockSkew, "node-2");
         let verdict = unconfirmed(&scene.cluster, &scene.reports(), &scene.alarms.table());
         assert_eq!((verdict.status, verdict.failure_tolerance), (Red, 0));
-        let details: Vec<_> = verdict.reasons.iter().map(|it| &it.detail).collect();
+        let details: Vec<_> = verdict.reasons.iter().map(|reason| &reason.detail).collect();
         let no_leader = "no quorum: node 1 is not in contact with a leader in term 3";
         assert_eq!(details, [no_leader, "alarm 1 is still active: cause"]);
     }

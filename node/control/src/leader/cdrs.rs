@@ -9,12 +9,11 @@ use std::time::Duration;
 
 use holdline_model::{CdrCommand, CdrCutoff, CdrId, Command, Millis, PurgeCdrs, limits};
 use holdline_raft::{RaftHandle, low_priority, offload, throttled};
+use holdline_replica::{Replica, ReplicaError};
 use holdline_storage::{IndexState, OldestCdrs, StateError, StateReader};
 use holdline_switch::clock::Clock;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
-
-use crate::error::ClusterApiError;
 
 /// The task that indexes, purges and compacts CDRs.
 #[derive(Debug)]
@@ -27,11 +26,12 @@ pub(crate) struct CdrMaintenance {
 
 /// Runs the maintenance loop.
 pub(crate) async fn run(maintenance: CdrMaintenance) {
-    let (mut purged_at, mut compacted_at) =
-        (maintenance.clock.monotonic(), maintenance.clock.monotonic());
+    let mut purged_at = maintenance.clock.monotonic();
+    let mut compacted_at = maintenance.clock.monotonic();
     let mut compacted = maintenance.state.cdr_retention().floor;
-    let (mut steps, mut is_backlog, mut peak_bytes) =
-        (0_u32, false, maintenance.state.estimated_cdr_bytes());
+    let mut steps = 0_u32;
+    let mut is_backlog = false;
+    let mut peak_bytes = maintenance.state.estimated_cdr_bytes();
     loop {
         if steps == 0 || is_backlog {
             tokio::time::sleep(INDEX_EVERY).await;
@@ -57,7 +57,8 @@ pub(crate) async fn run(maintenance: CdrMaintenance) {
         {
             compacted_at = now;
             if let Some(bytes) = maintenance.compact(peak_bytes).await {
-                (compacted, peak_bytes) = (floor, bytes);
+                compacted = floor;
+                peak_bytes = bytes;
             }
         }
     }
@@ -91,7 +92,8 @@ impl CdrMaintenance {
 
     /// Indexes one batch of the backlog. Returns `None` if the node is stopping.
     async fn index_backlog(&self) -> Option<Result<IndexState, StateError>> {
-        let (sorter, state) = (self.state.clone(), self.state.clone());
+        let sorter = self.state.clone();
+        let state = self.state.clone();
         let sorted =
             low_priority(&self.tasks, move || sorter.sort_cdr_backlog(BACKLOG_BATCH)).await.ok()?;
         offload(&self.tasks, move || state.index_cdr_backlog(sorted?)).await.ok()
@@ -101,11 +103,11 @@ impl CdrMaintenance {
     async fn purge_old(&self) {
         let retention = self.state.cdr_retention();
         // Delete nothing under a retention period that may still be rolled back.
-        if self.state.config().is_some_and(|it| it.confirm_by.is_some()) {
+        if self.state.config().is_some_and(|config| config.confirm_by.is_some()) {
             return;
         }
         let clock = self.clock.read();
-        if let Some(pending) = retention.pending.filter(|it| it.due <= clock.now) {
+        if let Some(pending) = retention.pending.filter(|pending| pending.due <= clock.now) {
             // A failure is retried in the next round, which also purges with the new retention.
             let shorten = Command::Cdr(CdrCommand::Shorten { at: clock.now });
             if self.raft.propose(&shorten).await.is_ok() {
@@ -120,7 +122,7 @@ impl CdrMaintenance {
         // The retention is read again for each batch, so that lengthening it stops a long purge.
         while let Some(cutoff) = self.state.cdr_retention().cutoff(clock.now) {
             match purge(&self.raft, &self.state, &self.tasks, cutoff, false, clock.utc()).await {
-                Ok(PurgedBatch { records, .. }) if records < PURGE_BATCH => return,
+                Ok(records) if records < PURGE_BATCH => return,
                 Ok(_) => {}
                 Err(error) => {
                     warn!(event = "cdr.purge_failed", %error, "cannot purge expired CDRs; retrying");
@@ -160,42 +162,52 @@ fn index_compaction_space(peak_bytes: u64, bytes: u64) -> Option<u64> {
     (bytes < peak_bytes - peak_bytes / 10).then_some(bytes.min(LARGEST_COMPACTION_BYTES))
 }
 
-/// The result of one purge.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PurgedBatch {
-    /// The number of CDRs deleted.
-    pub(crate) records: usize,
-    /// The log index of the purge, if one was committed.
-    pub(crate) index: Option<u64>,
+/// Purges the CDRs that `cutoff` includes, in bounded batches, and returns their number. With
+/// `forced`, it also purges CDRs that a sink has not consumed.
+pub async fn purge_cdrs(
+    replica: &Replica,
+    cutoff: CdrCutoff,
+    forced: bool,
+) -> Result<u64, ReplicaError> {
+    let Replica { raft, state, clock, tasks, .. } = replica;
+    let at = clock.utc();
+    let mut purged = 0;
+    loop {
+        match purge(raft, state, tasks, cutoff, forced, at).await? {
+            0 => return Ok(purged),
+            records => purged += records as u64,
+        }
+    }
 }
 
-/// Purges one batch of the oldest CDRs that `cutoff` includes.
-pub(crate) async fn purge(
+/// Purges one batch of the oldest CDRs that `cutoff` includes, and returns their number.
+async fn purge(
     raft: &RaftHandle,
     state: &StateReader,
     tasks: &TaskTracker,
     cutoff: CdrCutoff,
     forced: bool,
     at: Millis,
-) -> Result<PurgedBatch, ClusterApiError> {
+) -> Result<usize, ReplicaError> {
     let retention = state.cdr_retention();
-    let last = retention.slowest().map(|it| it.position).filter(|_| !forced);
+    let last = retention.slowest().map(|cursor| cursor.position).filter(|_| !forced);
     let reader = state.clone();
     // Only a forced purge skips CDRs that this node has not fetched.
     let scan = move || reader.oldest_cdrs(cutoff, last, PURGE_BATCH, forced);
-    let found = offload(tasks, scan).await.map_err(|_| ClusterApiError::Stopping)?;
+    let found = offload(tasks, scan).await.map_err(|_| ReplicaError::Stopping)?;
     let OldestCdrs { before, records } = found?;
     if records == 0 {
-        return Ok(PurgedBatch { records: 0, index: None });
+        return Ok(0);
     }
-    let (floor, version) = (retention.floor, retention.version);
+    let floor = retention.floor;
+    let version = retention.version;
     let purge = PurgeCdrs { before, records, floor, version, forced, at };
     let reply = raft.propose(&Command::Cdr(CdrCommand::Purge(purge))).await?;
-    let index = reply.entry().ok_or(ClusterApiError::Undecided)??;
+    reply.entry().ok_or(ReplicaError::Undecided)??;
     holdline_metrics::cdrs_processed_total("purge").increment(u64::from(records));
     info!(event = "cdr.purged", records, %before, forced, "expired CDRs purged");
     wait_for_floor(state, before).await;
-    Ok(PurgedBatch { records: records as usize, index: Some(index) })
+    Ok(records as usize)
 }
 
 /// Waits until this node has applied a purge, so that the next batch is not based on the old floor.

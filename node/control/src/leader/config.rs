@@ -15,15 +15,18 @@ impl LeaderLoop {
     /// Proposes the previous text as a new version if the active one has passed its deadline.
     pub(crate) async fn roll_back_unconfirmed_config(&self) {
         let now = self.clock.now();
-        let expired = self.state.config().filter(|it| it.confirm_by.is_some_and(|by| now >= by));
+        let expired =
+            self.state.config().filter(|config| config.confirm_by.is_some_and(|by| now >= by));
         let Some(version) = expired.map(|config| config.version) else { return };
         warn!(
             event = "config.rolled_back",
             version, "the configuration was not confirmed in time; rolling it back"
         );
         let history = ConfigHistory::read(&self.config, &self.state);
-        let (config, state) = (Arc::clone(&self.config), self.state.clone());
-        let (rates, utc) = (RateCache::new(state.clone()), self.clock.utc());
+        let config = Arc::clone(&self.config);
+        let state = self.state.clone();
+        let rates = RateCache::new(state.clone());
+        let utc = self.clock.utc();
         let context = PlanContext { config, rates, state, now, utc };
         let plan = move || ConfigChange::overdue_revert(&history, &context, now);
         match holdline_raft::offload(&self.tasks, plan).await {

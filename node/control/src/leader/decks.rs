@@ -10,7 +10,8 @@ use super::LeaderLoop;
 impl LeaderLoop {
     /// Deletes at most one unused rate table, so that more urgent leader tasks are not delayed.
     pub(crate) async fn collect_rates(&self) {
-        let (state, now) = (self.state.clone(), self.clock.now());
+        let state = self.state.clone();
+        let now = self.clock.now();
         let garbage = move || {
             stored_rates(&state).map(|all| StoredRates::garbage(&all, &state.configs(), now).pop())
         };

@@ -30,7 +30,8 @@ impl LeaderLoop {
         &self,
         deferred: &mut DeferredMoves,
         preferred_owners: &BTreeMap<SlotId, NodeId>,
-        (reason, moves): (TransferReason, Vec<SlotMove>),
+        reason: TransferReason,
+        moves: Vec<SlotMove>,
     ) -> Vec<SlotMove> {
         let Some(max_delay) = max_delay(reason, &self.plan) else { return moves };
         let now = self.clock.monotonic();
@@ -95,14 +96,16 @@ impl DeferredMoves {
         nodes: &[NodeState],
         planned: &[(TransferReason, Vec<SlotMove>)],
     ) {
-        let is_draining =
-            |node: NodeId| nodes.iter().any(|it| it.node == node && (it.draining || !it.may_own));
+        let is_draining = |node: NodeId| {
+            nodes.iter().any(|state| state.node == node && (state.draining || !state.may_own))
+        };
         self.0.retain(|&(preferred_owner, reason), _| {
-            let groups = planned.iter().filter(|(it, _)| it.as_str() == reason);
+            let groups = planned.iter().filter(|(cause, _)| cause.as_str() == reason);
             let moving: BTreeSet<SlotId> =
                 groups.flat_map(|(_, moves)| moves).map(|step| step.slot).collect();
-            let mut records = slots.iter().filter(|it| it.preferred_owner == preferred_owner);
-            records.any(|it| moving.contains(&it.slot) || is_draining(it.owner))
+            let mut records =
+                slots.iter().filter(|record| record.preferred_owner == preferred_owner);
+            records.any(|record| moving.contains(&record.slot) || is_draining(record.owner))
         });
     }
 
@@ -231,7 +234,8 @@ mod tests {
                 origin: NodeId(1),
             }];
             let nodes = [NodeState { verdict, draining, ..settled(1) }, settled(2), settled(3)];
-            let (options, now) = (PlanOptions::default(), begin + Duration::from_millis(ms));
+            let options = PlanOptions::default();
+            let now = begin + Duration::from_millis(ms);
             let planned = plan(&slots, &nodes, &options);
             deferred.follow(&slots, &nodes, &planned);
             let mut steps = Vec::new();
@@ -268,7 +272,9 @@ mod tests {
             let id = CallId { slot: SlotId(1), nonce: 1 };
             CallRecord::admitted(id, Step(1), Epoch(1), Millis(0), &admit)
         };
-        let (udp, tcp, wss) = (Transport::Udp, Transport::Tcp, Transport::Wss);
+        let udp = Transport::Udp;
+        let tcp = Transport::Tcp;
+        let wss = Transport::Wss;
         assert!(!needs_connection(&call(udp, udp)));
         assert!(needs_connection(&call(tcp, udp)) && needs_connection(&call(udp, wss)));
         for phase in [Phase::Answered, Phase::Confirmed, Phase::Finished] {

@@ -21,7 +21,7 @@ impl LeaderLoop {
             self.promote(&status, &nodes, logged);
         }
         let mut candidates = nodes;
-        candidates.retain(|it| self.raft.is_well_connected(it.node));
+        candidates.retain(|candidate| self.raft.is_well_connected(candidate.node));
         let pops = &self.config.cluster.leader_pops;
         if let Some(node) = better_leader(self.me, &candidates, &status, pops, &self.plan) {
             self.transfer_leadership(node);
@@ -48,7 +48,9 @@ impl LeaderLoop {
         let slots = self.state.slots();
         // Do not rebalance while a failback is pending.
         let is_alive = |preferred_owner| {
-            nodes.iter().any(|it| it.node == preferred_owner && it.verdict == Presence::Alive)
+            nodes
+                .iter()
+                .any(|state| state.node == preferred_owner && state.verdict == Presence::Alive)
         };
         if slots
             .iter()
@@ -81,9 +83,10 @@ impl LeaderLoop {
                 && !cluster.roster.needs_manual_promotion(state.node)
         };
         let learners: Vec<_> = nodes.iter().filter(eligible).map(|state| state.node).collect();
-        let alive = nodes.iter().filter(|it| it.voter && it.verdict == Presence::Alive).count();
+        let alive =
+            nodes.iter().filter(|state| state.voter && state.verdict == Presence::Alive).count();
         let is_settled =
-            |node| self.view.borrow().live.get(node).is_some_and(|it| it.status.load.settled);
+            |node| self.view.borrow().live.get(node).is_some_and(|peer| peer.status.load.settled);
         let can_wait = vote_can_wait(status.voters.len(), alive, learners.len());
         let Some(&node) = learners.iter().find(|node| !can_wait || is_settled(node)) else {
             if let Some(&node) =
@@ -184,7 +187,8 @@ mod tests {
         let mut members = BTreeMap::new();
         let mut nodes = Vec::new();
         for (pop, id) in pops.chars().zip(1_u64..) {
-            let (node, is_witness) = (NodeId(id), pop.is_uppercase());
+            let node = NodeId(id);
+            let is_witness = pop.is_uppercase();
             let pop = Name::from(pop.to_lowercase().to_string());
             let role = if is_witness { NodeRole::Witness } else { NodeRole::Full };
             let rpc = ([127, 0, 0, 1], 7060).into();

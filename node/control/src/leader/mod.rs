@@ -39,7 +39,7 @@ use holdline_cluster::ownership::{NodeState, PlanOptions, Presence, plan};
 use holdline_config::Config;
 use holdline_model::{
     Command, FormCluster, LimitTick, Millis, NodeId, NodeRecord, NodeRole, Rejection, Reply,
-    SetDraining, SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
+    SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
 };
 use holdline_raft::{Fence, Liveness, NodeContact, ProposeError, RaftHandle, RaftStatus};
 use holdline_storage::StateReader;
@@ -158,7 +158,8 @@ impl LeaderLoop {
             );
             return;
         }
-        let owners = self.config.cluster.members.iter().filter(|it| it.role == NodeRole::Full);
+        let owners =
+            self.config.cluster.members.iter().filter(|member| member.role == NodeRole::Full);
         let form = FormCluster {
             identifier_key: holdline_model::IdentifierKey::new(key),
             cluster,
@@ -184,7 +185,7 @@ impl LeaderLoop {
             slots.iter().map(|record| (record.slot, record.preferred_owner)).collect();
         deferred.follow(&slots, &nodes, &planned);
         for (reason, moves) in planned {
-            let moves = self.due(deferred, &preferred_owners, (reason, moves)).await;
+            let moves = self.due(deferred, &preferred_owners, reason, moves).await;
             if moves.is_empty() {
                 continue;
             }
@@ -239,7 +240,7 @@ impl LeaderLoop {
         let records: BTreeMap<NodeId, NodeRecord> =
             self.state.nodes().into_iter().map(|record| (record.node, record)).collect();
         let view = self.view.borrow();
-        let is_full = |node| view.live.get(&node).is_some_and(|it| it.status.load.full);
+        let is_full = |node| view.live.get(&node).is_some_and(|peer| peer.status.load.full);
         let leader = std::iter::once((self.me, None));
         let others = contacts.nodes.iter().map(|(node, contact)| (*node, Some(contact)));
         let mut nodes = Vec::new();
@@ -280,13 +281,15 @@ impl LeaderLoop {
         }
         let nodes = self.nodes(&mut UpSince::default());
         let contacts = self.raft.contacts().nodes;
-        let is_alive =
-            |owner| nodes.iter().any(|it| it.node == owner && it.verdict == Presence::Alive);
+        let is_alive = |owner| {
+            nodes.iter().any(|state| state.node == owner && state.verdict == Presence::Alive)
+        };
         let owners: BTreeSet<NodeId> = self.state.slots().iter().map(|slot| slot.owner).collect();
         if owners.iter().copied().all(is_alive) {
             *last = Some(now);
             // A node still counts as alive for a while after it has died.
-            let requests = owners.iter().filter_map(|it| contacts.get(it)?.contact.last_request);
+            let requests =
+                owners.iter().filter_map(|owner| contacts.get(owner)?.contact.last_request);
             let silence = now.saturating_duration_since(requests.min().unwrap_or(now));
             let command = Command::InService(self.ago(silence));
             self.propose(command, "record that calls are served").await;
@@ -357,7 +360,8 @@ impl UpSince {
         };
         let (known, since) = self.0.entry(node).or_insert((incarnation, now));
         if *known != incarnation {
-            (*known, *since) = (incarnation, now);
+            *known = incarnation;
+            *since = now;
         }
         let up = now.saturating_duration_since(*since);
         Millis::from(up).0
@@ -379,13 +383,8 @@ fn presence_of(contact: Option<&NodeContact>, record: Option<&NodeRecord>) -> Pr
         Some(Liveness::Stuck | Liveness::Dead) => Presence::Dead,
     };
     let is_unknown =
-        record.is_none() || contact.is_some_and(|it| it.contact.last_request.is_none());
+        record.is_none() || contact.is_some_and(|known| known.contact.last_request.is_none());
     if verdict == Presence::Alive && is_unknown { Presence::Suspect } else { verdict }
-}
-
-/// Returns the command that sets or clears a node's draining flag.
-pub(crate) const fn drain(node: NodeId, draining: bool, clock: holdline_model::Millis) -> Command {
-    Command::SetDraining(SetDraining { node, draining, at: clock })
 }
 
 /// The pause between iterations of the loop.

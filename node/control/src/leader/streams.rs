@@ -8,7 +8,8 @@ use super::LeaderLoop;
 impl LeaderLoop {
     /// Proposes nothing while there are no rings, unless the system clocks have been corrected.
     pub(super) async fn expire_events(&self) {
-        let (state, clock) = (&self.state, self.clock.read());
+        let state = &self.state;
+        let clock = self.clock.read();
         let Ok(interests) = state.keyed::<StreamInterests>(&[]) else { return };
         let offset = interests.unwrap_or_default().utc_offset;
         if offset.0.abs_diff(clock.offset.0) > MAX_OFFSET_ERROR_MS

@@ -88,16 +88,17 @@ impl TableBuilder {
     }
 
     /// Adds the rates of the previous deck that stay: all that a merged file does not change, or
-    /// else those that apply until the file takes effect. `dates` are the current time, and the date
-    /// that is stated above the header.
+    /// else those that apply until the file takes effect. `stated` is the date that is stated above
+    /// the header.
     pub(super) fn carry_over(
         &mut self,
         old: &RateTable,
-        dates: (Millis, Option<Millis>),
+        now: Millis,
+        stated: Option<Millis>,
         is_merge: bool,
         report: &mut ImportReport,
     ) -> Result<(), ImportError> {
-        let succession = Succession::new(old, &self.table, dates, is_merge);
+        let succession = Succession::new(old, &self.table, now, stated, is_merge);
         let start = succession.start();
         let kept = succession.kept();
         if let Some((old, new)) = old.currency.zip(self.table.currency).filter(|(a, b)| a != b) {
@@ -154,7 +155,7 @@ impl TableBuilder {
                 Some(tariff) => match tariff.status {
                     RateStatus::Blocked => report.blocked += 1,
                     RateStatus::Priced => {
-                        free += usize::from(tariff.rates.iter().any(|it| it.0 == 0))
+                        free += usize::from(tariff.rates.iter().any(|price| price.0 == 0))
                     }
                     RateStatus::Deleted => {}
                 },
@@ -177,7 +178,8 @@ impl TableBuilder {
 
     fn sort(&mut self) {
         let RateTable { rows, tariffs, .. } = &mut self.table;
-        let start = |row: &RateRow| (tariffs.get(row.tariff as usize).map(|it| it.from), row.line);
+        let start =
+            |row: &RateRow| (tariffs.get(row.tariff as usize).map(|tariff| tariff.from), row.line);
         // Stable, because the rates of the previous deck have no line to order them.
         rows.sort_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| start(a).cmp(&start(b))));
     }

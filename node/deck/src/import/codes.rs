@@ -95,8 +95,10 @@ fn expand(
         let groups: Vec<_> = item.split_whitespace().collect();
         let shortest = groups.iter().map(|group| international(group).len()).min().unwrap_or(0);
         return match groups.len() {
-            2.. if is_first && shortest > 3 => groups.iter().try_for_each(|it| add(&digits(it))),
-            3.. if !is_first => groups.iter().try_for_each(|it| add(&digits(it))),
+            2.. if is_first && shortest > 3 => {
+                groups.iter().try_for_each(|group| add(&digits(group)))
+            }
+            3.. if !is_first => groups.iter().try_for_each(|group| add(&digits(group))),
             2 if !is_first => Err(RowProblem::AmbiguousPrefix),
             _ => add(&digits(item)),
         };

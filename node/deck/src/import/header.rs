@@ -117,7 +117,9 @@ impl SheetHeader {
         kinds.sort_by_cached_key(|&(rank, index, kind)| {
             (kind == HeadingKind::Holds(Column::Rate) && !is_priced(index), rank, index)
         });
-        let all = |wanted| kinds.iter().filter(move |(.., kind)| *kind == wanted).map(|it| it.1);
+        let all = |wanted| {
+            kinds.iter().filter(move |(.., kind)| *kind == wanted).map(|heading| heading.1)
+        };
         for (_, index, kind) in &kinds {
             let HeadingKind::Holds(column) = *kind else { continue };
             if !self.has(column) || column == Column::Status {

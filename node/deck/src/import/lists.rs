@@ -85,7 +85,7 @@ fn ungrouped(item: &str, spent: &mut usize) -> Result<Vec<String>, RowProblem> {
     }
     while let Some((head, tail)) = rest.split_once(OPENING) {
         let (group, after) = tail.split_once(CLOSING).ok_or(RowProblem::Prefix)?;
-        let is_class = rest.get(head.len()..).is_some_and(|it| it.starts_with('['));
+        let is_class = rest.get(head.len()..).is_some_and(|text| text.starts_with('['));
         let (head, choices) = match is_class || group.contains([',', ';', '|', '/', '-']) {
             true => (head.trim_end(), choices(group, is_class, spent)?),
             false => (head, vec![format!("({group})")]),
@@ -99,14 +99,15 @@ fn ungrouped(item: &str, spent: &mut usize) -> Result<Vec<String>, RowProblem> {
             return Err(RowProblem::Range);
         }
         *spent += count;
-        let joined =
-            all.iter().flat_map(|it| choices.iter().map(move |one| format!("{it}{head}{one}")));
+        let joined = all
+            .iter()
+            .flat_map(|prefix| choices.iter().map(move |one| format!("{prefix}{head}{one}")));
         all = joined.collect();
         rest = after;
     }
     match rest.len() > MAX_CODE_BYTES {
         true => Err(RowProblem::Prefix),
-        false => Ok(all.into_iter().map(|it| it + rest).collect()),
+        false => Ok(all.into_iter().map(|prefix| prefix + rest).collect()),
     }
 }
 
@@ -123,9 +124,10 @@ fn choices(group: &str, is_class: bool, spent: &mut usize) -> Result<Vec<String>
         }
     }
     let mut all = Vec::new();
-    for choice in group.split(SEPARATORS).filter(|it| !it.is_empty()) {
+    for choice in group.split(SEPARATORS).filter(|choice| !choice.is_empty()) {
         let (from, to) = choice.split_once('-').unwrap_or((choice, choice));
-        let number = |it: &str| it.parse::<u64>().ok().filter(|_| is_digits(it) && it.len() < 16);
+        let number =
+            |text: &str| text.parse::<u64>().ok().filter(|_| is_digits(text) && text.len() < 16);
         let (first, last) = number(from).zip(number(to)).ok_or(RowProblem::Prefix)?;
         let is_short = last.saturating_sub(first) + (all.len() as u64) < MAX_CODES as u64;
         if from.len() != to.len() || first > last || !is_short {

@@ -109,14 +109,14 @@ impl Importer<'_> {
         builder.describe(self.now, &mut report);
         self.proceed()?;
         if let Some(before) = self.before {
-            let dates = (self.now, conventions.stated_date());
-            builder.carry_over(before, dates, self.is_merge, &mut report)?;
+            let stated = conventions.stated_date();
+            builder.carry_over(before, self.now, stated, self.is_merge, &mut report)?;
         }
         self.proceed()?;
         outliers::within(&builder.table, &mut report);
         let table = builder.table.linked();
         let is_comparable =
-            |old: &&RateTable| old.currency.is_none_or(|it| Some(it) == table.currency);
+            |old: &&RateTable| old.currency.is_none_or(|currency| Some(currency) == table.currency);
         if let Some(before) = self.before.filter(is_comparable) {
             outliers::between(before, &table, self.now, &mut report);
         }
@@ -125,7 +125,7 @@ impl Importer<'_> {
     }
 
     fn proceed(&self) -> Result<(), ImportError> {
-        let is_canceled = self.canceled.is_some_and(|it| it.load(Ordering::Relaxed));
+        let is_canceled = self.canceled.is_some_and(|flag| flag.load(Ordering::Relaxed));
         if is_canceled { Err(ImportError::Canceled) } else { Ok(()) }
     }
 
@@ -166,8 +166,7 @@ impl Importer<'_> {
                     match self.before.filter(|_| self.is_merge) {
                         None => builder.add(&prefixes, tariff, name, row.line),
                         Some(old) => prefixes.into_iter().for_each(|prefix| {
-                            let (tariff, name) =
-                                omitted.fill(old, prefix, (tariff, name), self.now);
+                            let (tariff, name) = omitted.fill(old, prefix, tariff, name, self.now);
                             builder.add(&[prefix], tariff, name, row.line);
                         }),
                     }
@@ -210,7 +209,8 @@ impl Omitted {
         &self,
         old: &'a RateTable,
         prefix: DialPrefix,
-        (mut tariff, name): (Tariff, &'a str),
+        mut tariff: Tariff,
+        name: &'a str,
         now: Millis,
     ) -> (Tariff, &'a str) {
         let superseded = old.lookup(prefix, tariff.from.max(now));

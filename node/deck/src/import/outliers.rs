@@ -39,7 +39,7 @@ impl Outliers {
 pub(super) fn within(table: &RateTable, report: &mut ImportReport) {
     let priced = || {
         let rates = yielding(&table.rows).filter_map(|row| Some((row, table.rate(row)?.tariff)));
-        rates.filter_map(|(row, tariff)| Some((row, highest(tariff).filter(|it| it.0 > 0)?)))
+        rates.filter_map(|(row, tariff)| Some((row, highest(tariff).filter(|price| price.0 > 0)?)))
     };
     let mut prices: Vec<_> = priced().map(|(_, price)| price).collect();
     let middle = prices.len() / 2;
@@ -67,7 +67,7 @@ pub(super) fn between(old: &RateTable, new: &RateTable, now: Millis, report: &mu
     let mut outliers = Outliers::default();
     let omitted = prefixes(old).filter(|prefix| new.rates_of(*prefix).next().is_none());
     for prefix in prefixes(new).chain(omitted) {
-        let dates = new.rates_of(prefix).flat_map(|it| [it.tariff.from, it.tariff.until]);
+        let dates = new.rates_of(prefix).flat_map(|rate| [rate.tariff.from, rate.tariff.until]);
         let dates = dates.filter(|at| *at > now && *at < Tariff::NO_END);
         let changes = [now].into_iter().chain(dates).filter_map(|at| {
             let (was, is) = old.lookup(prefix, at).zip(new.lookup(prefix, at))?;
@@ -75,7 +75,7 @@ pub(super) fn between(old: &RateTable, new: &RateTable, now: Millis, report: &mu
             Some((factor(from, to), from, to, is.prefix))
         });
         let worst = changes.max_by_key(|(factor, ..)| *factor);
-        if let Some((factor, from, to, by)) = worst.filter(|it| it.0 >= CHANGE_FACTOR) {
+        if let Some((factor, from, to, by)) = worst.filter(|change| change.0 >= CHANGE_FACTOR) {
             outliers.add(factor, || {
                 let how = if to > from { "rises" } else { "falls" };
                 let why = (by != prefix).then(|| format!(", the price of {}", named(by)));

@@ -42,11 +42,12 @@ impl<'a, 'f> Succession<'a, 'f> {
     pub(super) fn new(
         old: &'a RateTable,
         file: &'f RateTable,
-        (now, stated): (Millis, Option<Millis>),
+        now: Millis,
+        stated: Option<Millis>,
         is_merge: bool,
     ) -> Self {
         let mut dates: BTreeSet<_> =
-            stated.into_iter().filter(|it| *it > now && !is_merge).collect();
+            stated.into_iter().filter(|date| *date > now && !is_merge).collect();
         let mut news = dates.clone();
         let mut has_current = false;
         for rows in file.by_prefix().filter(|_| !is_merge) {
@@ -62,7 +63,7 @@ impl<'a, 'f> Succession<'a, 'f> {
             }
             for later in tariffs(file, rows).filter(|tariff| tariff.from > now) {
                 dates.insert(later.from);
-                news.extend(known().all(|it| it != later).then_some(later.from));
+                news.extend(known().all(|tariff| tariff != later).then_some(later.from));
             }
         }
         let start = if has_current { news.first() } else { dates.first() }.copied();
@@ -80,10 +81,11 @@ impl<'a, 'f> Succession<'a, 'f> {
         for rows in old.by_prefix() {
             let Some(prefix) = rows.first().map(|row| row.prefix) else { continue };
             let rates = rows.iter().filter_map(|row| old.rate(row));
-            let mut rates: Vec<_> = rates.filter(|it| it.tariff.until > self.now).collect();
+            let mut rates: Vec<_> = rates.filter(|rate| rate.tariff.until > self.now).collect();
             // Rates that a permanent one has superseded would pile up with every import.
-            let is_final =
-                |it: &DeckRate<'_>| it.tariff.from <= self.now && it.tariff.until == Tariff::NO_END;
+            let is_final = |rate: &DeckRate<'_>| {
+                rate.tariff.from <= self.now && rate.tariff.until == Tariff::NO_END
+            };
             rates.drain(..rates.iter().rposition(is_final).unwrap_or(0));
             let first = kept.rates.len();
             if self.is_merge {
@@ -102,12 +104,16 @@ impl<'a, 'f> Succession<'a, 'f> {
     fn replace(&self, prefix: DialPrefix, rates: &[DeckRate<'a>], kept: &mut Kept<'a>) {
         let listed = self.first_date(prefix);
         let Some(end) = listed.or_else(|| self.removal(prefix, rates)) else { return };
-        let before = rates.iter().filter(|it| it.tariff.from < end && end > self.now);
-        if before.clone().all(|it| it.tariff.status == RateStatus::Deleted) {
+        let before = rates.iter().filter(|rate| rate.tariff.from < end && end > self.now);
+        if before.clone().all(|rate| rate.tariff.status == RateStatus::Deleted) {
             return;
         }
-        kept.rates.extend(before.map(|it| {
-            (prefix, Tariff { until: it.tariff.until.min(end), ..*it.tariff }, it.destination())
+        kept.rates.extend(before.map(|rate| {
+            (
+                prefix,
+                Tariff { until: rate.tariff.until.min(end), ..*rate.tariff },
+                rate.destination(),
+            )
         }));
         if listed.is_some() {
             kept.until_changed += 1;
@@ -121,25 +127,31 @@ impl<'a, 'f> Succession<'a, 'f> {
     /// Returns when a prefix that the file omits is removed: when the deck takes effect, but not
     /// before the shorter prefix that takes over its calls does.
     fn removal(&self, prefix: DialPrefix, rates: &[DeckRate<'_>]) -> Option<Millis> {
-        let deletion =
-            rates.last().map(|it| it.tariff).filter(|it| it.status == RateStatus::Deleted);
-        let announced = deletion.map(|it| it.from).filter(|date| self.dates.contains(date));
-        let mut shorter = std::iter::successors(prefix.shorter(), |it| it.shorter());
-        self.start.or(announced).max(shorter.find_map(|it| self.first_date(it)))
+        let deletion = rates
+            .last()
+            .map(|rate| rate.tariff)
+            .filter(|tariff| tariff.status == RateStatus::Deleted);
+        let announced = deletion.map(|tariff| tariff.from).filter(|date| self.dates.contains(date));
+        let mut shorter = std::iter::successors(prefix.shorter(), |prefix| prefix.shorter());
+        self.start.or(announced).max(shorter.find_map(|prefix| self.first_date(prefix)))
     }
 
     /// Returns the effective date of the file's first rate for a prefix that has not expired.
     fn first_date(&self, prefix: DialPrefix) -> Option<Millis> {
-        self.file.rates_of(prefix).find(|it| it.tariff.until > self.now).map(|it| it.tariff.from)
+        self.file
+            .rates_of(prefix)
+            .find(|rate| rate.tariff.until > self.now)
+            .map(|rate| rate.tariff.from)
     }
 
     /// Keeps the rates of a prefix outside the period that the file's rows for it cover.
     fn merge(&self, prefix: DialPrefix, rates: &[DeckRate<'a>], kept: &mut Kept<'a>) {
-        let new: Vec<_> = self.file.rates_of(prefix).map(|it| it.tariff).collect();
-        let (Some(first), Some(last)) = (new.first(), new.iter().max_by_key(|it| it.until)) else {
+        let new: Vec<_> = self.file.rates_of(prefix).map(|rate| rate.tariff).collect();
+        let (Some(first), Some(last)) = (new.first(), new.iter().max_by_key(|tariff| tariff.until))
+        else {
             return kept
                 .rates
-                .extend(rates.iter().map(|it| (prefix, *it.tariff, it.destination())));
+                .extend(rates.iter().map(|rate| (prefix, *rate.tariff, rate.destination())));
         };
         let mut is_announced = false;
         for rate in rates {
@@ -149,7 +161,9 @@ impl<'a, 'f> Succession<'a, 'f> {
                     kept.rates.push((prefix, Tariff { from, until, ..old }, rate.destination()));
                 }
             };
-            if old.from > first.from.max(self.now) && new.iter().all(|it| it.from != old.from) {
+            if old.from > first.from.max(self.now)
+                && new.iter().all(|tariff| tariff.from != old.from)
+            {
                 is_announced |= old.from != last.until;
                 keep(old.from, old.until);
                 continue;
@@ -170,8 +184,8 @@ fn tariffs<'a>(table: &'a RateTable, rows: &'a [RateRow]) -> impl Iterator<Item 
 
 /// Returns the tariff that applies now, of those of one prefix.
 fn current<'a>(tariffs: impl Iterator<Item = &'a Tariff>, now: Millis) -> Option<&'a Tariff> {
-    let effective = tariffs.filter(|it| (it.from..it.until).contains(&now));
-    effective.last().filter(|it| it.status != RateStatus::Deleted)
+    let effective = tariffs.filter(|tariff| (tariff.from..tariff.until).contains(&now));
+    effective.last().filter(|tariff| tariff.status != RateStatus::Deleted)
 }
 
 const DELETION: Tariff = Tariff {

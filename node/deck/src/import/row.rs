@@ -54,7 +54,8 @@ impl<'a> RowParser<'a> {
                 && column != Column::ConnectFee
             {
                 let mut numbers = heading.split(|c: char| !c.is_ascii_digit());
-                let seconds = numbers.find_map(|it| it.parse::<u8>().ok()).unwrap_or(1).max(1);
+                let seconds =
+                    numbers.find_map(|number| number.parse::<u8>().ok()).unwrap_or(1).max(1);
                 report.guesses.push(format!("the {column} column is the price for {seconds} s"));
                 scale = (60, scale.1 * u64::from(seconds));
             }

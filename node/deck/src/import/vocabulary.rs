@@ -122,7 +122,7 @@ pub(super) fn currency(text: &str) -> Option<Currency> {
 }
 
 fn is_among(word: &str, words: &str) -> bool {
-    words.split(' ').any(|it| it == word)
+    words.split(' ').any(|known| known == word)
 }
 
 pub(super) const CENTS: &str = "cent cents ct eurocent eurocents pence";

@@ -24,8 +24,9 @@ fn old() -> RateTable {
 
 fn prices(table: &RateTable, time: &str) -> String {
     let price = |number| {
-        let rate = lookup(table, number, time).filter(|it| it.tariff.status == RateStatus::Priced);
-        rate.map_or("-".to_owned(), |it| it.tariff.rate(Interstate).to_string())
+        let rate =
+            lookup(table, number, time).filter(|rate| rate.tariff.status == RateStatus::Priced);
+        rate.map_or("-".to_owned(), |rate| rate.tariff.rate(Interstate).to_string())
     };
     ["+4930", "+49151", "+331", "+391"].map(price).join(" ")
 }
@@ -48,7 +49,7 @@ fn a_deck_dated_next_week_changes_nothing_today() {
         assert_eq!(report.start, Some(at(NEXT_WEEK)));
         assert_eq!(old().changes(&table, at(TODAY)).removed, 2, "the plan shows what will go");
         let warning = "price far out of line: +4915 falls from 0.0900 to 0.0060, the price of +49";
-        assert!(report.warnings.iter().any(|it| it == warning), "{:?}", report.warnings);
+        assert!(report.warnings.iter().any(|line| line == warning), "{:?}", report.warnings);
     }
 }
 
@@ -98,7 +99,11 @@ fn a_merge_changes_only_what_its_sheet_lists() {
     let DeckImport { table, report } = over(&table, "code,rate\n4915,0.07\n", true);
     assert_eq!(prices(&table, TODAY), "0.0050 0.0700 0.0100 0.0200");
     assert_eq!(prices(&table, NEXT_WEEK), "0.0050 0.0800 - 0.0200");
-    assert!(report.warnings.iter().any(|it| it.contains("announced")), "{:?}", report.warnings);
+    assert!(
+        report.warnings.iter().any(|warning| warning.contains("announced")),
+        "{:?}",
+        report.warnings
+    );
 }
 
 #[test]
@@ -129,8 +134,9 @@ fn rates_in_two_currencies_are_never_combined() {
 fn prices_far_out_of_line_are_flagged() {
     let flagged = |report: ImportReport| {
         let warnings = report.warnings.iter();
-        let found: Vec<_> =
-            warnings.filter_map(|it| it.strip_prefix("price far out of line: ")).collect();
+        let found: Vec<_> = warnings
+            .filter_map(|warning| warning.strip_prefix("price far out of line: "))
+            .collect();
         (report.outliers, found.join("; "))
     };
     let first =

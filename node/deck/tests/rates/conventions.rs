@@ -101,7 +101,12 @@ fn all_date_formats_are_parsed() {
 fn the_detected_layout_applies_to_the_next_file() {
     let next = "code,rate,date\n49,1,2/1/2027";
     assert!(
-        read(next).unwrap().report.warnings.iter().any(|it| it.contains("--dates month_first"))
+        read(next)
+            .unwrap()
+            .report
+            .warnings
+            .iter()
+            .any(|warning| warning.contains("--dates month_first"))
     );
     let with =
         |file: &str| import(file.as_bytes(), read(US).unwrap().report.layout, None, at(TODAY));
@@ -219,7 +224,7 @@ fn doubtful_input_is_imported_with_a_warning() {
     ] {
         let deck = read(file).expect(file);
         assert!(describe(&deck.table, "49", TODAY).ends_with("0.1000 60/60"), "{file}");
-        assert!(deck.report.warnings.iter().any(|it| it.contains(warning)), "{file}");
+        assert!(deck.report.warnings.iter().any(|line| line.contains(warning)), "{file}");
     }
 }
 

@@ -33,7 +33,7 @@ proptest! {
     fn mutated_bytes_are_rejected_or_decode_to_a_usable_table(edits in edits()) {
         if let Ok(table) = RateTable::decode(&mutated(&read(US).unwrap().table.encode(), edits)) {
             let rate = lookup(&table, "12052010123", TODAY);
-            let _used = rate.map(|it| (it.destination(), it.tariff.price(Interstate, u32::MAX)));
+            let _used = rate.map(|rate| (rate.destination(), rate.tariff.price(Interstate, u32::MAX)));
             prop_assert_eq!(table.changes(&table, at(TODAY)), RateChanges::default());
         }
     }

@@ -61,7 +61,7 @@ fn sample_decks_give_the_expected_lookups_and_prices() {
         let table = RateTable::decode(&deck.table.encode()).unwrap();
         assert_eq!(table.currency().unwrap().as_str(), expected["currency"]);
         assert_eq!(table.has_jurisdictions(), expected["jurisdictions"].is_array());
-        for case in ["lookups", "prices"].iter().flat_map(|it| expected[it].as_array().unwrap()) {
+        for case in ["lookups", "prices"].iter().flat_map(|key| expected[key].as_array().unwrap()) {
             let rate = lookup(&table, case["to"].as_str().unwrap(), case["at"].as_str().unwrap());
             let seconds = case["seconds"].as_u64().unwrap_or(0).try_into().unwrap();
             let found = rate.map_or(Value::Null, |DeckRate { prefix, tariff, .. }| {
@@ -109,7 +109,9 @@ fn every_invalid_row_is_reported_and_the_corrected_deck_is_accepted() {
         read(fixes.iter().fold(INVALID.to_owned(), |file, (a, b)| file.replace(a, b))).unwrap();
     assert_eq!(describe(&deck.table, "+447700", TODAY), "447 0.0150 60/60");
     assert_eq!(describe(&deck.table, "+81", TODAY), " 0.5000 60/60");
-    assert!(deck.report.warnings.iter().any(|it| it.starts_with("line 6: an empty prefix")));
+    assert!(
+        deck.report.warnings.iter().any(|warning| warning.starts_with("line 6: an empty prefix"))
+    );
 }
 
 #[test]
@@ -152,7 +154,8 @@ fn area_codes_determine_the_jurisdiction() {
     let callers = ["+12515550100", "13125550100", "+18005550100", "anonymous", "+4930123"];
     let found = callers.map(|caller| Jurisdiction::of(caller, "+12052010123"));
     assert_eq!(found, [Intrastate, Interstate, Indeterminate, Indeterminate, Indeterminate]);
-    let found = ["2515550100", "+2515550100"].map(|it| Jurisdiction::of(it, "+12052010123"));
+    let found =
+        ["2515550100", "+2515550100"].map(|caller| Jurisdiction::of(caller, "+12052010123"));
     assert_eq!(found, [Intrastate, Indeterminate]);
 }
 
@@ -183,14 +186,16 @@ fn a_million_prefixes_are_looked_up_within_a_microsecond_and_100_mib() {
             writeln!(file, "{code},Zone {code:.3},0.{:06},30/6,2026-11-01", row * 7_919 % prices)
                 .unwrap();
         }
-        let (now, start) = (at(TODAY), std::time::Instant::now());
+        let now = at(TODAY);
+        let start = std::time::Instant::now();
         let bytes = read(file).unwrap().table.encode();
         let imported = start.elapsed();
         let table = RateTable::decode(&bytes).unwrap();
         let loaded = start.elapsed();
         let batches = numbers.chunks(1_000).map(|batch| {
             let began = start.elapsed();
-            let found = batch.iter().filter_map(|it| table.lookup(DialPrefix::of_number(it)?, now));
+            let found =
+                batch.iter().filter_map(|number| table.lookup(DialPrefix::of_number(number)?, now));
             assert_eq!(found.count(), 1_000);
             (start.elapsed() - began) / 1_000
         });

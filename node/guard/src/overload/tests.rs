@@ -404,8 +404,8 @@ fn slow_disks(sync_ms: u64, target_ms: u64, per_second: u64, seed: u64) -> u64 {
         let mut decided = 0;
         for n in 0..per_second / 10 {
             let entered = gate.enter(from + n * SECOND / per_second, false).is_ok();
-            decided = decided + u64::from(entered);
-            *rejected = *rejected + u64::from(!entered);
+            decided += u64::from(entered);
+            *rejected += u64::from(!entered);
         }
         let sync = if interval < 10 { 2 } else { sync_ms };
         let commit_ns = (0..3).map(|_| sync * MS + random(sync * MS)).min().unwrap();
@@ -443,6 +443,6 @@ fn a_longer_commit_path_between_sites_is_not_overload() {
             let load = MinDelays { commit_ns, decided: 10, ..MinDelays::default() };
             control.interval(interval * 100_000_000, load, crate::GateCounts::default())
         });
-        assert_eq!(states.filter(|it| *it != OverloadState::Open).count() > 0, is_limited);
+        assert_eq!(states.filter(|state| *state != OverloadState::Open).count() > 0, is_limited);
     }
 }

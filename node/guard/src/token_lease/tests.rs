@@ -66,7 +66,7 @@ fn an_empty_bucket_reports_when_to_retry() {
         request,
         TokenLeaseRequest { request: 1, spent: Tokens(0), returned: Tokens(0), want: tokens(4) }
     );
-    leaser.replied(&leased_tokens, (MS, 6 * MS), tokens(1), VALID_MS, 500);
+    leaser.replied(&leased_tokens, MS, 6 * MS, tokens(1), VALID_MS, 500);
     assert_eq!(leased_tokens.take(7 * MS, Tokens::ONE), SpendOutcome::Taken);
     assert_eq!(
         leased_tokens.take(106 * MS, Tokens::ONE),
@@ -91,7 +91,7 @@ fn a_request_with_an_unknown_outcome_is_repeated_unchanged() {
         leased_tokens.take(2 * MS, Tokens::ONE);
     }
     assert_eq!(leaser.next_request(300 * MS, &leased_tokens), request);
-    leaser.replied(&leased_tokens, (MS, 301 * MS), tokens(4), VALID_MS, 0);
+    leaser.replied(&leased_tokens, MS, 301 * MS, tokens(4), VALID_MS, 0);
     let next = leaser.next_request(302 * MS, &leased_tokens);
     assert!(next.is_none_or(|next| next.request == 2));
 }
@@ -102,7 +102,7 @@ fn without_demand_all_tokens_are_returned_once() {
     let mut leaser = TokenLeaser::new(TokenLeaserOptions::default());
     leased_tokens.take(0, Tokens::ONE);
     leaser.next_request(MS, &leased_tokens).unwrap();
-    leaser.replied(&leased_tokens, (MS, 2 * MS), tokens(4), VALID_MS, 0);
+    leaser.replied(&leased_tokens, MS, 2 * MS, tokens(4), VALID_MS, 0);
     assert_eq!(leased_tokens.take(3 * MS, Tokens::ONE), SpendOutcome::Taken);
     // The lease is renewed until the idle timeout, and not afterwards.
     let mut now = 3 * MS;
@@ -110,7 +110,7 @@ fn without_demand_all_tokens_are_returned_once() {
     while now < 12 * SECOND {
         now += 20 * MS;
         if let Some(request) = leaser.next_request(now, &leased_tokens) {
-            leaser.replied(&leased_tokens, (now, now + MS), request.want, VALID_MS, 0);
+            leaser.replied(&leased_tokens, now, now + MS, request.want, VALID_MS, 0);
             last = Some((now, request));
         }
     }
@@ -166,7 +166,7 @@ fn spend(rate: u64, burst: u64, per_node: u64, seconds: u64) -> Vec<u64> {
         replies.retain(|(at, node, sent, granted, retry)| {
             let (leased_tokens, leaser) = &mut nodes[*node];
             if *at <= now {
-                leaser.replied(leased_tokens, (*sent, now), *granted, VALID_MS, *retry);
+                leaser.replied(leased_tokens, *sent, now, *granted, VALID_MS, *retry);
             }
             *at > now
         });
@@ -226,7 +226,7 @@ proptest! {
             if what == 0 {
                 if let Some(request) = leaser.next_request(now, &leased_tokens) {
                     let (granted, retry) = bucket.lease(now, request);
-                    leaser.replied(&leased_tokens, (now, now + MS), granted, VALID_MS, retry);
+                    leaser.replied(&leased_tokens, now, now + MS, granted, VALID_MS, retry);
                 }
             } else {
                 leased_tokens.take(now, Tokens::whole(count));

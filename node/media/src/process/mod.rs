@@ -124,8 +124,8 @@ fn start(secret: &MediaSecret) -> io::Result<Relay> {
 fn own_hosts() -> impl Iterator<Item = IpAddr> {
     nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(|interface| {
         let address = interface.address?;
-        let v4 = address.as_sockaddr_in().map(|it| it.ip().into());
-        v4.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))
+        let v4 = address.as_sockaddr_in().map(|address| address.ip().into());
+        v4.or_else(|| address.as_sockaddr_in6().map(|address| address.ip().into()))
     })
 }
 
@@ -166,7 +166,7 @@ impl Process {
     }
 
     fn list(&mut self, token: Token) {
-        if let Some(bound) = self.sockets.bound.get_mut(&token).filter(|it| !it.is_listed) {
+        if let Some(bound) = self.sockets.bound.get_mut(&token).filter(|bound| !bound.is_listed) {
             bound.is_listed = true;
             self.readable.push_back(token);
         }

@@ -49,7 +49,7 @@ impl Reader {
             Err(error) => return Err(error.into()),
         }
         let mut start = 0;
-        while let Some(length) = u32_at(&self.buffer, start).map(|it| it as usize) {
+        while let Some(length) = u32_at(&self.buffer, start).map(|length| length as usize) {
             if length > MAX_FRAME_BYTES {
                 return Err(io::Error::other(format!("a frame of {length} bytes is too large")));
             }

@@ -89,18 +89,18 @@ impl Sockets {
         } else {
             let due = now + delay;
             self.unbound.insert(address, Unbound { is_audio, delay, due });
-            self.retry_at = Some(self.retry_at.map_or(due, |it| it.min(due)));
+            self.retry_at = Some(self.retry_at.map_or(due, |at| at.min(due)));
         }
     }
 
     pub(super) fn retry(&mut self, now: Instant) {
-        if self.retry_at.is_none_or(|it| it > now) {
+        if self.retry_at.is_none_or(|at| at > now) {
             return;
         }
-        let due: Vec<_> = self.unbound.extract_if(|_, it| it.due <= now).collect();
-        self.retry_at = self.unbound.values().map(|it| it.due).min();
-        for (address, it) in due {
-            self.attempt(now, address, it.is_audio, (it.delay * 2).min(LAST_RETRY));
+        let due: Vec<_> = self.unbound.extract_if(|_, unbound| unbound.due <= now).collect();
+        self.retry_at = self.unbound.values().map(|unbound| unbound.due).min();
+        for (address, unbound) in due {
+            self.attempt(now, address, unbound.is_audio, (unbound.delay * 2).min(LAST_RETRY));
         }
     }
 
@@ -114,6 +114,6 @@ impl Sockets {
     /// Returns whether the kernel has accepted the packet.
     pub(super) fn send(&self, from: SocketAddr, to: SocketAddr, packet: &[u8]) -> bool {
         let bound = self.tokens.get(&from).and_then(|token| self.bound.get(token));
-        bound.is_some_and(|it| it.socket.send_to(packet, to).is_ok())
+        bound.is_some_and(|bound| bound.socket.send_to(packet, to).is_ok())
     }
 }

@@ -82,10 +82,10 @@ impl Dtls {
             Err(Error::ErrInvalidPacketLength) => return Ok(()),
             events => events.map_err(failed)?,
         };
-        if events.iter().any(|it| matches!(it, EndpointEvent::PeerClosed)) {
+        if events.iter().any(|event| matches!(event, EndpointEvent::PeerClosed)) {
             return Err(failed("the peer has closed the association"));
         }
-        if events.iter().any(|it| matches!(it, EndpointEvent::HandshakeComplete)) {
+        if events.iter().any(|event| matches!(event, EndpointEvent::HandshakeComplete)) {
             self.keys = Some(self.export()?);
             self.is_complete = true;
             self.endpoint.set_server_config(None);
@@ -94,7 +94,7 @@ impl Dtls {
     }
 
     pub(crate) fn poll_transmit(&mut self) -> Option<Vec<u8>> {
-        self.endpoint.poll_transmit().map(|it| it.message.into())
+        self.endpoint.poll_transmit().map(|transmit| transmit.message.into())
     }
 
     pub(crate) fn next_timer(&self) -> Option<Instant> {
@@ -117,7 +117,7 @@ impl Dtls {
     /// RFC 5764 section 4.2.
     fn export(&self) -> Result<SrtpKeys, SecureError> {
         let state = self.endpoint.get_connection_state(PEER);
-        let state = state.filter(|it| it.srtp_protection_profile() == PROFILE);
+        let state = state.filter(|state| state.srtp_protection_profile() == PROFILE);
         let state = state.ok_or_else(|| failed("the peer has not negotiated SRTP"))?;
         let length = 2 * (KEY_BYTES + SALT_BYTES);
         let material =

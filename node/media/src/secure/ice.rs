@@ -36,8 +36,9 @@ pub(crate) fn answer_check(
 
     // The attributes after MESSAGE-INTEGRITY are not authenticated (RFC 8489 section 14.5).
     let attributes = &request.attributes.0;
-    let integrity = attributes.iter().position(|it| it.typ == ATTR_MESSAGE_INTEGRITY)?;
-    let find = |kind| attributes[..integrity].iter().find(|it| it.typ == kind);
+    let integrity =
+        attributes.iter().position(|attribute| attribute.typ == ATTR_MESSAGE_INTEGRITY)?;
+    let find = |kind| attributes[..integrity].iter().find(|attribute| attribute.typ == kind);
     let is_nominated = find(ATTR_USE_CANDIDATE).is_some();
     let is_ours = find(ATTR_USERNAME)?.value.strip_prefix(ours.ufrag.as_bytes())?.starts_with(b":");
     // The library assumes this length when it computes offsets, and could panic with another.
@@ -115,13 +116,13 @@ mod tests {
     fn only_an_authenticated_attribute_nominates() {
         let provider = RingProvider::new();
         let sign = MessageIntegrity::new_raw_integrity_with_provider(PASSWORD, provider.crypto());
-        let before = request(|it| {
-            it.add(ATTR_USE_CANDIDATE, &[]);
-            sign.add_to(it).unwrap();
+        let before = request(|message| {
+            message.add(ATTR_USE_CANDIDATE, &[]);
+            sign.add_to(message).unwrap();
         });
-        let after = request(|it| {
-            sign.add_to(it).unwrap();
-            it.add(ATTR_USE_CANDIDATE, &[]);
+        let after = request(|message| {
+            sign.add_to(message).unwrap();
+            message.add(ATTR_USE_CANDIDATE, &[]);
         });
         assert!(answer(&before, "evtj", PASSWORD).unwrap().is_nominated);
         assert!(!answer(&after, "evtj", PASSWORD).unwrap().is_nominated);
@@ -133,8 +134,8 @@ mod tests {
             bytes in vec(any::<u8>(), 0..100),
             attributes in vec((6..10u16, vec(any::<u8>(), 0..24)), 0..5),
         ) {
-            let framed = request(|it| {
-                attributes.iter().for_each(|(kind, value)| it.add(AttrType(*kind), value));
+            let framed = request(|message| {
+                attributes.iter().for_each(|(kind, value)| message.add(AttrType(*kind), value));
             });
             prop_assert!(answer(&bytes, "evtj", PASSWORD).is_none());
             prop_assert!(answer(&framed, "evtj", PASSWORD).is_none());

@@ -104,7 +104,8 @@ impl Srtp {
         let Inbound { key, sources, searches } = &mut self.inbound;
         with_source(sources, key, ssrc, |source| {
             source.decrypt(packet, source.rtp.estimate(sequence)).or_else(|error| {
-                let found = searches.iter_mut().find_map(|it| it.advance(key, packet, sequence));
+                let found =
+                    searches.iter_mut().find_map(|search| search.advance(key, packet, sequence));
                 source.decrypt(packet, found.ok_or(error)?)
             })
         })
@@ -193,7 +194,7 @@ fn with_source(
     ssrc: u32,
     decrypt: impl FnOnce(&mut Source) -> Result<(), SecureError>,
 ) -> Result<(), SecureError> {
-    if let Some(at) = sources.iter().rposition(|it| it.ssrc == ssrc) {
+    if let Some(at) = sources.iter().rposition(|source| source.ssrc == ssrc) {
         decrypt(&mut sources[at])?;
         sources[at..].rotate_left(1);
         return Ok(());

@@ -26,14 +26,14 @@ fn plain_rtp_is_unchanged_except_for_its_extension() {
 
 #[test]
 fn sockets_follow_the_session_and_pass_to_their_next_user() {
-    let mut rig = Rig::new(|it| it.endpoints[B].rtcp_mux = false);
+    let mut rig = Rig::new(|session| session.endpoints[B].rtcp_mux = false);
     rig.put(|_| {});
     assert_eq!(
         rig.bound.iter().map(SocketAddr::port).collect::<Vec<_>>(),
         [20_000, 20_002, 20_003]
     );
-    rig.put(|it| it.endpoints[B].rtcp_mux = true);
-    rig.put(|it| it.call.nonce += 1);
+    rig.put(|session| session.endpoints[B].rtcp_mux = true);
+    rig.put(|session| session.call.nonce += 1);
     rig.relay.remove(CALL);
     assert!(rig.send(A, &audio(1)).is_some());
     assert_eq!(rig.bound, [local(A), local(B)]);
@@ -44,9 +44,9 @@ fn sockets_follow_the_session_and_pass_to_their_next_user() {
 
 #[test]
 fn g711_is_converted_and_other_types_are_dropped() {
-    let mut rig = Rig::new(|it| {
-        it.endpoints[A].sends.push((9, 8_000));
-        it.endpoints[B].receives = vec![(8, 8_000)];
+    let mut rig = Rig::new(|session| {
+        session.endpoints[A].sends.push((9, 8_000));
+        session.endpoints[B].receives = vec![(8, 8_000)];
     });
     let silence = Header { payload_type: 8, ..header(1) }.packet(&[0xd5; 160]);
     assert_eq!(rig.send(A, &audio(1)), Some(silence));
@@ -55,7 +55,7 @@ fn g711_is_converted_and_other_types_are_dropped() {
 
 #[test]
 fn rtcp_loses_its_addresses_and_follows_each_sides_multiplexing() {
-    let mut rig = Rig::new(|it| it.endpoints[B].rtcp_mux = false);
+    let mut rig = Rig::new(|session| session.endpoints[B].rtcp_mux = false);
     let report = rtcp(201, 1, &[1, 2, 3, 4, 5, 6, 7]);
     let described = rtcp(202, 1, &[1, 0x0104_0a00, 0x0001_0000]);
     let compound = [report.clone(), described, rtcp(204, 0, &[1, 2])].concat();
@@ -66,29 +66,29 @@ fn rtcp_loses_its_addresses_and_follows_each_sides_multiplexing() {
 
 #[test]
 fn events_get_the_receivers_payload_type() {
-    let mut rig = Rig::new(|it| it.endpoints[B].receives_events = Some((96, 8_000)));
+    let mut rig = Rig::new(|session| session.endpoints[B].receives_events = Some((96, 8_000)));
     let forwarded = rig.send(A, &event(1, 0, [5, 10, 0, 160])).unwrap();
     assert_eq!(header_of(&forwarded).payload_type, 96);
 }
 
 #[test]
 fn a_digit_for_info_is_reported_once_and_leaves_no_gap() {
-    let mut rig = Rig::new(|it| it.endpoints[B].receives_events = None);
+    let mut rig = Rig::new(|session| session.endpoints[B].receives_events = None);
     rig.send(A, &audio(1));
     for (sequence, flags) in [(2, 0), (3, 0x80), (4, 0x80), (4, 0x80)] {
         assert_eq!(rig.send(A, &event(sequence, 320, [5, flags, 3, 32])), None);
     }
     assert_eq!(header_of(&rig.send(A, &audio(5)).unwrap()).sequence, 2);
-    rig.reports.retain(|it| matches!(it, Observed::Digit(_)));
+    rig.reports.retain(|report| matches!(report, Observed::Digit(_)));
     assert_eq!(rig.reports, [Observed::Digit(Digit { to: LEGS[B], event: 5, duration_ms: 100 })]);
 }
 
 #[test]
 fn a_new_digit_replaces_the_audio() {
-    let mut rig = Rig::new(|it| it.digits.push(played(1)));
+    let mut rig = Rig::new(|session| session.digits.push(played(1)));
     assert_eq!(rig.wait(100), []);
     rig.send(A, &audio(10));
-    let mut sent = rig.put(|it| it.digits.push(played(2)));
+    let mut sent = rig.put(|session| session.digits.push(played(2)));
     assert_eq!(rig.send(A, &audio(11)), None);
     sent.extend(rig.put(|_| {}).into_iter().chain(rig.wait(500)));
     let steps =
@@ -97,14 +97,14 @@ fn a_new_digit_replaces_the_audio() {
         event(sequence, 1_760, [2, flags, (ticks >> 8) as u8, ticks as u8])
     });
     expected[0][1] |= 0x80;
-    assert_eq!(sent.into_iter().map(|it| it.packet).collect::<Vec<_>>(), expected);
+    assert_eq!(sent.into_iter().map(|datagram| datagram.packet).collect::<Vec<_>>(), expected);
     assert_eq!(header_of(&rig.send(A, &audio(12)).unwrap()).sequence, 16);
 }
 
 #[test]
 fn queued_digits_are_played_without_audio() {
     let mut rig = Rig::new(|_| {});
-    let mut sent = rig.put(|it| it.digits = vec![played(1), played(2)]);
+    let mut sent = rig.put(|session| session.digits = vec![played(1), played(2)]);
     sent.extend(rig.wait(1_000));
     let first = header_of(&sent[0].packet);
     let last = header_of(&sent[9].packet);
@@ -114,8 +114,9 @@ fn queued_digits_are_played_without_audio() {
 
 #[test]
 fn opaque_datagrams_latch_and_pass() {
-    let mut rig =
-        Rig::new(|it| it.endpoints.iter_mut().for_each(|it| it.kind = StreamKind::Opaque));
+    let mut rig = Rig::new(|session| {
+        session.endpoints.iter_mut().for_each(|endpoint| endpoint.kind = StreamKind::Opaque)
+    });
     assert_eq!(rig.send_from(A, attacker(), b"\0\0fax"), []);
     assert_eq!(rig.send_from(A, peer(A, 9), b"\0\0fax")[0].packet, b"\0\0fax");
     assert_eq!(rig.destination_of_a(), Some(peer(A, 9)));
@@ -124,16 +125,16 @@ fn opaque_datagrams_latch_and_pass() {
 #[test]
 fn the_rate_is_bounded_and_unknown_sources_do_not_use_it_up() {
     let mut rig = Rig::new(|_| {});
-    (0..1_000).for_each(|it| assert_eq!(rig.send_from(A, attacker(), &audio(it)), []));
-    assert_eq!((0..1_000).filter_map(|it| rig.send(A, &audio(it))).count(), 500);
+    (0..1_000).for_each(|sequence| assert_eq!(rig.send_from(A, attacker(), &audio(sequence)), []));
+    assert_eq!((0..1_000).filter_map(|sequence| rig.send(A, &audio(sequence))).count(), 500);
     rig.wait(100);
-    assert_eq!((0..1_000).filter_map(|it| rig.send(A, &audio(it))).count(), 50);
+    assert_eq!((0..1_000).filter_map(|sequence| rig.send(A, &audio(sequence))).count(), 50);
 }
 
 #[test]
 fn quality_continues_from_the_committed_totals() {
     let earlier = MediaQuality { packets: 100, lost: 5, jitter_us: 0, round_trip_us: None };
-    let mut rig = Rig::new(|it| it.learned.quality = vec![(LEGS[A], earlier)]);
+    let mut rig = Rig::new(|session| session.learned.quality = vec![(LEGS[A], earlier)]);
     for sequence in [1, 2, 5, 3, 6] {
         rig.send(A, &audio(sequence));
         rig.wait(20);
@@ -142,7 +143,7 @@ fn quality_continues_from_the_committed_totals() {
     rig.wait(530);
     rig.send(A, &rtcp(201, 1, &[0xaaaa, 9, 0, 0, 0, 0x1234_5678, 0x8000]));
     rig.wait(20_000);
-    rig.reports.retain(|it| matches!(it, Observed::Quality { .. }));
+    rig.reports.retain(|report| matches!(report, Observed::Quality { .. }));
     let [Observed::Quality { legs, idle_ms: Some(370) }] = &rig.reports[..] else {
         panic!("{:?}", rig.reports);
     };
@@ -154,9 +155,9 @@ fn quality_continues_from_the_committed_totals() {
 #[test]
 fn silence_times_out_from_when_the_limit_applies() {
     let mut rig = Rig::new(|_| {});
-    let timeouts = |rig: &Rig| rig.count(|it| matches!(it, Observed::TimedOut { .. }));
+    let timeouts = |rig: &Rig| rig.count(|report| matches!(report, Observed::TimedOut { .. }));
     rig.wait(100_000);
-    rig.put(|it| it.timeout = Some(Duration::from_secs(10)));
+    rig.put(|session| session.timeout = Some(Duration::from_secs(10)));
     rig.wait(9_000);
     rig.send(B, &audio(1));
     rig.wait(9_999);
@@ -170,13 +171,13 @@ fn silence_times_out_from_when_the_limit_applies() {
 
 #[test]
 fn a_session_is_silent_since_the_last_packet_of_a_watched_leg() {
-    let mut rig = Rig::new(|it| it.timeout = Some(Duration::from_secs(10)));
+    let mut rig = Rig::new(|session| session.timeout = Some(Duration::from_secs(10)));
     rig.wait(5_000);
     rig.send(A, &audio(1));
     rig.wait(9_000);
     rig.send(B, &audio(1));
-    rig.put(|it| it.watched = LEGS.to_vec());
-    assert_eq!(rig.count(|it| matches!(it, Observed::TimedOut { .. })), 0);
+    rig.put(|session| session.watched = LEGS.to_vec());
+    assert_eq!(rig.count(|report| matches!(report, Observed::TimedOut { .. })), 0);
     rig.wait(1_000);
     assert_eq!(rig.reports.last(), Some(&Observed::TimedOut { idle_ms: Some(10_000) }));
 }

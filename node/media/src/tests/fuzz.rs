@@ -29,11 +29,13 @@ fn mutate(rng: &mut ChaCha20Rng, packet: &mut Vec<u8>) {
         match rng.random_range(0..8) {
             0 => packet.truncate(at),
             1 => packet.insert(at, rng.random()),
-            2 => packet.iter_mut().skip(at).for_each(|it| *it = rng.random()),
-            3 | 4 => packet.iter_mut().skip(at % 12).take(1).for_each(|it| *it = rng.random()),
-            _ => {
-                packet.iter_mut().skip(at).take(1).for_each(|it| *it ^= 1 << rng.random_range(0..8))
-            }
+            2 => packet.iter_mut().skip(at).for_each(|byte| *byte = rng.random()),
+            3 | 4 => packet.iter_mut().skip(at % 12).take(1).for_each(|byte| *byte = rng.random()),
+            _ => packet
+                .iter_mut()
+                .skip(at)
+                .take(1)
+                .for_each(|byte| *byte ^= 1 << rng.random_range(0..8)),
         }
     }
 }
@@ -63,7 +65,7 @@ fn reconfigure(rng: &mut ChaCha20Rng, session: &mut Session, peer: &Fingerprint)
 
 #[test]
 fn no_packet_panics_or_reaches_a_third_party() {
-    let number = |name| std::env::var(name).ok().and_then(|it| it.parse::<u64>().ok());
+    let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let first = number("HOLDLINE_FUZZ_SEED").unwrap_or(1);
     let certificate = fingerprint(&SECRET).unwrap();
     for seed in first..first + 10 * number("HOLDLINE_FUZZ").unwrap_or(1) {
@@ -74,7 +76,7 @@ fn no_packet_panics_or_reaches_a_third_party() {
         let mut phone = Srtp::new(&keys().1).unwrap();
         for step in 1..1_000u16 {
             if step % 50 == 0 {
-                rig.put(|it| reconfigure(&mut rng, it, &certificate));
+                rig.put(|session| reconfigure(&mut rng, session, &certificate));
             }
             let side = rng.random_range(0..2);
             let mut packet = samples[rng.random_range(0..samples.len())].clone();
@@ -95,7 +97,7 @@ fn no_packet_panics_or_reaches_a_third_party() {
             }
             let mut sent = rig.send_from(side, peer(side, rng.random_range(4_000..4_002)), &packet);
             sent.extend(rig.wait(rng.random_range(0..40)));
-            assert!(sent.iter().all(|it| it.to != attacker()));
+            assert!(sent.iter().all(|datagram| datagram.to != attacker()));
         }
     }
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::latch::{Component, Latches};
+use crate::latch::{Component, Latches, Source};
 
 fn other_stream() -> Vec<u8> {
     Header { ssrc: 0xbad, ..header(1) }.packet(&[0])
@@ -48,7 +48,7 @@ fn another_port_needs_the_same_ssrc_or_silence_and_yields_to_the_sdp() {
 #[test]
 fn latch_reports_are_limited_and_repeated_until_committed() {
     let mut rig = Rig::new(|_| {});
-    let latches = |rig: &Rig| rig.count(|it| matches!(it, Observed::Latched { .. }));
+    let latches = |rig: &Rig| rig.count(|report| matches!(report, Observed::Latched { .. }));
     (1..100).for_each(|port| drop(rig.send_from(A, peer(A, port), &audio(port))));
     assert_eq!(latches(&rig), 4);
     rig.wait(4_000);
@@ -64,7 +64,9 @@ fn a_new_path_voids_the_latch_and_late_packets_do_not_restore_it() {
     let mut rig = Rig::new(|_| {});
     rig.send_from(A, peer(A, 5), &audio(1));
     rig.commit();
-    rig.put(|it| (it.endpoints[A].path, it.endpoints[A].remote) = (2, Some(peer(A, 4_002))));
+    rig.put(|session| {
+        (session.endpoints[A].path, session.endpoints[A].remote) = (2, Some(peer(A, 4_002)))
+    });
     assert_eq!(rig.send_from(A, peer(A, 5), &audio(2)).len(), 1);
     assert_eq!(rig.destination_of_a(), Some(peer(A, 4_002)));
     assert_eq!(rig.send_from(A, peer(A, 6), &other_stream()).len(), 1);
@@ -75,7 +77,7 @@ fn a_new_path_voids_the_latch_and_late_packets_do_not_restore_it() {
 fn reserved_and_own_ports_are_neither_sent_to_nor_latched() {
     let own = |port| SocketAddr::new(local(A).ip(), port);
     for address in [peer(A, 7_000), own(5_060), ([127, 0, 0, 9], 5_060).into(), local(B)] {
-        let mut rig = Rig::new(|it| it.endpoints[A].remote = Some(address));
+        let mut rig = Rig::new(|session| session.endpoints[A].remote = Some(address));
         rig.relay.cx.forbidden.reserve(&[peer(A, 7_000), ([0, 0, 0, 0], 5_060).into()]);
         assert_eq!(rig.send_from(A, address, &audio(1)), []);
         assert_eq!(rig.destination_of_a(), None);
@@ -85,7 +87,7 @@ fn reserved_and_own_ports_are_neither_sent_to_nor_latched() {
 
 #[test]
 fn with_ice_only_an_authenticated_check_latches() {
-    let mut rig = Rig::new(|it| it.endpoints[A].ice = ice());
+    let mut rig = Rig::new(|session| session.endpoints[A].ice = ice());
     let check = hex::decode(CHECK).unwrap();
     let mut forged = check.clone();
     forged[10] ^= 1;
@@ -108,11 +110,8 @@ fn the_nominated_address_wins() {
     let mut latches = Latches::new(now, 1);
     for (seconds, port, nominates, latched) in [(0, 5, false, 5), (0, 6, true, 6), (9, 5, false, 6)]
     {
-        latches.check(
-            now + Duration::from_secs(seconds),
-            (Component::Rtp, peer(A, port)),
-            nominates,
-        );
+        let source = Source { component: Component::Rtp, address: peer(A, port) };
+        latches.check(now + Duration::from_secs(seconds), source, nominates);
         assert_eq!(latches.address(Component::Rtp), Some(peer(A, latched)));
     }
 }

@@ -102,7 +102,7 @@ fn header_of(packet: &[u8]) -> Header {
 
 fn rtcp(kind: u8, count: u8, words: &[u32]) -> Vec<u8> {
     let start = [0x80 | count, kind, 0, words.len() as u8];
-    start.into_iter().chain(words.iter().flat_map(|it| it.to_be_bytes())).collect()
+    start.into_iter().chain(words.iter().flat_map(|word| word.to_be_bytes())).collect()
 }
 
 #[derive(Debug, PartialEq)]
@@ -143,7 +143,7 @@ impl Rig {
                 sent.push(Sent { socket, to, packet: bytes[packet].to_vec() });
             }
             Output::Bind { socket, .. } => self.bound.push(socket),
-            Output::Close(socket) => self.bound.retain(|it| *it != socket),
+            Output::Close(socket) => self.bound.retain(|bound| *bound != socket),
             Output::Report(report) => self.reports.push(report.observed),
         });
         sent
@@ -183,17 +183,17 @@ impl Rig {
 
     /// Sends from the address in the SDP, and returns the forwarded packet.
     fn send(&mut self, side: usize, packet: &[u8]) -> Option<Vec<u8>> {
-        self.send_from(side, peer(side, 4_000), packet).pop().map(|it| it.packet)
+        self.send_from(side, peer(side, 4_000), packet).pop().map(|datagram| datagram.packet)
     }
 
     /// Returns where B's audio is sent.
     fn destination_of_a(&mut self) -> Option<SocketAddr> {
-        self.send_from(B, peer(B, 4_000), &audio(1)).pop().map(|it| it.to)
+        self.send_from(B, peer(B, 4_000), &audio(1)).pop().map(|datagram| datagram.to)
     }
 
     fn wait(&mut self, ms: u64) -> Vec<Sent> {
         let end = self.now + Duration::from_millis(ms);
-        while let Some(timer) = self.relay.next_timer().filter(|it| *it <= end) {
+        while let Some(timer) = self.relay.next_timer().filter(|timer| *timer <= end) {
             self.relay.tick(timer);
         }
         self.now = end;
@@ -201,6 +201,6 @@ impl Rig {
     }
 
     fn count(&self, matches: impl Fn(&Observed) -> bool) -> usize {
-        self.reports.iter().filter(|it| matches(it)).count()
+        self.reports.iter().filter(|report| matches(report)).count()
     }
 }

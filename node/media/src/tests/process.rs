@@ -16,7 +16,10 @@ fn wait_for_status(node: &mut UnixStream, is_expected: impl Fn(&RelayStatus) -> 
         node.read_exact(&mut body).unwrap();
         decode(&body).unwrap()
     });
-    assert!(messages.any(|it| matches!(it, FromRelay::Status(status) if is_expected(&status))));
+    assert!(
+        messages
+            .any(|message| matches!(message, FromRelay::Status(status) if is_expected(&status)))
+    );
 }
 
 #[test]
@@ -38,13 +41,13 @@ fn the_process_retries_binds_forwards_while_its_output_is_full_and_ends_with_its
     for message in [ToRelay::Start { secret: SECRET }, ToRelay::Put(Box::new(session))] {
         commands.write_all(&encode(&message)).unwrap();
     }
-    wait_for_status(&mut node, |it| (it.sessions, it.unbound) == (1, 2));
+    wait_for_status(&mut node, |status| (status.sessions, status.unbound) == (1, 2));
     drop(occupied);
-    wait_for_status(&mut node, |it| it.unbound == 0);
+    wait_for_status(&mut node, |status| status.unbound == 0);
 
     while filler.write(&[0; 1_024]).is_ok() {}
     // This is more than one turn's worth.
-    (0..50).for_each(|it| drop(phones[A].send_to(&audio(it), socket)));
+    (0..50).for_each(|sequence| drop(phones[A].send_to(&audio(sequence), socket)));
     phones[B].set_read_timeout(DEADLINE).unwrap();
     for sequence in 0..50 {
         let mut packet = [0; 172];

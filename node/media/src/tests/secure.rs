@@ -8,7 +8,7 @@ const PEER_SECRET: MediaSecret = Secret([2; 32]);
 
 /// Returns a relay that encrypts toward B, and B's context.
 fn sdes() -> (Rig, Srtp) {
-    let rig = Rig::new(|it| it.endpoints[B].security = Security::Sdes(keys().0));
+    let rig = Rig::new(|session| session.endpoints[B].security = Security::Sdes(keys().0));
     (rig, Srtp::new(&keys().1).unwrap())
 }
 
@@ -18,7 +18,7 @@ fn protected(srtp: &mut Srtp, mut packet: Vec<u8>) -> Vec<u8> {
 }
 
 fn is_heard(rig: &mut Rig, srtp: &mut Srtp, sequence: u16) -> bool {
-    rig.send(A, &audio(sequence)).is_some_and(|mut it| srtp.unprotect_rtp(&mut it).is_ok())
+    rig.send(A, &audio(sequence)).is_some_and(|mut packet| srtp.unprotect_rtp(&mut packet).is_ok())
 }
 
 #[test]
@@ -31,13 +31,14 @@ fn no_index_is_used_twice_while_earlier_relays_still_send() {
     for (round, first) in [65_530u16, 65_530, 40_000, 65_530, 100].into_iter().enumerate() {
         for rig in &mut rigs {
             if round == 4 {
-                rig.put(|it| it.endpoints[B].security = Security::Blocked);
-                rig.put(|it| it.endpoints[B].security = Security::Sdes(keys().0));
+                rig.put(|session| session.endpoints[B].security = Security::Blocked);
+                rig.put(|session| session.endpoints[B].security = Security::Sdes(keys().0));
             }
-            let sent: Vec<_> =
-                (0..12).filter_map(|it| rig.send(A, &audio(first.wrapping_add(it)))).collect();
+            let sent: Vec<_> = (0..12)
+                .filter_map(|offset| rig.send(A, &audio(first.wrapping_add(offset))))
+                .collect();
             assert!(sent.len() >= 9, "round {round}");
-            for header in sent.iter().map(|it| header_of(it)) {
+            for header in sent.iter().map(|packet| header_of(packet)) {
                 assert!(header.sequence < 1 << 15 && rtp.insert((header.ssrc, header.sequence)));
             }
             let report = rig.send(A, &rtcp(201, 0, &[0xaaaa])).unwrap();
@@ -52,7 +53,7 @@ fn a_put_keeps_the_context_and_its_replay_protection() {
     let first = header_of(&rig.send(A, &audio(1)).unwrap());
     let packet = protected(&mut phone, audio(1));
     assert_eq!(rig.send(B, &packet), Some(audio(1)));
-    rig.put(|it| it.endpoints[B].receives.push((8, 8_000)));
+    rig.put(|session| session.endpoints[B].receives.push((8, 8_000)));
     assert_eq!((rig.send(B, &packet), rig.send(B, &audio(2))), (None, None));
     assert_eq!(rig.send_from(B, peer(B, 9), &packet), []);
     let second = header_of(&rig.send(A, &audio(2)).unwrap());
@@ -102,7 +103,7 @@ fn rtcp_is_translated_both_ways() {
 
 fn dtls(is_client: bool) -> Rig {
     let peer = fingerprint(&PEER_SECRET).unwrap();
-    Rig::new(|it| it.endpoints[B].security = Security::Dtls { is_client, peer })
+    Rig::new(|session| session.endpoints[B].security = Security::Dtls { is_client, peer })
 }
 
 /// Runs a handshake as B, and returns B's context if B has completed it.
@@ -112,7 +113,7 @@ fn handshake(rig: &mut Rig, secret: &MediaSecret, is_client: bool) -> Option<Srt
     let mut dtls = Dtls::new(&identity, is_client, ours, rig.now).unwrap();
     let mut sent = rig.drain();
     for _flight in 0..6 {
-        sent.drain(..).try_for_each(|it| dtls.handle(rig.now, &it.packet)).ok()?;
+        sent.drain(..).try_for_each(|datagram| dtls.handle(rig.now, &datagram.packet)).ok()?;
         while let Some(datagram) = dtls.poll_transmit() {
             sent.extend(rig.send_from(B, peer(B, 4_000), &datagram));
         }
@@ -125,7 +126,7 @@ fn dtls_keys_are_used_once_committed_and_resume_without_a_handshake() {
     for is_client in [true, false] {
         let mut rig = dtls(is_client);
         let mut phone = handshake(&mut rig, &PEER_SECRET, !is_client).unwrap();
-        let keys = |rig: &Rig| rig.count(|it| matches!(it, Observed::Keys { .. }));
+        let keys = |rig: &Rig| rig.count(|report| matches!(report, Observed::Keys { .. }));
         rig.wait(2_000);
         assert_eq!((keys(&rig), rig.send(A, &audio(1))), (3, None));
         rig.commit();
@@ -139,8 +140,9 @@ fn dtls_keys_are_used_once_committed_and_resume_without_a_handshake() {
         rig.commit();
         assert!(is_heard(&mut rig, &mut renewed, 4));
 
-        rig.put(|it| {
-            it.endpoints[B].security = Security::Dtls { is_client, peer: Fingerprint::default() }
+        rig.put(|session| {
+            session.endpoints[B].security =
+                Security::Dtls { is_client, peer: Fingerprint::default() }
         });
         assert_eq!(rig.send(A, &audio(5)), None);
     }

@@ -9,11 +9,10 @@
 use std::net::SocketAddr;
 
 use holdline_model::limits::MAX_LIMIT_TEXT;
-use holdline_model::{Aor, Binding, Ha1, Millis, Name, hash};
-use holdline_sip::digest::Credentials;
+use holdline_model::{Aor, Binding, Millis, Name, hash};
 use holdline_sip::message::ReceivedRequest;
 
-use super::{ChallengeScope, CredentialVerdict};
+use super::{ChallengeScope, CredentialVerdict, DigestCheck};
 use crate::directory::LoginCounts;
 use crate::state::Registrar;
 
@@ -64,12 +63,13 @@ impl Registrar {
         &mut self,
         now: Millis,
         scope: &ChallengeScope<'_>,
-        (request, request_hash): (&ReceivedRequest, u128),
+        request: &ReceivedRequest,
+        request_hash: u128,
         login: Login<'_>,
-        (credentials, hashes): (&Credentials, &[Ha1]),
+        digest: DigestCheck<'_>,
     ) -> CredentialVerdict {
         let Some(counts) = self.directory.logins() else {
-            return self.verify(now, scope, request, request_hash, (credentials, hashes));
+            return self.verify(now, scope, request, request_hash, digest);
         };
         let is_spent = |origin| login.key(origin).is_some_and(|key| !counts.may_guess(&key));
         // The first two tests spare most requests the lookup of their origin.
@@ -77,11 +77,12 @@ impl Registrar {
             && is_spent(self.origin(now, &*counts, login, request))
         {
             counts.throttled();
-            let dummies =
-                vec![self.key.dummy_ha1(&credentials.username, scope.realm); hashes.len()];
-            return self.verify(now, scope, request, request_hash, (credentials, &dummies));
+            let dummy = self.key.dummy_ha1(&digest.credentials.username, scope.realm);
+            let dummies = vec![dummy; digest.hashes.len()];
+            let digest = DigestCheck { hashes: &dummies, ..digest };
+            return self.verify(now, scope, request, request_hash, digest);
         }
-        let verdict = self.verify(now, scope, request, request_hash, (credentials, hashes));
+        let verdict = self.verify(now, scope, request, request_hash, digest);
         let peer = request.flow.peer;
         if let CredentialVerdict::Wrong(issued_to) = verdict {
             // A forged source must not spend the guesses of the address that it names.
@@ -122,7 +123,10 @@ impl Registrar {
                 .max(),
             Login::User { aor, .. } => {
                 let location = self.directory.location(aor).ok().flatten();
-                let live = location.iter().flat_map(|it| &it.bindings).filter(|it| it.until > now);
+                let live = location
+                    .iter()
+                    .flat_map(|location| &location.bindings)
+                    .filter(|binding| binding.until > now);
                 live.map(|binding| origin(binding.flow.peer, is_device(binding, request))).max()
             }
         };

@@ -133,14 +133,15 @@ impl NumberChange {
             Self::Import(file) => read(file)?,
             Self::Assign { range, tenant, target } => {
                 let target =
-                    NumberTarget::parse(target).map_err(|it| whole(invalid(target, it)))?;
+                    NumberTarget::parse(target).map_err(|error| whole(invalid(target, error)))?;
                 vec![Row { line: None, range: *range, tenant, target }]
             }
             Self::Remove(range) => return remove(table, *range, identify).map_err(whole),
         };
         let plan = assign(table, &rows, context, identify)?;
         let Some(next) = &plan.table else { return Ok(plan) };
-        let of = |table: &NumberTable, own| table.entries().filter(|it| it.tenant == own).count();
+        let of =
+            |table: &NumberTable, own| table.entries().filter(|entry| entry.tenant == own).count();
         match context.author_tenant() {
             _ if next.count() > MAX_ENTRIES => Err(whole(NumberCause::Full)),
             Some(own) if next.count() > table.count() && of(next, own) > MAX_TENANT_SPLITS => {
@@ -226,7 +227,7 @@ fn assign(
         let mut other = 0;
         for old in table
             .within(row.range)
-            .filter(|it| context.author_tenant().is_none_or(|own| own == it.tenant))
+            .filter(|entry| context.author_tenant().is_none_or(|own| own == entry.tenant))
         {
             if old.tenant != tenant.as_str() {
                 return Err(at(row, NumberCause::OtherTenant(old.range, old.tenant.to_owned())));
@@ -270,7 +271,7 @@ fn owner(
     context: &dyn NumberContext,
 ) -> Result<Name, NumberCause> {
     let author = context.author_tenant();
-    let named = Some(*tenant).filter(|it| !it.is_empty());
+    let named = Some(*tenant).filter(|tenant| !tenant.is_empty());
     if author.zip(named).is_some_and(|(author, named)| author != named) {
         return Err(NumberCause::NotOwned(*range));
     }
@@ -285,7 +286,8 @@ fn owner(
         };
     }
     // A tenant must not learn which users and trunks other tenants have.
-    let found = context.tenant_of(target).filter(|it| author.is_none_or(|own| own == it.as_str()));
+    let found =
+        context.tenant_of(target).filter(|tenant| author.is_none_or(|own| own == tenant.as_str()));
     match (found, named) {
         (None, _) => Err(NumberCause::UnknownTarget(shortened(&target.to_string()))),
         (Some(found), Some(named)) if found.as_str() != named => {

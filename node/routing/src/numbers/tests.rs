@@ -12,7 +12,10 @@ impl NumberContext for Tenants {
 
     fn tenant_of(&self, target: &NumberTarget<'_>) -> Option<Name> {
         let target = target.to_string();
-        ["acme", "beta"].into_iter().find(|it| target.contains(&format!(":{it}"))).map(Name::from)
+        ["acme", "beta"]
+            .into_iter()
+            .find(|tenant| target.contains(&format!(":{tenant}")))
+            .map(Name::from)
     }
 
     fn has_tenant(&self, tenant: &str) -> bool {
@@ -98,6 +101,7 @@ fn a_tenant_reroutes_only_its_own_numbers_and_learns_nothing_of_others() {
 
     let large = plan(&table(), None, import("+4960XXXXX,,trunk:acme")).unwrap().table.unwrap();
     let mut splits = String::new();
-    (0..MAX_TENANT_SPLITS).for_each(|it| writeln!(splits, "+4960{it:05},,user:acme@h").unwrap());
+    (0..MAX_TENANT_SPLITS)
+        .for_each(|index| writeln!(splits, "+4960{index:05},,user:acme@h").unwrap());
     assert!(as_acme(&large, &splits).unwrap_err().starts_with("your tenant has"));
 }

@@ -159,7 +159,7 @@ impl Surroundings {
     /// Returns whether the carrier can no longer reach us on a registration's flow.
     fn is_displaced(&self, record: &TrunkRegistration) -> bool {
         let is_reliable = record.flow.transport.is_reliable();
-        self.site(record.flow.local).is_none_or(|it| is_reliable && it.holder != record.holder)
+        self.site(record.flow.local).is_none_or(|site| is_reliable && site.holder != record.holder)
     }
 
     /// Returns the flow for an exchange. It keeps both ends of the last one, except that a failure
@@ -183,11 +183,13 @@ impl Surroundings {
         };
         let turn = last.and_then(|last| {
             let used = (last.flow.transport, last.flow.peer);
-            let at = servers.iter().position(|it| (it.transport, it.address) == used)?;
+            let at =
+                servers.iter().position(|server| (server.transport, server.address) == used)?;
             Some(at + usize::from(last.failures > 0))
         });
         servers.rotate_left(turn.unwrap_or(0));
-        let sites = self.sites.iter().filter(|it| id.pop.as_ref().is_none_or(|pop| it.pop == *pop));
+        let sites =
+            self.sites.iter().filter(|site| id.pop.as_ref().is_none_or(|pop| site.pop == *pop));
         let near = last.and_then(|last| self.site(last.flow.local)).into_iter().chain(sites);
         servers.into_iter().find_map(|ServerAddress { transport, address }| {
             near.clone().find_map(|site| {
@@ -208,11 +210,14 @@ impl Surroundings {
     }
 
     fn contact(&self, trunk: Option<&Trunk>, flow: Flow) -> OurContact {
-        self.listeners.contact(flow, trunk.and_then(|it| it.policy.local.advertise.as_ref()))
+        self.listeners.contact(flow, trunk.and_then(|trunk| trunk.policy.local.advertise.as_ref()))
     }
 
     fn accounts(&self) -> impl Iterator<Item = (&Trunk, &TrunkAccount)> {
-        self.routing.trunks().iter().filter_map(|it| Some((it, it.policy.account.as_ref()?)))
+        self.routing
+            .trunks()
+            .iter()
+            .filter_map(|trunk| Some((trunk, trunk.policy.account.as_ref()?)))
     }
 }
 
@@ -229,7 +234,7 @@ impl Registrations {
     pub fn reconcile(&mut self, now: Millis, env: Surroundings, stored: Vec<TrunkRegistration>) {
         self.env = env;
         self.entries.retain(|id, entry| self.env.owned_slot(id) == Some(entry.slot));
-        let in_use: BTreeSet<u64> = stored.iter().map(|it| it.id.account).collect();
+        let in_use: BTreeSet<u64> = stored.iter().map(|record| record.id.account).collect();
         self.trunks.retain(|account, _| in_use.contains(account));
         let mut wanted = BTreeSet::new();
         for (trunk, account) in self.env.accounts() {
@@ -273,7 +278,7 @@ impl Registrations {
         let SetTrunkRegistration { record, is_over, .. } = command;
         let Some(entry) = self.entries.get_mut(&record.id) else { return };
         if entry.record != *record
-            || !matches!(entry.activity, Activity::Proposing { is_over: it } if it == *is_over)
+            || !matches!(entry.activity, Activity::Proposing { is_over: proposed } if proposed == *is_over)
         {
             return;
         }
@@ -351,7 +356,8 @@ impl Registrations {
     fn adopt(&mut self, now: Millis, record: TrunkRegistration) {
         let slot =
             self.env.owned_slot(&record.id).filter(|_| !self.entries.contains_key(&record.id));
-        let Some((slot, Ok(request))) = slot.map(|it| (it, Message::parse(record.request.clone())))
+        let Some((slot, Ok(request))) =
+            slot.map(|slot| (slot, Message::parse(record.request.clone())))
         else {
             return;
         };
@@ -389,7 +395,7 @@ impl Registrations {
             let mut draft = draft?;
             let flow = self.env.moved(last?.flow)?;
             draft.replace_contact(None);
-            return self.propose_request(now, id, &draft, (flow, 1));
+            return self.propose_request(now, id, &draft, flow, 1);
         }
         let trunk = self.trunks.get(&id.account)?;
         let account = trunk.policy.account.as_ref()?;
@@ -398,7 +404,7 @@ impl Registrations {
         draft.register(trunk, account, &self.env.contact(Some(trunk), flow));
         let configured = u32::try_from(account.expires.as_secs()).unwrap_or(MAX_DEMAND_S);
         draft.expires_s = configured.max(last.map_or(0, |last| last.min_expires_s));
-        self.propose_request(now, id, &draft, (flow, 1))
+        self.propose_request(now, id, &draft, flow, 1)
     }
 
     fn propose_request(
@@ -406,7 +412,8 @@ impl Registrations {
         now: Millis,
         id: &RegistrationId,
         draft: &Draft,
-        (flow, round): (Flow, u8),
+        flow: Flow,
+        round: u8,
     ) -> Option<()> {
         let slot = self.env.owned_slot(id)?;
         let holder = self.env.site(flow.local)?.holder;
@@ -414,25 +421,27 @@ impl Registrations {
         let entry = self.entries.get(id);
         let credentials = trunk.and_then(|trunk| trunk.policy.credentials.as_ref());
         let bytes =
-            draft.build(&self.env.contact(trunk, flow), (slot.0, self.rng.random()), credentials);
+            draft.build(&self.env.contact(trunk, flow), slot.0, self.rng.random(), credentials);
         let request = Message::parse(bytes.clone()).ok()?;
         let last = entry.map(|entry| &entry.record);
         let record = TrunkRegistration {
             id: id.clone(),
-            trunk: trunk.map(|it| &it.name).or(last.map(|it| &it.trunk))?.clone(),
-            version: last.map_or(0, |it| it.version),
+            trunk: trunk.map(|trunk| &trunk.name).or(last.map(|last| &last.trunk))?.clone(),
+            version: last.map_or(0, |last| last.version),
             request: bytes,
             flow,
             holder,
             round,
             at: now,
             // The binding of another address is of no use.
-            expires_at: last.filter(|it| it.flow.local == flow.local).and_then(|it| it.expires_at),
-            min_expires_s: last.map_or(0, |it| it.min_expires_s),
-            failures: last.map_or(0, |it| it.failures),
-            failure: last.and_then(|it| it.failure.clone()),
+            expires_at: last
+                .filter(|last| last.flow.local == flow.local)
+                .and_then(|last| last.expires_at),
+            min_expires_s: last.map_or(0, |last| last.min_expires_s),
+            failures: last.map_or(0, |last| last.failures),
+            failure: last.and_then(|last| last.failure.clone()),
         };
-        let is_reconfigured = round > 1 && entry.is_some_and(|it| it.is_reconfigured);
+        let is_reconfigured = round > 1 && entry.is_some_and(|entry| entry.is_reconfigured);
         let mut entry = Entry { slot, record, request, activity: Activity::Idle, is_reconfigured };
         self.out.push_back(entry.propose(false));
         self.entries.insert(id.clone(), entry);
@@ -451,18 +460,19 @@ impl Registrations {
             record.min_expires_s = min;
         }
         let credentials =
-            self.trunks.get(&id.account).and_then(|it| it.policy.credentials.as_ref());
+            self.trunks.get(&id.account).and_then(|trunk| trunk.policy.credentials.as_ref());
         let may_retry = min_expires_s.is_some() || matches!(status, 401 | 407);
         let problem = match (status, request::granted_s(request, response)) {
             (..300, 0) => Some("the granted expiry is 0"),
             (..300, granted_s) => return self.end_exchange(now, id, Ok(granted_s)),
             _ if !may_retry => None,
             _ if record.round >= MAX_ROUNDS => Some("too many challenges"),
-            _ => match draft.authorize((request, record.round), response, credentials) {
+            _ => match draft.authorize(request, record.round, response, credentials) {
                 Err(problem) => Some(problem),
                 Ok(()) => {
-                    let next = (record.flow, record.round + 1);
-                    if self.propose_request(now, id, &draft, next).is_some() {
+                    let flow = record.flow;
+                    let round = record.round + 1;
+                    if self.propose_request(now, id, &draft, flow, round).is_some() {
                         return;
                     }
                     Some("no request can be built from it")
@@ -470,9 +480,12 @@ impl Registrations {
             },
         };
         let reason = String::from_utf8_lossy(reason.as_ref());
-        let reason: String =
-            reason.chars().filter(|it| !it.is_control()).take(MAX_REASON_CHARS).collect();
-        let problem = problem.map(|it| format!(" ({it})")).unwrap_or_default();
+        let reason: String = reason
+            .chars()
+            .filter(|character| !character.is_control())
+            .take(MAX_REASON_CHARS)
+            .collect();
+        let problem = problem.map(|problem| format!(" ({problem})")).unwrap_or_default();
         let retry_after_s = request::seconds(response, HeaderName::RetryAfter).unwrap_or(0);
         self.end_exchange(now, id, Err((format!("{status} {reason}{problem}"), retry_after_s)));
     }

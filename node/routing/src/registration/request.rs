@@ -95,7 +95,7 @@ impl Draft {
     pub(super) fn replace_contact(&mut self, contact: Option<String>) {
         let old = std::mem::replace(&mut self.contact, contact);
         self.former.splice(..0, old);
-        self.former.retain(|it| Some(it) != self.contact.as_ref());
+        self.former.retain(|uri| Some(uri) != self.contact.as_ref());
         self.former.truncate(MAX_FORMER);
     }
 
@@ -106,19 +106,21 @@ impl Draft {
     /// Returns why a challenge cannot be met.
     pub(super) fn authorize(
         &mut self,
-        (last, round): (&Message, u8),
+        last: &Message,
+        round: u8,
         response: &Message,
         credentials: Option<&TrunkCredentials>,
     ) -> Result<(), &'static str> {
         for ((status, theirs, ours), slot) in CHALLENGES.into_iter().zip(&mut self.challenges) {
             let before = Challenge::best(last.header_values(ours));
             if response.status() != Some(status) {
-                *slot = before.map(|it| (it, u32::from(round)));
+                *slot = before.map(|challenge| (challenge, u32::from(round)));
                 continue;
             }
             let credentials = credentials.ok_or("the trunk has no `credentials`")?;
-            let new =
-                Challenge::best_of(response.header_values(theirs), |it| credentials.knows(it));
+            let new = Challenge::best_of(response.header_values(theirs), |challenge| {
+                credentials.knows(challenge)
+            });
             let new = new.ok_or("no digest algorithm of the challenge is usable")?;
             if before.is_some() && !new.stale {
                 return Err("the credentials were rejected");
@@ -132,7 +134,8 @@ impl Draft {
     pub(super) fn build(
         &self,
         ours: &OurContact,
-        (slot, random): (SlotId, u64),
+        slot: SlotId,
+        random: u64,
         credentials: Option<&TrunkCredentials>,
     ) -> Bytes {
         let Self { uri, aor, tag, cseq, .. } = self;
@@ -174,7 +177,7 @@ impl Draft {
 /// Returns the expiry in seconds that a 2xx grants to the Contact of `request` (section 10.2.4).
 pub(super) fn granted_s(request: &Message, response: &Message) -> u32 {
     let requested = request.expires().unwrap_or(0);
-    let ours = contacts(request).first().map(|it| it.0);
+    let ours = contacts(request).first().map(|contact| contact.0);
     let ours = ours.and_then(|uri| Uri::parse(uri).ok());
     let listed = contacts(response);
     let is_ours = |uri: &str| {
@@ -182,20 +185,22 @@ pub(super) fn granted_s(request: &Message, response: &Message) -> u32 {
     };
     let exact = listed.iter().find(|(uri, _)| is_ours(uri)).and_then(|(_, expires)| *expires);
     // An SBC may have rewritten our Contact. Refreshing too early does no harm.
-    let shortest = listed.iter().filter_map(|(_, expires)| *expires).filter(|it| *it > 0).min();
+    let shortest =
+        listed.iter().filter_map(|(_, expires)| *expires).filter(|seconds| *seconds > 0).min();
     exact.or(response.expires()).or(shortest).unwrap_or(requested).min(requested)
 }
 
 /// Returns the number at the start of a header, such as Retry-After or Min-Expires.
 pub(super) fn seconds(response: &Message, header: HeaderName) -> Option<u32> {
     let value = std::str::from_utf8(response.header(header)?).ok()?;
-    value.trim_start().split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
+    value.trim_start().split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
 }
 
 /// Returns the Contact URIs of a message, each with its `expires` parameter.
 fn contacts(message: &Message) -> Vec<(&str, Option<u32>)> {
     let all = message.list(HeaderName::Contact).into_iter();
-    let all = all.filter_map(|it| Address::parse(it.as_bytes()).ok());
-    let expires = |it: &Address<'_>| std::str::from_utf8(it.param("expires")?).ok()?.parse().ok();
-    all.map(|it| (it.uri, expires(&it))).collect()
+    let all = all.filter_map(|contact| Address::parse(contact.as_bytes()).ok());
+    let expires =
+        |contact: &Address<'_>| std::str::from_utf8(contact.param("expires")?).ok()?.parse().ok();
+    all.map(|contact| (contact.uri, expires(&contact))).collect()
 }

@@ -65,14 +65,14 @@ impl TrunkAccount {
 
     /// Returns whether a URI has the account's user part.
     pub(crate) fn is_user_of(&self, uri: &str) -> bool {
-        Uri::parse(uri).is_ok_and(|it| it.user == Some(&self.user))
+        Uri::parse(uri).is_ok_and(|uri| uri.user == Some(&self.user))
     }
 
     /// Returns how clearly a request names the account, or `None` if it does not.
     fn named_by(&self, request: &Message) -> Option<u8> {
         let target = request.request_uri().unwrap_or_default();
         let line = Uri::parse(target).ok().and_then(|uri| uri.param(LINE));
-        let has_line = line.is_some_and(|it| it.eq_ignore_ascii_case(&self.line()));
+        let has_line = line.is_some_and(|line| line.eq_ignore_ascii_case(&self.line()));
         let signs = [self.is_user_of(request.to().uri), self.is_user_of(target), has_line];
         (0..).zip(signs).filter(|(_, is_there)| *is_there).map(|(rank, _)| rank).last()
     }
@@ -99,23 +99,26 @@ impl Routing {
     pub fn account_called<'a>(
         &'a self,
         trunk: &'a Trunk,
-        (sender, names): (&Sender, &dyn Names),
+        sender: &Sender,
+        names: &dyn Names,
         request: &Message,
     ) -> Option<&'a Trunk> {
         let claim = trunk.claims(sender, names);
         // The sender chooses what its request names, so that must not outweigh a more specific source.
         let is_equal = |other: &&Trunk| other.claims(sender, names) == claim;
-        let accounts = self.trunks.iter().filter_map(|it| Some((it, it.policy.account.as_ref()?)));
-        let mut accounts = accounts.filter(|(it, _)| is_equal(it));
-        let named = accounts.clone().filter_map(|(it, of)| Some((of.named_by(request)?, it)));
+        let accounts =
+            self.trunks.iter().filter_map(|trunk| Some((trunk, trunk.policy.account.as_ref()?)));
+        let mut accounts = accounts.filter(|(trunk, _)| is_equal(trunk));
+        let named = accounts.clone().filter_map(|(trunk, of)| Some((of.named_by(request)?, trunk)));
         if let Some((_, named)) = named.max_by_key(|(rank, _)| *rank) {
             return Some(named);
         }
         if trunk.policy.account.is_none() {
             return Some(trunk);
         }
-        let plain = self.trunks.iter().filter(|it| it.policy.account.is_none()).find(is_equal);
-        let is_shared = accounts.any(|(it, _)| it.tenant != trunk.tenant);
+        let plain =
+            self.trunks.iter().filter(|trunk| trunk.policy.account.is_none()).find(is_equal);
+        let is_shared = accounts.any(|(other, _)| other.tenant != trunk.tenant);
         plain.or((!is_shared).then_some(trunk))
     }
 }

@@ -60,7 +60,7 @@ impl Routing {
         let is_at = |trunk: &&Trunk| match &trunk.address {
             TrunkAddress::Socket(address) => {
                 uri.host_ip() == Some(address.ip())
-                    && uri.port.is_none_or(|it| it == address.port())
+                    && uri.port.is_none_or(|port| port == address.port())
             }
             TrunkAddress::Name(name) => {
                 name.host.eq_ignore_ascii_case(uri.host)
@@ -77,7 +77,7 @@ impl Routing {
         let of_users = self.inbound_rules(Target::USERS, tenant);
         let number = of_users.translated_caller(number);
         let is_listed = |rules: &Rules| {
-            rules.caller_ids.as_ref().is_some_and(|it| it.contains(&number))
+            rules.caller_ids.as_ref().is_some_and(|numbers| numbers.contains(&number))
                 || rules.default_caller_id.as_deref() == Some(&*number)
         };
         let mut trunks = self.trunks.iter().filter(|trunk| trunk.tenant == *tenant);

@@ -58,7 +58,10 @@ impl Routing {
         let route = self.route(&format!("sip:{number}@invalid"), origin);
         let stages = [
             (RuleStage::Route, route.map_or(Rules::NONE, |route| &route.rules)),
-            (RuleStage::Outbound, self.trunk(trunk).map_or(Rules::NONE, |it| &it.policy.outbound)),
+            (
+                RuleStage::Outbound,
+                self.trunk(trunk).map_or(Rules::NONE, |trunk| &trunk.policy.outbound),
+            ),
         ];
         // A translation changes only the format of a number, so `caller` does not follow it.
         let mut caller = origin.caller;
@@ -99,7 +102,8 @@ impl Routing {
             return member.cost.map(Price::from_millionths);
         };
         let origin = &self.as_shown_to(trunk, number, origin);
-        let rate = deck.rate(number, origin).filter(|it| it.tariff.status == RateStatus::Priced)?;
+        let rate =
+            deck.rate(number, origin).filter(|rate| rate.tariff.status == RateStatus::Priced)?;
         let minute = rate.tariff.price(Jurisdiction::of(origin.caller, number), 60);
         Some(minute.exchanged(deck.exchange_rate.unwrap_or(Price::ONE)))
     }

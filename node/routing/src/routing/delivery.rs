@@ -27,7 +27,11 @@ impl ScreenedCall {
     /// Returns the URI that is routed, for a call that arrived with `received`.
     #[must_use]
     pub fn routed_uri<'a>(&'a self, received: &'a str) -> &'a str {
-        self.forward.as_ref().map(|it| &it.uri).or(self.uri.as_ref()).map_or(received, |it| it)
+        self.forward
+            .as_ref()
+            .map(|forward| &forward.uri)
+            .or(self.uri.as_ref())
+            .map_or(received, |uri| uri)
     }
 
     /// Returns the origin by which the call is routed.
@@ -85,7 +89,7 @@ impl Routing {
         // Only an admin may redirect emergency calls, but an operator may change the table.
         let table = origin.numbers.filter(|_| !call.is_emergency);
         if let Some((table, number)) = table.zip(called.parse().ok()) {
-            call.rejection = self.follow(table, (uri, number), origin, call, steps).err();
+            call.rejection = self.follow(table, uri, number, origin, call, steps).err();
             if call.forward.is_some() {
                 called = Self::number(call.routed_uri(uri));
             }
@@ -94,14 +98,18 @@ impl Routing {
             return;
         }
         let origin = call.routed(*origin);
-        let route = self.routes_of(&called).map(|it| &it.route).find(|route| {
+        let route = self.routes_of(&called).map(|resolved| &resolved.route).find(|route| {
             route.when.unmet(&origin).is_none()
                 && (route.application.is_none() || !call.is_emergency)
         });
-        if let Some((route, name)) = route.and_then(|it| Some((it, it.application.clone()?))) {
+        if let Some((route, name)) =
+            route.and_then(|route| Some((route, route.application.clone()?)))
+        {
             steps.record(|| format!("{called} matches route \"{}\"", route.id()));
             self.hand_over(name, call, steps);
-        } else if let Some((route, aor)) = route.and_then(|it| Some((it, it.user.clone()?))) {
+        } else if let Some((route, aor)) =
+            route.and_then(|route| Some((route, route.user.clone()?)))
+        {
             steps.record(|| format!("{called} matches route \"{}\" to user {aor}", route.id()));
             let is_pbx = route.is_pbx.unwrap_or(called != route.prefix);
             call.route_by = Some(RouteBy::User(UserDestination { aor, owner: None, is_pbx }));
@@ -112,7 +120,8 @@ impl Routing {
     fn follow(
         &self,
         table: &NumberTable,
-        (uri, dialed): (&str, PhoneNumber),
+        uri: &str,
+        dialed: PhoneNumber,
         origin: &CallOrigin<'_>,
         call: &mut ScreenedCall,
         steps: &mut Steps,
@@ -135,13 +144,15 @@ impl Routing {
             NumberTarget::Trunk(name) => {
                 let trunk = self.trunk(&Name::from(&**name));
                 let trunk =
-                    trunk.filter(|it| it.tenant.as_str() == tenant).ok_or_else(unassigned)?;
+                    trunk.filter(|trunk| trunk.tenant.as_str() == tenant).ok_or_else(unassigned)?;
                 call.route_by = Some(RouteBy::Trunk(trunk.name.clone()));
             }
             NumberTarget::Application(name) => {
                 let name = Name::from(&**name);
                 let application = self.application(&name);
-                application.filter(|it| it.tenant.as_str() == tenant).ok_or_else(unassigned)?;
+                application
+                    .filter(|application| application.tenant.as_str() == tenant)
+                    .ok_or_else(unassigned)?;
                 self.hand_over(name, call, steps);
             }
             NumberTarget::Number(next) => {
@@ -171,11 +182,13 @@ impl Routing {
     pub fn user_with_number(&self, tenant: &str, from: &str, table: &NumberTable) -> Option<Aor> {
         let received = is_number(from).then(|| Self::number(from))?;
         let number = self.inbound_rules(Target::USERS, tenant).translated_caller(&received);
-        if let Some((_, entry)) = number.parse().map_or(Ok(None), |it| table.resolve(it)).ok()? {
+        if let Some((_, entry)) =
+            number.parse().map_or(Ok(None), |number| table.resolve(number)).ok()?
+        {
             let user = entry.target.user().filter(|_| entry.tenant == tenant);
             return user.filter(|_| table.owns(tenant, &number))?.parse().ok();
         }
-        let mut routes = self.routes_of(&number).map(|it| &it.route).peekable();
+        let mut routes = self.routes_of(&number).map(|resolved| &resolved.route).peekable();
         let longest = routes.peek().map(|route| route.prefix.as_str());
         let longest = longest.filter(|prefix| !prefix.trim_start_matches('+').is_empty())?;
         routes.take_while(|route| route.prefix == longest).find_map(|route| route.user.clone())
@@ -185,10 +198,10 @@ impl Routing {
     #[must_use]
     pub fn called_in_to(&self, trunk: &Name, request_uri: &str, to: &str) -> Option<String> {
         // A carrier that addresses our registered Contact has no other place for the number.
-        let is_to_account = |it: &super::TrunkAccount| it.is_user_of(request_uri);
-        let trunk = self.trunk(trunk).filter(|it| {
-            it.policy.is_called_number_in_to
-                || it.policy.account.as_ref().is_some_and(is_to_account)
+        let is_to_account = |account: &super::TrunkAccount| account.is_user_of(request_uri);
+        let trunk = self.trunk(trunk).filter(|trunk| {
+            trunk.policy.is_called_number_in_to
+                || trunk.policy.account.as_ref().is_some_and(is_to_account)
         })?;
         let uri = is_number(to).then(|| with_number(request_uri, &Self::number(to)))?;
         Some(trunk.without_tech_prefix(&uri).unwrap_or(uri)).filter(|uri| uri != request_uri)

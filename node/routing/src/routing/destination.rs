@@ -46,7 +46,7 @@ impl Routing {
             stir: cdr
                 .decision
                 .as_ref()
-                .and_then(|it| Some(it.verification.as_ref()?.result))
+                .and_then(|decision| Some(decision.verification.as_ref()?.result))
                 .unwrap_or_default(),
             numbers: Some(numbers),
             route_by: None,
@@ -105,7 +105,7 @@ impl Routing {
     ) -> Destination {
         let is_internal = || {
             matches!(request.origin.route_by, Some(RouteBy::Trunk(name))
-                if self.trunk(name).is_some_and(|it| it.tenant.as_str() == request.origin.tenant))
+                if self.trunk(name).is_some_and(|trunk| trunk.tenant.as_str() == request.origin.tenant))
         };
         let sale = SaleRequest {
             number: &called,
@@ -133,9 +133,11 @@ impl Routing {
             return trunks.first().map(|trunk| trunk.name.clone());
         }
         found.group.tiers.iter().find_map(|tier| {
+            let members = tier
+                .iter()
+                .filter_map(|member| Some((&self.trunks.get(member.trunk)?.name, member.weight)));
             let members =
-                tier.iter().filter_map(|it| Some((&self.trunks.get(it.trunk)?.name, it.weight)));
-            let members = members.filter(|(name, _)| trunks.iter().any(|it| it.name == **name));
+                members.filter(|(name, _)| trunks.iter().any(|trunk| trunk.name == **name));
             let mut tickets =
                 members.flat_map(|(name, weight)| std::iter::repeat_n(name, weight.into()));
             let drawn =

@@ -20,7 +20,8 @@ impl Routing {
     #[must_use]
     pub fn is_emergency(&self, uri: &str, origin: &CallOrigin<'_>) -> bool {
         self.is_emergency_by(uri, |number| {
-            self.route_of(number, origin).is_some_and(|it| it.route.is_emergency(number))
+            self.route_of(number, origin)
+                .is_some_and(|resolved| resolved.route.is_emergency(number))
         })
     }
 
@@ -29,12 +30,14 @@ impl Routing {
     #[must_use]
     pub fn is_emergency_number(&self, uri: &str) -> bool {
         self.is_emergency_by(uri, |number| {
-            self.routes_of(number).any(|it| it.route.is_emergency(number))
+            self.routes_of(number).any(|resolved| resolved.route.is_emergency(number))
         })
     }
 
     fn is_emergency_by(&self, uri: &str, has_route: impl FnOnce(&str) -> bool) -> bool {
-        let Some(number) = Dialled::of(uri).map(|it| it.number()) else { return is_sos(uri) };
+        let Some(number) = Dialled::of(uri).map(|dialled| dialled.number()) else {
+            return is_sos(uri);
+        };
         let mut listed = self.emergency_numbers.iter().map(String::as_str).chain(EMERGENCY_NUMBERS);
         listed.any(|pattern| match pattern.strip_suffix('*') {
             Some(prefix) => covers(prefix, &number),
@@ -45,11 +48,13 @@ impl Routing {
     /// Returns the number to dial for `urn:service:sos`, preferring one that has an emergency
     /// route.
     pub(super) fn sos(&self, origin: &CallOrigin<'_>) -> &str {
-        let is_served =
-            |number: &&str| self.route_of(number, origin).is_some_and(|it| it.route.emergency);
-        let routes = self.routes.iter().filter(|it| it.route.emergency);
-        let mut numbers =
-            EMERGENCY_NUMBERS.into_iter().chain(routes.map(|it| it.route.prefix.as_str()));
+        let is_served = |number: &&str| {
+            self.route_of(number, origin).is_some_and(|resolved| resolved.route.emergency)
+        };
+        let routes = self.routes.iter().filter(|resolved| resolved.route.emergency);
+        let mut numbers = EMERGENCY_NUMBERS
+            .into_iter()
+            .chain(routes.map(|resolved| resolved.route.prefix.as_str()));
         let [first, ..] = EMERGENCY_NUMBERS;
         numbers.find(is_served).unwrap_or(first)
     }

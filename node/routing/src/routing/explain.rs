@@ -62,12 +62,14 @@ impl Selector {
         request: &TrunkRequest<'_>,
         steps: &mut Steps,
     ) {
-        let called =
-            routing.dialled(request.uri, &request.origin).map(|it| it.number()).unwrap_or_default();
+        let called = routing
+            .dialled(request.uri, &request.origin)
+            .map(|dialled| dialled.number())
+            .unwrap_or_default();
         let rated = request.origin.routing_number(called.clone());
         let tiers = found.group.tiers.iter().enumerate();
         for (rank, tier, member) in
-            tiers.flat_map(|(rank, tier)| tier.iter().map(move |it| (rank, tier, it)))
+            tiers.flat_map(|(rank, tier)| tier.iter().map(move |member| (rank, tier, member)))
         {
             let Some(trunk) = routing.trunks.get(member.trunk) else { continue };
             let health = self.view.trunks.get(&trunk.name);
@@ -75,7 +77,7 @@ impl Selector {
                 trunk.host_name().is_some_and(|host| names.location(host).is_none());
             let state = match (
                 routing.exclusion(found.route, trunk, &rated, request),
-                health.map(|it| &it.state),
+                health.map(|health| &health.state),
             ) {
                 (Some(Exclusion::Transit), _) => {
                     "belongs to another tenant that is not listed in `transit`"
@@ -92,21 +94,21 @@ impl Selector {
                 (None, Some(TrunkState::Recovering(_))) => "is recovering",
                 (None, Some(TrunkState::Up) | None) => "is up",
             };
-            let weights: u16 = tier.iter().map(|it| it.weight).sum();
+            let weights: u16 = tier.iter().map(|member| member.weight).sum();
             let detail = match found.group.policy {
                 Policy::InOrder | Policy::RoundRobin => None,
                 Policy::Weighted | Policy::Hash(_) => {
                     Some(format!(", share {} %", member.weight * 100 / weights))
                 }
-                Policy::LeastCalls => health.map(|it| format!(", {} calls", it.calls)),
+                Policy::LeastCalls => health.map(|health| format!(", {} calls", health.calls)),
                 Policy::LowestLatency => {
-                    health.and_then(|it| it.latency_ms).map(|ms| format!(", {ms} ms"))
+                    health.and_then(|health| health.latency_ms).map(|ms| format!(", {ms} ms"))
                 }
                 Policy::LeastCost => routing
                     .cost(member, &called, &request.origin)
                     .map(|cost| format!(", cost {cost}")),
                 Policy::BestQuality => {
-                    health.and_then(|it| it.quality).map(|ner| format!(", quality {ner} %"))
+                    health.and_then(|health| health.quality).map(|ner| format!(", quality {ner} %"))
                 }
             };
             let detail = detail.unwrap_or_default();

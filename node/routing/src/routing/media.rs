@@ -29,14 +29,17 @@ impl Routing {
         let policy = if trunk == Target::USERS {
             domain.and_then(|domain| self.media_of_domain(domain))
         } else {
-            self.trunks.iter().find(|it| it.name.as_str() == trunk).map(|it| &it.policy.media)
+            self.trunks
+                .iter()
+                .find(|candidate| candidate.name.as_str() == trunk)
+                .map(|trunk| &trunk.policy.media)
         };
         Arc::clone(policy.unwrap_or(&self.default_media))
     }
 
     /// Returns the media settings of all trunks and domains.
     pub fn media_policies(&self) -> impl Iterator<Item = &MediaPolicy> {
-        let of_trunks = self.trunks.iter().map(|it| &it.policy.media);
+        let of_trunks = self.trunks.iter().map(|trunk| &trunk.policy.media);
         of_trunks.chain(self.domain_media.values()).map(|policy| &**policy)
     }
 
@@ -52,9 +55,10 @@ impl Routing {
 pub(super) fn with_source_networks(mut trunk: Trunk) -> Trunk {
     if trunk.sends_calls() {
         let mut sources: Vec<_> =
-            trunk.sources.iter().filter(|it| it.prefix() >= MIN_NETWORK_PREFIX).collect();
+            trunk.sources.iter().filter(|source| source.prefix() >= MIN_NETWORK_PREFIX).collect();
         // Public addresses are permitted anyway, so they are the first to be left out.
-        sources.sort_by_key(|it| !is_private(it.network()) && !it.network().is_loopback());
+        sources
+            .sort_by_key(|source| !is_private(source.network()) && !source.network().is_loopback());
         for source in sources.into_iter().take(MAX_SOURCE_NETWORKS) {
             if !trunk.policy.media.networks.contains(source) {
                 Arc::make_mut(&mut trunk.policy.media).networks.push(*source);

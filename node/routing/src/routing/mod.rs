@@ -170,9 +170,11 @@ impl Routing {
         for (position, ResolvedRoute { route, .. }) in resolved.iter().enumerate() {
             by_prefix.entry(route.prefix.clone()).or_default().push(position);
         }
-        let of_trunks = trunks.iter().flat_map(|it| [&it.policy.inbound, &it.policy.outbound]);
-        let has_rules =
-            of_trunks.chain(resolved.iter().map(|it| &it.route.rules)).any(|it| it != Rules::NONE);
+        let of_trunks =
+            trunks.iter().flat_map(|trunk| [&trunk.policy.inbound, &trunk.policy.outbound]);
+        let has_rules = of_trunks
+            .chain(resolved.iter().map(|resolved| &resolved.route.rules))
+            .any(|rules| rules != Rules::NONE);
         Ok(Self {
             trunks: trunks.into_iter().map(media::with_source_networks).collect(),
             groups: resolved_groups,
@@ -317,7 +319,7 @@ impl Routing {
     /// Returns one of the [`Routing::sources`] of a sender, preferably one without a technical prefix.
     #[must_use]
     pub fn source(&self, sender: &Sender, names: &dyn Names) -> Option<&Trunk> {
-        self.sources(sender, names).into_iter().min_by_key(|it| it.policy.tech_prefix.len())
+        self.sources(sender, names).into_iter().min_by_key(|trunk| trunk.policy.tech_prefix.len())
     }
 
     /// Returns the trunk that a request for `uri` belongs to by its sender and technical prefix.
@@ -344,7 +346,8 @@ impl Routing {
         let named = self.trunks.iter().filter_map(|trunk| {
             let TrunkAuth { by_source, by_certificate, by_digest } = &trunk.policy.proof;
             let logins = [credentials.username.as_str(), credentials.user()];
-            let secret = by_digest.as_ref().filter(|it| logins.contains(&it.username.as_str()))?;
+            let secret =
+                by_digest.as_ref().filter(|secret| logins.contains(&secret.username.as_str()))?;
             let claim = trunk.claims(sender, names);
             let is_allowed = claim.is_some() || (!by_source && by_certificate.is_none());
             let prefix = trunk.without_tech_prefix(uri).map(|_| trunk.policy.tech_prefix.len());
@@ -403,8 +406,9 @@ impl Routing {
     /// Returns the first route that matches. Those to applications are left to [`Routing::deliver`],
     /// so an emergency call skips them.
     fn route_of(&self, number: &str, origin: &CallOrigin<'_>) -> Option<&ResolvedRoute> {
-        let mut routes = self.routes_of(number).filter(|it| it.route.application.is_none());
-        routes.find(|it| it.route.when.unmet(origin).is_none())
+        let mut routes =
+            self.routes_of(number).filter(|resolved| resolved.route.application.is_none());
+        routes.find(|resolved| resolved.route.when.unmet(origin).is_none())
     }
 
     fn dialled<'a>(&'a self, request_uri: &'a str, origin: &CallOrigin<'_>) -> Option<Dialled<'a>> {
@@ -429,7 +433,9 @@ impl Routing {
             return None;
         } else {
             let found = self.route_of(&origin.routing_number(dialled.number()), origin);
-            found.filter(|it| it.route.has_trunks()).map(|it| (&it.route, it.group))?
+            found
+                .filter(|resolved| resolved.route.has_trunks())
+                .map(|resolved| (&resolved.route, resolved.group))?
         };
         Some((FoundRoute { index, group: self.groups.get(index)?, route }, dialled))
     }
@@ -484,8 +490,12 @@ fn check_sources(trunks: &[Trunk]) -> Result<(), RoutingError> {
     for trunk in trunks.iter().filter(|trunk| trunk.policy.account.is_none()) {
         let TrunkAuth { by_source, by_certificate, by_digest } = &trunk.policy.proof;
         // A pinned certificate is the same whatever name the trunk has.
-        let domain = by_certificate.as_ref().map(|it| {
-            (it.name.as_deref().filter(|_| it.fingerprints.is_empty()), &it.ca, &it.fingerprints)
+        let domain = by_certificate.as_ref().map(|policy| {
+            (
+                policy.name.as_deref().filter(|_| policy.fingerprints.is_empty()),
+                &policy.ca,
+                &policy.fingerprints,
+            )
         });
         let username = by_digest.as_ref().map(|secret| secret.username.as_str());
         let implied = match trunk.proxy.as_ref().map_or(&trunk.address, |proxy| &proxy.address) {

@@ -32,8 +32,12 @@ impl Routing {
         let is_allowed = || {
             let caller =
                 route.rules.calling(RuleStage::Route, request.origin.caller, &request.origin);
-            caller.is_some_and(|it| {
-                trunk.policy.outbound.calling(RuleStage::Outbound, &it, &request.origin).is_some()
+            caller.is_some_and(|caller| {
+                trunk
+                    .policy
+                    .outbound
+                    .calling(RuleStage::Outbound, &caller, &request.origin)
+                    .is_some()
             })
         };
         let is_direct = matches!(request.origin.route_by, Some(RouteBy::Trunk(_)));

@@ -71,7 +71,7 @@ impl Author {
     #[must_use]
     pub fn may_set(self, name: &str) -> bool {
         let name = plain(name);
-        let is_in = |names: &[&str]| names.iter().any(|it| it.eq_ignore_ascii_case(&name));
+        let is_in = |names: &[&str]| names.iter().any(|listed| listed.eq_ignore_ascii_case(&name));
         match self {
             Self::Network => !is_in(OF_ONE_HOP),
             Self::Subscriber => !is_in(OF_ONE_HOP) && !is_in(OF_A_NETWORK),
@@ -83,8 +83,9 @@ impl Author {
 /// Filters the parameters that follow the first semicolon of `text`. Each keeps its semicolon.
 #[must_use]
 pub fn relayed_parameters(text: &str, author: Author) -> String {
-    let is_kept = |it: &&str| it.split('=').next().is_some_and(|name| author.may_set(name));
-    let kept = text.split(';').skip(1).filter(|it| !it.is_empty()).filter(is_kept);
+    let is_kept =
+        |parameter: &&str| parameter.split('=').next().is_some_and(|name| author.may_set(name));
+    let kept = text.split(';').skip(1).filter(|parameter| !parameter.is_empty()).filter(is_kept);
     kept.flat_map(|parameter| [";", parameter]).collect()
 }
 
@@ -97,7 +98,7 @@ pub fn for_to_header(dialled: &str, author: Author) -> String {
         // A local number is invalid without its context (RFC 3966 section 5.1.5).
         author == Author::Network
             || name.eq_ignore_ascii_case("phone-context")
-            || !OF_A_NETWORK.iter().any(|it| it.eq_ignore_ascii_case(&name))
+            || !OF_A_NETWORK.iter().any(|listed| listed.eq_ignore_ascii_case(&name))
     };
     let filtered = |part: &str| {
         let mut pieces = part.split(';');
@@ -123,13 +124,13 @@ pub(super) fn for_trunk(dialled: &str, author: Author) -> [String; 2] {
 /// Returns a SIP URI with `user=phone`, or `None` if it has that or its user is not a number.
 #[must_use]
 pub fn with_user_phone(uri: &str) -> Option<String> {
-    let parsed = Uri::parse(uri).ok().filter(|it| it.is_sip() && is_number(uri))?;
+    let parsed = Uri::parse(uri).ok().filter(|parsed| parsed.is_sip() && is_number(uri))?;
     if parsed.param("user").is_some_and(|user| user.eq_ignore_ascii_case("phone")) {
         return None;
     }
     let headers = parsed.headers.map(|headers| format!("?{headers}")).unwrap_or_default();
     let start = uri.strip_suffix(&headers)?.strip_suffix(parsed.params)?;
-    let is_other = |it: &&str| !it.to_ascii_lowercase().starts_with("user=");
+    let is_other = |parameter: &&str| !parameter.to_ascii_lowercase().starts_with("user=");
     let others = parsed.params.split(';').skip(1).filter(is_other);
     let others: String = others.flat_map(|parameter| [";", parameter]).collect();
     Some(format!("{start}{others};user=phone{headers}"))

@@ -49,12 +49,13 @@ impl Routing {
         // The parameters belong in the user part of a SIP URI, but some peers put them at its end.
         let parameter = |name: &str| {
             let all = uri.user.unwrap_or_default().split(';').skip(1).chain(uri.params.split(';'));
-            let mut pairs = all.map(|it| it.split_once('=').unwrap_or((it, "")));
+            let mut pairs =
+                all.map(|parameter| parameter.split_once('=').unwrap_or((parameter, "")));
             let (_, value) = pairs.find(|(other, _)| other.eq_ignore_ascii_case(name))?;
             Some(plain(value).replace(['-', '.', '(', ')'], ""))
         };
         let Some(number) = parameter("rn") else { return parameter("npdi").map(|_| None) };
-        let context = parameter("rn-context").filter(|it| it.starts_with('+'));
+        let context = parameter("rn-context").filter(|context| context.starts_with('+'));
         let number = match context.filter(|_| !number.starts_with('+')) {
             Some(context) => context + &number,
             None => number,
@@ -107,7 +108,7 @@ impl Selector {
         }
         let route_by = RouteBy::Trunk(trunk.clone());
         let state = self.view.trunks.get(trunk);
-        let is_down = matches!(state.map(|it| &it.state), Some(TrunkState::Down { .. }));
+        let is_down = matches!(state.map(|health| &health.state), Some(TrunkState::Down { .. }));
         let origin = CallOrigin { route_by: Some(&route_by), ..request.origin };
         match (!is_down).then(|| self.choose(routing, names, &TrunkRequest { origin, ..*request }))
         {
@@ -116,8 +117,9 @@ impl Selector {
                     format!("trunk \"{trunk}\" looks up the number; the other targets apply only if that fails")
                 });
                 let servers = servers.into_iter().take(MAX_SERVERS);
-                let all =
-                    servers.map(|it| Target { is_lookup: true, ..it }).chain(fallback.to_vec());
+                let all = servers
+                    .map(|server| Target { is_lookup: true, ..server })
+                    .chain(fallback.to_vec());
                 // The targets that the lookup yields must fit beside these.
                 TrunkChoice::Targets(all.take(limits::MAX_TARGETS / 2).collect())
             }

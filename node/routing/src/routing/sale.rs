@@ -60,9 +60,10 @@ impl Routing {
     /// not to be a carrier.
     #[must_use]
     pub fn avoids_price(&self, tenant: &Name, to: &Name) -> bool {
-        let is_own = |it: &Trunk| it.tenant == *tenant && it.policy.trust == Trust::Internal;
+        let is_own =
+            |trunk: &Trunk| trunk.tenant == *tenant && trunk.policy.trust == Trust::Internal;
         self.sell_terms.contains_key(tenant.as_str())
-            && self.trunk(to).is_some_and(|it| !is_own(it))
+            && self.trunk(to).is_some_and(|trunk| !is_own(trunk))
     }
 
     /// Returns whether a party may set parameters such as `rn`, which override the dialed number. A

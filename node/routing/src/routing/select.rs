@@ -178,11 +178,12 @@ impl Selector {
         &mut self,
         routing: &Routing,
         names: &dyn Names,
-        (tenant, user): (&str, &str),
+        tenant: &str,
+        user: &str,
         local: SocketAddr,
     ) -> Vec<Target> {
-        let serves = |it: &&Trunk| {
-            it.policy.is_voicemail && it.reaches(tenant) && !self.is_excluded(&it.name)
+        let serves = |trunk: &&Trunk| {
+            trunk.policy.is_voicemail && trunk.reaches(tenant) && !self.is_excluded(&trunk.name)
         };
         let trunks: Vec<&Trunk> = routing.trunks.iter().filter(serves).collect();
         self.targets(&trunks, user, local, names)
@@ -198,8 +199,12 @@ impl Selector {
     ) -> Result<Vec<&'a Trunk>, TrunkChoice> {
         let is_emergency = request.is_emergency;
         let exclusion = |trunk: &Trunk| routing.exclusion(found.route, trunk, number, request);
-        let mut members =
-            found.group.tiers.iter().flatten().filter_map(|it| routing.trunks.get(it.trunk));
+        let mut members = found
+            .group
+            .tiers
+            .iter()
+            .flatten()
+            .filter_map(|member| routing.trunks.get(member.trunk));
         // If all trunks are excluded, report the reason of the one that passed the most checks.
         match members.try_fold(Exclusion::Transit, |why, trunk| Some(why.max(exclusion(trunk)?))) {
             None => {}
@@ -292,7 +297,9 @@ impl Selector {
         let mut down = Vec::new();
         for (position, member) in members.iter().enumerate() {
             let trunk = routing.trunks.get(member.trunk).filter(|trunk| reaches(trunk));
-            let Some(trunk) = trunk.filter(|it| !self.is_excluded(&it.name)) else { continue };
+            let Some(trunk) = trunk.filter(|trunk| !self.is_excluded(&trunk.name)) else {
+                continue;
+            };
             let health = self.view.trunks.get(&trunk.name);
             let given = self.given.get(&trunk.name).copied().unwrap_or(0);
             let candidate = TrunkCandidate {

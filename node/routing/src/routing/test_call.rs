@@ -12,15 +12,15 @@ impl Routing {
     pub fn may_be_emergency(&self, number: &str) -> bool {
         number.trim_start_matches('+').len() < 7
             || self.is_emergency_number(&format!("tel:{number}"))
-            || self.routes_of(number).any(|it| it.route.emergency)
+            || self.routes_of(number).any(|resolved| resolved.route.emergency)
     }
 
     /// Routes every number to the group `name`. The group's own routes and their rules still apply
     /// where a prefix matches. Returns `None` if no route uses the group.
     #[must_use]
     pub fn only_through(mut self, name: &Name) -> Option<Self> {
-        let leads_there = |it: &ResolvedRoute| it.route.group.as_ref() == Some(name);
-        let group = self.routes.iter().find(|it| leads_there(it))?.group;
+        let leads_there = |resolved: &ResolvedRoute| resolved.route.group.as_ref() == Some(name);
+        let group = self.routes.iter().find(|resolved| leads_there(resolved))?.group;
         for positions in self.by_prefix.values_mut() {
             positions.retain(|position| self.routes.get(*position).is_some_and(leads_there));
         }

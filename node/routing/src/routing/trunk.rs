@@ -80,13 +80,13 @@ impl Trunk {
     /// Returns the ports to which a source is restricted. There are none if it may use any.
     pub(crate) fn ports_of(&self, block: Cidr) -> impl Iterator<Item = u16> {
         let ports = self.policy.source_ports.iter();
-        ports.filter(move |it| Cidr::host(it.ip()) == block).map(SocketAddr::port)
+        ports.filter(move |address| Cidr::host(address.ip()) == block).map(SocketAddr::port)
     }
 
     /// Returns `uri` without the trunk's technical prefix, or `None` if it does not start with one.
     #[must_use]
     pub fn without_tech_prefix(&self, uri: &str) -> Option<String> {
-        let prefix = Some(&self.policy.tech_prefix).filter(|it| !it.is_empty())?;
+        let prefix = Some(&self.policy.tech_prefix).filter(|prefix| !prefix.is_empty())?;
         let number = Dialled::of(uri)?.number().replace("%23", "#");
         let rest = number.strip_prefix(prefix.as_str()).filter(|rest| !rest.is_empty())?;
         Some(with_number(uri, &rest.replace('#', "%23")))
@@ -99,10 +99,15 @@ impl Trunk {
         if !self.sources.is_empty() {
             let claim = |block: &Cidr| {
                 let has_port = self.ports_of(*block).next().is_some();
-                let is_port = |port| self.ports_of(*block).any(|it| it == port);
+                let is_port = |port| self.ports_of(*block).any(|listed| listed == port);
                 (!has_port || sender.port.is_none_or(is_port)).then(|| (block.prefix(), has_port))
             };
-            return self.sources.iter().filter(|it| it.contains(source)).filter_map(claim).max();
+            return self
+                .sources
+                .iter()
+                .filter(|block| block.contains(source))
+                .filter_map(claim)
+                .max();
         }
         let own = Cidr::host(source.to_canonical());
         let claimed = match self.next().0 {

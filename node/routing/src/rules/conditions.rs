@@ -96,8 +96,9 @@ pub struct NumberSet {
 impl Conditions {
     /// Returns the subject of the first condition that the call does not meet.
     pub(crate) fn unmet(&self, call: &CallOrigin<'_>) -> Option<&'static str> {
-        let lacks =
-            |names: &[Name], name| !names.is_empty() && !names.iter().any(|it| it.as_str() == name);
+        let lacks = |names: &[Name], name| {
+            !names.is_empty() && !names.iter().any(|listed| listed.as_str() == name)
+        };
         if lacks(&self.tenants, call.tenant) {
             Some("tenants")
         } else if lacks(&self.trunks, call.trunk) {

@@ -131,7 +131,8 @@ impl Country {
             whole.strip_prefix(&self.code).map(|rest| format!("{}{rest}", self.national_prefix));
         // The result must still be the number that was screened and priced. Written as 00882,
         // +490882 would become an international call.
-        let national = national.filter(|it| self.read(it).is_none_or(|read| read == whole));
+        let national =
+            national.filter(|national| self.read(national).is_none_or(|read| read == whole));
         match (format, national) {
             (NumberFormat::E164, _) => ["+", whole].concat(),
             (NumberFormat::Digits, _) => whole.to_owned(),
@@ -221,7 +222,7 @@ mod tests {
         use NumberFormat::{Digits, E164, International, National};
         let de = Country::new(49);
         let us = Country::new(1);
-        let it = Country { national_prefix: String::new(), ..Country::new(39) };
+        let italy = Country { national_prefix: String::new(), ..Country::new(39) };
         for (country, format, number, expected) in [
             (&de, E164, "030123456", "+4930123456"),
             (&de, E164, "0033123456", "+33123456"),
@@ -237,9 +238,9 @@ mod tests {
             (&us, E164, "01144207946", "+44207946"),
             (&us, E164, "5550123", "5550123"),
             (&us, National, "+12125550123", "2125550123"),
-            (&it, E164, "0612345678", "+390612345678"),
-            (&it, E164, "113", "113"),
-            (&it, National, "+390612345678", "0612345678"),
+            (&italy, E164, "0612345678", "+390612345678"),
+            (&italy, E164, "113", "113"),
+            (&italy, National, "+390612345678", "0612345678"),
             // Formatting never turns a number into a different one.
             (&de, National, "+490882123456", "00490882123456"),
             (&de, Digits, "+00882123456", "+00882123456"),

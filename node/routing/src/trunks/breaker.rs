@@ -83,15 +83,15 @@ impl Breaker {
                     // calls.
                     Some(_) if self.is_single_customer(options, customer) => false,
                     Some(seconds) => self.apply_retry_after(now, options, seconds),
-                    None => self.failed(now, options, (tried_at, customer), rng),
+                    None => self.failed(now, options, tried_at, customer, rng),
                 }
             }
             // Like a 503, this may be about the number that one customer calls.
-            InviteOutcome::Slow => self.failed(now, options, (tried_at, customer), rng),
+            InviteOutcome::Slow => self.failed(now, options, tried_at, customer, rng),
             // The trunk works: the callee is busy, unavailable or unknown.
             InviteOutcome::Failed { .. } => self.worked(tried_at),
             InviteOutcome::TimedOut | InviteOutcome::Unreachable => {
-                self.failed(now, options, (tried_at, None), rng)
+                self.failed(now, options, tried_at, None, rng)
             }
         }
     }
@@ -133,7 +133,8 @@ impl Breaker {
         &mut self,
         now: Millis,
         options: &BreakerOptions,
-        (tried_at, customer): (Millis, Option<u64>),
+        tried_at: Millis,
+        customer: Option<u64>,
         rng: &mut SplitMix64,
     ) -> bool {
         if !options.is_on {

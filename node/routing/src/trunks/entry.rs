@@ -134,7 +134,9 @@ impl TrunkEntry {
         // The failed probes of a node that cannot use the trunk would take it down for the whole PoP.
         let can_probe = |node: &NodeId| match cluster.reports.get(node) {
             _ if *node == me => self.watched.unusable.is_none(),
-            reports => !reports.and_then(|it| it.get(name)).is_some_and(|it| it.is_unusable),
+            reports => !reports
+                .and_then(|reports| reports.get(name))
+                .is_some_and(|report| report.is_unusable),
         };
         let probers = cluster.probers.iter().copied().filter(can_probe);
         self.prober = elected(name, probers.filter(|_| self.watched.is_probed));

@@ -336,7 +336,9 @@ impl Trunks {
                 let ours = &entry.watched.local;
                 let local = self.addresses.iter().find_map(|near| {
                     let local = self.listeners.address_for(*near, transport, peer, &ours.addresses);
-                    local.filter(|it| it.is_ipv4() == peer.is_ipv4() && self.addresses.contains(it))
+                    local.filter(|address| {
+                        address.is_ipv4() == peer.is_ipv4() && self.addresses.contains(address)
+                    })
                 });
                 let Some(local) = local else {
                     entry.probe.stop();

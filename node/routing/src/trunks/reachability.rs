@@ -30,7 +30,7 @@ impl Reachability {
     pub fn from_word(word: &str) -> Option<Self> {
         [Self::Reachable, Self::Suspect, Self::Unreachable]
             .into_iter()
-            .find(|it| it.as_str() == word)
+            .find(|reachability| reachability.as_str() == word)
     }
 }
 

@@ -197,8 +197,9 @@ fn once_all_trunks_are_healthy_each_one_is_eventually_usable() {
             let steps = world.rng.random_range(1..20);
             world.run(steps, 10);
         }
-        let is_up =
-            |health: &Trunks| health.view.trunks.values().all(|it| it.state == TrunkState::Up);
+        let is_up = |health: &Trunks| {
+            health.view.trunks.values().all(|trunk| trunk.state == TrunkState::Up)
+        };
         outages += u32::from(!is_up(&world.nodes[0].0));
         world.failing.clear();
         // Longer than the longest open period with its jitter, plus the half-open timeout.

@@ -59,7 +59,9 @@ pub enum TrunkState {
 impl TrunksView {
     /// Records that an INVITE was sent to a trunk. For a recovering trunk this is a trial call.
     pub fn attempted(&self, trunk: &Name) {
-        if let Some(TrunkState::Recovering(trials)) = self.trunks.get(trunk).map(|it| &it.state) {
+        if let Some(TrunkState::Recovering(trials)) =
+            self.trunks.get(trunk).map(|health| &health.state)
+        {
             trials.take();
         }
     }

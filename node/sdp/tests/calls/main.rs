@@ -32,7 +32,7 @@ fn srtp(srtp: SrtpMode) -> MediaPolicy {
 }
 
 fn codecs(names: &[&str]) -> MediaPolicy {
-    MediaPolicy { codecs: names.iter().map(|it| (*it).to_owned()).collect(), ..any_policy() }
+    MediaPolicy { codecs: names.iter().map(|name| (*name).to_owned()).collect(), ..any_policy() }
 }
 
 fn plain_call(offer: &str) -> CallRecord {
@@ -84,11 +84,15 @@ fn answered(mut call: CallRecord, sdp: &str) -> CallRecord {
 }
 
 fn endpoint(call: &CallRecord, leg: LegId, stream: u8) -> Endpoint {
-    session(call).endpoints.into_iter().find(|it| (it.leg, it.stream) == (leg, stream)).unwrap()
+    session(call)
+        .endpoints
+        .into_iter()
+        .find(|endpoint| (endpoint.leg, endpoint.stream) == (leg, stream))
+        .unwrap()
 }
 
 fn lines<'a>(sdp: &'a str, prefix: &str) -> Vec<&'a str> {
-    sdp.lines().filter_map(|it| it.strip_prefix(prefix)).collect()
+    sdp.lines().filter_map(|line| line.strip_prefix(prefix)).collect()
 }
 
 #[test]
@@ -133,13 +137,13 @@ fn the_answer_to_a_browser_mirrors_its_offer() {
 fn sdes_uses_the_first_supported_key_and_a_key_of_our_own_for_each_leg() {
     let answer = audio(&format!("RTP/SAVP 0\na=crypto:1 {KEY}"));
     let call = answered(plain_call(BARESIP), &answer);
-    let [Security::Sdes(a), Security::Sdes(b)] = [A, B].map(|it| endpoint(&call, it, 0).security)
+    let [Security::Sdes(a), Security::Sdes(b)] = [A, B].map(|leg| endpoint(&call, leg, 0).security)
     else {
         panic!("not SDES")
     };
     assert_eq!((a.suite, &a.remote.0), (SrtpSuite::AesCm128HmacSha1_32, &b"secret".repeat(5)));
     assert_ne!(a.local, b.local);
-    let [a, b] = [a, b].map(|it| BASE64_STANDARD.encode(it.local.0));
+    let [a, b] = [a, b].map(|keys| BASE64_STANDARD.encode(keys.local.0));
     let to_a = rewrite(&call, A, &answer, answering(BARESIP));
     assert_eq!(lines(&to_a, "a=crypto:"), [format!("3 AES_CM_128_HMAC_SHA1_32 inline:{a}")]);
     let to_b = rewrite(&call, B, BARESIP, Role::Offer);
@@ -232,7 +236,7 @@ fn the_laws_of_g711_are_converted_only_if_they_differ() {
         ("0 8", [codecs(&["PCMU"]), codecs(&["PCMA"])], "8", "8 101", "0", [0, 8]),
         ("18 0", [any_policy(), codecs(&["PCMU", "G729"])], "18 9", "0 18 101", "18", [18, 18]),
     ] {
-        let [offer, answer] = [offer, answer].map(|it| audio(&format!("RTP/AVP {it}")));
+        let [offer, answer] = [offer, answer].map(|formats| audio(&format!("RTP/AVP {formats}")));
         let call = answered(call(&offer, Transport::Udp, policies), &answer);
         assert_eq!(
             lines(&rewrite(&call, B, &offer, Role::Offer), "m=audio 31000 RTP/AVP "),
@@ -241,8 +245,8 @@ fn the_laws_of_g711_are_converted_only_if_they_differ() {
         let to_a = rewrite(&call, A, &answer, answering(&offer));
         assert_eq!(lines(&to_a, "m=audio 30000 RTP/AVP "), [answered_with]);
         assert_eq!(
-            [A, B].map(|it| endpoint(&call, it, 0).receives),
-            receives.map(|it| [(it, 8_000)])
+            [A, B].map(|leg| endpoint(&call, leg, 0).receives),
+            receives.map(|number| [(number, 8_000)])
         );
     }
 }
@@ -254,7 +258,7 @@ fn a_leg_with_info_is_never_sent_events() {
     let call = answered(call(ASTERISK, Transport::Udp, [any_policy(), info]), &answer);
     assert!(!rewrite(&call, B, ASTERISK, Role::Offer).contains("telephone-event"));
     assert!(rewrite(&call, A, &answer, answering(ASTERISK)).contains("RTP/AVP 8 96\n"));
-    assert_eq!([A, B].map(|it| receives_events(&call, it)), [true, false]);
+    assert_eq!([A, B].map(|leg| receives_events(&call, leg)), [true, false]);
 }
 
 #[test]
@@ -286,7 +290,7 @@ fn the_silence_of_an_unreachable_end_times_out_sooner() {
     let mut call = answered(plain_call(ASTERISK), ASTERISK);
     let limit = |call: &CallRecord| {
         let session = session(call);
-        (session.timeout.map(|it| it.as_secs()), session.watched)
+        (session.timeout.map(|timeout| timeout.as_secs()), session.watched)
     };
     assert_eq!(limit(&call), (Some(60), vec![]));
     call.legs.iter_mut().for_each(|leg| leg.relocation = Relocation::Pending);
@@ -329,7 +333,7 @@ fn packets_go_only_to_permitted_addresses() {
 
 #[test]
 fn the_caller_hears_one_ringing_target_and_no_joining_one() {
-    let forwards = |call: &CallRecord| [A, B, C].map(|it| endpoint(call, it, 0).forward_to);
+    let forwards = |call: &CallRecord| [A, B, C].map(|leg| endpoint(call, leg, 0).forward_to);
     let mut call = plain_call(ASTERISK);
     assert_eq!(forwards(&call), [None; 3]);
     early(&mut call, 1, ASTERISK);
@@ -337,7 +341,7 @@ fn the_caller_hears_one_ringing_target_and_no_joining_one() {
     early(&mut call, 0, ASTERISK);
     assert_eq!(forwards(&call), [Some(B), Some(A), None]);
     let mut call = answered(call, ASTERISK);
-    assert!(session(&call).endpoints.iter().all(|it| it.leg != C));
+    assert!(session(&call).endpoints.iter().all(|endpoint| endpoint.leg != C));
     change(&mut call, &CallChange::AckSeen(Bytes::new()));
     call.controller = Controller::Join(Side::Callee);
     call.legs[2].state = LegState::Joining;
@@ -369,7 +373,7 @@ fn sloppy_descriptions_are_accepted() {
     assert_eq!((summary.streams, summary.address), (1, "10.1.1.1".parse().ok()));
     let offer = rewrite(&plain_call(sloppy), B, sloppy, Role::Offer);
     assert_eq!(lines(&offer, "o="), ["- 1 99999999999999999999 IN IP4 0.0.0.0"]);
-    let security = [CHROMIUM, BARESIP, FAX].map(|it| inspect(it.as_bytes()).unwrap().security);
+    let security = [CHROMIUM, BARESIP, FAX].map(|sdp| inspect(sdp.as_bytes()).unwrap().security);
     assert_eq!(security, [Offered::Dtls, Offered::Sdes, Offered::Plain]);
 }
 

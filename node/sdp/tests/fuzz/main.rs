@@ -22,7 +22,7 @@ use rng::{Case, FuzzRng, seeds};
 #[test]
 fn mutated_descriptions_cause_no_panic_and_reveal_no_address() {
     let samples = [CHROMIUM, BARESIP, ASTERISK, FAX];
-    let corpus = samples.map(|it| it.replace('\n', "\r\n").into_bytes());
+    let corpus = samples.map(|sample| sample.replace('\n', "\r\n").into_bytes());
     for seed in seeds(1_000) {
         let mut rng = FuzzRng::new(seed);
         let valid = rng.pick(&samples);

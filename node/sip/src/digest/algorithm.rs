@@ -70,7 +70,9 @@ impl Algorithms {
     pub fn offered(&self, request: &Message) -> &[Algorithm] {
         let agent = request.header(HeaderName::UserAgent).unwrap_or_default();
         let is_named = |name: &&str| {
-            agent.get(..name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()))
+            agent
+                .get(..name.len())
+                .is_some_and(|prefix| prefix.eq_ignore_ascii_case(name.as_bytes()))
         };
         match self.0.as_slice() {
             [] if MD5_ONLY_AGENTS.iter().any(is_named) => &[Algorithm::Md5],

@@ -79,7 +79,8 @@ fn computes_the_examples_of_rfc_7616() {
 
 #[test]
 fn a_challenge_names_its_algorithm_and_staleness() {
-    let [first, second] = Algorithm::PREFERRED.map(|it| challenge("example.com", "abc", it, true));
+    let [first, second] =
+        Algorithm::PREFERRED.map(|algorithm| challenge("example.com", "abc", algorithm, true));
     let head = "Digest realm=\"example.com\", nonce=\"abc\", algorithm=";
     assert_eq!(first, format!("{head}SHA-256, qop=\"auth\", stale=true"));
     assert_eq!(second, format!("{head}MD5, qop=\"auth\", stale=true"));

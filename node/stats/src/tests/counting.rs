@@ -13,8 +13,8 @@ fn each_ratio_counts_its_own_status_codes() {
     let timed_out = Cdr { hangup_by: HangupBy::Timer, duration_ms: 0, ..calls[0].clone() };
     let node = Node::at(HOUR, &log(calls.into_iter().chain([timed_out, call(0, "+331", &[])])));
     let tally = node.report(&by(&[])).total.stats.tally;
-    let ratios =
-        [tally.asr(), tally.ner(), tally.seer(), tally.isa()].map(|it| (it.part, it.whole));
+    let ratios = [tally.asr(), tally.ner(), tally.seer(), tally.isa()]
+        .map(|ratio| (ratio.part, ratio.whole));
     assert_eq!(ratios, [(3, 16), (8, 16), (6, 15), (4, 16)]);
     assert_eq!((tally.completed, tally.acd_ms(), tally.pdd_ms(99)), (2, Some(40_000), Some(100)));
 }

@@ -21,12 +21,12 @@ fn counts_and_peaks_match_a_brute_force_count_including_active_calls() {
         assert_eq!(report.rows.len(), 2);
         for row in report.rows.iter().chain([&report.total]) {
             let trunk = row.subject.value(Dimension::Trunk);
-            let own = log.iter().filter(|it| trunk.is_none() || trunk == it.trunk_out.as_ref());
+            let own = log.iter().filter(|cdr| trunk.is_none() || trunk == cdr.trunk_out.as_ref());
             let mut started = vec![0_u32; 86_400];
             let mut up = vec![0_u32; 86_400];
             let ms = |at: Millis| at.since(Resolution::Day.floor(START)) as usize;
             let mut live = 0;
-            for cdr in own.filter(|it| it.started_at <= node.now) {
+            for cdr in own.filter(|cdr| cdr.started_at <= node.now) {
                 started[ms(cdr.started_at) / 1_000] += 1;
                 let end =
                     if cdr.ended_at > node.now { node.now.plus_ms(1_000) } else { cdr.ended_at };
@@ -92,9 +92,12 @@ fn a_rollup_stays_bounded_with_exact_totals_under_high_cardinality() {
     });
     let node = Node::at(HOUR, &log(calls));
     assert!(
-        node.rollups.cached.values().all(|it| it.tallies.len() <= 4_096 && it.loads.len() <= 1_024)
+        node.rollups
+            .cached
+            .values()
+            .all(|rollup| rollup.tallies.len() <= 4_096 && rollup.loads.len() <= 1_024)
     );
     let report = node.report(&by(&[Dimension::Trunk]));
     assert_eq!(report.coverage, Coverage::Overflowed);
-    assert_eq!([&report.total, &report.rows[0]].map(|it| it.stats.tally.attempts()), [5_000; 2]);
+    assert_eq!([&report.total, &report.rows[0]].map(|row| row.stats.tally.attempts()), [5_000; 2]);
 }

@@ -34,7 +34,7 @@ fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
         status: (status > 0).then_some(status),
     });
     let started_at = START.plus_ms(after_ms);
-    let status = tried.last().map_or(404, |it| it.1);
+    let status = tried.last().map_or(404, |attempt| attempt.1);
     let over_at = started_at.plus_ms(tried.len() as u64 * 1_000);
     let duration_ms = if status == 200 { MINUTE } else { 0 };
     Cdr {
@@ -42,7 +42,7 @@ fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
         call: CallId { slot: SlotId(1), nonce: after_ms },
         tenant: "acme".into(),
         trunk_in: "office".into(),
-        trunk_out: tried.last().map(|it| it.0.into()),
+        trunk_out: tried.last().map(|attempt| attempt.0.into()),
         from: String::new(),
         to: format!("sip:{number}@192.0.2.1"),
         caller_call_id: String::new(),
@@ -96,7 +96,7 @@ impl Node {
         let cursor = self.rollups.progress().cursor;
         self.now = now;
         self.live = Vec::new();
-        for cdr in log.iter().filter(|it| Some(it.id) > cursor && it.started_at <= now) {
+        for cdr in log.iter().filter(|cdr| Some(cdr.id) > cursor && cdr.started_at <= now) {
             if cdr.ended_at <= now {
                 self.rollups.fold(now, cdr).unwrap();
                 continue;
@@ -112,7 +112,7 @@ impl Node {
     }
 
     /// Records calls from acme's office that were rejected `after_ms` after the start.
-    fn reject(&mut self, after_ms: u64, (reason, status, has_cdr): (&str, u16, bool), count: u64) {
+    fn reject(&mut self, after_ms: u64, reason: &str, status: u16, has_cdr: bool, count: u64) {
         let [tenant, trunk, pop, destination, reason] =
             ["acme", "office", "fra", "+33", reason].map(Into::into);
         let group = RejectedGroup { tenant, trunk, pop, destination, reason, status, has_cdr };

@@ -6,8 +6,8 @@ use super::*;
 fn node(after_ms: u64) -> Node {
     let answered = (0..14).map(|n| call(n, "+331", &[("a", 200)]));
     let mut node = Node::at(after_ms, &log(answered.chain([call(0, "+331", &[])])));
-    node.reject(0, ("limited", 503, false), 39);
-    node.reject(0, ("no_route", 404, true), 1);
+    node.reject(0, "limited", 503, false, 39);
+    node.reject(0, "no_route", 404, true, 1);
     node
 }
 
@@ -24,7 +24,10 @@ fn asr_is_what_the_caller_experienced_and_a_call_with_a_cdr_counts_once() {
                 assert_eq!(found, expected, "{dimension:?}");
             }
         }
-        let reasons = report.rejections.iter().map(|it| (it.reason.as_str(), it.status, it.count));
+        let reasons = report
+            .rejections
+            .iter()
+            .map(|rejection| (rejection.reason.as_str(), rejection.status, rejection.count));
         assert_eq!(reasons.collect::<Vec<_>>(), [("limited", 503, 39), ("no_route", 404, 1)]);
     }
     let filter = Subject::default().with(Dimension::Tenant, Some("globex".into()));
@@ -42,6 +45,6 @@ fn a_trunk_is_reported_while_its_calls_are_being_rejected() {
     assert_eq!(shares(&node(MINUTE + 59_000)), [expected]);
     assert_eq!(shares(&node(2 * MINUTE)), [""; 0]);
     let mut recovered = node(HOUR);
-    recovered.reject(HOUR, ("no_quorum", 503, false), 500);
+    recovered.reject(HOUR, "no_quorum", 503, false, 500);
     assert_eq!(shares(&recovered), [""; 0]);
 }

@@ -10,7 +10,7 @@ use crate::CdrDimension::{Destination, Tenant, Trunk, User};
 const DAY: u64 = 24 * HOUR;
 
 fn rated(cdr: Cdr, currency: &str, price: u64, cost: u64) -> Cdr {
-    let [price, cost] = [price, cost].map(|it| Some(Money(it.into())));
+    let [price, cost] = [price, cost].map(|amount| Some(Money(amount.into())));
     let decision = RouteDecision { currency: currency.parse().ok(), ..RouteDecision::default() };
     let rating = Rating { price, cost, billed_seconds: Some(60), ..Rating::default() };
     Cdr { rating, decision: Some(decision), ..cdr }
@@ -60,8 +60,9 @@ fn totals_equal_the_sums_of_the_cdrs_for_any_period_and_step() {
         let query = SummaryQuery { from: Some(ends[0]), to, by, step, ..SummaryQuery::default() };
         let summary = summarize(&node, &log, query);
         let mut expected = BTreeMap::<_, (u64, Money, Money)>::new();
-        for cdr in
-            log.iter().filter(|it| it.ended_at >= ends[0] && to.is_none_or(|to| it.ended_at < to))
+        for cdr in log
+            .iter()
+            .filter(|cdr| cdr.ended_at >= ends[0] && to.is_none_or(|to| cdr.ended_at < to))
         {
             let at = step.map(|step| step.floor(cdr.ended_at));
             let names = (cdr.trunk_out.clone(), Some(cdr.callee()[..3].into()));
@@ -98,8 +99,8 @@ fn currencies_are_kept_apart_and_rejected_calls_join_their_tenant() {
     let globex = Cdr { tenant: "globex".into(), ..rated(answered(), "USD", 5, 1) };
     let log = log([rated(answered(), "EUR", 7, 9), call(0, "+331", &[]), globex]);
     let mut node = Node::at(HOUR, &log);
-    node.reject(0, ("limited", 503, false), 2);
-    node.reject(0, ("no_route", 404, true), 1);
+    node.reject(0, "limited", 503, false, 2);
+    node.reject(0, "no_route", 404, true, 1);
     let summary = summarize(&node, &log, since_start(&[Tenant]));
     let describe = |SummaryRow { group, totals, .. }: SummaryRow| {
         let Ratio { part, whole } = totals.asr();
@@ -122,8 +123,9 @@ fn missing_acks_are_counted_per_user_without_storing_the_user() {
     let log = log([cdr.clone(), cdr, call(0, "+331", &[("a", 200)])]);
     let node = Node::at(HOUR, &log);
     let rows = summarize(&node, &log, since_start(&[User])).rows();
-    let rows =
-        rows.iter().map(|it| (it.group.value(User).map(|it| it.as_str()), it.totals.ack_missing));
+    let rows = rows
+        .iter()
+        .map(|row| (row.group.value(User).map(|user| user.as_str()), row.totals.ack_missing));
     assert_eq!(rows.collect::<Vec<_>>(), [(None, 0), (Some("eve@h"), 2)]);
     assert!(!format!("{:?}", node.rollups).contains("eve@h"));
 }

@@ -62,8 +62,8 @@ impl Endpoints {
     /// Counts a request as in progress, or returns why it must not be sent.
     pub(super) fn begin(&mut self, now: Millis, to: &EndpointUse<'_>) -> Result<(), Failure> {
         let failing = self.tenants.entry(to.tenant.clone()).or_default();
-        let open = failing.get_mut(to.address).filter(|it| it.outages >= MIN_FAILURES);
-        if open.as_ref().is_some_and(|it| now < it.trial_at) {
+        let open = failing.get_mut(to.address).filter(|endpoint| endpoint.outages >= MIN_FAILURES);
+        if open.as_ref().is_some_and(|endpoint| now < endpoint.trial_at) {
             return Err(Failure::BreakerOpen);
         }
         // `Usage` opens half of a pool to tenants, and this pool has no other clients.
@@ -90,7 +90,7 @@ impl Endpoints {
         let before = failing.remove(to.address).unwrap_or_default();
         let Some(failure) = failure else { return before.failures >= MIN_FAILURES };
         if failing.len() >= MAX_FAILING {
-            let oldest = failing.iter().min_by_key(|(_, it)| it.failed_at);
+            let oldest = failing.iter().min_by_key(|(_, endpoint)| endpoint.failed_at);
             let oldest = oldest.map(|(address, _)| address.clone()).unwrap_or_default();
             failing.remove(&oldest);
         }
@@ -110,11 +110,13 @@ impl Endpoints {
     /// each with its last outcome.
     pub(super) fn failing(&mut self, now: Millis) -> BTreeMap<Name, &'static str> {
         self.tenants.retain(|_, failing| {
-            failing.retain(|_, it| now.since(it.failed_at) < MEMORY_MS);
+            failing.retain(|_, endpoint| now.since(endpoint.failed_at) < MEMORY_MS);
             !failing.is_empty()
         });
         let all = self.tenants.values().flat_map(BTreeMap::values);
-        let failing = all.filter(|it| it.failures >= MIN_FAILURES);
-        failing.filter_map(|it| Some((it.application.clone()?, it.outcome))).collect()
+        let failing = all.filter(|endpoint| endpoint.failures >= MIN_FAILURES);
+        failing
+            .filter_map(|endpoint| Some((endpoint.application.clone()?, endpoint.outcome)))
+            .collect()
     }
 }

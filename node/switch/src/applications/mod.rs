@@ -135,7 +135,7 @@ impl Fetcher {
             match (result, application.fallback.as_ref().filter(|_| failed.is_none())) {
                 (Err(failure), Some(fallback)) => (endpoint, failed) = (fallback, Some(failure)),
                 (result, _) => {
-                    return Fetched { result: result.map_err(|it| it.to_string()), steps };
+                    return Fetched { result: result.map_err(|error| error.to_string()), steps };
                 }
             }
         }
@@ -257,14 +257,15 @@ fn signed(
         }
         return http_request(twilio::signed(endpoint, fields, token, &id));
     }
-    signed_json(endpoint, (&id, holdline_twiml::fetch_json(fetch)), token, utc)
+    signed_json(endpoint, &id, holdline_twiml::fetch_json(fetch), token, utc)
 }
 
 /// Builds a request in the JSON dialect, signed as Standard Webhooks with a tenant's token.
 #[must_use]
 pub fn signed_json(
     endpoint: &Endpoint,
-    (id, json): (&str, String),
+    id: &str,
+    json: String,
     token: &str,
     utc: Millis,
 ) -> Request {
@@ -274,7 +275,7 @@ pub fn signed_json(
     };
     // A GET has no body, so its signature covers the query.
     let content = body.as_deref().or_else(|| Some(url.split_once('?')?.1)).unwrap_or_default();
-    let headers = holdline_http::webhook_headers(id, content, utc, (Some(token.as_bytes()), None));
+    let headers = holdline_http::webhook_headers(id, content, utc, Some(token.as_bytes()), None);
     let headers = headers.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     http_request(HttpRequest { url, headers, body: body.map(String::into_bytes) })
 }

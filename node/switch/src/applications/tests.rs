@@ -22,8 +22,8 @@ fn server(status: u16, body: &'static str) -> (String, Receiver<String>) {
             let mut stream = BufReader::new(stream.unwrap());
             let mut request = String::new();
             while stream.read_line(&mut request).unwrap() > 2 {}
-            let length = request.lines().find_map(|it| it.strip_prefix("content-length: "));
-            let length = length.map_or(0, |it| it.parse().unwrap());
+            let length = request.lines().find_map(|line| line.strip_prefix("content-length: "));
+            let length = length.map_or(0, |length| length.parse().unwrap());
             stream.by_ref().take(length).read_to_string(&mut request).unwrap();
             _ = received.send(request);
             let head = format!("connection: close\r\ncontent-length: {}", body.len());
@@ -148,7 +148,7 @@ fn client_errors_raise_the_alarm_for_a_while_but_open_no_breaker() {
     let acme = "acme".into();
     fail(endpoints, 0, &endpoint(&acme, "a"), 404);
     assert_eq!(endpoints.begin(Millis(0), &endpoint(&acme, "a")), Ok(()));
-    assert_eq!([MEMORY_MS - 1, MEMORY_MS].map(|it| endpoints.failing(Millis(it)).len()), [1, 0]);
+    assert_eq!([MEMORY_MS - 1, MEMORY_MS].map(|ms| endpoints.failing(Millis(ms)).len()), [1, 0]);
 }
 
 #[test]
@@ -156,8 +156,8 @@ fn a_tenant_has_a_bounded_number_of_breakers_and_requests() {
     let endpoints = &mut Endpoints::default();
     let acme = "acme".into();
     let other = "other".into();
-    for it in 0..=MAX_FAILING as u64 {
-        fail(endpoints, it, &endpoint(&acme, &it.to_string()), 500);
+    for index in 0..=MAX_FAILING as u64 {
+        fail(endpoints, index, &endpoint(&acme, &index.to_string()), 500);
     }
     let mut begin = |to: &EndpointUse<'_>| endpoints.begin(Millis(1_000), to);
     assert_eq!(begin(&endpoint(&acme, "1")), Err(Failure::BreakerOpen));
@@ -165,7 +165,7 @@ fn a_tenant_has_a_bounded_number_of_breakers_and_requests() {
     let fallback = EndpointUse { is_fallback: true, ..to };
     let started = [to, fallback].map(|to| (0..1_000).filter(|_| begin(&to).is_ok()).count());
     assert_eq!(started, [205, 137]);
-    for greedy in (0..9).map(|it| Name::from(it.to_string().as_str())) {
+    for greedy in (0..9).map(|index| Name::from(index.to_string().as_str())) {
         for is_fallback in [false, true] {
             while begin(&EndpointUse { is_fallback, ..endpoint(&greedy, "0") }).is_ok() {}
         }

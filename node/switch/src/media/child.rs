@@ -69,7 +69,7 @@ async fn run(
     let _exited = child.start_kill();
     let status = timeout(EXIT_TIMEOUT, child.wait()).await.ok().and_then(Result::ok);
     if let Some(error) = failure {
-        let status = status.map(|it| it.to_string());
+        let status = status.map(|status| status.to_string());
         error!(event = "media.relay_failed", %error, status, "the media relay failed; restarting it");
     }
 }

@@ -69,7 +69,8 @@ pub struct MediaParts {
 /// Starts the supervisor. It publishes the addresses that carry sessions in `in_use`.
 pub(crate) fn start(
     runtime: &NodeRuntime,
-    (raft, me): (&RaftHandle, &NodeUp),
+    raft: &RaftHandle,
+    me: &NodeUp,
     parts: &MediaParts,
     health: Arc<MediaHealth>,
     in_use: watch::Sender<BTreeSet<IpAddr>>,
@@ -133,8 +134,9 @@ impl Supervisor {
             let wake = [self.connect_at, self.rescan_at, self.sessions.next_expiry()];
             let wake = wake.into_iter().flatten().min();
             let (commands, events) =
-                self.link.as_mut().map(|it| (&it.commands, &mut it.events)).unzip();
-            let blocked = commands.filter(|it| !it.is_closed() && !self.sessions.outbox.is_empty());
+                self.link.as_mut().map(|link| (&link.commands, &mut link.events)).unzip();
+            let blocked = commands
+                .filter(|commands| !commands.is_closed() && !self.sessions.outbox.is_empty());
             // Not biased, so that a flood of reports cannot delay sessions.
             tokio::select! {
                 effect = self.applied.next() => self.follow_effects(Some(effect)),
@@ -181,11 +183,17 @@ impl Supervisor {
         let me = &self.me;
         let nodes = self.state.nodes();
         let table = SlotTable::new(&self.state.slots(), &nodes);
-        let held = if nodes.iter().any(|it| (it.node, it.incarnation) == (me.node, me.incarnation))
+        let held = if nodes
+            .iter()
+            .any(|node| (node.node, node.incarnation) == (me.node, me.incarnation))
         {
             table.addresses_of(me.node)
         } else {
-            table.fixed_addresses_of(me.node).into_iter().filter(|it| me.sip.contains(it)).collect()
+            table
+                .fixed_addresses_of(me.node)
+                .into_iter()
+                .filter(|address| me.sip.contains(address))
+                .collect()
         };
         let reserved = reserved(&nodes);
         if reserved != self.reserved {
@@ -199,7 +207,7 @@ impl Supervisor {
     fn rescan(&mut self) {
         self.follow_table();
         let queued: BTreeSet<_> = self.unscanned.iter().copied().collect();
-        let slots = self.state.slots().into_iter().map(|it| it.slot);
+        let slots = self.state.slots().into_iter().map(|record| record.slot);
         self.unscanned.extend(slots.filter(|slot| !queued.contains(slot)));
     }
 
@@ -329,7 +337,11 @@ fn anchor_of(record: &CallRecord) -> Option<SocketAddr> {
 fn reserved(nodes: &[NodeRecord]) -> Vec<SocketAddr> {
     let mut all = BTreeSet::new();
     for node in nodes {
-        all.extend(node.listeners.iter().flat_map(|it| it.advertised.into_iter().chain([it.addr])));
+        all.extend(
+            node.listeners
+                .iter()
+                .flat_map(|listener| listener.advertised.into_iter().chain([listener.addr])),
+        );
         all.extend(node.sip.iter().copied().chain(node.rpc.socket()));
         all.extend([node.gossip, node.admin]);
     }

@@ -67,7 +67,8 @@ impl Reports {
                 let _elapsed = timeout(QUALITY_INTERVAL, self.urgent.notified()).await;
                 continue;
             }
-            if has_failed || reports.iter().any(|it| subject(it) == Some(Subject::Timeout)) {
+            if has_failed || reports.iter().any(|report| subject(report) == Some(Subject::Timeout))
+            {
                 if !caught_up(&raft, BARRIER_TIMEOUT).await {
                     has_failed = true;
                     self.retry(reports).await;
@@ -178,8 +179,8 @@ mod tests {
     fn urgent_reports_come_first_and_only_digits_are_not_coalesced() {
         let quality = |idle_ms| report(Observed::Quality { legs: Vec::new(), idle_ms });
         let mut queue = ReportQueue::default();
-        for it in [quality(None), latch(1), digit(), quality(Some(1)), latch(2), digit()] {
-            assert!(queue.push(it));
+        for report in [quality(None), latch(1), digit(), quality(Some(1)), latch(2), digit()] {
+            assert!(queue.push(report));
         }
         assert_eq!(queue.take(), [digit(), digit(), latch(2), quality(Some(1))]);
     }

@@ -90,7 +90,7 @@ impl Sessions {
             Some(relayed) => self.index.insert(call, relayed.anchor),
             None => self.index.remove(&call),
         };
-        self.set(call, relayed.and_then(|it| it.session));
+        self.set(call, relayed.and_then(|relayed| relayed.session));
     }
 
     /// Prepares for a relay that has no sessions. They are read again, because the quality totals
@@ -116,16 +116,18 @@ impl Sessions {
         if self.running.get(&call) == session.as_ref() {
             return;
         }
-        for endpoint in self.running.remove(&call).iter().flat_map(|it| &it.endpoints) {
+        for endpoint in self.running.remove(&call).iter().flat_map(|session| &session.endpoints) {
             self.endpoints.entry(endpoint.local.ip()).and_modify(|count| *count -= 1);
         }
-        for endpoint in session.iter().flat_map(|it| &it.endpoints) {
+        for endpoint in session.iter().flat_map(|session| &session.endpoints) {
             *self.endpoints.entry(endpoint.local.ip()).or_default() += 1;
         }
         self.endpoints.retain(|_, count| *count > 0);
         self.has_changed = true;
-        self.running.extend(session.clone().map(|it| (call, it)));
-        self.outbox.push_back(session.map_or(ToRelay::Remove(call), |it| ToRelay::Put(it.into())));
+        self.running.extend(session.clone().map(|session| (call, session)));
+        self.outbox.push_back(
+            session.map_or(ToRelay::Remove(call), |session| ToRelay::Put(session.into())),
+        );
     }
 }
 
@@ -159,10 +161,11 @@ mod tests {
                 learned: Default::default(),
             };
             let is_held = sessions.anchors().contains(&ANCHOR);
-            let relayed = |it| Relayed { anchor: ANCHOR, session: is_held.then(|| session(it)) };
+            let relayed =
+                |moves| Relayed { anchor: ANCHOR, session: is_held.then(|| session(moves)) };
             sessions.update(call, moves.map(relayed));
         }
-        let name = |it| if matches!(it, ToRelay::Put(_)) { "put" } else { "remove" };
+        let name = |command| if matches!(command, ToRelay::Put(_)) { "put" } else { "remove" };
         sessions.outbox.drain(..).map(name).collect()
     }
 

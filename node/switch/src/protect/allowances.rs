@@ -109,7 +109,7 @@ impl Allowances {
         let mut tenants = self.tenants.lock();
         tenants.retain(|_, (_, used_ns)| now_ns.saturating_sub(*used_ns) < TENANT_IDLE_NS);
         let classes = tenants.iter().map(|(tenant, (leased_tokens, _))| {
-            let rate = limits.plan.as_ref().map(|it| it.api_rate(tenant)).unwrap_or_default();
+            let rate = limits.plan.as_ref().map(|plan| plan.api_rate(tenant)).unwrap_or_default();
             // Tokens that one node holds are missing on the others, so a lease is a small part.
             let most = Tokens::whole((u64::from(rate.burst) / TENANT_SLICES).max(1));
             ClassTokens {

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
+use holdline_config::EmergencyRates;
 use holdline_guard::{Meter, MeterRate};
 use holdline_model::{Aor, Millis, Name};
 use holdline_sip::message::Uri;
@@ -66,7 +67,7 @@ impl EmergencyLimiter {
     pub(super) fn take(
         &self,
         now_ns: u64,
-        (per_source, per_tenant): (MeterRate, MeterRate),
+        rates: EmergencyRates,
         tenant: &Name,
         source: IpAddr,
     ) -> bool {
@@ -78,8 +79,8 @@ impl EmergencyLimiter {
         }
         let key = (tenant.clone(), source.to_canonical());
         let mut of_source = sources.get(&key).copied().unwrap_or_default();
-        let passes = of_source.take(now_ns, per_source)
-            && tenants.entry(tenant.clone()).or_default().take(now_ns, per_tenant);
+        let passes = of_source.take(now_ns, rates.per_source)
+            && tenants.entry(tenant.clone()).or_default().take(now_ns, rates.per_tenant);
         if passes {
             sources.insert(key, of_source);
         }

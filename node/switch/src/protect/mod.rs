@@ -41,7 +41,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
-use holdline_config::ProtectionConfig;
+use holdline_config::{EmergencyRates, ProtectionConfig};
 use holdline_guard::{
     AdmissionGate, Bans, CidrSet, GateClosed, HashSeed, Meter, MeterRate, MinDelays, OfferedLoad,
     OverloadState, ShardDelay, SourceVerdict,
@@ -110,7 +110,8 @@ impl Protection {
         clock: Clock,
         config: ProtectionConfig,
         shards: usize,
-        (nonces, seed): (NonceKey, u64),
+        nonces: NonceKey,
+        seed: u64,
     ) -> (Arc<Self>, mpsc::Receiver<BanEvent>) {
         let (ban_events, receiver) = mpsc::channel(BAN_EVENT_QUEUE);
         let allow: CidrSet = config.allow.iter().copied().collect();
@@ -152,7 +153,8 @@ impl Protection {
         emergency: Option<&Name>,
         delay: ShardDelay,
     ) -> Result<(), GateClosed> {
-        let bypasses = emergency.is_some_and(|it| self.may_bypass(Bypass::Overload, it, source));
+        let bypasses =
+            emergency.is_some_and(|tenant| self.may_bypass(Bypass::Overload, tenant, source));
         let now_ns = self.clock.elapsed_ns();
         let entered = if bypasses || self.config.load().overload.is_none() {
             self.gate.enter(now_ns, bypasses)
@@ -209,8 +211,9 @@ impl Protection {
         self.allow.store(Arc::new(trusted.iter().copied().collect()));
         let before = self.config.swap(Arc::new(config.clone()));
         if before.source_limit != config.source_limit {
-            let source_limiters =
-                config.source_limit.map(|it| SourceLimiters::new(it, HashSeed::new(self.seed)));
+            let source_limiters = config
+                .source_limit
+                .map(|options| SourceLimiters::new(options, HashSeed::new(self.seed)));
             *self.source_limiters.lock() = source_limiters;
         }
         if before.emergencies != config.emergencies {
@@ -234,7 +237,11 @@ impl Protection {
             return;
         }
         let now_ns = self.clock.elapsed_ns();
-        let verdict = self.source_limiters.lock().as_mut().map(|it| it.auth_failed(now_ns, source));
+        let verdict = self
+            .source_limiters
+            .lock()
+            .as_mut()
+            .map(|limiters| limiters.auth_failed(now_ns, source));
         if let Some(SourceVerdict::Ban(cause)) = verdict {
             self.submit(BanEvent::Offender { source, cause });
         }
@@ -275,8 +282,10 @@ const INSPECTION_RATE: MeterRate = MeterRate::new(10_000, 2_000);
 
 /// The rates of challenges to unverified emergency calls, per source and per tenant. They match the
 /// ordinary limits, because a challenge goes to an address that may be forged.
-const CHALLENGE_RATES: (MeterRate, MeterRate) =
-    (MeterRate::new(200, 600), MeterRate::new(2_000, 4_000));
+const CHALLENGE_RATES: EmergencyRates = EmergencyRates {
+    per_source: MeterRate::new(200, 600),
+    per_tenant: MeterRate::new(2_000, 4_000),
+};
 
 const THROTTLE_LOG_RATE: MeterRate = MeterRate::per_minute(6, 3);
 

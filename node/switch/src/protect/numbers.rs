@@ -21,11 +21,14 @@ fn strict() -> Arc<Protection> {
         source_limit: Some(limiter),
         ban_for: Duration::from_secs(60),
         allow: Vec::new(),
-        emergencies: (MeterRate::new(1_000_000, 1_000), MeterRate::new(1_000_000, 1_000)),
+        emergencies: EmergencyRates {
+            per_source: MeterRate::new(1_000_000, 1_000),
+            per_tenant: MeterRate::new(1_000_000, 1_000),
+        },
         overload: None,
     };
     let (protection, _events) =
-        Protection::new(NodeId(1), Clock::start(), config, 1, (NonceKey::new([7; 32]), 7));
+        Protection::new(NodeId(1), Clock::start(), config, 1, NonceKey::new([7; 32]), 7);
     protection.registered.set(Box::new(AllRegistered)).unwrap();
     let mut bans = Bans::clone(&protection.bans.load());
     let now = protection.clock.now();

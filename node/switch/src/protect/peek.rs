@@ -36,7 +36,8 @@ pub(super) fn is_in_dialog(bytes: &Bytes, key: Option<&IdentifierKey>) -> bool {
 pub(super) fn has_our_branch(bytes: &Bytes, key: &IdentifierKey) -> bool {
     Message::parse(bytes.clone()).is_ok_and(|message| {
         let branch = message.top_via().branch.unwrap_or_default();
-        CallIdentifier::from_branch(branch.as_bytes()).is_some_and(|it| !key.is_forged(&it))
+        CallIdentifier::from_branch(branch.as_bytes())
+            .is_some_and(|identifier| !key.is_forged(&identifier))
     })
 }
 

@@ -1,6 +1,6 @@
 //! Applies bans and per-source rate limits to each incoming message before it is parsed.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -12,7 +12,7 @@ use holdline_transport::Datagram;
 use parking_lot::MutexGuard;
 
 use super::ban_sync::BanEvent;
-use super::source_limiters::SourceLimiters;
+use super::source_limiters::{ScreenedSource, SourceLimiters};
 use super::tops::SourcesGuard;
 use super::{Protection, peek};
 
@@ -53,7 +53,7 @@ impl DatagramScreen<'_> {
             return true;
         }
         let ban = self.bans.find(self.now, source);
-        let source = (source, transport.is_reliable());
+        let source = ScreenedSource { address: source, is_verified: transport.is_reliable() };
         match ban {
             None => self.limited(source, bytes),
             Some(BanScope::New) if self.is_in_dialog(bytes) => self.exempt(source),
@@ -81,12 +81,13 @@ impl DatagramScreen<'_> {
         if self.is_emergency_call(source, bytes) {
             return true;
         }
-        let (address, is_verified) = source;
+        let ScreenedSource { address, is_verified } = source;
         if is_verified || !peek::has_nonce_for(bytes, self.now, address, &self.protection.nonces) {
             return self.drop_message(cause.as_str());
         }
         // An attacker may be spoofing this address, so verified traffic has its own limit.
-        match self.limit_cause((address, true), peek::traffic(bytes)) {
+        let verified = ScreenedSource { address, is_verified: true };
+        match self.limit_cause(verified, peek::traffic(bytes)) {
             None => true,
             Some(cause) => self.drop_message(cause.as_str()),
         }
@@ -102,7 +103,7 @@ impl DatagramScreen<'_> {
             SourceVerdict::Pass => None,
             SourceVerdict::Drop(cause) => Some(cause),
             SourceVerdict::Ban(cause) => {
-                self.protection.submit(BanEvent::Offender { source: source.0, cause });
+                self.protection.submit(BanEvent::Offender { source: source.address, cause });
                 Some(cause)
             }
         }
@@ -111,7 +112,8 @@ impl DatagramScreen<'_> {
     /// Returns whether a message is an emergency call from a user registered at its source. Trunks
     /// were allowed earlier. An unverified call can only trigger a challenge, and does not use the
     /// allowance of verified calls.
-    fn is_emergency_call(&self, (source, is_verified): ScreenedSource, bytes: &Bytes) -> bool {
+    fn is_emergency_call(&self, source: ScreenedSource, bytes: &Bytes) -> bool {
+        let ScreenedSource { address, is_verified } = source;
         let Self { protection, now_ns, now, .. } = self;
         if !peek::is_emergency(bytes, &protection.routing.load())
             || !protection.may_inspect(*now_ns)
@@ -119,13 +121,13 @@ impl DatagramScreen<'_> {
             return false;
         }
         let Ok(call) = Message::parse(bytes.clone()) else { return false };
-        let Some(tenant) = protection.registered_tenant(call.from().uri, source) else {
+        let Some(tenant) = protection.registered_tenant(call.from().uri, address) else {
             return false;
         };
-        if is_verified || protection.nonces.verifies_source(*now, source, &call) {
-            protection.may_bypass(super::Bypass::Screen, &tenant, source)
+        if is_verified || protection.nonces.verifies_source(*now, address, &call) {
+            protection.may_bypass(super::Bypass::Screen, &tenant, address)
         } else {
-            protection.challenged.take(*now_ns, super::CHALLENGE_RATES, &tenant, source)
+            protection.challenged.take(*now_ns, super::CHALLENGE_RATES, &tenant, address)
         }
     }
 
@@ -147,6 +149,3 @@ impl DatagramScreen<'_> {
         true
     }
 }
-
-/// A source address, and whether it is verified.
-type ScreenedSource = (IpAddr, bool);

@@ -10,6 +10,13 @@ use std::net::IpAddr;
 
 use holdline_guard::{HashSeed, SourceLimitOptions, SourceLimiter, SourceVerdict, Traffic};
 
+/// A source address, and whether it is verified.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ScreenedSource {
+    pub(super) address: IpAddr,
+    pub(super) is_verified: bool,
+}
+
 /// The rate limiters for unverified and verified sources.
 #[derive(Debug)]
 pub(super) struct SourceLimiters {
@@ -30,11 +37,11 @@ impl SourceLimiters {
     pub(super) fn check(
         &mut self,
         now_ns: u64,
-        (source, is_verified): (IpAddr, bool),
+        source: ScreenedSource,
         traffic: Traffic,
     ) -> SourceVerdict {
-        let limiter = if is_verified { &mut self.verified } else { &mut self.unverified };
-        limiter.datagram(now_ns, source, traffic)
+        let limiter = if source.is_verified { &mut self.verified } else { &mut self.unverified };
+        limiter.datagram(now_ns, source.address, traffic)
     }
 
     /// Counts a wrong password from a verified `source`.

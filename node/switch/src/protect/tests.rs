@@ -29,7 +29,10 @@ fn config() -> ProtectionConfig {
         }),
         ban_for: Duration::from_secs(60),
         allow: vec![TRUNK.parse().unwrap()],
-        emergencies: (MeterRate::new(1, 3), MeterRate::new(1, 5)),
+        emergencies: EmergencyRates {
+            per_source: MeterRate::new(1, 3),
+            per_tenant: MeterRate::new(1, 5),
+        },
         overload: None,
     }
 }
@@ -39,7 +42,7 @@ fn key() -> NonceKey {
 }
 
 fn protection() -> (Arc<Protection>, mpsc::Receiver<BanEvent>) {
-    Protection::new(NodeId(1), Clock::start(), config(), 1, (key(), 7))
+    Protection::new(NodeId(1), Clock::start(), config(), 1, key(), 7)
 }
 
 /// One user who is registered at one address.

@@ -151,10 +151,10 @@ impl LeaseRenewer {
                 let now_ns = self.protection.clock.elapsed_ns();
                 let sent_ns = state.sent_ns.take().unwrap_or(now_ns);
                 let TokenGrant { granted, valid_ms, retry_after_ms, .. } = grant;
-                let times = (sent_ns, now_ns);
                 state.leaser.replied(
                     &state.leased_tokens,
-                    times,
+                    sent_ns,
+                    now_ns,
                     granted,
                     valid_ms,
                     retry_after_ms,

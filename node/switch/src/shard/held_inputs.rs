@@ -58,7 +58,9 @@ impl HeldInputs {
     /// Returns whether a message may use the second half of the queue, and charges it to its call. The
     /// dispatcher has checked the signature.
     fn reserve(&mut self, message: &Message, may_exist: impl Fn(CallId) -> bool) -> bool {
-        let call = identifier_of(message).filter(CallIdentifier::is_signed).map(|it| it.call);
+        let call = identifier_of(message)
+            .filter(CallIdentifier::is_signed)
+            .map(|identifier| identifier.call);
         let Some(call) = call.filter(|call| may_exist(*call)) else { return false };
         let used = self.reserved.entry(call).or_default();
         *used = used.saturating_add(OVERHEAD_BYTES + message.bytes().len());
@@ -108,7 +110,7 @@ pub(super) fn bytes_of(input: &ToShard) -> usize {
         ToShard::Engine(Input::Unsent { message }) => Some(message),
         _ => received(input),
     };
-    OVERHEAD_BYTES + message.map_or(0, |it| it.bytes().len())
+    OVERHEAD_BYTES + message.map_or(0, |message| message.bytes().len())
 }
 
 /// The limit per shard: about 20,000 messages.
@@ -151,7 +153,11 @@ mod tests {
     }
 
     fn methods(held: &HeldInputs) -> Vec<&str> {
-        held.queue.get(&SLOT).filter_map(received).map(|it| it.method().as_str()).collect()
+        held.queue
+            .get(&SLOT)
+            .filter_map(received)
+            .map(|message| message.method().as_str())
+            .collect()
     }
 
     #[test]
@@ -173,9 +179,9 @@ mod tests {
         // No tag, a public one, that of one active call, and those of many calls that are over.
         let floods: [fn(u64) -> String; 4] = [
             |_| String::new(),
-            |it| tag(it % OVER, "r"),
+            |index| tag(index % OVER, "r"),
             |_| tag(1, SIGNED),
-            |it| tag(OVER + it, SIGNED),
+            |index| tag(OVER + index, SIGNED),
         ];
         for flood in floods {
             let mut held = HeldInputs::new();

@@ -43,7 +43,8 @@ impl StatsMeters {
         if let Some(before) = self.rejected.take() {
             for (minute, counts) in &minutes {
                 for (group, count) in &counts.0 {
-                    let known = before.get(minute).and_then(|it| it.0.get(group)).unwrap_or(&0);
+                    let known =
+                        before.get(minute).and_then(|earlier| earlier.0.get(group)).unwrap_or(&0);
                     if count > known {
                         self.add_rejected(group, count - known);
                     }
@@ -54,7 +55,7 @@ impl StatsMeters {
     }
 
     pub(super) fn is_rejecting(&self) -> bool {
-        self.rejected.iter().flat_map(BTreeMap::values).any(|it| !it.0.is_empty())
+        self.rejected.iter().flat_map(BTreeMap::values).any(|counts| !counts.0.is_empty())
     }
 
     fn add_rejected(&mut self, group: &RejectedGroup, count: u64) {
@@ -79,7 +80,7 @@ impl StatsMeters {
             let has_capacity = known.len() < MAX_NAMES || known.contains_key(name);
             let name = if has_capacity { name.clone() } else { OTHER.into() };
             let series = known.entry(name.clone()).or_default().entry((status, outcome));
-            let meters = series.or_insert_with(|| SeriesMeters::new(by, &name, (status, outcome)));
+            let meters = series.or_insert_with(|| SeriesMeters::new(by, &name, status, outcome));
             meters.attempts.increment(count);
             meters.add_talk(seizure.duration_ms.unwrap_or(0));
             if let Some(ms) = seizure.pdd_ms {
@@ -90,7 +91,7 @@ impl StatsMeters {
 }
 
 impl SeriesMeters {
-    fn new(by: Dimension, name: &Name, (status, outcome): SeriesKey) -> Self {
+    fn new(by: Dimension, name: &Name, status: u16, outcome: SeizureOutcome) -> Self {
         let has_pdd = matches!(by, Dimension::Trunk | Dimension::Pop);
         let by = by.as_str();
         let outcome = outcome.as_str();
@@ -131,8 +132,8 @@ mod tests {
     #[test]
     fn fractions_of_a_second_add_up_in_the_talk_time() {
         let seconds = Arc::new(AtomicU64::new(0));
-        let key = (200, SeizureOutcome::Answered);
-        let mut meters = SeriesMeters::new(Dimension::Trunk, &"carrier-a".into(), key);
+        let outcome = SeizureOutcome::Answered;
+        let mut meters = SeriesMeters::new(Dimension::Trunk, &"carrier-a".into(), 200, outcome);
         meters.talk = Counter::from_arc(Arc::clone(&seconds));
         (0..5).for_each(|_| meters.add_talk(1_700));
         assert_eq!(seconds.load(Ordering::Relaxed), 8);

@@ -60,7 +60,7 @@ impl RejectedCalls {
             status: *status,
             has_cdr: *has_cdr,
         };
-        self.pending.lock().add((self.clock.elapsed_ms(), self.clock.utc()), *attempt, group);
+        self.pending.lock().add(self.clock.elapsed_ms(), self.clock.utc(), *attempt, group);
         self.changed.notify_one();
     }
 
@@ -90,7 +90,7 @@ impl RejectedCalls {
 }
 
 impl Uncommitted {
-    fn add(&mut self, (elapsed_ms, utc): (u64, Millis), attempt: u64, group: RejectedGroup) {
+    fn add(&mut self, elapsed_ms: u64, utc: Millis, attempt: u64, group: RejectedGroup) {
         let [newer, older] = &mut self.counted;
         if elapsed_ms >= self.rotate_at_ms || newer.len() >= MAX_REMEMBERED {
             *older = std::mem::take(newer);
@@ -122,8 +122,8 @@ mod tests {
     use super::*;
 
     fn add(pending: &mut Uncommitted, ms: u64, attempt: u64) -> u64 {
-        pending.add((ms, Millis(ms)), attempt, RejectedGroup::default());
-        pending.minutes.values().flat_map(|it| it.0.values()).sum()
+        pending.add(ms, Millis(ms), attempt, RejectedGroup::default());
+        pending.minutes.values().flat_map(|counts| counts.0.values()).sum()
     }
 
     #[test]

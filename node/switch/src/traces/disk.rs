@@ -99,7 +99,7 @@ fn write(
 
 fn dropped(loss: &UnwrittenLoss, until: Millis, batch: &TraceBatch) {
     count_dropped("disk", batch.entries.len());
-    loss.add(TraceLoss { from: batch.entries.first().map_or(until, |it| it.at), until });
+    loss.add(TraceLoss { from: batch.entries.first().map_or(until, |entry| entry.at), until });
 }
 
 fn unavailable(error: &io::Error) {

@@ -145,7 +145,7 @@ impl Traces {
         let offset = self.clock.read().offset;
         let at = offset.to_utc(at);
         turn.iter_mut().for_each(|(at, _)| *at = offset.to_utc(*at));
-        let bytes: usize = turn.iter().map(|(_, it)| it.bytes()).sum();
+        let bytes: usize = turn.iter().map(|(_, observation)| observation.bytes()).sum();
         let mut queue = self.queue.lock();
         if queue.bytes < QUEUE_BYTES {
             queue.bytes += bytes;

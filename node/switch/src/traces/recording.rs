@@ -73,7 +73,9 @@ impl Recording {
             let state = self.traces.state.clone();
             let record = move || {
                 recorder.limits = state.limits(|table| Arc::clone(table.plan())).ok();
-                observed.into_iter().for_each(|(at, it)| recorder.observe(at, it));
+                observed
+                    .into_iter()
+                    .for_each(|(at, observation)| recorder.observe(at, observation));
                 (recorder.finish(now), recorder)
             };
             let batches;

@@ -158,7 +158,7 @@ impl TraceTap {
     fn final_quality(&self, engine: &CallEngine, command: &CallCommand) -> Option<Vec<LegQuality>> {
         let ends = matches!(command.change, CallChange::End(_) | CallChange::Fail(_));
         let call = (ends && self.config.shared.trace.enabled).then_some(command.call)?;
-        let record = engine.record(call).filter(|it| it.media.is_some())?;
+        let record = engine.record(call).filter(|record| record.media.is_some())?;
         let learned = self.traces.state.keyed::<MediaState>(&MediaState::key(call)).ok()??;
         Some(LegQuality::all(record, &learned))
     }
@@ -251,7 +251,8 @@ impl TraceTap {
                 self.observe(now, || Observation::Ignored(reason.as_str()));
             }
             Event::Admitted { call, .. } => {
-                let Some(permit) = engine.record(*call).map(|it| &it.admission.permit) else {
+                let Some(permit) = engine.record(*call).map(|record| &record.admission.permit)
+                else {
                     return;
                 };
                 let hold_ms = permit.hold_ms;
@@ -314,15 +315,18 @@ impl TraceTap {
             }
             Event::ScriptFailed { call, cause, .. } => {
                 let record = engine.record(*call);
-                let is_own = record.is_some_and(|it| {
-                    it.program.as_ref().is_some_and(|program| program.tenant == it.admission.tenant)
+                let is_own = record.is_some_and(|record| {
+                    record
+                        .program
+                        .as_ref()
+                        .is_some_and(|program| program.tenant == record.admission.tenant)
                 });
                 let event = if is_own { TraceEvent::Application } else { TraceEvent::Remark };
                 self.note(now, *call, event(cause.text.to_string()));
             }
             Event::Transfer { call, outcome: TransferOutcome::Failed, .. } => {
-                let party = engine.record(*call).and_then(|it| it.charged().last());
-                let is_ordered = party.is_some_and(|it| it.charge.order.is_some());
+                let party = engine.record(*call).and_then(|record| record.charged().last());
+                let is_ordered = party.is_some_and(|party| party.charge.order.is_some());
                 let event = if is_ordered { TraceEvent::Application } else { TraceEvent::Remark };
                 let text = "the transfer failed: the new party was not connected";
                 self.note(now, *call, event(text.to_owned()));
@@ -376,7 +380,7 @@ impl TraceTap {
         text: String,
     ) {
         let is_own =
-            engine.record(fetch.call).is_some_and(|it| it.admission.tenant == fetch.tenant);
+            engine.record(fetch.call).is_some_and(|record| record.admission.tenant == fetch.tenant);
         let event = if is_own { TraceEvent::Application(text) } else { TraceEvent::Remark(text) };
         self.note(at, fetch.call, event);
     }
@@ -387,7 +391,7 @@ impl TraceTap {
     }
 
     fn gained(&mut self, now: Millis, slot: SlotId, epoch: Epoch, calls: &[CallRecord]) {
-        let history = self.traces.state.slot(slot).map(|it| it.history).unwrap_or_default();
+        let history = self.traces.state.slot(slot).map(|slot| slot.history).unwrap_or_default();
         let mut owners = history.iter().rev().skip_while(|span| span.epoch > epoch);
         let Some(ours) = owners.next() else { return };
         let handover = Handover { from: owners.next().unwrap_or(ours).node, reason: ours.reason };
@@ -398,7 +402,9 @@ impl TraceTap {
     }
 
     fn unsent(&mut self, now: Millis, branch: Option<&str>, reason: &str) {
-        if let Some(token) = branch.and_then(|it| CallIdentifier::from_branch(it.as_bytes())) {
+        if let Some(token) =
+            branch.and_then(|branch| CallIdentifier::from_branch(branch.as_bytes()))
+        {
             self.remark(now, token.call, reason.to_owned());
         }
     }
@@ -428,13 +434,13 @@ impl TraceTap {
 fn acks_rejection(message: &Message) -> bool {
     let tag = message.to().tag.filter(|_| *message.method() == Method::Ack);
     let identifier = tag.and_then(|tag| CallIdentifier::from_tag(tag.as_bytes()));
-    identifier.is_some_and(|it| it.kind == IdentifierKind::Stateless)
+    identifier.is_some_and(|identifier| identifier.kind == IdentifierKind::Stateless)
 }
 
 /// Explains a change that moves a call away from a lost address.
 fn describe_move(change: &CallChange) -> Option<String> {
     let (peer, local, state) = match change {
-        CallChange::Relocated(it) => (it.path.flow.peer, it.path.contact, it.state),
+        CallChange::Relocated(moved) => (moved.path.flow.peer, moved.path.contact, moved.state),
         CallChange::Redial(_) => return Some("our address is lost: dialing again".to_owned()),
         _ => return None,
     };

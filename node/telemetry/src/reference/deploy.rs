@@ -39,12 +39,14 @@ fn labels(query: &str, known: &SeriesLabels) -> Result<BTreeSet<String>, String>
         rate sum time topk unless vector without";
     let unquoted = query.split('"').step_by(2);
     let words =
-        unquoted.flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && !"_:$".contains(c)));
+        unquoted.flat_map(|part| part.split(|c: char| !c.is_alphanumeric() && !"_:$".contains(c)));
     let mut words = words.filter(|word| word.starts_with(char::is_alphabetic));
     let labels: BTreeSet<_> =
-        words.clone().filter_map(|it| known.get(it)).flatten().cloned().collect();
+        words.clone().filter_map(|word| known.get(word)).flatten().cloned().collect();
     let is_known = |word: &str| {
-        known.contains_key(word) || labels.contains(word) || PROMQL.split(' ').any(|it| it == word)
+        known.contains_key(word)
+            || labels.contains(word)
+            || PROMQL.split(' ').any(|keyword| keyword == word)
     };
     words.find(|word| !is_known(word)).map_or(Ok(labels), |word| Err(word.to_owned()))
 }
@@ -74,10 +76,11 @@ fn rules_and_dashboards_use_only_declared_metrics_and_labels() {
     for file in std::fs::read_dir(deploy("grafana")).unwrap() {
         let board: Value = serde_json::from_str(&read(file.unwrap().path())).unwrap();
         let list = |value: &Value| value.as_array().unwrap().clone();
-        let variables =
-            list(&board["templating"]["list"]).into_iter().filter(|it| it["type"] == "query");
+        let variables = list(&board["templating"]["list"])
+            .into_iter()
+            .filter(|variable| variable["type"] == "query");
         for one in
-            list(&board["panels"]).iter().flat_map(|it| list(&it["targets"])).chain(variables)
+            list(&board["panels"]).iter().flat_map(|panel| list(&panel["targets"])).chain(variables)
         {
             let text = |key: &str| one[key].as_str().unwrap_or("");
             let placeholders = text("legendFormat").split("{{").skip(1);

@@ -50,7 +50,8 @@ fn all_metrics() -> impl Iterator<Item = Metric> {
 /// Returns the source files of the binary, without their tests.
 fn sources() -> Vec<String> {
     let mut sources = Vec::new();
-    let mut directories = Vec::from(["raft", "storage", "node"].map(|it| workspace().join(it)));
+    let mut directories =
+        Vec::from(["raft", "storage", "node"].map(|directory| workspace().join(directory)));
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(directory).unwrap() {
             let path = entry.unwrap().path();
@@ -83,7 +84,7 @@ fn assert_current(file: &str, page: &str) {
 #[test]
 fn the_metrics_reference_is_current() {
     let process = process::METRICS.map(|(metric, _)| metric);
-    let sections = SECTIONS.iter().map(|it| (it.title, it.metrics));
+    let sections = SECTIONS.iter().map(|section| (section.title, section.metrics));
     let mut page = METRICS_INTRODUCTION.to_owned();
     for (title, metrics) in sections.chain([("Process", &process[..])]) {
         page += &format!("\n## {title}\n\n");
@@ -113,8 +114,10 @@ fn the_events_reference_is_current() {
     }
     let descriptions: BTreeMap<_, _> =
         include_str!("events.txt").lines().map(|line| line.split_once(": ").expect(line)).collect();
-    let missing: Vec<_> = levels.keys().filter(|it| !descriptions.contains_key(&***it)).collect();
-    let unused: Vec<_> = descriptions.keys().filter(|it| !levels.contains_key(**it)).collect();
+    let missing: Vec<_> =
+        levels.keys().filter(|event| !descriptions.contains_key(&***event)).collect();
+    let unused: Vec<_> =
+        descriptions.keys().filter(|event| !levels.contains_key(**event)).collect();
     assert!(
         missing.is_empty() && unused.is_empty(),
         "events.txt does not describe {missing:?}, and describes {unused:?}, which are never logged"

@@ -97,11 +97,11 @@ impl Ladder {
                 "the start of the call is missing: it was not recorded, or has expired".to_owned(),
             );
         }
-        let until = call.status.and(entries.last()).map_or(Millis(u64::MAX), |(_, it)| it.at);
+        let until = call.status.and(entries.last()).map_or(Millis(u64::MAX), |(_, entry)| entry.at);
         for (node, traces) in
             gathered.nodes.iter().filter(|(node, _)| call.status.is_none() || nodes.contains(node))
         {
-            if traces.losses.iter().any(|it| it.from <= until && it.until >= call.started) {
+            if traces.losses.iter().any(|loss| loss.from <= until && loss.until >= call.started) {
                 gaps.push(format!(
                     "node {node} dropped trace entries during this call because it was busy, or \
                  its disk was slow or full"
@@ -111,7 +111,7 @@ impl Ladder {
         gaps.iter().for_each(|gap| builder.note(RowKind::Gap, gap));
         for (node, entry) in entries {
             builder.at = entry.at;
-            builder.node = 1 + nodes.iter().position(|it| *it == node)?;
+            builder.node = 1 + nodes.iter().position(|other| *other == node)?;
             builder.event(node, &entry.event);
         }
         let LadderBuilder { participants, rows, ending, slow, .. } = builder;
@@ -131,12 +131,14 @@ impl Ladder {
 /// traced the original.
 fn in_order(gathered: &GatheredTraces) -> Vec<(NodeId, &TraceEntry)> {
     let nodes = gathered.nodes.iter();
-    let mut entries: Vec<_> =
-        nodes.flat_map(|(node, it)| it.entries.iter().map(|it| (*node, it))).collect();
+    let mut entries: Vec<_> = nodes
+        .flat_map(|(node, traces)| traces.entries.iter().map(|entry| (*node, entry)))
+        .collect();
     entries.sort_by_key(|(_, entry)| entry.at);
-    let mut has_invite = entries.iter().any(|(_, it)| matches!(it.event, TraceEvent::Routed(_)));
-    entries.retain(|(_, it)| {
-        !matches!(it.event, TraceEvent::RecoveredInvite(_))
+    let mut has_invite =
+        entries.iter().any(|(_, entry)| matches!(entry.event, TraceEvent::Routed(_)));
+    entries.retain(|(_, entry)| {
+        !matches!(entry.event, TraceEvent::RecoveredInvite(_))
             || !std::mem::replace(&mut has_invite, true)
     });
     entries
@@ -179,7 +181,7 @@ impl<'a> LadderBuilder<'a> {
             TraceEvent::TakenOver(handover, target) => {
                 self.targets.splice(..0, target.clone());
                 self.taken_over(node, *handover);
-                if self.ending.take().is_some_and(|it| it.phase != EndingPhase::Admission) {
+                if self.ending.take().is_some_and(|ending| ending.phase != EndingPhase::Admission) {
                     self.decision("the call had already ended; the new owner retransmits messages that may have been lost");
                 }
             }
@@ -275,7 +277,8 @@ impl<'a> LadderBuilder<'a> {
 
     fn passed(&mut self, hold_ms: u64, is_marked: bool, skipped: u16) {
         let limits = self.limits.join(", ");
-        if let Some(full) = self.targets.get(..skipped.into()).filter(|it| !it.is_empty()) {
+        if let Some(full) = self.targets.get(..skipped.into()).filter(|targets| !targets.is_empty())
+        {
             self.decision(&format!("skipped {}: concurrent call limit reached", names(full)));
         } else if hold_ms == 0 && !is_marked && !limits.is_empty() {
             self.decision(&format!("within limits: {limits}"));
@@ -291,17 +294,18 @@ impl<'a> LadderBuilder<'a> {
     }
 
     fn failed_over(&mut self, targets: &[(Name, SocketAddr)]) {
-        let before = match (self.callee.map(|it| &self.participants[it].name), self.last_status) {
-            (Some(trunk), Some(status @ 300..)) => {
-                format!("trunk {trunk} responded with {status}, ")
-            }
-            (Some(trunk), Some(100)) => {
-                self.slow.extend(self.callee);
-                format!("trunk {trunk} did not ring within the limit on post-dial delay, ")
-            }
-            (Some(trunk), _) => format!("no final response from trunk {trunk}, "),
-            (None, _) => String::new(),
-        };
+        let before =
+            match (self.callee.map(|callee| &self.participants[callee].name), self.last_status) {
+                (Some(trunk), Some(status @ 300..)) => {
+                    format!("trunk {trunk} responded with {status}, ")
+                }
+                (Some(trunk), Some(100)) => {
+                    self.slow.extend(self.callee);
+                    format!("trunk {trunk} did not ring within the limit on post-dial delay, ")
+                }
+                (Some(trunk), _) => format!("no final response from trunk {trunk}, "),
+                (None, _) => String::new(),
+            };
         self.decision(&format!("{before}failing over to {}", names(targets)));
         self.targets.splice(..0, targets.iter().cloned());
     }
@@ -365,8 +369,11 @@ impl<'a> LadderBuilder<'a> {
     }
 
     fn column(&mut self, role: ParticipantRole, name: &str, address: Option<SocketAddr>) -> usize {
-        let new =
-            Participant { role, name: printable(name), address: address.map(|it| it.to_string()) };
+        let new = Participant {
+            role,
+            name: printable(name),
+            address: address.map(|address| address.to_string()),
+        };
         self.participants.iter().position(|known| *known == new).unwrap_or_else(|| {
             self.participants.push(new);
             self.participants.len() - 1
@@ -409,16 +416,16 @@ fn names(targets: &[(Name, SocketAddr)]) -> String {
 #[must_use]
 pub fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
-    for it in text.chars() {
-        match it {
+    for character in text.chars() {
+        match character {
             '\t' => shown.push(' '),
             '\0'..='\x1f'
             | '\x7f'..='\u{9f}'
             | '\u{61c}'
             | '\u{200b}'..='\u{200f}'
             | '\u{2028}'..='\u{202e}'
-            | '\u{2066}'..='\u{2069}' => shown.extend(it.escape_unicode()),
-            _ => shown.push(it),
+            | '\u{2066}'..='\u{2069}' => shown.extend(character.escape_unicode()),
+            _ => shown.push(character),
         }
     }
     shown

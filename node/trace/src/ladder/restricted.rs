@@ -28,7 +28,8 @@ impl Ladder {
             }
             let Some(mut message) = row.message.take() else { continue };
             let head = MessageHead::read(&message.bytes);
-            let is_outbound = head.our_tag(message.is_sent).is_some_and(|it| it.party().is_some());
+            let is_outbound =
+                head.our_tag(message.is_sent).is_some_and(|tag| tag.party().is_some());
             // The caller of an originated call is a party that the switch dialed.
             shows_address &= !(is_outbound && message.leg == Side::Caller);
             let is_shown = shows_caller && !is_outbound && message.leg == Side::Caller;
@@ -56,7 +57,7 @@ impl Ladder {
                 ParticipantRole::Caller | ParticipantRole::Callee | ParticipantRole::Node => {}
             }
             column.address.take_if(|_| column.role != ParticipantRole::Caller || !shows_address);
-            moved.push(columns.iter().position(|it| *it == column).unwrap_or_else(|| {
+            moved.push(columns.iter().position(|other| *other == column).unwrap_or_else(|| {
                 columns.push(column);
                 columns.len() - 1
             }));

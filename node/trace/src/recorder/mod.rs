@@ -87,7 +87,7 @@ impl Recorder {
                 self.rejected(at, trace, ending, source)
             }
             Observation::RegisterFailed(flow, request, ending, tenant) => {
-                self.register_failed(at, (flow, request), ending, tenant);
+                self.register_failed(at, flow, request, ending, tenant);
             }
             Observation::NotPlaced(call) => self.not_placed(at, *call),
             Observation::Began(admitted) => self.began(at, *admitted),
@@ -201,7 +201,8 @@ impl Recorder {
     fn register_failed(
         &mut self,
         at: Millis,
-        (flow, request): (Flow, Bytes),
+        flow: Flow,
+        request: Bytes,
         ending: Box<CallEnding>,
         tenant: Option<Name>,
     ) {
@@ -259,7 +260,7 @@ impl Recorder {
         let limits = self
             .limits
             .as_ref()
-            .map(|it| it.applicable_limits(&request, &demand, trunks))
+            .map(|plan| plan.applicable_limits(&request, &demand, trunks))
             .unwrap_or_default();
         let route =
             RouteTaken { route: decision.route, version: decision.version, targets, limits };
@@ -328,7 +329,7 @@ impl Recorder {
         self.sweep_at = now.plus_ms(SWEEP_EVERY_MS);
         self.round.shrink_to_fit();
         for (_, mut over) in
-            self.traces.extract_if(|_, it| !self.options.enabled || it.is_over(now))
+            self.traces.extract_if(|_, trace| !self.options.enabled || trace.is_over(now))
         {
             over.release(&mut self.held_bytes);
             for call in &over.summary.calls {

@@ -82,7 +82,9 @@ impl OpenTrace {
         let before = std::mem::replace(&mut summary.to, admitted.demand.called.as_str().into());
         let received = admitted.decision.received_from.iter().chain(&admitted.decision.received_to);
         summary.aliases.extend(received.map(|uri| Routing::number(uri).into()));
-        summary.aliases.extend(Some(before).filter(|it| !it.is_empty() && *it != summary.to));
+        summary
+            .aliases
+            .extend(Some(before).filter(|number| !number.is_empty() && *number != summary.to));
         summary.aliases.truncate(MAX_CALLS);
         summary.status = None;
         summary.end_reason = None;
@@ -159,7 +161,7 @@ impl OpenTrace {
     /// Returns the entry to store, if any. The entry that exceeds the size limit is replaced by a
     /// marker.
     pub(super) fn keep(&mut self, entry: TraceEntry) -> Option<TraceEntry> {
-        if matches!(&entry.event, TraceEvent::Ended(it) if !matches!(it.phase, EndingPhase::Admission | EndingPhase::Registration))
+        if matches!(&entry.event, TraceEvent::Ended(ending) if !matches!(ending.phase, EndingPhase::Admission | EndingPhase::Registration))
         {
             return Some(entry);
         }

@@ -32,18 +32,21 @@ impl Chain {
     ) -> Result<Self, Error> {
         let key = provider.key_provider.load_private_key(key)?;
         let ours = key.public_key().ok_or(InconsistentKeys::Unknown)?;
-        let leaf = all.iter().position(|it| public_key(it).is_ok_and(|it| it == ours.as_ref()));
+        let leaf = all
+            .iter()
+            .position(|certificate| public_key(certificate).is_ok_and(|key| key == ours.as_ref()));
         let mut next = Some(leaf.ok_or(InconsistentKeys::KeyMismatch)?);
         let mut chain = Vec::new();
         while let Some(der) = next.map(|index| all.remove(index)) {
-            let issuer = CertificateInfo::read(&der).map(|it| it.issuer);
-            next =
-                all.iter().position(|it| CertificateInfo::read(it).map(|it| it.subject) == issuer);
+            let issuer = CertificateInfo::read(&der).map(|info| info.issuer);
+            next = all.iter().position(|certificate| {
+                CertificateInfo::read(certificate).map(|info| info.subject) == issuer
+            });
             chain.push(der);
         }
         chain.append(&mut all);
         let info: Vec<_> = chain.iter().filter_map(|der| CertificateInfo::read(der)).collect();
-        let names = info.first().map(|it| [it.names.as_slice(), &it.sip_domains].concat());
+        let names = info.first().map(|leaf| [leaf.names.as_slice(), &leaf.sip_domains].concat());
         let certified = Arc::new(CertifiedKey::new(chain, key));
         Ok(Self { certified, info, names: names.unwrap_or_default() })
     }

@@ -62,12 +62,12 @@ pub(super) fn start(
 fn identity(inner: &StreamsShared, flow: Flow, host: Option<&str>) -> (CertificatePolicy, Tls) {
     let trunks = inner.trunks.load();
     let trunk = flow.trunk.and_then(|key| trunks.get(&key));
-    let mut policy = trunk.map(|it| it.server.clone()).unwrap_or_default();
+    let mut policy = trunk.map(|trunk| trunk.server.clone()).unwrap_or_default();
     let host = host.filter(|host| host.parse::<std::net::IpAddr>().is_err());
     policy.name.get_or_insert_with(|| {
         host.map_or_else(|| flow.peer.ip().to_canonical().to_string(), str::to_owned)
     });
-    (policy, trunk.and_then(|it| it.tls.clone()).unwrap_or_else(|| inner.tls.clone()))
+    (policy, trunk.and_then(|trunk| trunk.tls.clone()).unwrap_or_else(|| inner.tls.clone()))
 }
 
 async fn serve(

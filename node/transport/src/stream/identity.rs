@@ -39,9 +39,9 @@ pub(super) fn examine(
     trunks: &TlsPeers,
 ) -> Option<PeerCertificate> {
     let (leaf, intermediates) = chain.split_first()?;
-    let of_trunks = trunks.values().filter(|it| it.server.ca.is_some());
+    let of_trunks = trunks.values().filter(|trunk| trunk.server.ca.is_some());
     let mut authorities: BTreeMap<_, _> =
-        of_trunks.filter_map(|it| Some((&it.server.ca, it.tls.as_ref()?))).collect();
+        of_trunks.filter_map(|trunk| Some((&trunk.server.ca, trunk.tls.as_ref()?))).collect();
     authorities.insert(&None, node);
     authorities.retain(|_, tls| {
         tls.current().is_some_and(|tls| {
@@ -52,7 +52,7 @@ pub(super) fn examine(
 }
 
 fn describe(leaf: &CertificateDer<'_>, valid_under: Vec<Option<String>>) -> PeerCertificate {
-    let names = CertificateInfo::read(leaf).map(|it| it.identities()).unwrap_or_default();
+    let names = CertificateInfo::read(leaf).map(|info| info.identities()).unwrap_or_default();
     PeerCertificate { fingerprint: Sha256::digest(leaf).into(), names, valid_under }
 }
 
@@ -93,16 +93,17 @@ fn is_homemade(
     let validity = leaf.validity();
     let period = validity.not_before.timestamp()..=validity.not_after.timestamp();
     let is_version_1 = leaf.version() == X509Version::V1;
-    let mut anchors = roots.roots.iter().filter(|it| it.name_constraints.is_none());
+    let mut anchors = roots.roots.iter().filter(|anchor| anchor.name_constraints.is_none());
     period.contains(&now.as_secs().cast_signed())
         && anchors.any(|anchor| {
             if sequence(&anchor.subject) != issuer {
                 return false;
             }
             let key = sequence(&anchor.subject_public_key_info);
-            let signed = (leaf.tbs_certificate.as_ref(), &*leaf.signature_value.data);
+            let signed = leaf.tbs_certificate.as_ref();
+            let signature = &*leaf.signature_value.data;
             (is_version_1 || key == leaf.public_key().raw)
-                && is_signed_by(&key, algorithms.all, signed)
+                && is_signed_by(&key, algorithms.all, signed, signature)
         })
 }
 

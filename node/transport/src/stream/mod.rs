@@ -169,7 +169,7 @@ impl Streams {
         let old = self.inner.trunks.swap(Arc::clone(&new));
         self.inner
             .read()
-            .close_trunks(|key| new.get(&key).is_some_and(|it| old.get(&key) != Some(it)));
+            .close_trunks(|key| new.get(&key).is_some_and(|trunk| old.get(&key) != Some(trunk)));
     }
 
     /// Sets the domains whose web pages may open WebSockets. Ignored if
@@ -269,7 +269,9 @@ impl Streams {
         let trunks = self.inner.trunks.load();
         let policy = flow.trunk.and_then(|key| trunks.get(&key)?.client.as_ref());
         let shown = self.certificate(&found);
-        policy.is_none_or(|policy| shown.is_some_and(|it| policy.accepts(&it))).then_some(found)
+        policy
+            .is_none_or(|policy| shown.is_some_and(|certificate| policy.accepts(&certificate)))
+            .then_some(found)
     }
 
     /// Returns the peer's certificate, or `None` if the connection is not open or the peer presented
@@ -337,7 +339,7 @@ impl StreamsShared {
             return false;
         };
         let is_trusted = !shown.valid_under.is_empty()
-            || trunks.values().any(|it| it.server.fingerprints.contains(&shown.fingerprint));
+            || trunks.values().any(|trunk| trunk.server.fingerprints.contains(&shown.fingerprint));
         if !is_trusted {
             debug!(flow = %connection.flow, names = ?shown.names, "untrusted client certificate");
         }

@@ -67,7 +67,7 @@ pub(super) fn verify_tls12(
 ) -> Result<HandshakeSignatureValid, Error> {
     let key = public_key(cert)?;
     let mut of_scheme = algorithms.mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme);
-    match of_scheme.any(|(_, all)| is_signed_by(key, all, (message, dss.signature()))) {
+    match of_scheme.any(|(_, all)| is_signed_by(key, all, message, dss.signature())) {
         true => Ok(HandshakeSignatureValid::assertion()),
         false => Err(CertificateError::BadSignature.into()),
     }
@@ -87,11 +87,14 @@ pub(super) fn verify_tls13(
 pub(super) fn is_signed_by(
     key: &[u8],
     algorithms: &[&dyn SignatureVerificationAlgorithm],
-    (message, signature): (&[u8], &[u8]),
+    message: &[u8],
+    signature: &[u8],
 ) -> bool {
     let key = SubjectPublicKeyInfoDer::from(key);
     webpki::RawPublicKeyEntity::try_from(&key).is_ok_and(|key| {
-        algorithms.iter().any(|it| key.verify_signature(*it, message, signature).is_ok())
+        algorithms
+            .iter()
+            .any(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok())
     })
 }
 

@@ -56,8 +56,11 @@ impl ConnectionTable {
     /// Returns a connection, unless its listener is suspended. One that we opened serves only its own
     /// trunk, whereas one that the peer opened is identified by its addresses.
     pub(super) fn get(&self, flow: &Flow) -> Option<&ConnectionHandle> {
-        let accepted =
-            || self.connections.get(&Flow { trunk: None, ..*flow }).filter(|it| it.is_inbound);
+        let accepted = || {
+            self.connections
+                .get(&Flow { trunk: None, ..*flow })
+                .filter(|connection| connection.is_inbound)
+        };
         let handle = self.connections.get(flow).or_else(accepted)?;
         self.listeners.contains_key(&(flow.transport, flow.local)).then_some(handle)
     }

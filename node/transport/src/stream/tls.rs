@@ -228,7 +228,9 @@ impl Tls {
     /// Returns the certificate followed by its intermediates.
     #[must_use]
     pub fn certificates(&self) -> Vec<CertificateInfo> {
-        self.current().and_then(|it| Some(it.chains.0.first()?.info.clone())).unwrap_or_default()
+        self.current()
+            .and_then(|loaded| Some(loaded.chains.0.first()?.info.clone()))
+            .unwrap_or_default()
     }
 
     /// Returns the certificates of all chains with their files, chain by chain.
@@ -237,7 +239,7 @@ impl Tls {
         let Some(loaded) = self.current() else { return Vec::new() };
         let chains = loaded.paths.iter().zip(&loaded.chains.0);
         chains
-            .flat_map(|(path, chain)| chain.info.iter().map(|it| (path.clone(), it.clone())))
+            .flat_map(|(path, chain)| chain.info.iter().map(|info| (path.clone(), info.clone())))
             .collect()
     }
 
@@ -339,7 +341,7 @@ impl Tls {
             .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(
                 &ours.certified,
             ))));
-        let expiries = chains.0.iter().flat_map(|chain| &chain.info).map(|it| it.not_after);
+        let expiries = chains.0.iter().flat_map(|chain| &chain.info).map(|info| info.not_after);
         Ok(LoadedTls {
             server: Arc::new(server.with_cert_resolver(Arc::<Chains>::clone(&chains))),
             plain_client: Arc::new(plain_client),

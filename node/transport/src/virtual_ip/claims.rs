@@ -20,7 +20,8 @@ use crate::sockets::readable;
 
 pub(super) fn listen() -> io::Result<BoxStream<'static, Claim>> {
     // One interface of this host may receive what another has sent.
-    let own: Vec<_> = getifaddrs()?.filter_map(|it| it.address?.as_link_addr()?.addr()).collect();
+    let own: Vec<_> =
+        getifaddrs()?.filter_map(|interface| interface.address?.as_link_addr()?.addr()).collect();
     let arp = open(ETHERTYPE_ARP)?;
     let ipv6 = open(ETHERTYPE_IPV6)?;
     // The kernel must discard all other IPv6 packets, which include the relayed media.
@@ -45,14 +46,15 @@ fn open(ethertype: u16) -> io::Result<Socket> {
 fn claims(socket: Socket) -> io::Result<BoxStream<'static, (Claim, MacAddress)>> {
     // `UdpSocket` only wraps the file descriptor here; `recv` returns raw Ethernet frames.
     let socket = readable(UdpSocket::from(OwnedFd::from(socket)))?;
-    Ok(stream::unfold(socket, |it| async { Some((next(&it).await?, it)) }).boxed())
+    Ok(stream::unfold(socket, |socket| async { Some((next(&socket).await?, socket)) }).boxed())
 }
 
 /// Returns `None` if the socket fails, which leaves only the probe at each renewal.
 async fn next(socket: &AsyncFd<UdpSocket>) -> Option<(Claim, MacAddress)> {
     let mut frame = [0; 128];
     loop {
-        let length = socket.async_io(Interest::READABLE, |it| it.recv(&mut frame)).await.ok()?;
+        let length =
+            socket.async_io(Interest::READABLE, |socket| socket.recv(&mut frame)).await.ok()?;
         if let Some(claim) = frame.get(..length).and_then(parse_claim) {
             return Some(claim);
         }

@@ -165,7 +165,8 @@ impl VirtualIps {
             Arc::clone(&mover),
             ports.clone(),
             Arc::clone(&desired),
-            (publish, publish_conflicts),
+            publish,
+            publish_conflicts,
             stop,
         );
         let claims = mover.listen();

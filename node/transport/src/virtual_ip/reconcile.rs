@@ -77,10 +77,8 @@ impl Reconciler {
         mover: Arc<dyn AddressMover>,
         ports: Ports,
         desired: Arc<DesiredAddresses>,
-        (publish, conflicts): (
-            watch::Sender<BTreeSet<SocketAddr>>,
-            watch::Sender<BTreeSet<IpAddr>>,
-        ),
+        publish: watch::Sender<BTreeSet<SocketAddr>>,
+        conflicts: watch::Sender<BTreeSet<IpAddr>>,
         stop: CancellationToken,
     ) -> Self {
         let now = Instant::now();
@@ -170,7 +168,8 @@ impl Reconciler {
     /// Returns whether the address was lingering.
     fn end_lingering(&self, addr: IpAddr) -> bool {
         let mut leaving = self.desired.leaving.lock();
-        let ended = leaving.extract_if(.., |it, at| it.ip() == addr && *at == Leaving::WhenClaimed);
+        let ended = leaving
+            .extract_if(.., |address, at| address.ip() == addr && *at == Leaving::WhenClaimed);
         let has_ended = ended.count() > 0;
         if has_ended {
             self.desired.changed.notify_one();
@@ -428,7 +427,8 @@ impl Reconciler {
     fn desired_at(&self, now: Instant) -> (BTreeSet<SocketAddr>, BTreeMap<IpAddr, Leaving>) {
         let wanted = self.desired.addresses.lock();
         let mut leaving = self.desired.leaving.lock();
-        for (addr, _) in leaving.extract_if(.., |_, it| matches!(it, Leaving::At(at) if *at <= now))
+        for (addr, _) in leaving
+            .extract_if(.., |_, departure| matches!(departure, Leaving::At(at) if *at <= now))
         {
             self.ports.unbind(addr);
         }

@@ -22,7 +22,7 @@ impl Cluster {
             created_by: "root".into(),
             expires_at: None,
         };
-        self.access(AccessCommand::PutToken { token, replaces: replaces.map(|it| [it; 32]) })
+        self.access(AccessCommand::PutToken { token, replaces: replaces.map(|byte| [byte; 32]) })
     }
 
     /// Appends events of 10 kB that are like `event`.
@@ -40,7 +40,9 @@ impl Cluster {
         let chain = self.state.keyed::<AuditChain>(name.as_bytes()).unwrap().unwrap();
         let mut entries = self.state.scan_keyed::<AuditEntry>(&[], usize::MAX).unwrap();
         entries.retain(|(_, entry)| entry.event.chain() == name);
-        let head = entries.iter().fold(chain.anchor, |hash, (_, it)| it.event.hash(it.seq, &hash));
+        let head = entries
+            .iter()
+            .fold(chain.anchor, |hash, (_, entry)| entry.event.hash(entry.seq, &hash));
         assert_eq!((head, entries.len() as u64), (chain.head, chain.entries));
         entries.iter().map(|(_, entry)| entry.event.request).collect()
     }
@@ -68,10 +70,10 @@ fn token_names_and_the_quota_of_tokens_are_per_tenant() {
     let mut cluster = Cluster::new();
     cluster.put_token("ann", 1, None).unwrap();
     let mut put = |number, name: &str, tenant: &str, creator: &str| {
-        cluster.put_like(number, |it| {
-            it.name = name.into();
-            it.tenant = Some(tenant.into());
-            it.created_by = creator.into();
+        cluster.put_like(number, |token| {
+            token.name = name.into();
+            token.tenant = Some(tenant.into());
+            token.created_by = creator.into();
         })
     };
     let rejected = |error| Err(Rejection::Token(error));
@@ -176,10 +178,10 @@ fn the_first_auth_token_is_kept_until_it_is_rotated_or_its_tenant_comes_or_goes(
     let mut version = 0;
     let mut define = |cluster: &mut Cluster, tenants: &[&str]| {
         version += 1;
-        let tenants = DefinedTenants(tenants.iter().map(|it| (*it).into()).collect());
+        let tenants = DefinedTenants(tenants.iter().map(|tenant| (*tenant).into()).collect());
         let set = SetConfig { tenants, ..config::command(config::version(version)) };
         cluster.run(&Command::SetConfig(Box::new(set))).entry().unwrap().unwrap();
-        cluster.state.keyed::<AuthToken>(b"acme").unwrap().map(|it| it.encrypted[0])
+        cluster.state.keyed::<AuthToken>(b"acme").unwrap().map(|token| token.encrypted[0])
     };
     let put = |cluster: &mut Cluster, byte, is_rotation| {
         let token = AuthToken { tenant: "acme".into(), encrypted: vec![byte] };
@@ -187,7 +189,7 @@ fn the_first_auth_token_is_kept_until_it_is_rotated_or_its_tenant_comes_or_goes(
         cluster.state.keyed::<AuthToken>(b"acme").unwrap().unwrap().encrypted[0]
     };
     define(&mut cluster, &["acme"]);
-    let kept = [(1, false), (2, false), (3, true)].map(|it| put(&mut cluster, it.0, it.1));
+    let kept = [(1, false), (2, false), (3, true)].map(|case| put(&mut cluster, case.0, case.1));
     assert_eq!(kept, [1, 1, 3]);
     assert_eq!(define(&mut cluster, &["acme", "other"]), Some(3));
     assert_eq!(define(&mut cluster, &["other"]), None);

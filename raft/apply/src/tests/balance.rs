@@ -57,13 +57,17 @@ const fn id(nonce: u64) -> CallId {
 }
 
 fn shortage(reply: Reply) -> Option<(LimitReason, u16)> {
-    if let Reply::Limited(it) = reply { Some((it.shortage, it.status)) } else { None }
+    if let Reply::Limited(rejection) = reply {
+        Some((rejection.shortage, rejection.status))
+    } else {
+        None
+    }
 }
 
 impl Cluster {
     fn limit(&mut self, limits: SpendLimits) -> Reply {
         let version =
-            holdline_model::State::config(&self.state).unwrap().map_or(0, |it| it.version);
+            holdline_model::State::config(&self.state).unwrap().map_or(0, |config| config.version);
         let spend_limits = [("acme".into(), limits)].into();
         let set = SetConfig { spend_limits, ..config::command(config::version(version + 1)) };
         self.run(&Command::SetConfig(Box::new(set)))
@@ -85,7 +89,7 @@ impl Cluster {
 
     /// Commits the next step of a call.
     fn step(&mut self, call: u64, at: u64, change: CallChange) -> Reply {
-        let step = self.state.calls.get(&id(call)).map_or(0, |it| it.step.0);
+        let step = self.state.calls.get(&id(call)).map_or(0, |record| record.step.0);
         self.run(&call_command(id(call), 1, step + 1, at, change))
     }
 
@@ -107,13 +111,14 @@ impl Cluster {
     fn talk(&mut self, until: u64) {
         loop {
             let calls = self.state.calls.values();
-            let due =
-                calls.filter_map(|it| Some((it.reservation(None)?.due_at()?.0, it.call.nonce)));
+            let due = calls.filter_map(|record| {
+                Some((record.reservation(None)?.due_at()?.0, record.call.nonce))
+            });
             let Some((at, call)) = due.min().filter(|(at, _)| *at <= until) else { return };
             self.step(call, at, CallChange::Reserve);
             if self.state.calls[&id(call)]
                 .reservation(None)
-                .is_some_and(|it| it.exhausted.is_some())
+                .is_some_and(|reservation| reservation.exhausted.is_some())
             {
                 self.step(call, at, end(HangupBy::Switch));
             }
@@ -172,7 +177,10 @@ fn concurrent_calls_use_up_the_balance_together_and_end_together() {
     cluster.talk(u64::MAX);
     assert_eq!(cluster.account().balance(), Money::ZERO);
     let billed = cluster.billed_seconds();
-    assert!(billed.len() == 10 && billed.iter().all(|it| (95..=125).contains(it)), "{billed:?}");
+    assert!(
+        billed.len() == 10 && billed.iter().all(|seconds| (95..=125).contains(seconds)),
+        "{billed:?}"
+    );
     assert_eq!(cluster.account().calls_exhausted, 10);
 }
 
@@ -325,9 +333,9 @@ proptest! {
                 }
             };
             let account = cluster.account();
-            let held = cluster.state.calls.values().flat_map(|it| it.reservations());
+            let held = cluster.state.calls.values().flat_map(|record| record.reservations());
             let prices = cluster.state.cdrs.iter().filter_map(|cdr| cdr.rating.price);
-            prop_assert_eq!(account.reserved, held.map(|it| it.amount).sum::<Money>());
+            prop_assert_eq!(account.reserved, held.map(|reservation| reservation.amount).sum::<Money>());
             prop_assert_eq!(account.balance(), cents(paid) - prices.sum::<Money>());
             prop_assert!(account.balance() >= account.reserved, "{:?}", account);
         }

@@ -59,7 +59,7 @@ fn create(cluster: &mut Cluster, name: &str, after: CdrId) -> Reply {
     change(cluster, name, CursorChange::Create { filter, start })
 }
 
-fn commit(cluster: &mut Cluster, name: &str, (from, to): (CdrId, CdrId), run: u64) -> Reply {
+fn commit(cluster: &mut Cluster, name: &str, from: CdrId, to: CdrId, run: u64) -> Reply {
     change(cluster, name, CursorChange::Commit { from, to, run })
 }
 
@@ -208,7 +208,7 @@ fn only_a_forced_purge_removes_cdrs_that_a_consumer_has_not_read() {
     assert!(took_effect(&create(&mut cluster, "audit", all[0])));
     let held = purge(&mut cluster, all[1], false);
     assert!(!took_effect(&held), "audit has not read all of these: {held:?}");
-    commit(&mut cluster, "audit", (all[0], all[3]), 0);
+    commit(&mut cluster, "audit", all[0], all[3], 0);
     let held = purge(&mut cluster, all[3], false);
     let expected = Rejection::CdrHeld { name: "billing".into(), position: all[1] };
     assert_eq!(held, Reply::Rejected(expected));
@@ -224,18 +224,18 @@ fn only_a_forced_purge_removes_cdrs_that_a_consumer_has_not_read() {
 fn a_consumer_is_created_explicitly_and_committed_by_compare_and_set() {
     let mut cluster = with_cdrs(3);
     let all = ids(&cluster);
-    let misspelled = commit(&mut cluster, "biling", (all[0], all[1]), 1);
+    let misspelled = commit(&mut cluster, "biling", all[0], all[1], 1);
     assert_eq!(misspelled, Reply::Rejected(Rejection::UnknownCursor { name: "biling".into() }));
     create(&mut cluster, "billing", all[0]);
-    assert!(took_effect(&commit(&mut cluster, "billing", (all[0], all[1]), 1)));
-    assert!(took_effect(&commit(&mut cluster, "billing", (all[0], all[1]), 1)), "a retry");
+    assert!(took_effect(&commit(&mut cluster, "billing", all[0], all[1], 1)));
+    assert!(took_effect(&commit(&mut cluster, "billing", all[0], all[1], 1)), "a retry");
     let moved =
         Reply::Rejected(Rejection::CursorMoved { name: "billing".into(), position: all[1] });
     for (to, run) in [(all[1], 2), (all[1], 0), (all[2], 1)] {
-        assert_eq!(commit(&mut cluster, "billing", (all[0], to), run), moved);
+        assert_eq!(commit(&mut cluster, "billing", all[0], to, run), moved);
     }
     for to in [all[0], CdrId { index: 1_000, position: 0 }] {
-        let reply = commit(&mut cluster, "billing", (all[1], to), 1);
+        let reply = commit(&mut cluster, "billing", all[1], to, 1);
         assert!(matches!(reply, Reply::Rejected(Rejection::OutOfBounds { .. })), "{reply:?}");
     }
     let filter = CdrFilter { answered_only: true, ..CdrFilter::default() };
@@ -264,7 +264,7 @@ fn only_the_newest_claim_moves_a_sink_and_a_successor_inherits_the_plan() {
     let advance = |fence| CursorChange::Advance { fence, to: all[1] };
     assert!(!took_effect(&change(&mut cluster, "db", advance(old))));
     assert!(!took_effect(&change(&mut cluster, "db", plan(new, all[2]))));
-    assert_eq!(sink(&cluster).planned.map(|it| it.last), Some(all[1]));
+    assert_eq!(sink(&cluster).planned.map(|batch| batch.last), Some(all[1]));
     assert!(took_effect(&change(&mut cluster, "db", advance(new))));
     assert!(!took_effect(&change(&mut cluster, "db", plan(new, all[1]))), "a late duplicate");
     assert_eq!((sink(&cluster).position, sink(&cluster).planned), (all[1], None));
@@ -310,7 +310,7 @@ fn a_loss_is_recorded_once_and_kept_until_it_is_accepted_and_expired() {
     let lose = |range| Command::Cdr(CdrCommand::Lose { range, at: Millis(9_000) });
     let accept = |range| Command::Cdr(CdrCommand::AcceptLoss(range));
     let lost = |cluster: &Cluster| -> Vec<_> {
-        cluster.state.retention.lost.iter().map(|it| (it.range, it.accepted)).collect()
+        cluster.state.retention.lost.iter().map(|lost| (lost.range, lost.accepted)).collect()
     };
     cluster.run(&lose(range(1, 2)));
     cluster.run(&accept(range(1, 2)));

@@ -41,7 +41,8 @@ fn text_limits_and_retention_change_atomically() {
     let mut after = |command: Command| {
         cluster.run(&command);
         let state = &mut cluster.state;
-        let status = holdline_limit::LimitState::limits(state, |it| it.settings().config.status);
+        let status =
+            holdline_limit::LimitState::limits(state, |table| table.settings().config.status);
         (state.configs.len(), status.unwrap(), state.cdr_retention().unwrap().keep_ms)
     };
     let good = SetConfig { limits: limits(429), cdr_keep_ms: 0, ..command(version(1)) };

@@ -37,7 +37,7 @@ impl World {
     }
 
     fn with_rule(rule: FraudRule) -> Self {
-        Self::new(|it| it.fraud.push(rule))
+        Self::new(|limits| limits.fraud.push(rule))
     }
 
     fn configure(&mut self, change: impl FnOnce(&mut CustomerLimits)) {
@@ -124,7 +124,10 @@ impl World {
             node: NodeId(node),
             at: Millis(self.now),
             failures: vec![("trunk pbx".into(), failures)],
-            peers: peer.iter().map(|it| ("pbx".into(), it.parse().expect("valid"))).collect(),
+            peers: peer
+                .iter()
+                .map(|address| ("pbx".into(), address.parse().expect("valid")))
+                .collect(),
         };
         self.run(&Command::Customer(Box::new(CustomerCommand::Logins(report))));
     }
@@ -141,7 +144,11 @@ impl World {
 
 fn outcome(reply: &Reply) -> Result<(), String> {
     assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
-    if let Reply::Limited(it) = reply { Err(format!("{} {}", it.status, it.class)) } else { Ok(()) }
+    if let Reply::Limited(rejection) = reply {
+        Err(format!("{} {}", rejection.status, rejection.class))
+    } else {
+        Ok(())
+    }
 }
 
 fn acme() -> Customer {
@@ -230,7 +237,7 @@ fn rejected<T>(text: &str) -> Result<T, String> {
 
 #[test]
 fn the_channels_of_a_tenant_count_its_calls_and_transfers_only() {
-    let mut world = World::new(|it| it.tenants = [("acme".into(), channels(1))].into());
+    let mut world = World::new(|limits| limits.tenants = [("acme".into(), channels(1))].into());
     let first = world.established(plain);
     let foreign = world.established(of_other);
     assert_eq!(world.call(plain), rejected("503 tenant.channels"));
@@ -244,7 +251,7 @@ fn the_channels_of_a_tenant_count_its_calls_and_transfers_only() {
 
 #[test]
 fn the_cps_of_a_tenant_refills_and_survives_other_changes() {
-    let limit = |it: &mut CustomerLimits| it.tenants = [("acme".into(), cps(2))].into();
+    let limit = |limits: &mut CustomerLimits| limits.tenants = [("acme".into(), cps(2))].into();
     let mut world = World::new(limit);
     for _ in 0..3 {
         assert!(world.call(plain).is_ok() && world.call(plain).is_ok());
@@ -253,16 +260,16 @@ fn the_cps_of_a_tenant_refills_and_survives_other_changes() {
         world.pass(3);
     }
     assert!(world.call(plain).is_ok() && world.call(plain).is_ok());
-    world.configure(|it| {
-        limit(it);
-        it.fraud.push(rule());
+    world.configure(|limits| {
+        limit(limits);
+        limits.fraud.push(rule());
     });
     assert_eq!(world.call(plain), rejected("503 tenant.cps"));
 }
 
 #[test]
 fn the_channels_of_a_trunk_count_both_directions_and_a_full_trunk_is_skipped() {
-    let mut world = World::new(|it| it.trunks = [("out-1".into(), channels(2))].into());
+    let mut world = World::new(|limits| limits.trunks = [("out-1".into(), channels(2))].into());
     let from_it =
         |admit: &mut Admit| (admit.trunk, admit.targets) = ("out-1".into(), vec![target("x")]);
     assert!(world.call(from_it).is_ok());
@@ -279,7 +286,7 @@ fn the_channels_of_a_trunk_count_both_directions_and_a_full_trunk_is_skipped() {
 
 #[test]
 fn the_cps_of_a_trunk_also_holds_for_calls_that_fail_over_to_it() {
-    let mut world = World::new(|it| it.trunks = [("out-2".into(), cps(1))].into());
+    let mut world = World::new(|limits| limits.trunks = [("out-2".into(), cps(1))].into());
     let targets = Vec::new();
     let best = None;
     let failover =
@@ -384,7 +391,7 @@ fn too_many_attempts_raise_an_alarm_that_clears_with_the_window() {
     world.pass(66);
     assert!(world.call(plain).is_ok());
     assert_eq!(world.alerts(), [""; 0]);
-    let stored = world.disk.keys().filter(|it| matches!(it, LimitRecord::Fraud(_)));
+    let stored = world.disk.keys().filter(|record| matches!(record, LimitRecord::Fraud(_)));
     assert_eq!(stored.count(), 1, "the counter of the other tenant is evicted");
 }
 
@@ -403,7 +410,8 @@ fn one_concurrent_call_too_many_suspends_the_user_and_ends_its_calls() {
     );
     assert_eq!(world.call(by("alice")), rejected("403 suspension"));
     assert_eq!(world.to_end(), [second]);
-    let suspended: Vec<_> = world.table().suspensions().map(|(it, why)| (it, &why.by)).collect();
+    let suspended: Vec<_> =
+        world.table().suspensions().map(|(customer, why)| (customer, &why.by)).collect();
     assert_eq!(suspended, [(&user("alice"), &SuspendedBy::Rule("sat".into()))]);
 }
 
@@ -482,7 +490,7 @@ fn a_tenant_with_too_many_suspended_users_is_suspended_itself() {
 
 #[test]
 fn wrong_passwords_from_all_nodes_share_one_bucket() {
-    let mut world = World::new(|it| it.logins = LoginLimit { per_hour: 3_600, burst: 5 });
+    let mut world = World::new(|limits| limits.logins = LoginLimit { per_hour: 3_600, burst: 5 });
     world.report(1, 2, None);
     world.report(2, 2, None);
     assert_eq!(world.table().guesses_left("trunk pbx"), Some(1));

@@ -31,7 +31,7 @@ impl Cluster {
 
     fn garbage(&self, now: u64) -> Vec<DeckCommand> {
         let all: Vec<_> =
-            self.state.scan_keyed(&[], 99).unwrap().into_iter().map(|it| it.1).collect();
+            self.state.scan_keyed(&[], 99).unwrap().into_iter().map(|row| row.1).collect();
         let configs: Vec<_> = self.state.configs.values().cloned().collect();
         StoredRates::garbage(&all, &configs, Millis(now))
     }
@@ -41,7 +41,7 @@ impl Cluster {
         for drop in self.garbage(now) {
             self.deck(drop);
         }
-        self.state.scan_keyed::<RatesChunk>(&[], 99).unwrap().iter().map(|it| it.0[0]).collect()
+        self.state.scan_keyed::<RatesChunk>(&[], 99).unwrap().iter().map(|row| row.0[0]).collect()
     }
 }
 

@@ -59,7 +59,7 @@ fn event(index: u64, tenant: Option<&str>, kind: CallEventKind) -> Event {
 
 impl Cluster {
     fn set_webhooks(&mut self, webhooks: Vec<WebhookFilter>) {
-        let version = self.state.configs.keys().last().map_or(1, |it| it + 1);
+        let version = self.state.configs.keys().last().map_or(1, |version| version + 1);
         let set = SetConfig { webhooks, ..config::command(config::version(version)) };
         assert!(matches!(self.run(&Command::SetConfig(Box::new(set))), Reply::At(_)));
         self.actions.clear();
@@ -95,16 +95,18 @@ impl Cluster {
     /// Returns the records of a list, and checks its extent.
     fn deliveries(&self, id: &QueueId, list: List) -> Vec<Delivery> {
         let mut all = self.state.scan_keyed::<Delivery>(&id.key_of(list, 0), usize::MAX).unwrap();
-        all.retain(|(key, it)| *key == id.key_of(list, it.number));
+        all.retain(|(key, delivery)| *key == id.key_of(list, delivery.number));
         let queue = self.delivery_queue(id).unwrap_or_else(|| Queue::new(id.clone(), 0));
         let extent = if list == List::Dead { queue.dead } else { queue.pending };
-        let first = all.first().map_or((extent.next, None), |(_, it)| (it.number, Some(it.since)));
+        let first = all
+            .first()
+            .map_or((extent.next, None), |(_, delivery)| (delivery.number, Some(delivery.since)));
         assert_eq!((extent.len as usize, (extent.first, extent.oldest)), (all.len(), first));
-        all.into_iter().map(|(_, it)| it).collect()
+        all.into_iter().map(|(_, delivery)| delivery).collect()
     }
 
     fn delivered_events(&self, id: &QueueId, list: List) -> Vec<u64> {
-        self.deliveries(id, list).iter().map(|it| it.event.id.index).collect()
+        self.deliveries(id, list).iter().map(|delivery| delivery.event.id.index).collect()
     }
 }
 
@@ -135,9 +137,11 @@ fn each_destination_gets_only_its_tenant_and_its_types() {
     assert_eq!(cluster.delivered_events(&crm(), List::Pending), [3, 4]);
     assert_eq!(cluster.delivered_events(&webhook, List::Pending), [1, 2, 3]);
     let sent = cluster.deliveries(&callbacks, List::Pending).into_iter();
-    let sent: Vec<_> = sent.map(|it| (it.event.id.index, it.callback.unwrap().sequence)).collect();
+    let sent: Vec<_> = sent
+        .map(|delivery| (delivery.event.id.index, delivery.callback.unwrap().sequence))
+        .collect();
     assert_eq!(sent, [(1, 0), (3, 1)]);
-    let announced = [webhook, callbacks, crm()].map(|it| Action::DeliveryQueued(it.digest()));
+    let announced = [webhook, callbacks, crm()].map(|queue| Action::DeliveryQueued(queue.digest()));
     assert_eq!(cluster.actions, announced, "a queue is announced once for simultaneous events");
 }
 
@@ -175,7 +179,10 @@ fn the_queue_of_a_removed_webhook_ends_and_its_numbers_are_not_used_again() {
         at = at + wait;
         assert_eq!(cluster.change_queue(crm(), DeliveryChange::Expire, at), Reply::Count(2));
     }
-    assert_eq!(cluster.delivery_queue(&crm()).map(|it| (it.lost, it.lost_at)), Some((2, Some(at))));
+    assert_eq!(
+        cluster.delivery_queue(&crm()).map(|queue| (queue.lost, queue.lost_at)),
+        Some((2, Some(at)))
+    );
     cluster.change_queue(crm(), DeliveryChange::Expire, at + KEEP_EMPTY_QUEUE);
     assert_eq!(cluster.delivery_queue(&crm()), None);
     assert_eq!(cluster.state.scan_keyed::<Delivery>(&[], 1).unwrap(), []);
@@ -194,7 +201,10 @@ fn a_full_queue_gives_up_its_oldest_events_and_counts_what_it_loses() {
         cluster.enqueue(&event(index, Some("acme"), CallEventKind::Held), START, Some(&program));
     }
     let dead = cluster.deliveries(&id, List::Dead);
-    assert!(dead.iter().map(|it| it.event.id.index).eq(3..capacity + 3) && dead[0].has_overflowed);
+    assert!(
+        dead.iter().map(|delivery| delivery.event.id.index).eq(3..capacity + 3)
+            && dead[0].has_overflowed
+    );
     let pending = cluster.delivered_events(&id, List::Pending);
     assert!(pending.into_iter().eq(capacity + 3..2 * capacity + 3));
     assert_eq!(cluster.delivery_queue(&id).unwrap().lost, 3);

@@ -91,7 +91,7 @@ fn each_step_of_a_call_is_one_event_in_its_own_tenants_ring() {
     cluster.call(1, 8, 9_000, end(HangupBy::Caller));
 
     let expected = ["initiated", "ringing", "answered", "held", "resumed", "completed"];
-    assert_eq!(cluster.event_types(None), expected.map(|it| format!("call.{it}")));
+    assert_eq!(cluster.event_types(None), expected.map(|kind| format!("call.{kind}")));
     let events = cluster.events(None);
     assert!(events.is_sorted_by(|one, next| one.id < next.id));
     assert_eq!(
@@ -114,7 +114,7 @@ fn a_failed_call_reveals_neither_a_withheld_number_nor_the_carriers_text() {
     assert_eq!(cluster.event_types(None), ["call.initiated", "call.completed"]);
     let last = cluster.events(None)[1].call().cloned().unwrap();
     assert_eq!((last.status, &*last.from), (CallStatus::Busy, "anonymous"));
-    assert_eq!(last.end.map(|it| (it.sip_status, it.cause, it.price)), Some((486, None, None)));
+    assert_eq!(last.end.map(|end| (end.sip_status, end.cause, end.price)), Some((486, None, None)));
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_number_is_found_in_the_cause_of_an_event_and_erased() {
 fn forwarded_by(payer: &str) -> Cluster {
     let mut cluster = listening();
     let admit = admission(1, PER_SECOND);
-    let decision = admit.terms.as_ref().map(|it| it.decision.clone());
+    let decision = admit.terms.as_ref().map(|terms| terms.decision.clone());
     let charge = Charge {
         kind: TransferKind::Forward,
         tenant: payer.into(),
@@ -187,7 +187,7 @@ fn the_price_includes_the_parties_that_the_tenant_pays_for() {
             ["call.initiated", "call.answered", "call.completed"]
         );
         let price: Option<Money> =
-            cluster.events(None)[2].call().and_then(|it| it.end.as_ref()?.price);
+            cluster.events(None)[2].call().and_then(|call| call.end.as_ref()?.price);
         assert_eq!(price, Some(cents(total)), "{payer}");
         assert_eq!(cluster.state.keyed::<PartyPrices>(&PartyPrices::key(CALL)).unwrap(), None);
     }
@@ -240,11 +240,11 @@ fn a_binding_is_reported_when_it_is_added_and_removed_but_not_when_it_is_refresh
     cluster.run(&Command::SweepBindings(SweepBindings { up_to: Millis(6_000) }));
     cluster.run(&Command::RemoveUser(RemoveUser { aor: aor("alice"), at: Millis(7_000) }));
     let summary = |event: Event| {
-        if let EventBody::RegistrationRemoved(it, reason) = event.body {
-            return (it.contact, Some(reason), event.at.0);
+        if let EventBody::RegistrationRemoved(registered, reason) = event.body {
+            return (registered.contact, Some(reason), event.at.0);
         }
-        let EventBody::RegistrationAdded(it) = event.body else { unreachable!() };
-        (it.contact, None, event.at.0)
+        let EventBody::RegistrationAdded(registered) = event.body else { unreachable!() };
+        (registered.contact, None, event.at.0)
     };
     let expected = [
         ("a", None, 2_007),

@@ -192,7 +192,7 @@ fn each_party_of_an_originated_call_is_billed_from_its_own_answer() {
     let mut cluster = Cluster::after(&origination());
     assert_eq!(cluster.busy_trunks(), ["out-1", "out-3"]);
     assert!(matches!(cluster.next(end(HangupBy::Admin)), Reply::Ended(_)));
-    let billed = cluster.state.cdrs.iter().map(|it| (it.trunk_out.as_deref(), it.duration_ms));
+    let billed = cluster.state.cdrs.iter().map(|cdr| (cdr.trunk_out.as_deref(), cdr.duration_ms));
     assert_eq!(billed.collect::<Vec<_>>(), [(Some("out-1"), 6_000), (Some("out-3"), 3_000)]);
     assert!(cluster.busy_trunks().is_empty());
 }

@@ -24,7 +24,7 @@ impl Cluster {
     }
 
     fn stored_pages(&self) -> Vec<Vec<u8>> {
-        self.state.scan_keyed::<NumberPage>(&[], 99).unwrap().into_iter().map(|it| it.0).collect()
+        self.state.scan_keyed::<NumberPage>(&[], 99).unwrap().into_iter().map(|row| row.0).collect()
     }
 }
 

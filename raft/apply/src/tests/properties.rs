@@ -91,7 +91,8 @@ fn dialing() -> impl Strategy<Value = CallChange> {
         index().prop_map(accepted),
         Just(CallChange::AckSeen(Bytes::new())),
         (leg(), leg()).prop_map(|(to, of)| offer(to, of)),
-        (leg(), select(&[200, 200, 488, 491][..])).prop_map(|(to, it)| offer_answered(to, it)),
+        (leg(), select(&[200, 200, 488, 491][..]))
+            .prop_map(|(to, status)| offer_answered(to, status)),
         Just(CallChange::Released),
     ]
 }
@@ -113,12 +114,14 @@ fn in_dialog() -> impl Strategy<Value = CallChange> {
             .prop_map(|(to, cseq, seen)| CallChange::LocalRequest(LocalRequest { to, cseq, seen })),
         exchange().prop_map(CallChange::CseqAdvanced),
         (exchange(), 0u16..7).prop_map(|(exchange, class)| {
-            let CallChange::Reinvited(mut it) = reinvited(0, class * 100) else { panic!("no 2xx") };
-            it.reinvite.exchange = exchange;
+            let CallChange::Reinvited(mut change) = reinvited(0, class * 100) else {
+                panic!("no 2xx")
+            };
+            change.reinvite.exchange = exchange;
             if class == 0 {
-                CallChange::Reinviting(it.reinvite.into())
+                CallChange::Reinviting(change.reinvite.into())
             } else {
-                CallChange::Reinvited(it)
+                CallChange::Reinvited(change)
             }
         }),
         leg().prop_map(|from| CallChange::ReinviteAcked { from, ack: Bytes::from_static(b"ACK") }),
@@ -209,7 +212,7 @@ proptest! {
         changes in prop::collection::vec((0u64..2, change()), 1..80),
     ) {
         let mut cluster = Cluster::with_trunk_limit(1);
-        let starts = (0..).zip(starts).flat_map(|(call, it)| std::iter::repeat(call).zip(it));
+        let starts = (0..).zip(starts).flat_map(|(call, start)| std::iter::repeat(call).zip(start));
         for (call, change) in starts.chain(changes) {
             step(&mut cluster, call, change);
         }
@@ -217,7 +220,7 @@ proptest! {
             step(&mut cluster, call, CallChange::Fail(failure(0, false)));
             step(&mut cluster, call, end(HangupBy::Admin));
         }
-        let billed = cluster.state.calls.values().map(|it| 1 + it.charged().len());
+        let billed = cluster.state.calls.values().map(|record| 1 + record.charged().len());
         prop_assert_eq!(cluster.state.cdrs.len(), billed.sum::<usize>());
         prop_assert!(cluster.state.limits.view().concurrent[0].fullest.is_empty());
     }

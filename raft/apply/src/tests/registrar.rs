@@ -282,7 +282,7 @@ fn moved(contact: &str, cseq: u32) -> BindingChange {
 
 fn former(cluster: &Cluster) -> Vec<String> {
     let record = cluster.state.locations.get(&aor("alice"));
-    let former = record.map(|record| record.former.iter().map(|it| it.contact.clone()));
+    let former = record.map(|record| record.former.iter().map(|former| former.contact.clone()));
     former.map(Iterator::collect).unwrap_or_default()
 }
 

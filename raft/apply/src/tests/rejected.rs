@@ -11,7 +11,7 @@ fn group(tenant: &str, destination: &str) -> RejectedGroup {
 }
 
 impl Cluster {
-    fn reject(&mut self, (node, run, batch): (u64, u64, u64), at: u64, count: u64) {
+    fn reject(&mut self, node: u64, run: u64, batch: u64, at: u64, count: u64) {
         let counts = RejectedCounts([(group("acme", "+49"), count)].into());
         let node = NodeId(node);
         let incarnation = Incarnation(run);
@@ -29,26 +29,29 @@ impl Cluster {
 #[test]
 fn each_batch_counts_once_in_its_minute_hour_and_day() {
     let mut cluster = Cluster::new();
-    cluster.reject((1, 1, 1), 1_000, 1);
-    cluster.reject((1, 1, 1), 1_000, 1);
-    cluster.reject((1, 1, 2), 61_000, 10);
-    cluster.reject((1, 1, 1), 1_000, 1);
-    cluster.reject((2, 1, 1), 2_000, 100);
+    cluster.reject(1, 1, 1, 1_000, 1);
+    cluster.reject(1, 1, 1, 1_000, 1);
+    cluster.reject(1, 1, 2, 61_000, 10);
+    cluster.reject(1, 1, 1, 1_000, 1);
+    cluster.reject(2, 1, 1, 2_000, 100);
     // A node that has restarted numbers its batches from 1 again.
-    cluster.reject((1, 2, 1), Hour.ms(), 1_000);
-    assert_eq!(Resolution::ALL.map(|it| cluster.rejected(it, 0)), [101, 111, 1_111]);
+    cluster.reject(1, 2, 1, Hour.ms(), 1_000);
+    assert_eq!(
+        Resolution::ALL.map(|resolution| cluster.rejected(resolution, 0)),
+        [101, 111, 1_111]
+    );
 }
 
 #[test]
 fn counts_expire_by_number_and_a_wrong_clock_deletes_nothing() {
     let mut cluster = Cluster::new();
-    cluster.reject((1, 1, 1), 0, 1);
-    cluster.reject((1, 1, 2), 1_000 * Day.ms(), 1);
+    cluster.reject(1, 1, 1, 0, 1);
+    cluster.reject(1, 1, 2, 1_000 * Day.ms(), 1);
     for minute in 1..Minute.retained() {
-        cluster.reject((1, 1, 2 + minute), minute * Minute.ms(), 1);
+        cluster.reject(1, 1, 2 + minute, minute * Minute.ms(), 1);
     }
     assert_eq!(cluster.rejected(Minute, 0), 1);
-    cluster.reject((2, 1, 1), Minute.retained() * Minute.ms(), 1);
+    cluster.reject(2, 1, 1, Minute.retained() * Minute.ms(), 1);
     assert_eq!([cluster.rejected(Minute, 0), cluster.rejected(Minute, Minute.ms())], [0, 1]);
     assert_eq!(cluster.rejected(Hour, 0), 60);
 }

@@ -120,7 +120,9 @@ fn reliable_provisional_responses_are_numbered_and_record_their_prack() {
         CallChange::Pracked(Box::new(Pracked { rseq: 2, sdp: Default::default() })),
     );
     let sent = cluster.state.calls[&CALL].legs[0].reliable();
-    let sent: Vec<_> = sent.map(|(ours, it)| (ours, &*it.response, it.rseq, it.acked)).collect();
+    let sent: Vec<_> = sent
+        .map(|(ours, reliable)| (ours, &*reliable.response, reliable.rseq, reliable.acked))
+        .collect();
     assert_eq!(sent, [(1, &b"183 first"[..], 77, false), (2, &b"183 second"[..], 77, true)]);
 }
 

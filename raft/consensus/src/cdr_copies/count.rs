@@ -48,9 +48,10 @@ impl CdrCopies {
             applied if applied >= horizon => CdrRange::ALL.to,
             applied => CdrId { index: applied + 1, position: 0 },
         };
-        let floor = reports.values().flatten().map(|it| it.floor).max().unwrap_or_default();
-        let gaps = reports.values().flatten().flat_map(|it| &it.gaps);
-        let mut bounds: BTreeSet<_> = gaps.chain(lost).flat_map(|it| [it.from, it.to]).collect();
+        let floor = reports.values().flatten().map(|report| report.floor).max().unwrap_or_default();
+        let gaps = reports.values().flatten().flat_map(|report| &report.gaps);
+        let mut bounds: BTreeSet<_> =
+            gaps.chain(lost).flat_map(|range| [range.from, range.to]).collect();
         bounds.extend(reports.values().flatten().map(known_before));
         bounds.extend([floor, CdrRange::ALL.to]);
         let mut ranges: Vec<RangeCopies> = Vec::new();
@@ -61,8 +62,10 @@ impl CdrCopies {
             let [mut holders, mut missing, mut unknown] = [const { BTreeSet::new() }; 3];
             for (node, report) in reports {
                 let set = match report {
-                    Some(it) if it.gaps.iter().any(|gap| gap.contains(from)) => &mut missing,
-                    Some(it) if from < known_before(it) => &mut holders,
+                    Some(report) if report.gaps.iter().any(|gap| gap.contains(from)) => {
+                        &mut missing
+                    }
+                    Some(report) if from < known_before(report) => &mut holders,
                     Some(_) | None => &mut unknown,
                 };
                 set.insert(*node);
@@ -86,14 +89,15 @@ impl CdrCopies {
     /// Returns the ranges that every member lacks.
     pub(crate) fn without_copy(&self) -> impl Iterator<Item = CdrRange> {
         let all = self.ranges.iter();
-        all.filter(|it| it.holders.is_empty() && it.unknown.is_empty()).map(|it| it.range)
+        all.filter(|copies| copies.holders.is_empty() && copies.unknown.is_empty())
+            .map(|copies| copies.range)
     }
 
     /// Returns the first range that `node` has or may have, and that no other member is known to
     /// have.
     pub(crate) fn only_on(&self, node: NodeId) -> Option<&RangeCopies> {
-        let mut possible = self.ranges.iter().filter(|it| !it.missing.contains(&node));
-        possible.find(|it| it.holders.iter().all(|holder| *holder == node))
+        let mut possible = self.ranges.iter().filter(|copies| !copies.missing.contains(&node));
+        possible.find(|copies| copies.holders.iter().all(|holder| *holder == node))
     }
 }
 
@@ -120,12 +124,12 @@ mod tests {
 
     /// Returns the first log index and the holders of each range.
     fn holders(copies: &CdrCopies) -> Vec<(u64, Vec<u64>)> {
-        let ids = |it: &RangeCopies| it.holders.iter().map(|node| node.0).collect();
-        copies.ranges.iter().map(|it| (it.range.from.index, ids(it))).collect()
+        let ids = |range: &RangeCopies| range.holders.iter().map(|node| node.0).collect();
+        copies.ranges.iter().map(|copies| (copies.range.from.index, ids(copies))).collect()
     }
 
     fn only_on(copies: &CdrCopies, node: u64) -> Option<CdrRange> {
-        copies.only_on(NodeId(node)).map(|it| it.range)
+        copies.only_on(NodeId(node)).map(|copies| copies.range)
     }
 
     #[test]

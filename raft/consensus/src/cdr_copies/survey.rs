@@ -53,9 +53,13 @@ impl CdrSurvey {
             for _ in 0..STEPS {
                 sleep(STEP).await;
                 let copies = self.copies();
-                let fewest = copies.ranges.iter().map(|it| it.holders.len()).min();
+                let fewest = copies.ranges.iter().map(|range| range.holders.len()).min();
                 holdline_metrics::cdr_copies().set(gauge(fewest.unwrap_or(0)));
-                if copies.ranges.iter().any(|it| !it.missing.is_empty() || !it.unknown.is_empty()) {
+                if copies
+                    .ranges
+                    .iter()
+                    .any(|range| !range.missing.is_empty() || !range.unknown.is_empty())
+                {
                     break;
                 }
             }
@@ -88,13 +92,13 @@ impl CdrSurvey {
     fn count(&self, round: &Round) -> CdrCopies {
         let me = self.peers.node();
         let now = clock::now();
-        let is_current = |node, it: &Received| {
-            now.saturating_duration_since(it.requested_at) < MAX_AGE
-                && it.incarnation == self.incarnation(node)
+        let is_current = |node, received: &Received| {
+            now.saturating_duration_since(received.requested_at) < MAX_AGE
+                && received.incarnation == self.incarnation(node)
         };
         let report = |node| {
-            let received = round.reports.get(&node).filter(|it| is_current(node, it));
-            (node, received.map(|it| it.report.clone()))
+            let received = round.reports.get(&node).filter(|received| is_current(node, received));
+            (node, received.map(|received| received.report.clone()))
         };
         let members = self.observer.leadership().members;
         let mut reports: BTreeMap<_, _> = members.into_keys().map(report).collect();
@@ -109,7 +113,7 @@ impl CdrSurvey {
         let own = self.report();
         let pending = members.into_iter().map(|(node, at)| self.request_report(node, at));
         let reports: BTreeMap<_, _> = join_all(pending).await.into_iter().flatten().collect();
-        let horizon = horizon(reports.values().map(|it| &it.report).chain(&own));
+        let horizon = horizon(reports.values().map(|received| &received.report).chain(&own));
         Round { reports, horizon }
     }
 

@@ -150,7 +150,8 @@ impl Founding {
 
     /// Records the responses to a round of greetings, for [`Self::problems`].
     pub(crate) fn observe(&self, responses: &[GreetingResponse]) {
-        let mut peers: BTreeMap<_, _> = responses.iter().map(|it| (it.node, it.holding)).collect();
+        let mut peers: BTreeMap<_, _> =
+            responses.iter().map(|response| (response.node, response.holding)).collect();
         let mut joining = self.joining.lock();
         joining.retain(|node, at| !peers.contains_key(node) && clock::now() < *at + GREETED_FOR);
         peers.extend(joining.keys().map(|node| (*node, Holding::Nothing)));
@@ -160,7 +161,7 @@ impl Founding {
     /// Returns the cluster to which this node was last invited, and how long ago.
     pub(crate) async fn invitation(&self) -> Option<(ClusterId, Duration)> {
         let invitation = self.invitation.lock().await;
-        invitation.as_ref().map(|(it, at)| (it.cluster, clock::now() - *at))
+        invitation.as_ref().map(|(invitation, at)| (invitation.cluster, clock::now() - *at))
     }
 
     /// Accepts an invitation, unless this node holds data or is reserved for another founder.
@@ -209,16 +210,17 @@ impl Founding {
             return Err(InitError::Exists { node, cluster });
         }
         let others = self.members.iter().filter(|(node, _)| **node != self.me);
-        let pending =
-            others.map(|(node, it)| async move { (*node, &it.rpc, self.greet(&it.rpc).await) });
+        let pending = others.map(|(node, member)| async move {
+            (*node, &member.rpc, self.greet(&member.rpc).await)
+        });
         let mut absent = Vec::new();
         let mut members = Vec::new();
         for (node, address, response) in join_all(pending).await {
             match response {
-                Ok(it) if it.node != node || it.name != self.name => {
+                Ok(peer) if peer.node != node || peer.name != self.name => {
                     return Err(InitError::OtherMembers { node });
                 }
-                Ok(it) => check_vacant(node, it.holding, self.me)?,
+                Ok(peer) => check_vacant(node, peer.holding, self.me)?,
                 Err(status) => {
                     absent.push(node);
                     members.push(unreachable(node, address, &status));
@@ -268,7 +270,8 @@ impl Founding {
                 return vec![FoundingProblem::Unlisted { node: me, holder }];
             }
         }
-        let present = voters.iter().filter(|it| **it == me || peers.get(*it) == Some(&holding));
+        let present =
+            voters.iter().filter(|voter| **voter == me || peers.get(*voter) == Some(&holding));
         problems(me, holding, &peers, present.count() * 2 > voters.len() || has_lease)
     }
 
@@ -278,7 +281,8 @@ impl Founding {
         &self,
         raft: &RaftInstance,
         participation: &Participation,
-        (fresh, force): (ClusterId, bool),
+        fresh: ClusterId,
+        force: bool,
         is_whole: impl Fn() -> bool,
     ) -> Result<Founded, InitError> {
         let _initializing = self.initializing.lock().await;
@@ -328,7 +332,7 @@ impl Founding {
 
         let held = self.invitation.lock().await;
         check_vacant(me, self.holding(), me)?;
-        if let Some((other, _)) = held.as_ref().filter(|(it, _)| it.founder != me) {
+        if let Some((other, _)) = held.as_ref().filter(|(invitation, _)| invitation.founder != me) {
             return Err(InitError::InProgress { founder: other.founder });
         }
         self.store(cluster).await.map_err(storage)?;

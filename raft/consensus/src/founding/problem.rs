@@ -109,7 +109,9 @@ pub(super) fn problems(
     has_quorum: bool,
 ) -> Vec<FoundingProblem> {
     let Some(ours) = holding.cluster() else {
-        let holder = peers.iter().find_map(|(holder, it)| Some((*holder, *it, it.cluster()?)));
+        let holder = peers
+            .iter()
+            .find_map(|(holder, holding)| Some((*holder, *holding, holding.cluster()?)));
         return vec![match holder {
             Some((node, Holding::Restored(_), _)) => FoundingProblem::Restored { node },
             Some((holder, _, cluster)) => {

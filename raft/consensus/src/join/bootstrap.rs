@@ -66,8 +66,11 @@ impl Bootstrap {
         let founding = self.founding();
         let responses = self.greet_all().await?;
         founding.observe(&responses);
-        let is_held = |cluster| responses.iter().any(|it| it.holding == Holding::Cluster(cluster));
-        let exists = responses.iter().any(|it| matches!(it.holding, Holding::Cluster(_)));
+        let is_held = |cluster| {
+            responses.iter().any(|response| response.holding == Holding::Cluster(cluster))
+        };
+        let exists =
+            responses.iter().any(|response| matches!(response.holding, Holding::Cluster(_)));
         let invited = founding.invitation().await.map(|(cluster, _)| cluster);
         match (founding.holding(), invited) {
             // The state belongs to a running cluster, so only the ID file was lost.

@@ -159,7 +159,8 @@ impl JoinService {
         let contacts = self.handle.contacts();
         let contact = contacts.nodes.get(&node);
         if node == status.node
-            || contact.is_some_and(|it| matches!(it.verdict, Liveness::Alive | Liveness::Stuck))
+            || contact
+                .is_some_and(|contact| matches!(contact.verdict, Liveness::Alive | Liveness::Stuck))
         {
             // The other process may have died only a moment ago, so this is a temporary failure.
             return Err(JoinResponse::Retry(JoinRejection::NodeAlive { node, rpc }.to_string()));
@@ -170,7 +171,7 @@ impl JoinService {
 
     fn welcome(&self, id: ClusterId, node: NodeId) -> JoinResponse {
         let nodes = self.handle.shared.reader.nodes();
-        let present = nodes.iter().filter(|it| it.node != node && it.removed.is_none());
+        let present = nodes.iter().filter(|other| other.node != node && other.removed.is_none());
         let gossip = present.map(|record| record.gossip).collect();
         JoinResponse::Admitted { cluster: self.name().to_owned(), id, node, gossip }
     }

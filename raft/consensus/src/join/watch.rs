@@ -52,11 +52,11 @@ impl Bootstrap {
         addresses.extend(self.seeds.iter().filter(|_| !has_lease).cloned());
         addresses.sort_unstable();
         addresses.dedup();
-        let responses = join_all(addresses.iter().map(|it| founding.greet(it))).await;
+        let responses = join_all(addresses.iter().map(|address| founding.greet(address))).await;
         let mut responses: Vec<_> = responses.into_iter().flatten().collect();
-        let ours = responses.iter().filter(|it| it.holding == founding.holding());
-        let removed_at = ours.filter_map(|it| it.removed_at).next();
-        responses.retain(|it| members.contains_key(&it.node));
+        let ours = responses.iter().filter(|response| response.holding == founding.holding());
+        let removed_at = ours.filter_map(|response| response.removed_at).next();
+        responses.retain(|response| members.contains_key(&response.node));
         founding.observe(&responses);
         let at = removed_at.filter(|_| !has_lease && self.participation.is_open())?;
         Some(JoinRejection::Removed { node: self.me, at })

@@ -146,7 +146,8 @@ impl FailureDetector {
     /// Records the result of [`Self::unsupported`] on `voter`, which may be the leader itself.
     pub(crate) fn on_unsupported(
         &self,
-        (term, voter): (u64, NodeId),
+        term: u64,
+        voter: NodeId,
         members: &BTreeMap<NodeId, Duration>,
         now: Instant,
     ) {
@@ -282,7 +283,8 @@ impl FailureDetector {
         let state = self.state.lock();
         let Some((_, since)) = state.leading else { return BTreeMap::new() };
         let impairment = |(node, report): (&NodeId, &SelfReport)| {
-            let liveness = state.nodes.get(node).map(|it| self.classify(*node, it, since, now));
+            let liveness =
+                state.nodes.get(node).map(|contact| self.classify(*node, contact, since, now));
             let peer = state.exclusion.nodes.get(node).copied();
             let path = peer.map(|peer| Impairment::LargePacketsLost { peer });
             let apply = (liveness == Some(Liveness::Stuck)).then_some(Impairment::ApplyStalled);
@@ -331,7 +333,7 @@ impl FailureDetector {
         let mut state = self.state.lock();
         let (term, since) = state.leading?;
         let contact = state.nodes.get(&node);
-        let verdict = contact.map(|it| self.classify(node, it, since, now));
+        let verdict = contact.map(|contact| self.classify(node, contact, since, now));
         if !is_forced && !verdict.is_some_and(Liveness::lease_expired) {
             return None;
         }
@@ -410,8 +412,8 @@ impl DetectorState {
     fn is_quorum_silent(&self, rules: &LeaseTimes, now: Instant) -> bool {
         let Some((_, since)) = self.leading else { return false };
         let contacts = self.voters.iter().filter_map(|voter| self.nodes.get(voter));
-        let silent =
-            contacts.filter(|it| now >= it.last_request.unwrap_or(since) + rules.suspect_after());
+        let silent = contacts
+            .filter(|contact| now >= contact.last_request.unwrap_or(since) + rules.suspect_after());
         silent.count() * 2 > self.voters.len()
     }
 

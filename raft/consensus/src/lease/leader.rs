@@ -48,7 +48,7 @@ pub(crate) async fn watch_nodes(
                 if !observer.is_reconfigured() {
                     let seen = leadership.borrow();
                     let own = failure_detector.unsupported(seen.members.keys().copied(), me, now);
-                    failure_detector.on_unsupported((seen.term, me), &own, now);
+                    failure_detector.on_unsupported(seen.term, me, &own, now);
                 }
                 for node in failure_detector.nodes_to_probe(now) {
                     let address = leadership.borrow().members.get(&node).cloned();

@@ -71,7 +71,7 @@ pub(crate) async fn renew(
         } else if let Some((node, address)) = leader.leader.filter(|(id, _)| *id != peers.node()) {
             let applied = observer.applied();
             let stream = streams.entry(address.clone()).or_insert_with(LeaseStream::new);
-            let others = leader.members.keys().copied().filter(|it| *it != peers.node());
+            let others = leader.members.keys().copied().filter(|member| *member != peers.node());
             let request = LeaseRenewal {
                 term: leader.term,
                 unsupported: failure_detector.unsupported(others, node, clock::now()),
@@ -80,8 +80,8 @@ pub(crate) async fn renew(
                 proposed: proposed.take(),
                 round_trip_us: micros(stream.round_trip.best().unwrap_or_default()),
             };
-            let to = (leader.term, node, address);
-            let pending = request_lease(stream, &lease, &peers, &failure_detector, to, request);
+            let pending =
+                request_lease(stream, &lease, &peers, &failure_detector, node, address, request);
             tokio::select! {
                 granted = pending => {
                     pause = until_next(pause, granted.ok());
@@ -143,8 +143,11 @@ async fn settle(lease: &Lease, peers: &Peers, leadership: &Leadership) -> bool {
     // One synchronized voter is enough, so stop at the first.
     let responses = async {
         while let Some(response) = poll.next().await {
-            reports.extend(response.map(|(it, _)| it));
-            if reports.last().is_some_and(|it| it.response.certainty == TimeCertainty::Certain) {
+            reports.extend(response.map(|(report, _)| report));
+            if reports
+                .last()
+                .is_some_and(|report| report.response.certainty == TimeCertainty::Certain)
+            {
                 break;
             }
         }
@@ -201,13 +204,15 @@ async fn request_lease(
     lease: &Lease,
     peers: &Peers,
     failure_detector: &FailureDetector,
-    (term, node, address): (u64, NodeId, NodeAddress),
+    node: NodeId,
+    address: NodeAddress,
     request: LeaseRenewal,
 ) -> Result<Duration, &'static str> {
     const UNREACHABLE: &str = "the leader is unreachable";
     if peers.is_cut(node) {
         return Err(UNREACHABLE);
     }
+    let term = request.term;
     let request = peers.envelope(node, request);
     let limit = peers.tuning().response_timeout();
     // Read the clocks before sending, so that the lease starts no later than the request.

@@ -165,7 +165,8 @@ impl MembershipLeader {
         let status = self.status();
         let is_member = status.members.contains_key(&node);
         let cluster = self.state().cluster();
-        let is_expected = cluster.is_some_and(|it| !is_member && it.roster.is_present(node));
+        let is_expected =
+            cluster.is_some_and(|cluster| !is_member && cluster.roster.is_present(node));
         if !is_member && !is_expected {
             return Err(ChangeError::UnknownNode { node });
         }
@@ -288,10 +289,10 @@ impl MembershipLeader {
     async fn check_cdr_copies(&self, node: NodeId) -> Result<(), ChangeError> {
         match self.shared().cdr_survey.survey().await.only_on(node) {
             None => Ok(()),
-            Some(it) if it.holders.contains(&node) => {
-                Err(ChangeError::HasOnlyCopy { node, records: it.range })
+            Some(copies) if copies.holders.contains(&node) => {
+                Err(ChangeError::HasOnlyCopy { node, records: copies.range })
             }
-            Some(it) => Err(ChangeError::MayHaveOnlyCopy { node, records: it.range }),
+            Some(copies) => Err(ChangeError::MayHaveOnlyCopy { node, records: copies.range }),
         }
     }
 
@@ -346,7 +347,7 @@ impl MembershipLeader {
 
     fn votes(&self) -> Votes {
         let contacts = self.handle.contacts();
-        let alive = contacts.nodes.iter().filter(|(_, it)| it.verdict == Liveness::Alive);
+        let alive = contacts.nodes.iter().filter(|(_, contact)| contact.verdict == Liveness::Alive);
         let status = self.status();
         let alive = alive.map(|(node, _)| *node).chain([status.node]).collect();
         Votes { voters: status.voters, alive }
@@ -385,8 +386,12 @@ impl MembershipLeader {
         let preferred_slots = |successor: &NodeId| {
             slots.iter().filter(|slot| slot.preferred_owner == *successor).count()
         };
-        let successor =
-            status.members.keys().copied().filter(may).min_by_key(|it| (preferred_slots(it), *it));
+        let successor = status
+            .members
+            .keys()
+            .copied()
+            .filter(may)
+            .min_by_key(|node| (preferred_slots(node), *node));
         Ok(successor)
     }
 

@@ -256,7 +256,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
     /// send another append.
     fn may_withhold_commit(&mut self, request: &AppendRequest) -> bool {
         let is_last =
-            request.entries.last().is_some_and(|it| Some(it.log_id) <= request.leader_commit);
+            request.entries.last().is_some_and(|entry| Some(entry.log_id) <= request.leader_commit);
         if !self.had_entries || is_last || request.leader_commit == self.sent_commit {
             return false;
         }
@@ -447,7 +447,8 @@ mod tests {
         followers.lead(NodeId(1), &(1..=3).map(NodeId).collect());
         let quorum = PendingAppends::default();
         let delayed = PendingAppends::default();
-        let open = [(2, &quorum), (3, &delayed)].map(|(id, it)| followers.opened(NodeId(id), it));
+        let open = [(2, &quorum), (3, &delayed)]
+            .map(|(id, appends)| followers.opened(NodeId(id), appends));
         quorum.push(clock::now().checked_sub(ago).unwrap(), true);
         (AppendDelay { followers, target: NodeId(3), hold: Duration::from_secs(60) }, open)
     }

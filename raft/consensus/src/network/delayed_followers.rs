@@ -257,7 +257,8 @@ mod tests {
     }
 
     fn delayed(followers: &Followers, of: &[Follower], now: Instant) -> Vec<u64> {
-        let delayed = of.iter().map(|it| it.id).filter(|id| followers.is_delayed(*id, now));
+        let delayed =
+            of.iter().map(|follower| follower.id).filter(|id| followers.is_delayed(*id, now));
         delayed.map(|id| id.0).collect()
     }
 

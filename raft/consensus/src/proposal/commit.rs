@@ -121,7 +121,8 @@ impl Decider {
         let now = clock::now();
         let limit = batch.iter().map(|pending| pending.deadline).max();
         let limit = limit.map_or(Duration::ZERO, |at| at.saturating_duration_since(now));
-        let commands = batch.iter().map(|it| (it.id, it.command.clone())).collect();
+        let commands =
+            batch.iter().map(|proposal| (proposal.id, proposal.command.clone())).collect();
         let batch = CommandBatch { seen, horizon: 0, commands };
         let mut watch = self.leadership.clone();
         // Stop waiting for the old leader as soon as the term or the leader changes.

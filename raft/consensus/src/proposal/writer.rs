@@ -130,8 +130,8 @@ mod tests {
                 let submitted = clock::now();
                 let term = None;
                 let deadline = submitted;
-                let it = PendingProposal { id, command, term, reply_to, submitted, deadline };
-                queue.try_send(it).unwrap();
+                let proposal = PendingProposal { id, command, term, reply_to, submitted, deadline };
+                queue.try_send(proposal).unwrap();
             }
         };
         let write = |batch: Vec<PendingProposal>| {

@@ -101,7 +101,8 @@ impl Snapshots {
         let exclusive = Arc::clone(&self.exclusive).lock_owned().await;
         let which = (last, bytes);
         let partial = self.partial.lock().take();
-        let partial = partial.filter(|it| it.which == which && it.receiver.received() == from);
+        let partial =
+            partial.filter(|partial| partial.which == which && partial.receiver.received() == from);
         let receiver = match partial {
             Some(partial) => {
                 tracing::info!(

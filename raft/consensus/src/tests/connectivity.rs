@@ -60,11 +60,15 @@ async fn survivors_hold_their_addresses_through_an_election() {
     let mut expired = false;
     eventually("leases from a new leader", || {
         if clock::now() > delayed {
-            survivors.iter().for_each(|it| it.shared.participation.allow_campaigns());
+            survivors.iter().for_each(|survivor| survivor.shared.participation.allow_campaigns());
         }
         let now = clock::now();
-        assert!(survivors.iter().all(|it| it.lease().may_hold_addresses(now) && !it.is_cut_off()));
-        let have_leases = survivors.iter().all(|it| it.lease().is_valid(now));
+        assert!(
+            survivors
+                .iter()
+                .all(|survivor| survivor.lease().may_hold_addresses(now) && !survivor.is_cut_off())
+        );
+        let have_leases = survivors.iter().all(|survivor| survivor.lease().is_valid(now));
         expired |= !have_leases;
         (expired && have_leases).then_some(())
     })
@@ -81,7 +85,8 @@ async fn a_node_that_the_leader_cannot_reach_releases_its_addresses_before_it_is
             true => cluster.isolate(far, true),
             false => cluster.break_path(leader, far),
         }
-        let verdict = || cluster.handle(leader).contacts().nodes.get(&far).map(|it| it.verdict);
+        let verdict =
+            || cluster.handle(leader).contacts().nodes.get(&far).map(|contact| contact.verdict);
         eventually("the verdict", || (verdict() == Some(Liveness::Dead)).then_some(())).await;
         assert!(!cluster.handle(far).lease().may_hold_addresses(clock::now()));
     }

@@ -35,8 +35,8 @@ async fn concurrent_and_repeated_requests_found_one_cluster() {
     let outcomes = futures::future::join_all(NODES.into_iter().chain(NODES).map(init)).await;
     let id = common_id(&cluster).await;
     let founded: Vec<_> = outcomes.iter().flatten().collect();
-    assert_eq!(founded.iter().filter(|it| it.is_new).count(), 1, "{outcomes:?}");
-    assert!(founded.iter().all(|it| it.cluster == id), "{outcomes:?}");
+    assert_eq!(founded.iter().filter(|outcome| outcome.is_new).count(), 1, "{outcomes:?}");
+    assert!(founded.iter().all(|outcome| outcome.cluster == id), "{outcomes:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,7 +18,7 @@ async fn a_change_waits_for_the_one_before_it() {
         async move { handle.change_members(change, &CancellationToken::new()).await }
     };
     let made = join_all((1..=8).map(expect)).await;
-    let mut nodes: Vec<_> = made.into_iter().map(|it| it.unwrap().node.0).collect();
+    let mut nodes: Vec<_> = made.into_iter().map(|outcome| outcome.unwrap().node.0).collect();
     nodes.sort_unstable();
     assert_eq!(nodes, (4..=11).collect::<Vec<_>>());
 }

@@ -306,29 +306,30 @@ fn a_member_that_was_silent_before_the_election_is_dead_a_lease_after_its_last_s
         leader.lead(term, at(ms), None, [NODE, other].into_iter());
         leader.set_voters(&[me, NODE, other].into());
     };
-    let report = |from: &FailureDetector, sender, ms| {
-        leader.on_unsupported(sender, &from.unsupported([NODE].into_iter(), me, at(ms)), at(ms));
+    let report = |from: &FailureDetector, term, sender, ms| {
+        let unsupported = from.unsupported([NODE].into_iter(), me, at(ms));
+        leader.on_unsupported(term, sender, &unsupported, at(ms));
     };
     let is_dead = |ms| leader.contacts(at(ms)).nodes[&NODE].verdict == Liveness::Dead;
     leader.on_leader_message(NODE, at(950));
     voter.on_leader_message(NODE, at(1_000));
     elect(3, 1_300);
     voter.on_leader_message(me, at(1_301));
-    report(&leader, (3, me), 1_302);
-    report(&voter, (2, other), 1_302);
+    report(&leader, 3, me, 1_302);
+    report(&voter, 2, other, 1_302);
     assert!(!is_dead(1_600), "only a minority has reported in this term");
-    report(&voter, (3, other), 1_303);
+    report(&voter, 3, other, 1_303);
     assert_eq!((is_dead(1_349), is_dead(1_350)), (false, true));
 
     // A response to its probe may have let it hold its addresses.
     voter.on_path_probe(NODE, at(1_100));
-    report(&voter, (3, other), 1_304);
+    report(&voter, 3, other, 1_304);
     assert_eq!((is_dead(1_449), is_dead(1_450)), (false, true));
 
     // The voters do not count the new leader's own earlier term.
     elect(4, 1_500);
-    report(&leader, (4, me), 1_501);
-    report(&voter, (4, other), 1_501);
+    report(&leader, 4, me, 1_501);
+    report(&voter, 4, other, 1_501);
     assert_eq!((is_dead(1_849), is_dead(1_850)), (false, true));
     leader.on_lease_request(NODE, None, SelfReport::default(), at(1_840));
     assert!(!is_dead(1_850));
@@ -353,7 +354,7 @@ fn a_member_that_has_never_made_contact_gets_a_whole_lease_from_the_election() {
     voter.on_leader_message(me, at(1_001));
     for (reporter, id) in [(&leader, me), (&voter, other)] {
         let unsupported = reporter.unsupported([NODE].into_iter(), me, at(1_002));
-        leader.on_unsupported((1, id), &unsupported, at(1_002));
+        leader.on_unsupported(1, id, &unsupported, at(1_002));
     }
     let liveness = |ms| leader.contacts(at(ms)).nodes[&NODE].verdict;
     assert_eq!(liveness(1_002), Liveness::Alive);

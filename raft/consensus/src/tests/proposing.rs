@@ -25,7 +25,7 @@ async fn follower_and_leader_can_propose(kind: Kind) {
         cluster.has_call(id, 1).await;
         let state = cluster.handle(id).state();
         let all = holdline_storage::CdrQuery::default();
-        let is_there = || state.cdrs(&all).unwrap().cdrs.iter().any(|it| it.id == cdr);
+        let is_there = || state.cdrs(&all).unwrap().cdrs.iter().any(|stored| stored.id == cdr);
         eventually("the CDR", || is_there().then_some(())).await;
         let formed = AppliedEffect::Action(holdline_apply::Action::Formed);
         eventually("the action", || cluster.applied(id).contains(&formed).then_some(())).await;

@@ -18,8 +18,8 @@ pub(crate) fn agree(
     voters: usize,
     is_late: bool,
 ) -> Option<ClockReading> {
-    let of = |certainty| reported.iter().filter(move |it| it.certainty == certainty);
-    let mut certain: Vec<_> = of(TimeCertainty::Certain).map(|it| it.clock).collect();
+    let of = |certainty| reported.iter().filter(move |response| response.certainty == certainty);
+    let mut certain: Vec<_> = of(TimeCertainty::Certain).map(|response| response.clock).collect();
     certain.sort_unstable();
     if let Some(clock) = certain.get(certain.len() / 2) {
         return Some(*clock);
@@ -27,10 +27,10 @@ pub(crate) fn agree(
     if reported.len() * 2 <= voters {
         return None;
     }
-    if let Some(clock) = of(TimeCertainty::Suspect).map(|it| it.clock).max() {
+    if let Some(clock) = of(TimeCertainty::Suspect).map(|response| response.clock).max() {
         return Some(clock);
     }
-    let saved = reported.iter().filter_map(|it| it.saved).max();
+    let saved = reported.iter().filter_map(|response| response.saved).max();
     let is_final = is_late || reported.len() >= voters;
     // After a restore, only one voter has a saved time.
     if saved.is_none() && !is_final {
@@ -38,8 +38,8 @@ pub(crate) fn agree(
     }
     let utc = system_time(reported, voters).or_else(|| {
         // The earliest clock that is not behind the saved time is the least likely to be wrong.
-        let machines = reported.iter().map(|it| it.machine);
-        let possible = machines.clone().filter(|at| saved.is_none_or(|it| *at >= it.utc()));
+        let machines = reported.iter().map(|response| response.machine);
+        let possible = machines.clone().filter(|at| saved.is_none_or(|saved| *at >= saved.utc()));
         possible.min().or(machines.max()).filter(|_| is_final)
     })?;
     Some(resume(saved, utc))
@@ -50,16 +50,18 @@ pub(crate) fn agree(
 fn resume(saved: Option<ClockReading>, utc: Millis) -> ClockReading {
     let now = match saved {
         None => utc,
-        Some(it) if (it.utc()..=it.utc() + MAX_OUTAGE).contains(&utc) => it.offset.to_cluster(utc),
+        Some(saved) if (saved.utc()..=saved.utc() + MAX_OUTAGE).contains(&utc) => {
+            saved.offset.to_cluster(utc)
+        }
         // The cluster may have kept running until the next save was due.
-        Some(it) => it.now + CLOCK_SAVE_INTERVAL,
+        Some(saved) => saved.now + CLOCK_SAVE_INTERVAL,
     };
     ClockReading { now, offset: UtcOffset::between(now, utc) }
 }
 
 /// Returns the median system clock, if those of a majority of the voters are close to it.
 pub(crate) fn system_time(reported: &[ProbeResponse], voters: usize) -> Option<Millis> {
-    let mut machines: Vec<_> = reported.iter().map(|it| it.machine).collect();
+    let mut machines: Vec<_> = reported.iter().map(|response| response.machine).collect();
     machines.sort_unstable();
     let median = *machines.get(machines.len().saturating_sub(1) / 2)?;
     let close = machines.iter().filter(|at| at.0.abs_diff(median.0) <= OFF_MS);

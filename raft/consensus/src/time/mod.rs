@@ -120,7 +120,7 @@ impl ClusterTime {
         acts: impl Fn() -> bool,
     ) -> bool {
         let own = self.probe_response();
-        let reported = reports.iter().map(|it| it.current());
+        let reported = reports.iter().map(|report| report.current());
         let reported: Vec<_> = reported.chain(voters.contains(&me).then_some(own)).collect();
         let is_late = self.has_waited(reported.len() * 2 > voters.len());
         let Some(agreed) = agree(&reported, voters.len(), is_late) else { return false };
@@ -170,7 +170,7 @@ impl ClusterTime {
         self.check_system_clock(ahead(own.machine, own.clock.utc()));
         if leadership.is_me {
             let others = reports.iter().filter(|(node, _)| leadership.voters.contains(node));
-            let all: Vec<_> = others.map(|(_, it)| it.0.current()).chain([own]).collect();
+            let all: Vec<_> = others.map(|(_, report)| report.0.current()).chain([own]).collect();
             if let Some(utc) = system_time(&all, leadership.voters.len()) {
                 self.correct(own.clock, utc);
             }

@@ -199,7 +199,7 @@ pub(super) fn class(
     }
     if assured > 0 || class.parent.is_none() {
         bounds(&class.name, assured)?;
-        enough(&class.name, assured, (class.burst, class.debt), max_cost)?;
+        enough(&class.name, assured, class.burst, class.debt, max_cost)?;
     }
     if let Some(ceiling) = ceiling {
         bounds(&class.name, ceiling)?;
@@ -263,7 +263,7 @@ pub(super) fn per_key_limit(
     rate: u64,
 ) -> Result<(), LimitConfigError> {
     bounds(&per_key.name, rate)?;
-    enough(&per_key.name, rate, (per_key.burst, per_key.debt), max_cost(config, &per_key.matches))?;
+    enough(&per_key.name, rate, per_key.burst, per_key.debt, max_cost(config, &per_key.matches))?;
     match per_key.action {
         LimitAction::Reject | LimitAction::Mark => Ok(()),
         LimitAction::Delay => Err(LimitConfigError::Action {
@@ -285,7 +285,8 @@ fn bounds(name: &Name, rate: u64) -> Result<(), LimitConfigError> {
 fn enough(
     name: &Name,
     rate: u64,
-    (burst, debt): (Tokens, Tokens),
+    burst: Tokens,
+    debt: Tokens,
     cost: Tokens,
 ) -> Result<(), LimitConfigError> {
     let total = burst.0.saturating_add(debt.0);
@@ -327,7 +328,8 @@ pub(super) fn sums(classes: &mut [Class], config: &LimitConfig) -> Result<(), Li
         class.own_rate = class.assured - assured;
         class.size = class.burst - burst;
         if class.assured > 0 && !class.children.is_empty() && class.size < cost.0 {
-            let (burst, children) = (Tokens(class.burst), Tokens(burst));
+            let children = Tokens(burst);
+            let burst = Tokens(class.burst);
             return Err(LimitConfigError::NoRoomToLend { class: name, burst, children, cost });
         }
     }

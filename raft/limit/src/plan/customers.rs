@@ -35,7 +35,11 @@ impl LimitPlan {
             LOGIN => self.login_shape(),
             ApiRate::LIMIT => Some(self.api_shape(key)),
             TENANT_CPS | TRUNK_CPS => self.cps_shape(limit, key),
-            _ => self.per_key.iter().find(|it| it.name.as_str() == limit).map(|it| it.shape),
+            _ => self
+                .per_key
+                .iter()
+                .find(|per_key| per_key.name.as_str() == limit)
+                .map(|per_key| per_key.shape),
         }
     }
 
@@ -54,20 +58,20 @@ impl LimitPlan {
 
     pub(crate) fn api_shape(&self, tenant: &str) -> BucketShape {
         let ApiRate { per_second, burst } = self.api_rate(tenant);
-        let [per_second, size] = [per_second, burst].map(|it| u64::from(it) * Tokens::ONE.0);
+        let [per_second, size] = [per_second, burst].map(|count| u64::from(count) * Tokens::ONE.0);
         BucketShape { rate: per_second / 1_000, size }
     }
 
     pub(crate) fn login_shape(&self) -> Option<BucketShape> {
         let limit = self.customers.logins;
         let [per_hour, size] =
-            [limit.per_hour, limit.burst].map(|it| u64::from(it) * Tokens::ONE.0);
+            [limit.per_hour, limit.burst].map(|count| u64::from(count) * Tokens::ONE.0);
         (per_hour > 0).then_some(BucketShape { rate: per_hour / 3_600_000, size })
     }
 
     /// Returns whether a per-key limit of this name exists.
     pub(crate) fn has_per_key(&self, name: &Name) -> bool {
         [TENANT_CPS, TRUNK_CPS, LOGIN, ApiRate::LIMIT].contains(&name.as_str())
-            || self.per_key.iter().any(|it| it.name == *name)
+            || self.per_key.iter().any(|limit| limit.name == *name)
     }
 }

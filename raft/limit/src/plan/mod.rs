@@ -188,7 +188,9 @@ impl LimitPlan {
     #[must_use]
     pub fn bottleneck(&self, request: &LimitRequest<'_>) -> Option<(u64, &Name)> {
         let rejects = |leaf: &usize| {
-            self.classes.get(*leaf).is_some_and(|it| !matches!(it.penalty, Penalty::Mark { .. }))
+            self.classes
+                .get(*leaf)
+                .is_some_and(|class| !matches!(class.penalty, Penalty::Mark { .. }))
         };
         let classes =
             self.classes_of(request).filter(rejects).flat_map(|leaf| path_to_root(self, leaf));
@@ -289,7 +291,8 @@ fn make_class(
         priority: class.priority,
         weight: u64::from(class.weight),
         penalty: penalty(
-            (class.action, class.status.unwrap_or(config.status)),
+            class.action,
+            class.status.unwrap_or(config.status),
             class.max_wait_ms,
             class.mark.as_ref(),
             &class.name,
@@ -309,7 +312,7 @@ fn make_per_key(
         matcher: Matcher::new(&per_key.name, &per_key.matches)?,
         by: per_key.by,
         shape: BucketShape { rate, size: per_key.burst.0.saturating_add(per_key.debt.0) },
-        penalty: penalty((per_key.action, status), 0, per_key.mark.as_ref(), &per_key.name),
+        penalty: penalty(per_key.action, status, 0, per_key.mark.as_ref(), &per_key.name),
     })
 }
 
@@ -327,7 +330,8 @@ fn make_concurrent(
 }
 
 fn penalty(
-    (action, status): (LimitAction, u16),
+    action: LimitAction,
+    status: u16,
     max_wait_ms: u64,
     mark: Option<&Name>,
     name: &Name,

@@ -92,8 +92,8 @@ impl LimitPlan {
         let own = used.into_iter().map(|name| ("trunk", name, self.of_trunk(name)));
         let own =
             [("tenant", request.tenant, self.of_tenant(request.tenant))].into_iter().chain(own);
-        let own = own.flat_map(|(kind, name, it)| {
-            let keys = [("cps", it.cps), ("channels", it.channels)].into_iter();
+        let own = own.flat_map(|(kind, name, limits)| {
+            let keys = [("cps", limits.cps), ("channels", limits.channels)].into_iter();
             keys.filter_map(move |(key, most)| {
                 Some(format!("{key} = {} of {kind} \"{name}\"", most?))
             })
@@ -175,13 +175,14 @@ impl LimitTable {
         let newest = record.charged().last().filter(|_| is_new_party);
         let index = newest.map_or(record.attempt, |party| party.tried.start);
         let party = record.charged_party(LegId::Outbound(index));
-        let tenant = party.map_or(&record.admission.tenant, |it| &it.charge.tenant);
+        let tenant = party.map_or(&record.admission.tenant, |party| &party.charge.tenant);
         let is_exempt = party.is_none() && record.admission.demand.bypasses_limits();
         if is_exempt || self.is_unrestricted(tenant) {
             return Ok(());
         }
-        let new =
-            party.filter(|_| is_new_party).map(|it| (&it.charge, Payer::of_party(record, it)));
+        let new = party
+            .filter(|_| is_new_party)
+            .map(|party| (&party.charge, Payer::of_party(record, party)));
         new.iter().try_for_each(|(_, payer)| self.check_suspension(payer))?;
         self.attempt_at(record, index).map_or(Ok(()), Err)?;
         if let Some((charge, _)) = &new {
@@ -197,7 +198,7 @@ impl LimitTable {
         }
         if let Some(target) = record.targets.get(usize::from(index)) {
             let trunk = self.calls.trunks.resolve(&target.trunk);
-            if !self.calls.is_on_trunk((record.call, party.map(|it| it.tried.start)), trunk) {
+            if !self.calls.is_on_trunk(record.call, party.map(|party| party.tried.start), trunk) {
                 self.check_cps(TRUNK_CPS, trunk, &mut tokens)?;
             }
         }
@@ -222,9 +223,9 @@ impl LimitTable {
             all.extend(
                 limits
                     .credit
-                    .map(|it| format!("credit limit {it} (balance {})", account.balance())),
+                    .map(|limit| format!("credit limit {limit} (balance {})", account.balance())),
             );
-            all.extend(limits.daily.map(|it| format!("daily limit {it}")));
+            all.extend(limits.daily.map(|limit| format!("daily limit {limit}")));
         }
         all
     }
@@ -291,7 +292,7 @@ impl LimitTable {
         for (at, trunk_out) in (0_u16..).zip(trunks.chain(nowhere)) {
             let too_fast =
                 || self.check_cps(TRUNK_CPS, trunk_out?, &mut AdmissionTokens::default()).err();
-            let full = self.calls.rejects(&self.plan, (call, None), request, trunk_out);
+            let full = self.calls.rejects(&self.plan, call, None, request, trunk_out);
             match full.or_else(too_fast) {
                 None => return Ok(at),
                 Some(rejection) => first_rejection = first_rejection.or(Some(rejection)),
@@ -310,7 +311,7 @@ impl LimitTable {
     ) -> Result<(), LimitRejection> {
         let Some(shape) = self.plan.cps_shape(limit, owner) else { return Ok(()) };
         let class = Name::from(limit);
-        let (key, mut bucket) = self.buckets.peek((&class, shape), owner, self.clock.now_ms());
+        let (key, mut bucket) = self.buckets.peek(&class, shape, owner, self.clock.now_ms());
         let wait_ms = bucket.wait_ms(Tokens::ONE.0, shape);
         if wait_ms > 0 {
             let status = self.plan.status;
@@ -373,8 +374,7 @@ impl LimitTable {
                 continue;
             }
             let value = value_of(per_key.by, request, None);
-            let (key, mut bucket) =
-                self.buckets.peek((&per_key.name, per_key.shape), &value, now_ms);
+            let (key, mut bucket) = self.buckets.peek(&per_key.name, per_key.shape, &value, now_ms);
             let wait_ms = bucket.wait_ms(cost, per_key.shape);
             match &per_key.penalty {
                 _ if wait_ms == 0 => {

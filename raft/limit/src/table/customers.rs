@@ -40,7 +40,7 @@ impl LimitTable {
         Arc::make_mut(&mut self.plan).customers = Arc::new(customers.clone());
         self.calls.recount(&self.plan);
         let is_void = |key: &&FraudKey| {
-            self.rule(&key.rule).is_none_or(|it| it.is_per_user != key.customer.user.is_some())
+            self.rule(&key.rule).is_none_or(|rule| rule.is_per_user != key.customer.user.is_some())
         };
         for key in self.fraud.keys().filter(is_void).cloned().collect::<Vec<_>>() {
             self.fraud.remove(&key);
@@ -91,7 +91,9 @@ impl LimitTable {
             self.follow_ending(call);
         }
         let customers = Arc::clone(&self.plan.customers);
-        for rule in customers.fraud.iter().filter(|it| it.is_per_user == customer.user.is_some()) {
+        for rule in
+            customers.fraud.iter().filter(|rule| rule.is_per_user == customer.user.is_some())
+        {
             let key = FraudKey { rule: rule.name.clone(), customer: customer.clone() };
             if self.fraud.get(&key).is_some() || self.calls.watched_calls(&key) > 0 {
                 self.count(&key, |counter| *counter = FraudCounter::resumed(at));
@@ -115,7 +117,9 @@ impl LimitTable {
     pub fn suspended_users(&self, tenant: &Name) -> usize {
         let from =
             self.suspensions.range(Customer::of_tenant(tenant)..).map(|(customer, _)| customer);
-        from.take_while(|it| it.tenant == *tenant).filter(|it| it.user.is_some()).count()
+        from.take_while(|customer| customer.tenant == *tenant)
+            .filter(|customer| customer.user.is_some())
+            .count()
     }
 
     /// Returns the active calls that a suspension requires to end.
@@ -138,9 +142,14 @@ impl LimitTable {
         }
         let Some(call) = self.calls.get(record.call) else { return };
         let is_active = |first: u16| {
-            !is_over && record.charged().iter().any(|it| it.tried.start == first && it.is_active)
+            !is_over
+                && record
+                    .charged()
+                    .iter()
+                    .any(|party| party.tried.start == first && party.is_active)
         };
-        let ended = call.parties().filter(|(first, _)| first.map_or(is_over, |it| !is_active(it)));
+        let ended =
+            call.parties().filter(|(first, _)| first.map_or(is_over, |first| !is_active(first)));
         let ended: Vec<ActiveCall> = ended.map(|(_, party)| party.clone()).collect();
         let customers = Arc::clone(&self.plan.customers);
         for party in &ended {
@@ -180,7 +189,7 @@ impl LimitTable {
         };
         self.advance(report.node, report.at);
         for (login, count) in &report.failures {
-            let (key, mut bucket) = self.buckets.peek((&LOGIN.into(), shape), login, self.now_ms());
+            let (key, mut bucket) = self.buckets.peek(&LOGIN.into(), shape, login, self.now_ms());
             // Several nodes may have checked a password with the same token. The excess is a debt.
             bucket.take(Tokens::ONE.0.saturating_mul((*count).into()));
             bucket.missing = bucket.missing.min(shape.size.saturating_mul(MAX_LOGIN_DEBT));
@@ -193,7 +202,7 @@ impl LimitTable {
     #[must_use]
     pub fn guesses_left(&self, login: &str) -> Option<u64> {
         let shape = self.plan.login_shape()?;
-        let (_, bucket) = self.buckets.peek((&LOGIN.into(), shape), login, self.now_ms());
+        let (_, bucket) = self.buckets.peek(&LOGIN.into(), shape, login, self.now_ms());
         Some(bucket.level(shape) / Tokens::ONE.0)
     }
 
@@ -215,7 +224,7 @@ impl LimitTable {
     /// Returns a rejection if a customer of the payer is suspended.
     pub(super) fn check_suspension(&self, payer: &Payer) -> Result<(), LimitRejection> {
         if self.suspensions.is_empty()
-            || !payer.customers().any(|it| self.suspension(&it).is_some())
+            || !payer.customers().any(|customer| self.suspension(&customer).is_some())
         {
             return Ok(());
         }
@@ -266,7 +275,8 @@ impl LimitTable {
 
     /// Updates `ending` after a call or a suspension has changed.
     pub(super) fn follow_ending(&mut self, call: CallId) {
-        if !self.suspensions.is_empty() && self.calls.get(call).is_some_and(|it| self.must_end(it))
+        if !self.suspensions.is_empty()
+            && self.calls.get(call).is_some_and(|call| self.must_end(call))
         {
             self.ending.insert(call);
         } else {
@@ -275,7 +285,8 @@ impl LimitTable {
     }
 
     fn must_end(&self, call: &ActiveCall) -> bool {
-        let hangs_up = |customer| self.suspension(&customer).is_some_and(|it| it.hangs_up);
+        let hangs_up =
+            |customer| self.suspension(&customer).is_some_and(|suspension| suspension.hangs_up);
         call.parties().any(|(_, party)| party.payer.customers().any(hangs_up))
             && call.parties().all(|(_, party)| !party.payer.is_emergency)
     }
@@ -318,7 +329,8 @@ impl LimitTable {
     }
 
     fn counted_spend(&self, key: &FraudKey, call: &ActiveCall, now: Millis) -> Money {
-        let is_reset = self.fraud.get(key).is_some_and(|it| call.started_at < it.resumed_at);
+        let is_reset =
+            self.fraud.get(key).is_some_and(|counter| call.started_at < counter.resumed_at);
         match (&call.payer.rate, call.final_ms.or(call.answered_at.map(|at| now.since(at)))) {
             (Some(rate), Some(ms)) if !is_reset => rate.charge(ms),
             _ => Money::ZERO,

@@ -74,7 +74,7 @@ impl LimitTable {
         if let (Some(Source::Tenant(tenant)), 1..) = (self.source(&key.class), spent) {
             let limit = ApiRate::LIMIT.into();
             let shape = self.plan.api_shape(tenant);
-            let (key, mut bucket) = self.buckets.peek((&limit, shape), tenant, self.now_ms());
+            let (key, mut bucket) = self.buckets.peek(&limit, shape, tenant, self.now_ms());
             bucket.take(spent);
             self.dirty.insert(LimitRecord::Bucket(key.clone()));
             self.buckets.put(shape, key, bucket);
@@ -91,10 +91,11 @@ impl LimitTable {
     ) -> Tokens {
         let limit = ApiRate::LIMIT.into();
         let shape = self.plan.api_shape(tenant);
-        let (_, bucket) = self.buckets.peek((&limit, shape), tenant, self.now_ms());
-        let others = self.leases.iter().filter(|(it, _)| it.class == key.class && *it != key);
+        let (_, bucket) = self.buckets.peek(&limit, shape, tenant, self.now_ms());
+        let others =
+            self.leases.iter().filter(|(other, _)| other.class == key.class && *other != key);
         let own = lease.held().0;
-        let held = others.fold(own, |sum, (_, it)| sum.saturating_add(it.held().0));
+        let held = others.fold(own, |sum, (_, lease)| sum.saturating_add(lease.held().0));
         let free = bucket.level(shape).saturating_sub(held);
         let granted = want.0.min(free - free % Tokens::ONE.0);
         lease.buckets = vec![(key.class.clone(), own.saturating_add(granted))];

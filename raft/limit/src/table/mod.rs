@@ -148,10 +148,12 @@ impl LimitTable {
         let renames = self.calls.trunks.update(trunks);
         self.calls.recount(&self.plan);
         self.dirty.insert(LimitRecord::Trunks);
-        for per_key in self.plan.per_key.iter().filter(|it| it.by == Dimension::Trunk) {
+        for per_key in self.plan.per_key.iter().filter(|limit| limit.by == Dimension::Trunk) {
             for (old, new) in &renames {
-                let [old, new] = [old, new]
-                    .map(|it| BucketKey { limit: per_key.name.clone(), value: it.as_str().into() });
+                let [old, new] = [old, new].map(|trunk| BucketKey {
+                    limit: per_key.name.clone(),
+                    value: trunk.as_str().into(),
+                });
                 if let Some(bucket) = self.buckets.remove(&old) {
                     self.buckets.put(per_key.shape, new.clone(), bucket);
                     self.dirty.extend([old, new].map(LimitRecord::Bucket));
@@ -255,17 +257,17 @@ impl LimitTable {
     }
 
     fn attempt_at(&self, record: &CallRecord, index: u16) -> Option<LimitRejection> {
-        let trunk_out = record.targets.get(usize::from(index)).map(|it| it.trunk.as_str());
+        let trunk_out = record.targets.get(usize::from(index)).map(|target| target.trunk.as_str());
         if let Some(party) = record.charged_party(LegId::Outbound(index)) {
             let request = AdmissionRequest::of_charge(&party.charge).request();
-            let call = (record.call, Some(party.tried.start));
-            return self.calls.rejects(&self.plan, call, &request, trunk_out);
+            let party = Some(party.tried.start);
+            return self.calls.rejects(&self.plan, record.call, party, &request, trunk_out);
         }
         let request = AdmissionRequest::of_record(record).request();
         if record.admission.demand.bypasses_limits() {
             return None;
         }
-        self.calls.rejects(&self.plan, (record.call, None), &request, trunk_out)
+        self.calls.rejects(&self.plan, record.call, None, &request, trunk_out)
     }
 
     /// Counts a new call. [`LimitTable::admit`] must have allowed it.

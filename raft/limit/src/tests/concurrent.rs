@@ -97,7 +97,7 @@ fn a_retransmitted_invite_is_rejected_again() {
 
 /// Parses trunks written as `name@address`.
 fn trunks(text: &str) -> Vec<TrunkIdentity> {
-    let pairs = text.split_whitespace().filter_map(|it| it.split_once('@'));
+    let pairs = text.split_whitespace().filter_map(|word| word.split_once('@'));
     pairs
         .map(|(name, address)| TrunkIdentity { name: name.into(), address: address.into() })
         .collect()

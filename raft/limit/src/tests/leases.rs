@@ -8,8 +8,15 @@ use holdline_model::{Incarnation, Millis, Name, NodeId};
 
 use super::{World, class, config, tenant};
 
-fn lease(world: &mut World, node: u64, request: u64, amounts: (u64, u64, u64)) -> TokenGrant {
-    lease_from(world, "all".into(), node, request, amounts)
+fn lease(
+    world: &mut World,
+    node: u64,
+    request: u64,
+    spent: u64,
+    returned: u64,
+    want: u64,
+) -> TokenGrant {
+    lease_from(world, "all".into(), node, request, spent, returned, want)
 }
 
 fn lease_from(
@@ -17,7 +24,9 @@ fn lease_from(
     class: Name,
     node: u64,
     request: u64,
-    (spent, returned, want): (u64, u64, u64),
+    spent: u64,
+    returned: u64,
+    want: u64,
 ) -> TokenGrant {
     let command = LeaseTokens {
         node: NodeId(node),
@@ -39,10 +48,10 @@ fn limits() -> LimitConfig {
 #[test]
 fn a_lease_grants_the_available_tokens_and_a_duplicate_request_takes_none() {
     let mut world = World::new(&limits());
-    let grant = lease(&mut world, 1, 1, (0, 0, 4));
+    let grant = lease(&mut world, 1, 1, 0, 0, 4);
     assert_eq!((grant.granted, grant.retry_after_ms), (Tokens::whole(4), 0));
-    assert_eq!(lease(&mut world, 1, 1, (0, 0, 4)).granted, Tokens::whole(4), "a duplicate request");
-    let grant = lease(&mut world, 2, 1, (0, 0, 100));
+    assert_eq!(lease(&mut world, 1, 1, 0, 0, 4).granted, Tokens::whole(4), "a duplicate request");
+    let grant = lease(&mut world, 2, 1, 0, 0, 100);
     assert!(grant.granted >= Tokens::whole(5) && grant.granted <= Tokens::whole(6), "{grant:?}");
     assert!(grant.retry_after_ms > 0);
 }
@@ -50,21 +59,21 @@ fn a_lease_grants_the_available_tokens_and_a_duplicate_request_takes_none() {
 #[test]
 fn leased_tokens_occupy_capacity_until_they_are_settled() {
     let mut world = World::new(&limits());
-    lease(&mut world, 1, 1, (0, 0, 4));
+    lease(&mut world, 1, 1, 0, 0, 4);
     world.pass(5_000);
     assert_eq!(world.admitted("acme", 100), 6, "bucket and lease add up to the burst");
     world.pass(5_000);
-    lease(&mut world, 1, 2, (3, 0, 0));
+    lease(&mut world, 1, 2, 3, 0, 0);
     world.pass(5_000);
     assert_eq!(world.admitted("acme", 100), 9, "three were spent and one is still leased");
-    lease(&mut world, 1, 3, (0, 1, 0));
+    lease(&mut world, 1, 3, 0, 1, 0);
     assert_eq!(world.admitted("acme", 100), 1, "returned tokens are available immediately");
 }
 
 #[test]
 fn the_lease_of_a_restarted_node_counts_as_spent() {
     let mut world = World::new(&limits());
-    lease(&mut world, 2, 1, (0, 0, 10));
+    lease(&mut world, 2, 1, 0, 0, 10);
     world.table.node_up(NodeId(2));
     assert_eq!(world.admitted("acme", 100), 0);
     world.pass(1_000);
@@ -74,11 +83,11 @@ fn the_lease_of_a_restarted_node_counts_as_spent() {
 #[test]
 fn an_expired_lease_counts_as_spent() {
     let mut world = World::new(&limits());
-    lease(&mut world, 2, 1, (0, 0, 10));
+    lease(&mut world, 2, 1, 0, 0, 10);
     for _ in 0..25 {
         world.pass(1_000);
     }
-    lease(&mut world, 1, 1, (0, 0, 0));
+    lease(&mut world, 1, 1, 0, 0, 0);
     world.pass(1_000);
     assert_eq!(world.admitted("acme", 100), 10);
 }
@@ -87,7 +96,7 @@ fn an_expired_lease_counts_as_spent() {
 fn a_node_cannot_return_more_than_it_leased() {
     let mut world = World::new(&limits());
     world.admitted("acme", 100);
-    lease(&mut world, 1, 1, (0, 1_000, 0));
+    lease(&mut world, 1, 1, 0, 1_000, 0);
     assert_eq!(world.admitted("acme", 100), 0);
 }
 
@@ -100,14 +109,14 @@ fn a_fraction_of_a_token_is_leased_if_an_operation_costs_less_than_one() {
     }]);
     limits.cost = [(Operation::Register, Tokens(Tokens::ONE.0 / 5))].into();
     let mut world = World::new(&limits);
-    let granted = lease(&mut world, 1, 1, (0, 0, 1)).granted;
+    let granted = lease(&mut world, 1, 1, 0, 0, 1).granted;
     assert!(granted >= Tokens(Tokens::ONE.0 / 5), "{granted}");
 }
 
 #[test]
 fn a_lease_does_not_count_as_an_admitted_request() {
     let mut world = World::new(&limits());
-    lease(&mut world, 1, 1, (0, 0, 4));
+    lease(&mut world, 1, 1, 0, 0, 4);
     let view = world.table.view();
     let class = view.classes.first().expect("the class exists");
     assert_eq!((class.admitted, class.leased), (0, Tokens::whole(4)));
@@ -183,17 +192,19 @@ fn the_api_requests_of_a_tenant_and_their_leases_never_exceed_its_burst() {
     let api_rates = [("acme".into(), ApiRate { per_second: 2, burst: 10 })].into();
     let customers = CustomerLimits { api_rates, ..CustomerLimits::default() };
     world.table.set_customers(&customers, Millis(world.now));
-    let granted = |world: &mut World, tenant, (node, request), amounts| {
-        lease_from(world, ApiRate::class(tenant), node, request, amounts).granted.floor()
+    let granted = |world: &mut World, tenant, node, request, spent, returned, want| {
+        lease_from(world, ApiRate::class(tenant), node, request, spent, returned, want)
+            .granted
+            .floor()
     };
-    assert_eq!(granted(&mut world, "acme", (1, 1), (0, 0, 4)), 4);
-    assert_eq!(granted(&mut world, "acme", (1, 1), (0, 0, 4)), 4, "a duplicate request");
+    assert_eq!(granted(&mut world, "acme", 1, 1, 0, 0, 4), 4);
+    assert_eq!(granted(&mut world, "acme", 1, 1, 0, 0, 4), 4, "a duplicate request");
     world.pass(2_000);
-    assert_eq!(granted(&mut world, "acme", (2, 1), (0, 0, 99)), 6, "a lease does not refill");
-    assert_eq!(granted(&mut world, "acme", (1, 2), (3, 1, 99)), 1, "only the returned token");
+    assert_eq!(granted(&mut world, "acme", 2, 1, 0, 0, 99), 6, "a lease does not refill");
+    assert_eq!(granted(&mut world, "acme", 1, 2, 3, 1, 99), 1, "only the returned token");
     world.pass(1_000);
-    assert_eq!(granted(&mut world, "acme", (1, 3), (0, 0, 99)), 2, "spent tokens refill");
+    assert_eq!(granted(&mut world, "acme", 1, 3, 0, 0, 99), 2, "spent tokens refill");
     world.table.node_up(NodeId(2));
-    assert_eq!(granted(&mut world, "acme", (1, 4), (0, 0, 99)), 0, "its lease counts as spent");
-    assert_eq!(granted(&mut world, "other", (1, 1), (0, 0, 999)), 100, "the default burst");
+    assert_eq!(granted(&mut world, "acme", 1, 4, 0, 0, 99), 0, "its lease counts as spent");
+    assert_eq!(granted(&mut world, "other", 1, 1, 0, 0, 999), 100, "the default burst");
 }

@@ -202,7 +202,7 @@ impl Clocks {
     }
 }
 
-fn send(table: &mut LimitTable, (node, stamp): (NodeId, Millis), tenant: &str) -> bool {
+fn send(table: &mut LimitTable, node: NodeId, stamp: Millis, tenant: &str) -> bool {
     let request = LimitRequest {
         operation: Operation::Invite,
         pop: "fra",
@@ -237,8 +237,8 @@ fn run(seed: u64) -> Result<(), String> {
     while now_ms < LASTS_MS {
         now_ms += 1 + rng.below(20);
         clocks.perturb(&mut rng);
-        let stamp = clocks.stamp(now_ms);
-        table.tick(stamp.0, stamp.1);
+        let (node, stamp) = clocks.stamp(now_ms);
+        table.tick(node, stamp);
         if table.now_ms() > now_ms || (clocks.calm && table.now_ms() != now_ms) {
             return Err(format!("the logical clock is at {} ms after {now_ms} ms", table.now_ms()));
         }
@@ -250,7 +250,7 @@ fn run(seed: u64) -> Result<(), String> {
             }
             let tries = if client.greedy { 1_000 } else { rng.below(3) };
             for _ in 0..tries {
-                if !send(&mut table, stamp, &client.tenant) {
+                if !send(&mut table, node, stamp, &client.tenant) {
                     break;
                 }
                 client.admitted += 1;
@@ -294,10 +294,10 @@ fn check_work_conservation(limits: &LimitConfig, rng: &mut TestRng) -> Result<()
     let mut table = LimitTable::default();
     table.set(limits, Millis(START)).expect("the generator makes valid trees");
     table.tick(NodeId(1), Millis(START));
-    while send(&mut table, (NodeId(1), Millis(START)), &tenant) {}
+    while send(&mut table, NodeId(1), Millis(START), &tenant) {}
     let mut admitted = 0;
     for now_ms in 1..=2_000 {
-        while send(&mut table, (NodeId(1), Millis(START + now_ms)), &tenant) {
+        while send(&mut table, NodeId(1), Millis(START + now_ms), &tenant) {
             admitted += 1;
         }
     }

@@ -56,7 +56,8 @@ impl IdempotencyRecord {
     /// Returns the storage key for the `Idempotency-Key` that a token has sent.
     #[must_use]
     pub fn key(token: &str, role: AccessRole, tenant: Option<&str>, sent: &[u8]) -> Sha256Hash {
-        let owner = tenant.map_or_else(|| format!("token {token}"), |it| format!("tenant {it}"));
+        let owner =
+            tenant.map_or_else(|| format!("token {token}"), |tenant| format!("tenant {tenant}"));
         Self::owned_key(&owner, &format!("{owner} {token} {}\n", role.as_str()), sent)
     }
 
@@ -101,7 +102,7 @@ impl RequestKey {
     /// is the record under [`RequestKey::key`].
     #[must_use]
     pub fn placed(&self, stored: Option<IdempotencyRecord>, now: Millis) -> Option<(CallId, bool)> {
-        let stored = stored.filter(|it| it.holds(now))?;
+        let stored = stored.filter(|record| record.holds(now))?;
         let AttemptState::Placed(call) = stored.state else { return None };
         Some((call, stored.fingerprint == self.fingerprint))
     }

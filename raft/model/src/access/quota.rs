@@ -45,7 +45,8 @@ impl Holder {
     /// Returns the holder for an unauthenticated client. IPv6 addresses are grouped by /64.
     #[must_use]
     pub fn unauthenticated(address: Option<IpAddr>) -> Self {
-        let network = address.map(|it| Cidr::around(it.to_canonical(), 64).network().to_string());
+        let network =
+            address.map(|address| Cidr::around(address.to_canonical(), 64).network().to_string());
         Self { rank: Rank::Outside, tenant: None, name: network.unwrap_or_default().into() }
     }
 }
@@ -174,7 +175,8 @@ mod tests {
         let mut usage = Usage::default();
         let mut flood = |is_tenant: bool| -> usize {
             let names = (0..500).map(|n| n.to_string());
-            let holders = names.map(|it| Holder::token(&it, Viewer, is_tenant.then_some(&*it)));
+            let holders =
+                names.map(|name| Holder::token(&name, Viewer, is_tenant.then_some(&*name)));
             holders.map(|holder| take_all(&mut usage, &holder).0).sum()
         };
         assert_eq!([flood(true), flood(false)], [128, 64]);

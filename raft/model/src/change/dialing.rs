@@ -117,7 +117,8 @@ impl CallRecord {
         self.controller = Controller::Bridge;
         self.cancel = None;
         self.best = None;
-        match self.script().map(|it| it.answer_by).filter(|_| self.phase == Phase::Inviting) {
+        match self.script().map(|script| script.answer_by).filter(|_| self.phase == Phase::Inviting)
+        {
             Some(answer_by) => {
                 self.answer_by = answer_by;
                 *Side::Callee.of_mut(&mut self.ends) = None;
@@ -152,14 +153,16 @@ impl CallRecord {
 
     /// Removes the legs of sleeping targets. They were sent no INVITE, so they need no CANCEL.
     fn drop_sleeping(&mut self) {
-        let asleep: Vec<u16> = self.pending().filter(|it| self.asleep(*it).is_some()).collect();
-        self.legs.retain(|leg| leg.pending_target().is_none_or(|it| !asleep.contains(&it)));
+        let asleep: Vec<u16> =
+            self.pending().filter(|index| self.asleep(*index).is_some()).collect();
+        self.legs.retain(|leg| leg.pending_target().is_none_or(|index| !asleep.contains(&index)));
     }
 
     /// Starts the next round. Of the previous round, only the best failure is kept.
     pub(crate) fn attempted(&mut self, change: &Attempt) {
         let at = usize::from(change.index).min(self.targets.len());
-        let is_lookup = self.targets.get(usize::from(self.attempt)).is_some_and(|it| it.is_lookup);
+        let is_lookup =
+            self.targets.get(usize::from(self.attempt)).is_some_and(|target| target.is_lookup);
         // The result of a lookup replaces the targets that were planned for its failure.
         if is_lookup && change.targets.iter().any(|target| !target.is_lookup) {
             self.targets.truncate(at);
@@ -239,7 +242,10 @@ impl CallRecord {
     }
 
     pub(crate) fn reset_offers(&mut self) {
-        self.legs.iter_mut().flat_map(|leg| &mut leg.session).for_each(|it| it.offers = 0);
+        self.legs
+            .iter_mut()
+            .flat_map(|leg| &mut leg.session)
+            .for_each(|session| session.offers = 0);
     }
 
     /// Makes the joining leg the end on `side`, and releases the leg that it replaces. `answer` is

@@ -53,10 +53,14 @@ impl CallRecord {
             CallChange::Attempt(attempt) => self.attempted(attempt),
             CallChange::Redial(targets) => self.redialed(targets),
             CallChange::Woken(woken) => self.woken(woken),
-            CallChange::Relocated(it) => self.update_leg(it.leg, |leg| leg.relocated(it)),
+            CallChange::Relocated(change) => {
+                self.update_leg(change.leg, |leg| leg.relocated(change))
+            }
             CallChange::Early(early) => self.record_provisional(early),
             CallChange::BranchFailed(change) => self.branch_failed(change),
-            CallChange::Cancel(it) if self.may_cancel(it.cause) => self.cancel = Some(it.cause),
+            CallChange::Cancel(cancel) if self.may_cancel(cancel.cause) => {
+                self.cancel = Some(cancel.cause)
+            }
             CallChange::Cancel(_) => {}
             CallChange::Script(change) => self.scripted(change, at),
             CallChange::Answer(answer) => self.answered(answer, at),
@@ -71,10 +75,12 @@ impl CallRecord {
             }
             CallChange::CseqAdvanced(exchange) => self.advance_cseq(*exchange),
             CallChange::Pracked(change) => self.pracked(change),
-            CallChange::LocalRequest(it) => {
-                self.update_leg(it.to, |leg| leg.local_request_sent(it))
+            CallChange::LocalRequest(request) => {
+                self.update_leg(request.to, |leg| leg.local_request_sent(request))
             }
-            CallChange::Offer(it) => self.update_leg(it.request.to, |leg| leg.offering(it)),
+            CallChange::Offer(offer) => {
+                self.update_leg(offer.request.to, |leg| leg.offering(offer))
+            }
             CallChange::OfferAnswered(change) => self.offer_answered(change, at),
             CallChange::Released => self.released(),
             CallChange::Ordered(order) => self.ordered(order),
@@ -83,7 +89,7 @@ impl CallRecord {
                 self.merged.insert(0, *copy);
                 self.merged.truncate(limits::MAX_MERGED);
             }
-            CallChange::Interim => self.answer.iter_mut().for_each(|it| it.interim_at = at),
+            CallChange::Interim => self.answer.iter_mut().for_each(|answer| answer.interim_at = at),
             CallChange::Verified(until) => {
                 if let Some(answer) = &mut self.answer {
                     answer.verified_at = answer.verified_at.max(*until);
@@ -153,7 +159,7 @@ impl CallRecord {
             answer.session_by = of_other.max(change.session_by);
         }
         let Controller::Join(side) = self.controller else { return };
-        let is_joined = accepted.zip(self.joining()).is_some_and(|(it, leg)| it.of == leg.id)
+        let is_joined = accepted.zip(self.joining()).is_some_and(|(offer, leg)| offer.of == leg.id)
             && self.end_leg(side.other()) == Some(change.leg);
         if !is_joined || self.cancel.is_some() {
             return;

@@ -46,7 +46,8 @@ impl CallRecord {
     pub(crate) fn leave_script_if_transferred(&mut self, side: Side) {
         let party = self.end_leg(side).and_then(|leg| self.charged_party(leg));
         let is_ordered = party.is_some_and(|party| party.charge.order.is_some());
-        let program = self.program.as_deref_mut().filter(|it| is_ordered && it.anchor() == side);
+        let program =
+            self.program.as_deref_mut().filter(|program| is_ordered && program.anchor() == side);
         if let Some(program) = program {
             program.script.end_with_current_dial();
         }

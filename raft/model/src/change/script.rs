@@ -157,7 +157,7 @@ impl Script {
             }
             (&ScriptStep::Connected { party, since }, _) if is_alone => {
                 let duration = Duration::from_millis(at.since(since));
-                self.finish_dial((CallStatus::Completed, 200), party, duration, at);
+                self.finish_dial(CallStatus::Completed, 200, party, duration, at);
             }
             _ => {}
         }

@@ -187,7 +187,9 @@ impl CallRecord {
     pub(crate) fn pracked(&mut self, change: &Pracked) {
         let index = usize::try_from(change.rseq).unwrap_or(usize::MAX).wrapping_sub(1);
         let session = self.leg_mut(LegId::Inbound).and_then(|leg| leg.session.as_mut());
-        let Some(reliable) = session.and_then(|it| it.reliable.get_mut(index)) else { return };
+        let Some(reliable) = session.and_then(|session| session.reliable.get_mut(index)) else {
+            return;
+        };
         reliable.acked = true;
         let to = LegId::Outbound(reliable.attempt);
         let [request, response] = &change.sdp;

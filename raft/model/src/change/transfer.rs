@@ -52,7 +52,7 @@ impl CallRecord {
         if let Some(party) = state
             .charged
             .last_mut()
-            .filter(|it| is_new_round && it.is_active && it.answer.is_none())
+            .filter(|party| is_new_round && party.is_active && party.answer.is_none())
         {
             party.tried.end = party.tried.end.max(self.round().end);
         }
@@ -64,7 +64,10 @@ impl CallRecord {
                 Some(_) => self.is_up(party.leg()),
                 None => self.pending().any(|target| party.has(LegId::Outbound(target))),
             };
-            let end_by = party.answer.zip(party.charge.max_duration).map(|((_, at), it)| at + it);
+            let end_by = party
+                .answer
+                .zip(party.charge.max_duration)
+                .map(|((_, at), duration)| at + duration);
             let is_connected = party.is_active && self.side_of(party.leg()).is_some();
             if let Some(answer) = self.answer.as_mut().filter(|_| is_connected) {
                 answer.end_by = answer.end_by.into_iter().chain(end_by).min();

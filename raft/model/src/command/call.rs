@@ -276,7 +276,7 @@ impl Admit {
     /// Returns whether an API request places the call, which then has no inbound leg.
     #[must_use]
     pub fn is_placed(&self) -> bool {
-        self.program.as_ref().is_some_and(|it| it.origin == crate::program::Origin::Api)
+        self.program.as_ref().is_some_and(|program| program.origin == crate::program::Origin::Api)
     }
 
     /// Returns the rate at which the tenant pays for the call.

@@ -85,7 +85,7 @@ impl NumberTable {
     /// Builds a version from its pages, which must be in ascending order.
     #[must_use]
     pub fn new(version: u64, pages: Vec<(PageId, Arc<NumberPage>)>) -> Self {
-        let end = |page: &NumberPage| page.rows.last().map_or(PhoneNumber(0), |it| it.range.last);
+        let end = |page: &NumberPage| page.rows.last().map_or(PhoneNumber(0), |row| row.range.last);
         Self { version, ends: pages.iter().map(|(_, page)| end(page)).collect(), pages }
     }
 
@@ -134,7 +134,11 @@ impl NumberTable {
     /// Returns whether `tenant` owns `number`, which must be in E.164 form with its `+`.
     #[must_use]
     pub fn owns(&self, tenant: &str, number: &str) -> bool {
-        number.parse().ok().and_then(|it| self.get(it)).is_some_and(|it| it.tenant == tenant)
+        number
+            .parse()
+            .ok()
+            .and_then(|number| self.get(number))
+            .is_some_and(|assignment| assignment.tenant == tenant)
     }
 
     /// Follows a number to the last one that is in the table, and returns that with its entry. If
@@ -172,8 +176,10 @@ impl NumberTable {
             let Some(first) = page.first() else { continue };
             out.write_edits_before(first);
             let next = self.pages.get(position + 1).and_then(|(_, next)| next.first());
-            let is_touched =
-                out.edits.first().is_some_and(|it| next.is_none_or(|next| it.range.first < next));
+            let is_touched = out
+                .edits
+                .first()
+                .is_some_and(|edit| next.is_none_or(|next| edit.range.first < next));
             if !is_touched && (out.page.rows.is_empty() || out.ends_before(first)) {
                 out.end_page();
                 out.pages.push((Some(*id), Arc::clone(page)));
@@ -218,7 +224,7 @@ impl PageWriter<'_> {
         let mut rest = *range;
         while rest.first <= rest.last {
             self.write_edits_before(rest.first);
-            let Some(covered) = self.edits.first().and_then(|it| it.range.intersection(rest))
+            let Some(covered) = self.edits.first().and_then(|edit| edit.range.intersection(rest))
             else {
                 return self.write(rest, tenant, target);
             };

@@ -73,7 +73,9 @@ fn random_edits_give_the_same_result_as_a_map() {
         table = edit(&table, &edits).0;
         most_pages = most_pages.max(table.pages().len());
         for number in 0..SPACE {
-            let found = table.get(PhoneNumber(BASE + number)).map(|it| (it.tenant, it.target));
+            let found = table
+                .get(PhoneNumber(BASE + number))
+                .map(|assignment| (assignment.tenant, assignment.target));
             assert_eq!(found, map.get(&number).cloned().flatten(), "round {round}: {number}");
         }
         assert!(table.entries().is_sorted_by(|a, b| a.range.last < b.range.first));
@@ -83,7 +85,7 @@ fn random_edits_give_the_same_result_as_a_map() {
 
 #[test]
 fn single_edits_write_few_pages_and_do_not_fragment_the_table() {
-    let all: Vec<_> = (0..50_000).map(|it| assign(range(2 * it, 2 * it), 1)).collect();
+    let all: Vec<_> = (0..50_000).map(|index| assign(range(2 * index, 2 * index), 1)).collect();
     let (mut table, pages) = edit(&NumberTable::default(), &all);
     for number in (50_001..50_041).step_by(2).chain(100_000..100_020) {
         let (next, written) = edit(&table, &[assign(range(number, number), 2)]);
@@ -100,10 +102,14 @@ fn forwarding_ends_at_the_last_entry_or_at_its_limit() {
         range: range(from, from),
         assignment: Some(("acme", NumberTarget::Number(PhoneNumber(BASE + to)))),
     };
-    let mut edits: Vec<_> = (0..6).map(|it| forward(it, it + 1)).collect();
+    let mut edits: Vec<_> = (0..6).map(|number| forward(number, number + 1)).collect();
     edits.extend([assign(range(6, 6), 1), forward(7, 99), forward(8, 8)]);
     let table = edit(&NumberTable::default(), &edits).0;
-    let end = |from| table.resolve(PhoneNumber(BASE + from)).map(|it| it.map(|it| it.0.0 - BASE));
+    let end = |from| {
+        table
+            .resolve(PhoneNumber(BASE + from))
+            .map(|found| found.map(|resolved| resolved.0.0 - BASE))
+    };
     let looped = Err(ForwardingLoop);
     assert_eq!([0, 1, 7, 8, 9].map(end), [looped, Ok(Some(6)), Ok(Some(7)), looped, Ok(None)]);
     assert!(table.owns("acme", "+4930000006"));

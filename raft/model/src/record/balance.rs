@@ -181,7 +181,8 @@ impl Account {
         let SpendLimits { credit, daily, .. } = self.limits;
         let of_balance = credit.map(|credit| (self.balance() + credit, LimitReason::Balance));
         let of_day = daily.map(|daily| (daily - self.spent_on(utc), LimitReason::DailyLimit));
-        let (left, reason) = of_balance.into_iter().chain(of_day).min_by_key(|it| it.0)?;
+        let (left, reason) =
+            of_balance.into_iter().chain(of_day).min_by_key(|allowance| allowance.0)?;
         Some((left - self.reserved, reason))
     }
 
@@ -245,7 +246,7 @@ impl CallRecord {
             answered_at: self.answer.as_ref().map(|answer| answer.at),
             final_ms: self.dismissal().map(super::Dismissal::rated_ms),
         });
-        let parties = self.charged().iter().filter(|it| it.is_active).filter_map(|party| {
+        let parties = self.charged().iter().filter(|party| party.is_active).filter_map(|party| {
             let charge = &party.charge;
             Some(Payer {
                 party: Some(party.tried.start),
@@ -267,6 +268,6 @@ impl CallRecord {
     /// Returns the reservation of a [`Payer::party`].
     #[must_use]
     pub fn reservation(&self, party: Option<u16>) -> Option<&Reservation> {
-        self.reservations().iter().find(|it| it.party == party)
+        self.reservations().iter().find(|reservation| reservation.party == party)
     }
 }

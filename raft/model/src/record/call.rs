@@ -184,7 +184,7 @@ impl CallRecord {
     #[must_use]
     pub fn has_users(&self) -> bool {
         self.admission.trunk.as_str() == Target::USERS
-            || self.targets.iter().any(|it| it.user.is_some())
+            || self.targets.iter().any(|target| target.user.is_some())
     }
 
     /// Returns the trunk at one end, or `None` if no target has been tried for it.
@@ -207,7 +207,7 @@ impl CallRecord {
     pub fn assert_consistent(&self) {
         let count = |state| self.legs.iter().filter(|leg| leg.state == state).count();
         let is_unique =
-            |leg: &LegRecord| self.legs.iter().filter(|it| it.id == leg.id).count() == 1;
+            |leg: &LegRecord| self.legs.iter().filter(|other| other.id == leg.id).count() == 1;
         debug_assert!(self.legs.iter().all(is_unique), "{self:?}");
         debug_assert!(self.pending().all(|target| self.round().contains(&target)), "{self:?}");
         debug_assert!(count(LegState::Joining) <= usize::from(self.is_dialing()), "{self:?}");
@@ -326,7 +326,7 @@ impl Admission {
     /// identifies the sender if that is a user.
     #[must_use]
     pub fn request(&self) -> ([&str; 5], u32) {
-        let received = self.terms.as_ref().and_then(|it| it.decision.received_from.as_ref());
+        let received = self.terms.as_ref().and_then(|terms| terms.decision.received_from.as_ref());
         let from = received.unwrap_or(&self.from);
         (
             [self.tenant.as_str(), self.trunk.as_str(), from, &self.call_id, &self.from_tag],

@@ -132,7 +132,7 @@ impl CdrDetails {
     pub fn of_callee(record: &CallRecord, leg: Option<LegId>) -> Self {
         let Some(target) = leg.and_then(|leg| record.target(leg)) else { return Self::default() };
         let from = target.from.as_ref().unwrap_or(&record.admission.caller_id);
-        let from = from.rsplit('<').next().and_then(|it| it.split('>').next()).unwrap_or(from);
+        let from = from.rsplit('<').next().and_then(|rest| rest.split('>').next()).unwrap_or(from);
         Self {
             callee_address: Some(target.flow.peer),
             sent_caller: Some(plain_number(from)),
@@ -159,8 +159,9 @@ impl Cdr {
     #[must_use]
     pub fn received(&self) -> (&str, &str) {
         let decision = self.decision.as_ref();
-        let from = decision.and_then(|it| it.received_from.as_ref()).unwrap_or(&self.from);
-        (from, decision.and_then(|it| it.received_to.as_ref()).unwrap_or(&self.to))
+        let from =
+            decision.and_then(|decision| decision.received_from.as_ref()).unwrap_or(&self.from);
+        (from, decision.and_then(|decision| decision.received_to.as_ref()).unwrap_or(&self.to))
     }
 
     /// Returns whether the calling number is withheld from the CDR's tenant.
@@ -185,7 +186,7 @@ impl Cdr {
     /// Returns the post-dial delay: the time from the start to the first ringing or the answer.
     #[must_use]
     pub fn pdd_ms(&self) -> Option<u64> {
-        let rang = self.attempts.iter().filter_map(|it| it.rang_ms).map(u64::from);
+        let rang = self.attempts.iter().filter_map(|attempt| attempt.rang_ms).map(u64::from);
         rang.chain(self.answered_at.map(|at| at.since(self.started_at))).min()
     }
 

@@ -81,11 +81,13 @@ impl CdrFilter {
         fn allows<T>(list: &[T], matches: impl Fn(&T) -> bool) -> bool {
             list.is_empty() || list.iter().any(matches)
         }
-        allows(&self.tenants, |it| *it == cdr.tenant)
+        allows(&self.tenants, |tenant| *tenant == cdr.tenant)
             && !self.exclude_tenants.contains(&cdr.tenant)
-            && allows(&self.trunks, |it| *it == cdr.trunk_in || Some(it) == cdr.trunk_out.as_ref())
-            && allows(&self.callers, |it| it.matches(cdr.caller()))
-            && allows(&self.callees, |it| it.matches(cdr.callee()))
+            && allows(&self.trunks, |trunk| {
+                *trunk == cdr.trunk_in || Some(trunk) == cdr.trunk_out.as_ref()
+            })
+            && allows(&self.callers, |pattern| pattern.matches(cdr.caller()))
+            && allows(&self.callees, |pattern| pattern.matches(cdr.callee()))
             && (!self.answered_only || cdr.answered_at.is_some())
     }
 

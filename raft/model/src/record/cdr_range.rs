@@ -54,7 +54,10 @@ impl CdrRange {
     pub fn subtract(ranges: &[Self], holes: impl IntoIterator<Item = Self>) -> Vec<Self> {
         holes.into_iter().fold(ranges.to_vec(), |rest, hole| {
             let outside = [Self { to: hole.from, ..Self::ALL }, Self::starting_at(hole.to)];
-            rest.iter().flat_map(|it| outside.map(|side| it.intersection(side))).flatten().collect()
+            rest.iter()
+                .flat_map(|range| outside.map(|side| range.intersection(side)))
+                .flatten()
+                .collect()
         })
     }
 }

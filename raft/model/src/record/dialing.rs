@@ -36,14 +36,17 @@ impl Dial {
     /// of the one being dialed and receives the same INVITE, so `side` and `invite` are unused.
     #[must_use]
     pub fn forwarder(&self) -> Option<LegId> {
-        self.transfer.as_ref().filter(|it| it.is(TransferKind::Forward)).map(|it| it.leg)
+        self.transfer
+            .as_ref()
+            .filter(|transfer| transfer.is(TransferKind::Forward))
+            .map(|transfer| transfer.leg)
     }
 
     /// Returns whether the call's script dials this party. Until an inbound call is answered, the
     /// party receives the caller's INVITE, so `invite` is unused.
     #[must_use]
     pub fn is_scripted(&self) -> bool {
-        self.transfer.as_ref().is_some_and(|it| it.is(TransferKind::Dial))
+        self.transfer.as_ref().is_some_and(|transfer| transfer.is(TransferKind::Dial))
     }
 }
 
@@ -78,7 +81,11 @@ impl CallRecord {
     /// Returns the [`Target::party`] for the next party that is dialed.
     #[must_use]
     pub fn next_party(&self) -> u8 {
-        self.targets.iter().map(|it| it.party.saturating_add(1)).max().unwrap_or(Target::CALLEE)
+        self.targets
+            .iter()
+            .map(|target| target.party.saturating_add(1))
+            .max()
+            .unwrap_or(Target::CALLEE)
     }
 
     /// Returns how many targets a further party may have. It replaces the untried ones.
@@ -108,7 +115,7 @@ impl CallRecord {
     /// Returns whether a target of another party than this target's may still answer.
     #[must_use]
     pub fn has_rival_party(&self, attempt: u16) -> bool {
-        let party = |index: u16| self.targets.get(usize::from(index)).map(|it| it.party);
+        let party = |index: u16| self.targets.get(usize::from(index)).map(|target| target.party);
         self.pending().any(|other| party(other) != party(attempt))
     }
 
@@ -117,7 +124,7 @@ impl CallRecord {
     #[must_use]
     pub fn may_redial(&self) -> bool {
         let mut earlier = self.charged().iter().rev().skip(1);
-        !self.is_gathering() && !earlier.any(|it| it.is_active && it.answer.is_none())
+        !self.is_gathering() && !earlier.any(|party| party.is_active && party.answer.is_none())
     }
 
     /// Returns the device of a target that has yet to be woken.

@@ -190,8 +190,10 @@ impl LegRecord {
     /// Returns the size of the stored messages, in bytes.
     #[must_use]
     pub fn stored_bytes(&self) -> usize {
-        let ack =
-            self.ack.as_deref().map_or(0, |(AckBody::Relayed(it) | AckBody::Sdp(it))| it.len());
+        let ack = self
+            .ack
+            .as_deref()
+            .map_or(0, |(AckBody::Relayed(body) | AckBody::Sdp(body))| body.len());
         let early =
             self.early.as_ref().map_or(0, |early| early.response.len() + early.ringing.len());
         ack + early + self.session.as_deref().map_or(0, SessionState::stored_bytes)

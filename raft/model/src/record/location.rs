@@ -124,10 +124,12 @@ impl LocationRecord {
     /// recently changed binding is last.
     pub fn device_of(&self, contact: &str) -> impl Iterator<Item = &Binding> {
         let has_it = move |binding: &&Binding| {
-            let had = |it: &FormerContact| it.key == binding.key && it.contact == contact;
+            let had =
+                |former: &FormerContact| former.key == binding.key && former.contact == contact;
             binding.contact == contact || self.former.iter().any(had)
         };
-        let instance = self.bindings.iter().filter(has_it).find_map(|it| it.instance.as_ref());
+        let instance =
+            self.bindings.iter().filter(has_it).find_map(|binding| binding.instance.as_ref());
         self.bindings.iter().filter(move |binding| {
             has_it(binding) || (instance.is_some() && binding.instance.as_ref() == instance)
         })
@@ -136,7 +138,9 @@ impl LocationRecord {
     /// Returns the newest binding of the app with this [`PushAddress::device`].
     #[must_use]
     pub fn app(&self, device: u64) -> Option<&Binding> {
-        self.bindings.iter().rfind(|it| it.push.as_ref().is_some_and(|it| it.device() == device))
+        self.bindings
+            .iter()
+            .rfind(|binding| binding.push.as_ref().is_some_and(|push| push.device() == device))
     }
 
     /// Returns the bindings that have not expired.

@@ -134,7 +134,7 @@ impl CallMedia {
     /// Returns the ports of a leg, if it has any.
     #[must_use]
     pub fn leg(&self, id: LegId) -> Option<&LegMedia> {
-        self.legs.iter().find(|it| it.leg == id)
+        self.legs.iter().find(|media| media.leg == id)
     }
 
     /// Returns the local RTP addresses of all streams, including those at [`Self::former`].

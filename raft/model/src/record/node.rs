@@ -52,7 +52,7 @@ impl NodeRecord {
     #[must_use]
     pub fn shares_addresses_with(&self, other: &Self) -> bool {
         (other.role == NodeRole::Full || other.node == self.node)
-            && self.address_scope.includes((self.node, &self.pop), (other.node, &other.pop))
+            && self.address_scope.includes(self.node, &self.pop, other.node, &other.pop)
     }
 }
 
@@ -75,10 +75,10 @@ impl AddressScope {
     /// Returns whether addresses of the node `home` can be held by `other`. Each node is given with
     /// its PoP.
     #[must_use]
-    pub fn includes(self, home: (NodeId, &Name), other: (NodeId, &Name)) -> bool {
+    pub fn includes(self, home: NodeId, home_pop: &Name, other: NodeId, other_pop: &Name) -> bool {
         match self {
-            Self::Node => home.0 == other.0,
-            Self::Pop => home.1 == other.1,
+            Self::Node => home == other,
+            Self::Pop => home_pop == other_pop,
             Self::Cluster => true,
         }
     }

@@ -78,13 +78,13 @@ impl CallRecord {
     /// Returns whether the switch keeps both parties on hold.
     #[must_use]
     pub fn is_held_by_order(&self) -> bool {
-        self.phase != Phase::Finished && self.orders.as_ref().is_some_and(|it| it.is_held)
+        self.phase != Phase::Finished && self.orders.as_ref().is_some_and(|orders| orders.is_held)
     }
 
     /// Returns whether a leg needs our re-INVITE for a hold or resume, and has not rejected it.
     #[must_use]
     pub fn lacks_hold_state(&self, leg: &LegRecord) -> bool {
-        self.orders.as_ref().is_some_and(|it| it.outdated.contains(&leg.id))
+        self.orders.as_ref().is_some_and(|orders| orders.outdated.contains(&leg.id))
             && leg.offers() < limits::MAX_OFFERS
     }
 
@@ -97,14 +97,15 @@ impl CallRecord {
     /// Returns whether the order with this ID is committed.
     #[must_use]
     pub fn has_order(&self, id: u64) -> bool {
-        self.orders.as_ref().is_some_and(|it| it.ids.contains(&id))
+        self.orders.as_ref().is_some_and(|orders| orders.ids.contains(&id))
             || self.charged().iter().any(|party| party.charge.order == Some(id))
     }
 
     /// Returns the digits that wait to be sent, without those for a party that has left.
     pub fn pending_digits(&self) -> impl Iterator<Item = PendingDigit> + '_ {
-        let digits = self.orders.iter().flat_map(|it| it.digits.iter().copied());
-        digits.filter(|it| self.leg(it.to).is_some_and(|leg| leg.state == LegState::Connected))
+        let digits = self.orders.iter().flat_map(|orders| orders.digits.iter().copied());
+        digits
+            .filter(|digit| self.leg(digit.to).is_some_and(|leg| leg.state == LegState::Connected))
     }
 
     /// Checks that the state of an active call allows an order.
@@ -112,7 +113,7 @@ impl CallRecord {
     /// # Errors
     /// Returns the cause and the next step.
     pub fn check_order(&self, order: &Order) -> Result<(), &'static str> {
-        let is_resuming = self.orders.as_ref().is_some_and(|it| !it.outdated.is_empty());
+        let is_resuming = self.orders.as_ref().is_some_and(|orders| !orders.outdated.is_empty());
         let is_ending =
             self.phase == Phase::Inviting && self.cancel.is_some() && !self.outlasts_dialing();
         Err(match order {

@@ -216,7 +216,7 @@ impl FromStr for Destination {
     fn from_str(text: &str) -> Result<Self, InvalidDestination> {
         // A bracket, quote or control character could add a header to the INVITE.
         let is_plain = text.len() <= crate::limits::MAX_AOR_BYTES
-            && text.bytes().all(|it| it.is_ascii_graphic() && !b"<>\"\\?".contains(&it));
+            && text.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>\"\\?".contains(&byte));
         let parsed = match text.split_once(':') {
             Some(("sip" | "sips", rest)) => (rest.split_once('@'))
                 .filter(|(user, host)| !user.is_empty() && !host.is_empty())
@@ -229,7 +229,7 @@ impl FromStr for Destination {
             None => {
                 let digits = text.strip_prefix('+').unwrap_or(text);
                 let is_number = (1..=32).contains(&digits.len())
-                    && digits.bytes().all(|it| it.is_ascii_digit());
+                    && digits.bytes().all(|byte| byte.is_ascii_digit());
                 is_number.then(|| Self::Number(text.to_owned()))
             }
         };

@@ -79,7 +79,7 @@ impl Rate {
     /// or on each further minute.
     #[must_use]
     pub fn exceeds(&self, sell: &Self) -> bool {
-        let per_minute = |it: &Self| it.exchanged(it.terms.per_minute.into());
+        let per_minute = |rate: &Self| rate.exchanged(rate.terms.per_minute.into());
         self.charge(60_000) > sell.charge(60_000) || per_minute(self) > per_minute(sell)
     }
 
@@ -114,7 +114,7 @@ impl Rating {
     /// Rates a call that lasted `ms`.
     #[must_use]
     pub fn new(decision: Option<&RouteDecision>, cost_rate: Option<Arc<Rate>>, ms: u64) -> Self {
-        let (billed_seconds, price) = match decision.map(|it| &it.pricing) {
+        let (billed_seconds, price) = match decision.map(|decision| &decision.pricing) {
             Some(Pricing::Rated(rate)) => (Some(rate.billed_seconds(ms)), Some(rate.charge(ms))),
             Some(Pricing::Free) => (Some(0), Some(Money::ZERO)),
             Some(Pricing::NoDeck | Pricing::Unpriced) | None => (None, None),
@@ -150,13 +150,13 @@ impl Cdr {
     /// Returns how the call was priced.
     #[must_use]
     pub fn pricing(&self) -> &Pricing {
-        self.decision.as_ref().map_or(&Pricing::NoDeck, |it| &it.pricing)
+        self.decision.as_ref().map_or(&Pricing::NoDeck, |decision| &decision.pricing)
     }
 
     /// Returns the currency of the price and the cost.
     #[must_use]
     pub fn currency(&self) -> Option<Currency> {
-        let of_tenant = self.decision.as_ref().and_then(|it| it.currency);
+        let of_tenant = self.decision.as_ref().and_then(|decision| decision.currency);
         of_tenant.or_else(|| self.rating.cost_rate.as_ref()?.currency)
     }
 }

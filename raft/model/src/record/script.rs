@@ -104,9 +104,9 @@ impl Script {
     pub fn new(instructions: Instructions) -> Self {
         let (application, verbs) = match instructions {
             Instructions::Verbs(verbs) => (None, verbs),
-            Instructions::Application(it) => {
-                let first = Verb::Redirect(it.endpoint.clone());
-                (Some(it), vec![first])
+            Instructions::Application(application) => {
+                let first = Verb::Redirect(application.endpoint.clone());
+                (Some(application), vec![first])
             }
         };
         Self {
@@ -154,7 +154,7 @@ impl Script {
         };
         let of_verb = |verb: &Verb| match verb {
             Verb::Dial(dial) => {
-                let action = dial.action.as_ref().map_or(0, |it| it.url.len());
+                let action = dial.action.as_ref().map_or(0, |action| action.url.len());
                 action + dial.parties.iter().map(of_party).sum::<usize>()
             }
             Verb::Redirect(endpoint) => endpoint.url.len(),
@@ -183,7 +183,7 @@ impl Script {
     /// Returns whether the current verb rings several parties at once.
     #[must_use]
     pub fn is_simultaneous(&self) -> bool {
-        self.dial().is_some_and(|it| it.parties.len() > 1 && !it.is_sequential)
+        self.dial().is_some_and(|dial| dial.parties.len() > 1 && !dial.is_sequential)
     }
 
     /// Returns whether a party is connected, and the script continues when it has left.
@@ -191,7 +191,7 @@ impl Script {
     pub fn outlasts_party(&self) -> bool {
         let has_more = usize::from(self.position) + 1 < self.verbs.len();
         matches!(self.step, ScriptStep::Connected { .. })
-            && (has_more || self.dial().is_some_and(|it| it.action.is_some()))
+            && (has_more || self.dial().is_some_and(|dial| dial.action.is_some()))
     }
 
     /// Returns when the connected party reaches the `time_limit` of its `Dial`.
@@ -223,7 +223,8 @@ impl Script {
 
     /// Continues with the response to the latest request, or with the fallback if it has failed.
     pub(crate) fn fetched(&mut self, result: &Result<Vec<Verb>, Cause>, at: Millis) {
-        let fallback = self.application.as_ref().and_then(|it| it.fallback_to.clone());
+        let fallback =
+            self.application.as_ref().and_then(|application| application.fallback_to.clone());
         self.verbs = match (result, fallback) {
             (Ok(verbs), _) => verbs.clone(),
             (Err(_), Some(party)) => vec![Verb::Dial(DialVerb::to(party))],
@@ -244,29 +245,31 @@ impl Script {
     /// Continues the current `Dial` at a position. It ends if it has no party there, unless
     /// `is_ringing`.
     pub(crate) fn route(&mut self, party: u8, is_ringing: bool, at: Millis) {
-        if self.dial().is_some_and(|it| usize::from(party) < it.parties.len()) {
+        if self.dial().is_some_and(|dial| usize::from(party) < dial.parties.len()) {
             self.step = ScriptStep::Routing(party);
         } else if is_ringing {
             self.step = ScriptStep::Dialing(party);
         } else {
             let failure = self.failure.as_ref();
-            let (status, sip_status, party) = failure.map_or((CallStatus::Failed, 480, 0), |it| {
-                (it.disposition.into(), it.cause.status, it.party)
-            });
-            self.finish_dial((status, sip_status), party, Duration::ZERO, at);
+            let (status, sip_status, party) = failure
+                .map_or((CallStatus::Failed, 480, 0), |failure| {
+                    (failure.disposition.into(), failure.cause.status, failure.party)
+                });
+            self.finish_dial(status, sip_status, party, Duration::ZERO, at);
         }
     }
 
     /// Ends the current `Dial`: requests its `action`, or else starts the next verb.
     pub(crate) fn finish_dial(
         &mut self,
-        (status, sip_status): (CallStatus, u16),
+        status: CallStatus,
+        sip_status: u16,
         party: u8,
         duration: Duration,
         at: Millis,
     ) {
-        let party = self.dial().and_then(|it| it.parties.get(usize::from(party)).cloned());
-        match self.dial().and_then(|it| it.action.clone()) {
+        let party = self.dial().and_then(|dial| dial.parties.get(usize::from(party)).cloned());
+        match self.dial().and_then(|dial| dial.action.clone()) {
             Some(action) => {
                 self.request(action, Some(DialOutcome { status, sip_status, party, duration }));
             }
@@ -302,8 +305,10 @@ impl Script {
     /// Shortens the text of a cause to [`limits::MAX_CAUSE_BYTES`].
     #[must_use]
     pub fn bounded(cause: &Cause) -> Cause {
-        let fits = |(at, it): &(usize, char)| at + it.len_utf8() <= limits::MAX_CAUSE_BYTES;
-        let text: String = cause.text.char_indices().take_while(fits).map(|(_, it)| it).collect();
+        let fits =
+            |(at, character): &(usize, char)| at + character.len_utf8() <= limits::MAX_CAUSE_BYTES;
+        let text: String =
+            cause.text.char_indices().take_while(fits).map(|(_, character)| character).collect();
         Cause { text: text.into(), ..*cause }
     }
 }
@@ -390,7 +395,8 @@ impl Program {
     /// Returns the part that exceeds a limit.
     #[must_use]
     pub fn out_of_bounds(&self) -> Option<&'static str> {
-        let metadata: usize = self.metadata.iter().map(|(key, it)| key.len() + it.len()).sum();
+        let metadata: usize =
+            self.metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
         (metadata > MAX_METADATA_BYTES)
             .then_some("size of the metadata")
             .or_else(|| url_too_long(&self.callback.as_ref()?.endpoint))
@@ -417,7 +423,7 @@ impl CallRecord {
     /// Returns whether an API request has placed the call, which then has no inbound leg.
     #[must_use]
     pub fn is_placed(&self) -> bool {
-        self.program.as_ref().is_some_and(|it| it.origin == Origin::Api)
+        self.program.as_ref().is_some_and(|program| program.origin == Origin::Api)
     }
 
     /// Returns whether the call was admitted only to be rejected with a CDR.
@@ -447,13 +453,14 @@ impl CallRecord {
     /// that, because the INVITE to one of several targets differs from that to a single one.
     #[must_use]
     pub fn is_gathering(&self) -> bool {
-        self.script().is_some_and(|it| it.next_party().is_some()) && self.pending().next().is_some()
+        self.script().is_some_and(|script| script.next_party().is_some())
+            && self.pending().next().is_some()
     }
 
     /// Returns whether the script is about to dial or skip a party.
     #[must_use]
     pub fn is_routing(&self) -> bool {
-        self.script().is_some_and(|it| it.next_party().is_some())
+        self.script().is_some_and(|script| script.next_party().is_some())
             && (self.is_anchor_alone() || (self.is_gathering() && self.cancel.is_none()))
     }
 

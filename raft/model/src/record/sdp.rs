@@ -55,10 +55,10 @@ impl Sdp {
     pub fn is_outdated_by(&self, next: &[u8]) -> bool {
         let [before, after, theirs] = [&*self.local, next, &*self.remote].map(streams);
         let keeps = |((before, after), theirs): ((&Stream<'_>, &Stream<'_>), &Stream<'_>)| {
-            let mut in_use = before.formats.iter().filter(|it| theirs.formats.contains(it));
+            let mut in_use = before.formats.iter().filter(|format| theirs.formats.contains(format));
             (&before.transport, before.direction) == (&after.transport, after.direction)
                 && after.bindings.iter().all(|line| before.bindings.contains(line))
-                && in_use.all(|it| after.formats.contains(it))
+                && in_use.all(|format| after.formats.contains(format))
         };
         Self::differ(&self.local, next)
             && (before.len() != after.len()
@@ -126,7 +126,7 @@ impl Sdp {
             if direction == directed {
                 return Some(join(section.iter()));
             }
-            Some(join(section.iter().copied().filter(|it| !is_direction(it)).chain(direction)))
+            Some(join(section.iter().copied().filter(|line| !is_direction(line)).chain(direction)))
         };
         let answers: Vec<_> = (0..offered.len()).map(kept).collect();
         answers.iter().flatten().next()?;
@@ -163,12 +163,13 @@ impl Sdp {
     /// Returns whether the author of a description receives none of its streams.
     pub(crate) fn is_hold(sdp: &[u8]) -> bool {
         // The old form of a hold has no address, but neither may a peer that uses ICE.
-        let is_held = |it: &Stream<'_>| {
-            matches!(it.direction, Some(b"a=sendonly" | b"a=inactive"))
-                || (it.bindings.is_empty() && it.transport.starts_with(&[b"c=IN IP4 0.0.0.0"]))
+        let is_held = |stream: &Stream<'_>| {
+            matches!(stream.direction, Some(b"a=sendonly" | b"a=inactive"))
+                || (stream.bindings.is_empty()
+                    && stream.transport.starts_with(&[b"c=IN IP4 0.0.0.0"]))
         };
         let mut active = streams(sdp);
-        active.retain(|it| it.transport.get(2).is_some_and(|port| *port != b"0"));
+        active.retain(|stream| stream.transport.get(2).is_some_and(|port| *port != b"0"));
         !active.is_empty() && active.iter().all(is_held)
     }
 
@@ -206,7 +207,7 @@ impl Stream<'_> {
                 (media, protocol) == (other_media, other_protocol)
                     && *port != b"0"
                     && *other_port != b"0"
-                    && self.formats.iter().any(|it| other.formats.contains(it))
+                    && self.formats.iter().any(|format| other.formats.contains(format))
             }
             _ => false,
         }

@@ -146,7 +146,8 @@ impl Reinvite {
 
 impl SessionState {
     pub(crate) fn stored_bytes(&self) -> usize {
-        let reinvites = self.reinvite.iter().chain(&self.previous).map(|it| it.request.len());
-        reinvites.chain(self.reliable.iter().map(|it| it.response.len())).sum()
+        let reinvites =
+            self.reinvite.iter().chain(&self.previous).map(|reinvite| reinvite.request.len());
+        reinvites.chain(self.reliable.iter().map(|reliable| reliable.response.len())).sum()
     }
 }

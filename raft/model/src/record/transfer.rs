@@ -203,7 +203,7 @@ impl ChargedParty {
     /// Returns whether a leg is one of this party's.
     #[must_use]
     pub fn has(&self, leg: LegId) -> bool {
-        matches!(leg, LegId::Outbound(it) if self.tried.contains(&it) || self.retries.contains(&it))
+        matches!(leg, LegId::Outbound(attempt) if self.tried.contains(&attempt) || self.retries.contains(&attempt))
     }
 }
 
@@ -220,7 +220,7 @@ impl CallRecord {
     /// Returns the parties that were dialed at the expense of a party other than the caller.
     #[must_use]
     pub fn charged(&self) -> &[ChargedParty] {
-        self.transfers.as_deref().map_or(&[], |it| &it.charged)
+        self.transfers.as_deref().map_or(&[], |transfers| &transfers.charged)
     }
 
     /// Returns the charged party to which a leg belongs.
@@ -233,7 +233,7 @@ impl CallRecord {
     /// has none, because each of its parties has its own CDR.
     #[must_use]
     pub fn billed_callee(&self) -> Option<LegId> {
-        let first = self.transfers.as_ref().and_then(|it| it.first_callee);
+        let first = self.transfers.as_ref().and_then(|transfers| transfers.first_callee);
         first.or(self.end_leg(Side::Callee)).filter(|leg| self.charged_party(*leg).is_none())
     }
 
@@ -254,13 +254,13 @@ impl CallRecord {
     #[must_use]
     pub fn is_notifying(&self, leg: LegId) -> bool {
         self.phase != Phase::Finished
-            && self.referral().is_some_and(|it| it.leg == leg && it.is_open)
+            && self.referral().is_some_and(|referral| referral.leg == leg && referral.is_open)
     }
 
     /// Returns whether a leg is an accepted [`Link`]. It has a target, but we sent it no INVITE.
     #[must_use]
     pub fn is_accepted_link(&self, leg: LegId) -> bool {
-        self.transfers.as_ref().is_some_and(|it| it.links.contains(&leg))
+        self.transfers.as_ref().is_some_and(|transfers| transfers.links.contains(&leg))
     }
 
     /// Returns whether an end can be replaced now.
@@ -303,6 +303,6 @@ impl CallRecord {
     /// Returns whether a leg stays after it has left the call. A transferor may retransmit its
     /// REFER and its BYE.
     pub(crate) fn is_kept(&self, leg: LegId) -> bool {
-        self.side_of(leg).is_some() || self.referral().is_some_and(|it| it.leg == leg)
+        self.side_of(leg).is_some() || self.referral().is_some_and(|referral| referral.leg == leg)
     }
 }

@@ -64,24 +64,27 @@ impl DisabledTrunks {
 
     /// Returns the trunks to which no calls are routed.
     pub fn outbound(&self) -> impl Iterator<Item = &DisabledTrunk> {
-        self.trunks.iter().filter(|it| it.direction != TrunkDirection::Inbound)
+        self.trunks.iter().filter(|disabled| disabled.direction != TrunkDirection::Inbound)
     }
 
     /// Returns since when no calls are routed to a trunk, or `None` if they are.
     #[must_use]
     pub fn since(&self, trunk: &str) -> Option<Millis> {
-        self.outbound().find(|it| it.trunk.as_str() == trunk).map(|it| it.since)
+        self.outbound()
+            .find(|disabled| disabled.trunk.as_str() == trunk)
+            .map(|disabled| disabled.since)
     }
 
     /// Returns whether the calls from a trunk are rejected.
     #[must_use]
     pub fn stops_calls_from(&self, trunk: &str) -> bool {
-        self.get(trunk).is_some_and(|it| it.direction != TrunkDirection::Outbound)
+        self.get(trunk).is_some_and(|disabled| disabled.direction != TrunkDirection::Outbound)
     }
 
     /// Moves the state of a renamed trunk to its new name.
     pub fn rename(&mut self, old: &Name, new: &Name) {
-        let renamed = self.get(old).map(|it| DisabledTrunk { trunk: new.clone(), ..*it });
+        let renamed =
+            self.get(old).map(|disabled| DisabledTrunk { trunk: new.clone(), ..*disabled });
         self.trunks.retain(|disabled| disabled.trunk != *old && disabled.trunk != *new);
         self.trunks.extend(renamed);
         self.trunks.sort_by(|a, b| a.trunk.cmp(&b.trunk));

@@ -70,7 +70,8 @@ fn walk<R: Read>(
                 contents.frames += 1;
                 let mut rest = payload.as_slice();
                 while is_readable && !rest.is_empty() {
-                    let record = pop_record(&mut rest).filter(|it| it.key.starts_with(&group));
+                    let record =
+                        pop_record(&mut rest).filter(|record| record.key.starts_with(&group));
                     let record = record.ok_or_else(|| corrupt("malformed record"))?;
                     if let Some(count) = counts.get_mut(usize::from(record.table.ordinal())) {
                         *count += 1;

@@ -85,7 +85,7 @@ fn check(bytes: &[u8], key: Option<&EncryptionKey>) -> Result<BackupContents, Ba
 fn an_encrypted_backup_round_trips() {
     let (store, stream) = populated();
     let backup = encrypt(&stream, &key(1));
-    let has_plaintext = |bytes: &[u8]| bytes.windows(7).any(|it| it == b"sip:a@h");
+    let has_plaintext = |bytes: &[u8]| bytes.windows(7).any(|window| window == b"sip:a@h");
     assert!(has_plaintext(&stream));
     assert!(!has_plaintext(&backup));
     let mut reader = FrameReader::begin(backup.as_slice()).unwrap();

@@ -38,8 +38,8 @@ impl NewDataDir {
         format: Format,
     ) -> Result<Self, DataDirError> {
         let text = identity.to_text(format)?;
-        let existing = path.ancestors().find_map(|it| fs::metadata(it).ok());
-        let owner = existing.map(|it| (it.uid(), it.gid()));
+        let existing = path.ancestors().find_map(|ancestor| fs::metadata(ancestor).ok());
+        let owner = existing.map(|metadata| (metadata.uid(), metadata.gid()));
         fs::create_dir_all(path).map_err(|cause| io(path, cause))?;
         let marker = path.join(RESTORING);
         let was_interrupted = marker.exists() && !path.join(IDENTITY).exists();
@@ -92,14 +92,16 @@ impl NewDataDir {
         write_identity(&self.path, &self.identity)?;
         let marker = self.path.join(RESTORING);
         fs::remove_file(&marker).map_err(|cause| io(&marker, cause))?;
-        let Some(owner) = self.owner.filter(|(user, _)| *user != ROOT) else { return Ok(()) };
-        change_owner(&self.path, owner).map_err(|cause| io(&self.path, cause))
+        let Some((user, group)) = self.owner.filter(|(user, _)| *user != ROOT) else {
+            return Ok(());
+        };
+        change_owner(&self.path, user, group).map_err(|cause| io(&self.path, cause))
     }
 }
 
 /// Gives the files that a restore as root has created to the user that runs the node. Symbolic links
 /// within the directory are not followed.
-fn change_owner(directory: &Path, (user, group): (u32, u32)) -> std::io::Result<()> {
+fn change_owner(directory: &Path, user: u32, group: u32) -> std::io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let metadata = entry.metadata()?;
@@ -107,7 +109,7 @@ fn change_owner(directory: &Path, (user, group): (u32, u32)) -> std::io::Result<
             continue;
         }
         match metadata.is_dir() {
-            true => change_owner(&entry.path(), (user, group))?,
+            true => change_owner(&entry.path(), user, group)?,
             false => lchown(entry.path(), Some(user), Some(group))?,
         }
     }

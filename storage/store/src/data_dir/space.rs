@@ -52,7 +52,9 @@ impl DiskUsage {
 
 impl Space {
     pub(super) fn new(dir: &Path, lock: Option<&File>) -> Self {
-        let lock = lock.and_then(|file| file.metadata().ok()).map(|it| (it.dev(), it.ino()));
+        let lock = lock
+            .and_then(|file| file.metadata().ok())
+            .map(|metadata| (metadata.dev(), metadata.ino()));
         Self { dir: dir.to_owned(), reserve: dir.join("RESERVE"), lock }
     }
 
@@ -62,7 +64,8 @@ impl Space {
     pub fn vanished_file(&self) -> Option<PathBuf> {
         let has_vanished = |path: &PathBuf| match fs::metadata(path) {
             Ok(found) => {
-                path.ends_with(LOCK) && self.lock.is_some_and(|it| it != (found.dev(), found.ino()))
+                path.ends_with(LOCK)
+                    && self.lock.is_some_and(|lock| lock != (found.dev(), found.ino()))
             }
             Err(error) => {
                 matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)

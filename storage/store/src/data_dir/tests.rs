@@ -138,7 +138,8 @@ fn a_restore_leaves_its_files_to_the_owner_of_the_directory() {
     fs::write(path.join("db/CURRENT"), "").unwrap();
     dir.finish().unwrap();
     for name in [".", "IDENTITY", "LOCK", "db", "db/CURRENT"] {
-        let [is, expected] = [&path.join(name), parent.path()].map(|it| fs::metadata(it).unwrap());
+        let [is, expected] =
+            [&path.join(name), parent.path()].map(|path| fs::metadata(path).unwrap());
         assert_eq!((is.uid(), is.gid()), (expected.uid(), expected.gid()), "{name}");
     }
 }

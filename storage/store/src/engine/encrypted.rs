@@ -120,7 +120,7 @@ impl EncryptedEngine {
                 at.from = last;
             }
             Some(_) | None => {
-                at.table = at.table + 1;
+                at.table += 1;
                 at.from = Vec::new();
                 if at.table == Table::ALL.len() {
                     // Without a flush, a crash could bring back values that need the old key.
@@ -165,7 +165,7 @@ impl EncryptedEngine {
 
 impl Read for EncryptedEngine {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
-        get(self.inner.as_ref(), (&self.keys, &self.watch), table, key)
+        get(self.inner.as_ref(), &self.keys, &self.watch, table, key)
     }
 
     fn scan(
@@ -175,7 +175,7 @@ impl Read for EncryptedEngine {
         direction: ScanOrder,
         visit: Visit<'_>,
     ) -> Result<(), EngineError> {
-        scan(self.inner.as_ref(), (&self.keys, &self.watch), table, range, direction, visit)
+        scan(self.inner.as_ref(), &self.keys, &self.watch, table, range, direction, visit)
     }
 }
 
@@ -267,7 +267,7 @@ struct EncryptedView<'a> {
 
 impl Read for EncryptedView<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
-        get(self.inner.as_ref(), (self.keys, self.watch), table, key)
+        get(self.inner.as_ref(), self.keys, self.watch, table, key)
     }
 
     fn scan(
@@ -277,13 +277,14 @@ impl Read for EncryptedView<'_> {
         direction: ScanOrder,
         visit: Visit<'_>,
     ) -> Result<(), EngineError> {
-        scan(self.inner.as_ref(), (self.keys, self.watch), table, range, direction, visit)
+        scan(self.inner.as_ref(), self.keys, self.watch, table, range, direction, visit)
     }
 }
 
 fn get(
     inner: &dyn Read,
-    (keys, watch): (&Keyring, &TamperWatch),
+    keys: &Keyring,
+    watch: &TamperWatch,
     table: Table,
     key: &[u8],
 ) -> Result<Option<Vec<u8>>, EngineError> {
@@ -302,7 +303,8 @@ fn get(
 
 fn scan(
     inner: &dyn Read,
-    (keys, watch): (&Keyring, &TamperWatch),
+    keys: &Keyring,
+    watch: &TamperWatch,
     table: Table,
     range: KeyRange<'_>,
     direction: ScanOrder,

@@ -210,8 +210,9 @@ fn ingest(engine: &dyn Engine, keys: &[u8]) -> Result<(), EngineError> {
 fn an_interrupted_ingestion_does_not_corrupt_the_database() {
     let rocks = Rocks::create();
     ingest(rocks.engine(), &[1, 3]).unwrap();
-    let mut files = std::fs::read_dir(rocks.dir.path()).unwrap().map(|it| it.unwrap().path());
-    let taken = files.find(|path| path.extension().is_some_and(|it| it == "sst")).unwrap();
+    let mut files = std::fs::read_dir(rocks.dir.path()).unwrap().map(|file| file.unwrap().path());
+    let taken =
+        files.find(|path| path.extension().is_some_and(|extension| extension == "sst")).unwrap();
     // Simulate a crash between linking the file into the database and removing the staged name.
     let left = rocks.dir.path().join("index.new");
     std::fs::hard_link(taken, &left).unwrap();

@@ -59,7 +59,8 @@ fn header_fields_that_consecutive_targets_share_are_stored_once() {
     let record = |targets| CallRecord { targets, ..call(call_id(7, 0xfeed), Phase::Inviting) };
     check(&record([&signed, &signed, &plain, &plain, &other, &signed].map(Target::clone).into()));
 
-    let [encoded, unsigned] = [signed, plain].map(|it| encode(&record(vec![it; 8])).unwrap());
+    let [encoded, unsigned] =
+        [signed, plain].map(|element| encode(&record(vec![element; 8])).unwrap());
     assert!(encoded.len() - unsigned.len() < 2 * identity.len());
     let mut targets = decode::<CallRecord>(&encoded).unwrap().targets;
     assert_eq!(targets[0].fields.as_ptr(), targets[7].fields.as_ptr(), "they share memory too");

@@ -50,7 +50,8 @@ impl SnapshotFile {
         path: PathBuf,
         sequence: u64,
         header: SnapshotHeader,
-        (bytes, records): (u64, u64),
+        bytes: u64,
+        records: u64,
         keys: Option<&Keyring>,
     ) -> Result<Self, SnapshotError> {
         let file = FileReader::open(&path, keys);
@@ -156,7 +157,8 @@ fn walk(
             BlockKind::Records => {
                 let mut rest = payload.as_slice();
                 while !rest.is_empty() {
-                    let record = pop_record(&mut rest).filter(|it| it.key.starts_with(&group));
+                    let record =
+                        pop_record(&mut rest).filter(|record| record.key.starts_with(&group));
                     let Some(record) = record else {
                         return Err(blocks.corrupt(SnapshotCorruption::Record));
                     };

@@ -77,7 +77,7 @@ pub(crate) fn resume(
 fn replace(engine: &dyn Engine, group: GroupId, file: &SnapshotFile) -> Result<(), SnapshotError> {
     let (from, to) = group_range(group);
     let mut batch = EngineBatch::new();
-    for table in Table::STATE.into_iter().filter(|it| *it != Table::Cdrs) {
+    for table in Table::STATE.into_iter().filter(|table| *table != Table::Cdrs) {
         batch.delete_range(table, from.as_slice(), to.as_slice());
     }
     reconcile_cdrs(engine, group, file.header.omitted_cdrs, &mut batch)

@@ -175,7 +175,7 @@ impl SnapshotStore {
         registry.corrupt = false;
         registry.needed = 0;
         drop(registry);
-        SnapshotFile::open(path, sequence, header, (bytes, records), self.keys())
+        SnapshotFile::open(path, sequence, header, bytes, records, self.keys())
     }
 
     /// Periodically checks that there is enough free space to continue writing.
@@ -297,7 +297,9 @@ impl SnapshotStore {
         group: GroupId,
         unwanted: impl Fn(u64) -> bool,
     ) -> Result<(), SnapshotError> {
-        for sequence in self.sequences(&prefix(group))?.into_iter().filter(|it| unwanted(*it)) {
+        for sequence in
+            self.sequences(&prefix(group))?.into_iter().filter(|sequence| unwanted(*sequence))
+        {
             let path = self.path(group, sequence);
             fs::remove_file(&path).map_err(|cause| SnapshotError::io(&path, cause))?;
         }
@@ -325,7 +327,7 @@ impl SnapshotStore {
     /// Returns the complete snapshot files of all groups.
     fn files(&self) -> Result<Vec<PathBuf>, SnapshotError> {
         let all = fs::read_dir(&self.dir);
-        let all = all.and_then(|all| all.map(|entry| entry.map(|it| it.path())).collect());
+        let all = all.and_then(|all| all.map(|entry| entry.map(|entry| entry.path())).collect());
         let mut all: Vec<PathBuf> = all.map_err(|cause| SnapshotError::io(&self.dir, cause))?;
         all.retain(|path| path.extension().is_some_and(|extension| extension == "snap"));
         Ok(all)

@@ -102,7 +102,7 @@ impl StateBatch {
         if let Some((before, held)) = self.purge.zip(held.as_mut()) {
             held.purge(self.shared.group, before, &mut urgent)?;
         }
-        for erasure in erasures.into_iter().filter_map(|(_, it)| it) {
+        for erasure in erasures.into_iter().filter_map(|(_, erasure)| erasure) {
             if self.purge.is_none_or(|before| before <= erasure.id) {
                 erase(&self.shared, erasure, &mut self.writes, &mut urgent)?;
             }
@@ -119,7 +119,7 @@ impl StateBatch {
         }
         drop((unwritten, held));
         self.limits_touched = false;
-        let lost = self.retention.as_ref().map(|it| it.lost_ranges().collect());
+        let lost = self.retention.as_ref().map(|retention| retention.lost_ranges().collect());
         if is_urgent {
             self.cache()?;
         }
@@ -272,7 +272,7 @@ impl State for StateBatch {
 
     fn cached<R: Keyed + Default + Send + Sync + 'static>(&self) -> Result<Arc<R>, StateError> {
         let known = self.shared.cache().singletons.get(&R::KEYSPACE).cloned();
-        if let Some(known) = known.and_then(|it| it.downcast().ok()) {
+        if let Some(known) = known.and_then(|cached| cached.downcast().ok()) {
             return Ok(known);
         }
         let record: Arc<R> = Arc::new(self.keyed(&[])?.unwrap_or_default());
@@ -526,7 +526,7 @@ fn erase(
         None => engine.get(Table::Cdrs, &cdrs::key(group, erasure.id))?,
     };
     if let Some(stored) = stored {
-        let erased = cdr_erasures::rewrite(engine, group, (erasure, &stored), urgent)?;
+        let erased = cdr_erasures::rewrite(engine, group, erasure, &stored, urgent)?;
         writes.cdrs.insert(erasure.id, erased.into());
     }
     Ok(())

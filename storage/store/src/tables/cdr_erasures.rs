@@ -33,14 +33,15 @@ pub(super) fn within(
 pub(super) fn rewrite(
     engine: &dyn Engine,
     group: GroupId,
-    (erasure, encoded): (CdrErasure, &[u8]),
+    erasure: CdrErasure,
+    encoded: &[u8],
     batch: &mut EngineBatch,
 ) -> Result<Vec<u8>, StateError> {
     let before = cdrs::decode(&cdrs::key(group, erasure.id), encoded)?;
     let mut after = before.clone();
     erasure.apply(&mut after);
     if after != before {
-        cdr_index::replace(engine, group, [&before, &after], batch);
+        cdr_index::replace(engine, group, &before, &after, batch);
     }
     cdrs::encode(&after)
 }
@@ -56,7 +57,7 @@ pub(crate) fn apply_erasures(engine: &dyn Engine, group: GroupId) -> Result<(), 
         for erasure in erasures {
             let key = cdrs::key(group, erasure.id);
             let Some(stored) = engine.get(Table::Cdrs, &key)? else { continue };
-            let erased = rewrite(engine, group, (erasure, &stored), &mut batch)?;
+            let erased = rewrite(engine, group, erasure, &stored, &mut batch)?;
             if erased != stored {
                 batch.put(Table::Cdrs, key, erased);
             }

@@ -38,7 +38,8 @@ impl NumberWrites {
 
 impl NumberCache {
     pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<Self, StateError> {
-        let [from, to] = [0, 1].map(|it| meta::keyspace(group, NumberPage::KEYSPACE as u8 + it));
+        let [from, to] =
+            [0, 1].map(|offset| meta::keyspace(group, NumberPage::KEYSPACE as u8 + offset));
         let range = KeyRange { from: &from, to: &to };
         let mut pages = Vec::new();
         let page = |key: &[u8], value: &[u8]| {

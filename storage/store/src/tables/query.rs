@@ -90,8 +90,9 @@ impl CdrQuery {
     #[must_use]
     pub fn matches(&self, cdr: &Cdr) -> bool {
         let program = cdr.details.program.as_ref().filter(|_| self.is_per_call);
-        let is_of =
-            |name: &Name| cdr.tenant == *name || program.is_some_and(|it| it.tenant == *name);
+        let is_of = |name: &Name| {
+            cdr.tenant == *name || program.is_some_and(|program| program.tenant == *name)
+        };
         self.ended_from.is_none_or(|from| cdr.ended_at >= from)
             && self.ended_before.is_none_or(|before| cdr.ended_at < before)
             && self.tenant.as_ref().is_none_or(is_of)
@@ -102,8 +103,9 @@ impl CdrQuery {
             && self.callee.as_ref().is_none_or(|callee| callee.matches(cdr.callee()))
             && self.criteria.matches(cdr)
             && self.call_id.as_ref().is_none_or(|id| {
-                let legs = [cdr.caller_call_id.as_str(), cdr.callee_call_id.as_str()];
-                self.criteria.has_call_id(id, legs, cdr.decision.as_ref())
+                let caller = cdr.caller_call_id.as_str();
+                let callee = cdr.callee_call_id.as_str();
+                self.criteria.has_call_id(id, caller, callee, cdr.decision.as_ref())
                     || id.parse::<CallId>().is_ok_and(|call| call == cdr.call)
             })
     }

@@ -109,7 +109,7 @@ proptest! {
         for step in steps {
             let (Step::Change(nonce, _) | Step::Delete(nonce) | Step::Look(nonce)) = step else {
                 let all = reader.calls(None, 9).unwrap().calls;
-                let phases: Vec<_> = all.iter().map(|it| (it.call.nonce, it.phase)).collect();
+                let phases: Vec<_> = all.iter().map(|record| (record.call.nonce, record.phase)).collect();
                 prop_assert_eq!(phases, expected.clone().into_iter().collect::<Vec<_>>());
                 continue;
             };

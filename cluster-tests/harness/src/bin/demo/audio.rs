@@ -33,7 +33,7 @@ pub(crate) async fn play(stage: &mut Stage, screen: &Screen) -> Result<String> {
     let callee = AudioPhone::bind(&clock, callee)?;
     let node = stage.choose(Victim::Follower).await?;
     let address = stage.cluster.sip(node);
-    let call = Conversation::start((&caller, &callee), "32001", address).await?;
+    let call = Conversation::start(&caller, &callee, "32001", address).await?;
     ensure!(call.caller.stream.sources() == [address.ip()], "the audio is not relayed");
     call.audio_from(clock.now() + SECOND).await?;
 

@@ -118,7 +118,7 @@ impl Standalone {
         if is_removing {
             return commit;
         }
-        let dialing = self.dialing.as_ref().map(|it| it.until);
+        let dialing = self.dialing.as_ref().map(|dialing| dialing.until);
         let own = [commit, dialing, self.watch_timer(), self.remove_at()];
         own.into_iter().flatten().chain(self.legs.iter().filter_map(Leg::next_timer)).min()
     }
@@ -149,7 +149,7 @@ impl Standalone {
             StandaloneInput::Initial(request) => self.initial(cx, request),
             StandaloneInput::Request(request) => self.request(cx, request),
             StandaloneInput::Response(leg, kind, flow, message) => {
-                self.response(cx, (leg, kind), flow, message);
+                self.response(cx, leg, kind, flow, message);
             }
             StandaloneInput::Unsent(leg, RequestKind::Invite, _) => self.unsent(cx, leg),
             StandaloneInput::Unsent(leg, kind, method) => {
@@ -237,7 +237,7 @@ impl Standalone {
                 let key = Served::Other(self.record.call.admission.cseq);
                 let initial = self.state(LegId::Inbound).and_then(|leg| leg.served(key));
                 if let Some(initial) = initial.filter(|_| self.commits.bounds.is_some()) {
-                    cx.out.reject(&initial.request, (FULL, RejectReason::TooManySubscriptions));
+                    cx.out.reject(&initial.request, RejectReason::TooManySubscriptions.with(FULL));
                 }
                 CallFate::Forget
             }
@@ -270,7 +270,7 @@ impl Standalone {
 
     /// Handles a request within a subscription.
     fn request(&mut self, cx: &mut Ctx<'_>, request: ReceivedRequest) {
-        let tag = request.message.to().tag.and_then(|it| CallIdentifier::from_tag(it.as_bytes()));
+        let tag = request.message.to().tag.and_then(|tag| CallIdentifier::from_tag(tag.as_bytes()));
         let Some(tag) = tag.filter(|tag| self.record.call.identifiers().has(tag)) else {
             return cx.out.dropped(DropReason::Forged);
         };
@@ -290,7 +290,7 @@ impl Standalone {
             }
             return cx.out.reject(&request, NO_DIALOG);
         };
-        if !super::sender::accepts(cx.env, cx.out, (&self.record.call, leg), &request) {
+        if !super::sender::accepts(cx.env, cx.out, &self.record.call, leg, &request) {
             return;
         }
         let key = Served::Other(cseq);
@@ -303,10 +303,10 @@ impl Standalone {
         // An equal number is the retransmission of a request that a previous owner received.
         let rejection = match self.subscription_state() {
             Some(SubscriptionState::Active) if cseq < seen => {
-                Some((ErrorResponse::InternalError, RejectReason::OldCSeq))
+                Some(RejectReason::OldCSeq.with(ErrorResponse::InternalError))
             }
             Some(SubscriptionState::Active) if !self.is_subscribed_to(&request.message) => {
-                Some((ErrorResponse::BadEvent, RejectReason::BadEvent))
+                Some(RejectReason::BadEvent.with(ErrorResponse::BadEvent))
             }
             Some(SubscriptionState::Active) => {
                 let now_ns = cx.now.0.saturating_mul(1_000_000);
@@ -348,13 +348,16 @@ impl Standalone {
     fn response(
         &mut self,
         cx: &mut Ctx<'_>,
-        (id, kind): (LegId, RequestKind),
+        id: LegId,
+        kind: RequestKind,
         flow: Flow,
         message: Message,
     ) {
         let call = &self.record.call;
-        let branch =
-            message.top_via().branch.and_then(|it| CallIdentifier::from_branch(it.as_bytes()));
+        let branch = message
+            .top_via()
+            .branch
+            .and_then(|branch| CallIdentifier::from_branch(branch.as_bytes()));
         if !branch.is_some_and(|branch| call.identifiers().has(&branch)) {
             return cx.out.dropped(DropReason::Forged);
         }
@@ -364,7 +367,7 @@ impl Standalone {
         if !view.is_response_to(kind, dialog, &message) {
             return cx.out.dropped(DropReason::StrayResponse);
         }
-        if !is_from(cx.env, view, flow, [dialog.map(|it| it.flow), latest]) {
+        if !is_from(cx.env, view, flow, dialog.map(|dialog| dialog.flow), latest) {
             return cx.out.dropped(DropReason::UnexpectedSource);
         }
         let status = status_of(&message);
@@ -378,7 +381,7 @@ impl Standalone {
         self.leg(cx, id).leg.finish(kind);
         match kind {
             RequestKind::Invite => self.target_responded(cx, id, message),
-            RequestKind::Relayed(cseq) => self.relay_response(cx, (id, cseq), message),
+            RequestKind::Relayed(cseq) => self.relay_response(cx, id, cseq, message),
             RequestKind::Own(_) => self.notified(cx, status),
             RequestKind::Bye(_) | RequestKind::Fork(_) | RequestKind::Reach(_) => {}
         }
@@ -407,7 +410,7 @@ impl Standalone {
         // A user's device may change networks, but a trunk's hosts are known.
         let may_move = |came| {
             view.trunk().as_str() == Target::USERS
-                || is_from(cx.env, view, came, [Some(known.flow), None])
+                || is_from(cx.env, view, came, Some(known.flow), None)
         };
         let flow = came.unwrap_or(known.flow);
         let reach = view.reach(cx.env.hosts());
@@ -436,21 +439,26 @@ impl Standalone {
     }
 
     fn subscription_state(&self) -> Option<SubscriptionState> {
-        self.record.subscription.as_ref().map(|it| it.state)
+        self.record.subscription.as_ref().map(|subscription| subscription.state)
     }
 
     /// Returns whether a request is for the event package that the subscription was admitted for.
     fn is_subscribed_to(&self, request: &Message) -> bool {
-        let ours = self.record.subscription.as_ref().and_then(|it| it.event.split(';').next());
+        let ours = self
+            .record
+            .subscription
+            .as_ref()
+            .and_then(|subscription| subscription.event.split(';').next());
         ours.zip(event_package(request)).is_some_and(|(ours, its)| ours.eq_ignore_ascii_case(its))
     }
 
     /// Removes the headers that may not pass from one leg to another.
-    fn filter(&self, cx: &Ctx<'_>, [from, to]: [LegId; 2], message: Message) -> Option<Message> {
+    fn filter(&self, cx: &Ctx<'_>, from: LegId, to: LegId, message: Message) -> Option<Message> {
         filter_headers(message, || {
             let call = &self.record.call;
             let trust = |leg| {
-                call.trunk_of(leg).map_or(Trust::Untrusted, |it| cx.env.routing.trust_in(call, it))
+                call.trunk_of(leg)
+                    .map_or(Trust::Untrusted, |trunk| cx.env.routing.trust_in(call, trunk))
             };
             TrustBoundary { from: trust(from), to: trust(to), is_withheld: false }
         })
@@ -493,7 +501,8 @@ const fn ends_subscription(status: u16) -> bool {
 /// it names several, because its recipient might act on another one than the switch has checked.
 pub(crate) fn event_package(message: &Message) -> Option<&str> {
     let mut values = message.header_values(HeaderName::Event);
-    let is_list = values.next().is_some_and(|it| it.contains(&b',')) || values.next().is_some();
+    let is_list =
+        values.next().is_some_and(|header| header.contains(&b',')) || values.next().is_some();
     (!is_list).then(|| token_and(message, HeaderName::Event, "").0)
 }
 
@@ -503,11 +512,11 @@ pub(crate) fn token_and<'a>(
     name: HeaderName,
     parameter: &str,
 ) -> (&'a str, Option<&'a str>) {
-    let value = message.header(name).and_then(|it| std::str::from_utf8(it).ok());
+    let value = message.header(name).and_then(|bytes| std::str::from_utf8(bytes).ok());
     let mut parts = value.unwrap_or_default().split(';').map(str::trim);
     let token = parts.next().unwrap_or_default();
     let found = parts
-        .filter_map(|it| it.split_once('='))
-        .find(|it| it.0.trim().eq_ignore_ascii_case(parameter));
+        .filter_map(|part| part.split_once('='))
+        .find(|pair| pair.0.trim().eq_ignore_ascii_case(parameter));
     (token, found.map(|(_, value)| value.trim()))
 }

@@ -44,10 +44,11 @@ impl Standalone {
     /// Sends the initial request to the current round of targets.
     pub(super) fn dial(&mut self, cx: &mut Ctx<'_>, content: Message) {
         let call = &self.record.call;
-        let trust = |leg: &LegId| call.trunk_of(*leg).map(|it| cx.env.routing.trust_in(call, it));
+        let trust =
+            |leg: &LegId| call.trunk_of(*leg).map(|trunk| cx.env.routing.trust_in(call, trunk));
         let targets = (0..).take(call.targets.len()).map(LegId::Outbound);
         let content =
-            targets.min_by_key(trust).and_then(|to| self.filter(cx, [LegId::Inbound, to], content));
+            targets.min_by_key(trust).and_then(|to| self.filter(cx, LegId::Inbound, to, content));
         let Some(content) = content else { return cx.out.dropped(DropReason::Unanswerable) };
         let deadline = cx.now.plus_ms(GIVE_UP_T1S * u64::from(cx.env.options.timers.t1_ms()));
         self.dialing = Some(Box::new(Dialing { content, until: deadline, deadline, best: None }));
@@ -68,7 +69,9 @@ impl Standalone {
 
     /// Gives up the current round if its time is over.
     pub(super) fn run_dialing(&mut self, cx: &mut Ctx<'_>) {
-        let Some(dialing) = self.dialing.as_ref().filter(|it| it.until <= cx.now) else { return };
+        let Some(dialing) = self.dialing.as_ref().filter(|dialing| dialing.until <= cx.now) else {
+            return;
+        };
         let may_continue = cx.now < dialing.deadline;
         self.legs.iter_mut().for_each(|leg| leg.finish(RequestKind::Invite));
         self.round_failed(cx, may_continue);
@@ -76,18 +79,19 @@ impl Standalone {
 
     /// Handles an initial request that the transport could not send.
     pub(super) fn unsent(&mut self, cx: &mut Ctx<'_>, id: LegId) {
-        let is_pending =
-            self.state(id).is_some_and(|leg| leg.sent().any(|it| it.0 == RequestKind::Invite));
+        let is_pending = self
+            .state(id)
+            .is_some_and(|leg| leg.sent().any(|request| request.0 == RequestKind::Invite));
         if is_pending {
             let call = &self.record.call;
             let peer = call
                 .target(id)
-                .filter(|it| it.flow.transport == Transport::Tcp)
-                .map(|it| it.flow.peer);
+                .filter(|target| target.flow.transport == Transport::Tcp)
+                .map(|target| target.flow.peer);
             let has_udp = |peer: &_| {
-                call.targets
-                    .iter()
-                    .any(|it| it.flow.peer == *peer && it.flow.transport == Transport::Udp)
+                call.targets.iter().any(|target| {
+                    target.flow.peer == *peer && target.flow.transport == Transport::Udp
+                })
             };
             cx.out.without_tcp = peer.filter(has_udp);
             self.leg(cx, id).leg.finish(RequestKind::Invite);
@@ -102,7 +106,7 @@ impl Standalone {
         if self.retry_with_credentials(cx, attempt, &response) {
             return;
         }
-        let Some(response) = self.filter(cx, [id, LegId::Inbound], response) else {
+        let Some(response) = self.filter(cx, id, LegId::Inbound, response) else {
             return self.target_failed(cx, true);
         };
         if status < 300 {
@@ -118,7 +122,8 @@ impl Standalone {
         if let Some(dialing) = &mut self.dialing {
             dialing.best = dialing.best.take().into_iter().chain([failure]).min_by_key(rank);
         }
-        let is_user = self.record.call.trunk_of(id).is_some_and(|it| it.as_str() == Target::USERS);
+        let is_user =
+            self.record.call.trunk_of(id).is_some_and(|trunk| trunk.as_str() == Target::USERS);
         self.target_failed(cx, is_user || cx.env.options.failover_statuses.contains(&status));
     }
 
@@ -140,7 +145,7 @@ impl Standalone {
             return false;
         };
         let mut retry = Target { parallel: false, ..target.clone() };
-        retry.fields.retain(|it| !digest::is_credentials(it));
+        retry.fields.retain(|field| !digest::is_credentials(field));
         retry.fields.push(field);
         call.targets.insert(usize::from(next).min(call.targets.len()), retry);
         self.round_failed(cx, true);
@@ -166,13 +171,13 @@ impl Standalone {
             self.dialing = None;
             return self.accept(cx, Served::Other(self.record.call.admission.cseq));
         }
-        let is_declined = dialing.best.as_ref().is_some_and(|it| it.status >= 600);
+        let is_declined = dialing.best.as_ref().is_some_and(|failure| failure.status >= 600);
         if may_continue && !is_declined && usize::from(next) < self.record.call.targets.len() {
             self.record.call.start_round(next);
             self.commits.is_dirty = true;
             return self.send_round(cx);
         }
-        let best = dialing.best.take().and_then(|it| Message::parse(it.response).ok());
+        let best = dialing.best.take().and_then(|failure| Message::parse(failure.response).ok());
         match best.as_ref().map(status_of) {
             // RFC 4320 section 4.2 rules out 408.
             None | Some(408) => self.respond_initially(cx, 504, None),
@@ -197,8 +202,11 @@ impl Standalone {
 
     /// Makes a target the notifier of a pending subscription.
     fn establish(&mut self, id: LegId, dialog: Option<Dialog>) {
-        let pending =
-            self.record.subscription.as_mut().filter(|it| it.state == SubscriptionState::Pending);
+        let pending = self
+            .record
+            .subscription
+            .as_mut()
+            .filter(|subscription| subscription.state == SubscriptionState::Pending);
         let call = &mut self.record.call;
         let leg = call.legs.iter_mut().find(|leg| leg.id == id);
         let Some((subscription, leg)) = pending.zip(leg) else { return };
@@ -228,9 +236,9 @@ impl Standalone {
         }
         let views = call.round().map(|index| LegView::of(call, LegId::Outbound(index)));
         let views = views
-            .filter(|it| it.is_dialog_of(message) && is_from(cx.env, *it, *flow, [None, None]));
+            .filter(|view| view.is_dialog_of(message) && is_from(cx.env, *view, *flow, None, None));
         // Several devices may share a host.
-        let view = views.min_by_key(|it| it.invite_flow().peer != flow.peer)?;
+        let view = views.min_by_key(|view| view.invite_flow().peer != flow.peer)?;
         let id = view.id;
         let known = view.outbound_dialog(message, cx.env.hosts())?;
         let route_set: Vec<String> =
@@ -241,7 +249,7 @@ impl Standalone {
         let remote = message.from().text().into_owned();
         self.establish(id, Some(Dialog { remote, route_set, flow, ..known }));
         let (_, expires) = token_and(message, HeaderName::SubscriptionState, "expires");
-        self.extend(cx, expires.and_then(|it| it.parse().ok()));
+        self.extend(cx, expires.and_then(|seconds| seconds.parse().ok()));
         Some(id)
     }
 
@@ -251,12 +259,12 @@ impl Standalone {
             return cx.out.reject(&request, NO_DIALOG);
         };
         let ReceivedRequest { flow, message } = request;
-        let Some(message) = self.filter(cx, [from, to], message) else {
+        let Some(message) = self.filter(cx, from, to, message) else {
             return cx.out.dropped(DropReason::Unanswerable);
         };
         let received = message.cseq().number;
         let cseq = self.relayed_cseq(to, received);
-        self.send_relayed(cx, (to, cseq), &message, None);
+        self.send_relayed(cx, to, cseq, &message, None);
         self.leg(cx, from).serve(
             Served::Other(received),
             ReceivedRequest { flow, message },
@@ -278,7 +286,8 @@ impl Standalone {
     fn send_relayed(
         &mut self,
         cx: &mut Ctx<'_>,
-        (to, cseq): (LegId, u32),
+        to: LegId,
+        cseq: u32,
         content: &Message,
         authorization: Option<String>,
     ) {
@@ -296,13 +305,15 @@ impl Standalone {
     pub(super) fn relay_response(
         &mut self,
         cx: &mut Ctx<'_>,
-        (from, cseq): (LegId, u32),
+        from: LegId,
+        cseq: u32,
         response: Message,
     ) {
         let Some(to) = self.record.call.opposite(from) else { return };
         let mut served = self.state(to).into_iter().flat_map(|leg| leg.all_served());
-        let Some((key, request)) =
-            served.find(|it| it.note == Some(cseq)).map(|it| (it.key, it.request.clone()))
+        let Some((key, request)) = served
+            .find(|transaction| transaction.note == Some(cseq))
+            .map(|transaction| (transaction.key, transaction.request.clone()))
         else {
             return;
         };
@@ -310,16 +321,16 @@ impl Standalone {
         let view = LegView::of(&self.record.call, from);
         let is_first = from != LegId::Inbound
             && cseq == self.relayed_cseq(from, request.message.cseq().number);
-        let authorization = view.dialog().filter(|_| is_first).and_then(|it| {
-            view.authorize(&cx.env.routing, &response, dialog::address(it).uri, None)
+        let authorization = view.dialog().filter(|_| is_first).and_then(|dialog| {
+            view.authorize(&cx.env.routing, &response, dialog::address(dialog).uri, None)
         });
         if authorization.is_some() {
             if let Some(served) = self.leg(cx, to).leg.served_mut(key) {
                 served.note = Some(cseq + 1);
             }
-            return self.send_relayed(cx, (from, cseq + 1), &request.message, authorization);
+            return self.send_relayed(cx, from, cseq + 1, &request.message, authorization);
         }
-        let Some(response) = self.filter(cx, [from, to], response) else { return };
+        let Some(response) = self.filter(cx, from, to, response) else { return };
         let (state, _) = token_and(&request.message, HeaderName::SubscriptionState, "");
         match status_of(&response) {
             _ if from == LegId::Inbound && state.eq_ignore_ascii_case("terminated") => {

@@ -74,7 +74,7 @@ impl Standalone {
             self.check_at = Some(cx.now.plus_ms(RETRY_MS));
         } else if let Some(watch) = self.watch_mut() {
             watch.is_delivered = true;
-            watch.dialogs.retain(|it| it.state != WatchedState::Terminated);
+            watch.dialogs.retain(|dialog| dialog.state != WatchedState::Terminated);
             self.commits.at.get_or_insert(cx.now.plus_ms(LAZY_COMMIT_MS));
         }
     }
@@ -99,15 +99,16 @@ impl Standalone {
         }
         let Ok(calls) = found else { return self.check_by(cx.now.plus_ms(RETRY_MS)) };
         let mut dialogs = dialogs_of(&watch.user, &calls.unwrap_or_default());
-        let is_delivered = self.record.watch().is_some_and(|it| it.is_delivered);
+        let is_delivered = self.record.watch().is_some_and(|watch| watch.is_delivered);
         if is_delivered && watch.dialogs == dialogs {
             return;
         }
         // Many phones look at one dialog only, so an ended one must not appear beside a live one.
         if dialogs.is_empty() {
             let ended = watch.dialogs.iter();
-            dialogs
-                .extend(ended.map(|it| WatchedDialog { state: WatchedState::Terminated, ..*it }));
+            dialogs.extend(
+                ended.map(|dialog| WatchedDialog { state: WatchedState::Terminated, ..*dialog }),
+            );
         }
         self.notify(
             cx,
@@ -117,7 +118,7 @@ impl Standalone {
 
     fn end_with_notify(&mut self, cx: &mut Ctx<'_>, why: SubscriptionEnd) {
         if self.subscription_state() == Some(SubscriptionState::Active) {
-            let previous = RequestKind::Own(self.record.watch().map_or(0, |it| it.sent));
+            let previous = RequestKind::Own(self.record.watch().map_or(0, |watch| watch.sent));
             self.leg(cx, LegId::Inbound).leg.finish(previous);
             self.end(cx, why);
         }
@@ -126,15 +127,15 @@ impl Standalone {
     /// Returns whether the subscriber and the watched user still belong to the same tenant.
     fn is_authorized(&self, cx: &Ctx<'_>, watched: &Aor) -> Result<bool, Unreadable> {
         let admission = &self.record.call.admission;
-        let tenant_of = |user| Ok(cx.users.directory.user(user)?.map(|it| it.tenant));
+        let tenant_of = |user| Ok(cx.users.directory.user(user)?.map(|user| user.tenant));
         let sender = self.record.sender();
         let subscriber = match &sender {
             Some(user) => tenant_of(user)?,
-            None => cx.env.routing.trunk(&admission.trunk).map(|it| it.tenant.clone()),
+            None => cx.env.routing.trunk(&admission.trunk).map(|trunk| trunk.tenant.clone()),
         };
         Ok([subscriber, tenant_of(watched)?]
             .iter()
-            .all(|it| it.as_ref() == Some(&admission.tenant)))
+            .all(|tenant| tenant.as_ref() == Some(&admission.tenant)))
     }
 
     fn notify(&mut self, cx: &mut Ctx<'_>, watch: Watch) {
@@ -171,7 +172,7 @@ impl Standalone {
 /// count as one dialog.
 fn dialogs_of(user: &Aor, calls: &[CallRecord]) -> Vec<WatchedDialog> {
     let mut dialogs = Vec::new();
-    for record in calls.iter().filter(|it| it.phase != Phase::Finished) {
+    for record in calls.iter().filter(|call| call.phase != Phase::Finished) {
         for leg in record.legs.iter().filter(|leg| record.user_of(leg.id).as_ref() == Some(user)) {
             let state = match leg.state {
                 LegState::Inviting => WatchedState::Early,
@@ -198,7 +199,7 @@ fn document(entity: &str, watch: &Watch) -> String {
     );
     for WatchedDialog { state, call, party } in &watch.dialogs {
         let direction = if party.is_some() { "recipient" } else { "initiator" };
-        let party = party.map_or(0, |it| u16::from(it) + 1);
+        let party = party.map_or(0, |index| u16::from(index) + 1);
         let state = state.as_str();
         // Writing to a `String` cannot fail.
         _ = writeln!(

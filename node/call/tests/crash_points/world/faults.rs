@@ -102,7 +102,13 @@ impl World {
         let mut pending = Vec::new();
         for party in &self.parties {
             let from = party.endpoint.path.source;
-            pending.extend(party.endpoint.retransmissions().into_iter().map(|it| (from, it)));
+            pending.extend(
+                party
+                    .endpoint
+                    .retransmissions()
+                    .into_iter()
+                    .map(|retransmission| (from, retransmission)),
+            );
         }
         self.retransmissions = self.retransmissions.max(pending.len());
         for (left, turn) in (1..=pending.len()).rev().zip(0..) {

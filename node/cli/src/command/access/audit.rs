@@ -1,21 +1,19 @@
 //! `holdline audit list`, `export` and `retention`.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Subcommand, ValueEnum};
 use holdline_api as api;
 use holdline_api::{
-    AuditEntryView, AuditQuery, AuditRetentionQuery, Client, ClientError, PageView,
+    AuditEntryView, AuditKind, AuditQuery, AuditRetentionQuery, Cell, Client, ClientError, Grid,
+    PageView,
 };
-use holdline_model::access::AuditKind;
 use serde_json::json;
 
 use super::syslog::{self, SyslogSender};
 use super::verify;
 use crate::command::options::{PageArgs, PeriodArgs};
-use crate::command::paged;
 use crate::error::CliError;
 use crate::human;
 use crate::output::Console;
@@ -105,7 +103,8 @@ pub(crate) struct AuditFilter {
 impl AuditFilter {
     fn query(&self) -> AuditQuery {
         let (from, to) = self.period.query();
-        let (actor, tenant) = (self.actor.clone(), self.tenant.clone());
+        let actor = self.actor.clone();
+        let tenant = self.tenant.clone();
         AuditQuery { kind: self.kind, actor, tenant, from, to, ..AuditQuery::default() }
     }
 }
@@ -117,18 +116,12 @@ pub(super) fn run(
 ) -> Result<(), CliError> {
     match command {
         AuditCommand::List { filter, page } => {
-            let (limit, cursor) = (Some(page.limit), page.cursor.clone());
+            let limit = Some(page.limit);
+            let cursor = page.cursor.clone();
             let query = AuditQuery { reverse: true, limit, cursor, ..filter.query() };
             let Some(page) = target.fetch(api::list_audit(&query), output)? else { return Ok(()) };
-            // A change is logged twice: as an intent, then with its result. The list is newest
-            // first, so an intent is hidden when its result has already been shown.
-            let mut seen = BTreeSet::new();
-            let rows = |entry: &AuditEntryView| {
-                let is_new = seen.insert(entry.request.clone());
-                if is_new || entry.status.is_some() { rows(entry) } else { Vec::new() }
-            };
-            let header = ["SEQ", "TIME", "KIND", "ACTOR", "SOURCE", "NODE", "STATUS", "ACTION"];
-            paged::print(&page, (&header, &[0, 5]), rows, output)
+            output.grid(&table(&page.items))?;
+            Ok(output.next_page(page.next.as_deref())?)
         }
         AuditCommand::Export(args) => export(&target.client()?, args, output),
         AuditCommand::Verify { file, expect } => {
@@ -138,24 +131,21 @@ pub(super) fn run(
     }
 }
 
-fn rows(entry: &AuditEntryView) -> Vec<Vec<String>> {
-    let times = if entry.count > 1 { format!(" ({} times)", entry.count) } else { String::new() };
-    let first = vec![
-        entry.seq.to_string(),
-        human::time(&entry.at),
-        entry.kind.as_str().to_owned(),
-        match (&entry.tenant, &entry.actor) {
-            (Some(tenant), Some(actor)) => format!("{tenant}/{actor}"),
-            (_, actor) => human::dash(actor.as_ref()),
-        },
-        human::dash(entry.source.as_ref()),
-        human::dash(entry.node),
-        entry.status.map_or_else(|| "started".to_owned(), |status| status.to_string()),
-        format!("{}{times}", entry.action),
-    ];
-    let indent = vec![String::new(); first.len() - 1];
-    let details = entry.details.iter().map(|line| [&indent[..], &[format!("  {line}")]].concat());
-    std::iter::once(first).chain(details).collect()
+/// Returns the entries, each with its details below its action.
+fn table(entries: &[AuditEntryView]) -> Grid {
+    let entries = AuditEntryView::without_completed_intents(entries);
+    let mut grid = Grid::new(&entries);
+    let action = grid.position("Action");
+    let blank = vec![Cell::Text(String::new()); grid.columns.len()];
+    for (row, entry) in std::mem::take(&mut grid.rows).into_iter().zip(entries) {
+        grid.rows.push(row);
+        for detail in &entry.details {
+            let mut line = blank.clone();
+            line[action] = Cell::Text(format!("  {detail}"));
+            grid.rows.push(line);
+        }
+    }
+    grid
 }
 
 /// Fetches the page after sequence number `after`, and advances `after` past it.
@@ -222,10 +212,5 @@ fn retention(
     let Some(log) = target.view(&response, output)? else { return Ok(()) };
     let keep = human::long(log.retention_s);
     output.line(&format!("retention: {keep}, up to {} MiB per chain", log.max_mib))?;
-    let rows = log.chains.iter().map(|chain| {
-        let numbers =
-            [chain.entries, chain.bytes.div_ceil(1024), chain.evicted].map(|it| it.to_string());
-        std::iter::once(chain.name.clone()).chain(numbers).collect::<Vec<_>>()
-    });
-    Ok(output.table(&["CHAIN", "ENTRIES", "KIB", "EVICTED"], &[1, 2, 3], rows.collect())?)
+    Ok(output.table(&log.chains)?)
 }

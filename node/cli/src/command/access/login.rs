@@ -4,6 +4,8 @@ use std::io;
 
 use clap::Subcommand;
 use holdline_api as api;
+use holdline_api::View;
+use serde::Serialize;
 use serde_json::json;
 
 use super::describe;
@@ -22,6 +24,22 @@ pub(crate) enum ContextCommand {
         /// Context name
         name: String,
     },
+}
+
+#[derive(Serialize, View)]
+struct ContextRow {
+    #[view(column = "Current", cell = Self::marker)]
+    current: bool,
+    #[view(column = "Name")]
+    name: String,
+    #[view(column = "URLs")]
+    urls: Vec<String>,
+}
+
+impl ContextRow {
+    const fn marker(&self) -> &'static str {
+        if self.current { "*" } else { " " }
+    }
 }
 
 /// Verifies the credentials and saves the context. Settings that are not given are taken from an
@@ -71,22 +89,18 @@ pub(super) fn context(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let mut contexts = Contexts::load()?;
-    let all = contexts
-        .context
-        .iter()
-        .map(|(name, it)| (contexts.current.as_ref() == Some(name), name, &it.urls));
     match command {
-        ContextCommand::List if target.is_json() => {
-            let items = all.map(
-                |(current, name, urls)| json!({"name": name, "current": current, "urls": urls}),
-            );
-            output.line(&json!({"items": items.collect::<Vec<_>>()}).to_string())?;
-        }
         ContextCommand::List => {
-            let rows = all.map(|(current, name, urls)| {
-                vec![if current { "*" } else { "" }.to_owned(), name.clone(), urls.join(",")]
+            let rows = contexts.context.iter().map(|(name, context)| ContextRow {
+                current: contexts.current.as_ref() == Some(name),
+                name: name.clone(),
+                urls: context.urls.clone(),
             });
-            output.table(&["CURRENT", "NAME", "URLS"], &[], rows.collect())?;
+            let rows: Vec<_> = rows.collect();
+            match target.is_json() {
+                true => output.line(&json!({ "items": rows }).to_string())?,
+                false => output.table(&rows)?,
+            }
         }
         ContextCommand::Use { name } => {
             contexts.named(name)?;

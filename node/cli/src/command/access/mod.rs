@@ -71,7 +71,7 @@ fn describe(identity: &IdentityView) -> String {
     let tenant = identity
         .tenant
         .as_ref()
-        .map_or_else(|| "all tenants".to_owned(), |it| format!("tenant {it}"));
+        .map_or_else(|| "all tenants".to_owned(), |tenant| format!("tenant {tenant}"));
     let until = identity.expires_at.as_ref().map(|at| format!(", expires {}", human::time(at)));
     format!(
         "{}: {} for {tenant}{}",

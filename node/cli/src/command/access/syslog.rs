@@ -4,8 +4,7 @@ use std::io::{self, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _, UdpSocket};
 use std::time::Duration;
 
-use holdline_api::AuditEntryView;
-use holdline_model::access::AuditKind;
+use holdline_api::{AuditEntryView, AuditKind};
 use serde_json::json;
 
 /// Formats an entry with the facility "log audit" (13). MSGID is the entry's kind, and MSG is the
@@ -19,7 +18,9 @@ pub(super) fn message(entry: &AuditEntryView) -> String {
     let host = entry.node.map_or_else(|| "-".to_owned(), |node| format!("node-{node}"));
     // RFC 5424, section 7.3.1: sequenceId runs from 1 to 2147483647, then wraps to 1.
     let sequence = entry.seq.saturating_sub(1) % 2_147_483_647 + 1;
-    let (priority, at, kind) = (13 * 8 + severity, &entry.at, entry.kind.as_str());
+    let priority = 13 * 8 + severity;
+    let at = &entry.at;
+    let kind = entry.kind.as_str();
     format!(
         "<{priority}>1 {at} {host} holdline - {kind} [meta sequenceId=\"{sequence}\"] {}",
         json!(entry)

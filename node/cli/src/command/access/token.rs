@@ -1,15 +1,13 @@
-//! `holdline token create`, `list`, `renew` and `revoke`. A new secret is the only text on standard
+//! `holdline token create`, `renew` and `revoke`. A new secret is the only text on standard
 //! output, so it can be redirected to a file.
 
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{RenewQuery, TokenBody, TokenQuery, TokenView};
-use holdline_model::access::AccessRole;
+use holdline_api::{AccessRole, RenewQuery, TokenBody, TokenQuery};
 
 use super::describe;
-use crate::command::paged;
 use crate::credentials::{self, CredentialsError};
 use crate::error::CliError;
 use crate::human;
@@ -35,8 +33,6 @@ pub(crate) enum TokenCommand {
         #[arg(long, value_name = "FILE")]
         certificate: Option<PathBuf>,
     },
-    /// List tokens
-    List,
     /// Set a new expiry time for a token
     Renew {
         /// Token name
@@ -67,12 +63,6 @@ pub(super) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let token = match command {
-        TokenCommand::List => {
-            let header =
-                ["NAME", "ROLE", "TENANT", "CREDENTIAL", "EXPIRES", "CREATED", "CREATED BY"];
-            let Some(page) = target.fetch(api::list_tokens(), output)? else { return Ok(()) };
-            return paged::print(&page, (&header, &[]), |it| vec![row(it)], output);
-        }
         TokenCommand::Revoke { name, tenant } => {
             return target.perform_confirmed(
                 |yes| api::revoke_token(name, &TokenQuery { tenant: tenant.clone(), yes }),
@@ -82,12 +72,14 @@ pub(super) fn run(
         }
         TokenCommand::Create { name, role, tenant, ttl, certificate } => {
             let certificate = certificate.as_deref().map(first_certificate).transpose()?;
-            let (name, tenant) = (name.clone(), tenant.clone());
+            let name = name.clone();
+            let tenant = tenant.clone();
             let body = TokenBody { name, role: *role, tenant, ttl_s: Some(*ttl), certificate };
             target.fetch(api::create_token(&body), output)?
         }
         TokenCommand::Renew { name, tenant, ttl, rotate } => {
-            let (ttl_s, rotate) = (Some(*ttl), *rotate);
+            let ttl_s = Some(*ttl);
+            let rotate = *rotate;
             let query = |yes| RenewQuery { tenant: tenant.clone(), ttl_s, rotate, yes };
             target.fetch_confirmed(|yes| api::renew_token(name, &query(yes)), output)?
         }
@@ -103,23 +95,9 @@ pub(super) fn run(
 /// Returns only the first certificate of a PEM file, so that a private key in the same file is
 /// never sent.
 fn first_certificate(path: &Path) -> Result<String, CredentialsError> {
-    let (text, end) = (credentials::text_of(path)?, "-----END CERTIFICATE-----");
+    let text = credentials::text_of(path)?;
+    let end = "-----END CERTIFICATE-----";
     let found = text.find("-----BEGIN CERTIFICATE-----").zip(text.find(end));
     let pem = found.and_then(|(from, to)| text.get(from..to + end.len()));
     pem.map(str::to_owned).ok_or_else(|| CredentialsError::file(path, "no PEM certificate found"))
-}
-
-fn row(token: &TokenView) -> Vec<String> {
-    let identity = &token.identity;
-    let expires = identity.expires_at.as_deref().map_or_else(|| "never".to_owned(), human::time);
-    let is_for_join = identity.name.starts_with(api::JOIN_TOKEN_NAME_PREFIX);
-    vec![
-        identity.name.clone(),
-        if is_for_join { "(joins a node)" } else { identity.role.as_str() }.to_owned(),
-        identity.tenant.clone().unwrap_or_else(|| "(all)".to_owned()),
-        if token.certificate.is_some() { "certificate" } else { "secret" }.to_owned(),
-        if token.expired { format!("{expires} (expired)") } else { expires },
-        human::time(&token.created_at),
-        token.created_by.clone(),
-    ]
 }

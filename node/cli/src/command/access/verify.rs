@@ -40,9 +40,15 @@ enum ChainError {
 /// The state of verifying one copy of the log.
 struct ChainCheck<'a> {
     copy: String,
-    /// For each chain: the first entry, the last entry and the number of entries read.
-    chains: BTreeMap<String, (AuditEntryView, AuditEntryView, u64)>,
+    chains: BTreeMap<String, VerifiedPart>,
     expected: BTreeSet<&'a String>,
+}
+
+/// The entries of one chain that have been verified so far.
+struct VerifiedPart {
+    first: AuditEntryView,
+    last: AuditEntryView,
+    count: u64,
 }
 
 pub(super) fn run(
@@ -61,7 +67,8 @@ pub(super) fn run(
     // An error on one node must not prevent the others from being verified.
     let mut failed = None;
     for (url, node) in client.per_node() {
-        let checked = begin(url).of_node(&node, &log).and_then(|it| it.finish(target, output));
+        let checked =
+            begin(url).of_node(&node, &log).and_then(|check| check.finish(target, output));
         if let Some(earlier) = checked.err().and_then(|error| failed.replace(error)) {
             output.error(&earlier.to_string());
         }
@@ -86,7 +93,7 @@ impl ChainCheck<'_> {
         let mut after = 0;
         loop {
             let page = page(node, &AuditFilter::default(), &mut after)?;
-            for entry in page.items.into_iter().filter(|it| it.seq <= log.last_seq) {
+            for entry in page.items.into_iter().filter(|entry| entry.seq <= log.last_seq) {
                 self.push(entry)?;
             }
             if page.next.is_none() || after >= log.last_seq {
@@ -95,17 +102,17 @@ impl ChainCheck<'_> {
         }
         // Entries may have been purged while they were read, so fetch the anchors again.
         let later = node.fetch(api::get_audit_retention())?;
-        let later: BTreeMap<_, _> = later.chains.iter().map(|it| (&it.name, it)).collect();
+        let later: BTreeMap<_, _> = later.chains.iter().map(|chain| (&chain.name, chain)).collect();
         for chain in &log.chains {
             let missing = || self.broken(ChainError::Head(chain.name.clone()));
             let later = later.get(&chain.name).ok_or_else(missing)?;
             let head = match self.chains.get(&chain.name) {
-                Some((first, ..))
+                Some(VerifiedPart { first, .. })
                     if first.seq > later.last_purged_seq && first.previous != later.anchor =>
                 {
                     return Err(self.broken(ChainError::Gap(later.last_purged_seq, first.seq)));
                 }
-                Some((_, last, _)) => &last.hash,
+                Some(part) => &part.last.hash,
                 None => &later.anchor,
             };
             if *head != chain.head {
@@ -122,13 +129,13 @@ impl ChainCheck<'_> {
         self.expected.remove(&entry.hash);
         let chain = entry.chain().unwrap_or_default();
         let (first, count) = match self.chains.remove(&chain) {
-            Some((_, last, _)) if last.hash != entry.previous => {
+            Some(VerifiedPart { last, .. }) if last.hash != entry.previous => {
                 return Err(self.broken(ChainError::Gap(last.seq, entry.seq)));
             }
-            Some((first, _, count)) => (first, count),
+            Some(VerifiedPart { first, count, .. }) => (first, count),
             None => (entry.clone(), 0),
         };
-        self.chains.insert(chain, (first, entry, count + 1));
+        self.chains.insert(chain, VerifiedPart { first, last: entry, count: count + 1 });
         Ok(())
     }
 
@@ -136,9 +143,9 @@ impl ChainCheck<'_> {
         if let Some(&hash) = self.expected.first() {
             return Err(self.broken(ChainError::Expected(hash.clone())));
         }
-        let entries: u64 = self.chains.values().map(|(.., count)| count).sum();
+        let entries: u64 = self.chains.values().map(|part| part.count).sum();
         if target.is_json() {
-            let heads = self.chains.iter().map(|(name, (_, last, _))| (name, &last.hash));
+            let heads = self.chains.iter().map(|(name, part)| (name, &part.last.hash));
             let heads: BTreeMap<_, _> = heads.collect();
             return Ok(output.line(
                 &json!({"copy": self.copy, "entries": entries, "heads": heads}).to_string(),
@@ -146,7 +153,7 @@ impl ChainCheck<'_> {
         }
         output
             .line(&format!("{}: {entries} entries verified, none altered or missing", self.copy))?;
-        for (name, (first, last, count)) in &self.chains {
+        for (name, VerifiedPart { first, last, count }) in &self.chains {
             output.line(&format!(
                 "  {name:<24}  head {}  {count} entries, {} to {}",
                 last.hash, first.seq, last.seq

@@ -317,8 +317,8 @@ proptest! {
                     TransferReason::Failback => {
                         prop_assert_eq!(owner, Some(Presence::Alive));
                         let home = state(record.preferred_owner).unwrap();
-                        let can_hold = |it: &NodeState| {
-                            home.address_scope.includes((home.node, &home.pop), (it.node, &it.pop))
+                        let can_hold = |node: &NodeState| {
+                            home.address_scope.includes(home.node, &home.pop, node.node, &node.pop)
                         };
                         let regains_address = can_hold(to) && !can_hold(state(record.owner).unwrap());
                         prop_assert!(step.to == record.preferred_owner || regains_address);

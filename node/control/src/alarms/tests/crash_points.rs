@@ -33,11 +33,13 @@ impl SweptCluster {
     fn round(&mut self, is_down: bool) -> Vec<LeaderStep> {
         let SteadyLeader { state, hysteresis, config, now } = &mut self.leader;
         *now = now.plus_ms(1_000);
-        let (table, receiver, mut steps) = (state.table(), &config.receivers[0], Vec::new());
-        let cursor = table.receivers.get(&receiver.name).map_or(0, |it| it.delivered);
-        let events = Delivery::new("c", receiver, &table, &state.events(cursor)).events;
+        let table = state.table();
+        let receiver = &config.receivers[0];
+        let mut steps = Vec::new();
+        let cursor = table.receivers.get(&receiver.name).map_or(0, |cursor| cursor.delivered);
+        let events = NotificationBatch::new("c", receiver, &table, &state.events(cursor)).events;
         if let Some(&(up_to, _)) = events.last() {
-            steps.extend(events.into_iter().filter_map(|it| it.1).map(LeaderStep::Post));
+            steps.extend(events.into_iter().filter_map(|event| event.1).map(LeaderStep::Post));
             let note = AlarmCommand::Delivered { receiver: receiver.name.clone(), up_to };
             let at = if self.bug == Some(KnownBug::CommitsCursorBeforePosting) {
                 0
@@ -51,12 +53,14 @@ impl SweptCluster {
             if self.bug == Some(KnownBug::PostsBeforeCommit) && table.last_event == 0 {
                 let guess = AlarmState::default();
                 guess.apply(AlarmCommand::Review(AlarmReview { revision: 0, ..review.clone() }));
-                let early =
-                    guess.events(0).pop().map(|it| Notification::of("c", receiver.format, &it));
+                let early = guess
+                    .events(0)
+                    .pop()
+                    .map(|event| Notification::of("c", receiver.format, &event));
                 steps.extend(early.map(LeaderStep::Post));
             }
             steps.push(LeaderStep::Propose(AlarmCommand::Review(review)));
-        } else if let Some(alarm) = table.active.iter().find(|it| it.acknowledged.is_none()) {
+        } else if let Some(alarm) = table.active.iter().find(|alarm| alarm.acknowledged.is_none()) {
             let note = OperatorNote { at: *now, ..OperatorNote::default() };
             steps.push(LeaderStep::Propose(AlarmCommand::Acknowledge { id: alarm.id, note }));
         }
@@ -68,10 +72,10 @@ impl SweptCluster {
             LeaderStep::Post(again) if self.received.contains(&again) => {}
             LeaderStep::Post(notification) => self.received.push(notification),
             LeaderStep::Propose(mut command) => {
-                if let (AlarmCommand::Review(it), Some(KnownBug::NoCompareAndSet)) =
+                if let (AlarmCommand::Review(review), Some(KnownBug::NoCompareAndSet)) =
                     (&mut command, self.bug)
                 {
-                    it.revision = self.leader.state.table().revision;
+                    review.revision = self.leader.state.table().revision;
                 }
                 self.leader.state.apply(command);
             }
@@ -96,11 +100,14 @@ impl SweptCluster {
                 self.take(step);
             }
         }
-        let (events, format) =
-            (self.leader.state.events(0), self.leader.config.receivers[0].format);
+        let events = self.leader.state.events(0);
+        let format = self.leader.config.receivers[0].format;
         let life = [AlarmStep::Began, AlarmStep::Acknowledged, AlarmStep::Ended];
-        events.iter().map(|it| it.step).eq(life.repeat(2))
-            && events.iter().map(|it| Notification::of("c", format, it)).eq(self.received.clone())
+        events.iter().map(|event| event.step).eq(life.repeat(2))
+            && events
+                .iter()
+                .map(|event| Notification::of("c", format, event))
+                .eq(self.received.clone())
     }
 }
 

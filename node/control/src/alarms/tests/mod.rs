@@ -6,16 +6,15 @@ mod observation;
 use std::path::Path;
 
 use holdline_config::{AlarmsConfig, SharedConfig};
+use holdline_delivery::receivers::{Notification, NotificationBatch};
 use holdline_model::alarm::*;
 use holdline_model::{Millis, Reply};
 
-use super::delivery::{Delivery, Notification};
 use super::hysteresis::Hysteresis;
 use crate::health::AlarmKind::*;
 use crate::health::samples::AlarmState;
 use crate::health::{AlarmKind, NodeReport, NodeVitals, Observation};
 
-/// A receiver with the secret from the Standard Webhooks test vector.
 const HOOK: &str = "[[alarms.receiver]]\nname = \"hook\"\nurl = \"http://127.0.0.1:9\"\n\
     secret = \"whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\"\n";
 
@@ -24,7 +23,7 @@ fn config(text: &str) -> AlarmsConfig {
 }
 
 fn failing(kind: AlarmKind, subjects: &str) -> Observation {
-    let found = subjects.split_whitespace().map(|it| kind.finding(it, "cause", "step"));
+    let found = subjects.split_whitespace().map(|subject| kind.finding(subject, "cause", "step"));
     Observation { found: found.collect(), unknown: Vec::new() }
 }
 
@@ -56,16 +55,21 @@ impl SteadyLeader {
     /// Returns the events that the receiver has yet to get.
     fn pending(&self) -> Vec<String> {
         let events = self.state.events(0);
-        let delivery = Delivery::new("c", &self.config.receivers[0], &self.state.table(), &events);
-        let pending = events.iter().zip(delivery.events).filter(|(_, (_, it))| it.is_some());
-        pending.map(|(it, _)| format!("{:?} {}", it.step, it.alarm.finding.key.subject)).collect()
+        let batch =
+            NotificationBatch::new("c", &self.config.receivers[0], &self.state.table(), &events);
+        let pending =
+            events.iter().zip(batch.events).filter(|(_, (_, notification))| notification.is_some());
+        pending
+            .map(|(event, _)| format!("{:?} {}", event.step, event.alarm.finding.key.subject))
+            .collect()
     }
 }
 
 #[test]
 fn blips_and_steady_states_write_nothing_and_flapping_raises_one_alarm() {
-    let (mut leader, down, healthy) =
-        (SteadyLeader::default(), failing(TrunkDown, "a a"), Observation::default());
+    let mut leader = SteadyLeader::default();
+    let down = failing(TrunkDown, "a a");
+    let healthy = Observation::default();
     for _ in 0..5 {
         assert_eq!(leader.observe_for(10, &down) + leader.observe_for(30, &healthy), 0);
     }
@@ -84,7 +88,8 @@ fn blips_and_steady_states_write_nothing_and_flapping_raises_one_alarm() {
 
 #[test]
 fn an_unknown_condition_or_a_long_pause_neither_raises_nor_clears() {
-    let (mut leader, down) = (SteadyLeader::default(), failing(TrunkDown, "a"));
+    let mut leader = SteadyLeader::default();
+    let down = failing(TrunkDown, "a");
     let unknown = Observation { found: Vec::new(), unknown: vec![TrunkDown.matcher(None)] };
     assert_eq!(leader.observe_for(10, &down) + leader.observe_for(100, &unknown), 0);
     assert_eq!(leader.observe_for(1, &down), 1);
@@ -112,7 +117,8 @@ fn an_alarm_raised_during_a_silence_is_notified_only_if_it_outlasts_it() {
 
 #[test]
 fn a_new_receiver_gets_the_active_alarms_of_sufficient_severity() {
-    let (mut leader, mut seen) = (SteadyLeader::default(), failing(TrunkDown, "lasts"));
+    let mut leader = SteadyLeader::default();
+    let mut seen = failing(TrunkDown, "lasts");
     seen.found.extend(failing(ClockSkew, "mild").found);
     leader.observe_for(20, &failing(TrunkDown, "over lasts"));
     leader.observe_for(40, &seen);
@@ -136,8 +142,9 @@ fn an_alarm_storm_hides_no_other_kind_and_all_tables_are_bounded() {
     storm.found.push(DiskFull.finding("node-1", &"é\n".repeat(999), ""));
     assert_eq!(leader.observe_for(20, &storm), 3);
     assert_eq!((leader.state.table().active.len(), leader.hysteresis.suppressed()), (51, 250));
-    let (begin, receivers) = (storm.found[..50].to_vec(), ["hook".into()].into());
-    let end = begin.iter().map(|it| it.key.clone()).collect();
+    let begin = storm.found[..50].to_vec();
+    let receivers = ["hook".into()].into();
+    let end = begin.iter().map(|finding| finding.key.clone()).collect();
     let again = AlarmReview { begin, end, receivers, ..AlarmReview::default() };
     for revision in 3..44 {
         leader.state.apply(AlarmCommand::Review(AlarmReview { revision, ..again.clone() }));
@@ -153,43 +160,12 @@ fn an_alarm_storm_hides_no_other_kind_and_all_tables_are_bounded() {
 }
 
 #[test]
-fn the_signature_matches_the_standard_webhooks_test_vector() {
-    let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek", r#"{"test": 2432232314}"#);
-    let hook = &config(&format!("{HOOK}username = \"u\"\npassword = \"p\"")).receivers[0].webhook;
-    let secrets = (hook.secret.as_deref(), hook.authorization.as_deref());
-    let headers = holdline_http::webhook_headers(id, body, Millis(1_614_265_330_999), secrets);
-    assert_eq!(headers[3].1, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
-    assert_eq!(headers[4].1, "Basic dTpw");
-}
-
-#[test]
-fn the_token_replaces_its_placeholder_in_the_url() {
-    let text = format!("{}token = \"T0/B1\"", HOOK.replace(":9", ":9/{token}"));
-    let receiver = &config(&text).receivers[0].webhook;
-    assert_eq!((&*receiver.url, &receiver.authorization), ("http://127.0.0.1:9/T0/B1", &None));
-}
-
-#[test]
-fn an_invalid_receiver_is_rejected_without_revealing_its_secret() {
-    for (text, expected) in [
-        (HOOK.replace("http:", "ftp:"), "use http://"),
-        (HOOK.replace("//", "//u:MfKQ@"), "contains credentials"),
-        (HOOK.replace("LaSw", ""), "24 bytes"),
-        (format!("{HOOK}token = \"MfKQ\\r\\n\""), "c.toml:5"),
-        (format!("{HOOK}password = \"MfKQ\""), "requires \"username\""),
-        (HOOK.repeat(2), "appears more than once"),
-        (HOOK.repeat(9), "the list has 9 entries"),
-    ] {
-        let error = SharedConfig::from_toml(&text, Path::new("c.toml")).unwrap_err().to_string();
-        assert!(error.contains(expected) && !error.contains("MfKQ"), "{error}");
-    }
-}
-
-#[test]
 fn the_alarms_reference_is_current() {
     let mut page = ALARMS_INTRODUCTION.to_owned();
     for kind in AlarmKind::ALL {
-        let (name, condition, remedy) = (kind.as_str(), kind.condition(), kind.remedy());
+        let name = kind.as_str();
+        let condition = kind.condition();
+        let remedy = kind.remedy();
         assert!(condition.ends_with('.') && remedy.ends_with('.'), "{name} lacks a description");
         let severity = kind.severity().as_str();
         page += &format!("| `{name}` | {severity} | {condition} | {remedy} |\n");

@@ -13,74 +13,91 @@ use crate::status::{ClusterStatus, LocalStatus, LostMessages, TrunkStatus};
 type Fault = fn(&mut ClusterStatus, &mut LocalStatus, &mut NodeVitals);
 
 fn observed(fault: Fault) -> Observation {
-    let (mut facts, mut local) = (samples::cluster_status(), samples::local_status());
-    let (mut vitals, table) = (NodeVitals::default(), AlarmTable::default());
+    let mut facts = samples::cluster_status();
+    let mut local = samples::local_status();
+    let mut vitals = NodeVitals::default();
+    let table = AlarmTable::default();
     fault(&mut facts, &mut local, &mut vitals);
-    let report = NodeReport::new((&facts, &local), &vitals, &[], &table);
+    let report = NodeReport::new(&facts, &local, &vitals, &[], &table);
     Observation::of_cluster(&facts, &[(NodeId(1), report)].into(), &table)
 }
 
 #[test]
 fn each_condition_is_found_with_its_subject() {
     let cases: &[(Fault, &str)] = &[
-        (|it, _, _| it.members[1].record.as_mut().unwrap().draining = true, ""),
+        (|cluster, _, _| cluster.members[1].record.as_mut().unwrap().draining = true, ""),
         (
-            |it, _, _| it.members[2].alive = false,
+            |cluster, _, _| cluster.members[2].alive = false,
             "node_down node-3, quorum_at_risk cluster, takeover_stalled cluster",
         ),
-        (|it, _, _| it.members[1].log_lag = Some(10_001), "replication_lag node-2"),
+        (|cluster, _, _| cluster.members[1].log_lag = Some(10_001), "replication_lag node-2"),
         (
-            |it, _, _| it.members[1].impairment = Some(holdline_raft::Impairment::DiskStalled),
+            |cluster, _, _| {
+                cluster.members[1].impairment = Some(holdline_raft::Impairment::DiskStalled)
+            },
             "node_impaired node-2",
         ),
-        (|it, _, _| it.members[1].lost = Some(LostMessages::Rpc), "rpc_unreachable node-2"),
-        (|it, _, _| it.members[1].lost = Some(LostMessages::Gossip), "gossip_unreachable node-2"),
         (
-            |it, _, _| it.members[1].record.as_mut().unwrap().version.push('1'),
+            |cluster, _, _| cluster.members[1].lost = Some(LostMessages::Rpc),
+            "rpc_unreachable node-2",
+        ),
+        (
+            |cluster, _, _| cluster.members[1].lost = Some(LostMessages::Gossip),
+            "gossip_unreachable node-2",
+        ),
+        (
+            |cluster, _, _| cluster.members[1].record.as_mut().unwrap().version.push('1'),
             "version_mismatch cluster",
         ),
-        (|it, _, _| it.rejected_moves = Some(String::new()), "slot_moves_rejected cluster"),
-        (|it, _, _| it.slots += 1, "slots_orphaned cluster"),
-        (|_, it, _| it.disk_protected = true, "disk_full node-1"),
         (
-            |_, _, it| it.failing_applications = [("ivr".into(), "timeout")].into(),
+            |cluster, _, _| cluster.rejected_moves = Some(String::new()),
+            "slot_moves_rejected cluster",
+        ),
+        (|cluster, _, _| cluster.slots += 1, "slots_orphaned cluster"),
+        (|_, local, _| local.disk_protected = true, "disk_full node-1"),
+        (
+            |_, _, vitals| vitals.failing_applications = [("ivr".into(), "timeout")].into(),
             "application_failing ivr",
         ),
-        (|_, _, it| it.push_failure = Some(String::new()), "push_failing node-1"),
-        (|_, _, it| it.media_failure = Some(""), "media_relay_failing node-1"),
-        (|_, _, it| it.lacks_media_ports = true, "media_ports_exhausted node-1"),
-        (|_, it, _| it.addresses_missing = 1, ""),
+        (|_, _, vitals| vitals.push_failure = Some(String::new()), "push_failing node-1"),
+        (|_, _, vitals| vitals.media_failure = Some(""), "media_relay_failing node-1"),
+        (|_, _, vitals| vitals.lacks_media_ports = true, "media_ports_exhausted node-1"),
+        (|_, local, _| local.addresses_missing = 1, ""),
         (
-            |_, it, vitals| {
-                (it.addresses_missing, vitals.addresses_missing_for) = (1, Duration::from_secs(3))
+            |_, local, vitals| {
+                (local.addresses_missing, vitals.addresses_missing_for) =
+                    (1, Duration::from_secs(3))
             },
             "virtual_ip_unavailable node-1",
         ),
-        (|_, it, _| it.addresses_elsewhere = 1, "virtual_ip_unavailable node-1"),
-        (|_, _, it| it.is_disk_filling = true, "disk_space_low node-1"),
-        (|_, _, it| it.snapshot_missing_bytes = 1, "snapshot_postponed node-1"),
-        (|_, _, it| it.anomalies = Some(vec![("+33".into(), "ASR".into())]), "anomaly +33"),
-        (|_, _, it| it.is_overloaded = true, "overload node-1"),
-        (|_, _, it| it.is_config_behind = true, "config_mismatch node-1"),
-        (|_, _, it| it.clock_ahead_ms = -1_001, "clock_skew node-1"),
-        (|_, _, it| it.dropped_per_s = 100, "flood node-1"),
-        (|_, _, it| it.certificates.push(("f".into(), Millis(1_209_600_000))), ""),
+        (|_, local, _| local.addresses_elsewhere = 1, "virtual_ip_unavailable node-1"),
+        (|_, _, vitals| vitals.is_disk_filling = true, "disk_space_low node-1"),
+        (|_, _, vitals| vitals.snapshot_missing_bytes = 1, "snapshot_postponed node-1"),
+        (|_, _, vitals| vitals.anomalies = Some(vec![("+33".into(), "ASR".into())]), "anomaly +33"),
+        (|_, _, vitals| vitals.is_overloaded = true, "overload node-1"),
+        (|_, _, vitals| vitals.is_config_behind = true, "config_mismatch node-1"),
+        (|_, _, vitals| vitals.clock_ahead_ms = -1_001, "clock_skew node-1"),
+        (|_, _, vitals| vitals.dropped_per_s = 100, "flood node-1"),
+        (|_, _, vitals| vitals.certificates.push(("f".into(), Millis(1_209_600_000))), ""),
         (
-            |_, _, it| it.certificates.push(("f".into(), Millis(1_209_599_999))),
+            |_, _, vitals| vitals.certificates.push(("f".into(), Millis(1_209_599_999))),
             "certificate_expiring node-1",
         ),
-        (|_, _, it| it.certificates.push(("f".into(), Millis(0))), "certificate_expired node-1"),
+        (
+            |_, _, vitals| vitals.certificates.push(("f".into(), Millis(0))),
+            "certificate_expired node-1",
+        ),
     ];
     for (fault, expected) in cases {
-        let keys = observed(*fault).found.into_iter().map(|it| it.key);
-        let found: BTreeSet<_> = keys.map(|it| format!("{} {}", it.kind, it.subject)).collect();
+        let keys = observed(*fault).found.into_iter().map(|finding| finding.key);
+        let found: BTreeSet<_> = keys.map(|key| format!("{} {}", key.kind, key.subject)).collect();
         assert_eq!(Vec::from_iter(found).join(", "), *expected);
     }
 }
 
 #[test]
 fn a_missing_report_or_a_value_near_its_threshold_is_unknown() {
-    let seen = observed(|_, _, it| (it.clock_ahead_ms, it.dropped_per_s) = (900, 50));
+    let seen = observed(|_, _, vitals| (vitals.clock_ahead_ms, vitals.dropped_per_s) = (900, 50));
     let is_unknown = |kind: &str, subject: &str| {
         seen.is_unknown(&AlarmKey { kind: kind.into(), subject: subject.into() })
     };
@@ -106,18 +123,19 @@ fn a_long_stall_raises_an_alarm_that_clears_only_when_the_stalls_are_well_below_
     let mut leader = SteadyLeader::default();
     let mut active_after = |fault: Fault| {
         leader.observe_for(60, &observed(fault));
-        let keys = leader.state.table().active.into_iter().map(|it| it.finding.key);
-        keys.map(|it| format!("{} {}", it.kind, it.subject)).collect::<Vec<_>>().join(", ")
+        let keys = leader.state.table().active.into_iter().map(|alarm| alarm.finding.key);
+        keys.map(|key| format!("{} {}", key.kind, key.subject)).collect::<Vec<_>>().join(", ")
     };
-    assert_eq!(active_after(|_, _, it| stall(it, 700)), "");
-    assert_eq!(active_after(|_, _, it| stall(it, 1_000)), "node_stalling node-1");
-    assert_eq!(active_after(|_, _, it| stall(it, 700)), "node_stalling node-1");
-    assert_eq!(active_after(|_, _, it| stall(it, 500)), "");
+    assert_eq!(active_after(|_, _, vitals| stall(vitals, 700)), "");
+    assert_eq!(active_after(|_, _, vitals| stall(vitals, 1_000)), "node_stalling node-1");
+    assert_eq!(active_after(|_, _, vitals| stall(vitals, 700)), "node_stalling node-1");
+    assert_eq!(active_after(|_, _, vitals| stall(vitals, 500)), "");
 }
 
 #[test]
 fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
-    let (mut leader, facts) = (SteadyLeader::default(), samples::cluster_status());
+    let mut leader = SteadyLeader::default();
+    let facts = samples::cluster_status();
     leader.observe_for(11, &failing(TrunkDown, "a"));
     let table = leader.state.table();
     let report = |state: &str| {
@@ -128,8 +146,8 @@ fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
             "disabled" => TrunkState::Disabled,
             _ => TrunkState::Up,
         };
-        let (reachability, latency_ms) =
-            (Reachability::Reachable, (word == "responded").then_some(5));
+        let reachability = Reachability::Reachable;
+        let latency_ms = (word == "responded").then_some(5);
         let trunk = TrunkStatus {
             name: if word == "gone" { "b" } else { "a" }.into(),
             tenant: "t".into(),
@@ -150,12 +168,7 @@ fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
         };
         let mut facts = facts.clone();
         facts.members[0].pop = pop.into();
-        NodeReport::new(
-            (&facts, &samples::local_status()),
-            &NodeVitals::default(),
-            &[trunk],
-            &table,
-        )
+        NodeReport::new(&facts, &samples::local_status(), &NodeVitals::default(), &[trunk], &table)
     };
     for (nodes, is_cleared) in [
         ("responded responded down", false),
@@ -189,9 +202,11 @@ fn a_host_name_whose_first_lookup_is_pending_raises_no_alarm() {
             calls: 0,
         });
         let trunk = TrunkStatus { resolves_to, health, ..samples::trunk("carrier-a") };
-        let (facts, table) = (samples::cluster_status(), AlarmTable::default());
-        let (local, vitals) = (samples::local_status(), NodeVitals::default());
-        let report = NodeReport::new((&facts, &local), &vitals, &[trunk], &table);
+        let facts = samples::cluster_status();
+        let table = AlarmTable::default();
+        let local = samples::local_status();
+        let vitals = NodeVitals::default();
+        let report = NodeReport::new(&facts, &local, &vitals, &[trunk], &table);
         Observation::of_cluster(&facts, &[(NodeId(1), report)].into(), &table).found.len()
     };
     assert_eq!((found(crate::status::NOT_RESOLVED_YET), found("no such name")), (0, 1));
@@ -200,15 +215,18 @@ fn a_host_name_whose_first_lookup_is_pending_raises_no_alarm() {
 #[test]
 fn a_failed_registration_raises_an_alarm_with_the_response_of_the_carrier() {
     let causes = |failure: Option<&str>| {
-        let (aor, failure) = ("sip:acme@c".to_owned(), failure.map(str::to_owned));
+        let aor = "sip:acme@c".to_owned();
+        let failure = failure.map(str::to_owned);
         let registrations =
             vec![holdline_api::TrunkRegistrationView { aor, failure, ..Default::default() }];
         let trunk = TrunkStatus { registrations, ..samples::trunk("carrier-a") };
-        let (facts, table) = (samples::cluster_status(), AlarmTable::default());
-        let (local, vitals) = (samples::local_status(), NodeVitals::default());
-        let report = NodeReport::new((&facts, &local), &vitals, &[trunk], &table);
+        let facts = samples::cluster_status();
+        let table = AlarmTable::default();
+        let local = samples::local_status();
+        let vitals = NodeVitals::default();
+        let report = NodeReport::new(&facts, &local, &vitals, &[trunk], &table);
         let found = Observation::of_cluster(&facts, &[(NodeId(1), report)].into(), &table).found;
-        found.into_iter().map(|it| it.cause).collect::<Vec<_>>()
+        found.into_iter().map(|finding| finding.cause).collect::<Vec<_>>()
     };
     assert_eq!(
         causes(Some("403 Barred")),

@@ -23,7 +23,7 @@ fn dtls(is_client: bool, now: Instant) -> Dtls {
 }
 
 fn deliver(from: &mut Dtls, to: &mut Dtls, now: Instant) -> Result<(), SecureError> {
-    std::iter::from_fn(|| from.poll_transmit()).try_for_each(|it| to.handle(now, &it))
+    std::iter::from_fn(|| from.poll_transmit()).try_for_each(|datagram| to.handle(now, &datagram))
 }
 
 fn shake(client: &mut Dtls, server: &mut Dtls, now: Instant) -> Result<(), SecureError> {
@@ -48,10 +48,12 @@ fn both_sides_get_the_same_keys_whichever_flight_is_lost() {
                 deliver(from, to, now).unwrap();
             }
         }
-        let [client, server] = sides.each_mut().map(|it| it.take_keys().unwrap());
+        let [client, server] = sides.each_mut().map(|side| side.take_keys().unwrap());
         assert_ne!(client.local, client.remote);
         assert_eq!((client.local, client.remote), (server.remote, server.local));
-        assert!(sides.iter_mut().all(|it| it.take_keys().is_none() && it.next_timer().is_none()));
+        assert!(
+            sides.iter_mut().all(|side| side.take_keys().is_none() && side.next_timer().is_none())
+        );
     }
 }
 

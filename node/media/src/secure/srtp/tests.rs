@@ -80,7 +80,7 @@ fn a_stream_is_found_again_after_a_long_gap_and_its_past_stays_rejected() {
     let mut receiver = srtp();
     let old = stream(1 << 16).next().unwrap();
     receiver.unprotect_rtp(&mut old.clone()).unwrap();
-    assert!(stream(5 << 16).take(8).any(|mut it| receiver.unprotect_rtp(&mut it).is_ok()));
+    assert!(stream(5 << 16).take(8).any(|mut packet| receiver.unprotect_rtp(&mut packet).is_ok()));
     assert!((0..20).all(|_| receiver.unprotect_rtp(&mut old.clone()).is_err()));
 }
 

@@ -313,7 +313,10 @@ fn trunk_rules_do_not_change_112_or_911_even_if_unconfigured() {
         let choice = selector(&[]).choose(&routing, &crate::NoNames, &request);
         let TrunkChoice::Targets(targets) = choice else { panic!("{uri}: {choice:?}") };
         let redirected = routing.redirected_to(targets[0].clone(), &request).unwrap();
-        assert_eq!([&targets[0], &redirected].map(|it| Routing::number(&it.uri)), [want; 2]);
+        assert_eq!(
+            [&targets[0], &redirected].map(|target| Routing::number(&target.uri)),
+            [want; 2]
+        );
     }
 }
 

@@ -43,7 +43,7 @@ fn fill(allowances: &Allowances, class: &str, tokens: u64) {
     let mut leaser = TokenLeaser::new(TokenLeaserOptions::default());
     leaser.next_request(1, &class.leased_tokens).unwrap();
     let sent_ns = allowances.clock.elapsed_ns();
-    leaser.replied(&class.leased_tokens, (sent_ns, sent_ns), Tokens::whole(tokens), 60_000, 0);
+    leaser.replied(&class.leased_tokens, sent_ns, sent_ns, Tokens::whole(tokens), 60_000, 0);
 }
 
 fn left(allowances: &Allowances, class: &str) -> u64 {

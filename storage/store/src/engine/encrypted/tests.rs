@@ -47,8 +47,11 @@ fn the_inner_engine_contains_no_plaintext() {
         assert!(!stored.is_empty());
         let bytes: Vec<u8> =
             stored.into_iter().flat_map(|(key, value)| [key, value].concat()).collect();
-        assert!(!bytes.windows(6).any(|it| it == b"493012" || it == b"INVITE"), "{table:?}");
-        assert!(!bytes.windows(7).any(|it| it == b"example"), "{table:?}");
+        assert!(
+            !bytes.windows(6).any(|window| window == b"493012" || window == b"INVITE"),
+            "{table:?}"
+        );
+        assert!(!bytes.windows(7).any(|window| window == b"example"), "{table:?}");
     }
 }
 
@@ -200,7 +203,7 @@ fn by_default_only_values_with_sdes_keys_are_encrypted() {
         for value in [SDES.to_vec(), SDES.to_ascii_uppercase()] {
             put_one(&writer, table, &value);
             let stored = inner.get(table, &[1]).unwrap().unwrap();
-            assert!(!stored.windows(6).any(|it| it == b"SECRET"), "{table:?}");
+            assert!(!stored.windows(6).any(|window| window == b"SECRET"), "{table:?}");
             assert_eq!(restarted.get(table, &[1]).unwrap().unwrap(), value);
             assert_eq!(all(restarted.view().as_ref(), table).pop().unwrap().1, value);
         }

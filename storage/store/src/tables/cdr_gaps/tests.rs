@@ -78,7 +78,9 @@ impl GapsNode {
                         .put_cdr_retention(&CdrRetention { floor, ..CdrRetention::default() })
                         .unwrap();
                 }
-                Entry::Erase(it) => batch.put_keyed(&CdrErasure::key(it.id), &it).unwrap(),
+                Entry::Erase(erasure) => {
+                    batch.put_keyed(&CdrErasure::key(erasure.id), &erasure).unwrap()
+                }
                 Entry::Lose(range) => {
                     let mut retention = batch.cdr_retention().unwrap();
                     retention.lost.push(LostCdrs { range, at: Millis(1), accepted: false });
@@ -160,8 +162,8 @@ fn records(log: &[Entry]) -> Vec<Cdr> {
     for (at, entry) in log.iter().enumerate() {
         match *entry {
             Entry::Records(records) => all.extend((0..records).map(|n| cdr(at as u64, n))),
-            Entry::Erase(it) => {
-                all.iter_mut().filter(|cdr| cdr.id == it.id).for_each(|cdr| it.apply(cdr))
+            Entry::Erase(erasure) => {
+                all.iter_mut().filter(|cdr| cdr.id == erasure.id).for_each(|cdr| erasure.apply(cdr))
             }
             Entry::Purge(floor) => all.retain(|cdr: &Cdr| cdr.id >= floor),
             Entry::Lose(range) => all.retain(|cdr: &Cdr| !range.contains(cdr.id)),

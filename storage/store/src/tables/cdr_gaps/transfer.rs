@@ -136,10 +136,14 @@ pub(crate) fn fill(shared: &StateShared, received: &CdrBatch) -> Result<(), CdrB
     // The sender may not have applied these erasures yet.
     let erasures = cdr_erasures::within(engine, group, filled, usize::MAX)?;
     for (id, bytes) in received.records.iter().filter(|(id, _)| filled.contains(*id)) {
-        let erasure =
-            erasures.binary_search_by_key(id, |it| it.id).ok().and_then(|at| erasures.get(at));
+        let erasure = erasures
+            .binary_search_by_key(id, |erasure| erasure.id)
+            .ok()
+            .and_then(|at| erasures.get(at));
         let bytes = match erasure {
-            Some(it) => cdr_erasures::rewrite(engine, group, (*it, bytes), &mut batch)?.into(),
+            Some(erasure) => {
+                cdr_erasures::rewrite(engine, group, *erasure, bytes, &mut batch)?.into()
+            }
             None => bytes.clone(),
         };
         batch.put(Table::Cdrs, cdrs::key(group, *id), bytes);

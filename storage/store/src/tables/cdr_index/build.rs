@@ -123,7 +123,7 @@ impl IndexBatch {
                 let mut known = 0;
                 for (place, hint) in all.iter_mut().zip(hints) {
                     *place = *hint;
-                    known = known + 1;
+                    known += 1;
                 }
                 terms.push((term.entry(cdr.id), all, known));
             });

@@ -48,8 +48,8 @@ impl Dates {
     ) -> Option<Range<Millis>> {
         let periods = self.0.iter().map(|span| {
             let all = span.first..span.last.plus_ms(1);
-            let start = from.map_or(all.start, |it| span.highest.to_cluster(it).max(all.start));
-            start..before.map_or(all.end, |it| span.lowest.to_cluster(it).min(all.end))
+            let start = from.map_or(all.start, |from| span.highest.to_cluster(from).max(all.start));
+            start..before.map_or(all.end, |before| span.lowest.to_cluster(before).min(all.end))
         });
         let periods = periods.filter(|period| !period.is_empty());
         periods.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end))

@@ -68,7 +68,9 @@ fn progress(
     let key = progress_key(group);
     let Some(bytes) = engine.get(Table::CdrIndex, &key)? else { return Ok(None) };
     // An undecodable record was written by another version, so the index is rebuilt.
-    Ok(codec::decode::<IndexProgress>(&bytes).ok().filter(|it| it.fingerprint == fingerprint))
+    Ok(codec::decode::<IndexProgress>(&bytes)
+        .ok()
+        .filter(|progress| progress.fingerprint == fingerprint))
 }
 
 /// Adds the replacement of a CDR's entries to a batch. If the CDR is not indexed yet, indexing
@@ -76,7 +78,8 @@ fn progress(
 pub(super) fn replace(
     engine: &dyn Engine,
     group: GroupId,
-    [old, new]: [&Cdr; 2],
+    old: &Cdr,
+    new: &Cdr,
     batch: &mut EngineBatch,
 ) {
     let hash = terms::TermHasher::new(group, engine.index_key());

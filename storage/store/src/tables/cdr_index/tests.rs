@@ -177,7 +177,7 @@ fn backlog_ingestion_builds_the_same_index_even_if_a_crash_loses_its_progress() 
     let ended_before = Some(record(150).ended_at);
     let tenant = Some("acme".into());
     let query = CdrQuery { tenant, ended_from, ended_before, ..CdrQuery::default() };
-    let expected: Vec<_> = records().filter(|it| query.matches(it)).map(|it| it.id).collect();
+    let expected: Vec<_> = records().filter(|cdr| query.matches(cdr)).map(|cdr| cdr.id).collect();
     assert_eq!(ids(&reader, query), expected);
     assert!(!reader.is_settled());
     while backlog(&reader, 70).more {}

@@ -1,0 +1,198 @@
+//! Active and ended alarms, acknowledgements and silences.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use holdline_api::kind::{BadRequest, ChangeRejected, NotFound};
+use holdline_api::{
+    AcknowledgeQuery, AlarmApi, AlarmKind, AlarmReceiverView, AlarmSeverity, AlarmView, AlarmsView,
+    PageView, PagingQuery, Problem, SilenceQuery, SilenceView,
+};
+use holdline_control::health::{NodeReport, Observation, RESTORE_QUORUM};
+use holdline_control::{ClusterMonitor, Control};
+use holdline_model::Command;
+use holdline_model::alarm::{
+    Alarm, AlarmCommand, AlarmEvent, AlarmMatcher, AlarmStep, AlarmTable, OperatorNote, Silence,
+};
+use holdline_replica::{Replica, ReplicaError};
+use tokio::sync::watch;
+
+use crate::dispatch::Context;
+use crate::{Caller, params};
+
+pub(super) struct Alarms {
+    replica: Replica,
+    cluster: Arc<ClusterMonitor>,
+    own_report: watch::Receiver<Option<NodeReport>>,
+}
+
+impl AlarmApi<Context> for Alarms {
+    async fn list_alarms(&self, _: &Context) -> Result<AlarmsView, Problem> {
+        let is_current = self.replica.linearize().await.is_ok();
+        let table = self.replica.singleton::<AlarmTable>().await?;
+        let mut items = Vec::new();
+        let mut warning = None;
+        if !is_current {
+            let cause = format!("node {} cannot reach a leader with a quorum", self.replica.node);
+            items = self.uncommitted(&table, &cause);
+            warning = Some(format!(
+                "{cause}: alarms with an id may be out of date, and no notifications were sent for the others"
+            ));
+        }
+        let view = |alarm: &Alarm| AlarmView::new(alarm, table.silenced_until(&alarm.finding.key));
+        items.extend(table.active.iter().rev().map(view));
+        items.sort_by_key(|alarm| Reverse(alarm.severity == AlarmSeverity::Critical));
+        let silences = table.silences.iter().map(|(id, silence)| SilenceView::new(*id, silence));
+        let receivers = table.receivers.iter().map(|(name, cursor)| AlarmReceiverView {
+            name: name.clone(),
+            pending: table.last_event.saturating_sub(cursor.delivered),
+            dropped: cursor.dropped,
+        });
+        Ok(AlarmsView {
+            items,
+            next: None,
+            warning,
+            silences: silences.collect(),
+            receivers: receivers.collect(),
+        })
+    }
+
+    async fn list_ended_alarms(
+        &self,
+        _: &Context,
+        query: PagingQuery,
+    ) -> Result<PageView<AlarmView>, Problem> {
+        let limit = params::limit(query.limit)?;
+        let before =
+            query.cursor.map_or(Ok(u64::MAX), |text| params::parse("cursor", &text, "4711"))?;
+        // An ended alarm has up to three events and an active one up to two, so this many events fill a
+        // page.
+        let enough = 3 * (limit + 1) + 2 * AlarmTable::MAX_ACTIVE;
+        let newest = self
+            .replica
+            .read(move |state| state.scan_keyed_back::<AlarmEvent>(&before.to_be_bytes(), enough));
+        let mut events: Vec<_> = newest.await?.into_iter().map(|(_, event)| event).collect();
+        events.retain(|event| event.step == AlarmStep::Ended);
+        let next = events.get(limit).map(|event| (event.seq + 1).to_string());
+        let items = events.iter().take(limit).map(|event| AlarmView::new(&event.alarm, None));
+        Ok(PageView { items: items.collect(), next })
+    }
+
+    async fn acknowledge_alarm(
+        &self,
+        Context { caller, .. }: &Context,
+        id: u64,
+        query: AcknowledgeQuery,
+    ) -> Result<(), Problem> {
+        let note = self.note(caller, query.comment)?;
+        self.change(AlarmCommand::Acknowledge { id, note }).await?;
+        let table = self.replica.singleton::<AlarmTable>().await?;
+        let Some(alarm) = table.active.iter().find(|alarm| alarm.id == id) else {
+            return Err(NotFound::problem(format!("alarm {id} is not active"), SEE_LIST));
+        };
+        match &alarm.acknowledged {
+            Some(first) if first.by != caller.name => Err(ChangeRejected::problem(
+                format!("{} has already acknowledged alarm {id}", first.by),
+                SEE_LIST,
+            )),
+            Some(_) => {
+                caller.audit([format!("acknowledged alarm {id}: {}", alarm.finding.cause)]);
+                Ok(())
+            }
+            None => Err(ReplicaError::Undecided.into()),
+        }
+    }
+
+    async fn add_silence(
+        &self,
+        Context { caller, .. }: &Context,
+        query: SilenceQuery,
+    ) -> Result<SilenceView, Problem> {
+        let duration_s = query.duration_s.unwrap_or(DEFAULT_SILENCE_S);
+        if !(1..=MAX_SILENCE_S).contains(&duration_s) {
+            let detail = format!("duration_s {duration_s} is out of range");
+            return Err(BadRequest::problem(detail, format!("use 1 to {MAX_SILENCE_S} seconds")));
+        }
+        if let Some(word) =
+            query.kind.as_deref().filter(|word| AlarmKind::from_name(word).is_none())
+        {
+            let known: Vec<_> = AlarmKind::ALL.iter().map(|kind| kind.as_str()).collect();
+            let detail = format!("unknown alarm kind {:?}", params::shortened(word));
+            return Err(BadRequest::problem(detail, format!("use one of {}", known.join(", "))));
+        }
+        let matcher = AlarmMatcher { kind: query.kind, subject: line("subject", query.subject)? };
+        let note = self.note(caller, query.comment)?;
+        let silence = Silence { matcher, until: note.at.plus_ms(duration_s * 1_000), note };
+        self.change(AlarmCommand::Silence(silence.clone())).await?;
+        let table = self.replica.singleton::<AlarmTable>().await?;
+        let stored = table.silences.iter().find(|(_, stored)| stored.matcher == silence.matcher);
+        let (id, _) = stored.ok_or(ReplicaError::Undecided)?;
+        let view = SilenceView::new(*id, &silence);
+        caller.changed("silence", &(), &view);
+        Ok(view)
+    }
+
+    async fn remove_silence(
+        &self,
+        Context { caller, .. }: &Context,
+        id: u64,
+    ) -> Result<(), Problem> {
+        let mut table = self.replica.singleton::<AlarmTable>().await?;
+        let Some(silence) = table.silences.remove(&id) else {
+            return Err(NotFound::problem(format!("silence {id} does not exist"), SEE_LIST));
+        };
+        self.change(AlarmCommand::Unsilence { id, at: self.replica.clock.utc() }).await?;
+        caller.changed("silence", &SilenceView::new(id, &silence), &());
+        Ok(())
+    }
+}
+
+impl Alarms {
+    pub(super) fn new(control: &Control) -> Self {
+        Self {
+            replica: control.replica.clone(),
+            cluster: Arc::clone(&control.cluster),
+            own_report: control.alarm_report.subscribe(),
+        }
+    }
+
+    /// Returns the findings of a node without a quorum, except those that are active alarms.
+    fn uncommitted(&self, table: &AlarmTable, cause: &str) -> Vec<AlarmView> {
+        let cluster = self.cluster.status_without_calls();
+        let report = self.own_report.borrow().clone();
+        let reports = report.map(|report| (self.replica.node, report)).into_iter().collect();
+        let mut found = vec![AlarmKind::NoQuorum.finding("cluster", cause, RESTORE_QUORUM)];
+        found.extend(Observation::of_cluster(&cluster, &reports, table).found);
+        let mut keys: BTreeSet<_> = table.active.iter().map(|alarm| &alarm.finding.key).collect();
+        found.iter().filter(|finding| keys.insert(&finding.key)).map(AlarmView::from).collect()
+    }
+
+    async fn change(&self, command: AlarmCommand) -> Result<(), ReplicaError> {
+        self.replica.committed(&Command::Alarm(Box::new(command))).await.map(drop)
+    }
+
+    fn note(&self, caller: &Caller, comment: Option<String>) -> Result<OperatorNote, Problem> {
+        let comment = line("comment", comment)?.unwrap_or_default();
+        Ok(OperatorNote { by: caller.name.clone(), at: self.replica.clock.utc(), comment })
+    }
+}
+
+/// Validates text that will be shown in other operators' terminals.
+fn line(name: &str, text: Option<String>) -> Result<Option<String>, Problem> {
+    let max = AlarmTable::MAX_TEXT_BYTES;
+    match text {
+        Some(text) if text.len() > max || text.contains(char::is_control) => {
+            let detail = format!("{name} is too long or contains control characters");
+            Err(BadRequest::problem(detail, format!("use one line of up to {max} bytes")))
+        }
+        text => Ok(text),
+    }
+}
+
+const SEE_LIST: &str = "see holdline alarm list";
+
+const DEFAULT_SILENCE_S: u64 = 3_600;
+
+/// The longest silence: one year.
+const MAX_SILENCE_S: u64 = 366 * 86_400;

@@ -1,0 +1,340 @@
+//! Rate decks and rate lookups. An import parses a carrier's file, stages the rates, and activates
+//! them with one configuration version.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::{Uri, header};
+use futures::{StreamExt as _, stream};
+use holdline_api::kind::{BadRequest, ConfigChanged, InvalidDeck, NotFound};
+use holdline_api::{
+    ConfigChangedView, ConfigQuery, DeckApi, DeckChangedView, DeckExportQuery, DeckQuery,
+    DeckRateView, DeckVersionView, DeckView, PageView, Problem, RateQuery, RatedCall, Raw, Reply,
+    parse_query, time,
+};
+use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
+use holdline_control::{ActiveDeck, Configuration, Control, DeckUpload, Decks, ImportedRates};
+use holdline_deck::{DeckLayout, DialPrefix, Jurisdiction, MAX_FILE_BYTES, RateChanges, RateTable};
+use holdline_model::Name;
+use holdline_model::deck::{KEPT_RATES, RatesId, StoredRates};
+use holdline_replica::{Replica, ReplicaError};
+use holdline_storage::{StateError, StateReader};
+use holdline_switch::active_config::ActiveConfig;
+use tokio::sync::watch;
+
+use crate::config_change::ChangeRequest;
+use crate::dispatch::Context;
+use crate::file_import::FileImports;
+use crate::params::{self, parse, shortened};
+
+/// The number of rows that an export formats before it lets other tasks run.
+const EXPORTED_AT_ONCE: usize = 500;
+
+/// The names of the fields of [`DeckQuery`].
+const DECK_PARAMETERS: &[&str] = &[
+    "merge",
+    "trunks",
+    "exchange_rate",
+    "columns",
+    "currency",
+    "dates",
+    "utc_offset",
+    "country_code",
+];
+
+pub(super) struct RateDecks {
+    decks: Decks,
+    configuration: Arc<Configuration>,
+    replica: Replica,
+    config: watch::Receiver<Arc<ActiveConfig>>,
+    imports: FileImports,
+}
+
+impl DeckApi<Context> for RateDecks {
+    async fn list_decks(&self, _: &Context) -> Result<Reply<PageView<DeckView>>, Problem> {
+        let active = self.decks.active().await?;
+        let items = active.decks.into_iter().map(view).collect();
+        Ok(Reply::new(PageView { items, next: None }).etag(active.version))
+    }
+
+    async fn get_deck(&self, _: &Context, name: String) -> Result<Reply<DeckView>, Problem> {
+        let active = self.decks.active().await?;
+        Ok(Reply::new(view(find(active.decks, &name)?)).etag(active.version))
+    }
+
+    async fn put_deck(
+        &self,
+        context: &Context,
+        name: String,
+        query: DeckQuery,
+        file: Body,
+    ) -> Result<Reply<DeckChangedView>, Problem> {
+        let layout = layout(&query)?;
+        let options = config_query(&context.head.uri)?;
+        let is_dry_run = options.dry_run;
+        let mut request = ChangeRequest::new(&self.configuration, context, options);
+        let (_turn, file) = self.imports.receive(file, MAX_FILE_BYTES).await?;
+        let active = self.decks.active().await?;
+        let known = find(active.decks, &name).ok();
+        let is_new = known.is_none() || request.only_adds();
+        let is_merge = query.merge == Some(true);
+        let base = known.as_ref().and_then(|deck| deck.config.rates);
+        if is_merge && base.is_none() {
+            let detail = format!("deck \"{}\" has no rates to merge into", shortened(&name));
+            let next_step = "check the name, or import a complete deck first";
+            return Err(NotFound::problem(detail, next_step));
+        }
+        let (saved, before) =
+            known.map(|deck| (deck.config.layout, deck.table)).unwrap_or_default();
+        let upload =
+            DeckUpload { file, layout: layout.or(saved), before, is_merge, now: active.now };
+        let rates = self.decks.import(upload).await?.map_err(|error| {
+            let next_step = "nothing was changed; see docs/how-to/import-a-rate-deck.md";
+            InvalidDeck::problem(error.to_string(), next_step)
+        })?;
+        let keys = keys(query, &rates);
+        let change = if is_new { ResourceChange::Put(keys) } else { ResourceChange::Set(keys) };
+        let to = edit(name.clone(), change);
+        if !is_dry_run {
+            // Plan first, so that rates are not staged for a change that will be rejected.
+            request.check(to.clone()).await?;
+            self.decks.stage(name.as_str().into(), &rates).await?;
+            request.expect_by_default(self.version_with(&name, base).await?);
+        }
+        let mut config = request.apply(to).await?;
+        if !config.changes.is_empty() {
+            config.changes.extend(describe_changes(&rates));
+        }
+        let version = config.version;
+        Ok(Reply::new(DeckChangedView { file: rates.report.into(), config }).etag(version))
+    }
+
+    async fn remove_deck(
+        &self,
+        context: &Context,
+        name: String,
+        query: ConfigQuery,
+    ) -> Result<Reply<ConfigChangedView>, Problem> {
+        let request = ChangeRequest::new(&self.configuration, context, query);
+        request.make(edit(name, ResourceChange::Remove)).await
+    }
+
+    async fn list_deck_versions(
+        &self,
+        _: &Context,
+        name: String,
+    ) -> Result<PageView<DeckVersionView>, Problem> {
+        let deck = name.clone();
+        let items = self.replica.read(move |state| versions(state, &deck)).await?;
+        if items.is_empty() {
+            find(self.decks.active().await?.decks, &name)?;
+        }
+        Ok(PageView { items, next: None })
+    }
+
+    async fn export_deck(
+        &self,
+        _: &Context,
+        name: String,
+        query: DeckExportQuery,
+    ) -> Result<Reply<Raw>, Problem> {
+        let table = match &query.version {
+            Some(version) => self.stored(version).await?.1,
+            None => find(self.decks.active().await?.decks, &name)?.table,
+        };
+        let head = stream::iter([table.csv_header()]);
+        let parts = stream::unfold((table, 0), |(table, first)| async move {
+            // Calls share these threads.
+            tokio::task::yield_now().await;
+            let part = table.csv_rows(first..first + EXPORTED_AT_ONCE);
+            (!part.is_empty()).then_some((part, (table, first + EXPORTED_AT_ONCE)))
+        });
+        let body = Body::from_stream(head.chain(parts).map(Ok::<_, Infallible>));
+        Ok(Reply::raw(([(header::CONTENT_TYPE, "text/csv; charset=utf-8; header=present")], body)))
+    }
+
+    async fn look_up_rates(
+        &self,
+        _: &Context,
+        query: RateQuery,
+    ) -> Result<PageView<DeckRateView>, Problem> {
+        // A + that was not percent-encoded arrives as a space.
+        let number = query.callee.trim();
+        let from = query.caller.as_deref().unwrap_or_default().trim();
+        let to = DialPrefix::of_number(number).ok_or_else(|| {
+            let detail = format!("callee \"{}\" is not a number", shortened(number));
+            BadRequest::problem(detail, "include the country code, as in callee=4915112345678")
+        })?;
+        let active = self.decks.active().await?;
+        let call = RatedCall {
+            to,
+            at: query.at.map_or(Ok(active.now), |at| params::time("at", &at))?,
+            jurisdiction: Jurisdiction::of(from, number),
+            seconds: query.duration_s.unwrap_or(60),
+        };
+        let rate = |deck: ActiveDeck| DeckRateView::new(deck.config.name, &deck.table, call);
+        let items = match (query.version, query.deck) {
+            (Some(version), _) => {
+                let (deck, table) = self.stored(&version).await?;
+                vec![DeckRateView::new(deck, &table, call)]
+            }
+            (None, Some(name)) => vec![rate(find(active.decks, &name)?)],
+            (None, None) => active.decks.into_iter().map(rate).collect(),
+        };
+        Ok(PageView { items, next: None })
+    }
+}
+
+impl RateDecks {
+    pub(super) fn new(control: &Control, imports: FileImports) -> Self {
+        Self {
+            decks: control.decks.clone(),
+            configuration: Arc::clone(&control.configuration),
+            replica: control.replica.clone(),
+            config: control.switch.config.clone(),
+            imports,
+        }
+    }
+
+    /// Returns the active configuration version, provided that the deck still has the rates `base`.
+    /// The new rates contain some of them, so an import through another node would be undone.
+    async fn version_with(&self, name: &str, base: Option<RatesId>) -> Result<u64, Problem> {
+        let active = self.decks.active().await?;
+        if find(active.decks, name).ok().and_then(|deck| deck.config.rates) != base {
+            let detail = format!("deck \"{name}\" was changed during this import");
+            return Err(ConfigChanged::problem(detail, "import the file again"));
+        }
+        Ok(active.version)
+    }
+
+    /// Returns the deck that first had a version of rates, and the rates.
+    async fn stored(&self, version: &str) -> Result<(Name, Arc<RateTable>), Problem> {
+        let id: RatesId = parse("version", version, "0123456789abcdef0123456789abcdef")?;
+        let cache = Arc::clone(&self.config.borrow().rates);
+        let found = self.replica.read(move |state| {
+            let stored = state.keyed::<StoredRates>(&id.0)?.filter(StoredRates::is_whole);
+            let Some(stored) = stored else { return Ok(None) };
+            Ok::<_, ReplicaError>(Some((stored.deck, cache.table(id)?)))
+        });
+        found.await?.ok_or_else(|| {
+            NotFound::problem(
+                format!("version {id} is not stored: only the last {KEPT_RATES} of each deck are"),
+                "see holdline deck history; a CDR also contains its own rate and increments",
+            )
+        })
+    }
+}
+
+fn find(decks: Vec<ActiveDeck>, name: &str) -> Result<ActiveDeck, Problem> {
+    decks.into_iter().find(|deck| deck.config.name.as_str() == name).ok_or_else(|| {
+        let detail = format!("deck \"{}\" does not exist", shortened(name));
+        NotFound::problem(detail, "see holdline deck list, or GET /v1/decks")
+    })
+}
+
+fn view(ActiveDeck { config, table }: ActiveDeck) -> DeckView {
+    DeckView {
+        name: config.name,
+        trunks: config.trunks,
+        prefixes: table.prefixes(),
+        memory_bytes: table.memory_bytes(),
+        currency: table.currency().copied(),
+        exchange_rate: config.exchange_rate,
+        rates: config.rates.map(|id| id.to_string()),
+        layout: config.layout,
+    }
+}
+
+/// Returns the versions of a deck that the retained configuration versions had, newest first.
+fn versions(state: &StateReader, name: &str) -> Result<Vec<DeckVersionView>, StateError> {
+    let mut versions = Vec::<DeckVersionView>::new();
+    let mut ids = Vec::new();
+    let mut active = None;
+    for config in state.configs() {
+        // Parsing a document is slow, and most versions change no deck.
+        let named: Vec<_> = RatesId::named_in(&config.text).collect();
+        if std::mem::replace(&mut ids, named) == ids {
+            continue;
+        }
+        let deck = ConfigSection::Deck.find(&config.text, name).unwrap_or_default();
+        let id = deck.get("rates").and_then(|rates| rates.as_str()?.parse::<RatesId>().ok());
+        if std::mem::replace(&mut active, id) == id {
+            continue;
+        }
+        if let Some(last) = versions.last_mut() {
+            last.replaced_at.get_or_insert_with(|| time::format(config.at));
+        }
+        let Some(id) = id else { continue };
+        versions.push(DeckVersionView {
+            version: id.to_string(),
+            config_version: config.version,
+            activated_at: time::format(config.at),
+            replaced_at: None,
+            stored: state.keyed::<StoredRates>(&id.0)?.is_some(),
+            author: config.author.clone(),
+            comment: config.comment.clone(),
+        });
+    }
+    versions.reverse();
+    Ok(versions)
+}
+
+const fn edit(name: String, change: ResourceChange) -> NewConfig {
+    NewConfig::Edited(ConfigEdit { section: ConfigSection::Deck, name, change })
+}
+
+/// Parses the options that all configuration changes have. Any parameter that is neither one of them
+/// nor the deck's own is rejected.
+fn config_query(uri: &Uri) -> Result<ConfigQuery, Problem> {
+    let is_common =
+        |pair: &&str| pair.split('=').next().is_none_or(|key| !DECK_PARAMETERS.contains(&key));
+    let pairs: Vec<_> = uri.query().unwrap_or_default().split('&').filter(is_common).collect();
+    let uri: Uri = parse("query", &format!("{}?{}", uri.path(), pairs.join("&")), "")?;
+    parse_query(&uri)
+}
+
+fn layout(query: &DeckQuery) -> Result<DeckLayout, Problem> {
+    let DeckQuery { columns, currency, dates, utc_offset, country_code, .. } = query;
+    let columns = serde_json::from_str(columns.as_deref().unwrap_or("{}")).map_err(|error| {
+        let detail = format!("invalid columns: {error}");
+        BadRequest::problem(detail, "use a JSON object such as {\"rate\":\"Premium\"}")
+    })?;
+    Ok(DeckLayout {
+        columns,
+        currency: currency.as_ref().map(|code| parse("currency", code, "EUR")).transpose()?,
+        dates: dates.as_ref().map(|order| parse("dates", order, "day_first")).transpose()?,
+        utc_offset: utc_offset
+            .as_ref()
+            .map(|offset| parse("utc_offset", offset, "%2B01:00"))
+            .transpose()?,
+        country_code: *country_code,
+    })
+}
+
+/// Returns the keys for the deck's configuration section.
+fn keys(query: DeckQuery, rates: &ImportedRates) -> BTreeMap<String, Option<toml::Value>> {
+    let mut keys = toml::Table::try_from(&rates.report.layout).unwrap_or_default();
+    // A sheet of changes often has other columns than the carrier's complete deck.
+    if query.merge == Some(true) {
+        keys.remove("columns");
+    }
+    let trunks = query.trunks.as_ref().map(|list| list.split_terminator(',').collect::<Vec<_>>());
+    keys.extend(trunks.map(|trunks| ("trunks".to_owned(), trunks.into())));
+    keys.extend(query.exchange_rate.map(|rate| ("exchange_rate".to_owned(), rate.into())));
+    keys.insert("rates".to_owned(), rates.id.to_string().into());
+    keys.into_iter().map(|(key, value)| (key, Some(value))).collect()
+}
+
+/// Summarizes how the imported rates differ from the previous ones.
+fn describe_changes(rates: &ImportedRates) -> Vec<String> {
+    let RateChanges { added, removed, increased, decreased } = rates.changes;
+    let mut lines = vec![format!(
+        "prefixes: {added} added, {removed} removed or blocked, {increased} increased, {decreased} decreased"
+    )];
+    if let outliers @ 1.. = rates.report.outliers {
+        lines.push(format!("prices far out of line: {outliers}; see the warnings"));
+    }
+    lines
+}

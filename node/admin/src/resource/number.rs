@@ -1,0 +1,386 @@
+//! The number table. Only an operator for all tenants assigns and removes numbers. A tenant's own
+//! tokens may list and reroute the numbers that it has.
+//!
+//! Invariant: a change takes effect in full or not at all. It is planned against one version of the
+//! table, staged through the Raft log in throttled pages, and activated by one entry.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::header;
+use futures::{StreamExt as _, stream};
+use holdline_api::kind::{BadRequest, NotFound};
+use holdline_api::{
+    NumberApi, NumberBody, NumberChangeQuery, NumberExportQuery, NumberQuery, NumberView,
+    NumbersChangedView, PageView, Problem, Raw, Reply,
+};
+use holdline_control::staging::{commit_idempotent, stage_chunk};
+use holdline_control::{ClusterApiError, Control};
+use holdline_model::number::{
+    InvalidNumber, NumberCommand, NumberEntry, NumberIndex, NumberPage, NumberRange, NumberTarget,
+    PageId, PhoneNumber,
+};
+use holdline_model::{Command, Name, Rejection};
+use holdline_replica::{Replica, ReplicaError};
+use holdline_routing::numbers::{
+    HEADER, MAX_FILE_BYTES, NumberChange, NumberContext, NumberCounts, NumberPlan,
+};
+use holdline_storage::{StateError, StateReader};
+use holdline_switch::active_config::ActiveConfig;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::tenant;
+use crate::dispatch::Context;
+use crate::file_import::FileImports;
+use crate::{Caller, params};
+
+/// The maximum number of attempts to commit a change that conflicts with concurrent ones.
+const MAX_ATTEMPTS: usize = 8;
+
+pub(super) struct Numbers {
+    replica: Replica,
+    config: watch::Receiver<Arc<ActiveConfig>>,
+    /// Held by the change whose turn it is on this node.
+    changes: Arc<tokio::sync::Mutex<()>>,
+    imports: FileImports,
+}
+
+impl NumberApi<Context> for Numbers {
+    async fn list_numbers(
+        &self,
+        Context { caller, .. }: &Context,
+        query: NumberQuery,
+    ) -> Result<PageView<NumberView>, Problem> {
+        let tenant = caller.resolve_tenant(query.tenant.map(Name::from))?;
+        let within = query.number.map(|text| range("number", &text)).transpose()?;
+        // The cursor has no +, which is easily lost in a URL.
+        let cursor = query.cursor.map(|digits| format!("+{digits}"));
+        let cursor = cursor.map(|text| params::parse::<PhoneNumber>("cursor", &text, "4930555100"));
+        let from = cursor.transpose()?.max(within.map(|range| range.first)).unwrap_or_default();
+        let limit = params::limit(query.limit)?;
+        let target = query.target;
+        let page = move |state: &StateReader| -> Result<_, InvalidNumber> {
+            let target = target.as_deref().map(NumberTarget::parse).transpose()?;
+            let table = state.numbers();
+            let mut wanted = table
+                .entries_from(from)
+                .take_while(|entry| within.is_none_or(|range| entry.range.first <= range.last))
+                .filter(|entry| belongs_to(entry, tenant.as_deref()))
+                .filter(|entry| target.as_ref().is_none_or(|target| routes_to(entry, target)));
+            let items = wanted.by_ref().take(limit).map(NumberView::from).collect();
+            let next = wanted.next().map(|entry| entry.range.first.to_string().replace('+', ""));
+            Ok(PageView { items, next })
+        };
+        self.replica.run(page).await?.map_err(|error| {
+            let detail = format!("invalid target: {error}");
+            BadRequest::problem(detail, "use the form target=trunk:office")
+        })
+    }
+
+    async fn import_numbers(
+        &self,
+        Context { caller, .. }: &Context,
+        query: NumberChangeQuery,
+        file: Body,
+    ) -> Result<NumbersChangedView, Problem> {
+        let (_turn, file) = self.imports.receive(file, MAX_FILE_BYTES).await?;
+        // Valid rows are ASCII, so a row in another encoding is rejected with its line.
+        let file = String::from_utf8(file)
+            .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
+        self.change(caller, NumberChange::Import(file), query).await
+    }
+
+    async fn export_numbers(
+        &self,
+        Context { caller, .. }: &Context,
+        query: NumberExportQuery,
+    ) -> Result<Reply<Raw>, Problem> {
+        let tenant = caller.resolve_tenant(query.tenant.map(Name::from))?;
+        let table = self.replica.run(StateReader::numbers).await?;
+        let rows = stream::iter(0..table.pages().len()).then(move |position| {
+            let table = Arc::clone(&table);
+            let tenant = tenant.clone();
+            async move {
+                // Calls share these threads.
+                tokio::task::yield_now().await;
+                let entries = table.pages()[position].1.entries_from(PhoneNumber::default());
+                let own = entries.filter(|entry| belongs_to(entry, tenant.as_deref()));
+                own.map(|entry| format!("{entry}\n")).collect::<String>()
+            }
+        });
+        let file = stream::iter([format!("{HEADER}\n")]).chain(rows);
+        let body = Body::from_stream(file.map(Ok::<_, Infallible>));
+        Ok(Reply::raw(([(header::CONTENT_TYPE, "text/csv; charset=utf-8; header=present")], body)))
+    }
+
+    async fn show_number(
+        &self,
+        Context { caller, .. }: &Context,
+        id: String,
+    ) -> Result<NumberView, Problem> {
+        let wanted = range("id", &id)?;
+        let found = self.replica.run(move |state| {
+            let table = state.numbers();
+            let entry = table.get(wanted.first).filter(|entry| wanted.last <= entry.range.last);
+            entry.map(NumberView::from)
+        });
+        found.await?.filter(|entry| caller.can_see(&entry.tenant)).ok_or_else(|| {
+            let detail = format!("no entry has {wanted}");
+            NotFound::problem(detail, "list the numbers to see which exist")
+        })
+    }
+
+    async fn put_number(
+        &self,
+        Context { caller, .. }: &Context,
+        id: String,
+        query: NumberChangeQuery,
+        NumberBody { target, tenant }: NumberBody,
+    ) -> Result<NumbersChangedView, Problem> {
+        let range = range("id", &id)?;
+        let tenant = caller.resolve_tenant(tenant.map(Name::from))?.unwrap_or_default().to_string();
+        let assigned = format!("{range}: {target}");
+        let view =
+            self.change(caller, NumberChange::Assign { range, tenant, target }, query).await?;
+        caller.audit((!query.dry_run).then_some(assigned));
+        Ok(view)
+    }
+
+    async fn remove_number(
+        &self,
+        Context { caller, .. }: &Context,
+        id: String,
+        query: NumberChangeQuery,
+    ) -> Result<NumbersChangedView, Problem> {
+        let range = range("id", &id)?;
+        self.change(caller, NumberChange::Remove(range), query).await
+    }
+}
+
+impl Numbers {
+    pub(super) fn new(control: &Control, imports: FileImports) -> Self {
+        Self {
+            replica: control.replica.clone(),
+            config: control.switch.config.clone(),
+            changes: Arc::clone(&control.number_changes),
+            imports,
+        }
+    }
+
+    async fn change(
+        &self,
+        caller: &Caller,
+        change: NumberChange,
+        query: NumberChangeQuery,
+    ) -> Result<NumbersChangedView, Problem> {
+        let id = getrandom::u64().map_err(|_| ReplicaError::Overloaded)?;
+        let update = NumberUpdate {
+            numbers: self,
+            id,
+            change: Arc::new(change),
+            tenant: caller.tenant.clone(),
+            staged: StagedPages::default(),
+            is_unfinished: false,
+        };
+        let view = update.run(query).await?;
+        if !query.dry_run {
+            caller.audit([view.summary()].into_iter().chain(view.effects.clone()));
+        }
+        Ok(view)
+    }
+}
+
+fn range(name: &str, text: &str) -> Result<NumberRange, Problem> {
+    params::parse(name, text, "%2B4930555100 (encode + as %2B)")
+}
+
+/// `None` stands for any tenant.
+fn belongs_to(entry: &NumberEntry<'_>, tenant: Option<&str>) -> bool {
+    tenant.is_none_or(|tenant| tenant == entry.tenant)
+}
+
+/// A user also matches the entries that have it as a PBX.
+fn routes_to(entry: &NumberEntry<'_>, target: &NumberTarget<'_>) -> bool {
+    match target {
+        NumberTarget::User(name) => entry.target.user() == Some(&**name),
+        other => *other == entry.target,
+    }
+}
+
+/// A change in progress. Dropping it discards the pages that it has staged and not activated.
+struct NumberUpdate<'a> {
+    numbers: &'a Numbers,
+    id: u64,
+    change: Arc<NumberChange>,
+    /// The tenant that the author is restricted to.
+    tenant: Option<Name>,
+    staged: StagedPages,
+    is_unfinished: bool,
+}
+
+/// The pages that a change has staged in all of its attempts.
+#[derive(Clone, Default)]
+struct StagedPages {
+    /// In the order of their IDs.
+    pages: Vec<Arc<NumberPage>>,
+    /// The position of the newest page that starts at each number.
+    by_first: BTreeMap<Option<PhoneNumber>, u32>,
+}
+
+impl StagedPages {
+    /// Returns the position of a page, and adds it unless an earlier attempt has.
+    fn position(&mut self, page: &Arc<NumberPage>) -> u32 {
+        let known = self.by_first.get(&page.first()).copied();
+        known.filter(|at| self.pages.get(*at as usize) == Some(page)).unwrap_or_else(|| {
+            let position = u32::try_from(self.pages.len()).unwrap_or(u32::MAX);
+            self.pages.push(Arc::clone(page));
+            self.by_first.insert(page.first(), position);
+            position
+        })
+    }
+}
+
+impl NumberUpdate<'_> {
+    async fn run(
+        mut self,
+        query: NumberChangeQuery,
+    ) -> Result<NumbersChangedView, ClusterApiError> {
+        let numbers = self.numbers;
+        let is_import = matches!(*self.change, NumberChange::Import(_));
+        let mut turn = None;
+        for attempt in 0..MAX_ATTEMPTS {
+            // Small changes take turns, so that they do not conflict. An import lets them pass while
+            // it stages its pages, and takes a turn only to repeat the few pages that they changed.
+            if turn.is_none() && !query.dry_run && (!is_import || attempt > 0) {
+                turn = Some(numbers.changes.lock().await);
+            }
+            let (NumberPlan { table, counts, effects }, staged) = self.plan(is_import).await?;
+            if !effects.is_empty() && !query.yes && !query.dry_run {
+                return Err(ClusterApiError::ConfirmationRequired { effects, version: None });
+            }
+            let NumberCounts { added, changed, removed, unchanged } = counts;
+            let view = NumbersChangedView { added, changed, removed, unchanged, effects };
+            let Some(table) = table.filter(|_| !query.dry_run) else { return Ok(view) };
+            self.stage(staged).await?;
+            let pages = table.pages().iter().map(|(id, _)| *id).collect();
+            let index = NumberIndex { version: table.version(), change: self.id, pages };
+            let activate = Command::Numbers(Box::new(NumberCommand::Activate(index)));
+            match commit_idempotent(&numbers.replica, &activate).await {
+                Err(ReplicaError::Rejected(Rejection::NumbersChanged)) => {
+                    numbers.replica.linearize().await?;
+                }
+                outcome => {
+                    self.is_unfinished = outcome.is_err();
+                    outcome?;
+                    return Ok(view);
+                }
+            }
+        }
+        Err(ReplicaError::from(Rejection::NumbersChanged).into())
+    }
+
+    /// Plans the change against this node's table. Also returns all pages that it needs staged.
+    async fn plan(&self, is_import: bool) -> Result<(NumberPlan, StagedPages), ClusterApiError> {
+        let replica = &self.numbers.replica;
+        let id = self.id;
+        let change = Arc::clone(&self.change);
+        let config = Arc::clone(&self.numbers.config.borrow());
+        let mut staged = self.staged.clone();
+        let author = self.tenant.clone();
+        let plan = move |state: &StateReader| {
+            let table = state.numbers();
+            let mut tenants = config.shared.defined_names().tenants;
+            tenants.extend(author.clone());
+            let tenants = Mutex::new(tenants);
+            let error = Mutex::default();
+            let context = Resources { config, state: state.clone(), author, tenants, error };
+            let identify = |page: &_| PageId { change: id, index: staged.position(page) };
+            let plan = change.plan(&table, &context, identify);
+            context.error.into_inner().map_or(Ok(()), Err)?;
+            Ok::<_, ClusterApiError>((plan?, staged))
+        };
+        match is_import {
+            true => replica.run_low_priority(plan).await?,
+            false => replica.run(plan).await?,
+        }
+    }
+
+    /// Commits the pages that are not yet staged, slowly enough not to delay calls.
+    async fn stage(&mut self, all: StagedPages) -> Result<(), ReplicaError> {
+        let replica = &self.numbers.replica;
+        self.is_unfinished = true;
+        let mut pause = Duration::ZERO;
+        for (index, page) in (0..).zip(&all.pages).skip(self.staged.pages.len()) {
+            tokio::time::sleep(pause).await;
+            let id = PageId { change: self.id, index };
+            let at = replica.clock.now();
+            let stage = NumberCommand::Stage { id, page: NumberPage::clone(page), at };
+            pause = stage_chunk(replica, &Command::Numbers(Box::new(stage))).await?;
+        }
+        self.staged = all;
+        Ok(())
+    }
+}
+
+impl Drop for NumberUpdate<'_> {
+    fn drop(&mut self) {
+        if self.is_unfinished {
+            let discard = Command::Numbers(Box::new(NumberCommand::Discard { change: self.id }));
+            let raft = self.numbers.replica.raft.clone();
+            // If this fails, the leader discards the pages later.
+            self.numbers.replica.tasks.spawn(async move { raft.propose(&discard).await.ok() });
+        }
+    }
+}
+
+/// The users, trunks, applications and tenants that numbers may refer to. The methods block.
+struct Resources {
+    config: Arc<ActiveConfig>,
+    state: StateReader,
+    author: Option<Name>,
+    /// The tenants that are known to exist.
+    tenants: Mutex<BTreeSet<Name>>,
+    /// A failed read, which must not be reported as a missing user.
+    error: Mutex<Option<StateError>>,
+}
+
+impl Resources {
+    fn checked<T>(&self, read: Result<T, StateError>) -> Option<T> {
+        read.map_err(|error| *self.error.lock() = Some(error)).ok()
+    }
+
+    /// Returns whether a tenant has numbers or users. It need not be in the configuration.
+    fn is_in_use(&self, tenant: &Name) -> bool {
+        let unused = self.checked(tenant::unused(&self.state, vec![tenant.clone()]));
+        unused.is_some_and(|unused| unused.is_empty())
+    }
+}
+
+impl NumberContext for Resources {
+    fn author_tenant(&self) -> Option<&str> {
+        self.author.as_deref()
+    }
+
+    fn tenant_of(&self, target: &NumberTarget<'_>) -> Option<Name> {
+        if let NumberTarget::Trunk(name) = target {
+            let trunk = self.config.routing.trunk(&Name::from(&**name));
+            return trunk.map(|trunk| trunk.tenant.clone());
+        }
+        if let NumberTarget::Application(name) = target {
+            let application = self.config.routing.application(&Name::from(&**name));
+            return application.map(|application| application.tenant.clone());
+        }
+        let user = self.checked(self.state.user(&target.user()?.parse().ok()?))??;
+        Some(user.tenant)
+    }
+
+    fn has_tenant(&self, tenant: &str) -> bool {
+        let mut known = self.tenants.lock();
+        let name = Name::from(tenant);
+        known.contains(&name) || (self.is_in_use(&name) && known.insert(name))
+    }
+}

@@ -1,0 +1,148 @@
+//! Bans, top talkers and overload control.
+
+use std::sync::Arc;
+
+use holdline_api::kind::{BadRequest, NotFound};
+use holdline_api::{
+    BanExtent, BanQuery, BanView, OverloadView, PageView, Problem, ProtectionApi, ProtectionView,
+    TopQuery, TopScope, TopView,
+};
+use holdline_cluster::gossip::NodeTexts;
+use holdline_control::{ClusterApiError, Control};
+use holdline_guard::{Ban, BanScope, OverloadState, TopDimension};
+use holdline_model::Cidr;
+use holdline_replica::ReplicaError;
+use holdline_switch::protect::Protection;
+use holdline_switch::protect::ban_sync::BanEvent;
+use tokio::sync::{oneshot, watch};
+
+use crate::dispatch::Context;
+use crate::params;
+
+const DEFAULT_BAN_S: u64 = 3_600;
+
+/// The longest ban: one year.
+const MAX_BAN_S: u64 = 366 * 86_400;
+
+const DEFAULT_TOP: usize = 20;
+const MAX_TOP: usize = 100;
+
+pub(super) struct NodeProtection {
+    protection: Arc<Protection>,
+    /// Includes the top talkers of the other nodes.
+    gossiped: watch::Receiver<Arc<NodeTexts>>,
+}
+
+impl ProtectionApi<Context> for NodeProtection {
+    async fn list_bans(&self, _: &Context) -> Result<PageView<BanView>, Problem> {
+        let bans = self.protection.bans.load();
+        let items =
+            bans.active(self.protection.clock.now()).map(|ban| self.ban_view(ban)).collect();
+        Ok(PageView { items, next: None })
+    }
+
+    async fn add_ban(
+        &self,
+        Context { caller, .. }: &Context,
+        cidr: String,
+        query: BanQuery,
+    ) -> Result<BanView, Problem> {
+        let block = parse_cidr(&cidr)?;
+        let duration_s = query.duration_s.unwrap_or(DEFAULT_BAN_S);
+        if !(1..=MAX_BAN_S).contains(&duration_s) {
+            let detail = format!("duration_s {duration_s} is out of range");
+            return Err(BadRequest::problem(detail, format!("use 1 to {MAX_BAN_S} seconds")));
+        }
+        let scope = match query.scope {
+            BanExtent::New => BanScope::New,
+            BanExtent::All => BanScope::All,
+        };
+        let until = self.protection.clock.now().plus_ms(duration_s * 1_000);
+        let (reply, outcome) = oneshot::channel();
+        self.protection.submit(BanEvent::Add { block, until, scope, reply });
+        let ban =
+            outcome.await.map_err(|_| ReplicaError::Overloaded)?.map_err(ClusterApiError::Ban)?;
+        let view = self.ban_view(&ban);
+        caller.changed("ban", &(), &view);
+        Ok(view)
+    }
+
+    async fn remove_ban(
+        &self,
+        Context { caller, .. }: &Context,
+        cidr: String,
+    ) -> Result<(), Problem> {
+        let block = parse_cidr(&cidr)?;
+        let (reply, outcome) = oneshot::channel();
+        self.protection.submit(BanEvent::Remove { block, reply });
+        outcome.await.map_err(|_| ReplicaError::Overloaded)?.map_err(ClusterApiError::Ban)?;
+        caller.changed("ban.cidr", &block.to_string(), &());
+        Ok(())
+    }
+
+    async fn top(&self, _: &Context, word: String, query: TopQuery) -> Result<TopView, Problem> {
+        let Some(dimension) = TopDimension::from_word(&word) else {
+            let detail = format!("unknown dimension \"{}\"", params::shortened(&word));
+            return Err(NotFound::problem(detail, "use sources, tenants, callers or destinations"));
+        };
+        let limit = query.limit.unwrap_or(DEFAULT_TOP);
+        if !(1..=MAX_TOP).contains(&limit) {
+            let detail = format!("limit {limit} is out of range");
+            return Err(BadRequest::problem(detail, format!("use 1 to {MAX_TOP}")));
+        }
+        let tops = &self.protection.tops;
+        let now_ns = self.protection.clock.elapsed_ns();
+        let list = match query.scope {
+            TopScope::Node => tops.local(dimension, now_ns, limit),
+            TopScope::Cluster => tops.merged(dimension, now_ns, limit, &self.gossiped.borrow()),
+        };
+        Ok(TopView::new(dimension, list))
+    }
+
+    async fn show_protection(&self, _: &Context) -> Result<ProtectionView, Problem> {
+        let protection = &self.protection;
+        let (sources, max_sources) = protection.sources();
+        let calls = protection.gate.counts();
+        let (overload, load) = protection.overload();
+        let cps_limit = match overload {
+            OverloadState::Open => None,
+            OverloadState::Limited { per_second } => Some(per_second),
+        };
+        Ok(ProtectionView {
+            node: protection.me.0,
+            overload: OverloadView {
+                limited: cps_limit.is_some(),
+                cps_limit,
+                queue_us: load.queue_ns / 1_000,
+                lag_us: load.lag_ns / 1_000,
+                commit_us: load.commit_ns / 1_000,
+            },
+            calls_admitted: calls.admitted,
+            calls_rejected: calls.rejected,
+            emergency_calls: calls.emergencies,
+            sources,
+            max_sources,
+            bans: protection.bans.load().active(protection.clock.now()).count(),
+            leases: protection.allowances.status().iter().map(Into::into).collect(),
+        })
+    }
+}
+
+impl NodeProtection {
+    pub(super) fn new(control: &Control) -> Self {
+        Self {
+            protection: Arc::clone(&control.switch.protection),
+            gossiped: control.gossiped.clone(),
+        }
+    }
+
+    /// Converts the times of a ban from the cluster clock to UTC.
+    fn ban_view(&self, ban: &Ban) -> BanView {
+        let offset = self.protection.clock.read().offset;
+        BanView::from(&Ban { at: offset.to_utc(ban.at), until: offset.to_utc(ban.until), ..*ban })
+    }
+}
+
+fn parse_cidr(text: &str) -> Result<Cidr, Problem> {
+    params::parse("cidr", text, "192.0.2.0/24")
+}

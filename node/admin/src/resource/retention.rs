@@ -1,0 +1,184 @@
+//! How long CDRs are kept, their purging, and the CDRs that the cluster has lost.
+//!
+//! A read continues beyond a lost range, so that one loss does not stop billing for good. It names
+//! the range, also after an operator has accepted the loss, until retention has passed it.
+
+use std::sync::Arc;
+
+use holdline_api::kind::CdrsHeld;
+use holdline_api::{
+    AcceptedLossView, CdrRetentionView, ConfigChangedView, ConfigQuery, LossQuery, LostCdrsView,
+    Problem, PurgeQuery, PurgedView, Reply, RetentionApi, YesQuery, time,
+};
+use holdline_config::{NewConfig, format_retention};
+use holdline_control::{ClusterApiError, Configuration, Control};
+use holdline_model::{
+    CdrCommand, CdrCutoff, CdrId, CdrRange, CdrRetention, Command, LostCdrs, Millis, Rejection,
+};
+use holdline_replica::{Replica, ReplicaError};
+use serde_json::Value;
+
+use crate::config_change::{ChangeRequest, section};
+use crate::dispatch::Context;
+use crate::params;
+
+pub(super) struct Retention {
+    replica: Replica,
+    configuration: Arc<Configuration>,
+}
+
+impl RetentionApi<Context> for Retention {
+    async fn get_cdr_retention(&self, _: &Context) -> Result<CdrRetentionView, Problem> {
+        Ok(self.view())
+    }
+
+    async fn set_cdr_retention(
+        &self,
+        context: &Context,
+        query: ConfigQuery,
+        body: Value,
+    ) -> Result<Reply<ConfigChangedView>, Problem> {
+        let retention = section(body, r#"{"cdrs": "365d"}"#)?;
+        let sections = toml::Table::from_iter([("retention".to_owned(), retention.into())]);
+        let request = ChangeRequest::new(&self.configuration, context, query);
+        request.make(NewConfig::Sections(sections)).await
+    }
+
+    async fn resume_cdr_retention(
+        &self,
+        Context { caller, .. }: &Context,
+        query: YesQuery,
+    ) -> Result<CdrRetentionView, Problem> {
+        let retention = self.replica.state.cdr_retention();
+        if retention.is_paused && retention.configured_ms() > 0 && !query.yes {
+            let older = |ms| format!("CDRs older than {}", format_retention(ms));
+            let now = (retention.keep_ms > 0).then(|| format!("{} now", older(retention.keep_ms)));
+            let later = retention.pending.map(|pending| {
+                let due = time::format(self.replica.clock.read().offset.to_utc(pending.due));
+                format!("{} from {due}", older(pending.keep_ms))
+            });
+            let deleted = now.into_iter().chain(later).collect::<Vec<_>>().join(", and ");
+            let effect = format!("resumes purging, which permanently deletes {deleted}");
+            return Err(ClusterApiError::unconfirmed(effect).into());
+        }
+        self.replica.committed(&Command::Cdr(CdrCommand::Resume)).await?;
+        caller.audit(["resumed purging expired CDRs".to_owned()]);
+        Ok(self.view())
+    }
+
+    async fn purge_cdrs(
+        &self,
+        Context { caller, .. }: &Context,
+        query: PurgeQuery,
+    ) -> Result<PurgedView, Problem> {
+        let before = params::time("before", &query.before)?;
+        let cutoff = CdrCutoff::Date { before, clock: self.replica.clock.read() };
+        if query.yes && !query.dry_run {
+            let purged = holdline_control::purge_cdrs(&self.replica, cutoff, query.force).await;
+            let purged = purged.map_err(to_problem)?;
+            caller.audit([format!("purged {purged} CDRs")]);
+            tracing::info!(
+                event = "cdr.purge_requested",
+                purged,
+                forced = query.force,
+                "CDRs purged by an administrator"
+            );
+            return Ok(PurgedView { purged });
+        }
+        let purged = self.purgeable(cutoff, query.force).await?;
+        if query.dry_run || purged == 0 {
+            return Ok(PurgedView { purged });
+        }
+        let before = time::format(before);
+        let mut effect =
+            format!("permanently deletes {purged} CDRs of calls that ended before {before}");
+        let unread = purged.saturating_sub(self.purgeable(cutoff, false).await?);
+        let retention = self.replica.state.cdr_retention();
+        if let Some(cursor) = retention.slowest().filter(|_| unread > 0) {
+            let kind = cursor.kind.as_str();
+            effect = format!("{effect}, of which {kind} \"{}\" has not read {unread}", cursor.name);
+        }
+        Err(ClusterApiError::unconfirmed(effect).into())
+    }
+
+    async fn accept_cdr_loss(
+        &self,
+        Context { caller, .. }: &Context,
+        query: LossQuery,
+    ) -> Result<AcceptedLossView, Problem> {
+        let bounds = CdrRange {
+            from: params::parse("from", &query.from, "17.0")?,
+            to: params::parse("to", &query.to, "4701.1")?,
+        };
+        let mut losses = self.replica.state.cdr_retention().lost;
+        losses.retain(|loss| !loss.accepted && bounds.intersection(loss.range) == Some(loss.range));
+        if !losses.is_empty() && !query.yes {
+            let ranges: Vec<_> = losses.iter().map(|loss| loss.range.to_string()).collect();
+            let effect =
+                format!("permanently clears the alarm for the lost CDRs {}", ranges.join(", "));
+            return Err(ClusterApiError::unconfirmed(effect).into());
+        }
+        for loss in &mut losses {
+            self.replica.committed(&Command::Cdr(CdrCommand::AcceptLoss(loss.range))).await?;
+            loss.accepted = true;
+            tracing::warn!(
+                event = "cdr.loss_accepted", range = %loss.range,
+                "an administrator accepted the loss of CDRs"
+            );
+        }
+        caller.audit(losses.iter().map(|loss| format!("accepted the loss of CDRs {}", loss.range)));
+        Ok(AcceptedLossView { accepted: losses.iter().map(LostCdrsView::from).collect() })
+    }
+}
+
+impl Retention {
+    pub(super) fn new(control: &Control) -> Self {
+        Self { replica: control.replica.clone(), configuration: Arc::clone(&control.configuration) }
+    }
+
+    fn view(&self) -> CdrRetentionView {
+        CdrRetentionView::new(&self.replica.state.cdr_retention(), self.replica.clock.read())
+    }
+
+    /// Returns how many CDRs a purge would remove.
+    async fn purgeable(&self, cutoff: CdrCutoff, forced: bool) -> Result<u64, ReplicaError> {
+        let retention = self.replica.state.cdr_retention();
+        let last = retention.slowest().map(|cursor| cursor.position).filter(|_| !forced);
+        let oldest = self
+            .replica
+            .run_low_priority(move |state| state.oldest_cdrs(cutoff, last, usize::MAX, forced));
+        Ok(oldest.await??.records.into())
+    }
+}
+
+/// Returns the lost ranges that may have contained CDRs between two cursors, for calls that ended
+/// at or after `ended_from`.
+pub(super) fn lost_between(
+    retention: &CdrRetention,
+    after: Option<CdrId>,
+    before: Option<CdrId>,
+    ended_from: Option<Millis>,
+) -> Vec<LostCdrsView> {
+    let from = after.map(|id| CdrId { position: id.position.saturating_add(1), ..id });
+    let from = from.unwrap_or_default().max(retention.floor);
+    let read = CdrRange { from, to: before.unwrap_or(CdrRange::ALL.to) };
+    let overlaps = |loss: &&LostCdrs| {
+        read.intersection(loss.range).is_some() && ended_from.is_none_or(|from| from <= loss.at)
+    };
+    retention.lost.iter().filter(overlaps).map(LostCdrsView::from).collect()
+}
+
+fn to_problem(error: ReplicaError) -> Problem {
+    let detail = error.to_string();
+    let next_step = match error {
+        ReplicaError::Rejected(Rejection::CdrRetention { .. }) => {
+            "the retention changed during the purge: repeat the request"
+        }
+        ReplicaError::Rejected(Rejection::CdrHeld { .. }) => {
+            "let the sink or consumer catch up, remove it, or purge with force=true"
+        }
+        ReplicaError::Rejected(_) => "check GET /v1/cdrs/retention and retry",
+        other => return other.into(),
+    };
+    CdrsHeld::problem(detail, next_step)
+}

@@ -1,0 +1,181 @@
+//! `holdline snapshot restore`: creates the data directory of the node that founds a new cluster.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use holdline_api::time;
+use holdline_config::{
+    ClusterKey, Config, Environment, SecretCipher, UndecryptableSecret, read_secret,
+};
+use holdline_model::access::AuthToken;
+use holdline_model::{ClusterId, ConfigVersion, Format, GroupId};
+use holdline_raft::{Member, Restore, Restored};
+use holdline_server::Clock;
+use holdline_storage::backup::{BackupHeader, load, verify_backup};
+use holdline_storage::data_dir::NewDataDir;
+use holdline_storage::encryption::EncryptionKey;
+use holdline_storage::{Engine, SnapshotStore, StateStore};
+
+use super::{BackupCommandError, invalid, open};
+use crate::error::CliError;
+use crate::output::Console;
+
+/// How to decrypt the secrets in the backed-up configuration, and the auth tokens.
+pub(super) enum SavedSecrets {
+    SameKey,
+    OldKey(SecretCipher),
+    Lost,
+}
+
+impl SavedSecrets {
+    pub(super) fn new(old_key: Option<&Path>, are_lost: bool) -> Result<Self, BackupCommandError> {
+        let Some(file) = old_key else {
+            return Ok(if are_lost { Self::Lost } else { Self::SameKey });
+        };
+        let key = read_secret(file)
+            .and_then(|text| ClusterKey::read(&text).map_err(|error| error.to_string()));
+        Ok(Self::OldKey(SecretCipher::new(&key.map_err(BackupCommandError::Unsuitable)?)))
+    }
+
+    fn reencrypt(
+        &self,
+        saved: &ConfigVersion,
+        cipher: &SecretCipher,
+    ) -> Result<ConfigVersion, BackupCommandError> {
+        let opened = match self {
+            Self::SameKey => cipher.decrypt(&saved.text),
+            Self::OldKey(old) => old.decrypt(&saved.text),
+            Self::Lost => Ok(cipher.replace(&saved.text)),
+        };
+        let text = opened.map_err(|cause| needs_old_key(&cause))?;
+        Ok(ConfigVersion { text: cipher.encrypt(&text), ..saved.clone() })
+    }
+
+    /// Returns `None` if the secrets are lost. The tenant then gets a new token when it needs one.
+    fn reencrypt_token(
+        &self,
+        saved: &AuthToken,
+        cipher: &SecretCipher,
+    ) -> Option<Result<AuthToken, BackupCommandError>> {
+        let old = match self {
+            Self::SameKey => cipher,
+            Self::OldKey(old) => old,
+            Self::Lost => return None,
+        };
+        let token = old.decrypt_auth_token(saved).map_err(|cause| needs_old_key(&cause));
+        Some(token.map(|token| cipher.encrypt_auth_token(&saved.tenant, &token)))
+    }
+}
+
+fn needs_old_key(cause: &UndecryptableSecret) -> BackupCommandError {
+    BackupCommandError::Restore(format!(
+        "{cause}: pass the old cluster key with --old-cluster-key-file, or restore --without-secrets"
+    ))
+}
+
+pub(super) fn run(
+    file: &Path,
+    config: Option<&Path>,
+    key: &EncryptionKey,
+    secrets: &SavedSecrets,
+    trust_clock: bool,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let config = Config::load_from(config, &Environment::of_process(), None)?;
+    // Verify the whole file before touching the data directory.
+    let mut reader = open(file)?;
+    reader.unlock(Some(key)).map_err(|cause| invalid(file, cause))?;
+    let contents = verify_backup(&mut reader).map_err(|cause| invalid(file, cause))?;
+    let header = reader.header().clone();
+    if header.group != GROUP {
+        let cause = format!("the backup belongs to Raft group {}", header.group);
+        return Err(BackupCommandError::Unsuitable(cause).into());
+    }
+    if config.cluster.members.is_empty() {
+        let cause = "the node file has no cluster.members: list the members of the new cluster";
+        return Err(BackupCommandError::Unsuitable(cause.to_owned()).into());
+    }
+    let format = Format(u8::try_from(header.format).unwrap_or(u8::MAX));
+    let data_dir = NewDataDir::begin(&config.node.data_dir, &config.identity(), format);
+    let data_dir = data_dir.map_err(BackupCommandError::DataDir)?;
+    let mut reader = open(file)?;
+    reader.unlock(Some(key)).map_err(|cause| invalid(file, cause))?;
+    let opened = holdline_server::open_engine(data_dir.path(), &config);
+    let (engine, _) = opened.map_err(|cause| BackupCommandError::Restore(cause.to_string()))?;
+    load(&mut reader, engine.as_ref()).map_err(|cause| invalid(file, cause))?;
+    let restored = install(engine, &data_dir, &header, &config, secrets, trust_clock)?;
+    data_dir.finish().map_err(BackupCommandError::DataDir)?;
+    super::note_lost_cdrs(&header, output);
+    let records: u64 = contents.tables.iter().map(|(_, count)| count).sum();
+    let Restored { calls_ended, slots_reassigned, .. } = restored;
+    output.line(&format!(
+        "restored {} from the backup of cluster {} taken at {}: {records} records, \
+         {calls_ended} calls ended, {slots_reassigned} slots reassigned",
+        config.node.data_dir.display(),
+        header.metadata.cluster,
+        time::format(header.metadata.at.utc()),
+    ))?;
+    output.line(
+        "Purging of expired CDRs is paused. Once the cluster is verified, run \
+         `holdline cdr retention resume`.",
+    )?;
+    output.line(&format!(
+        "Restore no other node. Start all members, the others with empty data directories, and \
+         then run on node {}: holdline cluster init",
+        config.node.id,
+    ))?;
+    Ok(())
+}
+
+fn install(
+    engine: Arc<dyn Engine>,
+    data_dir: &NewDataDir,
+    header: &BackupHeader,
+    config: &Config,
+    secrets: &SavedSecrets,
+    trust_clock: bool,
+) -> Result<Restored, BackupCommandError> {
+    let failed = |error: &dyn std::error::Error| BackupCommandError::Restore(error.to_string());
+    let snapshots =
+        SnapshotStore::open(&data_dir.snapshots_path()).map_err(|error| failed(&error))?;
+    let members: BTreeMap<_, _> = config
+        .cluster
+        .members
+        .iter()
+        .cloned()
+        .map(|member| (member.id, Member { rpc: member.rpc, pop: member.pop, role: member.role }))
+        .collect();
+    let (saved, tokens) = {
+        let state = StateStore::open(Arc::clone(&engine), GROUP, &snapshots);
+        let state = state.map_err(|error| failed(&error))?;
+        (state.reader().configs(), state.reader().scan_keyed::<AuthToken>(&[], usize::MAX))
+    };
+    let cipher = SecretCipher::new(&config.cluster.key);
+    let configs = saved
+        .iter()
+        .map(|version| secrets.reencrypt(version, &cipher))
+        .collect::<Result<_, _>>()?;
+    let tokens = tokens.map_err(|error| failed(&error))?.into_iter();
+    let tokens = tokens.filter_map(|(_, token)| secrets.reencrypt_token(&token, &cipher));
+    let auth_tokens = tokens.collect::<Result<_, _>>()?;
+    // The ages of CDRs and all deadlines in the backup are measured on its cluster clock.
+    let clock_file = holdline_storage::ClockFile::new(data_dir.path());
+    clock_file.write(header.metadata.at).map_err(|error| failed(&error))?;
+    let restore = Restore {
+        configs,
+        auth_tokens,
+        engine,
+        snapshots: &snapshots,
+        group: GROUP,
+        cluster: ClusterId(getrandom::u64().map_err(|error| failed(&error))?),
+        members,
+        at: header.metadata.at,
+        now: Clock::start().utc(),
+        trust_clock,
+        lost_cdrs: &header.lost_cdrs,
+    };
+    restore.run().map_err(|error| failed(&error))
+}
+
+const GROUP: GroupId = GroupId(0);

@@ -1,0 +1,90 @@
+//! The page of a list that `node/api` declares with `command: "NOUN list"`, and that has no page of
+//! its own. It has the list's columns, and a filter for each query parameter.
+
+use holdline_api as api;
+use holdline_api::{AuditRule, Command, IdentityView, Operation, Presentation};
+use maud::{Markup, html};
+
+use crate::client::ConsoleUser;
+use crate::list;
+use crate::problem::malformed;
+use crate::text::{sentence, with_query};
+use crate::widget::{card, render};
+
+#[derive(Clone, Copy)]
+pub(super) struct DeclaredList {
+    /// The page's path, which is the last part of the endpoint's.
+    pub(super) path: &'static str,
+    operation: &'static Operation,
+    command: Command,
+}
+
+impl DeclaredList {
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        api::operations().filter_map(|operation| {
+            let command = operation.command.filter(|command| command.verb == "list")?;
+            let (_, path) = operation.endpoint.path.rsplit_once('/')?;
+            operation.segments().next().is_none().then_some(Self { path, operation, command })
+        })
+    }
+
+    pub(super) fn title(self) -> String {
+        sentence(&self.path.replace('-', " "))
+    }
+
+    pub(super) fn is_offered_to(self, identity: &IdentityView) -> bool {
+        identity.may(&self.operation.endpoint)
+    }
+
+    pub(super) fn is_audited(self) -> bool {
+        self.operation.endpoint.right.audit == AuditRule::Read
+    }
+
+    /// `given` is the query of the page's URL.
+    pub(super) async fn page(self, user: &ConsoleUser, given: &[(String, String)]) -> Markup {
+        let value = |name: &str| {
+            given.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value.trim())
+        };
+        let mut filters = self.operation.query_parameters();
+        let query: Vec<_> = filters
+            .iter()
+            .map(|parameter| (parameter.name.clone(), value(&parameter.name).to_owned()))
+            .filter(|(_, value)| !value.is_empty())
+            .collect();
+        filters.retain(|parameter| self.is_filter(&parameter.name, &user.identity));
+        let response = user.read(self.operation.request(&[], &query)).await;
+        let response = response.and_then(|json| (self.command.present)(json).map_err(malformed));
+        let table = render(&response, |presentation| match presentation {
+            Presentation::Details(grid) => list::grid(grid, user.now(), "None."),
+            Presentation::Page { grid, next } => html! {
+                (list::grid(grid, user.now(), "None."))
+                @if let Some(next) = next { a.more href=(self.next_url(&query, next)) { "Next" } }
+            },
+        });
+        html! {
+            @if !filters.is_empty() {
+                form.filter data-submit="filter" data-page=(self.path) data-keep {
+                    @for filter in &filters { label {
+                        (sentence(&filter.name.replace('_', " ")))
+                        input name=(filter.name) value=(value(&filter.name)) title=(filter.description);
+                    } }
+                    button.primary { "Show" }
+                }
+            }
+            (card(&self.title(), &format!("{} list", self.command.noun), &table))
+        }
+    }
+
+    fn is_filter(self, name: &str, identity: &IdentityView) -> bool {
+        let is_for_tenants =
+            self.operation.tenant_parameters.iter().any(|(known, _)| *known == name);
+        !["limit", "cursor"].contains(&name) && (identity.tenant.is_none() || is_for_tenants)
+    }
+
+    fn next_url(self, query: &[(String, String)], cursor: &str) -> String {
+        let filters = query.iter().filter(|(name, _)| name != "cursor");
+        let mut pairs: Vec<_> = filters.map(|(name, value)| (&**name, &**value)).collect();
+        pairs.push(("cursor", cursor));
+        with_query(&format!("#/{}", self.path), &pairs)
+    }
+}

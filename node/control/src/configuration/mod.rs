@@ -1,0 +1,197 @@
+//! Reads and changes the cluster configuration. Every change takes the same path: it is planned
+//! (`crate::plan`), validated on every node, committed as one version, and awaited on every node.
+
+mod replay;
+mod validation;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdline_api::{ConfigView, time};
+use holdline_cluster::forward::Forwarder;
+use holdline_config::{Config, ConfigHistory, PlanError, hide_secrets};
+use holdline_model::access::AccessRole;
+use holdline_model::deck::RatesId;
+use holdline_model::{
+    Command, ConfigVersion, ConfirmConfig, NodeId, Rejection, SetConfig, UtcOffset,
+};
+use holdline_replica::{Replica, ReplicaError};
+use holdline_switch::active_config::{ActiveConfig, wait_for_version};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+pub(crate) use self::validation::Validator;
+use crate::decks::Decks;
+use crate::error::ClusterApiError;
+use crate::plan::{ConfigChange, ConfigOutcome, PlanContext, check_confirmation};
+use crate::queries::AwaitConfig;
+
+/// The versions of the cluster configuration.
+#[derive(Debug)]
+pub struct Configuration {
+    pub(crate) replica: Replica,
+    pub(crate) node_file: Arc<Config>,
+    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
+    pub(crate) forwarder: Forwarder,
+    pub(crate) validator: Validator,
+    pub(crate) decks: Decks,
+}
+
+/// Returns a retained version and what it changed, with secrets hidden.
+fn view(history: &ConfigHistory, version: u64, offset: UtcOffset) -> Result<ConfigView, PlanError> {
+    let kept = history.versions.iter().find(|config| config.version == version);
+    Ok(ConfigView {
+        version,
+        at: kept.map(|kept| time::format(kept.at)),
+        author: kept.map(|kept| kept.author.clone()).unwrap_or_default(),
+        comment: kept.map(|kept| kept.comment.clone()).unwrap_or_default(),
+        confirm_by: kept.and_then(|kept| kept.confirm_by).map(|by| time::format(offset.to_utc(by))),
+        // The oldest retained version has no predecessor to compare with.
+        changes: history.diff(version.saturating_sub(1), version).unwrap_or_default(),
+        text: hide_secrets(history.text(version)?),
+    })
+}
+
+impl Configuration {
+    /// Returns the retained versions, newest first.
+    pub async fn versions(&self) -> Result<Vec<ConfigView>, ClusterApiError> {
+        let history = self.history();
+        let offset = self.replica.clock.read().offset;
+        let views = self.replica.run(move |_| {
+            let versions = history.versions.iter().rev();
+            versions.map(|kept| view(&history, kept.version, offset)).collect::<Result<Vec<_>, _>>()
+        });
+        Ok(views.await??)
+    }
+
+    /// Returns the active version, with secrets hidden.
+    pub async fn active(&self) -> Result<ConfigView, ClusterApiError> {
+        let history = self.history();
+        // Wait, so that data displayed next to it, such as trunk state, is at least as new.
+        wait_for_version(&self.config, history.current(), ACTIVATION_TIMEOUT).await;
+        let offset = self.replica.clock.read().offset;
+        Ok(self.replica.run(move |_| view(&history, history.current(), offset)).await??)
+    }
+
+    /// Describes the differences between two versions, one per line. `to` defaults to the active
+    /// version.
+    pub async fn diff(&self, from: u64, to: Option<u64>) -> Result<Vec<String>, ClusterApiError> {
+        let history = self.history();
+        let to = to.unwrap_or_else(|| history.current());
+        Ok(self.replica.run(move |_| history.diff(from, to)).await??)
+    }
+
+    /// Validates and plans a change, and commits it unless it is a dry run. On return it is active
+    /// on all nodes except those in `nodes_behind`.
+    pub async fn change(&self, mut change: ConfigChange) -> Result<ConfigOutcome, ClusterApiError> {
+        // The deadline for confirming and the grace period of a retention start at this node's time.
+        if !change.dry_run && !self.replica.clock.is_set() {
+            return Err(ReplicaError::NoQuorum.into());
+        }
+        for _ in 0..MAX_ATTEMPTS {
+            let history = self.history();
+            // A partial edit can be reapplied on top of a concurrent change. A whole document would
+            // undo that change, so it requires the current version.
+            if !change.to.is_partial() {
+                change.expected.get_or_insert_with(|| history.current());
+            }
+            if let Some(mut outcome) = self.try_change(change.clone(), history).await? {
+                outcome.confirm_by =
+                    outcome.confirm_by.map(|by| self.replica.clock.read().offset.to_utc(by));
+                return Ok(outcome);
+            }
+        }
+        Err(ReplicaError::Overloaded.into())
+    }
+
+    /// Confirms a version, so that it is not rolled back. `role` must permit its changes.
+    pub async fn confirm(&self, version: u64, role: AccessRole) -> Result<u64, ClusterApiError> {
+        let history = self.history();
+        self.replica.run(move |_| check_confirmation(&history, version, role)).await??;
+        let at = self.replica.clock.now();
+        Ok(self.replica.committed(&Command::ConfirmConfig(ConfirmConfig { version, at })).await?)
+    }
+
+    fn history(&self) -> ConfigHistory {
+        ConfigHistory::read(&self.node_file, &self.replica.state)
+    }
+
+    /// Plans and commits a change. Returns `None` if a concurrent change won; this node has then
+    /// applied that change.
+    async fn try_change(
+        &self,
+        change: ConfigChange,
+        history: ConfigHistory,
+    ) -> Result<Option<ConfigOutcome>, ClusterApiError> {
+        let at = self.replica.clock.now();
+        let dry_run = change.dry_run;
+        let context = PlanContext {
+            config: Arc::clone(&self.node_file),
+            state: self.replica.state.clone(),
+            rates: Arc::clone(&self.config.borrow().rates),
+            now: at,
+            utc: self.replica.clock.utc(),
+        };
+        let current = history.current();
+        let kept: Vec<_> =
+            history.versions.last().iter().flat_map(|last| RatesId::named_in(&last.text)).collect();
+        let planned = self.replica.run(move |_| {
+            change.plan(&history, &context, at).map(|(outcome, plan)| (outcome, Box::new(plan)))
+        });
+        let (mut outcome, plan) = planned.await??;
+        self.validator.validate_on_nodes(&plan, &mut outcome).await?;
+        if dry_run {
+            let routing = self.decks.planned_routing(plan.shared.clone()).await?;
+            let active = Arc::clone(&self.config.borrow().routing);
+            replay::count_rerouted(&self.replica, active, routing, &mut outcome).await;
+        }
+        if outcome.version > current {
+            let named = plan.shared.decks.iter().filter_map(|deck| deck.rates);
+            let new: Vec<_> = named.filter(|id| !kept.contains(id)).collect();
+            self.decks.pin(new, outcome.version).await?;
+            let Some(index) = self.commit(plan.command).await? else { return Ok(None) };
+            outcome.index = Some(index);
+        }
+        if !dry_run {
+            outcome.nodes_behind = self.nodes_behind(outcome.version).await;
+        }
+        Ok(Some(outcome))
+    }
+
+    async fn commit(&self, mut set: SetConfig) -> Result<Option<u64>, ReplicaError> {
+        set.config.at = self.replica.clock.utc();
+        let ours = set.config.clone();
+        match self.replica.committed(&Command::SetConfig(Box::new(set))).await {
+            Err(ReplicaError::Rejected(Rejection::ConfigVersion { .. })) => {
+                // The proposal may have been submitted twice and conflicted with itself.
+                self.replica.linearize().await.map_err(|_| ReplicaError::Undecided)?;
+                // It may have been confirmed since, which clears its deadline.
+                let is_committed = self.replica.state.configs().iter().any(|kept| {
+                    ConfigVersion { confirm_by: ours.confirm_by, ..(**kept).clone() } == ours
+                });
+                Ok(self.replica.raft.applied_index().filter(|_| is_committed))
+            }
+            decided => decided.map(Some),
+        }
+    }
+
+    /// Waits for all members to activate a version, and returns those that did not confirm it in
+    /// time.
+    async fn nodes_behind(&self, version: u64) -> Vec<NodeId> {
+        let members = self.replica.raft.status().members.into_keys();
+        let query = AwaitConfig(version);
+        self.forwarder.query_all(members, &query, |_| sleep(ACTIVATION_TIMEOUT)).await.missing
+    }
+
+    /// Serves [`AwaitConfig`].
+    pub(crate) async fn await_version(&self, version: u64) -> Result<(), String> {
+        let is_active = wait_for_version(&self.config, version, ACTIVATION_TIMEOUT).await;
+        is_active.then_some(()).ok_or_else(|| format!("version {version} is not active yet"))
+    }
+}
+
+/// The maximum number of attempts to commit a change that conflicts with concurrent ones.
+const MAX_ATTEMPTS: usize = 8;
+
+/// How long to wait for a node to activate a version.
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(2);

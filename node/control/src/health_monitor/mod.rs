@@ -1,0 +1,175 @@
+//! Serves the health verdict. The leader computes it for each request from reports that it collects
+//! at that moment, and the other nodes pass the request on.
+
+mod delivery;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use holdline_api::HealthStatus;
+use holdline_cluster::forward::Forwarder;
+use holdline_delivery::{Cursors, Outbox, Queues};
+use holdline_model::alarm::{AlarmTable, Finding};
+use holdline_model::balance::Account;
+use holdline_model::{Name, NodeId};
+use holdline_replica::{Replica, ReplicaError};
+use holdline_storage::StateReader;
+use holdline_switch::active_config::ActiveConfig;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::health::{self, HealthVerdict, NodeReport, Observation};
+use crate::monitor::ClusterMonitor;
+use crate::queries::{GetAlarmReport, GetHealth};
+use crate::status::ClusterStatus;
+
+/// Gathers what [`crate::health`] evaluates.
+#[derive(Debug)]
+pub struct HealthMonitor {
+    pub(crate) replica: Replica,
+    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
+    pub(crate) forwarder: Forwarder,
+    pub(crate) cluster: Arc<ClusterMonitor>,
+    pub(crate) outbox: Outbox,
+    pub(crate) cursors: Cursors,
+    pub(crate) queues: Queues,
+}
+
+impl HealthMonitor {
+    /// Returns the leader's verdict, or a red one if no leader provides it in time.
+    pub async fn verdict(&self) -> Result<HealthVerdict, ReplicaError> {
+        if let Ok(Some(verdict)) = timeout(LEADER_WITHIN, self.request()).await {
+            return Ok(verdict);
+        }
+        let table = self.replica.singleton::<AlarmTable>().await?;
+        let reports = self.reports(QUICKLY).await;
+        Ok(health::unconfirmed(&self.cluster.status_without_calls(), &reports, &table))
+    }
+
+    /// Requests the verdict from the leader, and from its successor if one is elected meanwhile.
+    async fn request(&self) -> Option<HealthVerdict> {
+        let mut leadership = self.replica.raft.leadership();
+        let query = GetHealth();
+        loop {
+            let leader = leadership.borrow().leader.clone()?;
+            let is_replaced = async {
+                leadership.wait_for(|now| now.leader.as_ref() != Some(&leader)).await.is_ok()
+            };
+            tokio::select! {
+                biased;
+                verdict = self.forwarder.query(leader.0, &query) => return verdict.ok().flatten(),
+                is_replaced = is_replaced => if !is_replaced { return None },
+            }
+        }
+    }
+
+    /// Computes the verdict. Returns `None` if this node is not the leader or cannot read its alarms.
+    pub(crate) async fn as_leader(&self) -> Option<HealthVerdict> {
+        let table = self.replica.singleton::<AlarmTable>().await.ok()?;
+        let reports = self.reports(REPORT_WITHIN).await;
+        let status = self.cluster.status_without_calls();
+        let seen = self.observe(&status, &reports, &table).await;
+        let is_leader = self.replica.raft.leadership().borrow().is_me;
+        is_leader.then(|| health::verdict(&status, &reports, &seen, &table))
+    }
+
+    /// Collects the reports, and returns the conditions that the alarms are reviewed against.
+    pub(crate) async fn conditions(&self, table: &AlarmTable) -> Observation {
+        let reports = self.reports(REPORT_WITHIN).await;
+        self.observe(&self.cluster.status_without_calls(), &reports, table).await
+    }
+
+    /// Returns the conditions that hold now. Both the alarms and the health verdict derive from it.
+    async fn observe(
+        &self,
+        status: &ClusterStatus,
+        reports: &BTreeMap<NodeId, NodeReport>,
+        table: &AlarmTable,
+    ) -> Observation {
+        let Replica { state, clock, .. } = &self.replica;
+        let mut seen = Observation::of_cluster(status, reports, table);
+        seen.found.extend(self.of_retention().await);
+        let active = Arc::clone(&self.config.borrow());
+        let config = &active.shared;
+        delivery::observe_feeds(&self.outbox, config, &mut seen);
+        let retention = state.cdr_retention();
+        delivery::observe_cursors(&self.cursors, config, &retention, clock.now(), &mut seen).await;
+        delivery::observe_webhooks(&self.queues, config, clock.now(), &mut seen).await;
+        for (tenant, account) in accounts(&self.replica).await.unwrap_or_default() {
+            seen.found.extend(health::of_account(&tenant, &account, clock.utc()));
+        }
+        seen
+    }
+
+    /// Returns a finding if a pause or a grace period keeps CDRs that the configured retention purges.
+    async fn of_retention(&self) -> Option<Finding> {
+        let retention = self.replica.state.cdr_retention();
+        let clock = self.replica.clock.read();
+        let finding = health::of_retention(&retention, clock)?;
+        let cutoff = retention.configured_cutoff(clock.now)?;
+        let oldest = self.replica.read(move |state| state.oldest_cdrs(cutoff, None, 1, true));
+        (oldest.await.ok()?.records > 0).then_some(finding)
+    }
+
+    /// Collects the members' reports. It waits up to `within` for a member that is alive, and only
+    /// briefly for the others.
+    async fn reports(&self, within: Duration) -> BTreeMap<NodeId, NodeReport> {
+        let members = self.replica.raft.status().members.into_keys();
+        let deadline = |node| timeout(within, self.seems_down(node)).map(drop);
+        self.forwarder.query_all(members, &GetAlarmReport(), deadline).await.by_node
+    }
+
+    async fn seems_down(&self, node: NodeId) {
+        sleep(QUICKLY).await;
+        while self.cluster.is_alive(node) {
+            sleep(QUICKLY).await;
+        }
+    }
+
+    /// Keeps the health metrics current.
+    pub(crate) async fn export_metrics(self: Arc<Self>) {
+        export(HealthStatus::Red, 0);
+        loop {
+            sleep(EXPORT_EVERY).await;
+            let mut pending = std::pin::pin!(self.verdict());
+            match timeout(LEADER_WITHIN * 2, &mut pending).await {
+                Ok(Ok(verdict)) => export(verdict.status, verdict.failure_tolerance),
+                Ok(Err(_)) => export(HealthStatus::Red, 0),
+                Err(_) => {
+                    // The disk hangs. Wait for the read, so that reads do not pile up.
+                    export(HealthStatus::Red, 0);
+                    let _outdated = pending.await;
+                }
+            }
+        }
+    }
+}
+
+fn export(status: HealthStatus, failure_tolerance: usize) {
+    holdline_metrics::health_status().set(f64::from(status as u8));
+    holdline_metrics::failure_tolerance().set(failure_tolerance as f64);
+}
+
+/// Returns the account of every tenant that has one.
+pub(crate) async fn accounts(replica: &Replica) -> Result<Vec<(Name, Account)>, ReplicaError> {
+    let all = |state: &StateReader| {
+        state.limits(|table| {
+            let accounts = table.accounts().all();
+            accounts.map(|(tenant, account)| (tenant.clone(), account.clone())).collect()
+        })
+    };
+    replica.read(all).await
+}
+
+/// The conditions of a node that responds more slowly are unknown.
+const REPORT_WITHIN: Duration = Duration::from_secs(1);
+
+/// Time for the leader to collect the reports, plus an intercontinental round trip.
+const LEADER_WITHIN: Duration = Duration::from_millis(1_500);
+
+/// How long to wait for a node that is probably down.
+const QUICKLY: Duration = Duration::from_millis(300);
+
+const EXPORT_EVERY: Duration = Duration::from_secs(2);

@@ -1,0 +1,53 @@
+//! Founds the cluster, changes its members, and drains them.
+
+use holdline_model::{ClusterId, Command, NodeId, SetDraining};
+use holdline_raft::{ChangedMembership, Founded, InitError, MemberChange};
+use holdline_replica::{Replica, ReplicaError};
+use tokio_util::sync::CancellationToken;
+use tracing::Instrument as _;
+
+use crate::error::ClusterApiError;
+use crate::monitor::MemberChanges;
+
+/// Changes the membership through this node. Clones are cheap.
+#[derive(Clone, Debug)]
+pub struct Membership {
+    pub(crate) replica: Replica,
+    pub(crate) changes: MemberChanges,
+}
+
+impl Membership {
+    /// Founds a cluster of this node and the other configured members. With `force`, a minority of
+    /// them may be unreachable.
+    pub async fn init(&self, force: bool) -> Result<Founded, ClusterApiError> {
+        let fresh = getrandom::u64().map_err(|error| InitError::Storage(error.to_string()))?;
+        Ok(self.replica.raft.init(ClusterId(fresh), force).await?)
+    }
+
+    /// Changes the membership through the leader. Returns once the change and its slot moves are
+    /// committed.
+    pub async fn change(&self, change: MemberChange) -> Result<ChangedMembership, ClusterApiError> {
+        let raft = self.replica.raft.clone();
+        let changes = self.changes.clone();
+        // The change runs in its own task, so a step in progress survives a client disconnect.
+        let client_gone = CancellationToken::new();
+        let _cancel_on_drop = client_gone.clone().drop_guard();
+        let number = changes.begin(self.replica.clock.utc(), &change);
+        let work = async move {
+            let outcome = raft.change_members(change, &client_gone).await;
+            changes.finish(number, &outcome);
+            outcome
+        };
+        match self.replica.tasks.spawn(work.in_current_span()).await {
+            Ok(outcome) => Ok(outcome?),
+            Err(_) => Err(ReplicaError::Stopping.into()),
+        }
+    }
+
+    /// Starts or stops draining a node, and returns the log index. The leader moves the slots
+    /// afterwards.
+    pub async fn set_draining(&self, node: NodeId, draining: bool) -> Result<u64, ReplicaError> {
+        let at = self.replica.clock.utc();
+        self.replica.committed(&Command::SetDraining(SetDraining { node, draining, at })).await
+    }
+}

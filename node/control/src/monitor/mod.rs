@@ -1,0 +1,13 @@
+//! Reads the current status of this node and of the cluster. [`crate::status`] has the types, and
+//! [`crate::health`] evaluates them.
+
+mod cluster;
+mod listeners;
+mod member_changes;
+mod node;
+mod presence;
+
+pub use cluster::ClusterMonitor;
+pub use listeners::Listeners;
+pub(crate) use member_changes::MemberChanges;
+pub use node::NodeMonitor;

@@ -1,0 +1,101 @@
+//! The state of the trunks as this node sees it, and how an operator disables one on all nodes.
+
+use std::sync::Arc;
+
+use holdline_api::TrunkRegistrationView;
+use holdline_config::TrunkConfig;
+use holdline_model::{Command, Name, NodeId, SetTrunk, TrunkDirection};
+use holdline_replica::{Replica, ReplicaError};
+use holdline_routing::{TrunkAccount, TrunkAddress, TrunkState, TrunksView};
+use holdline_sip::locate::Location;
+use holdline_switch::active_config::ActiveConfig;
+use holdline_transport::dns::Locator;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::peers::{Peers, QUERY_TIMEOUT};
+use crate::queries::AwaitTrunk;
+use crate::status::{NOT_RESOLVED_YET, TrunkStatus};
+
+/// Reports, enables and disables trunks.
+#[derive(Debug)]
+pub struct Trunks {
+    pub(crate) replica: Replica,
+    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
+    pub(crate) view: watch::Receiver<Arc<TrunksView>>,
+    pub(crate) locator: Locator,
+    pub(crate) peers: Peers,
+}
+
+impl Trunks {
+    /// Returns the status of each configured trunk, in configuration order.
+    pub fn status(&self) -> Vec<TrunkStatus> {
+        let Replica { state, clock, .. } = &self.replica;
+        let view = Arc::clone(&self.view.borrow());
+        let disabled = state.disabled_trunks();
+        let config = Arc::clone(&self.config.borrow());
+        let stored = holdline_switch::registrations::stored(state).unwrap_or_default();
+        let registrations = |account: &TrunkAccount| {
+            let ours = stored.iter().filter(|record| record.id.account == account.id);
+            let view = |record| TrunkRegistrationView::new(account.aor(), record, clock.read());
+            let mut views: Vec<_> = ours.map(view).collect();
+            if views.is_empty() {
+                views.push(TrunkRegistrationView { aor: account.aor(), ..Default::default() });
+            }
+            views
+        };
+        let status = config.shared.trunks.iter().map(|trunk| TrunkStatus {
+            name: trunk.name.clone(),
+            tenant: trunk.tenant.clone(),
+            address: trunk.next().0.to_string(),
+            resolves_to: self.resolves_to(trunk),
+            is_probed: trunk.probe,
+            health: view.trunks.get(&trunk.name).cloned().map(|mut health| {
+                if let TrunkState::Down { until: Some(until) } = &mut health.state {
+                    *until = clock.read().offset.to_utc(*until);
+                }
+                health
+            }),
+            disabled: disabled.get(&trunk.name).map(|record| record.direction),
+            disabled_since: disabled.since(&trunk.name),
+            registrations: trunk.policy.account.as_ref().map(registrations).unwrap_or_default(),
+        });
+        status.collect()
+    }
+
+    /// Enables or disables a trunk, and waits for the members to follow. Returns the log index, and
+    /// the members that did not confirm in time.
+    pub async fn set(
+        &self,
+        trunk: &Name,
+        disabled: Option<TrunkDirection>,
+    ) -> Result<(u64, Vec<NodeId>), ReplicaError> {
+        let set = SetTrunk { trunk: trunk.clone(), disabled, at: self.replica.clock.utc() };
+        let index = self.replica.committed(&Command::SetTrunk(set)).await?;
+        let is_routed_to = disabled.is_none_or(|direction| direction == TrunkDirection::Inbound);
+        let responses = self.peers.query_members(&AwaitTrunk(trunk.clone(), is_routed_to)).await;
+        Ok((index, responses.missing))
+    }
+
+    /// Serves [`AwaitTrunk`]. Shards read the view before each batch of messages.
+    pub(crate) async fn await_state(&self, trunk: &Name, enabled: bool) -> Result<(), String> {
+        let mut view = self.view.clone();
+        let is_done = |view: &Arc<TrunksView>| {
+            let health = view.trunks.get(trunk);
+            health.is_some_and(|health| (health.state != TrunkState::Disabled) == enabled)
+        };
+        let is_done = matches!(timeout(QUERY_TIMEOUT, view.wait_for(is_done)).await, Ok(Ok(_)));
+        is_done
+            .then_some(())
+            .ok_or_else(|| format!("the state of trunk {trunk} has not changed yet"))
+    }
+
+    /// Returns the last DNS result for a trunk, or `None` if its address is not a host name.
+    fn resolves_to(&self, trunk: &TrunkConfig) -> Option<Result<Arc<Location>, String>> {
+        let TrunkAddress::Name(query) = trunk.next().0 else { return None };
+        Some(match self.locator.last(query) {
+            Some(found) => found.map_err(|error| error.to_string()),
+            None => Err(NOT_RESOLVED_YET.to_owned()),
+        })
+    }
+}

@@ -1,0 +1,51 @@
+//! Delivers committed records to the outside: CDRs to sinks, events to webhooks and status callbacks,
+//! and alarms to their receivers.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `sinks` | the feed of CDRs, and the connectors for PostgreSQL, S3, HTTPS and Kafka |
+//! | `webhooks` | the feed of events for each webhook, and for each tenant's status callbacks |
+//! | [`receivers`] | the feed of alarm notifications |
+//! | `outbox` | the loop that runs every feed, on the leader only |
+//! | `retry` | the retry policy and the circuit breaker |
+//! | `cursors` | how far each sink and consumer has read the CDRs |
+//! | `queues` | the pending events and dead letters of webhooks and status callbacks |
+//! | `files` | the CA certificates and signing keys that a destination names |
+//!
+//! Invariant: delivery is at least once. A record waits in the replicated state until its
+//! destination has accepted it, so a new leader continues where the last commit ended.
+
+mod cursors;
+mod files;
+mod outbox;
+mod queues;
+pub mod receivers;
+mod retry;
+mod sinks;
+mod webhooks;
+
+use std::sync::Arc;
+
+use holdline_replica::Replica;
+use holdline_switch::Switch;
+use holdline_switch::runtime::NodeRuntime;
+
+pub use cursors::Cursors;
+pub use files::webhook_files;
+pub use outbox::{DeliveryState, FeedKind, Outbox};
+pub use queues::Queues;
+
+/// Starts the tasks, which deliver whenever this node is the leader.
+pub fn start(
+    runtime: &NodeRuntime,
+    replica: &Replica,
+    switch: &Switch,
+    alarm_sender: Arc<dyn receivers::AlarmSender>,
+) -> Outbox {
+    let Switch { config, auth_tokens, .. } = switch;
+    let outbox = Outbox::new(replica.clone());
+    sinks::start(runtime, &outbox, replica, config);
+    webhooks::start(runtime, &outbox, replica, config, auth_tokens);
+    receivers::start(runtime, &outbox, replica, config, alarm_sender);
+    outbox
+}

@@ -1,0 +1,54 @@
+//! What the feed passes to a connector.
+
+use holdline_api::CdrView;
+use holdline_config::Destination;
+use holdline_model::{Cdr, CdrId, PlannedBatch};
+
+/// One CDR in the format of a sink.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Record {
+    pub(super) id: CdrId,
+    /// A JSON object or a line of CSV, without a line ending.
+    pub(super) text: String,
+}
+
+/// Consecutive CDRs that pass a sink's filter. There may be none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Batch {
+    pub(super) bounds: PlannedBatch,
+    pub(super) records: Vec<Record>,
+}
+
+/// The right to write to a sink, as committed by the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Claim {
+    /// The cluster's random ID, which changes in a restore.
+    pub(super) cluster_id: u64,
+    pub(super) cluster_name: String,
+    /// [`holdline_model::CdrCursor::fence`].
+    pub(super) fence: u64,
+    /// [`holdline_model::CdrCursor::epoch`].
+    pub(super) epoch: u64,
+    /// [`holdline_model::CdrCursor::position`].
+    pub(super) position: CdrId,
+}
+
+impl Record {
+    /// Formats a CDR with all its fields, as the API does for an administrator.
+    #[must_use]
+    pub(super) fn new(destination: &Destination, cdr: &Cdr) -> Self {
+        let view = CdrView::from(cdr);
+        let text = match destination {
+            Destination::S3(sink) if sink.is_csv => view.csv(),
+            _ => serde_json::to_string(&view).expect("all map keys are strings"),
+        };
+        Self { id: cdr.id, text }
+    }
+}
+
+impl Batch {
+    pub(super) fn json_array(&self) -> String {
+        let texts: Vec<_> = self.records.iter().map(|record| record.text.as_str()).collect();
+        format!("[{}]", texts.join(","))
+    }
+}

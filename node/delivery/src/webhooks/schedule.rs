@@ -1,0 +1,231 @@
+//! Decides which pending deliveries of one queue are attempted, and when. It does no I/O, and holds
+//! their numbers but not their events.
+//!
+//! Invariant: of the deliveries about one subject, such as a call, only the oldest is attempted.
+//!
+//! Invariant: retries never take the turn of a first attempt. They have their own share of a host's
+//! requests and their own circuit breaker, so calls whose events keep failing delay no other call.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::retry::{CircuitBreaker, RetryPolicy};
+
+/// The deliveries of one queue that have been neither accepted nor given up.
+#[derive(Debug, Default)]
+pub(super) struct Schedule {
+    /// The subject of each delivery, by number.
+    pending: BTreeMap<u64, u64>,
+    subjects: HashMap<u64, Subject>,
+    hosts: BTreeMap<u64, Host>,
+    /// The host whose turn is next.
+    next_host: u64,
+    in_flight: usize,
+    /// The number of subjects whose last attempt failed.
+    failing: usize,
+}
+
+/// A request that has been started, and must be passed to [`Schedule::finish`].
+#[derive(Debug)]
+pub(super) struct Attempt {
+    pub(super) number: u64,
+    subject: u64,
+    is_retry: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Accepted,
+    Failed,
+    /// The delivery is no longer pending, so nothing was sent.
+    Gone,
+}
+
+#[derive(Debug)]
+struct Subject {
+    host: u64,
+    numbers: VecDeque<u64>,
+    failures: u32,
+    turn: Turn,
+}
+
+/// Where a subject waits in its [`Host`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Turn {
+    First(u64),
+    Retry(Instant),
+    InFlight,
+}
+
+#[derive(Debug, Default)]
+struct Host {
+    /// Subjects by the number of their oldest delivery.
+    first: BTreeSet<(u64, u64)>,
+    /// Subjects by the end of their backoff.
+    retries: BTreeSet<(Instant, u64)>,
+    /// For first attempts, and for retries.
+    lanes: [Lane; 2],
+}
+
+/// A host's requests of one kind.
+#[derive(Debug)]
+struct Lane {
+    in_flight: usize,
+    breaker: CircuitBreaker,
+}
+
+impl Default for Lane {
+    fn default() -> Self {
+        Self { in_flight: 0, breaker: CircuitBreaker::new(OPEN_AFTER) }
+    }
+}
+
+impl Host {
+    /// Returns when the next request of this kind may start, unless that depends on a response.
+    fn start_at(&self, is_retry: bool, now: Instant) -> Option<Instant> {
+        let lane = &self.lanes[usize::from(is_retry)];
+        let (due, limit) = match is_retry {
+            true => (self.retries.first()?.0, MAX_RETRIES_PER_HOST),
+            false => (self.first.first().map(|_| now)?, MAX_FIRST_ATTEMPTS_PER_HOST),
+        };
+        let (due, limit) = lane.breaker.probe_at().map_or((due, limit), |at| (due.max(at), 1));
+        (lane.in_flight < limit).then_some(due)
+    }
+
+    fn is_unused(&self) -> bool {
+        self.first.is_empty()
+            && self.retries.is_empty()
+            && self.lanes.iter().all(|lane| lane.in_flight == 0)
+    }
+}
+
+impl Schedule {
+    /// Adds a delivery, whose number is above all earlier ones. `subject` and `host` are hashes.
+    pub(super) fn add(&mut self, number: u64, subject: u64, host: u64) {
+        self.pending.insert(number, subject);
+        let entry = self.subjects.entry(subject).or_insert_with(|| {
+            let host = host % MAX_HOSTS;
+            self.hosts.entry(host).or_default().first.insert((number, subject));
+            Subject { host, numbers: VecDeque::new(), failures: 0, turn: Turn::First(number) }
+        });
+        entry.numbers.push_back(number);
+    }
+
+    /// Drops the deliveries before this number, which have become dead letters.
+    pub(super) fn forget_before(&mut self, first: u64) {
+        while let Some(oldest) = self.pending.first_entry().filter(|entry| *entry.key() < first) {
+            let id = oldest.remove();
+            let Some(subject) = self.subjects.get_mut(&id) else { continue };
+            subject.numbers.pop_front();
+            if subject.numbers.is_empty() && subject.turn != Turn::InFlight {
+                self.remove(id);
+            }
+        }
+    }
+
+    /// Returns whether a delivery has failed and is still pending.
+    pub(super) const fn is_failing(&self) -> bool {
+        self.failing > 0
+    }
+
+    /// Returns when [`Self::start`] has an attempt, unless that depends on a response.
+    pub(super) fn start_at(&self, now: Instant) -> Option<Instant> {
+        let hosts = self.hosts.values().filter(|_| self.in_flight < MAX_REQUESTS);
+        hosts
+            .flat_map(|host| [false, true].map(|is_retry| host.start_at(is_retry, now)))
+            .flatten()
+            .min()
+    }
+
+    /// Returns the next attempt that may start now. The hosts take turns.
+    pub(super) fn start(&mut self, now: Instant) -> Option<Attempt> {
+        if self.in_flight >= MAX_REQUESTS {
+            return None;
+        }
+        let mut hosts =
+            self.hosts.range(self.next_host..).chain(self.hosts.range(..self.next_host));
+        let (key, is_retry) = hosts.find_map(|(key, host)| {
+            let is_due =
+                |is_retry: &bool| host.start_at(*is_retry, now).is_some_and(|at| at <= now);
+            Some((*key, [false, true].into_iter().find(is_due)?))
+        })?;
+        let host = self.hosts.get_mut(&key)?;
+        let id = if is_retry { host.retries.pop_first()?.1 } else { host.first.pop_first()?.1 };
+        let subject = self.subjects.get_mut(&id)?;
+        let number = *subject.numbers.front()?;
+        subject.turn = Turn::InFlight;
+        host.lanes[usize::from(is_retry)].in_flight += 1;
+        self.in_flight += 1;
+        self.next_host = key + 1;
+        Some(Attempt { number, subject: id, is_retry })
+    }
+
+    pub(super) fn finish(&mut self, attempt: &Attempt, outcome: Outcome, now: Instant) {
+        let Attempt { number, subject: id, is_retry } = *attempt;
+        let subject = self.subjects.get_mut(&id).expect("a subject is kept during its attempt");
+        let host = self.hosts.get_mut(&subject.host).expect("a host is kept during an attempt");
+        let lane = &mut host.lanes[usize::from(is_retry)];
+        lane.in_flight -= 1;
+        self.in_flight -= 1;
+        self.failing -= usize::from(subject.failures > 0);
+        if outcome == Outcome::Failed {
+            lane.breaker.record_failure(PROBES, now);
+            subject.failures = subject.failures.saturating_add(1);
+            self.failing += 1;
+        } else {
+            subject.failures = 0;
+            if self.pending.remove(&number).is_some() {
+                subject.numbers.pop_front();
+            }
+        }
+        if outcome == Outcome::Accepted {
+            host.lanes.iter_mut().for_each(|lane| lane.breaker.record_success());
+        }
+        match (subject.numbers.front(), subject.failures) {
+            (None, _) => self.remove(id),
+            (Some(&next), 0) => {
+                subject.turn = Turn::First(next);
+                host.first.insert((next, id));
+            }
+            (Some(_), failures) => {
+                let at = now + RETRIES.delay(failures);
+                subject.turn = Turn::Retry(at);
+                host.retries.insert((at, id));
+            }
+        }
+    }
+
+    fn remove(&mut self, id: u64) {
+        let Some(subject) = self.subjects.remove(&id) else { return };
+        self.failing -= usize::from(subject.failures > 0);
+        let Some(host) = self.hosts.get_mut(&subject.host) else { return };
+        match subject.turn {
+            Turn::First(number) => _ = host.first.remove(&(number, id)),
+            Turn::Retry(at) => _ = host.retries.remove(&(at, id)),
+            Turn::InFlight => {}
+        }
+        if host.is_unused() {
+            self.hosts.remove(&subject.host);
+        }
+    }
+}
+
+/// The concurrent requests of one queue.
+pub(super) const MAX_REQUESTS: usize = 128;
+/// Enough for 1,200 events per second if a response takes 50 ms.
+pub(super) const MAX_FIRST_ATTEMPTS_PER_HOST: usize = 64;
+const MAX_RETRIES_PER_HOST: usize = 16;
+
+/// A tenant chooses its hosts, and each step examines all of them. Hosts share an entry beyond this.
+const MAX_HOSTS: u64 = 1_024;
+
+/// After this many consecutive failures, a host gets one request at a time until one succeeds.
+const OPEN_AFTER: u32 = 8;
+const PROBES: RetryPolicy =
+    RetryPolicy { first_delay: Duration::from_secs(1), max_delay: Duration::from_secs(1) };
+
+/// The retries of one subject.
+const RETRIES: RetryPolicy =
+    RetryPolicy { first_delay: Duration::from_secs(1), max_delay: Duration::from_secs(300) };

@@ -1,0 +1,120 @@
+//! This node's replica of the cluster's state, as the tasks beside the message path use it: they read
+//! it off the async threads, and change it by committing commands.
+//!
+//! Every node has all of the state, so every node can serve every request. A read may lag behind the
+//! leader unless [`Replica::linearize`] precedes it.
+//!
+//! Invariant: all methods are cancel-safe. A canceled commit is either proposed in full or not at all.
+
+mod cdrs;
+mod error;
+
+use std::time::Duration;
+
+use holdline_model::{Command, Keyed, NodeId};
+use holdline_raft::{RaftHandle, low_priority, offload};
+use holdline_storage::StateReader;
+use holdline_switch::clock::Clock;
+use holdline_switch::runtime::NodeRuntime;
+use tokio_util::task::TaskTracker;
+
+pub use error::ReplicaError;
+
+/// Reads the replicated state and commits commands. Clones are cheap.
+#[derive(Clone, Debug)]
+pub struct Replica {
+    /// The node that has this replica.
+    pub node: NodeId,
+    pub raft: RaftHandle,
+    /// Only what it keeps in memory may be read directly. Everything else needs [`Self::read`].
+    pub state: StateReader,
+    pub clock: Clock,
+    pub tasks: TaskTracker,
+}
+
+/// One page of a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Page<T, C> {
+    pub items: Vec<T>,
+    /// The cursor for the next page; `None` at the end of the list.
+    pub next: Option<C>,
+}
+
+impl Replica {
+    #[must_use]
+    pub fn new(runtime: &NodeRuntime, raft: RaftHandle) -> Self {
+        Self {
+            node: runtime.config.node.id,
+            state: raft.state(),
+            raft,
+            clock: runtime.clock.clone(),
+            tasks: runtime.tasks.clone(),
+        }
+    }
+
+    /// Reads the state on a blocking thread.
+    pub async fn read<T: Send + 'static, E: Into<ReplicaError> + Send + 'static>(
+        &self,
+        read: impl FnOnce(&StateReader) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, ReplicaError> {
+        self.run(read).await?.map_err(Into::into)
+    }
+
+    /// Like [`Self::read`], for work that cannot fail or has an error type of its own.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&StateReader) -> T + Send + 'static,
+    ) -> Result<T, ReplicaError> {
+        let state = self.state.clone();
+        offload(&self.tasks, move || work(&state)).await.map_err(|_| ReplicaError::Stopping)
+    }
+
+    /// Like [`Self::run`], for work that takes seconds and must leave the processor to calls.
+    pub async fn run_low_priority<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&StateReader) -> T + Send + 'static,
+    ) -> Result<T, ReplicaError> {
+        let state = self.state.clone();
+        low_priority(&self.tasks, move || work(&state)).await.map_err(|_| ReplicaError::Stopping)
+    }
+
+    /// Returns the only record of a type, such as the alarm table, or its default if none is stored.
+    pub async fn singleton<T: Keyed + Default + Send + 'static>(&self) -> Result<T, ReplicaError> {
+        Ok(self.read(|state| state.keyed::<T>(&[])).await?.unwrap_or_default())
+    }
+
+    /// Waits, with a timeout, until this node has applied everything committed before the call.
+    pub async fn linearize(&self) -> Result<(), ReplicaError> {
+        self.raft.linearize(LINEARIZE_TIMEOUT).await.map_err(ReplicaError::NotCurrent)
+    }
+
+    /// Commits a command and returns its log index. Waits up to a second for this node to apply it,
+    /// so that a client reads its own writes.
+    pub async fn committed(&self, command: &Command) -> Result<u64, ReplicaError> {
+        let index = self.commit(command).await?;
+        self.wait_for_apply(index).await;
+        Ok(index)
+    }
+
+    /// Commits a command and returns its log index. This node may not have applied it yet.
+    pub async fn commit(&self, command: &Command) -> Result<u64, ReplicaError> {
+        Ok(self.raft.propose(command).await?.entry().ok_or(ReplicaError::NoQuorum)??)
+    }
+
+    /// Waits up to a second for this node to apply the entry at `index`.
+    pub async fn wait_for_apply(&self, index: u64) {
+        for _ in 0..APPLY_POLLS {
+            if self.raft.applied_index().is_some_and(|applied| applied >= index) {
+                break;
+            }
+            tokio::time::sleep(APPLY_POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Longer than an election, and shorter than a client's timeout.
+const LINEARIZE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The maximum number of checks for whether a write has been applied.
+const APPLY_POLLS: u32 = 100;
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(10);
