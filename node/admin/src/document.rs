@@ -56,7 +56,12 @@ fn document() -> OpenApi {
         document.paths.add_path_operation(declared.endpoint.path, methods, operation);
     }
     components.schemas.extend(schemas);
-    components.schemas.values_mut().for_each(require_all_fields);
+    for (name, schema) in &mut components.schemas {
+        // Streams and webhooks omit the fields that do not apply to an event's type.
+        if *name != holdline_api::EventDataView::name() {
+            require_all_fields(schema);
+        }
+    }
     let token = Http::builder().scheme(HttpAuthScheme::Bearer).description(Some(TOKEN)).build();
     components.add_security_scheme("token", SecurityScheme::Http(token));
     document.components = Some(components);

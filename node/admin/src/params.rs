@@ -71,6 +71,19 @@ pub(super) fn limit(limit: Option<usize>) -> Result<usize, Problem> {
     }
 }
 
+/// Validates the `duration_s` of a ban or a silence, applies the default, and returns milliseconds.
+pub(super) fn lifetime_ms(duration_s: Option<u64>) -> Result<u64, Problem> {
+    let duration_s = duration_s.unwrap_or(DEFAULT_LIFETIME_S);
+    if !(1..=MAX_LIFETIME_S).contains(&duration_s) {
+        let detail = format!("duration_s {duration_s} is out of range");
+        return Err(BadRequest::problem(detail, format!("use 1 to {MAX_LIFETIME_S} seconds")));
+    }
+    Ok(duration_s * 1_000)
+}
+
+const DEFAULT_LIFETIME_S: u64 = 3_600;
+const MAX_LIFETIME_S: u64 = 366 * 86_400;
+
 const DEFAULT_PAGE: usize = 100;
 
 /// The maximum page size.

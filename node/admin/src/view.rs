@@ -340,10 +340,15 @@ impl View {
         }
         // The route rejects a malformed query.
         let pairs = Query::<Vec<(String, String)>>::try_from_uri(uri).map(|Query(pairs)| pairs);
+        let declared = operation.query_parameters();
         for (name, value) in pairs.unwrap_or_default() {
-            let allowed = operation.tenant_parameters;
-            let tenant = self.tenant.as_ref();
-            let is_allowed = tenant.is_none_or(|tenant| tenant.allows(allowed, &name, &value));
+            let is_declared = declared.iter().any(|parameter| parameter.name == name);
+            let is_allowed = self.tenant.as_ref().is_none_or(|tenant| {
+                let allows = |at: &Operation| tenant.allows(at.tenant_parameters, &name, &value);
+                // A stray parameter of another endpoint, such as `limit`, selects nothing. The
+                // route ignores it or responds with 400, as it does for every token.
+                if is_declared { allows(operation) } else { holdline_api::operations().any(allows) }
+            });
             let name = shortened(&name);
             if !is_allowed {
                 return Err(Forbidden::problem(

@@ -8,7 +8,6 @@ use axum::http::{self, Method, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
-use crate::restrict::{Restrict, TenantFilter};
 use crate::rights::Right;
 
 /// An endpoint of the admin API.
@@ -24,10 +23,6 @@ pub struct Endpoint {
 /// The response type of an endpoint that does not respond with JSON.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub enum Raw {}
-
-impl Restrict for Raw {
-    fn restrict(&mut self, _: &TenantFilter) {}
-}
 
 /// A request whose successful response is a `T`.
 #[derive(Clone)]

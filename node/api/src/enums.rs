@@ -4,9 +4,7 @@ use holdline_derive::View;
 use holdline_model::program::Origin;
 use holdline_model::{HangupBy, Relocation, Transport};
 use serde::{Deserialize, Serialize};
-use utoipa::openapi::RefOr;
-use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
-use utoipa::{PartialSchema, ToSchema};
+use utoipa::ToSchema;
 
 /// A SIP transport.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
@@ -76,19 +74,6 @@ impl RelocationState {
         }
     }
 }
-
-/// The schema of [`holdline_model::EndReason`], whose crate does not know OpenAPI.
-#[derive(Debug)]
-pub struct EndReason;
-
-impl PartialSchema for EndReason {
-    fn schema() -> RefOr<Schema> {
-        let reasons = holdline_model::EndReason::ALL.iter().map(|reason| reason.as_str());
-        ObjectBuilder::new().schema_type(Type::String).enum_values(Some(reasons)).into()
-    }
-}
-
-impl ToSchema for EndReason {}
 
 #[cfg(test)]
 mod tests {

@@ -13,9 +13,11 @@ use holdline_model::access::{AccessRole, AuditKind};
 use holdline_model::rejected::OTHER;
 use holdline_model::{
     Aor, CallId, CdrId, Cidr, Currency, EndReason, Money, Name, NodeId, Price, Target,
+    TrunkDirection,
 };
 use holdline_trace::RowKind;
 
+use crate::endpoint::Raw;
 use crate::time::Timestamp;
 
 /// The tenant whose token has sent a request.
@@ -154,5 +156,4 @@ macro_rules! indivisible {
 
 indivisible!((), bool, u8, u16, u32, u64, usize, i64, f64, String, IpAddr, SocketAddr, Timestamp);
 indivisible!(AccessRole, Aor, AuditKind, CallId, CdrId, Cidr, Currency, Money, Name, NodeId, Price);
-indivisible!(EndReason, RowKind);
-indivisible!(holdline_model::TrunkDirection);
+indivisible!(EndReason, Raw, RowKind, TrunkDirection);

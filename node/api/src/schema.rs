@@ -57,6 +57,10 @@ pub(crate) fn integer(minimum: usize) -> ObjectBuilder {
     ObjectBuilder::new().schema_type(Type::Integer).format(Some(format)).minimum(Some(minimum))
 }
 
+fn end_reasons() -> impl Iterator<Item = &'static str> {
+    holdline_model::EndReason::ALL.iter().map(|reason| reason.as_str())
+}
+
 macro_rules! schemas {
     ($(#[doc = $doc:literal] $name:ident = $schema:expr;)+) => {$(
         #[doc = $doc]
@@ -86,6 +90,8 @@ schemas! {
     Cidr = string().examples(["192.0.2.0/24"]);
     /// An ISO 4217 currency code.
     Currency = string().pattern(Some("^[A-Z]{3}$")).examples(["EUR"]);
+    /// Why a call ended (docs/reference/cdr.md).
+    EndReason = string().enum_values(Some(end_reasons()));
     /// An exact decimal amount or price, with up to twelve decimal places.
     Money = string().format(Some(SchemaFormat::Custom("decimal".into()))).examples(["0.0042"]);
     /// The name of a tenant, trunk, PoP or similar resource.

@@ -8,12 +8,6 @@ use serde::de::DeserializeOwned;
 
 pub(super) use holdline_api::duration::format_approx_ms as duration;
 
-/// Shortens an API timestamp to whole seconds: `2026-11-23 00:00:00`.
-pub(super) fn time(text: &str) -> String {
-    let seconds = text.get(..19).unwrap_or(text);
-    seconds.replace('T', " ")
-}
-
 /// Formats a configured duration given in seconds: `90d`, `1d12h`, `30m`.
 pub(super) fn long(seconds: u64) -> String {
     holdline_api::duration::format(Duration::from_secs(seconds))

@@ -7,7 +7,7 @@
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
 use comfy_table::{CellAlignment, ContentArrangement, presets};
-use holdline_api::{Grid, HealthStatus, PageView, Table};
+use holdline_api::{Grid, HealthStatus, Table};
 pub(crate) use holdline_telemetry::escape;
 
 /// Standard output and standard error, or buffers in tests.
@@ -155,12 +155,6 @@ impl Console {
     /// Writes a list of views as a table.
     pub(crate) fn table(&mut self, items: &[impl Table]) -> io::Result<()> {
         self.grid(&Grid::new(items))
-    }
-
-    /// Writes a page as a table, followed by the cursor of the next page.
-    pub(crate) fn page(&mut self, page: &PageView<impl Table>) -> io::Result<()> {
-        self.table(&page.items)?;
-        self.next_page(page.next.as_deref())
     }
 
     pub(crate) fn next_page(&mut self, cursor: Option<&str>) -> io::Result<()> {

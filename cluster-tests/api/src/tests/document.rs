@@ -286,8 +286,12 @@ fn conforms(schema: &Value, value: &Value, at: &str) {
         }
         (Value::Object(fields), Value::Object(documented)) => {
             assert!(fields.keys().eq(documented.keys()), "{at}: {fields:?}");
-            let required = schema["required"].as_array().expect(at);
-            assert_eq!(required.len(), documented.len(), "{at}: every field is required");
+            let required = schema["required"].as_array().map_or(0, Vec::len);
+            if *schema == PARSED["components"]["schemas"]["EventDataView"] {
+                assert_eq!(required, 0, "{at}: streams and webhooks omit what is null");
+            } else {
+                assert_eq!(required, documented.len(), "{at}: every field is required");
+            }
             for (key, field) in fields {
                 conforms(&documented[key], field, &format!("{at}.{key}"));
             }

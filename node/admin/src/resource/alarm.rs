@@ -109,11 +109,7 @@ impl AlarmApi<Context> for Alarms {
         Context { caller, .. }: &Context,
         query: SilenceQuery,
     ) -> Result<SilenceView, Problem> {
-        let duration_s = query.duration_s.unwrap_or(DEFAULT_SILENCE_S);
-        if !(1..=MAX_SILENCE_S).contains(&duration_s) {
-            let detail = format!("duration_s {duration_s} is out of range");
-            return Err(BadRequest::problem(detail, format!("use 1 to {MAX_SILENCE_S} seconds")));
-        }
+        let lifetime_ms = params::lifetime_ms(query.duration_s)?;
         if let Some(word) =
             query.kind.as_deref().filter(|word| AlarmKind::from_name(word).is_none())
         {
@@ -123,7 +119,7 @@ impl AlarmApi<Context> for Alarms {
         }
         let matcher = AlarmMatcher { kind: query.kind, subject: line("subject", query.subject)? };
         let note = self.note(caller, query.comment)?;
-        let silence = Silence { matcher, until: note.at.plus_ms(duration_s * 1_000), note };
+        let silence = Silence { matcher, until: note.at.plus_ms(lifetime_ms), note };
         self.change(AlarmCommand::Silence(silence.clone())).await?;
         let table = self.replica.singleton::<AlarmTable>().await?;
         let stored = table.silences.iter().find(|(_, stored)| stored.matcher == silence.matcher);
@@ -133,17 +129,13 @@ impl AlarmApi<Context> for Alarms {
         Ok(view)
     }
 
-    async fn remove_silence(
-        &self,
-        Context { caller, .. }: &Context,
-        id: u64,
-    ) -> Result<(), Problem> {
+    async fn remove_silence(&self, context: &Context, id: u64) -> Result<(), Problem> {
         let mut table = self.replica.singleton::<AlarmTable>().await?;
         let Some(silence) = table.silences.remove(&id) else {
             return Err(NotFound::problem(format!("silence {id} does not exist"), SEE_LIST));
         };
         self.change(AlarmCommand::Unsilence { id, at: self.replica.clock.utc() }).await?;
-        caller.changed("silence", &SilenceView::new(id, &silence), &());
+        context.caller.changed("silence", &SilenceView::new(id, &silence), &());
         Ok(())
     }
 }
@@ -191,8 +183,3 @@ fn line(name: &str, text: Option<String>) -> Result<Option<String>, Problem> {
 }
 
 const SEE_LIST: &str = "see holdline alarm list";
-
-const DEFAULT_SILENCE_S: u64 = 3_600;
-
-/// The longest silence: one year.
-const MAX_SILENCE_S: u64 = 366 * 86_400;

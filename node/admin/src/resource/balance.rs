@@ -27,12 +27,8 @@ pub(super) struct Balances {
 }
 
 impl BalanceApi<Context> for Balances {
-    async fn get_balance(
-        &self,
-        Context { caller, .. }: &Context,
-        name: String,
-    ) -> Result<BalanceView, Problem> {
-        self.find(caller, name.into()).await
+    async fn get_balance(&self, context: &Context, name: String) -> Result<BalanceView, Problem> {
+        self.find(&context.caller, name.into()).await
     }
 
     async fn list_top_ups(

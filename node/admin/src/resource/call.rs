@@ -80,12 +80,8 @@ impl CallApi<Context> for Calls {
         Ok(self.details(context, call).await?)
     }
 
-    async fn hang_up_call(
-        &self,
-        Context { caller, .. }: &Context,
-        call: CallId,
-    ) -> Result<Reply<()>, Problem> {
-        let was_active = self.hang_up(caller, call).await?;
+    async fn hang_up_call(&self, context: &Context, call: CallId) -> Result<Reply<()>, Problem> {
+        let was_active = self.hang_up(&context.caller, call).await?;
         let status = if was_active { StatusCode::ACCEPTED } else { StatusCode::NO_CONTENT };
         Ok(Reply::new(()).status(status))
     }

@@ -61,7 +61,7 @@ impl EventApi<Context> for Events {
         let start = match last.filter(|id| !id.is_empty()).or(query.after.as_deref()) {
             None => StreamStart::Now,
             Some("oldest") => StreamStart::Oldest,
-            Some(id) => StreamStart::After(params::parse("the last event's id", id, EXAMPLE_ID)?),
+            Some(id) => StreamStart::After(params::parse("after", id, EXAMPLE_ID)?),
         };
         let call = query.call.as_deref().map(|id| params::parse("call", id, CALL_ID.example));
         let call = call.transpose()?;

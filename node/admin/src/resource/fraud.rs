@@ -39,13 +39,9 @@ impl FraudApi<Context> for FraudControl {
         self.suspend(caller, customer, body).await
     }
 
-    async fn resume_tenant(
-        &self,
-        Context { caller, .. }: &Context,
-        name: String,
-    ) -> Result<Reply<()>, Problem> {
+    async fn resume_tenant(&self, context: &Context, name: String) -> Result<Reply<()>, Problem> {
         let customer = self.tenant(name.into()).await?;
-        self.resume(caller, customer).await
+        self.resume(&context.caller, customer).await
     }
 
     async fn suspend_user(
@@ -59,11 +55,7 @@ impl FraudApi<Context> for FraudControl {
         self.suspend(caller, customer, body).await
     }
 
-    async fn resume_user(
-        &self,
-        Context { caller, .. }: &Context,
-        aor: Aor,
-    ) -> Result<Reply<()>, Problem> {
+    async fn resume_user(&self, context: &Context, aor: Aor) -> Result<Reply<()>, Problem> {
         // Since its suspension, the user may have been removed or moved to another tenant.
         let user = Some(aor.clone());
         let find = move |table: &LimitTable| {
@@ -72,9 +64,9 @@ impl FraudApi<Context> for FraudControl {
         };
         let customer = match self.replica.read(move |state| state.limits(find)).await? {
             Some(suspended) => suspended,
-            None => self.user(caller, aor).await?,
+            None => self.user(&context.caller, aor).await?,
         };
-        self.resume(caller, customer).await
+        self.resume(&context.caller, customer).await
     }
 
     async fn get_fraud_status(&self, _: &Context) -> Result<FraudStatusView, Problem> {

@@ -117,18 +117,14 @@ impl NumberApi<Context> for Numbers {
         Ok(Reply::raw(([(header::CONTENT_TYPE, "text/csv; charset=utf-8; header=present")], body)))
     }
 
-    async fn show_number(
-        &self,
-        Context { caller, .. }: &Context,
-        id: String,
-    ) -> Result<NumberView, Problem> {
+    async fn show_number(&self, context: &Context, id: String) -> Result<NumberView, Problem> {
         let wanted = range("id", &id)?;
         let found = self.replica.run(move |state| {
             let table = state.numbers();
             let entry = table.get(wanted.first).filter(|entry| wanted.last <= entry.range.last);
             entry.map(NumberView::from)
         });
-        found.await?.filter(|entry| caller.can_see(&entry.tenant)).ok_or_else(|| {
+        found.await?.filter(|entry| context.caller.can_see(&entry.tenant)).ok_or_else(|| {
             let detail = format!("no entry has {wanted}");
             NotFound::problem(detail, "list the numbers to see which exist")
         })

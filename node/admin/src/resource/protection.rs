@@ -19,11 +19,6 @@ use tokio::sync::{oneshot, watch};
 use crate::dispatch::Context;
 use crate::params;
 
-const DEFAULT_BAN_S: u64 = 3_600;
-
-/// The longest ban: one year.
-const MAX_BAN_S: u64 = 366 * 86_400;
-
 const DEFAULT_TOP: usize = 20;
 const MAX_TOP: usize = 100;
 
@@ -48,16 +43,12 @@ impl ProtectionApi<Context> for NodeProtection {
         query: BanQuery,
     ) -> Result<BanView, Problem> {
         let block = parse_cidr(&cidr)?;
-        let duration_s = query.duration_s.unwrap_or(DEFAULT_BAN_S);
-        if !(1..=MAX_BAN_S).contains(&duration_s) {
-            let detail = format!("duration_s {duration_s} is out of range");
-            return Err(BadRequest::problem(detail, format!("use 1 to {MAX_BAN_S} seconds")));
-        }
+        let lifetime_ms = params::lifetime_ms(query.duration_s)?;
         let scope = match query.scope {
             BanExtent::New => BanScope::New,
             BanExtent::All => BanScope::All,
         };
-        let until = self.protection.clock.now().plus_ms(duration_s * 1_000);
+        let until = self.protection.clock.now().plus_ms(lifetime_ms);
         let (reply, outcome) = oneshot::channel();
         self.protection.submit(BanEvent::Add { block, until, scope, reply });
         let ban =
@@ -67,16 +58,12 @@ impl ProtectionApi<Context> for NodeProtection {
         Ok(view)
     }
 
-    async fn remove_ban(
-        &self,
-        Context { caller, .. }: &Context,
-        cidr: String,
-    ) -> Result<(), Problem> {
+    async fn remove_ban(&self, context: &Context, cidr: String) -> Result<(), Problem> {
         let block = parse_cidr(&cidr)?;
         let (reply, outcome) = oneshot::channel();
         self.protection.submit(BanEvent::Remove { block, reply });
         outcome.await.map_err(|_| ReplicaError::Overloaded)?.map_err(ClusterApiError::Ban)?;
-        caller.changed("ban.cidr", &block.to_string(), &());
+        context.caller.changed("ban.cidr", &block.to_string(), &());
         Ok(())
     }
 

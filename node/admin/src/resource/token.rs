@@ -49,11 +49,8 @@ impl TokenApi<Context> for Tokens {
         })
     }
 
-    async fn list_tokens(
-        &self,
-        Context { caller, .. }: &Context,
-    ) -> Result<PageView<TokenView>, Problem> {
-        let tokens = self.visible(caller).await?;
+    async fn list_tokens(&self, context: &Context) -> Result<PageView<TokenView>, Problem> {
+        let tokens = self.visible(&context.caller).await?;
         let items = tokens.iter().map(|token| view(token, self.clock.utc())).collect();
         Ok(PageView { items, next: None })
     }

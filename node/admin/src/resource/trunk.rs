@@ -22,12 +22,9 @@ pub(super) struct TrunkStates {
 }
 
 impl TrunkApi<Context> for TrunkStates {
-    async fn list_trunks(
-        &self,
-        Context { caller, .. }: &Context,
-    ) -> Result<PageView<TrunkView>, Problem> {
+    async fn list_trunks(&self, context: &Context) -> Result<PageView<TrunkView>, Problem> {
         let mut trunks = self.trunks.status();
-        trunks.retain(|trunk| caller.can_see(&trunk.tenant));
+        trunks.retain(|trunk| context.caller.can_see(&trunk.tenant));
         Ok(PageView { items: trunks.iter().map(TrunkView::from).collect(), next: None })
     }
 

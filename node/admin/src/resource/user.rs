@@ -42,12 +42,8 @@ impl UserApi<Context> for Users {
         Ok(PageView { items, next: page.next.map(|aor| aor.to_string()) })
     }
 
-    async fn show_user(
-        &self,
-        Context { caller, .. }: &Context,
-        aor: Aor,
-    ) -> Result<UserView, Problem> {
-        Ok(UserView::from(&self.find(caller, aor).await?))
+    async fn show_user(&self, context: &Context, aor: Aor) -> Result<UserView, Problem> {
+        Ok(UserView::from(&self.find(&context.caller, aor).await?))
     }
 
     async fn put_user(

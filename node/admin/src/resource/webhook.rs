@@ -40,11 +40,8 @@ enum Settlement {
 }
 
 impl WebhookApi<Context> for Webhooks {
-    async fn list_webhooks(
-        &self,
-        Context { caller, .. }: &Context,
-    ) -> Result<PageView<WebhookView>, Problem> {
-        let queues = self.select(caller, None, None).await?;
+    async fn list_webhooks(&self, context: &Context) -> Result<PageView<WebhookView>, Problem> {
+        let queues = self.select(&context.caller, None, None).await?;
         Ok(PageView { items: queues.iter().map(|queue| self.view(queue)).collect(), next: None })
     }
 

@@ -21,6 +21,7 @@ fn operation(endpoint: &Endpoint) -> &'static Operation {
 fn a_filter_cannot_ask_about_a_hidden_value() {
     let cdrs = operation(&api::list_cdrs::ENDPOINT);
     let summary = operation(&api::summarize_cdrs::ENDPOINT);
+    let trunks = operation(&api::list_trunks::ENDPOINT);
     for (operation, query, expected) in [
         (cdrs, "trunk=pbx&number=%2B4930123456", [true, true]),
         (summary, "trunk=pbx&by=trunk_in,day", [true, true]),
@@ -29,6 +30,8 @@ fn a_filter_cannot_ask_about_a_hidden_value() {
         (summary, "by=tenant%2Ctrunk", [false, true]),
         (cdrs, "address=192.0.2.9", [false, true]),
         (cdrs, "callee=%2B493012%2A", [true, false]),
+        (trunks, "limit=10", [true, true]),
+        (trunks, "address=192.0.2.9", [false, true]),
     ] {
         let uri: Uri = format!("{}?{query}", operation.endpoint.path).parse().unwrap();
         let accepts = [tenant(), support()].map(|view| view.check_filters(operation, &uri).is_ok());

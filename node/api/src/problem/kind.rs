@@ -130,3 +130,18 @@ problem_kinds! {
     /// The change was proposed but not confirmed in time. It may still take effect.
     OutcomeUnknown: GATEWAY_TIMEOUT "outcome-unknown" "Outcome unknown";
 }
+
+/// The problem types that every change of the configuration can return.
+#[derive(Debug)]
+pub struct AnyConfigChange;
+
+impl IntoResponses for AnyConfigChange {
+    fn responses() -> BTreeMap<String, RefOr<Response>> {
+        let mut responses = ConfigChanged::responses();
+        responses.extend(PreconditionFailed::responses());
+        responses.extend(ConfirmationRequired::responses());
+        responses.extend(AwaitingConfirmation::responses());
+        responses.extend(InvalidConfig::responses());
+        responses
+    }
+}

@@ -87,7 +87,6 @@ pub struct AlarmView {
     /// The alarm's id; `null` for a finding of the responding node that could not be committed.
     #[view(column = "ID", cell = Self::number)]
     pub id: Option<u64>,
-    /// `warning` or `critical`.
     #[view(column = "Severity")]
     pub severity: AlarmSeverity,
     /// The kind, such as `trunk_down` (docs/reference/alarms.md). New kinds may be added.
@@ -137,7 +136,6 @@ pub struct AcknowledgementView {
 /// A silence, which suppresses notifications for matching alarms.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct SilenceView {
-    /// The silence's id.
     pub id: u64,
     /// The alarm kind to match; `null` matches all.
     #[view(column = "Kind", cell = Self::kind_or_any)]

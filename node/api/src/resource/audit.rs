@@ -50,13 +50,11 @@ endpoints! {
 /// An entry of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct AuditEntryView {
-    /// The sequence number.
     #[view(tenant, column = "Seq", cell = Self::seq)]
     pub seq: u64,
     /// When the request was made, which may be long before the entry was committed.
     #[view(tenant, column = "Time")]
     pub at: Timestamp,
-    /// The kind of entry.
     #[view(tenant, column = "Kind")]
     #[schema(value_type = schema::AuditEntryKind)]
     pub kind: AuditKind,

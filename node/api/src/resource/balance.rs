@@ -63,7 +63,6 @@ endpoints! {
 /// The money of a tenant, across the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct BalanceView {
-    /// The tenant's name.
     #[view(tenant)]
     #[schema(value_type = schema::Name)]
     pub tenant: Name,
@@ -153,7 +152,6 @@ pub struct TopUpView {
     /// Counts the tenant's top-ups from 1.
     #[view(tenant, column = "Number", cell = Self::number)]
     pub number: u64,
-    /// When it was made.
     #[view(tenant, column = "Time")]
     pub at: Timestamp,
     /// The amount that was added.

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::{CALL_ID, LegMediaView, OwnerView, StirView};
-use crate::enums::{self, CallDirection, HangupSide, RelocationState};
+use crate::enums::{CallDirection, HangupSide, RelocationState};
 use crate::operation::status;
 use crate::page::PageView;
 use crate::route::Reply;
@@ -65,21 +65,17 @@ endpoints! {
 /// The summary of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct CallView {
-    /// The call's id.
     #[view(tenant, column = "ID")]
     #[serde(with = "as_text")]
     #[schema(value_type = schema::CallId)]
     pub id: CallId,
-    /// `inviting`, `answered`, `confirmed` or `finished`.
     #[view(tenant, column = "State", cell = Self::state_or_held)]
     pub state: CallPhase,
-    /// The call's slot.
     #[view(tenant)]
     pub slot: u16,
     /// The node that owns the call; `null` if its slot is unknown to the responding node.
     #[view(tenant, column = "Node")]
     pub owner: Option<u64>,
-    /// The call's tenant.
     #[view(tenant)]
     #[schema(value_type = schema::Name)]
     pub tenant: Name,
@@ -89,7 +85,6 @@ pub struct CallView {
     /// The called URI.
     #[view(tenant, column = "To", cell = Self::called_number)]
     pub to: String,
-    /// The inbound trunk.
     #[view(tenant(own_trunk), column = "Trunks", cell = Self::trunks)]
     #[schema(value_type = schema::Name)]
     pub trunk_in: Name,
@@ -100,10 +95,8 @@ pub struct CallView {
     /// When the INVITE was admitted.
     #[view(tenant, column = "Started")]
     pub started_at: Timestamp,
-    /// When the call was answered.
     #[view(tenant)]
     pub answered_at: Option<Timestamp>,
-    /// When the call ended.
     #[view(tenant)]
     pub ended_at: Option<Timestamp>,
     /// `queued`, `ringing` or `in-progress`; once ended `completed`, `busy`, `failed`, `no-answer` or
@@ -146,7 +139,6 @@ pub struct CallView {
 /// The details of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct CallDetailView {
-    /// The summary.
     #[view(tenant)]
     #[serde(flatten)]
     pub call: CallView,
@@ -186,10 +178,8 @@ pub struct CallDetailView {
     /// `direct`, or `relayed` if the media passes through Holdline.
     #[view(tenant)]
     pub media: MediaPath,
-    /// The caller's leg.
     #[view(tenant)]
     pub caller: LegView,
-    /// The callee's leg.
     pub callee: LegView,
     /// The targets, in the order in which they are tried.
     pub targets: Vec<TargetView>,
@@ -217,7 +207,6 @@ pub struct LegView {
     #[view(tenant(own_trunk))]
     #[schema(value_type = Option<schema::Name>)]
     pub trunk: Option<Name>,
-    /// The leg's Call-ID.
     #[view(tenant)]
     pub call_id: String,
     /// The peer's address.
@@ -257,7 +246,6 @@ pub struct DialogView {
     /// The peer's Contact.
     #[view(tenant)]
     pub remote_target: String,
-    /// The route set.
     #[view(tenant)]
     pub route_set: Vec<String>,
 }
@@ -280,10 +268,8 @@ pub struct TargetView {
 /// How a call ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct CallEndView {
-    /// When the call ended.
     #[view(tenant)]
     pub at: Timestamp,
-    /// `caller`, `callee`, `admin`, `timer` or `switch`.
     #[view(tenant)]
     pub hangup_by: HangupSide,
     /// The SIP status that best describes the end.
@@ -291,7 +277,7 @@ pub struct CallEndView {
     pub status: u16,
     /// Why the call ended (docs/reference/cdr.md).
     #[view(tenant)]
-    #[schema(value_type = enums::EndReason)]
+    #[schema(value_type = schema::EndReason)]
     pub end_reason: EndReason,
     /// The end reason in words and with its details, or the callee's reason phrase.
     #[view(tenant)]

@@ -14,7 +14,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::{CdrMediaView, LostCdrsView, OwnerView, number_of};
 use crate::endpoint::Raw;
-use crate::enums::{self, CallDirection, HangupSide, RelocationState};
+use crate::enums::{CallDirection, HangupSide, RelocationState};
 use crate::operation::{ResponseHeader, status};
 use crate::page::PageView;
 use crate::route::Reply;
@@ -155,7 +155,7 @@ pub struct CdrView {
     pub status: u16,
     /// Why the call ended. Match on this, and not on `cause`.
     #[view(tenant, column = "End reason")]
-    #[schema(value_type = enums::EndReason)]
+    #[schema(value_type = schema::EndReason)]
     pub end_reason: EndReason,
     /// The end reason in words and with its details, or the reason phrase of the callee's final
     /// response.
@@ -468,7 +468,7 @@ pub struct AttemptView {
     pub status: Option<u16>,
     /// Why the attempt failed, such as `unreachable`, `no_ringing` or `busy`; `null` if it was
     /// answered, or the call did not wait for its outcome.
-    #[schema(value_type = Option<enums::EndReason>)]
+    #[schema(value_type = Option<schema::EndReason>)]
     pub end_reason: Option<EndReason>,
 }
 

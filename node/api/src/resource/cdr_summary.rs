@@ -58,11 +58,9 @@ pub struct SummaryRowView {
     /// Its end (exclusive). With `from`, it selects the row's CDRs in `GET /v1/cdrs`.
     #[view(tenant)]
     pub to: Option<Timestamp>,
-    /// The tenant.
     #[view(tenant, detail = "Tenant")]
     #[schema(value_type = Option<schema::Name>)]
     pub tenant: Option<Name>,
-    /// The inbound trunk.
     #[view(tenant(own_trunk), detail = "Inbound trunk")]
     #[schema(value_type = Option<schema::Name>)]
     pub trunk_in: Option<Name>,

@@ -74,14 +74,12 @@ endpoints! {
 /// The cluster's health. It is the leader's verdict, or red if the responding node cannot get it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterHealthView {
-    /// `green`, `yellow` or `red`.
     pub status: HealthStatus,
     /// Why the cluster is not green, worst first.
     pub reasons: Vec<Reason>,
     /// The `/readyz` checks that fail on the responding node, each with its cause.
     #[serde(default)]
     pub failed_checks: BTreeMap<String, String>,
-    /// The cluster's name.
     #[schema(value_type = schema::Name)]
     pub cluster: Name,
     /// The cluster's random ID; `null` until the responding node belongs to a cluster.
@@ -96,7 +94,6 @@ pub struct ClusterHealthView {
     pub format: u8,
     /// The number of voters needed for a quorum.
     pub quorum: usize,
-    /// The number of voters that are alive.
     pub voters_alive: usize,
     /// How many more nodes can fail without losing the quorum or the last copy of any CDRs.
     pub failure_tolerance: usize,
@@ -130,26 +127,21 @@ impl ClusterHealthView {
 /// A node's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct NodeView {
-    /// The node id.
     #[view(column = "Node")]
     pub id: u64,
-    /// The node's PoP.
     #[view(column = "PoP")]
     #[schema(value_type = schema::Name)]
     pub pop: Name,
-    /// Whether the node is alive.
     #[view(column = "State", cell = Self::state)]
     pub alive: bool,
     /// Why the node cannot serve calls although it is running; `null` if it is not impaired.
     #[serde(default)]
     pub impairment: Option<String>,
-    /// Whether the node is the leader.
     pub leader: bool,
     /// Whether the node counts towards the quorum.
     pub voter: bool,
     /// Whether the node is draining or drained.
     pub draining: bool,
-    /// The number of slots that the node owns.
     #[view(column = "Slots")]
     pub slots_owned: usize,
     /// The number of slots whose preferred owner it is.
@@ -224,7 +216,6 @@ pub enum SipAddressScope {
 /// A leg that a draining node still serves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StayingLegView {
-    /// The call id.
     #[serde(with = "as_text")]
     #[schema(value_type = schema::CallId)]
     pub call: CallId,
@@ -268,7 +259,6 @@ pub struct InitQuery {
 /// The result of initializing a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterInitView {
-    /// The cluster's ID.
     pub cluster_id: String,
     /// `false` if the cluster was initialized before, and nothing was changed.
     pub created: bool,

@@ -58,10 +58,7 @@ endpoints! {
             ConfigBody::NEXT_STEP,
         ),
         responses: [status(200, "The changes")],
-        problems: [
-            NotFound, ConfigChanged, PreconditionFailed, ConfirmationRequired, AwaitingConfirmation,
-            InvalidConfig,
-        ],
+        problems: [NotFound, AnyConfigChange],
     }
 
     /// Confirm a configuration version, so that it is not rolled back
@@ -86,7 +83,6 @@ pub struct ConfigView {
     pub at: Option<Timestamp>,
     /// The name of the token that created the version, or `holdline` for the cluster itself.
     pub author: String,
-    /// The author's comment.
     pub comment: String,
     /// The version is rolled back unless it is confirmed by this time.
     pub confirm_by: Option<Timestamp>,

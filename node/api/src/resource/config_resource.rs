@@ -17,10 +17,7 @@ use crate::operation::{
 };
 use crate::page::PageView;
 use crate::problem::Problem;
-use crate::problem::kind::{
-    AlreadyExists, AwaitingConfirmation, ConfigChanged, ConfirmationRequired, InUse, InvalidConfig,
-    NotFound, PreconditionFailed,
-};
+use crate::problem::kind::{AlreadyExists, AnyConfigChange, InUse, NotFound};
 use crate::rights::AuditRule::{Change, Never, Read};
 use crate::rights::TenantScope::AllTenants;
 use crate::rights::{ADMIN, OPERATOR, Right, VIEWER};
@@ -368,14 +365,7 @@ impl Template {
         let mut put = self.change(id, Method::PUT, "Create or replace the resource");
         let body = self.body("The resource's keys (docs/reference/configuration.md)");
         put.body = Some((body, schema::object));
-        put.problems = &[
-            AlreadyExists::responses,
-            ConfigChanged::responses,
-            PreconditionFailed::responses,
-            ConfirmationRequired::responses,
-            AwaitingConfirmation::responses,
-            InvalidConfig::responses,
-        ];
+        put.problems = &[AlreadyExists::responses, AnyConfigChange::responses];
         put
     }
 
@@ -383,29 +373,14 @@ impl Template {
         let doc = "Change some of the resource's keys; `null` resets a key to its default";
         let mut set = self.change(id, Method::PATCH, doc);
         set.body = Some((self.body("A JSON merge patch (RFC 7396)"), schema::object));
-        set.problems = &[
-            NotFound::responses,
-            ConfigChanged::responses,
-            PreconditionFailed::responses,
-            ConfirmationRequired::responses,
-            AwaitingConfirmation::responses,
-            InvalidConfig::responses,
-        ];
+        set.problems = &[NotFound::responses, AnyConfigChange::responses];
         set
     }
 
     const fn remove(&self, id: &'static str) -> Operation {
         let doc = "Remove the resource, unless it is still referenced";
         let mut remove = self.change(id, Method::DELETE, doc);
-        remove.problems = &[
-            NotFound::responses,
-            InUse::responses,
-            ConfigChanged::responses,
-            PreconditionFailed::responses,
-            ConfirmationRequired::responses,
-            AwaitingConfirmation::responses,
-            InvalidConfig::responses,
-        ];
+        remove.problems = &[NotFound::responses, InUse::responses, AnyConfigChange::responses];
         remove
     }
 

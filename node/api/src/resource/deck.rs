@@ -59,10 +59,7 @@ endpoints! {
         body: RequestBody::csv("prefix,rate (EUR)\n49,0.0035\n")
             .description("The carrier's file, unmodified (docs/how-to/import-a-rate-deck.md)"),
         responses: [status(200, "How the file was interpreted, and the changes")],
-        problems: [
-            NotFound, ConfigChanged, ChangeRejected, PreconditionFailed, ConfirmationRequired,
-            AwaitingConfirmation, InvalidConfig, InvalidDeck,
-        ],
+        problems: [NotFound, ChangeRejected, InvalidDeck, AnyConfigChange],
     }
 
     /// Remove a rate deck; its trunks become eligible for every number again
@@ -75,10 +72,7 @@ endpoints! {
         audit: Change,
         parameters: [ConfigHeaders],
         responses: [status(200, "The changes")],
-        problems: [
-            NotFound, ConfigChanged, PreconditionFailed, ConfirmationRequired, AwaitingConfirmation,
-            InvalidConfig,
-        ],
+        problems: [NotFound, AnyConfigChange],
     }
 
     /// List the versions of a rate deck, newest first, as far as the configuration history reaches
@@ -118,7 +112,6 @@ endpoints! {
 /// A rate deck.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema, View)]
 pub struct DeckView {
-    /// The deck's name.
     #[view(column = "Deck")]
     #[schema(value_type = schema::Name)]
     pub name: Name,
@@ -126,7 +119,6 @@ pub struct DeckView {
     #[view(column = "Trunks")]
     #[schema(value_type = Vec<schema::Name>)]
     pub trunks: Vec<Name>,
-    /// The number of prefixes.
     #[view(column = "Prefixes")]
     pub prefixes: usize,
     /// The memory that the rates use on each node.
@@ -171,7 +163,6 @@ pub struct DeckVersionView {
     /// The author of the configuration version.
     #[view(column = "Author")]
     pub author: String,
-    /// The author's comment.
     #[view(column = "Comment")]
     pub comment: String,
 }
@@ -216,7 +207,6 @@ pub struct DeckFileView {
 /// One deck's rate for a call.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema, View)]
 pub struct DeckRateView {
-    /// The deck's name.
     #[view(column = "Deck")]
     #[schema(value_type = schema::Name)]
     pub deck: Name,
@@ -232,7 +222,6 @@ pub struct DeckRateView {
     /// When the rate takes effect.
     #[view(column = "Effective")]
     pub effective_at: Option<Timestamp>,
-    /// When the rate expires.
     pub expires_at: Option<Timestamp>,
     /// The currency of the prices.
     #[schema(value_type = Option<schema::Currency>)]

@@ -42,7 +42,6 @@ pub struct DoctorView {
     pub status: HealthStatus,
     /// The number of nodes that responded.
     pub responded: usize,
-    /// The number of members.
     pub members: usize,
     /// The problems found; empty if there are none.
     pub items: Vec<FindingView>,

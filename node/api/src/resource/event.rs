@@ -75,7 +75,6 @@ pub struct EventView {
     #[view(tenant)]
     #[serde(rename = "type")]
     pub kind: String,
-    /// When it happened.
     #[view(tenant)]
     pub timestamp: Timestamp,
     /// The tenant; `null` for trunks and alarms.
@@ -90,7 +89,6 @@ pub struct EventView {
 /// The fields of an event. Streams and webhooks omit those that are `null`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct EventDataView {
-    /// The call's id.
     #[view(tenant)]
     #[serde(default, with = "as_text::optional")]
     #[schema(value_type = Option<schema::CallId>)]
@@ -132,7 +130,7 @@ pub struct EventDataView {
     pub sip_status: Option<u16>,
     /// Why the call ended, as its tenant sees it (docs/reference/cdr.md).
     #[view(tenant)]
-    #[schema(value_type = Option<crate::enums::EndReason>)]
+    #[schema(value_type = Option<schema::EndReason>)]
     pub end_reason: Option<EndReason>,
     /// Why the call ended in words, or what was wrong when the alarm was raised.
     #[view(tenant)]
@@ -146,16 +144,13 @@ pub struct EventDataView {
     /// Why the binding was removed: `unregistered`, `expired` or `admin`.
     #[view(tenant)]
     pub reason: Option<String>,
-    /// The trunk's name.
     #[schema(value_type = Option<schema::Name>)]
     pub trunk: Option<Name>,
-    /// The alarm's id.
     pub alarm_id: Option<u64>,
     /// The alarm's kind.
     pub kind: Option<String>,
     /// The object that the alarm concerns.
     pub subject: Option<String>,
-    /// `warning` or `critical`.
     pub severity: Option<AlarmSeverity>,
     /// How to fix the alarm's cause.
     pub next_step: Option<String>,

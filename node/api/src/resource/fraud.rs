@@ -87,7 +87,6 @@ pub struct SuspendBody {
 /// The suspension of a tenant or a user.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema, View)]
 pub struct SuspensionView {
-    /// The tenant.
     #[view(tenant, column = "Tenant")]
     #[schema(value_type = schema::Name)]
     pub tenant: Name,
@@ -165,11 +164,9 @@ pub struct FraudStatusView {
 /// The usage of one tenant or user under one fraud rule.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema, View)]
 pub struct FraudCounterView {
-    /// The rule's name.
     #[view(column = "Rule")]
     #[schema(value_type = schema::Name)]
     pub rule: Name,
-    /// The tenant.
     #[view(column = "Tenant")]
     #[schema(value_type = schema::Name)]
     pub tenant: Name,

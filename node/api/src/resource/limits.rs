@@ -46,10 +46,7 @@ endpoints! {
         .detail(invalid_keys)
         .description("The keys of the `[limits]` section"),
         responses: [status(200, "The changes and the new version")],
-        problems: [
-            ConfigChanged, PreconditionFailed, ConfirmationRequired, AwaitingConfirmation,
-            InvalidConfig,
-        ],
+        problems: [AnyConfigChange],
     }
 
     /// Refill token buckets
@@ -84,11 +81,8 @@ pub struct LimitsView {
     pub set_at: Option<Timestamp>,
     /// The classes, parents before children.
     pub classes: Vec<LimitClassView>,
-    /// The per-key limits.
     pub per_key: Vec<LimitPerKeyView>,
-    /// The concurrent call limits.
     pub concurrent: Vec<LimitConcurrentView>,
-    /// The number of active calls.
     pub active_calls: u64,
     /// The limits, in the form that `PUT /v1/limits` accepts (docs/how-to/set-limits.md).
     #[schema(value_type = Object)]
@@ -98,7 +92,6 @@ pub struct LimitsView {
 /// A rate-limit class. Rates and token amounts are strings, such as `25/s` and `12.5`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct LimitClassView {
-    /// The class's name.
     #[view(column = "Class")]
     #[schema(value_type = schema::Name)]
     pub name: Name,
@@ -138,7 +131,6 @@ pub struct LimitClassView {
 /// A per-key limit, which has one bucket for each value of a dimension.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct LimitPerKeyView {
-    /// The limit's name.
     #[view(column = "Per-key limit")]
     #[schema(value_type = schema::Name)]
     pub name: Name,
@@ -172,7 +164,6 @@ pub struct LimitValueView {
 /// A concurrent call limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct LimitConcurrentView {
-    /// The limit's name.
     #[view(column = "Concurrent limit")]
     #[schema(value_type = schema::Name)]
     pub name: Name,

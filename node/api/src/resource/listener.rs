@@ -47,10 +47,8 @@ pub struct CertificateView {
     #[view(column = "Trunk", cell = Self::trunk_or_all)]
     #[schema(value_type = Option<schema::Name>)]
     pub trunk: Option<Name>,
-    /// The subject.
     #[view(column = "Subject")]
     pub subject: String,
-    /// The issuer.
     #[view(column = "Issuer")]
     pub issuer: String,
     /// The DNS names and IP addresses that it is valid for.
@@ -78,7 +76,6 @@ pub struct ListenerView {
     pub advertised: Option<SocketAddr>,
     /// The host name in our Contact, if there is one.
     pub contact_host: Option<String>,
-    /// `udp`, `tcp`, `tls`, `ws` or `wss`.
     #[view(column = "Transport")]
     pub transport: SipTransport,
     /// The node that normally holds the address.

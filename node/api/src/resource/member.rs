@@ -199,10 +199,8 @@ impl MembersView {
 /// A requested membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct MemberChangeView {
-    /// When the change was requested.
     #[view(column = "Requested")]
     pub requested_at: Timestamp,
-    /// A description of the change.
     #[schema(example = "remove node 3")]
     #[view(column = "Change")]
     pub change: String,
@@ -215,23 +213,17 @@ pub struct MemberChangeView {
 /// A current, expected or removed member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct MemberView {
-    /// The node id.
     #[view(column = "Node")]
     pub id: u64,
-    /// `voter`, `learner`, `expected` or `removed`.
     #[view(column = "Membership", cell = Self::membership)]
     pub state: MemberKind,
-    /// `full` or `witness`.
     #[view(column = "Role")]
     pub role: MemberRole,
-    /// The member's PoP.
     #[view(column = "PoP")]
     #[schema(value_type = schema::Name)]
     pub pop: Name,
-    /// Whether the member is alive.
     #[view(column = "State", cell = Self::liveness)]
     pub alive: bool,
-    /// Whether the member is the leader.
     pub leader: bool,
     /// Whether calls can fail over to the member: it is a voter, alive and caught up.
     #[view(column = "Failover ready")]
@@ -244,7 +236,6 @@ pub struct MemberView {
     /// Replication lag in log entries; `null` if the responding node does not know it.
     #[view(column = "Lag")]
     pub lag: Option<u64>,
-    /// The number of slots that the member owns.
     #[view(column = "Slots")]
     pub slots_owned: usize,
     /// The number of slots whose preferred owner it is.
@@ -258,7 +249,6 @@ pub struct MemberView {
     /// The address for inter-node RPC.
     #[view(column = "RPC")]
     pub rpc: String,
-    /// When the member was removed.
     pub removed_at: Option<Timestamp>,
 }
 
@@ -292,7 +282,6 @@ pub enum MemberKind {
 /// The quorum status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ToleranceView {
-    /// The number of voters.
     pub voters: u32,
     /// The number of voters that are alive.
     pub alive: u32,
@@ -330,7 +319,6 @@ pub struct PopsView {
 /// A point of presence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct PopView {
-    /// The PoP's name.
     #[view(column = "PoP")]
     #[schema(value_type = schema::Name)]
     pub pop: Name,
@@ -340,13 +328,10 @@ pub struct PopView {
     /// The number of members that are alive.
     #[view(column = "Up")]
     pub alive: usize,
-    /// The number of voters.
     #[view(column = "Voters")]
     pub voters: usize,
-    /// The number of witnesses.
     #[view(column = "Witnesses")]
     pub witnesses: usize,
-    /// Whether the leader is in this PoP.
     #[view(column = "Leader")]
     pub has_leader: bool,
     /// The shortest measured round trip to each other PoP, in microseconds.
@@ -368,7 +353,6 @@ impl PopView {
 /// What the loss of a PoP would do, given the members that are up now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct PopLossView {
-    /// The PoP's name.
     #[view(column = "PoP")]
     #[schema(value_type = schema::Name)]
     pub pop: Name,

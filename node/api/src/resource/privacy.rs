@@ -69,11 +69,9 @@ pub struct EraseQuery {
 /// A page of the data that contains a number.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct PersonalDataView {
-    /// The CDRs.
     pub cdrs: Vec<CdrView>,
     /// The interim records of long calls.
     pub interim_records: Vec<CdrView>,
-    /// The registrations.
     pub registrations: Vec<RegistrationView>,
     /// The pending events and dead letters, once for each webhook or status callback.
     pub events: Vec<EventView>,

@@ -120,7 +120,6 @@ pub enum BanCause {
 /// The heavy hitters of one dimension.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TopView {
-    /// `sources`, `tenants`, `callers` or `destinations`.
     pub dimension: TopDimensionName,
     /// The length of the counting window.
     pub window_ms: u64,
@@ -162,9 +161,7 @@ pub struct TopItemView {
 /// The protection status of the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProtectionView {
-    /// The node id.
     pub node: u64,
-    /// Overload control.
     pub overload: OverloadView,
     /// New calls admitted since startup.
     pub calls_admitted: u64,
@@ -186,14 +183,11 @@ pub struct ProtectionView {
 /// `12.5`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct TokenLeaseView {
-    /// The class's name.
     #[view(column = "Class")]
     #[schema(value_type = schema::Name)]
     pub class: Name,
-    /// Tokens leased.
     #[view(column = "Leased")]
     pub leased: String,
-    /// Tokens spent.
     #[view(column = "Spent")]
     pub spent: String,
     /// Tokens returned unused.

@@ -39,13 +39,7 @@ endpoints! {
             .detail(invalid_keys)
             .description("The keys of the `[retention]` section"),
         responses: [status(200, "The changes and the new version")],
-        problems: [
-            ConfigChanged,
-            PreconditionFailed,
-            ConfirmationRequired,
-            AwaitingConfirmation,
-            InvalidConfig,
-        ],
+        problems: [AnyConfigChange],
     }
 
     /// Resume purging by retention, which a restore pauses

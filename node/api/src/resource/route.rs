@@ -48,7 +48,6 @@ pub struct CallMoveView {
     pub from: String,
     /// The result under the planned version.
     pub to: String,
-    /// The number of calls.
     pub calls: u64,
 }
 

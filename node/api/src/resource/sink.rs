@@ -112,15 +112,12 @@ pub struct SinksView {
 /// A destination to which the cluster pushes CDRs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct SinkView {
-    /// The sink's name.
     #[view(column = "Sink")]
     #[schema(value_type = schema::Name)]
     pub name: Name,
-    /// `postgres`, `s3`, `https` or `kafka`.
     #[view(column = "Type")]
     #[serde(rename = "type")]
     pub kind: SinkType,
-    /// The state of the delivery.
     #[view(column = "State")]
     pub state: SinkState,
     /// How long ago the call of the first pending CDR ended, in seconds; 0 if none is pending.
@@ -292,7 +289,6 @@ pub struct CdrConsumersView {
 /// A named cursor and filter of a client that pulls CDRs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct CdrConsumerView {
-    /// The consumer's name.
     #[view(column = "Consumer")]
     #[schema(value_type = schema::Name)]
     pub name: Name,
@@ -301,7 +297,6 @@ pub struct CdrConsumerView {
     #[serde(with = "as_text")]
     #[schema(value_type = schema::CdrId)]
     pub cursor: CdrId,
-    /// When the cursor was committed.
     #[view(column = "Committed")]
     pub committed_at: Timestamp,
     /// The id of the newest CDR, if it is known. After an export that began later and ran to its

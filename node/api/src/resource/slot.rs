@@ -26,7 +26,6 @@ endpoints! {
 /// A slot: a group of calls that one node owns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SlotView {
-    /// The slot number.
     pub slot: u16,
     /// The node that owns the slot in normal operation.
     pub preferred_owner: u64,

@@ -86,7 +86,6 @@ pub struct RejectedCallsView {
     /// The SIP status that the callers received.
     #[view(tenant, column = "Status")]
     pub status: u16,
-    /// The number of calls.
     #[view(tenant, column = "Calls")]
     pub count: u64,
 }
@@ -101,11 +100,9 @@ pub struct StatsSubjectView {
     #[view(tenant(own_trunk))]
     #[schema(value_type = Option<schema::Name>)]
     pub trunk: Option<Name>,
-    /// The inbound trunk.
     #[view(tenant(own_trunk))]
     #[schema(value_type = Option<schema::Name>)]
     pub trunk_in: Option<Name>,
-    /// The tenant.
     #[view(tenant)]
     #[schema(value_type = Option<schema::Name>)]
     pub tenant: Option<Name>,
@@ -243,7 +240,6 @@ impl CallStatsView {
 /// The number of attempts with one result of STIR/SHAKEN verification.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct StirCountView {
-    /// The result.
     #[view(tenant)]
     pub result: StirOutcome,
     /// The number of attempts.
@@ -286,7 +282,6 @@ pub struct AnomalyView {
     /// The affected trunk or destination.
     #[view(tenant)]
     pub subject: StatsSubjectView,
-    /// `ASR`, `NER`, `PDD` or `MOS`.
     #[view(tenant)]
     pub metric: StatsMetric,
     /// When the anomaly started.

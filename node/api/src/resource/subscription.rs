@@ -32,7 +32,6 @@ endpoints! {
 /// An active subscription.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct SubscriptionView {
-    /// The ID of the subscription.
     #[view(tenant)]
     #[serde(with = "as_text")]
     #[schema(value_type = schema::CallId)]

@@ -64,11 +64,9 @@ endpoints! {
 /// A tenant with its limits and its current usage.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema, View)]
 pub struct TenantView {
-    /// The tenant's name.
     #[view(tenant, column = "Tenant")]
     #[schema(value_type = schema::Name)]
     pub name: Name,
-    /// `active` or `suspended`.
     #[view(tenant, column = "State", cell = Self::health)]
     pub state: TenantState,
     /// The suspension, if the tenant is suspended.
@@ -90,7 +88,6 @@ pub struct TenantView {
     #[view(tenant, column = "Balance", cell = Self::balance)]
     #[view(detail = "Spent today", cell = Self::spent_today)]
     pub balance: Option<BalanceView>,
-    /// The tenant's trunks.
     #[view(tenant, column = "Trunks", cell = Self::trunk_count)]
     pub trunks: Vec<TenantTrunkView>,
     /// The tenant's SIP domains.
@@ -175,7 +172,6 @@ pub enum TenantState {
 /// A trunk of a tenant.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema, View)]
 pub struct TenantTrunkView {
-    /// The trunk's name.
     #[view(tenant, column = "Trunk")]
     #[schema(value_type = schema::Name)]
     pub name: Name,
@@ -197,7 +193,6 @@ pub struct TenantDetailView {
     #[view(tenant)]
     #[serde(flatten)]
     pub tenant: TenantView,
-    /// The number of users.
     #[view(tenant)]
     pub user_count: u64,
     /// The first 20 users. Empty for a token that may not list users.

@@ -86,7 +86,7 @@ pub struct TestCallView {
     /// The status of the final response to the INVITE.
     pub status: Option<u16>,
     /// Why the call ended or was rejected; `null` if that is not known.
-    #[schema(value_type = Option<crate::enums::EndReason>)]
+    #[schema(value_type = Option<schema::EndReason>)]
     pub end_reason: Option<holdline_model::EndReason>,
     /// Post-dial delay: the time from the callee's INVITE to the first response other than 100.
     pub pdd_ms: Option<u64>,

@@ -104,7 +104,6 @@ pub struct JoinTokenView {
     pub name: String,
     /// The value for `holdline init --join-token`. It is returned only in this response.
     pub token: String,
-    /// When the token expires.
     pub expires_at: Timestamp,
     /// The value for `holdline init --join`: the responding node's address. Any member's works.
     pub address: String,
@@ -117,7 +116,6 @@ pub struct IdentityView {
     #[view(tenant, column = "Token")]
     #[schema(value_type = schema::Name)]
     pub name: Name,
-    /// The role.
     #[view(tenant, column = "Role", cell = Self::role)]
     #[schema(value_type = schema::TokenRole)]
     pub role: AccessRole,
@@ -137,10 +135,8 @@ pub struct TokenView {
     #[view(tenant, columns)]
     #[serde(flatten)]
     pub identity: IdentityView,
-    /// Whether the token has expired.
     #[view(tenant, column = "Expires", cell = Self::expiry)]
     pub expired: bool,
-    /// When the token was created.
     #[view(tenant, column = "Created")]
     pub created_at: Timestamp,
     /// The name of the token that created it.
@@ -162,7 +158,6 @@ pub struct TokenBody {
     /// The name of the person or service that will use it. It is unique within the tenant.
     #[schema(pattern = "^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$")]
     pub name: String,
-    /// The role.
     #[schema(value_type = schema::TokenRole)]
     pub role: AccessRole,
     /// Restrict the token to this tenant; defaults to the caller's restriction.

@@ -16,7 +16,7 @@ use crate::operation::status;
 use crate::restrict::{Restrict, TenantFilter};
 use crate::route::Reply;
 use crate::time::{self, Timestamp};
-use crate::{as_text, enums, schema};
+use crate::{as_text, schema};
 
 endpoints! {
     handler: TraceApi,
@@ -59,7 +59,6 @@ endpoints! {
 /// A page of traced calls, newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct TracesView {
-    /// The calls.
     #[view(tenant)]
     pub items: Vec<TracedCallView>,
     /// The next page's cursor; `null` at the end of the list.
@@ -105,8 +104,8 @@ pub struct TracedCallView {
     #[view(tenant, column = "Status")]
     pub status: Option<u16>,
     /// Why the call ended or was rejected; `null` if `status` is.
-    #[view(tenant)]
-    #[schema(value_type = Option<enums::EndReason>)]
+    #[view(tenant, column = "End reason")]
+    #[schema(value_type = Option<schema::EndReason>)]
     pub end_reason: Option<EndReason>,
     /// What rejected the call before its admission, such as the name of a limit; `null` if it was
     /// admitted, or the reason has no details.
@@ -120,7 +119,6 @@ pub struct TracedCallView {
 /// The ladder diagram of one call, merged from all nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct TraceView {
-    /// The traced call.
     #[view(tenant)]
     pub call: TracedCallView,
     /// The columns, from left to right: the caller, the nodes, the callees.
@@ -146,7 +144,6 @@ pub struct TraceRowView {
     /// The time since the first row.
     #[view(tenant)]
     pub offset_ms: u64,
-    /// The kind of row.
     #[view(tenant)]
     pub kind: RowKind,
     /// The index of the participant that sent the message, or that the note belongs to.
@@ -161,7 +158,6 @@ pub struct TraceRowView {
     /// The status of a response.
     #[view(tenant)]
     pub status: Option<u16>,
-    /// Whether the message is a retransmission.
     #[view(tenant)]
     pub retransmission: bool,
     /// The message's transport and addresses, such as `UDP 192.0.2.7:5060 → 192.0.2.1:5060`.

@@ -113,7 +113,6 @@ pub struct DisableQuery {
 /// A trunk's status, as seen by the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct TrunkView {
-    /// The trunk's name.
     #[view(tenant, column = "Trunk")]
     #[schema(value_type = schema::Name)]
     pub name: Name,
@@ -209,7 +208,6 @@ pub struct TrunkRegistrationView {
     #[view(tenant, column = "PoP")]
     #[schema(value_type = Option<schema::Name>)]
     pub pop: Option<Name>,
-    /// `registered`, `registering` or `failed`.
     #[view(tenant, column = "State")]
     pub state: TrunkRegistrationState,
     /// The SIP address in the Contact; `null` before the first REGISTER.
@@ -261,7 +259,6 @@ impl TrunkRegistrationView {
 /// The result of enabling or disabling a trunk.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct TrunkChangedView {
-    /// The state.
     #[serde(flatten)]
     pub trunk: TrunkView,
     /// Members that have not confirmed the change. They apply it when they catch up.
@@ -274,10 +271,8 @@ pub struct TrunkServerView {
     /// The server's name or address.
     #[view(tenant, column = "Server")]
     pub server: String,
-    /// `udp`, `tcp` or `tls`.
     #[view(tenant, column = "Transport")]
     pub transport: SipTransport,
-    /// The server's addresses.
     #[view(tenant, column = "Addresses")]
     #[schema(value_type = Vec<schema::SocketAddr>)]
     pub addresses: Vec<SocketAddr>,
@@ -292,7 +287,6 @@ pub struct TrunkServerView {
 /// A trunk's state and configuration.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema, View)]
 pub struct TrunkDetailView {
-    /// The state.
     #[serde(flatten)]
     #[view(tenant)]
     pub trunk: TrunkView,

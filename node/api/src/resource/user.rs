@@ -139,7 +139,6 @@ pub struct BindingView {
     /// The key that identifies the binding among the user's bindings.
     #[view(tenant, detail = "Key")]
     pub key: String,
-    /// The contact URI.
     #[view(tenant, column = "Contact")]
     pub contact: String,
     /// The q-value, multiplied by 1000.
@@ -157,7 +156,6 @@ pub struct BindingView {
     /// The push notification service through which the device is woken (RFC 8599), if any.
     #[view(tenant, detail = "Push")]
     pub push_provider: Option<String>,
-    /// `udp`, `tcp`, `tls`, `ws` or `wss`.
     #[view(tenant)]
     pub transport: SipTransport,
     /// The source address of the REGISTER.

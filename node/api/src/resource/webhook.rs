@@ -69,7 +69,6 @@ pub struct WebhookView {
     #[view(tenant, column = "Name")]
     #[schema(value_type = schema::Name)]
     pub name: Name,
-    /// `webhook` or `callbacks`.
     #[view(tenant, column = "Type")]
     #[serde(rename = "type")]
     pub kind: QueueType,
@@ -147,7 +146,6 @@ pub struct DeadLetterView {
     /// The URL of a status callback; `null` for a webhook.
     #[view(tenant)]
     pub url: Option<String>,
-    /// The event.
     #[view(tenant, column = "Event", cell = Self::event_type)]
     #[view(column = "Time", cell = Self::event_time)]
     #[view(column = "Call", cell = Self::event_call)]

@@ -2,7 +2,7 @@
 
 use clap::{ArgGroup, Subcommand};
 use holdline_api as api;
-use holdline_api::{AcknowledgeQuery, AlarmView, SilenceQuery, SilenceView};
+use holdline_api::{AcknowledgeQuery, AlarmView, SilenceQuery, SilenceView, ToCell as _};
 
 use crate::error::CliError;
 use crate::human;
@@ -136,7 +136,7 @@ fn silence(
 
 fn active(alarm: &AlarmView) -> Vec<String> {
     let AlarmView { kind, subject, severity, cause, next_step, .. } = alarm;
-    let since = alarm.started_at.as_ref().map(|at| format!(", since {} UTC", human::time(at)));
+    let since = alarm.started_at.as_ref().map(|at| format!(", since {} UTC", at.to_cell()));
     let id = human::dash(alarm.id);
     let severity = severity.as_str().to_uppercase();
     let mut lines = vec![
@@ -147,12 +147,12 @@ fn active(alarm: &AlarmView) -> Vec<String> {
     if let Some(note) = &alarm.acknowledged {
         lines.push(format!(
             "     acknowledged at {} {}",
-            human::time(&note.at),
+            note.at.to_cell(),
             by(&note.by, &note.comment)
         ));
     }
     if let Some(until) = &alarm.silenced_until {
-        lines.push(format!("     silenced until {}", human::time(until)));
+        lines.push(format!("     silenced until {}", until.to_cell()));
     }
     lines
 }
@@ -161,7 +161,7 @@ fn silenced(silence: &SilenceView) -> String {
     let kind = silence.kind.as_deref().unwrap_or("all alarms");
     let subject =
         silence.subject.as_ref().map(|subject| format!(" for {subject}")).unwrap_or_default();
-    let until = human::time(&silence.until);
+    let until = silence.until.to_cell();
     let by = by(&silence.by, &silence.comment);
     format!("silence {}: {kind}{subject} until {until} UTC, {by}", silence.id)
 }

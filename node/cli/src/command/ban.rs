@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{BanExtent, BanQuery};
+use holdline_api::{BanExtent, BanQuery, ToCell as _};
 
 use crate::error::CliError;
 use crate::human;
@@ -43,7 +43,7 @@ pub(crate) fn run(
             let request = api::add_ban(cidr, &BanQuery { duration_s: Some(*duration_s), scope });
             let Some(ban) = target.fetch(request, output)? else { return Ok(()) };
             let cidr = ban.cidr;
-            let until = human::time(&ban.until);
+            let until = ban.until.to_cell();
             let calls = if *all { "are blocked too" } else { "are not affected" };
             Ok(output.line(&format!("{cidr} is banned until {until} UTC; active calls {calls}"))?)
         }

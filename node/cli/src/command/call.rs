@@ -125,6 +125,10 @@ fn end_fields(end: &api::CallEndView) -> [(&'static str, String); 4] {
 fn leg(party: Option<&str>, first_trunk: Option<&str>, leg: &LegView) -> String {
     let trunk = leg.trunk.as_deref().or(first_trunk).unwrap_or("-");
     let party = party.map(|party| format!("{party} via ")).unwrap_or_default();
+    // The leg is hidden from the token, or was never dialed.
+    if leg.peer.is_none() && leg.call_id.is_empty() {
+        return format!("{party}{trunk}");
+    }
     let local = leg.local_summary().map(|local| format!(", local {local}")).unwrap_or_default();
     format!("{party}{trunk} at {}{local}, Call-ID {}", leg.peer.to_cell(), leg.call_id)
 }
@@ -141,4 +145,15 @@ fn hang_up(target: &ClusterTarget, id: &str, output: &mut Console) -> Result<(),
         format!("hanging up both legs of call {id}")
     })?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hidden_leg_has_no_address_or_call_id() {
+        assert_eq!(leg(None, None, &LegView::default()), "-");
+        assert_eq!(leg(None, Some("office"), &LegView::default()), "office");
+    }
 }

@@ -8,7 +8,7 @@ use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
     ConfigBody, ConfigChangedView, ConfigDiffView, ConfigQuery, ConfigView, ConfirmQuery,
-    DiffQuery, Request,
+    DiffQuery, Request, ToCell as _,
 };
 
 use super::config_import;
@@ -189,13 +189,12 @@ fn history(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError>
         let ConfigView { version, at, author, comment, confirm_by, changes, .. } = version;
         let by = if author.is_empty() { String::new() } else { format!(" by {author}") };
         let why = if comment.is_empty() { String::new() } else { format!(": {comment}") };
-        let at = human::dash(at.as_deref().map(human::time));
+        let at = at.to_cell();
         output.line(&format!("version {version}, {at}{by}{why}"))?;
         if confirm_by.is_some() && newer > 0 {
             output.line("  never confirmed, and rolled back")?;
         } else if let Some(until) = confirm_by {
-            output
-                .line(&format!("  rolls back at {} UTC unless confirmed", human::time(&until)))?;
+            output.line(&format!("  rolls back at {} UTC unless confirmed", until.to_cell()))?;
         }
         for change in changes {
             output.line(&format!("  {change}"))?;
@@ -302,7 +301,7 @@ pub(super) fn print_change(
     if let Some(until) = changed.confirm_by {
         output.line(&format!(
             "it will be rolled back at {} UTC unless you run: holdline config confirm",
-            human::time(&until)
+            until.to_cell()
         ))?;
     }
     Ok(())

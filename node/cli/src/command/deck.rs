@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{ClientError, DeckFileView, DeckQuery, DialPrefix, Millis, Price, RateQuery};
+use holdline_api::{
+    ClientError, DeckFileView, DeckQuery, DialPrefix, Millis, Price, RateQuery, ToCell as _,
+};
 use serde_json::json;
 
 use super::config::{ApplyArgs, change, print_change};
@@ -194,7 +196,7 @@ fn show_file(file: &DeckFileView, output: &mut Console) -> Result<(), CliError> 
         output.line(&format!("detected: {guess}"))?;
     }
     if let Some(at) = &file.effective_at {
-        output.line(&format!("the file changes nothing before {} UTC", human::time(at)))?;
+        output.line(&format!("the file changes nothing before {} UTC", at.to_cell()))?;
     }
     for warning in &file.warnings {
         output.error(&format!("warning: {warning}"));

@@ -3,6 +3,7 @@
 //! The parameters of the endpoint's path become arguments, and those of its query become options.
 //! If a written command has the same noun, the verb is added to it.
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Args as _, Command};
 use holdline_api as api;
 use holdline_api::{ClientError, Operation, Presentation, QueryParameter, Request};
@@ -67,7 +68,20 @@ pub(super) fn add_to(mut root: Command) -> Command {
             false => noun,
         });
     }
-    root
+    root.mut_subcommands(|noun| match has_noun(noun.get_name()) {
+        true => noun.mut_subcommands(place_in_help),
+        false => noun,
+    })
+}
+
+/// Puts `list` and `show` first in a noun's help, where the declared verbs would come last.
+fn place_in_help(verb: Command) -> Command {
+    let place = match verb.get_name() {
+        "list" => 0,
+        "show" => 1,
+        _ => verb.get_display_order() + 2,
+    };
+    verb.display_order(place)
 }
 
 pub(super) fn has_noun(noun: &str) -> bool {
@@ -82,6 +96,8 @@ fn verb(operation: &Operation, name: &'static str) -> Command {
     let mut verb = Command::new(name);
     for (name, segment) in operation.segments() {
         let argument = Arg::new(name).value_name(value_name(name)).required(true);
+        // An empty segment would address another endpoint.
+        let argument = argument.value_parser(NonEmptyStringValueParser::new());
         verb = verb.arg(argument.help(segment.description));
     }
     let mut parameters = operation.query_parameters();
@@ -140,6 +156,19 @@ mod tests {
         assert_eq!(list.unwrap(), "GET /v1/users?limit=100&cursor=a%40b");
         assert_eq!(request("holdline user show a@b").unwrap(), "GET /v1/users/a%40b");
         assert_eq!(request("holdline user remove a@b"), None);
+    }
+
+    #[test]
+    fn an_empty_argument_is_a_usage_error() {
+        assert!(Args::try_parse_from(["holdline", "user", "show", ""]).is_err());
+    }
+
+    #[test]
+    fn a_nouns_help_starts_with_list_and_show() {
+        let help = Args::try_parse_from(["holdline", "sink", "-h"]).unwrap_err().to_string();
+        let verbs = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+        let first: Vec<_> = verbs.filter_map(|line| line.split_whitespace().next()).collect();
+        assert_eq!(first[..3], ["list", "show", "seek"], "{help}");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
     ExpectQuery, JoinTokenQuery, MemberRole, NodeAddress, ReplaceQuery, SuccessorQuery,
-    ToleranceView, TransferQuery,
+    ToCell as _, ToleranceView, TransferQuery,
 };
 
 use crate::error::CliError;
@@ -143,7 +143,7 @@ fn join_token(target: &ClusterTarget, ttl: u64, output: &mut Console) -> Result<
     let request = api::create_join_token(&JoinTokenQuery { ttl_s: Some(ttl) });
     let Some(view) = target.fetch(request, output)? else { return Ok(()) };
     let name = view.name;
-    let until = human::time(&view.expires_at);
+    let until = view.expires_at.to_cell();
     output.note(&format!("Run this on the new host. Token {name} works once, until {until} UTC."));
     Ok(output
         .line(&format!("holdline init --join {} --join-token {}", view.address, view.token))?)

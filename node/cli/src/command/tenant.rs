@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    Cell, Money, SuspendBody, SuspensionView, TenantDetailView, TopUpBody, TopUpView,
+    Cell, Money, SuspendBody, SuspensionView, TenantDetailView, ToCell as _, TopUpBody, TopUpView,
 };
 
 use super::resource::{self, ResourceCommand};
@@ -152,7 +152,7 @@ fn top_up(
     output.line(&match response.status.as_u16() {
         201 => format!("added {amount} to tenant {name} (key {key}); the balance is {balance}"),
         _ => {
-            format!("top-up {key} of {amount} was made at {}; nothing was added", human::time(&at))
+            format!("top-up {key} of {amount} was made at {}; nothing was added", at.to_cell())
         }
     })?;
     if client.fetch(api::get_balance(name)).is_ok_and(|account| account.credit_limit.is_none()) {

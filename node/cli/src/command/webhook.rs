@@ -113,5 +113,6 @@ fn dead_letters(
     if page.items.is_empty() {
         return Ok(output.line("no dead letters")?);
     }
-    Ok(output.page(&page)?)
+    output.table(&page.items)?;
+    Ok(output.next_page(page.next.as_deref())?)
 }

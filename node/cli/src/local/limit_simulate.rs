@@ -6,7 +6,7 @@ use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use clap::ArgGroup;
-use holdline_api::{Cell, Grid, Millis, Name, time};
+use holdline_api::{Cell, Grid, Millis, Name, ToCell as _, time};
 use holdline_model::limit::{Dimension, LimitConfig, Match};
 
 use super::limit_file;
@@ -40,7 +40,7 @@ pub(crate) fn run(
     let outcome = if let Some(file) = &args.cdrs {
         let calls = calls(file)?;
         let began = time::format(Millis(calls.began_ms));
-        notes.push(format!("the first call started at {}", human::time(&began)));
+        notes.push(format!("the first call started at {}", began.to_cell()));
         notes.extend(unknown_to_cdrs(&config));
         simulate(&config, calls.span_ms, calls.offers.into_iter())
     } else {

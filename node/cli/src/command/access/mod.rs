@@ -9,10 +9,9 @@ mod verify;
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::IdentityView;
+use holdline_api::{IdentityView, ToCell as _};
 
 use crate::error::CliError;
-use crate::human;
 use crate::output::Console;
 use crate::target::ClusterTarget;
 
@@ -72,7 +71,7 @@ fn describe(identity: &IdentityView) -> String {
         .tenant
         .as_ref()
         .map_or_else(|| "all tenants".to_owned(), |tenant| format!("tenant {tenant}"));
-    let until = identity.expires_at.as_ref().map(|at| format!(", expires {}", human::time(at)));
+    let until = identity.expires_at.as_ref().map(|at| format!(", expires {}", at.to_cell()));
     format!(
         "{}: {} for {tenant}{}",
         identity.name,
