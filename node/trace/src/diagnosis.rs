@@ -90,7 +90,8 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
         EndReason::MaxDuration => (NoFault, "the call reached its maximum duration", ""),
         EndReason::BalanceExhausted => (
             Account,
-            "the tenant's prepaid balance or credit limit is used up",
+            "the tenant's prepaid balance or credit limit is used up, or below the call's minimum \
+             charge",
             "top up the account, and see `holdline tenant balance`",
         ),
         EndReason::DailyLimitReached => (

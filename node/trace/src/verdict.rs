@@ -118,8 +118,8 @@ mod tests {
         assert_eq!((verdict.failed, verdict.blame), (true, Blame::Account));
         assert_eq!(
             verdict.text,
-            "Account problem: the tenant's prepaid balance or credit limit is used up (402); top \
-             up the account, and see `holdline tenant balance`."
+            "Account problem: the tenant's prepaid balance or credit limit is used up, or below \
+             the call's minimum charge (402); top up the account, and see `holdline tenant balance`."
         );
         assert_eq!(TraceVerdict::for_tenant(&ending, |_| false), verdict);
     }
