@@ -28,7 +28,7 @@ normalize() {
         s/^cluster ID [0-9]+/cluster ID/
         s/[0-9a-f]{16,}|^[0-9]+\.[0-9]+ /ID /
         s/[0-9]{4}-[0-9]{2}-[0-9]{2} |[0-9]{2}:[0-9]{2}:[0-9.]+/TIME/g
-        s/(in|ANSWERED) [0-9][0-9.ms]*( ms)?/\1 DURATION/
+        s/(in|ANSWERED|_hangup) [0-9][0-9.ms]*( ms)?/\1 DURATION/
         s/^leader [123], term [0-9]+/leader N/; s/default leader/default up/
         s/[0-9]+ [0-9]+\.[0-9]+\.[0-9]+ /LAG VERSION /
         s/(node |confirmed |1>)[23]/\1SURVIVOR/' "$1"

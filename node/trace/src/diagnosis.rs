@@ -141,7 +141,8 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
         }
         EndReason::Abandoned => (
             Switch,
-            "the caller gave up while a failover delayed our first response, and is not billed",
+            "the caller hung up at once or ignored the answer, after a failover that may have \
+             delayed our first response; the call is not billed",
             "see `holdline status`",
         ),
         EndReason::AddressLost => (
