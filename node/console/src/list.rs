@@ -83,11 +83,10 @@ pub(crate) fn cell(cell: &Cell, now: Millis) -> Markup {
         Cell::Time(at) => timestamp(at, now),
         Cell::Money(money, currency) => html! { (amount(*money, *currency)) },
         Cell::State(tone, word) => badge(*tone, word),
-        Cell::Text(_)
-        | Cell::Number(_)
-        | Cell::Decimal(_)
-        | Cell::Percent(_)
-        | Cell::Duration(_) => html! { (cell.to_string()) },
+        Cell::Percent(percent) => html! { (format!("{percent:.1} %")) },
+        Cell::Text(_) | Cell::Number(_) | Cell::Decimal(_) | Cell::Duration(_) => {
+            html! { (cell.to_string()) }
+        }
     }
 }
 

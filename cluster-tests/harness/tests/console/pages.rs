@@ -188,7 +188,7 @@ async fn look_around(tab: &mut Browser) {
         ("Overview", ".tiles", "80.0 %"),
         ("Trunks", "#trunk-callee", "2×486"),
         ("Audit", "td", "POST /v1/nodes/3/drain"),
-        ("Statistics", "td", "502 × 2"),
+        ("Statistics", "td", "2×502"),
         ("Limits", "td", "no tokens"),
         ("Calls", "td", "486 busy"),
     ] {

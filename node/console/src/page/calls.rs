@@ -107,7 +107,12 @@ fn results(user: &ConsoleUser, search: &CallSearch, found: &FoundCalls) -> Marku
             Some(status) => outcome(call, status),
             None => phase(&call.state),
         })
-        .cell("Reason", |call, _| html! { span.reason { (call.reason) } });
+        // On a phone the columns have no names, so a cell without a value must be empty, not a dash.
+        .cell("Reason", |call, _| {
+            html! { @if !call.reason.is_empty() { span.reason { (call.reason) } } }
+        })
+        .cell("Duration", |call, content| html! { @if call.duration_ms.is_some() { (content) } })
+        .cell("Price", |call, content| html! { @if call.price.is_some() { (content) } });
     html! {
         @for gap in &found.gaps { (notice(Tone::Warn, gap, "")) }
         div #list .calls { (list.render_or(if_empty)) }
@@ -120,9 +125,11 @@ fn results(user: &ConsoleUser, search: &CallSearch, found: &FoundCalls) -> Marku
 
 fn called_number(user: &ConsoleUser, call: &FoundCall) -> Markup {
     let to = if call.to.is_empty() { "no number" } else { &call.to };
-    html! { span.number {
-        @if user.identity.may(&api::show_call::ENDPOINT) { a href={ "#/calls/" (encoded(&call.id)) } { (to) } } @else { (to) }
-    } }
+    // A `.number` around the link would clip its focus ring.
+    html! {
+        @if user.identity.may(&api::show_call::ENDPOINT) { a.number href={ "#/calls/" (encoded(&call.id)) } { (to) } }
+        @else { span.number { (to) } }
+    }
 }
 
 /// Renders the status of an ended call. An answered call that then failed is shown as dropped.
