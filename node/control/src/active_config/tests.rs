@@ -240,7 +240,7 @@ async fn every_accepted_configuration_lets_a_node_start() {
                 set(&mut next, path, value);
                 if node.change(&next.to_string()).is_ok() {
                     document = next;
-                    accepted = accepted + 1;
+                    accepted += 1;
                     break;
                 }
             }

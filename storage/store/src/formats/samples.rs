@@ -318,7 +318,6 @@ fn leg(id: LegId, state: LegState, ack: fn(Bytes) -> AckBody) -> LegRecord {
     }
 }
 
-#[expect(clippy::too_many_lines, reason = "it lists every field of the record")]
 pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
     CallRecord {
         call: id,
