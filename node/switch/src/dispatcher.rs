@@ -12,6 +12,8 @@
 //!
 //! Invariant: a message from a connection is never dropped because a shard's queue is full. At most
 //! one batch is waiting.
+//!
+//! Invariant: a call's recent message is never dropped for having used up its hops ([`must_wait`]).
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use holdline_call::{Input, Keepalives, RejectedCall};
-use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder};
+use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder, MAX_HOPS};
 use holdline_cluster::ownership::SlotTable;
 use holdline_leg::reply::{self, reply_flow};
 use holdline_model::{CallIdentifier, Flow, Millis, NodeId, SlotId};
@@ -334,8 +336,9 @@ impl Dispatcher {
                 InviteAction::Reject => return self.reject(flow, message, "no_quorum"),
             }
         }
+        let clock = &self.protection.clock;
         match next {
-            Some(node) if node == self.me => {
+            Some(node) if node == self.me || must_wait(hops, message.arrived(), clock.now()) => {
                 let shard = shard_of(slot, self.shards.len());
                 self.to_shard(shard, Input::Sip { flow, message, slot });
             }
@@ -509,7 +512,45 @@ const MAX_BYE_WAIT: Duration = Duration::from_millis(500);
 /// For how long after the end of the lease a ping still gets 200.
 const BRIEF_LAPSE: Duration = Duration::from_millis(1_500);
 
+/// Up to this age, a message may wait for the nodes to agree about its slot's owner. The limit ends
+/// its circulation if they never do. It is the longest interval between retransmissions (timer T2).
+const MAX_CIRCULATION_MS: u64 = 4_000;
+
+/// Returns whether a message for another node's slot must go to a shard here, because the forwarder
+/// would drop it. Until both have applied a move, the old and the new owner each name the other, and
+/// use up the hops within a millisecond. The shard holds the message, and then handles it or forwards
+/// it anew. A retransmission is no substitute, because a call is billed until its BYE arrived.
+fn must_wait(hops: u8, arrived: Option<Millis>, now: Millis) -> bool {
+    hops >= MAX_HOPS && arrived.is_some_and(|at| now.since(at) < MAX_CIRCULATION_MS)
+}
+
 /// Returns whether a message is an out-of-dialog request with this method.
 fn is_initial(message: &Message, method: &Method) -> bool {
     message.is_request() && message.method() == method && message.to().tag.is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ARRIVED: Millis = Millis(10_000);
+
+    /// Passes a message back and forth between two nodes that each take the other for the owner.
+    /// Returns after how many hops a shard holds it, or `None` if the forwarder drops it.
+    fn held_after(arrived: Option<Millis>, now: Millis) -> Option<u8> {
+        (0..=MAX_HOPS).find(|hops| must_wait(*hops, arrived, now))
+    }
+
+    #[test]
+    fn a_message_that_overtakes_the_move_of_its_slot_waits_after_its_last_hop() {
+        for age_ms in [0, 150, 3_999] {
+            assert_eq!(held_after(Some(ARRIVED), ARRIVED.plus_ms(age_ms)), Some(MAX_HOPS));
+        }
+    }
+
+    #[test]
+    fn a_message_does_not_circulate_forever() {
+        assert_eq!(held_after(Some(ARRIVED), ARRIVED.plus_ms(4_000)), None);
+        assert_eq!(held_after(None, ARRIVED), None);
+    }
 }

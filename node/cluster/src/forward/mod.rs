@@ -25,6 +25,7 @@
 //! - No message is decoded before the cluster secret has been verified, and none is acted on unless
 //!   it is addressed to this cluster and node.
 //! - A datagram makes at most [`MAX_HOPS`] hops, even if the nodes disagree about slot ownership.
+//!   The count restarts only when a shard has held the message.
 
 mod forwarder;
 mod link;
