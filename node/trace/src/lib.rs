@@ -27,6 +27,7 @@ mod store;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod text;
 mod verdict;
 
 pub use diagnosis::{Blame, Diagnosis};
@@ -35,7 +36,7 @@ pub use entry::{CapturedMessage, Handover, LegQuality, RouteTaken, TraceEntry, T
 pub use hep::HepEncoder;
 pub use keys::{TraceId, TraceKeys};
 pub use ladder::parts::{Participant, ParticipantRole, RowKind};
-pub use ladder::{Ladder, LadderRow, printable};
+pub use ladder::{Ladder, LadderRow};
 pub use observation::{AdmittedCall, Observation, RecoveredCall, UnplacedCall};
 pub use options::{HepCollector, HepTransport, TraceBodies, TraceOptions};
 pub use recorder::{Recorder, TraceBatch};
@@ -43,6 +44,7 @@ pub use store::{
     GatheredTraces, NodeTraces, TraceErasure, TraceLoss, TraceReader, TraceRequest, TraceWriter,
 };
 pub use summary::{CallSummary, TraceSearch};
+pub use text::printable;
 pub use verdict::{TraceVerdict, tenant_cause};
 
 /// Counts trace entries that should have been recorded but were dropped.

@@ -6,7 +6,7 @@ use holdline_sip::message::reason_phrase;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::ladder::MAX_TEXT_BYTES;
+use crate::text::MAX_TEXT_BYTES;
 use crate::{Blame, CallEnding, Diagnosis, EndingPhase, printable};
 
 /// The diagnosis of how a call ended.

@@ -175,14 +175,7 @@ pub(crate) fn compose(
         },
         rating: Rating {
             is_ack_missing: ending.is_ack_missing,
-            ..rating(
-                record,
-                callee,
-                late.is_some(),
-                decision,
-                duration_ms.min(most_ms),
-                ending.by,
-            )
+            ..rating(record, callee, late.is_some(), decision, duration_ms.min(most_ms), ending.by)
         },
     })
 }

@@ -12,6 +12,7 @@ use holdline_model::{Cause, EndReason, Millis, Name, NodeId, Side, TransferReaso
 
 use self::parts::{Participant, ParticipantRole, RowKind};
 use crate::head::MessageHead;
+use crate::text::{MAX_TEXT_BYTES, printable};
 use crate::verdict::words;
 use crate::{
     CallEnding, CallSummary, CapturedMessage, EndingPhase, GatheredTraces, Handover, RouteTaken,
@@ -410,25 +411,3 @@ fn names(targets: &[(Name, SocketAddr)]) -> String {
     names.dedup();
     names.join(", ")
 }
-
-/// Returns `text` as one line that is safe to print. Control characters and bidirectional
-/// formatting characters are escaped, for example as `\u{1b}`.
-#[must_use]
-pub fn printable(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '\t' => shown.push(' '),
-            '\0'..='\x1f'
-            | '\x7f'..='\u{9f}'
-            | '\u{61c}'
-            | '\u{200b}'..='\u{200f}'
-            | '\u{2028}'..='\u{202e}'
-            | '\u{2066}'..='\u{2069}' => shown.extend(character.escape_unicode()),
-            _ => shown.push(character),
-        }
-    }
-    shown
-}
-
-pub(crate) const MAX_TEXT_BYTES: usize = 512;
