@@ -69,6 +69,11 @@ impl Evidence {
     /// for a real failure, the member has *flapped*.
     pub(crate) fn probed_by(&self, member: NodeId, now: Instant) {
         let state = &mut *self.state.lock();
+        let last_probe = state.members.values().filter_map(|history| history.probed_at).max();
+        // If several members were all silent, this node was cut off, and none of them has flapped.
+        if state.members.len() > 1 && last_probe.is_some_and(|at| now >= at + self.lease) {
+            state.members.values_mut().for_each(|history| history.probed_at = None);
+        }
         let history = state.members.entry(member).or_default();
         let Some(before) = history.probed_at.replace(now) else { return };
         let silence = now.saturating_duration_since(before);
@@ -156,6 +161,26 @@ mod tests {
         assert_eq!(extra_wait(&[2_000, 250, 2_000]), 750);
         assert_eq!(extra_wait(&[2_000; 20]), 3_000);
         assert_eq!(extra_wait(&[2_000, 2_000, 119_000]), 0);
+    }
+
+    #[test]
+    fn a_node_that_was_cut_off_blames_no_other_member() {
+        const OTHER: NodeId = NodeId(3);
+        let start = clock::now();
+        let cut_off = Evidence::new(MS * 1_500);
+        let connected = Evidence::new(MS * 1_500);
+        for second in 0..=14 {
+            let now = start + MS * 1_000 * second;
+            connected.probed_by(OTHER, now);
+            if second % 7 == 0 {
+                connected.probed_by(NODE, now);
+                cut_off.probed_by(NODE, now);
+                cut_off.probed_by(OTHER, now);
+            }
+        }
+        let now = start + MS * 14_000;
+        assert_eq!([NODE, OTHER].map(|member| cut_off.repeated_flaps(member, now)), [0, 0]);
+        assert_eq!([NODE, OTHER].map(|member| connected.repeated_flaps(member, now)), [1, 0]);
     }
 
     #[test]
