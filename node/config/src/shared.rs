@@ -226,8 +226,9 @@ impl SharedConfig {
     /// Never fails for a configuration from [`SharedConfig::from_toml`], which builds it once.
     pub fn routing(&self) -> Result<Routing, RoutingError> {
         let trunks = self.trunks.iter().zip(0_u32..).map(|(trunk, index)| {
-            let TrunkConfig { name, tenant, address, transport, proxy, policy, sources, .. } =
-                trunk.clone();
+            let TrunkConfig {
+                name, tenant, role, address, transport, proxy, policy, sources, ..
+            } = trunk.clone();
             let sources = match sources {
                 // For `Routing`, an empty list means the trunk's own address. A trunk that sends no
                 // calls therefore gets a unique source in 0.0.0.0/8, from which no packet can come
@@ -237,7 +238,7 @@ impl SharedConfig {
                 }
                 sources => sources.unwrap_or_default(),
             };
-            Trunk { name, tenant, address, transport, proxy, sources, policy }
+            Trunk { name, tenant, role, address, transport, proxy, sources, policy }
         });
         let routing =
             Routing::with_groups(trunks.collect(), self.groups.clone(), self.routes.clone())?;

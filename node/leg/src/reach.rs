@@ -110,6 +110,7 @@ mod tests {
         let trunk = |name: &str, address: &str, sources: &[&str]| Trunk {
             name: name.into(),
             tenant: if name == "foreign" { "another" } else { "t" }.into(),
+            role: holdline_routing::TrunkRole::Carrier,
             address: address.parse().unwrap(),
             transport: holdline_model::Transport::Udp,
             proxy: None,

@@ -37,7 +37,7 @@ pub use routing::{
     Selector, Trunk, TrunkAuth, TrunkChoice, TrunkCredentials, TrunkGroup, TrunkPolicy, TrunkProxy,
     TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
 };
-pub use routing::{DiversionPolicy, ReferPolicy};
+pub use routing::{DiversionPolicy, ReferPolicy, TrunkRole};
 pub use routing::{Forward, with_portability};
 pub use routing::{RateDeck, SaleRequest, SellTerms, UnpricedPolicy};
 pub use rules::{

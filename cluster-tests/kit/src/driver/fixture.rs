@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_model::Transport;
-use holdline_routing::{Route, Routing, Trunk, TrunkPolicy};
+use holdline_routing::{Route, Routing, Trunk, TrunkPolicy, TrunkRole};
 use holdline_sip::message::{Builder, HeaderName, Message};
 
 pub const SDP: &str = "v=0\r\no=- 1 1 IN IP4 192.0.2.10\r\ns=-\r\n";
@@ -38,11 +38,13 @@ pub fn routing_over(transport: Transport) -> Arc<Routing> {
     Arc::new(Routing::new(trunks.into(), routes()).unwrap())
 }
 
-/// Returns a UDP trunk of the tenant `acme` with the default policy.
+/// Returns a UDP trunk of the tenant `acme` with the default policy. It is a carrier if its name
+/// starts with `carrier`, and otherwise a customer.
 pub fn trunk(name: &str, address: SocketAddr) -> Trunk {
     Trunk {
         name: name.into(),
         tenant: "acme".into(),
+        role: if name.starts_with("carrier") { TrunkRole::Carrier } else { TrunkRole::Customer },
         address: address.into(),
         transport: Transport::Udp,
         proxy: None,

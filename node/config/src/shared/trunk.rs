@@ -11,7 +11,7 @@ use holdline_model::limit::Capacity;
 use holdline_model::{CertificatePolicy, Name, Transport};
 use holdline_routing::{
     Cidr, DialogKeepalive, DiversionPolicy, LocalAddress, RedirectPolicy, ReferPolicy, RuleStage,
-    TrunkAddress, TrunkAuth, TrunkLocal, TrunkPolicy, TrunkProxy, Trust,
+    TrunkAddress, TrunkAuth, TrunkLocal, TrunkPolicy, TrunkProxy, TrunkRole, Trust,
 };
 use holdline_sip::locate::LocateRequest;
 use holdline_transport::{ClientCertificates, TlsFiles};
@@ -33,6 +33,7 @@ pub struct TrunkConfig {
     pub name: Name,
     /// The tenant that calls from this trunk belong to.
     pub tenant: Name,
+    pub role: TrunkRole,
     pub address: TrunkAddress,
     /// The transport for `address` if that is an IP address.
     pub transport: Transport,
@@ -89,6 +90,9 @@ impl TrunkConfig {
     }
 }
 
+const ROLES: [(&str, TrunkRole); 2] =
+    [("carrier", TrunkRole::Carrier), ("customer", TrunkRole::Customer)];
+
 const REFER_POLICIES: [(&str, ReferPolicy); 4] = [
     ("auto", ReferPolicy::Auto),
     ("relay", ReferPolicy::Relay),
@@ -116,6 +120,9 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
         name: ty::text("name", parse_name), required();
         /// The tenant that calls from this trunk belong to.
         tenant: ty::name(), or("default".into());
+        /// What the trunk is to us. Calls from a `carrier` reach only our own numbers. Calls from a
+        /// `customer` also reach the carriers of its routes, and present only its own numbers.
+        role: ty::choice(ROLES), defaults_to("`\"customer\"` if `tenant` is set, else `\"carrier\"`");
         /// The transport to the trunk, or to its proxy if it has one. Each node needs a listener
         /// for it.
         transport: ty::transport([Transport::Udp, Transport::Tcp, Transport::Tls]), defaults_to("`\"udp\"`; from DNS for a host name");
@@ -251,6 +258,8 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
         let wildcards = tls_wildcards == Some(true);
         proof.by_certificate = Some(CertificatePolicy { name, wildcards, ..server.clone() });
     }
+    let implied_role = if table.has("tenant") { TrunkRole::Customer } else { TrunkRole::Carrier };
+    let role = role.unwrap_or(implied_role);
     let trust = match trusted {
         None => Trust::Trusted,
         Some(true) => Trust::Internal,
@@ -266,6 +275,7 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
     Some(TrunkConfig {
         name,
         tenant,
+        role,
         address,
         transport: direct_transport.unwrap_or_default(),
         proxy: proxy

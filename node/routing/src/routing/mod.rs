@@ -63,7 +63,7 @@ pub use route::Route;
 pub use sale::{SaleRequest, SellTerms, UnpricedPolicy};
 pub use select::{Selector, TrunkChoice, TrunkRequest};
 pub(crate) use trunk::ServerSelection;
-pub use trunk::{Trunk, TrunkProxy};
+pub use trunk::{Trunk, TrunkProxy, TrunkRole};
 
 pub use dialled::with_number;
 pub use holdline_model::plain;

@@ -12,6 +12,7 @@ fn trunk(name: &str, address: &str, sources: &[&str]) -> Trunk {
     Trunk {
         name: name.into(),
         tenant: "acme".into(),
+        role: crate::TrunkRole::Carrier,
         address: address.parse().unwrap(),
         transport: Transport::Udp,
         proxy: None,

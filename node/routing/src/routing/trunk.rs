@@ -20,6 +20,7 @@ pub struct Trunk {
     pub name: Name,
     /// The tenant that calls from this trunk belong to.
     pub tenant: Name,
+    pub role: TrunkRole,
     /// The destination of outbound calls, and the host of their Request-URI.
     pub address: TrunkAddress,
     /// Transport for outbound calls, unless the address is a host name.
@@ -29,6 +30,26 @@ pub struct Trunk {
     /// Source addresses that identify the trunk. If empty, its destination addresses are used.
     pub sources: Vec<Cidr>,
     pub policy: TrunkPolicy,
+}
+
+/// Which side of the business a trunk is on. It decides where the trunk's calls may go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrunkRole {
+    /// A network from which we buy calls, and which delivers the calls to our numbers.
+    Carrier,
+    /// The equipment of a tenant, such as a PBX.
+    Customer,
+}
+
+impl TrunkRole {
+    /// Returns the role as it is written in the configuration.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Carrier => "carrier",
+            Self::Customer => "customer",
+        }
+    }
 }
 
 /// An outbound proxy.

@@ -58,6 +58,7 @@ impl World {
             trunks.push(Trunk {
                 name: name.clone(),
                 tenant: "acme".into(),
+                role: crate::TrunkRole::Carrier,
                 address: address.clone(),
                 transport,
                 proxy: None,

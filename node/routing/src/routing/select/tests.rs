@@ -10,6 +10,7 @@ fn trunk(name: &str, last: u8) -> Trunk {
     Trunk {
         name: name.into(),
         tenant: "acme".into(),
+        role: crate::TrunkRole::Carrier,
         address: SocketAddr::from(([10, 0, 0, last], 5060)).into(),
         transport: Transport::Udp,
         proxy: None,
