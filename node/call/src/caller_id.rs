@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use holdline_leg::dialog::name_addr;
 use holdline_leg::header_policy::{is_named, is_withheld};
-use holdline_model::{Admit, Millis, Name, StirResult, Target};
+use holdline_model::{Admit, DialedNumber, Millis, Name, StirResult, Target};
 use holdline_routing::{
     Author, CallOrigin, Routing, RuleStage, Rules, for_to_header, relayed_parameters,
 };
@@ -134,9 +134,8 @@ pub(crate) fn number_in_name(identity: &[u8]) -> Option<String> {
 /// Returns whether a display name shows a number that `is_allowed` does not accept.
 pub(crate) fn has_unscreened_name(identity: &str, is_allowed: impl Fn(&str) -> bool) -> bool {
     number_in_name(identity.as_bytes()).is_some_and(|number| {
-        let digits = number.strip_prefix('+').unwrap_or(&number);
-        let is_plain =
-            digits.len() <= MAX_E164_DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit());
+        let digits = DialedNumber::new(&number).plain_digits();
+        let is_plain = digits.is_some_and(|digits| digits.len() <= MAX_E164_DIGITS);
         !(is_plain && is_allowed(&number))
     })
 }

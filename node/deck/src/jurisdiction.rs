@@ -1,6 +1,6 @@
 //! The US jurisdiction of a call, derived from the area codes (NPA) of caller and callee.
 
-use holdline_types::international;
+use holdline_types::DialedNumber;
 
 /// Selects which of a tariff's three rates applies to a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +18,8 @@ impl Jurisdiction {
     /// often has between North American switches.
     #[must_use]
     pub fn of(caller: &str, called: &str) -> Self {
-        let with_country = |number| state(international(number).strip_prefix('1')?);
+        let with_country =
+            |number| state(DialedNumber::new(number).international()?.strip_prefix('1')?);
         match with_country(caller).or_else(|| state(caller)).zip(with_country(called)) {
             Some((from, to)) if from == to => Self::Intrastate,
             Some(_) => Self::Interstate,

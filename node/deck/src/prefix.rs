@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use holdline_types::international;
+use holdline_types::DialedNumber;
 
 /// A prefix of up to 15 digits. Each digit is stored as a nibble with the value digit + 1, starting
 /// at the most significant one, so numeric order equals lexicographic order. The default value is
@@ -15,9 +15,8 @@ impl DialPrefix {
     /// numeric.
     #[must_use]
     pub fn of_number(number: &str) -> Option<Self> {
-        let digits = international(number);
-        let head = digits.get(..MAX_DIGITS as usize).unwrap_or(digits);
-        Self::default().append(head).filter(|_| !head.is_empty())
+        let digits = DialedNumber::new(number).digits()?;
+        Self::default().append(digits.get(..MAX_DIGITS as usize).unwrap_or(digits))
     }
 
     /// Appends digits. Returns `None` if a character is not a digit or the result is too long.

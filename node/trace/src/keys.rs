@@ -4,7 +4,7 @@ use std::fmt;
 use std::hash::Hasher as _;
 use std::net::IpAddr;
 
-use holdline_model::{CallId, CallIdentifier, Flow, IdentifierKind, SlotId};
+use holdline_model::{CallId, CallIdentifier, DialedNumber, Flow, IdentifierKind, SlotId};
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 
@@ -73,7 +73,7 @@ impl TraceKeys {
             IndexTerm::Failed => self.hash(4, &[]),
             IndexTerm::Tenant(name) => self.hash(5, &[name.as_bytes()]),
             IndexTerm::Call(call) => self.hash(6, &[&call.nonce.to_le_bytes()]),
-            IndexTerm::Text(text) => self.hash(7, &[text.trim_start_matches('+').as_bytes()]),
+            IndexTerm::Text(text) => self.hash(7, &[searched(text).as_bytes()]),
         };
         (hash >> 32) as u32
     }
@@ -90,6 +90,11 @@ impl fmt::Debug for TraceKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("TraceKeys(…)")
     }
+}
+
+/// Returns a text as searches compare it, so that any spelling of a number finds the others.
+pub(crate) fn searched(text: &str) -> &str {
+    DialedNumber::new(text).international().unwrap_or(text)
 }
 
 pub(crate) const fn as_v6(address: IpAddr) -> [u8; 16] {

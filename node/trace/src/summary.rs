@@ -7,7 +7,7 @@ use holdline_model::privacy::PersonalNumber;
 use holdline_model::{CallCriteria, CallId, EndReason, Millis, Name, SearchedCall};
 use serde::{Deserialize, Serialize};
 
-use crate::keys::IndexTerm;
+use crate::keys::{IndexTerm, searched};
 use crate::{TraceId, TraceOptions};
 
 /// The parties and the outcome of a traced call.
@@ -189,8 +189,8 @@ impl TraceSearch {
     /// Returns whether a summary meets all conditions.
     #[must_use]
     pub fn matches(&self, summary: &CallSummary) -> bool {
-        let text = self.text.as_deref().map(|text| text.trim_start_matches('+'));
-        let is_text = |candidate: &str| Some(candidate.trim_start_matches('+')) == text;
+        let text = self.text.as_deref().map(searched);
+        let is_text = |candidate: &str| Some(searched(candidate)) == text;
         let has_text = match self.criteria.is_for_tenant && summary.has_foreign_caller {
             true if summary.hides_caller => is_text(&summary.to),
             true => summary.numbers().any(is_text),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdline_model::limit::{Customer, FraudRule};
-use holdline_model::{Millis, Money, Name, limits};
+use holdline_model::{DialedNumber, Millis, Money, Name, limits};
 use serde::{Deserialize, Serialize};
 
 use crate::payer::Payer;
@@ -174,6 +174,7 @@ pub(crate) fn matching<'a>(
     payer: &'a Payer,
     called: &'a str,
 ) -> impl Iterator<Item = (&'a FraudRule, FraudKey)> {
+    let called = DialedNumber::new(called);
     rules.iter().filter_map(move |rule| {
         Some((
             rule,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use holdline_model::limit::{Customer, Demand, FraudRule};
 use holdline_model::{
-    Admit, Aor, CallRecord, CallTerms, ChargedParty, Money, Name, Pricing, Rate, RouteDecision,
-    Target, international,
+    Admit, Aor, CallRecord, CallTerms, ChargedParty, DialedNumber, Money, Name, Pricing, Rate,
+    RouteDecision, Target,
 };
 
 /// Who pays for a call, or for a party that was transferred or forwarded to, and at which rate.
@@ -79,15 +79,13 @@ impl Payer {
     }
 
     /// Returns the customer under which a rule counts a call to `called`, if the rule matches it.
-    pub(crate) fn counted_by(&self, rule: &FraudRule, called: &str) -> Option<Customer> {
+    pub(crate) fn counted_by(
+        &self,
+        rule: &FraudRule,
+        called: DialedNumber<'_>,
+    ) -> Option<Customer> {
         let Customer { tenant, user } = &self.customer;
-        // A rate deck prices 00882 and 882 as +882, so another notation must not evade the rule.
-        let as_rated = self.rate.is_some().then(|| international(called));
-        let has_prefix = |prefix: &Name| {
-            called.starts_with(prefix.as_str())
-                || as_rated.is_some_and(|number| number.starts_with(prefix.trim_start_matches('+')))
-        };
-        let is_listed = || rule.prefixes.iter().any(has_prefix);
+        let is_listed = || rule.prefixes.iter().any(|prefix| called.has_prefix(prefix));
         let is_costly = || rule.min_rate.is_some_and(|least| self.minute_price() >= Some(least));
         let matches = !self.is_emergency
             && (rule.tenants.is_empty() || rule.tenants.contains(tenant))

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_model::limit::{Dimension, LimitRequest};
-use holdline_model::{Name, limits};
+use holdline_model::{DialedNumber, Name, limits};
 use serde::{Deserialize, Serialize};
 
 use crate::bucket::{Bucket, BucketShape};
@@ -152,7 +152,7 @@ pub(crate) fn value_of(
         Dimension::Trunk => request.trunk.to_owned(),
         Dimension::TrunkOut => trunk_out.unwrap_or_default().to_owned(),
         Dimension::Source => request.source.to_canonical().to_string(),
-        Dimension::Caller => request.caller.to_owned(),
-        Dimension::Called => request.called.to_owned(),
+        Dimension::Caller => DialedNumber::new(request.caller).canonical(),
+        Dimension::Called => DialedNumber::new(request.called).canonical(),
     }
 }

@@ -39,11 +39,11 @@ pub use command::*;
 pub use criteria::{CallCriteria, InvalidStatusPattern, SearchedCall, StatusPattern};
 pub use holdline_types::{
     CallId, CallIdentifier, CallIdentifiers, CallKey, CdrId, CertificatePolicy, CertifiedNode,
-    Cidr, ClockReading, ClusterId, Currency, Epoch, Flow, Format, GroupId, IdentifierKey,
-    IdentifierKind, Incarnation, InvalidCidr, InvalidCurrency, InvalidMoney, InvalidNodeAddress,
-    InvalidPrice, Millis, Money, Name, NodeAddress, NodeId, PeerCertificate, Price, SlotId, Step,
-    Transport, TrunkKey, UtcOffset, country_code_digits, hash, international, is_private,
-    is_valid_for, mutant, normalized, plain,
+    Cidr, ClockReading, ClusterId, Currency, DialedNumber, Epoch, Flow, Format, GroupId,
+    IdentifierKey, IdentifierKind, Incarnation, InvalidCidr, InvalidCurrency, InvalidMoney,
+    InvalidNodeAddress, InvalidPrice, Millis, Money, Name, NodeAddress, NodeId, NumberForm,
+    PeerCertificate, Price, SlotId, Step, Transport, TrunkKey, UtcOffset, country_code_digits,
+    hash, international, is_private, is_valid_for, mutant, normalized, plain,
 };
 pub use keyed::{Keyed, KeyedRecords, Keyspace};
 pub use record::*;

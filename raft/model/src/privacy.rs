@@ -5,7 +5,7 @@
 
 use std::str::FromStr;
 
-use holdline_types::{country_code_digits, normalized};
+use holdline_types::{DialedNumber, country_code_digits, normalized};
 use serde::{Deserialize, Serialize};
 
 use crate::event::{Event, EventBody};
@@ -42,12 +42,13 @@ impl FromStr for PersonalNumber {
 
     fn from_str(text: &str) -> Result<Self, InvalidPersonalNumber> {
         let text = normalized(&text.replace("(0)", "").replace([' ', '/'], ""));
-        let international = text.strip_prefix('+').or_else(|| text.strip_prefix("00"));
-        let digits = international.unwrap_or(&text).to_owned();
-        let is_valid =
-            (3..=20).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
-        let number = Self { digits, is_international: international.is_some() };
-        is_valid.then_some(number).ok_or(InvalidPersonalNumber)
+        let number = DialedNumber::new(&text);
+        // 011 also starts national numbers, and an erasure must not reach another person's.
+        let is_international = matches!(number.exit(), "+" | "00");
+        let digits = number.plain_digits();
+        let digits = if is_international { digits.and(number.digits()) } else { digits };
+        let digits = digits.filter(|digits| (3..=20).contains(&digits.len()));
+        Ok(Self { digits: digits.ok_or(InvalidPersonalNumber)?.to_owned(), is_international })
     }
 }
 
@@ -112,9 +113,11 @@ impl PersonalNumber {
 
     fn in_field(&self, field: &str) -> Match {
         let user = normalized(user_of(field)).replace(' ', "");
-        let (has_plus, digits) =
-            user.strip_prefix('+').map_or((false, &*user), |digits| (true, digits));
-        self.compare(has_plus, digits.as_bytes()).max(self.in_text(field.as_bytes()))
+        let dialed = DialedNumber::new(DialedNumber::new(&user).without_terminators());
+        let digits = dialed.plain_digits().unwrap_or_default().as_bytes();
+        // The decoded user part can contain the number after a prefix or before a suffix.
+        let within = self.in_text(user.as_bytes()).max(self.in_text(field.as_bytes()));
+        self.compare(dialed.exit() == "+", digits).max(within)
     }
 
     fn in_text(&self, text: &[u8]) -> Match {
@@ -355,7 +358,7 @@ impl Keyed for TraceCutoff {
 
 const ERASED: &str = "erased";
 const ERASED_URI: &str = "sip:erased@erased.invalid";
-const MIN_DIGITS_IN_TEXT: usize = 7;
+const MIN_DIGITS_IN_TEXT: usize = DialedNumber::MIN_DIGITS;
 
 #[cfg(test)]
 mod tests {
@@ -379,6 +382,8 @@ mod tests {
                 "sip:%2B49301234%356@h",
                 "sip:030123456@h",
                 "7701#4930123456",
+                "sip:+49-30-123456%23@h",
+                "sip:*67*49-30-12345%36@h",
                 "sip:+15551234;rn=+4930123456@h",
                 "call-4930123456-17@h",
             ] {

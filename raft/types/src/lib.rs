@@ -30,7 +30,7 @@ pub mod tokens;
 pub use certificate::{CertificatePolicy, PeerCertificate, is_valid_for};
 pub use certified::CertifiedNode;
 pub use cidr::{Cidr, InvalidCidr, is_private};
-pub use dialed::{country_code_digits, international, normalized, plain};
+pub use dialed::{DialedNumber, NumberForm, country_code_digits, international, normalized, plain};
 pub use flow::{Flow, Transport, TrunkKey, USERS};
 pub use format::Format;
 pub use ha1::Ha1;

@@ -53,7 +53,9 @@ fn validate(name: &str, call: &TestCallBody) -> Result<(), Problem> {
         return Err(BadRequest::problem("invalid name for a test call", next_step));
     }
     let is_number = |text: &String| {
-        is_made_of(text.strip_prefix('+').unwrap_or(text), |byte| byte.is_ascii_digit())
+        holdline_model::DialedNumber::new(text)
+            .plain_digits()
+            .is_some_and(|digits| digits.len() <= 64)
     };
     if !call.to.iter().chain(&call.from).all(is_number) {
         return Err(BadRequest::problem(

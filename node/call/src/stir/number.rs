@@ -1,14 +1,13 @@
 //! Telephone numbers in the canonical form of a PASSporT: E.164 digits without `+` (RFC 8224
 //! section 8.3).
 
+use holdline_model::DialedNumber;
 use holdline_routing::Routing;
 use holdline_sip::message::Address;
 
 /// Returns the digits of a telephone number, or `None` for a name.
 pub(crate) fn digits(number: &str) -> Option<&str> {
-    let digits = number.strip_prefix('+').unwrap_or(number);
-    let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
-    (is_number && (1..=MAX_DIGITS).contains(&digits.len())).then_some(digits)
+    DialedNumber::new(number).plain_digits().filter(|digits| digits.len() <= MAX_DIGITS)
 }
 
 /// Returns the number or name in a value of From, To or P-Asserted-Identity.

@@ -467,6 +467,7 @@ fn a_prefix_matches_every_notation_that_a_deck_prices_as_that_prefix() {
     for called in ["+8821234", "008821234", "0118821234", "8821234"] {
         assert!(is_counted("+882", called, true), "{called}");
         assert!(is_counted("882", called, true), "{called}");
+        assert!(is_counted("+882", called, false), "{called} without a deck");
     }
     assert!(!is_counted("+882", "08821234", true), "a national number");
     assert!(!is_counted("+882", "8821", false), "an extension");

@@ -1,7 +1,7 @@
 //! Matching of requests against a `match` table.
 
 use holdline_model::limit::{LimitConfigError, LimitRequest, Match, Operation};
-use holdline_model::{Cidr, Name};
+use holdline_model::{Cidr, DialedNumber, Name};
 
 /// A [`Match`] with its CIDR prefixes parsed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,5 +63,9 @@ fn is_one_of(names: &[Name], name: &str) -> bool {
 }
 
 fn begins_with_one_of(prefixes: &[Name], text: &str) -> bool {
-    prefixes.is_empty() || prefixes.iter().any(|prefix| text.starts_with(prefix.as_str()))
+    if prefixes.is_empty() {
+        return true;
+    }
+    let number = DialedNumber::new(text);
+    prefixes.iter().any(|prefix| number.has_prefix(prefix))
 }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Aor;
+use crate::{Aor, DialedNumber};
 
 /// A number in E.164 form. Numbers sort by length and then by value, so the numbers of a range are
 /// consecutive. The default sorts before all numbers.
@@ -68,11 +68,10 @@ impl FromStr for PhoneNumber {
 
     fn from_str(text: &str) -> Result<Self, InvalidNumber> {
         // Without a leading zero, the order of the values is that of length and then digits.
-        let digits = text.strip_prefix('+').filter(|digits| {
-            (4..=15).contains(&digits.len())
-                && !digits.starts_with('0')
-                && digits.bytes().all(|byte| byte.is_ascii_digit())
-        });
+        let number = DialedNumber::new(text);
+        let digits = number.plain_digits().and(number.international());
+        let digits =
+            digits.filter(|digits| number.exit() == "+" && (4..=15).contains(&digits.len()));
         digits.and_then(|digits| digits.parse().ok()).map(Self).ok_or(InvalidNumber::Number)
     }
 }

@@ -213,9 +213,7 @@ fn with_normalized_number(uri: &str) -> Option<String> {
         return None;
     }
     let number = crate::normalized(user);
-    let digits = number.trim_end_matches("%23").trim_start_matches('+');
-    let is_digit = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'*' | b'#');
-    let is_number = !digits.is_empty() && digits.bytes().all(is_digit);
+    let is_number = crate::DialedNumber::new(&number).is_number();
     let rest = rest.strip_prefix(user).filter(|_| is_number && number != user)?;
     Some(format!("{scheme}:{number}{rest}"))
 }

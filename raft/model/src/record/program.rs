@@ -227,9 +227,8 @@ impl FromStr for Destination {
                 .map(Self::User),
             Some(_) => None,
             None => {
-                let digits = text.strip_prefix('+').unwrap_or(text);
-                let is_number = (1..=32).contains(&digits.len())
-                    && digits.bytes().all(|byte| byte.is_ascii_digit());
+                let digits = crate::DialedNumber::new(text).plain_digits();
+                let is_number = digits.is_some_and(|digits| digits.len() <= 32);
                 is_number.then(|| Self::Number(text.to_owned()))
             }
         };
