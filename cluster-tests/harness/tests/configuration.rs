@@ -198,10 +198,12 @@ async fn changes_beside_calls(rate: u32, seconds: u32) {
     // At 300 CPS, three nodes and SIPp leave two cores no capacity for a takeover, and 503 is correct.
     let options = ClusterOptions { overload: rate < 100, ..ClusterOptions::default() };
     let mut cluster = Cluster::start(&options).await.unwrap();
-    let text = cluster.initial_config();
+    // The calls of a removed tenant would be ended, so every version has all of them.
+    let tenants = (0..=seconds).map(|mark| format!("[[tenant]]\nname = 'v{mark}'\n"));
+    let text = cluster.initial_config() + &tenants.collect::<String>();
     let marked = |mark: u32| {
         let text = text.replace("tenant = \"sipp-caller\"", &format!("tenant = \"v{mark}\""));
-        text.replace("sipp-callee", &format!("v{mark}"))
+        text.replace("\"sipp-callee\"", &format!("\"v{mark}\""))
             + &format!("[[limits.concurrent]]\nname = \"all\"\ncalls = {}\n", 90_000 + mark)
     };
     let mut accepted = vec![(apply(&cluster, 0, &marked(0)).await.unwrap(), 0)];
@@ -309,10 +311,10 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
     let local = cluster.site().address(62, 5060);
     let mut phone = Phone::new(local, "8001", "users.test", PASSWORD, local).await.unwrap();
     assert_ne!(phone.register(cluster.sip(1), 600).await.unwrap().status, 200);
-    cli(cluster, "domain add users.test tenant=acme");
+    cli(cluster, "domain add users.test tenant=caller");
     write(cluster, "users.csv", &format!("8001@users.test,{PASSWORD}\n"));
     cli(cluster, "user import users.csv");
-    assert!(cli(cluster, "user list").contains("acme"));
+    assert!(cli(cluster, "user list").contains("caller"));
     assert_eq!(phone.register(cluster.sip(1), 600).await.unwrap().status, 200);
     // The limit and retention commands edit the configuration document.
     write(
@@ -523,7 +525,7 @@ async fn a_slip_in_a_script_destroys_nothing() {
     write(cluster, "users.csv", &format!("8001@users.test,{PASSWORD}\n"));
     write(cluster, "part.toml", "[[tenant]]\nname = \"new\"\n");
     for line in [
-        "domain add users.test tenant=acme",
+        "domain add users.test tenant=caller",
         "user import users.csv --replace",
         "cdr consumer create billing",
         "deck apply callee all.csv --currency EUR --yes",

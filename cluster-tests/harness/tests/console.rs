@@ -85,7 +85,9 @@ fn run(cluster: &Cluster, line: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_valid_id_token_creates_a_session_which_works_on_every_node() {
     let provider = Provider::start().await;
-    let options = ClusterOptions { more_per_node: provider.section(), ..ClusterOptions::default() };
+    let more = "[[tenant]]\nname = 'acme'".to_owned();
+    let options =
+        ClusterOptions { more, more_per_node: provider.section(), ..ClusterOptions::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let first = cluster.admin(1);
     let finish = async |form: &str| post(&first, "oidc/finish", form).await;

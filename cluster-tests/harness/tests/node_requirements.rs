@@ -94,7 +94,8 @@ async fn a_renamed_trunk_keeps_its_calls_and_stays_disabled() {
             );
         }
     }
-    let renamed = cluster.initial_config().replace("\"callee\"", "\"carrier\"");
+    let renamed = cluster.initial_config().replace("\"callee\"", "\"carrier\"")
+        + "[[tenant]]\nname = 'carrier'\n";
     crate::configuration::write(cluster, "renamed.toml", &renamed);
     cli(cluster, "config apply renamed.toml");
     assert_eq!(trunk(cluster, 2, "carrier").await.state, TrunkState::Disabled);

@@ -38,6 +38,7 @@ async fn written_bytes(cluster: &Cluster, id: u64) -> f64 {
 async fn numbers_route_calls_and_an_import_is_all_or_nothing() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let address = cluster.site().address(61, 5060);
+    cli(&cluster, "tenant add acme");
     cli(&cluster, &format!("trunk add office address={address} tenant=acme"));
     let office = SippPlan::callee(Scenario::Ours("uas.xml"), address);
     let office = office.start(cluster.dir(), "office").unwrap();

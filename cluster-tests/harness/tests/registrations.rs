@@ -167,7 +167,7 @@ async fn new_user_can_immediately_register_on_every_node() {
     // The leader applies a write before it responds, while the non-quorum follower lags.
     let leader = stage.cluster.leader().await.unwrap();
     let admin = stage.cluster.admin(leader);
-    let written = json!({ "tenant": "acme", "password": PASSWORD });
+    let written = json!({ "tenant": "caller", "password": PASSWORD });
     for (n, node) in (0..USERS).zip([1, 2, 3].into_iter().cycle()) {
         let user = format!("80{n:02}");
         let mut phone = Phone::new(callee, &user, &domain, PASSWORD, callee).await.unwrap();

@@ -149,7 +149,9 @@ async fn trunk_cannot_redirect_requests_or_call_outside_its_tenant() {
     let site = Site::claim(3).unwrap();
     let evil = site.address(67, 5060);
     let options = ClusterOptions {
-        more: format!("[[trunk]]\nname = \"evil\"\ntenant = \"evil\"\naddress = \"{evil}\"\n"),
+        more: format!(
+            "[[tenant]]\nname = 'evil'\n[[trunk]]\nname = \"evil\"\ntenant = \"evil\"\naddress = \"{evil}\"\n"
+        ),
         ..ClusterOptions::default()
     };
     let mut stage = Stage::open_at(site, &options, 1).unwrap();

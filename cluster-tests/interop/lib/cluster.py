@@ -46,6 +46,13 @@ def shared_config(cases):
     return "\n".join(sections)
 
 
+def with_tenants(config):
+    """Returns a cluster configuration with a [[tenant]] for each tenant that it only names."""
+    named = set(re.findall(r'(?m)^ *tenant = "(.+?)"', config))
+    created = set(re.findall(r'\[\[tenant\]\]\s+name = "(.+?)"', config))
+    return config + "".join(f'\n[[tenant]]\nname = "{name}"\n' for name in sorted(named - created))
+
+
 class Cluster:
     """A cluster of local processes. A node is identified by `host`, the last octet of its address."""
 
@@ -80,7 +87,7 @@ class Cluster:
             return string.Template(text).safe_substitute(ips, ip=f"{self.network}.{host}", dir=self.directory)
 
         with open(f"{self.directory}/cluster.toml", "w") as file:
-            file.write(expand(config, self.hosts[0]))
+            file.write(with_tenants(expand(config, self.hosts[0])))
         for host in self.hosts:
             with open(f"{self.directory}/node-{host}.toml", "w") as file:
                 file.write(expand(self.node_config(host, extra_addresses) + node, host))

@@ -130,6 +130,7 @@ fn write_cluster_config(text: &mut String, layout: Layout) -> std::fmt::Result {
     let talk = if layout.sites > 1 { 3_600_000 } else { 15_000 };
     writeln!(text, "[sip]\nno_answer_timeout_ms = {ring}\nmax_call_duration_ms = {talk}")?;
     for (name, at) in [("caller", CALLER), ("callee", CALLEE), ("backup", BACKUP)] {
+        writeln!(text, "[[tenant]]\nname = \"{name}\"")?;
         let ip = at.ip();
         writeln!(text, "[[trunk]]\nname = \"{name}\"\ntenant = \"{name}\"")?;
         writeln!(text, "address = \"{at}\"\nsources = [\"{ip}\"]\ntransit = [\"*\"]")?;

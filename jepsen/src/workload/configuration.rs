@@ -67,7 +67,8 @@ async fn write(
 ) -> Result<(), Failure> {
     let mark = fact.mark;
     let text = format!(
-        "{base}{MARKED}{mark}\n[[trunk]]\nname = \"marked\"\naddress = \"127.0.0.1:9\"\nsources = []\n\
+        "{base}{MARKED}{mark}\n[[tenant]]\nname = \"{mark}\"\n\
+         [[trunk]]\nname = \"marked\"\naddress = \"127.0.0.1:9\"\nsources = []\n\
          tenant = \"{mark}\"\n[[limits.concurrent]]\nname = \"{mark}\"\ncalls = 100000\n[retention]\ncdrs = \"{mark}s\"\n"
     );
     let set = admin.set_config(&text, fact.expected).await.map_err(|error| {

@@ -62,6 +62,9 @@ pub(super) fn config(site: &Site, nodes: u64) -> String {
     let routes: String = (1..=nodes).map(route).collect();
     format!(
         r#"
+[[tenant]]
+name = "tcp-caller"
+
 [[trunk]]
 name = "tcp-caller"
 tenant = "tcp-caller"

@@ -203,7 +203,7 @@ async fn a_suspended_tenant_is_told_so() {
 async fn a_rejected_request_has_a_trace_that_shows_the_reason_only_to_its_tenant() {
     let cluster = cluster().await;
     let [own, other] =
-        ["acme", "globex"].map(|tenant| cluster.grant(tenant, Operator, Some(tenant)));
+        ["acme", "default"].map(|tenant| cluster.grant(tenant, Operator, Some(tenant)));
     for (changes, reason) in [
         (json!({"to": "+49 30"}), "to \"+49 30\" is invalid"),
         (json!({"to": "+4931", "connect_to": null, "instructions": "<Response"}), "instructions"),

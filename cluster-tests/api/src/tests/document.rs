@@ -81,7 +81,8 @@ pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
     // The examples assume that the active configuration is version 1, so it includes the limits.
     let limits: toml::Table =
         serde_json::from_value(json!({ "limits": *super::limits::LIMITS })).unwrap();
-    let rule = "[[fraud_rule]]\nname = 'satellite'\nprefixes = ['+870']\nmax_attempts = 9\n";
+    let rule = "[[tenant]]\nname = 'third'\n\
+        [[fraud_rule]]\nname = 'satellite'\nprefixes = ['+870']\nmax_attempts = 9\n";
     let sink =
         "[[sink]]\nname = 'billing'\ntype = 'https'\nurl = 'http://127.0.0.1:9'\nstart = 'now'\n";
     let webhook = webhooks::table("http://127.0.0.1:9", "events = ['call.taken_over']")

@@ -135,7 +135,7 @@ async fn a_callback_reaches_only_allowed_networks_and_only_its_tenant_sees_it() 
     add_dead_letter(&cluster, &QueueId::Callbacks("acme".into()), Some(&receiver.url));
     add_dead_letter(&cluster, &QueueId::Webhook("crm".into()), None);
     let [own, other] =
-        ["acme", "globex"].map(|tenant| cluster.grant(tenant, AccessRole::Operator, Some(tenant)));
+        ["acme", "default"].map(|tenant| cluster.grant(tenant, AccessRole::Operator, Some(tenant)));
     for line in
         ["POST /v1/dead-letters/replay?id=callbacks.acme.0", "DELETE /v1/dead-letters?yes=true"]
     {

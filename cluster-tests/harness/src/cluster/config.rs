@@ -319,6 +319,10 @@ impl ClusterOptions {
                 writeln!(text, "[[domain]]\nname = \"{domain}\"")?;
             }
         }
+        // Tests that edit a trunk search for its name in double quotes.
+        for (name, _) in trunks(site) {
+            writeln!(text, "[[tenant]]\nname = '{name}'")?;
+        }
         writeln!(text, "\n[protection]\noverload = {}", self.overload)?;
         for (key, value) in &self.protection {
             writeln!(text, "{key} = {value}")?;

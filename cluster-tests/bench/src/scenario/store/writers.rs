@@ -29,7 +29,7 @@ pub(super) async fn run(raft: &RaftHandle, writers: u32, seconds: u64, bytes: us
     for writer in 0..writers {
         let record = UserRecord {
             aor: aor(writer)?,
-            tenant: "bench".into(),
+            tenant: "default".into(),
             ha1: Ha1 { md5: [1; 16], sha256: [2; 32] },
             login_ha1: Vec::new(),
             max_bindings: None,
