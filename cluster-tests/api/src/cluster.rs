@@ -105,6 +105,7 @@ impl Setup {
         write_tables(&engine, |tables| {
             self.cdrs.iter().for_each(|cdr| tables.put_cdr(cdr).unwrap());
             tables.put_cdr_retention(&self.retention).unwrap();
+            tables.put_keyed(user.tenant.as_bytes(), &holdline_model::UserCount(1)).unwrap();
             tables.put_user(user).unwrap();
             tables.put_location(location).unwrap();
         });

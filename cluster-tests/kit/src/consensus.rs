@@ -9,6 +9,7 @@ use std::sync::Arc;
 use holdline_apply::testing::MapState;
 use holdline_apply::{Action, LogPosition, apply};
 use holdline_call::{Directory, Input, Unreadable};
+use holdline_model::access::DefinedTenants;
 use holdline_model::limit::{Borrow, ClassConfig, LimitAction, Match, Rate, Tokens};
 use holdline_model::number::{NumberEdit, NumberTable, NumberTarget, PageId};
 use holdline_model::{
@@ -37,6 +38,7 @@ pub struct Consensus {
 #[derive(Debug, Default)]
 struct Replica {
     is_behind: bool,
+    tenants: DefinedTenants,
     users: BTreeMap<Aor, UserRecord>,
     locations: BTreeMap<Aor, LocationRecord>,
     calls: BTreeMap<CallId, CallRecord>,
@@ -95,6 +97,7 @@ impl Consensus {
     fn replicate(&self) {
         if Arc::strong_count(&self.replica) > 1 {
             let mut replica = self.replica.lock();
+            replica.tenants.clone_from(self.limits.tenants());
             replica.users.clone_from(&self.tables.users);
             replica.locations.clone_from(&self.tables.locations);
             replica.calls.clone_from(&self.tables.calls);
@@ -239,8 +242,13 @@ impl Directory for View {
         if self.0.lock().is_behind { 0 } else { u64::MAX }
     }
 
+    fn has_tenant(&self, tenant: &holdline_model::Name) -> bool {
+        self.0.lock().tenants.has(tenant)
+    }
+
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Unreadable> {
-        Ok(self.0.lock().users.get(aor).cloned())
+        let replica = self.0.lock();
+        Ok(replica.users.get(aor).filter(|user| replica.tenants.has(&user.tenant)).cloned())
     }
 
     fn location(&self, aor: &Aor) -> Result<Option<LocationRecord>, Unreadable> {

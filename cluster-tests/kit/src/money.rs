@@ -32,16 +32,25 @@ pub fn priced(routing: &Routing, tenants: &[&str]) -> Arc<Routing> {
 impl Consensus {
     /// Commits a configuration whose only limit is this credit limit.
     pub fn set_credit_limit(&mut self, tenant: &str, limit: Money) {
+        let limits = SpendLimits { credit: Some(limit), ..SpendLimits::default() };
+        self.configure(|set| set.spend_limits = [(tenant.into(), limits)].into());
+    }
+
+    /// Commits a configuration without limits, in which only these tenants exist. Until then, all do.
+    pub fn set_tenants(&mut self, tenants: &[&str]) {
+        self.configure(|set| set.tenants.0 = tenants.iter().map(|name| (*name).into()).collect());
+    }
+
+    fn configure(&mut self, change: impl FnOnce(&mut SetConfig)) {
         let version = self.config().unwrap().map_or(0, |config| config.version) + 1;
         let text = String::new();
         let author = String::new();
         let comment = String::new();
         let at = Millis(0);
-        let limits = SpendLimits { credit: Some(limit), ..SpendLimits::default() };
-        let reply = self.apply(&Command::SetConfig(Box::new(SetConfig {
+        let mut set = SetConfig {
             config: ConfigVersion { version, text, at, author, comment, confirm_by: None },
             limits: LimitConfig::default(),
-            spend_limits: [(tenant.into(), limits)].into(),
+            spend_limits: std::collections::BTreeMap::new(),
             trunks: Vec::new(),
             tenants: holdline_model::access::DefinedTenants::default(),
             customers: holdline_model::limit::CustomerLimits::default(),
@@ -50,7 +59,9 @@ impl Consensus {
             webhooks: Vec::new(),
             if_unconfirmed: false,
             at,
-        })));
+        };
+        change(&mut set);
+        let reply = self.apply(&Command::SetConfig(Box::new(set)));
         assert!(matches!(reply, Reply::At(_)), "{reply:?}");
     }
 

@@ -48,7 +48,7 @@ pub enum ResourceChange {
     Add(Assignments),
     /// Creates the resource, or replaces all its keys.
     Put(Assignments),
-    /// Changes only these keys. A tenant is created if necessary, as by naming it anywhere else.
+    /// Changes only these keys. A tenant is created if necessary.
     Set(Assignments),
     Remove,
 }
@@ -264,9 +264,12 @@ impl ConfigEdit {
             let mut values = self.section.referring_keys().iter().filter_map(|key| keys.get(*key));
             values.any(|value| mentions(value, &self.name))
         };
+        // The CDRs of a tenant outlast it, and so may the filter of a sink.
+        let is_optional =
+            |title: &str| self.section == ConfigSection::Tenant && title.starts_with("sink ");
         diff::resources(text)
             .into_iter()
-            .filter(|(_, keys)| refers(keys))
+            .filter(|(title, keys)| refers(keys) && !is_optional(title))
             .map(|(title, _)| title)
             .collect()
     }

@@ -44,7 +44,7 @@ pub use node_file::storage::{StorageConfig, Watermarks};
 pub use node_file::virtual_ip::VirtualIpConfig;
 pub use node_file::{Config, NodeConfig};
 pub use reader::ConfigKey;
-pub use references::{DefinedNames, NameKind, Reference, SELFTEST_TENANT, required_tenants};
+pub use references::{DefinedNames, NameKind, Reference, required_tenants};
 pub use secret::{UNCHANGED, hide_secrets, is_secret, read_secret};
 pub use shared::SharedConfig;
 pub use shared::alarms::{AlarmReceiver, AlarmsConfig, ReceiverFormat, Webhook};

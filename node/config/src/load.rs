@@ -92,7 +92,7 @@ impl SharedConfig {
 /// The file is unreadable or invalid.
 pub fn read_cluster_file(path: &Path) -> Result<(String, Vec<String>), ConfigError> {
     let (text, warning) = read_file(path)?;
-    // A new cluster has no secrets to keep, and no users or tokens that define a tenant.
+    // A new cluster has no secrets to keep, and no removed tenants.
     let (_, placeholders) = secret::restore_secrets(&text, "", path);
     if !placeholders.is_empty() {
         return Err(ConfigError::Invalid(placeholders));
@@ -112,7 +112,8 @@ pub fn validate_cluster_text(
     path: &Path,
 ) -> Result<(SharedConfig, Vec<String>), ConfigError> {
     let dummies = secret::with_dummy_secrets(text);
-    let (shared, mut warnings) = validate(&dummies, path, &[NameKind::Transit, NameKind::Tenant])?;
+    let (shared, mut warnings) =
+        validate(&dummies, path, &[NameKind::Transit, NameKind::CdrTenant])?;
     if dummies != text {
         warnings.push(format!(
             "{} keeps a secret of the running cluster, so this file cannot be the first configuration of a new one",

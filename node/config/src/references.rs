@@ -1,21 +1,20 @@
-//! Checks the names in limits, conditions and trace filters. A misspelled one would be accepted and
-//! never match.
+//! Checks the tenants that resources belong to, and the names in limits, conditions and filters. A
+//! misspelled one would be accepted and never match.
 //!
-//! This is not part of parsing: tenants and PoPs also exist outside the document, and a stored
-//! version must stay readable after they are gone.
+//! This is not part of parsing: PoPs exist outside the document, and a stored version must stay
+//! readable after they are gone.
 
 use std::collections::BTreeSet;
+use std::slice::from_ref;
 
 use holdline_call::USERS;
+use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::limit::Operation;
 use holdline_model::{CdrFilter, Name};
 
 use crate::error::{nearest, suggest};
 use crate::shared::SharedConfig;
 use crate::shared::route::ANY;
-
-/// The tenant of test calls in CDRs and statistics. It needs no definition.
-pub const SELFTEST_TENANT: &str = "selftest";
 
 /// Returns the tenants that must exist for the filter of a sink or consumer to be valid.
 #[must_use]
@@ -29,6 +28,8 @@ pub fn required_tenants(filter: &CdrFilter) -> Vec<Name> {
 pub enum NameKind {
     Trunk,
     Tenant,
+    /// A tenant in the filter of a sink. Its CDRs outlast it, so the filter may keep its name.
+    CdrTenant,
     /// A tenant in a trunk's `transit`. Two trunks name each other's tenants, so the first one must
     /// be able to name a tenant that does not exist yet.
     Transit,
@@ -59,28 +60,38 @@ impl DefinedNames {
     fn of(&self, kind: NameKind) -> &BTreeSet<Name> {
         match kind {
             NameKind::Trunk => &self.trunks,
-            NameKind::Tenant | NameKind::Transit => &self.tenants,
+            NameKind::Tenant | NameKind::CdrTenant | NameKind::Transit => &self.tenants,
             NameKind::Pop => &self.pops,
             NameKind::Operation => &self.operations,
+        }
+    }
+
+    /// Returns how to get a tenant that does not exist, with the most similar name.
+    #[must_use]
+    pub fn missing_tenant(&self, tenant: &str) -> String {
+        let create = format!("create it first with holdline tenant add {tenant}, or a [[tenant]]");
+        match nearest(tenant, self.tenants.iter().map(Name::as_str)) {
+            Some(similar) => format!("did you mean {similar:?}? Otherwise, {create}"),
+            None => create,
         }
     }
 
     /// Describes the first references, one per line, each with the most similar name.
     pub fn describe<'a>(&self, unknown: impl IntoIterator<Item = &'a Reference>) -> Vec<String> {
         let line = |Reference { kind, name, owner }: &Reference| {
+            let similar_or = |fix| suggest(name, self.of(*kind).iter().map(Name::as_str), fix);
             let (noun, fix) = match kind {
-                NameKind::Trunk => ("trunk", "add the trunk first"),
-                NameKind::Tenant | NameKind::Transit => {
-                    ("tenant", "add a [[tenant]] with this name")
+                NameKind::Trunk => ("trunk", similar_or("add the trunk first")),
+                NameKind::Tenant | NameKind::CdrTenant | NameKind::Transit => {
+                    ("tenant", self.missing_tenant(name))
                 }
-                NameKind::Pop => ("PoP", "add a node in that PoP first"),
+                NameKind::Pop => ("PoP", similar_or("add a node in that PoP first")),
                 NameKind::Operation => {
                     return format!(
                         "{owner} applies only to calls, so it cannot match the operation \"{name}\"; use a class"
                     );
                 }
             };
-            let fix = suggest(name, self.of(*kind).iter().map(Name::as_str), fix);
             format!("{owner} refers to {noun} {:?}, which does not exist; {fix}", name.as_str())
         };
         unknown.into_iter().take(MAX_DESCRIBED).map(line).collect()
@@ -91,10 +102,7 @@ impl SharedConfig {
     /// Returns the names that the document itself defines. It defines no PoPs.
     #[must_use]
     pub fn defined_names(&self) -> DefinedNames {
-        let tenants = (self.tenants.iter().map(|tenant| &tenant.name))
-            .chain(self.trunks.iter().map(|trunk| &trunk.tenant))
-            .chain(self.domains.iter().flat_map(|domain| &domain.tenant))
-            .chain(self.applications.values().map(|application| &application.tenant));
+        let tenants = self.tenants.iter().map(|tenant| &tenant.name);
         DefinedNames {
             tenants: tenants.cloned().chain(["default".into()]).collect(),
             pops: BTreeSet::new(),
@@ -108,22 +116,11 @@ impl SharedConfig {
         }
     }
 
-    /// Returns the tenant that `tenant` resembles, unless the document names `tenant` itself.
+    /// Returns the tenant whose name `tenant` resembles.
     #[must_use]
-    pub fn misspelled_tenant(&self, tenant: &Name) -> Option<Name> {
-        let defined = self.defined_names();
-        if defined.tenants.contains(tenant) {
-            return None;
-        }
-        let others = self.unknown_names(&defined).into_iter();
-        let mut named = defined.tenants;
-        named.extend(
-            others
-                .filter(|reference| reference.kind == NameKind::Tenant)
-                .map(|reference| reference.name),
-        );
-        let similar = nearest(tenant, named.iter().map(Name::as_str))?;
-        (similar != tenant.as_str()).then(|| similar.into())
+    pub fn similar_tenant(&self, tenant: &Name) -> Option<Name> {
+        let defined = self.defined_names().tenants;
+        nearest(tenant, defined.iter().map(Name::as_str)).map(Name::from)
     }
 
     /// If `domain` is not configured, returns the most similar one or how to add it.
@@ -153,6 +150,18 @@ impl SharedConfig {
                 owner: owner.into(),
             }));
         };
+        for trunk in &self.trunks {
+            let owner = format!("trunk \"{}\"", trunk.name);
+            check(&owner, NameKind::Tenant, from_ref(&trunk.tenant));
+        }
+        for domain in &self.domains {
+            let owner = format!("domain \"{}\"", domain.name);
+            check(&owner, NameKind::Tenant, domain.tenant.as_slice());
+        }
+        for (name, application) in &self.applications {
+            let owner = format!("application \"{name}\"");
+            check(&owner, NameKind::Tenant, from_ref(&application.tenant));
+        }
         let limits = &self.quotas.limits;
         let classes = limits.class.iter().map(|class| (&class.name, &class.matches, false));
         let per_key = limits.per_key.iter().map(|limit| (&limit.name, &limit.matches, true));
@@ -188,7 +197,7 @@ impl SharedConfig {
         }
         for sink in &self.sinks {
             let owner = format!("sink \"{}\"", sink.name);
-            check(&owner, NameKind::Tenant, &required_tenants(&sink.filter));
+            check(&owner, NameKind::CdrTenant, &required_tenants(&sink.filter));
             check(&owner, NameKind::Trunk, &sink.filter.trunks);
         }
         for filter in self.webhooks.iter().map(|webhook| &webhook.filter) {

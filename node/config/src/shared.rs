@@ -51,7 +51,7 @@ use self::limits::Quotas;
 use self::protection::ProtectionConfig;
 use self::tenant::{DomainConfig, TenantConfig};
 use self::trunk::TrunkConfig;
-use crate::error::{nearest, see_reference};
+use crate::error::see_reference;
 use crate::reader::{Table, keys, ty};
 
 /// Trunk state is gossiped, so the number of trunks is bounded.
@@ -59,9 +59,6 @@ const MAX_TRUNKS: usize = 1024;
 
 /// Every barring is evaluated for every call.
 const MAX_BARRINGS: usize = 1024;
-
-/// Bounds the quadratic search for misspelled tenant names.
-const MAX_SPELL_CHECKS: usize = 64;
 
 /// The outcome of a trial call is known at timer B or shortly after.
 const HALF_OPEN_MARGIN: Duration = Duration::from_secs(3);
@@ -104,8 +101,8 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     let applications = root.names("application");
     let origins = [&trunk_names[..], &[USERS][..]].concat();
     keys! { root:
-        /// A customer or carrier that owns trunks and users. A tenant needs this table only for a
-        /// description, limits or rules; naming it in a trunk or domain is enough to create it.
+        /// A customer that owns trunks, users and numbers. A tenant exists only while it has this
+        /// table, except for `default`, which always exists.
         tenant: ty::tables(|table| tenant::read(table, &deck_names)), or_default();
         /// A SIP peer, such as a carrier or a PBX.
         trunk: ty::tables(|table| trunk::read(table, &applications)).length(0..=MAX_TRUNKS), or_default();
@@ -214,7 +211,6 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         route::warn_of_shadowed(root, &config.routes);
         config.check_rating(root);
         config.warn_of_dead_ends(root, &routing);
-        config.warn_of_misspelled_tenants(root);
     }
     Some(config)
 }
@@ -296,25 +292,6 @@ impl SharedConfig {
         }
         for group in self.groups.iter().filter(|group| !used.contains(&group.name)) {
             root.warn(format!("no route uses trunk group \"{}\"", group.name));
-        }
-    }
-
-    /// Warns of tenants that have no `[[tenant]]` table and closely resemble one that has.
-    fn warn_of_misspelled_tenants(&self, root: &Table<'_>) {
-        let in_trunks =
-            self.trunks.iter().flat_map(|trunk| trunk.policy.transit.iter().chain([&trunk.tenant]));
-        let named = in_trunks.chain(self.domains.iter().flat_map(|domain| &domain.tenant));
-        let named = named.chain(self.applications.values().map(|application| &application.tenant));
-        let named: BTreeSet<&str> =
-            named.map(|name| name.as_str()).filter(|name| *name != "*").collect();
-        let defined: BTreeSet<&str> =
-            self.tenants.iter().map(|tenant| tenant.name.as_str()).collect();
-        for name in named.difference(&defined).take(MAX_SPELL_CHECKS) {
-            if let Some(intended) = nearest(name, defined.iter().copied()) {
-                root.warn(format!(
-                    "tenant \"{name}\" has no [[tenant]]; did you mean \"{intended}\"?"
-                ));
-            }
         }
     }
 }

@@ -22,8 +22,8 @@ use holdline_model::balance::SpendLimits;
 use holdline_model::deck::RatesId;
 use holdline_model::limits::RETENTION_GRACE_MS;
 use holdline_model::number::{NumberEntry, NumberTable, NumberTarget};
-use holdline_model::{CdrCutoff, Millis, Name, NodeId, SetConfig, UserRecord};
-use holdline_storage::StateReader;
+use holdline_model::{CdrCutoff, Millis, Money, Name, NodeId, SetConfig, UserCount};
+use holdline_storage::{CdrQuery, StateReader};
 use holdline_switch::rate_cache::RateCache;
 
 use crate::error::ClusterApiError;
@@ -45,21 +45,40 @@ impl PlanContext {
         self.state.nodes().into_iter().map(|node| node.pop).chain(configured).collect()
     }
 
-    /// Counts the users and tokens. Called only if a domain or tenant is removed or unknown.
-    fn dependents(&self) -> Result<Dependents, ClusterApiError> {
-        let mut dependents = Dependents::default();
+    /// Counts the users of each domain by tenant. It reads all users.
+    fn users_by_domain(&self) -> Result<BTreeMap<(Name, Name), u64>, ClusterApiError> {
+        let mut counts = BTreeMap::new();
         let mut after = None;
-        for (_, token) in self.state.scan_keyed::<ApiToken>(&[], ApiToken::MAX_COUNT)? {
-            dependents.add_token(&token);
-        }
         loop {
             let page = self.state.users(after.as_ref(), USERS_PER_READ)?;
-            page.users.iter().for_each(|user| dependents.add_user(user));
+            for user in page.users {
+                *counts.entry((Name::from(user.aor.domain()), user.tenant)).or_default() += 1;
+            }
             after = page.next;
             if after.is_none() {
-                return Ok(dependents);
+                return Ok(counts);
             }
         }
+    }
+
+    /// Describes what is stored under the name of a tenant, and outlasts it. `numbers` is the count of
+    /// its numbers.
+    fn holdings(&self, tenant: &Name, numbers: u64) -> Result<Vec<String>, ClusterApiError> {
+        let UserCount(users) = self.state.keyed(tenant.as_bytes())?.unwrap_or_default();
+        let account = self.state.limits(|table| table.accounts().get(tenant).cloned())?;
+        let balance = account.map_or(Money::ZERO, |account| account.balance());
+        let held = [
+            (users > 0).then(|| format!("{users} users")),
+            (numbers > 0).then(|| format!("{numbers} numbers")),
+            (balance != Money::ZERO).then(|| format!("a balance of {balance}")),
+        ];
+        Ok(held.into_iter().flatten().collect())
+    }
+
+    /// Returns whether this node has a CDR of a tenant.
+    fn has_cdrs(&self, tenant: &Name) -> bool {
+        let query = CdrQuery { tenant: Some(tenant.clone()), limit: 1, ..CdrQuery::default() };
+        self.state.cdrs(&query).is_ok_and(|page| !page.cdrs.is_empty())
     }
 
     /// Returns a rate table.
@@ -71,29 +90,6 @@ impl PlanContext {
     fn cdrs_older_than(&self, age_ms: u64, limit: usize) -> Result<usize, ClusterApiError> {
         let cutoff = CdrCutoff::Expired(Millis(self.now.0.saturating_sub(age_ms)));
         Ok(self.state.oldest_cdrs(cutoff, None, limit, true)?.records as usize)
-    }
-}
-
-/// The numbers of users and tokens that depend on each domain and tenant.
-#[derive(Debug, Default)]
-struct Dependents {
-    users_by_domain: BTreeMap<Name, usize>,
-    /// Users and tokens.
-    by_tenant: BTreeMap<Name, (usize, usize)>,
-}
-
-impl Dependents {
-    /// Counts a user.
-    fn add_user(&mut self, user: &UserRecord) {
-        *self.users_by_domain.entry(user.aor.domain().into()).or_default() += 1;
-        self.by_tenant.entry(user.tenant.clone()).or_default().0 += 1;
-    }
-
-    /// Counts a token.
-    fn add_token(&mut self, token: &ApiToken) {
-        if let Some(tenant) = &token.tenant {
-            self.by_tenant.entry(tenant.clone()).or_default().1 += 1;
-        }
     }
 }
 
@@ -248,8 +244,11 @@ impl ConfigChange {
         context: &PlanContext,
     ) -> Result<Vec<String>, ClusterApiError> {
         let mut effects = plan.removals.clone();
-        effects.extend(check_names(plan, context)?);
+        check_names(plan, context)?;
         if let Some(active) = &plan.active {
+            effects.extend(changed_domains(active, &plan.shared, context)?);
+            effects.extend(removed_tenants(active, &plan.shared, context)?);
+            effects.extend(reused_tenants(active, &plan.shared, context)?);
             effects.extend(orphaned_numbers(active, &plan.shared, &context.state.numbers()));
             effects.extend(removed_prefixes(active, &plan.shared, context)?);
             effects.extend(unrated_trunks(active, &plan.shared));
@@ -332,7 +331,7 @@ fn similar_tenants(plan: &ConfigPlan) -> Vec<String> {
     let added =
         plan.shared.tenants.iter().map(|tenant| &tenant.name).filter(|name| !known.contains(*name));
     let describe = |name: &Name| {
-        let similar = active.misspelled_tenant(name)?;
+        let similar = active.similar_tenant(name)?;
         Some(format!("this creates tenant \"{name}\"; did you mean \"{similar}\"?"))
     };
     added.take(MAX_SPELL_CHECKS).filter_map(describe).collect()
@@ -374,63 +373,147 @@ fn new_emergency_wildcards(plan: &ConfigPlan) -> Vec<String> {
     added.filter_map(|number| number.strip_suffix('*')).map(describe).collect()
 }
 
-/// Rejects references to names that do not exist, and returns the effects on the users and tokens
-/// whose domain or tenant is removed.
-fn check_names(
-    plan: &mut ConfigPlan,
-    context: &PlanContext,
-) -> Result<Vec<String>, ClusterApiError> {
-    let new = &plan.shared;
+/// Rejects references to names that do not exist.
+fn check_names(plan: &mut ConfigPlan, context: &PlanContext) -> Result<(), ClusterApiError> {
     let old = plan.active.as_ref();
-    let mut defined = new.defined_names();
-    let mut was_defined = old.unwrap_or(new).defined_names();
-    let tenants: Vec<Name> = was_defined.tenants.difference(&defined.tenants).cloned().collect();
-    let kept: BTreeSet<&str> = new.domains.iter().map(|domain| domain.name.as_str()).collect();
-    let domains = old.iter().flat_map(|old| &old.domains).map(|domain| domain.name.as_str());
-    let domains: Vec<&str> = domains.filter(|name| !kept.contains(name)).collect();
-    let needs_dependents = !tenants.is_empty()
-        || !domains.is_empty()
-        || new.unknown_names(&defined).iter().any(|unknown| unknown.kind == NameKind::Tenant);
-    let dependents = if needs_dependents { context.dependents()? } else { Dependents::default() };
-    for names in [&mut defined, &mut was_defined] {
-        names.tenants.extend(dependents.by_tenant.keys().cloned());
-        names.pops = context.pops();
-    }
-    // A name that was unknown already, such as the PoP of a removed node, blocks no other change.
-    let tolerated = old.map(|old| old.unknown_names(&was_defined)).unwrap_or_default();
-    let unknown = new.unknown_names(&defined);
-    let (warned, rejected): (Vec<_>, Vec<_>) = unknown.iter().partition(|unknown| {
-        // Version 1 may be committed before all nodes have announced their PoPs.
-        let is_early = unknown.kind == NameKind::Pop && old.is_none();
-        is_early || unknown.kind == NameKind::Transit || tolerated.contains(*unknown)
-    });
+    let mut defined = plan.shared.defined_names();
+    defined.pops = context.pops();
+    let was_unknown = old.map(|old| old.unknown_names(&defined)).unwrap_or_default();
+    let unknown = plan.shared.unknown_names(&defined);
+    let (warned, rejected): (Vec<_>, Vec<_>) =
+        unknown.iter().partition(|unknown| match unknown.kind {
+            // Version 1 may be committed before all nodes have announced their PoPs, and the PoP of
+            // a removed node blocks no other change.
+            NameKind::Pop => old.is_none() || was_unknown.contains(*unknown),
+            NameKind::CdrTenant => was_unknown.contains(*unknown),
+            NameKind::Transit => true,
+            NameKind::Trunk | NameKind::Tenant | NameKind::Operation => false,
+        });
     if !rejected.is_empty() {
         return Err(PlanError::from(ConfigError::UnknownNames(defined.describe(rejected))).into());
     }
-    let of_domains = domains.into_iter().filter_map(|name| {
-        let users = dependents.users_by_domain.get(&Name::from(name))?;
-        Some(format!("removes domain \"{name}\": its {users} users can no longer register"))
-    });
-    let of_tenants = tenants.iter().filter_map(|name| {
-        let (users, tokens) = dependents.by_tenant.get(name)?;
-        Some(format!(
-            "removes tenant \"{name}\", which still has {users} users and {tokens} tokens"
-        ))
-    });
-    let mut effects: Vec<_> = of_domains.chain(of_tenants).collect();
-    for name in &tenants {
+    plan.warnings.extend(defined.describe(warned));
+    Ok(())
+}
+
+/// Describes the users whose domain is removed, or goes to another tenant without them.
+fn changed_domains(
+    old: &SharedConfig,
+    new: &SharedConfig,
+    context: &PlanContext,
+) -> Result<Vec<String>, ClusterApiError> {
+    let owners: BTreeMap<_, _> =
+        new.domains.iter().map(|domain| (&domain.name, &domain.tenant)).collect();
+    let changed = old.domains.iter().filter(|was| owners.get(&was.name) != Some(&&was.tenant));
+    let changed: Vec<_> = changed.map(|domain| &domain.name).collect();
+    if changed.is_empty() {
+        return Ok(Vec::new());
+    }
+    let users = context.users_by_domain()?;
+    let describe = |name: &String| {
+        let owner = match owners.get(name).copied() {
+            // A domain without a tenant is shared.
+            Some(tenant) => Some(tenant.as_ref()?),
+            None => None,
+        };
+        let left = users.iter().filter(|(key, _)| key.0.as_str() == name && Some(&key.1) != owner);
+        let count: u64 = left.map(|(_, count)| count).sum();
+        (count > 0).then(|| match owner {
+            Some(tenant) => format!(
+                "gives domain \"{name}\" to tenant \"{tenant}\", whose prices and limits do not \
+                 apply to the {count} users that stay in other tenants"
+            ),
+            None => format!("removes domain \"{name}\": its {count} users can no longer register"),
+        })
+    };
+    Ok(changed.into_iter().filter_map(describe).collect())
+}
+
+/// Returns the tenants that only the first configuration has, each with the count of its numbers.
+fn tenants_only_in(
+    first: &SharedConfig,
+    second: &SharedConfig,
+    context: &PlanContext,
+) -> BTreeMap<Name, u64> {
+    let names = &first.defined_names().tenants - &second.defined_names().tenants;
+    if names.is_empty() {
+        return BTreeMap::new();
+    }
+    let numbers = context.state.numbers();
+    let mut counts = BTreeMap::<_, u64>::new();
+    for entry in numbers.entries() {
+        *counts.entry(entry.tenant).or_default() += entry.range.count();
+    }
+    let count = |name: &Name| counts.get(name.as_str()).copied().unwrap_or(0);
+    names.iter().map(|name| (name.clone(), count(name))).collect()
+}
+
+/// Describes what stops working with the tenants that are removed.
+fn removed_tenants(
+    old: &SharedConfig,
+    new: &SharedConfig,
+    context: &PlanContext,
+) -> Result<Vec<String>, ClusterApiError> {
+    let mut effects = Vec::new();
+    let has_default = |config: &SharedConfig| {
+        config.tenants.iter().any(|tenant| tenant.name.as_str() == "default")
+    };
+    if has_default(old) && !has_default(new) {
+        let effect = "resets tenant \"default\", which always exists: its calls continue without its prices and limits";
+        effects.push(effect.to_owned());
+    }
+    let removed = tenants_only_in(old, new, context);
+    if removed.is_empty() {
+        return Ok(effects);
+    }
+    let tokens = context.state.scan_keyed::<ApiToken>(&[], ApiToken::MAX_COUNT)?;
+    for (name, numbers) in &removed {
+        let calls = context.state.limits(|table| table.calls_of_tenant(name))?;
+        if calls > 0 {
+            effects.push(format!("ends the active calls of tenant \"{name}\""));
+        }
+        let held = context.holdings(name, *numbers)?;
+        if !held.is_empty() {
+            let held = held.join(", ");
+            effects.push(format!("disables what tenant \"{name}\" still has: {held}"));
+        }
+        let count = tokens.iter().filter(|(_, token)| token.tenant.as_ref() == Some(name)).count();
+        if count > 0 {
+            effects.push(format!(
+                "revokes the {count} tokens of tenant \"{name}\", which a rollback does not restore"
+            ));
+        }
         if context.state.keyed::<AuthToken>(name.as_bytes())?.is_some() {
             effects.push(format!(
                 "deletes the auth token of tenant \"{name}\", which a rollback does not restore"
             ));
         }
     }
-    plan.warnings.extend(defined.describe(warned));
     Ok(effects)
 }
 
-/// Describes the numbers whose trunk, application or tenant is removed. A renamed one counts, because
-/// numbers refer to its name.
+/// Describes what the tenants that are added take over from removed ones with the same names.
+fn reused_tenants(
+    old: &SharedConfig,
+    new: &SharedConfig,
+    context: &PlanContext,
+) -> Result<Vec<String>, ClusterApiError> {
+    let mut effects = Vec::new();
+    for (name, numbers) in tenants_only_in(new, old, context) {
+        let mut held = context.holdings(&name, numbers)?;
+        held.extend(context.has_cdrs(&name).then(|| "CDRs".to_owned()));
+        if !held.is_empty() {
+            let held = held.join(", ");
+            effects.push(format!(
+                "gives tenant \"{name}\" what a removed tenant of that name has left: {held}"
+            ));
+        }
+    }
+    Ok(effects)
+}
+
+/// Describes the numbers whose trunk or application is removed. A renamed one counts, because numbers
+/// refer to its name.
 fn orphaned_numbers(old: &SharedConfig, new: &SharedConfig, numbers: &NumberTable) -> Vec<String> {
     let targets = |config: &SharedConfig| -> BTreeSet<_> {
         let trunks =
@@ -441,14 +524,11 @@ fn orphaned_numbers(old: &SharedConfig, new: &SharedConfig, numbers: &NumberTabl
         trunks.chain(applications).collect()
     };
     let targets = &targets(old) - &targets(new);
-    let tenants = &old.defined_names().tenants - &new.defined_names().tenants;
-    if targets.is_empty() && tenants.is_empty() {
+    if targets.is_empty() {
         return Vec::new();
     }
     let mut by_target = BTreeMap::<_, u64>::new();
-    let mut by_tenant = BTreeMap::<_, u64>::new();
     for NumberEntry { range, tenant, target } in numbers.entries() {
-        *by_tenant.entry(tenant).or_default() += range.count();
         let key = match target {
             NumberTarget::Trunk(name) => ("trunk", name, tenant),
             NumberTarget::Application(name) => ("application", name, tenant),
@@ -463,11 +543,7 @@ fn orphaned_numbers(old: &SharedConfig, new: &SharedConfig, numbers: &NumberTabl
              until they are rerouted"
         ))
     });
-    let of_tenants = tenants.iter().filter_map(|name| {
-        let count = by_tenant.get(name.as_str())?;
-        Some(format!("removes tenant \"{name}\", which still owns {count} numbers"))
-    });
-    of_targets.chain(of_tenants).collect()
+    of_targets.collect()
 }
 
 /// Describes the decks that lose more prefixes than a carrier's routine update removes.
@@ -537,7 +613,9 @@ fn repriced_tenants(
         let rating = ratings.get(&tenant.name).copied();
         let (Some(was), Some(rating)) = (old.sell_deck(&tenant.rating), rating) else { continue };
         let Some(is) = new.sell_deck(rating) else {
-            effects.push(format!("removes the sell deck of tenant \"{name}\": its calls are free"));
+            effects.push(format!(
+                "removes the sell deck of tenant \"{name}\": its calls have no price"
+            ));
             continue;
         };
         if was.name != is.name

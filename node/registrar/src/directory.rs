@@ -21,7 +21,12 @@ pub trait Directory: fmt::Debug + Send + Sync {
     /// Returns the index of the last log entry applied on this node.
     fn applied(&self) -> u64;
 
-    /// Looks up a user.
+    /// Returns whether a tenant exists.
+    fn has_tenant(&self, _tenant: &Name) -> bool {
+        true
+    }
+
+    /// Looks up a user. The users of a removed tenant are stored, but not found.
     ///
     /// # Errors
     /// Fails if the state cannot be read.

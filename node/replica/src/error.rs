@@ -153,6 +153,10 @@ impl From<ReplicaError> for Problem {
 fn of_rejection(rejection: &Rejection, detail: String) -> Problem {
     match rejection {
         Rejection::UnknownNode { .. } => NotFound::problem(detail, "GET /v1/nodes lists the nodes"),
+        Rejection::UnknownTenant { tenant } => ChangeRejected::problem(
+            detail,
+            format!("first create it with holdline tenant add {tenant}"),
+        ),
         Rejection::UnknownUser => NotFound::problem(detail, "GET /v1/users lists the users"),
         Rejection::UserExists => AlreadyExists::problem(
             detail,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdline_call::{Directory, LoginCounts, Unreadable};
 use holdline_model::number::NumberTable;
 use holdline_model::{Aor, CallId, CallRecord, IdentifierKey, LocationRecord, UserRecord};
-use holdline_model::{RegistrationId, TrunkRegistration};
+use holdline_model::{Name, RegistrationId, TrunkRegistration};
 use holdline_raft::RaftHandle;
 use holdline_storage::{StateError, StateReader};
 
@@ -27,8 +27,14 @@ impl Directory for StateDirectory {
         self.raft.applied_index().unwrap_or(0)
     }
 
+    fn has_tenant(&self, tenant: &Name) -> bool {
+        // Apply makes the decisive check, so a failed read need not reject anything.
+        self.state.limits(|table| table.tenants().has(tenant)).unwrap_or(true)
+    }
+
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Unreadable> {
-        self.state.user(aor).map_err(|error| unreadable(&error))
+        let user = self.state.user(aor).map_err(|error| unreadable(&error))?;
+        Ok(user.filter(|user| self.has_tenant(&user.tenant)))
     }
 
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable> {

@@ -111,8 +111,11 @@ pub fn rated_routing(shared: &SharedConfig, tables: &DeckTables) -> Routing {
     let by_tenant = shared.tenants.iter().filter_map(|tenant| {
         let currency = shared.billed_in(&tenant.rating);
         let unpriced = tenant.rating.unpriced;
-        let deck = loaded(shared.sell_deck(&tenant.rating)?, currency);
-        Some((tenant.name.to_string(), SellTerms { deck, currency, unpriced }))
+        let sell_deck = shared.sell_deck(&tenant.rating);
+        let deck = sell_deck.and_then(|deck| loaded(deck, currency));
+        // Without prices a spend limit would never apply, so such a tenant's calls are unpriced.
+        let is_billed = sell_deck.is_some() || tenant.spend.is_limited();
+        is_billed.then(|| (tenant.name.to_string(), SellTerms { deck, currency, unpriced }))
     });
     // Parsing has built the routing table once, so this cannot fail.
     shared.routing().unwrap_or_default().with_decks(by_trunk).with_sell_terms(by_tenant.collect())

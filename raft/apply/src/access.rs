@@ -5,16 +5,18 @@
 
 use std::collections::BTreeSet;
 
+use holdline_limit::LimitState;
 use holdline_model::access::{
     AccessCommand, ApiToken, ApiTokenError, AuditChain, AuditEntry, AuditEvent, AuditLog,
     AuditRetention, AuthToken, DefinedTenants, Sha256Hash, Usage,
 };
 use holdline_model::{ConfigVersion, Millis, NodeId, Rejection, Reply, State, limits};
 
+use crate::customer::unknown_tenant;
 use crate::outcome::out_of_bounds;
 use crate::{ApplyOutcome, LogPosition, idempotency, privacy};
 
-pub(crate) fn apply<S: State>(
+pub(crate) fn apply<S: LimitState>(
     state: &mut S,
     position: LogPosition,
     command: &AccessCommand,
@@ -64,20 +66,27 @@ fn put_auth_token<S: State>(
     Ok(Ok(()))
 }
 
-/// Drops the auth tokens of the tenants that a configuration version adds or removes. An added
-/// tenant can have one if a request raced with the removal of its predecessor.
-pub(crate) fn follow_tenants<S: State>(
+/// Records which tenants exist, and revokes the credentials of the others for good. An added tenant
+/// can have an auth token, with which the last events of its predecessor were signed.
+pub(crate) fn follow_tenants<S: LimitState>(
     state: &mut S,
     new: &DefinedTenants,
 ) -> Result<(), S::Error> {
-    let old: DefinedTenants = state.keyed(&[])?.unwrap_or_default();
+    let old = state.limits(|table| table.set_tenants(new))?;
     for tenant in old.0.symmetric_difference(&new.0) {
         state.delete_keyed::<AuthToken>(tenant.as_bytes())?;
     }
-    if old == *new { Ok(()) } else { state.put_keyed(&[], new) }
+    if old.0.is_empty() || !old.0.is_subset(&new.0) {
+        for (key, token) in state.scan_keyed::<ApiToken>(&[], ApiToken::MAX_COUNT)? {
+            if token.tenant.is_some_and(|tenant| !new.has(&tenant)) {
+                state.delete_keyed::<ApiToken>(&key)?;
+            }
+        }
+    }
+    Ok(())
 }
 
-fn put_token<S: State>(
+fn put_token<S: LimitState>(
     state: &mut S,
     token: &ApiToken,
     replaces: Option<Sha256Hash>,
@@ -85,6 +94,11 @@ fn put_token<S: State>(
     let mut names = [&token.name, &token.created_by].into_iter().chain(&token.tenant);
     if names.any(|name| name.len() > limits::MAX_NAME_BYTES) {
         return Ok(Err(out_of_bounds("a name in a token")));
+    }
+    if let Some(tenant) = &token.tenant
+        && let Some(rejection) = unknown_tenant(state, tenant)?
+    {
+        return Ok(Err(rejection));
     }
     let all = state.scan_keyed::<ApiToken>(&[], ApiToken::MAX_COUNT)?;
     if all.iter().any(|(_, there)| there == token) {

@@ -4,9 +4,10 @@
 //! Invariant: of the top-ups of a tenant with the same key, only the first changes the balance.
 
 use holdline_limit::LimitState;
-use holdline_model::balance::{LedgerEntry, TopUp, TopUpNumber};
+use holdline_model::balance::{Account, LedgerEntry, TopUp, TopUpNumber};
 use holdline_model::{Money, Rejection, Reply, State, limits};
 
+use crate::customer::unknown_tenant;
 use crate::outcome::out_of_bounds;
 use crate::{Action, ApplyOutcome, LogPosition};
 
@@ -31,6 +32,13 @@ pub(crate) fn top_up<S: LimitState>(
             true => Ok(Reply::At(first.index)),
             false => Err(Rejection::TopUpKeyUsed { amount: first.top_up.amount }),
         });
+    }
+    // The account of a removed tenant can only be settled.
+    let balance = state.limits(|table| table.accounts().get(tenant).map(Account::balance))?;
+    if let Some(rejection) = unknown_tenant(state, tenant)?
+        && balance.is_none_or(|balance| balance + *amount != Money::ZERO)
+    {
+        return Ok(Err(rejection));
     }
     let account =
         state.limits(|table| table.accounts_mut().top_up(tenant, *amount, *at, index).clone())?;

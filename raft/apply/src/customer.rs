@@ -1,10 +1,11 @@
-//! Suspends and resumes customers, counts wrong passwords, and rejects the calls of disabled trunks.
+//! Suspends and resumes customers, counts wrong passwords, and rejects unknown tenants and the calls of
+//! disabled trunks.
 
 use holdline_limit::LimitState;
 use holdline_model::limit::{
     CustomerCommand, Demand, LimitReason, LimitRejection, LoginReport, TrunkPeers,
 };
-use holdline_model::{Reply, State, limits};
+use holdline_model::{Name, Rejection, Reply, State, limits};
 
 use crate::outcome::out_of_bounds;
 use crate::{ApplyOutcome, LogPosition};
@@ -18,6 +19,9 @@ pub(crate) fn apply<S: LimitState>(
         CustomerCommand::Suspend(customer, suspension) => {
             if suspension.reason.len() > limits::MAX_SUSPENSION_REASON_BYTES {
                 return Ok(Err(out_of_bounds("length of the reason")));
+            }
+            if let Some(rejection) = unknown_tenant(state, &customer.tenant)? {
+                return Ok(Err(rejection));
             }
             if !state.limits(|table| table.suspend(customer, suspension.clone()))? {
                 return Ok(Err(out_of_bounds("number of the tenant's suspended users")));
@@ -35,6 +39,15 @@ pub(crate) fn apply<S: LimitState>(
         }
     }
     Ok(Ok(Reply::At(position.index)))
+}
+
+/// Returns a rejection if the tenant was never created, or has been removed.
+pub(crate) fn unknown_tenant<S: LimitState>(
+    state: &mut S,
+    tenant: &Name,
+) -> Result<Option<Rejection>, S::Error> {
+    let exists = state.limits(|table| table.tenants().has(tenant))?;
+    Ok((!exists).then(|| Rejection::UnknownTenant { tenant: tenant.clone() }))
 }
 
 fn remember_peers<S: State>(state: &mut S, report: &LoginReport) -> Result<(), S::Error> {

@@ -1,21 +1,26 @@
 //! Commands that change users and their bindings.
 
+use holdline_limit::LimitState;
 use holdline_model::event::RemovalReason::{Admin, Expired, Unregistered};
 use holdline_model::{
     Binding, BindingChange, FormerContact, LocationRecord, PutUser, Register, Rejection,
     RemoveBindings, RemoveUser, Reply, State, SweepBindings, UserCount, UserRecord, limits,
 };
 
+use crate::customer::unknown_tenant;
 use crate::events::Events;
 use crate::outcome::{fenced, out_of_bounds};
 use crate::{Action, ApplyOutcome, LogPosition, location};
 
 /// Adds or replaces a user. Existing bindings are kept.
-pub(crate) fn put_user<S: State>(
+pub(crate) fn put_user<S: LimitState>(
     state: &mut S,
     position: LogPosition,
     command: &PutUser,
 ) -> Result<ApplyOutcome, S::Error> {
+    if let Some(rejection) = unknown_tenant(state, &command.record.tenant)? {
+        return Ok(Err(rejection));
+    }
     let before = state.user(&command.record.aor)?;
     let changed_at = command.record.changed_at;
     if before.clone().map(|user| UserRecord { changed_at, ..user }).as_ref()
@@ -88,7 +93,7 @@ pub(crate) fn remove_user<S: State>(
 /// Invariant: a REGISTER whose epoch differs from that of its slot changes nothing.
 ///
 /// Invariant: a duplicate request changes nothing.
-pub(crate) fn register<S: State>(
+pub(crate) fn register<S: LimitState>(
     state: &mut S,
     position: LogPosition,
     command: &Register,
@@ -98,6 +103,9 @@ pub(crate) fn register<S: State>(
         return Ok(Err(rejection));
     }
     let Some(user) = state.user(&command.aor)? else { return Ok(Err(Rejection::UnknownUser)) };
+    if unknown_tenant(state, &user.tenant)?.is_some() {
+        return Ok(Err(Rejection::UnknownUser));
+    }
     let before = state.location(&command.aor)?;
     if before.as_ref().is_some_and(|record| record.requests.contains(&command.request)) {
         return Ok(Ok(Reply::At(position.index)));

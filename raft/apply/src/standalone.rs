@@ -27,6 +27,10 @@ pub(crate) fn apply<S: LimitState>(
     let key = StandaloneRecord::key(*id);
     match (change, state.keyed::<StandaloneRecord>(&key)?) {
         (StandaloneChange::Create(record, bounds), None) => {
+            let is_relayed = !record.call.targets.is_empty();
+            if is_relayed && state.limits(|table| table.suspended_payer(&record.call))?.is_some() {
+                return Ok(Err(Rejection::Suspended));
+            }
             if let Some(full) = state.limits(|table| table.users().exceeded(record, *bounds))? {
                 return Ok(Err(full));
             }

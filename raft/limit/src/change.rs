@@ -1,5 +1,6 @@
 //! The records that storage persists after each batch, so that the limits survive a restart.
 
+use holdline_model::access::DefinedTenants;
 use holdline_model::balance::Account;
 use holdline_model::limit::{Customer, CustomerLimits, LimitConfig, Suspension};
 use holdline_model::{Millis, Name};
@@ -30,6 +31,8 @@ pub enum LimitRecord {
     Suspension(Customer),
     /// One fraud counter.
     Fraud(FraudKey),
+    /// The tenants that exist.
+    Tenants,
 }
 
 /// The value of a stored record. There is one variant for each variant of [`LimitRecord`].
@@ -53,6 +56,8 @@ pub enum TableChange {
     Suspension(Customer, Suspension),
     /// A fraud counter.
     Fraud(FraudKey, FraudCounter),
+    /// The tenants that exist.
+    Tenants(DefinedTenants),
 }
 
 /// The active limits configuration.

@@ -31,8 +31,6 @@ pub enum Keyspace {
     AuditChains = 85,
     /// [`crate::access::AuthToken`], by tenant.
     AuthTokens = 90,
-    /// [`crate::access::DefinedTenants`], under the empty key.
-    DefinedTenants = 91,
     /// [`crate::privacy::CdrErasure`], by the ID of the CDR.
     CdrErasures = 86,
     /// [`crate::privacy::TraceCutoff`], by node.

@@ -90,7 +90,7 @@ async fn a_destructive_effect_needs_confirmation_whichever_request_causes_it() {
         (r#"PUT /v1/limits {"emergency": ["110", "112", "+*"]}"#.into(), "that start with + from"),
         ("DELETE /v1/routes/any".into(), "removes 1 of 1 routes"),
         ("DELETE /v1/domains/example.com".into(), "its 1 users can no longer register"),
-        ("DELETE /v1/tenants/acme".into(), "still has 1 users and 1 tokens"),
+        ("DELETE /v1/tenants/acme".into(), "revokes the 1 tokens of tenant \"acme\""),
     ] {
         let cluster = configured().await;
         cluster.grant("look", Viewer, Some("acme"));
@@ -184,13 +184,10 @@ async fn switching_a_trunk_to_a_smaller_deck_needs_confirmation() {
 async fn a_change_to_one_key_that_removes_something_else_needs_confirmation() {
     let cluster = TestCluster::of(1);
     accepted(&cluster, r#"PUT /v1/routes/110 {"trunks": ["a"], "emergency": true}"#).await;
-    let application =
-        r#"PUT /v1/applications/ivr {"url": "https://192.0.2.7/", "tenant": "globex"}"#;
-    accepted(&cluster, application).await;
-    accepted(&cluster, "GET /v1/tenants/globex/auth-token").await;
+    accepted(&cluster, "PUT /v1/tenants/globex {}").await;
     for (line, effect) in [
         (r#"PATCH /v1/routes/110 {"emergency": false}"#, "1 of 1 emergency numbers: \"110\""),
-        (r#"PATCH /v1/applications/ivr {"tenant": "glbex"}"#, "auth token of tenant \"globex\""),
+        (r#"PATCH /v1/domains/example.com {"tenant": "globex"}"#, "the 1 users that stay in other"),
     ] {
         let response = run(&cluster, line).await;
         assert_eq!(response.status, 409, "{line}: {}", response.body);
@@ -209,11 +206,12 @@ async fn a_misspelled_tenant_of_a_user_or_token_is_rejected() {
     for (tenant, meant) in [("defualt", "default"), ("acne", "acme")] {
         for line in lines(tenant) {
             let problem = run(&cluster, &line).await.problem();
-            assert!(problem.detail.contains(&format!("did you mean \"{meant}\"?")), "{problem:?}");
+            let hint = format!("did you mean \"{meant}\"?");
+            assert!(problem.next_step.contains(&hint), "{problem:?}");
         }
     }
     accepted(&cluster, "PUT /v1/tenants/acne {}").await;
-    for line in ["acne", "default", "globex"].into_iter().flat_map(lines) {
+    for line in ["acne", "default"].into_iter().flat_map(lines) {
         assert!(run(&cluster, &line).await.status.is_success(), "{line}");
     }
 }
@@ -276,6 +274,12 @@ async fn a_name_that_does_not_exist_is_rejected_with_a_suggestion() {
         (limit(r#"{"tenant": ["acne"]}"#), "did you mean \"acme\"?"),
         (limit(r#"{"pop": ["far"]}"#), "did you mean \"fra\"?"),
         (limit(r#"{"operation": ["register"]}"#), "applies only to calls"),
+        (r#"PATCH /v1/trunks/a {"tenant": "acne"}"#.into(), "did you mean \"acme\"?"),
+        (r#"PATCH /v1/domains/example.com {"tenant": "globex"}"#.into(), "tenant add globex"),
+        (
+            r#"PUT /v1/applications/x {"url": "https://192.0.2.7/", "tenant": "globex"}"#.into(),
+            "tenant add globex",
+        ),
         (r#"PATCH /v1/barrings/premium {"tenants": ["acne"]}"#.into(), "did you mean \"acme\"?"),
         (r#"PATCH /v1/routes/any {"pops": ["paris"]}"#.into(), "PoP \"paris\""),
         (document(&excluding("acne")), "did you mean \"acme\"?"),
@@ -289,16 +293,15 @@ async fn a_name_that_does_not_exist_is_rejected_with_a_suggestion() {
         .await;
     let only = excluding("selftest").replace("exclude_tenants", "tenants");
     accepted(&cluster, &with_query(&document(&only), "dry_run=true&version=1")).await;
-    // A user or a token is enough to define a tenant.
-    cluster.grant("look", Viewer, Some("globex"));
-    accepted(&cluster, &limit(r#"{"tenant": ["globex"], "trunk": ["carrier-a"]}"#)).await;
+    accepted(&cluster, &limit(r#"{"trunk": ["carrier-a"]}"#)).await;
     // A document cannot remove a trunk that a limit still refers to.
     let renamed = document(&text(&cluster).replace("name = \"carrier-a\"", "name = \"b\""));
     assert_eq!(run(&cluster, &with_query(&renamed, "yes=true&version=2")).await.status, 422);
-    // A name that has disappeared since does not block other changes.
-    assert!(run(&cluster, "DELETE /v1/tokens/look?yes=true").await.status.is_success());
+    // The filter of a sink may keep a removed tenant, which then blocks no other change.
+    accepted(&cluster, &document(&excluding("acme").replace("exclude_tenants", "tenants"))).await;
+    accepted(&cluster, "DELETE /v1/tenants/acme?yes=true&version=3").await;
     let changed = accepted(&cluster, r#"PATCH /v1/trunks/a {"probe": true}"#).await;
-    assert!(changed["warnings"].to_string().contains("globex"), "{changed}");
+    assert!(changed["warnings"].to_string().contains("acme"), "{changed}");
 }
 
 #[tokio::test]

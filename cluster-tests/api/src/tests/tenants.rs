@@ -36,7 +36,7 @@ async fn moving_a_trunk_to_a_tenant_without_prices_needs_confirmation() {
     accepted(&cluster, "PUT /v1/decks/retail prefix,rate (EUR)\n49,0.01\n").await;
     accepted(&cluster, r#"PATCH /v1/tenants/globex {"sell_deck": "retail"}"#).await;
     accepted(&cluster, r#"PUT /v1/trunks/pbx {"tenant": "globex", "address": "192.0.2.88"}"#).await;
-    let moved = run(&cluster, r#"PATCH /v1/trunks/pbx {"tenant": "globix"}"#).await;
+    let moved = run(&cluster, r#"PATCH /v1/trunks/pbx {"tenant": "acme"}"#).await;
     assert!(moved.status.is_client_error(), "{}", moved.body);
     assert!(moved.body.contains("no longer priced"), "{}", moved.body);
 }
@@ -89,4 +89,86 @@ async fn a_tenant_can_neither_resume_itself_nor_change_its_limits_or_prices() {
     let left = accepted(&cluster, "GET /v1/fraud").await;
     assert_eq!(left["suspensions"].as_array().unwrap().len(), 1);
     assert_eq!(left["suspensions"][0]["user"], "alice@example.com");
+}
+
+#[tokio::test]
+async fn nothing_is_stored_for_a_tenant_that_was_not_created() {
+    let cluster = TestCluster::of(1);
+    for line in [
+        r#"PUT /v1/users/bob@example.com {"password": "correct horse", "tenant": "globex"}"#,
+        r#"POST /v1/tokens {"name": "x", "role": "viewer", "tenant": "globex"}"#,
+        r#"PUT /v1/numbers/+4930555100 {"tenant": "globex", "target": "number:+4915112345678"}"#,
+        r#"POST /v1/tenants/globex/top-ups {"amount": "5", "key": "k"}"#,
+        "POST /v1/tenants/globex/suspend",
+        "GET /v1/tenants/globex/auth-token",
+    ] {
+        let response = run(&cluster, line).await;
+        assert!(response.status.is_client_error(), "{line}: {}", response.body);
+        assert!(response.body.contains("globex"), "{line}: {}", response.body);
+    }
+}
+
+#[tokio::test]
+async fn nothing_of_a_removed_tenant_works_and_its_name_is_not_reused_silently() {
+    let without = |cluster: &TestCluster| {
+        let text = cluster.config().1.replace("[[tenant]]\nname = \"acme\"\n", "");
+        format!("PUT /v1/config?yes=true&version=1 {}", json!({ "text": text }))
+    };
+    for is_by_document in [false, true] {
+        let cluster = TestCluster::of(1);
+        let secret = cluster.grant("boss", Admin, Some("acme"));
+        let number = r#"{"tenant": "acme", "target": "number:+4915112345678"}"#;
+        accepted(&cluster, &format!("PUT /v1/numbers/+4930555100 {number}")).await;
+        let top_up = async |amount: &str| {
+            let body = json!({"amount": amount, "key": amount});
+            run(&cluster, &format!("POST /v1/tenants/acme/top-ups {body}")).await.status
+        };
+        assert_eq!(top_up("5").await, 201);
+        let removal = match is_by_document {
+            true => without(&cluster),
+            false => "DELETE /v1/tenants/acme?yes=true&version=1".to_owned(),
+        };
+        accepted(&cluster, &removal).await;
+
+        let whoami = async || send_as(&cluster, &secret, request("GET /v1/whoami")).await.status;
+        assert_eq!(whoami().await, 401);
+        assert_eq!(run(&cluster, "GET /v1/tenants/acme").await.status, 404);
+        let tested = |body: Value| format!("POST /v1/route-tests {body}");
+        let call = accepted(&cluster, &tested(json!({"to": "+4940", "tenant": "acme"}))).await;
+        assert!(call.to_string().contains("tenant acme does not exist"), "{call}");
+        for to in ["+4930555100", "sip:alice@example.com"] {
+            let call = accepted(&cluster, &tested(json!({ "to": to }))).await;
+            assert_eq!(call["status"], 404, "{call}");
+        }
+        assert!(top_up("6").await.is_client_error());
+
+        let rollback = r#"PUT /v1/config {"rollback_to": 1}"#;
+        for line in ["PUT /v1/tenants/acme {}", rollback] {
+            let problem = run(&cluster, line).await.problem();
+            let left = "has left: 1 users, 1 numbers, a balance of 5";
+            assert!(problem.needs_confirmation() && problem.detail.contains(left), "{problem:?}");
+        }
+        assert_eq!(top_up("-5").await, 201, "the account can be settled");
+        accepted(&cluster, &super::plan::with_query(rollback, "yes=true&version=2")).await;
+        assert_eq!(accepted(&cluster, "GET /v1/tenants/acme").await["user_count"], 1);
+        assert_eq!(whoami().await, 401);
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_whose_creation_is_not_confirmed_loses_its_tokens() {
+    let cluster = TestCluster::of(1);
+    accepted(&cluster, "PUT /v1/tenants/globex?confirm_within_s=60 {}").await;
+    let secret = cluster.grant("boss", Admin, Some("globex"));
+    super::plan::advance(&cluster, 61_000);
+    assert_eq!(send_as(&cluster, &secret, request("GET /v1/whoami")).await.status, 401);
+}
+
+#[tokio::test]
+async fn a_spend_limit_without_a_sell_deck_does_not_make_calls_free() {
+    let cluster = TestCluster::of(1);
+    accepted(&cluster, r#"PATCH /v1/tenants/acme {"prepaid": true}"#).await;
+    let call = r#"POST /v1/route-tests {"to": "+4940", "tenant": "acme"}"#;
+    let tested = accepted(&cluster, call).await.to_string();
+    assert!(tested.contains("the sell deck has no rates") && tested.contains("403"), "{tested}");
 }

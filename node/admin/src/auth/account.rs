@@ -13,7 +13,7 @@ use holdline_api::kind::{Unauthorized, Unavailable};
 use holdline_api::{self as api, Problem, Right};
 use holdline_control::Control;
 use holdline_model::Name;
-use holdline_model::access::{DefinedTenants, Sha256Hash};
+use holdline_model::access::Sha256Hash;
 use holdline_replica::{Replica, ReplicaError};
 use holdline_switch::auth_tokens::AuthTokens;
 use holdline_twiml::twilio::account_sid;
@@ -85,7 +85,8 @@ impl Accounts {
     async fn tenant(&self, sid: &str) -> Result<Option<Name>, Problem> {
         let version = self.replica.state.config().map_or(0, |config| config.version);
         if self.known.lock().version != version {
-            let defined = self.replica.singleton::<DefinedTenants>().await?.0.into_iter();
+            let defined = self.replica.read(|state| state.limits(|table| table.tenants().clone()));
+            let defined = defined.await?.0.into_iter();
             let tenants = defined.map(|tenant| (account_sid(&tenant), tenant)).collect();
             *self.known.lock() = KnownAccounts { version, tenants };
         }

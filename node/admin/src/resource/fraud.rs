@@ -40,7 +40,13 @@ impl FraudApi<Context> for FraudControl {
     }
 
     async fn resume_tenant(&self, context: &Context, name: String) -> Result<Reply<()>, Problem> {
-        let customer = self.tenant(name.into()).await?;
+        // A suspension, and its alarm, outlast the tenant.
+        let customer = Customer::of_tenant(&name.into());
+        let key = customer.clone();
+        let find = move |table: &LimitTable| table.suspension(&key).is_some();
+        if !self.replica.read(move |state| state.limits(find)).await? {
+            self.tenant(customer.tenant.clone()).await?;
+        }
         self.resume(&context.caller, customer).await
     }
 

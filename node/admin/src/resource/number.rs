@@ -33,7 +33,6 @@ use holdline_switch::active_config::ActiveConfig;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::tenant;
 use crate::dispatch::Context;
 use crate::file_import::FileImports;
 use crate::{Caller, params};
@@ -289,9 +288,7 @@ impl NumberUpdate<'_> {
         let author = self.tenant.clone();
         let plan = move |state: &StateReader| {
             let table = state.numbers();
-            let mut tenants = config.shared.defined_names().tenants;
-            tenants.extend(author.clone());
-            let tenants = Mutex::new(tenants);
+            let tenants = config.shared.defined_names().tenants;
             let error = Mutex::default();
             let context = Resources { config, state: state.clone(), author, tenants, error };
             let identify = |page: &_| PageId { change: id, index: staged.position(page) };
@@ -338,8 +335,7 @@ struct Resources {
     config: Arc<ActiveConfig>,
     state: StateReader,
     author: Option<Name>,
-    /// The tenants that are known to exist.
-    tenants: Mutex<BTreeSet<Name>>,
+    tenants: BTreeSet<Name>,
     /// A failed read, which must not be reported as a missing user.
     error: Mutex<Option<StateError>>,
 }
@@ -347,12 +343,6 @@ struct Resources {
 impl Resources {
     fn checked<T>(&self, read: Result<T, StateError>) -> Option<T> {
         read.map_err(|error| *self.error.lock() = Some(error)).ok()
-    }
-
-    /// Returns whether a tenant has numbers or users. It need not be in the configuration.
-    fn is_in_use(&self, tenant: &Name) -> bool {
-        let unused = self.checked(tenant::unused(&self.state, vec![tenant.clone()]));
-        unused.is_some_and(|unused| unused.is_empty())
     }
 }
 
@@ -371,12 +361,10 @@ impl NumberContext for Resources {
             return application.map(|application| application.tenant.clone());
         }
         let user = self.checked(self.state.user(&target.user()?.parse().ok()?))??;
-        Some(user.tenant)
+        Some(user.tenant).filter(|tenant| self.tenants.contains(tenant))
     }
 
     fn has_tenant(&self, tenant: &str) -> bool {
-        let mut known = self.tenants.lock();
-        let name = Name::from(tenant);
-        known.contains(&name) || (self.is_in_use(&name) && known.insert(name))
+        self.tenants.contains(&Name::from(tenant))
     }
 }

@@ -155,7 +155,10 @@ fn rejection_at_admission(
     record: &CallRecord,
 ) -> Result<Option<Cause>, StateError> {
     if let Some(customer) = state.limits(|table| table.suspended_payer(record))? {
-        let text = format!("{customer} is suspended").into();
+        let text = match state.limits(|table| table.tenants().has(&customer.tenant))? {
+            true => format!("{customer} is suspended").into(),
+            false => format!("tenant {} does not exist", customer.tenant).into(),
+        };
         return Ok(Some(Cause { reason: EndReason::Suspended, status: 403, text }));
     }
     let admission = &record.admission;

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use super::cdr::newest_cdrs;
 use super::tenant::KnownTenants;
 use crate::dispatch::Context;
-use crate::params;
+use crate::{Caller, params};
 
 pub(super) struct Sinks {
     replica: Replica,
@@ -103,7 +103,7 @@ impl SinkApi<Context> for Sinks {
             BadRequest::problem(format!("invalid consumer: {error}"), CdrConsumerBody::NEXT_STEP)
         })?;
         check_form(&name, &filter)?;
-        self.check_references(&filter).await?;
+        self.check_references(&context.caller, &filter).await?;
         let start = start("start", body.start.as_deref().unwrap_or("oldest"))?;
         let change = CursorChange::Create { filter, start };
         self.cursors.change(name.as_str().into(), change).await.map_err(to_problem)?;
@@ -217,7 +217,7 @@ impl Sinks {
 
     /// Rejects a filter that a slip would leave matching nothing, because the cursor would then pass
     /// the CDRs that were meant.
-    async fn check_references(&self, filter: &CdrFilter) -> Result<(), Problem> {
+    async fn check_references(&self, caller: &Caller, filter: &CdrFilter) -> Result<(), Problem> {
         let active = Arc::clone(&self.config.borrow());
         let exists = |name: &Name| {
             name.as_str() == Target::USERS
@@ -227,12 +227,10 @@ impl Sinks {
             let detail = format!("trunk \"{name}\" does not exist");
             return Err(BadRequest::problem(detail, "see holdline trunk list"));
         }
-        let unknown = self.tenants.unknown(required_tenants(filter)).await?;
-        let Some(tenant) = unknown.first() else { return Ok(()) };
-        let meant = active.shared.misspelled_tenant(tenant);
-        let hint = meant.map(|meant| format!("; did you mean \"{meant}\"?")).unwrap_or_default();
-        let detail = format!("tenant \"{tenant}\" does not exist{hint}");
-        Err(BadRequest::problem(detail, "correct the name, or add a [[tenant]] for it"))
+        for tenant in required_tenants(filter) {
+            self.tenants.check(caller, &tenant).await?;
+        }
+        Ok(())
     }
 }
 

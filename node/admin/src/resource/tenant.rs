@@ -1,6 +1,6 @@
 //! Tenants with their usage, and their auth tokens.
 //!
-//! A tenant exists if the configuration names it, if it is suspended, or if it has users or numbers.
+//! A tenant exists only if it was created and has not been removed. `default` always exists.
 //!
 //! Invariant: to a tenant's token, every other tenant is unknown.
 
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use holdline_api as api;
-use holdline_api::kind::NotFound;
+use holdline_api::kind::{BadRequest, NotFound};
 use holdline_api::{
     AuthTokenView, Endpoint, PageView, Problem, Reply, SuspensionView, TenantApi, TenantDetailView,
     TenantState, TenantTrunkView, TenantView, YesQuery,
@@ -18,7 +18,6 @@ use holdline_api::{
 use holdline_config::{ConfigSection, SharedConfig};
 use holdline_control::{ClusterApiError, Configuration, Control};
 use holdline_limit::LimitTable;
-use holdline_model::access::DefinedTenants;
 use holdline_model::limit::{Capacity, Customer, Match};
 use holdline_model::{Name, UtcOffset};
 use holdline_replica::{Replica, ReplicaError};
@@ -41,6 +40,7 @@ pub(super) struct Tenants {
     configuration: Arc<Configuration>,
     auth_tokens: AuthTokens,
     balances: Balances,
+    known: KnownTenants,
 }
 
 impl TenantApi<Context> for Tenants {
@@ -129,19 +129,17 @@ impl Tenants {
             configuration: Arc::clone(&control.configuration),
             auth_tokens: control.switch.auth_tokens.clone(),
             balances: Balances::new(control),
+            known: KnownTenants::new(control),
         }
     }
 
-    /// Returns the tenants that the configuration names or that are suspended, ordered by name.
+    /// Returns all tenants, ordered by name.
     async fn all(&self) -> Result<Vec<TenantView>, ReplicaError> {
         let config = Arc::clone(&self.config.borrow());
         let offset = self.replica.clock.read().offset;
         let list = move |state: &StateReader| {
-            let mut all = outlines(&config.shared);
+            let all = outlines(&config.shared);
             state.limits(|table| {
-                for (customer, _) in table.suspensions() {
-                    all.entry(customer.tenant.clone()).or_default();
-                }
                 let all = all.into_iter();
                 all.map(|(name, outline)| with_usage(outline, &name, table, offset)).collect()
             })
@@ -154,37 +152,24 @@ impl Tenants {
         let config = Arc::clone(&self.config.borrow());
         let offset = self.replica.clock.read().offset;
         let show = move |state: &StateReader| -> Result<_, StateError> {
-            let outline = outlines(&config.shared).remove(&name);
-            let is_configured = outline.is_some();
-            let outline = outline.unwrap_or_default();
+            let Some(outline) = outlines(&config.shared).remove(&name) else { return Ok(None) };
             let mut detail = TenantDetailView {
                 tenant: state.limits(|table| with_usage(outline, &name, table, offset))?,
                 other_limits: other_limits(&config.shared, &name),
                 ..TenantDetailView::default()
             };
             add_users_and_numbers(&mut detail, state)?;
-            let exists = is_configured
-                || detail.tenant.suspension.is_some()
-                || detail.user_count + detail.number_count > 0;
-            Ok(exists.then_some(detail))
+            Ok(Some(detail))
         };
         self.replica.read(show).await
     }
 
-    /// Returns the name if the caller may see the tenant and the configuration defines it.
+    /// Returns the name if the caller may see the tenant and it exists.
     async fn defined(&self, caller: &Caller, tenant: Name) -> Result<Name, Problem> {
-        if !caller.can_see(&tenant) {
-            return Err(not_found(&tenant));
+        match caller.can_see(&tenant) && self.known.exists(&tenant).await? {
+            true => Ok(tenant),
+            false => Err(not_found(&tenant)),
         }
-        // Only the removal of such a tenant is an event, at which its token can be dropped.
-        let DefinedTenants(defined) = self.replica.singleton::<DefinedTenants>().await?;
-        if !defined.contains(&tenant) {
-            return Err(NotFound::problem(
-                format!("tenant \"{}\" is not in the configuration", shortened(&tenant)),
-                "add it with holdline tenant add NAME",
-            ));
-        }
-        Ok(tenant)
     }
 }
 
@@ -200,41 +185,28 @@ impl KnownTenants {
         Self { replica: control.replica.clone(), config: control.switch.config.clone() }
     }
 
+    /// Apply accepts any tenant before the first configuration, but only `default` exists then.
     pub(super) async fn exists(&self, name: &Name) -> Result<bool, ReplicaError> {
-        Ok(self.unknown(vec![name.clone()]).await?.is_empty())
-    }
-
-    /// Returns the `names` of tenants that do not exist. Reads the users at most once.
-    pub(super) async fn unknown(&self, mut names: Vec<Name>) -> Result<Vec<Name>, ReplicaError> {
-        let configured = self.config.borrow().shared.defined_names().tenants;
-        names.retain(|name| !configured.contains(name));
-        if names.is_empty() {
-            return Ok(names);
-        }
-        let search = move |state: &StateReader| -> Result<_, StateError> {
-            state.limits(|table| {
-                names.retain(|name| table.suspension(&Customer::of_tenant(name)).is_none());
-            })?;
-            unused(state, names)
+        let name = name.clone();
+        let exists = move |table: &LimitTable| {
+            name.as_str() == DEFAULT_TENANT || table.tenants().0.contains(&name)
         };
-        self.replica.read(search).await
+        self.replica.read(move |state| state.limits(exists)).await
     }
-}
 
-/// Returns the `names` of tenants that have neither numbers nor users. It blocks.
-pub(super) fn unused(state: &StateReader, mut names: Vec<Name>) -> Result<Vec<Name>, StateError> {
-    let numbers = state.numbers();
-    names.retain(|name| numbers.entries().all(|entry| entry.tenant != name.as_str()));
-    let mut after = None;
-    while !names.is_empty() {
-        let page = state.users(after.as_ref(), USERS_PER_READ)?;
-        names.retain(|name| page.users.iter().all(|user| user.tenant != *name));
-        after = page.next;
-        if after.is_none() {
-            break;
+    /// Rejects a request that names a tenant that does not exist.
+    pub(super) async fn check(&self, caller: &Caller, name: &Name) -> Result<(), Problem> {
+        if self.exists(name).await? {
+            return Ok(());
         }
+        // A tenant's token must not learn the names of others.
+        if caller.tenant.is_some() {
+            return Err(not_found(name));
+        }
+        let name = shortened(name);
+        let fix = self.config.borrow().shared.defined_names().missing_tenant(&name);
+        Err(BadRequest::problem(format!("tenant \"{name}\" does not exist"), fix))
     }
-    Ok(names)
 }
 
 pub(super) fn not_found(name: &str) -> Problem {

@@ -14,15 +14,13 @@ use holdline_api::{
 use holdline_control::{AccessStore, ClusterApiError, Control, JoinTokens};
 use holdline_model::access::{AccessCommand, ApiToken, Sha256Hash};
 use holdline_model::{Millis, Name, limits};
-use holdline_switch::active_config::ActiveConfig;
 use holdline_switch::clock::Clock;
 use holdline_transport::CertificateInfo;
 use sha2::{Digest as _, Sha256};
-use tokio::sync::watch;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
-use super::user::check_tenant;
+use super::tenant::KnownTenants;
 use crate::dispatch::Context;
 use crate::params::shortened;
 use crate::{Caller, token};
@@ -35,7 +33,7 @@ const MAX_JOIN_TTL_S: u64 = 86_400;
 pub(super) struct Tokens {
     access: AccessStore,
     join_tokens: Arc<JoinTokens>,
-    config: watch::Receiver<Arc<ActiveConfig>>,
+    tenants: KnownTenants,
     clock: Clock,
 }
 
@@ -82,7 +80,7 @@ impl TokenApi<Context> for Tokens {
             expires_at: expiry(now, body.ttl_s)?,
         };
         if let Some(tenant) = &token.tenant {
-            check_tenant(&self.config.borrow(), caller, tenant)?;
+            self.tenants.check(caller, tenant).await?;
         }
         self.put(caller, None, token, secret).await
     }
@@ -158,7 +156,7 @@ impl Tokens {
         Self {
             access: control.access.clone(),
             join_tokens: Arc::clone(&control.join_tokens),
-            config: control.switch.config.clone(),
+            tenants: KnownTenants::new(control),
             clock: control.replica.clock.clone(),
         }
     }

@@ -20,6 +20,7 @@ use holdline_sip::digest::{ha1, qualified_logins};
 use holdline_switch::active_config::ActiveConfig;
 use tokio::sync::watch;
 
+use super::tenant::KnownTenants;
 use crate::dispatch::Context;
 use crate::{Caller, params};
 
@@ -29,6 +30,7 @@ pub(crate) const DEFAULT_TENANT: &str = "default";
 pub(super) struct Users {
     replica: Replica,
     config: watch::Receiver<Arc<ActiveConfig>>,
+    tenants: KnownTenants,
 }
 
 impl UserApi<Context> for Users {
@@ -64,9 +66,7 @@ impl UserApi<Context> for Users {
         // A tenant may replace only its own users.
         let replace = body.replace && (before.is_some() || caller.tenant.is_none());
         let record = record(body, aor, caller, self.replica.clock.utc())?;
-        if before.as_ref().is_none_or(|user| user.tenant != record.tenant) {
-            check_tenant(&self.config.borrow(), caller, &record.tenant)?;
-        }
+        self.tenants.check(caller, &record.tenant).await?;
         if before.as_ref().is_some_and(|user| replace && user.tenant != record.tenant) {
             self.check_unused(&record.aor).await?;
         }
@@ -154,7 +154,11 @@ impl UserApi<Context> for Users {
 
 impl Users {
     pub(super) fn new(control: &Control) -> Self {
-        Self { replica: control.replica.clone(), config: control.switch.config.clone() }
+        Self {
+            replica: control.replica.clone(),
+            config: control.switch.config.clone(),
+            tenants: KnownTenants::new(control),
+        }
     }
 
     /// Returns a user. Another tenant's user is reported as not found.
@@ -287,26 +291,6 @@ impl Users {
                 "reroute or remove its numbers first: holdline number list --target user:{user}"
             ),
         ))
-    }
-}
-
-/// Rejects a tenant that looks like a misspelling. Naming a tenant creates it, so its users would
-/// escape the limits of the intended one.
-pub(super) fn check_tenant(
-    config: &ActiveConfig,
-    caller: &Caller,
-    tenant: &Name,
-) -> Result<(), Problem> {
-    // A tenant's token can name only its own tenant, and must not learn the names of others.
-    match config.shared.misspelled_tenant(tenant).filter(|_| caller.tenant.is_none()) {
-        Some(meant) => Err(BadRequest::problem(
-            format!(
-                "tenant \"{}\" is not in the configuration; did you mean \"{meant}\"?",
-                params::shortened(tenant)
-            ),
-            "correct the name, or first add the tenant with holdline tenant add",
-        )),
-        None => Ok(()),
     }
 }
 

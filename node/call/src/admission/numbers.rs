@@ -1,6 +1,6 @@
 //! The engine's part in calls to and from our own numbers. Routing decides where a number leads.
 
-use holdline_model::{Aor, Flow, Millis, Name, Target};
+use holdline_model::{Aor, EndReason, Flow, Millis, Name, Target};
 use holdline_registrar::{LocatedUri, Registrar, USERS};
 use holdline_routing::{Routing, ScreenedCall, Trunk, with_number};
 use holdline_sip::message::Uri;
@@ -31,6 +31,18 @@ impl Router<'_> {
             let origin = self.origin(now, caller, calling);
             self.env.routing.deliver(&uri, &origin, screened, self.steps);
         }
+        if screened.forward.is_some() && self.is_orphaned(&uri) {
+            screened.forward = None;
+            screened.route_by = None;
+            screened.rejection = Some(EndReason::NumberUnassigned.cause(404));
+        }
+    }
+
+    /// Returns whether the number in a URI belongs to a tenant that has been removed.
+    fn is_orphaned(&self, uri: &str) -> bool {
+        let number = Routing::number(uri).parse().ok();
+        let entry = number.and_then(|number| self.env.numbers.get(number));
+        entry.is_some_and(|entry| !self.registrar.directory.has_tenant(&entry.tenant.into()))
     }
 
     /// Routes a new call by its `rn` parameter if the sender is trusted (RFC 4694 section 5).

@@ -320,3 +320,13 @@ fn a_route_test_explains_the_number_table() {
     assert!(steps.contains("+4930150 of tenant acme routes to pbx:alice@example.com"), "{steps}");
     assert_eq!(found.targets[0].0.trunk.as_str(), USERS);
 }
+
+#[test]
+fn the_phones_and_numbers_of_a_removed_tenant_are_dead() {
+    let mut world = world();
+    world.state.set_tenants(&["default", "telco"]);
+    for number in ["+4930200", "+4930400", "+4930500"] {
+        assert_eq!(outcome(&dial(&mut world, number)), "404", "{number}");
+    }
+    assert!(call_as(&mut world, "alice").iter().all(|sent| sent.request_uri().is_none()));
+}

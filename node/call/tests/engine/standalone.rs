@@ -643,3 +643,27 @@ fn random_requests_failures_and_takeovers_leave_nothing_behind() {
         assert!(!world.lamps(ALICE).is_empty());
     }
 }
+
+#[test]
+fn a_suspended_tenant_sends_no_message() {
+    use holdline_model::limit::{Customer, CustomerCommand, SuspendedBy, Suspension};
+
+    let mut world = World::new();
+    let by = SuspendedBy::Token("root".into());
+    let since = holdline_model::Millis(0);
+    let suspension = Suspension { since, by, reason: String::new(), hangs_up: false };
+    let suspend = CustomerCommand::Suspend(Customer::of_tenant(&"acme".into()), suspension);
+    world.state.apply(&Command::Customer(Box::new(suspend)));
+    assert_eq!(status(&send(&mut world, ALICE, "alice", "bob", "MESSAGE", TEXT)), 403);
+    assert!(world.requests_at(BOB, "MESSAGE").is_empty() && world.records().is_empty());
+}
+
+#[test]
+fn a_relayed_subscription_ends_with_its_tenant() {
+    let mut world = World::new();
+    let mut alice = world.agent(ALICE, "alice", "alice");
+    assert_eq!(status(&world.request(&mut alice, "SUBSCRIBE", MAILBOX, "")), 200);
+    world.state.set_tenants(&["other"]);
+    assert_eq!(status(&world.request(&mut alice, "SUBSCRIBE", MAILBOX, "")), 481);
+    assert_eq!(world.requests_at(VOICEMAIL, "SUBSCRIBE").len(), 1);
+}

@@ -46,7 +46,9 @@ pub(super) fn read(table: &Table<'_>, tenant: &str) -> SpendLimits {
     }
     if credit.or(daily_limit).is_some() && !table.has("sell_deck") {
         let warning = format!("tenant `{tenant}` has a spend limit but no `sell_deck`");
-        table.warn(format!("{warning}, so its calls cost nothing and the limit never applies"));
+        table.warn(format!(
+            "{warning}, so its calls are unpriced, and rejected unless `unpriced = \"pass\"`"
+        ));
     }
     SpendLimits { currency: None, credit, daily: daily_limit, low_balance }
 }

@@ -34,7 +34,6 @@ fn an_application_reaches_the_routing_table() {
     let (shared, warnings) = load_cluster(DOCUMENT).unwrap();
     assert_eq!(warnings, [""; 0]);
     assert_eq!((shared.call_api.allow_networks.len(), shared.call_api.burst.get()), (1, 100));
-    assert!(shared.defined_names().tenants.contains(&"acme".into()));
     let routing = shared.routing().unwrap();
     let ivr = routing.application(&"ivr".into()).unwrap();
     assert_eq!((ivr.dialect, ivr.application.timeout), (Dialect::Twilio, Duration::from_secs(2)));

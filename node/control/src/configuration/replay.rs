@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use holdline_api::{CallMoveView, ReroutedView};
 use holdline_call::USERS;
-use holdline_config::SELFTEST_TENANT;
+use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::{Cdr, Millis};
 use holdline_replica::Replica;
 use holdline_routing::{Destination, Routing};

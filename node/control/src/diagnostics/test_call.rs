@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use holdline_api::{TestCallBody, TestCallView};
 use holdline_call::{Originate, USERS};
-use holdline_config::SELFTEST_TENANT;
+use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::program::CallError;
 use holdline_model::{CallId, Cdr, EndReason, Transport};
 use holdline_replica::Replica;

@@ -196,3 +196,22 @@ fn the_first_auth_token_is_kept_until_it_is_rotated_or_its_tenant_comes_or_goes(
     put(&mut cluster, 4, false);
     assert_eq!(define(&mut cluster, &["acme"]), None, "a token that raced with the removal");
 }
+
+#[test]
+fn the_tokens_of_a_removed_tenant_are_revoked_for_good() {
+    let mut cluster = Cluster::new();
+    let define = |cluster: &mut Cluster, version, tenants: &[&str]| {
+        let tenants = DefinedTenants(tenants.iter().map(|tenant| (*tenant).into()).collect());
+        let set = SetConfig { tenants, ..config::command(config::version(version)) };
+        cluster.run(&Command::SetConfig(Box::new(set))).entry().unwrap().unwrap();
+        cluster.state.scan_keyed::<ApiToken>(&[], usize::MAX).unwrap().len()
+    };
+    define(&mut cluster, 1, &["acme", "other"]);
+    cluster.put_token("operator", 1, None).unwrap();
+    cluster.put_like(1, |token| token.tenant = Some("acme".into())).unwrap();
+    cluster.put_like(2, |token| token.tenant = Some("other".into())).unwrap();
+    assert_eq!(define(&mut cluster, 2, &["other"]), 2);
+    let late = cluster.put_like(3, |token| token.tenant = Some("acme".into()));
+    assert_eq!(late, Err(Rejection::UnknownTenant { tenant: "acme".into() }));
+    assert_eq!(define(&mut cluster, 3, &["acme", "other"]), 2);
+}

@@ -48,6 +48,13 @@ impl World {
         assert!(matches!(self.run(&Command::SetConfig(Box::new(set))), Reply::At(_)));
     }
 
+    /// Commits a configuration in which only these tenants exist.
+    fn define(&mut self, tenants: &[&str]) {
+        let mut set = config::command(config::version(self.cluster.state.configs.len() as u64 + 1));
+        set.tenants.0 = tenants.iter().map(|tenant| (*tenant).into()).collect();
+        assert!(matches!(self.run(&Command::SetConfig(Box::new(set))), Reply::At(_)));
+    }
+
     fn run(&mut self, command: &Command) -> Reply {
         let reply = self.cluster.run(command);
         for (record, change) in self.cluster.state.limits.take_changes() {
@@ -322,6 +329,46 @@ fn a_suspension_stops_calls_and_transfers_until_it_is_ended() {
     assert_eq!(world.to_end(), []);
     world.resume(acme());
     assert_eq!(world.retransmit(plain), rejected("403 suspension"), "the caller has its response");
+    assert!(world.call(plain).is_ok());
+}
+
+#[test]
+fn a_ringing_call_of_a_suspended_tenant_does_not_fail_over() {
+    let mut world = World::new(|_| {});
+    let attempt = Attempt { index: 1, targets: Vec::new(), best: None, cancels: false };
+    let failover = CallChange::Attempt(Box::new(attempt));
+    let ordinary = world.call(plain).expect("admitted");
+    let urgent = world.call(emergency).expect("admitted");
+    world.suspend(acme(), false);
+    assert_eq!(world.next(ordinary, failover.clone()), rejected("403 suspension"));
+    assert_eq!(world.next(urgent, failover), Ok(()));
+}
+
+#[test]
+fn a_removed_tenant_pays_for_no_new_call_and_its_active_calls_end_with_their_price() {
+    let mut world = World::new(|_| {});
+    world.define(&["acme", "other"]);
+    let own = world.established(priced(60));
+    let foreign = world.established(of_other);
+    world.established(emergency);
+    world.define(&["other"]);
+    assert_eq!(world.to_end(), [own]);
+    assert_eq!(world.call(by("alice")), rejected("403 suspension"));
+    assert_eq!(world.next(foreign, transfer()), rejected("403 suspension"));
+    let forwarded = |admit: &mut Admit| {
+        admit.tenant = "other".into();
+        admit.demand.foreign_tenant = Some("acme".into());
+    };
+    assert_eq!(world.call(forwarded), rejected("403 suspension"));
+    assert!(world.call(of_other).is_ok() && world.call(emergency).is_ok());
+    assert!(world.call(|admit| admit.tenant = "selftest".into()).is_ok());
+    world.pass(2);
+    let end = End::new(HangupBy::Admin, EndReason::AdminHangup.cause(200));
+    assert_eq!(world.next(own, CallChange::End(end)), Ok(()));
+    let cdr = &world.cluster.state.cdrs[0];
+    assert_eq!(cdr.cause.reason, EndReason::Suspended);
+    assert!(cdr.rating.price > Some(Money::ZERO), "{cdr:?}");
+    world.define(&["acme", "other"]);
     assert!(world.call(plain).is_ok());
 }
 

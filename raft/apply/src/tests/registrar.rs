@@ -321,3 +321,15 @@ fn the_format_is_never_downgraded() {
         assert_eq!(cluster.state.format, Format(expected));
     }
 }
+
+#[test]
+fn a_removed_tenant_gets_no_users_and_no_bindings() {
+    let mut cluster = with_users();
+    let mut set = super::config::command(super::config::version(1));
+    set.tenants.0.insert("another".into());
+    cluster.run(&Command::SetConfig(Box::new(set)));
+    let first = register(1, 1, vec![put("sip:a", 1, 9_000)]);
+    assert_eq!(run(&mut cluster, first), Reply::Rejected(Rejection::UnknownUser));
+    let new = Command::PutUser(Box::new(PutUser { record: user("carol"), replace: false }));
+    assert!(matches!(cluster.run(&new), Reply::Rejected(Rejection::UnknownTenant { .. })));
+}

@@ -7,7 +7,9 @@ use holdline_model::limit::{
     Customer, Demand, LimitPermit, LimitReason, LimitRejection, LimitRequest, LimitVerdict,
     Operation, Tokens,
 };
-use holdline_model::{Admit, CallId, CallRecord, Charge, LegId, Millis, Name, NodeId, Rate};
+use holdline_model::{
+    Admit, CallId, CallRecord, Charge, LegId, Millis, Name, NodeId, Rate, Target,
+};
 
 use super::LimitTable;
 use crate::bucket::{Bucket, BucketShape};
@@ -123,7 +125,7 @@ impl LimitTable {
     /// Decides whether to admit a new call, and takes its tokens if so. A rejection is remembered,
     /// so the same INVITE is rejected again no matter which node proposes it.
     pub fn admit(&mut self, node: NodeId, at: Millis, call: CallId, admit: &Admit) -> LimitVerdict {
-        if self.is_unrestricted(&admit.tenant) && self.rejections.is_empty() {
+        if self.is_unrestricted(&admit.tenant, &admit.demand) && self.rejections.is_empty() {
             return LimitVerdict::Admitted(LimitPermit::default());
         }
         self.advance(node, at);
@@ -176,14 +178,20 @@ impl LimitTable {
         let index = newest.map_or(record.attempt, |party| party.tried.start);
         let party = record.charged_party(LegId::Outbound(index));
         let tenant = party.map_or(&record.admission.tenant, |party| &party.charge.tenant);
+        let demand = party.map_or(&record.admission.demand, |party| &party.charge.demand);
         let is_exempt = party.is_none() && record.admission.demand.bypasses_limits();
-        if is_exempt || self.is_unrestricted(tenant) {
+        if is_exempt || self.is_unrestricted(tenant, demand) {
             return Ok(());
         }
         let new = party
             .filter(|_| is_new_party)
             .map(|party| (&party.charge, Payer::of_party(record, party)));
-        new.iter().try_for_each(|(_, payer)| self.check_suspension(payer))?;
+        // A call that was admitted before a suspension must not fail over or be redirected after it.
+        if new.is_some() || record.targets.get(usize::from(index)).is_some_and(is_trunk) {
+            let payer = party
+                .map_or_else(|| Payer::of_record(record), |party| Payer::of_party(record, party));
+            self.check_suspension(&payer)?;
+        }
         self.attempt_at(record, index).map_or(Ok(()), Err)?;
         if let Some((charge, _)) = &new {
             let payer = AdmissionRequest::of_charge(charge);
@@ -230,15 +238,18 @@ impl LimitTable {
         all
     }
 
-    /// Returns a suspended customer because of which a call would be rejected.
+    /// Returns a customer because of which a call would be rejected: it is suspended, or its tenant
+    /// does not exist.
     #[must_use]
     pub fn suspended_payer(&self, record: &CallRecord) -> Option<Customer> {
-        Payer::of_record(record).customers().find(|customer| self.suspension(customer).is_some())
+        self.suspended_customer(&Payer::of_record(record))
     }
 
-    /// Returns whether no limit has ever been configured for a tenant, and there is no suspension.
-    fn is_unrestricted(&self, tenant: &Name) -> bool {
+    /// Returns whether a tenant exists and no limit has ever been configured for it, and there is no
+    /// suspension.
+    fn is_unrestricted(&self, tenant: &Name, demand: &Demand) -> bool {
         self.settings.version == 0
+            && !demand.foreign_tenant.iter().chain([tenant]).any(|name| self.is_unknown(name))
             && self.suspensions.is_empty()
             && !self.accounts.is_limited(tenant)
     }
@@ -259,9 +270,8 @@ impl LimitTable {
         call: CallId,
         admit: &Admit,
     ) -> Result<AdmissionTokens, LimitRejection> {
-        let is_watched = !self.suspensions.is_empty() || !self.plan.customers.fraud.is_empty();
-        let payer = is_watched.then(|| Payer::of_admit(admit));
-        payer.iter().try_for_each(|payer| self.check_suspension(payer))?;
+        let payer = Payer::of_admit(admit);
+        self.check_suspension(&payer)?;
         let request = AdmissionRequest::new(admit);
         let utc = admit.utc_offset.to_utc(at);
         self.unaffordable(request, admit.sell_rate(), utc).map_or(Ok(()), Err)?;
@@ -272,8 +282,8 @@ impl LimitTable {
         if let Some(target) = admit.targets.get(usize::from(first)) {
             self.check_cps(TRUNK_CPS, &target.trunk, &mut tokens)?;
         }
-        if let Some(payer) = &payer {
-            self.check_fraud(at, payer, &admit.demand.called)?;
+        if !self.plan.customers.fraud.is_empty() {
+            self.check_fraud(at, &payer, &admit.demand.called)?;
         }
         Ok(tokens)
     }
@@ -409,6 +419,10 @@ impl LimitTable {
         }
         tokens.permit
     }
+}
+
+fn is_trunk(target: &Target) -> bool {
+    target.trunk.as_str() != Target::USERS
 }
 
 /// The number of eviction checks per admission: more than the number of buckets that an admission

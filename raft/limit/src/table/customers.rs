@@ -1,12 +1,16 @@
-//! Suspensions, the fraud rules that cause them, and the count of wrong passwords.
+//! Which tenants exist, suspensions, the fraud rules that cause them, and the count of wrong passwords.
 //!
-//! Invariant: a suspended customer starts no call, transfer or forward, except to an emergency number.
+//! A tenant that does not exist counts as suspended, with its active calls to be ended.
+//!
+//! Invariant: a suspended customer starts no call, transfer or forward, and none of its calls moves on
+//! to another trunk, except to an emergency number.
 //!
 //! Invariant: `ending` holds exactly the active calls that a suspension requires to end. Their owners
 //! poll it, so the requirement outlives any node.
 
 use std::sync::Arc;
 
+use holdline_model::access::{DefinedTenants, SELFTEST_TENANT};
 use holdline_model::limit::{
     Customer, CustomerLimits, FraudRule, LimitReason, LimitRejection, LoginReport, SuspendedBy,
     Suspension, Tokens,
@@ -53,6 +57,23 @@ impl LimitTable {
         self.dirty.insert(LimitRecord::Settings);
     }
 
+    /// Returns the tenants that exist.
+    #[must_use]
+    pub const fn tenants(&self) -> &DefinedTenants {
+        &self.tenants
+    }
+
+    /// Replaces the tenants that exist, and returns the former ones. A suspension outlasts its tenant,
+    /// so that neither a rollback nor a removal ends it.
+    pub fn set_tenants(&mut self, tenants: &DefinedTenants) -> DefinedTenants {
+        let former = std::mem::replace(&mut self.tenants, tenants.clone());
+        if former != *tenants {
+            self.dirty.insert(LimitRecord::Tenants);
+            self.find_ending();
+        }
+        former
+    }
+
     /// Suspends a customer. Returns false if its tenant has too many suspended users.
     pub fn suspend(&mut self, customer: &Customer, mut new: Suspension) -> bool {
         let old = self.suspensions.get(customer);
@@ -76,8 +97,7 @@ impl LimitTable {
         self.suspensions.insert(customer.clone(), new);
         self.dirty.insert(LimitRecord::Suspension(customer.clone()));
         if starts_ending {
-            let calls = self.calls.after(None).filter(|(_, call)| self.must_end(call));
-            self.ending = calls.map(|(id, _)| *id).collect();
+            self.find_ending();
         }
         true
     }
@@ -221,11 +241,21 @@ impl LimitTable {
         throttled.take(most).collect()
     }
 
-    /// Returns a rejection if a customer of the payer is suspended.
+    /// Returns whether a tenant may not pay for calls because it does not exist.
+    pub(super) fn is_unknown(&self, tenant: &Name) -> bool {
+        !self.tenants.has(tenant) && tenant.as_str() != SELFTEST_TENANT
+    }
+
+    /// Returns a customer of the payer that is suspended or does not exist.
+    pub(super) fn suspended_customer(&self, payer: &Payer) -> Option<Customer> {
+        payer.customers().find(|customer| {
+            self.is_unknown(&customer.tenant) || self.suspension(customer).is_some()
+        })
+    }
+
+    /// Returns a rejection if a customer of the payer is suspended or does not exist.
     pub(super) fn check_suspension(&self, payer: &Payer) -> Result<(), LimitRejection> {
-        if self.suspensions.is_empty()
-            || !payer.customers().any(|customer| self.suspension(&customer).is_some())
-        {
+        if self.suspended_customer(payer).is_none() {
             return Ok(());
         }
         let class = "suspension".into();
@@ -275,18 +305,23 @@ impl LimitTable {
 
     /// Updates `ending` after a call or a suspension has changed.
     pub(super) fn follow_ending(&mut self, call: CallId) {
-        if !self.suspensions.is_empty()
-            && self.calls.get(call).is_some_and(|call| self.must_end(call))
-        {
+        if self.calls.get(call).is_some_and(|call| self.must_end(call)) {
             self.ending.insert(call);
         } else {
             self.ending.remove(&call);
         }
     }
 
+    fn find_ending(&mut self) {
+        let calls = self.calls.after(None).filter(|(_, call)| self.must_end(call));
+        self.ending = calls.map(|(id, _)| *id).collect();
+    }
+
     fn must_end(&self, call: &ActiveCall) -> bool {
-        let hangs_up =
-            |customer| self.suspension(&customer).is_some_and(|suspension| suspension.hangs_up);
+        let hangs_up = |customer: Customer| {
+            self.is_unknown(&customer.tenant)
+                || self.suspension(&customer).is_some_and(|suspension| suspension.hangs_up)
+        };
         call.parties().any(|(_, party)| party.payer.customers().any(hangs_up))
             && call.parties().all(|(_, party)| !party.payer.is_emergency)
     }

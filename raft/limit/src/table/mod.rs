@@ -11,6 +11,7 @@ mod store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use holdline_model::access::DefinedTenants;
 use holdline_model::limit::{
     Customer, Dimension, LimitConfig, LimitConfigError, LimitRejection, Suspension,
 };
@@ -44,8 +45,9 @@ pub struct LimitTable {
     users: crate::UserIndex,
     rejections: RecentRejections,
     leases: BTreeMap<LeaseKey, TokenLease>,
+    tenants: DefinedTenants,
     suspensions: BTreeMap<Customer, Suspension>,
-    /// The active calls that a suspension requires to end.
+    /// The active calls that a suspension, or the removal of a tenant, requires to end.
     ending: BTreeSet<CallId>,
     fraud: FraudCounters,
     dirty: BTreeSet<LimitRecord>,
@@ -65,6 +67,7 @@ impl Default for LimitTable {
             users: crate::UserIndex::default(),
             rejections: RecentRejections::default(),
             leases: BTreeMap::new(),
+            tenants: DefinedTenants::default(),
             suspensions: BTreeMap::new(),
             ending: BTreeSet::new(),
             fraud: FraudCounters::default(),

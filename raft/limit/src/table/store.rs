@@ -30,6 +30,7 @@ impl LimitTable {
         Some(match record {
             LimitRecord::Settings => TableChange::Settings(Box::new((*self.settings).clone())),
             LimitRecord::Levels => TableChange::Levels(self.clock.clone(), self.levels.clone()),
+            LimitRecord::Tenants => TableChange::Tenants(self.tenants.clone()),
             LimitRecord::Trunks => TableChange::Trunks(self.calls.trunks.clone()),
             LimitRecord::Suspension(customer) => {
                 TableChange::Suspension(customer.clone(), self.suspensions.get(customer)?.clone())
@@ -73,6 +74,7 @@ impl LimitTable {
                     table.settings = Arc::from(settings);
                 }
                 TableChange::Levels(clock, levels) => (table.clock, table.levels) = (clock, levels),
+                TableChange::Tenants(tenants) => table.tenants = tenants,
                 TableChange::Trunks(trunks) => table.calls.trunks = trunks,
                 TableChange::Bucket(key, bucket, check_at_ms) => {
                     table.buckets.restore(key, bucket, check_at_ms);

@@ -4,12 +4,14 @@ mod audit;
 mod auth_token;
 mod idempotency;
 mod quota;
+mod tenants;
 mod token;
 
 pub use audit::{AuditChain, AuditEntry, AuditEvent, AuditKind, AuditLog, AuditRetention};
-pub use auth_token::{AuthToken, DefinedTenants};
+pub use auth_token::AuthToken;
 pub use idempotency::{AttemptState, IdempotencyExpiry, IdempotencyRecord};
 pub use quota::{Holder, QuotaLimit, Usage};
+pub use tenants::{DefinedTenants, SELFTEST_TENANT};
 pub use token::{AccessRole, ApiToken};
 
 use serde::{Deserialize, Serialize};

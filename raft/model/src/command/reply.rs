@@ -132,6 +132,15 @@ pub enum Rejection {
     /// The cluster has not been formed yet.
     #[error("the cluster has not been formed yet")]
     NotFormed,
+    /// The tenant was never created, or has been removed.
+    #[error("tenant \"{tenant}\" does not exist")]
+    UnknownTenant {
+        /// The tenant in the command.
+        tenant: Name,
+    },
+    /// The sender of a request outside a call, or the tenant that pays for it, may place no calls.
+    #[error("the tenant or the user is suspended")]
+    Suspended,
     /// The user does not exist.
     #[error("the user does not exist")]
     UnknownUser,

@@ -54,7 +54,7 @@ end_reasons! {
     CalleeHangup = "callee_hangup", "hung up by the callee";
     /// The call was ended through the API (status 200, or 480 if it was not yet answered).
     AdminHangup = "admin_hangup", "hung up by an administrator";
-    /// The tenant or the user that pays for the call is suspended (status 403). An active call is ended by a suspension with `--hang-up`, or by a fraud rule with `hang_up` (status 200, or 480 if it was not yet answered).
+    /// The tenant or the user that pays for the call is suspended, or the tenant has been removed (status 403). An active call is ended by a suspension with `--hang-up`, by a fraud rule with `hang_up`, or by the removal (status 200, or 480 if it was not yet answered).
     Suspended = "suspended", "hung up because of a suspension";
     /// The call reached its configured maximum duration (status 200).
     MaxDuration = "max_duration", "maximum duration reached";

@@ -28,7 +28,6 @@ fn records_round_trip() {
     check(&samples::access::token());
     check(&samples::access::call_key());
     check(&samples::access::auth_token());
-    check(&samples::access::tenants());
     check(&samples::access::audit_entry());
     check(&samples::access::audit_log());
     check(&samples::alarm::table());

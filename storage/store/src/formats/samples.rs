@@ -611,6 +611,7 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
         let admit = Admit { cseq, ..(*admit).clone() };
         table.admit(NodeId(2), Millis(1002), command.call, &admit);
     }
+    table.set_tenants(&access::tenants());
     let name = |change: &TableChange| match change {
         TableChange::Settings(_) => "settings",
         TableChange::Levels(..) => "levels",
@@ -618,6 +619,7 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
         TableChange::Lease(..) => "lease",
         TableChange::Account(..) => "account",
         TableChange::Rejection(..) => "rejection",
+        TableChange::Tenants(_) => "tenants",
         TableChange::Trunks(..) => "trunks",
         TableChange::Suspension(..) => "suspension",
         TableChange::Fraud(..) => "fraud",
@@ -730,6 +732,8 @@ pub(crate) fn replies() -> Vec<Reply> {
         Rejection::Duplicate { call, is_same_request: true },
         Rejection::AlreadyFormed,
         Rejection::NotFormed,
+        Rejection::UnknownTenant { tenant: "a".into() },
+        Rejection::Suspended,
         Rejection::UnknownUser,
         Rejection::UserExists,
         Rejection::OldCSeq { committed: 5, proposed: 4 },

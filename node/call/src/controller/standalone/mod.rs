@@ -18,9 +18,9 @@ use holdline_leg::header_policy::{TrustBoundary, filter_headers};
 use holdline_leg::reply::{ErrorResponse, label, status_of};
 use holdline_leg::{ActiveLeg, Leg, LegEnv, LegEvent, LegView, RequestKind, Served, dialog};
 use holdline_model::{
-    CallIdentifier, Dialog, Epoch, Flow, IdentifierKind, LegId, Millis, Reply, StandaloneChange,
-    StandaloneCommand, StandaloneRecord, Step, SubscriptionBounds, SubscriptionEnd,
-    SubscriptionState, Target, limits,
+    CallIdentifier, Dialog, Epoch, Flow, IdentifierKind, LegId, Millis, Rejection, Reply,
+    StandaloneChange, StandaloneCommand, StandaloneRecord, Step, SubscriptionBounds,
+    SubscriptionEnd, SubscriptionState, Target, limits,
 };
 use holdline_routing::Trust;
 use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
@@ -233,11 +233,15 @@ impl Standalone {
                 commits.retries = commits.retries.saturating_add(1);
                 CallFate::Keep
             }
-            Ok(Reply::Rejected(_)) => {
+            Ok(Reply::Rejected(why)) => {
+                let rejection = match why == Rejection::Suspended {
+                    true => RejectReason::Suspended.with(ErrorResponse::Forbidden),
+                    false => RejectReason::TooManySubscriptions.with(FULL),
+                };
                 let key = Served::Other(self.record.call.admission.cseq);
                 let initial = self.state(LegId::Inbound).and_then(|leg| leg.served(key));
                 if let Some(initial) = initial.filter(|_| self.commits.bounds.is_some()) {
-                    cx.out.reject(&initial.request, RejectReason::TooManySubscriptions.with(FULL));
+                    cx.out.reject(&initial.request, rejection);
                 }
                 CallFate::Forget
             }
@@ -299,6 +303,13 @@ impl Standalone {
         let seen = state.peer.seen_cseq;
         if is_known {
             return self.leg(cx, leg).on_retransmission(key, &request);
+        }
+        // A subscription that the switch serves itself is checked before each NOTIFY.
+        if self.record.watch().is_none()
+            && !cx.users.directory.has_tenant(&self.record.call.admission.tenant)
+        {
+            self.end(cx, SubscriptionEnd::Terminated);
+            return cx.out.reject(&request, NO_DIALOG);
         }
         // An equal number is the retransmission of a request that a previous owner received.
         let rejection = match self.subscription_state() {

@@ -31,7 +31,7 @@ pub(crate) struct SourceArgs {
     /// export with a header line
     #[arg(long, value_name = "FILE")]
     permissions: Option<PathBuf>,
-    /// Tenant of the new trunks
+    /// Tenant of the new trunks, which is created if necessary
     #[arg(long, value_name = "NAME")]
     tenant: Option<String>,
 }
@@ -90,6 +90,7 @@ pub(crate) fn translate(args: &SourceArgs, output: &mut Console) -> Result<Trans
         let trunks =
             resources.iter_mut().filter(|resource| resource.section == ConfigSection::Trunk);
         trunks.for_each(|trunk| trunk.set("tenant", tenant.as_str()));
+        resources.push(Resource::new(ConfigSection::Tenant, tenant));
     }
     Ok(Translation { resources, losses })
 }

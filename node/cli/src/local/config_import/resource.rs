@@ -13,7 +13,7 @@ pub(super) struct Translated {
     pub(super) losses: Vec<Loss>,
 }
 
-/// A trunk, trunk group or limit.
+/// A trunk, trunk group, limit or tenant.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Resource {
     pub(super) section: ConfigSection,
