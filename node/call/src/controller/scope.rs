@@ -487,7 +487,11 @@ impl<'a> Scope<'a> {
             .trunk(from)
             .map(|trunk| trunk.tenant.clone())
             .or_else(|| self.users.tenant_of(&format!("sip:{}", record.user_of(legs[0])?)));
-        let avoids_price = payer.is_some_and(|tenant| routing.avoids_price(&tenant, to));
+        let avoids_price = match payer {
+            Some(tenant) => routing.avoids_price(&tenant, to),
+            // The user or its tenant has been removed since the call began.
+            None => record.user_of(legs[0]).is_some() && routing.trunk(to).is_some(),
+        };
         !is_foreign && !avoids_price && routing.may_direct(record, from, to)
     }
 
