@@ -84,13 +84,13 @@ impl Environment {
     }
 
     /// Returns the lookup of trunk hosts, for validating next hops.
-    pub(crate) fn hosts(&self) -> Option<TrunkHosts<'_>> {
-        Some(TrunkHosts { routing: &self.routing, names: &*self.names })
+    pub(crate) fn hosts(&self) -> TrunkHosts<'_> {
+        TrunkHosts { routing: &self.routing, names: &*self.names, listeners: &self.listeners }
     }
 
     /// Returns whether an address belongs to a trunk or to the cluster, so that no binding may name it.
     pub(crate) fn is_reserved(&self, ip: std::net::IpAddr) -> bool {
-        self.hosts().is_some_and(|hosts| hosts.is_a_trunk(ip)) || self.listeners.is_at(ip)
+        self.hosts().is_a_trunk(ip) || self.listeners.is_at(ip)
     }
 
     /// Returns the policy for requests that are too large for UDP.
@@ -134,10 +134,15 @@ impl Environment {
         Sender { address: flow.peer.ip(), port: Some(flow.peer.port()), certificate, is_browser }
     }
 
-    /// Assigns a local address to each target, and drops targets that no listener can reach.
+    /// Assigns a local address to each target, and drops targets that no listener can reach. It also
+    /// drops those that a customer's DNS has pointed at a carrier.
     pub(crate) fn reached_from(&self, flow: Flow, targets: Vec<Target>) -> Vec<Target> {
         let reached = targets.into_iter().filter_map(|target| {
             let Flow { transport, peer, .. } = target.flow;
+            let trunk = self.routing.trunk(&target.trunk);
+            if trunk.is_some_and(|trunk| !self.hosts().may_call(trunk, peer)) {
+                return None;
+            }
             let allowed = self.routing.local_addresses(&target.trunk);
             let local = self.listeners.address_for(flow.local, transport, peer, allowed)?;
             Some(Target { flow: Flow { local, ..target.flow }.of_trunk(&target.trunk), ..target })

@@ -406,9 +406,21 @@ impl LegView<'_> {
         with_routes(builder, &addressing.routes)
             .header_display(HeaderName::MaxForwards, hops)
             .header(HeaderName::From, &dialog.local)
-            .header(HeaderName::To, &dialog.remote)
+            .header(HeaderName::To, self.remote(dialog, method).as_bytes())
             .header(HeaderName::CallId, &dialog.call_id)
             .header_display(HeaderName::CSeq, format_args!("{cseq} {method}"))
+    }
+
+    /// Returns the To value of an in-dialog request, which has a tag even if the peer has sent none.
+    ///
+    /// A carrier's ACK and BYE are the exception. They cannot start a call, and the carrier would go on
+    /// charging if it failed to match them.
+    fn remote<'d>(&self, dialog: &'d Dialog, method: &Method) -> Cow<'d, str> {
+        let must_match = || matches!(method, Method::Ack | Method::Bye) && self.is_carrier();
+        if dialog::tag_of(&dialog.remote).is_some() || must_match() {
+            return Cow::Borrowed(dialog.remote.as_str());
+        }
+        Cow::Owned(format!("{};tag={}", dialog.remote, dialog::STAND_IN_TAG))
     }
 }
 

@@ -49,6 +49,10 @@ pub fn name_addr(identity: &Identity<'_>) -> String {
 /// The approximate length of the brackets and our tag.
 const TAG_BYTES: usize = 64;
 
+/// The To tag of our requests to a peer that has sent no tag (RFC 2543). RFC 3261 section 12.2.1.1 would
+/// omit it, but a re-INVITE is then a new call to whatever the peer has put in its Contact.
+pub(crate) const STAND_IN_TAG: &str = "none";
+
 /// Returns the tag of a stored From or To value.
 pub fn tag_of(identity: &str) -> Option<&str> {
     Identity::parse(identity.as_bytes()).ok()?.tag
@@ -102,7 +106,7 @@ pub fn request_flow(
     reach: PeerReach<'_>,
 ) -> Flow {
     let next = next_hop(route_set, remote_target, flow);
-    let next = next.or_else(|| located(route_set, remote_target, flow, reach.hosts?.names));
+    let next = next.or_else(|| located(route_set, remote_target, flow, reach.hosts.names));
     let Some(next) = next else { return flow };
     let same_host = next.ip().to_canonical() == flow.peer.ip().to_canonical();
     let is_translated = is_private(next.ip()) && !is_private(flow.peer.ip()) && !same_host;
@@ -111,12 +115,14 @@ pub fn request_flow(
 }
 
 /// Returns the flow for a new connection to a peer that opened the dialog's connection itself: to the
-/// same host, at the port of the next hop.
-pub fn listening_flow(dialog: &Dialog, names: &dyn Names) -> Flow {
+/// same host, at the port of the next hop if the peer may name that.
+pub fn listening_flow(dialog: &Dialog, reach: PeerReach<'_>) -> Flow {
     let Dialog { route_set, remote_target, flow, .. } = dialog;
-    let resolved = located(route_set, remote_target, *flow, names).map(|next| next.port());
+    let resolved =
+        located(route_set, remote_target, *flow, reach.hosts.names).map(|next| next.port());
     let port = resolved.or_else(|| next_hop_uri(route_set, remote_target)?.port);
-    flow.to(SocketAddr::new(flow.peer.ip(), port.unwrap_or(flow.transport.default_port())))
+    let next = SocketAddr::new(flow.peer.ip(), port.unwrap_or(flow.transport.default_port()));
+    if reach.allows(next, *flow) { flow.to(next) } else { *flow }
 }
 
 fn next_hop_uri<'a>(route_set: &'a [String], remote_target: &'a str) -> Option<Uri<'a>> {
@@ -187,9 +193,16 @@ mod tests {
     use super::*;
     use crate::reach::TrunkHosts;
     use holdline_model::CseqShift;
-    use holdline_routing::Routing;
+    use holdline_routing::{Listeners, NoNames, Routing};
 
-    const TRUNK: PeerReach<'_> = PeerReach { party: "trunk", hosts: None };
+    /// Returns the flow for requests to a carrier.
+    fn carrier_flow(routes: &[String], target: &str, flow: Flow, names: &dyn Names) -> Flow {
+        let carrier = crate::reach::tests::trunk("carrier", "", "198.51.100.1:5060", &[]);
+        let routing = Routing::new(vec![carrier], Vec::new()).unwrap();
+        let listeners = Listeners::default();
+        let hosts = TrunkHosts { routing: &routing, names, listeners: &listeners };
+        request_flow(routes, target, flow, PeerReach { party: "carrier", hosts })
+    }
 
     fn dialog(remote_target: &str, route_set: &[&str]) -> Dialog {
         Dialog {
@@ -249,7 +262,7 @@ mod tests {
         let next = |routes: &[&str], target: &str| {
             let routes: Vec<String> = routes.iter().map(|route| (*route).to_owned()).collect();
             let flow = over(Transport::Udp, "192.0.2.1:999");
-            request_flow(&routes, target, flow, TRUNK).peer.to_string()
+            carrier_flow(&routes, target, flow, &NoNames).peer.to_string()
         };
         assert_eq!(next(&["<sip:192.0.2.5:5070;lr>"], "sip:a@192.0.2.9"), "192.0.2.5:5070");
         assert_eq!(next(&[], "sip:a@192.0.2.9"), "192.0.2.9:5060");
@@ -267,7 +280,7 @@ mod tests {
             (Transport::Tls, "192.0.2.1:999", "sip:a@100.64.1.2", "192.0.2.1:999"),
             (Transport::Wss, "192.0.2.1:999", "sip:a@df7jal23ls0d.invalid", "192.0.2.1:999"),
         ] {
-            let flow = request_flow(&[], target, over(transport, source), TRUNK);
+            let flow = carrier_flow(&[], target, over(transport, source), &NoNames);
             assert_eq!(flow.peer.to_string(), peer);
         }
     }
@@ -276,12 +289,12 @@ mod tests {
     fn a_connection_is_reused_only_for_the_same_host() {
         let next = |target: &str| {
             let flow = over(Transport::Tcp, "192.0.2.1:999");
-            request_flow(&[], target, flow, TRUNK).peer.to_string()
+            carrier_flow(&[], target, flow, &NoNames).peer.to_string()
         };
         assert_eq!(next("sip:a@192.0.2.1:5060;transport=tcp"), "192.0.2.1:999");
         assert_eq!(next("sip:a@192.0.2.9;transport=tcp"), "192.0.2.9:5060");
         let tls = over(Transport::Tls, "192.0.2.1:999");
-        assert_eq!(request_flow(&[], "sips:a@192.0.2.9", tls, TRUNK).peer.port(), 5061);
+        assert_eq!(carrier_flow(&[], "sips:a@192.0.2.9", tls, &NoNames).peer.port(), 5061);
     }
 
     #[derive(Debug)]
@@ -307,8 +320,7 @@ mod tests {
         let flow = over(Transport::Udp, "192.0.2.1:999");
         let next = |routes: &[&str], target: &str, leads| {
             let routes: Vec<String> = routes.iter().map(|route| (*route).to_owned()).collect();
-            let hosts = Some(TrunkHosts { routing: &Routing::default(), names: &Leads(leads) });
-            request_flow(&routes, target, flow, PeerReach { hosts, ..TRUNK }).peer.to_string()
+            carrier_flow(&routes, target, flow, &Leads(leads)).peer.to_string()
         };
         assert_eq!(next(&[], "sip:b@A.test", "192.0.2.9:5060"), "192.0.2.9:5060");
         assert_eq!(next(&["<sip:a.test;lr>"], "sip:b@h", "192.0.2.9:5062"), "192.0.2.9:5062");

@@ -287,6 +287,8 @@ const OTHERS: &[(&str, HeaderRule)] = &[
     // These identify a dialog of one leg (RFC 4538, RFC 3911).
     ("Target-Dialog", HeaderRule::Stop),
     ("Join", HeaderRule::Stop),
+    // This predecessor of REFER makes the recipient of a BYE or INVITE call a third party.
+    ("Also", HeaderRule::Stop),
     // These negotiate the security of one hop (RFC 3329).
     ("Security-Client", HeaderRule::Stop),
     ("Security-Server", HeaderRule::Stop),

@@ -31,7 +31,7 @@ mod view;
 
 pub use compose::{CancelReason, Content, InviteResponse, Request};
 pub use leg::{ActiveLeg, Leg, LegEnv, LegEvent, LegOutput, Peer};
-pub use reach::{PeerReach, TrunkHosts};
+pub use reach::{PeerReach, TrunkHosts, is_leg_of_user};
 pub use transaction::{Served, ServerTransaction};
 pub use udp_mtu::{LargeRequests, MAX_DATAGRAM_BYTES, WithoutTcp};
 pub use view::{LegView, RequestKind};

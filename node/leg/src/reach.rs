@@ -1,39 +1,120 @@
-//! Restricts the next hops to which a peer can direct our in-dialog requests.
+//! Restricts the addresses to which a peer can direct our messages.
 //!
-//! A peer chooses the next hop with Contact and Record-Route, and our requests come from an address
-//! that trunks and internal services trust, so the choice must be validated. A user's device is
-//! reached only at its source host. A trunk may name its own hosts, public hosts, the hosts of
-//! trunks that its calls may reach anyway, and our own address (a proxy may spiral the call back to
-//! us). For any other next hop, requests go to the source of the peer's messages.
+//! A peer chooses the next hop with Contact, Record-Route and Via, and our messages come from an
+//! address that carriers and internal services trust, so the choice must be validated.
+//!
+//! Invariant: a customer, which is a user or a trunk with that role, can name only its own hosts. If
+//! it shares a host with another trunk, it can name only its configured port there.
+//!
+//! A carrier may also name public hosts, the trunks of its own tenant, and our own address (a proxy
+//! may spiral the call back to us). For any other next hop, requests go to the source of the peer's
+//! messages.
 
 use std::net::{IpAddr, SocketAddr};
 
-use holdline_model::{Flow, Target, is_private};
-use holdline_routing::{Names, Routing, Trunk};
+use holdline_model::{Aor, CallRecord, Flow, LegId, is_private};
+use holdline_routing::{
+    Cidr, Listeners, Names, NoNames, Routing, Sender, Trunk, TrunkAddress, TrunkRole,
+};
 
-const USERS: &str = Target::USERS;
+/// The shortest prefix in `sources` whose hosts count as a trunk's own.
+const WIDEST_PREFIX: u8 = 8;
 
-/// Maps IP addresses to trunks, using the configuration and DNS results.
+/// The same for a trunk with a password, whose wider prefixes are those of its Internet provider.
+const WIDEST_V4_PREFIX_WITH_DIGEST: u8 = 24;
+const WIDEST_V6_PREFIX_WITH_DIGEST: u8 = 48;
+
+/// Maps addresses to trunks and to the cluster, using the configuration and DNS results.
 #[derive(Clone, Copy, Debug)]
 pub struct TrunkHosts<'a> {
     pub routing: &'a Routing,
     pub names: &'a dyn Names,
+    pub listeners: &'a Listeners,
 }
 
 /// The next-hop policy for one peer.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerReach<'a> {
-    /// The peer's trunk, or [`Target::USERS`].
+    /// The peer's trunk, or [`holdline_model::Target::USERS`].
     pub(crate) party: &'a str,
-    /// `None` when a dialog is rebuilt from the record alone. Only the checks that need no
-    /// configuration apply then.
-    pub(crate) hosts: Option<TrunkHosts<'a>>,
+    pub(crate) hosts: TrunkHosts<'a>,
 }
 
 impl TrunkHosts<'_> {
     /// Returns whether `ip` is a destination address of any trunk.
     pub fn is_a_trunk(&self, ip: IpAddr) -> bool {
         self.routing.trunks().iter().any(|trunk| trunk.is_at(ip, self.names))
+    }
+
+    /// Returns whether both a carrier and a customer's trunk are at `ip`.
+    pub fn is_shared(&self, ip: IpAddr) -> bool {
+        [TrunkRole::Carrier, TrunkRole::Customer].into_iter().all(|role| {
+            let mut trunks = self.routing.trunks().iter();
+            trunks.any(|trunk| trunk.role == role && trunk.is_at(ip, self.names))
+        })
+    }
+
+    /// Returns whether calls for a trunk may go to one of its servers. A customer controls its host
+    /// name, which must not resolve to a carrier or to us.
+    pub fn may_call(&self, trunk: &Trunk, server: SocketAddr) -> bool {
+        if is_carrier(trunk) || trunk.host_name().is_none() {
+            return true;
+        }
+        let mut carriers = self.routing.trunks().iter().filter(|other| is_carrier(other));
+        !self.listeners.has(server)
+            && !carriers.any(|carrier| self.listens_at(carrier, server))
+            && self.own_claim(trunk, server.ip()) >= self.foreign_claim(server.ip(), is_carrier)
+    }
+
+    /// Returns whether a message for `peer` may go to `named`, a port of the same host that the peer
+    /// has named. This is for callers that do not know the leg, so only the source identifies the peer.
+    pub fn may_switch_port(&self, peer: SocketAddr, named: SocketAddr) -> bool {
+        if named == peer || self.listeners.has(peer) {
+            return true;
+        }
+        if self.listeners.has(named) {
+            return false;
+        }
+        let trunks = self.routing.trunks().iter();
+        let listening: Vec<&Trunk> = trunks.filter(|trunk| self.listens_at(trunk, named)).collect();
+        if listening.is_empty() {
+            return true;
+        }
+        let sender = Sender { port: Some(peer.port()), ..Sender::from(peer.ip()) };
+        let sources = self.routing.sources(&sender, self.names);
+        listening.into_iter().any(|trunk| {
+            if sources.iter().any(|source| source.name == trunk.name) {
+                return !is_carrier(trunk) || sources.iter().all(|source| is_carrier(source));
+            }
+            // A trunk that sends no calls, or is known by its certificate, has no matching source.
+            let mut ports = trunk.policy.source_ports.iter();
+            let has_other_port = ports.any(|source| is_same_host(*source, peer));
+            sources.is_empty() && !(is_carrier(trunk) && has_other_port)
+        })
+    }
+
+    fn listens_at(&self, trunk: &Trunk, address: SocketAddr) -> bool {
+        trunk.is_at(address.ip(), self.names)
+            && trunk
+                .servers(self.names)
+                .iter()
+                .any(|server| server.address.port() == address.port())
+    }
+
+    /// Returns how specifically `ip` is a customer's own host, as a prefix length. DNS is the weakest
+    /// evidence, because the customer controls it.
+    fn own_claim(&self, trunk: &Trunk, ip: IpAddr) -> Option<u8> {
+        configured_claim(trunk, ip).or_else(|| trunk.is_at(ip, self.names).then_some(0))
+    }
+
+    /// Returns how specifically `ip` is a host of any of the selected trunks, as a prefix length.
+    fn foreign_claim(&self, ip: IpAddr, is_selected: impl Fn(&Trunk) -> bool) -> Option<u8> {
+        let trunks = self.routing.trunks().iter().filter(|trunk| is_selected(trunk));
+        let claims = trunks.filter_map(|trunk| {
+            let as_server = trunk.is_at(ip, self.names).then(|| host_prefix(ip));
+            as_server.or_else(|| configured_claim(trunk, ip))
+        });
+        claims.max()
     }
 
     /// Returns whether `ip` belongs to another trunk and not to `party`.
@@ -48,43 +129,99 @@ impl TrunkHosts<'_> {
         }
         is_other_trunk
     }
-
-    /// Returns whether `ip` belongs to `party` or to a trunk that its calls may reach.
-    fn is_reached(&self, party: &str, ip: IpAddr) -> bool {
-        let mut trunks = self.routing.trunks().iter();
-        let Some(from) = trunks.find(|trunk| trunk.name.as_str() == party) else { return false };
-        let is_there = |trunk: &Trunk| {
-            trunk.is_at(ip, self.names) || trunk.sources.iter().any(|block| block.contains(ip))
-        };
-        let mut trunks = self.routing.trunks().iter();
-        is_there(from) || trunks.any(|trunk| from.reaches(&trunk.tenant) && is_there(trunk))
-    }
 }
 
 impl PeerReach<'_> {
     /// Returns whether in-dialog requests may go to `next`, for a peer whose messages arrive on
     /// `flow`.
     pub(crate) fn allows(&self, next: SocketAddr, flow: Flow) -> bool {
-        let is_same_host = next.ip().to_canonical() == flow.peer.ip().to_canonical();
-        if self.party == USERS {
-            let is_a_trunk = self.hosts.is_some_and(|hosts| hosts.is_a_trunk(next.ip()));
-            return is_same_host && next != flow.local && (next == flow.peer || !is_a_trunk);
-        }
-        let is_reached = |hosts: TrunkHosts<'_>| hosts.is_reached(self.party, next.ip());
-        if is_same_host || next == flow.local || self.hosts.is_some_and(is_reached) {
+        if next == flow.peer {
             return true;
         }
-        let is_other_trunk = |hosts: TrunkHosts<'_>| hosts.is_other_trunk(self.party, next.ip());
-        is_public(next.ip()) && !self.hosts.is_some_and(is_other_trunk)
+        let mut trunks = self.hosts.routing.trunks().iter();
+        match trunks.find(|trunk| trunk.name.as_str() == self.party) {
+            Some(carrier) if is_carrier(carrier) => self.allows_carrier(carrier, next, flow),
+            customer => self.allows_customer(customer, next, flow),
+        }
+    }
+
+    fn allows_carrier(&self, carrier: &Trunk, next: SocketAddr, flow: Flow) -> bool {
+        let ip = next.ip();
+        let is_there = |trunk: &Trunk| {
+            trunk.is_at(ip, self.hosts.names)
+                || trunk.sources.iter().any(|block| block.contains(ip))
+        };
+        let mut trunks = self.hosts.routing.trunks().iter();
+        is_same_host(next, flow.peer)
+            || next == flow.local
+            || trunks.any(|trunk| trunk.tenant == carrier.tenant && is_there(trunk))
+            || (is_public(ip) && !self.hosts.is_other_trunk(self.party, ip))
+    }
+
+    /// `customer` is `None` for a user, and for a trunk that is no longer configured.
+    fn allows_customer(&self, customer: Option<&Trunk>, next: SocketAddr, flow: Flow) -> bool {
+        let hosts = self.hosts;
+        if next == flow.local || hosts.listeners.has(next) {
+            return false;
+        }
+        if customer.is_some_and(|trunk| trunk.address == TrunkAddress::Socket(next)) {
+            return true;
+        }
+        let ip = next.ip();
+        let is_own = |trunk: &Trunk| {
+            !is_carrier(trunk) && customer.is_some_and(|customer| customer.tenant == trunk.tenant)
+        };
+        let own_claim = if is_same_host(next, flow.peer) {
+            Some(host_prefix(ip))
+        } else if is_same_host(next, flow.local) || hosts.listeners.is_at(ip) {
+            None
+        } else {
+            let trunks = hosts.routing.trunks().iter().filter(|trunk| is_own(trunk));
+            trunks.filter_map(|trunk| hosts.own_claim(trunk, ip)).max()
+        };
+        own_claim > hosts.foreign_claim(ip, |trunk| !is_own(trunk))
     }
 
     /// Returns whether a target refresh would move the dialog from `before` to another trunk's
     /// host. Over UDP such a source can be spoofed.
     pub(crate) fn is_stolen(&self, before: Flow, now: Flow) -> bool {
         let ip = now.peer.ip();
-        let is_other_trunk = |hosts: TrunkHosts<'_>| hosts.is_other_trunk(self.party, ip);
-        ip != before.peer.ip() && self.hosts.is_some_and(is_other_trunk)
+        ip != before.peer.ip() && self.hosts.is_other_trunk(self.party, ip)
     }
+}
+
+/// Returns whether our requests with this Call-ID are for a device of `user`. Their To header is no
+/// proof, because a peer has written it.
+#[must_use]
+pub fn is_leg_of_user(record: &CallRecord, call_id: &str, user: &Aor) -> bool {
+    if call_id == record.admission.call_id {
+        return record.user_of(LegId::Inbound).as_ref() == Some(user);
+    }
+    record.targets.iter().any(|target| target.user.as_ref() == Some(user))
+}
+
+fn is_carrier(trunk: &Trunk) -> bool {
+    trunk.role == TrunkRole::Carrier
+}
+
+fn is_same_host(one: SocketAddr, other: SocketAddr) -> bool {
+    one.ip().to_canonical() == other.ip().to_canonical()
+}
+
+fn host_prefix(ip: IpAddr) -> u8 {
+    Cidr::host(ip.to_canonical()).prefix()
+}
+
+/// Returns the length of the longest prefix by which the configuration makes `ip` a host of a trunk.
+fn configured_claim(trunk: &Trunk, ip: IpAddr) -> Option<u8> {
+    let widest = match (trunk.policy.proof.by_digest.is_some(), ip.to_canonical()) {
+        (false, _) => WIDEST_PREFIX,
+        (true, IpAddr::V4(_)) => WIDEST_V4_PREFIX_WITH_DIGEST,
+        (true, IpAddr::V6(_)) => WIDEST_V6_PREFIX_WITH_DIGEST,
+    };
+    let blocks = trunk.sources.iter().filter(|block| block.contains(ip) && trunk.sends_calls());
+    let as_source = blocks.map(Cidr::prefix).filter(|prefix| *prefix >= widest).max();
+    trunk.is_at(ip, &NoNames).then(|| host_prefix(ip)).or(as_source)
 }
 
 /// Returns whether an address is globally routable: not private, loopback, unspecified or
@@ -102,42 +239,76 @@ fn is_public(ip: IpAddr) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use holdline_routing::NoNames;
+pub(crate) mod tests {
+    use holdline_model::{Listener, Target, Transport};
 
-    fn routing() -> Routing {
-        let trunk = |name: &str, address: &str, sources: &[&str]| Trunk {
+    use super::*;
+
+    const USERS: &str = Target::USERS;
+
+    /// Returns a carrier if there is no tenant, and otherwise a customer.
+    pub(crate) fn trunk(name: &str, tenant: &str, address: &str, sources: &[&str]) -> Trunk {
+        Trunk {
             name: name.into(),
-            tenant: if name == "foreign" { "another" } else { "t" }.into(),
-            role: holdline_routing::TrunkRole::Carrier,
+            tenant: if tenant.is_empty() { "default" } else { tenant }.into(),
+            role: if tenant.is_empty() { TrunkRole::Carrier } else { TrunkRole::Customer },
             address: address.parse().unwrap(),
-            transport: holdline_model::Transport::Udp,
+            transport: Transport::Udp,
             proxy: None,
             sources: sources.iter().map(|block| block.parse().unwrap()).collect(),
             policy: Default::default(),
-        };
+        }
+    }
+
+    fn routing() -> Routing {
+        let mut local = trunk("local", "", "192.0.2.50:5070", &["192.0.2.50"]);
+        local.policy.source_ports = vec!["192.0.2.50:5070".parse().unwrap()];
         let trunks = vec![
-            trunk("carrier", "198.51.100.1:5060", &["198.51.100.1", "10.7.0.0/24"]),
-            trunk("other", "10.9.0.9:5060", &[]),
-            trunk("foreign", "203.0.113.9:5060", &[]),
+            trunk("carrier", "", "198.51.100.1:5060", &["198.51.100.0/28", "10.7.0.0/24"]),
+            trunk("other", "", "10.9.0.9:5060", &[]),
+            trunk("pbx", "acme", "203.0.113.9:5060", &["203.0.113.8/29", "10.0.0.0/8"]),
+            trunk("standby", "acme", "203.0.113.20:5060", &[]),
+            trunk("open", "globex", "203.0.113.30:5060", &["0.0.0.0/0"]),
+            local,
+            trunk("neighbor", "initech", "192.0.2.50:5062", &[]),
         ];
         Routing::new(trunks, Vec::new()).unwrap()
+    }
+
+    fn listeners() -> Listeners {
+        let listener = |address: &str| Listener::new(Transport::Udp, address.parse().unwrap());
+        Listeners::new(vec![vec![listener("192.0.2.1:5060")], vec![listener("10.1.0.2:5060")]])
     }
 
     #[test]
     fn a_contact_cannot_direct_requests_to_a_third_party() {
         let routing = routing();
-        let hosts = Some(TrunkHosts { routing: &routing, names: &NoNames });
-        let allows = |party: &str, from: &str, next: &str, hosts| {
-            let flow = Flow::udp("192.0.2.1:5060".parse().unwrap(), from.parse().unwrap());
-            PeerReach { party, hosts }.allows(next.parse().unwrap(), flow)
-        };
+        let listeners = listeners();
+        let hosts = TrunkHosts { routing: &routing, names: &NoNames, listeners: &listeners };
         for (party, from, next, is_allowed) in [
             (USERS, "192.0.2.7:999", "192.0.2.7:5060", true),
             (USERS, "192.0.2.7:999", "192.0.2.8:5060", false),
             (USERS, "192.0.2.7:999", "10.0.0.1:6379", false),
             (USERS, "198.51.100.1:999", "198.51.100.1:5060", false),
+            (USERS, "192.0.2.1:999", "192.0.2.1:5060", false),
+            (USERS, "10.1.0.2:999", "10.1.0.2:5060", false),
+            ("pbx", "203.0.113.9:999", "203.0.113.9:5080", true),
+            ("pbx", "203.0.113.9:999", "203.0.113.10:5060", true),
+            ("pbx", "203.0.113.9:999", "203.0.113.20:5060", true),
+            ("pbx", "203.0.113.9:999", "10.3.0.3:5060", true),
+            ("pbx", "203.0.113.9:999", "10.7.0.3:5060", false),
+            ("pbx", "203.0.113.9:999", "10.9.0.9:5080", false),
+            ("pbx", "203.0.113.9:999", "10.1.0.2:8060", false),
+            ("pbx", "203.0.113.9:999", "198.51.100.1:5060", false),
+            ("pbx", "203.0.113.9:999", "[::ffff:198.51.100.1]:5060", false),
+            ("pbx", "203.0.113.9:999", "198.51.100.77:5060", false),
+            ("pbx", "203.0.113.9:999", "203.0.113.30:5060", false),
+            ("pbx", "203.0.113.9:999", "192.0.2.1:5060", false),
+            ("open", "203.0.113.30:999", "198.51.100.77:5060", false),
+            ("neighbor", "192.0.2.50:999", "192.0.2.50:5062", true),
+            ("neighbor", "192.0.2.50:999", "192.0.2.50:5070", false),
+            ("neighbor", "192.0.2.50:999", "192.0.2.50:5071", false),
+            ("removed", "192.0.2.7:999", "192.0.2.8:5060", false),
             ("carrier", "198.51.100.1:5060", "198.51.100.77:5070", true),
             ("carrier", "198.51.100.1:5060", "10.7.0.3:5060", true),
             ("carrier", "198.51.100.1:5060", "10.0.0.3:6379", false),
@@ -145,14 +316,30 @@ mod tests {
             ("carrier", "198.51.100.1:5060", "10.9.0.9:5070", true),
             ("carrier", "198.51.100.1:5060", "203.0.113.9:5060", false),
             ("carrier", "198.51.100.1:5060", "192.0.2.1:5060", true),
-            (USERS, "192.0.2.1:999", "192.0.2.1:5060", false),
             ("carrier", "198.51.100.1:5060", "[::1]:5060", false),
         ] {
-            assert_eq!(allows(party, from, next, hosts), is_allowed, "{party} {from} {next}");
+            let flow = Flow::udp("192.0.2.1:5060".parse().unwrap(), from.parse().unwrap());
+            let allows = PeerReach { party, hosts }.allows(next.parse().unwrap(), flow);
+            assert_eq!(allows, is_allowed, "{party} {from} {next}");
         }
-        // Without the configuration, as when a dialog is rebuilt from the record.
-        assert!(allows("carrier", "198.51.100.1:5060", "198.51.100.77:5070", None));
-        assert!(!allows("carrier", "198.51.100.1:5060", "10.7.0.3:5060", None));
-        assert!(!allows(USERS, "192.0.2.7:999", "192.0.2.8:5060", None));
+    }
+
+    #[test]
+    fn a_peer_cannot_name_the_port_of_another_party_on_its_host() {
+        let routing = routing();
+        let listeners = listeners();
+        let hosts = TrunkHosts { routing: &routing, names: &NoNames, listeners: &listeners };
+        for (peer, named, is_allowed) in [
+            ("198.51.100.1:999", "198.51.100.1:5060", true),
+            ("192.0.2.7:999", "192.0.2.7:5060", true),
+            ("192.0.2.50:999", "192.0.2.50:5062", true),
+            ("192.0.2.50:999", "192.0.2.50:5070", false),
+            ("192.0.2.1:999", "192.0.2.1:5060", false),
+        ] {
+            let allows = hosts.may_switch_port(peer.parse().unwrap(), named.parse().unwrap());
+            assert_eq!(allows, is_allowed, "{peer} {named}");
+        }
+        assert!(hosts.is_shared("192.0.2.50".parse().unwrap()));
+        assert!(!hosts.is_shared("198.51.100.1".parse().unwrap()));
     }
 }

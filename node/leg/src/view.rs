@@ -4,11 +4,11 @@ use holdline_model::{
     Admission, CallIdentifiers, CallRecord, CseqShift, Dialog, Flow, LegId, LegRecord, Name,
     Relocation, Target,
 };
-use holdline_routing::{Addresses, Listeners, OurContact, Routing, is_sips};
+use holdline_routing::{Addresses, Listeners, OurContact, Routing, TrunkRole, is_sips};
 use holdline_sdp::MediaKeys;
 use holdline_sip::message::{HeaderName, Message, Method};
 
-use crate::dialog::{request_flow, tag_of, with_tag};
+use crate::dialog::{STAND_IN_TAG, request_flow, tag_of, with_tag};
 use crate::reach::{PeerReach, TrunkHosts};
 
 /// The part of a call's record that belongs to one leg.
@@ -187,6 +187,12 @@ impl<'a> LegView<'a> {
         self.target.map_or(&self.admission.trunk, |target| &target.trunk)
     }
 
+    /// Returns whether the peer is known to be a carrier.
+    pub(crate) fn is_carrier(&self) -> bool {
+        let trunk = self.local.and_then(|(.., routing)| routing.trunk(self.trunk()));
+        trunk.is_some_and(|trunk| trunk.role == TrunkRole::Carrier)
+    }
+
     /// Returns the flow of the initial INVITE.
     #[must_use]
     pub fn invite_flow(&self) -> Flow {
@@ -213,7 +219,7 @@ impl<'a> LegView<'a> {
 
     /// Returns the policy that restricts the peer's next hop.
     #[must_use]
-    pub fn reach(&self, hosts: Option<TrunkHosts<'a>>) -> PeerReach<'a> {
+    pub fn reach(&self, hosts: TrunkHosts<'a>) -> PeerReach<'a> {
         PeerReach { party: self.trunk(), hosts }
     }
 
@@ -227,12 +233,7 @@ impl<'a> LegView<'a> {
 
     /// Builds the dialog in which we are the UAS (RFC 3261 section 12.1.1).
     #[must_use]
-    pub fn inbound_dialog(
-        &self,
-        invite: &Message,
-        tag: &str,
-        hosts: Option<TrunkHosts<'a>>,
-    ) -> Dialog {
+    pub fn inbound_dialog(&self, invite: &Message, tag: &str, hosts: TrunkHosts<'a>) -> Dialog {
         let route_set: Vec<String> =
             invite.record_routes().into_iter().map(str::to_owned).collect();
         let remote_target = invite.contact_uri().unwrap_or(invite.from().uri).to_owned();
@@ -254,11 +255,7 @@ impl<'a> LegView<'a> {
     /// Builds the dialog that a response to our INVITE creates (section 12.1.2). Returns `None` for
     /// a leg without a target.
     #[must_use]
-    pub fn outbound_dialog(
-        &self,
-        response: &Message,
-        hosts: Option<TrunkHosts<'a>>,
-    ) -> Option<Dialog> {
+    pub fn outbound_dialog(&self, response: &Message, hosts: TrunkHosts<'a>) -> Option<Dialog> {
         let target = self.target?;
         let route_set: Vec<String> =
             response.record_routes().into_iter().rev().map(str::to_owned).collect();
@@ -380,7 +377,9 @@ fn lacks_refer(message: &Message) -> bool {
 }
 
 fn is_named(dialog: &Dialog, call_id: &str, ours: Option<&str>, theirs: &str) -> bool {
-    call_id == dialog.call_id
-        && ours == tag_of(&dialog.local)
-        && theirs == tag_of(&dialog.remote).unwrap_or_default()
+    let is_theirs = match tag_of(&dialog.remote) {
+        Some(tag) => theirs == tag,
+        None => theirs.is_empty() || theirs == STAND_IN_TAG,
+    };
+    call_id == dialog.call_id && ours == tag_of(&dialog.local) && is_theirs
 }

@@ -153,7 +153,12 @@ impl Registrar {
             Some(_) if contact.is_some_and(|contact| is_reserved(contact.ip())) => return None,
             Some(first) => {
                 let next = Address::parse(first.as_bytes()).ok();
-                next.and_then(|next| address(next.uri, flow)).unwrap_or(flow.peer)
+                // A device may share its host with a trunk or a node, whose port it must not name.
+                let is_proxy = |next: &SocketAddr| {
+                    let mut edges = self.options.edge_proxies.iter();
+                    edges.any(|prefix| prefix.contains(next.ip())) || !is_reserved(next.ip())
+                };
+                next.and_then(|next| address(next.uri, flow)).filter(is_proxy).unwrap_or(flow.peer)
             }
             None => contact.filter(is_direct).or((flow == binding.flow).then_some(flow.peer))?,
         };

@@ -119,14 +119,25 @@ impl Listeners {
         self.ips().any(|ours| ours == ip.to_canonical())
     }
 
+    /// Returns true if any listener is bound to, or advertised at, this address and port.
+    pub fn has(&self, address: SocketAddr) -> bool {
+        self.addresses().any(|ours| {
+            ours.ip().to_canonical() == address.ip().to_canonical() && ours.port() == address.port()
+        })
+    }
+
     /// Returns the bound and advertised addresses of all listeners, with repetitions.
     pub fn ips(&self) -> impl Iterator<Item = IpAddr> {
+        self.addresses().map(|address| address.ip().to_canonical())
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
         let ours = self
             .groups
             .iter()
             .flatten()
             .flat_map(|listener| [Some(listener.addr), listener.advertised]);
-        ours.flatten().map(|address| address.ip().to_canonical())
+        ours.flatten()
     }
 
     /// Returns the listeners in the group of `local` that peers know by another address or a name.

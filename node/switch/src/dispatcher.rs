@@ -29,7 +29,7 @@ use holdline_raft::{Lease, RaftHandle};
 use holdline_routing::registration_slot;
 use holdline_routing::{NoNames, ProbeId};
 use holdline_sip::message::{
-    HeaderName, Message, Method, ParseErrorKind, ReceivedRequest, quoted_invite,
+    HeaderName, Message, Method, ParseErrorKind, ReceivedRequest, Via, quoted_invite,
 };
 use holdline_transport::{Datagram, Packet, StreamEvents, UnsentMessage};
 use parking_lot::Mutex;
@@ -280,7 +280,20 @@ impl Dispatcher {
         hops: u8,
         arrived: Option<Millis>,
     ) {
-        match Message::parse(bytes) {
+        let parsed = Message::parse(bytes);
+        let via = match &parsed {
+            Ok(message) => message.is_request().then(|| message.top_via()),
+            Err(error) => {
+                let top = error.response_fields.as_ref().and_then(|known| known.vias.first());
+                top.and_then(|top| Via::parse(top).ok())
+            }
+        };
+        // Every response follows the Via, which must not name another party on the sender's host.
+        let port = via.map(|via| reply::via_flow(&via, flow).peer.port());
+        if port.is_some_and(|port| !self.egress.may_switch_port(flow, port)) {
+            return dropped("foreign_port");
+        }
+        match parsed {
             Ok(message) => self.message(table, flow, message.with_arrival(arrived), hops),
             Err(error) if error.kind == ParseErrorKind::KeepAlive => {}
             Err(error) => {

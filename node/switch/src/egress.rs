@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_cluster::forward::{Forwarder, MAX_HOPS};
+use holdline_leg::TrunkHosts;
 use holdline_model::{Flow, Millis, NodeId, Transport};
 use holdline_raft::RaftHandle;
 use holdline_routing::{Listeners, Trunk};
@@ -52,6 +53,19 @@ impl Egress {
     /// Returns the listeners of all nodes, with the routes of this host.
     pub(crate) fn listeners(&self) -> Listeners {
         network::listeners(&self.table.load(), &self.ports)
+    }
+
+    /// Returns whether a message for `flow` may go to another port of the peer's host. See
+    /// [`TrunkHosts::may_switch_port`].
+    pub(crate) fn may_switch_port(&self, flow: Flow, port: u16) -> bool {
+        let named = SocketAddr::new(flow.peer.ip(), port);
+        port == flow.peer.port() || self.with_hosts(|hosts| hosts.may_switch_port(flow.peer, named))
+    }
+
+    fn with_hosts(&self, check: impl FnOnce(TrunkHosts<'_>) -> bool) -> bool {
+        let config = Arc::clone(&self.config.borrow());
+        let listeners = self.listeners();
+        check(TrunkHosts { routing: &config.routing, names: &self.names, listeners: &listeners })
     }
 
     /// Sends a message without blocking. If that is impossible, it is dropped and counted, or left
@@ -152,6 +166,7 @@ impl Egress {
             return;
         }
         if let Some(port) = next_hop::port_on_host(message, flow)
+            && self.may_switch_port(flow, port)
             && let Some(known) = streams.only_one_from(flow, Some(port))
             && streams.send(known, bytes.clone()) != StreamOutcome::NoConnection
         {
@@ -160,7 +175,8 @@ impl Egress {
         // A trunk listens at its configured address, but its Contact may name a source port.
         let named = flow.to(next_hop::find(message, flow));
         let is_configured = named != flow && message.is_request() && self.is_trunk_at(flow.peer);
-        let next = if is_configured { flow } else { named };
+        let is_allowed = !is_configured && self.may_switch_port(flow, named.peer.port());
+        let next = if is_allowed { named } else { flow };
         let host = next_hop::target(message).map(|(host, _)| host);
         // The transport counts the outcome.
         let _outcome = streams.dial(next, host.as_deref(), bytes.clone());
@@ -175,12 +191,14 @@ impl Egress {
 
     /// Sends an in-dialog request whose target is unreachable over the only connection from that
     /// host, and returns whether there is one. A client that does not listen has a new port after it
-    /// reconnects. This comes last, because the connection may be another SIP agent's.
+    /// reconnects. This comes last, because the connection may be another SIP agent's. It must not be a
+    /// carrier's.
     pub(crate) fn send_to_same_host(&self, dialed: Flow, bytes: &Bytes) -> bool {
         let Some(streams) = self.ports.streams() else { return false };
         let Ok(message) = Message::parse(bytes.clone()) else { return false };
         next_hop::port_on_host(&message, dialed)
             .and_then(|_| streams.only_one_from(dialed, None))
+            .filter(|other| !self.with_hosts(|hosts| hosts.is_shared(other.peer.ip())))
             .is_some_and(|other| streams.send(other, bytes.clone()) != StreamOutcome::NoConnection)
     }
 

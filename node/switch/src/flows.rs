@@ -1,10 +1,10 @@
 //! Finds a registered device's current connection when the one that a call knows is gone. The
 //! device may have reconnected and registered again at any node (RFC 5626).
 //!
-//! The request's To header names the user. Among that user's bindings, the device is the one that
-//! has, or had, the contact in the Request-URI. The registrar keeps the former contacts of devices
-//! with an instance ID. A device without one is recognized only if it is the user's only device on
-//! this transport, or the only one at that address.
+//! The request's To header names the user, and the call's record must confirm that. Among that user's
+//! bindings, the device is the one that has, or had, the contact in the Request-URI. The registrar
+//! keeps the former contacts of devices with an instance ID. A device without one is recognized only
+//! if it is the user's only device on this transport, or the only one at that address.
 //!
 //! The lookup is repeated for every message, so it works after any number of takeovers. If it finds
 //! nothing, it is retried after a read barrier ([`super::deferred_sends`]).
@@ -12,7 +12,10 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use holdline_model::{Aor, Binding, Flow, LocationRecord, Millis};
+use holdline_leg::is_leg_of_user;
+use holdline_model::{
+    Aor, Binding, CallIdentifier, Flow, LocationRecord, Millis, StandaloneRecord,
+};
 use holdline_sip::message::{Message, Method, Uri};
 use holdline_storage::StateReader;
 
@@ -56,12 +59,26 @@ impl FlowLookup {
         // A read error is treated as if the target were not a registered device.
         match self.state.location(&aor) {
             Ok(Some(known)) => pick(&known, self.clock.now(), contact, flow, lost)
+                .filter(|_| self.is_for(message, &aor))
                 .map_or(KnownFlow::NotConnected, KnownFlow::Flow),
             Ok(None) if self.state.user(&aor).is_ok_and(|user| user.is_some()) => {
                 KnownFlow::NotConnected
             }
             Ok(None) | Err(_) => KnownFlow::NoDevice,
         }
+    }
+
+    /// Returns whether one of our requests belongs to a leg of `user`. A peer could otherwise divert it
+    /// to any phone, by naming that in its From or To and closing its connection.
+    fn is_for(&self, request: &Message, user: &Aor) -> bool {
+        let branch = request.top_via().branch.unwrap_or_default();
+        let Some(identifier) = CallIdentifier::from_branch(branch.as_bytes()) else { return false };
+        let record = self.state.call(identifier.call).ok().flatten().or_else(|| {
+            let key = StandaloneRecord::key(identifier.call);
+            let standalone = self.state.keyed::<StandaloneRecord>(&key).ok().flatten();
+            standalone.map(|standalone| standalone.call)
+        });
+        record.is_some_and(|record| is_leg_of_user(&record, request.call_id(), user))
     }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! Invariant: a peer cannot make us connect to any host but its own, or the one that
 //! `holdline_call` chose for it. Otherwise it could inject data into a service that trusts our
-//! address.
+//! address. The caller also checks the port, because a host may be shared.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -106,7 +106,7 @@ impl Call {
             (RequestKind::Fork(_), _) => {
                 self.leg(id).and_then(|leg| leg.fork(kind)).map(Cow::Borrowed)
             }
-            _ => dialog_of(record, &self.legs, id),
+            _ => dialog_of(record, &self.legs, id, env.hosts()),
         };
         if !LegView::of(record, id).is_response_to(kind, dialog.as_deref(), response) {
             return Err(DropReason::StrayResponse);

@@ -407,7 +407,7 @@ pub(super) fn on_prack(cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest
             record,
             provisional.attempt,
             &Message::parse(provisional.response.clone()).ok()?,
-            None,
+            cx.env.hosts(),
         )
     });
     // It matches no reliable provisional response (section 3).

@@ -413,7 +413,8 @@ fn flow_from_home(cx: &Scope<'_>, leg: LegId) -> Option<Flow> {
         && matches!(dialog.flow.transport, Transport::Tcp | Transport::Tls)
         && dialog.flow.peer.ip() == view.invite_flow().peer.ip()
         && !is_user(cx, leg);
-    view.moved(if is_accepted { listening_flow(dialog, &*cx.env.names) } else { dialog.flow })
+    let reach = view.reach(cx.env.hosts());
+    view.moved(if is_accepted { listening_flow(dialog, reach) } else { dialog.flow })
 }
 
 /// Returns a connection to the port at which a leg's trunk is configured on the same host, unless `flow`

@@ -412,7 +412,7 @@ impl<'a> Scope<'a> {
 
     /// Returns the dialog in which requests are relayed on a leg. See [`dialog_of`].
     pub(super) fn dialog(&self, id: LegId) -> Option<Cow<'a, Dialog>> {
-        dialog_of(self.record, self.legs, id)
+        dialog_of(self.record, self.legs, id, self.env.hosts())
     }
 
     /// Returns the remote target that a target refresh sets on a leg, if it changes (RFC 3261
@@ -711,7 +711,7 @@ pub(super) fn callee_dialog(
     record: &CallRecord,
     attempt: u16,
     response: &Message,
-    hosts: Option<TrunkHosts<'_>>,
+    hosts: TrunkHosts<'_>,
 ) -> Option<Dialog> {
     let mut dialog =
         LegView::of(record, LegId::Outbound(attempt)).outbound_dialog(response, hosts)?;
@@ -733,6 +733,7 @@ pub(super) fn dialog_of<'a>(
     record: &'a CallRecord,
     legs: &[CallLeg],
     id: LegId,
+    hosts: TrunkHosts<'_>,
 ) -> Option<Cow<'a, Dialog>> {
     if let Some(dialog) = record.dialog(id) {
         return Some(Cow::Borrowed(dialog));
@@ -743,8 +744,8 @@ pub(super) fn dialog_of<'a>(
         Side::Caller => {
             let invite = legs.iter().find_map(|leg| leg.served(Served::Invite))?;
             let tag = caller_tag(record, record.attempt, &early);
-            view.inbound_dialog(&invite.request.message, &tag, None)
+            view.inbound_dialog(&invite.request.message, &tag, hosts)
         }
-        Side::Callee => view.retargeted(callee_dialog(record, record.attempt, &early, None)?),
+        Side::Callee => view.retargeted(callee_dialog(record, record.attempt, &early, hosts)?),
     }))
 }

@@ -44,6 +44,7 @@ mod push;
 mod quirks;
 mod random;
 mod rating;
+mod reach;
 mod read_barrier;
 mod recovery;
 mod redirects;

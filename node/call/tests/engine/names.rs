@@ -134,6 +134,23 @@ fn a_call_from_a_resolved_address_is_attributed_to_its_trunk() {
     assert_eq!(world.record().admission.trunk.as_str(), "named");
 }
 
+#[test]
+fn a_customers_name_that_resolves_to_a_carrier_sends_no_call_there() {
+    let mut world = world(two_addresses(), None);
+    let address = TrunkAddress::Name(locate_request("carrier.test"));
+    let role = holdline_routing::TrunkRole::Customer;
+    let trunks = vec![
+        trunk("pbx", caller()),
+        Trunk { address, role, ..trunk("named", target(0)) },
+        trunk("carrier-b", target(1)),
+    ];
+    let route = Route { trunks: vec!["named".into()], ..Route::default() };
+    world.engine.set_routing(Arc::new(Routing::new(trunks, vec![route]).unwrap()));
+    world.receive(caller(), invite_to("1", "+49", SDP));
+    let targets = world.record().targets.iter().map(|target| target.flow.peer);
+    assert_eq!(targets.collect::<Vec<_>>(), [target(0)]);
+}
+
 /// A DNS cache that the test fills.
 #[derive(Debug, Default)]
 struct Cache(Mutex<FakeDns>);
