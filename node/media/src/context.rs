@@ -1,17 +1,15 @@
-//! What all sessions share: the time, the RNG, the forbidden addresses, and the outputs.
+//! What all sessions share: the time, the RNG, the permitted addresses, and the outputs.
 
-use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Instant;
 
 use holdline_types::media::MediaReport;
 use rand_chacha::ChaCha20Rng;
 
+use crate::destinations::{Destinations, contains_sip};
 use crate::secure::Identity;
-
-/// A hash table with a fast hash function. Peers choose none of the keys that we insert.
-pub(crate) type Table<K, V> = HashMap<K, V, foldhash::fast::FixedState>;
+use crate::table::Table;
 
 /// Something that the process must do. A socket is identified by its local address.
 #[derive(Debug)]
@@ -58,6 +56,10 @@ pub(crate) enum Dropped {
     NoKeys,
     NoDestination,
     ForbiddenAddress,
+    /// It contains a SIP message.
+    Sip,
+    /// It has arrived too often.
+    Loop,
     /// Its sequence number has already been used toward the destination.
     Duplicate,
     SendError,
@@ -74,6 +76,8 @@ impl Dropped {
             Self::NoKeys => "no_keys",
             Self::NoDestination => "no_destination",
             Self::ForbiddenAddress => "forbidden_address",
+            Self::Sip => "sip",
+            Self::Loop => "loop",
             Self::Duplicate => "duplicate",
             Self::SendError => "send_error",
         }
@@ -94,40 +98,6 @@ impl Counters {
     }
 }
 
-/// The addresses that are never sent to or latched.
-#[derive(Debug, Default)]
-pub(crate) struct Forbidden {
-    /// The hosts at which each of the cluster's ports is reserved.
-    reserved: Table<u16, Vec<IpAddr>>,
-    /// The addresses that this machine has or has had. They all come from its configuration.
-    own_hosts: Vec<IpAddr>,
-}
-
-impl Forbidden {
-    pub(crate) fn reserve(&mut self, addresses: &[SocketAddr]) {
-        self.reserved.clear();
-        for address in addresses {
-            self.reserved.entry(address.port()).or_default().push(address.ip().to_canonical());
-        }
-    }
-
-    pub(crate) fn add_own_host(&mut self, host: IpAddr) {
-        if !self.own_hosts.contains(&host) {
-            self.own_hosts.push(host);
-        }
-    }
-
-    pub(crate) fn contains(&self, address: SocketAddr) -> bool {
-        let host = address.ip().to_canonical();
-        let is_own = || host.is_loopback() || self.own_hosts.contains(&host);
-        let matches = |ip: &IpAddr| *ip == host || (ip.is_unspecified() && is_own());
-        address.port() == 0
-            || host.is_unspecified()
-            || host.is_multicast()
-            || self.reserved.get(&address.port()).is_some_and(|hosts| hosts.iter().any(matches))
-    }
-}
-
 pub(crate) struct Context {
     /// The time of the input that is being handled.
     pub(crate) now: Instant,
@@ -135,7 +105,7 @@ pub(crate) struct Context {
     pub(crate) started: Instant,
     pub(crate) rng: ChaCha20Rng,
     pub(crate) identity: Identity,
-    pub(crate) forbidden: Forbidden,
+    pub(crate) destinations: Destinations,
     pub(crate) outbox: Outbox,
     pub(crate) counters: Counters,
     /// Set when a packet gives its session a new timer or something to report.
@@ -143,10 +113,21 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub(crate) fn transmit(&mut self, socket: SocketAddr, to: SocketAddr, packet: &[u8]) {
+    /// Sends a datagram. It is checked in its final form, because a peer that has our SRTP key can
+    /// choose the ciphertext.
+    pub(crate) fn transmit(
+        &mut self,
+        socket: SocketAddr,
+        to: SocketAddr,
+        packet: &[u8],
+    ) -> Result<(), Dropped> {
+        if contains_sip(packet) {
+            return Err(Dropped::Sip);
+        }
         let Outbox { outputs, bytes } = &mut self.outbox;
         let start = bytes.len();
         bytes.extend_from_slice(packet);
         outputs.push(Output::Transmit { socket, to, packet: start..bytes.len() });
+        Ok(())
     }
 }

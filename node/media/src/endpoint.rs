@@ -6,26 +6,35 @@ use std::time::Instant;
 
 use holdline_types::CallId;
 use holdline_types::media::{Endpoint, Learned, Observed, StreamKind};
+use rand::RngExt as _;
 
 use crate::budget::Budget;
 use crate::context::{Context, Dropped};
+use crate::destinations::Access;
 use crate::dtmf::{Detector, Player};
 use crate::latch::{Component, Latches, Source, Trust};
+use crate::loops::LoopDetector;
 use crate::protection::Protection;
 use crate::rtp::{self, Header, Protocol};
 use crate::{rtcp, secure};
 
 /// The packets per second and the burst for audio and T.38. Audio normally has 50 per second.
 const AUDIO_RATE: u32 = 500;
-/// The same for video. It allows about 50 Mbit/s.
-const VIDEO_RATE: u32 = 5_000;
+/// The same for all video streams of a leg together. It allows about 25 Mbit/s.
+const VIDEO_RATE: u32 = 2_500;
 /// The same for the packets from new sources that must be authenticated.
 const UNVERIFIED_RATE: u32 = 200;
 
 /// A valid packet from the peer, after decryption.
 #[derive(Debug)]
 pub(crate) enum Media {
-    Rtp { header: Header, payload: Range<usize>, is_event: bool },
+    Rtp {
+        header: Header,
+        payload: Range<usize>,
+        is_event: bool,
+    },
+    /// RTP with a payload type that was not negotiated. It is counted, but not forwarded.
+    Unlisted(Header),
     Rtcp,
     Opaque,
 }
@@ -35,21 +44,16 @@ pub(crate) struct ActiveEndpoint {
     pub(crate) protection: Protection,
     pub(crate) detector: Detector,
     pub(crate) player: Player,
-    /// All sockets of the session. Sending to one of them would create a loop.
-    own_sockets: Vec<SocketAddr>,
+    /// The sockets of the session, and the SIP sockets of its peers.
+    excluded: Vec<SocketAddr>,
+    loops: LoopDetector,
     latches: Latches,
     /// The source of the latest DTLS record. It latches nothing, but the reply must pass its NAT.
     dtls_source: Option<SocketAddr>,
+    /// The packets per second that `packets` allows.
+    rate: u32,
     packets: Budget,
     unverified: Budget,
-}
-
-fn packet_budget(now: Instant, kind: StreamKind) -> Budget {
-    let rate = match kind {
-        StreamKind::Audio | StreamKind::Opaque => AUDIO_RATE,
-        StreamKind::OtherRtp => VIDEO_RATE,
-    };
-    Budget::new(now, rate, rate)
 }
 
 fn charge(budget: &mut Budget, now: Instant) -> Result<(), Dropped> {
@@ -67,16 +71,19 @@ pub(crate) fn socket(config: &Endpoint, component: Component) -> Option<SocketAd
 
 impl ActiveEndpoint {
     /// Returns an endpoint that passes nothing until it has been updated.
-    pub(crate) fn new(now: Instant, config: &Endpoint) -> Self {
+    pub(crate) fn new(cx: &mut Context, config: &Endpoint) -> Self {
+        let now = cx.now;
         Self {
             config: config.clone(),
             protection: Protection::new(),
             detector: Detector::new(now),
             player: Player::new(now),
-            own_sockets: Vec::new(),
+            excluded: Vec::new(),
+            loops: LoopDetector::new(cx.rng.random()),
             latches: Latches::new(now, config.path),
             dtls_source: None,
-            packets: packet_budget(now, config.kind),
+            rate: AUDIO_RATE,
+            packets: Budget::new(now, AUDIO_RATE, AUDIO_RATE),
             unverified: Budget::new(now, UNVERIFIED_RATE, UNVERIFIED_RATE),
         }
     }
@@ -87,7 +94,7 @@ impl ActiveEndpoint {
         call: CallId,
         config: Endpoint,
         learned: &Learned,
-        own_sockets: &[SocketAddr],
+        excluded: &[SocketAddr],
     ) {
         let id = (config.leg, config.stream);
         let learned =
@@ -99,19 +106,44 @@ impl ActiveEndpoint {
             &config.security,
             learned.and_then(|learned| learned.keys.as_ref()),
         );
-        if config.kind != self.config.kind {
-            self.packets = packet_budget(cx.now, config.kind);
-        }
         if config.path != self.config.path {
             self.dtls_source = None;
         }
-        own_sockets.clone_into(&mut self.own_sockets);
+        excluded.clone_into(&mut self.excluded);
         self.config = config;
     }
 
-    fn permit(&self, cx: &Context, address: SocketAddr) -> Result<SocketAddr, Dropped> {
-        let is_forbidden = cx.forbidden.contains(address) || self.own_sockets.contains(&address);
-        if is_forbidden { Err(Dropped::ForbiddenAddress) } else { Ok(address) }
+    /// Sets the limit on packets, given the number of video streams that the leg has.
+    pub(crate) fn limit(&mut self, now: Instant, video_streams: u32) {
+        let rate = match self.config.kind {
+            StreamKind::Audio | StreamKind::Opaque => AUDIO_RATE,
+            StreamKind::OtherRtp => VIDEO_RATE / video_streams.max(1),
+        };
+        if std::mem::replace(&mut self.rate, rate) != rate {
+            self.packets = Budget::new(now, rate, rate);
+        }
+    }
+
+    fn access(&self, cx: &Context, address: SocketAddr) -> Access {
+        let is_same = |other: &SocketAddr| {
+            other.port() == address.port()
+                && other.ip().to_canonical() == address.ip().to_canonical()
+        };
+        if self.excluded.iter().any(is_same) {
+            return Access::Never;
+        }
+        cx.destinations.access(&self.config, address)
+    }
+
+    /// Returns where the packets of a component may be sent at present.
+    fn destination(&self, cx: &Context, component: Component) -> Result<SocketAddr, Dropped> {
+        let to = self.latches.destination(cx.now, &self.config, component);
+        let to = to.ok_or(Dropped::NoDestination)?;
+        match self.access(cx, to) {
+            Access::Never => Err(Dropped::ForbiddenAddress),
+            Access::OnceLatched => self.latches.address(component).ok_or(Dropped::NoDestination),
+            Access::Always => Ok(to),
+        }
     }
 
     /// Handles a datagram. Returns what it is if it is media, which is then decrypted in place.
@@ -121,7 +153,9 @@ impl ActiveEndpoint {
         source: Source,
         packet: &mut Vec<u8>,
     ) -> Result<Option<Media>, Dropped> {
-        self.permit(cx, source.address)?;
+        if self.access(cx, source.address) == Access::Never {
+            return Err(Dropped::ForbiddenAddress);
+        }
         let is_opaque = self.config.kind == StreamKind::Opaque;
         let protocol = match (Protocol::of(packet), source.component) {
             (Protocol::Stun, _) if self.config.ice.is_some() => {
@@ -152,11 +186,33 @@ impl ActiveEndpoint {
         if trust == Trust::Candidate {
             charge(&mut self.packets, cx.now)?;
         }
+        if self.is_circling(cx.now, &media, packet) {
+            return Err(Dropped::Loop);
+        }
+        if matches!(media, Media::Unlisted(_)) {
+            return Ok(Some(media));
+        }
         // Some peers send RTCP with another SSRC, which must not displace that of their RTP.
         let ssrc =
             ssrc.filter(|_| protocol == Protocol::Rtp || source.component == Component::Rtcp);
         cx.needs_tick |= self.latches.accept(cx.now, &self.config, source, ssrc);
         Ok(Some(media))
+    }
+
+    /// Identifies a packet by the fields that no relay changes. SRTP changes the SSRC and the sequence
+    /// number, and a conversion of G.711 changes the payload only in the first rounds.
+    fn is_circling(&mut self, now: Instant, media: &Media, packet: &[u8]) -> bool {
+        match media {
+            Media::Rtp { header, payload, .. } => {
+                self.loops.is_circling(now, (header.timestamp, &packet[payload.clone()]))
+            }
+            Media::Unlisted(_) => false,
+            Media::Rtcp => {
+                let stamps = (rtcp::sender_reports(packet).next(), rtcp::echoes(packet).next());
+                self.loops.is_circling(now, (packet.len(), stamps))
+            }
+            Media::Opaque => self.loops.is_circling(now, packet),
+        }
     }
 
     fn parse(&self, protocol: Protocol, packet: &mut Vec<u8>) -> Result<Media, Dropped> {
@@ -165,7 +221,7 @@ impl ActiveEndpoint {
                 let (header, payload) = Header::parse(packet).ok_or(Dropped::Malformed)?;
                 let is_event = self.config.sends_events.contains(&header.payload_type);
                 if !is_event && rtp::clock_rate(&self.config.sends, header.payload_type).is_none() {
-                    return Err(Dropped::PayloadType);
+                    return Ok(Media::Unlisted(header));
                 }
                 Ok(Media::Rtp { header, payload, is_event })
             }
@@ -194,9 +250,8 @@ impl ActiveEndpoint {
             .and_then(|credentials| secure::answer_check(datagram, from, credentials));
         let check = check.ok_or(Dropped::Unauthenticated)?;
         let socket = socket(&self.config, component).ok_or(Dropped::NoDestination)?;
-        cx.transmit(socket, from, &check.response);
-        self.latches.check(cx.now, source, check.is_nominated);
-        cx.needs_tick = true;
+        cx.transmit(socket, from, &check.response)?;
+        cx.needs_tick |= self.latches.check(cx.now, source, check.is_nominated);
         Ok(())
     }
 
@@ -224,8 +279,7 @@ impl ActiveEndpoint {
             Some(socket) if protocol == Protocol::Rtcp => (Component::Rtcp, socket),
             _ => (Component::Rtp, self.config.local),
         };
-        let to = self.latches.destination(cx.now, &self.config, component);
-        Ok(Route { protocol, socket, to: self.permit(cx, to.ok_or(Dropped::NoDestination)?)? })
+        Ok(Route { protocol, socket, to: self.destination(cx, component)? })
     }
 
     /// Encrypts and sends a packet that has been numbered for this endpoint.
@@ -236,7 +290,7 @@ impl ActiveEndpoint {
         packet: &mut Vec<u8>,
     ) -> Result<(), Dropped> {
         self.protection.encrypt(route.protocol, packet)?;
-        cx.transmit(route.socket, route.to, packet);
+        cx.transmit(route.socket, route.to, packet)?;
         cx.counters.packets += 1;
         cx.counters.bytes += packet.len() as u64;
         Ok(())
@@ -259,19 +313,16 @@ impl ActiveEndpoint {
                 self.route(cx, Protocol::Rtp).and_then(|route| self.send(cx, route, &mut packet));
             sent.unwrap_or_else(|reason| cx.counters.count_drop(reason));
         }
-        let to = self.dtls_source.or_else(|| match self.config.ice {
-            Some(_) => self.latches.address(Component::Rtp),
-            None => self.latches.destination(cx.now, &self.config, Component::Rtp),
-        });
-        let to = to.and_then(|address| self.permit(cx, address).ok());
+        let source = self.dtls_source.filter(|source| self.access(cx, *source) != Access::Never);
+        let may_start = self.config.ice.is_none() || self.latches.address(Component::Rtp).is_some();
+        let to = source.or_else(|| self.destination(cx, Component::Rtp).ok().filter(|_| may_start));
         let keying = self.protection.keying.as_mut().and_then(|keying| {
             let keys = keying.tick(cx, to.is_some());
             observed.extend(keys.map(|keys| Observed::Keys { leg, stream, keys }));
             while let Some(datagram) = keying.poll_transmit() {
-                match to {
-                    Some(to) => cx.transmit(self.config.local, to, &datagram),
-                    None => cx.counters.count_drop(Dropped::NoDestination),
-                }
+                let to = to.ok_or(Dropped::NoDestination);
+                let sent = to.and_then(|to| cx.transmit(self.config.local, to, &datagram));
+                sent.unwrap_or_else(|reason| cx.counters.count_drop(reason));
             }
             keying.next_timer()
         });

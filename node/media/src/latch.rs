@@ -184,8 +184,8 @@ impl Latches {
         latches
     }
 
-    /// Records an authenticated ICE check.
-    pub(crate) fn check(&mut self, now: Instant, source: Source, nominates: bool) {
+    /// Records an authenticated ICE check. Returns whether the latch has changed.
+    pub(crate) fn check(&mut self, now: Instant, source: Source, nominates: bool) -> bool {
         self.checked.retain(|checked| *checked != source);
         self.checked.truncate(MAX_CHECKED - 1);
         self.checked.push_front(source);
@@ -200,8 +200,10 @@ impl Latches {
             _ => {
                 let latched = Latched { address, seen: now, ssrc: None, is_nominated: nominates };
                 self.latch(component, latched);
+                return true;
             }
         }
+        false
     }
 
     fn latch(&mut self, component: Component, latched: Latched) {

@@ -7,9 +7,11 @@
 
 mod budget;
 mod context;
+mod destinations;
 mod dtmf;
 mod endpoint;
 mod latch;
+mod loops;
 mod numbering;
 mod process;
 mod protection;
@@ -20,6 +22,7 @@ mod rtcp;
 mod rtp;
 mod secure;
 mod session;
+mod table;
 #[cfg(test)]
 mod tests;
 

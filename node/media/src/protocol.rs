@@ -3,7 +3,8 @@
 //!
 //! Both ends are the same binary, so the messages have no version.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
 
 use holdline_codec::CodecError;
 use holdline_types::CallId;
@@ -19,13 +20,24 @@ pub const MAX_FRAME_BYTES: usize = holdline_codec::MAX_RECORD_BYTES;
 pub enum ToRelay {
     /// The first message.
     Start { secret: MediaSecret },
-    /// Replaces the list of the cluster's own ports, which are never sent to or latched. An
-    /// unspecified address stands for loopback and for every address that the relay binds.
-    Reserved(Vec<SocketAddr>),
+    /// Replaces the reserved addresses, also for the sessions that are running.
+    Reserved(Reserved),
     /// Starts or updates a session. Whatever has not changed keeps its state.
     Put(Box<Session>),
     /// Ends a session, and closes its sockets.
     Remove(CallId),
+}
+
+/// The addresses that media must keep away from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reserved {
+    /// The ports of all nodes and the SIP ports of all trunks, which are never sent to or latched.
+    /// An unspecified address stands for all our hosts.
+    pub sockets: Vec<SocketAddr>,
+    /// The addresses of all nodes. Only an endpoint whose networks include one may use it.
+    pub hosts: Vec<IpAddr>,
+    /// The addresses and ports of all relays. Any endpoint may use them, to join two calls.
+    pub relays: Vec<(IpAddr, RangeInclusive<u16>)>,
 }
 
 /// A message from the relay.

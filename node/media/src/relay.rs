@@ -5,15 +5,17 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use holdline_types::CallId;
 use holdline_types::media::{Session, StreamKind};
+use holdline_types::{CallId, Transport};
 use rand_chacha::ChaCha20Rng;
 
-use crate::context::{Context, Counters, Dropped, Forbidden, Outbox, Output, Table};
+use crate::context::{Context, Counters, Dropped, Outbox, Output};
+use crate::destinations::Destinations;
 use crate::endpoint;
 use crate::latch::{Component, Source};
 use crate::secure::Identity;
 use crate::session::ActiveSession;
+use crate::table::Table;
 
 /// Larger datagrams are dropped. It leaves room for every MTU except jumbo frames.
 pub(crate) const MAX_PACKET_BYTES: usize = 2_048;
@@ -51,7 +53,7 @@ impl Relay {
                 started: now,
                 rng,
                 identity,
-                forbidden: Forbidden::default(),
+                destinations: Destinations::default(),
                 outbox: Outbox::default(),
                 counters: Counters::default(),
                 needs_tick: false,
@@ -74,7 +76,7 @@ impl Relay {
         let call = session.call;
         let mut sockets = Vec::new();
         for (endpoint, config) in session.endpoints.iter().enumerate() {
-            self.cx.forbidden.add_own_host(config.local.ip());
+            self.cx.destinations.add_own_host(config.local.ip());
             for component in [Component::Rtp, Component::Rtcp] {
                 let Some(socket) = endpoint::socket(config, component) else { continue };
                 sockets.push(socket);
@@ -91,7 +93,10 @@ impl Relay {
                 timer: None,
             })
         });
-        entry.session.update(&self.cx, session, &sockets);
+        let flows = session.endpoints.iter().map(|endpoint| endpoint.flow);
+        let sip = flows.filter(|flow| flow.transport == Transport::Udp).map(|flow| flow.peer);
+        let excluded: Vec<_> = sip.chain(sockets.iter().copied()).collect();
+        entry.session.update(&mut self.cx, session, &excluded);
         let mut unused = std::mem::replace(&mut entry.sockets, sockets);
         unused.retain(|socket| !entry.sockets.contains(socket));
         self.close(call, unused);

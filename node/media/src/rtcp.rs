@@ -17,6 +17,10 @@ const XR: u8 = 207;
 
 const BLOCK_BYTES: usize = 24;
 
+/// The most parts of a packet, and sources of a BYE, that are forwarded. Each may cost a new SSRC.
+const MAX_PARTS: usize = 16;
+const MAX_BYE_SOURCES: u8 = 4;
+
 /// The SDES items of every source: a CNAME that reveals no address, and the end of the list.
 const NEUTRAL_ITEMS: &[u8; 8] = b"\x01\x05relay\0";
 
@@ -96,7 +100,7 @@ impl Rewriter<'_> {
     /// `receiver`, so the SRTCP index of the result belongs to an SSRC that we drew.
     pub(crate) fn rewrite(mut self, packet: &[u8]) {
         self.out.clear();
-        for part in parts(packet) {
+        for part in parts(packet).take(MAX_PARTS) {
             let start = self.out.len();
             self.out.extend([0; 4]);
             let Some(count) = self.body(part) else {
@@ -129,11 +133,12 @@ impl Rewriter<'_> {
                 Some(1)
             }
             BYE => {
-                for index in 1..usize::from(part.count) {
+                let count = part.count.min(MAX_BYE_SOURCES);
+                for index in 1..usize::from(count) {
                     let ssrc = self.receiver.ssrc(self.cx, u32_at(part.body, 4 * index)?);
                     self.push(ssrc);
                 }
-                Some(part.count)
+                Some(count)
             }
             _ => self.feedback(part).map(|()| part.count),
         }

@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use holdline_types::media::{Digit, MediaQuality, MediaReport, Observed, Session, StreamKind};
+use holdline_types::media::{
+    Digit, MediaQuality, MediaReport, Observed, Security, Session, StreamKind,
+};
 use holdline_types::{CallId, LegId};
 
 use crate::context::{Context, Dropped, Output};
@@ -65,7 +67,8 @@ impl ActiveSession {
     }
 
     /// Replaces the configuration. The endpoints then have the order of `session.endpoints`.
-    pub(crate) fn update(&mut self, cx: &Context, session: Session, sockets: &[SocketAddr]) {
+    /// None of them exchanges packets with the addresses in `excluded`.
+    pub(crate) fn update(&mut self, cx: &mut Context, session: Session, excluded: &[SocketAddr]) {
         self.moves = session.moves;
         let since = self.timeout.map_or(cx.now, |timeout| timeout.1);
         self.timeout = session.timeout.map(|limit| (limit, since));
@@ -76,6 +79,9 @@ impl ActiveSession {
             self.arrivals
                 .retain(|(leg, _)| session.endpoints.iter().any(|endpoint| endpoint.leg == *leg));
         }
+        let in_use = session.endpoints.iter().filter(|config| config.security != Security::Blocked);
+        let video = in_use.filter(|config| config.kind == StreamKind::OtherRtp);
+        let video_legs: Vec<LegId> = video.map(|config| config.leg).collect();
         let mut previous = std::mem::take(&mut self.endpoints);
         for config in session.endpoints {
             let id = (config.leg, config.stream);
@@ -84,12 +90,14 @@ impl ActiveSession {
                 .position(|endpoint| (endpoint.config.leg, endpoint.config.stream) == id);
             let mut endpoint = match index {
                 Some(index) => previous.swap_remove(index),
-                None => ActiveEndpoint::new(cx.now, &config),
+                None => ActiveEndpoint::new(cx, &config),
             };
             if !self.meters.iter().any(|meter| meter.0 == config.leg) {
                 self.meters.push((config.leg, Meter::default()));
             }
-            endpoint.update(cx, self.call, config, &session.learned, sockets);
+            let video_streams = video_legs.iter().filter(|leg| **leg == config.leg).count();
+            endpoint.update(cx, self.call, config, &session.learned, excluded);
+            endpoint.limit(cx.now, video_streams as u32);
             self.endpoints.push(endpoint);
         }
         for played in session.digits {
@@ -157,6 +165,7 @@ impl ActiveSession {
                 }
                 Ok(())
             }
+            Media::Unlisted(_) => Err(Dropped::PayloadType),
             Media::Rtcp => {
                 let route = to.route(cx, Protocol::Rtcp)?;
                 let sender = &from.protection.numbering;
@@ -195,6 +204,7 @@ impl ActiveSession {
                 let rate = rtp::clock_rate(&from.config.sends, header.payload_type);
                 meter.count(now, header, rate.filter(|_| !is_event));
             }
+            Media::Unlisted(header) => meter.count(now, header, None),
             Media::Rtcp => {
                 rtcp::echoes(packet)
                     .for_each(|(stamp, delay)| meter.received_echo(now, stamp, delay));

@@ -65,11 +65,14 @@ impl<'a> Party<'a> {
         self.record.target(self.id()).map_or(self.record.admission.flow, |target| target.flow)
     }
 
+    /// Returns the flow of the peer's SIP messages.
+    pub(crate) fn flow(&self) -> Flow {
+        self.record.dialog(self.id()).map_or_else(|| self.first_flow(), |dialog| dialog.flow)
+    }
+
     /// Returns the source of the peer's SIP messages.
     pub(crate) fn sip_source(&self) -> IpAddr {
-        let flow =
-            self.record.dialog(self.id()).map_or_else(|| self.first_flow(), |dialog| dialog.flow);
-        flow.peer.ip().to_canonical()
+        self.flow().peer.ip().to_canonical()
     }
 
     pub(crate) fn is_browser(&self) -> bool {

@@ -197,6 +197,10 @@ impl<'a> Peer<'a> {
         let keys = StreamKeys { keys, record: self.party.record, leg, stream: index };
         let local = SocketAddr::new(self.party.media.address, port);
         let Payloads { receives, sends, sends_events, receives_events } = self.payloads(index);
+        let flow = self.party.flow();
+        // A link to another call lists all our hosts, but needs only the ports of their relays.
+        let is_link = flow.peer == flow.local;
+        let networks = if is_link { Vec::new() } else { self.party.media.policy.networks.clone() };
         let mut endpoint = Endpoint {
             leg,
             stream,
@@ -207,6 +211,8 @@ impl<'a> Peer<'a> {
             remote_rtcp: None,
             rtcp_mux: false,
             sources: Vec::new(),
+            flow,
+            networks,
             ice: None,
             security: Security::Blocked,
             receives,

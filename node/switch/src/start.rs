@@ -31,7 +31,7 @@ use crate::flows::FlowLookup;
 use crate::keepalives::KeepaliveSender;
 use crate::logins::LoginCounter;
 use crate::lookups::PendingLookups;
-use crate::media::{self, MediaHealth, MediaParts};
+use crate::media::{self, MediaHealth, MediaParts, TrunkAddresses};
 use crate::names::{self, KnownNames};
 use crate::network::Network;
 use crate::ownership::{self, OwnershipProgress, SlotReconciler};
@@ -342,7 +342,9 @@ impl Switch {
         let (in_use, media_addresses) = watch::channel(BTreeSet::new());
         if let Some(relay) = &parts.media {
             let health = Arc::clone(&self.media);
-            media::start(runtime, &parts.raft, &parts.announcement, relay, health, in_use);
+            let names = KnownNames(parts.locator.clone());
+            let trunks = TrunkAddresses { config: self.config.clone(), names };
+            media::start(runtime, &parts.raft, &parts.announcement, relay, trunks, health, in_use);
         }
         let reconciler = SlotReconciler {
             me: runtime.config.node.id,

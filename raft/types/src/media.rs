@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{CallId, LegId, Name};
+use crate::{CallId, Cidr, Flow, LegId, Name};
 
 /// A DTMF digit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -166,6 +166,10 @@ pub struct Endpoint {
     /// The hosts that may be latched without ICE: the source of the peer's SIP messages, and the
     /// address in its SDP if that is permitted. Empty until the peer has sent SDP.
     pub sources: Vec<IpAddr>,
+    /// The flow of the peer's SIP messages. No stream of the call is sent to its UDP port.
+    pub flow: Flow,
+    /// The networks in which even our own hosts may be sent this endpoint's packets.
+    pub networks: Vec<Cidr>,
     /// Our credentials, if the peer uses ICE. Only an authenticated check then latches an address.
     pub ice: Option<IceCredentials>,
     pub security: Security,
@@ -187,7 +191,8 @@ pub enum StreamKind {
     Audio,
     /// Any other RTP, such as video.
     OtherRtp,
-    /// Datagrams that are relayed without being parsed, such as T.38 over UDPTL.
+    /// Datagrams that are relayed without being parsed, such as T.38 over UDPTL. They go only to an
+    /// address that has sent first.
     Opaque,
 }
 

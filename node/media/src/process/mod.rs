@@ -154,9 +154,9 @@ impl Process {
         };
         match message {
             ToRelay::Start { .. } => return Err(io::Error::other("Start was sent twice")),
-            ToRelay::Reserved(addresses) => {
-                relay.cx.forbidden.reserve(&addresses);
-                own_hosts().for_each(|host| relay.cx.forbidden.add_own_host(host));
+            ToRelay::Reserved(reserved) => {
+                relay.cx.destinations.reserve(reserved);
+                own_hosts().for_each(|host| relay.cx.destinations.add_own_host(host));
             }
             ToRelay::Put(session) => relay.put(now(), *session),
             ToRelay::Remove(call) => relay.remove(call),

@@ -113,16 +113,6 @@ fn queued_digits_are_played_without_audio() {
 }
 
 #[test]
-fn opaque_datagrams_latch_and_pass() {
-    let mut rig = Rig::new(|session| {
-        session.endpoints.iter_mut().for_each(|endpoint| endpoint.kind = StreamKind::Opaque)
-    });
-    assert_eq!(rig.send_from(A, attacker(), b"\0\0fax"), []);
-    assert_eq!(rig.send_from(A, peer(A, 9), b"\0\0fax")[0].packet, b"\0\0fax");
-    assert_eq!(rig.destination_of_a(), Some(peer(A, 9)));
-}
-
-#[test]
 fn the_rate_is_bounded_and_unknown_sources_do_not_use_it_up() {
     let mut rig = Rig::new(|_| {});
     (0..1_000).for_each(|sequence| assert_eq!(rig.send_from(A, attacker(), &audio(sequence)), []));

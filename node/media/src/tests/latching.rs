@@ -78,7 +78,8 @@ fn reserved_and_own_ports_are_neither_sent_to_nor_latched() {
     let own = |port| SocketAddr::new(local(A).ip(), port);
     for address in [peer(A, 7_000), own(5_060), ([127, 0, 0, 9], 5_060).into(), local(B)] {
         let mut rig = Rig::new(|session| session.endpoints[A].remote = Some(address));
-        rig.relay.cx.forbidden.reserve(&[peer(A, 7_000), ([0, 0, 0, 0], 5_060).into()]);
+        let sockets = vec![peer(A, 7_000), ([0, 0, 0, 0], 5_060).into()];
+        rig.relay.cx.destinations.reserve(Reserved { sockets, ..Reserved::default() });
         assert_eq!(rig.send_from(A, address, &audio(1)), []);
         assert_eq!(rig.destination_of_a(), None);
         assert_eq!(rig.send_from(A, peer(A, 5_060), &audio(1)).len(), 1);

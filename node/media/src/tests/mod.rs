@@ -1,5 +1,6 @@
 //! Tests of the core on virtual time. Leg A is the caller, and leg B the callee.
 
+mod abuse;
 mod forwarding;
 mod fuzz;
 mod latching;
@@ -10,11 +11,12 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use holdline_types::media::*;
-use holdline_types::{CallId, LegId, SlotId};
+use holdline_types::{CallId, Flow, LegId, SlotId, Transport};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 
 use crate::context::Output;
+use crate::protocol::Reserved;
 use crate::relay::Relay;
 use crate::rtp::Header;
 use crate::secure::Identity;
@@ -38,7 +40,7 @@ fn local(side: usize) -> SocketAddr {
     ([192, 0, 2, 1], 20_000 + 2 * side as u16).into()
 }
 
-/// Returns an address at the host of a peer. Its SDP names port 4000.
+/// Returns an address at the host of a peer. Its SDP names port 4000, and its SIP port is 5070.
 fn peer(side: usize, port: u16) -> SocketAddr {
     ([198, 51, 100, 1 + side as u8], port).into()
 }
@@ -58,6 +60,8 @@ fn session() -> Session {
         remote_rtcp: Some(peer(side, 4_001)),
         rtcp_mux: true,
         sources: vec![peer(side, 0).ip()],
+        flow: Flow::new(Transport::Udp, (local(side).ip(), 5_060).into(), peer(side, 5_070)),
+        networks: Vec::new(),
         ice: None,
         security: Security::Plain,
         receives: vec![(0, 8_000)],

@@ -76,7 +76,7 @@ fn a_successor_resumes_past_a_wrap() {
 fn a_source_that_keeps_changing_its_ssrc_does_not_silence_the_stream() {
     let (mut rig, mut phone) = sdes();
     for ssrc in 0..1_100 {
-        rig.send(A, &Header { ssrc, ..header(1) }.packet(&[0]));
+        rig.send(A, &Header { ssrc, timestamp: ssrc, ..header(1) }.packet(&[0]));
         rig.wait(20);
     }
     assert!(is_heard(&mut rig, &mut phone, 1));

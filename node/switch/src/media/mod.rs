@@ -11,6 +11,7 @@
 mod child;
 mod health;
 mod reports;
+mod reserved;
 mod sessions;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -18,16 +19,16 @@ use std::fmt::Debug;
 use std::future::{pending, ready};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use holdline_call::MediaRelay;
 use holdline_cluster::ownership::SlotTable;
-use holdline_media::protocol::{FromRelay, ToRelay};
+use holdline_media::protocol::{FromRelay, Reserved, ToRelay};
 use holdline_model::media::MediaState;
-use holdline_model::{CallId, CallRecord, NodeRecord, NodeUp, SlotId};
+use holdline_model::{CallId, CallRecord, NodeUp, SlotId};
 use holdline_raft::{Action, AppliedEffect, RaftHandle, Subscription};
 use holdline_sdp::MediaKeys;
 use holdline_storage::{StateError, StateReader};
@@ -40,6 +41,8 @@ pub use health::MediaHealth;
 
 use self::reports::Reports;
 use self::sessions::{Relayed, Sessions};
+use crate::active_config::ActiveConfig;
+use crate::names::KnownNames;
 use crate::runtime::NodeRuntime;
 use crate::table::concerns_slots;
 
@@ -66,12 +69,20 @@ pub struct MediaParts {
     pub settings: MediaRelay,
 }
 
+/// The sources of the trunks' addresses, whose SIP ports the relay must know.
+#[derive(Debug)]
+pub(crate) struct TrunkAddresses {
+    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
+    pub(crate) names: KnownNames,
+}
+
 /// Starts the supervisor. It publishes the addresses that carry sessions in `in_use`.
 pub(crate) fn start(
     runtime: &NodeRuntime,
     raft: &RaftHandle,
     me: &NodeUp,
     parts: &MediaParts,
+    trunks: TrunkAddresses,
     health: Arc<MediaHealth>,
     in_use: watch::Sender<BTreeSet<IpAddr>>,
 ) {
@@ -84,12 +95,14 @@ pub(crate) fn start(
         applied: raft.subscribe(),
         relay: Arc::clone(&parts.relay),
         keys: Arc::clone(&parts.settings.keys),
+        ports: parts.settings.ports.clone(),
+        trunks,
         link: None,
         connected_at: Instant::now(),
         connect_at: Some(Instant::now()),
         crashes: 0,
         sessions: Sessions::default(),
-        reserved: Vec::new(),
+        reserved: Reserved::default(),
         unscanned: VecDeque::new(),
         rescan_at: Some(Instant::now()),
         reports,
@@ -106,6 +119,8 @@ struct Supervisor {
     applied: Subscription,
     relay: Arc<dyn Relay>,
     keys: Arc<MediaKeys>,
+    ports: RangeInclusive<u16>,
+    trunks: TrunkAddresses,
     link: Option<RelayLink>,
     connected_at: Instant,
     /// When to start the relay, while there is no link.
@@ -113,8 +128,8 @@ struct Supervisor {
     /// The number of consecutive runs that ended within [`STABLE_AFTER`].
     crashes: u32,
     sessions: Sessions,
-    /// The cluster's own ports, as last sent to the relay.
-    reserved: Vec<SocketAddr>,
+    /// The reserved addresses, as last sent to the relay.
+    reserved: Reserved,
     /// The slots whose calls may be missing from the index.
     unscanned: VecDeque<SlotId>,
     rescan_at: Option<Instant>,
@@ -141,6 +156,7 @@ impl Supervisor {
             tokio::select! {
                 effect = self.applied.next() => self.follow_effects(Some(effect)),
                 event = or_pending(events.map(mpsc::Receiver::recv)) => self.receive(event),
+                Ok(()) = self.trunks.config.changed() => self.follow_reserved(),
                 _ = or_pending(blocked.map(has_capacity)) => {}
                 () = ready(()), if may_read => self.read().await,
                 () = or_pending(wake.map(tokio::time::sleep_until)) => {}
@@ -195,12 +211,18 @@ impl Supervisor {
                 .filter(|address| me.sip.contains(address))
                 .collect()
         };
-        let reserved = reserved(&nodes);
-        if reserved != self.reserved {
-            self.reserved.clone_from(&reserved);
-            self.sessions.outbox.push_back(ToRelay::Reserved(reserved));
-        }
+        self.follow_reserved();
         self.sessions.hold(held, Instant::now() + self.runtime.config.sip.virtual_ip.overlap());
+    }
+
+    fn follow_reserved(&mut self) {
+        let routing = Arc::clone(&self.trunks.config.borrow().routing);
+        let nodes = self.state.nodes();
+        let current = reserved::reserved(&nodes, routing.trunks(), &self.trunks.names, &self.ports);
+        if current != self.reserved {
+            self.reserved.clone_from(&current);
+            self.sessions.outbox.push_back(ToRelay::Reserved(current));
+        }
     }
 
     /// Queues every slot for a scan. Those that are queued already keep their turn.
@@ -289,6 +311,8 @@ impl Supervisor {
             Some(FromRelay::Status(status)) => {
                 let is_stable = self.connected_at.elapsed() >= STABLE_AFTER;
                 self.health.status(status, is_stable, self.runtime.clock.monotonic());
+                // Nothing signals a new DNS result, so the heartbeat serves as a timer.
+                self.follow_reserved();
             }
             None => self.disconnected(),
         }
@@ -331,21 +355,6 @@ fn relayed_calls(state: &StateReader, slot: SlotId) -> Result<Vec<CallId>, State
 
 fn anchor_of(record: &CallRecord) -> Option<SocketAddr> {
     record.media.as_ref().filter(|_| record.end.is_none()).map(|media| media.anchor)
-}
-
-/// Returns the SIP, cluster and admin sockets of all members.
-fn reserved(nodes: &[NodeRecord]) -> Vec<SocketAddr> {
-    let mut all = BTreeSet::new();
-    for node in nodes {
-        all.extend(
-            node.listeners
-                .iter()
-                .flat_map(|listener| listener.advertised.into_iter().chain([listener.addr])),
-        );
-        all.extend(node.sip.iter().copied().chain(node.rpc.socket()));
-        all.extend([node.gossip, node.admin]);
-    }
-    all.into_iter().collect()
 }
 
 /// Returns the delay before the restart that follows this many consecutive crashes.
