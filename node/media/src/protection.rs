@@ -146,8 +146,9 @@ impl Protection {
             }
             // A context never forgets an SSRC, so a full one is replaced, as at a takeover.
             Err(SecureError::TooManySources) => {
-                let cipher = Cipher::srtp(keys);
-                self.replace(cipher);
+                if srtp.restart_outbound(keys).is_ok() {
+                    self.numbering = Numbering::new(true);
+                }
                 Err(Dropped::NoKeys)
             }
             Err(_) => Err(Dropped::Malformed),

@@ -9,8 +9,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::hash::BuildHasher as _;
 use std::ops::Range;
 
+use foldhash::quality::FixedState;
 use holdline_types::media::{Secret, SrtpKeys, SrtpSuite};
 use rtc_shared::replay_detector::{ReplayDetector, SlidingWindowDetector};
 use rtc_srtp::context::Context;
@@ -37,6 +39,10 @@ const MAX_RTCP_INDEX: u32 = (1 << 31) - 1;
 /// often. They cover 11 hours of audio, and 3 days at 1,000 packets per second.
 const SEARCHED: [Range<u64>; 2] = [1..32, 32..4096];
 
+/// The number of packets that search at full speed if no packet has been authentic yet, as after a
+/// takeover. They reach a counter of at least 543.
+const EAGER_PACKETS: u64 = 128;
+
 /// Both directions of one endpoint. An operation that fails leaves the packet unchanged.
 pub(crate) struct Srtp {
     outbound: Context,
@@ -56,6 +62,13 @@ impl Srtp {
     pub(crate) fn new(keys: &SrtpKeys) -> Result<Self, SecureError> {
         let outbound = MasterKey { suite: keys.suite, bytes: keys.local.clone() }.context()?;
         Ok(Self { outbound, sent: BTreeMap::new(), inbound: Inbound::new(keys)? })
+    }
+
+    /// Forgets the SSRCs that have been sent. The caller must not send any of them again.
+    pub(crate) fn restart_outbound(&mut self, keys: &SrtpKeys) -> Result<(), SecureError> {
+        self.outbound = MasterKey { suite: keys.suite, bytes: keys.local.clone() }.context()?;
+        self.sent.clear();
+        Ok(())
     }
 
     /// Replaces the key of received packets. The same key keeps its replay protection.
@@ -101,19 +114,20 @@ impl Srtp {
     /// while its rollover counter is searched for.
     pub(crate) fn unprotect_rtp(&mut self, packet: &mut Vec<u8>) -> Result<(), SecureError> {
         let (ssrc, sequence) = rtp_source(packet)?;
-        let Inbound { key, sources, searches } = &mut self.inbound;
-        with_source(sources, key, ssrc, |source| {
+        let Inbound { key, sources, recovery } = &mut self.inbound;
+        sources.with(key, ssrc, |source| {
             source.decrypt(packet, source.rtp.estimate(sequence)).or_else(|error| {
-                let found =
-                    searches.iter_mut().find_map(|search| search.advance(key, packet, sequence));
+                let found = recovery.search(key, packet, sequence);
                 source.decrypt(packet, found.ok_or(error)?)
             })
-        })
+        })?;
+        recovery.has_stream = true;
+        Ok(())
     }
 
     pub(crate) fn unprotect_rtcp(&mut self, packet: &mut Vec<u8>) -> Result<(), SecureError> {
         let Inbound { key, sources, .. } = &mut self.inbound;
-        with_source(sources, key, rtcp_source(packet)?, |source| {
+        sources.with(key, rtcp_source(packet)?, |source| {
             source.context.decrypt_rtcp(packet).map_err(rejected)?[..].clone_into(packet);
             Ok(())
         })
@@ -154,9 +168,8 @@ impl MasterKey {
 
 struct Inbound {
     key: MasterKey,
-    /// The SSRCs that have sent an authentic packet, the most recent last.
-    sources: Vec<Source>,
-    searches: [Search; 2],
+    sources: Sources,
+    recovery: Recovery,
 }
 
 impl Inbound {
@@ -164,7 +177,8 @@ impl Inbound {
         let key = MasterKey { suite: keys.suite, bytes: keys.remote.clone() };
         key.context()?;
         let search = |counters: Range<u64>| Search { next: counters.start, counters, state: None };
-        Ok(Self { key, sources: Vec::new(), searches: SEARCHED.map(search) })
+        let recovery = Recovery { searches: SEARCHED.map(search), failures: 0, has_stream: false };
+        Ok(Self { key, sources: Sources::default(), recovery })
     }
 }
 
@@ -187,25 +201,41 @@ impl Source {
     }
 }
 
-/// Runs `decrypt` on the source of `ssrc`. Only success adds a source or protects it from eviction.
-fn with_source(
-    sources: &mut Vec<Source>,
-    key: &MasterKey,
-    ssrc: u32,
-    decrypt: impl FnOnce(&mut Source) -> Result<(), SecureError>,
-) -> Result<(), SecureError> {
-    if let Some(at) = sources.iter().rposition(|source| source.ssrc == ssrc) {
-        decrypt(&mut sources[at])?;
-        sources[at..].rotate_left(1);
-        return Ok(());
+#[derive(Default)]
+struct Sources {
+    /// The SSRCs that have sent an authentic packet, the most recent last.
+    known: Vec<Source>,
+    /// An unused source, so that a forged SSRC does not cost a key derivation.
+    spare: Option<Source>,
+}
+
+impl Sources {
+    /// Runs `decrypt` on the source of `ssrc`. Only success adds a source or protects it from eviction.
+    fn with(
+        &mut self,
+        key: &MasterKey,
+        ssrc: u32,
+        decrypt: impl FnOnce(&mut Source) -> Result<(), SecureError>,
+    ) -> Result<(), SecureError> {
+        if let Some(at) = self.known.iter().rposition(|source| source.ssrc == ssrc) {
+            decrypt(&mut self.known[at])?;
+            self.known[at..].rotate_left(1);
+            return Ok(());
+        }
+        let mut source = match self.spare.take() {
+            Some(spare) => Source { ssrc, ..spare },
+            None => Source { ssrc, context: key.context()?, rtp: Indexes::default() },
+        };
+        if let Err(error) = decrypt(&mut source) {
+            self.spare = source.rtp.position.0.is_none().then_some(source);
+            return Err(error);
+        }
+        if self.known.len() >= MAX_INBOUND_SOURCES {
+            self.known.remove(0);
+        }
+        self.known.push(source);
+        Ok(())
     }
-    let mut source = Source { ssrc, context: key.context()?, rtp: Indexes::default() };
-    decrypt(&mut source)?;
-    if sources.len() >= MAX_INBOUND_SOURCES {
-        sources.remove(0);
-    }
-    sources.push(source);
-    Ok(())
 }
 
 /// The RTP indexes of one SSRC in one direction.
@@ -271,6 +301,37 @@ impl Position {
     }
 }
 
+/// Rations the search for rollover counters, so that a forged packet costs about one check.
+///
+/// Apart from the first [`EAGER_PACKETS`], one in eight rejected packets tries one counter. They are
+/// drawn by lot, because forged packets could use up any budget that they shared with real ones.
+struct Recovery {
+    searches: [Search; 2],
+    /// The number of packets that were rejected with their estimated index.
+    failures: u64,
+    /// Whether an RTP packet has been authentic.
+    has_stream: bool,
+}
+
+impl Recovery {
+    /// Returns the index of a rejected packet if this turn of the search finds it.
+    fn search(&mut self, key: &MasterKey, packet: &[u8], sequence: u16) -> Option<u64> {
+        self.failures += 1;
+        // The key keeps a third party from predicting the turns.
+        let lot = FixedState::default().hash_one((&key.bytes.0, self.failures));
+        let trials = match lot % 32 {
+            // Otherwise forged packets at a steady rate could take the turn of the right counter in
+            // every cycle.
+            _ if !self.has_stream && self.failures <= EAGER_PACKETS => [4 + lot % 5; 2],
+            0..=2 => [1, 0],
+            3 => [0, 1],
+            _ => return None,
+        };
+        let mut searches = self.searches.iter_mut().zip(trials);
+        searches.find_map(|(search, trials)| search.advance(key, packet, sequence, trials))
+    }
+}
+
 /// A cyclic search for the rollover counter with which a packet is authentic.
 ///
 /// All SSRCs share it, so that forged packets create no state.
@@ -281,11 +342,15 @@ struct Search {
 }
 
 impl Search {
-    /// Tries the next 4 to 8 counters. Returns the packet's index if one of them fits.
-    fn advance(&mut self, key: &MasterKey, packet: &[u8], sequence: u16) -> Option<u64> {
-        // The tag varies the number. Otherwise forged packets at a steady rate could take the turn
-        // of the right counter in every cycle.
-        for _ in 0..4 + packet.last()? % 5 {
+    /// Tries the next counters. Returns the packet's index if one of them fits.
+    fn advance(
+        &mut self,
+        key: &MasterKey,
+        packet: &[u8],
+        sequence: u16,
+        trials: u64,
+    ) -> Option<u64> {
+        for _ in 0..trials {
             if self.next == self.counters.end {
                 self.next = self.counters.start;
                 self.state = None;
@@ -298,7 +363,9 @@ impl Search {
             position.approach(context, 0, index).ok()?;
             // The tag covers the packet's own header. Ours only selects the position.
             if context.decrypt_rtp_with_header(packet, &header(0, sequence)).is_ok() {
-                *position = Position(Some(index));
+                // The source must now be moved to this counter, which takes as long as the search
+                // did. If the search stayed here, each new SSRC would cause that work at once.
+                self.next = self.counters.end;
                 return Some(index);
             }
             self.next += 1;

@@ -46,8 +46,7 @@ fn a_packet_matches_the_reference_implementation() {
 
 #[test]
 fn the_rollover_counter_is_found_in_the_middle_of_a_stream() {
-    for (counter, most_lost) in [(0, 0), (1, 0), (11, 2), (31, 7), (32, 0), (400, 92), (4095, 1016)]
-    {
+    for (counter, most_lost) in [(0, 0), (1, 0), (11, 2), (31, 7), (32, 0), (400, 92), (543, 127)] {
         let mut receiver = srtp();
         let start = counter << 16 | 40_000;
         let mut packets = stream(start).zip(start..);
@@ -64,14 +63,44 @@ fn the_rollover_counter_is_found_in_the_middle_of_a_stream() {
 fn forged_packets_do_not_stop_the_search() {
     for forged in 1..8 {
         let mut receiver = srtp();
-        let found = stream(11 << 16).take(200).any(|mut packet| {
+        let found = stream(11 << 16).take(8_000).any(|mut packet| {
             for ssrc in 0..forged {
                 assert!(receiver.unprotect_rtp(&mut rtp(ssrc, 7)).is_err());
             }
             receiver.unprotect_rtp(&mut packet).is_ok()
         });
         assert!(found, "{forged} forged packets for each real one");
-        assert_eq!(receiver.inbound.sources.len(), 1);
+        assert_eq!(receiver.inbound.sources.known.len(), 1);
+    }
+}
+
+/// Returns the number of counters that the search of the higher range has tried in vain.
+fn tried(receiver: &Srtp) -> u64 {
+    let search = &receiver.inbound.recovery.searches[1];
+    search.next - search.counters.start
+}
+
+#[test]
+fn forged_packets_search_only_once_and_derive_no_keys() {
+    for has_stream in [true, false] {
+        let mut receiver = srtp();
+        let forge = |receiver: &mut Srtp, count: u32| {
+            let is_rejected = |ssrc| receiver.unprotect_rtp(&mut rtp(ssrc, 7)).is_err();
+            assert!((0..count).all(is_rejected));
+        };
+        if has_stream {
+            receiver.unprotect_rtp(&mut stream(0).next().unwrap()).unwrap();
+        } else {
+            forge(&mut receiver, EAGER_PACKETS as u32);
+        }
+        let before = tried(&receiver);
+        forge(&mut receiver, 320);
+        assert!(tried(&receiver) - before < 40, "{before} to {}", tried(&receiver));
+        assert!(receiver.inbound.sources.spare.is_some());
+
+        // A stream is still found, however long the forging has lasted.
+        let mut packets = stream(11 << 16).take(8_000);
+        assert!(packets.any(|mut packet| receiver.unprotect_rtp(&mut packet).is_ok()));
     }
 }
 
@@ -80,7 +109,9 @@ fn a_stream_is_found_again_after_a_long_gap_and_its_past_stays_rejected() {
     let mut receiver = srtp();
     let old = stream(1 << 16).next().unwrap();
     receiver.unprotect_rtp(&mut old.clone()).unwrap();
-    assert!(stream(5 << 16).take(8).any(|mut packet| receiver.unprotect_rtp(&mut packet).is_ok()));
+    assert!(
+        stream(5 << 16).take(1_000).any(|mut packet| receiver.unprotect_rtp(&mut packet).is_ok())
+    );
     assert!((0..20).all(|_| receiver.unprotect_rtp(&mut old.clone()).is_err()));
 }
 
@@ -123,7 +154,7 @@ fn the_number_of_sources_is_bounded() {
     for ssrc in 0..MAX_OUTBOUND_SOURCES as u32 {
         receiver.unprotect_rtp(&mut protect(&mut sender, ssrc, 1).unwrap()).unwrap();
     }
-    assert_eq!(receiver.inbound.sources.len(), MAX_INBOUND_SOURCES);
+    assert_eq!(receiver.inbound.sources.known.len(), MAX_INBOUND_SOURCES);
     assert_eq!(protect(&mut sender, u32::MAX, 1), Err(SecureError::TooManySources));
     assert_eq!(protect(&mut sender, 0, 1), Err(SecureError::IndexUsed));
 }
