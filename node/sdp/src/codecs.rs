@@ -47,8 +47,9 @@ pub(crate) struct Format {
 
 impl Format {
     fn new(number: u8, rtpmap: Option<&str>, fmtp: Option<&str>) -> Self {
-        let rtpmap = rtpmap
-            .or_else(|| STATIC.iter().find(|format| format.0 == number).map(|format| format.1));
+        // The other party goes by the number of a static type, whatever name its peer has given it.
+        let assigned = STATIC.iter().find(|format| format.0 == number).map(|format| format.1);
+        let rtpmap = assigned.or(rtpmap);
         let mut fields = rtpmap.unwrap_or_default().split('/');
         let name = fields.next().unwrap_or_default().to_ascii_uppercase();
         let clock_hz = fields.next().and_then(|field| field.parse().ok()).filter(|hz| *hz > 0);

@@ -252,6 +252,19 @@ fn the_laws_of_g711_are_converted_only_if_they_differ() {
 }
 
 #[test]
+fn a_static_payload_type_cannot_be_renamed() {
+    for name in ["x@y/8000", "PCMU/8001", "telephone-event/8000", "CN/8000"] {
+        let offer = audio(&format!("RTP/AVP 0\na=rtpmap:0 {name}"));
+        let call = answered(plain_call(&offer), &audio("RTP/AVP 0"));
+        assert!(rewrite(&call, B, &offer, Role::Offer).contains("a=rtpmap:0 PCMU/8000\n"));
+        assert!(endpoint(&call, B, 0).sends.contains(&(0, 8_000)), "{name}");
+        assert_eq!(endpoint(&call, A, 0).receives, [(0, 8_000)], "{name}");
+    }
+    let disguised = audio("RTP/AVP 18\na=rtpmap:18 PCMA/8000");
+    assert_eq!(check_offer(disguised.as_bytes(), &codecs(&["PCMA"])), Err(SdpError::NoCodec));
+}
+
+#[test]
 fn a_leg_with_info_is_never_sent_events() {
     let info = MediaPolicy { dtmf: DtmfMode::Info, ..any_policy() };
     let answer = audio("RTP/AVP 8");
