@@ -42,8 +42,9 @@ pub(super) fn read(table: &Table<'_>) -> Arc<MediaPolicy> {
         /// The allowed audio codecs in order of preference, by their names in SDP, such as `PCMA`,
         /// `PCMU`, `G722` or `opus`. DTMF events and comfort noise are always allowed.
         codecs: ty::list(ty::text("codec name", parse_codec)).length(1..=MAX_LIST_LENGTH), defaults_to("all");
-        /// The private networks to which the relay may send this side's media. Public addresses, the
-        /// source of its SIP messages and a trunk's `sources` are always allowed.
+        /// The private networks, and the cluster's own hosts, to which the relay may send this side's
+        /// media. Other public addresses, the source of its SIP messages and a trunk's `sources` are
+        /// always allowed. SIP ports never are.
         media_networks: ty::list(ty::cidr()).length(0..=MAX_LIST_LENGTH), or_default();
     }
     policy.networks = media_networks;
