@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use holdline_model::{CdrFilter, CursorStart, Name, NumberPattern};
 
-use super::alarms::{Webhook, is_url_without_credentials, parse_signing_key, parse_token};
+use super::alarms::{
+    Webhook, is_url_without_credentials, parse_signing_key, parse_token, without_query,
+};
 use crate::error::{InvalidValue, invalid, is_not};
 use crate::reader::{Table, keys, ty};
 
@@ -234,7 +236,8 @@ fn read_destination(table: &Table<'_>, kind: Option<&str>) -> Option<(Destinatio
             let key =
                 table.check("secret", secret.as_deref().map(parse_signing_key).transpose())?;
             let basic = login.map(|login| (login.user, login.secret));
-            (Destination::Https(Webhook::new(table, url.clone(), key, token, basic)), url)
+            let location = without_query(&url);
+            (Destination::Https(Webhook::new(table, url, key, token, basic)), location)
         }
     })
 }
@@ -407,6 +410,7 @@ mod tests {
             (format!("{POSTGRES}password = 'hunter2'"), "postgres://db/billing table holdline_cdrs"),
             (format!("{S3}secret = 'hunter2'\nprefix = '/a/b'"), "s3://b/a/b/ at https://s3"),
             ("type = 'https'\nurl = 'https://h/{token}'\ntoken = 'hunter2'".into(), "https://h/{token}"),
+            ("type = 'https'\nurl = 'https://h/?v=2&sig={token}'\ntoken = 'hunter2'".into(), "https://h/?..."),
             (
                 "type = 'kafka'\nbrokers = ['k:1']\ntopic = 't'\nusername = 'u'\npassword = 'hunter2'".into(),
                 "topic t at k:1",
@@ -432,6 +436,11 @@ mod tests {
             (format!("{S3}secret = 's'\n[[sink]]\nname = 'b'\n{S3}secret = 's'"), "its own prefix"),
             (format!("{S3}secret = 's'\nprefix = 'a/./b'"), "remove that part"),
             (format!("{S3}secret = 's'\nprefix = 'a/../b'"), "remove that part"),
+            ("type = 'https'\nurl = 'https://h/?api_key=hunter2'".to_owned(), "write {token}"),
+            (
+                format!("type = 'https'\nurl = 'https://h/?{}'", "hunter2".repeat(4)),
+                "write {token}",
+            ),
             ("type = 'mysql'".to_owned(), "one of postgres"),
         ] {
             let error = sink(&keys).unwrap_err();

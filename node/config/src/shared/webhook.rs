@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use holdline_model::delivery::WebhookFilter;
 use holdline_model::event::EventType;
 
-use super::alarms::{Webhook, parse_signing_key, parse_token};
+use super::alarms::{Webhook, parse_signing_key, parse_token, without_query};
 use crate::error::{InvalidValue, invalid};
 use crate::reader::{Table, keys, ty};
 use crate::secret::read_shared_secret;
@@ -16,7 +16,7 @@ use crate::secret::read_shared_secret;
 pub struct WebhookConfig {
     pub filter: WebhookFilter,
     pub target: Webhook,
-    /// The URL for display, without its token.
+    /// The URL for display, without its token and query.
     pub location: String,
     /// The file with the signing key, unless `target` has the key.
     pub secret_file: Option<PathBuf>,
@@ -66,9 +66,10 @@ pub(super) fn read(table: &Table<'_>) -> Option<WebhookConfig> {
         Some(groups) => groups.into_iter().flatten().collect(),
         None => EventType::ALL.into(),
     };
-    let location = url?;
+    let url = url?;
+    let location = without_query(&url);
     Some(WebhookConfig {
-        target: Webhook::new(table, location.clone(), secret, token, None),
+        target: Webhook::new(table, url, secret, token, None),
         filter: WebhookFilter { name: name?, tenant, events: events.into_iter().collect() },
         location,
         secret_file,
