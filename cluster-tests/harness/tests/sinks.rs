@@ -113,10 +113,9 @@ async fn postgres_gets_each_cdr_once_through_an_outage_a_rejected_row_and_its_ow
     database.query(&format!("ALTER TABLE holdline_cdrs ADD CHECK (id <> '{poison}')")).unwrap();
     failure(&stage, "db", "28P01").await;
     set_user("unknown", "holdline").await;
-    failure(&stage, "db", &format!("holdline sink seek db {poison}")).await;
-    assert_eq!(stored(&database, "holdline_cdrs"), ids(&all[..6]));
-    cli(&stage.cluster, &format!("sink seek db {poison}"));
+    wait_sink(&stage, "db", |sink| sink.quarantined == [poison.to_string()]).await;
     caught_up(&stage, "db").await;
+    assert_eq!(stored(&database, "holdline_cdrs"), ids(&all));
     assert_eq!(stored(&database, "attempts"), ids(&all));
 
     // The database returns to an earlier state, and has lost a column as if Holdline had gained one.
@@ -129,6 +128,7 @@ async fn postgres_gets_each_cdr_once_through_an_outage_a_rejected_row_and_its_ow
     calls(&mut stage, 1, 3).await;
     caught_up(&stage, "db").await;
     assert_eq!(stored(&database, "holdline_cdrs"), ids(&stage.cdrs().await.unwrap()));
+    wait_sink(&stage, "db", |sink| sink.quarantined.is_empty()).await;
     until("no alarm", async || is_raised(&cli(&stage.cluster, "alarm list")) == [false; 2]).await;
 
     // A unique index of the operator's own must stop the sink, and not swallow the CDR.

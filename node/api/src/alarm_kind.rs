@@ -179,7 +179,12 @@ alarm_kinds! {
     SinkFailing "sink_failing" Warning, blocks_restart = false:
         "CDRs cannot be delivered to a sink. They are kept, and calls are not affected."
         => "Run `holdline sink list` for the current error, and fix the destination or the \
-            `[[sink]]`. If the destination rejects one CDR for good, skip it with `holdline sink seek`.";
+            `[[sink]]`.";
+    SinkQuarantine "sink_quarantine" Warning, blocks_restart = false:
+        "A sink's destination has rejected CDRs, and the sink has continued without them. They and \
+            all later CDRs are not purged."
+        => "Run `holdline sink show NAME` for their IDs and the error. Fix the destination and run \
+            `holdline sink replay NAME`, or run `holdline sink discard NAME`.";
     SinkLagging "sink_lagging" Warning, blocks_restart = false:
         "A CDR has been waiting for a sink for longer than its `interval_ms` plus `max_lag_s`."
         => "Run `holdline sink list`. If the sink works but is too slow, raise its `batch_size`.";

@@ -1,7 +1,8 @@
 //! The outbox: delivers committed records to destinations outside the cluster, in order and at least
 //! once. Alarm receivers, CDR sinks, webhooks and status callbacks are its [`Feed`]s.
 //!
-//! Invariant: a cursor is committed only after the destination has accepted the records before it.
+//! Invariant: a cursor is committed only after the destination has accepted the records before it,
+//! or together with the quarantine of one that it has rejected.
 //!
 //! Invariant: only the leader delivers, and a quorum confirms its term before each batch. A leader
 //! that is deposed during a write can therefore repeat one batch, and no more.
@@ -64,6 +65,9 @@ pub(crate) enum Failure {
     Cluster(ReplicaError),
     /// The cause, for the operator.
     Delivery(String),
+    /// The destination responds, but rejects the next record. The feed continues after this pause,
+    /// because a backoff would delay the records behind that one.
+    Stalled(String, Duration),
 }
 
 impl From<ReplicaError> for Failure {
@@ -209,9 +213,17 @@ pub(crate) async fn deliver(
         if let Some(probe_at) = breaker.probe_at() {
             sleep_until(probe_at).await;
         }
+        let was_failing = matches!(*state.borrow(), DeliveryState::Failing(_));
+        let report = |mut error: String| {
+            error.truncate(error.floor_char_boundary(MAX_ERROR_BYTES));
+            if !was_failing {
+                warn!(event = "outbox.delivery_failed", ?kind, %name, error, "cannot deliver; retrying");
+            }
+            state.send_replace(DeliveryState::Failing(error));
+        };
         match round(&mut feed, &fence).await {
             Ok(pause) => {
-                if breaker.is_open() {
+                if was_failing {
                     info!(event = "outbox.delivery_resumed", ?kind, %name, "delivery works again");
                 }
                 breaker.record_success();
@@ -222,12 +234,13 @@ pub(crate) async fn deliver(
                 debug!(?kind, %name, %error, "delivery waits for the cluster");
                 sleep(feed.period()).await;
             }
-            Err(Failure::Delivery(mut error)) => {
-                error.truncate(error.floor_char_boundary(MAX_ERROR_BYTES));
-                if !breaker.is_open() {
-                    warn!(event = "outbox.delivery_failed", ?kind, %name, error, "cannot deliver; retrying");
-                }
-                state.send_replace(DeliveryState::Failing(error));
+            Err(Failure::Stalled(error, pause)) => {
+                report(error);
+                breaker.record_success();
+                sleep(pause).await;
+            }
+            Err(Failure::Delivery(error)) => {
+                report(error);
                 let first_delay = feed.period();
                 let max_delay = first_delay * MAX_BACKOFF_PERIODS;
                 breaker.record_failure(RetryPolicy { first_delay, max_delay }, Instant::now());

@@ -8,8 +8,8 @@
 //! has been configured for a whole grace period.
 
 use holdline_model::{
-    CdrCommand, CdrId, CdrRange, CdrRetention, LostCdrs, Millis, PendingRetention, PurgeCdrs,
-    Rejection, Reply, State, limits,
+    CdrCommand, CdrRange, CdrRetention, LostCdrs, Millis, PendingRetention, PurgeCdrs, Rejection,
+    Reply, State, limits,
 };
 
 use crate::outcome::out_of_bounds;
@@ -121,17 +121,14 @@ fn raise_floor(
         return Err(out_of_bounds("purge"));
     }
     // The CDR at a cursor has been read, so that one may be purged too.
-    let held = retention.slowest().filter(|cursor| purge.before > successor(cursor.position));
+    let held = retention.slowest();
+    let held = held.filter(|cursor| purge.before > CdrRange::of(cursor.holds_after()).to);
     if let Some(cursor) = held.filter(|_| !purge.forced) {
-        return Err(Rejection::CdrHeld { name: cursor.name.clone(), position: cursor.position });
+        let position = cursor.holds_after();
+        return Err(Rejection::CdrHeld { name: cursor.name.clone(), position });
     }
     retention.floor = purge.before;
     retention.purged = retention.purged.saturating_add(u64::from(purge.records));
     crate::cursors::skip_purged(retention);
     Ok(())
-}
-
-/// Returns the smallest ID above `id`.
-const fn successor(id: CdrId) -> CdrId {
-    CdrId { index: id.index, position: id.position.saturating_add(1) }
 }

@@ -5,12 +5,15 @@
 //!
 //! Invariant: only the holder of the newest claim plans or advances a sink's cursor.
 //!
+//! Invariant: a CDR at or before a sink's cursor is delivered, filtered out, skipped by an operator,
+//! or in the sink's quarantine, which has no later CDR.
+//!
 //! Invariant: a consumer's cursor moves only forward, and only from the position that the client
 //! has read.
 
 use holdline_model::{
-    CdrCursor, CdrFilter, CdrId, CdrRetention, CursorChange, CursorCommand, CursorKind,
-    CursorStart, Millis, Name, Rejection, limits,
+    CdrCursor, CdrFilter, CdrId, CdrRange, CdrRetention, CursorChange, CursorCommand, CursorKind,
+    CursorStart, Millis, Name, Quarantine, RejectedCdr, Rejection, limits,
 };
 
 use crate::LogPosition;
@@ -38,7 +41,11 @@ pub(crate) fn apply(
         CursorChange::Claim
         | CursorChange::Plan { .. }
         | CursorChange::Advance { .. }
-        | CursorChange::Seek(_) => CursorKind::Sink,
+        | CursorChange::Seek(_)
+        | CursorChange::Quarantine { .. }
+        | CursorChange::Replay
+        | CursorChange::Replayed { .. }
+        | CursorChange::Discard => CursorKind::Sink,
     };
     let cursor =
         retention.cursors.iter_mut().find(|cursor| cursor.kind == kind && cursor.name == *name);
@@ -58,7 +65,10 @@ pub(crate) fn apply(
             cursor.at = *at;
         }
         CursorChange::Claim => cursor.fence = entry.index,
-        CursorChange::Plan { fence, .. } | CursorChange::Advance { fence, .. }
+        CursorChange::Plan { fence, .. }
+        | CursorChange::Advance { fence, .. }
+        | CursorChange::Quarantine { fence, .. }
+        | CursorChange::Replayed { fence, .. }
             if fence != cursor.fence =>
         {
             return Err(moved);
@@ -79,12 +89,45 @@ pub(crate) fn apply(
         }
         CursorChange::Seek(start) => {
             let position = resolve(start, oldest, entry)?;
-            *cursor = CdrCursor { at: *at, ..new(kind, name, position, entry) };
+            let quarantine = std::mem::take(&mut cursor.quarantine);
+            *cursor = CdrCursor { at: *at, quarantine, ..new(kind, name, position, entry) };
         }
+        CursorChange::Quarantine { ref rejected, .. } => {
+            if rejected.id <= cursor.position {
+                return Err(moved);
+            }
+            cursor.position = resolve(CursorStart::After(rejected.id), oldest, entry)?;
+            cursor.at = *at;
+            cursor.quarantine.reason = reason(rejected);
+            cursor.quarantine.add(rejected.id);
+        }
+        CursorChange::Replay => cursor.quarantine.replay_from = Some(CdrRange::ALL.from),
+        CursorChange::Replayed { range, ref rejected, .. } => {
+            replayed(&mut cursor.quarantine, range, rejected.as_ref());
+        }
+        CursorChange::Discard => cursor.quarantine = Quarantine::default(),
         CursorChange::Create { .. } | CursorChange::Remove => {}
     }
+    // The CDRs after a cursor that has moved back are sent again anyway.
+    cursor.quarantine.remove(CdrRange::starting_at(CdrRange::of(cursor.position).to));
     skip_purged(retention);
     Ok(())
+}
+
+fn replayed(quarantine: &mut Quarantine, range: CdrRange, rejected: Option<&RejectedCdr>) {
+    // Otherwise an operator has started the replay again meanwhile.
+    if quarantine.next_replay().is_some_and(|next| next.from >= range.from) {
+        quarantine.replay_from = Some(range.to);
+    }
+    if let Some(rejected) = rejected {
+        quarantine.reason = reason(rejected);
+    }
+    quarantine.remove(CdrRange { to: rejected.map_or(range.to, |rejected| rejected.id), ..range });
+}
+
+fn reason(RejectedCdr { reason, .. }: &RejectedCdr) -> String {
+    let end = reason.floor_char_boundary(RejectedCdr::MAX_REASON_BYTES);
+    reason.get(..end).unwrap_or_default().to_owned()
 }
 
 /// Gives each sink of a new configuration version a cursor, and retires those of all other sinks.
@@ -123,8 +166,11 @@ pub(crate) fn configure(
 pub(crate) fn skip_purged(retention: &mut CdrRetention) {
     let floor = retention.floor;
     let purged = retention.last_purged();
-    for cursor in &mut retention.cursors {
-        if cursor.kind == CursorKind::Sink && cursor.position < purged {
+    for cursor in retention.cursors.iter_mut().filter(|cursor| cursor.kind == CursorKind::Sink) {
+        if cursor.quarantine.remove(CdrRange { to: floor, ..CdrRange::ALL }) {
+            cursor.missed_before = Some(floor);
+        }
+        if cursor.position < purged {
             cursor.position = purged;
             cursor.missed_before = Some(floor);
             cursor.planned = cursor.planned.filter(|batch| batch.last > purged);

@@ -343,6 +343,18 @@ pub fn erase_event(event: &mut Event) {
     }
 }
 
+/// Replaces every run of digits in a free text that is long enough to be a phone number.
+#[must_use]
+pub fn without_numbers(text: &str) -> String {
+    let runs =
+        text.as_bytes().chunk_by(|one, other| one.is_ascii_digit() == other.is_ascii_digit());
+    let kept = runs.flat_map(|run| {
+        let is_number = run.len() >= MIN_DIGITS_IN_TEXT && run.iter().all(u8::is_ascii_digit);
+        if is_number { ERASED.as_bytes() } else { run }
+    });
+    String::from_utf8_lossy(&kept.copied().collect::<Vec<u8>>()).into_owned()
+}
+
 fn erased_aor() -> Aor {
     Aor::in_uri(ERASED_URI).expect("the URI has a user and a domain")
 }

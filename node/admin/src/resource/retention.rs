@@ -143,7 +143,8 @@ impl Retention {
     /// Returns how many CDRs a purge would remove.
     async fn purgeable(&self, cutoff: CdrCutoff, forced: bool) -> Result<u64, ReplicaError> {
         let retention = self.replica.state.cdr_retention();
-        let last = retention.slowest().map(|cursor| cursor.position).filter(|_| !forced);
+        let last =
+            retention.slowest().map(holdline_model::CdrCursor::holds_after).filter(|_| !forced);
         let oldest = self
             .replica
             .run_low_priority(move |state| state.oldest_cdrs(cutoff, last, usize::MAX, forced));

@@ -73,6 +73,34 @@ impl SinkApi<Context> for Sinks {
         self.get_sink(context, name).await
     }
 
+    async fn replay_quarantine(
+        &self,
+        context: &Context,
+        name: String,
+    ) -> Result<SinkView, Problem> {
+        let cursor = find_cursor(&self.replica, CursorKind::Sink, &name)?;
+        let effect = format!("sends {} again", quarantined(&cursor));
+        self.cursors.change(cursor.name, CursorChange::Replay).await?;
+        context.caller.audit([effect]);
+        self.get_sink(context, name).await
+    }
+
+    async fn discard_quarantine(
+        &self,
+        context: &Context,
+        name: String,
+        query: YesQuery,
+    ) -> Result<SinkView, Problem> {
+        let cursor = find_cursor(&self.replica, CursorKind::Sink, &name)?;
+        let effect = format!("gives up the delivery of {}", quarantined(&cursor));
+        if !query.yes {
+            return Err(ClusterApiError::unconfirmed(effect).into());
+        }
+        self.cursors.change(cursor.name, CursorChange::Discard).await?;
+        context.caller.audit([effect]);
+        self.get_sink(context, name).await
+    }
+
     async fn list_cdr_consumers(&self, _: &Context) -> Result<CdrConsumersView, Problem> {
         let mut items = Vec::new();
         let cursors = self.replica.state.cdr_retention().cursors;
@@ -195,6 +223,8 @@ impl Sinks {
                 node: leader,
                 error,
                 missed_before: cursor.missed_before,
+                quarantined: cursor.quarantine.ids().collect(),
+                rejection: Some(cursor.quarantine.reason.clone()).filter(|text| !text.is_empty()),
             });
         }
         views
@@ -241,6 +271,12 @@ pub(super) fn find_cursor(
     name: &str,
 ) -> Result<CdrCursor, Problem> {
     replica.state.cdr_retention().cursor(kind, name).cloned().ok_or_else(|| unknown(kind, name))
+}
+
+fn quarantined(cursor: &CdrCursor) -> String {
+    let ids: Vec<_> = cursor.quarantine.ids().collect();
+    let ids = if ids.is_empty() { "none".to_owned() } else { ids.join(", ") };
+    format!("the quarantined CDRs of sink \"{}\" ({ids})", cursor.name)
 }
 
 /// Checks the syntax of a new consumer's names, and the size of its filter.

@@ -270,8 +270,7 @@ pub struct CdrView {
     /// The part of `price` that the tenant's spend limits did not cover, such as talk time during an
     /// outage; `null` if there is none.
     #[view(tenant)]
-    // With the schema of an amount, its PostgreSQL column would change from `text` to `numeric`.
-    #[schema(value_type = Option<String>)]
+    #[schema(value_type = Option<schema::Money>)]
     pub overrun: Option<Money>,
     /// The currency of `price` and `cost`, such as `EUR`.
     #[view(tenant)]

@@ -220,7 +220,7 @@ impl CdrRetentionView {
             purged_before: retention.floor,
             purged: retention.purged,
             held_by: slowest.map(|cursor| format!("{} {}", cursor.kind.as_str(), cursor.name)),
-            held_after: slowest.map(|cursor| cursor.position),
+            held_after: slowest.map(holdline_model::CdrCursor::holds_after),
             lost: retention.lost.iter().map(LostCdrsView::from).collect(),
         }
     }

@@ -43,6 +43,26 @@ endpoints! {
         problems: [NotFound, CdrsHeld, ConfirmationRequired],
     }
 
+    /// Send a sink's quarantined CDRs again
+    ///
+    /// Each is sent once, in the background. One that is rejected again stays in the quarantine.
+    fn replay_quarantine(#[path(SINK_NAME)] name: String) -> SinkView {
+        route: POST "/v1/sinks/{name}/quarantine/replay",
+        roles: ADMIN,
+        audit: Change,
+        responses: [status(200, "The sink")],
+        problems: [NotFound],
+    }
+
+    /// Empty a sink's quarantine, so that its CDRs are never delivered and can be purged
+    fn discard_quarantine(#[path(SINK_NAME)] name: String, query: YesQuery) -> SinkView {
+        route: DELETE "/v1/sinks/{name}/quarantine",
+        roles: ADMIN,
+        audit: Change,
+        responses: [status(200, "The sink")],
+        problems: [NotFound, ConfirmationRequired],
+    }
+
     /// List the CDR consumers
     fn list_cdr_consumers() -> CdrConsumersView {
         route: GET "/v1/cdrs/consumers",
@@ -127,7 +147,7 @@ pub struct SinkView {
     /// like `lag_s`, while this node is still fetching these CDRs.
     #[view(column = "Pending", cell = Self::backlog)]
     pub pending: Option<u64>,
-    /// Every CDR up to this id has been delivered, or does not pass the filter.
+    /// Every CDR up to this id has been delivered or quarantined, or does not pass the filter.
     #[view(column = "Cursor")]
     #[serde(with = "as_text")]
     #[schema(value_type = schema::CdrId)]
@@ -153,15 +173,26 @@ pub struct SinkView {
     #[serde(with = "as_text::optional")]
     #[schema(value_type = Option<schema::CdrId>)]
     pub missed_before: Option<CdrId>,
+    /// The ids of the CDRs that the destination has rejected, oldest first. Beyond 256, some items
+    /// are ranges such as `4711.0 to 4790.2`, which also contain delivered CDRs.
+    #[view(detail = "Quarantined")]
+    pub quarantined: Vec<String>,
+    /// The destination's error for the last CDR that it rejected; `null` if none is quarantined.
+    #[view(detail = "Rejection")]
+    pub rejection: Option<String>,
 }
 
 impl SinkView {
     /// Counting the pending CDRs reads them, so it stops here.
     pub const MAX_PENDING: usize = 1_000;
 
-    /// Describes the last error and the missed CDRs, which do not fit into a list.
+    /// Describes the last error and the missed and quarantined CDRs, which do not fit into a list.
     pub fn problems(&self) -> impl Iterator<Item = String> {
-        self.error.clone().into_iter().chain(self.gap())
+        let quarantine = self.quarantined.first().zip(self.rejection.as_ref());
+        let quarantine = quarantine.map(|(oldest, reason)| {
+            format!("CDRs are quarantined, starting with {oldest}: {reason}")
+        });
+        self.error.clone().into_iter().chain(self.gap()).chain(quarantine)
     }
 
     fn gap(&self) -> Option<String> {

@@ -425,7 +425,7 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
         "Push all CDRs to PostgreSQL",
         "sink add billing type=postgres url=postgres://db/billing username=cdrs password=@password.txt",
     ),
-    ("Skip a CDR that a sink rejects", "sink seek billing 4711.0"),
+    ("Send the CDRs that a sink has rejected again", "sink replay billing"),
     (
         "Post the end of every call to a URL",
         "webhook add crm url=https://crm.example.com/events secret=@key.txt events=call.completed",

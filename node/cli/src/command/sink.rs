@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::SeekQuery;
+use holdline_api::{SeekQuery, YesQuery};
 
 use super::resource::{self, ResourceCommand};
 use crate::error::CliError;
@@ -20,6 +20,16 @@ pub(crate) enum SinkCommand {
         /// Where the sink continues: after the CDR with this ID, at the `oldest` CDR, or `now`
         to: String,
     },
+    /// Send a sink's quarantined CDRs again
+    Replay {
+        /// Sink name
+        name: String,
+    },
+    /// Give up the delivery of a sink's quarantined CDRs
+    Discard {
+        /// Sink name
+        name: String,
+    },
     #[command(flatten)]
     Change(ResourceCommand),
 }
@@ -33,6 +43,17 @@ pub(crate) fn run(
         SinkCommand::List => list(target, output),
         SinkCommand::Seek { name, to } => {
             let request = |yes| api::seek_sink(name, &SeekQuery { to: to.clone(), yes });
+            let Some(sink) = target.fetch_confirmed(request, output)? else { return Ok(()) };
+            Ok(output.details(&sink)?)
+        }
+        SinkCommand::Replay { name } => {
+            let Some(sink) = target.fetch(api::replay_quarantine(name), output)? else {
+                return Ok(());
+            };
+            Ok(output.details(&sink)?)
+        }
+        SinkCommand::Discard { name } => {
+            let request = |yes| api::discard_quarantine(name, &YesQuery { yes });
             let Some(sink) = target.fetch_confirmed(request, output)? else { return Ok(()) };
             Ok(output.details(&sink)?)
         }

@@ -15,6 +15,8 @@ fn a_sink_is_added_changed_moved_and_removed() {
     sink(&["set", "erp", "exclude_tenants=selftest", "--yes"]);
     has(&sink(&["show", "erp"]), &["filter exclude_tenants=selftest", "cursor 0.0"]);
     has(&sink(&["seek", "erp", "1.1", "--yes"]), &["cursor 1.1"]);
+    has(&sink(&["replay", "erp"]), &["cursor 1.1"]);
+    has(&sink(&["discard", "erp", "--yes"]), &["cursor 1.1"]);
     let (_, error) = holdline(&["sink", "remove", "erp", "--url", &cluster.url]).error();
     has(&error, &["removes 1 of 1 sinks"]);
     sink(&["remove", "erp", "--yes"]);

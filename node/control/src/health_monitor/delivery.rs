@@ -8,7 +8,7 @@ use holdline_model::delivery::QueueId;
 use holdline_model::{CdrRetention, CursorKind, Millis};
 
 use crate::health::AlarmKind::{
-    ConsumerStalled, ReceiverFailing, SinkFailing, SinkLagging, WebhookDeadLetters,
+    ConsumerStalled, ReceiverFailing, SinkFailing, SinkLagging, SinkQuarantine, WebhookDeadLetters,
     WebhookEventsLost, WebhookFailing,
 };
 use crate::health::Observation;
@@ -33,7 +33,7 @@ pub(super) fn observe_feeds(outbox: &Outbox, config: &SharedConfig, seen: &mut O
     }
 }
 
-/// Adds the sinks that lag, and the consumer that delays purging.
+/// Adds the sinks that lag or have quarantined CDRs, and the consumer that delays purging.
 pub(super) async fn observe_cursors(
     cursors: &Cursors,
     config: &SharedConfig,
@@ -45,6 +45,16 @@ pub(super) async fn observe_cursors(
         let name = &sink.name;
         let max_lag = sink.interval + sink.max_lag;
         let Some(cursor) = retention.cursor(CursorKind::Sink, name) else { continue };
+        if let Some(oldest) = cursor.quarantine.ranges.first().map(|range| range.from) {
+            let reason = &cursor.quarantine.reason;
+            seen.found.push(SinkQuarantine.finding(
+                name,
+                &format!("sink {name} has quarantined rejected CDRs, starting with {oldest}: {reason}"),
+                &format!(
+                    "run `holdline sink show {name}`, fix the destination, and run `holdline sink replay {name}`"
+                ),
+            ));
+        }
         match cursors.unread(cursor, 1).await {
             Ok(cdrs) if cursors.lag(&cdrs) <= max_lag => {}
             Ok(_) => seen.found.push(SinkLagging.finding(

@@ -190,7 +190,7 @@ async fn purge(
     at: Millis,
 ) -> Result<usize, ReplicaError> {
     let retention = state.cdr_retention();
-    let last = retention.slowest().map(|cursor| cursor.position).filter(|_| !forced);
+    let last = retention.slowest().map(holdline_model::CdrCursor::holds_after).filter(|_| !forced);
     let reader = state.clone();
     // Only a forced purge skips CDRs that this node has not fetched.
     let scan = move || reader.oldest_cdrs(cutoff, last, PURGE_BATCH, forced);

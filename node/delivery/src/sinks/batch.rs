@@ -2,12 +2,13 @@
 
 use holdline_api::CdrView;
 use holdline_config::Destination;
-use holdline_model::{Cdr, CdrId, PlannedBatch};
+use holdline_model::{Cdr, CdrId, Name, PlannedBatch};
 
 /// One CDR in the format of a sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) id: CdrId,
+    pub(super) tenant: Name,
     /// A JSON object or a line of CSV, without a line ending.
     pub(super) text: String,
 }
@@ -17,6 +18,8 @@ pub(super) struct Record {
 pub(super) struct Batch {
     pub(super) bounds: PlannedBatch,
     pub(super) records: Vec<Record>,
+    /// Whether the batch follows the cursor. A probe or a replay does not, and leaves it in place.
+    pub(super) is_next: bool,
 }
 
 /// The right to write to a sink, as committed by the cluster.
@@ -42,7 +45,7 @@ impl Record {
             Destination::S3(sink) if sink.is_csv => view.csv(),
             _ => serde_json::to_string(&view).expect("all map keys are strings"),
         };
-        Self { id: cdr.id, text }
+        Self { id: cdr.id, tenant: cdr.tenant.clone(), text }
     }
 }
 

@@ -20,7 +20,7 @@ use holdline_model::{CdrId, Millis};
 use super::batch::{Batch, Claim};
 use super::{kafka, postgres, s3};
 
-/// An open sink. It must be dropped after an error.
+/// An open sink. It must be dropped after an error, other than a rejection of the content.
 #[derive(Debug)]
 pub(super) struct Connection(Connector);
 

@@ -3,8 +3,10 @@
 //! A feed claims the sink's cursor once, and then repeats: read a batch, commit its bounds if the
 //! destination names batches by them, write it, and advance the cursor.
 //!
-//! Invariant: a CDR that the destination rejects is never skipped. The batch is halved until that CDR
-//! is alone, and the sink then fails until the destination accepts it or an operator moves the cursor.
+//! A batch that the destination rejects is halved until the rejected CDR is alone.
+//!
+//! Invariant: a CDR is quarantined only if the destination rejects it alone, after it has accepted a
+//! later one (see [`super::stall`]). A destination that rejects everything therefore stops its sink.
 
 use std::io;
 use std::sync::Arc;
@@ -12,14 +14,20 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use holdline_config::{Destination, SinkConfig};
-use holdline_model::{CdrCursor, CdrFilter, CdrId, CursorChange, PlannedBatch, Rejection};
+use holdline_model::privacy::without_numbers;
+use holdline_model::{
+    Cdr, CdrCursor, CdrId, CdrRange, CursorChange, PlannedBatch, RejectedCdr, Rejection,
+};
 use holdline_replica::{Replica, ReplicaError};
 use holdline_storage::{CdrQuery, CdrReadError, StateReader};
 use holdline_switch::active_config::ActiveConfig;
 use tokio::sync::watch;
+use tokio::time::Instant;
+use tracing::warn;
 
 use super::batch::{Batch, Claim, Record};
 use super::connection::Connection;
+use super::stall::Stall;
 use crate::cursors::Cursors;
 use crate::files::trusted_roots;
 use crate::outbox::{Failure, Feed};
@@ -35,19 +43,39 @@ pub(super) struct SinkFeed {
     connection: Option<Connection>,
     /// The size of the next batch, which is small while a rejected CDR is being isolated.
     limit: usize,
+    /// Set while the CDR at the cursor is rejected, and no later one has been accepted.
+    stall: Option<Stall>,
+    /// The last probe that the destination has accepted over this connection. It is not sent again.
+    accepted_probe: Option<CdrId>,
+    /// A replay takes turns with new CDRs, so that it does not delay them.
+    is_replays_turn: bool,
 }
 
 /// A batch that has been read.
 pub(super) struct NextBatch {
     batch: Batch,
+    purpose: Purpose,
     /// Whether further CDRs are waiting.
     has_more: bool,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    /// The CDRs after the cursor.
+    Next,
+    /// One CDR beyond a rejected one.
+    Probe,
+    /// The first CDRs of this quarantined range.
+    Replay(CdrRange),
+}
+
+/// The change of the cursor after a write, and the pause before the next.
+type Written = (Option<CursorChange>, Result<Duration, Failure>);
+
 #[async_trait]
 impl Feed for SinkFeed {
     type Batch = NextBatch;
-    type Position = CdrId;
+    type Position = CursorChange;
 
     fn period(&self) -> Duration {
         POLL_EVERY
@@ -56,7 +84,9 @@ impl Feed for SinkFeed {
     async fn is_due(&mut self) -> bool {
         let Ok(cursor) = self.cursors.of_sink(&self.config.name) else { return true };
         let is_open = self.connection.is_some() && self.fence == Some(cursor.fence);
-        !is_open || !self.cursors.unread(&cursor, 1).await.is_ok_and(|cdrs| cdrs.is_empty())
+        !is_open
+            || cursor.quarantine.replay_from.is_some()
+            || !self.cursors.unread(&cursor, 1).await.is_ok_and(|cdrs| cdrs.is_empty())
     }
 
     async fn read(&mut self) -> Result<Option<NextBatch>, Failure> {
@@ -67,56 +97,59 @@ impl Feed for SinkFeed {
         }
         let cursor = self.open().await?;
         let fence = cursor.fence;
-        let is_planned = cursor.planned.is_some();
-        let config = Arc::clone(&self.config);
-        let limit = self.limit;
-        let filter = self.cursors.follow_renames(&config.filter)?;
-        let collected =
-            move |state: &StateReader| collect(state, &config.destination, &filter, &cursor, limit);
-        let found = self.replica.read(collected).await?;
-        let is_named = matches!(self.config.destination, Destination::S3(_))
-            && !holdline_model::mutant::is("batch-not-planned");
-        if let Some(NextBatch { batch: Batch { bounds, records }, .. }) = &found
-            && (is_named && !is_planned && !records.is_empty())
-        {
-            self.change(CursorChange::Plan { fence, batch: *bounds }).await?;
+        if let Some(stall) = self.stall.clone().filter(|stall| Instant::now() < stall.retry_at) {
+            let probe = self.collect(Purpose::Probe, stall.examined, None).await?;
+            return probe.map(Some).ok_or(Failure::Stalled(stall.error, POLL_EVERY));
+        }
+        let replay = cursor.quarantine.next_replay().filter(|_| self.stall.is_none());
+        self.is_replays_turn = replay.is_some() && !self.is_replays_turn;
+        if !self.is_replays_turn {
+            let found = self.read_next(&cursor).await?;
+            if found.is_some() {
+                let has_replay = replay.is_some();
+                return Ok(
+                    found.map(|next| NextBatch { has_more: next.has_more || has_replay, ..next })
+                );
+            }
+        }
+        let Some(range) = replay else { return Ok(None) };
+        let found = self.collect(Purpose::Replay(range), range.before(), None).await?;
+        if found.is_none() {
+            self.change(CursorChange::Replayed { fence, range, rejected: None }).await?;
         }
         Ok(found)
     }
 
-    async fn write(
-        &mut self,
-        NextBatch { batch, has_more }: NextBatch,
-    ) -> (Option<CdrId>, Result<Duration, Failure>) {
-        let Some(connection) = &mut self.connection else { return (None, Ok(POLL_EVERY)) };
-        let name = &self.config.name;
-        let count = batch.records.len();
-        let Err(error) = connection.write(&batch, self.replica.clock.utc()).await else {
-            self.limit = self.limit.saturating_mul(2).min(self.config.batch_size);
-            let pause = if has_more { BACKLOG_PAUSE } else { self.config.interval };
-            return (Some(batch.bounds.last), Ok(pause));
+    async fn write(&mut self, next: NextBatch) -> Written {
+        let (Some(connection), Some(fence)) = (&mut self.connection, self.fence) else {
+            return (None, Ok(POLL_EVERY));
         };
-        self.connection = None;
-        let outcome = match (error.kind(), count) {
-            (io::ErrorKind::InvalidInput, 2..) => {
-                self.limit = count / 2;
-                Ok(BACKLOG_PAUSE)
+        let outcome = connection.write(&next.batch, self.replica.clock.utc()).await;
+        let Err(error) = outcome else { return self.accepted(fence, &next) };
+        match (error.kind(), next.batch.records.as_slice()) {
+            (io::ErrorKind::InvalidInput, [record]) => {
+                self.rejected(fence, next.purpose, record, &error)
             }
-            (io::ErrorKind::InvalidInput, 1) => {
-                let id = batch.bounds.first;
-                self.limit = 1;
-                Err(self.failure(&format!(
-                    "CDR {id} was rejected (to skip it, run `holdline sink seek {name} {id}`): {error}"
-                )))
+            (io::ErrorKind::InvalidInput, records @ [_, _, ..]) => {
+                self.limit = records.len() / 2;
+                (None, Ok(Duration::ZERO))
             }
-            _ => Err(self.failure(&error)),
-        };
-        (None, outcome)
+            _ => {
+                self.connection = None;
+                (None, Err(self.failure(&error)))
+            }
+        }
     }
 
-    async fn commit(&mut self, to: CdrId) -> Result<(), Failure> {
-        let fence = self.fence.ok_or(ReplicaError::Undecided)?;
-        self.change(CursorChange::Advance { fence, to }).await.map(drop)
+    async fn commit(&mut self, change: CursorChange) -> Result<(), Failure> {
+        self.change(change.clone()).await?;
+        if let CursorChange::Quarantine { rejected: RejectedCdr { id, reason }, .. } = change {
+            warn!(
+                event = "sink.cdr_quarantined", sink = %self.config.name, cdr = %id, reason,
+                "a sink's destination rejected a CDR, which is quarantined"
+            );
+        }
+        Ok(())
     }
 }
 
@@ -136,7 +169,118 @@ impl SinkFeed {
             config: Arc::new(config),
             fence: None,
             connection: None,
+            stall: None,
+            accepted_probe: None,
+            is_replays_turn: false,
         }
+    }
+
+    /// Reads the CDRs after the cursor, and commits their bounds if the destination needs that.
+    async fn read_next(&mut self, cursor: &CdrCursor) -> Result<Option<NextBatch>, Failure> {
+        let is_named = matches!(self.config.destination, Destination::S3(_))
+            && !holdline_model::mutant::is("batch-not-planned");
+        let planned = cursor.planned.filter(|_| is_named);
+        let found = self.collect(Purpose::Next, cursor.position, planned).await?;
+        if let Some(NextBatch { batch: Batch { bounds, records, .. }, .. }) = &found
+            && (is_named && planned.is_none() && !records.is_empty())
+        {
+            self.change(CursorChange::Plan { fence: cursor.fence, batch: *bounds }).await?;
+        }
+        Ok(found)
+    }
+
+    /// Reads the batch that follows the position `after`. It takes `&mut self` only because a
+    /// connection cannot be shared between threads.
+    async fn collect(
+        &mut self,
+        purpose: Purpose,
+        after: CdrId,
+        planned: Option<PlannedBatch>,
+    ) -> Result<Option<NextBatch>, ReplicaError> {
+        let config = Arc::clone(&self.config);
+        let filter = self.cursors.follow_renames(&config.filter)?;
+        let stall = self.stall.clone().filter(|_| purpose == Purpose::Probe);
+        let delivered = self.accepted_probe.filter(|_| purpose == Purpose::Next);
+        let limit = if purpose == Purpose::Probe { 1 } else { self.limit };
+        let scan = Scan { purpose, after, planned, limit };
+        let is_wanted = move |cdr: &Cdr| {
+            filter.matches(cdr)
+                && Some(cdr.id) != delivered
+                && stall.as_ref().is_none_or(|stall| stall.may_probe(&cdr.tenant))
+        };
+        self.replica.read(move |state| scan.run(state, &config.destination, is_wanted)).await
+    }
+
+    fn accepted(
+        &mut self,
+        fence: u64,
+        NextBatch { batch, purpose, has_more }: &NextBatch,
+    ) -> Written {
+        let last = batch.bounds.last;
+        let (change, pause) = match *purpose {
+            Purpose::Next => {
+                let pause = if *has_more { BACKLOG_PAUSE } else { self.config.interval };
+                (CursorChange::Advance { fence, to: last }, pause)
+            }
+            Purpose::Replay(range) => {
+                let range = CdrRange { to: CdrRange::of(last).to, ..range };
+                (CursorChange::Replayed { fence, range, rejected: None }, BACKLOG_PAUSE)
+            }
+            Purpose::Probe => {
+                let Some(probe) = batch.records.first() else { return self.keep_probing(last) };
+                self.accepted_probe = Some(probe.id);
+                self.stall = None;
+                return (None, Ok(Duration::ZERO));
+            }
+        };
+        self.stall = None;
+        self.limit = self.limit.saturating_mul(2).min(self.config.batch_size);
+        (Some(change), Ok(pause))
+    }
+
+    /// Handles the rejection of a CDR that was sent alone.
+    fn rejected(
+        &mut self,
+        fence: u64,
+        purpose: Purpose,
+        record: &Record,
+        error: &io::Error,
+    ) -> Written {
+        holdline_metrics::sink_failures_total(self.config.name.to_string()).increment(1);
+        let id = record.id;
+        // An error may quote the value that it is about.
+        let rejected = RejectedCdr { id, reason: without_numbers(&error.to_string()) };
+        self.limit = 1;
+        match purpose {
+            Purpose::Next if self.accepted_probe > Some(id) => {
+                (Some(CursorChange::Quarantine { fence, rejected }), Ok(Duration::ZERO))
+            }
+            Purpose::Next => {
+                let error = format!(
+                    "CDR {id} was rejected, and no later one has been accepted yet: {}",
+                    rejected.reason
+                );
+                self.stall = Some(Stall::new(self.stall.take(), id, error));
+                self.keep_probing(id)
+            }
+            Purpose::Probe => {
+                if let Some(stall) = &mut self.stall {
+                    stall.record_rejection(record.tenant.clone());
+                }
+                self.keep_probing(id)
+            }
+            Purpose::Replay(range) => {
+                let range = CdrRange { to: CdrRange::of(id).to, ..range };
+                let rejected = Some(rejected);
+                (Some(CursorChange::Replayed { fence, range, rejected }), Ok(BACKLOG_PAUSE))
+            }
+        }
+    }
+
+    fn keep_probing(&mut self, examined: CdrId) -> Written {
+        let Some(stall) = &mut self.stall else { return (None, Ok(BACKLOG_PAUSE)) };
+        stall.examined = stall.examined.max(examined);
+        (None, Err(Failure::Stalled(stall.error.clone(), BACKLOG_PAUSE)))
     }
 
     /// Claims the cursor and connects, unless that is done. Returns the cursor as of this claim:
@@ -154,6 +298,9 @@ impl SinkFeed {
         }
         let CdrCursor { fence, epoch, position, .. } = current;
         if self.connection.is_none() {
+            // The destination may have been restored, or the cursor moved.
+            self.stall = None;
+            self.accepted_probe = None;
             let cluster_id = self.replica.state.cluster().map_or(0, |record| record.cluster.0);
             let cluster_name = self.cluster_name.clone();
             let claim = Claim { cluster_id, cluster_name, fence, epoch, position };
@@ -194,44 +341,60 @@ impl SinkFeed {
     }
 }
 
-/// Reads the planned batch, or else up to `limit` matching CDRs.
-fn collect(
-    state: &StateReader,
-    destination: &Destination,
-    filter: &CdrFilter,
-    cursor: &CdrCursor,
+/// The extent of a batch that is to be read.
+#[derive(Clone, Copy, Debug)]
+struct Scan {
+    purpose: Purpose,
+    after: CdrId,
+    planned: Option<PlannedBatch>,
     limit: usize,
-) -> Result<Option<NextBatch>, CdrReadError> {
-    let mut bounds = cursor.planned;
-    let mut records = Vec::new();
-    let mut examined = 0;
-    let is_beyond_plan = |id| cursor.planned.is_some_and(|plan| id > plan.last);
-    let purged = state.cdr_retention().last_purged();
-    let after = Some(cursor.position).filter(|position| *position > purged);
-    let mut query = CdrQuery { after, limit: PAGE, ..CdrQuery::default() };
-    let has_more = 'pages: loop {
-        let page = state.cdrs(&query)?;
-        for cdr in page.cdrs {
-            let is_full = records.len() >= limit || examined >= MAX_EXAMINED;
-            if is_beyond_plan(cdr.id) || (is_full && cursor.planned.is_none()) {
-                break 'pages true;
+}
+
+impl Scan {
+    /// Reads the planned batch, or else up to `limit` wanted CDRs.
+    fn run(
+        self,
+        state: &StateReader,
+        destination: &Destination,
+        is_wanted: impl Fn(&Cdr) -> bool,
+    ) -> Result<Option<NextBatch>, CdrReadError> {
+        let Self { purpose, after, planned, limit } = self;
+        let mut bounds = planned;
+        let mut records = Vec::new();
+        let mut examined = 0;
+        let is_beyond = |id: CdrId| match purpose {
+            Purpose::Replay(range) => id >= range.to,
+            Purpose::Next | Purpose::Probe => planned.is_some_and(|plan| id > plan.last),
+        };
+        let purged = state.cdr_retention().last_purged();
+        let after = Some(after).filter(|position| *position > purged);
+        let mut query = CdrQuery { after, limit: PAGE, ..CdrQuery::default() };
+        let has_more = 'pages: loop {
+            let page = state.cdrs(&query)?;
+            for cdr in page.cdrs {
+                let is_full = records.len() >= limit || examined >= MAX_EXAMINED;
+                if is_beyond(cdr.id) || (is_full && planned.is_none()) {
+                    break 'pages true;
+                }
+                examined += 1;
+                if planned.is_none() {
+                    let alone = PlannedBatch { first: cdr.id, last: cdr.id, date: cdr.ended_at };
+                    let begun = bounds.filter(|_| !records.is_empty());
+                    bounds = Some(PlannedBatch { last: cdr.id, ..begun.unwrap_or(alone) });
+                }
+                if is_wanted(&cdr) {
+                    records.push(Record::new(destination, &cdr));
+                }
             }
-            examined += 1;
-            if cursor.planned.is_none() {
-                let alone = PlannedBatch { first: cdr.id, last: cdr.id, date: cdr.ended_at };
-                let begun = bounds.filter(|_| !records.is_empty());
-                bounds = Some(PlannedBatch { last: cdr.id, ..begun.unwrap_or(alone) });
+            query.after = page.next;
+            if page.next.is_none_or(is_beyond) {
+                break page.next.is_some();
             }
-            if filter.matches(&cdr) {
-                records.push(Record::new(destination, &cdr));
-            }
-        }
-        query.after = page.next;
-        if page.next.is_none_or(is_beyond_plan) {
-            break page.next.is_some();
-        }
-    };
-    Ok(bounds.map(|bounds| NextBatch { batch: Batch { bounds, records }, has_more }))
+        };
+        let is_next = purpose == Purpose::Next;
+        let batch = bounds.map(|bounds| Batch { bounds, records, is_next });
+        Ok(batch.map(|batch| NextBatch { batch, purpose, has_more }))
+    }
 }
 
 /// The libraries' errors cannot name our keys.

@@ -7,6 +7,7 @@ mod feed;
 mod kafka;
 mod postgres;
 mod s3;
+mod stall;
 mod tls;
 
 use std::collections::BTreeSet;

@@ -3,7 +3,8 @@
 use holdline_model::{
     CallChange, CdrCommand, CdrCursor, CdrFilter, CdrId, CdrRange, Command, CursorChange,
     CursorCommand, CursorKind, CursorStart, Disposition, EndReason, Fail, HangupBy, Millis,
-    PlannedBatch, PurgeCdrs, Rejection, Reply, SetConfig, UtcOffset, limits,
+    PlannedBatch, PurgeCdrs, Quarantine, RejectedCdr, Rejection, Reply, SetConfig, UtcOffset,
+    limits,
 };
 
 use super::{Cluster, admit, call_command};
@@ -284,6 +285,70 @@ fn a_sink_holds_cdrs_from_its_configuration_on_and_records_a_forced_purge() {
     assert!(took_effect(&purge(&mut cluster, all[1], true)));
     assert_eq!(sink(&cluster).missed_before, Some(all[1]));
     assert!((all[0]..all[1]).contains(&sink(&cluster).position));
+}
+
+fn rejected(id: CdrId) -> RejectedCdr {
+    RejectedCdr { id, reason: "HTTP status 422".to_owned() }
+}
+
+fn quarantine(cluster: &mut Cluster, fence: u64, id: CdrId) -> bool {
+    took_effect(&change(cluster, "db", CursorChange::Quarantine { fence, rejected: rejected(id) }))
+}
+
+#[test]
+fn a_rejected_cdr_is_quarantined_once_and_kept_until_it_is_replayed_or_discarded() {
+    let mut cluster = with_cdrs(4);
+    let all = ids(&cluster);
+    configure_sinks(&mut cluster, &["db"], CursorStart::Oldest);
+    let old = claim(&mut cluster);
+    let fence = claim(&mut cluster);
+    assert!(!quarantine(&mut cluster, old, all[0]));
+    assert!(quarantine(&mut cluster, fence, all[0]) && !quarantine(&mut cluster, fence, all[0]));
+    assert!(quarantine(&mut cluster, fence, all[1]));
+    assert_eq!(sink(&cluster).position, all[1]);
+    change(&mut cluster, "db", CursorChange::Advance { fence, to: all[3] });
+    let after_first = CdrRange::of(all[0]).to;
+    assert!(!took_effect(&purge(&mut cluster, after_first, false)));
+
+    change(&mut cluster, "db", CursorChange::Replay);
+    for (id, rejected) in [(all[0], None), (all[1], Some(rejected(all[1])))] {
+        let range = CdrRange::of(id);
+        assert_eq!(sink(&cluster).quarantine.next_replay(), Some(range));
+        change(&mut cluster, "db", CursorChange::Replayed { fence, range, rejected });
+    }
+    assert_eq!(sink(&cluster).quarantine.replay_from, None);
+    change(&mut cluster, "db", CursorChange::Seek(CursorStart::Now));
+    assert_eq!(sink(&cluster).quarantine.ranges, [CdrRange::of(all[1])]);
+    assert!(took_effect(&purge(&mut cluster, after_first, false)));
+    assert!(!took_effect(&purge(&mut cluster, all[2], false)));
+    change(&mut cluster, "db", CursorChange::Discard);
+    assert!(took_effect(&purge(&mut cluster, all[2], false)));
+    assert_eq!(sink(&cluster).missed_before, None);
+}
+
+#[test]
+fn a_quarantined_cdr_leaves_with_a_cursor_that_moves_back_and_a_forced_purge_is_recorded() {
+    let mut cluster = with_cdrs(3);
+    let all = ids(&cluster);
+    configure_sinks(&mut cluster, &["db"], CursorStart::Oldest);
+    let fence = claim(&mut cluster);
+    assert!(quarantine(&mut cluster, fence, all[0]) && quarantine(&mut cluster, fence, all[2]));
+    change(&mut cluster, "db", CursorChange::Advance { fence, to: all[1] });
+    assert_eq!(sink(&cluster).quarantine.ranges, [CdrRange::of(all[0])]);
+    assert!(took_effect(&purge(&mut cluster, all[1], true)));
+    assert_eq!(sink(&cluster).quarantine, Quarantine::default());
+    assert_eq!(sink(&cluster).missed_before, Some(all[1]));
+}
+
+#[test]
+fn a_quarantine_is_bounded_and_still_covers_every_cdr() {
+    let mut quarantine = Quarantine::default();
+    let all: Vec<_> = (1..1_000).map(|n| CdrId { index: n * n, position: 0 }).collect();
+    all.iter().for_each(|id| quarantine.add(*id));
+    assert_eq!(quarantine.ranges.len(), Quarantine::MAX_RANGES);
+    assert!(all.iter().all(|id| quarantine.ranges.iter().any(|range| range.contains(*id))));
+    let ids: Vec<_> = quarantine.ids().collect();
+    assert_eq!([&ids[0], &ids[255]], ["1.0 to 553536.0", "998001.0"]);
 }
 
 #[test]

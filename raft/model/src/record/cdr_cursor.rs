@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Cdr, CdrId, Millis, Name, NumberPattern};
+use crate::{Cdr, CdrId, CdrRange, Millis, Name, NumberPattern};
 
 /// The progress of one sink or consumer through the CDRs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +25,95 @@ pub struct CdrCursor {
     pub planned: Option<PlannedBatch>,
     /// The first retained ID after the last purge that removed CDRs which a sink had not read.
     pub missed_before: Option<CdrId>,
+    /// The CDRs up to `position` that a sink's destination has rejected.
+    pub quarantine: Quarantine,
+}
+
+impl CdrCursor {
+    /// Returns the position after which only a forced purge removes CDRs.
+    #[must_use]
+    pub fn holds_after(&self) -> CdrId {
+        let oldest = self.quarantine.ranges.first();
+        oldest.map_or(self.position, |range| range.before().min(self.position))
+    }
+}
+
+/// The CDRs that a sink has passed because its destination rejected them.
+///
+/// It is bounded, but never full: a full one would stop the sink for all tenants. Beyond the bound,
+/// the two closest ranges are merged, so a replay also repeats the delivered CDRs between them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Quarantine {
+    /// Sorted and disjoint. At most [`Self::MAX_RANGES`].
+    pub ranges: Vec<CdrRange>,
+    /// Where the replay that an operator has requested continues.
+    pub replay_from: Option<CdrId>,
+    /// The [`RejectedCdr::reason`] of the latest rejection.
+    pub reason: String,
+}
+
+impl Quarantine {
+    pub const MAX_RANGES: usize = 256;
+
+    /// Adds a CDR that is newer than all in the quarantine.
+    pub fn add(&mut self, id: CdrId) {
+        self.ranges.push(CdrRange::of(id));
+        self.settle();
+    }
+
+    /// Removes the CDRs in a range, and returns whether there were any.
+    pub fn remove(&mut self, range: CdrRange) -> bool {
+        let had_any = self.ranges.iter().any(|own| own.intersection(range).is_some());
+        self.ranges = CdrRange::subtract(&self.ranges, [range]);
+        self.settle();
+        had_any
+    }
+
+    /// Returns the CDRs that the replay sends next.
+    #[must_use]
+    pub fn next_replay(&self) -> Option<CdrRange> {
+        let rest = CdrRange::starting_at(self.replay_from?);
+        self.ranges.iter().find_map(|range| range.intersection(rest))
+    }
+
+    /// Describes each range as an ID, or as `FIRST to LAST`.
+    pub fn ids(&self) -> impl Iterator<Item = String> {
+        self.ranges.iter().map(|range| match *range == CdrRange::of(range.from) {
+            true => range.from.to_string(),
+            false => format!("{} to {}", range.from, CdrRange::starting_at(range.to).before()),
+        })
+    }
+
+    /// Restores the bound after one range was added or split, and ends a replay that is complete.
+    fn settle(&mut self) {
+        if self.ranges.len() > Self::MAX_RANGES {
+            let neighbors = self.ranges.iter().zip(self.ranges.iter().skip(1));
+            let gaps = neighbors.map(|(one, next)| next.from.index.saturating_sub(one.to.index));
+            let closest = gaps.enumerate().min_by_key(|(_, gap)| *gap).map_or(0, |(at, _)| at);
+            let from = self.ranges.remove(closest).from;
+            if let Some(next) = self.ranges.get_mut(closest) {
+                next.from = from;
+            }
+        }
+        if self.next_replay().is_none() {
+            self.replay_from = None;
+        }
+        if self.ranges.is_empty() {
+            self.reason.clear();
+        }
+    }
+}
+
+/// A CDR that a destination has rejected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RejectedCdr {
+    pub id: CdrId,
+    /// The destination's error, without phone numbers. At most [`Self::MAX_REASON_BYTES`] are kept.
+    pub reason: String,
+}
+
+impl RejectedCdr {
+    pub const MAX_REASON_BYTES: usize = 300;
 }
 
 /// Who moves a cursor.
@@ -148,4 +237,19 @@ pub enum CursorChange {
     },
     /// An operator moves the cursor, which starts a new epoch and ends the claim.
     Seek(CursorStart),
+    /// Moves the cursor to a rejected CDR, and adds that to the quarantine.
+    Quarantine {
+        fence: u64,
+        rejected: RejectedCdr,
+    },
+    /// An operator has each quarantined CDR sent once more.
+    Replay,
+    /// Records that the destination has the CDRs in `range`, other than `rejected`, which is the last.
+    Replayed {
+        fence: u64,
+        range: CdrRange,
+        rejected: Option<RejectedCdr>,
+    },
+    /// An operator empties the quarantine.
+    Discard,
 }

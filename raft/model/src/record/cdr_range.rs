@@ -36,6 +36,22 @@ impl CdrRange {
         Self { from, ..Self::ALL }
     }
 
+    /// Returns the range that has only this ID.
+    #[must_use]
+    pub const fn of(id: CdrId) -> Self {
+        Self { from: id, to: CdrId { index: id.index, position: id.position.saturating_add(1) } }
+    }
+
+    /// Returns the position of a cursor that stands just before the range.
+    #[must_use]
+    pub fn before(self) -> CdrId {
+        match (self.from.index, self.from.position) {
+            (0, 0) => self.from,
+            (index, 0) => CdrId { index: index - 1, position: u16::MAX.into() },
+            (index, position) => CdrId { index, position: position - 1 },
+        }
+    }
+
     #[must_use]
     pub fn contains(self, id: CdrId) -> bool {
         (self.from..self.to).contains(&id)

@@ -116,20 +116,16 @@ impl CdrRetention {
         self.cursors.iter().filter(|cursor| cursor.kind != CursorKind::RemovedSink)
     }
 
-    /// Returns the cursor that is furthest behind. Only a forced purge removes CDRs after it.
+    /// Returns the cursor that holds the oldest CDR. See [`CdrCursor::holds_after`].
     #[must_use]
     pub fn slowest(&self) -> Option<&CdrCursor> {
-        self.active_cursors().min_by_key(|cursor| cursor.position)
+        self.active_cursors().min_by_key(|cursor| cursor.holds_after())
     }
 
     /// Returns the position of a cursor that stands just before the oldest retained CDR.
     #[must_use]
     pub fn last_purged(&self) -> CdrId {
-        match (self.floor.index, self.floor.position) {
-            (0, 0) => self.floor,
-            (index, 0) => CdrId { index: index - 1, position: u16::MAX.into() },
-            (index, position) => CdrId { index, position: position - 1 },
-        }
+        CdrRange::starting_at(self.floor).before()
     }
 
     /// Returns the ranges in [`Self::lost`].

@@ -45,6 +45,7 @@ pub(crate) use cdr::user_of;
 pub use cdr::{Cdr, CdrDetails, CdrProgram, Disposition, HangupBy, InvalidPattern, NumberPattern};
 pub use cdr_cursor::{
     CdrCursor, CdrFilter, CursorChange, CursorCommand, CursorKind, CursorStart, PlannedBatch,
+    Quarantine, RejectedCdr,
 };
 pub use cdr_range::{CdrRange, LostCdrs};
 pub use cdr_retention::{CdrCutoff, CdrRetention, PendingRetention};

@@ -825,6 +825,11 @@ pub(crate) fn cdr_retention() -> CdrRetention {
         filter: CdrFilter { tenants: vec!["t".into()], ..CdrFilter::default() },
         planned: Some(PlannedBatch { first: floor, last: cursor, date: Millis(9) }),
         missed_before: Some(floor),
+        quarantine: holdline_model::Quarantine {
+            ranges: vec![CdrRange::of(floor)],
+            replay_from: Some(floor),
+            reason: "HTTP status 422".into(),
+        },
     }];
     let range = CdrRange { from: floor, to: cursor };
     let lost = vec![LostCdrs { range, at: Millis(2000), accepted: true }];

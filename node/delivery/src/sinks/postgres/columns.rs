@@ -52,11 +52,11 @@ mod tests {
         assert_eq!(BTreeSet::from_iter(fields), columns.keys().copied().collect());
         for (names, kind) in [
             ("id call tenant from disposition trunk_out sell_prefix", "text"),
-            ("kind rating stir_result caller_address currency overrun", "text"),
+            ("kind rating stir_result caller_address currency", "text"),
             ("started_at answered_at", "timestamptz"),
             ("duration_ms q850_cause billed_seconds", "bigint"),
             ("price cost sell_rate sell_connect_fee cost_rate cost_connect_fee", "numeric"),
-            ("cost_exchange_rate", "numeric"),
+            ("cost_exchange_rate overrun", "numeric"),
             ("emergency", "boolean"),
             ("owners metadata media attempts", "jsonb"),
         ] {

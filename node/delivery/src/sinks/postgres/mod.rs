@@ -1,8 +1,8 @@
 //! PostgreSQL: the rows of a batch and the sink's cursor change in one transaction.
 //!
-//! Invariant: the cursor in the database says exactly which CDRs the table has. It therefore
-//! overrides the cluster's copy, whether it is ahead (the writer died before it committed) or behind
-//! (the database was restored).
+//! Invariant: the table has every CDR up to the cursor in the database, other than those that were
+//! quarantined before that cursor passed them. It therefore overrides the cluster's copy, whether it
+//! is ahead (the writer died before it committed) or behind (the database was restored).
 //!
 //! Invariant: a batch is stored only under the newest fence, and only on top of the position that
 //! its writer has read.
@@ -86,7 +86,8 @@ impl Postgres {
 
     pub(super) async fn write(&mut self, batch: &Batch) -> io::Result<()> {
         let from = self.position.to_string();
-        let to = batch.bounds.last.to_string();
+        let reached = if batch.is_next { batch.bounds.last } else { self.position };
+        let to = reached.to_string();
         let rows = without_nul(&batch.json_array());
         let [cluster, sink, fence] = &self.owner;
         let moved =
@@ -94,7 +95,7 @@ impl Postgres {
         if moved.is_empty() {
             return Err(fenced());
         }
-        self.position = batch.bounds.last;
+        self.position = reached;
         Ok(())
     }
 }
