@@ -149,12 +149,7 @@ impl<C: Courier> DeliveryFeed<C> {
             let limit = (next - self.loaded).min(LOAD_LIMIT);
             let found = self.courier.scan(self.loaded, limit as usize).await?;
             for delivery in &found {
-                let host = delivery
-                    .callback
-                    .as_ref()
-                    .map_or("", |callback| host_of(&callback.endpoint.url));
-                let host = mix(fnv1a(host.as_bytes()));
-                self.schedule.add(delivery.number, subject_of(&delivery.event), host);
+                self.schedule.add(delivery.number, subject_of(&delivery.event), group_of(delivery));
                 self.loaded = delivery.number + 1;
             }
             if (found.len() as u64) < limit {
@@ -163,7 +158,9 @@ impl<C: Courier> DeliveryFeed<C> {
         }
         // A record that closely follows another is not announced.
         let pause = if is_busy { Duration::ZERO } else { self.reload_after * 2 };
-        self.reload_after = pause.clamp(MIN_LOAD_PAUSE, MAX_LOAD_PAUSE);
+        // One tenant's backlog must not keep a successor from the newer events behind it.
+        let least = if self.loaded < next { Duration::ZERO } else { MIN_LOAD_PAUSE };
+        self.reload_after = pause.clamp(least, MAX_LOAD_PAUSE);
         self.loaded_at = Instant::now();
         Ok(())
     }
@@ -246,6 +243,13 @@ fn subject_of(event: &Event) -> u64 {
         }
     };
     fnv1a(subject.as_bytes())
+}
+
+/// Returns a hash of a delivery's tenant and host. See [`super::schedule`].
+fn group_of(Delivery { event, callback, .. }: &Delivery) -> u64 {
+    let tenant = event.tenant.as_deref().unwrap_or_default();
+    let host = callback.as_ref().map_or("", |callback| host_of(&callback.endpoint.url));
+    mix(fnv1a(format!("{tenant} {host}").as_bytes()))
 }
 
 /// Returns the host and port of a normalized URL.

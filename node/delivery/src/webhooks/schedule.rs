@@ -1,9 +1,14 @@
 //! Decides which pending deliveries of one queue are attempted, and when. It does no I/O, and holds
 //! their numbers but not their events.
 //!
+//! A *group* is the deliveries of one tenant to one host. Each has its own limits and circuit
+//! breakers, because an endpoint that all tenants share may fail only for the events of one.
+//!
+//! Invariant: a group holds at most half of the requests that the others have left free.
+//!
 //! Invariant: of the deliveries about one subject, such as a call, only the oldest is attempted.
 //!
-//! Invariant: retries never take the turn of a first attempt. They have their own share of a host's
+//! Invariant: retries never take the turn of a first attempt. They have their own share of a group's
 //! requests and their own circuit breaker, so calls whose events keep failing delay no other call.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -19,12 +24,15 @@ pub(super) struct Schedule {
     /// The subject of each delivery, by number.
     pending: BTreeMap<u64, u64>,
     subjects: HashMap<u64, Subject>,
-    hosts: BTreeMap<u64, Host>,
-    /// The host whose turn is next.
-    next_host: u64,
+    groups: BTreeMap<u64, Group>,
+    /// The group whose turn is next.
+    next_group: u64,
     in_flight: usize,
     /// The number of subjects whose last attempt failed.
     failing: usize,
+    /// The earliest time of the next request through any open breaker. It spares an endpoint that
+    /// is down for all of its tenants.
+    probe_at: Option<Instant>,
 }
 
 /// A request that has been started, and must be passed to [`Schedule::finish`].
@@ -45,13 +53,13 @@ pub(super) enum Outcome {
 
 #[derive(Debug)]
 struct Subject {
-    host: u64,
+    group: u64,
     numbers: VecDeque<u64>,
     failures: u32,
     turn: Turn,
 }
 
-/// Where a subject waits in its [`Host`].
+/// Where a subject waits in its [`Group`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Turn {
     First(u64),
@@ -60,7 +68,7 @@ enum Turn {
 }
 
 #[derive(Debug, Default)]
-struct Host {
+struct Group {
     /// Subjects by the number of their oldest delivery.
     first: BTreeSet<(u64, u64)>,
     /// Subjects by the end of their backoff.
@@ -69,7 +77,7 @@ struct Host {
     lanes: [Lane; 2],
 }
 
-/// A host's requests of one kind.
+/// A group's requests of one kind.
 #[derive(Debug)]
 struct Lane {
     in_flight: usize,
@@ -82,16 +90,18 @@ impl Default for Lane {
     }
 }
 
-impl Host {
+impl Group {
     /// Returns when the next request of this kind may start, unless that depends on a response.
-    fn start_at(&self, is_retry: bool, now: Instant) -> Option<Instant> {
+    fn start_at(&self, is_retry: bool, queue: &Schedule, now: Instant) -> Option<Instant> {
         let lane = &self.lanes[usize::from(is_retry)];
         let (due, limit) = match is_retry {
-            true => (self.retries.first()?.0, MAX_RETRIES_PER_HOST),
-            false => (self.first.first().map(|_| now)?, MAX_FIRST_ATTEMPTS_PER_HOST),
+            true => (self.retries.first()?.0, MAX_RETRIES_PER_GROUP),
+            false => (self.first.first().map(|_| now)?, MAX_FIRST_ATTEMPTS_PER_GROUP),
         };
-        let (due, limit) = lane.breaker.probe_at().map_or((due, limit), |at| (due.max(at), 1));
-        (lane.in_flight < limit).then_some(due)
+        let probe_at = lane.breaker.probe_at().map(|at| at.max(queue.probe_at.unwrap_or(at)));
+        let (due, limit) = probe_at.map_or((due, limit), |at| (due.max(at), 1));
+        let held: usize = self.lanes.iter().map(|lane| lane.in_flight).sum();
+        (lane.in_flight < limit && held < MAX_REQUESTS - queue.in_flight).then_some(due)
     }
 
     fn is_unused(&self) -> bool {
@@ -102,13 +112,14 @@ impl Host {
 }
 
 impl Schedule {
-    /// Adds a delivery, whose number is above all earlier ones. `subject` and `host` are hashes.
-    pub(super) fn add(&mut self, number: u64, subject: u64, host: u64) {
+    /// Adds a delivery, whose number is above all earlier ones. `subject` and `group` are hashes.
+    pub(super) fn add(&mut self, number: u64, subject: u64, group: u64) {
         self.pending.insert(number, subject);
         let entry = self.subjects.entry(subject).or_insert_with(|| {
-            let host = host % MAX_HOSTS;
-            self.hosts.entry(host).or_default().first.insert((number, subject));
-            Subject { host, numbers: VecDeque::new(), failures: 0, turn: Turn::First(number) }
+            let has_own = self.groups.len() < MAX_GROUPS || self.groups.contains_key(&group);
+            let group = if has_own { group } else { group % SHARED_GROUPS };
+            self.groups.entry(group).or_default().first.insert((number, subject));
+            Subject { group, numbers: VecDeque::new(), failures: 0, turn: Turn::First(number) }
         });
         entry.numbers.push_back(number);
     }
@@ -132,41 +143,41 @@ impl Schedule {
 
     /// Returns when [`Self::start`] has an attempt, unless that depends on a response.
     pub(super) fn start_at(&self, now: Instant) -> Option<Instant> {
-        let hosts = self.hosts.values().filter(|_| self.in_flight < MAX_REQUESTS);
-        hosts
-            .flat_map(|host| [false, true].map(|is_retry| host.start_at(is_retry, now)))
+        (self.groups.values())
+            .flat_map(|group| [false, true].map(|is_retry| group.start_at(is_retry, self, now)))
             .flatten()
             .min()
     }
 
-    /// Returns the next attempt that may start now. The hosts take turns.
+    /// Returns the next attempt that may start now. The groups take turns.
     pub(super) fn start(&mut self, now: Instant) -> Option<Attempt> {
-        if self.in_flight >= MAX_REQUESTS {
-            return None;
-        }
-        let mut hosts =
-            self.hosts.range(self.next_host..).chain(self.hosts.range(..self.next_host));
-        let (key, is_retry) = hosts.find_map(|(key, host)| {
+        let mut groups =
+            self.groups.range(self.next_group..).chain(self.groups.range(..self.next_group));
+        let (key, is_retry) = groups.find_map(|(key, group)| {
             let is_due =
-                |is_retry: &bool| host.start_at(*is_retry, now).is_some_and(|at| at <= now);
+                |is_retry: &bool| group.start_at(*is_retry, self, now).is_some_and(|at| at <= now);
             Some((*key, [false, true].into_iter().find(is_due)?))
         })?;
-        let host = self.hosts.get_mut(&key)?;
-        let id = if is_retry { host.retries.pop_first()?.1 } else { host.first.pop_first()?.1 };
+        let group = self.groups.get_mut(&key)?;
+        let id = if is_retry { group.retries.pop_first()?.1 } else { group.first.pop_first()?.1 };
         let subject = self.subjects.get_mut(&id)?;
         let number = *subject.numbers.front()?;
         subject.turn = Turn::InFlight;
-        host.lanes[usize::from(is_retry)].in_flight += 1;
+        let lane = &mut group.lanes[usize::from(is_retry)];
+        lane.in_flight += 1;
+        if lane.breaker.is_open() {
+            self.probe_at = Some(now + MIN_PROBE_INTERVAL);
+        }
         self.in_flight += 1;
-        self.next_host = key + 1;
+        self.next_group = key.wrapping_add(1);
         Some(Attempt { number, subject: id, is_retry })
     }
 
     pub(super) fn finish(&mut self, attempt: &Attempt, outcome: Outcome, now: Instant) {
         let Attempt { number, subject: id, is_retry } = *attempt;
         let subject = self.subjects.get_mut(&id).expect("a subject is kept during its attempt");
-        let host = self.hosts.get_mut(&subject.host).expect("a host is kept during an attempt");
-        let lane = &mut host.lanes[usize::from(is_retry)];
+        let group = self.groups.get_mut(&subject.group).expect("a group is kept during an attempt");
+        let lane = &mut group.lanes[usize::from(is_retry)];
         lane.in_flight -= 1;
         self.in_flight -= 1;
         self.failing -= usize::from(subject.failures > 0);
@@ -181,18 +192,22 @@ impl Schedule {
             }
         }
         if outcome == Outcome::Accepted {
-            host.lanes.iter_mut().for_each(|lane| lane.breaker.record_success());
+            // After an outage, each group that recovers lets the next one try.
+            if group.lanes.iter().any(|lane| lane.breaker.is_open()) {
+                self.probe_at = None;
+            }
+            group.lanes.iter_mut().for_each(|lane| lane.breaker.record_success());
         }
         match (subject.numbers.front(), subject.failures) {
             (None, _) => self.remove(id),
             (Some(&next), 0) => {
                 subject.turn = Turn::First(next);
-                host.first.insert((next, id));
+                group.first.insert((next, id));
             }
             (Some(_), failures) => {
                 let at = now + RETRIES.delay(failures);
                 subject.turn = Turn::Retry(at);
-                host.retries.insert((at, id));
+                group.retries.insert((at, id));
             }
         }
     }
@@ -200,14 +215,14 @@ impl Schedule {
     fn remove(&mut self, id: u64) {
         let Some(subject) = self.subjects.remove(&id) else { return };
         self.failing -= usize::from(subject.failures > 0);
-        let Some(host) = self.hosts.get_mut(&subject.host) else { return };
+        let Some(group) = self.groups.get_mut(&subject.group) else { return };
         match subject.turn {
-            Turn::First(number) => _ = host.first.remove(&(number, id)),
-            Turn::Retry(at) => _ = host.retries.remove(&(at, id)),
+            Turn::First(number) => _ = group.first.remove(&(number, id)),
+            Turn::Retry(at) => _ = group.retries.remove(&(at, id)),
             Turn::InFlight => {}
         }
-        if host.is_unused() {
-            self.hosts.remove(&subject.host);
+        if group.is_unused() {
+            self.groups.remove(&subject.group);
         }
     }
 }
@@ -215,16 +230,18 @@ impl Schedule {
 /// The concurrent requests of one queue.
 pub(super) const MAX_REQUESTS: usize = 128;
 /// Enough for 1,200 events per second if a response takes 50 ms.
-pub(super) const MAX_FIRST_ATTEMPTS_PER_HOST: usize = 64;
-const MAX_RETRIES_PER_HOST: usize = 16;
+pub(super) const MAX_FIRST_ATTEMPTS_PER_GROUP: usize = 64;
+const MAX_RETRIES_PER_GROUP: usize = 16;
 
-/// A tenant chooses its hosts, and each step examines all of them. Hosts share an entry beyond this.
-const MAX_HOSTS: u64 = 1_024;
+/// Each step examines all groups that have deliveries. Further ones share a few entries.
+const MAX_GROUPS: usize = 1_024;
+const SHARED_GROUPS: u64 = 64;
 
-/// After this many consecutive failures, a host gets one request at a time until one succeeds.
+/// After this many consecutive failures, a group gets one request at a time until one succeeds.
 const OPEN_AFTER: u32 = 8;
 const PROBES: RetryPolicy =
     RetryPolicy { first_delay: Duration::from_secs(1), max_delay: Duration::from_secs(1) };
+const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The retries of one subject.
 const RETRIES: RetryPolicy =

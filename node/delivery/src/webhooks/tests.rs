@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use holdline_model::delivery::{Callback, Delivery, Extent, MAX_PER_COMMAND, QueueId};
 use holdline_model::event::{CallEnd, CallEvent, Event, EventBody, EventId};
 use holdline_model::program::{CallEventKind, CallStatus, Dialect, Endpoint, HttpMethod, Origin};
-use holdline_model::{CallId, Millis, SlotId};
+use holdline_model::{CallId, Millis, Name, SlotId};
 use holdline_replica::ReplicaError;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::courier::twilio_fields;
 use super::feed::{Courier, DeliveryFeed};
-use super::schedule::MAX_FIRST_ATTEMPTS_PER_HOST;
+use super::schedule::MAX_FIRST_ATTEMPTS_PER_GROUP;
 use crate::outbox::{DeliveryState, Failure, FeedKind, Fence, deliver};
 
 const MS: Duration = Duration::from_millis(1);
@@ -31,7 +31,11 @@ struct World {
     rejected: BTreeSet<u64>,
     /// Whether the host `down` times out.
     is_down: bool,
+    /// The tenant of the events that are added.
+    tenant: Option<Name>,
     latency: Duration,
+    /// How long a rejection takes in addition.
+    rejection_delay: Duration,
     /// The accepted deliveries, each with its call and its time of arrival.
     received: Vec<(u64, u64, Instant)>,
     attempts: usize,
@@ -70,12 +74,13 @@ impl Cluster {
         let body = EventBody::Call(call_event(call, CallEventKind::Held));
         let endpoint = Endpoint { url: format!("https://{host}/"), method: HttpMethod::Post };
         let number = world.next;
+        let tenant = world.tenant.clone();
         let delivery = Delivery {
             number,
             since: Millis(0),
             has_overflowed: false,
             callback: Some(Callback { endpoint, dialect: Dialect::Json, sequence: 0 }),
-            event: Event { id: EventId::default(), at: Millis(0), tenant: None, body },
+            event: Event { id: EventId::default(), at: Millis(0), tenant, body },
         };
         world.pending.insert(number, delivery);
         world.next += 1;
@@ -212,7 +217,10 @@ impl Courier for Cluster {
                 // Of two concurrent requests, the later one would often arrive first.
                 false => {
                     let jitter = MS * u32::from(delivery.number.is_multiple_of(2));
-                    (world.latency + jitter, !world.rejected.contains(&call))
+                    match world.rejected.contains(&call) {
+                        true => (world.latency + jitter + world.rejection_delay, false),
+                        false => (world.latency + jitter, true),
+                    }
                 }
             }
         };
@@ -285,6 +293,49 @@ async fn failing_calls_hold_back_only_their_own_events() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn events_that_a_shared_endpoint_rejects_or_leaves_hanging_delay_no_other_tenant() {
+    for (tenants, events, rejection_delay) in [(1, 40, MS), (1, 20_000, MS), (4, 500, 10 * SECOND)]
+    {
+        let cluster = Arc::new(Cluster::default());
+        let rejected = (0..tenants * events).collect();
+        *cluster.world.lock() = World { rejected, rejection_delay, ..World::default() };
+        let test = async {
+            for call in 0..tenants * events {
+                cluster.world.lock().tenant = Some(format!("hostile{}", call / events).into());
+                cluster.add(call, "up");
+            }
+            cluster.queued.notify_one();
+            sleep(SECOND).await;
+            cluster.world.lock().tenant = Some("acme".into());
+            for call in 90_001..90_005 {
+                assert!(cluster.delay_of(call, "up").await < 20 * MS, "{tenants} x {events}");
+            }
+        };
+        cluster.run(test).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_endpoint_that_is_down_for_many_tenants_gets_few_probes_and_recovers_at_once() {
+    let cluster = Arc::new(Cluster::default());
+    cluster.world.lock().rejected = (0..2_000).collect();
+    for call in 0..2_000 {
+        cluster.world.lock().tenant = Some(format!("t{}", call % 100).into());
+        cluster.add(call, "up");
+    }
+    let test = async {
+        sleep(20 * SECOND).await;
+        let before = cluster.world.lock().attempts;
+        sleep(5 * SECOND).await;
+        assert!(cluster.world.lock().attempts - before <= 260);
+        cluster.world.lock().rejected.clear();
+        cluster.drained(40 * SECOND).await;
+    };
+    cluster.run(test).await;
+    cluster.assert_complete();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_dead_host_is_only_probed_delays_no_other_and_gets_everything_later() {
     let cluster = Arc::new(Cluster::default());
     cluster.world.lock().is_down = true;
@@ -295,7 +346,7 @@ async fn a_dead_host_is_only_probed_delays_no_other_and_gets_everything_later() 
         sleep(600 * SECOND).await;
         assert!(cluster.delay_of(90_002, "up").await < 20 * MS);
         let attempts = cluster.world.lock().attempts;
-        assert!(attempts < MAX_FIRST_ATTEMPTS_PER_HOST + 250, "{attempts}");
+        assert!(attempts < MAX_FIRST_ATTEMPTS_PER_GROUP + 250, "{attempts}");
         cluster.world.lock().is_down = false;
         cluster.drained(60 * SECOND).await;
     };
