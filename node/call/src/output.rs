@@ -61,8 +61,9 @@ pub struct CallPush {
 /// A request to the outside.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Query {
-    /// Resolve a host name, so that [`holdline_routing::Names`] knows the result.
-    Dns(LocateRequest),
+    /// Resolve a host name, so that [`holdline_routing::Names`] knows the result. The query
+    /// counts against the peer that has chosen the name: its trunk, or the domain of its user.
+    Dns(LocateRequest, holdline_model::Name),
     /// Fetch the certificate at this URL, so that [`holdline_routing::StirKeys`] can verify with it.
     Certificate(String),
 }

@@ -43,15 +43,15 @@ impl PendingLookups {
     /// Starts a query. If too many are in flight, returns its outcome at once.
     pub(crate) fn start(&mut self, call: CallId, query: Query) -> Option<Input> {
         match query.clone() {
-            Query::Dns(_) if self.names.len() >= MAX_IN_FLIGHT => {
+            Query::Dns(..) if self.names.len() >= MAX_IN_FLIGHT => {
                 holdline_metrics::queue_overflows_total("sip_dns").increment(1);
                 return Some(Input::Queried { call, query });
             }
-            Query::Dns(name) => {
+            Query::Dns(name, peer) => {
                 let locator = self.locator.clone();
                 self.names.push(Box::pin(async move {
                     // The locator caches the result.
-                    let _outcome = timeout(MAX_DELAY, locator.find(&name, Duration::ZERO)).await;
+                    let _outcome = timeout(MAX_DELAY, locator.find_for(&peer, &name)).await;
                     Input::Queried { call, query }
                 }));
             }
@@ -78,7 +78,7 @@ impl PendingLookups {
     }
 }
 
-const MAX_IN_FLIGHT: usize = 64;
+const MAX_IN_FLIGHT: usize = 4 * Locator::MAX_PER_PEER;
 
 /// The longest that a call waits, which is far less than the sender of a 2xx waits for the ACK.
 const MAX_DELAY: Duration = Duration::from_secs(3);

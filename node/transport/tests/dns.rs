@@ -9,6 +9,7 @@ mod name_server;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use holdline_sip::locate::{CacheOptions, LocateCapabilities, LocateRequest};
 use holdline_transport::dns::{DnsOptions, Locator, LocatorOptions, NameServers};
 use holdline_types::Transport;
@@ -85,6 +86,21 @@ async fn a_missing_domain_is_cached_and_the_error_lists_the_queried_records() {
     let count = server.queries().len();
     assert_eq!(find(&locator, "no.test").await.unwrap_err(), why);
     assert_eq!(server.queries().len(), count);
+}
+
+#[tokio::test]
+async fn a_peer_with_many_pending_names_leaves_capacity_for_another() {
+    let server = server(300).await;
+    server.host("h.test", &["192.0.2.1".parse().unwrap()]);
+    let locator = locator(&server, CacheOptions::default());
+    let request = |host: &str| LocateRequest::name(host, None).unwrap();
+    // The queries stay pending, because their tasks do not run before the test awaits something.
+    let is_pending = |n: &u32| {
+        let request = request(&format!("slow{n}.test:5060"));
+        locator.find_for("hostile", &request).now_or_never().is_none()
+    };
+    assert_eq!((0..1_000).filter(is_pending).count(), Locator::MAX_PER_PEER);
+    assert!(locator.find_for("carrier", &request("h.test:5060")).await.is_ok());
 }
 
 #[tokio::test]

@@ -517,7 +517,11 @@ impl<'a> Scope<'a> {
     /// Returns the DNS query for the next hop in a message, unless its result is known.
     pub(super) fn next_hop_query(&self, leg: LegId, message: &Message) -> Option<Query> {
         let name = dialog::next_hop_name(message, self.view(leg).invite_flow().transport)?;
-        (!self.env.names.is_fresh(&name)).then_some(Query::Dns(name))
+        (!self.env.names.is_fresh(&name)).then(|| {
+            let domain = self.record.user_of(leg).map(|user| user.domain().into());
+            let peer = domain.or_else(|| self.record.trunk_of(leg).cloned());
+            Query::Dns(name, peer.unwrap_or_default())
+        })
     }
 
     /// Starts resolving the next hop in an accepted message, so that its dialog need not wait.

@@ -181,13 +181,17 @@ fn a_2xx_waits_for_its_next_hop_without_blocking_other_calls() {
     world.receive(target(0), ok);
     world.receive(caller(), invite("2"));
     world.expect(["100 INVITE > caller", "INVITE > target0"]);
-    let [Output::Query { call, query: Query::Dns(name) }] = &world.requests.clone()[..] else {
+    let [Output::Query { call, query: Query::Dns(name, peer) }] = &world.requests.clone()[..]
+    else {
         panic!("{:?}", world.requests);
     };
-    world.input(Input::Queried { call: *call, query: Query::Dns(locate_request("other.test")) });
+    world.input(Input::Queried {
+        call: *call,
+        query: Query::Dns(locate_request("other.test"), peer.clone()),
+    });
     world.expect([]);
     cache.0.lock().unwrap().0.insert(name.clone(), location(&[target(6)]));
-    world.input(Input::Queried { call: *call, query: Query::Dns(name.clone()) });
+    world.input(Input::Queried { call: *call, query: Query::Dns(name.clone(), peer.clone()) });
     world.expect(["200 INVITE > caller", "ACK > 198.51.100.7:5060"]);
 }
 

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -38,7 +38,7 @@ impl Default for LocatorOptions {
         Self {
             cache: CacheOptions::default(),
             timeout: Duration::from_secs(5),
-            concurrent: 32,
+            concurrent: 4 * Locator::MAX_PER_PEER,
             waiting: 256,
         }
     }
@@ -67,6 +67,8 @@ struct LocatorState {
     found: BTreeMap<LocateRequest, FoundServers>,
     /// Pending queries. Each channel closes when its query completes.
     pending: HashMap<DnsQuery, watch::Receiver<()>>,
+    /// Each lookup for a peer, and each query that it has started, holds a reference.
+    shares: HashMap<String, Weak<()>>,
 }
 
 #[derive(Clone)]
@@ -77,6 +79,9 @@ struct FoundServers {
 }
 
 impl Locator {
+    /// The maximum number of lookups and queries that are in progress for one peer.
+    pub const MAX_PER_PEER: usize = 48;
+
     /// Creates a locator with an empty cache. Queries run on `tasks` and are abandoned when `stop`
     /// is cancelled.
     #[must_use]
@@ -112,7 +117,8 @@ impl Locator {
         stop: CancellationToken,
     ) -> Self {
         let cache = DnsCache::new(options.cache.clone());
-        let state = LocatorState { cache, found: BTreeMap::new(), pending: HashMap::new() };
+        let (found, pending, shares) = Default::default();
+        let state = LocatorState { cache, found, pending, shares };
         let semaphore = Semaphore::new(options.concurrent.max(1));
         let state = Mutex::new(state);
         let created_at = Instant::now();
@@ -158,6 +164,29 @@ impl Locator {
         request: &LocateRequest,
         ahead: Duration,
     ) -> Result<Arc<Location>, LocateError> {
+        self.find_within(request, ahead, None).await
+    }
+
+    /// Like [`Self::find`], for a host that a peer has chosen, and whose name servers may therefore
+    /// never respond. It fails at once beyond [`Self::MAX_PER_PEER`], so that it delays no other.
+    ///
+    /// # Errors
+    /// As for [`Self::find`].
+    pub async fn find_for(
+        &self,
+        peer: &str,
+        request: &LocateRequest,
+    ) -> Result<Arc<Location>, LocateError> {
+        let share = self.inner.state.lock().share_of(peer);
+        self.find_within(request, Duration::ZERO, Some(&share)).await
+    }
+
+    async fn find_within(
+        &self,
+        request: &LocateRequest,
+        ahead: Duration,
+        share: Option<&Arc<()>>,
+    ) -> Result<Arc<Location>, LocateError> {
         for _ in 0..MAX_ROUNDS {
             let queries = match self.inner.resolve(request, ahead) {
                 Ok(outcome) => return outcome,
@@ -165,7 +194,7 @@ impl Locator {
             };
             let first = queries.first().map(ToString::to_string).unwrap_or_default();
             let pending: Option<Vec<_>> =
-                queries.into_iter().map(|query| self.query(query)).collect();
+                queries.into_iter().map(|query| self.query(query, share)).collect();
             let Some(pending) = pending else {
                 let request = request.to_string();
                 let reason = "too many DNS queries are pending".into();
@@ -184,12 +213,13 @@ impl Locator {
     }
 
     /// Starts a query, or joins an identical pending one. Returns `None` if too many are pending.
-    fn query(&self, query: DnsQuery) -> Option<watch::Receiver<()>> {
+    fn query(&self, query: DnsQuery, share: Option<&Arc<()>>) -> Option<watch::Receiver<()>> {
         let mut state = self.inner.state.lock();
-        if let Some(end) = state.pending.get(&query) {
+        let has_no_share = share.is_some_and(|share| Arc::strong_count(share) > Self::MAX_PER_PEER);
+        if let Some(end) = state.pending.get(&query).filter(|_| !has_no_share) {
             return Some(end.clone());
         }
-        if state.pending.len() >= self.inner.options.waiting {
+        if has_no_share || state.pending.len() >= self.inner.options.waiting {
             holdline_metrics::dns_queries_total(query.kind.as_str(), "rejected").increment(1);
             return None;
         }
@@ -197,8 +227,10 @@ impl Locator {
         state.pending.insert(query.clone(), end.clone());
         drop(state);
         let inner = Arc::clone(&self.inner);
+        let share = share.cloned();
         self.inner.tasks.spawn(async move {
             let reply = inner.reply(&query).await;
+            drop(share);
             let outcome = match &reply {
                 DnsReply::Answer { .. } => "ok",
                 DnsReply::NoRecords { .. } => "no_records",
@@ -264,6 +296,15 @@ impl LocatorShared {
 }
 
 impl LocatorState {
+    fn share_of(&mut self, peer: &str) -> Arc<()> {
+        self.shares.retain(|_, share| share.strong_count() > 0);
+        self.shares.get(peer).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let share = Arc::new(());
+            self.shares.insert(peer.to_owned(), Arc::downgrade(&share));
+            share
+        })
+    }
+
     fn insert(&mut self, request: &LocateRequest, found: FoundServers, capacity: usize) {
         if !self.found.contains_key(request) && self.found.len() >= capacity {
             let oldest = self.found.iter().min_by_key(|(_, found)| found.used_at);
