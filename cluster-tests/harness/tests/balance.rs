@@ -35,12 +35,12 @@ async fn calls_through_all_nodes_end_when_the_money_does() {
     let mut stage =
         Stage::open(&ClusterOptions { more, ..ClusterOptions::default() }, 1).await.unwrap();
     make_prepaid(&stage.cluster);
-    assert_eq!(call(&mut stage, 1, Some("1999")).await, 402);
-    let route = stage.cluster.operator(&["route", "test", "1999", "--trunk", "caller"]).output();
+    assert_eq!(call(&mut stage, 1, Some("1999000")).await, 402);
+    let route = stage.cluster.operator(&["route", "test", "1999000", "--trunk", "caller"]).output();
     let route = format!("{:?}", route.unwrap());
     assert!(route.contains("does not cover the call"), "{route}");
     let is_explained = async || {
-        let trace = stage.cluster.operator(&["call", "trace", "1999"]).output().unwrap();
+        let trace = stage.cluster.operator(&["call", "trace", "1999000"]).output().unwrap();
         String::from_utf8_lossy(&trace.stdout).contains("minimum charge")
     };
     until("the reason in the trace", is_explained).await;

@@ -103,11 +103,11 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     cli(&cluster, "route add 77 group=lcr");
     apply(&cluster, "a", "Code;EUR\n771;0,02\n772;0,01\n7729;blocked\n");
     apply(&cluster, "b", "prefix,rate\n771,0.015\n7721,0.03\n");
-    let first = call(&cluster, 1, "7711").await.unwrap();
+    let first = call(&cluster, 1, "7711000").await.unwrap();
     assert_eq!((first.trunk_out.as_deref(), first.config_version), (Some("b"), Some(7)));
-    assert_eq!(call(&cluster, 2, "7721").await.unwrap().trunk_out.unwrap().as_str(), "a");
-    assert_eq!(call(&cluster, 3, "7729").await, None, "blocked by deck a and missing from deck b");
-    let tested = cli(&cluster, "route test 7711 --trunk caller");
+    assert_eq!(call(&cluster, 2, "7721000").await.unwrap().trunk_out.unwrap().as_str(), "a");
+    assert_eq!(call(&cluster, 3, "7729000").await, None, "blocked by deck a and missing from deck b");
+    let tested = cli(&cluster, "route test 7711000 --trunk caller");
     assert!(tested.contains("deck \"a\" has +771 at 0.0200 EUR per minute"), "{tested}");
 
     // A deck that spans several chunks and raises the rate.
@@ -115,9 +115,9 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     let planned = cli(&cluster, "deck apply b new.csv --dry-run");
     assert!(planned.contains("1 increased") && planned.contains("b → a: 1"), "{planned}");
     cli(&cluster, "deck apply b new.csv");
-    assert_eq!(call(&cluster, 3, "7712").await.unwrap().trunk_out.unwrap().as_str(), "a");
+    assert_eq!(call(&cluster, 3, "7712000").await.unwrap().trunk_out.unwrap().as_str(), "a");
     cli(&cluster, "config rollback");
-    assert_eq!(call(&cluster, 2, "7713").await.unwrap().trunk_out.unwrap().as_str(), "b");
+    assert_eq!(call(&cluster, 2, "7713000").await.unwrap().trunk_out.unwrap().as_str(), "b");
     cli(&cluster, "config rollback");
 
     // Deck a's first upload is now its fourth newest, so it is garbage-collected and can no longer
@@ -126,7 +126,7 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
         apply(&cluster, "a", &format!("Code;EUR\n771;0,0{cents}\n"));
     }
     restore_and_join(&mut cluster, PREFIXES, 10_001).await;
-    assert_eq!(call(&cluster, 1, "7714").await.unwrap().trunk_out.unwrap().as_str(), "a");
+    assert_eq!(call(&cluster, 1, "7714000").await.unwrap().trunk_out.unwrap().as_str(), "a");
     let until = Instant::now() + LIMIT;
     let rejection =
         |args: &[&str]| String::from_utf8(cluster.operator(args).output().unwrap().stderr).unwrap();

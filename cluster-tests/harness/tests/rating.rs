@@ -25,7 +25,7 @@ async fn a_call_keeps_its_rates_when_the_decks_change() {
     import(&stage, "callee deck.csv --exchange-rate=0.9", "10,0.05,120/60");
     cli(&stage.cluster, "tenant set caller sell_deck=retail");
     assert_rejected(&stage.cluster, "deck remove retail", "retail");
-    let steps = cli(&stage.cluster, "route test 1001 --trunk caller");
+    let steps = cli(&stage.cluster, "route test 1001000 --trunk caller");
     assert!(steps.contains("sell price: deck \"retail\" has +1 at 0.1200 EUR"), "{steps}");
 
     stage.cluster.settle().await.unwrap();

@@ -50,6 +50,10 @@ pub(crate) fn callee(dialled: &str, invite: &Message, author: Author) -> Option<
             uri.extend([";", parameter]);
         }
     }
+    if uri.len() > plain.len() {
+        // The caller's To may have brought a `phone-context` for another number.
+        uri = for_to_header(&uri, author);
+    }
     let is_dialed = invite.request_uri().map(Routing::number) == Some(Routing::number(to.uri));
     let raw = if is_dialed && !is_number_named(to.raw) { to.raw } else { &[][..] };
     let text = name_addr(&Identity { raw, uri: &uri, ..to }) + &header_parameters(to.raw, author);

@@ -53,7 +53,7 @@ pub(super) fn is_rated(cdr: &holdline_api::CdrView) -> bool {
 
 /// Gives the carriers a deck, and the callers a sell deck, a credit limit and a daily limit.
 pub(super) fn configure(cluster: &Cluster) -> Result<()> {
-    let mut deck = "prefix,rate,increment\n1,0.01,6/6\n9,0.01,6/6\n".to_owned();
+    let mut deck = "prefix,rate,increment\n1,0.01,6/6\n900,0.01,6/6\n".to_owned();
     for n in 0..PREFIXES {
         writeln!(deck, "{},0.0{:03},6/6", 100_000 + n * 17, 100 + n % 900)?;
     }

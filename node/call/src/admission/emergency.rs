@@ -19,7 +19,7 @@ pub(crate) fn is_emergency(
     let uri = invite.request_uri().unwrap_or_default();
     let in_to = env.routing.called_in_to(&caller.trunk, uri, invite.to().uri);
     let uri = in_to.as_deref().unwrap_or(uri);
-    let call = InboundCall { origin, uri, asserted: &[], dialled_by: None };
+    let call = InboundCall { origin, uri, asserted: &[], dialled_by: None, is_to_user: false };
     // An INVITE with Replaces may go to the replaced party, whatever its Request-URI.
     env.routing.is_emergency_call(&call) && invite.header(HeaderName::Replaces).is_none()
 }

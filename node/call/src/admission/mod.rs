@@ -344,12 +344,14 @@ impl<'r> Router<'r> {
         let asserted =
             if routing.has_rules() { rewrite::asserted_numbers(invite) } else { Vec::new() };
         let origin = self.origin(now, caller, &number);
-        let mut call = InboundCall { origin, uri, asserted: &asserted, dialled_by };
+        let mut call =
+            InboundCall { origin, uri, asserted: &asserted, dialled_by, is_to_user: false };
         // A user name may look like a number, but number translation must not touch it. The
         // exception is a number such as 9911 that the rules turn into an emergency number.
         let is_user = routing.has_rules() && self.registrar.tenant_of(uri).is_some();
         if is_user && !routing.is_emergency_call(&call) {
             call.dialled_by = Some(Rules::NONE);
+            call.is_to_user = true;
         }
         let screened = match self.is_on_behalf {
             true => routing.screen_on_behalf(&call, self.steps),

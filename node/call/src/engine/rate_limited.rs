@@ -134,7 +134,12 @@ impl CallEngine {
     ) -> bool {
         let message = &request.message;
         let caller = Routing::number(message.from().uri);
-        let called = Routing::number(message.request_uri().unwrap_or_default());
+        // Limits match the number after the inbound rules, as they do for a call.
+        let uri = message.request_uri().unwrap_or_default();
+        let routing = &self.env.routing;
+        let rules = routing.has_rules().then(|| routing.inbound_rules(trunk, tenant));
+        let translated = rules.and_then(|rules| Routing::translated(uri, rules));
+        let called = Routing::number(translated.as_deref().unwrap_or(uri));
         let demand = LimitRequest {
             operation,
             pop: &self.env.options.pop,

@@ -11,7 +11,8 @@ const DOCUMENT: &str = include_str!("rules.toml");
 fn outcome(shared: &SharedConfig, origin: CallOrigin<'_>, number: &str) -> String {
     let routing = shared.routing().unwrap();
     let uri = format!("sip:{number}@h");
-    let call = InboundCall { origin, uri: &uri, asserted: &[], dialled_by: None };
+    let call =
+        InboundCall { origin, uri: &uri, asserted: &[], dialled_by: None, is_to_user: false };
     let screened = routing.screen(&call, &mut Steps::recording());
     let origin =
         CallOrigin { caller: screened.caller.as_deref().unwrap_or(origin.caller), ..origin };

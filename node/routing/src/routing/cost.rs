@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdline_deck::{DeckRate, DialPrefix, Jurisdiction, Price, RateStatus, RateTable};
 use holdline_model::deck::RatesId;
-use holdline_model::{Currency, Name, Rate};
+use holdline_model::{Currency, DialedNumber, Name, NumberForm, Rate, country_code_digits};
 
 use super::outbound::Exclusion;
 use super::{ResolvedMember, Routing, Trunk};
@@ -165,8 +165,17 @@ impl RateDeck {
     }
 
     fn rate(&self, number: &str, origin: &CallOrigin<'_>) -> Option<DeckRate<'_>> {
-        // Switches treat a trailing # as end of dialing, not as part of the number.
-        let number = number.trim_end_matches("%23").trim_end_matches('#');
-        self.table.lookup(DialPrefix::of_number(number)?, origin.now)
+        let digits = DialPrefix::of_number(number)?;
+        let rate = self.table.lookup(digits, origin.now)?;
+        // 11833 is not +1, and extension 882 is not +882: a short code needs a row of its own.
+        let dialed = DialedNumber::new(number);
+        let code = dialed.digits().unwrap_or_default();
+        let is_own_row = rate.prefix == digits
+            && dialed.exit().is_empty()
+            && code.len() > country_code_digits(code.as_bytes());
+        let applies = dialed.form() != NumberForm::ShortCode
+            || is_own_row
+            || rate.prefix == DialPrefix::default();
+        applies.then_some(rate)
     }
 }

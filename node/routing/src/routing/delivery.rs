@@ -8,7 +8,7 @@
 //! tenant pays for forwarding it to a number outside the table.
 
 use holdline_model::number::{NumberEntry, NumberTable, NumberTarget, PhoneNumber};
-use holdline_model::{Aor, Cause, EndReason, Name, Target};
+use holdline_model::{Aor, Cause, DialedNumber, EndReason, Name, Target};
 
 use super::emergency::is_sos;
 use super::{Routing, ScreenedCall, is_number, with_number};
@@ -172,6 +172,7 @@ impl Routing {
     /// # Errors
     /// The cause, if a rule bars the number.
     pub fn check_barring(&self, number: &str, origin: &CallOrigin<'_>) -> Result<(), Cause> {
+        let number = DialedNumber::new(number);
         let barring = self.barrings.iter().find(|barring| barring.bars(origin, number));
         barring.map_or(Ok(()), |barring| Err(barring.cause()))
     }

@@ -57,6 +57,7 @@ impl Routing {
             uri,
             asserted: &[],
             dialled_by: (is_to_user && uri == cdr.to).then_some(Rules::NONE),
+            is_to_user: is_to_user && uri == cdr.to,
         };
         let mut screened = self.screen(&call, &mut Steps::default());
         let translated = screened.uri.take();
@@ -122,6 +123,7 @@ impl Routing {
                 .first(found, &trunks, call)
                 .map_or(Destination::Rejected(503), Destination::Party),
             Err(TrunkChoice::Rejected(cause)) => Destination::Rejected(cause.status),
+            Err(TrunkChoice::NoRoute) => Destination::Rejected(404),
             Err(_) => Destination::Rejected(403),
         }
     }

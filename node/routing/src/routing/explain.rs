@@ -82,6 +82,15 @@ impl Selector {
                 (Some(Exclusion::Transit), _) => {
                     "belongs to another tenant that is not listed in `transit`"
                 }
+                (Some(Exclusion::Ambiguous), _) => {
+                    "is skipped: a carrier could read this number in more than one way"
+                }
+                (Some(Exclusion::Barred), _) => {
+                    "is skipped: the rules for it yield a barred number"
+                }
+                (Some(Exclusion::Rewritten), _) => {
+                    "is skipped: the rules for it yield another number than the one that is priced"
+                }
                 (Some(Exclusion::NoRate | Exclusion::Blocked), _) => "is excluded by its rate deck",
                 (Some(Exclusion::Loss), _) => "is skipped: it costs more than the call sells for",
                 (Some(Exclusion::CallerId), _) => "does not allow this caller ID",

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use holdline_model::{Cause, EndReason, Name};
+use holdline_model::{Cause, DialedNumber, EndReason, Name};
 
 use super::emergency::SHORT_CODE_DIGITS;
 use super::{Dialled, Forward, Routing, with_number};
@@ -21,6 +21,8 @@ pub struct InboundCall<'a> {
     pub asserted: &'a [String],
     /// Rules that translate the called number, in place of the source's inbound rules.
     pub dialled_by: Option<&'a Rules>,
+    /// Whether `uri` names one of our users, whose digits are no international number.
+    pub is_to_user: bool,
 }
 
 /// A call after inbound processing.
@@ -52,7 +54,8 @@ impl Routing {
     }
 
     /// Applies the called-number rules to a URI. Returns `None` if the number is unchanged.
-    pub(super) fn translated(uri: &str, rules: &Rules) -> Option<String> {
+    #[must_use]
+    pub fn translated(uri: &str, rules: &Rules) -> Option<String> {
         rules.callee.first()?;
         let number = Dialled::of(uri)?.number();
         let new = rules.called(&number);
@@ -121,6 +124,8 @@ impl Routing {
         if uri.is_some() {
             steps.record(|| format!("inbound rules: callee {} → {called}", Self::number(call.uri)));
         }
+        let called = DialedNumber::new(&called);
+        let called = if call.is_to_user { called.as_name() } else { called };
         let asserted = call
             .asserted
             .iter()
@@ -128,7 +133,7 @@ impl Routing {
         let barring =
             [Cow::Borrowed(origin.caller)].into_iter().chain(asserted).find_map(|caller| {
                 let origin = CallOrigin { caller: &caller, ..origin };
-                self.barrings.iter().find(|barring| barring.bars(&origin, &called))
+                self.barrings.iter().find(|barring| barring.bars(&origin, called))
             });
         let mut rejection = match shown {
             Some(_) => barring.map(|barring| barring.cause()),

@@ -8,6 +8,7 @@
 
 pub(crate) mod account;
 mod application;
+mod as_sent;
 mod cost;
 mod delivery;
 mod destination;
@@ -36,7 +37,7 @@ use std::sync::Arc;
 use dialled::Dialled;
 use emergency::is_sos;
 use holdline_model::media::MediaPolicy;
-use holdline_model::{CallRecord, Name, Target, Transport, TrunkTerms, limits};
+use holdline_model::{CallRecord, DialedNumber, Name, Target, Transport, TrunkTerms, limits};
 use holdline_sip::digest::Credentials;
 use rand::SeedableRng as _;
 use rand_xoshiro::SplitMix64;
@@ -452,12 +453,7 @@ struct FoundRoute<'a> {
 
 /// Returns true if the user part of the URI is a phone number rather than a name.
 pub fn is_number(request_uri: &str) -> bool {
-    let is_digit = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'*' | b'#');
-    Dialled::of(request_uri).is_some_and(|dialled| {
-        let number = dialled.number();
-        let digits = number.strip_prefix('+').unwrap_or(&number);
-        !digits.is_empty() && digits.bytes().all(is_digit)
-    })
+    Dialled::of(request_uri).is_some_and(|dialled| DialedNumber::new(&dialled.number()).is_number())
 }
 
 fn check_trunks(trunks: &[Trunk]) -> Result<HashMap<&str, usize>, RoutingError> {

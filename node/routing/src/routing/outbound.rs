@@ -10,6 +10,12 @@ use crate::{RouteBy, RuleStage, Rules};
 pub(super) enum Exclusion {
     /// The trunk belongs to another tenant.
     Transit,
+    /// It is a carrier, and could read the called number in more than one way.
+    Ambiguous,
+    /// Its rules or the route's turn the called number into a barred one.
+    Barred,
+    /// Its rules or the route's turn the called number into another than the one that is priced.
+    Rewritten,
     /// Its rate deck has no rate for the called number.
     NoRate,
     /// Its rate deck blocks the called number.
@@ -40,11 +46,18 @@ impl Routing {
                     .is_some()
             })
         };
+        // For a ported number, `number` is its routing number.
+        let is_ported = matches!(request.origin.route_by, Some(RouteBy::Ported(Some(_))));
+        let ported = is_ported.then(|| self.dialled(request.uri, &request.origin)).flatten();
+        let ported = ported.map(|dialled| dialled.number());
+        let called = ported.as_deref().unwrap_or(number);
         let is_direct = matches!(request.origin.route_by, Some(RouteBy::Trunk(_)));
         if request.is_emergency {
             None
         } else if !is_direct && request.from.is_some_and(|from| !from.reaches(&trunk.tenant)) {
             Some(Exclusion::Transit)
+        } else if let Some(misdialed) = self.misdialed(route, trunk, called, request) {
+            Some(misdialed)
         } else if let Some(unrated) = self.unrated(trunk, number, &request.origin) {
             Some(unrated)
         } else if route.skips_unprofitable && self.is_loss(trunk, number, request) {

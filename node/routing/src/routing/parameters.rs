@@ -3,9 +3,10 @@
 //! A parameter is relayed unless a rule here removes it, because the switch cannot know which ones
 //! a carrier depends on.
 
+use holdline_model::{DialedNumber, normalized};
 use holdline_sip::message::Uri;
 
-use super::{is_number, plain};
+use super::{Dialled, is_number, plain};
 
 /// Parameters that select or describe one hop (RFC 3261 section 19.1.1, RFC 3486, RFC 5626, RFC
 /// 5627, RFC 8599), and those with which phones and proxies find a binding.
@@ -83,10 +84,29 @@ impl Author {
 /// Filters the parameters that follow the first semicolon of `text`. Each keeps its semicolon.
 #[must_use]
 pub fn relayed_parameters(text: &str, author: Author) -> String {
-    let is_kept =
-        |parameter: &&str| parameter.split('=').next().is_some_and(|name| author.may_set(name));
+    relayed_if(text, author, |_| true)
+}
+
+fn relayed_if(text: &str, author: Author, is_safe: impl Fn(&str) -> bool) -> String {
+    let is_kept = |parameter: &&str| {
+        parameter.split('=').next().is_some_and(|name| author.may_set(name)) && is_safe(parameter)
+    };
     let kept = text.split(';').skip(1).filter(|parameter| !parameter.is_empty()).filter(is_kept);
     kept.flat_map(|parameter| [";", parameter]).collect()
+}
+
+/// Returns whether a parameter is a `phone-context` that a carrier could join with the number in
+/// `dialled`, and so dial an international number that was neither screened nor priced.
+fn completes_number(dialled: &str, parameter: &str) -> bool {
+    let Some((name, value)) = parameter.split_once('=') else { return false };
+    if !plain(name).eq_ignore_ascii_case("phone-context") {
+        return false;
+    }
+    let context = normalized(value);
+    let number = Dialled::of(dialled).map(|dialled| dialled.number()).unwrap_or_default();
+    !number.starts_with('+')
+        && !context.starts_with(char::is_alphabetic)
+        && context.trim_start_matches('+').len() + number.len() >= DialedNumber::MIN_DIGITS
 }
 
 /// Returns a dialed URI for the To header, by which some carriers route: without the parameters that
@@ -96,9 +116,10 @@ pub fn for_to_header(dialled: &str, author: Author) -> String {
     let is_kept = |parameter: &&str| {
         let name = plain(parameter.split('=').next().unwrap_or_default());
         // A local number is invalid without its context (RFC 3966 section 5.1.5).
-        author == Author::Network
+        let is_allowed = author == Author::Network
             || name.eq_ignore_ascii_case("phone-context")
-            || !OF_A_NETWORK.iter().any(|listed| listed.eq_ignore_ascii_case(&name))
+            || !OF_A_NETWORK.iter().any(|listed| listed.eq_ignore_ascii_case(&name));
+        is_allowed && !completes_number(dialled, parameter)
     };
     let filtered = |part: &str| {
         let mut pieces = part.split(';');
@@ -111,9 +132,10 @@ pub fn for_to_header(dialled: &str, author: Author) -> String {
 /// Those of a `tel:` URI belong to the number (RFC 3261 section 19.1.6).
 pub(super) fn for_trunk(dialled: &str, author: Author) -> [String; 2] {
     let Ok(uri) = Uri::parse(dialled) else { return Default::default() };
-    let relayed = relayed_parameters(uri.params, author);
+    let is_safe = |parameter: &str| !completes_number(dialled, parameter);
+    let relayed = relayed_if(uri.params, author, is_safe);
     if uri.is_sip() {
-        [relayed_parameters(uri.user.unwrap_or_default(), author), relayed]
+        [relayed_if(uri.user.unwrap_or_default(), author, is_safe), relayed]
     } else if uri.scheme.eq_ignore_ascii_case("tel") {
         [relayed.replace(':', "%3A").replace('@', "%40"), ";user=phone".to_owned()]
     } else {
@@ -163,6 +185,16 @@ mod tests {
         ] {
             assert_eq!(for_to_header(uri, Author::Subscriber), expected);
             assert_eq!(for_to_header(uri, Author::Network), uri);
+        }
+    }
+
+    #[test]
+    fn a_context_that_completes_an_international_number_is_never_relayed() {
+        let uri = "tel:1234567;phone-context=+882";
+        assert_eq!(for_trunk(uri, Author::Network), ["", ";user=phone"]);
+        assert_eq!(for_to_header(uri, Author::Subscriber), "tel:1234567");
+        for kept in ["tel:1234567;phone-context=ims.example", "tel:+4930123;phone-context=+49"] {
+            assert_eq!(for_to_header(kept, Author::Subscriber), kept);
         }
     }
 

@@ -5,10 +5,10 @@
 //! Invariant: routing reads `rn` only from [`CallOrigin::route_by`], never from a URI, so a path that
 //! does not check the sender cannot believe it by accident.
 
-use holdline_model::{Target, limits};
+use holdline_model::{Target, limits, normalized};
 use holdline_sip::message::Uri;
 
-use super::{Routing, ScreenedCall, Selector, TrunkChoice, TrunkRequest, is_number, plain};
+use super::{Routing, ScreenedCall, Selector, TrunkChoice, TrunkRequest, is_number};
 use crate::trunks::TrunkState;
 use crate::{CallOrigin, Names, RouteBy, Rules, Steps};
 
@@ -52,7 +52,7 @@ impl Routing {
             let mut pairs =
                 all.map(|parameter| parameter.split_once('=').unwrap_or((parameter, "")));
             let (_, value) = pairs.find(|(other, _)| other.eq_ignore_ascii_case(name))?;
-            Some(plain(value).replace(['-', '.', '(', ')'], ""))
+            Some(normalized(value))
         };
         let Some(number) = parameter("rn") else { return parameter("npdi").map(|_| None) };
         let context = parameter("rn-context").filter(|context| context.starts_with('+'));

@@ -209,7 +209,15 @@ impl Selector {
         match members.try_fold(Exclusion::Transit, |why, trunk| Some(why.max(exclusion(trunk)?))) {
             None => {}
             Some(Exclusion::Transit) => return Err(TrunkChoice::NoTransit),
-            Some(Exclusion::NoRate) => {
+            Some(Exclusion::Ambiguous) => return Err(TrunkChoice::NoRoute),
+            Some(Exclusion::Barred) => {
+                let all = found.group.tiers.iter().flatten();
+                let cause = all
+                    .filter_map(|member| routing.trunks.get(member.trunk))
+                    .find_map(|trunk| routing.barred_as_sent(found.route, trunk, request));
+                return Err(cause.map_or(TrunkChoice::NoRoute, TrunkChoice::Rejected));
+            }
+            Some(Exclusion::NoRate | Exclusion::Rewritten) => {
                 return Err(TrunkChoice::Rejected(EndReason::NoRate.cause(404)));
             }
             Some(Exclusion::Blocked) => {

@@ -1,6 +1,6 @@
 //! Call barring: block lists of called and calling numbers.
 
-use holdline_model::{Cause, EndReason, Millis, Name};
+use holdline_model::{Cause, DialedNumber, EndReason, Millis, Name};
 
 use super::schedule::timestamp;
 use super::{CallOrigin, Conditions, NumberSet};
@@ -25,13 +25,22 @@ pub struct Barring {
 }
 
 impl Barring {
-    pub(crate) fn bars(&self, origin: &CallOrigin<'_>, called: &str) -> bool {
-        // Switches treat a trailing # as end of dialing, not as part of the number.
-        let ended = called.trim_end_matches("%23").trim_end_matches('#');
+    pub(crate) fn bars(&self, origin: &CallOrigin<'_>, called: DialedNumber<'_>) -> bool {
+        // An exception in one spelling never lifts what is barred as it was dialed: 4930123 may
+        // be a local number.
+        let is_barred = |callees: &NumberSet| {
+            callees.contains(called.as_str())
+                || callees.contains(called.without_terminators())
+                || (callees.contains_international(called)
+                    && !self.except.contains_international(called))
+        };
+        let has_caller = |callers: &NumberSet, caller: &str| {
+            callers.contains(caller) || callers.contains_international(DialedNumber::new(caller))
+        };
         self.until.is_none_or(|until| origin.now < until)
-            && self.callees.as_ref().is_none_or(|all| all.contains(called) || all.contains(ended))
-            && !self.except.contains(called)
-            && self.when.unmet(origin).is_none()
+            && self.callees.as_ref().is_none_or(is_barred)
+            && !self.except.contains(called.as_str())
+            && self.when.unmet_by(origin, has_caller).is_none()
     }
 
     pub(crate) fn cause(&self) -> Cause {

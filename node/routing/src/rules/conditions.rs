@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use holdline_model::number::NumberTable;
-use holdline_model::{Aor, Millis, Name, StirResult};
+use holdline_model::{Aor, DialedNumber, Millis, Name, StirResult};
 
 use super::Schedule;
 
@@ -88,6 +88,13 @@ pub struct Conditions {
 /// logarithmic in the size of the set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NumberSet {
+    written: Patterns,
+    /// The entries that stand for international numbers, as their digits.
+    international: Patterns,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Patterns {
     numbers: BTreeSet<String>,
     prefixes: BTreeSet<String>,
     longest_prefix: usize,
@@ -96,6 +103,15 @@ pub struct NumberSet {
 impl Conditions {
     /// Returns the subject of the first condition that the call does not meet.
     pub(crate) fn unmet(&self, call: &CallOrigin<'_>) -> Option<&'static str> {
+        self.unmet_by(call, NumberSet::contains)
+    }
+
+    /// Like [`Self::unmet`], with the test of whether `callers` has the calling number.
+    pub(crate) fn unmet_by(
+        &self,
+        call: &CallOrigin<'_>,
+        has: impl Fn(&NumberSet, &str) -> bool,
+    ) -> Option<&'static str> {
         let lacks = |names: &[Name], name| {
             !names.is_empty() && !names.iter().any(|listed| listed.as_str() == name)
         };
@@ -105,7 +121,7 @@ impl Conditions {
             Some("source trunks")
         } else if lacks(&self.pops, call.pop) {
             Some("PoPs")
-        } else if self.callers.as_ref().is_some_and(|callers| !callers.contains(call.caller)) {
+        } else if self.callers.as_ref().is_some_and(|callers| !has(callers, call.caller)) {
             Some("callers")
         } else if !self.stir.is_empty() && !self.stir.contains(&call.stir) {
             Some("STIR/SHAKEN results")
@@ -124,11 +140,15 @@ impl Conditions {
 }
 
 impl NumberSet {
-    /// Returns true if `number` equals an exact entry or starts with a prefix entry.
+    /// Returns true if `number`, as it is written, equals an exact entry or starts with a prefix entry.
     #[must_use]
     pub fn contains(&self, number: &str) -> bool {
-        let mut heads = (0..=self.longest_prefix).filter_map(|end| number.get(..end));
-        self.numbers.contains(number) || heads.any(|head| self.prefixes.contains(head))
+        self.written.contains(number)
+    }
+
+    /// Returns true if an entry is another spelling of an international number, or of its prefix.
+    pub(crate) fn contains_international(&self, number: DialedNumber<'_>) -> bool {
+        number.international().is_some_and(|digits| self.international.contains(digits))
     }
 }
 
@@ -136,12 +156,33 @@ impl<T: AsRef<str>> FromIterator<T> for NumberSet {
     fn from_iter<I: IntoIterator<Item = T>>(patterns: I) -> Self {
         let mut set = Self::default();
         for pattern in patterns {
-            match pattern.as_ref().strip_suffix('*') {
-                Some(prefix) => set.prefixes.insert(prefix.to_owned()),
-                None => set.numbers.insert(pattern.as_ref().to_owned()),
+            let pattern = pattern.as_ref();
+            let prefix = pattern.strip_suffix('*');
+            let digits = match prefix {
+                Some(prefix) => DialedNumber::international_prefix(prefix),
+                None => DialedNumber::new(pattern).international(),
             };
+            set.written.insert(prefix.unwrap_or(pattern), prefix.is_some());
+            if let Some(digits) = digits {
+                set.international.insert(digits, prefix.is_some());
+            }
         }
-        set.longest_prefix = set.prefixes.iter().map(String::len).max().unwrap_or(0);
         set
+    }
+}
+
+impl Patterns {
+    fn insert(&mut self, text: &str, is_prefix: bool) {
+        if is_prefix {
+            self.prefixes.insert(text.to_owned());
+            self.longest_prefix = self.longest_prefix.max(text.len());
+        } else {
+            self.numbers.insert(text.to_owned());
+        }
+    }
+
+    fn contains(&self, number: &str) -> bool {
+        let mut heads = (0..=self.longest_prefix).filter_map(|end| number.get(..end));
+        self.numbers.contains(number) || heads.any(|head| self.prefixes.contains(head))
     }
 }

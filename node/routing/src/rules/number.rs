@@ -81,6 +81,18 @@ pub fn is_dialable(text: &str) -> bool {
 }
 
 impl NumberRule {
+    /// Returns a number after this rule alone.
+    pub(crate) fn applied_to<'a>(&self, number: &'a str) -> Cow<'a, str> {
+        translate(std::slice::from_ref(self), number)
+    }
+
+    /// Returns a number in E.164, if this rule reads it by the dial plan of a country.
+    pub(crate) fn read(&self, number: &str) -> Option<String> {
+        let NumberEdit::Format(_, country) = &self.edit else { return None };
+        let whole = country.read(number).filter(|_| number.starts_with(&self.prefix))?;
+        Some(country.write(&whole, NumberFormat::E164))
+    }
+
     /// Returns the new number, or `None` if the rule does not match or would leave an empty number.
     fn apply(&self, number: &str) -> Option<String> {
         number.strip_prefix(&self.prefix)?;

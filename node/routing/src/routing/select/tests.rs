@@ -252,7 +252,7 @@ fn rate_decks_order_and_exclude_trunks() {
     let routing = routing(Policy::LeastCost, WhenDown::Try).with_decks(decks.into());
     for (uri, caller, now, want) in [
         ("sip:+4930@h", "", 0, "a b"),
-        ("sip:004930@h", "", 1_798_761_600_000, "b a"),
+        ("sip:0049301234@h", "", 1_798_761_600_000, "b a"),
         ("sip:+4940@h", "", 0, "a"),
         ("sip:+4940%23@h", "", 0, "a"),
         ("sip:+331@h", "", 0, "b a spare"),
@@ -260,6 +260,8 @@ fn rate_decks_order_and_exclude_trunks() {
         ("sip:+12052010123@h", "+12515550100", 0, "a b"),
         ("sip:+49900@h", "", 0, "number blocked by a rate deck"),
         ("sip:+81@h", "", 0, "no trunk of the route has a rate for this number"),
+        ("sip:4940@h", "", 0, "no trunk of the route has a rate for this number"),
+        ("sip:1205@h", "", 0, "b"),
         ("sip:112@h", "", 0, "a b spare"),
         ("sip:112123456789@h", "", 0, "a"),
     ] {
@@ -290,6 +292,7 @@ fn exact_numbers_do_not_match_longer_numbers() {
             uri,
             asserted: &[],
             dialled_by: None,
+            is_to_user: false,
         };
         routing.screen(&call, &mut crate::Steps::recording())
     };
