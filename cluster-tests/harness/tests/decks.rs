@@ -106,7 +106,11 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     let first = call(&cluster, 1, "7711000").await.unwrap();
     assert_eq!((first.trunk_out.as_deref(), first.config_version), (Some("b"), Some(7)));
     assert_eq!(call(&cluster, 2, "7721000").await.unwrap().trunk_out.unwrap().as_str(), "a");
-    assert_eq!(call(&cluster, 3, "7729000").await, None, "blocked by deck a and missing from deck b");
+    assert_eq!(
+        call(&cluster, 3, "7729000").await,
+        None,
+        "blocked by deck a and missing from deck b"
+    );
     let tested = cli(&cluster, "route test 7711000 --trunk caller");
     assert!(tested.contains("deck \"a\" has +771 at 0.0200 EUR per minute"), "{tested}");
 

@@ -29,7 +29,7 @@ const IVR: &str = "+4930900";
 
 /// The carrier and the user `carol` belong to other tenants. `alice`, `bob`, the trunk `office` and
 /// the application `ivr` belong to `acme`.
-fn routing_with(change: impl FnOnce(&mut [Trunk], &mut Vec<Route>)) -> Routing {
+pub(super) fn routing_with(change: impl FnOnce(&mut [Trunk], &mut Vec<Route>)) -> Routing {
     let mut trunks =
         [("carrier", CARRIER), ("office", OFFICE)].map(|peer| driver::trunk(peer.0, addr(peer.1)));
     trunks[0].tenant = "telco".into();
@@ -52,7 +52,7 @@ fn routing_with(change: impl FnOnce(&mut [Trunk], &mut Vec<Route>)) -> Routing {
         .with_applications([("ivr".into(), ivr)].into())
 }
 
-fn world_of(routing: Routing) -> World {
+pub(super) fn world_of(routing: Routing) -> World {
     let mut world = World::new();
     world.engine.set_routing(Arc::new(routing));
     world.state.put_user(aor("carol"), "beta", PASSWORD);
@@ -75,7 +75,7 @@ fn without_prices(routing: Routing, tenant: &str) -> Routing {
     routing.with_sell_terms([(tenant.to_owned(), terms)].into())
 }
 
-fn new_call(from: &str, to: &str) -> NewCall {
+pub(super) fn new_call(from: &str, to: &str) -> NewCall {
     NewCall {
         tenant: "acme".into(),
         from: from.parse().unwrap(),
@@ -95,12 +95,12 @@ fn key(request: &[u8]) -> RequestKey {
     RequestKey::new(&"acme".into(), Some(b"key"), [0; 16], request)
 }
 
-fn dial(to: &str, caller_id: Option<&str>) -> Vec<Verb> {
+pub(super) fn dial(to: &str, caller_id: Option<&str>) -> Vec<Verb> {
     let caller_id = caller_id.map(str::to_owned);
     vec![Verb::Dial(DialVerb { caller_id, ..DialVerb::to(to.parse().unwrap()) })]
 }
 
-fn place(world: &mut driver::World, call: &NewCall) -> Result<CallId, CallError> {
+pub(super) fn place(world: &mut driver::World, call: &NewCall) -> Result<CallId, CallError> {
     let placed = world.engine.place(world.now, SLOT, addr(OURS), call);
     world.pump();
     placed

@@ -58,6 +58,7 @@ mod session;
 mod session_timer;
 mod setup;
 mod shedding;
+mod spellings;
 mod spoofing;
 mod standalone;
 mod standalone_world;

@@ -13,7 +13,8 @@ pub(super) fn read(table: &Table<'_>, origins: &[&str]) -> Option<Barring> {
     keys! { table:
         /// The barring's name, as it appears in CDRs.
         name: ty::name(), required();
-        /// Bar called numbers that start with one of these prefixes.
+        /// Bar called numbers that start with one of these prefixes. `+882` also bars numbers that
+        /// are dialed as `00882…` or `882…`.
         prefixes: ty::list(ty::text("string", rules::parse_number));
         /// Bar these called numbers. `["*"]` bars every number.
         callees: rules::number_patterns();

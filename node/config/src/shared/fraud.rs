@@ -25,7 +25,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<FraudRule> {
         /// The tenants that the rule applies to. Each is counted separately.
         tenants: ty::list(ty::name()).length(1..=MAX_LIMIT_MATCHES), defaults_to("all");
         /// Count calls to numbers that start with one of these prefixes, after the inbound rules.
-        /// A call that has a rate also matches as its deck reads it: `00882` and `882` as `+882`.
+        /// `+882` also matches numbers that are dialed as `00882…` or `882…`.
         /// Without `prefixes` and `min_rate`, all calls count.
         prefixes: ty::list(ty::text("string", parse_prefix)).length(1..=MAX_LIMIT_MATCHES), or_default();
         /// Also count calls whose first minute costs at least this much. The tenant's sell rate

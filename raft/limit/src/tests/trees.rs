@@ -183,6 +183,18 @@ fn a_delaying_class_spaces_requests_evenly_and_rejects_above_the_maximum_wait() 
 }
 
 #[test]
+fn all_spellings_of_a_number_match_its_prefix_and_share_its_bucket() {
+    let mut limit = per_key("called", Dimension::Called, 1, 1);
+    limit.matches.called = vec!["+882".into()];
+    let mut limits = config(vec![]);
+    limits.per_key.push(limit);
+    let mut world = World::new(&limits);
+    let admitted = ["+8821234", "8821234", "008821234", "0118821234%23", "882", "882"]
+        .map(|called| is_admitted(&world.request_from("acme", "192.0.2.1", called)));
+    assert_eq!(admitted, [true, false, false, false, true, true]);
+}
+
+#[test]
 fn each_source_has_its_own_bucket_which_is_evicted_when_full() {
     let mut limits = config(vec![]);
     limits.per_key.push(per_key("source", Dimension::Source, 2, 3));

@@ -302,6 +302,56 @@ fn exact_numbers_do_not_match_longer_numbers() {
     assert_eq!(uris.map(|uri| screen(uri).is_emergency), [true, true, true, false]);
 }
 
+/// Returns routing with one route to the carrier `a`, which has one called number rule.
+fn rewriting(prefix: &str, strip: usize, edit: crate::NumberEdit) -> Routing {
+    let mut carrier = trunk("a", 1);
+    carrier.policy.outbound.callee = vec![crate::NumberRule { prefix: String::new(), edit }];
+    let route =
+        Route { prefix: prefix.into(), strip, trunks: vec!["a".into()], ..Route::default() };
+    Routing::new(vec![carrier], vec![route]).unwrap()
+}
+
+fn prepend(text: &str) -> crate::NumberEdit {
+    crate::NumberEdit::Splice { strip: 0, prepend: text.into() }
+}
+
+#[test]
+fn outbound_rules_cannot_turn_a_number_into_a_barred_one() {
+    let callees = Some(["+882*", "+1900*", "+7*"].into_iter().collect());
+    let barring = crate::Barring { name: "x".into(), callees, status: 403, ..Default::default() };
+    let american = crate::NumberEdit::Format(crate::NumberFormat::Digits, crate::Country::new(1));
+    for (prefix, strip, edit, number, want) in [
+        ("9", 1, prepend(""), "9882123456", "barred by x"),
+        ("0", 1, prepend(""), "000882123456", "barred by x"),
+        ("0", 1, prepend(""), "000883123456", "a"),
+        ("+49", 3, prepend("0"), "+490882123456", "barred by x"),
+        ("+49", 3, prepend("0"), "+49882123456", "a"),
+        ("+49", 3, prepend("0"), "+49+900123456", "no route"),
+        ("", 0, american, "9005550123", "barred by x"),
+        ("+", 1, prepend("7701"), "+4930123456", "a"),
+        ("*67", 0, prepend(""), "*67882123456", "barred by x"),
+        ("*67", 0, prepend(""), "*67883123456", "a"),
+    ] {
+        let routing = rewriting(prefix, strip, edit).with_barrings(vec![barring.clone()]);
+        let uri = format!("sip:{number}@h");
+        assert_eq!(chosen(&mut selector(&[]), &routing, &request(&uri)), want, "{number}");
+    }
+}
+
+#[test]
+fn outbound_rules_cannot_turn_a_number_into_one_with_another_price() {
+    let file = b"code,rate\n49,0.01\n49900,2\n882,5\n";
+    let table =
+        holdline_deck::import(file, Default::default(), None, Millis(0)).unwrap().table.into();
+    let version = holdline_deck::rates_id(file);
+    let name = "a".into();
+    let deck = crate::RateDeck { name, version, table, exchange_rate: None, currency: None };
+    let routing = rewriting("+49", 3, prepend("0")).with_decks([("a".into(), deck)].into());
+    let is_sent = ["sip:+4930123456@h", "sip:+490882123456@h", "sip:+49049900123@h"]
+        .map(|uri| chosen(&mut selector(&[]), &routing, &request(uri)) == "a");
+    assert_eq!(is_sent, [true, false, false]);
+}
+
 #[test]
 fn trunk_rules_do_not_change_112_or_911_even_if_unconfigured() {
     let mut carrier = trunk("a", 1);
