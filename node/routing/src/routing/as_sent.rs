@@ -20,8 +20,15 @@ impl Routing {
         called: &str,
         request: &TrunkRequest<'_>,
     ) -> Option<Exclusion> {
+        // An access code may precede a number, but a country code is part of it.
+        let has_country = || {
+            DialedNumber::international_prefix(&route.prefix).is_some()
+                && route.prefix.starts_with('0')
+        };
         let is_unclear = is_ambiguous(called)
-            && (called.starts_with('+') || is_ambiguous(after_access_code(route, called)));
+            && (called.starts_with('+')
+                || has_country()
+                || is_ambiguous(after_access_code(route, called)));
         if is_unclear && trunk.role == TrunkRole::Carrier {
             return Some(Exclusion::Ambiguous);
         }

@@ -327,6 +327,7 @@ fn outbound_rules_cannot_turn_a_number_into_a_barred_one() {
         ("+49", 3, prepend("0"), "+490882123456", "barred by x"),
         ("+49", 3, prepend("0"), "+49882123456", "a"),
         ("+49", 3, prepend("0"), "+49+900123456", "no route"),
+        ("0049", 4, prepend("0"), "0049+900123456", "no route"),
         ("", 0, american, "9005550123", "barred by x"),
         ("+", 1, prepend("7701"), "+4930123456", "a"),
         ("*67", 0, prepend(""), "*67882123456", "barred by x"),
