@@ -281,6 +281,24 @@ impl TestCluster {
         self.call_from(32, number, status)
     }
 
+    /// Sends a request for `number` from `NET.host`, and waits for its final response. Trunk `a`
+    /// redirects it to `forward` if that is set, and is busy otherwise.
+    pub fn request_from(&self, host: u8, method: &str, number: &str, forward: Option<&str>) {
+        let mut peers = self.peers.lock();
+        peers.send(self.network.address(host).ip(), self.network.address(11), method, number);
+        let forward = forward.map_or(["\n", ""], |to| [number, to]);
+        wait_until("the request has a final response", || peers.reject_all(forward));
+    }
+
+    /// Waits until no call is active. Trunk `a` is busy meanwhile.
+    pub fn wait_until_idle(&self) {
+        wait_until("all calls have ended", || {
+            self.peers.lock().reject_all(["\n", ""]);
+            let calls = self.raft.state().calls(None, usize::MAX).unwrap().calls;
+            calls.iter().all(|call| call.phase == Phase::Finished)
+        });
+    }
+
     /// Like [`TestCluster::call`], but from the trunk at `NET.host`.
     pub fn call_from(&self, host: u8, number: &str, status: u16) -> CallId {
         self.call_between(host, 1, number, status)

@@ -81,6 +81,24 @@ impl TestNode {
         self.clock.set(ClockReading { now, offset: UtcOffset::between(now, before.utc()) });
     }
 
+    /// Returns the tables in which a key or a value contains this text.
+    pub fn tables_with(&self, text: &str) -> Vec<Table> {
+        let has = |bytes: &[u8]| bytes.windows(text.len()).any(|part| part == text.as_bytes());
+        let mut found = Vec::new();
+        for table in Table::ALL {
+            let mut search = |key: &[u8], value: &[u8]| {
+                if !has(key) && !has(value) {
+                    return ControlFlow::Continue(());
+                }
+                found.push(table);
+                ControlFlow::Break(())
+            };
+            let all = KeyRange { from: &[], to: &[0xff; 16] };
+            self.engine.scan(table, all, ScanOrder::Forward, &mut search).unwrap();
+        }
+        found
+    }
+
     /// Changes the node's tables behind the back of Raft, as an intruder would.
     pub fn tamper(&self, change: impl FnOnce(&mut StateBatch)) {
         write_tables(&self.engine, change);

@@ -33,12 +33,8 @@ impl Peers {
         caller.send_to(invite.as_bytes(), switch).unwrap();
 
         let (invite, owner) = receive(&self.callee, &format!("INVITE sip:{number}@"));
-        let mut response = format!("SIP/2.0 {status} Test\r\nContact: <sip:bob@{callee}>\r\n");
-        for name in ["Via", "From", "To", "Call-ID", "CSeq"] {
-            let tag = if name == "To" { ";tag=b" } else { "" };
-            response += &format!("{name}: {}{tag}\r\n", header(&invite, name));
-        }
-        self.callee.send_to((response + &body(status == 200)).as_bytes(), owner).unwrap();
+        let response = response(&invite, status, &format!("bob@{callee}")) + &body(status == 200);
+        self.callee.send_to(response.as_bytes(), owner).unwrap();
 
         if status == 200 {
             let (answer, _) = receive(&caller, "SIP/2.0 200 ");
@@ -48,6 +44,60 @@ impl Peers {
         }
         self.callers.push(caller);
     }
+
+    /// Sends a request for `number` from `source`, and returns at once.
+    pub(crate) fn send(&mut self, source: IpAddr, switch: SocketAddr, method: &str, number: &str) {
+        let caller = bind((source, 0).into());
+        let local = caller.local_addr().unwrap();
+        let uri = format!("sip:{number}@{}", switch.ip());
+        let request = format!(
+            "{method} {uri} SIP/2.0\r\nVia: SIP/2.0/UDP {local};branch=z9hG4bK{method}{number}\r\n\
+             Max-Forwards: 70\r\nFrom: <sip:alice@office.example>;tag=a\r\nTo: <{uri}>\r\n\
+             Call-ID: {number}@office\r\nCSeq: 1 {method}\r\nContact: <sip:alice@{local}>\r\n"
+        );
+        caller.send_to((request + &body(method == "INVITE")).as_bytes(), switch).unwrap();
+        self.callers.push(caller);
+    }
+
+    /// Has the callee reject the requests that it has received: those for the first number with a 302
+    /// to the second, and all others with 486. Returns whether the latest caller has a final response.
+    pub(crate) fn reject_all(&self, forward: [&str; 2]) -> bool {
+        let [from, to] = forward;
+        let callee = self.callee.local_addr().unwrap();
+        while let Some((request, owner)) = try_receive(&self.callee) {
+            let line = request.lines().next().unwrap();
+            if line.starts_with("INVITE ") || line.starts_with("MESSAGE ") {
+                let (status, user) = if line.contains(from) { (302, to) } else { (486, "bob") };
+                let response =
+                    response(&request, status, &format!("{user}@{callee}")) + &body(false);
+                self.callee.send_to(response.as_bytes(), owner).unwrap();
+            }
+        }
+        let mut received = std::iter::from_fn(|| try_receive(self.callers.last()?));
+        received.any(|(message, _)| {
+            message.starts_with("SIP/2.0 ") && !message.starts_with("SIP/2.0 1")
+        })
+    }
+}
+
+/// Returns the header fields of a response, without those of its body.
+fn response(request: &str, status: u16, contact: &str) -> String {
+    let mut response = format!("SIP/2.0 {status} Test\r\nContact: <sip:{contact}>\r\n");
+    for name in ["Via", "From", "To", "Call-ID", "CSeq"] {
+        let value = header(request, name);
+        let tag = if name == "To" && !value.contains(";tag=") { ";tag=b" } else { "" };
+        response += &format!("{name}: {value}{tag}\r\n");
+    }
+    response
+}
+
+fn try_receive(socket: &UdpSocket) -> Option<(String, SocketAddr)> {
+    let mut buffer = [0; 4096];
+    socket.set_nonblocking(true).unwrap();
+    let received = socket.recv_from(&mut buffer);
+    socket.set_nonblocking(false).unwrap();
+    let (length, source) = received.ok()?;
+    Some((String::from_utf8_lossy(&buffer[..length]).into_owned(), source))
 }
 
 fn bind(address: SocketAddr) -> UdpSocket {

@@ -151,7 +151,7 @@ fn replay(
         ResponseNotStored::problem(
             format!(
                 "this request completed with status {status} at {at}; the response was not \
-                 stored because it contained a secret or was too large"
+                 stored because it contained a secret or an erased number, or was too large"
             ),
             "look up the result; if a token's secret was lost, revoke the token and create a new one",
         )

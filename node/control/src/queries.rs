@@ -44,7 +44,8 @@ queries! {
     GetAlarmReport() -> NodeReport;
     /// Returns the health verdict, if the node is the leader.
     GetHealth() -> Option<HealthVerdict>;
-    /// Erases the node's traces of a number. Returns how many, or `None` if it is still working.
+    /// Erases a number from the node's top lists and traces. Returns the number of traces, or `None`
+    /// if it is still working.
     EraseTraces(PersonalNumber) -> Option<usize>;
     /// Returns the state of each sink, if the node is the leader.
     GetSinkStates() -> BTreeMap<Name, DeliveryState>;

@@ -46,8 +46,9 @@ pub(crate) fn serve(
     forwarder.serve(&switch.traces, |traces, _, ReadTraces(request)| async move {
         traces.read(request).await.map_err(|error| error.to_string())
     });
-    forwarder.serve(&switch.traces, |traces, _, EraseTraces(number)| async move {
-        traces.erase(number).await.map_err(|error| error.to_string())
+    forwarder.serve(control, |control, _, EraseTraces(number)| async move {
+        control.switch.protection.tops.erase(&number);
+        control.switch.traces.erase(number).await.map_err(|error| error.to_string())
     });
     forwarder.serve(diagnostics, |diagnostics, _, RunCheckup()| async move {
         Ok(diagnostics.host_checks.run().await)

@@ -99,6 +99,18 @@ impl<K: Clone + Eq + Hash + Ord> HeavyHitters<K> {
         (first(list.collect(), limit), now_ns % pane_ns + panes_before * pane_ns)
     }
 
+    /// Removes the stored keys that match. The sketch keeps their counts, but not the keys.
+    pub fn forget(&mut self, matches: impl Fn(&K) -> bool) {
+        for pane in [&mut self.now, &mut self.before] {
+            while let Some(at) = pane.keys.iter().position(&matches) {
+                pane.hashes.swap_remove(at);
+                pane.counts.swap_remove(at);
+                pane.keys.swap_remove(at);
+            }
+            pane.find_least();
+        }
+    }
+
     /// Returns the number of observations in the period that [`HeavyHitters::heaviest`] covers.
     #[must_use]
     pub const fn total(&self) -> u64 {

@@ -36,6 +36,8 @@ pub enum Observation {
     Gained(SlotId, Handover, Vec<RecoveredCall>),
     /// This node lost a slot.
     Lost(SlotId),
+    /// These traces contain an erased number, so nothing more is added to them.
+    Erased(Vec<TraceId>),
 }
 
 /// Stands in for the inbound trunk of a call that the API placed.
@@ -85,6 +87,7 @@ impl Observation {
                 | Self::Sent(_, bytes)
                 | Self::RegisterFailed(_, bytes, ..) => bytes.len(),
                 Self::Gained(_, _, calls) => size_of_val(calls.as_slice()),
+                Self::Erased(traces) => size_of_val(traces.as_slice()),
                 Self::NotPlaced(_) => size_of::<UnplacedCall>(),
                 Self::Began(_) => size_of::<AdmittedCall>(),
                 Self::Ignored(_) | Self::Rejected(..) | Self::Call(..) | Self::Lost(_) => 0,

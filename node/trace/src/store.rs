@@ -96,6 +96,12 @@ impl TraceErasure {
         self.traces.len()
     }
 
+    /// Returns the IDs of the traces.
+    #[must_use]
+    pub fn ids(&self) -> Vec<TraceId> {
+        self.traces.iter().copied().collect()
+    }
+
     /// Returns the number of segments that [`TraceWriter::erase`] must rewrite.
     #[must_use]
     pub fn segments(&self) -> usize {
@@ -204,6 +210,7 @@ impl TraceReader {
             TraceEvent::Remark(text) | TraceEvent::Application(text) => {
                 number.is_in_text(text.as_bytes())
             }
+            TraceEvent::Ended(ending) => number.is_in_text(ending.cause.text.as_bytes()),
             _ => false,
         };
         let mut found = TraceErasure::default();
@@ -224,6 +231,12 @@ impl TraceReader {
                 }
             }
         }
+        self.locate(found)
+    }
+
+    /// Finds the segments that hold the traces of an erasure now.
+    pub fn locate(&self, mut found: TraceErasure) -> io::Result<TraceErasure> {
+        found.segments.clear();
         let terms = found
             .traces
             .iter()

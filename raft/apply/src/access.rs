@@ -32,8 +32,8 @@ pub(crate) fn apply<S: LimitState>(
             let log: AuditLog = state.keyed(&[])?.unwrap_or_default();
             Ok(purge(state, chains.iter().take(AuditLog::MAX_APPEND), log.retention, *at)?)
         }
-        AccessCommand::Erase { cdrs, interim, deliveries } => {
-            privacy::erase(state, cdrs, interim, deliveries)?
+        AccessCommand::Erase { cdrs, interim, copies } => {
+            privacy::erase(state, cdrs, interim, copies)?
         }
         AccessCommand::DiscardTraces { nodes, before } => {
             Ok(privacy::discard_traces(state, nodes, *before)?)

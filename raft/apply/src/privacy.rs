@@ -3,9 +3,13 @@
 //!
 //! Invariant: a field that has been erased stays erased until its CDR is purged.
 
+use holdline_model::access::{AttemptState, IdempotencyRecord};
+use holdline_model::alarm::{AlarmEvent, AlarmTable};
 use holdline_model::delivery::Delivery;
-use holdline_model::privacy::{CdrErasure, TraceCutoff, erase_event};
-use holdline_model::{InterimRecord, Millis, NodeId, Rejection, State, limits};
+use holdline_model::privacy::{
+    CdrErasure, StoredCopy, TraceCutoff, erase_alarm, erase_event, without_numbers,
+};
+use holdline_model::{InterimRecord, Keyed, Millis, NodeId, Rejection, State, limits};
 
 use crate::outcome::out_of_bounds;
 
@@ -13,9 +17,9 @@ pub(crate) fn erase<S: State>(
     state: &mut S,
     cdrs: &[CdrErasure],
     interim: &[CdrErasure],
-    deliveries: &[Vec<u8>],
+    copies: &[StoredCopy],
 ) -> Result<Result<(), Rejection>, S::Error> {
-    if cdrs.len().max(interim.len()).max(deliveries.len()) > CdrErasure::MAX_PER_COMMAND {
+    if cdrs.len().max(interim.len()).max(copies.len()) > CdrErasure::MAX_PER_COMMAND {
         return Ok(Err(out_of_bounds("number of erased records")));
     }
     for erasure in cdrs {
@@ -25,18 +29,50 @@ pub(crate) fn erase<S: State>(
     }
     for erasure in interim {
         let key = InterimRecord::key(erasure.id);
-        if let Some(mut record) = state.keyed::<InterimRecord>(&key)? {
-            erasure.apply(&mut record.0);
-            state.put_keyed(&key, &record)?;
-        }
+        rewrite(state, &key, |record: &mut InterimRecord| erasure.apply(&mut record.0))?;
     }
-    for key in deliveries {
-        if let Some(mut delivery) = state.keyed::<Delivery>(key)? {
-            erase_event(&mut delivery.event);
-            state.put_keyed(key, &delivery)?;
-        }
+    for copy in copies {
+        erase_copy(state, copy)?;
     }
     purge(state).map(Ok)
+}
+
+fn erase_copy<S: State>(state: &mut S, copy: &StoredCopy) -> Result<(), S::Error> {
+    match copy {
+        // The key stays taken, so that a retry of the request still has no effect.
+        StoredCopy::Response(key) => rewrite(state, key, |record: &mut IdempotencyRecord| {
+            if let AttemptState::Completed { headers, body, .. } = &mut record.state {
+                headers.clear();
+                *body = None;
+            }
+        }),
+        StoredCopy::Alarm(id) => rewrite(state, &[], |table: &mut AlarmTable| {
+            table.active.iter_mut().filter(|alarm| alarm.id == *id).for_each(erase_alarm);
+        }),
+        StoredCopy::AlarmEvent(key) => {
+            rewrite(state, key, |event: &mut AlarmEvent| erase_alarm(&mut event.alarm))
+        }
+        StoredCopy::Delivery(key) => {
+            rewrite(state, key, |delivery: &mut Delivery| erase_event(&mut delivery.event))
+        }
+        StoredCopy::CallbackUrl(key) => rewrite(state, key, |delivery: &mut Delivery| {
+            if let Some(callback) = &mut delivery.callback {
+                callback.endpoint.url = without_numbers(&callback.endpoint.url);
+            }
+        }),
+        StoredCopy::Event(key) => rewrite(state, key, erase_event),
+    }
+}
+
+/// Changes a record, unless it has been removed meanwhile.
+fn rewrite<S: State, R: Keyed>(
+    state: &mut S,
+    key: &[u8],
+    change: impl FnOnce(&mut R),
+) -> Result<(), S::Error> {
+    let Some(mut record) = state.keyed::<R>(key)? else { return Ok(()) };
+    change(&mut record);
+    state.put_keyed(key, &record)
 }
 
 pub(crate) fn discard_traces<S: State>(

@@ -1,4 +1,4 @@
-//! Finds a person's phone number in records, and erases it from CDRs and events.
+//! Finds a person's phone number in records, and erases it from them.
 //!
 //! Invariant: the replicated record of an erasure names records and their fields, never the number
 //! or a hash of it.
@@ -8,9 +8,10 @@ use std::str::FromStr;
 use holdline_types::{DialedNumber, country_code_digits, normalized};
 use serde::{Deserialize, Serialize};
 
+use crate::alarm::{Alarm, Finding};
 use crate::event::{Event, EventBody};
 use crate::record::user_of;
-use crate::{Aor, Cdr, CdrId, InterimRecord, Keyed, Keyspace, Millis, Target};
+use crate::{Aor, CallRecord, Cdr, CdrId, InterimRecord, Keyed, Keyspace, Millis, Target};
 
 /// A phone number, which matches its usual notations.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,7 +91,29 @@ impl PersonalNumber {
         is_found.then_some(CdrErasure { id: cdr.id, fields })
     }
 
-    /// Returns whether an event of a call or a registration contains the number.
+    /// Returns whether an active call or a tombstone contains the number in any place.
+    #[must_use]
+    pub fn is_in_call(&self, call: &CallRecord) -> bool {
+        let parties = call.charged().iter().map(|party| party.charge.to.as_str());
+        let own = [call.admission.from.as_str(), call.admission.to.as_str()];
+        let diverted = call.admission.presentation.diverted_by.as_deref();
+        // The text of the whole record covers scripts, targets, messages and any field added later.
+        parties.chain(own).chain(diverted).any(|uri| self.is_in_field(uri))
+            || self.is_in_text(format!("{call:?}").as_bytes())
+    }
+
+    /// Returns whether the texts of an alarm contain the number, such as in the name of a user.
+    #[must_use]
+    pub fn is_in_alarm(&self, alarm: &Alarm) -> bool {
+        self.is_in_finding(&alarm.finding)
+            || alarm.acknowledged.iter().any(|note| self.is_in_text(note.comment.as_bytes()))
+    }
+
+    fn is_in_finding(&self, finding: &Finding) -> bool {
+        self.is_in_text(finding.cause.as_bytes()) || self.is_in_text(finding.next_step.as_bytes())
+    }
+
+    /// Returns whether an event contains the number.
     #[must_use]
     pub fn is_in_event(&self, event: &Event) -> bool {
         match &event.body {
@@ -104,10 +127,10 @@ impl PersonalNumber {
             | EventBody::RegistrationRemoved(registration, _) => {
                 self.is_in_field(registration.aor.user()) || self.is_in_field(&registration.contact)
             }
-            EventBody::TrunkUp(_)
-            | EventBody::TrunkDown(_)
-            | EventBody::AlarmRaised(..)
-            | EventBody::AlarmCleared(..) => false,
+            EventBody::AlarmRaised(_, finding) | EventBody::AlarmCleared(_, finding) => {
+                self.is_in_finding(finding)
+            }
+            EventBody::TrunkUp(_) | EventBody::TrunkDown(_) => false,
         }
     }
 
@@ -190,10 +213,12 @@ enum CdrField {
     Cause,
     ProgramFrom,
     ProgramTo,
+    /// A route may be named after the one number that it matches.
+    Route,
 }
 
 impl CdrField {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::From,
         Self::ReceivedFrom,
         Self::SentCaller,
@@ -207,6 +232,7 @@ impl CdrField {
         Self::Cause,
         Self::ProgramFrom,
         Self::ProgramTo,
+        Self::Route,
     ];
 
     /// Returns the field with the routed number of the party that this field describes.
@@ -218,7 +244,7 @@ impl CdrField {
             | Self::VerifiedCaller
             | Self::ProgramFrom => Some(Self::From),
             Self::To | Self::ReceivedTo | Self::SentCallee | Self::ProgramTo => Some(Self::To),
-            Self::DivertedBy | Self::User | Self::CallerCallId | Self::Cause => None,
+            Self::DivertedBy | Self::User | Self::CallerCallId | Self::Cause | Self::Route => None,
         }
     }
 
@@ -239,6 +265,7 @@ impl CdrField {
             Self::Cause => Some(cdr.cause.text.as_str()),
             Self::ProgramFrom => Some(&details.program.as_ref()?.from),
             Self::ProgramTo => Some(&details.program.as_ref()?.to),
+            Self::Route => decision?.route.as_deref(),
         }
     }
 
@@ -275,6 +302,12 @@ impl CdrField {
             Self::ProgramTo => (details.program.as_mut().map(|program| &mut program.to), ERASED),
             Self::User => {
                 details.user = None;
+                return;
+            }
+            Self::Route => {
+                if let Some(decision) = decision {
+                    decision.route = Some(ERASED.into());
+                }
                 return;
             }
             Self::Cause => {
@@ -321,6 +354,23 @@ impl Keyed for CdrErasure {
     const KEYSPACE: Keyspace = Keyspace::CdrErasures;
 }
 
+/// A record other than a CDR that has a copy of an erased number. The bytes are its storage key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StoredCopy {
+    /// The stored response to a request with an idempotency key.
+    Response(Vec<u8>),
+    /// The active alarm with this ID.
+    Alarm(u64),
+    /// An entry in the history of alarms.
+    AlarmEvent(Vec<u8>),
+    /// The event of a pending delivery or a dead letter.
+    Delivery(Vec<u8>),
+    /// The URL of such a delivery.
+    CallbackUrl(Vec<u8>),
+    /// An event that is stored for streams.
+    Event(Vec<u8>),
+}
+
 /// Erases every field that [`PersonalNumber::is_in_event`] searches. IDs and amounts stay.
 pub fn erase_event(event: &mut Event) {
     match &mut event.body {
@@ -336,11 +386,24 @@ pub fn erase_event(event: &mut Event) {
             registration.aor = erased_aor();
             ERASED_URI.clone_into(&mut registration.contact);
         }
-        EventBody::TrunkUp(_)
-        | EventBody::TrunkDown(_)
-        | EventBody::AlarmRaised(..)
-        | EventBody::AlarmCleared(..) => {}
+        EventBody::AlarmRaised(_, finding) | EventBody::AlarmCleared(_, finding) => {
+            erase_finding(finding);
+        }
+        EventBody::TrunkUp(_) | EventBody::TrunkDown(_) => {}
     }
+}
+
+/// Erases all numbers from the texts that [`PersonalNumber::is_in_alarm`] searches.
+pub fn erase_alarm(alarm: &mut Alarm) {
+    erase_finding(&mut alarm.finding);
+    if let Some(note) = &mut alarm.acknowledged {
+        note.comment = without_numbers(&note.comment);
+    }
+}
+
+fn erase_finding(finding: &mut Finding) {
+    finding.cause = without_numbers(&finding.cause);
+    finding.next_step = without_numbers(&finding.next_step);
 }
 
 /// Replaces every run of digits in a free text that is long enough to be a phone number.

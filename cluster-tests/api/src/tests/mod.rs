@@ -9,6 +9,7 @@ mod config;
 mod consistency;
 mod console;
 mod document;
+mod erasure;
 mod events;
 mod export;
 mod idempotency;

@@ -14,14 +14,14 @@ const HANG_UP: &str = "Twiml=%3CResponse%3E%3CHangup/%3E%3C/Response%3E";
 
 /// The credentials of a tenant.
 #[derive(Clone, Debug, PartialEq)]
-struct Account {
+pub(super) struct Account {
     sid: String,
     token: String,
 }
 
 impl Account {
     /// `method` is GET to read the token, and POST to rotate it.
-    async fn of(cluster: &TestCluster, method: &str, tenant: &str) -> Self {
+    pub(super) async fn of(cluster: &TestCluster, method: &str, tenant: &str) -> Self {
         let query = if method == "POST" { "?yes=true" } else { "" };
         let line = format!("{method} /v1/tenants/{tenant}/auth-token{query}");
         let view = run(cluster, &line).await.json();
@@ -38,7 +38,7 @@ impl Account {
         with_headers(request(&line), &[("authorization", &basic), ("content-type", form)])
     }
 
-    async fn run(&self, cluster: &TestCluster, line: &str) -> TestResponse {
+    pub(super) async fn run(&self, cluster: &TestCluster, line: &str) -> TestResponse {
         exchange(for_customers(cluster), self.request(line)).await
     }
 }

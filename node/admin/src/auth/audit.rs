@@ -3,17 +3,20 @@
 //! Invariants: a change starts only after its intent is in the audit log, and personal data is sent
 //! only after the read has been spooled. Request bodies and headers are never recorded. Placing a
 //! call is the exception: its CDR is its record.
+//!
+//! A phone number that a client searches for is shortened, because an erasure cannot edit the log.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::Request;
-use axum::http::{StatusCode, Uri};
+use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdline_api::kind::{BadRequest, Unavailable};
 use holdline_api::{AuditRule, Problem};
 use holdline_control::{AuditTrail, Control};
+use holdline_model::CallId;
 use holdline_model::access::{AuditEvent, AuditKind};
 use holdline_switch::clock::Clock;
 
@@ -36,7 +39,9 @@ impl Auditor {
     /// Builds the event for a request, without its result.
     pub(super) fn event(&self, request: &Request, caller: Option<&Caller>) -> AuditEvent {
         let uri = request.uri();
-        let target = if caller.is_some() { redacted(uri) } else { uri.path().to_owned() };
+        let is_read = request.method() == Method::GET;
+        let path = if is_read { without_number(uri.path()) } else { uri.path().to_owned() };
+        let target = if caller.is_some() { redacted(&path, uri) } else { path };
         let action = format!("{} {target}", request.method());
         let id = request.extensions().get().copied();
         self.action(&action, id, RequestSource::of(request.extensions()), caller)
@@ -167,16 +172,36 @@ fn unrecorded(done: &str, cause: &dyn std::fmt::Display) -> Response {
 
 /// Returns the path and query with secret-looking values removed. No parameter takes a secret, but
 /// a client may send one by mistake.
-fn redacted(uri: &Uri) -> String {
+fn redacted(path: &str, uri: &Uri) -> String {
     let Some(query) = uri.query().filter(|query| !query.is_empty()) else {
-        return uri.path().to_owned();
+        return path.to_owned();
     };
     let is_secret = |key: &str| SECRETS.iter().any(|word| key.to_lowercase().contains(word));
     let pairs = query.split('&').map(|pair| match pair.split_once('=') {
         Some((key, _)) if is_secret(key) => format!("{key}=..."),
+        Some((key, value)) if SEARCHES.contains(&key) => {
+            format!("{key}={}", shortened_number(value))
+        }
         Some(_) | None => pair.to_owned(),
     });
-    format!("{}?{}", uri.path(), pairs.collect::<Vec<_>>().join("&"))
+    format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))
+}
+
+/// Returns a path in which a segment that can be a phone number is shortened.
+fn without_number(path: &str) -> String {
+    let mut segments: Vec<_> = path.split('/').map(str::to_owned).collect();
+    if let [_, _, list, id, ..] = segments.as_mut_slice()
+        && LISTS_BY_NUMBER.contains(&list.as_str())
+        && id.parse::<CallId>().is_err()
+    {
+        *id = shortened_number(id);
+    }
+    segments.join("/")
+}
+
+fn shortened_number(value: &str) -> String {
+    let is_number = value.bytes().filter(u8::is_ascii_digit).count() >= MIN_NUMBER_DIGITS;
+    if is_number { format!("{value:.6}...") } else { value.to_owned() }
 }
 
 /// Returns `text` as one line of bounded length, without control characters or token secrets.
@@ -213,6 +238,11 @@ const LINE_BYTES: usize = 1024;
 /// The longest audited URI: with the method in front it fits into [`LINE_BYTES`].
 const URI_BYTES: usize = 1000;
 const SECRETS: [&str; 5] = ["token", "password", "secret", "auth", "ha1"];
+
+/// The query parameters and the lists in which a client can name a phone number.
+const SEARCHES: [&str; 8] = ["number", "caller", "callee", "call_id", "user", "q", "From", "To"];
+const LISTS_BY_NUMBER: [&str; 4] = ["traces", "numbers", "users", "registrations"];
+const MIN_NUMBER_DIGITS: usize = 7;
 
 #[cfg(test)]
 mod tests {

@@ -15,10 +15,12 @@ use holdline_api::{
     Problem, RegistrationView, TracedCallView,
 };
 use holdline_control::{AccessStore, ClusterApiError, Control, Peers};
-use holdline_model::access::AccessCommand;
+use holdline_model::access::{AccessCommand, AttemptState, IdempotencyRecord};
+use holdline_model::alarm::{AlarmEvent, AlarmTable};
 use holdline_model::delivery::Delivery;
-use holdline_model::privacy::{CdrErasure, PersonalNumber};
-use holdline_model::{Aor, CallId, Cdr, CdrId, InterimRecord, LocationRecord, Phase};
+use holdline_model::event::Event;
+use holdline_model::privacy::{CdrErasure, PersonalNumber, StoredCopy};
+use holdline_model::{Aor, CallId, Cdr, CdrId, InterimRecord, Keyed, LocationRecord};
 use holdline_replica::{Replica, ReplicaError};
 use holdline_storage::{CdrQuery, StateError};
 use holdline_trace::{TraceRequest, TraceSearch};
@@ -46,10 +48,14 @@ pub(super) struct Privacy {
 #[derive(Debug, Default)]
 struct PersonalData {
     active_calls: Vec<CallId>,
+    /// The own CDR of each call whose tombstone has the number. That CDR may not have it.
+    ended_calls: Vec<CdrId>,
     /// The registrations, reduced to the bindings that concern the number.
     registrations: Vec<LocationRecord>,
-    /// The pending events and dead letters, with their storage keys.
-    deliveries: Vec<(Vec<u8>, Delivery)>,
+    /// The events of streams, pending deliveries and dead letters.
+    events: Vec<Event>,
+    /// Where those events and all other copies are stored.
+    copies: Vec<StoredCopy>,
     interim: Vec<Cdr>,
     cdrs: Vec<Cdr>,
     /// Where the search continues, or `None` if it is complete.
@@ -64,8 +70,38 @@ enum PrivacyCursor {
     Registrations(Option<Aor>),
     Interim(Option<CdrId>),
     Cdrs(Option<CdrId>),
-    /// A storage key, which is empty at the start.
-    Deliveries(Vec<u8>),
+    /// The least storage key that has not been read.
+    Keyed(KeyedTable, Vec<u8>),
+}
+
+/// The tables of [`StoredCopy`], in the order of the search. Each comes after those that apply
+/// copies into it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum KeyedTable {
+    Responses,
+    Alarms,
+    AlarmHistory,
+    Deliveries,
+    Events,
+}
+
+impl KeyedTable {
+    const ALL: [Self; 5] =
+        [Self::Responses, Self::Alarms, Self::AlarmHistory, Self::Deliveries, Self::Events];
+
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Responses => "responses",
+            Self::Alarms => "alarms",
+            Self::AlarmHistory => "history",
+            Self::Deliveries => "deliveries",
+            Self::Events => "events",
+        }
+    }
+
+    const fn start(self) -> PrivacyCursor {
+        PrivacyCursor::Keyed(self, Vec::new())
+    }
 }
 
 impl PrivacyApi<Context> for Privacy {
@@ -92,13 +128,12 @@ impl PrivacyApi<Context> for Privacy {
         }
         let found = self.find(&number, cursor).await?;
         let clock = self.replica.clock.read();
-        let events = found.deliveries.iter().map(|(_, delivery)| &delivery.event);
         let registrations =
             found.registrations.iter().map(|record| RegistrationView::new(record, clock));
         Ok(PersonalDataView {
             cdrs: found.cdrs.iter().map(CdrView::from).collect(),
             interim_records: found.interim.iter().map(CdrView::interim).collect(),
-            events: events.map(EventView::of).collect(),
+            events: found.events.iter().map(EventView::of).collect(),
             registrations: registrations.collect(),
             active_calls: found.active_calls.iter().map(ToString::to_string).collect(),
             next: found.next.map(|cursor| cursor.to_string()),
@@ -121,7 +156,7 @@ impl PrivacyApi<Context> for Privacy {
                 if found.next.is_some() { "at least " } else { "" },
                 found.cdrs.len(),
                 found.interim.len(),
-                found.deliveries.len(),
+                found.events.len(),
                 found.registrations.len(),
             );
             return Err(ClusterApiError::unconfirmed(effect).into());
@@ -163,8 +198,7 @@ impl Privacy {
         while let Some(cursor) = found.next.take() {
             found.next = self.read_chunk(number, cursor, &mut found).await?;
             let records = found.cdrs.len() + found.interim.len() + found.registrations.len();
-            if records + found.deliveries.len() >= CHUNK || self.replica.clock.monotonic() >= until
-            {
+            if records + found.copies.len() >= CHUNK || self.replica.clock.monotonic() >= until {
                 break;
             }
         }
@@ -182,15 +216,19 @@ impl Privacy {
         let number = number.clone();
         Ok(match cursor {
             PrivacyCursor::Calls(after) => {
-                let page = replica.read(move |state| state.calls(after, CHUNK)).await?;
-                let active = page.calls.iter().filter(|call| call.phase != Phase::Finished);
-                let matching = active.filter(|call| {
-                    let parties = call.charged().iter().map(|party| party.charge.to.as_str());
-                    let own = [call.admission.from.as_str(), call.admission.to.as_str()];
-                    let diverted = call.admission.presentation.diverted_by.as_deref();
-                    parties.chain(own).chain(diverted).any(|uri| number.is_in_field(uri))
+                let read = replica.read(move |state| {
+                    state.calls(after, CHUNK).map(|mut page| {
+                        page.calls.retain(|call| number.is_in_call(call));
+                        page
+                    })
                 });
-                found.active_calls.extend(matching.map(|call| call.call));
+                let page = read.await?;
+                for call in &page.calls {
+                    match &call.end {
+                        Some(end) => found.ended_calls.push(end.cdr),
+                        None => found.active_calls.push(call.call),
+                    }
+                }
                 let next = page.next.map(|id| PrivacyCursor::Calls(Some(id)));
                 next.or(Some(PrivacyCursor::Registrations(None)))
             }
@@ -198,9 +236,13 @@ impl Privacy {
                 let page = self.users.locations(after, CHUNK).await?;
                 for mut record in page.items {
                     let is_own = number.is_in_field(record.aor.user());
-                    record
-                        .bindings
-                        .retain(|binding| is_own || number.is_in_field(&binding.contact));
+                    let LocationRecord { bindings, former, .. } = &mut record;
+                    former.retain(|former| number.is_in_field(&former.contact));
+                    bindings.retain(|binding| {
+                        is_own
+                            || number.is_in_field(&binding.contact)
+                            || former.iter().any(|former| former.key == binding.key)
+                    });
                     found.registrations.extend((!record.bindings.is_empty()).then_some(record));
                 }
                 let next = page.next.map(|aor| PrivacyCursor::Registrations(Some(aor)));
@@ -230,20 +272,88 @@ impl Privacy {
                 let page = read.await?;
                 found.cdrs.extend(page.cdrs);
                 let next = page.next.map(|id| PrivacyCursor::Cdrs(Some(id)));
-                next.or(Some(PrivacyCursor::Deliveries(Vec::new())))
+                next.or(Some(KeyedTable::Responses.start()))
             }
-            PrivacyCursor::Deliveries(mut from) => {
-                // This is the least key after the last one.
-                from.push(0);
-                let page =
-                    replica.read(move |state| state.scan_keyed::<Delivery>(&from, CHUNK)).await?;
-                let next = page.last().map(|(key, _)| PrivacyCursor::Deliveries(key.clone()));
-                let matching =
-                    page.into_iter().filter(|(_, delivery)| number.is_in_event(&delivery.event));
-                found.deliveries.extend(matching);
-                next
+            PrivacyCursor::Keyed(table, from) => {
+                let next = self.read_copies(&number, table, from, found).await?;
+                let following = KeyedTable::ALL.into_iter().find(|other| *other > table);
+                let next = next.map(|key| PrivacyCursor::Keyed(table, key));
+                next.or_else(|| following.map(KeyedTable::start))
             }
         })
+    }
+
+    /// Like [`Self::read_chunk`], for one keyed table. Returns its next key.
+    async fn read_copies(
+        &self,
+        number: &PersonalNumber,
+        table: KeyedTable,
+        from: Vec<u8>,
+        PersonalData { copies, events, .. }: &mut PersonalData,
+    ) -> Result<Option<Vec<u8>>, ReplicaError> {
+        let is_in = |text: &String| number.is_in_text(text.as_bytes());
+        match table {
+            KeyedTable::Responses => {
+                let visit = |key: Vec<u8>, record: IdempotencyRecord| {
+                    if let AttemptState::Completed { headers, body, .. } = &record.state
+                        && headers.iter().map(|(_, value)| value).chain(body).any(is_in)
+                    {
+                        copies.push(StoredCopy::Response(key));
+                    }
+                };
+                self.scan(from, visit).await
+            }
+            KeyedTable::Alarms => {
+                let visit = |_: Vec<u8>, alarms: AlarmTable| {
+                    let matching = alarms.active.iter().filter(|alarm| number.is_in_alarm(alarm));
+                    copies.extend(matching.map(|alarm| StoredCopy::Alarm(alarm.id)));
+                };
+                self.scan(from, visit).await
+            }
+            KeyedTable::AlarmHistory => {
+                let visit = |key: Vec<u8>, event: AlarmEvent| {
+                    if number.is_in_alarm(&event.alarm) {
+                        copies.push(StoredCopy::AlarmEvent(key));
+                    }
+                };
+                self.scan(from, visit).await
+            }
+            KeyedTable::Deliveries => {
+                let visit = |key: Vec<u8>, delivery: Delivery| {
+                    if delivery.callback.is_some_and(|callback| is_in(&callback.endpoint.url)) {
+                        copies.push(StoredCopy::CallbackUrl(key.clone()));
+                    }
+                    if number.is_in_event(&delivery.event) {
+                        copies.push(StoredCopy::Delivery(key));
+                        events.push(delivery.event);
+                    }
+                };
+                self.scan(from, visit).await
+            }
+            KeyedTable::Events => {
+                let visit = |key: Vec<u8>, event: Event| {
+                    if number.is_in_event(&event) {
+                        copies.push(StoredCopy::Event(key));
+                        events.push(event);
+                    }
+                };
+                self.scan(from, visit).await
+            }
+        }
+    }
+
+    /// Visits a chunk of records, and returns the least key after them, unless there were none.
+    async fn scan<R: Keyed + Send + 'static>(
+        &self,
+        from: Vec<u8>,
+        mut visit: impl FnMut(Vec<u8>, R) + Send,
+    ) -> Result<Option<Vec<u8>>, ReplicaError> {
+        let page = self.replica.read(move |state| state.scan_keyed::<R>(&from, CHUNK)).await?;
+        let next = page.last().map(|(key, _)| [key.as_slice(), &[0]].concat());
+        for (key, record) in page {
+            visit(key, record);
+        }
+        Ok(next)
     }
 
     /// Erases the number from the records that a step has found, and adds the counts to `erased`.
@@ -256,13 +366,17 @@ impl Privacy {
         let erasures = |records: &[Cdr]| -> Vec<CdrErasure> {
             records.iter().filter_map(|cdr| number.find_in(cdr)).collect()
         };
-        let erase = |cdrs, interim, deliveries| {
-            self.access.change(AccessCommand::Erase { cdrs, interim, deliveries })
+        let erase = |cdrs, interim, copies| {
+            self.access.change(AccessCommand::Erase { cdrs, interim, copies })
         };
-        for records in found.deliveries.chunks(CdrErasure::MAX_PER_COMMAND) {
-            let keys: Vec<_> = records.iter().map(|(key, _)| key.clone()).collect();
-            erase(Vec::new(), Vec::new(), keys).await?;
-            erased.events += records.len() as u64;
+        for copies in found.copies.chunks(CdrErasure::MAX_PER_COMMAND) {
+            erase(Vec::new(), Vec::new(), copies.to_vec()).await?;
+        }
+        erased.events += found.events.len() as u64;
+        // A tombstone is needed until it expires. Any erasure of its call's CDR hides it.
+        for ids in found.ended_calls.chunks(CdrErasure::MAX_PER_COMMAND) {
+            let marks: Vec<_> = ids.iter().map(|id| CdrErasure { id: *id, fields: 0 }).collect();
+            erase(marks, Vec::new(), Vec::new()).await?;
         }
         for records in found.cdrs.chunks(CdrErasure::MAX_PER_COMMAND) {
             erase(erasures(records), Vec::new(), Vec::new()).await?;
@@ -280,13 +394,17 @@ impl Privacy {
             }
         }
         // The removal of a binding is itself an event with the number.
-        if erased.bindings > 0 && matches!(found.next, None | Some(PrivacyCursor::Deliveries(_))) {
-            erased.next = Some(PrivacyCursor::Deliveries(Vec::new()).to_string());
+        let has_read_events = matches!(
+            found.next,
+            None | Some(PrivacyCursor::Keyed(KeyedTable::Deliveries | KeyedTable::Events, _))
+        );
+        if erased.bindings > 0 && has_read_events {
+            erased.next = Some(KeyedTable::Deliveries.start().to_string());
         }
         Ok(())
     }
 
-    /// Has every node erase its traces of the number. A node that does not accept the request is
+    /// Has every node erase its traces and top lists of the number. A node that does not accept the request is
     /// made to discard all of its earlier traces.
     async fn erase_traces(
         &self,
@@ -328,8 +446,8 @@ impl fmt::Display for PrivacyCursor {
         let (table, after) = match self {
             Self::Calls(after) => ("calls", after.map(|id| id.to_string())),
             Self::Registrations(after) => ("registrations", after.as_ref().map(Aor::to_string)),
-            Self::Deliveries(key) => {
-                ("events", Some(key.iter().map(u8::to_string).collect::<Vec<_>>().join(".")))
+            Self::Keyed(table, key) => {
+                (table.as_str(), Some(key.iter().map(u8::to_string).collect::<Vec<_>>().join(".")))
             }
             Self::Interim(after) => ("interim", after.map(|id| id.to_string())),
             Self::Cdrs(after) => ("cdrs", after.map(|id| id.to_string())),
@@ -349,14 +467,14 @@ impl FromStr for PrivacyCursor {
         match text.split_once(':').ok_or(INVALID)? {
             ("calls", text) => after(text).map(Self::Calls),
             ("registrations", text) => after(text).map(Self::Registrations),
-            ("events", text) => {
-                let key: Result<Vec<u8>, _> =
-                    text.split_terminator('.').map(str::parse::<u8>).collect();
-                key.map(Self::Deliveries).map_err(|_| INVALID)
-            }
             ("interim", text) => after(text).map(Self::Interim),
             ("cdrs", text) => after(text).map(Self::Cdrs),
-            _ => Err(INVALID),
+            (name, text) => {
+                let table = KeyedTable::ALL.into_iter().find(|table| table.as_str() == name);
+                let key: Result<Vec<u8>, _> =
+                    text.split_terminator('.').map(str::parse::<u8>).collect();
+                table.zip(key.ok()).map(|(table, key)| Self::Keyed(table, key)).ok_or(INVALID)
+            }
         }
     }
 }

@@ -73,7 +73,7 @@ pub struct PersonalDataView {
     /// The interim records of long calls.
     pub interim_records: Vec<CdrView>,
     pub registrations: Vec<RegistrationView>,
-    /// The pending events and dead letters, once for each webhook or status callback.
+    /// The stored events, once for each webhook, status callback or stream that has them.
     pub events: Vec<EventView>,
     /// The traced calls, on the first page. `GET /v1/traces/{id}` returns their messages.
     pub traces: Vec<TracedCallView>,
@@ -94,7 +94,7 @@ pub struct ErasureView {
     pub interim_records: u64,
     /// The number of bindings that were removed.
     pub bindings: u64,
-    /// The number of pending events and dead letters from which the number was removed.
+    /// The number of stored events from which the number was removed.
     pub events: u64,
     /// The number of traces that were deleted. A call that several nodes traced counts on each.
     pub traces: u64,

@@ -10,6 +10,7 @@ use holdline_cluster::gossip::NodeTexts;
 use holdline_guard::{
     HashSeed, HeavyHitter, HeavyHitters, TopDimension, TopList, TopOptions, merge,
 };
+use holdline_model::privacy::PersonalNumber;
 use parking_lot::{Mutex, MutexGuard};
 
 /// This node's counters.
@@ -47,6 +48,13 @@ impl TopTalkers {
             if !key.is_empty() {
                 top.observe(now_ns, key, |key: &str| key.into());
             }
+        }
+    }
+
+    /// Removes an erased number from this node's lists, and so from what it gossips next.
+    pub fn erase(&self, number: &PersonalNumber) {
+        for top in self.calls.lock().iter_mut() {
+            top.forget(|key| number.is_in_field(key));
         }
     }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use holdline_model::Millis;
 use holdline_model::privacy::PersonalNumber;
 use holdline_raft::{low_priority, offload};
+use holdline_trace::Observation;
 use tokio::sync::{Mutex, Semaphore, oneshot};
 use tokio::time::timeout;
 
@@ -89,7 +90,12 @@ impl Traces {
         self.run_job(RingJob::Flush).await?;
         let reader = self.reader.clone();
         let found = low_priority(&self.tasks, move || reader.find_number(&number)).await;
-        let erasure = Arc::new(found.map_err(io::Error::other)??);
+        let found = found.map_err(io::Error::other)??;
+        // The traces of recent calls may have grown during the search, but not beyond this flush.
+        self.observe(Observation::Erased(found.ids()));
+        self.run_job(RingJob::Flush).await?;
+        let reader = self.reader.clone();
+        let erasure = Arc::new(offload(&self.tasks, move || reader.locate(found)).await??);
         for segment in 0..erasure.segments() {
             self.run_job(|done| RingJob::Erase(Arc::clone(&erasure), segment, done)).await?;
         }

@@ -106,6 +106,11 @@ impl Recorder {
                 calls.into_iter().for_each(|call| self.recovered(at, handover, call));
             }
             Observation::Lost(slot) => self.lost(at, slot),
+            Observation::Erased(traces) => {
+                for trace in traces {
+                    self.traces.entry(trace).and_modify(|open| open.is_erased = true);
+                }
+            }
         }
     }
 

@@ -19,6 +19,8 @@ pub(super) struct OpenTrace {
     pub(super) decision: TraceDecision,
     /// True while this node owns the call and the call has not ended.
     pub(super) is_active: bool,
+    /// True once a number has been erased from it, which a retransmission must not bring back.
+    pub(super) is_erased: bool,
     is_answered: bool,
     has_moved: bool,
     /// True if the decision must be reevaluated.
@@ -36,7 +38,7 @@ pub(super) enum TraceDecision {
     /// Entries are buffered.
     #[default]
     Pending,
-    /// Entries are stored. This decision is final.
+    /// Entries are stored. Only an erasure changes this decision.
     Kept,
     /// Entries are discarded, unless the INVITE results in another call.
     Dropped,
@@ -122,6 +124,10 @@ impl OpenTrace {
         unknown_sources: &mut Meter,
     ) -> bool {
         self.last_entry = self.last_entry.max(at);
+        if self.is_erased {
+            self.decision = TraceDecision::Dropped;
+            return false;
+        }
         if !std::mem::take(&mut self.has_changed) {
             return false;
         }

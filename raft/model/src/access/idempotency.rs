@@ -34,7 +34,8 @@ pub enum AttemptState {
         status: u16,
         /// The headers of the response.
         headers: Vec<(String, String)>,
-        /// The body of the response, or `None` if it contained a secret or was too long.
+        /// The body of the response, or `None` if it contained a secret or an erased number, or was
+        /// too long.
         body: Option<String>,
     },
     /// The request has placed this call, in the same log entry. See [`RequestKey`].

@@ -16,7 +16,7 @@ pub use token::{AccessRole, ApiToken};
 
 use serde::{Deserialize, Serialize};
 
-use crate::privacy::CdrErasure;
+use crate::privacy::{CdrErasure, StoredCopy};
 use crate::{Millis, Name, NodeId};
 
 pub use crate::hash::Sha256Hash;
@@ -48,9 +48,9 @@ pub enum AccessCommand {
         /// The proposer's time.
         at: Millis,
     },
-    /// Erases fields from CDRs, interim records, and the deliveries with these storage keys, at most
+    /// Erases fields from CDRs, interim records and other records, at most
     /// [`CdrErasure::MAX_PER_COMMAND`] of each.
-    Erase { cdrs: Vec<CdrErasure>, interim: Vec<CdrErasure>, deliveries: Vec<Vec<u8>> },
+    Erase { cdrs: Vec<CdrErasure>, interim: Vec<CdrErasure>, copies: Vec<StoredCopy> },
     /// Makes nodes that missed an erasure discard the traces that they recorded before it.
     DiscardTraces { nodes: Vec<NodeId>, before: Millis },
     /// Sets the retention of the audit log.

@@ -229,7 +229,7 @@ impl StateReader {
         KeyedWrites::default().get(&self.shared, key)
     }
 
-    /// Returns whether a number has been erased from the CDR of an ended call. Its tombstone must
+    /// Returns whether a number has been erased from an ended call. Its tombstone must
     /// still absorb retransmissions, but must no longer be shown or traced.
     pub fn is_erased(&self, call: &CallRecord) -> Result<bool, StateError> {
         let Some(end) = &call.end else { return Ok(false) };

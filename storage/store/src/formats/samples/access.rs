@@ -74,12 +74,13 @@ pub(super) fn commands() -> [(&'static str, Command); 9] {
         fields: 3,
     }];
     let events = vec![audit_entry().event];
+    let copies = vec![holdline_model::privacy::StoredCopy::Delivery(vec![1])];
     [
         ("put_token", AccessCommand::PutToken { token: token(), replaces: Some([8; 32]) }),
         ("revoke_token", AccessCommand::RevokeToken([8; 32])),
         ("audit", AccessCommand::Audit { node: NodeId(3), events, at: Millis(9) }),
         ("purge_audit", AccessCommand::PurgeAudit { chains: vec!["a".into()], at: Millis(9) }),
-        ("erase", AccessCommand::Erase { interim: cdrs.clone(), cdrs, deliveries: vec![vec![1]] }),
+        ("erase", AccessCommand::Erase { interim: cdrs.clone(), cdrs, copies }),
         (
             "discard_traces",
             AccessCommand::DiscardTraces { nodes: vec![NodeId(3)], before: Millis(9) },
