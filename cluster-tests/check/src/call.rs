@@ -48,6 +48,7 @@ pub(crate) fn check(call: &Call, incidents: &Incidents, report: &mut Report) {
     } else if call.plan.status.is_some() {
         found.extend(case.harm(Harm::Failed, "it was not placed".to_owned(), None));
     }
+    found.extend(case.surplus());
     for dialog in call.dialogs() {
         found.extend(case.never_ended(dialog));
         found.extend(case.reinvites(dialog));
@@ -393,6 +394,17 @@ impl Case<'_> {
         };
         self.harm(Harm::WrongCdr, format!("its disposition is {:?}", bill.disposition), None)
             .filter(|_| bill.disposition != expected)
+    }
+
+    /// A surplus CDR stands for a callee's answer that no other CDR has.
+    fn surplus(&self) -> Option<Finding> {
+        let Call { callees, bills, surplus, .. } = self.call;
+        let answers = callees.iter().filter(|leg| leg.final_status() == Some(200)).count();
+        let connected =
+            bills.iter().filter(|bill| bill.disposition == Disposition::Answered).count();
+        let detail = format!("{} surplus CDRs for {answers} answers", surplus.len());
+        self.harm(Harm::BilledTwice, detail, None)
+            .filter(|_| surplus.len() > answers.saturating_sub(connected))
     }
 
     /// Returns the allowance for an error in the billed duration, if the call spanned an outage that

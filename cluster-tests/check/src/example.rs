@@ -40,6 +40,7 @@ pub fn bill(number: &str, duration_ms: u64) -> Bill {
         number: number.to_owned(),
         call: "a".to_owned(),
         is_own: true,
+        is_surplus: false,
         callee_call_id: String::new(),
         disposition: Disposition::Answered,
         status: 200,

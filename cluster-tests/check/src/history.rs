@@ -35,6 +35,8 @@ pub struct Call {
     /// In the order in which they were dialed.
     pub callees: Vec<Dialog>,
     pub bills: Vec<Bill>,
+    /// The CDRs of answers that were not connected. They are not among `bills`.
+    pub surplus: Vec<Bill>,
 }
 
 /// What the scenario ordered for a call, and what its parties can do.
@@ -66,6 +68,8 @@ pub struct Bill {
     pub call: String,
     /// Whether it is the call's own CDR, and not that of a party that was dialed later.
     pub is_own: bool,
+    /// Whether it has only the charge for an answer that was not connected.
+    pub is_surplus: bool,
     pub callee_call_id: String,
     pub disposition: Disposition,
     pub status: u16,
@@ -103,7 +107,11 @@ impl History {
             }
         }
         for bill in bills {
-            history.call(&bill.number).bills.push(bill);
+            let call = history.call(&bill.number);
+            match bill.is_surplus {
+                true => call.surplus.push(bill),
+                false => call.bills.push(bill),
+            }
         }
         history
     }

@@ -272,6 +272,7 @@ fn an_admitted_call_has_one_cdr_with_its_outcome() {
     good().with(|call| call.bills.clear()).harms(&[H::WrongCdr]);
     good().with(|call| call.bills[0].disposition = Disposition::Failed).harms(&[H::WrongCdr]);
     good().with(|call| call.bills.push(bill("1", 0))).harms(&[H::BilledTwice]);
+    good().with(|call| call.surplus.push(bill("1", 0))).harms(&[H::BilledTwice]);
     let busy = run("0>INVITE, 5<486 INVITE", &[], Some(2_000));
     busy.with(|call| call.plan.status = Some(486)).harms(&[H::Overbilled]);
 }

@@ -112,6 +112,7 @@ pub fn bill(cdr: &CdrView) -> Bill {
         number: cdr.number().to_owned(),
         call: cdr.call.to_string(),
         is_own: cdr.kind == CdrKind::Call,
+        is_surplus: cdr.kind == CdrKind::Surplus,
         callee_call_id: cdr.callee_call_id.clone(),
         disposition: named(&dispositions, cdr.disposition.as_str(), Disposition::as_str),
         status: cdr.status,

@@ -278,7 +278,8 @@ async fn silence_ends_a_call_unless_it_is_on_hold_and_the_cdr_has_its_quality() 
     let [cdr] = &cdrs[..] else { panic!("the call on hold has ended too: {cdrs:#?}") };
     assert_eq!(cdr.end_reason, EndReason::MediaTimeout);
     let billed = Duration::from_millis(cdr.duration_ms);
-    let expected = Duration::from_secs(1)..talked + Duration::from_secs(2);
+    let expected = Duration::from_secs(5)..talked + Duration::from_secs(10);
+    assert!(cdr.silent_ms >= Some(3_000), "{cdr:?}");
     assert!(expected.contains(&billed), "billed {billed:?} for {talked:?}");
     let media = cdr.media.as_ref().unwrap();
     for leg in [&media.caller, &media.callee] {

@@ -4,7 +4,7 @@
 //! Admission times come from the CDRs, which use the clock of the proposing node. The checker is
 //! therefore idle in runs with clock faults.
 
-use holdline_api::CdrView;
+use holdline_api::{CdrKind, CdrView};
 use holdline_check::cluster::excess;
 use holdline_cluster_tests::ua::UaRole;
 use time::OffsetDateTime;
@@ -31,7 +31,7 @@ fn check(history: &History) -> CheckResult {
     let of_class = |cdr: &CdrView| cdr.number().starts_with(&limit.prefix);
     let admitted: Vec<(u64, &HistoryOp)> = history
         .facts::<CdrView>("cdr")
-        .filter(|(_, cdr)| of_class(cdr))
+        .filter(|(_, cdr)| of_class(cdr) && cdr.kind != CdrKind::Surplus)
         .filter_map(|(op, cdr)| Some((ms(&cdr.admitted_at)?, op)))
         .collect();
     let rejected = dialogs(history, UaRole::Caller)

@@ -18,7 +18,7 @@ use holdline_sip::message::Message;
 /// An occurrence to count or log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A call from this trunk has a flag in its CDR: `unpriced`, `ack_missing` or
+    /// A call from this trunk has a flag in its CDR: `unpriced`, `ack_missing`, `silent` or
     /// `answered_after_cancel`.
     Flagged { call: CallId, trunk: Name, flag: &'static str },
     /// A request was received.

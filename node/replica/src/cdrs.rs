@@ -23,16 +23,14 @@ impl Replica {
         Ok(self.cdrs_of(call).await?.into_iter().find(|cdr| cdr.details.kind.is_none()))
     }
 
-    /// Returns the CDRs of a call and of its charged parties.
+    /// Returns the CDRs of a call, of its charged parties and of its surplus answers.
     pub async fn cdrs_of(&self, call: CallId) -> Result<Vec<Cdr>, ReplicaError> {
         let mut query = CdrQuery { call_id: Some(call.to_string()), ..CdrQuery::default() };
         let mut found: Vec<Cdr> = Vec::new();
         loop {
             let page = self.cdrs(&query).await?;
             found.extend(page.items.into_iter().filter(|cdr| cdr.call == call));
-            // No CDR is written after the entry that has the call's own.
-            let end = found.iter().find(|cdr| cdr.details.kind.is_none()).map(|cdr| cdr.id.index);
-            query.after = page.next.filter(|next| end.is_none_or(|end| next.index <= end));
+            query.after = page.next;
             if query.after.is_none() {
                 return Ok(found);
             }

@@ -4,7 +4,7 @@
 use holdline_limit::ActiveCall;
 use holdline_model::media::MediaQuality;
 use holdline_model::rejected::RejectedGroup;
-use holdline_model::{Cdr, HangupBy, Millis, Name, StirResult, TrunkAttempt};
+use holdline_model::{Cdr, HangupBy, Millis, Name, StirResult, TransferKind, TrunkAttempt};
 
 use crate::destination::destination;
 use crate::{Dimension, Subject};
@@ -60,6 +60,10 @@ impl Seizure {
     /// Returns the seizures of a call that has ended.
     #[must_use]
     pub fn from_cdr(cdr: &Cdr) -> Vec<Self> {
+        // Its INVITE is an attempt in another CDR.
+        if cdr.details.kind == Some(TransferKind::Surplus) {
+            return Vec::new();
+        }
         let decision = cdr.decision.as_ref();
         let to = destination(cdr.callee(), decision.and_then(|decision| decision.route.as_deref()));
         let attempts = &*cdr.attempts;

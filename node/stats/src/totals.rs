@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdline_model::rejected::RejectedGroup;
-use holdline_model::{Cdr, Currency, HangupBy, Money, Name, Pricing};
+use holdline_model::{Cdr, Currency, HangupBy, Money, Name, Pricing, TransferKind};
 use serde::{Deserialize, Serialize};
 
 use crate::{OTHER, Ratio, Resolution, destination};
@@ -78,7 +78,7 @@ impl CdrGroup {
 /// The sums of a group of CDRs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrTotals {
-    /// The number of CDRs.
+    /// The number of CDRs. A surplus answer adds only its amounts.
     pub calls: u64,
     pub answered: u64,
     pub duration_ms: u64,
@@ -103,7 +103,7 @@ impl CdrTotals {
         let rating = &cdr.rating;
         let is_answered = cdr.answered_at.is_some();
         Self {
-            calls: 1,
+            calls: (cdr.details.kind != Some(TransferKind::Surplus)).into(),
             answered: is_answered.into(),
             duration_ms: cdr.duration_ms,
             billed_seconds: rating.billed_seconds.unwrap_or(0),

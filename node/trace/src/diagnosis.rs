@@ -142,7 +142,7 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
         EndReason::Abandoned => (
             Switch,
             "the caller hung up at once or ignored the answer, after a failover that may have \
-             delayed our first response; the call is not billed",
+             delayed our first response; the call is normally not billed",
             "see `holdline status`",
         ),
         EndReason::AddressLost => (
@@ -330,6 +330,11 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
             (NoFault, "an API request redirected the call to another script", "")
         }
         EndReason::StillActive => (NoFault, "the call has not ended", ""),
+        EndReason::SurplusAnswer => (
+            NoFault,
+            "a carrier answered when the call no longer needed it, and charges for that answer",
+            "see the call's other CDRs",
+        ),
         EndReason::Restored => (
             Switch,
             "the call was active in a backup from which the cluster was restored",

@@ -13,6 +13,7 @@ use holdline_model::{
 use crate::admit::{dial_out_of_bounds, targets_out_of_bounds};
 use crate::cdr::{self, CallEnding};
 use crate::events::{Events, Progress};
+use crate::late::Settlement;
 use crate::{Action, ApplyOutcome, LogPosition, admit, end, interim, media, standalone};
 
 /// The maximum size of the record of an active call. It leaves room for the change that ends it.
@@ -60,9 +61,12 @@ pub(crate) fn apply<S: LimitState>(
         return end::apply(state, position, record, &slot, command, actions);
     }
     let charged = cdr::active_parties(&record);
+    let settlement = Settlement::before(&record, &command.change);
     record.change(&command.change, command.at, CdrId::default());
     record.assert_consistent();
-    if encoded_len(&record).is_none_or(|bytes| bytes > MAX_ACTIVE_BYTES) {
+    // A carrier is hung up only after this commit, so a large record must not prevent it.
+    let is_surplus = matches!(command.change, CallChange::Surplus(_));
+    if !is_surplus && encoded_len(&record).is_none_or(|bytes| bytes > MAX_ACTIVE_BYTES) {
         return Ok(Err(Rejection::OutOfBounds { what: "size of the record".to_owned() }));
     }
     // If the new trunk is at one of its limits, nothing changes, and the proposer tries the
@@ -81,12 +85,16 @@ pub(crate) fn apply<S: LimitState>(
         }
         cdr::put_charged(state, position, &record, &slot, &charged, &ending)?;
     }
+    settlement.apply(state, position, &mut record, &slot, command)?;
     let renews = matches!(command.change, CallChange::Reserve);
-    state.limits(|table| {
-        table.settle(&record, command.at);
-        table.update_call(&record);
-        table.accounts_mut().follow(&mut record, command.at, position.index, renews);
-    })?;
+    if record.phase != Phase::Finished {
+        state.limits(|table| {
+            table.settle(&record, command.at);
+            table.update_call(&record);
+            table.accounts_mut().follow(&mut record, command.at, position.index, renews);
+        })?;
+    }
+    record.trim_funds();
     let reply = first_reply(&record);
     Events::new(position, actions).changed(state, before, &record, command.at)?;
     standalone::put_call(state, record, actions)?;
@@ -200,12 +208,13 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
             (is_established && record.is_dialing()) || record.outlasts_dialing()
         }
         CallChange::AckSeen(_) => record.phase == Phase::Answered,
+        CallChange::Surplus(surplus) => record.is_unbilled(surplus.answer),
+        CallChange::Released => is_established || !record.unsettled().is_empty(),
         CallChange::End(_)
         | CallChange::Reinviting(_)
         | CallChange::Reinvited(_)
         | CallChange::ReinviteAcked { .. }
         | CallChange::Relocated(_)
-        | CallChange::Released
         | CallChange::LocalRequest(_)
         | CallChange::Interim
         | CallChange::Verified(_)
@@ -325,6 +334,7 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
         | CallChange::Retargeted { .. }
         | CallChange::CseqAdvanced(_)
         | CallChange::Released
+        | CallChange::Surplus(_)
         | CallChange::LocalRequest(_)
         | CallChange::Merged(_)
         | CallChange::Notify(_)

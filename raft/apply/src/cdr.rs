@@ -1,20 +1,32 @@
-//! Builds the CDRs of a call: its own, and one for each party that another party pays for.
+//! Builds the CDRs of a call: its own, one for each party that another party pays for, and one for
+//! each surplus answer.
+//!
+//! Invariant: the cost covers the carrier's leg from its 2xx to its BYE, whatever the tenant pays.
+
+use std::ops::Range;
 
 use holdline_limit::LimitState;
 use holdline_model::balance::Reservation;
 use holdline_model::media::{CdrMedia, MediaState};
 use holdline_model::{
-    Aor, CallChange, CallCommand, CallRecord, CancelCause, Cause, Cdr, CdrDetails, CdrId,
-    CdrProgram, ChargedParty, Dismissal, Disposition, EndReason, Epoch, HangupBy, LegId, Millis,
-    Money, OwnerSpan, Rating, RouteDecision, ScriptChange, Side, SlotRecord, Target, TransferKind,
-    TrunkAttempt, limits,
+    Aor, CallChange, CallCommand, CallRecord, Cause, Cdr, CdrDetails, CdrId, CdrProgram,
+    ChargedParty, Dismissal, Disposition, EndReason, Epoch, HangupBy, LegId, Millis, Money,
+    OwnerSpan, Rating, RouteDecision, ScriptChange, Side, SlotRecord, Surplus, Target,
+    TransferKind, TrunkAttempt, TrunkAttempts, limits,
 };
 
 use crate::LogPosition;
 
 /// The details of an end that go into a CDR.
 pub(crate) struct CallEnding {
+    /// The time until which the tenant pays.
     pub(crate) at: Millis,
+    /// The time until which a carrier charges, unless its leg is `hung_up`.
+    pub(crate) released_at: Millis,
+    /// The leg whose BYE has ended the call, and when that arrived.
+    hung_up: Option<(LegId, Millis)>,
+    /// See [`CdrDetails::silent_ms`].
+    pub(crate) silent_ms: Option<u64>,
     pub(crate) cause: Cause,
     /// Whether `at` was dated back to an outage.
     pub(crate) is_estimated: bool,
@@ -66,12 +78,7 @@ impl CallEnding {
             _ => transferred(),
         };
         let is_ack_missing = matches!(&command.change, CallChange::End(end) if end.is_ack_missing);
-        let late = match &command.change {
-            CallChange::Fail(fail) | CallChange::DialFailed(fail) if fail.is_answered_late => {
-                Some(LegId::Outbound(fail.attempt))
-            }
-            _ => None,
-        };
+        let late = command.change.late_answer().map(|answer| LegId::Outbound(answer.attempt));
         let failed = match &command.change {
             CallChange::Fail(fail) | CallChange::DialFailed(fail)
                 if fail.by == HangupBy::Callee =>
@@ -80,14 +87,21 @@ impl CallEnding {
             }
             _ => None,
         };
-        // A BYE can arrive before a queued 2xx is handled. A duration of 0 would then cost nothing,
-        // although the carrier bills its minimum.
+        // A BYE can arrive before a queued 2xx is handled, but a call does not end before its answer.
         let parties = record.charged().iter().filter_map(|party| party.answer.map(|(_, at)| at));
         let answered = parties.chain(record.answer.as_ref().map(|answer| answer.at)).max();
         let earliest = answered.map_or(command.at, |at| at.plus_ms(1));
         let at = command.arrived().max(earliest).min(command.at);
+        // Any other change that a BYE causes ends only the leg on which it arrived.
+        let (released_at, hung_up) = match &command.change {
+            CallChange::End(end) => (command.at, end.hung_up.map(|(leg, _)| (leg, at))),
+            _ => (at, None),
+        };
         Self {
             at,
+            released_at,
+            hung_up,
+            silent_ms: None,
             cause,
             is_estimated: false,
             by,
@@ -98,6 +112,11 @@ impl CallEnding {
             failed,
             learned,
         }
+    }
+
+    /// Returns when the first BYE on a leg arrived, or was due to be sent.
+    fn end_of(&self, leg: LegId) -> Millis {
+        self.hung_up.filter(|(by, _)| *by == leg).map_or(self.released_at, |(_, at)| at)
     }
 
     /// Returns the quality of the audio from two legs, if the call is relayed.
@@ -120,12 +139,12 @@ pub(crate) fn compose(
     let admission = &record.admission;
     // Of several branches, the one that answered too late is the one that a carrier bills.
     let late = ending.late.filter(|_| record.answer.is_none() && record.charged().is_empty());
-    let (late, most_ms) = match record.dismissal() {
-        Some(Dismissal::AnsweredLate(leg)) => (Some(leg), 0),
-        Some(Dismissal::After(ms)) => (None, ms),
-        None => (late, u64::MAX),
+    let late = match record.dismissal() {
+        Some(Dismissal::AnsweredLate(leg, at)) => Some((leg, at)),
+        Some(Dismissal::After(_)) => None,
+        None => late.map(|leg| (leg, ending.released_at)),
     };
-    let callee = late.or(record.billed_callee());
+    let callee = late.map(|(leg, _)| leg).or(record.billed_callee());
     // The caller may have transferred the call since. A call that the switch originated has no
     // inbound leg.
     let has_inbound =
@@ -138,7 +157,14 @@ pub(crate) fn compose(
     let decision = record.terms().map(|terms| &terms.decision);
     let is_own =
         |attempt: &&TrunkAttempt| record.charged_party(LegId::Outbound(attempt.target)).is_none();
-    waive_if_abandoned(Cdr {
+    let rating = match late {
+        Some((leg, at)) => {
+            let period = arrival(record, leg, at)..at;
+            late_rating(record, leg, decision, period, record.pays_for_late_answer(ending.by))
+        }
+        None => own_rating(record, decision, duration_ms, ending),
+    };
+    Cdr {
         id: CdrId { index: position.index, position: position.position },
         call: record.call,
         tenant: admission.tenant.clone(),
@@ -169,26 +195,82 @@ pub(crate) fn compose(
             diverted_by: admission.presentation.diverted_by.as_deref().map(str::to_owned),
             q850: ending.q850,
             is_end_estimated: ending.is_estimated,
+            silent_ms: ending.silent_ms,
             media: ending.media(record, [caller, callee]),
             program: record.program.as_deref().map(|program| Box::new(program.into())),
             ..CdrDetails::of_callee(record, callee)
         },
-        rating: Rating {
-            is_ack_missing: ending.is_ack_missing,
-            ..rating(record, callee, late.is_some(), decision, duration_ms.min(most_ms), ending.by)
-        },
-    })
+        rating: Rating { is_ack_missing: ending.is_ack_missing, ..rating },
+    }
 }
 
-/// Bills nothing for an attempt that its caller had left because of our failure. The caller pays for
-/// its next attempt. The cost stays, because the carrier bills this one too.
-fn waive_if_abandoned(mut cdr: Cdr) -> Cdr {
-    if cdr.cause.reason == EndReason::Abandoned {
+/// Builds the CDR of a surplus answer, from that of the call or party for which its target was dialed.
+pub(crate) fn of_surplus(
+    position: LogPosition,
+    record: &CallRecord,
+    slot: &SlotRecord,
+    command: &CallCommand,
+    surplus: Surplus,
+    is_paid: bool,
+) -> Cdr {
+    let leg = LegId::Outbound(surplus.answer.attempt);
+    let ending = CallEnding::of(command, record, None);
+    let call = compose(position, record, slot, &ending);
+    let cdr = match record.charged_party(leg) {
+        Some(party) => of_party(call, record, slot, party, &ending),
+        None => call,
+    };
+    let period = command.arrived()..command.at;
+    let rating = late_rating(record, leg, cdr.decision.as_ref(), period, is_paid);
+    let cause = match surplus.is_abandoned {
+        true => EndReason::Abandoned.cause(487),
+        false => EndReason::SurplusAnswer.cause(200),
+    };
+    let CdrDetails { user, caller_address, diverted_by, program, .. } = cdr.details;
+    Cdr {
+        trunk_out: record.trunk_of(leg).cloned(),
+        callee_call_id: call_id(record, Some(leg)),
+        answered_at: None,
+        ended_at: cdr.utc_offset.to_utc(command.at),
+        duration_ms: 0,
+        disposition: Disposition::Canceled,
+        cause,
+        hangup_by: HangupBy::Switch,
+        attempts: TrunkAttempts::default(),
+        details: CdrDetails {
+            kind: Some(TransferKind::Surplus),
+            user,
+            caller_address,
+            diverted_by,
+            program,
+            ..CdrDetails::of_callee(record, Some(leg))
+        },
+        rating,
+        ..cdr
+    }
+}
+
+/// Bills nothing for an attempt that its caller had left because of our failure, unless the tenant has
+/// used up its waivers. The caller pays for its next attempt. The cost stays, because the carrier bills
+/// this one too.
+pub(crate) fn waive_if_abandoned<S: LimitState>(
+    state: &mut S,
+    mut cdr: Cdr,
+) -> Result<Cdr, S::Error> {
+    if cdr.cause.reason == EndReason::Abandoned
+        && state.limits(|table| table.accounts_mut().waive(&cdr))?
+    {
         cdr.duration_ms = 0;
         cdr.rating.billed_seconds = cdr.rating.billed_seconds.and(Some(0));
         cdr.rating.price = cdr.rating.price.and(Some(Money::ZERO));
     }
-    cdr
+    Ok(cdr)
+}
+
+/// Returns the reservation that the CDR of a payer releases. One that is held for an unsettled target
+/// stays.
+pub(crate) fn spent_reservation(record: &CallRecord, payer: Option<u16>) -> Option<&Reservation> {
+    record.reservation(payer).filter(|_| !record.is_unsettled(payer))
 }
 
 /// Writes a CDR. Every CDR passes through here, exactly once. Its price is charged to the tenant, for
@@ -221,8 +303,9 @@ pub(crate) fn put_charged<S: LimitState>(
     let parties = active.iter().filter_map(|at| record.charged().get(*at));
     let ended = parties.filter(|party| !party.is_active);
     for (party, cdr) in ended.clone().zip(of_parties(position, record, slot, ended, ending)) {
+        let cdr = waive_if_abandoned(state, cdr)?;
         crate::events::add_price(state, &cdr)?;
-        put(state, cdr, record.reservation(Some(party.tried.start)))?;
+        put(state, cdr, spent_reservation(record, Some(party.tried.start)))?;
     }
     Ok(())
 }
@@ -239,15 +322,15 @@ pub(crate) fn of_parties<'a>(
     let offsets = (0_u32..).step_by(limits::MAX_BATCH_COMMANDS).skip(1);
     parties.zip(offsets).map(move |(party, offset)| {
         let position = LogPosition { position: position.position + offset, ..position };
-        let late = ending.late.filter(|leg| party.answer.is_none() && party.has(*leg));
-        let mut cdr = of_party(compose(position, record, slot, ending), record, slot, party, late);
+        let mut cdr =
+            of_party(compose(position, record, slot, ending), record, slot, party, ending);
         if party.answer.is_none() && ending.failed.is_none_or(|leg| !party.has(leg)) {
             own_failure(&mut cdr, record, party, ending);
         }
         let anchor = record.scripted_side().map_or(Side::Caller, Side::other);
         let other = record.opposite(party.leg()).or(record.end_leg(anchor));
         cdr.details.media = ending.media(record, [other, Some(party.leg())]);
-        waive_if_abandoned(cdr)
+        cdr
     })
 }
 
@@ -286,9 +369,10 @@ fn of_party(
     record: &CallRecord,
     slot: &SlotRecord,
     party: &ChargedParty,
-    late: Option<LegId>,
+    ending: &CallEnding,
 ) -> Cdr {
     let charge = party.charge.clone();
+    let late = ending.late.filter(|leg| party.answer.is_none() && party.has(*leg));
     let leg = late.unwrap_or(party.leg());
     let started_at = call.utc_offset.to_utc(party.started_at);
     let answered_at = party.answer.map(|(_, at)| call.utc_offset.to_utc(at));
@@ -310,7 +394,18 @@ fn of_party(
         (by, _) => by,
     };
     let decision = charge.decision.as_ref();
-    let rating = rating(record, Some(leg), late.is_some(), decision, duration_ms, call.hangup_by);
+    let until = ending.end_of(leg);
+    let period = |at: Millis| arrival(record, leg, at)..until.max(at);
+    let rating = match (late, party.answer) {
+        (Some(_), _) => {
+            let is_paid = record.pays_for_late_answer(ending.by);
+            late_rating(record, leg, decision, period(until), is_paid)
+        }
+        (None, Some((_, at))) => {
+            rate(record, Some(leg), decision, duration_ms.max(1), Some(period(at)))
+        }
+        (None, None) => rate(record, Some(leg), decision, 0, None),
+    };
     let late_ms = u32::try_from(party.started_at.since(record.admission.at)).unwrap_or(u32::MAX);
     // A script or an API request may present a user, who has not placed the call.
     let is_programmed = charge.kind == TransferKind::Dial || charge.order.is_some();
@@ -331,6 +426,7 @@ fn of_party(
             diverted_by: Some(charge.from.clone()),
             q850: call.details.q850,
             is_end_estimated: call.details.is_end_estimated && answered_at.is_some(),
+            silent_ms: call.details.silent_ms.filter(|_| answered_at.is_some()),
             program: (call.details.program).filter(|program| program.tenant == charge.tenant).map(
                 |program| {
                     Box::new(CdrProgram { from: String::new(), to: String::new(), ..*program })
@@ -362,35 +458,61 @@ fn of_party(
     }
 }
 
-/// Rates a call to `callee`. If that answered too late, the carrier bills its first increment. The
-/// tenant pays for it unless the switch gave up an ordinary call by itself: a caller, an API client, a
-/// script and a transferor can all time that on purpose.
-fn rating(
+/// Rates the call's own CDR, which shows `duration_ms`. An answered call pays at least its minimum.
+fn own_rating(
     record: &CallRecord,
-    callee: Option<LegId>,
-    is_answered_late: bool,
     decision: Option<&RouteDecision>,
     duration_ms: u64,
-    by: HangupBy,
+    ending: &CallEnding,
 ) -> Rating {
     // A callee that has forwarded the call never answered it.
-    let has_forwarded = callee == record.billed_callee()
-        && record.charged().first().is_some_and(|party| party.charge.kind == TransferKind::Forward);
-    let cost_rate =
-        callee.filter(|_| !has_forwarded).and_then(|leg| record.target(leg)?.cost.clone());
-    if !is_answered_late {
-        return Rating::new(decision, cost_rate, duration_ms);
-    }
-    let party = callee.and_then(|leg| record.charged_party(leg));
-    // A caller can have its call replaced at will, but cannot cause a takeover.
-    let is_replaced_by_caller =
-        record.cancel == Some(CancelCause::Replaced) && record.epoch == record.admit_epoch;
-    let is_paid = matches!(by, HangupBy::Caller | HangupBy::Admin)
-        || is_replaced_by_caller
-        || record.program.is_some()
-        || party.is_some_and(|party| party.charge.kind != TransferKind::Forward);
-    let Rating { billed_seconds, price, .. } = Rating::new(decision, None, u64::from(is_paid));
-    Rating { billed_seconds, price, is_answered_late, ..Rating::new(None, cost_rate, 1) }
+    let has_forwarded =
+        record.charged().first().is_some_and(|party| party.charge.kind == TransferKind::Forward);
+    let callee = record.billed_callee().filter(|_| !has_forwarded);
+    let Some(answer) = &record.answer else { return rate(record, callee, decision, 0, None) };
+    let most_ms = record.dismissal().map_or(u64::MAX, Dismissal::rated_ms);
+    let left_at = record.transfers.as_ref().and_then(|transfers| transfers.callee_left_at);
+    let period =
+        callee.map(|leg| arrival(record, leg, answer.at)..left_at.unwrap_or(ending.end_of(leg)));
+    rate(record, callee, decision, duration_ms.max(1).min(most_ms), period)
+}
+
+/// Rates an answer that was hung up at once. The tenant pays the minimum or nothing.
+fn late_rating(
+    record: &CallRecord,
+    leg: LegId,
+    decision: Option<&RouteDecision>,
+    period: Range<Millis>,
+    is_paid: bool,
+) -> Rating {
+    let rating = rate(record, Some(leg), decision, u64::from(is_paid), Some(period));
+    Rating { is_answered_late: true, ..rating }
+}
+
+/// Rates a CDR for which the tenant pays `paid_ms`. `period` is the time from the callee's 2xx to
+/// the BYE on its leg, on the cluster clock.
+fn rate(
+    record: &CallRecord,
+    callee: Option<LegId>,
+    decision: Option<&RouteDecision>,
+    paid_ms: u64,
+    period: Option<Range<Millis>>,
+) -> Rating {
+    let cost_rate = callee.and_then(|leg| record.target(leg)?.cost.clone());
+    let utc_offset = record.admission.utc_offset;
+    let period =
+        period.map(|period| utc_offset.to_utc(period.start)..utc_offset.to_utc(period.end));
+    Rating::new(decision, paid_ms, cost_rate, period)
+}
+
+/// Returns when the first 2xx of a leg arrived, which was proposed `at`. The carrier already charges
+/// while it waits in a queue or for a DNS query.
+fn arrival(record: &CallRecord, leg: LegId, at: Millis) -> Millis {
+    let is_answer = |attempt: &&TrunkAttempt| {
+        LegId::Outbound(attempt.target) == leg && matches!(attempt.status, Some(200..=299))
+    };
+    let over_ms = record.attempts.iter().find(is_answer).and_then(|attempt| attempt.over_ms);
+    over_ms.map_or(at, |ms| record.admission.at.plus_ms(ms.into()).min(at))
 }
 
 fn call_id(record: &CallRecord, callee: Option<LegId>) -> String {

@@ -112,10 +112,13 @@ pub(crate) fn sweep<S: LimitState>(state: &mut S, sweep: Sweep) -> Result<ApplyO
     let mut last_ended = 0;
     for (at, call) in state.expired(sweep.up_to, limits::SWEEP_LIMIT)? {
         state.delete_expiry(at, call)?;
-        if let Some(end) = state.call(call)?.and_then(|record| record.end) {
+        if let Some(mut record) = state.call(call)?
+            && let Some(ended) = record.end.as_ref().map(|end| end.cdr.index)
+        {
+            crate::late::expire(state, &mut record)?;
             state.delete_call(call)?;
             state.limits(|table| table.invites().remove(call))?;
-            last_ended = end.cdr.index.max(last_ended);
+            last_ended = ended.max(last_ended);
             swept += 1;
         }
     }

@@ -4,12 +4,13 @@
 use holdline_limit::LimitState;
 use holdline_model::media::MediaState;
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, End, EndReason, HangupBy, Reply, SlotRecord, limits,
-    mutant,
+    CallChange, CallCommand, CallRecord, End, EndReason, HangupBy, Relocation, Reply, SlotRecord,
+    limits, mutant,
 };
 
 use crate::cdr::{self, CallEnding};
 use crate::events::{Events, Outcome};
+use crate::late::Settlement;
 use crate::{Action, ApplyOutcome, LogPosition, media, outage, standalone};
 
 pub(crate) fn apply<S: LimitState>(
@@ -35,24 +36,26 @@ pub(crate) fn apply<S: LimitState>(
         let ran_out_at = state.limits(|table| table.accounts().ran_out_at(&record, ending.at))?;
         ending.at = ran_out_at.unwrap_or(ending.at);
     }
-    let cdr = cdr::compose(position, &record, slot, &ending);
+    let cdr = cdr::waive_if_abandoned(state, cdr::compose(position, &record, slot, &ending))?;
     let id = cdr.id;
     let outcome = Outcome::of(&cdr);
     let charged = cdr::active_parties(&record);
-    let elsewhere = || mutant::node().is_some_and(|node| node != slot.owner.0);
-    if !(mutant::is("cdr-on-the-owner-only") && elsewhere()) {
-        cdr::put(state, cdr, record.reservation(None))?;
-    }
+    let settlement = Settlement::before(&record, &command.change);
     state.put_expiry(at.plus_ms(limits::TOMBSTONE_MS), record.call)?;
     record.change(&command.change, at, id);
     record.assert_consistent();
+    let elsewhere = || mutant::node().is_some_and(|node| node != slot.owner.0);
+    if !(mutant::is("cdr-on-the-owner-only") && elsewhere()) {
+        cdr::put(state, cdr, cdr::spent_reservation(&record, None))?;
+    }
+    settlement.apply(state, position, &mut record, slot, command)?;
     state.limits(|table| {
         table.settle(&record, ending.at);
         table.untrack_call(record.call);
     })?;
     cdr::put_charged(state, position, &record, slot, &charged, &ending)?;
     Events::new(position, actions).ended(state, &record, outcome, at)?;
-    record.funds = None;
+    record.trim_funds();
     if mutant::is("no-tombstone") && record.answer.is_some() {
         state.delete_call(record.call)?;
     } else {
@@ -61,8 +64,9 @@ pub(crate) fn apply<S: LimitState>(
     Ok(Ok(Reply::Ended(id)))
 }
 
-/// Dates the end back to an outage or a media timeout, unless a BYE shows that the call outlasted it,
-/// and at most to the last packet. A restored call ends at the time of its backup.
+/// Dates the end back to an outage, unless a BYE shows that the call outlasted it, and at most to the
+/// last packet. That changes the price, but not the cost. A restored call ends at the time of its
+/// backup.
 pub(crate) fn estimate<S: LimitState>(
     state: &S,
     record: &CallRecord,
@@ -72,13 +76,19 @@ pub(crate) fn estimate<S: LimitState>(
     let is_unseen = matches!(end.by, HangupBy::Timer | HangupBy::Switch)
         && !end.ack_timed_out
         && end.cause.reason != EndReason::Restored;
-    let outage = if is_unseen { outage::last_activity(state, record, ending.at)? } else { None };
+    let mut outage =
+        if is_unseen { outage::last_activity(state, record, ending.at)? } else { None };
     let last_packet =
         ending.learned.as_ref().and_then(|learned| learned.last_packet).unwrap_or_default();
     if end.cause.reason == EndReason::MediaTimeout {
-        let silent = media::silent_since(record, ending.at);
-        ending.at = outage.map_or(silent, |at| at.min(silent)).max(last_packet).min(ending.at);
-    } else if let Some(at) = outage {
+        let answered_at = record.answer.as_ref().map_or(ending.at, |answer| answer.at);
+        ending.silent_ms = Some(ending.at.since(last_packet.max(answered_at)));
+        // That peer's BYE has gone to an address that we have lost.
+        if record.relocation() == Relocation::Unreachable {
+            outage = outage.into_iter().chain([media::silent_since(record, ending.at)]).min();
+        }
+    }
+    if let Some(at) = outage {
         ending.at = at.max(last_packet).min(ending.at);
         ending.is_estimated = true;
         ending.cause.text =

@@ -110,7 +110,7 @@ impl<'a> Events<'a> {
         at: Millis,
     ) -> Result<(), S::Error> {
         let mut parties = None;
-        if !record.charged().is_empty() {
+        if !record.charged().is_empty() || record.late.is_some() {
             let key = PartyPrices::key(record.call);
             if let Some(PartyPrices(prices)) = state.keyed(&key)? {
                 parties = prices.get(tenant_of(record)).copied();
@@ -303,7 +303,7 @@ impl Outcome {
     }
 }
 
-/// Remembers the price of a charged party until its call ends. A listener may appear until then.
+/// Remembers the price of a further CDR until its call ends. A listener may appear until then.
 pub(crate) fn add_price<S: State>(state: &mut S, cdr: &Cdr) -> Result<(), S::Error> {
     let Some(price) = cdr.rating.price else { return Ok(()) };
     let key = PartyPrices::key(cdr.call);

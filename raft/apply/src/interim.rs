@@ -18,6 +18,7 @@ pub(crate) fn put<S: State>(
 ) -> Result<(), S::Error> {
     // A timer that fires a millisecond late must not add a billing increment.
     ending.at = record.last_interim().unwrap_or(ending.at);
+    ending.released_at = ending.at;
     let ending = &ending;
     let parties = record.charged().iter().filter(|party| party.is_active && party.answer.is_some());
     let own = cdr::compose(position, record, slot, ending);

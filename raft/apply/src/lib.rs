@@ -13,7 +13,7 @@
 //! - A call command whose epoch differs from that of its slot changes nothing.
 //! - A duplicate command (same call, same step) changes nothing and gets the original reply.
 //! - A proposal takes effect at most once, however late a copy arrives ([`apply_proposal`]).
-//! - The command that ends a call writes its CDR, and no other command writes one.
+//! - The command that ends a call writes its own CDR, and no other command does.
 //! - Each change of a slot's owner starts the next epoch, and a removed node owns no slot.
 
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
@@ -35,6 +35,7 @@ mod end;
 mod events;
 mod idempotency;
 mod interim;
+mod late;
 mod limits;
 mod location;
 mod media;

@@ -3,12 +3,13 @@
 //! A call reserves its minimum charge when it is admitted, and more in the entry that records its
 //! answer. From then on its owner renews the reservation before the paid time ends. A renewal takes
 //! only a share of the money that is left, so concurrent calls run out at about the same time. The
-//! entry that writes a CDR charges its price and releases its reservation.
+//! entry that writes a CDR charges its price and releases its reservation. If a target of that CDR may
+//! still answer at the tenant's expense, the reservation is held until its outcome is known.
 //!
 //! Invariants:
 //!
 //! - The balance of a tenant is the sum of its top-ups minus the sum of the prices of its CDRs.
-//! - [`Account::reserved`] is the sum of the tenant's reservations in the records of active calls.
+//! - [`Account::reserved`] is the sum of the tenant's reservations in the records of calls.
 //! - A reservation grows only by money that is available.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +30,12 @@ const SHARES: u64 = 8;
 /// The paid time that a call keeps when the limits no longer cover it. The tenant's other calls return
 /// what they hold during that time, so no call ends because of money that is about to be released.
 const SETTLE_MS: u64 = 1_000;
+
+/// The number of abandoned attempts that any tenant is spared each day.
+const DAILY_WAIVERS: u32 = 10;
+
+/// Beyond those, a tenant is spared at most one part in this many of what it has been charged.
+const WAIVED_SHARE: u64 = 50;
 
 /// The accounts of all tenants that have limits, top-ups or charges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -190,6 +197,37 @@ impl Accounts {
             (missing > left).then_some(until)
         });
         ends.min()
+    }
+
+    /// Releases those of a call's earlier [`CallRecord::holds`] whose targets are now settled.
+    pub fn release_holds(&mut self, record: &mut CallRecord, holds: &[(Name, Reservation)]) {
+        for (tenant, held) in holds {
+            if !record.is_unsettled(held.party) {
+                release(self.edit(tenant), Some(held));
+                if let Some(funds) = &mut record.funds {
+                    funds.reservations.retain(|other| other.party != held.party);
+                }
+            }
+        }
+    }
+
+    /// Returns whether the price of an abandoned attempt is waived, and counts it if so. An honest
+    /// caller abandons a tiny part of its calls, but a hostile one can pretend to at every failover.
+    pub fn waive(&mut self, cdr: &Cdr) -> bool {
+        let price = cdr.rating.price.unwrap_or_default();
+        if price == Money::ZERO {
+            return true;
+        }
+        let account = self.edit(&cdr.tenant);
+        let day = account.day(cdr.ended_at);
+        let today = if account.waivers.0 == day { account.waivers.1 } else { 0 };
+        let is_waived = today < DAILY_WAIVERS
+            || account.waived + price <= account.charged.scaled(1, WAIVED_SHARE);
+        if is_waived {
+            account.waived += price;
+            account.waivers = (day, today.saturating_add(1));
+        }
+        is_waived
     }
 
     /// Charges the price of a CDR, and releases its reservation. Records in the CDR what the limits did

@@ -80,7 +80,7 @@ impl ActiveCall {
         }
     }
 
-    fn of_party(record: &CallRecord, party: &ChargedParty) -> Self {
+    pub(crate) fn of_party(record: &CallRecord, party: &ChargedParty) -> Self {
         let charge = &party.charge;
         Self {
             pop: charge.demand.pop.clone(),

@@ -32,7 +32,8 @@ declare_metrics! {
         /// `callee`, `admin`, `timer` or `switch`.
         calls_ended_total(disposition, ended_by): Counter;
         /// Calls from an inbound trunk (or `users`) whose CDR is flagged. `flag` is `unpriced` (passed
-        /// without a price), `ack_missing` or `answered_after_cancel`.
+        /// without a price), `ack_missing`, `silent` (ended by the media timeout) or
+        /// `answered_after_cancel`.
         calls_flagged_total(trunk, flag): Counter;
         /// Failovers of a call to the next target of its route.
         call_failovers_total(): Counter;

@@ -36,6 +36,10 @@ pub const SLOT_HISTORY: usize = 32;
 /// The maximum number of targets of one call.
 pub const MAX_TARGETS: usize = 16;
 
+/// The maximum number of answers of one call that are billed without being connected. Further ones
+/// are hung up without a CDR.
+pub const MAX_BILLED_ANSWERS: usize = 8 * MAX_TARGETS;
+
 /// The maximum length of the text of a cause that a script stores, in bytes.
 pub const MAX_CAUSE_BYTES: usize = 512;
 

@@ -360,6 +360,7 @@ fn record(call: &mut Committed, change: &CallChange) {
             call.has_joined = false;
         }
         CallChange::Released
+        | CallChange::Surplus(_)
         | CallChange::Notified(_)
         | CallChange::Retargeted { .. }
         | CallChange::CseqAdvanced(_)

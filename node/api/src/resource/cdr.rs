@@ -162,9 +162,13 @@ pub struct CdrView {
     #[view(tenant)]
     pub cause: String,
     /// Whether the call ended unnoticed during an outage. `ended_at` is then the start of the outage,
-    /// and the carrier may bill more.
+    /// but the cost runs until `cost_until`.
     #[view(tenant)]
     pub end_estimated: bool,
+    /// If the media timeout ended the call: for how long the relay had received no packet. Otherwise
+    /// `null`.
+    #[view(tenant)]
+    pub silent_ms: Option<u64>,
     /// Which party ended the call.
     #[view(tenant)]
     pub hangup_by: HangupSide,
@@ -177,9 +181,9 @@ pub struct CdrView {
     /// Whether the call had to leave a lost SIP address, and the worse result of its two legs.
     #[view(tenant)]
     pub relocation: RelocationState,
-    /// `call`; `transfer` or `forward` for a party to which Holdline passed a call on; or `dial` for a
-    /// party that an application dialed. Such a CDR has the same `call`, and is billed to the party
-    /// that asked for it.
+    /// `call`; `transfer` or `forward` for a party to which Holdline passed a call on; `dial` for a
+    /// party that an application dialed; or `surplus` for a carrier's answer that was not connected.
+    /// Such a CDR has the same `call`, and belongs to the party that asked for it.
     #[view(tenant)]
     pub kind: CdrKind,
     /// The URI of the party that last forwarded or transferred the call to `to`; `null` if none did.
@@ -251,8 +255,8 @@ pub struct CdrView {
     /// Whether the call ended before the caller had acknowledged the answer. It is billed anyway.
     #[view(tenant)]
     pub ack_missing: bool,
-    /// Whether the callee answered after the call had been canceled, so that the carrier bills its
-    /// first increment.
+    /// Whether the callee answered when it was no longer wanted, so that the carrier bills its first
+    /// increment.
     #[view(tenant)]
     pub answered_after_cancel: bool,
     /// `rated`; `free` for an emergency call or a call within the tenant; `unpriced` if the sell deck
@@ -303,7 +307,12 @@ pub struct CdrView {
     /// What the carrier charges, as an exact decimal; `null` if `trunk_out` has no rate.
     #[schema(value_type = Option<schema::Money>)]
     pub cost: Option<Money>,
-    /// The duration after the increments of the carrier's rate.
+    /// When the callee's 2xx arrived, from which the carrier charges; `null` if it sent none.
+    pub cost_from: Option<Timestamp>,
+    /// When Holdline hung up the callee, or the callee's BYE arrived; `null` if `cost_from` is. Unlike
+    /// `ended_at`, it is never dated back.
+    pub cost_until: Option<Timestamp>,
+    /// The time between these two, after the increments of the carrier's rate.
     pub cost_seconds: Option<u64>,
     /// The name of the carrier's deck; `null`, like the following fields, if it gave no rate.
     #[schema(value_type = Option<schema::Name>)]
@@ -361,7 +370,7 @@ pub enum CdrDisposition {
     Canceled,
 }
 
-/// Whether a CDR is that of the call itself, or of a further party.
+/// Whether a CDR is that of the call itself, of a further party, or of an answer that was not connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 #[serde(rename_all = "snake_case")]
 pub enum CdrKind {
@@ -369,6 +378,7 @@ pub enum CdrKind {
     Transfer,
     Forward,
     Dial,
+    Surplus,
 }
 
 /// Whether a call has a price, and otherwise why not.
@@ -537,6 +547,7 @@ impl From<TransferKind> for CdrKind {
             TransferKind::Transfer => Self::Transfer,
             TransferKind::Forward => Self::Forward,
             TransferKind::Dial => Self::Dial,
+            TransferKind::Surplus => Self::Surplus,
         }
     }
 }
@@ -583,6 +594,7 @@ impl From<&Cdr> for CdrView {
             end_reason: cdr.cause.reason,
             cause: cdr.cause.text.to_string(),
             end_estimated: details.is_end_estimated,
+            silent_ms: details.silent_ms,
             hangup_by: cdr.hangup_by.into(),
             owners: cdr.owners.iter().map(OwnerView::from).collect(),
             takeovers: cdr.takeovers,
@@ -624,6 +636,8 @@ impl From<&Cdr> for CdrView {
             sell_minimum_s: sell.map(|rate| rate.terms.minimum_s),
             sell_increment_s: sell.map(|rate| rate.terms.increment_s),
             cost: rating.cost,
+            cost_from: rating.cost_period.as_ref().map(|period| time::format(period.start)),
+            cost_until: rating.cost_period.as_ref().map(|period| time::format(period.end)),
             cost_seconds: rating.cost_seconds,
             cost_deck: cost.map(|rate| rate.deck.clone()),
             cost_deck_version: cost.map(|rate| rate.version.to_string()),

@@ -15,7 +15,7 @@ pub const CSV_HEADER: &str = "\
     sell_deck_version,sell_prefix,sell_rate,sell_connect_fee,sell_minimum_s,sell_increment_s,cost,\
     cost_seconds,cost_deck,cost_deck_version,cost_prefix,cost_rate,cost_connect_fee,\
     cost_minimum_s,cost_increment_s,cost_exchange_rate,direction,application,metadata,media,\
-    attempts,end_reason,end_estimated\n";
+    attempts,end_reason,end_estimated,silent_ms,cost_from,cost_until\n";
 
 impl CdrView {
     /// Returns the CDR as one CSV line, without a line ending, with the columns of [`CSV_HEADER`].

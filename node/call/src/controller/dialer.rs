@@ -5,6 +5,8 @@
 //! acknowledged, so that no later owner rings that target again. The first 2xx wins, and each other
 //! leg is canceled as soon as it has a provisional response. If every target fails, the outcome is
 //! the best failure. A 6xx stops the search.
+//!
+//! Invariant: a carrier's 2xx that does not win is committed before its BYE and its ACK are sent.
 
 use std::net::SocketAddr;
 
@@ -14,11 +16,11 @@ use holdline_leg::header_policy::relayed_status;
 use holdline_leg::reply::{q850_of, reason_of, status_of};
 use holdline_leg::{CancelReason, RequestKind, digest};
 use holdline_model::{
-    Accepted, Attempt, BranchFailed, BranchFailure, CallChange, CallRecord, Cancel, CancelCause,
-    Cause, Dial, Disposition, Early, EndReason, Fail, HangupBy, LegId, LegRecord, LegState, Millis,
-    Phase, Script, Target, TransferKind, Transport, limits,
+    Accepted, AnswerId, Attempt, BranchFailed, BranchFailure, CallChange, CallRecord, Cancel,
+    CancelCause, Cause, Dial, Disposition, Early, EndReason, Fail, HangupBy, LegId, LegRecord,
+    LegState, Millis, Phase, Script, Surplus, Target, TransferKind, Transport, limits,
 };
-use holdline_routing::Routing;
+use holdline_routing::{Routing, TrunkRole};
 use holdline_sip::message::{Message, Method};
 
 use super::scope::{CallEvent, Scope, callee_dialog, is_bridging};
@@ -330,6 +332,16 @@ impl Dialer {
             cx.out.dropped(DropReason::StrayResponse);
             return None;
         };
+        let answer = AnswerId::new(attempt, &dialog);
+        if needs_cdr(cx, answer) {
+            let is_abandoned = record.cancel == Some(CancelCause::Caller)
+                && record.answer.is_none()
+                && cx.agenda.caller_wait.may_have_left;
+            let change = CallChange::Surplus(Surplus { answer, is_abandoned });
+            let trigger = CallEvent::Response(leg, RequestKind::Invite, message.clone());
+            cx.propose_with(change, None, Some(trigger));
+            return None;
+        }
         if !record.is_pending(attempt) {
             let sent = cx.legs.iter().flat_map(|leg| leg.sent());
             let forks = sent.filter(|(kind, _)| matches!(kind, RequestKind::Fork(_))).count();
@@ -346,7 +358,7 @@ impl Dialer {
             let late_answer = (!is_offer).then(|| Box::new(dialog));
             fail(
                 cx,
-                Fail { late_answer, is_answered_late: true, ..canceled(cause, attempt) },
+                Fail { late_answer, late_fork: Some(answer.fork), ..canceled(cause, attempt) },
                 None,
             );
             if is_offer {
@@ -651,6 +663,21 @@ impl Dialer {
     }
 }
 
+/// Returns whether a 2xx that cannot win may cost money, and is in no CDR yet.
+fn needs_cdr(cx: &Scope<'_>, answer: AnswerId) -> bool {
+    let record = cx.record;
+    let is_charged = |target: &Target| {
+        // A trunk that has been removed since may have been a carrier.
+        let trunk = cx.env.routing.trunk(&target.trunk);
+        let is_carrier = trunk.is_none_or(|trunk| trunk.role == TrunkRole::Carrier);
+        target.trunk.as_str() != Target::USERS
+            && (is_carrier || target.cost.is_some() || record.unsettled().contains(&answer.attempt))
+    };
+    record.is_unbilled(answer)
+        && !cx.has_expired()
+        && record.target(LegId::Outbound(answer.attempt)).is_some_and(is_charged)
+}
+
 /// Returns whether two legs were dialed in parallel.
 fn share_round(record: &CallRecord, one: LegId, other: LegId) -> bool {
     let (LegId::Outbound(one), LegId::Outbound(other)) = (one, other) else { return false };
@@ -735,10 +762,10 @@ pub(super) fn cancel(cx: &mut Scope<'_>, cause: CancelCause, trigger: Option<Cal
 pub(super) fn fail(cx: &mut Scope<'_>, mut fail: Fail, trigger: Option<CallEvent>) {
     let response = Message::parse(fail.response.clone()).ok();
     fail.q850 = response.and_then(|response| q850_of(&response)).or(cx.agenda.q850);
-    if fail.is_answered_late && fail.by == HangupBy::Caller {
+    if fail.late_fork.is_some() && fail.by == HangupBy::Caller {
         fail.cause = cx.cause_if_unwanted(fail.cause);
     }
-    if !fail.is_answered_late {
+    if fail.late_fork.is_none() {
         fail.cause = trunk_outcome::blame_if_not_ringing(cx, fail.cause);
     }
     let ends_call = cx.record.phase == Phase::Inviting && !cx.record.outlasts_dialing();

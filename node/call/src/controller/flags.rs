@@ -1,6 +1,6 @@
 //! Reports the calls whose CDR is flagged because a payer may be getting something for free.
 
-use holdline_model::{CallChange, Pricing, RouteDecision};
+use holdline_model::{CallChange, EndReason, Pricing, RouteDecision};
 
 use super::scope::Scope;
 use crate::Event;
@@ -18,9 +18,12 @@ pub(super) fn report(cx: &mut Scope<'_>, change: &CallChange) {
                 .filter(|charge| charge.decision.as_ref().is_some_and(is_unpriced))
                 .map(|charge| (&charge.trunk, "unpriced"))
         }
+        CallChange::End(end) if end.cause.reason == EndReason::MediaTimeout => {
+            Some((own, "silent"))
+        }
         CallChange::End(end) => end.is_ack_missing.then_some((own, "ack_missing")),
-        CallChange::Fail(fail) | CallChange::DialFailed(fail) => {
-            fail.is_answered_late.then_some((own, "answered_after_cancel"))
+        CallChange::Fail(_) | CallChange::DialFailed(_) | CallChange::Surplus(_) => {
+            change.late_answer().map(|_| (own, "answered_after_cancel"))
         }
         CallChange::Attempt(_)
         | CallChange::Redial(_)

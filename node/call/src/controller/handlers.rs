@@ -772,6 +772,9 @@ impl Handlers {
                 }
                 self.dialer.stop(cx);
             }
+            (CallChange::Surplus(surplus), Some(CallEvent::Response(.., message))) => {
+                _ = self.dialer.on_success(cx, surplus.answer.attempt, &message);
+            }
             (CallChange::AckSeen(_), _) => on_confirmed(cx, commit),
             (CallChange::Fail(_) | CallChange::DialFailed(_) | CallChange::End(_), trigger) => {
                 self.on_ending(cx, change, trigger, commit);
@@ -1095,8 +1098,11 @@ impl Handlers {
         if self.orders.accept(cx, &self.bridge) {
             return true;
         }
-        if cx.record.step == Step(0) || cx.is_finished() || cx.agenda.hold_until.is_some() {
+        if cx.record.step == Step(0) || cx.agenda.hold_until.is_some() {
             return false;
+        }
+        if cx.is_finished() {
+            return hangup::release_holds(cx);
         }
         if let Some((leg, request)) = self.reinvites.release(cx, &self.relay, &self.bridge) {
             self.forward(cx, leg, request);

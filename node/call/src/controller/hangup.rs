@@ -1,5 +1,5 @@
 //! Ends calls and releases their legs (RFC 3261 section 15). A tombstone repeats earlier responses
-//! to late messages, and proposes nothing.
+//! to late messages, and proposes only the outcomes of the targets that it has canceled.
 
 use holdline_leg::reply::{q850_of, status_of};
 use holdline_leg::{Content, RequestKind, Served};
@@ -233,15 +233,31 @@ fn with_byes(cx: &mut Scope<'_>, by: HangupBy, cause: Cause, except: Option<LegI
 }
 
 /// Returns the change that removes the legs that have left an established call, once their
-/// transactions are over.
+/// transactions are over. Any other call needs it only to release the money that it holds for them.
 pub(super) fn lazy_change(cx: &Scope<'_>) -> Option<CallChange> {
-    let mut leaving = cx.record.legs.iter().filter(|leg| cx.record.is_releasable(leg)).peekable();
-    let is_busy = |id| {
+    let record = cx.record;
+    let is_busy = |id: LegId| {
         let mut sent = cx.state(id).into_iter().flat_map(|leg| leg.sent());
         sent.any(|(kind, _)| matches!(kind, RequestKind::Invite | RequestKind::Bye(_)))
     };
-    let is_due = cx.record.answer.is_some() && leaving.peek().is_some();
-    (is_due && !leaving.any(|leg| is_busy(leg.id))).then_some(CallChange::Released)
+    let is_due = match record.phase {
+        Phase::Answered | Phase::Confirmed => {
+            let mut leaving = record.legs.iter().filter(|leg| record.is_releasable(leg)).peekable();
+            leaving.peek().is_some() && !leaving.any(|leg| is_busy(leg.id))
+        }
+        Phase::Inviting | Phase::Finished => {
+            let mut unsettled = record.unsettled().iter().copied().map(LegId::Outbound);
+            !record.holds().is_empty() && !unsettled.any(is_busy)
+        }
+    };
+    is_due.then_some(CallChange::Released)
+}
+
+/// Proposes that a tombstone releases the money that it holds, if that is due. Returns whether it did.
+pub(super) fn release_holds(cx: &mut Scope<'_>) -> bool {
+    let Some(change) = lazy_change(cx).filter(|_| !cx.has_expired()) else { return false };
+    cx.propose_with(change, None, None);
+    true
 }
 
 /// A deliberate bug for mutation tests (`holdline_model::mutant`): sends the BYEs for an expired

@@ -286,10 +286,10 @@ impl Call {
         legs.chain(deadlines).chain([self.handlers.next_timer(&self.record)]).flatten().min()
     }
 
-    /// Returns when the tombstone expires. It stays while a BYE awaits its response, or waits for
-    /// the caller's ACK (RFC 3261 section 15).
+    /// Returns when the tombstone expires. It stays while a BYE awaits its response, or waits for a
+    /// commit or for the caller's ACK (RFC 3261 section 15).
     fn forget_at(&self) -> Option<Millis> {
-        let end = self.record.end.as_ref()?;
+        let end = self.record.end.as_ref().filter(|_| self.agenda.proposal.is_none())?;
         let is_busy = |leg: &CallLeg| {
             let is_releasing =
                 self.record.leg(leg.id).is_some_and(|leg| leg.state == LegState::Releasing);
@@ -355,10 +355,7 @@ impl Call {
                 self.record.funds = Some(funds);
                 None
             }
-            Ok(Reply::Ended(cdr)) => {
-                self.record.funds = None;
-                Some(cdr)
-            }
+            Ok(Reply::Ended(cdr)) => Some(cdr),
             Ok(
                 Reply::Done | Reply::Count(_) | Reply::At(_) | Reply::Leased(_) | Reply::Node(_),
             ) => None,
@@ -367,6 +364,7 @@ impl Call {
         let commit = Commit::before(&self.record, &self.handlers, command.at, cdr);
         self.record.advance(command);
         self.record.change(&command.change, command.at, cdr.unwrap_or_default());
+        self.record.trim_funds();
         self.record.assert_consistent();
         let (mut cx, handlers) = self.split(ctx);
         flags::report(&mut cx, &command.change);

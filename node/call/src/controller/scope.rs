@@ -149,6 +149,12 @@ impl CallEvent {
         Some(&request.message).filter(|message| *message.method() == Method::Bye)
     }
 
+    /// Returns the leg if the event is a 2xx to its initial INVITE.
+    fn answered_leg(&self) -> Option<LegId> {
+        let Self::Response(leg, RequestKind::Invite, response) = self else { return None };
+        matches!(response.status(), Some(200..=299)).then_some(*leg)
+    }
+
     /// Returns whether a peer retransmits the event if it is dropped.
     const fn is_retransmitted(&self) -> bool {
         matches!(self, Self::Request(..) | Self::Response(..))
@@ -410,6 +416,11 @@ impl<'a> Scope<'a> {
         self.record.phase == Phase::Finished
     }
 
+    /// Returns whether the call is a tombstone that may have left the replicated state.
+    pub(super) fn has_expired(&self) -> bool {
+        self.record.end.as_ref().is_some_and(|end| self.now.since(end.at) >= limits::TOMBSTONE_MS)
+    }
+
     /// Returns the dialog in which requests are relayed on a leg. See [`dialog_of`].
     pub(super) fn dialog(&self, id: LegId) -> Option<Cow<'a, Dialog>> {
         dialog_of(self.record, self.legs, id, self.env.hosts())
@@ -569,7 +580,12 @@ impl<'a> Scope<'a> {
                 continue;
             }
             drop(known);
-            let is_full = waiting.get(&call).count() >= self.env.options.max_waiting.get();
+            // A caller that fills the queue must not delay the answers that it has to pay for.
+            let is_first_answer = event.answered_leg().is_some_and(|leg| {
+                waiting.get(&call).all(|other| other.answered_leg() != Some(leg))
+            });
+            let is_full = !is_first_answer
+                && waiting.get(&call).count() >= self.env.options.max_waiting.get();
             if (is_full && event.is_retransmitted()) || waiting.push(call, event).is_err() {
                 self.out.dropped(DropReason::QueueFull);
             }
@@ -652,6 +668,10 @@ impl<'a> Scope<'a> {
         let is_new = record.is_dialing() && *record.attempts != *observed;
         let arrived = if matches!(change, CallChange::Admit(_)) {
             Some(self.agenda.caller_wait.since)
+        } else if let (CallChange::Surplus(_), Some(CallEvent::Response(.., answer))) =
+            (&change, &trigger)
+        {
+            answer.arrived()
         } else {
             let bye =
                 trigger.as_ref().and_then(CallEvent::bye).filter(|_| !self.agenda.has_ignored_bye);

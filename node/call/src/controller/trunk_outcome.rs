@@ -100,7 +100,9 @@ impl TrunkReport {
     /// Reports a trunk's response to our INVITE.
     pub(super) fn on_response(&mut self, cx: &mut Scope<'_>, attempt: u16, message: &Message) {
         let status = status_of(message);
-        record_result(cx, attempt, Some(status));
+        // The cost of a call counts from the arrival of its 2xx.
+        let arrived = message.arrived().filter(|_| (200..300).contains(&status));
+        record_result(cx, attempt, Some(status), arrived.map_or(cx.now, |at| at.min(cx.now)));
         if let Some(since) = self.since.filter(|_| !self.is_latency_reported) {
             self.is_latency_reported = true;
             self.report(cx, attempt, InviteOutcome::First { after_ms: cx.now.since(since) });
@@ -119,7 +121,7 @@ impl TrunkReport {
 
     /// Reports that a trunk did not respond in time.
     pub(super) fn on_silence(&mut self, cx: &mut Scope<'_>, attempt: u16) {
-        record_result(cx, attempt, None);
+        record_result(cx, attempt, None, cx.now);
         if !self.is_latency_reported && !std::mem::replace(&mut self.is_outcome_reported, true) {
             let is_one_of_many = has_other_address(cx.record, attempt);
             let result =
@@ -130,7 +132,7 @@ impl TrunkReport {
 
     /// Reports that a trunk sent 100 Trying but did not ring in time.
     pub(super) fn on_slow(&mut self, cx: &mut Scope<'_>, attempt: u16) {
-        record_result(cx, attempt, None);
+        record_result(cx, attempt, None, cx.now);
         for known in cx.agenda.attempts.iter_mut().filter(|known| known.target == attempt) {
             known.end_reason = Some(EndReason::NoRinging);
         }
@@ -164,11 +166,12 @@ fn customer(cx: &Scope<'_>, trunk: &Name) -> Option<u64> {
 }
 
 /// Records a target's response status, or `None` for a timeout.
-fn record_result(cx: &mut Scope<'_>, target: u16, status: Option<u16>) {
-    let age_ms = Some(age_ms(cx.record, cx.now));
+fn record_result(cx: &mut Scope<'_>, target: u16, status: Option<u16>, at: Millis) {
+    let age_ms = age_ms(cx.record, at);
     let is_canceled = cx.record.is_given_up();
     let mut open = cx.agenda.attempts.iter_mut().filter(|attempt| attempt.over_ms.is_none());
     let Some(attempt) = open.find(|attempt| attempt.target == target) else { return };
+    let age_ms = Some(age_ms.max(attempt.rang_ms.unwrap_or(attempt.sent_ms)));
     attempt.end_reason = match status {
         None => attempt.end_reason.or(Some(EndReason::NoResponse)),
         Some(..=299) => None,

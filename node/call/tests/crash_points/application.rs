@@ -85,7 +85,7 @@ pub(crate) fn respond(script: &Script, fetch: &Fetch) -> Input {
 /// Checks that each callee that was invited has exactly one CDR.
 pub(crate) fn violations(world: &World) -> Vec<String> {
     let is_placed = world.script().callers.is_empty();
-    let cdrs = || world.consensus.cdrs.iter().filter(|cdr| is_placed || cdr.details.kind.is_some());
+    let cdrs = || world.cdrs().filter(|cdr| is_placed || cdr.details.kind.is_some());
     let callees = world.parties.iter().filter(|party| party.role == UaRole::Callee);
     let billed = callees.filter_map(|callee| {
         let call_id = callee.invite()?.request.call_id();

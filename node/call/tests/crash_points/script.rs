@@ -452,6 +452,20 @@ scripts! {
         limit: Limit::Prepaid(28),
         ..passed_on(call(waits(), &[FORWARDS, ANSWERS]))
     },
+    // The carrier answers after the CDR is written, and some owner must bill that exactly once.
+    race_money_cancel_ignored: race(Script {
+        limit: Limit::Prepaid(3),
+        ..call(cancels(1_000), &[CalleeScript { ignores_cancel: true, ..responds(200, 15_000) }])
+    }),
+    // The minimum that is held for the party that loses is released, or pays for its answer.
+    race_money_loser_rings: race(Script {
+        limit: Limit::Prepaid(14),
+        ..dials(dial(&[0, 1]), call(waits(), &[ANSWERS, RINGS]))
+    }),
+    race_money_both_answer: race(Script {
+        limit: Limit::Prepaid(14),
+        ..dials(dial(&[0, 1]), call(waits(), &[ANSWERS, responds(200, 402)]))
+    }),
     fork_first_answers: fork(plain(&[ANSWERS, RINGS, RINGS])),
     fork_second_answers: fork(plain(&[RINGS, ANSWERS])),
     // The caller gets the best of three failure responses, regardless of their order.

@@ -117,6 +117,7 @@ fn violations_at_one_address(world: &World, outcome: &Outcome) -> Vec<String> {
         false => transfer_violations(world),
     });
     violations.extend(money_violation(world));
+    violations.extend(cost_violation(world, outcome));
     if script.reconfigured {
         violations.extend(super::versions::violations(world));
     }
@@ -213,8 +214,7 @@ fn relayed_to(world: &World, peer: &Media) -> Option<SocketAddr> {
 
 fn outcome(world: &World) -> Outcome {
     let cdrs = |is_charged| {
-        let cdrs =
-            world.consensus.cdrs.iter().filter(move |cdr| cdr.details.kind.is_some() == is_charged);
+        let cdrs = world.cdrs().filter(move |cdr| cdr.details.kind.is_some() == is_charged);
         cdrs.map(|cdr| (cdr.disposition, cdr.cause.status, cdr.hangup_by)).collect()
     };
     let media = |index: usize| world.parties[index].media();
@@ -322,7 +322,7 @@ fn media_violations(world: &World, outcome: &Outcome) -> Option<String> {
 fn transfer_violations(world: &World) -> Vec<String> {
     let script = world.script();
     let mut violations = Vec::new();
-    let charged = world.consensus.cdrs.iter().filter(|cdr| cdr.details.kind.is_some());
+    let charged = world.cdrs().filter(|cdr| cdr.details.kind.is_some());
     let billed: Vec<&str> = charged.map(|cdr| cdr.callee_call_id.as_str()).collect();
     let dialed = world.parties.last().and_then(|party| party.invite()).filter(|_| script.transfers);
     if billed.len() > 1 || dialed.is_some_and(|invite| billed != [invite.request.call_id()]) {
@@ -358,6 +358,17 @@ fn money_violation(world: &World) -> Option<String> {
         && (unspent <= cents(4) || world.is_lossy())
         && (had_outage || overrun == Money::ZERO);
     (!is_right).then(|| format!("{charged} charged with an overrun of {overrun}: {account:?}"))
+}
+
+/// Checks that no 2xx is in two CDRs, and that each of a carrier is in one. Only the callees of a
+/// prepaid call are carriers.
+fn cost_violation(world: &World, outcome: &Outcome) -> Option<String> {
+    let callees = outcome.parties.iter().filter(|party| party.role == UaRole::Callee);
+    let answers = callees.filter(|callee| callee.status == Some(200)).count();
+    let costs = world.consensus.cdrs.iter().filter(|cdr| cdr.rating.cost_period.is_some()).count();
+    let is_complete = matches!(world.script().limit, Limit::Prepaid(_)) && !world.is_lossy();
+    (costs > answers || (is_complete && costs < answers))
+        .then(|| format!("{costs} CDRs have the cost of {answers} answers"))
 }
 
 fn cdr_violations(world: &World, outcome: &Outcome) -> Vec<String> {

@@ -15,8 +15,8 @@ use holdline_kit::consensus::Consensus;
 use holdline_kit::peer::{Order, UaMessage, UaMethod, UaRole};
 use holdline_model::limits::LIMIT_TICK_MS;
 use holdline_model::{
-    Aor, CallCommand, CallId, CallIdentifier, Command, Flow, LimitTick, Millis, NodeId, Reply,
-    SlotId, Step, Sweep,
+    Aor, CallCommand, CallId, CallIdentifier, Cdr, Command, Flow, LimitTick, Millis, NodeId, Reply,
+    SlotId, Step, Sweep, TransferKind,
 };
 use holdline_sip::message::Message;
 
@@ -189,6 +189,11 @@ impl World {
 
     pub(crate) const fn silent_delay(&self) -> Duration {
         Duration::from_millis(self.point.silent_ms)
+    }
+
+    /// Returns the CDRs of the calls and their parties, without those of surplus answers.
+    pub(crate) fn cdrs(&self) -> impl Iterator<Item = &Cdr> {
+        self.consensus.cdrs.iter().filter(|cdr| cdr.details.kind != Some(TransferKind::Surplus))
     }
 
     /// Returns whether the run drops datagrams.

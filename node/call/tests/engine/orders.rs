@@ -667,7 +667,7 @@ fn a_callee_that_a_redirect_has_canceled_costs_only_a_late_answer() {
 
 #[test]
 fn a_transfer_stops_billing_the_callee_that_it_replaces() {
-    let mut world = with_credit(10_000);
+    let mut world = with_costs();
     let bob = call_bob(&mut world);
     let ok = connect(&mut world, &bob);
     world.pass(2_000);
@@ -678,6 +678,7 @@ fn a_transfer_stops_billing_the_callee_that_it_replaces() {
     world.pass(5_000);
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
     assert_eq!(billed(&world), (2, vec![5]));
+    assert_eq!(ledger(&world), [7, 7, 0].map(cents));
 }
 
 #[test]
@@ -707,4 +708,82 @@ fn a_late_answer_of_a_dialed_party_is_billed() {
     world.pass(1_100);
     world.respond(&carol, 200, &sdp(CAROL, 1, ""));
     assert_eq!(billed(&world), (2, vec![1]));
+}
+
+/// Like [`with_credit`], and the carriers charge one cent for every second too.
+fn with_costs() -> World {
+    let deck = |name: &str| super::rating::deck(name, "prefix,rate,increment\n1,0.60,1/1\n");
+    let decks = ["carrier-a", "carrier-b"].into_iter().map(|name| (name.into(), deck(name)));
+    let routing = routing_with(MediaMode::Direct).with_decks(decks.collect());
+    let mut world = with_credit(10_000);
+    world.engine.set_routing(priced(&routing, &["acme"]));
+    world
+}
+
+/// Returns the sum of the costs, and what the tenant has been charged and has reserved.
+fn ledger(world: &World) -> [holdline_model::Money; 3] {
+    let account = world.state.account("acme");
+    let cost = world.state.cdrs.iter().filter_map(|cdr| cdr.rating.cost).sum();
+    [cost, account.charged, account.reserved]
+}
+
+#[test]
+fn ten_parties_that_all_answer_are_all_paid_from_their_own_reservations() {
+    let numbers = (0..10).map(|digit| Destination::Number(format!("+125{digit}")));
+    let first = DialVerb::to(Destination::Number("+1250".into()));
+    let mut world = with_costs();
+    let bob = place(&mut world, vec![Verb::Dial(DialVerb { parties: numbers.collect(), ..first })]);
+    world.respond(&bob, 200, &sdp(BOB, 1, ""));
+    let mut invites = world.sent();
+    invites.retain(|sent| sent.summary() == "INVITE > target1");
+    assert_eq!(invites.len(), 10);
+    for invite in &invites {
+        world.respond(invite, 180, "");
+    }
+    world.respond(&invites[0], 200, &sdp(CAROL, 1, ""));
+    assert_eq!(world.record().holds().len(), 9);
+    // Each 2xx is retransmitted.
+    for invite in invites.iter().chain(&invites) {
+        world.respond(invite, 200, &sdp(CAROL, 1, ""));
+    }
+    world.input(Input::HangUp { call: world.call() });
+    assert_eq!(ledger(&world), [11, 11, 0].map(cents));
+}
+
+/// Returns a world in which Alice's call has its CDR, but Bob has not responded to this INVITE.
+fn canceled_in_silence() -> (World, Sent) {
+    let mut world = with_costs();
+    let bob = call_bob(&mut world);
+    world.receive(caller(), cancel("1"));
+    world.expect_sent("487 INVITE > caller");
+    assert_eq!(ledger(&world), [0, 0, 1].map(cents));
+    (world, bob)
+}
+
+#[test]
+fn an_answer_after_the_cdr_is_committed_before_its_bye_and_billed_once() {
+    let (mut world, bob) = canceled_in_silence();
+    world.decide = Decide::Withhold;
+    world.respond(&bob, 200, &sdp(BOB, 1, ""));
+    world.expect([]);
+    world.commit_held_unnotified();
+    world.take_over();
+    world.respond(&bob, 200, &sdp(BOB, 1, ""));
+    world.expect_sent("BYE > target0");
+    assert_eq!(ledger(&world), [1, 1, 0].map(cents));
+    assert_eq!(billed(&world), (0, vec![1]));
+}
+
+#[test]
+fn the_minimum_is_held_until_a_canceled_target_fails_or_the_tombstone_expires() {
+    let (mut world, bob) = canceled_in_silence();
+    world.take_over();
+    assert_eq!(ledger(&world), [0, 0, 1].map(cents));
+    world.respond(&bob, 487, "");
+    assert_eq!(ledger(&world), [0, 0, 0].map(cents));
+
+    let (mut world, _) = canceled_in_silence();
+    let sweep = holdline_model::Sweep { up_to: world.now.plus_ms(60_000) };
+    world.state.apply(&holdline_model::Command::Sweep(sweep));
+    assert_eq!(ledger(&world), [0, 0, 0].map(cents));
 }

@@ -3,7 +3,7 @@
 //! - the engine's record matches the replicated record;
 //! - no call has two different proposals in flight;
 //! - no timer causes a busy loop;
-//! - every admitted call eventually has exactly one CDR and is removed.
+//! - every admitted call eventually has exactly one CDR of its own and is removed.
 
 use holdline_model::Phase;
 use holdline_sip::message::{Message, Method};
@@ -166,7 +166,8 @@ fn check(script: Vec<ScriptStep>) {
     assert_eq!(world.engine.tombstones(), 0);
     assert_eq!(world.engine.next_timer(), None);
     assert!(world.state.calls.values().all(|call| call.phase == Phase::Finished));
-    assert_eq!(world.state.cdrs.len(), world.state.calls.len());
+    let own = world.state.cdrs.iter().filter(|cdr| cdr.details.kind.is_none());
+    assert_eq!(own.count(), world.state.calls.len());
 }
 
 #[test]

@@ -26,7 +26,7 @@ const RETAIL: &str = "prefix,rate,increment,connect fee\n1,0.12,60/60,0.01\n49,0
 const DEAR: &str = "prefix,rate,increment\n1,0.03,30/6\n49,0.09,1/1\n882,3,1/1\n33,0.01,1/1\n";
 const CHEAP: &str = "prefix,rate,increment\n49,0.012,1/1\n4917,0.07,1/1\n";
 
-fn deck(name: &str, file: &str) -> RateDeck {
+pub(super) fn deck(name: &str, file: &str) -> RateDeck {
     let imported = holdline_deck::import(file.as_bytes(), Default::default(), None, Millis(0));
     let table = imported.unwrap().table;
     let version = holdline_deck::rates_id(&table.encode());
@@ -312,6 +312,68 @@ fn a_late_answer_to_a_replaced_call_is_paid_unless_its_owner_has_failed() {
         world.receive(target(0), response(&sent, 200, SDP));
         assert_eq!(amounts(world.cdr()), expected);
     }
+}
+
+#[test]
+fn an_answered_call_pays_at_least_its_minimum() {
+    let mut world = Setup::default().world();
+    world.receive(caller(), invite("1"));
+    talk(&mut world, 0);
+    assert_eq!(amounts(world.cdr()), "rated 60 0.1300 0.0150");
+}
+
+#[test]
+fn a_further_fork_and_an_answer_after_a_failover_cost_only_the_operator() {
+    let mut world = Setup::default().world();
+    let (invite, _) = world.up();
+    for _ in 0..2 {
+        world.receive(target(0), response_tagged(&invite, 200, SDP, "other"));
+    }
+    assert_eq!(amounts(world.cdr()), "rated 0 0.0000 0.0150");
+    assert_eq!(world.cdr().callee_call_id, invite.call_id());
+
+    let mut world = World::with(|options| options.target_timeout = Duration::from_secs(3));
+    world.engine.set_routing(Setup::default().routing());
+    world.receive(caller(), invite_to("1", "+4930", SDP));
+    let first = world.expect_sent("INVITE > target0");
+    world.pass(3_000);
+    world.respond(&first, 200, SDP);
+    world.expect_sent("BYE > target0");
+    let cdr = world.cdr();
+    assert_eq!(amounts(cdr), "rated 0 0.0000 0.0015");
+    assert_eq!(cdr.trunk_out.as_deref(), Some("carrier-a"));
+    assert_eq!(cdr.cause.reason, EndReason::SurplusAnswer);
+}
+
+#[test]
+fn the_cost_includes_the_time_that_the_answer_and_the_bye_were_queued() {
+    let mut world = Setup::default().world();
+    let invite = world.inviting();
+    let arrived = world.now;
+    world.skip(6_000);
+    world.receive_queued(Flow::udp(switch(), target(0)), response(&invite, 200, SDP), arrived);
+    let ok = world.expect_sent("200 INVITE > caller").message();
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    world.pass(60_000);
+    let arrived = world.now;
+    world.skip(6_000);
+    let bye = request_from_caller("BYE", 2, &ok, "");
+    world.receive_queued(Flow::udp(switch(), caller()), bye, arrived);
+    assert_eq!(amounts(world.cdr()), "rated 60 0.1300 0.0360");
+}
+
+#[test]
+fn an_outage_dates_back_the_price_but_not_the_cost() {
+    let mut world = Setup::default().world();
+    world.up();
+    world.in_service();
+    world.skip(89_000);
+    world.in_service();
+    world.pass(100);
+    let probe = world.expect_sent("OPTIONS > caller");
+    world.respond(&probe, 481, "");
+    assert!(world.cdr().details.is_end_estimated);
+    assert_eq!(amounts(world.cdr()), "rated 60 0.1300 0.0450");
 }
 
 /// Admits a call whose owner is cut off for `ms` before it can respond. Returns its ringing INVITE.

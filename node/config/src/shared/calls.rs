@@ -44,7 +44,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
         /// never hung up. 0 means no limit.
         max_call_duration_ms: ty::millis(0..=30 * ty::DAY_MS), or(calls.max_call_duration.unwrap_or_default());
         /// How long an answered call whose media is relayed may be without packets from both sides,
-        /// unless it is on hold. It is then ended, and billed up to the last packet. 0 means no limit.
+        /// unless it is on hold. It is then ended, and billed until that time. 0 means no limit.
         media_timeout_s: ty::seconds(1..=86_400).or_zero(), or(calls.media_timeout.unwrap_or_default());
         /// The time between the interim records of an answered call. 0 disables them.
         interim_interval_ms: ty::millis(1_000..=ty::DAY_MS).or_zero(), or(calls.interim_interval.unwrap_or_default());

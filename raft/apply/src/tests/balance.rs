@@ -227,6 +227,22 @@ fn time_beyond_the_reservation_is_billed_as_usual_if_there_is_money() {
 }
 
 #[test]
+fn a_tenant_is_spared_ten_abandoned_attempts_a_day_and_more_only_in_proportion_to_its_charges() {
+    let abandon = |cluster: &mut Cluster, call: u64| {
+        let cause = holdline_model::EndReason::Abandoned.cause(200);
+        let end = holdline_model::End::new(HangupBy::Caller, cause);
+        cluster.connect(call, 0, PER_SECOND);
+        cluster.step(call, 5_000, CallChange::End(end));
+    };
+    let mut cluster = prepaid(100_000);
+    (1..=11).for_each(|call| abandon(&mut cluster, call));
+    cluster.connect(12, 0, PER_SECOND);
+    cluster.step(12, 2_800_000, end(HangupBy::Caller));
+    (13..=14).for_each(|call| abandon(&mut cluster, call));
+    assert_eq!(cluster.billed_seconds()[9..], [0, 5, 2_800, 0, 5]);
+}
+
+#[test]
 fn the_daily_limit_starts_again_at_midnight() {
     let mut cluster = Cluster::new();
     cluster.limit(SpendLimits { daily: Some(cents(30)), ..SpendLimits::default() });

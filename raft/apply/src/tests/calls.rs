@@ -78,7 +78,7 @@ pub(super) fn fail(status: u16, disposition: Disposition) -> CallChange {
         disposition,
         response: Bytes::from_static(b"SIP/2.0 486 Busy Here"),
         late_answer: None,
-        is_answered_late: false,
+        late_fork: None,
         q850: None,
     }))
 }

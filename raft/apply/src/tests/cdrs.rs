@@ -26,7 +26,7 @@ fn with_cdrs(calls: u64) -> Cluster {
             disposition: Disposition::Busy,
             response: bytes::Bytes::new(),
             late_answer: None,
-            is_answered_late: false,
+            late_fork: None,
             q850: None,
         };
         let reply = cluster.run(&call_command(call, 1, 2, 3_000, CallChange::Fail(Box::new(fail))));

@@ -463,6 +463,23 @@ fn one_concurrent_call_too_many_suspends_the_user_and_ends_its_calls() {
 }
 
 #[test]
+fn a_surplus_answer_counts_as_spend_only_if_the_caller_has_canceled() {
+    use holdline_model::{AnswerId, Cancel, CancelCause, Fail, Surplus};
+    let cases = [(HangupBy::Caller, CancelCause::Caller), (HangupBy::Timer, CancelCause::NoAnswer)];
+    for (by, cause) in cases {
+        let rule = FraudRule { max_spend: Some(Money(1)), suspends: true, ..rule() };
+        let mut world = World::with_rule(rule);
+        let call = world.call(priced(60)).expect("admitted");
+        let fail = Fail::new(0, by, EndReason::Canceled.cause(487));
+        let surplus = Surplus { answer: AnswerId { attempt: 0, fork: 1 }, is_abandoned: false };
+        world.next(call, CallChange::Cancel(Cancel { cause })).expect("canceled");
+        world.next(call, CallChange::Fail(Box::new(fail))).expect("ended");
+        world.next(call, CallChange::Surplus(surplus)).expect("billed");
+        assert_eq!(world.table().suspension(&acme()).is_some(), by == HangupBy::Caller);
+    }
+}
+
+#[test]
 fn spend_is_checked_while_calls_run_and_a_resumed_tenant_starts_from_zero() {
     let max_spend = Some(Money::ONE.scaled(30, 1));
     let mut world = World::with_rule(FraudRule { max_spend, suspends: true, ..rule() });

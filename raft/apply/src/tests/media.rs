@@ -139,13 +139,12 @@ fn a_retried_digit_is_sent_once() {
 }
 
 #[test]
-fn a_media_timeout_is_billed_to_the_last_packet_or_the_end_of_a_hold() {
-    for (at, idle_ms, is_outage, ended_at) in [
-        (100_000, Some(60_000), false, 40_000),
-        (63_000, None, false, 3_000),
-        (63_000, Some(61_000), false, 3_000),
-        (300_000, Some(280_000), false, 235_000),
-        (300_000, Some(280_000), true, 20_000),
+fn a_media_timeout_is_billed_until_our_bye_and_only_an_outage_dates_its_price_back() {
+    for (at, idle_ms, is_outage, ended_at, silent_ms) in [
+        (100_000, Some(60_000), false, 100_000, 60_000),
+        (63_000, None, false, 63_000, 60_000),
+        (63_000, Some(61_000), false, 63_000, 60_000),
+        (300_000, Some(280_000), true, 20_000, 280_000),
     ] {
         let mut cluster = Cluster::with_relayed_call();
         for now in (4_000..=if is_outage { 10_000 } else { at }).step_by(1_000) {
@@ -154,10 +153,14 @@ fn a_media_timeout_is_billed_to_the_last_packet_or_the_end_of_a_hold() {
         let actions = cluster.report(at, Observed::TimedOut { idle_ms });
         assert_eq!(actions, [Action::MediaTimedOut(CALL)]);
         let cause = EndReason::MediaTimeout.cause(408);
-        cluster.call(1, 3, at, CallChange::End(End::new(HangupBy::Timer, cause.clone())));
+        cluster.call(1, 3, at, CallChange::End(End::new(HangupBy::Timer, cause)));
         let cdr = &cluster.state.cdrs[0];
         assert_eq!((cdr.ended_at.0, cdr.duration_ms), (ended_at, ended_at - 3_000));
-        assert_eq!(cdr.cause, cause);
+        assert_eq!(cdr.rating.cost_period, Some(Millis(3_000)..Millis(at)));
+        assert_eq!(
+            (cdr.details.silent_ms, cdr.details.is_end_estimated),
+            (Some(silent_ms), is_outage)
+        );
     }
 }
 

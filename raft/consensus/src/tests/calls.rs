@@ -64,7 +64,7 @@ pub(super) fn fail(number: u64) -> Command {
         disposition: Disposition::Busy,
         response: Bytes::new(),
         late_answer: None,
-        is_answered_late: false,
+        late_fork: None,
         q850: None,
     };
     change(number, 2, CallChange::Fail(Box::new(fail)))

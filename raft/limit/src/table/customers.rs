@@ -15,7 +15,7 @@ use holdline_model::limit::{
     Customer, CustomerLimits, FraudRule, LimitReason, LimitRejection, LoginReport, SuspendedBy,
     Suspension, Tokens,
 };
-use holdline_model::{CallId, CallRecord, Millis, Money, Name, Phase, limits};
+use holdline_model::{CallId, CallRecord, LegId, Millis, Money, Name, Phase, limits};
 
 use super::LimitTable;
 use crate::calls::ActiveCall;
@@ -173,14 +173,33 @@ impl LimitTable {
         let ended: Vec<ActiveCall> = ended.map(|(_, party)| party.clone()).collect();
         let customers = Arc::clone(&self.plan.customers);
         for party in &ended {
+            // An answered call pays at least its minimum.
+            let until = party.answered_at.map_or(at, |answered| at.max(answered.plus_ms(1)));
             for (rule, key) in matching(&customers.fraud, &party.payer, &party.called) {
-                let spend = self.counted_spend(&key, party, at);
-                if spend > Money::ZERO {
-                    self.count(&key, |counter| counter.add(rule, at, 0, spend));
-                    let spend = self.history(rule, &key, at).spend;
-                    self.enforce(rule, &key, FraudUsage { spend, ..FraudUsage::default() }, at);
-                }
+                let spend = self.counted_spend(&key, party, until);
+                self.add_spend(rule, &key, spend, at);
             }
+        }
+    }
+
+    /// Adds the minimum charge for a leg that has answered too late to the fraud counters of its payer.
+    pub fn count_late_answer(&mut self, record: &CallRecord, leg: LegId, at: Millis) {
+        let late = match record.charged_party(leg) {
+            Some(party) => ActiveCall::of_party(record, party),
+            None => ActiveCall::new(record),
+        };
+        let spend = late.payer.rate.as_ref().map_or(Money::ZERO, |rate| rate.charge(1));
+        let customers = Arc::clone(&self.plan.customers);
+        for (rule, key) in matching(&customers.fraud, &late.payer, &late.called) {
+            self.add_spend(rule, &key, spend, at);
+        }
+    }
+
+    fn add_spend(&mut self, rule: &FraudRule, key: &FraudKey, spend: Money, at: Millis) {
+        if spend > Money::ZERO {
+            self.count(key, |counter| counter.add(rule, at, 0, spend));
+            let spend = self.history(rule, key, at).spend;
+            self.enforce(rule, key, FraudUsage { spend, ..FraudUsage::default() }, at);
         }
     }
 

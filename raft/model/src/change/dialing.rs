@@ -39,6 +39,7 @@ impl CallRecord {
             end: None,
             merged: Vec::new(),
             transfers: None,
+            late: None,
             funds: None,
             media: None,
             program: admit.program.clone(),
@@ -122,7 +123,7 @@ impl CallRecord {
             Some(answer_by) => {
                 self.answer_by = answer_by;
                 *Side::Callee.of_mut(&mut self.ends) = None;
-                let late = fail.is_answered_late.then_some(LegId::Outbound(fail.attempt));
+                let late = fail.late_fork.map(|_| LegId::Outbound(fail.attempt));
                 self.dismiss_callee(at, late);
             }
             None => self.invite = Bytes::new(),

@@ -5,6 +5,7 @@
 //! changes within one leg, script, order or referral is a method of that part.
 
 mod dialing;
+mod late;
 mod orders;
 mod script;
 mod session;
@@ -38,9 +39,14 @@ impl CallRecord {
 
     /// Applies a change proposed at `at`. `cdr` is the ID of the CDR if the change ends the call.
     pub fn change(&mut self, change: &CallChange, at: Millis, cdr: CdrId) {
+        let at_stake = self.at_stake(change);
         match change {
-            // The record was built from the admission, and the reply has the new reservations.
-            CallChange::Admit(_) | CallChange::Reserve | CallChange::Media => {}
+            // The record was built from the admission, and the reply has the new reservations. A
+            // surplus answer is recorded below, like any late one.
+            CallChange::Admit(_)
+            | CallChange::Reserve
+            | CallChange::Media
+            | CallChange::Surplus(_) => {}
             CallChange::Dial(dial) => self.dialed(dial, at),
             CallChange::Link(link) => self.linked(link, at),
             CallChange::Notify(notice) => self.notifying(*notice),
@@ -100,6 +106,8 @@ impl CallRecord {
             CallChange::End(end) => self.ended(end, at, cdr),
         }
         self.follow_charges(at);
+        self.follow_callee(at);
+        self.follow_late_answers(change, at_stake);
         self.follow_script(change, at);
     }
 

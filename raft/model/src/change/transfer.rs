@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use crate::Millis;
 use crate::record::{
-    CallRecord, ChargedParty, Dial, Dismissal, LegId, LegState, Link, Notice, Phase, Refer,
-    Referral, Sdp, Side, Transfer, TransferKind,
+    AnswerId, CallRecord, ChargedParty, Dial, Dismissal, LegId, LegState, Link, Notice, Phase,
+    Refer, Referral, Sdp, Side, Transfer, TransferKind,
 };
 
 impl CallRecord {
@@ -76,6 +76,16 @@ impl CallRecord {
         self.transfers = Some(state);
     }
 
+    /// Notes when the callee of the call's own CDR leaves a call that goes on.
+    pub(crate) fn follow_callee(&mut self, at: Millis) {
+        let has_left = self.transfers.is_some()
+            && self.answer.is_some()
+            && self.billed_callee().is_some_and(|leg| !self.is_up(leg));
+        if let Some(state) = self.transfers.as_mut().filter(|_| has_left) {
+            state.callee_left_at.get_or_insert(at);
+        }
+    }
+
     /// Adds the leg of a link, which then joins like a party that has answered.
     pub(crate) fn linked(&mut self, link: &Link, at: Millis) {
         let Link { side, answer_by, .. } = *link;
@@ -104,8 +114,12 @@ impl CallRecord {
         }
     }
 
-    /// Removes the legs that have left the call.
+    /// Settles the canceled targets, and removes the legs that have left an established call.
     pub(crate) fn released(&mut self) {
+        self.settle_targets();
+        if matches!(self.phase, Phase::Inviting | Phase::Finished) {
+            return;
+        }
         let over = self.legs.iter().filter(|leg| self.is_releasable(leg));
         for id in over.map(|leg| leg.id).collect::<Vec<_>>() {
             if self.is_kept(id) {
@@ -115,6 +129,11 @@ impl CallRecord {
                     leg.session = None;
                 });
             } else {
+                // A delayed copy of its 2xx must not pass for a further answer.
+                if let (LegId::Outbound(attempt), Some(dialog)) = (id, self.dialog(id)) {
+                    let answer = AnswerId::new(attempt, dialog);
+                    self.remember_billed(answer);
+                }
                 self.legs.retain(|leg| leg.id != id);
             }
         }
@@ -127,9 +146,10 @@ impl CallRecord {
         if self.targets.is_empty() || self.charged_party(LegId::Outbound(0)).is_some() {
             return;
         }
-        let connected_ms = self.answer.as_ref().map_or(0, |answer| at.since(answer.at));
+        let connected_ms = self.answer.as_ref().map_or(0, |answer| at.since(answer.at).max(1));
         let late = late.filter(|leg| self.charged_party(*leg).is_none());
-        let dismissal = late.map_or(Dismissal::After(connected_ms), Dismissal::AnsweredLate);
+        let dismissal =
+            late.map_or(Dismissal::After(connected_ms), |leg| Dismissal::AnsweredLate(leg, at));
         self.transfers.get_or_insert_default().dismissal.get_or_insert(dismissal);
     }
 

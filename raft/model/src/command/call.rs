@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::limit::Demand;
 use crate::record::{
-    BranchFailure, CallTerms, CancelCause, Cause, Dial, Dialog, Disposition, HangupBy, LegId, Link,
-    Notice, Presentation, SessionTimer, Target,
+    AnswerId, BranchFailure, CallTerms, CancelCause, Cause, Dial, Dialog, Disposition, HangupBy,
+    LegId, Link, Notice, Presentation, SessionTimer, Target,
 };
 use crate::{
     CallId, CallKey, Epoch, Exchange, Flow, Listener, LocalRequest, Millis, Name, NewTarget, Offer,
@@ -28,8 +28,8 @@ pub struct CallCommand {
     pub step: Step,
     /// The proposer's time.
     pub at: Millis,
-    /// How long before `at` the BYE or the initial INVITE that causes the change reached the first
-    /// node. 0 if the change has another cause.
+    /// How long before `at` the BYE, the initial INVITE or the surplus 2xx that causes the change
+    /// reached the first node. 0 if the change has another cause.
     pub waited_ms: u32,
     /// The change to apply.
     pub change: CallChange,
@@ -109,8 +109,12 @@ pub enum CallChange {
     /// Records the failure of one branch of a parallel fork. Committed before the failure is
     /// acknowledged.
     BranchFailed(Box<BranchFailed>),
-    /// Removes the legs that have left the call, once their CANCELs and BYEs have completed.
+    /// Removes the legs that have left an established call, once their CANCELs and BYEs have completed.
+    /// In any phase, it returns the money that was reserved in case they answered.
     Released,
+    /// Writes the CDR of a 2xx that is not connected, also after the call has ended. Committed before
+    /// its BYE and its ACK are sent.
+    Surplus(Surplus),
     /// Records an in-dialog request that the switch originates. Committed before the request is
     /// sent.
     LocalRequest(LocalRequest),
@@ -178,6 +182,7 @@ impl CallChange {
             Self::Pracked { .. } => "Pracked",
             Self::BranchFailed { .. } => "BranchFailed",
             Self::Released { .. } => "Released",
+            Self::Surplus { .. } => "Surplus",
             Self::LocalRequest { .. } => "LocalRequest",
             Self::Offer { .. } => "Offer",
             Self::OfferAnswered { .. } => "OfferAnswered",
@@ -198,6 +203,30 @@ impl CallChange {
             Self::DigitSent { .. } => "DigitSent",
         }
     }
+
+    /// Returns why dialing has failed, if the change records that.
+    #[must_use]
+    pub fn failure(&self) -> Option<&Fail> {
+        if let Self::Fail(fail) | Self::DialFailed(fail) = self { Some(&**fail) } else { None }
+    }
+
+    /// Returns the 2xx that the change bills without connecting it.
+    #[must_use]
+    pub fn late_answer(&self) -> Option<AnswerId> {
+        if let Self::Surplus(surplus) = self {
+            return Some(surplus.answer);
+        }
+        let fail = self.failure()?;
+        Some(AnswerId { attempt: fail.attempt, fork: fail.late_fork? })
+    }
+}
+
+/// A 2xx from a target that is no longer being dialed, or from a further fork behind a target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Surplus {
+    pub answer: AnswerId,
+    /// Whether the caller canceled the call after a failure of ours had kept it waiting.
+    pub is_abandoned: bool,
 }
 
 /// What has ended the wait of a script, other than the outcome of dialing.
@@ -435,8 +464,8 @@ pub struct Fail {
     /// The dialog created by a 2xx that arrived after the call was canceled. It needs an ACK and a
     /// BYE.
     pub late_answer: Option<Box<Dialog>>,
-    /// Whether such a 2xx arrived, even if its dialog is ended without a record.
-    pub is_answered_late: bool,
+    /// The [`AnswerId::fork`] of such a 2xx, even if its dialog is ended without a record.
+    pub late_fork: Option<u64>,
     /// The Q.850 cause in the Reason header of the response or of the CANCEL.
     pub q850: Option<u8>,
 }
@@ -454,7 +483,7 @@ impl Fail {
             disposition,
             response,
             late_answer: None,
-            is_answered_late: false,
+            late_fork: None,
             q850: None,
         }
     }

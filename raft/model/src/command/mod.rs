@@ -12,7 +12,7 @@ mod session;
 
 pub use call::{
     Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Early,
-    End, Fail, Ordered, ScriptChange, Woken,
+    End, Fail, Ordered, ScriptChange, Surplus, Woken,
 };
 pub use reply::{Rejection, Reply};
 pub use session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};

@@ -57,6 +57,10 @@ pub struct Account {
     /// The log index at which the reservations last became invalid, because the limits no longer
     /// covered them. 0 if that has not happened.
     pub revoked_at: u64,
+    /// The sum of the prices that were waived for abandoned attempts.
+    pub waived: Money,
+    /// The latest UTC day with such a waiver, and the number of its waivers.
+    pub waivers: (u64, u32),
 }
 
 /// A payment into an account, or a correction if the amount is negative.
@@ -235,25 +239,30 @@ impl Reservation {
 }
 
 impl CallRecord {
-    /// Returns those who pay for the call and have no CDR yet. Emergency calls and calls at a price of
-    /// zero need no money, and so have no payer.
+    /// Returns those who pay for the call and have no CDR yet, or have an unsettled target. Emergency
+    /// calls and calls at a price of zero need no money, and so have no payer.
     pub fn payers(&self) -> impl Iterator<Item = Payer<'_>> {
-        let is_paid = self.phase != Phase::Finished && !self.admission.demand.is_emergency;
+        // A late answer is billed for a millisecond, which is the minimum charge.
+        let late_ms = move |party: Option<u16>| self.is_unsettled(party).then_some(1_u64);
+        let is_open = self.phase != Phase::Finished || late_ms(None).is_some();
+        let is_paid = is_open && !self.admission.demand.is_emergency;
         let own = self.sell_rate().filter(|_| is_paid).map(|rate| Payer {
             party: None,
             tenant: &self.admission.tenant,
             rate,
             answered_at: self.answer.as_ref().map(|answer| answer.at),
-            final_ms: self.dismissal().map(super::Dismissal::rated_ms),
+            final_ms: late_ms(None).or(self.dismissal().map(super::Dismissal::rated_ms)),
         });
-        let parties = self.charged().iter().filter(|party| party.is_active).filter_map(|party| {
+        let parties = self.charged().iter().filter_map(move |party| {
             let charge = &party.charge;
+            let final_ms = late_ms(Some(party.tried.start));
+            let is_paid = (party.is_active || final_ms.is_some()) && !charge.demand.is_emergency;
             Some(Payer {
                 party: Some(party.tried.start),
                 tenant: &charge.tenant,
-                rate: charge.sell_rate().filter(|_| !charge.demand.is_emergency)?,
+                rate: charge.sell_rate().filter(|_| is_paid)?,
                 answered_at: party.answer.map(|(_, at)| at),
-                final_ms: None,
+                final_ms,
             })
         });
         own.into_iter().chain(parties).filter(|payer| !payer.rate.is_free())
@@ -269,5 +278,31 @@ impl CallRecord {
     #[must_use]
     pub fn reservation(&self, party: Option<u16>) -> Option<&Reservation> {
         self.reservations().iter().find(|reservation| reservation.party == party)
+    }
+
+    /// Returns the reservations that are held for unsettled targets, each with its tenant.
+    #[must_use]
+    pub fn holds(&self) -> Vec<(Name, Reservation)> {
+        if self.unsettled().is_empty() {
+            return Vec::new();
+        }
+        let payers = self.payers().filter(|payer| self.is_unsettled(payer.party));
+        payers
+            .filter_map(|payer| {
+                Some((payer.tenant.clone(), self.reservation(payer.party)?.clone()))
+            })
+            .collect()
+    }
+
+    /// Reduces the reservations of a tombstone to its [`Self::holds`]. Its CDRs have released the others.
+    pub fn trim_funds(&mut self) {
+        if self.phase != Phase::Finished {
+            return;
+        }
+        let held: Vec<Reservation> = self.holds().into_iter().map(|(_, held)| held).collect();
+        match self.funds.as_mut().filter(|_| !held.is_empty()) {
+            Some(funds) => funds.reservations = held,
+            None => self.funds = None,
+        }
     }
 }

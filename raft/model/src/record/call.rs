@@ -24,8 +24,8 @@ use crate::{
 /// Everything that a successor needs to continue a call.
 ///
 /// This file has the lookups of its legs and ends. The queries about one concern are with that
-/// concern's types, in `dialing`, `transfer`, `script`, `orders`, `rating`, `interim` and `balance`.
-/// [`Self::change`] applies a committed change.
+/// concern's types, in `dialing`, `transfer`, `script`, `orders`, `rating`, `late`, `interim` and
+/// `balance`. [`Self::change`] applies a committed change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallRecord {
     /// The ID of the call.
@@ -72,7 +72,9 @@ pub struct CallRecord {
     pub merged: Vec<u64>,
     /// Set once the switch has transferred or forwarded the call.
     pub transfers: Option<Box<Transfers>>,
-    /// Set while a tenant with spend limits pays for the call.
+    /// Set once a target has answered without being connected, or may still do so at a tenant's expense.
+    pub late: Option<Box<crate::LateAnswers>>,
+    /// Set while a tenant with spend limits pays for the call, or for an unsettled target.
     pub funds: Option<Box<crate::balance::Funds>>,
     /// Set if the call's media is relayed. A tombstone keeps it to repeat its SDP, but its ports are
     /// free.

@@ -13,7 +13,7 @@ use crate::record::{
 };
 use crate::{CallId, CdrId, Millis, Name, UtcOffset};
 
-/// The billing record of one finished call, or of a party to which it was transferred or forwarded.
+/// The billing record of one finished call, of a further party of it, or of a surplus answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cdr {
     pub id: CdrId,
@@ -73,7 +73,7 @@ pub struct Cdr {
 /// The facts with which a CDR is matched against a carrier's records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrDetails {
-    /// Set in the CDR of a party to which the call was transferred or forwarded.
+    /// Set in every CDR but the call's own.
     pub kind: Option<TransferKind>,
     /// The registered user who placed, transferred or forwarded the call.
     pub user: Option<crate::Aor>,
@@ -91,6 +91,8 @@ pub struct CdrDetails {
     pub q850: Option<u8>,
     /// Whether the call ended unnoticed during an outage, so that its end is dated back to it.
     pub is_end_estimated: bool,
+    /// If the media timeout ended the call: for how long the relay had received no packet.
+    pub silent_ms: Option<u64>,
     /// Set if the media was relayed.
     pub media: Option<Box<crate::media::CdrMedia>>,
     /// Set in the CDR of a programmed call, and in those of the parties that its tenant pays for.

@@ -66,7 +66,7 @@ end_reasons! {
     TestCompleted = "test_completed", "test call completed";
     /// Neither side refreshed the session before its RFC 4028 timer expired (status 408).
     SessionExpired = "session_expired", "session expired";
-    /// The relay received no RTP or RTCP from either side for `media_timeout` (status 408). `ended_at` is the time of the last packet.
+    /// The relay received no RTP or RTCP from either side for `media_timeout` (status 408). The call is billed until our BYE, and `silent_ms` shows how much of that was silence.
     MediaTimeout = "media_timeout", "media timeout";
     /// The relay could not carry the session to which the parties had agreed, so Holdline hung up at once (status 488).
     UnusableMedia = "unusable_media", "unusable media: <cause>";
@@ -82,7 +82,7 @@ end_reasons! {
     CalleeGone = "callee_gone", "the callee's dialog no longer exists";
     /// The caller sent the INVITE again to another address, because the first was no longer served (status 487). The retry has its own CDR.
     Replaced = "replaced", "replaced by a retry at another address";
-    /// A takeover or a lapse of the lease delayed the first response, and the caller had left when the callee answered (status 200, 408 or 487). `duration_ms` and the price are 0, but the cost is not.
+    /// A takeover or a lapse of the lease delayed the first response, and the caller had left when the callee answered (status 200, 408 or 487). `duration_ms` and the price are 0 unless the tenant has used up its waivers. The cost is not 0.
     Abandoned = "abandoned", "abandoned by the caller during a failover";
     /// The call was not yet answered when its SIP address was lost, and could not continue from another (status 503).
     AddressLost = "address_lost", "SIP address lost before the answer";
@@ -184,6 +184,8 @@ end_reasons! {
     TimeLimit = "time_limit", "time limit of the Dial reached";
     /// An API request redirected the call to another script, which displaced this party (status 200, or 487 if it had not answered).
     Displaced = "displaced", "the call was redirected to another application";
+    /// A carrier answered when the call no longer needed it, and was hung up at once (status 200). Only CDRs of the kind `surplus` have this cause.
+    SurplusAnswer = "surplus_answer", "answered when it was no longer needed";
     /// The call has not ended. Only interim records have this cause (status 200).
     StillActive = "still_active", "still active";
     /// The call was active in a backup, and was closed when that backup was restored (status 503).

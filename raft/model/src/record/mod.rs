@@ -14,6 +14,7 @@ mod dialing;
 mod dialog;
 mod end_reason;
 mod interim;
+mod late;
 mod leg;
 mod location;
 pub mod media;
@@ -56,6 +57,7 @@ pub use dialog::{CseqShift, Dialog, Side};
 pub use end_reason::{Cause, EndReason};
 pub use holdline_types::{Ha1, LegId, RateTerms};
 pub use interim::InterimRecord;
+pub use late::{AnswerId, LateAnswers};
 pub use leg::{AckBody, EarlyState, LegPath, LegRecord, LegState, Relocation};
 pub use location::{
     Binding, FormerContact, LocationRecord, PushAddress, RegistrarTotals, SleepingDevice,

@@ -3,12 +3,15 @@
 //! The owner of a call looks its rates up once, and commits them with the admission. Apply computes
 //! the amounts from them when it writes a CDR, so neither a takeover nor a new deck changes a price.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use holdline_types::RatesId;
 use serde::{Deserialize, Serialize};
 
-use crate::{CallRecord, Cdr, Charge, Currency, Money, Name, Price, RateTerms, RouteDecision};
+use crate::{
+    CallRecord, Cdr, Charge, Currency, Millis, Money, Name, Price, RateTerms, RouteDecision,
+};
 
 /// The row of a rate deck that applies to a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,13 +55,16 @@ pub struct Rating {
     pub overrun: Money,
     /// The rate of the outbound trunk, or `None` if it has no deck.
     pub cost_rate: Option<Arc<Rate>>,
-    /// The duration after the increments of that rate.
+    /// The time for which the carrier charges, in UTC: from its 2xx to the first BYE on its leg. It is
+    /// never dated back. `None` if the callee sent no 2xx.
+    pub cost_period: Option<Range<Millis>>,
+    /// That duration after the increments of the trunk's rate.
     pub cost_seconds: Option<u64>,
     /// What the carrier charges.
     pub cost: Option<Money>,
     /// Whether the call ended before the caller had acknowledged the 2xx.
     pub is_ack_missing: bool,
-    /// Whether the callee answered a call that had already been canceled.
+    /// Whether the callee answered when it was no longer wanted, and was hung up at once.
     pub is_answered_late: bool,
 }
 
@@ -111,9 +117,16 @@ impl Pricing {
 }
 
 impl Rating {
-    /// Rates a call that lasted `ms`.
+    /// Rates a call for which the tenant pays `ms`. Any `cost_period` costs at least the minimum.
     #[must_use]
-    pub fn new(decision: Option<&RouteDecision>, cost_rate: Option<Arc<Rate>>, ms: u64) -> Self {
+    pub fn new(
+        decision: Option<&RouteDecision>,
+        ms: u64,
+        cost_rate: Option<Arc<Rate>>,
+        cost_period: Option<Range<Millis>>,
+    ) -> Self {
+        let cost_ms =
+            cost_period.as_ref().map_or(0, |period| period.end.since(period.start).max(1));
         let (billed_seconds, price) = match decision.map(|decision| &decision.pricing) {
             Some(Pricing::Rated(rate)) => (Some(rate.billed_seconds(ms)), Some(rate.charge(ms))),
             Some(Pricing::Free) => (Some(0), Some(Money::ZERO)),
@@ -122,9 +135,10 @@ impl Rating {
         Self {
             billed_seconds,
             price,
-            cost_seconds: cost_rate.as_ref().map(|rate| rate.billed_seconds(ms)),
-            cost: cost_rate.as_ref().map(|rate| rate.charge(ms)),
+            cost_seconds: cost_rate.as_ref().map(|rate| rate.billed_seconds(cost_ms)),
+            cost: cost_rate.as_ref().map(|rate| rate.charge(cost_ms)),
             cost_rate,
+            cost_period,
             ..Self::default()
         }
     }

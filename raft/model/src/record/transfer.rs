@@ -53,6 +53,8 @@ pub enum TransferKind {
     Forward,
     /// By a `Dial` of its script.
     Dial,
+    /// By a 2xx that was not connected. Only a CDR has this kind, and no [`Charge`].
+    Surplus,
 }
 
 impl TransferKind {
@@ -63,6 +65,7 @@ impl TransferKind {
             Self::Transfer => "transfer",
             Self::Forward => "forward",
             Self::Dial => "dial",
+            Self::Surplus => "surplus",
         }
     }
 }
@@ -161,8 +164,8 @@ pub struct Link {
 pub enum Dismissal {
     /// The callee was connected for this many milliseconds, or 0 if it never answered.
     After(u64),
-    /// This leg answered after it had been canceled.
-    AnsweredLate(LegId),
+    /// This leg answered after it had been canceled, and was hung up at this time.
+    AnsweredLate(LegId, Millis),
 }
 
 impl Dismissal {
@@ -171,7 +174,7 @@ impl Dismissal {
     pub const fn rated_ms(self) -> u64 {
         match self {
             Self::After(ms) => ms,
-            Self::AnsweredLate(_) => 1,
+            Self::AnsweredLate(..) => 1,
         }
     }
 }
@@ -190,6 +193,8 @@ pub struct Transfers {
     pub links: Vec<LegId>,
     /// Set once the call's own CDR is no longer rated by the call's duration.
     pub dismissal: Option<Dismissal>,
+    /// When the callee of the call's own CDR left the call. Its carrier charges until then.
+    pub callee_left_at: Option<Millis>,
 }
 
 impl ChargedParty {

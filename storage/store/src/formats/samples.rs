@@ -195,6 +195,7 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
             diverted_by: Some("sip:d@h".to_owned()),
             q850: Some(17),
             is_end_estimated: true,
+            silent_ms: Some(60_000),
             media: Some(Box::new(holdline_model::media::CdrMedia {
                 callee: media::QUALITY,
                 ..Default::default()
@@ -209,7 +210,12 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
                 metadata: [("order".to_owned(), "17".to_owned())].into(),
             })),
         },
-        rating: holdline_model::Rating::new(Some(&terms().decision), Some(rate()), 3000),
+        rating: holdline_model::Rating::new(
+            Some(&terms().decision),
+            3000,
+            Some(rate()),
+            Some(Millis(2000)..Millis(5000)),
+        ),
         started_at: Millis(1000),
         admitted_at: Millis(1001),
         answered_at: Some(Millis(2000)),
@@ -366,6 +372,10 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
         best: Some(Box::new(best())),
         cancel: Some(CancelCause::NoAnswer),
         transfers: Some(Box::new(transfer::transfers())),
+        late: Some(Box::new(holdline_model::LateAnswers {
+            billed: vec![holdline_model::AnswerId { attempt: 1, fork: 9 }],
+            unsettled: vec![2],
+        })),
         funds: Some(balance::funds()),
         answer: Some(Box::new(AnswerState {
             interim_at: Millis(2000),

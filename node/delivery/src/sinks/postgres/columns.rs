@@ -53,7 +53,7 @@ mod tests {
         for (names, kind) in [
             ("id call tenant from disposition trunk_out sell_prefix", "text"),
             ("kind rating stir_result caller_address currency", "text"),
-            ("started_at answered_at", "timestamptz"),
+            ("started_at answered_at cost_from cost_until", "timestamptz"),
             ("duration_ms q850_cause billed_seconds", "bigint"),
             ("price cost sell_rate sell_connect_fee cost_rate cost_connect_fee", "numeric"),
             ("cost_exchange_rate overrun", "numeric"),

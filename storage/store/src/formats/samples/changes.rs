@@ -66,6 +66,11 @@ fn accepted() -> Accepted {
     Accepted { attempt: 1, response: Bytes::from_static(b"200"), dialog: dialog() }
 }
 
+const SURPLUS: holdline_model::Surplus = holdline_model::Surplus {
+    answer: holdline_model::AnswerId { attempt: 1, fork: 9 },
+    is_abandoned: true,
+};
+
 fn fail() -> Fail {
     Fail {
         attempt: 1,
@@ -74,7 +79,7 @@ fn fail() -> Fail {
         disposition: Disposition::Busy,
         response: Bytes::from_static(b"486"),
         late_answer: Some(Box::new(dialog())),
-        is_answered_late: true,
+        late_fork: Some(9),
         q850: Some(17),
     }
 }
@@ -101,6 +106,7 @@ fn dialing_changes() -> Vec<(&'static str, CallChange)> {
         ("accepted", CallChange::Accepted(Box::new(accepted()))),
         ("dial_failed", CallChange::DialFailed(Box::new(fail()))),
         ("released", CallChange::Released),
+        ("surplus", CallChange::Surplus(SURPLUS)),
         ("redial", CallChange::Redial(dial().targets)),
         ("woken", CallChange::Woken(Box::new(woken()))),
         (

@@ -60,6 +60,7 @@ pub(super) fn transfers() -> Transfers {
         charged: vec![party],
         links: vec![LegId::Outbound(4)],
         dismissal: Some(Dismissal::After(900)),
+        callee_left_at: Some(Millis(2_900)),
     }
 }
 
