@@ -73,7 +73,9 @@ impl TraceKeys {
             IndexTerm::Failed => self.hash(4, &[]),
             IndexTerm::Tenant(name) => self.hash(5, &[name.as_bytes()]),
             IndexTerm::Call(call) => self.hash(6, &[&call.nonce.to_le_bytes()]),
-            IndexTerm::Text(text) => self.hash(7, &[searched(text).as_bytes()]),
+            IndexTerm::Text(text) => {
+                self.hash(7, &[searched(&holdline_model::bounded(text)).as_bytes()])
+            }
         };
         (hash >> 32) as u32
     }

@@ -189,7 +189,8 @@ impl TraceSearch {
     /// Returns whether a summary meets all conditions.
     #[must_use]
     pub fn matches(&self, summary: &CallSummary) -> bool {
-        let text = self.text.as_deref().map(searched);
+        let stored = self.text.as_deref().map(holdline_model::bounded);
+        let text = stored.as_deref().map(searched);
         let is_text = |candidate: &str| Some(searched(candidate)) == text;
         let has_text = match self.criteria.is_for_tenant && summary.has_foreign_caller {
             true if summary.hides_caller => is_text(&summary.to),

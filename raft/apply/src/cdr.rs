@@ -282,6 +282,7 @@ pub(crate) fn put<S: LimitState>(
 ) -> Result<(), S::Error> {
     state.limits(|table| table.accounts_mut().charge(&mut cdr, reserved))?;
     cdr.normalize();
+    cdr.bound();
     state.put_cdr(&cdr)
 }
 

@@ -242,9 +242,10 @@ impl<'a> Events<'a> {
         at: Millis,
         utc: Millis,
         tenant: Option<Name>,
-        body: EventBody,
+        mut body: EventBody,
         program: Option<&Program>,
     ) -> Result<(), S::Error> {
+        body.bound();
         let event = Event { id: self.next, at: utc, tenant, body };
         self.next = self.next.next();
         streams::record(state, &event, self.actions)?;

@@ -25,6 +25,7 @@ pub(crate) fn put<S: State>(
     let all = [own].into_iter().chain(cdr::of_parties(position, record, slot, parties, ending));
     for mut cdr in all {
         cdr.normalize();
+        cdr.bound();
         state.put_keyed(&InterimRecord::key(cdr.id), &InterimRecord(cdr))?;
         // Removing more than is added clears whatever a purge has left.
         purge(state, 2)?;

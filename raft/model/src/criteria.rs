@@ -54,7 +54,9 @@ impl CallCriteria {
         decision: Option<&crate::RouteDecision>,
     ) -> bool {
         let is_foreign = decision.is_some_and(|decision| decision.has_foreign_caller);
-        (wanted == caller && !(self.is_for_tenant && is_foreign))
+        // A CDR has a long Call-ID only in its shortened form.
+        let is_caller = wanted == caller || crate::bounded(wanted) == caller;
+        (is_caller && !(self.is_for_tenant && is_foreign))
             || (wanted == callee && !self.is_for_tenant)
     }
 

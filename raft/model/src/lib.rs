@@ -13,6 +13,7 @@
 pub mod access;
 pub mod alarm;
 mod aor;
+mod bounded;
 mod change;
 pub mod command;
 mod criteria;
@@ -35,6 +36,7 @@ pub mod stream;
 mod wait;
 
 pub use aor::{Aor, InvalidAor};
+pub use bounded::bounded;
 pub use command::*;
 pub use criteria::{CallCriteria, InvalidStatusPattern, SearchedCall, StatusPattern};
 pub use holdline_types::{

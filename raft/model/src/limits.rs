@@ -40,8 +40,11 @@ pub const MAX_TARGETS: usize = 16;
 /// are hung up without a CDR.
 pub const MAX_BILLED_ANSWERS: usize = 8 * MAX_TARGETS;
 
-/// The maximum length of the text of a cause that a script stores, in bytes.
+/// The maximum length of the text of a cause in a script, a CDR or an event, in bytes.
 pub const MAX_CAUSE_BYTES: usize = 512;
+
+/// The maximum length of a Call-ID, URI or number in a CDR, an event or a trace summary, in bytes.
+pub const MAX_STORED_TEXT_BYTES: usize = 256;
 
 /// The maximum number of consecutive redirects.
 pub const MAX_REDIRECTS: u8 = 5;

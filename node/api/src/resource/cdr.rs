@@ -125,7 +125,8 @@ pub struct CdrView {
     /// The called URI, with the number as it was routed.
     #[view(tenant, column = "To", cell = Self::called_number)]
     pub to: String,
-    /// The Call-ID of the caller's leg.
+    /// The Call-ID of the caller's leg. Like a URI, one of more than 256 bytes is shortened, and ends
+    /// in `~` and a hash.
     #[view(tenant)]
     pub caller_call_id: String,
     /// The Call-ID of the callee's leg.

@@ -63,7 +63,7 @@ impl OpenTrace {
         summary.from = aor.clone();
         summary.to = "registrar".into();
         summary.aliases = aor.split('@').take(1).map(Name::from).collect();
-        summary.call_id = shortened(call_id.into());
+        summary.call_id = shortened(call_id);
     }
 
     /// Adds a call that the INVITE resulted in. Returns the oldest call if it had to be evicted.
@@ -79,7 +79,7 @@ impl OpenTrace {
         summary.trunk = Some(admitted.trunk.clone());
         summary.hides_caller |= admitted.decision.hides_caller;
         summary.has_foreign_caller |= admitted.decision.has_foreign_caller;
-        summary.call_id = shortened(admitted.call_id.clone());
+        summary.call_id = shortened(&admitted.call_id);
         summary.from = admitted.demand.caller.as_str().into();
         let before = std::mem::replace(&mut summary.to, admitted.demand.called.as_str().into());
         let received = admitted.decision.received_from.iter().chain(&admitted.decision.received_to);
@@ -133,7 +133,7 @@ impl OpenTrace {
         }
         let summary = &mut self.summary;
         if let Some(Ok(message)) = self.first_message.take().map(Message::parse) {
-            summary.call_id = shortened(message.call_id().into());
+            summary.call_id = shortened(message.call_id());
             summary.from = Routing::number(message.from().uri).into();
             summary.to = Routing::number(message.request_uri().unwrap_or(message.to().uri)).into();
         }
@@ -209,9 +209,8 @@ impl OpenTrace {
     }
 }
 
-fn shortened(call_id: Name) -> Name {
-    let end = call_id.floor_char_boundary(MAX_CALL_ID_BYTES);
-    if end < call_id.len() { call_id[..end].into() } else { call_id }
+fn shortened(call_id: &str) -> Name {
+    Name::from(&*holdline_model::bounded(call_id))
 }
 
 /// Limits the rate of traces from unknown sources, so that a scanner cannot push other traces out
@@ -221,7 +220,6 @@ const UNKNOWN_SOURCE_BYTES: usize = 8 << 10;
 const TRACE_BYTES: usize = 1 << 20;
 const HELD_BYTES: usize = 64 << 20;
 const MAX_CALLS: usize = 16;
-const MAX_CALL_ID_BYTES: usize = 256;
 
 /// The trace of an active call is closed after this long without an entry, in case the call's
 /// ending was dropped.

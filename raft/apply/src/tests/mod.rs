@@ -2,6 +2,7 @@
 
 mod access;
 mod balance;
+mod bounded;
 mod call_keys;
 mod calls;
 mod cdrs;

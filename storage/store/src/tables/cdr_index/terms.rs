@@ -105,6 +105,7 @@ impl TermHasher {
     /// The Call-IDs that we generate share the term of their call's ID, so that the ID finds the CDR
     /// whichever party was the callee.
     pub(super) fn call_id(&self, call_id: &str) -> IndexTerm {
+        let call_id = &*holdline_model::bounded(call_id);
         let ours = CallIdentifier::from_tag(call_id.as_bytes())
             .map(|identifier| identifier.call.to_string());
         self.term(TermKind::CallId as u8, ours.as_deref().unwrap_or(call_id).as_bytes())
