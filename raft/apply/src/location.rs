@@ -1,7 +1,7 @@
 //! Writes the bindings of an address of record, and keeps the expiry index and the totals
 //! consistent with them.
 
-use holdline_model::{LocationRecord, Millis, State, limits};
+use holdline_model::{BindingBytes, LocationRecord, Millis, State, limits};
 
 /// Replaces `before` with `after`. A record without bindings is removed.
 ///
@@ -23,6 +23,13 @@ pub(crate) fn replace<S: State>(
         totals.bindings = (totals.bindings + count(has)).saturating_sub(count(had));
         state.put_registrar_totals(totals)?;
     }
+    let old_bytes = before.map_or(0, LocationRecord::stored_bytes);
+    let new_bytes = after.stored_bytes();
+    if old_bytes != new_bytes
+        && let Some(user) = state.user(&after.aor)?
+    {
+        count_bytes(state, &user.tenant, old_bytes, new_bytes)?;
+    }
     if after.bindings.is_empty() {
         let aor = after.aor;
         before.map_or(Ok(()), |_| state.delete_location(&aor))
@@ -31,9 +38,23 @@ pub(crate) fn replace<S: State>(
     }
 }
 
+/// Replaces one user's part of the size of its tenant's bindings.
+pub(crate) fn count_bytes<S: State>(
+    state: &mut S,
+    tenant: &str,
+    before: usize,
+    after: usize,
+) -> Result<(), S::Error> {
+    let stored = state.keyed::<BindingBytes>(tenant.as_bytes())?.unwrap_or_default();
+    match stored.0.saturating_add(count(after)).saturating_sub(count(before)) {
+        0 => state.delete_keyed::<BindingBytes>(tenant.as_bytes()),
+        bytes => state.put_keyed(tenant.as_bytes(), &BindingBytes(bytes)),
+    }
+}
+
 /// Drops the previous contacts of devices that have no binding, and those that are a current
 /// contact again.
-fn forget_former(record: &mut LocationRecord) {
+pub(crate) fn forget_former(record: &mut LocationRecord) {
     let LocationRecord { bindings, former, .. } = record;
     former.retain(|former| {
         bindings.iter().any(|binding| binding.key == former.key)

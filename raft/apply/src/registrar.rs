@@ -3,8 +3,9 @@
 use holdline_limit::LimitState;
 use holdline_model::event::RemovalReason::{Admin, Expired, Unregistered};
 use holdline_model::{
-    Binding, BindingChange, FormerContact, LocationRecord, PutUser, Register, Rejection,
-    RemoveBindings, RemoveUser, Reply, State, SweepBindings, UserCount, UserRecord, limits,
+    Binding, BindingBytes, BindingChange, FormerContact, LocationRecord, PutUser, Register,
+    Rejection, RemoveBindings, RemoveUser, Reply, State, SweepBindings, UserCount, UserRecord,
+    limits,
 };
 
 use crate::customer::unknown_tenant;
@@ -44,6 +45,10 @@ pub(crate) fn put_user<S: LimitState>(
     }
     if let Some(before) = before {
         count_user(state, &before.tenant, -1)?;
+        if let Some(bindings) = state.location(&before.aor)? {
+            location::count_bytes(state, &before.tenant, bindings.stored_bytes(), 0)?;
+            location::count_bytes(state, &command.record.tenant, 0, bindings.stored_bytes())?;
+        }
     }
     count_user(state, &command.record.tenant, 1)?;
     state.put_user(command.record.clone())?;
@@ -127,6 +132,17 @@ pub(crate) fn register<S: LimitState>(
             return Ok(Err(Rejection::RegistrarFull { what, limit }));
         }
     }
+    let had_bytes = before.as_ref().map_or(0, LocationRecord::stored_bytes);
+    let more_bytes = after.stored_bytes().saturating_sub(had_bytes);
+    if more_bytes > 0 {
+        let tenant = user.tenant.as_bytes();
+        let stored = state.keyed::<BindingBytes>(tenant)?.unwrap_or_default();
+        let limit = BindingBytes::quota(state.keyed(tenant)?.unwrap_or_default());
+        if stored.0.saturating_add(location::count(more_bytes)) > limit {
+            let what = "bytes of bindings for one tenant".to_owned();
+            return Ok(Err(Rejection::RegistrarFull { what, limit }));
+        }
+    }
     Events::new(position, actions).bindings(
         state,
         before.as_ref(),
@@ -174,6 +190,7 @@ fn changed(
     after.requests.push(command.request);
     let forgotten = after.requests.len().saturating_sub(limits::MAX_REMEMBERED_REQUESTS);
     after.requests.drain(..forgotten);
+    location::forget_former(&mut after);
     Ok(after)
 }
 
@@ -228,17 +245,7 @@ fn exceeded_bound(command: &Register) -> Option<&'static str> {
     }
     let bad = command.changes.iter().any(|change| match change {
         BindingChange::Put(binding) => {
-            let Binding { key, contact, path, instance, call_id, push, .. } = binding.as_ref();
-            let push = push
-                .iter()
-                .flat_map(|push| [&push.provider, &push.prid].into_iter().chain(&push.param));
-            path.len() > limits::MAX_PATH_VALUES
-                || [key, contact, call_id]
-                    .into_iter()
-                    .chain(path)
-                    .chain(instance)
-                    .chain(push)
-                    .any(long)
+            binding.path.len() > limits::MAX_PATH_VALUES || binding.texts().any(long)
         }
         BindingChange::Remove { key } => long(key),
         BindingChange::RemoveAll => false,

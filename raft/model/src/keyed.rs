@@ -37,6 +37,8 @@ pub enum Keyspace {
     TraceCutoffs = 87,
     /// [`crate::UserCount`], by tenant.
     UserCounts = 88,
+    /// [`crate::BindingBytes`], by tenant.
+    BindingBytes = 120,
     /// [`crate::deck::StoredRates`], by ID.
     Decks = 3,
     /// [`crate::deck::RatesChunk`], by ID and index.

@@ -333,3 +333,25 @@ fn a_removed_tenant_gets_no_users_and_no_bindings() {
     let new = Command::PutUser(Box::new(PutUser { record: user("carol"), replace: false }));
     assert!(matches!(cluster.run(&new), Reply::Rejected(Rejection::UnknownTenant { .. })));
 }
+
+#[test]
+fn the_bindings_of_a_tenant_have_a_quota_in_bytes_that_follows_its_users() {
+    use holdline_model::{BindingBytes, State as _, UserCount};
+    let stored = |cluster: &Cluster, tenant: &str| {
+        cluster.state.keyed::<BindingBytes>(tenant.as_bytes()).unwrap().map(|bytes| bytes.0)
+    };
+    let mut cluster = with_users();
+    assert_eq!(run(&mut cluster, register(1, 1, vec![put("sip:a", 1, 9_000)])), Reply::Done);
+    let one = stored(&cluster, "acme").unwrap();
+    let limit = BindingBytes::quota(UserCount(2));
+    cluster.state.put_keyed(b"acme", &BindingBytes(limit - 1)).unwrap();
+    let reply = run(&mut cluster, register(2, 2, vec![put("sip:b", 2, 9_000)]));
+    assert!(matches!(reply, Reply::Rejected(Rejection::RegistrarFull { .. })), "{reply:?}");
+    assert_eq!(run(&mut cluster, register(3, 3, vec![put("sip:a", 3, 9_500)])), Reply::Done);
+    cluster.state.put_keyed(b"acme", &BindingBytes(one)).unwrap();
+    let record = UserRecord { tenant: "other".into(), ..user("alice") };
+    cluster.run(&Command::PutUser(Box::new(PutUser { record, replace: true })));
+    assert_eq!([stored(&cluster, "acme"), stored(&cluster, "other")], [None, Some(one)]);
+    cluster.run(&Command::RemoveUser(RemoveUser { aor: aor("alice"), at: Millis(3_000) }));
+    assert_eq!(stored(&cluster, "other"), None);
+}

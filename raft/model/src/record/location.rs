@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Aor, Flow, Millis};
+use crate::{Aor, Flow, Keyed, Keyspace, Millis, UserCount};
 
 /// All bindings of one address of record. An AOR without bindings has no record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +64,17 @@ pub struct Binding {
     pub push: Option<Box<PushAddress>>,
 }
 
+impl Binding {
+    /// Returns the texts that the device has chosen.
+    pub fn texts(&self) -> impl Iterator<Item = &String> {
+        let Self { key, contact, path, instance, call_id, push, .. } = self;
+        let push = push
+            .iter()
+            .flat_map(|push| [&push.provider, &push.prid].into_iter().chain(&push.param));
+        [key, contact, call_id].into_iter().chain(path).chain(instance).chain(push)
+    }
+}
+
 /// The address of a mobile app at its push notification service (RFC 8599 section 4.1.1).
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushAddress {
@@ -113,7 +124,35 @@ pub struct RegistrarTotals {
     pub bindings: u64,
 }
 
+/// The sum of [`LocationRecord::stored_bytes`] over the users of one tenant, stored under its name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BindingBytes(pub u64);
+
+impl BindingBytes {
+    /// Returns the most that a tenant with these users may have: 4 MiB, and 8 KiB for each user.
+    #[must_use]
+    pub const fn quota(users: UserCount) -> u64 {
+        users.0.saturating_mul(8 << 10).saturating_add(4 << 20)
+    }
+}
+
+impl Keyed for BindingBytes {
+    const KEYSPACE: Keyspace = Keyspace::BindingBytes;
+    const IS_BUFFERED: bool = true;
+}
+
+/// What a binding takes besides its texts, in bytes.
+const BINDING_BYTES: usize = 256;
+
 impl LocationRecord {
+    /// Returns the approximate size of the bindings and the previous contacts, in bytes.
+    #[must_use]
+    pub fn stored_bytes(&self) -> usize {
+        let bindings = self.bindings.iter().flat_map(Binding::texts);
+        let former = self.former.iter().flat_map(|former| [&former.key, &former.contact]);
+        BINDING_BYTES * self.bindings.len() + bindings.chain(former).map(String::len).sum::<usize>()
+    }
+
     /// Returns the earliest expiry time of the bindings.
     #[must_use]
     pub fn next_end(&self) -> Option<Millis> {

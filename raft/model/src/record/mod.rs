@@ -60,7 +60,8 @@ pub use interim::InterimRecord;
 pub use late::{AnswerId, LateAnswers};
 pub use leg::{AckBody, EarlyState, LegPath, LegRecord, LegState, Relocation};
 pub use location::{
-    Binding, FormerContact, LocationRecord, PushAddress, RegistrarTotals, SleepingDevice,
+    Binding, BindingBytes, FormerContact, LocationRecord, PushAddress, RegistrarTotals,
+    SleepingDevice,
 };
 pub use node::{AddressScope, Listener, NodeRecord, NodeRole, Removal};
 pub(crate) use orders::MAX_ORDER_IDS;
