@@ -113,7 +113,7 @@ pub(super) async fn check(
     if let Err(problem) = browser::check_content_type(&request) {
         return problem.into_response();
     }
-    let charged = gate.meter.charge_tenant(caller.tenant.as_ref(), route).await;
+    let charged = gate.meter.charge_tenant(caller.tenant.as_ref(), route, is_change).await;
     let slot = match charged.and_then(|()| gate.requests.take(&holder)) {
         Ok(slot) => slot,
         Err(problem) => {

@@ -3,7 +3,8 @@
 //! Probes, metrics, and the endpoints that change limits or revoke tokens are exempt, so that a
 //! limit that is too strict cannot lock out the operator who has to fix it.
 //!
-//! A tenant's requests to the call API are also charged against the tenant's own rate.
+//! A tenant's requests to the call API are also charged against the tenant's own rate, and its other
+//! changes against its quota of commits.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use axum::response::Response;
 use holdline_api as api;
 use holdline_api::Problem;
 use holdline_api::kind::TooManyRequests;
-use holdline_call::{Allowed, Throttled};
+use holdline_call::{Allowed, Throttled, WorkKind};
 use holdline_control::Control;
 use holdline_model::Name;
 use holdline_model::limit::{LimitRequest, Operation};
@@ -69,16 +70,32 @@ impl Meter {
         &self,
         tenant: Option<&Name>,
         route: &str,
+        is_change: bool,
     ) -> Result<(), Problem> {
-        // A flood with a leaked auth token must not prevent its rotation.
-        let is_charged = route != api::rotate_auth_token::PATH
-            && (self.audience == Audience::Customers || audience::is_call_api(route));
-        let Some(tenant) = tenant.filter(|_| is_charged) else { return Ok(()) };
+        // A flood with a leaked credential must not prevent its rotation or revocation.
+        let is_exempt = [api::rotate_auth_token::PATH, api::revoke_token::PATH].contains(&route);
+        let Some(tenant) = tenant.filter(|_| !is_exempt) else { return Ok(()) };
+        if self.audience == Audience::Operators && !audience::is_call_api(route) {
+            return if is_change { self.charge_commits(tenant) } else { Ok(()) };
+        }
         let spent = spend(|again| self.allow_tenant(tenant, again), MAX_TENANT_RETRIES).await;
         spent.map_err(|throttled| {
             holdline_metrics::admin_requests_rejected_total("tenant_rate").increment(1);
             reject(&throttled, "the operator can raise the tenant's api_requests_per_second")
         })
+    }
+
+    fn charge_commits(&self, tenant: &Name) -> Result<(), Problem> {
+        let Some(quota) = self.protection.quotas.of(tenant) else { return Ok(()) };
+        let now = self.clock.now();
+        let Some(wait) = quota.wait(now, WorkKind::Change) else {
+            quota.charge(now, COMMITS_PER_CHANGE);
+            return Ok(());
+        };
+        holdline_metrics::admin_requests_rejected_total("tenant_rate").increment(1);
+        let class = "tenant.commits".into();
+        let throttled = Throttled { class, status: 429, retry_after_ms: wait.as_secs() * 1_000 };
+        Err(reject(&throttled, "the operator can raise the tenant's commits_per_second"))
     }
 
     /// `again` marks a retry after [`Allowed::Wait`].
@@ -152,6 +169,9 @@ const EXEMPT: [&str; 7] = [
     api::show_protection::PATH,
     api::list_tokens::PATH,
 ];
+
+/// A change, its two audit entries and its idempotency key.
+const COMMITS_PER_CHANGE: usize = 4;
 
 /// The interval and the maximum number of retries while a token lease is pending.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);

@@ -153,6 +153,12 @@ alarm_kinds! {
         "A call was rejected or ended because its tenant has reached its `daily_limit`."
         => "Check the tenant's CDRs for fraud, and raise the limit if the calls are genuine. The \
             alarm clears at midnight UTC, or when a call is admitted again.";
+    TenantOverQuota "tenant_over_quota" Warning, blocks_restart = false:
+        "In the last minute, a node rejected or delayed a tenant's work, because the tenant exceeded \
+            its `commits_per_second`, or held its share of the node's calls or their memory. It is an \
+            advisory."
+        => "Run `holdline tenant show NAME` and `holdline stats --tenant NAME`. If the traffic is \
+            genuine, see [Raise a tenant's quota](../how-to/set-limits.md#raise-a-tenants-quota).";
     CallsRejected "calls_rejected" Warning, blocks_restart = false:
         "In the last five minutes, Holdline rejected at least `alarms.rejected_calls` calls from one \
             inbound trunk, and at least `alarms.rejected_percent` of them. The subject is \
@@ -280,7 +286,7 @@ impl AlarmKind {
     /// unchanged. The fault itself has an alarm of its own.
     #[must_use]
     pub const fn is_advisory(self) -> bool {
-        matches!(self, Self::NodeStalling)
+        matches!(self, Self::NodeStalling | Self::TenantOverQuota)
     }
 
     /// Builds a finding of this kind. The texts are truncated to the length that apply accepts, and

@@ -1,5 +1,5 @@
 //! Call capacity, shared by all engines of a node: total memory, calls and memory per user, and a
-//! fair share of memory per trunk.
+//! fair share of memory per trunk and per tenant.
 //!
 //! Memory is estimated from the messages that a call stores. Each exists about three times: in the
 //! record, in a transaction and as sent. The accounting is local to the node and not replicated.
@@ -11,10 +11,11 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use holdline_model::{CallRecord, LegRecord, Name, Phase};
+use holdline_model::{Admission, CallRecord, LegRecord, Name, Phase};
 use parking_lot::Mutex;
 
 use crate::pacer::TrunkPacer;
+use crate::quota::{TenantQuota, is_within_share};
 
 /// The capacity limits of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,8 +53,9 @@ pub(crate) enum Originator {
     /// Identified by address of record.
     User(Arc<str>),
     Trunk(Name),
-    /// The API requests of a tenant. They get a fair share, like a trunk.
-    Api(Name),
+    /// The API requests of a tenant, and its large subscriptions. They get a fair share, like a
+    /// trunk.
+    Tenant(Name),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -67,6 +69,8 @@ struct Usage {
 pub(crate) struct CapacityGuard {
     capacity: Arc<CallCapacity>,
     originator: Originator,
+    /// The quota of the originator's tenant, if it is metered.
+    tenant: Option<Arc<TenantQuota>>,
     used: Usage,
 }
 
@@ -92,13 +96,29 @@ impl CallCapacity {
         let is_fair = match originator {
             Originator::User(_) => true,
             // Reserve the last quarter for others if this trunk holds half of the used memory.
-            Originator::Trunk(_) | Originator::Api(_) => {
+            Originator::Trunk(_) | Originator::Tenant(_) => {
                 let originators = self.originators.lock();
                 let used = originators.get(originator).map_or(0, |used| used.bytes);
                 all < self.options.bytes.get() / 4 * 3 || used < all / 2 || originators.len() == 1
             }
         };
         is_fair && self.fits(originator, self.options)
+    }
+
+    /// Returns whether a tenant's share of the memory allows it another call.
+    pub(crate) fn has_share(&self, tenant: &TenantQuota) -> bool {
+        let [_, bytes] = tenant.held();
+        is_within_share(bytes, self.bytes(), self.options.bytes.get())
+    }
+
+    /// Returns whether a tenant has enlarged its admitted calls until they nearly fill the memory.
+    /// Ordinary calls never count, even if a takeover has filled it.
+    pub(crate) fn is_outgrown_by(&self, tenant: &TenantQuota) -> bool {
+        let [calls, bytes] = tenant.held();
+        let capacity = self.options.bytes.get();
+        self.bytes() >= capacity - capacity / 32
+            && bytes >= capacity / 2
+            && bytes > calls.saturating_mul(LARGE_CALL_BYTES)
     }
 
     /// Like [`CallCapacity::has_capacity`], for emergency calls: they may use an extra eighth of
@@ -122,16 +142,13 @@ impl CallCapacity {
             && (!is_user || (used.calls < user_calls.get() && used.bytes < user_bytes.get()))
     }
 
-    /// Charges a call to `originator`.
-    pub(crate) fn take(
+    /// Returns a guard that charges a record to `originator` and its tenant. It starts empty.
+    pub(crate) fn guard(
         self: &Arc<Self>,
         originator: Originator,
-        record: &CallRecord,
+        tenant: Option<Arc<TenantQuota>>,
     ) -> CapacityGuard {
-        let mut taken =
-            CapacityGuard { capacity: Arc::clone(self), originator, used: Usage::default() };
-        taken.follow(record, 0);
-        taken
+        CapacityGuard { capacity: Arc::clone(self), originator, tenant, used: Usage::default() }
     }
 }
 
@@ -143,6 +160,11 @@ impl CapacityGuard {
         self.set(Usage { calls, bytes: bytes_of(record) + COPIES * passing });
     }
 
+    /// Updates the charge for a record that is not a call.
+    pub(crate) fn set_bytes(&mut self, bytes: usize) {
+        self.set(Usage { calls: 0, bytes });
+    }
+
     fn set(&mut self, used: Usage) {
         let before = std::mem::replace(&mut self.used, used);
         if before == used {
@@ -150,6 +172,9 @@ impl CapacityGuard {
         }
         self.capacity.bytes.fetch_add(used.bytes, Ordering::Relaxed);
         self.capacity.bytes.fetch_sub(before.bytes, Ordering::Relaxed);
+        if let Some(tenant) = &self.tenant {
+            tenant.replace_held([before.calls, before.bytes], [used.calls, used.bytes]);
+        }
         let mut originators = self.capacity.originators.lock();
         let all = originators.entry(self.originator.clone()).or_default();
         all.calls = (all.calls + used.calls).saturating_sub(before.calls);
@@ -166,7 +191,8 @@ impl Drop for CapacityGuard {
     }
 }
 
-fn bytes_of(record: &CallRecord) -> usize {
+/// Returns the estimated memory of a record, in bytes.
+pub(crate) fn bytes_of(record: &CallRecord) -> usize {
     let legs: usize = record.legs.iter().map(LegRecord::stored_bytes).sum();
     let sdp: usize = record.legs.iter().map(|leg| leg.sdp.local.len() + leg.sdp.remote.len()).sum();
     let answer = record.answer.as_ref().map_or(0, |known| known.response.len());
@@ -180,11 +206,32 @@ fn bytes_of(record: &CallRecord) -> usize {
         + charged
         + fields
         + sdp
+        + text_bytes(record).saturating_sub(USUAL_TEXT_BYTES)
         + COPIES * (record.invite.len() + legs + answer + end + otherwise)
+}
+
+/// Returns the size of the identifiers, URIs and routes that a record has copied from its peers.
+fn text_bytes(record: &CallRecord) -> usize {
+    let Admission { from, to, caller_id, call_id, from_tag, branch, .. } = &record.admission;
+    let dialogs = record.legs.iter().filter_map(|leg| leg.dialog.as_deref());
+    let of_dialogs = dialogs.flat_map(|dialog| {
+        let texts = [&dialog.call_id, &dialog.local, &dialog.remote, &dialog.remote_target];
+        texts.into_iter().chain(&dialog.route_set)
+    });
+    let of_targets =
+        record.targets.iter().flat_map(|target| std::iter::once(&target.uri).chain(&target.routes));
+    let own = [from, to, caller_id, call_id, from_tag, branch].into_iter();
+    own.chain(of_dialogs).chain(of_targets).map(String::len).sum()
 }
 
 /// The approximate memory of a call without its messages.
 const CALL_BYTES: usize = 2_048;
+
+/// The part of [`CALL_BYTES`] that covers [`text_bytes`].
+const USUAL_TEXT_BYTES: usize = 1_024;
+
+/// More than the average call of an ordinary tenant takes.
+const LARGE_CALL_BYTES: usize = 8 << 10;
 
 /// The approximate number of copies of each stored message.
 const COPIES: usize = 3;
@@ -192,6 +239,28 @@ const COPIES: usize = 3;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_tenant_has_one_share_of_the_memory_however_many_users_it_has() {
+        let bytes = NonZeroUsize::new(900_000).unwrap();
+        let capacity =
+            Arc::new(CallCapacity::new(CapacityOptions { bytes, ..CapacityOptions::default() }));
+        let quotas = crate::quota::TenantQuotas::default();
+        let [greedy, other] = ["greedy", "other"].map(|name| quotas.of(&name.into()).unwrap());
+        let mut guards = Vec::new();
+        while capacity.has_share(&greedy) {
+            let user = Originator::User(guards.len().to_string().into());
+            let mut guard = capacity.guard(user, Some(Arc::clone(&greedy)));
+            guard.set(Usage { calls: 1, bytes: 4_000 });
+            guards.push(guard);
+        }
+        assert_eq!(guards.len(), 201);
+        assert!(capacity.has_share(&other) && !capacity.is_outgrown_by(&greedy));
+        guards.iter_mut().for_each(|guard| guard.set(Usage { calls: 1, bytes: 9_000 }));
+        assert!(capacity.is_outgrown_by(&greedy) && !capacity.is_outgrown_by(&other));
+        drop(guards);
+        assert_eq!(greedy.held(), [0, 0]);
+    }
 
     #[test]
     fn emergency_calls_get_a_bounded_reserve() {

@@ -9,10 +9,10 @@ use holdline_model::number::NumberTable;
 use holdline_model::{Flow, Millis, Name, Target, Transport, UtcOffset};
 use holdline_routing::{
     Addresses, Certificates, Listeners, Names, NoCertificates, NoNames, Routing, Sender, StirKeys,
-    Trunk,
+    Trunk, TrunkRole,
 };
 
-use crate::{CallCapacity, CallOptions, EmergencyRate};
+use crate::{CallCapacity, CallOptions, EmergencyRate, TenantQuota, TenantQuotas};
 
 /// The most probes per second and trunk for legs that could not be moved. Each costs a commit, and they
 /// go on for as long as their calls.
@@ -49,6 +49,7 @@ pub(crate) struct Environment {
     pub(crate) revocations: Arc<std::collections::BTreeMap<holdline_model::Name, u64>>,
     pub(crate) without_tcp: WithoutTcp,
     pub(crate) capacity: Arc<CallCapacity>,
+    pub(crate) quotas: Arc<TenantQuotas>,
     pub(crate) utc_offset: UtcOffset,
     /// The duration of a full lease.
     pub(crate) lease: Duration,
@@ -76,6 +77,7 @@ impl Environment {
             revocations: Arc::default(),
             without_tcp: WithoutTcp::default(),
             capacity: Arc::default(),
+            quotas: Arc::default(),
             utc_offset: UtcOffset::default(),
             lease: Duration::ZERO,
             resumed_at: Millis::default(),
@@ -98,6 +100,16 @@ impl Environment {
         let listeners = &self.listeners;
         let without_tcp = &self.without_tcp;
         LargeRequests { is_on: self.options.large_over_tcp, listeners, without_tcp }
+    }
+
+    /// Returns the quota that a request of `tenant` from `trunk` counts toward. A carrier has none.
+    pub(crate) fn quota_of(&self, tenant: &Name, trunk: &Name) -> Option<Arc<TenantQuota>> {
+        self.quotas.of(tenant).filter(|_| !self.is_carrier_trunk(trunk))
+    }
+
+    pub(crate) fn is_carrier_trunk(&self, trunk: &Name) -> bool {
+        trunk.as_str() != Target::USERS
+            && self.routing.trunk(trunk).is_some_and(|trunk| trunk.role == TrunkRole::Carrier)
     }
 
     /// Reserves the time at which a leg of `trunk` may be moved.

@@ -266,6 +266,8 @@ pub enum RejectReason {
     TooManyCalls,
     /// The per-user call limit or a call memory limit is reached: 503.
     NoCapacity,
+    /// The tenant is over its quota of commits, or holds its share of the calls or their memory: 503.
+    OverQuota,
     /// The tenant's prepaid balance or credit limit does not cover the minimum charge: 402.
     NoBalance,
     /// The tenant or the user is suspended.
@@ -436,6 +438,7 @@ impl RejectReason {
             Self::NoRoute => EndReason::NoRoute,
             Self::UnknownSource => EndReason::UnknownSource,
             Self::TooManyCalls | Self::NoCapacity => EndReason::NoCapacity,
+            Self::OverQuota => EndReason::OverQuota,
             Self::NoBalance => EndReason::BalanceExhausted,
             Self::Suspended => EndReason::Suspended,
             Self::TrunkDisabled => EndReason::TrunkDisabled,
@@ -501,6 +504,7 @@ impl RejectReason {
             Self::UnknownSource => "unknown_source",
             Self::TooManyCalls => "too_many_calls",
             Self::NoCapacity => "no_capacity",
+            Self::OverQuota => "over_quota",
             Self::TooLong => "too_long",
             Self::TooManyHops => "too_many_hops",
             Self::BadExtension => "bad_extension",

@@ -7,6 +7,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_api::QuotaView;
 use holdline_cluster::forward::{Forwarder, Query, Responses};
 use holdline_delivery::DeliveryState;
 use holdline_model::privacy::PersonalNumber;
@@ -16,7 +17,7 @@ use holdline_trace::{GatheredTraces, TraceRequest};
 use tokio::time::{sleep, timeout};
 
 use crate::monitor::ClusterMonitor;
-use crate::queries::{EraseTraces, GetSinkStates, ReadTraces};
+use crate::queries::{EraseTraces, GetQuotaUsage, GetSinkStates, ReadTraces};
 
 /// Collects what only a particular node has. Clones are cheap.
 #[derive(Clone, Debug)]
@@ -54,6 +55,19 @@ impl Peers {
         timeout(LEADER_WITHIN, states).await.ok().flatten().unwrap_or_default()
     }
 
+    /// Returns what a tenant uses of the nodes that respond promptly, or `None` if it is not metered.
+    pub async fn quota_usage(&self, tenant: &Name) -> Option<QuotaView> {
+        let query = GetQuotaUsage(tenant.clone());
+        let deadline = |_| sleep(USAGE_WITHIN);
+        let responses = self.forwarder.query_all(self.with_traces(), &query, deadline).await;
+        responses.by_node.into_values().flatten().reduce(|one, other| QuotaView {
+            max_commits_per_second: one.max_commits_per_second,
+            commits_per_second: one.commits_per_second.max(other.commits_per_second),
+            call_bytes: one.call_bytes + other.call_bytes,
+            limited: one.limited || other.limited,
+        })
+    }
+
     /// Sends a query to all members, with a short deadline for those that seem to be down.
     pub(crate) async fn query_members<Q: Query>(&self, query: &Q) -> Responses<Q::Response> {
         let status = self.cluster.status_without_calls();
@@ -85,3 +99,6 @@ pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 const SUSPECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 const LEADER_WITHIN: Duration = Duration::from_millis(1_500);
+
+/// An intercontinental round trip. A node that is down must not hold up `tenant show` for longer.
+const USAGE_WITHIN: Duration = Duration::from_millis(500);

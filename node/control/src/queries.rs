@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use holdline_api::{FindingView, NodeReportView, TestCallBody, TestCallView};
+use holdline_api::{FindingView, NodeReportView, QuotaView, TestCallBody, TestCallView};
 use holdline_cluster::forward::Query;
 use holdline_delivery::DeliveryState;
 use holdline_model::privacy::PersonalNumber;
@@ -49,6 +49,8 @@ queries! {
     EraseTraces(PersonalNumber) -> Option<usize>;
     /// Returns the state of each sink, if the node is the leader.
     GetSinkStates() -> BTreeMap<Name, DeliveryState>;
+    /// Returns what a tenant uses of the node, if it is metered.
+    GetQuotaUsage(Name) -> Option<QuotaView>;
     /// Checks the node's host for `holdline doctor`.
     RunCheckup() -> Checkup;
     /// Returns the node's part of a support report.

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use holdline_api::QuotaView;
 use holdline_cluster::forward::Forwarder;
 use holdline_delivery::{FeedKind, Outbox};
 use holdline_switch::runtime::NodeRuntime;
 
 use crate::components::Control;
 use crate::queries::{
-    AwaitConfig, AwaitTrunk, EraseTraces, GetAlarmReport, GetHealth, GetSinkStates,
+    AwaitConfig, AwaitTrunk, EraseTraces, GetAlarmReport, GetHealth, GetQuotaUsage, GetSinkStates,
     GetSupportReport, ReadTraces, RunCheckup, ServeCall, SyncKeys, TestCall, ValidateConfig,
 };
 
@@ -39,6 +40,15 @@ pub(crate) fn serve(
     forwarder.serve(health, |health, _, GetHealth()| async move { Ok(health.as_leader().await) });
     forwarder.serve(&outbox, |outbox, _, GetSinkStates()| async move {
         Ok(outbox.states(FeedKind::Sink))
+    });
+    forwarder.serve(&switch.protection, |protection, _, GetQuotaUsage(tenant)| async move {
+        let usage = protection.quotas.of(&tenant).map(|quota| quota.usage(protection.clock.now()));
+        Ok(usage.map(|usage| QuotaView {
+            max_commits_per_second: usage.rate.get(),
+            commits_per_second: usage.commits_per_second,
+            call_bytes: usage.bytes as u64,
+            limited: usage.is_limited,
+        }))
     });
     forwarder.serve(control, |control, from, SyncKeys(keys)| async move {
         control.keys.accept(from, &keys).await

@@ -90,6 +90,24 @@ impl AdmissionGate {
         Err(self.reject())
     }
 
+    /// Admits a call ahead of those that [`Self::enter`] admits, and counts it toward the rate. Returns
+    /// false if the gate is closed, or such calls exceed the rate by themselves.
+    pub fn enter_first(&self, now_ns: u64) -> bool {
+        let period_ns = self.period_ns.load(Ordering::Relaxed);
+        let on_time = |due_ns: u64| {
+            let due_ns = due_ns.max(now_ns);
+            let may = due_ns - now_ns <= FIRST_AHEAD_NS.max(period_ns.saturating_mul(FIRST_BURST));
+            may.then(|| due_ns.saturating_add(period_ns))
+        };
+        let order = Ordering::Relaxed;
+        let is_admitted = !self.closed.load(order)
+            && (period_ns == 0 || self.due_ns.fetch_update(order, order, on_time).is_ok());
+        if is_admitted {
+            self.admit();
+        }
+        is_admitted
+    }
+
     /// Returns true if the gate is open, but has a rate.
     pub(crate) fn is_limiting(&self) -> bool {
         self.period_ns.load(Ordering::Relaxed) > 0 && !self.closed.load(Ordering::Relaxed)
@@ -124,9 +142,28 @@ const SECOND_NS: u64 = 1_000_000_000;
 /// Burst tolerance, chosen to absorb the scheduling jitter of a busy host.
 const AHEAD_NS: u64 = 50_000_000;
 
+/// The burst tolerance of calls with priority (RFC 7415 section 3.5.2), and the least burst in calls.
+const FIRST_AHEAD_NS: u64 = 500_000_000;
+const FIRST_BURST: u64 = 10;
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn calls_with_priority_displace_others_within_the_rate() {
+        let gate = AdmissionGate::new(2, 3);
+        gate.set(Some(100));
+        let mut first = 0;
+        for ms in 0..10_000 {
+            _ = gate.enter(ms * 1_000_000, false);
+            first += u32::from(ms % 50 == 0 && gate.enter_first(ms * 1_000_000));
+        }
+        assert_eq!(first, 200);
+        assert!((1_000..1_020).contains(&gate.counts().admitted), "{:?}", gate.counts());
+        gate.close(true);
+        assert!(!gate.enter_first(20 * SECOND_NS));
+    }
 
     #[test]
     fn an_open_gate_admits_every_call() {

@@ -47,7 +47,9 @@ pub enum RegisterError {
     Internal,
     /// 503: the user changes its bindings too often.
     TooManyChanges,
-    /// 503: the cluster has the maximum number of bindings.
+    /// 503 with this Retry-After: the user's tenant is over its quota of commits.
+    OverQuota(std::time::Duration),
+    /// 503: the cluster has the maximum number of bindings, or the tenant's have their maximum size.
     Full,
     /// 555: the device's push notification service is not supported.
     PushUnsupported,

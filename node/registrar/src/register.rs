@@ -1,5 +1,7 @@
 //! Executes REGISTER requests (RFC 3261 section 10.3).
 
+use std::time::Duration;
+
 use holdline_model::{
     Aor, Binding, BindingChange, Epoch, LocationRecord, Millis, Name, Register, Rejection, Reply,
     SlotId,
@@ -107,12 +109,15 @@ impl Registrar {
         location.is_some_and(|location| location.requests.contains(&request_hash))
     }
 
-    /// Executes a REGISTER that is authenticated and within the rate limits.
+    /// Executes a REGISTER that is authenticated and within the rate limits. `charge` is called before
+    /// a commit that counts toward the tenant's quota, with the size of the user's bindings in bytes.
+    /// It returns the Retry-After value if the quota forbids the commit.
     pub fn execute(
         &mut self,
         now: Millis,
         verified: VerifiedRegister,
         request: ReceivedRequest,
+        charge: impl FnOnce(usize) -> Option<Duration>,
     ) -> Output {
         let VerifiedRegister { aor, request_hash, slot, epoch, .. } = verified;
         let mut changes = match request::parse(now, &request, &self.options) {
@@ -131,6 +136,7 @@ impl Registrar {
         if let Some(location) = &location {
             changes.extend(push::superseded(&request.message, &changes, location));
         }
+        let bytes = location.as_ref().map_or(0, LocationRecord::stored_bytes);
         // A committed but unapplied entry might have removed a binding, so skip the commit only
         // when current.
         let may_skip_commit = self.is_current()
@@ -144,6 +150,11 @@ impl Registrar {
         }
         if self.pending.len() >= self.options.max_pending.get() {
             return Output::QueueFull;
+        }
+        if !self.changes.is_routine(now, &aor)
+            && let Some(retry_after) = charge(bytes)
+        {
+            return Output::Reject { request, error: RegisterError::OverQuota(retry_after) };
         }
         let command = Register {
             aor,

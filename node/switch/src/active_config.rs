@@ -163,6 +163,10 @@ impl ActiveConfig {
     pub fn install(&self, protection: &Protection, ports: &Ports) {
         let sources = self.shared.sources();
         protection.configure(&self.shared.protection, &sources);
+        let tenants = self.shared.tenants.iter();
+        let rates =
+            tenants.filter_map(|tenant| Some((tenant.name.clone(), tenant.commits_per_second?)));
+        protection.quotas.set_rates(rates.collect());
         protection.routing.store(Arc::clone(&self.routing));
         if let Some(streams) = ports.streams() {
             streams.set_known(sources);

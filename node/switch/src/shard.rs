@@ -527,12 +527,13 @@ impl Shard {
             let from = call.from.to_string();
             let to = call.to.to_string();
             protection.tops.call(protection.clock.elapsed_ns(), &call.tenant, &from, &to);
-            protection.enter(local.ip(), None, self.delay(now, None)).map_err(|closed| {
-                CallError::Limited {
+            let delay = self.delay(now, None);
+            if !protection.enter_first(Some(&call.tenant), delay) {
+                protection.enter(local.ip(), None, delay).map_err(|closed| CallError::Limited {
                     cause: EndReason::Overload.cause_with(503, "the cluster is overloaded"),
                     retry_after_ms: Some(u64::from(closed.retry_after_s) * 1_000),
-                }
-            })?;
+                })?;
+            }
         }
         self.parts.engine.place(now, slot, local, call)
     }
@@ -639,14 +640,17 @@ impl Shard {
             return Some(Duration::from_secs(1));
         }
         let source = flow.peer.ip();
-        let is_known = || {
-            self.parts.engine.trunk(*flow).is_some()
-                || protection.registered_tenant(call.from, source).is_some()
-        };
-        let emergency = (call.is_emergency && is_known()).then_some(&call.tenant);
+        let is_known = self.parts.engine.trunk(*flow).is_some()
+            || protection.registered_tenant(call.from, source).is_some();
+        let tenant = is_known.then_some(&call.tenant);
+        let emergency = tenant.filter(|_| call.is_emergency);
         // A message from a connection may be a redelivery, whose age says nothing about the queues.
         let arrived = message.arrived().filter(|_| !flow.transport.is_reliable());
-        let closed = protection.enter(source, emergency, self.delay(now, arrived)).err()?;
+        let delay = self.delay(now, arrived);
+        if emergency.is_none() && protection.enter_first(tenant, delay) {
+            return None;
+        }
+        let closed = protection.enter(source, emergency, delay).err()?;
         Some(Duration::from_secs(closed.retry_after_s.into()))
     }
 

@@ -239,6 +239,7 @@ impl Switch {
                 .with_registrar(registrar, parts.nonce_key.clone(), Arc::clone(&directory))
                 .with_emergency_rate(self.protection.clone())
                 .with_shared_capacity(Arc::clone(&capacity))
+                .with_quotas(Arc::clone(&self.protection.quotas))
                 .with_allowance(self.protection.clone())
                 .with_certificates(Arc::new(Network(parts.ports.clone())))
                 .with_names(Arc::new(KnownNames(parts.locator.clone())));

@@ -415,6 +415,12 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
             "increase `sip.max_calls` or `sip.max_call_memory_mib`, or spread the calls over \
              more nodes",
         ),
+        EndReason::OverQuota => (
+            Switch,
+            "the tenant was over its quota",
+            "see its usage with `holdline tenant show`, and raise its `commits_per_second` if \
+             the traffic is genuine",
+        ),
         EndReason::NoMediaPorts => (
             Switch,
             "the relay had no free ports",

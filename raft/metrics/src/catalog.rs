@@ -50,7 +50,7 @@ declare_metrics! {
         call_transfers_total(kind, outcome): Counter;
         /// Failed steps of programmed calls. `reason` is `application_failed` (no valid document,
         /// even from the fallback URL), `not_dialed` (a party has no route, or a limit rejected it)
-        /// or `too_many_requests`.
+        /// or `too_many_requests` (too many requests or steps in one script).
         call_script_failures_total(reason): Counter;
         /// Requests to applications. `outcome` is `ok`, `timeout`, `connection_failed`,
         /// `no_allowed_address`, `error_status` or `invalid_document`. For a request that was not

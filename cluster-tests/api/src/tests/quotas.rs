@@ -198,6 +198,23 @@ async fn status_as(cluster: &TestCluster, secret: &str, line: &str) -> StatusCod
 }
 
 #[tokio::test]
+async fn the_changes_of_a_tenant_count_toward_its_quota_of_commits() {
+    let config =
+        CONFIG.replace("[[domain]]\n", "commits_per_second = 1\n[[domain]]\ntenant = 'acme'\n");
+    let cluster = Setup { config: Some(config), ..Setup::default() }.start();
+    let secret = cluster.grant("ops", Operator, Some("acme"));
+    let line = r#"PUT /v1/users/a@example.com {"password": "correct horse!", "replace": true}"#;
+    let mut statuses = Vec::new();
+    for _ in 0..12 {
+        statuses.push(status_as(&cluster, &secret, line).await.as_u16());
+    }
+    assert!(statuses[..4] == [200; 4] && statuses.contains(&429), "{statuses:?}");
+    assert_eq!(status_as(&cluster, TOKEN, line).await, 200);
+    let quota = get(&cluster, "/v1/tenants/acme").await.json()["quota"].clone();
+    assert_eq!([&quota["max_commits_per_second"], &quota["limited"]], [&json!(1), &json!(true)]);
+}
+
+#[tokio::test]
 async fn a_tenant_cannot_fill_the_table_of_users() {
     use holdline_model::{State as _, UserCount};
     let config = Some(CONFIG.replace("[[domain]]\n", "[[domain]]\ntenant = 'acme'\n"));

@@ -322,6 +322,8 @@ impl ClusterOptions {
         // Tests that edit a trunk search for its name in double quotes.
         for (name, _) in trunks(site) {
             writeln!(text, "[[tenant]]\nname = '{name}'")?;
+            // One of these tenants stands for all customers of a benchmark, on-net calls included.
+            writeln!(text, "commits_per_second = 1000000")?;
         }
         writeln!(text, "\n[protection]\noverload = {}", self.overload)?;
         for (key, value) in &self.protection {

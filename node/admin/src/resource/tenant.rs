@@ -16,10 +16,10 @@ use holdline_api::{
     TenantState, TenantTrunkView, TenantView, YesQuery,
 };
 use holdline_config::{ConfigSection, SharedConfig};
-use holdline_control::{ClusterApiError, Configuration, Control};
+use holdline_control::{ClusterApiError, Configuration, Control, Peers};
 use holdline_limit::LimitTable;
 use holdline_model::limit::{Capacity, Customer, Match};
-use holdline_model::{Name, UtcOffset};
+use holdline_model::{BindingBytes, Name, UserCount, UtcOffset};
 use holdline_replica::{Replica, ReplicaError};
 use holdline_storage::{StateError, StateReader};
 use holdline_switch::active_config::ActiveConfig;
@@ -40,6 +40,7 @@ pub(super) struct Tenants {
     configuration: Arc<Configuration>,
     auth_tokens: AuthTokens,
     balances: Balances,
+    peers: Peers,
     known: KnownTenants,
 }
 
@@ -75,6 +76,10 @@ impl TenantApi<Context> for Tenants {
         let tenant = Name::from(name);
         let mut detail = self.detail(tenant.clone()).await?.ok_or_else(|| not_found(&tenant))?;
         detail.tenant.balance = self.balances.of_tenant(&tenant).await?;
+        // A tenant's own token does not see the result, and must not be able to cause the queries.
+        if caller.tenant.is_none() {
+            detail.quota = self.peers.quota_usage(&tenant).await;
+        }
         if may_read_keys(caller) {
             let keys = ConfigSection::Tenant.find(&newest.text, &tenant);
             detail.tenant.config = keys.unwrap_or_default();
@@ -129,6 +134,7 @@ impl Tenants {
             configuration: Arc::clone(&control.configuration),
             auth_tokens: control.switch.auth_tokens.clone(),
             balances: Balances::new(control),
+            peers: control.peers.clone(),
             known: KnownTenants::new(control),
         }
     }
@@ -159,6 +165,9 @@ impl Tenants {
                 ..TenantDetailView::default()
             };
             add_users_and_numbers(&mut detail, state)?;
+            detail.binding_bytes =
+                state.keyed::<BindingBytes>(name.as_bytes())?.unwrap_or_default().0;
+            detail.max_binding_bytes = BindingBytes::quota(UserCount(detail.user_count));
             Ok(Some(detail))
         };
         self.replica.read(show).await

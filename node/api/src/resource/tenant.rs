@@ -208,6 +208,25 @@ pub struct TenantDetailView {
     /// The limits in `[limits]` and the fraud rules that can apply to the tenant's calls. Empty for
     /// a token that may not read the configuration.
     pub other_limits: Vec<String>,
+    /// What the tenant uses of its quota on the nodes; `null` if it is not metered.
+    pub quota: Option<QuotaView>,
+    /// The size of the bindings of the tenant's users.
+    pub binding_bytes: u64,
+    /// The limit on that size, which grows with the number of users.
+    pub max_binding_bytes: u64,
+}
+
+/// What a tenant uses of its quota on the nodes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct QuotaView {
+    /// The metered commits per second that the tenant may cause on each node.
+    pub max_commits_per_second: u32,
+    /// Those that it has caused on the busiest node, on average over the last 10 to 20 s.
+    pub commits_per_second: u64,
+    /// The estimated memory of the calls that it has placed, on all nodes together.
+    pub call_bytes: u64,
+    /// Whether the quota has rejected or delayed anything in the last minute.
+    pub limited: bool,
 }
 
 impl TenantDetailView {

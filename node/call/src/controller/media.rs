@@ -163,7 +163,7 @@ pub(super) fn on_late_acceptance(
                 media.former = None;
             }
         }
-        false if media.is_pinned && cx.may_change(id) => {
+        false if media.is_pinned && cx.may_move(id) => {
             media.outdated.push(id);
             media.moves = media.moves.saturating_add(1);
         }

@@ -19,6 +19,7 @@
 //! | `media` | when the relay needs further ports or a new address, and how digits are converted |
 //! | `liveness` | when a peer is probed, and when it counts as gone |
 //! | `budget` | when more money is reserved, and when the call ends for lack of it |
+//! | `metering` | which tenant a commit counts toward, and whether its quota allows a change |
 //! | `hangup` | how the call ends |
 //!
 //! Invariant: at most one proposal is in flight.
@@ -38,6 +39,7 @@ mod join;
 mod liveness;
 mod matching;
 mod media;
+mod metering;
 mod orders;
 mod reinvite;
 mod relay;
@@ -52,6 +54,8 @@ mod trunk_outcome;
 mod vacancy;
 mod waker;
 
+use std::sync::Arc;
+
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Leg, LegView, RequestKind, Served};
 use holdline_model::limit::LimitRejection;
@@ -62,14 +66,14 @@ use holdline_model::{
 };
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 
-use crate::capacity::CapacityGuard;
+use crate::capacity::{CallCapacity, CapacityGuard, Originator};
 use crate::rejection::Rejection as Rejected;
 use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall, Undecided};
 
 use caller_wait::CallerWait;
 pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of};
 use handlers::{Commit, Handlers};
-pub(crate) use orders::too_many_orders;
+pub(crate) use orders::{over_quota, too_many_orders};
 pub(crate) use scope::PendingOrder;
 use scope::{Agenda, CallLeg, Scope};
 pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred};
@@ -133,7 +137,7 @@ pub(crate) struct Call {
     agenda: Agenda,
     handlers: Handlers,
     /// The call's share of the node's capacity. `None` until the call is in the call table.
-    pub(crate) capacity: Option<CapacityGuard>,
+    capacity: Option<CapacityGuard>,
 }
 
 impl Call {
@@ -149,7 +153,7 @@ impl Call {
         is_successor: bool,
     ) -> Option<Self> {
         let record = CallRecord::admitted(call, Step(0), epoch, ctx.now, &admit);
-        let mut this = Self::new(record, epoch, Vec::with_capacity(2));
+        let mut this = Self::new(ctx, record, epoch, Vec::with_capacity(2));
         let arrived = invite.arrived().unwrap_or(ctx.now);
         this.agenda.caller_wait = CallerWait::new(arrived, is_successor);
         let (mut cx, handlers) = this.split(ctx);
@@ -181,15 +185,15 @@ impl Call {
     ) -> Result<Self, ParseError> {
         let legs = record.legs.iter().map(|leg| Leg::new(LegView::of(&record, leg.id), true));
         let legs = legs.collect();
-        let mut this = Self::new(record, epoch, legs);
+        let mut this = Self::new(ctx, record, epoch, legs);
         let (mut cx, handlers) = this.split(ctx);
         handlers.recover(&mut cx, resend_at)?;
         debug_assert!(ctx.out.events.is_empty() && ctx.out.timeouts.is_empty());
         Ok(this)
     }
 
-    fn new(record: CallRecord, epoch: Epoch, legs: Vec<CallLeg>) -> Self {
-        let agenda = Agenda::new(epoch, &record);
+    fn new(ctx: &Ctx<'_>, record: CallRecord, epoch: Epoch, legs: Vec<CallLeg>) -> Self {
+        let agenda = Agenda::new(ctx.env, epoch, &record);
         Self { record, legs, agenda, handlers: Handlers::default(), capacity: None }
     }
 
@@ -204,6 +208,13 @@ impl Call {
     /// Notes that the previous owner of a recovered call failed at some time after `served_until`.
     pub(crate) fn note_fault(&mut self, served_until: Millis) {
         self.agenda.caller_wait.note_fault(served_until);
+    }
+
+    /// Charges the call's memory to `originator` and to the caller's tenant, until it is dropped.
+    pub(crate) fn hold_capacity(&mut self, capacity: &Arc<CallCapacity>, originator: Originator) {
+        let mut guard = capacity.guard(originator, self.agenda.meter.caller.clone());
+        guard.follow(&self.record, 0);
+        self.capacity = Some(guard);
     }
 
     /// Returns the record as last committed.
@@ -336,6 +347,7 @@ impl Call {
                 ctx.out.event(Event::Limited { class, shortage, status });
                 let error = ErrorResponse::Limited { status, retry_after_ms };
                 if is_admission {
+                    self.agenda.meter.charge_rejected(ctx.now);
                     return self.not_admitted(
                         ctx,
                         RejectReason::of_limit(shortage).with(error),

@@ -8,6 +8,8 @@
 //!
 //! Invariant: a digit leaves the record before it is sent, so no successor repeats it.
 
+use std::time::Duration;
+
 use holdline_guard::{Meter, MeterRate};
 use holdline_leg::Served;
 use holdline_leg::reply::ErrorResponse;
@@ -75,6 +77,9 @@ impl Orders {
         let PendingOrder { id, order, party, .. } = pending;
         cx.record.check_order(&order).map_err(|why| CallError::Conflict(why.to_owned()))?;
         let party = party.transpose()?;
+        if let Some(at) = cx.over_quota_until(None) {
+            return Err(over_quota(at - cx.now));
+        }
         if !self.meter.take(cx.now.0.saturating_mul(1_000_000), RATE) {
             return Err(too_many_orders());
         }
@@ -167,6 +172,12 @@ pub(crate) fn too_many_orders() -> CallError {
     let text = "too many requests change this call: send at most 2 per second".into();
     let cause = Cause { reason: EndReason::LimitReached, status: 429, text };
     CallError::Limited { cause, retry_after_ms: Some(500) }
+}
+
+/// Returns the error for an API request of a tenant that is over its quota.
+pub(crate) fn over_quota(retry_after: Duration) -> CallError {
+    let cause = EndReason::OverQuota.cause_with(429, "the tenant is over its quota");
+    CallError::Limited { cause, retry_after_ms: Some(Millis::from(retry_after).0) }
 }
 
 /// Returns whether an order is better delayed for a moment. The caller's ACK is about to arrive, or a

@@ -185,7 +185,7 @@ impl Relocator {
         let has_changed =
             flow != dialog.flow || record.relocation_of(leg) == Relocation::Unreachable;
         let is_planned = is_draining(cx, leg);
-        if !has_changed || !(is_planned || is_unsettled(cx, leg)) || !cx.may_change(leg) {
+        if !has_changed || !(is_planned || is_unsettled(cx, leg)) || !cx.may_move(leg) {
             return;
         }
         match self.state(record, leg) {

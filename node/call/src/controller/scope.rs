@@ -25,6 +25,7 @@ use holdline_registrar::Registrar;
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 
 use super::caller_wait::CallerWait;
+use super::metering::{self, CallMeter};
 use crate::environment::Environment;
 use crate::media::{self, Planner, PortPool};
 use crate::rejection::Rejection;
@@ -346,6 +347,7 @@ pub(super) struct Agenda {
     pub(super) has_ignored_bye: bool,
     pub(super) caller_wait: CallerWait,
     changes: [Meter; 2],
+    pub(super) meter: CallMeter,
 }
 
 /// The proposal in flight.
@@ -360,9 +362,10 @@ pub(super) struct Proposal {
 }
 
 impl Agenda {
-    pub(super) fn new(epoch: Epoch, record: &CallRecord) -> Self {
+    pub(super) fn new(env: &Environment, epoch: Epoch, record: &CallRecord) -> Self {
         let attempts = if record.is_dialing() { record.attempts.to_vec() } else { Vec::new() };
-        Self { epoch, attempts, caller_wait: CallerWait::of(record), ..Self::default() }
+        let meter = CallMeter::new(env, record);
+        Self { epoch, attempts, meter, caller_wait: CallerWait::of(record), ..Self::default() }
     }
 
     pub(super) const fn is_blocked(&self) -> bool {
@@ -471,9 +474,21 @@ impl<'a> Scope<'a> {
         })
     }
 
-    /// Charges one change against a leg's rate limit and returns whether it is allowed. Each change
-    /// costs a commit, so a single peer could otherwise saturate the cluster.
+    /// Returns whether the rate limit of a leg and the quota of its tenant allow one more change. Each
+    /// change costs a commit, so a single peer could otherwise saturate the cluster.
     pub(super) fn may_change(&mut self, leg: LegId) -> bool {
+        self.over_quota_until(Some(leg)).is_none() && self.may_move(leg)
+    }
+
+    /// Returns when to try again if a tenant's quota forbids a change. `actor` is the leg whose peer
+    /// asks for it, or `None` for the script or an order. Its tenant is charged from now on.
+    pub(super) fn over_quota_until(&mut self, actor: Option<LegId>) -> Option<Millis> {
+        self.agenda.meter.actor = actor;
+        self.agenda.meter.retry_at(self.env, self.users, self.now, self.record)
+    }
+
+    /// Like [`Self::may_change`], for the move of a leg, which no quota stops.
+    pub(super) fn may_move(&mut self, leg: LegId) -> bool {
         let side = self.record.side_of(leg).unwrap_or(Side::Callee);
         side.of_mut(&mut self.agenda.changes).take(self.now.0.saturating_mul(1_000_000), CHANGES)
     }
@@ -689,6 +704,10 @@ impl<'a> Scope<'a> {
             attempts: is_new.then(|| observed.into()),
             media: media.map(Arc::new),
         };
+        let is_prompted = matches!(trigger, Some(CallEvent::Response(..) | CallEvent::Digit(_)));
+        if !metering::is_own_work(&command.change, is_prompted) {
+            self.agenda.meter.charge(self.env, self.users, self.now, record);
+        }
         self.out.outputs.push_back(Output::Propose(command.clone()));
         self.agenda.proposal =
             Some(Box::new(Proposal { command, trigger, retry_at: None, retries: 0 }));

@@ -36,6 +36,8 @@ pub(super) struct Interpreter {
     fetching: Option<(u16, Millis)>,
     /// The engine is routing the next party.
     is_routing: bool,
+    /// The next step waits until this time, because its tenant is over its quota.
+    paced_until: Option<Millis>,
 }
 
 impl Interpreter {
@@ -45,12 +47,10 @@ impl Interpreter {
             ScriptStep::Fetching { .. } => {
                 self.fetching.filter(|(number, _)| *number == script.fetches).map(|(_, by)| by)
             }
-            ScriptStep::Paused(until) => Some(until),
+            ScriptStep::Paused(until) => self.paced_until.max(Some(until)),
+            ScriptStep::Routing(_) => self.paced_until,
             ScriptStep::Connected { .. } => record.droppable_party().and(script.time_limit_at()),
-            ScriptStep::Pending
-            | ScriptStep::Routing(_)
-            | ScriptStep::Dialing(_)
-            | ScriptStep::Ending(_) => None,
+            ScriptStep::Pending | ScriptStep::Dialing(_) | ScriptStep::Ending(_) => None,
         }
     }
 
@@ -60,7 +60,23 @@ impl Interpreter {
         let Some(script) = record.script().filter(|_| record.cancel.is_none()) else {
             return false;
         };
+        self.paced_until.take_if(|at| *at <= cx.now);
         let is_due = self.next_deadline(record).is_some_and(|at| at <= cx.now);
+        let is_next = match script.step {
+            ScriptStep::Routing(_) => record.is_routing() && !self.is_routing,
+            ScriptStep::Paused(_) => is_due,
+            ScriptStep::Pending
+            | ScriptStep::Fetching { .. }
+            | ScriptStep::Dialing(_)
+            | ScriptStep::Connected { .. }
+            | ScriptStep::Ending(_) => false,
+        };
+        if is_next {
+            self.paced_until = self.paced_until.or_else(|| cx.over_quota_until(None));
+            if self.paced_until.is_some() {
+                return false;
+            }
+        }
         match &script.step {
             ScriptStep::Pending => return displace(cx),
             ScriptStep::Fetching { .. } if is_due => {
@@ -178,11 +194,11 @@ pub(super) fn report(cx: &mut Scope<'_>, change: &ScriptChange) {
     cx.out.event(Event::ScriptFailed { call: cx.record.call, reason, cause });
 }
 
-/// Reports a call that has ended because its script needed too many requests.
+/// Reports a call that has ended because its script needed too many requests or steps.
 pub(super) fn report_end(cx: &mut Scope<'_>) {
     if let Some(Script { step: ScriptStep::Ending(ScriptEnd::Failed(cause)), .. }) =
         cx.record.script()
-        && *cause == Script::too_many_requests()
+        && [Script::too_many_requests(), Script::too_many_steps()].contains(cause)
     {
         let call = cx.record.call;
         let cause = cause.clone();

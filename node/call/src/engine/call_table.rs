@@ -9,7 +9,9 @@ use holdline_sip::message::Message;
 use super::index::CallIndex;
 use super::timers::Timers;
 use super::trunk_calls::TrunkCalls;
+use crate::CallOptions;
 use crate::controller::{Call, CallFate, CallInput, Ctx, Outbox, is_superseded};
+use crate::quota::is_within_share;
 
 /// All calls in the slots that this engine owns.
 ///
@@ -19,6 +21,8 @@ pub(crate) struct CallTable {
     calls: BTreeMap<CallId, Box<Call>>,
     /// How many of `calls` are finished.
     tombstones: usize,
+    /// The active and the finished calls of each tenant that has any.
+    tenants: BTreeMap<Name, [usize; 2]>,
     index: CallIndex,
     timers: Timers,
     trunk_calls: TrunkCalls,
@@ -32,7 +36,9 @@ impl Default for CallTable {
     fn default() -> Self {
         let (calls, index, timers, trunk_calls) = Default::default();
         let delayed = WaitQueue::new("limit", usize::MAX);
-        Self { calls, tombstones: 0, index, timers, trunk_calls, delayed, superseded: Vec::new() }
+        let tenants = BTreeMap::new();
+        let superseded = Vec::new();
+        Self { calls, tombstones: 0, tenants, index, timers, trunk_calls, delayed, superseded }
     }
 }
 
@@ -62,6 +68,14 @@ impl CallTable {
     /// Returns the number of finished calls kept for late retransmissions.
     pub(crate) const fn tombstones(&self) -> usize {
         self.tombstones
+    }
+
+    /// Returns whether a tenant's shares of the active calls and of the tombstones allow it another call.
+    pub(crate) fn has_share(&self, tenant: &Name, options: &CallOptions) -> bool {
+        let [live, tombstones] = self.tenants.get(tenant).copied().unwrap_or_default();
+        let fits = |held, used, max| held < MIN_SHARE || is_within_share(held, used, max);
+        fits(live, self.live(), options.max_calls.get())
+            && fits(tombstones, self.tombstones, options.max_tombstones.get())
     }
 
     /// Returns the active calls per trunk, if they have changed since the last call of this method.
@@ -95,6 +109,11 @@ impl CallTable {
         }
         if call.is_finished() && !was_finished {
             self.tombstones += 1;
+            if let Some([live, tombstones]) = self.tenants.get_mut(&call.record().admission.tenant)
+            {
+                *live = live.saturating_sub(1);
+                *tombstones += 1;
+            }
             self.superseded.extend(is_superseded(call.record()).then_some(id));
         }
         match fate {
@@ -115,6 +134,8 @@ impl CallTable {
             self.tombstones += 1;
             self.superseded.extend(is_superseded(call.record()).then_some(id));
         }
+        let counts = self.tenants.entry(call.record().admission.tenant.clone()).or_default();
+        *count_of(counts, &call) += 1;
         self.calls.insert(id, Box::new(call));
     }
 
@@ -128,6 +149,14 @@ impl CallTable {
             if call.is_finished() {
                 self.tombstones = self.tombstones.saturating_sub(1);
             }
+            let tenant = &call.record().admission.tenant;
+            if let Some(counts) = self.tenants.get_mut(tenant) {
+                let count = count_of(counts, &call);
+                *count = count.saturating_sub(1);
+                if *counts == [0; 2] {
+                    self.tenants.remove(tenant);
+                }
+            }
         }
     }
 
@@ -137,6 +166,15 @@ impl CallTable {
             self.forget(out, call);
         }
     }
+}
+
+/// A tenant with fewer calls than this never counts as greedy, so that a small node is not divided.
+const MIN_SHARE: usize = 256;
+
+/// Returns the one of a tenant's counts that includes a call.
+fn count_of<'a>(counts: &'a mut [usize; 2], call: &Call) -> &'a mut usize {
+    let [live, tombstones] = counts;
+    if call.is_finished() { tombstones } else { live }
 }
 
 /// Returns the range of all call ids in a slot.

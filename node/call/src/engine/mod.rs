@@ -60,7 +60,7 @@ use crate::controller::{
 use crate::environment::Environment;
 use crate::{
     Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, Input, Output, Query,
-    RejectReason, Undecided, link, loopback,
+    RejectReason, TenantQuotas, Undecided, link, loopback,
 };
 
 use call_table::CallTable;
@@ -180,6 +180,13 @@ impl CallEngine {
     #[must_use]
     pub fn with_shared_capacity(mut self, capacity: Arc<CallCapacity>) -> Self {
         self.env.capacity = capacity;
+        self
+    }
+
+    /// Shares the quotas of the tenants with the node's other engines.
+    #[must_use]
+    pub fn with_quotas(mut self, quotas: Arc<TenantQuotas>) -> Self {
+        self.env.quotas = quotas;
         self
     }
 
@@ -860,11 +867,11 @@ impl CallEngine {
         let admission = &call.record().admission;
         let originator = match call.record().program.as_deref() {
             Some(program) if program.origin == Origin::Api => {
-                Originator::Api(program.tenant.clone())
+                Originator::Tenant(program.tenant.clone())
             }
             Some(_) | None => self.originator(&admission.trunk, &call.record().caller_uri()),
         };
-        call.capacity = Some(self.env.capacity.take(originator, call.record()));
+        call.hold_capacity(&self.env.capacity, originator);
         call.hold_ports(&mut self.out);
         self.calls.insert(call);
     }

@@ -1,6 +1,8 @@
 //! Out-of-dialog requests: new calls, their CANCEL, and all other methods (RFC 3261 section 8.2).
 //! Rejections here create no transaction.
 
+use std::time::Duration;
+
 use holdline_leg::reply::{self, ErrorResponse};
 use holdline_model::limit::Operation;
 use holdline_model::{CallId, CallIdentifier, IdentifierKind, LegId, Millis, Name, SlotId};
@@ -15,7 +17,7 @@ use crate::admission::{Caller, IdentifiedCall, calling_user, is_emergency, named
 use crate::capacity::Originator;
 use crate::controller::{CallInput, NO_DIALOG};
 use crate::rejection::Rejection;
-use crate::{DropReason, RejectReason, session_timer};
+use crate::{DropReason, RejectReason, TenantQuota, WorkKind, session_timer};
 
 impl CallEngine {
     /// Handles a request without a To tag, other than CANCEL. `is_current` means that this node has
@@ -202,6 +204,15 @@ impl CallEngine {
             let full = RejectReason::NoCapacity.with(ErrorResponse::Unavailable(retry_after));
             return self.out.reject_call(&request, &caller.tenant, &caller.trunk, full);
         }
+        let quota = self.env.quota_of(&caller.tenant, &caller.trunk);
+        if let Some(retry_after) =
+            quota.and_then(|quota| self.over_quota(now, &caller.tenant, &quota))
+            && !is_emergency(&self.env, now, &caller, &request.message)
+        {
+            self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
+            let over = RejectReason::OverQuota.with(ErrorResponse::Unavailable(retry_after));
+            return self.out.reject_call(&request, &caller.tenant, &caller.trunk, over);
+        }
         let find = |call| self.find_call(call);
         let routing = &*self.env.routing;
         let Some(named) = named_dialogs(&request.message, &caller, &self.registrar, routing, find)
@@ -209,6 +220,20 @@ impl CallEngine {
             return self.out.reject_call(&request, &caller.tenant, &caller.trunk, NO_DIALOG);
         };
         self.route_call(now, IdentifiedCall { request, slot, caller, named }, is_current);
+    }
+
+    /// Returns the Retry-After value if a tenant's quota allows it no further call.
+    pub(super) fn over_quota(
+        &self,
+        now: Millis,
+        tenant: &Name,
+        quota: &TenantQuota,
+    ) -> Option<Duration> {
+        if self.calls.has_share(tenant, &self.env.options) && self.env.capacity.has_share(quota) {
+            return quota.wait(now, WorkKind::New);
+        }
+        quota.note_limited(now);
+        Some(self.env.options.retry_after)
     }
 
     /// Returns whether this node has capacity for another call from this caller.

@@ -10,6 +10,7 @@ use holdline_routing::Routing;
 use super::CallEngine;
 use super::call_table::CallTable;
 use crate::capacity::Originator;
+use crate::controller::over_quota;
 use crate::{Event, Originate, RejectReason, RejectedCall, USERS};
 
 /// The keys of the API calls whose admission may be in flight. Once a call is admitted, apply
@@ -57,7 +58,7 @@ impl CallEngine {
         if let Some(id) = self.placed.find(&call.key)? {
             return Ok(id);
         }
-        let placed = self.id_for(slot, &call.tenant).and_then(|id| {
+        let placed = self.id_for(now, slot, &call.tenant).and_then(|id| {
             let (admit, invite) = self.router().place(now, id, local, call)?;
             self.admit(now, id, admit, invite, false);
             Ok(id)
@@ -74,7 +75,7 @@ impl CallEngine {
     /// # Errors
     /// See [`CallEngine::place`].
     pub fn originate(&mut self, now: Millis, order: &Originate) -> Result<CallId, CallError> {
-        let id = self.id_for(order.slot, &order.tenant)?;
+        let id = self.id_for(now, order.slot, &order.tenant)?;
         let active =
             order.routing.clone().map(|routing| std::mem::replace(&mut self.env.routing, routing));
         let admission = self.router().originate(now, id, order);
@@ -87,13 +88,17 @@ impl CallEngine {
     }
 
     /// Returns the ID of a new call, if the engine has capacity for another one of this tenant.
-    fn id_for(&mut self, slot: SlotId, tenant: &Name) -> Result<CallId, CallError> {
+    fn id_for(&mut self, now: Millis, slot: SlotId, tenant: &Name) -> Result<CallId, CallError> {
         let id = self.new_call_id(slot).filter(|_| self.suspension.is_none());
         let id = id.ok_or(CallError::Unavailable)?;
+        let quota = self.env.quotas.of(tenant);
+        if let Some(retry_after) = quota.and_then(|quota| self.over_quota(now, tenant, &quota)) {
+            return Err(over_quota(retry_after));
+        }
         let options = &self.env.options;
         let has_capacity = self.live_calls() < options.max_calls.get()
             && self.tombstones() < options.max_tombstones.get()
-            && self.env.capacity.has_capacity(&Originator::Api(tenant.clone()));
+            && self.env.capacity.has_capacity(&Originator::Tenant(tenant.clone()));
         has_capacity.then_some(id).ok_or_else(|| CallError::Limited {
             cause: EndReason::NoCapacity
                 .cause_with(503, "the node has no capacity for another call"),
@@ -105,6 +110,9 @@ impl CallEngine {
     fn count_not_placed(&mut self, call: &NewCall, error: &CallError) {
         let (reason, status) = match error {
             CallError::CallerId(_) => (RejectReason::Barred, 403),
+            CallError::Limited { cause, .. } if cause.reason == EndReason::OverQuota => {
+                (RejectReason::OverQuota, cause.status)
+            }
             CallError::Limited { cause, .. } => (RejectReason::NoCapacity, cause.status),
             CallError::Unroutable(Cause { status, .. }) => match status {
                 400 => (RejectReason::BadRequest, 400),

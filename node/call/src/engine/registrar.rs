@@ -13,6 +13,7 @@ use holdline_sip::message::ReceivedRequest;
 use super::CallEngine;
 use super::identify::named_in;
 use super::read_barrier::AwaitingApply;
+use crate::quota::{BYTES_PER_COMMIT, WorkKind};
 use crate::rejection::Rejection;
 use crate::{CallOptions, DropReason, Event, Output, RejectReason, Undecided};
 
@@ -87,7 +88,16 @@ impl CallEngine {
                 // Tokens are spent only after authentication, when the tenant is known. A request
                 // that was held for tokens passes through here again.
                 if self.allows(now, slot, Operation::Register, &verified.tenant, USERS, &request) {
-                    let output = self.registrar.execute(now, verified, request);
+                    let tenant = verified.tenant.clone();
+                    let charge = |bytes: usize| {
+                        let quota = self.env.quotas.of(&tenant)?;
+                        let wait = quota.wait(now, WorkKind::New);
+                        if wait.is_none() {
+                            quota.charge(now, 1 + bytes / BYTES_PER_COMMIT);
+                        }
+                        wait
+                    };
+                    let output = self.registrar.execute(now, verified, request, charge);
                     self.registrar_output(output);
                 }
             }
@@ -152,6 +162,9 @@ const fn rejection(error: RegisterError, options: &CallOptions) -> Rejection {
         RegisterError::Internal => RejectReason::NotAdmitted.with(ErrorResponse::InternalError),
         RegisterError::TooManyChanges => RejectReason::TooManyRequests
             .with(ErrorResponse::Limited { status: 503, retry_after_ms: 1_000 }),
+        RegisterError::OverQuota(retry_after) => {
+            RejectReason::OverQuota.with(ErrorResponse::Unavailable(retry_after))
+        }
         RegisterError::Full => {
             RejectReason::TooManyBindings.with(ErrorResponse::Unavailable(options.retry_after))
         }

@@ -17,7 +17,7 @@ use super::timers::Timers;
 use crate::admission::{IdentifiedCall, NamedDialogs, Unroutable};
 use crate::controller::{CallFate, Ctx, NO_DIALOG, Standalone, StandaloneInput, token_and};
 use crate::rejection::Rejection;
-use crate::{CallOptions, DropReason, RejectReason};
+use crate::{CallOptions, DropReason, RejectReason, WorkKind};
 
 /// The maximum number of records in one engine. Apply enforces lower limits on the committed ones.
 const MAX_RECORDS: usize = 600_000;
@@ -167,6 +167,15 @@ impl CallEngine {
         else {
             return;
         };
+        if let Some(quota) = self.env.quota_of(&caller.tenant, &caller.trunk) {
+            let has_share = self.env.capacity.has_share(&quota);
+            let full = (!has_share).then_some(self.env.options.retry_after);
+            if let Some(retry_after) = full.or_else(|| quota.wait(now, WorkKind::Background)) {
+                quota.note_limited(now);
+                let over = RejectReason::OverQuota.with(ErrorResponse::Unavailable(retry_after));
+                return self.out.reject(&request, over);
+            }
+        }
         let is_message = *request.message.method() == Method::Message;
         let operation = if is_message { Operation::Message } else { Operation::Subscribe };
         if self.allows(now, slot, operation, &caller.tenant, &caller.trunk, &request) {

@@ -10,7 +10,8 @@ use holdline_model::limit::{Dimension, LimitConfig};
 use holdline_model::media::{MediaMode, MediaPolicy};
 use holdline_model::program::{
     Application, CallStatus, DialOutcome, DialVerb, Dialect, Endpoint, FETCH_TIMEOUT, Fetch,
-    HttpMethod, Instructions, MAX_FETCHES, NewCall, Order, RequestKey, Verb,
+    HttpMethod, Instructions, MAX_FETCHES, MAX_PARTIES, MAX_STEPS, MAX_VERBS, NewCall, Order,
+    RequestKey, Verb,
 };
 use holdline_model::{Disposition, EndReason, HangupBy, LegId, Name, Phase, TransferKind, limits};
 use holdline_routing::{ApplicationRoute, Route, Routing, TrunkCredentials, TrunkSecret};
@@ -239,6 +240,32 @@ fn redirects_are_bounded() {
     let is_it =
         |event: &Event| matches!(event, Event::ScriptFailed { reason: "too_many_requests", .. });
     assert!(world.events.iter().any(is_it));
+}
+
+/// Returns a document that skips 320 parties, each with a commit.
+fn endless() -> Vec<Verb> {
+    vec![in_turn(&[NOWHERE; MAX_PARTIES]); MAX_VERBS]
+}
+
+#[test]
+fn the_steps_of_a_script_are_bounded() {
+    let mut world = world();
+    run(&mut world, &endless());
+    world.expect(["502 INVITE > caller"]);
+    assert_eq!(world.proposed, usize::from(MAX_STEPS) + 2);
+    assert!(own_cdr(&world).cause.text.contains("more than 100"));
+}
+
+#[test]
+fn the_script_of_a_tenant_over_its_quota_is_paced() {
+    let mut world = world();
+    super::quota::meter(&mut world);
+    run(&mut world, &endless());
+    assert_eq!(world.proposed, 16);
+    world.pass(20_000);
+    assert!((30..=37).contains(&world.proposed), "{}", world.proposed);
+    world.pass(100_000);
+    assert_eq!(own_cdr(&world).cause.status, 502);
 }
 
 #[test]

@@ -42,6 +42,7 @@ mod post_dial_delay;
 mod preserved;
 mod push;
 mod quirks;
+mod quota;
 mod random;
 mod rating;
 mod reach;

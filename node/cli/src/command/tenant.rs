@@ -199,6 +199,16 @@ fn summary(detail: &TenantDetailView) -> Vec<(&'static str, String)> {
         lines.push(("balance", format!("{balance}{credit}{available}")));
     }
     lines.extend(detail.other_limits.iter().map(|limit| ("limit", limit.clone())));
+    if let Some(quota) = &detail.quota {
+        let commits = format!("{} of {}", quota.commits_per_second, quota.max_commits_per_second);
+        let kib = quota.call_bytes.div_ceil(1_024);
+        let limited = if quota.limited { ", limited in the last minute" } else { "" };
+        lines.push(("quota", format!("{commits} commits/s per node, {kib} KiB of calls{limited}")));
+    }
+    if detail.binding_bytes > 0 {
+        let kib = detail.binding_bytes.div_ceil(1_024);
+        lines.push(("bindings", format!("{kib} of {} KiB", detail.max_binding_bytes / 1_024)));
+    }
     for trunk in &tenant.trunks {
         let usage = usage(trunk.calls, trunk.channels, trunk.cps);
         lines.push(("trunk", format!("{}: {usage}", trunk.name)));

@@ -1,5 +1,6 @@
 //! `[[tenant]]` and `[[domain]]`.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use holdline_model::limit::Capacity;
@@ -26,6 +27,8 @@ pub struct TenantConfig {
     pub api_requests_per_second: Option<u32>,
     /// Overrides `call_api.burst`.
     pub api_burst: Option<u32>,
+    /// Overrides the default quota of metered commits on each node.
+    pub commits_per_second: Option<NonZeroU32>,
     pub spend: holdline_model::balance::SpendLimits,
 }
 
@@ -54,6 +57,9 @@ pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> Option<TenantConfi
         api_requests_per_second: ty::int(1..=1_000_000), defaults_to("`call_api.requests_per_second`");
         /// The number of such requests that the tenant may send at once.
         api_burst: ty::int(1..=1_000_000), defaults_to("`call_api.burst`");
+        /// The metered commits per second that the tenant may cause on each node. Ordinary calls to and
+        /// from carriers are not metered. See `docs/concepts/limits.md`.
+        commits_per_second: ty::int(1..=1_000_000), defaults_to("500; no limit for the tenant `default`");
     }
     table.unique("name", name.as_ref());
     let capacity = super::fraud::read_of_tenant(table);
@@ -67,6 +73,7 @@ pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> Option<TenantConfi
         capacity,
         api_requests_per_second,
         api_burst,
+        commits_per_second,
         spend,
     })
 }

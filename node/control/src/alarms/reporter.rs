@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdline_guard::OverloadState;
-use holdline_model::alarm::AlarmTable;
+use holdline_model::alarm::{AlarmTable, Finding};
 use holdline_model::balance::Account;
 use holdline_model::{Millis, Money};
 use holdline_replica::Replica;
@@ -84,7 +84,11 @@ impl Reporter {
         let trunks = self.trunks.status();
         let cluster = self.cluster.status_without_calls();
         let report = NodeReport::new(&cluster, &self.node.status(), vitals, &trunks, &table);
-        Some(report.with_findings(fraud))
+        let limited = self.switch.protection.quotas.limited(now);
+        // Customers cause these alarms, so they must not crowd out the others.
+        let limited = limited.iter().take(AlarmTable::MAX_ACTIVE / 8);
+        let quotas = limited.map(|tenant| over_quota(tenant)).collect();
+        Some(report.with_findings(fraud).with_findings(quotas))
     }
 
     fn vitals(&self, dropped_per_s: u64, stalls: Option<StallVitals>) -> NodeVitals {
@@ -154,6 +158,13 @@ impl Reporter {
             is_config_behind: state.config().is_some_and(|newest| newest.version > active_version),
         }
     }
+}
+
+fn over_quota(tenant: &str) -> Finding {
+    let cause =
+        format!("tenant \"{tenant}\" is over its quota, so its work is rejected or delayed");
+    let next_step = format!("run `holdline tenant show {tenant}`");
+    AlarmKind::TenantOverQuota.finding(tenant, &cause, &next_step)
 }
 
 fn over_thresholds(

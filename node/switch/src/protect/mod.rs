@@ -14,6 +14,7 @@
 //! | `token_leases` | the task that leases those tokens |
 //! | `disk` | guards against a full disk |
 //! | `overload` | converts delays into a CPS limit for new calls |
+//! | `heavy_tenants` | finds the tenants whose calls that limit rejects first |
 //!
 //! Invariant: in-dialog requests, responses to our requests, and emergency calls from known callers
 //! are exempt from all of this, up to ceilings that keep the node available.
@@ -24,6 +25,7 @@ pub mod disk;
 mod emergency;
 #[cfg(test)]
 mod fail2ban;
+mod heavy_tenants;
 #[cfg(test)]
 mod numbers;
 pub(crate) mod overload;
@@ -39,8 +41,10 @@ pub mod tops;
 use std::net::IpAddr;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use holdline_call::TenantQuotas;
 use holdline_config::{EmergencyRates, ProtectionConfig};
 use holdline_guard::{
     AdmissionGate, Bans, CidrSet, GateClosed, HashSeed, Meter, MeterRate, MinDelays, OfferedLoad,
@@ -57,6 +61,7 @@ use crate::clock::Clock;
 use allowances::Allowances;
 use ban_sync::BanEvent;
 use emergency::{Bypass, EmergencyLimiter, RegisteredSources};
+use heavy_tenants::HeavyTenants;
 use pressure::Pressure;
 use source_limiters::SourceLimiters;
 use tops::TopTalkers;
@@ -95,6 +100,8 @@ pub struct Protection {
     pub gate: AdmissionGate,
     /// Locked once per new call.
     offered_load: Mutex<OfferedLoad>,
+    heavy_tenants: Mutex<HeavyTenants>,
+    pub quotas: Arc<TenantQuotas>,
     pub allowances: Allowances,
     pub(crate) pressure: Pressure,
     /// The overload state and the delays that caused it.
@@ -128,6 +135,8 @@ impl Protection {
             emergency_bypass: Default::default(),
             throttle_logs: Mutex::default(),
             offered_load: Mutex::default(),
+            heavy_tenants: Mutex::default(),
+            quotas: Arc::default(),
             registered: OnceLock::new(),
             identifier_key: OnceLock::new(),
             dropped: AtomicU64::new(0),
@@ -142,6 +151,16 @@ impl Protection {
             ban_events,
         };
         (Arc::new(this), receiver)
+    }
+
+    /// Counts a new call, and admits it ahead of the tenants that cause the load, if there are any.
+    /// Returns false if the call must pass [`Self::enter`]. `tenant` is `None` unless it is proven.
+    pub(crate) fn enter_first(&self, tenant: Option<&Name>, delay: ShardDelay) -> bool {
+        let now_ns = self.clock.elapsed_ns();
+        let is_first = self.heavy_tenants.lock().count(now_ns, tenant);
+        is_first
+            && delay.waited.max(delay.commits) < MAX_FIRST_DELAY
+            && self.gate.enter_first(now_ns)
     }
 
     /// Passes a new call through overload control. The error carries the Retry-After for its 503.
@@ -272,6 +291,9 @@ impl Protection {
 
 /// The minimum Retry-After of a call rejected under overload. The maximum is twice as long.
 const RETRY_AFTER_S: u32 = 2;
+
+/// A shard that is this far behind gives no call priority.
+const MAX_FIRST_DELAY: Duration = Duration::from_secs(2);
 
 /// The maximum number of bans in the cluster, limited by what gossip can carry.
 pub(crate) const MAX_BANS: usize = 128;

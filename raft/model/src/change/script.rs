@@ -43,10 +43,17 @@ impl CallRecord {
         let party = self.droppable_party();
         let Some(Program { script, .. }) = self.program.as_deref_mut() else { return };
         match (change, &script.step) {
-            (ScriptChange::Fetched(result), _) => script.fetched(result, at),
-            (ScriptChange::Resumed, _) => script.run_next(at),
+            (ScriptChange::Fetched(result), _) => {
+                script.fetched(result, at);
+                script.count_step(is_ringing);
+            }
+            (ScriptChange::Resumed, _) => {
+                script.run_next(at);
+                script.count_step(is_ringing);
+            }
             (ScriptChange::Skipped(cause), &ScriptStep::Routing(party)) => {
                 script.skip_party(party, cause, is_ringing, at);
+                script.count_step(is_ringing);
             }
             (ScriptChange::Skipped(_), _) => {}
             (ScriptChange::Dropped { by, .. }, _) => {

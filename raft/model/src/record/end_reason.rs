@@ -229,6 +229,8 @@ end_reasons! {
     Overload = "overload", "<detail>";
     /// The node reached its limit on calls or on their memory (status 503).
     NoCapacity = "no_capacity", "<detail>";
+    /// The tenant causes more commits than its `commits_per_second`, or holds its share of the node's calls or their memory (status 503, or 429 in the API).
+    OverQuota = "over_quota", "<detail>";
     /// The relay had no free ports (status 503).
     NoMediaPorts = "no_media_ports", "<detail>";
     /// The node could not read the current replicated state (status 500 or 503).

@@ -20,6 +20,8 @@ pub const MAX_VERBS: usize = 32;
 pub const MAX_PARTIES: usize = 10;
 /// The maximum number of requests that one call makes to applications.
 pub const MAX_FETCHES: u16 = 20;
+/// The maximum number of documents, pauses and skipped parties of one script. Each costs a commit.
+pub const MAX_STEPS: u8 = 100;
 /// The maximum size of a document, in bytes.
 pub const MAX_DOCUMENT_BYTES: usize = 32 << 10;
 /// The maximum length of a URL, in bytes.

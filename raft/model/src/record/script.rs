@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::program::{
     Application, CallStatus, Destination, DialOutcome, DialVerb, Endpoint, FETCH_TIMEOUT, Fetch,
-    Instructions, MAX_FETCHES, MAX_METADATA_BYTES, MAX_PARTIES, MAX_URL_BYTES, MAX_VERBS, Origin,
-    Program, Verb,
+    Instructions, MAX_FETCHES, MAX_METADATA_BYTES, MAX_PARTIES, MAX_STEPS, MAX_URL_BYTES,
+    MAX_VERBS, Origin, Program, Verb,
 };
 use crate::record::{
     CallRecord, CancelCause, Cause, Controller, Disposition, EndReason, HangupBy, LegId, Phase,
@@ -35,6 +35,8 @@ pub struct Script {
     pub step: ScriptStep,
     /// The number of the latest request to an application.
     pub fetches: u16,
+    /// The number of steps so far that count toward [`MAX_STEPS`].
+    pub steps: u8,
     /// The time at which an inbound call is given up if no party has answered.
     pub answer_by: Millis,
     /// The parties of the current `Dial` that were dialed: the index of each one's first target or
@@ -115,6 +117,7 @@ impl Script {
             position: 0,
             step: ScriptStep::Pending,
             fetches: 0,
+            steps: 0,
             answer_by: Millis(u64::MAX),
             dialed: Vec::new(),
             failure: None,
@@ -300,6 +303,20 @@ impl Script {
     #[must_use]
     pub fn too_many_requests() -> Cause {
         Self::failure_of(&format!("more than {MAX_FETCHES} requests for one call"))
+    }
+
+    /// Returns the cause of a call whose script has used up its [`MAX_STEPS`].
+    #[must_use]
+    pub fn too_many_steps() -> Cause {
+        Self::failure_of(&format!("more than {MAX_STEPS} requests, pauses and skipped parties"))
+    }
+
+    /// Counts a step. The last one ends the script, unless parties are ringing.
+    pub(crate) fn count_step(&mut self, is_ringing: bool) {
+        self.steps = self.steps.saturating_add(1);
+        if self.steps >= MAX_STEPS && !is_ringing && !matches!(self.step, ScriptStep::Ending(_)) {
+            self.step = ScriptStep::Ending(ScriptEnd::Failed(Self::too_many_steps()));
+        }
     }
 
     /// Shortens the text of a cause to [`limits::MAX_CAUSE_BYTES`].

@@ -12,6 +12,8 @@
 mod relay;
 mod watch;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use holdline_guard::{Meter, MeterRate};
 use holdline_leg::header_policy::{TrustBoundary, filter_headers};
@@ -27,12 +29,17 @@ use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedReques
 
 use super::scope::{TOO_MANY, is_from};
 use super::{CallFate, Ctx, NO_DIALOG};
+use crate::capacity::{CapacityGuard, Originator, bytes_of};
+use crate::quota::{BYTES_PER_COMMIT, TenantQuota, WorkKind};
 use crate::{DropReason, Event, Output, RejectReason, Undecided};
 
 pub(crate) use watch::DIALOG_INFO;
 
 /// The rate of requests within one subscription: 2 per second with a burst of 30.
 const REQUESTS: MeterRate = MeterRate::new(2, 30);
+
+/// The memory of a record that the limits on their number allow for. The rest counts as call memory.
+const USUAL_BYTES: usize = 4 << 10;
 
 /// The maximum number of messages that wait for a commit. Their peers retransmit the rest.
 const MAX_HELD: usize = 64;
@@ -70,6 +77,8 @@ pub(crate) struct Standalone {
     check_at: Option<Millis>,
     requests: Meter,
     commits: Commits,
+    /// Set once the record has been larger than [`USUAL_BYTES`].
+    capacity: Option<Box<CapacityGuard>>,
 }
 
 /// The progress of replicating the record.
@@ -100,7 +109,15 @@ impl Standalone {
     pub(crate) fn recover(record: StandaloneRecord, epoch: Epoch) -> Self {
         let commits = Commits { epoch, ..Commits::default() };
         let requests = Meter::default();
-        Self { record, legs: Vec::new(), dialing: None, check_at: None, requests, commits }
+        Self {
+            record,
+            legs: Vec::new(),
+            dialing: None,
+            check_at: None,
+            requests,
+            commits,
+            capacity: None,
+        }
     }
 
     pub(crate) const fn record(&self) -> &StandaloneRecord {
@@ -212,6 +229,40 @@ impl Standalone {
         };
         let command = Box::new(StandaloneCommand { id, epoch: commits.epoch, change });
         cx.out.outputs.push_back(Output::Standalone { step, command });
+        self.charge(cx);
+    }
+
+    /// Returns the quota of the sender's tenant, if it has one.
+    fn quota(&self, cx: &Ctx<'_>) -> Option<Arc<TenantQuota>> {
+        let admission = &self.record.call.admission;
+        cx.env.quota_of(&admission.tenant, &admission.trunk)
+    }
+
+    /// Charges a proposal of the record, and its memory, to the sender's tenant.
+    fn charge(&mut self, cx: &Ctx<'_>) {
+        let Some(quota) = self.quota(cx) else { return };
+        let bytes = bytes_of(&self.record.call);
+        // A retry is not the tenant's doing.
+        if self.commits.retries == 0 {
+            quota.charge(cx.now, 1 + bytes / BYTES_PER_COMMIT);
+        }
+        let excess = bytes.saturating_sub(USUAL_BYTES);
+        if excess > 0 && self.capacity.is_none() {
+            let tenant = Originator::Tenant(self.record.call.admission.tenant.clone());
+            self.capacity = Some(Box::new(cx.env.capacity.guard(tenant, Some(quota))));
+        }
+        if let Some(capacity) = &mut self.capacity {
+            capacity.set_bytes(excess);
+        }
+    }
+
+    /// Returns whether the tenant's quota forbids a request within the subscription. One that is certain
+    /// to end it is always allowed.
+    fn is_over_quota(&self, cx: &Ctx<'_>, request: &Message) -> bool {
+        let is_last = self.record.watch().is_some() && request.expires() == Some(0);
+        self.quota(cx).filter(|_| !is_last).is_some_and(|quota| {
+            quota.wait(cx.now, WorkKind::New).is_some() || cx.env.capacity.is_outgrown_by(&quota)
+        })
     }
 
     fn decided(
@@ -318,6 +369,9 @@ impl Standalone {
             }
             Some(SubscriptionState::Active) if !self.is_subscribed_to(&request.message) => {
                 Some(RejectReason::BadEvent.with(ErrorResponse::BadEvent))
+            }
+            Some(SubscriptionState::Active) if self.is_over_quota(cx, &request.message) => {
+                Some(RejectReason::OverQuota.with(ErrorResponse::Overlapping))
             }
             Some(SubscriptionState::Active) => {
                 let now_ns = cx.now.0.saturating_mul(1_000_000);

@@ -19,6 +19,7 @@ use holdline_sip::message::{HeaderName, Method, ReceivedRequest};
 
 use super::{Standalone, ends_subscription};
 use crate::controller::Ctx;
+use crate::quota::WorkKind;
 
 /// The media type of our documents.
 pub(crate) const DIALOG_INFO: &str = "application/dialog-info+xml";
@@ -85,7 +86,14 @@ impl Standalone {
             return;
         }
         let Some(watch) = self.record.watch().cloned() else { return };
-        self.check_at = None;
+        // A NOTIFY that a refresh or the end has made due is never delayed.
+        let may_wait = watch.is_delivered && cx.now < self.record.expires;
+        let quota = if may_wait { self.quota(cx) } else { None };
+        let nonce = self.record.call.call.nonce;
+        self.check_at = quota.and_then(|quota| quota.retry_at(cx.now, WorkKind::Background, nonce));
+        if self.check_at.is_some() {
+            return;
+        }
         let found = self.is_authorized(cx, &watch.user).and_then(|is_authorized| {
             let calls = is_authorized.then(|| cx.users.directory.calls_of(&watch.user));
             calls.transpose()

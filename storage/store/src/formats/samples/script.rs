@@ -59,6 +59,7 @@ pub(super) fn program() -> Box<Program> {
             position: 1,
             step: ScriptStep::Fetching { endpoint: endpoint(), dialed },
             fetches: 2,
+            steps: 3,
             answer_by: Millis(61_000),
             dialed: vec![(1, 2)],
             failure: Some(PartyFailure { party: 2, by, cause: cause(), disposition }),

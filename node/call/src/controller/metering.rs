@@ -1,0 +1,140 @@
+//! Charges the commits of a call to tenants, and decides whether a tenant may change the call.
+//!
+//! | commit | counts toward |
+//! |---|---|
+//! | the switch's own work: billing, probes and moves | no tenant |
+//! | within the call's allowance, if a carrier takes part | no tenant, unless the record is large |
+//! | within the allowance, otherwise | the caller's tenant |
+//! | beyond the allowance | the tenant that caused it |
+//!
+//! Invariant: a quota never delays a call that is within its allowance, or an emergency call.
+
+use std::sync::Arc;
+
+use holdline_model::{CallChange, CallRecord, LegId, Millis};
+use holdline_registrar::Registrar;
+
+use crate::capacity::bytes_of;
+use crate::environment::Environment;
+use crate::quota::{BYTES_PER_COMMIT, TenantQuota, WorkKind};
+
+/// The commits that every call may make. An ordinary call needs five.
+const ALLOWANCE: u64 = 16;
+
+/// A call with a carrier may make one more in each such interval.
+const ALLOWANCE_INTERVAL_MS: u64 = 10_000;
+
+/// The unreplicated state of a call's metering.
+#[derive(Debug, Default)]
+pub(super) struct CallMeter {
+    /// The quota of the caller's tenant, if it has one.
+    pub(super) caller: Option<Arc<TenantQuota>>,
+    /// The leg whose peer has last changed the call, or `None` if its script or an order has.
+    pub(super) actor: Option<LegId>,
+    /// Set once a carrier is known to take part.
+    has_carrier: bool,
+}
+
+impl CallMeter {
+    pub(super) fn new(env: &Environment, record: &CallRecord) -> Self {
+        let admission = &record.admission;
+        // A call that the switch originates only names a trunk. It does not come from there.
+        let caller = match record.is_placed() {
+            true => env.quotas.of(&admission.tenant),
+            false => env.quota_of(&admission.tenant, &admission.trunk),
+        };
+        Self { caller, ..Self::default() }
+    }
+
+    /// Charges the proposal of the record's next step.
+    pub(super) fn charge(
+        &mut self,
+        env: &Environment,
+        users: &Registrar,
+        now: Millis,
+        record: &CallRecord,
+    ) {
+        let size = || bytes_of(record) / BYTES_PER_COMMIT;
+        if !self.is_within_allowance(env, now, record) {
+            if let Some(quota) = self.quota_of_actor(env, users, record) {
+                quota.charge(now, 1 + size());
+            }
+        } else if self.caller.is_some() {
+            let commits = usize::from(!self.has_carrier(env, record)) + size();
+            if let Some(quota) = self.caller.as_ref().filter(|_| commits > 0) {
+                quota.charge(now, commits);
+            }
+        }
+    }
+
+    /// Charges an admission that a limit has rejected. It would otherwise be free.
+    pub(super) fn charge_rejected(&self, now: Millis) {
+        if let Some(quota) = self.caller.as_ref().filter(|_| self.has_carrier) {
+            quota.charge(now, 1);
+        }
+    }
+
+    /// Returns when [`Self::actor`] should try again, or `None` if it may change the call now.
+    pub(super) fn retry_at(
+        &mut self,
+        env: &Environment,
+        users: &Registrar,
+        now: Millis,
+        record: &CallRecord,
+    ) -> Option<Millis> {
+        if record.admission.demand.is_emergency {
+            return None;
+        }
+        if let Some(quota) = self.caller.as_ref().filter(|quota| env.capacity.is_outgrown_by(quota))
+        {
+            quota.note_limited(now);
+            return Some(now + env.options.retry_after);
+        }
+        if self.is_within_allowance(env, now, record) {
+            return None;
+        }
+        self.quota_of_actor(env, users, record)?.retry_at(now, WorkKind::Change, record.call.nonce)
+    }
+
+    fn is_within_allowance(&mut self, env: &Environment, now: Millis, record: &CallRecord) -> bool {
+        let step = u64::from(record.step.0);
+        let earned = now.since(record.admission.at) / ALLOWANCE_INTERVAL_MS;
+        step < ALLOWANCE || (step < ALLOWANCE + earned && self.has_carrier(env, record))
+    }
+
+    fn has_carrier(&mut self, env: &Environment, record: &CallRecord) -> bool {
+        let inbound = Some(&record.admission.trunk).filter(|_| !record.is_placed());
+        let mut trunks = record.targets.iter().map(|target| &target.trunk).chain(inbound);
+        self.has_carrier = self.has_carrier || trunks.any(|trunk| env.is_carrier_trunk(trunk));
+        self.has_carrier
+    }
+
+    fn quota_of_actor(
+        &self,
+        env: &Environment,
+        users: &Registrar,
+        record: &CallRecord,
+    ) -> Option<Arc<TenantQuota>> {
+        match (self.actor, &record.program) {
+            (None, Some(program)) => env.quotas.of(&program.tenant),
+            (None | Some(LegId::Inbound), _) => self.caller.clone(),
+            (Some(leg), _) => {
+                let target = record.target(leg)?;
+                let tenant = match &target.user {
+                    Some(user) => users.tenant_of(&format!("sip:{user}"))?,
+                    None => env.routing.trunk(&target.trunk)?.tenant.clone(),
+                };
+                env.quota_of(&tenant, &target.trunk)
+            }
+        }
+    }
+}
+
+/// Returns whether the switch makes a change by itself, or only completes one that was charged.
+/// `is_prompted` means that a peer's response or digit has caused it.
+pub(super) const fn is_own_work(change: &CallChange, is_prompted: bool) -> bool {
+    use CallChange as C;
+    matches!(change, C::Reserve | C::Interim | C::Verified(_) | C::Relocated(_) | C::Redial(_))
+        || matches!(change, C::Offer(_) | C::OfferAnswered(_))
+        || (matches!(change, C::LocalRequest(_)) && !is_prompted)
+}
