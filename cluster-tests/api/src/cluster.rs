@@ -28,9 +28,11 @@ use crate::peers::Peers;
 use crate::records::{self, DAY_MS, START};
 
 /// A configuration with one resource of each kind. `NET` and `PORT` stand for the cluster's own.
+/// The trunk `carrier-a`, which has the name of the examples, places the calls and so is a customer.
 /// Alarms and overload control do not react to a busy test machine.
 pub const CONFIG: &str = "[[trunk]]\nname = \"a\"\naddress = \"NET.31:PORT\"\n\
     [[trunk]]\nname = \"carrier-a\"\naddress = \"NET.32:PORT\"\n\
+    role = \"customer\"\ninbound.caller_ids = [\"*\"]\n\
     [[deck]]\nname = \"carrier-a\"\n\
     [[trunk_group]]\nname = \"carriers\"\nmembers = [{ trunk = \"a\" }]\n\
     [[route]]\nprefix = \"\"\ntrunks = [\"a\"]\n\

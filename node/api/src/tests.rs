@@ -146,7 +146,7 @@ const CALL: &str = "000100c0ffee00000001";
 
 fn line() -> LineView {
     let legs = json!([{"trunk": "pbx", "pdd_ms": 1_500}, {"trunk": "carrier", "pdd_ms": null}]);
-    let config = json!({"sources": ["192.0.2.1"], "transit": ["rival"], "proxy": {"new": 1}});
+    let config = json!({"sources": ["192.0.2.1"], "inbound": ["rival"], "proxy": {"new": 1}});
     let line =
         json!({"call": CALL, "state": "no_answer", "calls": 3, "legs": legs, "config": config});
     serde_json::from_value(line).unwrap()

@@ -182,6 +182,7 @@ pub(crate) fn screen_in_dialog(
         caller: "",
         stir: StirResult::Unsigned,
         numbers: Some(&*env.numbers),
+        routed: Some(env.routing.routed_numbers()),
         route_by: None,
     };
     let passes = |number: &str| is_allowed(rules, RuleStage::Inbound, &origin, number);

@@ -338,9 +338,9 @@ pub enum RejectReason {
     Limited,
     /// All trunks of the route are down, and the group is configured to reject: 503.
     TrunksDown,
-    /// The inbound trunk may not reach the destination's tenant, or a REFER to a number is not
+    /// The caller may not reach another tenant's user in this way, or a REFER to a number is not
     /// permitted: 403.
-    Transit,
+    OutOfReach,
     /// The switch may not or cannot carry out a REFER: 403.
     Transfer,
     /// A barring matches, or the caller ID is not allowed: 403 or the barring's status.
@@ -461,7 +461,7 @@ impl RejectReason {
                 EndReason::LimitReached
             }
             Self::TrunksDown => EndReason::TrunksDown,
-            Self::Transit => EndReason::TransitDenied,
+            Self::OutOfReach => EndReason::OutOfReach,
             Self::Transfer => EndReason::NotPermitted,
             Self::Barred => EndReason::Barred,
             Self::Unpriced => EndReason::Unpriced,
@@ -539,7 +539,7 @@ impl RejectReason {
             Self::NoBalance => "no_balance",
             Self::DailyLimit => "daily_limit",
             Self::TrunksDown => "trunks_down",
-            Self::Transit => "transit",
+            Self::OutOfReach => "out_of_reach",
             Self::Transfer => "transfer",
             Self::Barred => "barred",
             Self::Unpriced => "unpriced",

@@ -514,11 +514,12 @@ fn trunks_are_listed_shown_disabled_and_enabled() {
         text.contains("unreachable") && text.lines().nth(1).is_some_and(|line| line.ends_with(" 1"))
     });
     // The latency of trunk a is measured from the call, and may not be published yet.
-    let before =
-        cluster.fill_in("TRUNK ADDRESS STATE PROBE PROBED BY LATENCY CALLS a NET.31:PORT up - - ");
-    let after = cluster.fill_in(" 1 carrier-a NET.32:PORT down unreachable 1 - 0");
+    let before = cluster.fill_in(
+        "TRUNK ROLE ADDRESS STATE PROBE PROBED BY LATENCY CALLS a carrier NET.31:PORT up - - ",
+    );
+    let after = cluster.fill_in(" 1 carrier-a customer NET.32:PORT down unreachable 1 - 0");
     has(&list(), &[&before, &after]);
-    let details = "trunk carrier-a address NET.32:PORT tenant default state down \
+    let details = "trunk carrier-a role customer address NET.32:PORT tenant default state down \
         probe unreachable probed by 1 latency - calls ";
     has(&shown(&cluster, &["trunk", "show", "carrier-a"]), &[&cluster.fill_in(details)]);
     let disabled = shown(&cluster, &["trunk", "disable", "a"]);

@@ -102,7 +102,7 @@ impl ConfigSection {
             Self::Trunk => &["trunks", "members", "from_trunks", "match.trunk", "match.trunk_out"],
             Self::TrunkGroup => &["group"],
             Self::Application => &["application"],
-            Self::Tenant => &["tenant", "tenants", "transit", "match.tenant"],
+            Self::Tenant => &["tenant", "tenants", "match.tenant"],
             Self::Route
             | Self::FraudRule
             | Self::Barring

@@ -97,7 +97,7 @@ pub fn read_cluster_file(path: &Path) -> Result<(String, Vec<String>), ConfigErr
     if !placeholders.is_empty() {
         return Err(ConfigError::Invalid(placeholders));
     }
-    let (_, mut warnings) = validate(&text, path, &[NameKind::Transit])?;
+    let (_, mut warnings) = validate(&text, path, &[])?;
     warnings.extend(warning);
     Ok((text, warnings))
 }
@@ -112,8 +112,7 @@ pub fn validate_cluster_text(
     path: &Path,
 ) -> Result<(SharedConfig, Vec<String>), ConfigError> {
     let dummies = secret::with_dummy_secrets(text);
-    let (shared, mut warnings) =
-        validate(&dummies, path, &[NameKind::Transit, NameKind::CdrTenant])?;
+    let (shared, mut warnings) = validate(&dummies, path, &[NameKind::CdrTenant])?;
     if dummies != text {
         warnings.push(format!(
             "{} keeps a secret of the running cluster, so this file cannot be the first configuration of a new one",

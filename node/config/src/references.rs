@@ -30,9 +30,6 @@ pub enum NameKind {
     Tenant,
     /// A tenant in the filter of a sink. Its CDRs outlast it, so the filter may keep its name.
     CdrTenant,
-    /// A tenant in a trunk's `transit`. Two trunks name each other's tenants, so the first one must
-    /// be able to name a tenant that does not exist yet.
-    Transit,
     Pop,
     /// An operation in a limit that applies only to calls.
     Operation,
@@ -60,7 +57,7 @@ impl DefinedNames {
     fn of(&self, kind: NameKind) -> &BTreeSet<Name> {
         match kind {
             NameKind::Trunk => &self.trunks,
-            NameKind::Tenant | NameKind::CdrTenant | NameKind::Transit => &self.tenants,
+            NameKind::Tenant | NameKind::CdrTenant => &self.tenants,
             NameKind::Pop => &self.pops,
             NameKind::Operation => &self.operations,
         }
@@ -82,9 +79,7 @@ impl DefinedNames {
             let similar_or = |fix| suggest(name, self.of(*kind).iter().map(Name::as_str), fix);
             let (noun, fix) = match kind {
                 NameKind::Trunk => ("trunk", similar_or("add the trunk first")),
-                NameKind::Tenant | NameKind::CdrTenant | NameKind::Transit => {
-                    ("tenant", self.missing_tenant(name))
-                }
+                NameKind::Tenant | NameKind::CdrTenant => ("tenant", self.missing_tenant(name)),
                 NameKind::Pop => ("PoP", similar_or("add a node in that PoP first")),
                 NameKind::Operation => {
                     return format!(
@@ -143,7 +138,6 @@ impl SharedConfig {
         let mut unknown = BTreeSet::new();
         let mut check = |owner: &str, kind, names: &[Name]| {
             let names = names.iter().filter(|name| !defined.of(kind).contains(*name));
-            let names = names.filter(|name| kind != NameKind::Transit || name.as_str() != "*");
             unknown.extend(names.map(|name| Reference {
                 kind,
                 name: name.clone(),
@@ -190,10 +184,6 @@ impl SharedConfig {
         }
         for rule in &self.customers.fraud {
             check(&format!("fraud rule \"{}\"", rule.name), NameKind::Tenant, &rule.tenants);
-        }
-        for trunk in &self.trunks {
-            let owner = format!("the transit of trunk \"{}\"", trunk.name);
-            check(&owner, NameKind::Transit, &trunk.policy.transit);
         }
         for sink in &self.sinks {
             let owner = format!("sink \"{}\"", sink.name);

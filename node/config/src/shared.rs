@@ -15,6 +15,7 @@ pub(crate) mod protection;
 pub(crate) mod push;
 pub(crate) mod rating;
 mod registrar;
+mod role;
 pub(crate) mod route;
 mod rules;
 pub(crate) mod sink;
@@ -168,6 +169,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     let trunk = trunk::with_distinct_sources(root, trunk);
     stir::check(root, &stir, trunk.iter().map(|trunk| &trunk.policy.stir));
     trunk_account::check_unique(root, &trunk);
+    role::check(root, &trunk, &trunk_group, &route, &deck);
     deck::check_conflicts(root, &deck, &trunk_group);
     let calls = sip?;
     let mut protection = protection?;
@@ -207,10 +209,10 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         webhooks: webhook,
     };
     if root.is_valid() {
-        let routing = root.check("route", config.routing().map_err(see_reference))?;
+        root.check("route", config.routing().map_err(see_reference))?;
         route::warn_of_shadowed(root, &config.routes);
         config.check_rating(root);
-        config.warn_of_dead_ends(root, &routing);
+        config.warn_of_dead_ends(root);
     }
     Some(config)
 }
@@ -263,8 +265,8 @@ impl SharedConfig {
         sources
     }
 
-    /// Warns of trunks whose calls can go nowhere, and of trunks and groups that no route uses.
-    fn warn_of_dead_ends(&self, root: &Table<'_>, routing: &Routing) {
+    /// Warns of missing routes and domains, and of trunks and groups that no route uses.
+    fn warn_of_dead_ends(&self, root: &Table<'_>) {
         let has_callees = !self.domains.is_empty() || !self.applications.is_empty();
         if self.routes.is_empty() && !has_callees && !self.trunks.is_empty() {
             root.warn("there is no [[route]]: every call will be rejected with 404".to_owned());
@@ -280,13 +282,9 @@ impl SharedConfig {
         let members =
             self.groups.iter().flat_map(|group| &group.members).map(|member| &member.trunk);
         let used: BTreeSet<_> = routed.chain(members).collect();
-        for TrunkConfig { name, sources, policy, .. } in &self.trunks {
+        for TrunkConfig { name, sources, .. } in &self.trunks {
             let sends_calls = sources.as_ref().is_none_or(|sources| !sources.is_empty());
-            if sends_calls && policy.application.is_none() && routing.is_confined(name) {
-                root.warn(format!(
-                    "calls from trunk \"{name}\" cannot reach any other trunk, because all belong to other tenants: list the allowed tenants in its `transit`"
-                ));
-            } else if !sends_calls && !used.contains(name) {
+            if !sends_calls && !used.contains(name) {
                 root.warn(format!("no route uses trunk \"{name}\""));
             }
         }

@@ -23,6 +23,7 @@ use holdline_model::deck::RatesId;
 use holdline_model::limits::RETENTION_GRACE_MS;
 use holdline_model::number::{NumberEntry, NumberTable, NumberTarget};
 use holdline_model::{CdrCutoff, Millis, Money, Name, NodeId, SetConfig, UserCount};
+use holdline_routing::TrunkRole;
 use holdline_storage::{CdrQuery, StateReader};
 use holdline_switch::rate_cache::RateCache;
 
@@ -251,6 +252,7 @@ impl ConfigChange {
             effects.extend(reused_tenants(active, &plan.shared, context)?);
             effects.extend(orphaned_numbers(active, &plan.shared, &context.state.numbers()));
             effects.extend(removed_prefixes(active, &plan.shared, context)?);
+            effects.extend(changed_roles(active, &plan.shared));
             effects.extend(unrated_trunks(active, &plan.shared));
             effects.extend(restricted_trunks(active, &plan.shared, context)?);
             effects.extend(repriced_tenants(active, &plan.shared, context)?);
@@ -337,6 +339,21 @@ fn similar_tenants(plan: &ConfigPlan) -> Vec<String> {
     added.take(MAX_SPELL_CHECKS).filter_map(describe).collect()
 }
 
+/// Describes the trunks whose role changes. Adding or removing `tenant` can do that unnoticed.
+fn changed_roles(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
+    let changed = new.trunks.iter().filter_map(|trunk| {
+        let name = &trunk.name;
+        let was = old.trunks.iter().find(|previous| previous.name == *name)?.role;
+        let effect = match trunk.role {
+            TrunkRole::Customer => "it can call through the carriers of its routes",
+            TrunkRole::Carrier => "it reaches only our own numbers, and none of them reaches it",
+        };
+        let role = trunk.role.as_str();
+        (was != trunk.role).then(|| format!("makes trunk \"{name}\" a {role}: {effect}"))
+    });
+    changed.collect()
+}
+
 /// Describes the trunks that move from a tenant with a sell deck to one without.
 fn unrated_trunks(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
     let is_rated = |config: &SharedConfig, tenant: &Name| {
@@ -366,8 +383,8 @@ fn new_emergency_wildcards(plan: &ConfigPlan) -> Vec<String> {
     let added = plan.command.limits.emergency.iter().filter(|number| !old.contains(*number));
     let describe = |prefix: &str| {
         format!(
-            "exempts calls to all numbers that start with {prefix} from barring, limits, transit \
-             restrictions and caller ID screening, as emergency calls"
+            "exempts calls to all numbers that start with {prefix} from barring, limits, trunk \
+             roles and caller ID screening, as emergency calls"
         )
     };
     added.filter_map(|number| number.strip_suffix('*')).map(describe).collect()
@@ -386,7 +403,6 @@ fn check_names(plan: &mut ConfigPlan, context: &PlanContext) -> Result<(), Clust
             // a removed node blocks no other change.
             NameKind::Pop => old.is_none() || was_unknown.contains(*unknown),
             NameKind::CdrTenant => was_unknown.contains(*unknown),
-            NameKind::Transit => true,
             NameKind::Trunk | NameKind::Tenant | NameKind::Operation => false,
         });
     if !rejected.is_empty() {

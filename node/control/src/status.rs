@@ -298,6 +298,7 @@ pub struct TrunkStatus {
     pub name: Name,
     /// The tenant of calls that arrive from the trunk.
     pub tenant: Name,
+    pub role: holdline_routing::TrunkRole,
     /// The configured destination: an IP address or a host name.
     pub address: String,
     /// The result of resolving the host name; `None` for an IP address.
@@ -360,6 +361,7 @@ impl From<&TrunkStatus> for TrunkView {
         Self {
             name: status.name.clone(),
             tenant: status.tenant.clone(),
+            role: status.role.into(),
             address: status.address.clone(),
             resolves_to: match &status.resolves_to {
                 Some(Ok(location)) => servers(location),
@@ -409,6 +411,7 @@ mod tests {
         let mut status = TrunkStatus {
             name: Name::from("carrier"),
             tenant: Name::from("default"),
+            role: holdline_routing::TrunkRole::Carrier,
             address: "nope.invalid".to_owned(),
             resolves_to: Some(Err("no DNS records found".to_owned())),
             is_probed: false,

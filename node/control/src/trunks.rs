@@ -47,6 +47,7 @@ impl Trunks {
         let status = config.shared.trunks.iter().map(|trunk| TrunkStatus {
             name: trunk.name.clone(),
             tenant: trunk.tenant.clone(),
+            role: trunk.role,
             address: trunk.next().0.to_string(),
             resolves_to: self.resolves_to(trunk),
             is_probed: trunk.probe,

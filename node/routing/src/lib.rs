@@ -38,14 +38,14 @@ pub use routing::{
     TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
 };
 pub use routing::{DiversionPolicy, ReferPolicy, TrunkRole};
-pub use routing::{Forward, with_portability};
+pub use routing::{Forward, is_extension, with_portability};
 pub use routing::{RateDeck, SaleRequest, SellTerms, UnpricedPolicy};
 pub use rules::{
     Barring, CallOrigin, Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat,
     NumberRule, NumberSet, Replacement, RuleError, RuleStage, Rules, Schedule, Steps, TimeWindow,
     is_dialable, parse_time,
 };
-pub use rules::{RouteBy, UserDestination};
+pub use rules::{RouteBy, RoutedNumbers, UserDestination};
 pub use sender::{Certificates, NoCertificates, Sender};
 pub use sips::{is_sips, secured};
 pub use stir::{Signed, StirKeys, TrunkStir, VerifyPolicy, VerifyTimes};

@@ -278,7 +278,7 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
         EndReason::CallerIdNotAllowed => (
             Configuration,
             "the caller may not use this caller ID",
-            "add it to `caller_ids`, or set `default_caller_id`",
+            "give its tenant the number, or set `inbound.caller_ids` or `inbound.default_caller_id`",
         ),
         EndReason::NoTrunkForCallerId => {
             (Configuration, "no trunk of the route may present this caller ID", TEST_ROUTE)
@@ -369,10 +369,10 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
         EndReason::NotRegistered => {
             (Callee, "the called user is not registered", "see `holdline registration list`")
         }
-        EndReason::TransitDenied => (
+        EndReason::OutOfReach => (
             Configuration,
-            "the inbound trunk may not call the callee's tenant",
-            "to allow it, add the tenant to the trunk's `transit`",
+            "the route leads to another tenant's user",
+            "to allow it, give the route a prefix, or name the caller's tenant in its `tenants`",
         ),
         EndReason::NotSecure => (
             Configuration,

@@ -19,12 +19,16 @@ async fn a_file_is_rejected_as_a_whole_and_rerouting_needs_confirmation() {
     let cluster = TestCluster::of(1);
     assert_eq!(import(&cluster, FILE).await.json()["added"], 101);
     let before = exported(&cluster).await;
-    let stolen = import(&cluster, "+4950100,,trunk:a\n+4930150,,trunk:a").await.problem();
+    let stolen =
+        import(&cluster, "+4950100,,trunk:carrier-a\n+4930150,,trunk:carrier-a").await.problem();
     assert_eq!(
         stolen.detail,
         "line 2: +4930150 belongs to tenant \"acme\": to move it, remove it first"
     );
-    assert!(import(&cluster, "+4940100,,trunk:a").await.problem().needs_confirmation());
+    let to_carrier = import(&cluster, "+4940100,,trunk:a").await.problem();
+    assert!(to_carrier.detail.contains("trunk:a is a carrier"), "{}", to_carrier.detail);
+    let rerouted = import(&cluster, "+4940100,default,number:+4970100").await;
+    assert!(rerouted.problem().needs_confirmation());
     assert!(run(&cluster, "DELETE /v1/numbers/+49301XX").await.problem().needs_confirmation());
     let planned = run(&cluster, "DELETE /v1/numbers/+49301XX?dry_run=true").await;
     assert_eq!(planned.json()["removed"], 100);
@@ -60,7 +64,9 @@ async fn a_tenant_sees_and_reroutes_only_its_own_numbers() {
 async fn a_user_or_trunk_that_numbers_route_to_is_not_removed_by_accident() {
     let cluster = TestCluster::of(1);
     assert_eq!(
-        run(&cluster, r#"PUT /v1/trunks/office {"address": "192.0.2.77"}"#).await.status,
+        run(&cluster, r#"PUT /v1/trunks/office {"address": "192.0.2.77", "role": "customer"}"#)
+            .await
+            .status,
         200
     );
     import(&cluster, &FILE.replace("carrier-a", "office")).await;
@@ -78,9 +84,12 @@ async fn a_user_or_trunk_that_numbers_route_to_is_not_removed_by_accident() {
 async fn changes_beside_an_import_are_all_kept() {
     let cluster = TestCluster::of(1);
     let file: String =
-        (0..20_000).map(|index| format!("+4960{:06},,trunk:a\n", 2 * index)).collect();
+        (0..20_000).map(|index| format!("+4960{:06},,trunk:carrier-a\n", 2 * index)).collect();
     let lines = (0..8).map(|index| {
-        format!(r#"PUT /v1/numbers/+4960{:06} {{"target": "trunk:a"}}"#, 4_001 + 4_000 * index)
+        format!(
+            r#"PUT /v1/numbers/+4960{:06} {{"target": "trunk:carrier-a"}}"#,
+            4_001 + 4_000 * index
+        )
     });
     let lines: Vec<_> = [format!("PATCH /v1/numbers {file}")].into_iter().chain(lines).collect();
     for response in join_all(lines.iter().map(|line| run(&cluster, line))).await {

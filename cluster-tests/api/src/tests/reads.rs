@@ -70,7 +70,8 @@ async fn health_has_a_status_members_and_counts() {
 #[tokio::test]
 async fn calls_are_filtered_and_paged() {
     let cluster = TestCluster::of(1);
-    let office = r#"{"address": "NET.33:PORT", "tenant": "acme", "transit": ["*"]}"#;
+    let office =
+        r#"{"address": "NET.33:PORT", "tenant": "acme", "inbound": {"caller_ids": ["*"]}}"#;
     assert_eq!(put(&cluster, "/v1/trunks/office", &cluster.fill_in(office)).await.status, 200);
     for (host, number, status) in
         [(33, "49690", 180), (33, "49691", 200), (32, "49692", 200), (32, "49693", 486)]

@@ -172,3 +172,16 @@ async fn a_spend_limit_without_a_sell_deck_does_not_make_calls_free() {
     let tested = accepted(&cluster, call).await.to_string();
     assert!(tested.contains("the sell deck has no rates") && tested.contains("403"), "{tested}");
 }
+
+#[tokio::test]
+async fn a_change_of_role_needs_confirmation_and_no_tenant_sees_a_carrier() {
+    let cluster = TestCluster::of(1);
+    let changed = run(&cluster, r#"PATCH /v1/trunks/a {"role": "customer"}"#).await;
+    assert!(changed.problem().needs_confirmation(), "{}", changed.body);
+    assert!(changed.body.contains("it can call through the carriers"), "{}", changed.body);
+    let secret = cluster.grant("own", Operator, Some("default"));
+    let listed = send_as(&cluster, &secret, request("GET /v1/trunks")).await.json();
+    assert_eq!(listed["items"].as_array().unwrap().len(), 1, "{listed}");
+    assert_eq!(listed["items"][0]["role"], "customer");
+    assert_eq!(send_as(&cluster, &secret, request("GET /v1/trunks/a")).await.status, 404);
+}

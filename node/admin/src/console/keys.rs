@@ -59,7 +59,7 @@ mod tests {
             address = "sip.example.com"
             tech_prefix = "[1"
             sources = []
-            transit = ["a", "b"]
+            auth = ["a", "b"]
             local = ["a,b", "c"]
             probe = true
             progress_timeout_ms = 5

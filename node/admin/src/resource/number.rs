@@ -364,6 +364,10 @@ impl NumberContext for Resources {
         Some(user.tenant).filter(|tenant| self.tenants.contains(tenant))
     }
 
+    fn is_carrier(&self, target: &NumberTarget<'_>) -> bool {
+        matches!(target, NumberTarget::Trunk(name) if self.config.routing.is_carrier(name))
+    }
+
     fn has_tenant(&self, tenant: &str) -> bool {
         self.tenants.contains(&Name::from(tenant))
     }

@@ -245,7 +245,7 @@ fn may(caller: &Caller, endpoint: &Endpoint) -> bool {
 fn outlines(config: &SharedConfig) -> BTreeMap<Name, TenantView> {
     let names = config.defined_names().tenants.into_iter();
     let mut all: BTreeMap<_, _> = names.map(|name| (name, TenantView::default())).collect();
-    for trunk in &config.trunks {
+    for trunk in config.trunks.iter().filter(|trunk| trunk.role.owner(&trunk.tenant).is_some()) {
         let Capacity { cps, channels } = trunk.capacity;
         let view = TenantTrunkView { name: trunk.name.clone(), cps, channels, calls: 0 };
         all.entry(trunk.tenant.clone()).or_default().trunks.push(view);

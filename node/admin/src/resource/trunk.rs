@@ -1,7 +1,7 @@
 //! The state of the configured trunks, and disabling one. `config_resource` changes their
 //! configuration.
 //!
-//! Invariant: to a tenant's token, another tenant's trunk does not exist.
+//! Invariant: to a tenant's token, a trunk that is no part of that tenant does not exist.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use holdline_api::{
     TrunkView,
 };
 use holdline_config::ConfigSection;
-use holdline_control::{ClusterApiError, Configuration, Control, Trunks};
+use holdline_control::{ClusterApiError, Configuration, Control, TrunkStatus, Trunks};
 use holdline_model::TrunkDirection;
 
 use crate::dispatch::Context;
@@ -24,7 +24,7 @@ pub(super) struct TrunkStates {
 impl TrunkApi<Context> for TrunkStates {
     async fn list_trunks(&self, context: &Context) -> Result<PageView<TrunkView>, Problem> {
         let mut trunks = self.trunks.status();
-        trunks.retain(|trunk| context.caller.can_see(&trunk.tenant));
+        trunks.retain(|trunk| can_see(&context.caller, trunk));
         Ok(PageView { items: trunks.iter().map(TrunkView::from).collect(), next: None })
     }
 
@@ -55,6 +55,10 @@ impl TrunkApi<Context> for TrunkStates {
     ) -> Result<Reply<TrunkChangedView>, Problem> {
         self.set(caller, &name, None).await
     }
+}
+
+fn can_see(caller: &Caller, trunk: &TrunkStatus) -> bool {
+    caller.tenant.as_ref().is_none_or(|own| trunk.role.owner(&trunk.tenant) == Some(own))
 }
 
 impl TrunkStates {
@@ -89,9 +93,8 @@ impl TrunkStates {
 
     fn find(&self, caller: &Caller, name: &str) -> Result<TrunkView, Problem> {
         let trunks = self.trunks.status();
-        let found = trunks
-            .iter()
-            .find(|trunk| trunk.name.as_str() == name && caller.can_see(&trunk.tenant));
+        let found =
+            trunks.iter().find(|trunk| trunk.name.as_str() == name && can_see(caller, trunk));
         let unknown = || ClusterApiError::UnknownTrunk(params::shortened(name).into()).into();
         found.map(TrunkView::from).ok_or_else(unknown)
     }

@@ -80,6 +80,15 @@ pub enum TrunkState {
     Unusable,
 }
 
+/// Whether a trunk is a carrier or a customer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
+#[view(from = holdline_routing::TrunkRole)]
+pub enum TrunkRole {
+    Carrier,
+    Customer,
+}
+
 /// Whether a trunk responds to OPTIONS pings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 #[serde(rename_all = "snake_case")]
@@ -116,6 +125,9 @@ pub struct TrunkView {
     #[view(tenant, column = "Trunk")]
     #[schema(value_type = schema::Name)]
     pub name: Name,
+    /// `carrier` or `customer`.
+    #[view(tenant, column = "Role")]
+    pub role: TrunkRole,
     /// The configured destination: an IP address or a host name.
     #[view(tenant, column = "Address")]
     pub address: String,
@@ -293,7 +305,7 @@ pub struct TrunkDetailView {
     /// The keys, in the form that PUT accepts. Secrets appear as `<unchanged>`, and keep their
     /// value if sent back that way.
     #[view(tenant(only = [
-        "name", "tenant", "address", "transport", "proxy", "sources", "auth", "tech_prefix",
+        "name", "tenant", "role", "address", "transport", "proxy", "sources", "auth", "tech_prefix",
         "called_number", "probe", "register", "cps", "channels", "media", "srtp", "srtp_keying",
         "dtmf", "codecs",
     ]))]
@@ -311,9 +323,10 @@ mod tests {
     fn office() -> TrunkDetailView {
         let trunk = json!({
             "name": "office", "tenant": "acme", "address": "127.0.0.1:5070", "state": "up",
+            "role": "customer",
             "resolves_to": [], "probed": false, "reachability": "reachable", "calls": 0,
             "registrations": [], "unusable_cause": "/etc/holdline/rival.pem is missing",
-            "config": {"sources": ["192.0.2.1"], "transit": ["rival"], "proxy": {"new": 1}},
+            "config": {"sources": ["192.0.2.1"], "application": "rival", "proxy": {"new": 1}},
         });
         serde_json::from_value(trunk).unwrap()
     }
@@ -322,7 +335,7 @@ mod tests {
     fn probe_column_is_a_dash_for_a_trunk_that_is_not_probed() {
         let grid = Grid::new(&[office().trunk]);
         let row: Vec<_> = grid.rows[0].iter().map(Cell::to_string).collect();
-        assert_eq!(row, ["office", "127.0.0.1:5070", "up", "-", "-", "-", "0", "-"]);
+        assert_eq!(row, ["office", "customer", "127.0.0.1:5070", "up", "-", "-", "-", "0", "-"]);
     }
 
     #[test]

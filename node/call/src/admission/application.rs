@@ -9,31 +9,13 @@ use holdline_model::{Admit, Script};
 use holdline_routing::{Routing, ScreenedCall, is_number};
 use holdline_sip::message::{Address, Method};
 
-use super::{CallNumbers, Caller, TRANSIT, Unroutable};
-use crate::environment::Environment;
+use super::Unroutable;
 use crate::{RejectReason, caller_id};
 
-/// Checks that a request for `uri` may go to the application that routing has chosen.
-pub(super) fn check(
-    env: &Environment,
-    method: &Method,
-    caller: &Caller,
-    numbers: &CallNumbers,
-    uri: &str,
-) -> Result<(), Unroutable> {
-    if *method != Method::Invite {
-        return Err(Unroutable::Rejected(RejectReason::Method.with(ErrorResponse::Forbidden)));
-    }
-    let routing = &env.routing;
-    let application = numbers.screened.application().and_then(|name| routing.application(name));
-    let is_reached =
-        numbers.trunk(routing, &caller.trunk).zip(application).is_none_or(|(from, to)| {
-            // The numbers in the table are public.
-            from.reaches(&to.tenant)
-                || from.policy.application.is_some()
-                || env.numbers.owns(&to.tenant, &Routing::number(uri))
-        });
-    is_reached.then_some(()).ok_or(TRANSIT)
+/// Checks that a request may go to an application, which takes only calls.
+pub(super) fn check(method: &Method) -> Result<(), Unroutable> {
+    let rejection = Unroutable::Rejected(RejectReason::Method.with(ErrorResponse::Forbidden));
+    (*method == Method::Invite).then_some(()).ok_or(rejection)
 }
 
 /// Returns the program of a call that is handed to an application.

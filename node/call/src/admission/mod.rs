@@ -118,18 +118,15 @@ impl Unroutable {
 
 const REASONS: [(RejectReason, &str); 6] = [
     (RejectReason::UnknownSource, "the inbound trunk is not configured"),
-    (
-        RejectReason::Transit,
-        "the destination belongs to another tenant that is not listed in `transit`",
-    ),
+    (RejectReason::OutOfReach, "the destination belongs to another tenant"),
     (RejectReason::NotSecure, "a sips: URI requires TLS, but no destination uses TLS"),
     (RejectReason::TrunksDown, "all trunks of the route are down, disabled or unusable"),
     (RejectReason::UnknownUser, "the user does not exist"),
     (RejectReason::Absent, "the user is not registered"),
 ];
 
-const TRANSIT: Unroutable =
-    Unroutable::Rejected(RejectReason::Transit.with(ErrorResponse::Forbidden));
+const OUT_OF_REACH: Unroutable =
+    Unroutable::Rejected(RejectReason::OutOfReach.with(ErrorResponse::Forbidden));
 const NOT_SECURE: Unroutable =
     Unroutable::Rejected(RejectReason::NotSecure.with(ErrorResponse::NotSecure));
 
@@ -159,6 +156,12 @@ pub(crate) struct CallNumbers {
 }
 
 impl Caller {
+    /// Returns whether the caller is a user or a trunk of `tenant`.
+    fn belongs_to(&self, routing: &Routing, tenant: &Name) -> bool {
+        self.tenant == *tenant
+            && routing.trunk(&self.trunk).is_none_or(|trunk| trunk.belongs_to(tenant))
+    }
+
     /// Returns the attributes that routes match on, for a call from the number `caller`.
     pub(crate) fn origin<'a>(
         &'a self,
@@ -174,6 +177,7 @@ impl Caller {
             trunk: &self.trunk,
             caller,
             numbers: Some(&*env.numbers),
+            routed: Some(env.routing.routed_numbers()),
             route_by: None,
             stir: verification.map(|verification| verification.result).unwrap_or_default(),
         }
@@ -245,6 +249,7 @@ impl<'r> Router<'r> {
         let received = named.number.as_deref().or(in_to.as_deref()).unwrap_or(request_uri);
         let dialled_by = named.number.as_ref().map(|_| Rules::NONE);
         let mut numbers = self.screen(now, &caller, &request.message, received, dialled_by);
+        let if_leaving = numbers.take_rejection_if_leaving();
         // The Request-URI of a call with a given target is not the number that it reaches.
         numbers.screened.is_emergency &= named.target.is_none() || named.number.is_some();
         self.enforce_verification(&caller.trunk, &mut numbers.screened);
@@ -267,7 +272,7 @@ impl<'r> Router<'r> {
         } else if let Some(target) = &named.target {
             self.env.reached_from(request.flow, vec![target.clone()])
         } else if numbers.screened.application().is_some() {
-            application::check(self.env, request.message.method(), &caller, &numbers, dialled)?;
+            application::check(request.message.method())?;
             Vec::new()
         } else if named.trunk.is_some() || self.is_routed_emergency(now, &caller, &numbers, dialled)
         {
@@ -278,6 +283,13 @@ impl<'r> Router<'r> {
                 None => self.by_trunks(now, request, &caller, &mut numbers)?,
             }
         };
+        if numbers.screened.rejection.is_none() {
+            let leaves = || !self.stays_inside(&caller.tenant, &numbers.screened, &targets);
+            let rejection = if_leaving.filter(|_| leaves());
+            targets.retain(|_| rejection.is_none());
+            numbers.screened.rejection = rejection;
+        }
+        self.explain_caller_id(&caller, &numbers);
         for target in &mut targets {
             target.fields.extend(named.fields.iter().cloned());
         }
@@ -305,7 +317,7 @@ impl<'r> Router<'r> {
         let callee = Callee { env, registrar, call: &numbers.screened, uri };
         match callee.locate(now) {
             LocatedUri::Foreign => Ok(None),
-            LocatedUri::Targets(_) if !callee.is_reached_from(&caller.trunk) => Err(TRANSIT),
+            LocatedUri::Targets(_) if !callee.is_reached_from(caller) => Err(OUT_OF_REACH),
             LocatedUri::Targets(targets) => {
                 let targets = Some(secured(uri, targets)).filter(|targets| !targets.is_empty());
                 Ok(Some(one_by_one_if_reliable(request, targets.ok_or(NOT_SECURE)?)))
@@ -353,10 +365,18 @@ impl<'r> Router<'r> {
             call.dialled_by = Some(Rules::NONE);
             call.is_to_user = true;
         }
-        let screened = match self.is_on_behalf {
+        let mut screened = match self.is_on_behalf {
             true => routing.screen_on_behalf(&call, self.steps),
             false => routing.screen(&call, self.steps),
         };
+        let is_screened = !self.is_on_behalf && !screened.is_emergency;
+        if is_screened
+            && screened.rejection.is_none()
+            && self.parties().is_named_like_foreign_number(caller, invite.from().uri)
+        {
+            screened.rejection = Some(Routing::foreign_caller_id(&number, &caller.trunk));
+            screened.may_stay_inside = true;
+        }
         CallNumbers { caller: screened.caller.clone().unwrap_or(number), screened }
     }
 
@@ -376,7 +396,6 @@ impl<'r> Router<'r> {
             call_id: message.call_id(),
             source: flow.peer.ip(),
             local: flow.local,
-            from: numbers.trunk(&self.env.routing, &caller.trunk),
             is_emergency: numbers.screened.is_emergency,
             origin: numbers.screened.routed(self.origin(now, caller, &numbers.caller)),
         };
@@ -394,7 +413,6 @@ impl<'r> Router<'r> {
                 numbers.screened.rejection = Some(cause);
                 Ok(Vec::new())
             }
-            TrunkChoice::NoTransit => Err(TRANSIT),
             TrunkChoice::NotSecure => Err(NOT_SECURE),
             TrunkChoice::AllDown { until } => {
                 // Retry-After is the time until a trunk is usable, if that is known.
@@ -408,8 +426,9 @@ impl<'r> Router<'r> {
         }
     }
 
-    /// Returns a target for the trunk whose address a URI names, if calls from `from` may reach it.
-    fn trunk_of(&self, flow: Flow, uri: &str, from: &Name) -> Option<Target> {
+    /// Returns a target for the trunk whose address a URI names. Whether the caller may reach it is
+    /// for [`Routing::redirected_to`] to decide.
+    fn trunk_of(&self, flow: Flow, uri: &str) -> Option<Target> {
         let parsed = Uri::parse(uri).ok().filter(Uri::is_sip)?;
         let transport = match parsed.param("transport") {
             Some(name) => Transport::parse(name)?,
@@ -419,9 +438,7 @@ impl<'r> Router<'r> {
         let port = parsed.port.unwrap_or(transport.default_port());
         let address = (parsed.host_ip()?, port).into();
         let trunk = self.env.routing.at(transport, address)?;
-        let is_reached =
-            self.env.routing.trunk(from).is_none_or(|from| from.reaches(&trunk.tenant));
-        if self.selector.is_excluded(&trunk.name) || !is_reached {
+        if self.selector.is_excluded(&trunk.name) {
             return None;
         }
         let flow = Flow::new(transport, flow.local, address);

@@ -1,22 +1,74 @@
 //! The engine's part in calls to and from our own numbers. Routing decides where a number leads.
 
-use holdline_model::{Aor, EndReason, Flow, Millis, Name, Target};
+use holdline_model::{Aor, CallRecord, Cause, EndReason, Flow, Millis, Name, Target};
 use holdline_registrar::{LocatedUri, Registrar, USERS};
-use holdline_routing::{Routing, ScreenedCall, Trunk, with_number};
+use holdline_routing::{CallOrigin, Routing, ScreenedCall, with_number};
 use holdline_sip::message::Uri;
 
 use super::{CallNumbers, Caller, Router};
 use crate::environment::Environment;
 
 impl CallNumbers {
-    /// Returns the trunk whose `transit` restricts the call. A number that forwards another tenant's
-    /// call places it as a user of its own tenant would.
-    pub(crate) fn trunk<'a>(&self, routing: &'a Routing, trunk: &Name) -> Option<&'a Trunk> {
-        routing.trunk(trunk).filter(|trunk| self.screened.is_paid_by(&trunk.tenant))
+    /// Takes the rejection if it holds only for a call that leaves the caller's tenant.
+    pub(super) fn take_rejection_if_leaving(&mut self) -> Option<Cause> {
+        let may_stay_inside = self.screened.may_stay_inside;
+        self.screened.rejection.take_if(|_| may_stay_inside)
+    }
+}
+
+/// Returns whether the number table has forwarded a call whose caller does not pay for it.
+pub(super) fn is_forwarded(record: &CallRecord) -> bool {
+    record.terms().is_some_and(|terms| terms.decision.has_foreign_caller)
+}
+
+/// Returns the origin by which an admitted call is routed again. One that the number table has
+/// forwarded stays that of the number's owner.
+pub(super) fn as_admitted<'a>(record: &'a CallRecord, origin: CallOrigin<'a>) -> CallOrigin<'a> {
+    match is_forwarded(record) {
+        true => origin.forwarded_by(&record.admission.tenant),
+        false => origin,
     }
 }
 
 impl Router<'_> {
+    /// Returns whether a call reaches only the users, equipment, voicemail servers and applications of
+    /// `tenant`.
+    pub(super) fn stays_inside(
+        &self,
+        tenant: &Name,
+        call: &ScreenedCall,
+        targets: &[Target],
+    ) -> bool {
+        let routing = &self.env.routing;
+        let is_inside = |target: &Target| match &target.user {
+            Some(user) => self.registrar.tenant_of(&format!("sip:{user}")).as_ref() == Some(tenant),
+            None => routing.trunk(&target.trunk).is_some_and(|trunk| {
+                trunk.is_customer_of(tenant) || (trunk.policy.is_voicemail && trunk.serves(tenant))
+            }),
+        };
+        let application = call.application().and_then(|name| routing.application(name));
+        application.is_none_or(|application| application.tenant == *tenant)
+            && targets.iter().all(is_inside)
+    }
+
+    /// Records how to allow the caller ID for which a call is rejected.
+    pub(super) fn explain_caller_id(&mut self, caller: &Caller, numbers: &CallNumbers) {
+        let reason = numbers.screened.rejection.as_ref().map(|cause| cause.reason);
+        if reason != Some(EndReason::CallerIdNotAllowed) {
+            return;
+        }
+        self.steps.record(|| {
+            let owner = match caller.trunk.as_str() {
+                USERS => format!("tenant \"{}\"", caller.tenant),
+                trunk => format!("trunk \"{trunk}\""),
+            };
+            format!(
+                "{owner} may not present {}: give the tenant the number, or set `inbound.caller_ids` or `inbound.default_caller_id`",
+                numbers.caller
+            )
+        });
+    }
+
     /// Records where a call goes if it is for one of our numbers. `uri` is as received. An existing
     /// user takes precedence over a number with the same digits.
     pub(super) fn deliver(
@@ -107,15 +159,13 @@ impl Callee<'_> {
         self.registrar.locate(now, uri, &is_taken, &source)
     }
 
-    /// Returns whether calls from `from` (a trunk or [`USERS`]) may reach the user.
-    pub(super) fn is_reached_from(&self, from: &Name) -> bool {
-        let Some(trunk) = self.env.routing.trunk(from) else { return true };
-        let tenant = match self.call.user() {
-            Some(user) if user.owner.is_some() => return true,
-            Some(user) => self.registrar.tenant_of(&format!("sip:{}", user.aor)),
-            None => self.registrar.tenant_of(self.uri),
-        };
-        trunk.reaches(&tenant.unwrap_or_default())
+    /// Returns whether the caller may reach the user. Only a route for every number is not public.
+    pub(super) fn is_reached_from(&self, caller: &Caller) -> bool {
+        let tenant = self.call.payer().unwrap_or(&caller.tenant);
+        self.call.user().is_none_or(|user| {
+            user.is_public
+                || self.registrar.tenant_of(&format!("sip:{}", user.aor)).as_ref() == Some(tenant)
+        })
     }
 }
 

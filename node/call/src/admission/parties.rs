@@ -9,16 +9,13 @@
 use holdline_model::program::{CallError, Destination, Origin};
 use holdline_model::{CallRecord, EndReason, Flow, LegId, LegState, Millis, Name, Phase, Target};
 use holdline_registrar::Registrar;
-use holdline_routing::{Routing, RuleStage, is_number};
+use holdline_routing::{Routing, RuleStage, is_extension, is_number};
 use holdline_sip::message::Uri;
 
 use super::Caller;
 use super::transfer::uri_of;
 use crate::environment::Environment;
 use crate::{USERS, caller_id, link};
-
-/// A user whose name has more digits could pass for a public number.
-const MAX_EXTENSION_DIGITS: usize = 5;
 
 /// Decides which parties a tenant may dial, and which it may present.
 #[derive(Clone, Copy, Debug)]
@@ -39,10 +36,7 @@ impl Parties<'_> {
         let registrar = self.registrar;
         let unknown =
             |text: &str| CallError::Unroutable(EndReason::UnknownUser.cause_with(404, text));
-        let is_reached = |other: &Name| {
-            let mut own = routing.trunks().iter().filter(|trunk| trunk.tenant == *tenant);
-            other == tenant || own.any(|trunk| trunk.reaches(other))
-        };
+        let is_reached = |other: &Name| other == tenant;
         let uri = match to {
             Destination::Number(number) => self.at_ours(flow, number),
             Destination::User(aor) => format!("sip:{aor}"),
@@ -53,8 +47,7 @@ impl Parties<'_> {
         if user.as_ref().is_some_and(is_reached) {
             return Ok((uri, None));
         }
-        let no_user =
-            || unknown("the user does not exist, or its tenant is not listed in `transit`");
+        let no_user = || unknown("the tenant has no such user");
         let parsed = match to {
             Destination::Number(_) if user.is_none() => return Ok((uri, None)),
             Destination::Number(_) | Destination::User(_) => return Err(no_user()),
@@ -153,7 +146,7 @@ impl Parties<'_> {
                 .registrar
                 .tenant_of(&format!("sip:{user}"))
                 .is_none_or(|owner| owner == *tenant),
-            (None, trunk) => trunk.is_none_or(|trunk| trunk.tenant == *tenant),
+            (None, trunk) => trunk.is_none_or(|trunk| trunk.belongs_to(tenant)),
         };
         // A redirect can lead to a party that does not have the dialed number.
         let earlier = record
@@ -192,17 +185,28 @@ impl Parties<'_> {
         let routing = &self.env.routing;
         let numbers = &*self.env.numbers;
         let number = Routing::number(uri);
-        let is_extension = number.len() <= MAX_EXTENSION_DIGITS && !number.starts_with('+');
         match is_own(uri) {
             _ if self.is_foreign(tenant, uri) => false,
             Some(false) => false,
-            Some(true) if is_extension || !is_number(uri) => true,
+            Some(true) if is_extension(&number) || !is_number(uri) => true,
             Some(true) | None => {
                 let holder = || routing.user_with_number(tenant, uri, numbers);
                 is_number(uri) && routing.has_number(tenant, &number, numbers)
                     || holder().is_some_and(|user| is_own(&format!("sip:{user}")) == Some(true))
             }
         }
+    }
+
+    /// Returns whether a user calls under a name that reads as a public number which its tenant does
+    /// not own. If the tenant has `caller_ids`, those decide instead.
+    pub(super) fn is_named_like_foreign_number(&self, caller: &Caller, from: &str) -> bool {
+        let tenant = &caller.tenant;
+        caller.trunk.as_str() == USERS
+            && !is_extension(&Routing::number(from))
+            && is_number(from)
+            && self.env.routing.inbound_rules(USERS, tenant).caller_ids.is_none()
+            && self.registrar.tenant_of(from).is_some()
+            && !self.owns(tenant, from)
     }
 
     /// Returns whether the number table gives the number in a URI to another tenant.

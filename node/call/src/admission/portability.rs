@@ -12,6 +12,7 @@ use holdline_routing::{
 };
 use holdline_sip::message::Message;
 
+use super::numbers::as_admitted;
 use super::rewrite::Rewriter;
 use super::{Caller, Router};
 use crate::caller_id::without_parameters;
@@ -36,7 +37,7 @@ impl Lookup<'_> {
         let result = Routing::portability(contact, called, rules);
         if !from.is_lookup {
             // An ordinary redirect server may look numbers up too, and leave the routing to us.
-            let named = router.trunk_of(admission.flow, contact, &admission.trunk);
+            let named = router.trunk_of(admission.flow, contact);
             let is_ours = named.is_none_or(|named| named.trunk == from.trunk);
             let is_same =
                 [called, &Routing::number(&from.uri)].contains(&&Routing::number(contact));
@@ -66,7 +67,7 @@ impl Lookup<'_> {
         let admission = &record.admission;
         let number = if let RouteBy::Ported(number) = result { number.as_deref() } else { None };
         let origin = router.origin(now, caller, &admission.demand.caller);
-        let routed = CallOrigin { tenant: &admission.tenant, route_by: Some(result), ..origin };
+        let routed = CallOrigin { route_by: Some(result), ..as_admitted(record, origin) };
         if let Some(Err(cause)) = number.map(|number| routing.check_barring(number, &routed)) {
             return Redirected::Rejected(cause);
         }
@@ -76,17 +77,15 @@ impl Lookup<'_> {
             call_id: &admission.call_id,
             source: admission.flow.peer.ip(),
             local: admission.flow.local,
-            from: routing.trunk(&admission.trunk).filter(|trunk| trunk.tenant == admission.tenant),
             is_emergency: false,
             origin: routed,
         };
         let found = match router.selector.choose(&routing, &*router.env.names, &request) {
             TrunkChoice::Targets(found) => router.env.reached_from(admission.flow, found),
             TrunkChoice::Rejected(cause) => return Redirected::Rejected(cause),
-            TrunkChoice::NoRoute
-            | TrunkChoice::NoTransit
-            | TrunkChoice::NotSecure
-            | TrunkChoice::AllDown { .. } => Vec::new(),
+            TrunkChoice::NoRoute | TrunkChoice::NotSecure | TrunkChoice::AllDown { .. } => {
+                Vec::new()
+            }
         };
         let route = routing.route(request.uri, &routed);
         let rewriter = Rewriter {

@@ -2,7 +2,7 @@
 
 use holdline_model::{Admit, Cause, Pricing, Target};
 use holdline_registrar::{Registrar, USERS};
-use holdline_routing::{CallOrigin, RouteBy, Routing, SaleRequest, Steps};
+use holdline_routing::{CallOrigin, Routing, SaleRequest, Steps};
 
 /// Looks up what the tenant pays for an admission, which was routed by `origin`. If the call may not
 /// be sold, this removes its targets and returns the cause.
@@ -19,18 +19,12 @@ pub(super) fn price(
     for target in admit.targets.iter_mut().filter(|target| target.cost.is_none() && !is_emergency) {
         target.cost = routing.cost_rate(&target.trunk, number, origin);
     }
-    // Other trunks of the same tenant may be carriers, so they are not free.
-    let is_own = |target: &Target| match (&target.user, origin.route_by) {
+    let is_own = |target: &Target| match (&target.user, routing.trunk(&target.trunk)) {
         (Some(user), _) => {
             registrar.tenant_of(&format!("sip:{user}")).as_ref() == Some(&admit.tenant)
         }
-        (None, Some(RouteBy::Trunk(name))) => {
-            // An application may name any number at a trunk.
-            let stays = origin.owns(number) || !routing.avoids_price(&admit.tenant, name);
-            let is_own = routing.trunk(name).is_some_and(|trunk| trunk.tenant == admit.tenant);
-            target.cost.is_none() && is_own && stays
-        }
-        (None, _) => target.trunk.as_str() == USERS,
+        (None, Some(trunk)) => target.cost.is_none() && trunk.is_customer_of(&admit.tenant),
+        (None, None) => target.trunk.as_str() == USERS,
     };
     let is_internal = || match &admit.program {
         Some(program) => program.tenant == admit.tenant,

@@ -35,7 +35,7 @@ use holdline_routing::{OurContact, Routing, Rules, TrunkChoice, TrunkRequest, is
 use holdline_sip::message::{Builder, HeaderName, Message, ReceivedRequest, Uri};
 
 use super::messages::{contacts, with_request_uri};
-use super::numbers::Callee;
+use super::numbers::{Callee, as_admitted, is_forwarded};
 use super::on_behalf::is_forwarding;
 use super::portability::Lookup;
 use super::rewrite::Rewriter;
@@ -172,7 +172,7 @@ impl Router<'_> {
                 numbers.screened.is_emergency = record.admission.demand.is_emergency;
             }
             // A contact at a trunk's address names its own destination for the dialed number.
-            if !is_same || self.trunk_of(record.admission.flow, &uri, trunk).is_none() {
+            if !is_same || self.trunk_of(record.admission.flow, &uri).is_none() {
                 self.deliver(now, &caller, &mut numbers, &uri);
             }
             let mut found =
@@ -194,7 +194,8 @@ impl Router<'_> {
             }
             if is_same && !is_over {
                 let origin = self.origin(now, &caller, &numbers.caller);
-                let route = routing.route(to, &numbers.screened.routed(origin));
+                let route =
+                    routing.route(to, &numbers.screened.routed(as_admitted(record, origin)));
                 let rewriter = Rewriter {
                     routing: &routing,
                     route,
@@ -206,6 +207,9 @@ impl Router<'_> {
                 for target in found {
                     targets.extend(self.builder(now).further(rewriter, target));
                 }
+            } else if is_same && is_forwarded(record) {
+                // A successor would be the caller's call, and not that of the number's owner.
+                self.out.dropped(DropReason::Redirection);
             } else if targets.is_empty() && !found.is_empty() {
                 let uri = if is_same { to.clone() } else { uri };
                 return Redirected::Number { contact, uri, targets: found };
@@ -220,10 +224,10 @@ impl Router<'_> {
     /// sent to the redirecting target also counts, since the route may have stripped digits.
     fn is_same_number(&self, uri: &str, record: &CallRecord, from: &Target) -> bool {
         let [new, dialled, sent] = [uri, &record.admission.to, &from.uri].map(Routing::number);
-        let Admission { flow, trunk, to, .. } = &record.admission;
+        let Admission { flow, to, .. } = &record.admission;
         let user = |uri: &str| self.registrar.local_aor(uri);
         let names_user = !is_number(uri) && user(uri) != user(to);
-        let is_at_trunk = || self.trunk_of(*flow, uri, trunk).is_some();
+        let is_at_trunk = || self.trunk_of(*flow, uri).is_some();
         (new == dialled || (new == sent && is_at_trunk())) && !names_user
     }
 
@@ -284,18 +288,18 @@ impl Router<'_> {
             return Vec::new();
         }
         let flow = record.admission.flow;
-        let from = &record.admission.trunk;
         let routed = numbers.screened.routed_uri(uri);
+        let origin = self.origin(now, caller, &numbers.caller);
+        let origin = if is_same { as_admitted(record, origin) } else { origin };
         let trunk_request = TrunkRequest {
             uri: routed,
             call_id: &record.admission.call_id,
             source: flow.peer.ip(),
             local: flow.local,
-            from: numbers.trunk(&self.env.routing, from),
             is_emergency: numbers.screened.is_emergency,
-            origin: numbers.screened.routed(self.origin(now, caller, &numbers.caller)),
+            origin: numbers.screened.routed(origin),
         };
-        let named = self.trunk_of(flow, uri, from);
+        let named = self.trunk_of(flow, uri);
         if let Some(target) = named.clone().filter(|_| is_same) {
             let trunk_request = TrunkRequest { uri: &record.admission.to, ..trunk_request };
             let target = self.env.routing.redirected_to(target, &trunk_request);
@@ -307,7 +311,7 @@ impl Router<'_> {
         let callee = Callee { env, registrar, call: &numbers.screened, uri: routed };
         match callee.locate(now) {
             LocatedUri::Targets(_) | LocatedUri::Absent if is_emergency => {}
-            LocatedUri::Targets(targets) if callee.is_reached_from(from) => {
+            LocatedUri::Targets(targets) if callee.is_reached_from(caller) => {
                 return targets;
             }
             LocatedUri::Targets(_) => return Vec::new(),
@@ -338,7 +342,6 @@ impl Router<'_> {
             }
             TrunkChoice::NoRoute
             | TrunkChoice::Rejected(_)
-            | TrunkChoice::NoTransit
             | TrunkChoice::NotSecure
             | TrunkChoice::AllDown { .. } => Vec::new(),
         }

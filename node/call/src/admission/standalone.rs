@@ -8,10 +8,10 @@ use holdline_model::{
     Admit, Aor, CallId, CallRecord, Epoch, LegId, Millis, Name, StandaloneRecord, Step,
     Subscription, SubscriptionState, Target, Watch,
 };
-use holdline_routing::Trust;
+use holdline_routing::{TrunkRole, Trust};
 use holdline_sip::message::{HeaderName, Method};
 
-use super::{Destinations, IdentifiedCall, NamedDialogs, Router, TRANSIT, Unroutable};
+use super::{Destinations, IdentifiedCall, NamedDialogs, OUT_OF_REACH, Router, Unroutable};
 use crate::controller::{DIALOG_INFO, event_package, token_and};
 use crate::{DropReason, RejectReason};
 
@@ -85,6 +85,8 @@ impl Router<'_> {
             return self.registrar.local_aor(uri);
         }
         let mut numbers = self.screen(now, &call.caller, message, uri, None);
+        // Only the user's own tenant may subscribe.
+        numbers.take_rejection_if_leaving();
         self.deliver(now, &call.caller, &mut numbers, uri);
         let user = numbers.screened.user().filter(|user| !user.is_pbx)?.aor.clone();
         self.tenant_of(&user).map(|_| user)
@@ -102,8 +104,9 @@ impl Router<'_> {
     fn watching(&self, id: CallId, call: &IdentifiedCall, user: &Aor) -> Result<Admit, Unroutable> {
         let flow = call.request.flow;
         let message = &call.request.message;
-        if self.tenant_of(user).as_ref() != Some(&call.caller.tenant) {
-            return Err(TRANSIT);
+        let routing = &self.env.routing;
+        if !self.tenant_of(user).is_some_and(|tenant| call.caller.belongs_to(routing, &tenant)) {
+            return Err(OUT_OF_REACH);
         }
         let accepted = message.list(HeaderName::Accept);
         let is_ours = |range: &&str| {
@@ -152,8 +155,8 @@ impl Router<'_> {
             let is_own = self.sender_of(call) == Some(user);
             return if is_own { Err(BAD_EVENT) } else { self.route(now, call) };
         };
-        if tenant != call.caller.tenant {
-            return Err(TRANSIT);
+        if !call.caller.belongs_to(&self.env.routing, &tenant) {
+            return Err(OUT_OF_REACH);
         }
         let number = message.request_uri().map(str::to_owned);
         call.named =
@@ -178,24 +181,23 @@ impl Router<'_> {
         let caller = &call.caller;
         let routing = &self.env.routing;
         let screened = &destinations.numbers.screened;
-        // Anyone may call and write to the numbers in the table, and a user to the users of any
-        // tenant, but not watch or signal them.
-        let transit = routing.trunk(&caller.trunk).filter(|_| !is_lamp);
+        // Anyone may call and write to our numbers and users, but not watch or signal them.
+        let server = routing.trunk(&caller.trunk).filter(|_| !is_lamp);
         let is_open = |tenant: &Name| {
-            *tenant == caller.tenant || transit.is_some_and(|trunk| trunk.reaches(tenant))
+            caller.belongs_to(routing, tenant) || server.is_some_and(|trunk| trunk.serves(tenant))
         };
         let is_allowed = |target: &Target| match &target.user {
             Some(user) => self.tenant_of(user).is_some_and(|tenant| is_open(&tenant)),
-            None if is_lamp || screened.is_own_number() && screened.payer().is_none() => {
-                routing.trunk(&target.trunk).is_some_and(|trunk| is_open(&trunk.tenant))
-            }
-            None => true,
+            None => routing.trunk(&target.trunk).is_some_and(|trunk| {
+                (trunk.role == TrunkRole::Carrier && !is_lamp)
+                    || trunk.role.owner(&trunk.tenant).is_some_and(is_open)
+            }),
         };
         if *method != Method::Message
             && !(screened.payer().is_none_or(is_open)
                 && destinations.targets.iter().all(is_allowed))
         {
-            return Err(TRANSIT);
+            return Err(OUT_OF_REACH);
         }
         if *method == Method::Notify {
             to_every_device(&mut destinations.targets);

@@ -29,13 +29,15 @@ pub(super) fn decision(
     let in_to =
         request_uri.and_then(|uri| routing.called_in_to(&admit.trunk, uri, invite.to().uri));
     let received_to = in_to.as_deref().or(request_uri);
+    let has_foreign_caller = !screened.is_paid_by(&sender.tenant)
+        || (screened.payer().is_some() && routing.is_carrier(&sender.trunk));
     RouteDecision {
         version: routing.version(),
         route: route.map(|route| route.id().into()),
         is_emergency: admit.demand.is_emergency,
-        has_foreign_caller: !screened.is_paid_by(&sender.tenant),
+        has_foreign_caller,
         is_redirected: false,
-        hides_caller: admit.presentation.is_withheld && !screened.is_paid_by(&sender.tenant),
+        hides_caller: admit.presentation.is_withheld && has_foreign_caller,
         verification: None,
         attestation: None,
         received_from: from.map(|from| std::mem::replace(&mut admit.from, from)),

@@ -82,8 +82,8 @@ pub(super) fn authorized(
         && (caller.trunk.as_str() != USERS || is_same_user());
     // The dialog with a carrier is not the tenant's, although the call is.
     let trunk = record.trunk_of(leg).and_then(|name| routing.trunk(name));
-    let is_tenants = record.admission.tenant == caller.tenant
-        && trunk.is_none_or(|trunk| trunk.tenant == caller.tenant);
+    let is_tenants = caller.belongs_to(routing, &record.admission.tenant)
+        && trunk.is_none_or(|trunk| trunk.belongs_to(&caller.tenant));
     name.is_handed_over() || is_tenants || is_party
 }
 

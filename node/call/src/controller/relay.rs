@@ -242,7 +242,7 @@ fn check(cx: &mut Scope<'_>, from: LegId, request: &Message) -> Option<Rejection
         .header(HeaderName::ReferTo)
         .is_some_and(|header| replaces::dialog_in(header).is_none());
     if names_a_number && cx.record.opposite(from).is_some_and(|to| !cx.may_direct(from, to)) {
-        return Some(RejectReason::Transit.with(ErrorResponse::Forbidden));
+        return Some(RejectReason::OutOfReach.with(ErrorResponse::Forbidden));
     }
     let is_change =
         *request.method() == Method::Update || cseq_to_commit(cx.record, from, request).is_some();

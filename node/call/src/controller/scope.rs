@@ -495,30 +495,33 @@ impl<'a> Scope<'a> {
 
     /// Returns whether the peer of `from` may make that of `to` call a third party.
     ///
-    /// Users of two different tenants may not, because the other would pay for that call. The
-    /// admission no longer shows who the users are once the call has been transferred.
+    /// The other party would pay for that call, and a carrier would place it on our account. A
+    /// customer may therefore direct only the users and the equipment of its own tenant.
     pub(super) fn may_direct(&self, from: LegId, to: LegId) -> bool {
         let record = self.record;
-        let is_foreign_user = |leg| {
-            let tenant =
-                record.user_of(leg).and_then(|user| self.users.tenant_of(&format!("sip:{user}")));
-            leg != LegId::Inbound && tenant.as_ref() != Some(&record.admission.tenant)
-        };
+        let routing = &self.env.routing;
+        let user_tenant =
+            |leg| record.user_of(leg).and_then(|user| self.users.tenant_of(&format!("sip:{user}")));
         let legs = [from, to];
         let Some((from, to)) = record.trunk_of(from).zip(record.trunk_of(to)) else { return true };
-        let is_foreign = [from, to].iter().all(|trunk| trunk.as_str() == Target::USERS)
-            && (record.transfers.is_some() || legs.into_iter().any(is_foreign_user));
-        let routing = &self.env.routing;
-        let payer = routing
-            .trunk(from)
-            .map(|trunk| trunk.tenant.clone())
-            .or_else(|| self.users.tenant_of(&format!("sip:{}", record.user_of(legs[0])?)));
-        let avoids_price = match payer {
-            Some(tenant) => routing.avoids_price(&tenant, to),
-            // The user or its tenant has been removed since the call began.
-            None => record.user_of(legs[0]).is_some() && routing.trunk(to).is_some(),
+        if [from, to].iter().all(|trunk| trunk.as_str() == Target::USERS) {
+            let is_own = |leg| {
+                leg == LegId::Inbound || user_tenant(leg).as_ref() == Some(&record.admission.tenant)
+            };
+            // The admission no longer shows who the users are once the call has been transferred.
+            return record.transfers.is_none() && legs.into_iter().all(is_own);
+        }
+        let [sender, receiver] = legs.map(|leg| match routing.trunk(record.trunk_of(leg)?) {
+            Some(trunk) => Some(trunk.tenant.clone()),
+            None => user_tenant(leg),
+        });
+        let is_same_tenant = sender.is_some() && sender == receiver;
+        let is_allowed = match [from, to].map(|party| routing.is_carrier(party)) {
+            [true, false] => true,
+            [false, true] => false,
+            [true, true] | [false, false] => is_same_tenant,
         };
-        !is_foreign && !avoids_price && routing.may_direct(record, from, to)
+        is_allowed && routing.may_direct(record, from, to)
     }
 
     /// Returns the cause for a call whose caller has not taken up the answer. A caller can put off the

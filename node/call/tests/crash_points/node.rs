@@ -14,7 +14,7 @@ use holdline_model::media::{MediaMode, MediaPolicy};
 use holdline_model::{CallId, IdentifierKey, Millis, NodeId, SessionTimer, SlotId};
 use holdline_routing::{
     DialogKeepalive, Reachability, RedirectPolicy, ReferPolicy, Route, Routing, Trunk,
-    TrunkCredentials, TrunkHealth, TrunkPolicy, TrunkSecret, TrunkState, TrunksView,
+    TrunkCredentials, TrunkHealth, TrunkPolicy, TrunkRole, TrunkSecret, TrunkState, TrunksView,
 };
 use holdline_sip::digest::NonceKey;
 
@@ -220,7 +220,11 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
             policy.inbound.default_caller_id = Some(application::CALLER_ID.into());
         }
         let policy = if script.signs && is_callee { super::stir::signing(policy) } else { policy };
-        Trunk { policy, ..trunk(&name, source(role, index)) }
+        // A call that stays with the tenant's own equipment would be free.
+        let is_carrier = is_callee && matches!(script.limit, super::limit::Limit::Prepaid(_));
+        let peer = source(role, index);
+        let role = if is_carrier { TrunkRole::Carrier } else { TrunkRole::Customer };
+        Trunk { policy, role, ..trunk(&name, peer) }
     };
     let targets = if script.bindings.is_empty() { script.callees.len() } else { 0 };
     let outbound: Vec<Trunk> = (0..targets).map(|index| trunk(UaRole::Callee, index)).collect();

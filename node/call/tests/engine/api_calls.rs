@@ -220,15 +220,15 @@ fn a_party_is_a_user_a_trunk_of_the_tenant_or_a_routed_number() {
     ] {
         assert_eq!(outcome(&mut world(), &new_call(OWN, to)), expected, "{to}");
     }
-    let mut world =
-        world_of(routing_with(|trunks, _| trunks[1].policy.transit = vec!["beta".into()]));
-    assert_eq!(outcome(&mut world, &new_call(OWN, "user:carol@example.com")), "480");
 }
 
 #[test]
-fn naming_a_trunk_by_its_address_does_not_avoid_the_sell_deck() {
-    let world = || world_of(without_prices(routing_with(|_, _| {}), "acme"));
-    assert_eq!(outcome(&mut world(), &new_call(OWN, "sip:+33123@198.51.100.9")), "403");
+fn naming_a_carrier_by_its_address_does_not_avoid_the_sell_deck() {
+    let routing = || routing_with(|trunks, _| trunks[0].tenant = "acme".into());
+    let world = || world_of(without_prices(routing(), "acme"));
+    assert_eq!(outcome(&mut world(), &new_call(OWN, "sip:+33123@198.51.100.1")), "403");
+    assert_eq!(outcome(&mut world(), &new_call(OWN, "sip:desk@198.51.100.1")), "404");
+    assert!(outcome(&mut world(), &new_call(OWN, "sip:desk@198.51.100.9")).starts_with("sip:desk"));
     assert!(outcome(&mut world(), &new_call(OWN, OWN)).starts_with("sip:alice"));
 }
 
@@ -344,8 +344,7 @@ fn a_number_hands_its_calls_to_an_application_of_its_tenant() {
 fn a_trunk_or_a_route_hands_over_all_calls_but_barred_ones_and_emergency_calls() {
     let by_trunk: fn(&mut [Trunk], &mut Vec<Route>) =
         |trunks, _| trunks[0].policy.application = Some("ivr".into());
-    let by_route: fn(&mut [Trunk], &mut Vec<Route>) = |trunks, routes| {
-        trunks[0].policy.transit = vec!["acme".into()];
+    let by_route: fn(&mut [Trunk], &mut Vec<Route>) = |_, routes| {
         routes[0].priority = 2;
         let name = Some("ivr".into());
         let application = Some("ivr".into());
@@ -363,9 +362,11 @@ fn a_trunk_or_a_route_hands_over_all_calls_but_barred_ones_and_emergency_calls()
     }
     let mut confined = world_of(routing_with(|trunks, routes| {
         by_route(trunks, routes);
-        trunks[0].policy.transit.clear();
+        trunks[1].tenant = "beta".into();
     }));
-    assert_eq!(receive(&mut confined, CARRIER, &invite("+33123", "")), Some(403));
+    receive(&mut confined, OFFICE, &invite("+33123", "").replace("+4411", "+49307123"));
+    let record = confined.record();
+    assert_eq!((record.program.is_some(), record.targets.len()), (false, 1), "another tenant");
 }
 
 #[test]
@@ -475,8 +476,7 @@ fn a_party_on_the_tenants_own_trunk_does_not_lend_its_number() {
 
 /// Lets the office call `number`, and redirects the call to `verbs` while it rings at the carrier.
 fn redirected(number: &str, verbs: Vec<Verb>) -> World {
-    let mut world =
-        world_of(routing_with(|trunks, _| trunks[1].policy.transit = vec!["telco".into()]));
+    let mut world = world();
     let sdp = sdp(1);
     let text = invite(number, "Content-Type: application/sdp\r\n").replace("+4411", "+49307123");
     let (head, _) = text.split_once("\r\n\r\n").unwrap();

@@ -175,11 +175,11 @@ fn a_call_that_did_not_survive_the_outage_is_billed_to_its_start() {
 fn with_paying_callee(limit: i128) -> World {
     let mut trunks = routing().trunks().to_vec();
     for trunk in &mut trunks {
-        trunk.policy.transit = vec!["*".into()];
         trunk.policy.refer = ReferPolicy::Handle;
     }
     let callee = trunks.iter_mut().find(|trunk| trunk.name.as_str() == "carrier-a").unwrap();
     callee.tenant = "bobs".into();
+    callee.role = holdline_routing::TrunkRole::Customer;
     callee.policy.redirect = RedirectPolicy::Forward;
     let mut routes = routes();
     routes[1].trunks.remove(0);

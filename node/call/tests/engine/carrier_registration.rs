@@ -445,8 +445,7 @@ fn calls_leave_from_the_registered_address_and_name_the_account_where_configured
 
 #[test]
 fn a_call_from_a_carrier_with_two_accounts_belongs_to_the_one_that_it_names() {
-    let mut other = Trunk { tenant: "beta".into(), ..account("other", "beta") };
-    other.policy.transit = vec!["acme".into()];
+    let other = Trunk { tenant: "beta".into(), ..account("other", "beta") };
     let accounts = [account("carrier", "acme"), other];
     let (_, contacts) = registered(&accounts);
     let number = "sip:+49305550100@192.0.2.2";

@@ -18,8 +18,7 @@ const PHONES: [&str; 3] = ["203.0.113.5:5060", "203.0.113.6:5060", "203.0.113.7:
 /// and the INVITEs to these.
 fn ringing(phones: usize, fields: &str) -> (registrar_world::World, Vec<Sent>) {
     let mut world = registrar_world::World::new();
-    let mut trunks = routing().trunks().to_vec();
-    trunks[0].policy.transit = vec!["*".into()];
+    let trunks = routing().trunks().to_vec();
     let when = Conditions { tenants: vec!["bobs".into()], ..Conditions::default() };
     let callees = Some(NumberSet::from_iter(["+1900*"]));
     let premium =

@@ -10,7 +10,7 @@ use holdline_kit::consensus::one_cps_class;
 use holdline_model::limit::{Dimension, LimitConfig};
 use holdline_model::media::{MediaMode, Security};
 use holdline_model::{Cdr, Disposition, EndReason, HangupBy, TransferKind};
-use holdline_routing::{Barring, NumberSet, ReferPolicy, Route, Routing, Trunk, Trust};
+use holdline_routing::{Barring, NumberSet, ReferPolicy, Route, Routing, Trunk, TrunkRole, Trust};
 use holdline_sip::message::{Message, Method};
 
 use super::driver::*;
@@ -28,7 +28,6 @@ fn routing_with(change: impl Fn(&mut [Trunk])) -> Arc<Routing> {
         carrier.tenant = "carriers".into();
         carrier.policy.refer = ReferPolicy::Handle;
     }
-    trunks[0].policy.transit = vec!["carriers".into()];
     change(&mut trunks);
     let carol =
         Route { prefix: "+44".into(), trunks: vec!["carrier-b".into()], ..Route::default() };
@@ -38,6 +37,13 @@ fn routing_with(change: impl Fn(&mut [Trunk])) -> Arc<Routing> {
         .unwrap()
         .with_barrings(vec![premium])
         .into()
+}
+
+/// Turns a carrier into a PBX of Alice's tenant, which she may refer.
+fn own_pbx(trunk: &mut Trunk, refer: ReferPolicy) {
+    trunk.role = TrunkRole::Customer;
+    trunk.tenant = "acme".into();
+    trunk.policy.refer = refer;
 }
 
 fn sdp(who: &str, port: u16) -> String {
@@ -168,8 +174,10 @@ fn a_transferee_that_has_no_connection_keeps_its_call() {
 
 #[test]
 fn each_party_pays_for_where_it_has_passed_the_call() {
-    let (mut world, bob, ok) =
-        connected(|trunks| trunks[2].policy.redirect = holdline_routing::RedirectPolicy::Forward);
+    let (mut world, bob, ok) = connected(|trunks| {
+        trunks[2].role = TrunkRole::Customer;
+        trunks[2].policy.redirect = holdline_routing::RedirectPolicy::Forward;
+    });
     let carol = start(&mut world, &ok);
     let moved = String::from_utf8(response(&carol.message(), 302, "").into()).unwrap();
     world.receive(target(1), moved.replace("sip:bob@198.51.100.2:5060", "sip:+44777@192.0.2.1"));
@@ -230,7 +238,8 @@ fn a_refer_is_carried_out_unless_the_trunk_may_be_referred_and_takes_it() {
     let outcome = |refer_policy, trust, allow: &str| {
         let mut world = World::new();
         world.engine.set_routing(routing_with(|trunks| {
-            (trunks[1].policy.refer, trunks[0].policy.trust) = (refer_policy, trust)
+            own_pbx(&mut trunks[1], refer_policy);
+            trunks[0].policy.trust = trust;
         }));
         let invite = world.inviting();
         let answer = String::from_utf8(response(&invite, 200, SDP).into()).unwrap();
@@ -257,7 +266,7 @@ fn a_refer_is_carried_out_unless_the_trunk_may_be_referred_and_takes_it() {
 
 #[test]
 fn a_relayed_refer_that_the_trunk_declines_is_carried_out() {
-    let (mut world, _, ok) = connected(|trunks| trunks[1].policy.refer = ReferPolicy::Auto);
+    let (mut world, _, ok) = connected(|trunks| own_pbx(&mut trunks[1], ReferPolicy::Auto));
     world.receive(caller(), refer(&ok, 2, CAROL));
     let [relayed] = world.expect(["REFER > target0"]);
     world.respond(&relayed, 501, "");
@@ -276,10 +285,8 @@ fn a_transferor_reaches_only_what_it_could_call() {
     // Knowing Alice's dialog is not enough to spend her money.
     world.receive(target(1), refer(&ok, 9, CAROL).replace("UDP 192.0.2.10", "UDP 198.51.100.2"));
     assert_eq!(world.summaries(), ["403 REFER > target1"]);
-    // The carrier has no transit to Carol's tenant.
-    world.engine.set_routing(routing_with(|trunks| {
-        (trunks[0].policy.refer, trunks[2].tenant) = (ReferPolicy::Handle, "b".into())
-    }));
+    // A carrier does not reach Carol's carrier.
+    world.engine.set_routing(routing_with(|trunks| trunks[0].policy.refer = ReferPolicy::Handle));
     let from_bob = request_from_callee("REFER", 1, &bob).replacen(
         "\r\n",
         &format!("\r\nRefer-To: {CAROL}\r\n"),
@@ -330,7 +337,10 @@ fn refer_sub_false_suppresses_the_notifications() {
 #[test]
 fn a_caller_that_withheld_its_number_stays_anonymous_after_a_transfer() {
     let mut world = World::new();
-    world.engine.set_routing(routing_with(|trunks| trunks[0].policy.refer = ReferPolicy::Handle));
+    world.engine.set_routing(routing_with(|trunks| {
+        trunks[0].policy.refer = ReferPolicy::Handle;
+        trunks[1].role = TrunkRole::Customer;
+    }));
     world.receive(caller(), invite("1").replace("X-Custom", "Privacy: id\r\nX-Custom"));
     let bob = world.expect_sent("INVITE > target0");
     world.respond(&bob, 200, SDP);

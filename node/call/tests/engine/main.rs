@@ -54,6 +54,7 @@ mod registrar_world;
 mod rejections;
 mod relocation;
 mod retargeting;
+mod roles;
 mod rules;
 mod session;
 mod session_timer;

@@ -248,7 +248,6 @@ fn a_tenant_cannot_take_all_ports_but_its_emergency_calls_can() {
     let mut trunks = routing().trunks().to_vec();
     trunks[0].policy.media = Arc::new(relay());
     trunks[0].tenant = "other".into();
-    trunks[0].policy.transit = vec!["*".into()];
     world.engine.set_routing(Routing::new(trunks, routes()).unwrap().into());
     assert!(body(&dial(&mut world, "9", "+1555", &offer)).contains("m=audio 200"));
 }
@@ -260,7 +259,6 @@ fn calls_from_a_carrier_count_against_the_quota_of_the_called_tenant() {
     let mut trunks = routing().trunks().to_vec();
     trunks[0].policy.media = Arc::new(relay());
     trunks[0].tenant = "default".into();
-    trunks[0].policy.transit = vec!["*".into()];
     world.engine.set_routing(Routing::new(trunks, routes()).unwrap().into());
     let is_dialed =
         |n: &u8| dial(&mut world, &n.to_string(), "+1555", &offer).summary() == "INVITE > target0";

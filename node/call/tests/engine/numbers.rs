@@ -12,7 +12,7 @@ use super::registrar_world::*;
 
 const OFFICE: &str = "198.51.100.9:5060";
 
-/// The carrier belongs to a tenant of its own and has no `transit`. `alice`, `bob` and the trunk
+/// The carrier belongs to a tenant of its own. `alice`, `bob` and the trunk
 /// `office` belong to `acme`.
 fn world_with(change: impl FnOnce(&mut [holdline_routing::Trunk], &mut Vec<Route>)) -> World {
     ruled_world(Rules::default(), change)
@@ -96,14 +96,14 @@ fn call_as(world: &mut World, from: &str) -> Vec<Message> {
 }
 
 #[test]
-fn each_kind_of_target_is_reached_from_a_carrier_without_transit() {
+fn each_kind_of_target_is_reached_from_a_carrier() {
     for (number, expected) in [
         ("+4930117", "sip:+4930117@203.0.113.5:5062"),
         ("+4930200", "sip:alice@203.0.113.5:5062"),
         ("+4930300", "sip:+4930300@198.51.100.9:5060"),
         ("+4930400", "sip:+4930150@203.0.113.5:5062"),
         // Not in the table, and an emergency number inside a range: the routes apply.
-        ("+4930201", "sip:+4930201@198.51.100.1:5060"),
+        ("+4930201", "404"),
         ("+4930110", "sip:+4930110@198.51.100.1:5060"),
         ("+4930800", "480"),
         ("+4930600", "482"),
@@ -131,7 +131,7 @@ fn the_owner_pays_for_forwarding_to_an_outside_number_and_its_barring_applies() 
     assert_eq!(record.admission.demand.called, "+33123");
     assert!(record.terms().unwrap().decision.received_to.as_ref().unwrap().contains("+4930500"));
     assert_eq!(outcome(&dial(&mut world, "+4930501")), "403");
-    assert!(outcome(&dial(&mut world, "+49900123")).starts_with("sip:"), "telco is not barred");
+    assert_eq!(outcome(&dial(&mut world, "+49900123")), "404", "telco is not barred");
 }
 
 #[test]
@@ -152,7 +152,6 @@ fn screening(default: Option<&str>) -> World {
         let office = &mut trunks[1].policy;
         office.inbound = rules;
         office.redirect = RedirectPolicy::Forward;
-        office.transit = vec!["telco".into()];
     });
     Device::new().sign_in(&mut world);
     world
@@ -251,10 +250,11 @@ fn a_user_calls_with_its_own_numbers_only() {
 }
 
 #[test]
-fn a_route_gives_a_user_a_number_or_a_block_within_the_rules_of_transit() {
-    let routed = |transit: &'static [&str]| {
+fn a_route_gives_a_user_a_number_or_a_block() {
+    let routed = |priority: u16| {
         let mut world = world_with(|trunks, routes| {
-            trunks[0].policy.transit = transit.iter().map(|tenant| (*tenant).into()).collect();
+            trunks[1].tenant = "beta".into();
+            routes[0].priority = 5;
             let user = Some(aor("alice"));
             let to_alice = |prefix: &str| Route {
                 prefix: prefix.into(),
@@ -263,13 +263,13 @@ fn a_route_gives_a_user_a_number_or_a_block_within_the_rules_of_transit() {
             };
             routes.extend([
                 to_alice("+4940"),
-                Route { name: Some("all".into()), priority: 9, ..to_alice("") },
+                Route { name: Some("all".into()), priority, ..to_alice("") },
             ]);
         });
         Device::new().sign_in(&mut world);
         world
     };
-    let mut world = routed(&["acme"]);
+    let mut world = routed(9);
     assert_eq!(outcome(&dial(&mut world, "+4940")), "sip:alice@203.0.113.5:5062");
     assert_eq!(outcome(&dial(&mut world, "+494017")), "sip:+494017@203.0.113.5:5062");
     assert_eq!(outcome(&call_as(&mut world, "+494018")), "sip:+33155@198.51.100.1:5060");
@@ -278,14 +278,17 @@ fn a_route_gives_a_user_a_number_or_a_block_within_the_rules_of_transit() {
         "403",
         "a route for every number grants none"
     );
-    assert_eq!(outcome(&dial(&mut routed(&[]), "+4940")), "403");
+    assert_eq!(outcome(&dial(&mut routed(9), "+4950")), "sip:+4950@203.0.113.5:5062");
+    for (number, expected) in [("+4940", "sip:alice@203.0.113.5:5062"), ("+4950", "403")] {
+        let sent = routed(1).receive_from(OFFICE, &from_carrier("INVITE", number, "a"));
+        assert_eq!(outcome(&sent), expected, "another tenant calls {number}");
+    }
 }
 
 #[test]
 fn caller_ids_can_be_screened_against_the_tenants_numbers() {
     for (from, is_allowed) in [("+4930117", true), ("+4930701", false), ("owned", false)] {
         let mut world = world_with(|trunks, _| {
-            trunks[1].policy.transit = vec!["telco".into()];
             trunks[1].policy.inbound.caller_ids = Some([Rules::OWNED].into_iter().collect());
         });
         let invite =
@@ -297,11 +300,11 @@ fn caller_ids_can_be_screened_against_the_tenants_numbers() {
 
 #[test]
 fn the_called_number_is_taken_from_to_only_if_the_trunk_is_configured_so() {
-    for (is_in_to, expected) in [(true, "+4930300@198.51.100.9"), (false, "pilot@198.51.100.1")] {
+    for (is_in_to, expected) in [(true, "sip:+4930300@198.51.100.9:5060"), (false, "404")] {
         let mut world = world_with(|trunks, _| trunks[0].policy.is_called_number_in_to = is_in_to);
         let invite = from_carrier("INVITE", "+4930300", "a");
         let invite = invite.replacen("+4930300@example.com", &format!("pilot@{OURS}"), 1);
-        assert_eq!(outcome(&world.receive_from(CARRIER, &invite)), format!("sip:{expected}:5060"));
+        assert_eq!(outcome(&world.receive_from(CARRIER, &invite)), expected);
     }
 }
 

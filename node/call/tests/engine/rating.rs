@@ -58,7 +58,7 @@ impl Setup {
     fn routing(self) -> Arc<Routing> {
         let Self { sell, costs, unpriced, skips_unprofitable } = self;
         let mut trunks = routing().trunks().to_vec();
-        trunks[0].policy.transit = vec!["*".into()];
+        trunks[0].policy.trust = holdline_routing::Trust::Untrusted;
         trunks[1].policy.redirect = RedirectPolicy::Follow;
         let carriers = vec!["carrier-a".into(), "carrier-b".into()];
         let any = Route { trunks: carriers, skips_unprofitable, ..Route::default() };
@@ -604,19 +604,9 @@ fn a_customer_cannot_make_the_carrier_place_a_call() {
         let refer = request_from_caller("REFER", 2, &ok, "");
         let refer_to = "Refer-To: <sip:+8821@192.0.2.1>\r\nMax-Forwards";
         world.receive(caller(), refer.replace("Max-Forwards", refer_to));
-        world.expect_sent(if has_deck { "INVITE > target0" } else { "REFER > target0" });
+        world.expect_sent("INVITE > target0");
         let charged = world.record().charged().iter().filter_map(|party| party.charge.sell_rate());
         assert!(charged.map(|rate| rate.prefix.as_str()).eq(has_deck.then_some("882")));
-
-        // Carrier B stands for a customer's PBX, which redirects a call from the carrier.
-        let sell = Setup::default().sell.into_iter().filter(|_| has_deck).collect();
-        let mut world = Setup { sell, ..Setup::default() }.world();
-        world.receive(caller(), invite_to("1", "+4930", SDP));
-        let first = world.expect_sent("INVITE > target0");
-        world.respond(&first, 503, "");
-        let second = world.expect_sent("INVITE > target1").message();
-        world.receive(target(1), super::redirects::moved(&second, "sip:+8821@192.0.2.1"));
-        world.expect_sent(if has_deck { "480 INVITE > caller" } else { "302 INVITE > caller" });
     }
 }
 

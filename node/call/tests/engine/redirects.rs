@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdline_model::limit::{ConcurrentConfig, LimitConfig, Match};
 use holdline_model::{Disposition, HangupBy, Phase};
-use holdline_routing::{RedirectPolicy, Route, Routing, Trust};
+use holdline_routing::{RedirectPolicy, Route, Routing, TrunkRole};
 use holdline_sip::message::Message;
 
 use super::driver::*;
@@ -230,12 +230,9 @@ fn a_redirect_cannot_reach_a_trunk_that_the_caller_may_not_use() {
     let mut world = World::new();
     let mut trunks = following().trunks().to_vec();
     trunks[2].tenant = "other".into();
-    trunks[0].policy.trust = Trust::Trusted;
-    let premium =
-        Route { prefix: "+1900".into(), trunks: vec!["carrier-b".into()], ..Route::default() };
-    let routes = routes().into_iter().chain([premium]).collect();
-    world.engine.set_routing(Arc::new(Routing::new(trunks, routes).unwrap()));
-    let sent = redirected(&mut world, "sip:+1900@198.51.100.2:5060");
+    trunks[2].role = TrunkRole::Customer;
+    world.engine.set_routing(Arc::new(Routing::new(trunks, routes()).unwrap()));
+    let sent = redirected(&mut world, "sip:+1555@198.51.100.2:5060");
     assert_eq!(summaries(&sent), ["ACK > target0", "302 INVITE > caller"]);
     assert_eq!(cdr_outcomes(&world)[0].3, HangupBy::Callee);
 }

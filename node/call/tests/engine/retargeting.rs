@@ -75,6 +75,9 @@ fn in_dialog_requests_follow_a_contact_at_another_trunk_of_the_tenant() {
 #[test]
 fn ack_and_bye_traverse_both_calls_of_a_spiral() {
     let mut world = World::new();
+    let mut routes = routes();
+    routes[1].when.trunks = vec!["carrier-a".into()];
+    world.engine.set_routing(Arc::new(Routing::new(routing().trunks().to_vec(), routes).unwrap()));
     let first = world.inviting();
     let via = "Via: SIP/2.0/UDP 198.51.100.1:5060;branch=z9hG4bKproxy";
     let text = |message: &Message| String::from_utf8(message.bytes().to_vec()).unwrap();

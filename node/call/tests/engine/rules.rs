@@ -110,7 +110,6 @@ fn a_503_is_attributed_to_the_calling_tenant_unless_the_trunk_is_its_own() {
         let mut world = ruled(|trunks| {
             trunks.iter_mut().for_each(|trunk| trunk.tenant = "carriers".into());
             trunks[0].tenant = tenant.into();
-            trunks[0].policy.transit = vec!["carriers".into()];
         });
         let invite = calling(&mut world);
         world.receive(target(0), response(&invite, 503, ""));

@@ -97,8 +97,6 @@ fn requests_are_rejected_like_calls() {
         ((ALICE, "alice"), "+49900123", "MESSAGE", TEXT, 603),
         ((ALICE, "alice"), "bob", "MESSAGE", "Require: sec-agree\r\n", 420),
         (("192.0.2.99:5060", "x"), "bob", "MESSAGE", TEXT, 403),
-        ((FOREIGN, "x"), "bob", "MESSAGE", TEXT, 403),
-        ((FOREIGN, "x"), "+1555", "MESSAGE", TEXT, 403),
         ((FOREIGN, "x"), "bob", "NOTIFY", WAITING, 403),
         ((EVE, "eve"), "bob", "NOTIFY", WAITING, 403),
         ((ALICE, "alice"), "bob", "NOTIFY", check_sync, 489),
@@ -269,13 +267,13 @@ fn a_number_of_the_table_stands_for_its_user() {
 }
 
 #[test]
-fn only_its_tenant_and_trunks_with_transit_may_signal_or_subscribe_to_a_number_of_the_table() {
+fn only_its_tenant_and_shared_servers_may_signal_or_subscribe_to_a_number_of_the_table() {
     let foreign = (FOREIGN, "x");
     let eve = (EVE, "eve");
     for target in
         ["user:bob@example.com", "pbx:bob@example.com", "trunk:backup", "number:+15550100"]
     {
-        for (from, has_transit, method, fields, expected) in [
+        for (from, is_shared, method, fields, expected) in [
             (foreign, false, "NOTIFY", WAITING, 403),
             (foreign, false, "SUBSCRIBE", MAILBOX, 403),
             (foreign, false, "MESSAGE", TEXT, 200),
@@ -288,11 +286,11 @@ fn only_its_tenant_and_trunks_with_transit_may_signal_or_subscribe_to_a_number_o
             ((VOICEMAIL, "x"), false, "SUBSCRIBE", MAILBOX, 200),
         ] {
             let mut world = World::new();
-            world.engine.set_routing(routing_with(false, has_transit));
+            world.engine.set_routing(routing_with(false, is_shared));
             world.state.put_numbers(&format!("+4930100,acme,{target}"));
             let (address, name) = from;
             let response = send(&mut world, address, name, "+4930100", method, fields);
-            let case = format!("{from:?} {has_transit} {method} {target} {fields}");
+            let case = format!("{from:?} {is_shared} {method} {target} {fields}");
             assert_eq!(status(&response), expected, "{case}");
             let is_relayed = world.received.iter().any(|sent| sent.to != addr(from.0));
             assert_eq!(is_relayed, expected == 200, "{case}");

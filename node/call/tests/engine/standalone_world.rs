@@ -35,8 +35,8 @@ pub(super) fn routing(has_voicemail: bool) -> Arc<Routing> {
     routing_with(has_voicemail, false)
 }
 
-/// With `has_transit`, the foreign trunk may reach the tenant of the others.
-pub(super) fn routing_with(has_voicemail: bool, has_transit: bool) -> Arc<Routing> {
+/// With `is_shared`, the foreign trunk is a trusted server for all tenants.
+pub(super) fn routing_with(has_voicemail: bool, is_shared: bool) -> Arc<Routing> {
     let peers =
         [("carrier", CARRIER), ("backup", BACKUP), ("voicemail", VOICEMAIL), ("foreign", FOREIGN)];
     let mut trunks: Vec<Trunk> = peers.map(|(name, at)| driver::trunk(name, addr(at))).into();
@@ -45,8 +45,10 @@ pub(super) fn routing_with(has_voicemail: bool, has_transit: bool) -> Arc<Routin
     trunks[2].policy.is_voicemail = has_voicemail;
     trunks[2].policy.trust = Trust::Internal;
     trunks[3].tenant = "other".into();
-    if has_transit {
-        trunks[3].policy.transit = vec!["acme".into()];
+    if is_shared {
+        trunks[3].role = holdline_routing::TrunkRole::Carrier;
+        trunks[3].tenant = "default".into();
+        trunks[3].policy.trust = Trust::Internal;
     }
     let route = Route {
         prefix: "+".to_owned(),

@@ -328,7 +328,10 @@ fn forwarded_for_user(tenant: &str, to: &str) -> Message {
     trunks[0].policy.stir.sign = true;
     trunks[0].policy.diversion = DiversionPolicy::Both;
     let routes = vec![Route { trunks: vec!["carrier".into()], ..Route::default() }];
-    world.engine.set_routing(Arc::new(Routing::new(trunks, routes).unwrap().with_version(1)));
+    let any =
+        holdline_routing::Rules { caller_ids: super::rules::numbers("*"), ..Default::default() };
+    let routing = Routing::new(trunks, routes).unwrap().with_user_rules([("beta".into(), any)]);
+    world.engine.set_routing(Arc::new(routing.with_version(1)));
     let numbers = format!("+{ORIG},acme,trunk:carrier\n+{DEST},acme,number:+12025550155");
     world.state.put_numbers(&numbers);
     world.state.put_user(users::aor("+12025550100"), tenant, users::PASSWORD);
@@ -374,6 +377,7 @@ fn a_forwarded_call_gets_a_div_or_else_the_attestation_of_its_own_trunk() {
         // The calling number is the tenant's own, but the call comes from a carrier.
         let (mut world, _) = signing(|trunks| {
             trunks[0].policy.stir.attestation = Some(Attestation::C);
+            trunks[1].role = holdline_routing::TrunkRole::Customer;
             trunks[1].policy.redirect = RedirectPolicy::Forward;
             trunks[1].policy.stir.sign = false;
         });

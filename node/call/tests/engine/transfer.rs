@@ -1,5 +1,5 @@
-//! Call transfers with three phones: alice is the transferor, bob is at the first carrier and carol
-//! is at the second.
+//! Call transfers with three phones: alice is the transferor, and bob and carol are at two
+//! other PBXs of her tenant, which take REFER.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use holdline_sip::message::{HeaderName, Message, Uri};
 use super::driver::*;
 use holdline_call::{Input, RegistrarOptions};
 use holdline_kit::consensus::IDENTIFIER_KEY;
-use holdline_routing::{Route, Routing};
+use holdline_routing::{Route, Routing, TrunkRole};
 use holdline_sip::digest::NonceKey;
 
 /// Creates a world that routes +1 to bob, +44 to carol and +7 to alice.
@@ -26,9 +26,10 @@ fn routing_of_three() -> Arc<Routing> {
         trunks: vec![trunk.into()],
         ..Route::default()
     };
-    let plain = routing_over(Transport::Udp);
+    let mut trunks = routing_over(Transport::Udp).trunks().to_vec();
+    trunks.iter_mut().for_each(|trunk| trunk.role = TrunkRole::Customer);
     let routes = vec![route("+1", "carrier-a"), route("+44", "carrier-b"), route("+7", "pbx")];
-    Arc::new(Routing::new(plain.trunks().to_vec(), routes).unwrap())
+    Arc::new(Routing::new(trunks, routes).unwrap())
 }
 
 /// Sets up a call from alice to `number` at target `at`. Returns the outgoing INVITE and the 200

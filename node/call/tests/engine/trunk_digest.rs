@@ -253,7 +253,7 @@ fn nonce(number: u32) -> String {
 
 #[test]
 fn a_challenged_in_dialog_request_is_retried_with_the_next_cseq() {
-    for method in ["INVITE", "UPDATE", "INFO", "REFER", "MESSAGE"] {
+    for method in ["INVITE", "UPDATE", "INFO", "MESSAGE"] {
         let (mut world, invite, ok) = up();
         let mut number = 2;
         for status in [401, 407] {

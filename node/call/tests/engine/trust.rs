@@ -8,7 +8,7 @@ use holdline_sip::message::Message;
 
 use super::driver::{SDP, values};
 use super::registrar_world::*;
-use holdline_routing::{Routing, Trust};
+use holdline_routing::{Routing, TrunkRole, Trust};
 
 /// The caller's number, which must stay private.
 const NUMBER: &str = "4930555";
@@ -158,10 +158,11 @@ fn a_carrier_cannot_control_a_phone_and_privacy_lasts_for_the_whole_call() {
 
 /// Returns the URIs that the carrier receives for a phone's 302, blind transfer and attended
 /// transfer.
-fn directed(trust: Trust) -> [Option<String>; 3] {
+fn directed(role: TrunkRole, trust: Trust) -> [Option<String>; 3] {
     let mut world = World::new();
     Device::new().sign_in(&mut world);
     set_policy(&mut world, |trunk| {
+        trunk.role = role;
         trunk.policy.trust = trust;
         trunk.policy.refer = holdline_routing::ReferPolicy::Relay;
     });
@@ -198,12 +199,13 @@ fn directed(trust: Trust) -> [Option<String>; 3] {
 
 #[test]
 fn a_phone_can_refer_only_internal_trunks_to_a_number() {
-    let [moved, blind, attended] = directed(Trust::Trusted);
+    let [moved, blind, attended] = directed(TrunkRole::Carrier, Trust::Internal);
     assert_eq!(blind, None);
+    assert_eq!(directed(TrunkRole::Customer, Trust::Trusted)[1], None);
     assert_eq!(moved, Some(format!("<sip:{OURS}>")), "the switch forwards the call itself");
     let attended = attended.unwrap();
     assert!(attended.starts_with(&format!("<sip:{OURS}?Replaces=")), "{attended}");
-    let [_, referred @ ..] = directed(Trust::Internal);
+    let [_, referred @ ..] = directed(TrunkRole::Customer, Trust::Internal);
     for at_carrier in referred {
         assert!(
             at_carrier.as_ref().is_some_and(|at_carrier| at_carrier.contains("sip:+1900@")),
@@ -300,25 +302,15 @@ fn a_withheld_number_never_reaches_a_phone() {
 fn a_withheld_identity_is_sent_only_to_trunks_in_the_trust_domain() {
     let relayed = |trust: Trust| {
         let mut world = World::new();
-        set_policy(&mut world, |trunk| trunk.policy.trust = trust);
+        set_policy(&mut world, |trunk| {
+            trunk.role = TrunkRole::Customer;
+            trunk.policy.trust = trust;
+        });
         let fields = "P-Asserted-Identity: <tel:+1>\r\nPrivacy: id\r\n";
         let sent = receive(&mut world, CARRIER, &call("+49", "c1", fields));
         values(&sent[1].1, "P-Asserted-Identity").len()
     };
     assert_eq!([Trust::Untrusted, Trust::Trusted, Trust::Internal].map(relayed), [0, 1, 1]);
-}
-
-#[test]
-fn a_trunk_cannot_call_another_tenants_users_without_transit() {
-    let mut world = World::new();
-    Device::new().sign_in(&mut world);
-    set_policy(&mut world, |trunk| trunk.tenant = "other".into());
-    assert_eq!(rings(&mut world, "c1"), "403");
-    set_policy(&mut world, |trunk| {
-        trunk.tenant = "other".into();
-        trunk.policy.transit = vec!["acme".into()];
-    });
-    assert_eq!(rings(&mut world, "c2"), format!("{PHONE} sip:alice@{PHONE} 0"));
 }
 
 /// Alice calls bob, who belongs to `tenant`. Returns whether the target of his 302 and of his REFER

@@ -92,7 +92,7 @@ const KEPT: [&str; 19] = [
     ".trunks",
     ".group",
     ".tenant",
-    ".transit",
+    ".role",
     ".at",
     "_at",
     ".transport",

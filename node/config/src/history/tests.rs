@@ -6,12 +6,14 @@ const TEXT: &str = r#"# ours
 name = "a"
 address = "192.0.2.7:5060" # the old one
 tenant = "acme"
+role = "carrier"
 credentials = { username = "u", password = "hunter2" }
 
 [[trunk]]
 name = "b"
 address = "192.0.2.8:5060"
 tenant = "acme"
+role = "carrier"
 
 [[tenant]]
 name = "acme"

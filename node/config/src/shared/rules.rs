@@ -34,10 +34,10 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
         /// A rule for the calling number in From, P-Asserted-Identity, P-Preferred-Identity and
         /// Remote-Party-ID.
         caller: ty::tables(read_number_rule).length(0..=MAX_RULES), or_default();
-        /// The allowed caller IDs. `"owned"` stands for the tenant's numbers in the number table.
-        /// Any other is replaced by `default_caller_id`. Without that key, the call is rejected with
-        /// 403 or, in outbound rules, the trunk is skipped.
-        caller_ids: number_patterns(), defaults_to("all");
+        /// The allowed caller IDs. `"owned"` stands for the tenant's numbers in the number table and
+        /// on routes to its trunks, and `"*"` for all. Any other is replaced by `default_caller_id`.
+        /// Without that key, the call is rejected with 403 or, in outbound rules, the trunk is skipped.
+        caller_ids: number_patterns(), defaults_to("`[\"owned\"]` for calls from a customer's trunk or with `default_caller_id`, else all");
         /// The number that replaces a caller ID that is not in `caller_ids`.
         default_caller_id: ty::text("string", parse_caller_id);
         /// A header rule for the initial INVITE. Rules are applied in order. Each has either `set`
@@ -59,13 +59,6 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
         /// a call wins. Not allowed in outbound rules.
         max_duration_s: ty::seconds(1..=7 * 86_400);
     }
-    if table.has("default_caller_id") && !table.has("caller_ids") {
-        let fix = "list the allowed numbers in caller_ids, or use [] to replace every caller ID";
-        table.error(
-            "default_caller_id",
-            invalid("\"default_caller_id\" requires \"caller_ids\"", fix),
-        );
-    }
     if stage == RuleStage::Outbound && table.has("max_duration_s") {
         let problem = "the maximum duration cannot depend on the outbound trunk";
         table.error(
@@ -78,7 +71,8 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
         to: to_host.or_else(|| host.clone()),
         asserted: pai_host.or(host),
     };
-    let caller_ids = caller_ids.map(NumberSet::from_iter);
+    let owned = || default_caller_id.as_ref().map(|_| vec![Rules::OWNED.to_owned()]);
+    let caller_ids = caller_ids.or_else(owned).map(NumberSet::from_iter);
     Some(Rules {
         callee,
         caller,

@@ -76,7 +76,7 @@ pub(super) fn read_trunk(table: &Table<'_>) -> Option<TrunkStir> {
         verify: ty::choice(policies), or(VerifyPolicy::Off);
         /// The strongest attestation with which calls from the trunk are signed. With `A`, a call
         /// from a number that the trunk's tenant does not own gets B.
-        attestation: ty::choice(Attestation::ALL.map(|level| (level.as_str(), level))), defaults_to("`\"C\"` with `sign` or `verify`, otherwise `\"A\"`");
+        attestation: ty::choice(Attestation::ALL.map(|level| (level.as_str(), level))), defaults_to("`\"C\"` for a carrier and with `sign` or `verify`, otherwise `\"A\"`");
     }
     Some(TrunkStir { sign, verify, attestation })
 }

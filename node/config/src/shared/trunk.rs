@@ -118,7 +118,7 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
     keys! { table:
         /// The trunk's name, as it appears in routes, CDRs and metrics. `users` is reserved.
         name: ty::text("name", parse_name), required();
-        /// The tenant that calls from this trunk belong to.
+        /// The tenant that calls from this trunk belong to. A carrier needs none.
         tenant: ty::name(), or("default".into());
         /// What the trunk is to us. Calls from a `carrier` reach only our own numbers. Calls from a
         /// `customer` also reach the carriers of its routes, and present only its own numbers.
@@ -146,17 +146,14 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
         /// How calls from the trunk are authenticated. All listed methods must succeed.
         /// `certificate` needs `sip.tls.verify_client` in the node files.
         auth: ty::list(ty::choice(AuthMethod::ALL)).non_empty(), defaults_to("`[\"source\"]`");
-        /// The other tenants whose users and trunks this trunk may call. `"*"` allows all. Other
-        /// calls across tenants are rejected with 403.
-        transit: ty::list(ty::text("name", parse_transit)), or_default();
         /// The application that receives all calls from the trunk, except emergency calls.
         application: ty::reference("application", applications);
-        /// The trunk's place in the trust domain (RFC 3325). By default its asserted identities
-        /// are accepted and it receives private identities. `false` disables both. `true` also
-        /// sends it the identity of a calling user and lets it refer phones.
-        trusted: ty::boolean(), defaults_to("unset");
-        /// The trunk is the voicemail server for the users of its tenant and of those in `transit`.
-        /// Their phones' subscriptions for message waiting go to it.
+        /// The trunk's place in the trust domain (RFC 3325). By default a carrier's asserted
+        /// identities are accepted and it receives private identities. `false` disables both. `true`
+        /// enables both, sends it the identity of a calling user and lets it refer phones.
+        trusted: ty::boolean(), defaults_to("`false` for a customer");
+        /// The trunk is the voicemail server for the users of its tenant or, if it is a carrier
+        /// without a tenant, for all users. Their phones' subscriptions for message waiting go to it.
         voicemail: ty::boolean(), or(false);
         /// Health-check the trunk with OPTIONS pings, as configured in `[probe]`.
         probe: ty::boolean(), or(false);
@@ -217,7 +214,7 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
         /// STIR/SHAKEN signing and verification. See `docs/how-to/stir-shaken.md`.
         stir: ty::table(super::stir::read_trunk), or_default();
         /// Rules for calls from the trunk, applied before routing. Use them to normalize numbers to
-        /// E.164.
+        /// E.164. For a customer, `caller_ids` is `["owned"]` by default.
         inbound: rules::ty(RuleStage::Inbound), or_default();
         /// Rules for calls to the trunk, applied after the rules of the route.
         outbound: rules::ty(RuleStage::Outbound), or_default();
@@ -261,9 +258,9 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
     let implied_role = if table.has("tenant") { TrunkRole::Customer } else { TrunkRole::Carrier };
     let role = role.unwrap_or(implied_role);
     let trust = match trusted {
-        None => Trust::Trusted,
+        None if role == TrunkRole::Carrier => Trust::Trusted,
         Some(true) => Trust::Internal,
-        Some(false) => Trust::Untrusted,
+        None | Some(false) => Trust::Untrusted,
     };
     let listed = sources.iter().flatten();
     let is_for_any_port = |block| listed.clone().any(|source| *source == (block, None));
@@ -299,12 +296,11 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
             alive,
             relocation_rate: relocations_per_second,
             trust,
-            transit,
             application,
             media,
-            stir,
+            stir: super::role::stir(role, stir),
             is_voicemail: voicemail,
-            inbound,
+            inbound: super::role::screening(role, inbound),
             outbound,
         },
         tls: TrunkTls { server, identity: tls_certificate.zip(tls_key) },
@@ -423,10 +419,6 @@ fn parse_name(text: &str) -> Result<Name, InvalidValue> {
         return Err(invalid(problem, "choose another name"));
     }
     ty::parse_name(text)
-}
-
-fn parse_transit(text: &str) -> Result<Name, InvalidValue> {
-    if text == "*" { Ok(text.into()) } else { ty::parse_name(text) }
 }
 
 fn parse_server_name(text: &str) -> Result<String, InvalidValue> {

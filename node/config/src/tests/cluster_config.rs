@@ -499,10 +499,44 @@ fn the_local_side_and_the_pins_of_a_trunk_are_validated() {
 }
 
 #[test]
-fn a_trunk_that_reaches_no_other_gets_a_warning_unless_it_has_transit() {
-    let trunk = "[[trunk]]\nname = 'b'\naddress = '127.0.0.99:5060'\ntenant = 'wholesale'\n";
-    let (_, warnings) = load_cluster(&format!("{VALID}{trunk}")).unwrap();
-    assert!(warnings[0].starts_with("calls from trunk \"b\" cannot reach"), "{warnings:?}");
-    let (_, warnings) = load_cluster(&format!("{VALID}{trunk}transit = ['acme']\n")).unwrap();
-    assert!(warnings.iter().all(|warning| !warning.contains("cannot reach")), "{warnings:?}");
+fn the_role_sets_a_trunks_trust_screening_and_attestation() {
+    use holdline_routing::{TrunkRole, Trust};
+    for (keys, role, trust, is_screened) in [
+        ("", TrunkRole::Carrier, Trust::Trusted, false),
+        ("tenant = 'acme'", TrunkRole::Customer, Trust::Untrusted, true),
+        ("role = 'customer'", TrunkRole::Customer, Trust::Untrusted, true),
+        ("tenant = 'acme'\nrole = 'carrier'", TrunkRole::Carrier, Trust::Trusted, false),
+        (
+            "tenant = 'acme'\ninbound.caller_ids = ['*']",
+            TrunkRole::Customer,
+            Trust::Untrusted,
+            false,
+        ),
+        ("inbound.default_caller_id = '+4930'", TrunkRole::Carrier, Trust::Trusted, true),
+    ] {
+        let text = format!("{ROLES}{keys}\n");
+        let trunk = load_cluster(&text).unwrap().0.trunks.remove(0);
+        assert_eq!((trunk.role, trunk.policy.trust), (role, trust), "{keys}");
+        assert_eq!(trunk.policy.inbound.caller_ids.is_some(), is_screened, "{keys}");
+        assert_eq!(trunk.policy.stir.attestation.is_some(), role == TrunkRole::Carrier, "{keys}");
+    }
+}
+
+const ROLES: &str = "[[tenant]]\nname = 'acme'\n[[trunk]]\nname = 'b'\naddress = '127.0.0.99'\n";
+
+#[test]
+fn a_trunk_with_a_tenant_that_is_used_like_a_carrier_needs_a_role() {
+    let route = "[[route]]\nprefix = ''\ntrunks = ['b']\n";
+    for (more, needs_role) in [
+        (route.to_owned(), true),
+        (format!("{route}tenants = ['acme', 'default']"), true),
+        (format!("{route}tenants = ['acme']"), false),
+        (route.replace("''", "'+4930'"), false),
+        ("[[deck]]\nname = 'b'\ntrunks = ['b']".to_owned(), true),
+    ] {
+        let error = load_cluster(&format!("{ROLES}tenant = 'acme'\n{more}\n")).err();
+        let asks = error.is_some_and(|error| error.contains("set role = \"carrier\""));
+        assert_eq!(asks, needs_role, "{more}");
+        load_cluster(&format!("{ROLES}tenant = 'acme'\nrole = 'carrier'\n{more}\n")).unwrap();
+    }
 }

@@ -74,7 +74,9 @@ const fn kind(resource: Resource) -> (&'static str, ResourceKind) {
 /// Returns whether a key is shown even if it is not set.
 fn is_common(resource: Resource, key: &str) -> bool {
     let common: &[&str] = match resource {
-        Resource::Trunk => &["tenant", "address", "transport", "sources", "cps", "channels"],
+        Resource::Trunk => {
+            &["tenant", "role", "address", "transport", "sources", "cps", "channels"]
+        }
         Resource::Route => &["prefix", "trunks", "group", "priority"],
         Resource::Sink => &["type", "url", "username", "password", "secret", "token", "start"],
         Resource::Tenant => return key != "inbound" && !key.contains('.'),

@@ -84,6 +84,7 @@ fn list(user: &ConsoleUser, trunks: &[TrunkView], stats: Option<&StatsView>) -> 
                 @if user.identity.tenant.is_some() { (name) }
                 @else { a href=(stats_url(row.trunk)) { (name) } }
                 small { (row.trunk.address) }
+                small { (row.trunk.role) }
             }
         })
         .cell("State", |row, state| html! { (state) (causes(row.trunk)) })

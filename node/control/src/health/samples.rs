@@ -174,6 +174,7 @@ pub(crate) fn trunk(name: &str) -> TrunkStatus {
     TrunkStatus {
         name: Name::from(name),
         tenant: Name::from("default"),
+        role: holdline_routing::TrunkRole::Carrier,
         address: "127.0.0.1:5070".to_owned(),
         resolves_to: None,
         is_probed: true,

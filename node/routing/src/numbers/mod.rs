@@ -40,6 +40,8 @@ pub trait NumberContext {
     fn author_tenant(&self) -> Option<&str>;
     /// Returns the tenant of a user or trunk, if it exists.
     fn tenant_of(&self, target: &NumberTarget<'_>) -> Option<Name>;
+    /// Returns whether a target is a carrier's trunk.
+    fn is_carrier(&self, target: &NumberTarget<'_>) -> bool;
     /// Returns whether a tenant exists.
     fn has_tenant(&self, tenant: &str) -> bool;
 }
@@ -85,6 +87,8 @@ pub enum NumberCause {
     Duplicate(NumberRange, usize),
     #[error("{0} does not exist: add it first")]
     UnknownTarget(String),
+    #[error("{0} is a carrier: route the number to a customer's trunk, or forward it to a number")]
+    CarrierTarget(String),
     #[error("{0} does not belong to tenant {1:?}: a number routes only to its own tenant")]
     ForeignTarget(String, String),
     #[error("tenant {0:?} does not exist: correct the name, or add it with holdline tenant add")]
@@ -288,7 +292,11 @@ fn owner(
     // A tenant must not learn which users and trunks other tenants have.
     let found =
         context.tenant_of(target).filter(|tenant| author.is_none_or(|own| own == tenant.as_str()));
-    match (found, named) {
+    let is_carrier = context.is_carrier(target);
+    match (found.filter(|_| !is_carrier), named) {
+        (None, _) if is_carrier && author.is_none() => {
+            Err(NumberCause::CarrierTarget(target.to_string()))
+        }
         (None, _) => Err(NumberCause::UnknownTarget(shortened(&target.to_string()))),
         (Some(found), Some(named)) if found.as_str() != named => {
             Err(NumberCause::ForeignTarget(target.to_string(), shortened(named)))

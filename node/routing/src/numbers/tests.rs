@@ -6,6 +6,10 @@ use super::*;
 struct Tenants(Option<&'static str>);
 
 impl NumberContext for Tenants {
+    fn is_carrier(&self, target: &NumberTarget<'_>) -> bool {
+        target.to_string() == "trunk:upstream"
+    }
+
     fn author_tenant(&self) -> Option<&str> {
         self.0
     }
@@ -64,6 +68,7 @@ fn a_bad_row_rejects_the_file_and_names_its_line() {
         ("+4960101,,acme", "line 3: \"acme\" is invalid: expected user:"),
         ("+49601XX,,trunk:acme", "line 3: +4960100 is also on line 1"),
         ("+4960101,,trunk:gone", "line 3: trunk:gone does not exist"),
+        ("+4960101,,trunk:upstream", "line 3: trunk:upstream is a carrier"),
         ("+4960101,beta,trunk:acme", "line 3: trunk:acme does not belong to tenant \"beta\""),
         ("+4960101,acne,number:+4970100", "line 3: tenant \"acne\" does not exist"),
         ("+4960101,,number:+4970100", "line 3: +4960101 needs a tenant"),

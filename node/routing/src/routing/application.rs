@@ -8,7 +8,7 @@ use holdline_model::{Name, Target};
 use holdline_sip::message::Uri;
 
 use super::{Routing, ScreenedCall, Trunk};
-use crate::{RouteBy, Rules, Steps, TrunkAddress};
+use crate::{CallOrigin, RouteBy, Rules, Steps, TrunkAddress};
 
 /// A configured application.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +54,8 @@ impl Routing {
         call.route_by = Some(RouteBy::Application(name));
     }
 
-    /// Returns the trunk of `tenant` whose address has the host of `uri`, and its port if it has one.
+    /// Returns the customer trunk of `tenant` whose address has the host of `uri`, and its port if
+    /// it has one.
     #[must_use]
     pub fn trunk_at(&self, tenant: &Name, uri: &Uri<'_>) -> Option<&Trunk> {
         let is_at = |trunk: &&Trunk| match &trunk.address {
@@ -67,11 +68,11 @@ impl Routing {
                     && uri.port.zip(name.port).is_none_or(|(named, own)| named == own)
             }
         };
-        self.trunks.iter().filter(|trunk| trunk.tenant == *tenant).find(is_at)
+        self.trunks.iter().filter(|trunk| trunk.is_customer_of(tenant)).find(is_at)
     }
 
-    /// Returns whether a number, in the format of the tenant's users, is the tenant's in the number
-    /// table, or is among the inbound caller IDs of its users or of one of its trunks.
+    /// Returns whether a number, in the format of the tenant's users, is the tenant's by the number
+    /// table or a route, or is among the inbound caller IDs of its users or of one of its trunks.
     #[must_use]
     pub fn has_number(&self, tenant: &Name, number: &str, table: &NumberTable) -> bool {
         let of_users = self.inbound_rules(Target::USERS, tenant);
@@ -80,8 +81,10 @@ impl Routing {
             rules.caller_ids.as_ref().is_some_and(|numbers| numbers.contains(&number))
                 || rules.default_caller_id.as_deref() == Some(&*number)
         };
-        let mut trunks = self.trunks.iter().filter(|trunk| trunk.tenant == *tenant);
-        table.owns(tenant, &number)
+        let mut trunks = self.trunks.iter().filter(|trunk| trunk.belongs_to(tenant));
+        let routed = Some(&self.routed_numbers);
+        let origin = CallOrigin { tenant, numbers: Some(table), routed, ..CallOrigin::default() };
+        origin.owns(&number)
             || is_listed(of_users)
             || trunks.any(|trunk| is_listed(&trunk.policy.inbound))
     }

@@ -2,10 +2,10 @@
 //! or an application.
 //!
 //! The table takes precedence over routes. Its numbers are public, so every trunk and user may call
-//! them, regardless of `transit`.
+//! them.
 //!
-//! Invariant: a number reaches only a user, trunk or application of the tenant that owns it, and that
-//! tenant pays for forwarding it to a number outside the table.
+//! Invariant: a number reaches only a user, customer trunk or application of the tenant that owns
+//! it, and that tenant pays for forwarding it to a number outside the table.
 
 use holdline_model::number::{NumberEntry, NumberTable, NumberTarget, PhoneNumber};
 use holdline_model::{Aor, Cause, DialedNumber, EndReason, Name, Target};
@@ -37,8 +37,8 @@ impl ScreenedCall {
     /// Returns the origin by which the call is routed.
     #[must_use]
     pub fn routed<'a>(&'a self, origin: CallOrigin<'a>) -> CallOrigin<'a> {
-        let tenant = self.payer().map_or(origin.tenant, Name::as_str);
-        CallOrigin { tenant, route_by: self.route_by.as_ref(), ..origin }
+        let origin = CallOrigin { route_by: self.route_by.as_ref(), ..origin };
+        self.payer().map_or(origin, |payer| origin.forwarded_by(payer))
     }
 
     /// Returns the tenant that the call belongs to, if that is not determined by its caller.
@@ -98,10 +98,12 @@ impl Routing {
             return;
         }
         let origin = call.routed(*origin);
-        let route = self.routes_of(&called).map(|resolved| &resolved.route).find(|route| {
-            route.when.unmet(&origin).is_none()
-                && (route.application.is_none() || !call.is_emergency)
-        });
+        let routes = self
+            .routes_of(&called)
+            .filter(|resolved| resolved.route.application.is_none() || !call.is_emergency);
+        let route = self.first_open(routes, &called, &origin).map(|resolved| &resolved.route);
+        let is_public =
+            call.is_emergency || route.is_some_and(|route| self.is_public(route, &origin));
         if let Some((route, name)) =
             route.and_then(|route| Some((route, route.application.clone()?)))
         {
@@ -112,7 +114,8 @@ impl Routing {
         {
             steps.record(|| format!("{called} matches route \"{}\" to user {aor}", route.id()));
             let is_pbx = route.is_pbx.unwrap_or(called != route.prefix);
-            call.route_by = Some(RouteBy::User(UserDestination { aor, owner: None, is_pbx }));
+            let user = UserDestination { aor, owner: None, is_pbx, is_public };
+            call.route_by = Some(RouteBy::User(user));
         }
     }
 
@@ -139,12 +142,13 @@ impl Routing {
                 let aor = name.parse().map_err(|_| unassigned())?;
                 let owner = Some(tenant.into());
                 let is_pbx = matches!(target, NumberTarget::Pbx(_));
-                call.route_by = Some(RouteBy::User(UserDestination { aor, owner, is_pbx }));
+                let user = UserDestination { aor, owner, is_pbx, is_public: true };
+                call.route_by = Some(RouteBy::User(user));
             }
             NumberTarget::Trunk(name) => {
                 let trunk = self.trunk(&Name::from(&**name));
                 let trunk =
-                    trunk.filter(|trunk| trunk.tenant.as_str() == tenant).ok_or_else(unassigned)?;
+                    trunk.filter(|trunk| trunk.is_customer_of(tenant)).ok_or_else(unassigned)?;
                 call.route_by = Some(RouteBy::Trunk(trunk.name.clone()));
             }
             NumberTarget::Application(name) => {
@@ -159,9 +163,7 @@ impl Routing {
                 steps.record(|| format!("the call to {next} belongs to tenant {tenant}"));
                 let off_net = Some((number, tenant.into()));
                 call.forward = Some(Forward { uri: forwarded(uri, *next), off_net });
-                // The owner has chosen this number, not the trunk that the call came from.
-                let owner = CallOrigin { tenant, trunk: Target::USERS, ..*origin };
-                self.check_barring(&next.to_string(), &owner)?;
+                self.check_barring(&next.to_string(), &origin.forwarded_by(tenant))?;
             }
         }
         Ok(())

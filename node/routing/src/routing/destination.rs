@@ -14,7 +14,7 @@ use super::{
     FoundRoute, InboundCall, Policy, Routing, SaleRequest, Selector, Trunk, TrunkChoice,
     TrunkRequest,
 };
-use crate::{CallOrigin, RouteBy, Rules, Steps};
+use crate::{CallOrigin, Rules, Steps};
 
 /// The first destination of a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +49,7 @@ impl Routing {
                 .and_then(|decision| Some(decision.verification.as_ref()?.result))
                 .unwrap_or_default(),
             numbers: Some(numbers),
+            routed: Some(&self.routed_numbers),
             route_by: None,
         };
         let is_to_user = cdr.trunk_out.as_deref() == Some(users);
@@ -86,7 +87,6 @@ impl Routing {
             call_id: &cdr.caller_call_id,
             source: nowhere.ip(),
             local: nowhere,
-            from: from.filter(|from| screened.is_paid_by(&from.tenant)),
             is_emergency: screened.is_emergency,
             origin: screened.routed(origin),
         };
@@ -105,8 +105,8 @@ impl Routing {
         call: u64,
     ) -> Destination {
         let is_internal = || {
-            matches!(request.origin.route_by, Some(RouteBy::Trunk(name))
-                if self.trunk(name).is_some_and(|trunk| trunk.tenant.as_str() == request.origin.tenant))
+            let mut trunks = self.members(found.group);
+            trunks.all(|trunk| trunk.is_customer_of(request.origin.tenant))
         };
         let sale = SaleRequest {
             number: &called,

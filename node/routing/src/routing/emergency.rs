@@ -38,11 +38,16 @@ impl Routing {
         let Some(number) = Dialled::of(uri).map(|dialled| dialled.number()) else {
             return is_sos(uri);
         };
+        self.is_listed_emergency(&number) || has_route(&number)
+    }
+
+    /// Returns whether a number is an emergency number whichever route it takes.
+    pub(super) fn is_listed_emergency(&self, number: &str) -> bool {
         let mut listed = self.emergency_numbers.iter().map(String::as_str).chain(EMERGENCY_NUMBERS);
         listed.any(|pattern| match pattern.strip_suffix('*') {
-            Some(prefix) => covers(prefix, &number),
+            Some(prefix) => covers(prefix, number),
             None => number == pattern,
-        }) || has_route(&number)
+        })
     }
 
     /// Returns the number to dial for `urn:service:sos`, preferring one that has an emergency
@@ -62,7 +67,7 @@ impl Routing {
 
 impl Route {
     /// Longer numbers also take the route, but as ordinary calls.
-    fn is_emergency(&self, number: &str) -> bool {
+    pub(super) fn is_emergency(&self, number: &str) -> bool {
         self.emergency && !number.is_empty() && number == self.prefix
     }
 }

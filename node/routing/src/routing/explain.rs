@@ -23,14 +23,19 @@ impl Selector {
             let Some((found, _)) = routing.find(request.uri, &request.origin) else { return };
             return self.explain_trunks(routing, names, found, request, steps);
         }
+        let taken = routing.route_of(&number, &request.origin).map(|resolved| resolved.route.id());
         for ResolvedRoute { route, .. } in routing.routes_of(&number) {
+            if taken == Some(route.id()) {
+                break;
+            }
             if request.is_emergency && route.application.is_some() {
                 continue;
             }
-            let Some(unmet) = route.when.unmet(&request.origin) else { break };
-            steps.record(|| {
-                format!("route {} is skipped: it applies to other {unmet}", called(route))
-            });
+            let why = match route.when.unmet(&request.origin) {
+                Some(unmet) => format!("it applies to other {unmet}"),
+                None => out_of_reach(routing, request).to_owned(),
+            };
+            steps.record(|| format!("route {} is skipped: {why}", called(route)));
         }
         let Some((found, _)) = routing.find(request.uri, &request.origin) else { return };
         let route = found.route;
@@ -79,8 +84,8 @@ impl Selector {
                 routing.exclusion(found.route, trunk, &rated, request),
                 health.map(|health| &health.state),
             ) {
-                (Some(Exclusion::Transit), _) => {
-                    "belongs to another tenant that is not listed in `transit`"
+                (Some(Exclusion::Reach), _) => {
+                    &format!("is skipped: {}", out_of_reach(routing, request))
                 }
                 (Some(Exclusion::Ambiguous), _) => {
                     "is skipped: a carrier could read this number in more than one way"
@@ -135,6 +140,13 @@ impl Selector {
                 number = new;
             }
         }
+    }
+}
+
+fn out_of_reach(routing: &Routing, request: &TrunkRequest<'_>) -> &'static str {
+    match routing.is_carrier(request.origin.trunk) {
+        true => "a carrier reaches another only if the route names it in `from_trunks`",
+        false => "a route for every number leads to another tenant only if it names the caller",
     }
 }
 

@@ -36,6 +36,9 @@ pub struct ScreenedCall {
     pub is_emergency: bool,
     /// The cause, if the call is rejected.
     pub rejection: Option<Cause>,
+    /// Whether `rejection` holds only if the call leaves the caller's tenant, because it is for a
+    /// caller ID that is meaningful inside it.
+    pub may_stay_inside: bool,
     /// Set by [`Routing::deliver`] if the number table forwards the call to another number.
     pub forward: Option<Forward>,
     /// What routes the call, if not the called number.
@@ -135,16 +138,39 @@ impl Routing {
                 let origin = CallOrigin { caller: &caller, ..origin };
                 self.barrings.iter().find(|barring| barring.bars(&origin, called))
             });
+        let may_stay_inside = shown.is_none()
+            && barring.is_none()
+            && is_extension(&rules.translated_caller(received))
+            && !self.is_carrier(origin.trunk);
         let mut rejection = match shown {
             Some(_) => barring.map(|barring| barring.cause()),
-            None => Some(
-                EndReason::CallerIdNotAllowed
-                    .cause_with(403, format_args!("{received} from {}", origin.trunk)),
-            ),
+            None => Some(Self::foreign_caller_id(received, origin.trunk)),
         };
         if let Some(cause) = rejection.take_if(|_| is_emergency) {
             steps.record(|| format!("emergency call allowed despite: {}", cause.text));
         }
-        ScreenedCall { is_emergency, uri, caller, rejection, ..ScreenedCall::default() }
+        ScreenedCall {
+            is_emergency,
+            uri,
+            caller,
+            rejection,
+            may_stay_inside,
+            ..ScreenedCall::default()
+        }
+    }
+
+    /// Returns the cause for a call from `trunk` that may not present `number`.
+    #[must_use]
+    pub fn foreign_caller_id(number: &str, trunk: &str) -> Cause {
+        EndReason::CallerIdNotAllowed.cause_with(403, format_args!("{number} from {trunk}"))
     }
 }
+
+/// Returns whether a caller ID is an extension or a name, and cannot pass for a public number.
+#[must_use]
+pub fn is_extension(caller: &str) -> bool {
+    let digits = caller.chars().filter(|character| character.is_numeric()).count();
+    digits <= MAX_EXTENSION_DIGITS && !caller.starts_with('+')
+}
+
+const MAX_EXTENSION_DIGITS: usize = 5;

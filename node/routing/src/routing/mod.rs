@@ -24,6 +24,7 @@ mod outbound;
 mod parameters;
 mod policy;
 mod portability;
+mod reach;
 mod route;
 mod sale;
 mod select;
@@ -43,7 +44,7 @@ use rand::SeedableRng as _;
 use rand_xoshiro::SplitMix64;
 
 use crate::sender::Sender;
-use crate::{Barring, CallOrigin, Names, RouteBy, Rules, TrunkAddress};
+use crate::{Barring, CallOrigin, Names, RouteBy, RoutedNumbers, Rules, TrunkAddress};
 
 pub use account::{AccountHeader, TrunkAccount};
 pub use application::ApplicationRoute;
@@ -54,7 +55,7 @@ pub use emergency::EMERGENCY_NUMBERS;
 pub use error::RoutingError;
 pub use group::{GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
 pub use holdline_model::{Cidr, DialogKeepalive, InvalidCidr, Trust};
-pub use inbound::{InboundCall, ScreenedCall};
+pub use inbound::{InboundCall, ScreenedCall, is_extension};
 pub use policy::{
     DiversionPolicy, PeerSecret, RedirectPolicy, ReferPolicy, TrunkAuth, TrunkCredentials,
     TrunkPolicy, TrunkSecret,
@@ -81,6 +82,7 @@ pub struct Routing {
     routes: Vec<ResolvedRoute>,
     /// Indexes into `routes`, by prefix.
     by_prefix: BTreeMap<String, Vec<usize>>,
+    routed_numbers: RoutedNumbers,
     /// The route of the calls that go directly to a trunk. It has no rules.
     direct: Route,
     applications: BTreeMap<Name, ApplicationRoute>,
@@ -176,7 +178,7 @@ impl Routing {
         let has_rules = of_trunks
             .chain(resolved.iter().map(|resolved| &resolved.route.rules))
             .any(|rules| rules != Rules::NONE);
-        Ok(Self {
+        let routing = Self {
             trunks: trunks.into_iter().map(media::with_source_networks).collect(),
             groups: resolved_groups,
             routes: resolved,
@@ -184,7 +186,8 @@ impl Routing {
             direct: Route { name: Some("(number table)".into()), ..Route::default() },
             has_rules,
             ..Self::default()
-        })
+        };
+        Ok(routing.with_routed_numbers())
     }
 
     /// Sets the barring rules. The first rule that matches a call rejects it.
@@ -270,19 +273,11 @@ impl Routing {
         }
     }
 
-    /// Returns true if routes lead to other trunks, but calls from this trunk may use none of them.
-    /// A trunk with `transit` is not confined: it can reach those tenants' users and numbers.
+    /// Returns whether a party may set parameters such as `rn`, which override the dialed number.
     #[must_use]
-    pub fn is_confined(&self, name: &Name) -> bool {
-        let from = self.trunk(name).filter(|trunk| trunk.policy.transit.is_empty());
-        let Some(from) = from else { return false };
-        let groups = self.routes.iter().filter_map(|route| self.groups.get(route.group));
-        let members = groups.flat_map(|group| group.tiers.iter().flatten());
-        let mut others = members
-            .filter_map(|member| self.trunks.get(member.trunk))
-            .filter(|trunk| trunk.name != from.name)
-            .peekable();
-        others.peek().is_some() && !others.any(|trunk| from.reaches(&trunk.tenant))
+    pub fn is_network(&self, party: &str) -> bool {
+        let trunk = self.trunks.iter().find(|trunk| trunk.name.as_str() == party);
+        trunk.is_some_and(|trunk| trunk.policy.trust != Trust::Untrusted)
     }
 
     /// Returns the trunk whose destination is this transport and address.
@@ -404,12 +399,11 @@ impl Routing {
         positions.filter_map(|position| self.routes.get(*position))
     }
 
-    /// Returns the first route that matches. Those to applications are left to [`Routing::deliver`],
+    /// Returns the route that a call takes. Those to applications are left to [`Routing::deliver`],
     /// so an emergency call skips them.
     fn route_of(&self, number: &str, origin: &CallOrigin<'_>) -> Option<&ResolvedRoute> {
-        let mut routes =
-            self.routes_of(number).filter(|resolved| resolved.route.application.is_none());
-        routes.find(|resolved| resolved.route.when.unmet(origin).is_none())
+        let routes = self.routes_of(number).filter(|resolved| resolved.route.application.is_none());
+        self.first_open(routes, number, origin)
     }
 
     fn dialled<'a>(&'a self, request_uri: &'a str, origin: &CallOrigin<'_>) -> Option<Dialled<'a>> {

@@ -2,14 +2,14 @@
 
 use holdline_model::Target;
 
-use super::{Route, Routing, Trunk, TrunkRequest, with_number};
+use super::{Route, Routing, Trunk, TrunkRequest, TrunkRole, with_number};
 use crate::{RouteBy, RuleStage, Rules};
 
 /// The reason why a trunk of the route cannot carry a call, regardless of its health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Exclusion {
-    /// The trunk belongs to another tenant.
-    Transit,
+    /// The caller may not reach the trunk.
+    Reach,
     /// It is a carrier, and could read the called number in more than one way.
     Ambiguous,
     /// Its rules or the route's turn the called number into a barred one.
@@ -54,8 +54,8 @@ impl Routing {
         let is_direct = matches!(request.origin.route_by, Some(RouteBy::Trunk(_)));
         if request.is_emergency {
             None
-        } else if !is_direct && request.from.is_some_and(|from| !from.reaches(&trunk.tenant)) {
-            Some(Exclusion::Transit)
+        } else if !is_direct && !self.reaches(&request.origin, route, trunk) {
+            Some(Exclusion::Reach)
         } else if let Some(misdialed) = self.misdialed(route, trunk, called, request) {
             Some(misdialed)
         } else if let Some(unrated) = self.unrated(trunk, number, &request.origin) {
@@ -83,7 +83,16 @@ impl Routing {
     pub fn redirected_to(&self, mut target: Target, request: &TrunkRequest<'_>) -> Option<Target> {
         let trunk = self.trunk(&target.trunk)?;
         let none = Route::default();
-        let route = self.route(request.uri, &request.origin).unwrap_or(&none);
+        let found = self.find(request.uri, &request.origin).map(|(found, _)| found);
+        let route = found.map_or(&none, |found| found.route);
+        // A route opens the way to its own trunks, and from one carrier to any other.
+        let leads_there = |member: &Trunk| {
+            member.name == trunk.name || [member.role, trunk.role] == [TrunkRole::Carrier; 2]
+        };
+        let is_routed = found.is_some_and(|found| self.members(found.group).any(leads_there));
+        if !(is_routed || request.is_emergency || self.reaches(&request.origin, &none, trunk)) {
+            return None;
+        }
         let number = self.dialled(request.uri, &request.origin).map(|dialled| dialled.number());
         let called = number.as_deref().unwrap_or_default();
         if callee_rules(route, trunk, request).any(|(_, rules)| !rules.callee.is_empty()) {

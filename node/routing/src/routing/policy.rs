@@ -13,7 +13,7 @@ use holdline_sip::digest::{Algorithm, Algorithms, Credentials, ha1};
 use crate::{Rules, TrunkLocal, TrunkStir};
 
 /// Per-trunk settings. By default a trunk is identified by source address, needs no credentials, is
-/// trusted, and can call only within its tenant.
+/// trusted, and may present any number. The configuration has stricter defaults for a customer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrunkPolicy {
     /// How calls from the trunk are authenticated.
@@ -46,8 +46,6 @@ pub struct TrunkPolicy {
     pub relocation_rate: Option<NonZeroU32>,
     /// Whether caller identity is accepted from the trunk and disclosed to it.
     pub trust: Trust,
-    /// Other tenants whose users and trunks this trunk may call. `*` means all.
-    pub transit: Vec<Name>,
     /// The application that receives all calls from the trunk, except emergency calls.
     pub application: Option<Name>,
     /// The relay, SRTP, codec and DTMF settings. A routing table adds the trunk's sources to their
@@ -55,7 +53,7 @@ pub struct TrunkPolicy {
     pub media: Arc<MediaPolicy>,
     /// STIR/SHAKEN signing and verification.
     pub stir: TrunkStir,
-    /// Whether the trunk takes subscriptions for the mailboxes of the users that it may call.
+    /// Whether the trunk takes subscriptions for the mailboxes of the users that it serves.
     pub is_voicemail: bool,
     /// Rules for calls from the trunk, applied before routing.
     pub inbound: Rules,

@@ -95,7 +95,7 @@ impl Selector {
             TrunkChoice::Targets(targets) => targets.as_slice(),
             // The rates of the called number do not apply if it is ported.
             TrunkChoice::Rejected(_) | TrunkChoice::AllDown { .. } => &[],
-            TrunkChoice::NoRoute | TrunkChoice::NoTransit | TrunkChoice::NotSecure => {
+            TrunkChoice::NoRoute | TrunkChoice::NotSecure => {
                 return choice;
             }
         };

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdline_model::{Cause, Currency, EndReason, Name, Pricing, Trust};
+use holdline_model::{Cause, Currency, EndReason, Pricing};
 
 use super::outbound::Exclusion;
 use super::{RateDeck, Routing, Trunk, TrunkRequest};
@@ -53,28 +53,6 @@ impl Routing {
     #[must_use]
     pub fn currency_of(&self, tenant: &str) -> Option<Currency> {
         self.sell_terms.get(tenant)?.currency
-    }
-
-    /// Returns whether `tenant` would get a call for free by referring or redirecting the party `to`.
-    /// A carrier places that call itself, on our account. Only the tenant's own inside trunk is known
-    /// not to be a carrier.
-    #[must_use]
-    pub fn avoids_price(&self, tenant: &Name, to: &Name) -> bool {
-        let is_own =
-            |trunk: &Trunk| trunk.tenant == *tenant && trunk.policy.trust == Trust::Internal;
-        self.sell_terms.contains_key(tenant.as_str())
-            && self.trunk(to).is_some_and(|trunk| !is_own(trunk))
-    }
-
-    /// Returns whether a party may set parameters such as `rn`, which override the dialed number. A
-    /// customer pays by the dialed number, so its trunk must be trusted explicitly.
-    #[must_use]
-    pub fn is_network(&self, party: &Name) -> bool {
-        self.trunk(party).is_some_and(|trunk| match trunk.policy.trust {
-            Trust::Internal => true,
-            Trust::Trusted => !self.sell_terms.contains_key(trunk.tenant.as_str()),
-            Trust::Untrusted => false,
-        })
     }
 
     /// Returns how a call is priced, and the cause if it must be rejected.

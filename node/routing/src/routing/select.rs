@@ -33,8 +33,6 @@ pub struct TrunkRequest<'a> {
     pub source: IpAddr,
     /// Our address for the outbound leg.
     pub local: SocketAddr,
-    /// The inbound trunk. `None` for a call from a user.
-    pub from: Option<&'a Trunk>,
     /// Whether this is an emergency call, as decided by [`Routing::screen`].
     pub is_emergency: bool,
     /// The call's origin, with the calling number after the inbound rules.
@@ -46,10 +44,8 @@ pub struct TrunkRequest<'a> {
 pub enum TrunkChoice {
     /// The targets in failover order. Never empty.
     Targets(Vec<Target>),
-    /// No route matches the number.
+    /// No route that the caller may take matches the number.
     NoRoute,
-    /// All trunks of the route belong to tenants that the inbound trunk may not call.
-    NoTransit,
     /// The call is to a `sips:` URI, and the route has no TLS trunk.
     NotSecure,
     /// All trunks are down or disabled, and none is to be tried anyway.
@@ -145,10 +141,10 @@ impl Selector {
         if let Some(first) = usable.first() {
             *self.given.entry(first.name.clone()).or_default() += 1;
         }
-        let author = match request.from {
+        let author = match routing.is_network(request.origin.trunk) {
             _ if is_emergency => Author::Emergency,
-            Some(from) if routing.is_network(&from.name) => Author::Network,
-            Some(_) | None => Author::Subscriber,
+            true => Author::Network,
+            false => Author::Subscriber,
         };
         let [of_user, of_uri] = parameters::for_trunk(request.uri, author);
         let user = dialled.with_parameters(found.route.strip, &of_user);
@@ -183,7 +179,7 @@ impl Selector {
         local: SocketAddr,
     ) -> Vec<Target> {
         let serves = |trunk: &&Trunk| {
-            trunk.policy.is_voicemail && trunk.reaches(tenant) && !self.is_excluded(&trunk.name)
+            trunk.policy.is_voicemail && trunk.serves(tenant) && !self.is_excluded(&trunk.name)
         };
         let trunks: Vec<&Trunk> = routing.trunks.iter().filter(serves).collect();
         self.targets(&trunks, user, local, names)
@@ -199,17 +195,11 @@ impl Selector {
     ) -> Result<Vec<&'a Trunk>, TrunkChoice> {
         let is_emergency = request.is_emergency;
         let exclusion = |trunk: &Trunk| routing.exclusion(found.route, trunk, number, request);
-        let mut members = found
-            .group
-            .tiers
-            .iter()
-            .flatten()
-            .filter_map(|member| routing.trunks.get(member.trunk));
+        let mut members = routing.members(found.group);
         // If all trunks are excluded, report the reason of the one that passed the most checks.
-        match members.try_fold(Exclusion::Transit, |why, trunk| Some(why.max(exclusion(trunk)?))) {
+        match members.try_fold(Exclusion::Reach, |why, trunk| Some(why.max(exclusion(trunk)?))) {
             None => {}
-            Some(Exclusion::Transit) => return Err(TrunkChoice::NoTransit),
-            Some(Exclusion::Ambiguous) => return Err(TrunkChoice::NoRoute),
+            Some(Exclusion::Reach | Exclusion::Ambiguous) => return Err(TrunkChoice::NoRoute),
             Some(Exclusion::Barred) => {
                 let all = found.group.tiers.iter().flatten();
                 let cause = all

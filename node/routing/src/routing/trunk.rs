@@ -42,6 +42,13 @@ pub enum TrunkRole {
 }
 
 impl TrunkRole {
+    /// Returns the tenant that a trunk with this role and tenant is part of. The calls of a carrier
+    /// are recorded under `default` unless it names another tenant, but it is no part of `default`.
+    #[must_use]
+    pub fn owner(self, tenant: &Name) -> Option<&Name> {
+        (self == Self::Customer || tenant.as_str() != "default").then_some(tenant)
+    }
+
     /// Returns the role as it is written in the configuration.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -150,11 +157,26 @@ impl Trunk {
             || !self.sources.iter().all(is_nowhere)
     }
 
-    /// Returns true if calls from this trunk may reach the users and trunks of `tenant`.
+    /// Returns whether the trunk is part of `tenant`. See [`TrunkRole::owner`].
     #[must_use]
-    pub fn reaches(&self, tenant: &str) -> bool {
-        let mut others = self.policy.transit.iter().map(Name::as_str);
-        self.tenant.as_str() == tenant || others.any(|other| other == tenant || other == "*")
+    pub fn belongs_to(&self, tenant: &str) -> bool {
+        self.role.owner(&self.tenant).is_some_and(|owner| owner.as_str() == tenant)
+    }
+
+    /// Returns whether the trunk is the equipment of `tenant`, so that a call to it stays there.
+    #[must_use]
+    pub fn is_customer_of(&self, tenant: &str) -> bool {
+        self.role == TrunkRole::Customer && self.tenant.as_str() == tenant
+    }
+
+    /// Returns whether the trunk may exchange message waiting and other events with the users of
+    /// `tenant`. A voicemail server or trusted trunk that belongs to no tenant serves all.
+    #[must_use]
+    pub fn serves(&self, tenant: &str) -> bool {
+        match self.role.owner(&self.tenant) {
+            Some(owner) => owner.as_str() == tenant,
+            None => self.policy.is_voicemail || self.policy.trust == Trust::Internal,
+        }
     }
 
     /// Returns true if `ip` is an address of the trunk or of its proxy.

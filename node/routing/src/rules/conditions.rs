@@ -1,9 +1,9 @@
 //! Conditions that restrict a route or barring rule by anything other than the called number.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_model::number::NumberTable;
-use holdline_model::{Aor, DialedNumber, Millis, Name, StirResult};
+use holdline_model::{Aor, DialedNumber, Millis, Name, StirResult, Target};
 
 use super::Schedule;
 
@@ -23,6 +23,8 @@ pub struct CallOrigin<'a> {
     pub stir: StirResult,
     /// The number table. `None` stands for an empty one.
     pub numbers: Option<&'a NumberTable>,
+    /// The numbers that routes give to tenants. `None` stands for none.
+    pub routed: Option<&'a RoutedNumbers>,
     /// What routes the call, if not the called number.
     pub route_by: Option<&'a RouteBy>,
 }
@@ -47,13 +49,47 @@ pub struct UserDestination {
     pub owner: Option<Name>,
     /// Whether the number replaces the user part of the registered contact.
     pub is_pbx: bool,
+    /// Whether the caller may reach the user even if that belongs to another tenant.
+    pub is_public: bool,
 }
 
-impl CallOrigin<'_> {
-    /// Returns whether the call's tenant owns a number.
+/// The prefixes that routes lead to customers, with the tenants of the trunks that they lead to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RoutedNumbers {
+    owners: BTreeMap<String, Vec<Name>>,
+    longest_prefix: usize,
+}
+
+impl RoutedNumbers {
+    pub(crate) fn add(&mut self, prefix: &str, owners: Vec<Name>) {
+        self.longest_prefix = self.longest_prefix.max(prefix.len());
+        self.owners.entry(prefix.to_owned()).or_default().extend(owners);
+    }
+
+    /// The longest prefix decides, as it does for a call to the number.
+    fn owns(&self, tenant: &str, number: &str) -> bool {
+        let mut heads = (1..=self.longest_prefix).rev().filter_map(|end| number.get(..end));
+        let owners = heads.find_map(|head| self.owners.get(head));
+        owners.is_some_and(|owners| owners.iter().any(|owner| owner.as_str() == tenant))
+    }
+}
+
+impl<'a> CallOrigin<'a> {
+    /// Returns whether the call's tenant owns a number. The number table decides, and for other
+    /// numbers the routes do.
     #[must_use]
     pub fn owns(&self, number: &str) -> bool {
-        self.numbers.is_some_and(|numbers| numbers.owns(self.tenant, number))
+        match self.numbers.and_then(|table| table.get(number.parse().ok()?)) {
+            Some(entry) => entry.tenant == self.tenant,
+            None => self.routed.is_some_and(|routed| routed.owns(self.tenant, number)),
+        }
+    }
+
+    /// Returns the origin of a call that a number of `tenant` forwards. The owner has chosen the
+    /// destination, so the call is placed as by one of its users, whichever trunk it came from.
+    #[must_use]
+    pub const fn forwarded_by(self, tenant: &'a str) -> Self {
+        Self { tenant, trunk: Target::USERS, ..self }
     }
 
     /// Returns the number that routes and rate decks match: that of a ported number's new network,

@@ -13,7 +13,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 pub use barring::Barring;
-pub use conditions::{CallOrigin, Conditions, NumberSet, RouteBy, UserDestination};
+pub use conditions::{CallOrigin, Conditions, NumberSet, RouteBy, RoutedNumbers, UserDestination};
 pub use error::RuleError;
 pub use number::{Country, NumberEdit, NumberFormat, NumberRule, Replacement, is_dialable};
 pub use schedule::{Schedule, TimeWindow, parse_time};
@@ -90,7 +90,7 @@ impl Rules {
         max_duration: None,
     };
 
-    /// The entry of `caller_ids` that stands for the tenant's numbers in the number table.
+    /// The entry of `caller_ids` that stands for the tenant's numbers. See [`CallOrigin::owns`].
     pub const OWNED: &str = "owned";
 
     /// Translates a calling number without screening it.

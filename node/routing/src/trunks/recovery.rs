@@ -126,7 +126,6 @@ impl World {
             call_id: &self.rng.next_u64().to_string(),
             source: local().ip(),
             local: local(),
-            from: None,
             is_emergency: false,
             origin: CallOrigin::default(),
         };

@@ -207,8 +207,8 @@ end_reasons! {
     UnknownUser = "unknown_user", "<detail>";
     /// The called user is not registered (status 480).
     NotRegistered = "not_registered", "<detail>";
-    /// The inbound trunk's `transit` does not list the callee's tenant (status 403).
-    TransitDenied = "transit_denied", "<detail>";
+    /// A route for every number leads to a user of another tenant (status 403).
+    OutOfReach = "out_of_reach", "<detail>";
     /// The caller dialed a `sips:` URI, but no target uses TLS (status 480).
     NotSecure = "not_secure", "<detail>";
     /// All trunks of the route are down or disabled (status 503).

@@ -31,8 +31,8 @@ pub(crate) struct SourceArgs {
     /// export with a header line
     #[arg(long, value_name = "FILE")]
     permissions: Option<PathBuf>,
-    /// Tenant of the new trunks, which is created if necessary
-    #[arg(long, value_name = "NAME")]
+    /// Tenant of the addresses, which makes them a customer's trunks. It is created if necessary
+    #[arg(long, value_name = "NAME", requires = "permissions")]
     tenant: Option<String>,
 }
 
@@ -84,12 +84,13 @@ pub(crate) fn translate(args: &SourceArgs, output: &mut Console) -> Result<Trans
         add(file, translated.map_err(ImportError::from)?)?;
     }
     if let Some(file) = &args.permissions {
-        add(file, permissions::translate(&config_file::read(file)?))?;
+        let mut translated = permissions::translate(&config_file::read(file)?);
+        if let Some(tenant) = &args.tenant {
+            translated.resources.iter_mut().for_each(|trunk| trunk.set("tenant", tenant.as_str()));
+        }
+        add(file, translated)?;
     }
     if let Some(tenant) = &args.tenant {
-        let trunks =
-            resources.iter_mut().filter(|resource| resource.section == ConfigSection::Trunk);
-        trunks.for_each(|trunk| trunk.set("tenant", tenant.as_str()));
         resources.push(Resource::new(ConfigSection::Tenant, tenant));
     }
     Ok(Translation { resources, losses })

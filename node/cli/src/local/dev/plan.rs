@@ -137,8 +137,9 @@ impl DevPlan {
         let names: Vec<_> =
             (1..=self.callees.len()).map(|index| format!("\"callee-{index}\"")).collect();
         format!(
-            "# Accepts calls from any loopback address.\n\
-             [[trunk]]\nname = \"caller\"\naddress = \"127.0.0.1:5060\"\nsources = [\"127.0.0.0/8\"]\n\n\
+            "# Accepts calls from any loopback address, with any caller ID.\n\
+             [[trunk]]\nname = \"caller\"\naddress = \"127.0.0.1:5060\"\nsources = [\"127.0.0.0/8\"]\n\
+             role = \"customer\"\ninbound.caller_ids = [\"*\"]\n\n\
              {trunks}\
              [[route]]\nprefix = \"\"\ntrunks = [{}]\n",
             names.join(", ")

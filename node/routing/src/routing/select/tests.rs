@@ -67,7 +67,6 @@ fn request(uri: &str) -> TrunkRequest<'_> {
         call_id: "x",
         source: [192, 0, 2, 1].into(),
         local: ([10, 1, 0, 1], 5060).into(),
-        from: None,
         is_emergency: false,
         origin: CallOrigin::default(),
     }
@@ -80,7 +79,6 @@ fn chosen(selector: &mut Selector, routing: &Routing, request: &TrunkRequest<'_>
             targets.iter().map(|target| target.trunk.as_str()).collect::<Vec<_>>().join(" ")
         }
         TrunkChoice::NoRoute => "no route".to_owned(),
-        TrunkChoice::NoTransit => "no transit".to_owned(),
         TrunkChoice::Rejected(cause) => cause.text.to_string(),
         TrunkChoice::NotSecure => "not secure".to_owned(),
         TrunkChoice::AllDown { until } => format!("down until {:?}", until.map(|at| at.0)),
@@ -158,9 +156,8 @@ fn an_unusable_or_excluded_trunk_is_never_selected() {
 #[test]
 fn an_emergency_call_carries_no_parameter_that_routes_it_to_another_number() {
     let routing = routing(Policy::InOrder, WhenDown::Try);
-    let from = trunk("from", 9);
     let request = request("sip:112;npdi;rn=+1900555@h");
-    let request = TrunkRequest { from: Some(&from), is_emergency: true, ..request };
+    let request = TrunkRequest { origin: from("a"), is_emergency: true, ..request };
     let choice = selector(&[]).choose(&routing, &crate::NoNames, &request);
     let TrunkChoice::Targets(targets) = choice else { panic!("{choice:?}") };
     assert_eq!(targets[0].uri, "sip:112@10.0.0.1:5060");
@@ -206,25 +203,23 @@ fn an_unroutable_uri_has_no_trunk() {
 }
 
 #[test]
-fn calls_from_a_trunk_use_only_its_own_and_its_transit_tenants() {
+fn a_carrier_takes_a_route_to_carriers_only_for_an_emergency_call() {
     let routing = routing(Policy::InOrder, WhenDown::Try);
-    let from = |tenant: &str, transit: &[&str]| {
-        let mut trunk = Trunk { tenant: tenant.into(), ..trunk("from", 9) };
-        trunk.policy.transit = transit.iter().map(|tenant| (*tenant).into()).collect();
-        trunk
+    let chosen = |origin, uri: &str| {
+        chosen(&mut selector(&[]), &routing, &TrunkRequest { origin, ..request(uri) })
     };
-    let chosen = |from: &Trunk, uri: &str| {
-        chosen(&mut selector(&[]), &routing, &TrunkRequest { from: Some(from), ..request(uri) })
-    };
-    assert_eq!(chosen(&from("acme", &[]), "sip:1@h"), "a b spare");
-    assert_eq!(chosen(&from("other", &["third"]), "sip:1@h"), "no transit");
-    assert_eq!(chosen(&from("other", &["third", "acme"]), "sip:1@h"), "a b spare");
-    assert_eq!(chosen(&from("other", &["*"]), "sip:1@h"), "a b spare");
-    assert_eq!(chosen(&from("other", &[]), "sip:112@h"), "a b spare", "emergency call");
-    for longer in ["sip:1122@h", "sip:112234567@h", "sip:112*00900@h"] {
-        assert_eq!(chosen(&from("other", &[]), longer), "no transit", "{longer}");
+    assert_eq!(chosen(from(Target::USERS), "sip:1@h"), "a b spare");
+    assert_eq!(chosen(from("a"), "sip:112@h"), "a b spare", "emergency call");
+    for uri in ["sip:1@h", "sip:1122@h", "sip:112*00900@h", "sip:112123456789@h"] {
+        assert_eq!(chosen(from("a"), uri), "no route", "{uri}");
     }
-    assert_eq!(chosen(&from("other", &[]), "sip:112123456789@h"), "no transit");
+    let ported = crate::RouteBy::Ported(Some("112".to_owned()));
+    let origin = CallOrigin { route_by: Some(&ported), ..from("a") };
+    assert_eq!(chosen(origin, "sip:+8821234@h"), "no route");
+}
+
+fn from(trunk: &'static str) -> CallOrigin<'static> {
+    CallOrigin { trunk, ..CallOrigin::default() }
 }
 
 #[test]
