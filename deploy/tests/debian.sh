@@ -59,7 +59,7 @@ run holdline init
 run systemctl enable --now holdline
 run sh -ec 'ip address add 192.0.2.21/32 dev lo; ip address add 192.0.2.22/32 dev lo'
 wait_for 30 "the node to be ready" run holdline healthcheck
-run holdline trunk add pbx address=192.0.2.21
+run holdline trunk add pbx address=192.0.2.21 role=customer inbound.default_caller_id=+49695550100
 run holdline trunk add carrier address=192.0.2.22
 run holdline route add any trunks=carrier
 call 1

@@ -13,7 +13,7 @@ batch=10
 # Each batch of calls has its own carrier. A takeover retransmits the BYEs of recent calls, which a later SIPp at the
 # same port would count as failed calls.
 {
-    printf '[[trunk]]\nname = "caller"\naddress = "10.77.0.21"\n'
+    printf '[[trunk]]\nname = "caller"\naddress = "10.77.0.21"\nrole = "customer"\ninbound.caller_ids = ["*"]\n'
     for n in {11..29}; do
         printf '[[trunk]]\nname = "carrier%s"\naddress = "10.77.0.22:51%s"\nsources = []\n' "$n" "$n"
         printf '[[route]]\nprefix = "49%s"\ntrunks = ["carrier%s"]\n' "$n" "$n"

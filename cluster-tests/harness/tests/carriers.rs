@@ -68,7 +68,8 @@ async fn calls_between_two_kamailio_proxies_survive_a_takeover() {
 /// Runs SIPp calls that use every supported in-dialog method.
 async fn changes_of_calls() {
     const CHANGED: u32 = 20;
-    let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let options = ClusterOptions { only_pbxs: true, ..ClusterOptions::default() };
+    let cluster = Cluster::start(&options).await.unwrap();
     let dir = cluster.dir().to_owned();
     let site = cluster.site();
     let callee = SippPlan::callee(Scenario::Ours("uas_session.xml"), site.sipp_callee());

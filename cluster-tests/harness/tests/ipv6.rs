@@ -26,8 +26,8 @@ async fn open() -> Cluster {
         more: format!(
             "[[trunk]]\nname = \"six\"\naddress = \"{callee}\"\nsources = [\"::1\"]\n\
              [[trunk]]\nname = \"six-tcp\"\naddress = \"{callee_tcp}\"\ntransport = \"tcp\"\n\
-             sources = []\n[[route]]\nprefix = \"6\"\ntrunks = [\"six\"]\n\
-             [[route]]\nprefix = \"66\"\ntrunks = [\"six-tcp\"]\n"
+             sources = []\n[[route]]\nprefix = \"6\"\ntrunks = [\"six\"]\nfrom_trunks = [\"six\"]\n\
+             [[route]]\nprefix = \"66\"\ntrunks = [\"six-tcp\"]\nfrom_trunks = [\"six\"]\n"
         ),
         ..ClusterOptions::default()
     };

@@ -37,6 +37,7 @@ async fn written_bytes(cluster: &Cluster, id: u64) -> f64 {
 #[tokio::test]
 async fn numbers_route_calls_and_an_import_is_all_or_nothing() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    cli(&cluster, "trunk set sipp-callee role=customer --yes");
     let address = cluster.site().address(61, 5060);
     cli(&cluster, "tenant add acme");
     cli(&cluster, &format!("trunk add office address={address} tenant=acme"));
@@ -89,6 +90,7 @@ async fn a_million_numbers_are_imported_at_200_cps() {
     let entries = size("HOLDLINE_NUMBERS", 1_000_000) as usize;
     let rate = size("HOLDLINE_NUMBER_CALLS", 200);
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    cli(&cluster, "trunk set sipp-callee role=customer --yes");
     let dir = cluster.dir().to_owned();
     let site = cluster.site();
     let file = write_numbers(&cluster, entries);

@@ -17,7 +17,8 @@ const LIMIT: Duration = Duration::from_secs(45);
 async fn change_calls(leads: bool) {
     let calls = 90;
     let rate = 20;
-    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let options = ClusterOptions { only_pbxs: true, ..ClusterOptions::default() };
+    let mut cluster = Cluster::start(&options).await.unwrap();
     let dir = cluster.dir().to_owned();
     let leading = cluster.leader().await.unwrap();
     let owner = if leads { leading } else { leading % 3 + 1 };

@@ -17,7 +17,8 @@ fn escaped(dialog: &ManualDialog) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn attended_and_blind_transfers_work_across_a_takeover() {
-    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let options = ClusterOptions { only_pbxs: true, ..ClusterOptions::default() };
+    let mut cluster = Cluster::start(&options).await.unwrap();
     let first = cluster.sip(1);
     let second = cluster.sip(2);
     let site = cluster.site();

@@ -210,7 +210,7 @@ async fn redirected_call_is_subject_to_the_callers_limits() {
     let hostile = site.address(60, 5060);
     let options = ClusterOptions {
         more: format!(
-            "[[trunk]]\nname = \"hostile\"\ntenant = \"caller\"\naddress = \"{hostile}\"\nredirect = \"follow\"\n\
+            "[[trunk]]\nname = \"hostile\"\naddress = \"{hostile}\"\nredirect = \"follow\"\n\
              [[route]]\nprefix = \"66\"\ntrunks = [\"hostile\"]\n"
         ),
         ..ClusterOptions::default()

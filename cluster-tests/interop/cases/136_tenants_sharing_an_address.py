@@ -8,7 +8,7 @@ SEVERITY = 3
 
 
 def run(t):
-    trunk = 'address = "$a:{0}"\ntenant = "{1}"\ntransit = ["default"]\nsources = ["$a:{0}"]\n'
+    trunk = 'address = "$a:{0}"\ntenant = "{1}"\ninbound.caller_ids = ["*"]\nsources = ["$a:{0}"]\n'
     try:
         t.start_cluster(a=trunk.format(5060, "acme"), c=trunk.format(5062, "globex"), b="")
     except AssertionError as error:

@@ -22,16 +22,18 @@ CONFIG = """
 name = "acme-pbx"
 tenant = "acme"
 address = "$a:5060"
-transit = ["wholesale"]
+inbound.caller_ids = ["*"]
 
 [[trunk]]
 name = "zebra-east"
 tenant = "wholesale"
+role = "carrier"
 address = "$b:5060"
 
 [[trunk]]
 name = "zebra-west"
 tenant = "wholesale"
+role = "carrier"
 address = "$c:5060"
 outbound = { callee = [{ prepend = "770177" }] }
 
@@ -39,7 +41,7 @@ outbound = { callee = [{ prepend = "770177" }] }
 name = "rival-pbx"
 tenant = "rivalco"
 address = "$d:5060"
-transit = ["wholesale"]
+inbound.caller_ids = ["*"]
 
 [circuit_breaker]
 enabled = false

@@ -19,7 +19,8 @@ def run(t):
     with Repository(t) as repository:
         repository.issue("ours", days=1)
         repository.issue("other")
-        t.start_cluster(a="", b="stir.sign = true", config=repository.config("ours") + "[alarms]\nraise_after_ms = 1000\n")
+        t.start_cluster(a='role = "customer"\ninbound.caller_ids = ["*"]', b="stir.sign = true",
+                        config=repository.config("ours") + "[alarms]\nraise_after_ms = 1000\n")
         a, b, host = t.ua("a"), t.ua("b"), t.cluster.live_host()
         t.cluster.command(host, "number", "add", "+49305550001", "trunk:a").check_returncode()
 

@@ -37,7 +37,7 @@ class Carrier(stacks.Program):
 
 
 def trunk(user, transport, password):
-    return (f'[[trunk]]\nname = "{user}"\naddress = "$b:5060"\ntransport = "{transport}"\nregister = true\n'
+    return (f'[[trunk]]\nname = "{user}"\nrole = "carrier"\naddress = "$b:5060"\ntransport = "{transport}"\nregister = true\n'
             f'credentials = {{ username = "{user}", password = "{password}" }}\n'
             'registration = { expires_s = 10, account_header = "from" }\n\n')
 
@@ -72,7 +72,8 @@ def run(t):
     pbx, pstn = t.ua("a"), t.ua("c", node=(carrier.ip, 5060))
     config = "".join(trunk(user, transport, f"secret-{user}") for user, transport in ACCOUNTS.items()) + trunk("wrong", "udp", "x")
     config += "".join(f'[[route]]\nprefix = "+49{index}"\ntrunks = ["{user}"]\n\n' for index, user in enumerate(ACCOUNTS))
-    t.start_cluster(config + "[alarms]\nraise_after_ms = 500\n", nodes=3, is_sites=True, a="")
+    t.start_cluster(config + "[alarms]\nraise_after_ms = 500\n", nodes=3, is_sites=True,
+                    a='role = "customer"\ninbound.caller_ids = ["*"]')
     cluster = t.cluster
     assert stacks.wait(lambda: all(map(carrier.saved, ACCOUNTS)), 20), "the accounts are not registered"
     calls(t, pbx, pstn, carrier, 1)

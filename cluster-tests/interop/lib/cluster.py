@@ -39,10 +39,11 @@ def shared_config(cases):
         for name, ip in trunks.items():
             keys = getattr(case.module, "TRUNKS", {}).get(name, "")
             sections.append(f'[[trunk]]\nname = "{name}{nn}"\naddress = "{ip}:5060"\nsources = ["{ip}"]\n{keys}\n')
+        callers = json.dumps([*(name + nn for name in trunks), "users"])
         for prefix, names in (("1", "b"), ("+491", "b"), ("2", "bc"), ("3", "c"), ("4", "a")):
             targets = [name + nn for name in names if name in trunks]
             if targets:
-                sections.append(f'[[route]]\nprefix = "{prefix}{nn}"\ntrunks = {json.dumps(targets)}\n')
+                sections.append(f'[[route]]\nprefix = "{prefix}{nn}"\ntrunks = {json.dumps(targets)}\nfrom_trunks = {callers}\n')
     return "\n".join(sections)
 
 
@@ -51,6 +52,21 @@ def with_tenants(config):
     named = set(re.findall(r'(?m)^ *tenant = "(.+?)"', config))
     created = set(re.findall(r'\[\[tenant\]\]\s+name = "(.+?)"', config))
     return config + "".join(f'\n[[tenant]]\nname = "{name}"\n' for name in sorted(named - created))
+
+
+def with_open_routes(config):
+    """Returns a cluster configuration in which the trunks that name neither a role nor a tenant may call each other.
+
+    Such a trunk is a carrier, and takes a route to a carrier only if that names it. Each route without `from_trunks`
+    therefore gets one, with the users and every trunk but those that have role = "carrier".
+    """
+    tables = re.split(r"(?m)^(?= *\[)", config)
+    trunks = [table for table in tables if table.lstrip().startswith("[[trunk]]")]
+    if all(re.search(r"(?m)^ *(role|tenant) =", trunk) for trunk in trunks):
+        return config
+    callers = [re.search(r'(?m)^ *name = "(.+?)"', trunk)[1] for trunk in trunks if 'role = "carrier"' not in trunk]
+    condition = f"[[route]]\nfrom_trunks = {json.dumps([*callers, 'users'])}"
+    return "".join(table if "from_trunks" in table else table.replace("[[route]]", condition, 1) for table in tables)
 
 
 class Cluster:
@@ -87,7 +103,7 @@ class Cluster:
             return string.Template(text).safe_substitute(ips, ip=f"{self.network}.{host}", dir=self.directory)
 
         with open(f"{self.directory}/cluster.toml", "w") as file:
-            file.write(with_tenants(expand(config, self.hosts[0])))
+            file.write(with_tenants(with_open_routes(expand(config, self.hosts[0]))))
         for host in self.hosts:
             with open(f"{self.directory}/node-{host}.toml", "w") as file:
                 file.write(expand(self.node_config(host, extra_addresses) + node, host))

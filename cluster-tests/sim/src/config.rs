@@ -133,7 +133,9 @@ fn write_cluster_config(text: &mut String, layout: Layout) -> std::fmt::Result {
         writeln!(text, "[[tenant]]\nname = \"{name}\"")?;
         let ip = at.ip();
         writeln!(text, "[[trunk]]\nname = \"{name}\"\ntenant = \"{name}\"")?;
-        writeln!(text, "address = \"{at}\"\nsources = [\"{ip}\"]\ntransit = [\"*\"]")?;
+        writeln!(text, "address = \"{at}\"\nsources = [\"{ip}\"]")?;
+        let role = if at == CALLER { "inbound.caller_ids = [\"*\"]" } else { "role = \"carrier\"" };
+        writeln!(text, "{role}")?;
         if at == CALLEE {
             writeln!(text, "inbound.caller_ids = [\"{API_CALLER_ID}\"]")?;
         }

@@ -70,7 +70,7 @@ name = "tcp-caller"
 tenant = "tcp-caller"
 address = "{address}"
 sources = ["{ip}"]
-transit = ["*"]
+inbound.caller_ids = ["*"]
 transport = "tcp"
 
 [[domain]]

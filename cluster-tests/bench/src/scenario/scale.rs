@@ -83,6 +83,7 @@ fn import(cluster: &Cluster, entries: u32) -> Result<PathBuf> {
         // A later writeback would delay the log's syncs.
         fs::File::open(cluster.dir().join(name))?.sync_all()?;
     }
+    cli(cluster, "trunk set sipp-callee role=customer --yes")?;
     cli(cluster, "number import numbers.csv")?;
     cli(cluster, "deck apply retail deck.csv --currency=EUR --trunk callee --trunk sipp-callee")?;
     bill_callers(cluster)?;

@@ -28,6 +28,7 @@ pub fn trunk_config(prefix: &str, address: SocketAddr, keys: &str) -> String {
     let ip = address.ip();
     format!(
         "[[trunk]]\nname = \"phone-{prefix}\"\naddress = \"{address}\"\nsources = [\"{ip}\"]\n\
+         role = \"customer\"\ninbound.caller_ids = [\"*\"]\n\
          {keys}\n[[route]]\nprefix = \"{prefix}\"\ntrunks = [\"phone-{prefix}\"]\n"
     )
 }

@@ -102,6 +102,9 @@ pub struct ClusterOptions {
     pub v6: bool,
     /// Relays the media of the built-in trunks, and lets their calls be silent for any time.
     pub relays_media: bool,
+    /// Makes the built-in trunks trusted PBXs of the tenant `caller`, between which REFER is relayed.
+    /// Otherwise each has its own tenant, the callers are customers, and the others are carriers.
+    pub only_pbxs: bool,
 }
 
 /// Settings of a node that joins a running cluster.
@@ -210,6 +213,7 @@ impl Default for ClusterOptions {
             threads: None,
             v6: false,
             relays_media: false,
+            only_pbxs: false,
         }
     }
 }
@@ -369,10 +373,17 @@ impl ClusterOptions {
                 "callee" | "backup" => self.callee_over,
                 _ => SipTransport::Udp,
             };
-            writeln!(text, "[[trunk]]\nname = \"{name}\"\ntenant = \"{name}\"")?;
+            let tenant = if self.only_pbxs { "caller" } else { name };
+            writeln!(text, "[[trunk]]\nname = \"{name}\"\ntenant = \"{tenant}\"")?;
             writeln!(text, "address = \"{address}\"\nsources = [\"{ip}\"]")?;
-            // Each trunk has its own tenant, and calls pass between them.
-            writeln!(text, "transit = [\"*\"]")?;
+            if self.only_pbxs || name.ends_with("caller") {
+                writeln!(text, "inbound.caller_ids = [\"*\"]")?;
+            } else {
+                writeln!(text, "role = \"carrier\"")?;
+            }
+            if self.only_pbxs {
+                writeln!(text, "trusted = true")?;
+            }
             if self.relays_media {
                 writeln!(text, "media = \"relay\"")?;
             }

@@ -185,7 +185,7 @@ async fn add_a_trunk_and_a_route(tab: &mut Browser, cluster: &Cluster) {
     plan(tab, "route add +33").await;
     apply(tab, "[id='route-+33']", "paris, backup").await;
     tab.inspect("routes").await;
-    open(tab, "Routes", "Test a route", &[("to", "+33123456789"), ("trunk", "backup")]).await;
+    open(tab, "Routes", "Test a route", &[("to", "+33123456789"), ("trunk", "caller")]).await;
     plan(tab, "127.0.9.9").await;
     tab.inspect("route-test").await;
     tab.click("#draft a", "Back").await;
