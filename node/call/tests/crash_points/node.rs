@@ -196,6 +196,8 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
     let mode = if script.relays { MediaMode::Relay } else { MediaMode::Direct };
     // A peer behind a proxy has its media at another host.
     let networks = vec!["10.0.0.0/8".parse().expect("constant")];
+    // A call to the tenant's own equipment is free, so the callees of a priced call are carriers.
+    let is_priced = matches!(script.limit, super::limit::Limit::Prepaid(_));
     let trunk = |role: UaRole, index: usize| {
         let is_callee = role == UaRole::Callee;
         let name = format!("{}-{index}", if is_callee { "out" } else { "in" });
@@ -220,8 +222,7 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
             policy.inbound.default_caller_id = Some(application::CALLER_ID.into());
         }
         let policy = if script.signs && is_callee { super::stir::signing(policy) } else { policy };
-        // A call that stays with the tenant's own equipment would be free.
-        let is_carrier = is_callee && matches!(script.limit, super::limit::Limit::Prepaid(_));
+        let is_carrier = is_callee && is_priced;
         let peer = source(role, index);
         let role = if is_carrier { TrunkRole::Carrier } else { TrunkRole::Customer };
         Trunk { policy, role, ..trunk(&name, peer) }
@@ -239,7 +240,13 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
         ..route("+49".to_owned(), &outbound[usize::from(script.looks_up)..])
     }));
     let inbound = (0..script.callers.len()).map(|index| trunk(UaRole::Caller, index));
-    let routing = Routing::new(inbound.chain(outbound).collect(), routes);
+    let trunks: Vec<Trunk> = inbound.chain(outbound).collect();
+    // A carrier may forward a call to another only by a route that names it.
+    for route in routes.iter_mut().filter(|_| is_priced) {
+        let names = trunks.iter().map(|trunk| trunk.name.clone());
+        route.when.trunks = names.chain([holdline_call::USERS.into()]).collect();
+    }
+    let routing = Routing::new(trunks, routes);
     let of_users = Arc::new(MediaPolicy { mode, networks, ..MediaPolicy::default() });
     let routing =
         routing.expect("the test's routing is valid").with_applications(application::routes());
