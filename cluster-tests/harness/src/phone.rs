@@ -10,7 +10,7 @@ use md5::{Digest as _, Md5};
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout_at};
 
-use crate::ua::{Malformed, UaMessage, UaStartLine};
+use crate::ua::{Malformed, UaMessage, UaMethod, UaStartLine};
 
 /// Initial retransmission interval, which doubles up to T2.
 const T1: Duration = Duration::from_millis(500);
@@ -191,13 +191,8 @@ impl Phone {
         self.challenge.as_mut()?.1 += 1;
         let Self { user, domain, password, .. } = &self;
         let (nonce, nc) = self.challenge.as_ref()?;
-        let ha1 = md5(&format!("{user}:{domain}:{password}"));
-        let ha2 = md5(&format!("REGISTER:sip:{domain}"));
-        let response = md5(&format!("{ha1}:{nonce}:{nc:08x}:c0ffee:auth:{ha2}"));
-        Some(format!(
-            "Digest username=\"{user}\", realm=\"{domain}\", nonce=\"{nonce}\", uri=\"sip:{domain}\", \
-             response=\"{response}\", algorithm=MD5, cnonce=\"c0ffee\", qop=auth, nc={nc:08x}"
-        ))
+        let uri = format!("sip:{domain}");
+        Some(digest(user, domain, password, UaMethod::Register, &uri, nonce, *nc))
     }
 
     /// Retransmits a request until its final response arrives (RFC 3261 section 17.1.2).
@@ -229,6 +224,26 @@ impl Phone {
         }
         Err(PhoneError::Timeout { user: self.user.clone() })
     }
+}
+
+/// Returns the MD5 credentials for a request. `nc` counts the uses of the nonce from 1.
+#[must_use]
+pub fn digest(
+    user: &str,
+    realm: &str,
+    password: &str,
+    method: UaMethod,
+    uri: &str,
+    nonce: &str,
+    nc: u32,
+) -> String {
+    let ha1 = md5(&format!("{user}:{realm}:{password}"));
+    let ha2 = md5(&format!("{method}:{uri}"));
+    let response = md5(&format!("{ha1}:{nonce}:{nc:08x}:c0ffee:auth:{ha2}"));
+    format!(
+        "Digest username=\"{user}\", realm=\"{realm}\", nonce=\"{nonce}\", uri=\"{uri}\", \
+         response=\"{response}\", algorithm=MD5, cnonce=\"c0ffee\", qop=auth, nc={nc:08x}"
+    )
 }
 
 fn md5(text: &str) -> String {
