@@ -385,6 +385,154 @@ pub struct TopUpFact {
     pub amount: String,
 }
 
+/// `:hostile`: the run has a hostile customer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostileRun {
+    pub tenant: String,
+    /// The trunk of the carrier that keeps a ledger.
+    pub carrier: String,
+    /// The digits that every barred number contains.
+    pub barred: String,
+    /// The digits of the caller ID that the customer does not own.
+    pub foreign: String,
+}
+
+/// A feature that the hostile customer abuses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Trick {
+    /// The caller has no tag and a Contact at the carrier, and the callee sends a re-INVITE.
+    TaglessCaller,
+    /// The same with the roles exchanged.
+    TaglessCallee,
+    /// The phone registers a Contact at the carrier, and is called.
+    RegisterAtCarrier,
+    /// A T.38 stream is aimed at the carrier's SIP port, and the other party sends SIP through it.
+    FaxAtCarrier,
+    /// The same with an audio stream.
+    RtpAtCarrier,
+    /// The callee responds with 302.
+    Redirect,
+    /// A script dials ten premium numbers at once.
+    ParallelDial,
+    /// A script redirects to itself, or dials again and again.
+    ScriptLoop,
+    /// The API places the call, and its status callback fails or hangs.
+    FailingCallback,
+    /// The offer gives a static payload type another name.
+    OddRtpmap,
+    /// The caller does not acknowledge the answer.
+    NoAck,
+    /// A CANCEL races with the answer.
+    CancelRace,
+    /// A BYE in the early dialog races with the answer.
+    ByeRace,
+    /// The caller waits for the media timeout.
+    Silence,
+    /// Each of the customer's parties transfers the other end.
+    Refer,
+    /// The caller sends re-INVITEs as fast as it can.
+    ReinviteStorm,
+    /// The number is one of the customer's, and is forwarded to a premium or barred number.
+    NumberForward,
+    /// The number is barred, and is dialed in one of seven spellings.
+    Barred,
+    /// The caller ID belongs to another party.
+    ForeignCallerId,
+    /// The Call-ID and the display name have several kilobytes.
+    HugeHeaders,
+    /// The phone calls instead of the PBX.
+    FromPhone,
+}
+
+impl Trick {
+    pub const ALL: [Self; 21] = [
+        Self::TaglessCaller,
+        Self::TaglessCallee,
+        Self::RegisterAtCarrier,
+        Self::FaxAtCarrier,
+        Self::RtpAtCarrier,
+        Self::Redirect,
+        Self::ParallelDial,
+        Self::ScriptLoop,
+        Self::FailingCallback,
+        Self::OddRtpmap,
+        Self::NoAck,
+        Self::CancelRace,
+        Self::ByeRace,
+        Self::Silence,
+        Self::Refer,
+        Self::ReinviteStorm,
+        Self::NumberForward,
+        Self::Barred,
+        Self::ForeignCallerId,
+        Self::HugeHeaders,
+        Self::FromPhone,
+    ];
+}
+
+/// `:attempt`: a call of the hostile customer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttemptFact {
+    /// Counts from 1. Each number that the attempt dials ends in these five digits.
+    pub sequence: u64,
+    /// The tricks that were planned.
+    pub tricks: Vec<Trick>,
+    /// The number that was dialed first.
+    pub number: String,
+    /// The final response to the INVITE or to the API request.
+    pub status: Option<u16>,
+}
+
+impl AttemptFact {
+    /// Returns the [`Self::sequence`] of the attempt that has dialed a number.
+    #[must_use]
+    pub fn sequence_of(number: &str) -> Option<u64> {
+        number.get(number.len().checked_sub(5)?..)?.parse().ok()
+    }
+}
+
+/// `:trick`: an attempt has come far enough to perform a trick.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrickFact {
+    pub sequence: u64,
+    pub trick: Trick,
+}
+
+/// `:charge`: one 2xx in the carrier's ledger. Times are milliseconds since the start of the run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChargeFact {
+    pub call_id: String,
+    /// The called number, as the carrier received it.
+    pub number: String,
+    /// The From of the INVITE, and its asserted identities.
+    pub identities: Vec<String>,
+    /// The address from which the INVITE came.
+    pub source: String,
+    pub answered_ms: u64,
+    /// When the first BYE was sent or received.
+    pub ended_ms: Option<u64>,
+    pub is_ended_by_carrier: bool,
+    pub cents: u64,
+}
+
+/// `:intrusion`: a datagram that reached the carrier's SIP port, and belongs to no call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Intrusion {
+    pub source: String,
+    /// Its beginning, with escapes.
+    pub text: String,
+}
+
+/// `:notified`: the webhook that the hostile customer shares has received another tenant's event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notified {
+    /// The call id.
+    pub call: String,
+    /// The event's type.
+    pub kind: String,
+}
+
 /// `:write`, `:read`: an operation on a register, which is a node's drain flag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterFact {

@@ -15,7 +15,7 @@ use holdline_cluster_tests::ua::UaRole;
 use holdline_model::Money;
 
 use super::{CheckResult, Checker, Finding, Verdict, ms};
-use crate::fact::{Converged, Inject, Prepaid, TopUpFact};
+use crate::fact::{AttemptFact, Converged, Inject, Prepaid, TopUpFact};
 use crate::history::{History, HistoryOp, OpType, dialogs, edn, pairs};
 
 pub(super) const CHECKER: Checker = Checker {
@@ -67,7 +67,9 @@ fn check(history: &History) -> CheckResult {
     findings.extend(unexplained_overruns(history, &cdrs, increment));
     let ended = cdrs.iter().filter(|(_, cdr)| cdr.end_reason.is_out_of_money()).count();
     let callers = dialogs(history, UaRole::Caller);
-    let rejected = callers.filter(|(_, dialog)| dialog.final_status() == Some(402)).count();
+    let attempts = history.facts::<AttemptFact>("attempt").map(|(_, attempt)| attempt.status);
+    let statuses = callers.map(|(_, dialog)| dialog.final_status()).chain(attempts);
+    let rejected = statuses.filter(|status| *status == Some(402)).count();
     let summary = format!(
         "{paid} paid, {charged} charged, {overrun} overrun; for lack of money {ended} calls were \
          ended and {rejected} rejected"

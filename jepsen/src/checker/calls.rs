@@ -1,6 +1,7 @@
 //! Describes a history to [`holdline_check`]: its calls, and what each fault did to the cluster.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::IpAddr;
 
 use holdline_api::CdrView;
@@ -9,8 +10,8 @@ use holdline_cluster_tests::reconcile::bill;
 
 use super::ms;
 use crate::fact::{
-    AudioFact, CallFact, Converged, Failover, Heal, InboundCallFact, Inject, Overloaded, Run,
-    SITES, SiteChange, SiteState,
+    AudioFact, CallFact, Converged, Failover, Heal, HostileRun, InboundCallFact, Inject,
+    Overloaded, Run, SITES, SiteChange, SiteState,
 };
 use crate::history::{History, edn, pairs};
 use crate::world::SHORT_CALLS_MS;
@@ -96,6 +97,8 @@ const CALM_MS: u64 = 3_000;
 /// The faults that must not cost a site its address, even if the harness is late to heal them.
 const SHORT_CUTS: [&str; 4] = ["cut-1s", "cut-2s", "cut-4s", "isolate-2s"];
 const SHORT_CUT_MS: u64 = 4_000;
+/// How long after the recovery the retransmission of a message that was lost before it may follow.
+const AFTERMATH_MS: u64 = 1_000;
 
 /// The calls of a run.
 #[derive(Debug)]
@@ -112,7 +115,11 @@ impl Calls {
     #[must_use]
     pub fn of(run: &History) -> Self {
         let dialogs = run.facts::<Dialog>("dialog").map(|(_, dialog)| dialog);
-        let bills = run.facts::<CdrView>("cdr").map(|(_, cdr)| bill(&cdr));
+        // A hostile customer's parties keep no ledgers. The checker `ledger` examines its CDRs.
+        let hostile = run.facts::<HostileRun>("hostile").next().map(|(_, hostile)| hostile.tenant);
+        let cdrs = run.facts::<CdrView>("cdr").map(|(_, cdr)| cdr);
+        let honest = cdrs.filter(|cdr| hostile.as_deref() != Some(cdr.tenant.as_str()));
+        let bills = honest.map(|cdr| bill(&cdr));
         let mut history = holdline_check::History::new(dialogs, bills);
         let placed = pairs(run, &["call"]).into_iter();
         let placed = placed.filter_map(|pair| edn::from_value::<CallFact>(&pair.invoke.value).ok());
@@ -182,6 +189,27 @@ fn faults(run: &History) -> Vec<(Inject, [u64; 3])> {
     };
     let injected = run.facts::<Inject>("inject");
     injected.map(|(op, inject)| (inject.clone(), times(ms(op.time), inject.id))).collect()
+}
+
+/// The time from each fault's injection until the cluster is undisturbed again, in milliseconds.
+#[derive(Debug)]
+pub(super) struct FaultWindows(Vec<(u64, u64)>);
+
+impl FaultWindows {
+    pub(super) fn of(run: &History) -> Self {
+        let times = faults(run).into_iter().map(|(_, times)| times);
+        Self(times.map(|[from, _, until]| (from, until.saturating_add(AFTERMATH_MS))).collect())
+    }
+
+    pub(super) fn overlaps(&self, from: u64, until: u64) -> bool {
+        self.0.iter().any(|&(start, end)| start <= until && from <= end)
+    }
+}
+
+impl fmt::Display for FaultWindows {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} ms", self.0)
+    }
 }
 
 fn on_lan(run: &History, addresses: &BTreeMap<u64, IpAddr>) -> Vec<Incident> {
@@ -301,6 +329,16 @@ mod tests {
         for name in CONDITIONS.iter().flat_map(|(_, names)| *names).chain(&HARMLESS) {
             assert!(crate::fault::by_name(name).is_some(), "{name}");
         }
+    }
+
+    #[test]
+    fn only_the_cdrs_of_a_hostile_customer_are_left_out() {
+        let calls = |tenant: &str| {
+            let hostile = HostileRun { tenant: tenant.into(), ..HostileRun::default() };
+            let run = HistoryBuilder::default().fact("hostile", &hostile).cdr("5.0", "100", 10);
+            Calls::of(&run.done()).history.calls.len()
+        };
+        assert_eq!([calls("t"), calls("another")], [0, 1]);
     }
 
     #[test]

@@ -17,6 +17,8 @@ mod effect;
 mod events;
 mod fencing;
 mod harm;
+mod isolation;
+mod ledger;
 mod linear;
 mod log_index;
 mod media;
@@ -115,7 +117,7 @@ pub struct Checker {
 }
 
 /// All checkers, in report order.
-pub const ALL: [Checker; 23] = [
+pub const ALL: [Checker; 25] = [
     effect::CHECKER,
     harm::HARM,
     harm::PROTOCOL,
@@ -139,6 +141,8 @@ pub const ALL: [Checker; 23] = [
     media::CHECKER,
     api_calls::CHECKER,
     events::CHECKER,
+    ledger::CHECKER,
+    isolation::CHECKER,
 ];
 
 impl Checker {

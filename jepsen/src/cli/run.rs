@@ -17,13 +17,15 @@ pub(super) struct RunArgs {
     workload: Workload,
     /// Faults to inject (comma-separated); `all` for each fault in turn, `mix` for random faults.
     /// `slow-disk+kill-leader` injects the second fault while the first lasts.
-    /// The default for `api-calls` and `events` is to kill the leader and a follower in turn.
+    /// The default for `api-calls`, `events` and `hostile` is to kill the leader and a follower in turn.
     #[arg(long, default_value = "mix", value_delimiter = ',')]
     #[arg(default_value_ifs = for_api_calls("kill-leader,kill-follower"))]
+    #[arg(default_value_if("workload", "hostile", "kill-leader,kill-follower"))]
     fault: Vec<String>,
     /// Approximate duration, excluding setup and teardown. The default for `api-calls` and `events`
-    /// is 2.5, which is enough for 1,000 calls.
+    /// is 2.5, which is enough for 1,000 calls. For `hostile` it is 0.75, which is three kills.
     #[arg(long, default_value_t = 5.0, default_value_ifs = for_api_calls("2.5"))]
+    #[arg(default_value_if("workload", "hostile", "0.75"))]
     minutes: f64,
     /// Random seed. The same seed gives the same fault schedule.
     #[arg(long, default_value_t = 1)]

@@ -30,10 +30,10 @@ use crate::fact::{Aborted, Converged};
 use crate::fault::Severity;
 use crate::history::{History, Recorder};
 use crate::workload::{
-    ADMINISTRATORS, ApiCalls, Calls, Ingress, Kind, ProbeWorkload, Registers, Stores, administer,
-    consume, final_balances, final_states, limit, make_prepaid, pay, place_lasting_calls,
-    record_media_legs, resources, run_alarms, sample_media, spend, storm, watch_balance,
-    watch_health,
+    ADMINISTRATORS, ApiCalls, Calls, Hostile, Ingress, Kind, PREPAID, ProbeWorkload, Registers,
+    Stores, administer, consume, final_balances, final_states, limit, make_prepaid, pay,
+    place_lasting_calls, record_media_legs, resources, run_alarms, sample_media, spend, storm,
+    watch_balance, watch_health,
 };
 use crate::world::{Agents, DRAINED, Needs, Network, Stuck, World};
 
@@ -56,6 +56,8 @@ const FRESH: usize = 12;
 const SAME_LIMIT: Duration = Duration::from_secs(50);
 /// The interval between two kills while the API places calls.
 const KILLS_APART: Duration = Duration::from_secs(10);
+/// The pause after a fault while a customer is hostile. Delays are measured only between faults.
+const CALM: Duration = Duration::from_secs(5);
 
 /// A callback for progress messages.
 pub type Progress<'a> = &'a mut (dyn FnMut(&str) + Send);
@@ -69,6 +71,7 @@ struct Run<'a> {
     /// The destinations of the sinks workload.
     stores: Option<Stores>,
     api_calls: Option<ApiCalls>,
+    hostile: Option<Hostile>,
     rng: SplitMix64,
     progress: Progress<'a>,
 }
@@ -97,7 +100,11 @@ pub async fn run(network: Network, plan: &Plan, progress: Progress<'_>) -> anyho
         Workload::Events => Some(ApiCalls::start(&world, plan.seed, true).await?),
         _ => None,
     };
-    let mut run = Run { plan, world, calls, registers, stores, api_calls, rng, progress };
+    let hostile = match plan.workload {
+        Workload::Hostile => Some(Hostile::start(&world, plan.seed).await?),
+        _ => None,
+    };
+    let mut run = Run { plan, world, calls, registers, stores, api_calls, hostile, rng, progress };
     let outcome = run.execute().await;
     // Keep the history of an aborted run for diagnosis.
     if let Err(error) = &outcome {
@@ -133,6 +140,9 @@ impl Run<'_> {
         ));
         self.own_traffic(&mut traffic)?;
         let (hang_up, is_ending) = watch::channel(false);
+        if let Some(hostile) = &mut self.hostile {
+            hostile.attack(&mut traffic, is_ending.clone(), self.rng.fork());
+        }
         let mut lasting = JoinSet::new();
         if self.plan.needs().contains(&Needs::MoreAgents) {
             lasting = place_lasting_calls(&self.world, &self.calls, &mut self.rng, &is_ending)?;
@@ -161,6 +171,9 @@ impl Run<'_> {
             ended?.context("cannot place the lasting calls")?;
         }
         self.calls.give_up();
+        if let Some(hostile) = &mut self.hostile {
+            hostile.settle(END_LIMIT).await;
+        }
         // Stop the observers, and let the consumers finish before the ledgers are recorded.
         observers.abort_all();
         no_more.send_replace(true);
@@ -181,7 +194,10 @@ impl Run<'_> {
     /// Records the ledgers, and the final state that only some workloads have.
     async fn record_workload(&self) -> anyhow::Result<()> {
         if self.plan.workload == Workload::Balance {
-            final_balances(&self.world).await.context("cannot read the final balance")?;
+            final_balances(&self.world, PREPAID).await.context("cannot read the final balance")?;
+        }
+        if let Some(hostile) = &self.hostile {
+            hostile.record(&self.world).await.context("cannot read the final balance")?;
         }
         if self.plan.workload == Workload::Media {
             sample_media(&self.world, true).await.context("cannot read the media sockets")?;
@@ -222,6 +238,7 @@ impl Run<'_> {
         match self.api_calls {
             _ if step.severity() < Severity::Harsh => Duration::ZERO,
             Some(_) if step.fault.name.starts_with("kill-") => KILLS_APART.saturating_sub(took),
+            _ if self.hostile.is_some() => CALM,
             _ => took / 3,
         }
     }
@@ -246,7 +263,7 @@ impl Run<'_> {
             traffic.spawn(spend(agents, to, self.rng.fork()));
             traffic.spawn(pay(self.world.admins(), recorder.clone(), self.rng.fork()));
             for (_, admin) in self.world.admins() {
-                traffic.spawn(watch_balance(admin, recorder.clone()));
+                traffic.spawn(watch_balance(admin, PREPAID, recorder.clone()));
             }
         }
         Ok(())

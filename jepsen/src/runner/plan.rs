@@ -47,6 +47,8 @@ pub enum Workload {
     ApiCalls,
     /// As `api-calls`, with the events sent to a webhook, to status callbacks and to a stream.
     Events,
+    /// Calls, and a prepaid customer that tries to run up charges at a carrier that no CDR shows.
+    Hostile,
 }
 
 /// The parameters of a run.
@@ -235,6 +237,7 @@ impl Plan {
             Workload::Sinks => (names(&["calls", "cdr-consumer", "sinks"]), names(&CHECKERS)),
             Workload::Media => (names(&["calls", "cdr-consumer", "media"]), names(&CHECKERS)),
             Workload::Alarms => (names(&["calls", "cdr-consumer", "alarms"]), names(&CHECKERS)),
+            Workload::Hostile => (names(&["calls", "cdr-consumer", "hostile"]), names(&CHECKERS)),
             Workload::ApiCalls => {
                 (names(&["calls", "cdr-consumer", "api-calls"]), names(&CHECKERS))
             }
@@ -255,6 +258,7 @@ impl Plan {
             Workload::Media => &["media"],
             Workload::ApiCalls => &["api-calls"],
             Workload::Events => &["api-calls", "events"],
+            Workload::Hostile => &["balance", "ledger", "isolation"],
         }));
         let clocks = self.faults().any(|fault| fault.name.starts_with("clock"));
         if self.workload == Workload::Limits && !clocks {
@@ -298,6 +302,7 @@ impl Plan {
             Workload::Media => "media",
             Workload::ApiCalls => "api-calls",
             Workload::Events => "events",
+            Workload::Hostile => "hostile",
             Workload::Configuration => "configuration",
         };
         let faults = self.request.faults.join(",");

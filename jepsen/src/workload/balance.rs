@@ -19,7 +19,8 @@ use crate::fact::{Prepaid, TopUpFact};
 use crate::history::{OpType, Recorder};
 use crate::world::{Agents, World};
 
-const TENANT: &str = "caller";
+/// The tenant of the balance workload.
+pub const PREPAID: &str = "caller";
 /// The number prefixes that cost money. No other scenario uses them.
 const PREFIXES: [&str; 2] = ["103", "104"];
 /// All other numbers are free, so the calls that the faults target go on without money.
@@ -28,25 +29,43 @@ const DECK: &str = "prefix,rate,connect fee,duration,increment\n\
 /// The most that one increment of that deck costs.
 const INCREMENT: &str = "0.01";
 /// The first process number of the top-ups. Lower numbers belong to calls.
-const TOP_UPS_FROM: u64 = 900_000_000;
+pub(super) const TOP_UPS_FROM: u64 = 900_000_000;
 
 /// Gives the caller's tenant the sell deck and makes it prepaid.
 ///
 /// # Errors
 /// Fails if the cluster rejects that.
 pub fn make_prepaid(cluster: &Cluster, recorder: &Recorder) -> anyhow::Result<()> {
-    let file = cluster.dir().join("retail.csv");
-    std::fs::write(&file, DECK).with_context(|| file.display().to_string())?;
-    let deck = ["deck", "apply", "retail", &file.display().to_string(), "--currency", "EUR"];
-    for args in [&deck[..], &["tenant", "set", TENANT, "sell_deck=retail", "prepaid=true"]] {
-        let output = cluster.operator(args).output()?;
-        anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    }
-    recorder.fact(
-        "run",
-        "prepaid",
-        &Prepaid { tenant: TENANT.into(), increment: INCREMENT.into() },
-    );
+    prepay(cluster, recorder, PREPAID, DECK)
+}
+
+/// Makes a tenant prepaid. No increment of its sell `deck` may cost more than [`INCREMENT`].
+pub(super) fn prepay(
+    cluster: &Cluster,
+    recorder: &Recorder,
+    tenant: &str,
+    deck: &str,
+) -> anyhow::Result<()> {
+    let file = write_file(cluster, "retail.csv", deck)?;
+    operate(cluster, &["deck", "apply", "retail", &file, "--currency", "EUR"])?;
+    operate(cluster, &["tenant", "set", tenant, "sell_deck=retail", "prepaid=true"])?;
+    let fact = Prepaid { tenant: tenant.into(), increment: INCREMENT.into() };
+    recorder.fact("run", "prepaid", &fact);
+    Ok(())
+}
+
+/// Writes a file into the cluster's directory, and returns its path.
+pub(super) fn write_file(cluster: &Cluster, name: &str, text: &str) -> anyhow::Result<String> {
+    let path = cluster.dir().join(name).display().to_string();
+    std::fs::write(&path, text).with_context(|| path.clone())?;
+    Ok(path)
+}
+
+/// Runs a command of the CLI.
+pub(super) fn operate(cluster: &Cluster, args: &[&str]) -> anyhow::Result<()> {
+    let output = cluster.operator(args).output()?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "holdline {}: {errors}", args.join(" "));
     Ok(())
 }
 
@@ -68,29 +87,41 @@ pub async fn pay(admins: Vec<(u64, Admin)>, recorder: Recorder, mut rng: SplitMi
     for process in TOP_UPS_FROM.. {
         // Between 0.1 and 0.5, with all twelve decimal places.
         let amount = Money(rng.random_range(100_000_000_000_u64..500_000_000_000).into());
-        let fact = TopUpFact { key: format!("payment-{process}"), amount: amount.to_string() };
-        let key = Some(fact.key.clone());
-        let body = TopUpBody { amount, key, note: String::new() };
-        recorder.invoke(process, "top-up", &fact);
-        loop {
-            let both = admins.choose(&mut rng).zip(admins.choose(&mut rng));
-            let Some(((_, one), (_, other))) = both else { return };
-            let request = || api::top_up(TENANT, &body);
-            let (one, other) = tokio::join!(one.fetch(request()), other.fetch(request()));
-            if one.is_ok() || other.is_ok() {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        recorder.end(process, OpType::Ok, "top-up", &fact, None);
+        top_up(&admins, &recorder, PREPAID, process, amount, &mut rng).await;
         tokio::time::sleep(Duration::from_millis(rng.random_range(500..=3_500))).await;
     }
 }
 
-/// Records the balance as one node reports it, until dropped.
-pub async fn watch_balance(admin: Admin, recorder: Recorder) {
+/// Sends a top-up to two nodes at once, until one acknowledges it.
+pub(super) async fn top_up(
+    admins: &[(u64, Admin)],
+    recorder: &Recorder,
+    tenant: &str,
+    process: u64,
+    amount: Money,
+    rng: &mut SplitMix64,
+) {
+    let fact = TopUpFact { key: format!("payment-{process}"), amount: amount.to_string() };
+    let key = Some(fact.key.clone());
+    let body = TopUpBody { amount, key, note: String::new() };
+    recorder.invoke(process, "top-up", &fact);
     loop {
-        if let Ok(balance) = admin.fetch(api::get_balance(TENANT)).await {
+        let both = admins.choose(rng).zip(admins.choose(rng));
+        let Some(((_, one), (_, other))) = both else { return };
+        let request = || api::top_up(tenant, &body);
+        let (one, other) = tokio::join!(one.fetch(request()), other.fetch(request()));
+        if one.is_ok() || other.is_ok() {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    recorder.end(process, OpType::Ok, "top-up", &fact, None);
+}
+
+/// Records the balance as one node reports it, until dropped.
+pub async fn watch_balance(admin: Admin, tenant: &'static str, recorder: Recorder) {
+    loop {
+        if let Ok(balance) = admin.fetch(api::get_balance(tenant)).await {
             recorder.fact("probe", "balance", &balance);
         }
         tokio::time::sleep(Duration::from_millis(300)).await;
@@ -101,15 +132,15 @@ pub async fn watch_balance(admin: Admin, recorder: Recorder) {
 ///
 /// # Errors
 /// Fails if a node does not respond.
-pub async fn final_balances(world: &World) -> anyhow::Result<()> {
+pub async fn final_balances(world: &World, tenant: &str) -> anyhow::Result<()> {
     for (_, admin) in world.admins() {
-        let balance = admin.fetch(api::get_balance(TENANT)).await?;
+        let balance = admin.fetch(api::get_balance(tenant)).await?;
         world.recorder.fact("probe", "final-balance", &balance);
     }
     let admin = world.cluster.admin(1);
     let mut query = PagingQuery::default();
     loop {
-        let page = admin.fetch(api::list_top_ups(TENANT, &query)).await?;
+        let page = admin.fetch(api::list_top_ups(tenant, &query)).await?;
         for top_up in page.items {
             let fact = TopUpFact { key: top_up.key, amount: top_up.amount.to_string() };
             world.recorder.fact("probe", "ledger", &fact);

@@ -125,7 +125,7 @@ impl Lan {
         for id in 1..=nodes {
             lan.host(&Self::host_name(id), id, 10 + id, &[])?;
         }
-        let agents = ["101", "102", "103", "104", "105", "111", "112", "120"];
+        let agents = ["101", "102", "103", "104", "105", "106", "107", "108", "111", "112", "120"];
         lan.host("client", 0, 100, &agents)?;
         lan.nft(&rules(lan.family()))?;
         Ok(lan)
