@@ -27,7 +27,7 @@ const fn mutant(
 }
 
 /// All mutants.
-pub const ALL: [Mutant; 16] = [
+pub const ALL: [Mutant; 17] = [
     mutant(
         "ack-before-sync",
         "log entries are acknowledged before they are synced",
@@ -117,5 +117,11 @@ pub const ALL: [Mutant; 16] = [
         // Each kill loses about three calls.
         "--workload api-calls --fault kill-leader,kill-follower,kill-leader",
         "api-calls",
+    ),
+    mutant(
+        "surplus-unbilled",
+        "the answer of a losing fork is hung up without a CDR",
+        "--workload hostile --fault kill-follower,kill-leader,kill-follower",
+        "ledger",
     ),
 ];

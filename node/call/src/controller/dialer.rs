@@ -18,7 +18,7 @@ use holdline_leg::{CancelReason, RequestKind, digest};
 use holdline_model::{
     Accepted, AnswerId, Attempt, BranchFailed, BranchFailure, CallChange, CallRecord, Cancel,
     CancelCause, Cause, Dial, Disposition, Early, EndReason, Fail, HangupBy, LegId, LegRecord,
-    LegState, Millis, Phase, Script, Surplus, Target, TransferKind, Transport, limits,
+    LegState, Millis, Phase, Script, Surplus, Target, TransferKind, Transport, limits, mutant,
 };
 use holdline_routing::{Routing, TrunkRole};
 use holdline_sip::message::{Message, Method};
@@ -675,6 +675,7 @@ fn needs_cdr(cx: &Scope<'_>, answer: AnswerId) -> bool {
     };
     record.is_unbilled(answer)
         && !cx.has_expired()
+        && !mutant::is("surplus-unbilled")
         && record.target(LegId::Outbound(answer.attempt)).is_some_and(is_charged)
 }
 
