@@ -2,7 +2,7 @@
 
 use holdline_model::Target;
 
-use super::{Route, Routing, Trunk, TrunkRequest, TrunkRole, with_number};
+use super::{Author, Route, Routing, Trunk, TrunkRequest, TrunkRole, for_to_header, with_number};
 use crate::{RouteBy, RuleStage, Rules};
 
 /// The reason why a trunk of the route cannot carry a call, regardless of its health.
@@ -99,10 +99,22 @@ impl Routing {
             target.uri = with_number(&target.uri, number.as_ref()?.get(route.strip..)?);
             self.translate(route, &mut target, request);
         }
-        if !request.is_emergency {
-            target.cost = self.cost_rate(&trunk.name, called, &request.origin);
+        target.uri = for_to_header(&target.uri, Author::Network);
+        if request.is_emergency {
+            return Some(target);
         }
-        self.exclusion(route, trunk, called, request).is_none().then_some(target)
+        // A carrier routes and charges by the routing number in the contact.
+        let ported = Self::portability(&target.uri, called, &trunk.policy.inbound).flatten();
+        let ported = ported.filter(|_| trunk.role == TrunkRole::Carrier);
+        let route_by = RouteBy::Ported(ported.clone());
+        let mut request = *request;
+        if let Some(ported) = &ported {
+            request.origin.route_by = Some(&route_by);
+            self.check_barring(ported, &request.origin).ok()?;
+        }
+        let rated = ported.as_deref().unwrap_or(called);
+        target.cost = self.cost_rate(&trunk.name, rated, &request.origin);
+        self.exclusion(route, trunk, rated, &request).is_none().then_some(target)
     }
 }
 

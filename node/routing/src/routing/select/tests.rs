@@ -349,6 +349,23 @@ fn outbound_rules_cannot_turn_a_number_into_one_with_another_price() {
 }
 
 #[test]
+fn the_parameters_of_a_redirect_do_not_lead_to_a_barred_number() {
+    let callees = Some(["+882*"].into_iter().collect());
+    let barring = crate::Barring { name: "x".into(), callees, status: 403, ..Default::default() };
+    let routing = routing(Policy::InOrder, WhenDown::Try).with_barrings(vec![barring]);
+    let followed = |number: &str, parameters: &str| {
+        let dialed = format!("sip:{number}@h");
+        let request = request(&dialed);
+        let flow = holdline_model::Flow::udp(request.local, ([10, 0, 0, 2], 5060).into());
+        let target = Target::new("b".into(), flow, format!("sip:{number}{parameters}@10.0.0.2"));
+        routing.redirected_to(target, &request).map(|target| target.uri)
+    };
+    assert_eq!(followed("+4930123", ";rn=+8821234567"), None);
+    assert_eq!(followed("+4930123", ";rn=+4940123").unwrap(), "sip:+4930123;rn=+4940123@10.0.0.2");
+    assert_eq!(followed("1234567", ";phone-context=+882").unwrap(), "sip:1234567@10.0.0.2");
+}
+
+#[test]
 fn trunk_rules_do_not_change_112_or_911_even_if_unconfigured() {
     let mut carrier = trunk("a", 1);
     let edit = crate::NumberEdit::Splice { strip: 1, prepend: "77".into() };
