@@ -246,6 +246,11 @@ impl SharedConfig {
         let media =
             self.domains.iter().map(|domain| (domain.name.clone(), Arc::clone(&domain.media)));
         let routing = routing.with_domain_media(media.collect());
+        let owners = self
+            .domains
+            .iter()
+            .filter_map(|domain| Some((domain.name.clone(), domain.tenant.clone()?)));
+        let routing = routing.with_domain_tenants(owners.collect());
         let routing = routing.with_applications(self.applications.clone());
         Ok(routing.with_barrings(self.barrings.clone()).with_user_rules(user_rules))
     }

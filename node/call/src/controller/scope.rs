@@ -505,8 +505,11 @@ impl<'a> Scope<'a> {
         let legs = [from, to];
         let Some((from, to)) = record.trunk_of(from).zip(record.trunk_of(to)) else { return true };
         if [from, to].iter().all(|trunk| trunk.as_str() == Target::USERS) {
+            // A call that the number table has forwarded belongs to the number's owner.
+            let is_foreign = record.terms().is_some_and(|terms| terms.decision.has_foreign_caller);
             let is_own = |leg| {
-                leg == LegId::Inbound || user_tenant(leg).as_ref() == Some(&record.admission.tenant)
+                (leg == LegId::Inbound && !is_foreign)
+                    || user_tenant(leg).as_ref() == Some(&record.admission.tenant)
             };
             // The admission no longer shows who the users are once the call has been transferred.
             return record.transfers.is_none() && legs.into_iter().all(is_own);

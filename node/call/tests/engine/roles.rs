@@ -141,6 +141,25 @@ fn a_customer_presents_only_its_own_numbers() {
     }
 }
 
+fn to_alice(prefix: &str) -> Route {
+    Route { prefix: prefix.into(), user: Some(aor("alice")), ..Route::default() }
+}
+
+#[test]
+fn a_route_to_a_user_gives_the_number_to_the_tenant_of_its_domain() {
+    for (tenant, expected) in [("acme", BACKUP), ("beta", "403")] {
+        let mut office = Trunk { tenant: "acme".into(), ..driver::trunk("office", addr(OFFICE)) };
+        office.policy.inbound.caller_ids = Some([Rules::OWNED].into_iter().collect());
+        let trunks = vec![office, driver::trunk("carrier-b", addr(BACKUP))];
+        let routes = vec![route("", "carrier-b"), route("+4969555", "office"), to_alice(OWN)];
+        let owners = [(DOMAIN.to_owned(), tenant.into())].into();
+        let mut world = World::new();
+        let routing = Routing::new(trunks, routes).unwrap().with_domain_tenants(owners);
+        world.engine.set_routing(Arc::new(routing));
+        assert_eq!(call(world, OFFICE, OWN, "+33123456"), expected, "{tenant}");
+    }
+}
+
 #[test]
 fn a_route_test_names_what_allows_a_caller_id() {
     let mut world = world();
@@ -213,6 +232,27 @@ fn a_customers_refer_is_not_relayed_to_a_carrier_or_another_customer() {
         assert!(requests.all(|request| request.method().as_str() != "REFER"), "{to}");
         assert_eq!(world.record().charged()[0].charge.tenant.as_str(), "acme", "{to}");
     }
+}
+
+#[test]
+fn a_forwarded_call_does_not_let_a_user_refer_the_phone_of_another_tenant() {
+    let mut world = world_with(|_, routes| routes.push(to_alice("+33123456")));
+    world.state.put_user(aor("alice"), "default", PASSWORD);
+    world.state.put_user(aor("bob"), "beta", PASSWORD);
+    let mut bob = Device { user: "bob", call_id: "call", ..Device::new() };
+    let uri = "sip:+4930200@example.com";
+    let challenge = world.answer(&bob.invite(uri));
+    bob.challenged(&challenge);
+    let invite = world.receive(&bob.invite(uri)).into_iter().find(Message::is_request).unwrap();
+    world.deliver(PHONE, driver::response(&invite, 200, SDP));
+    let ok =
+        world.sent.iter().find(|(_, message)| message.status() == Some(200)).unwrap().1.clone();
+    world.deliver(PHONE, driver::request_from_caller("ACK", 2, &ok, SDP));
+    let refer = driver::request_from_caller("REFER", 3, &ok, "");
+    let fields = "Refer-To: <sip:+8821234567@example.com>\r\nMax-Forwards";
+    let sent = world.receive(&refer.replace("Max-Forwards", fields));
+    let mut requests = sent.iter().filter(|message| message.is_request());
+    assert!(requests.all(|request| request.method().as_str() != "REFER"));
 }
 
 #[test]

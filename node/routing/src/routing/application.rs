@@ -23,7 +23,7 @@ impl Routing {
     /// Adds applications, keyed by name.
     #[must_use]
     pub fn with_applications(self, applications: BTreeMap<Name, ApplicationRoute>) -> Self {
-        Self { applications, ..self }
+        Self { applications, ..self }.with_routed_numbers()
     }
 
     /// Returns the application with this name.

@@ -83,6 +83,8 @@ pub struct Routing {
     /// Indexes into `routes`, by prefix.
     by_prefix: BTreeMap<String, Vec<usize>>,
     routed_numbers: RoutedNumbers,
+    /// The tenant of each domain that has one.
+    domain_tenants: BTreeMap<String, Name>,
     /// The route of the calls that go directly to a trunk. It has no rules.
     direct: Route,
     applications: BTreeMap<Name, ApplicationRoute>,

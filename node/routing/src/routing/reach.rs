@@ -8,6 +8,10 @@
 //!
 //! Emergency calls are exempt from both.
 
+use std::collections::BTreeMap;
+
+use holdline_model::{Aor, Name};
+
 use super::{ResolvedGroup, ResolvedRoute, Route, Routing, Trunk, TrunkRole};
 use crate::{CallOrigin, RouteBy, RoutedNumbers};
 
@@ -19,7 +23,7 @@ impl Routing {
         trunk.is_some_and(|trunk| trunk.role == TrunkRole::Carrier)
     }
 
-    /// Returns the numbers that routes give to customers' trunks.
+    /// Returns the numbers that routes give to tenants.
     #[must_use]
     pub const fn routed_numbers(&self) -> &RoutedNumbers {
         &self.routed_numbers
@@ -86,14 +90,24 @@ impl Routing {
         group.tiers.iter().flatten().filter_map(|member| self.trunks.get(member.trunk))
     }
 
+    /// Sets the tenants of the domains. Each owns the numbers that routes lead to the domain's users.
+    #[must_use]
+    pub fn with_domain_tenants(self, domain_tenants: BTreeMap<String, Name>) -> Self {
+        Self { domain_tenants, ..self }.with_routed_numbers()
+    }
+
     /// Records the owners of the numbers that routes lead to customers.
     pub(super) fn with_routed_numbers(self) -> Self {
         let mut routed_numbers = RoutedNumbers::default();
         for ResolvedRoute { route, group } in &self.routes {
             let trunks = self.groups.get(*group).into_iter().flat_map(|group| self.members(group));
             let customers = trunks.filter(|trunk| trunk.role == TrunkRole::Customer);
-            let owners: Vec<_> = customers.map(|trunk| trunk.tenant.clone()).collect();
-            // A route to a user or an application takes its numbers out of a larger block.
+            let mut owners: Vec<_> = customers.map(|trunk| trunk.tenant.clone()).collect();
+            let application = route.application.as_ref().and_then(|name| self.application(name));
+            owners.extend(application.map(|application| application.tenant.clone()));
+            let domain = route.user.as_ref().map(Aor::domain);
+            owners.extend(domain.and_then(|domain| self.domain_tenants.get(domain)).cloned());
+            // A route to a user of a shared domain still takes its numbers out of a larger block.
             let is_ours = !owners.is_empty() || !route.has_trunks();
             // A route for some tenants only is their private shortcut, and proves no ownership.
             let is_for_all = route.when.tenants.is_empty() && !route.emergency;

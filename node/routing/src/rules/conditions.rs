@@ -53,7 +53,7 @@ pub struct UserDestination {
     pub is_public: bool,
 }
 
-/// The prefixes that routes lead to customers, with the tenants of the trunks that they lead to.
+/// The prefixes that routes lead to customers, with the tenants of those customers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RoutedNumbers {
     owners: BTreeMap<String, Vec<Name>>,
