@@ -118,8 +118,8 @@ fn tables(cluster: &TestCluster) -> BTreeSet<Table> {
 async fn an_erased_number_is_in_no_response_no_table_and_no_trace() {
     let more = webhooks::table("http://127.0.0.1:9", "")
         + "[call_api]\nallow_networks = ['127.0.0.1/32']\n";
-    let cluster =
-        Setup { nodes: 2, config: Some(CONFIG.to_owned() + &more), ..Setup::default() }.start();
+    let config = CONFIG.replacen("[[trunk]]\n", "[[trunk]]\nmessages = true\n", 1);
+    let cluster = Setup { nodes: 2, config: Some(config + &more), ..Setup::default() }.start();
     let calls = use_markers(&cluster).await;
     let uris = reads(&calls);
     for path in ["calls?state=any", "events?follow=false&after=oldest", "alarms", "traces", "cdrs"]

@@ -1,4 +1,6 @@
 //! Routes a request outside a call as if it were one, and builds its record.
+//!
+//! Invariant: such a request has no CDR, so it reaches a carrier only if that trunk opts in.
 
 use bytes::Bytes;
 use holdline_leg::LegView;
@@ -8,7 +10,7 @@ use holdline_model::{
     Admit, Aor, CallId, CallRecord, Epoch, LegId, Millis, Name, StandaloneRecord, Step,
     Subscription, SubscriptionState, Target, Watch,
 };
-use holdline_routing::{TrunkRole, Trust};
+use holdline_routing::{Trunk, TrunkRole, Trust};
 use holdline_sip::message::{HeaderName, Method};
 
 use super::{Destinations, IdentifiedCall, NamedDialogs, OUT_OF_REACH, Router, Unroutable};
@@ -180,6 +182,13 @@ impl Router<'_> {
         let method = call.request.message.method();
         let caller = &call.caller;
         let routing = &self.env.routing;
+        let had_targets = !destinations.targets.is_empty();
+        destinations.targets.retain(|target| {
+            routing.trunk(&target.trunk).is_none_or(|trunk| accepts(trunk, method))
+        });
+        if had_targets && destinations.targets.is_empty() {
+            return Err(OUT_OF_REACH);
+        }
         let screened = &destinations.numbers.screened;
         // Anyone may call and write to our numbers and users, but not watch or signal them.
         let server = routing.trunk(&caller.trunk).filter(|_| !is_lamp);
@@ -218,6 +227,13 @@ impl Router<'_> {
     fn tenant_of(&self, user: &Aor) -> Option<Name> {
         self.registrar.directory.user(user).ok().flatten().map(|user| user.tenant)
     }
+}
+
+/// Returns whether a trunk may be sent a request outside a call.
+fn accepts(trunk: &Trunk, method: &Method) -> bool {
+    trunk.role == TrunkRole::Customer
+        || trunk.policy.accepts_messages
+        || (trunk.policy.is_voicemail && *method != Method::Message)
 }
 
 /// Makes all devices of a user one round, whatever their q-values. Their further flows follow.

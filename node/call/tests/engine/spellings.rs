@@ -12,6 +12,7 @@ use super::registrar_world::{CARRIER, Device, OURS, PASSWORD, PHONE, World, addr
 fn world(barred: &str) -> World {
     let routing = routing_with(|trunks, _| {
         trunks[0].tenant = "acme".into();
+        trunks[0].policy.accepts_messages = true;
         trunks[0].policy.refer = ReferPolicy::Handle;
         trunks[1].address = caller().into();
         trunks[1].policy.inbound.caller_ids = Some(["*"].into_iter().collect());

@@ -1,12 +1,14 @@
 //! Requests outside a call: MESSAGE, message waiting and busy lamps.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_call::{Input, Output, Undecided};
 use holdline_model::{Command, RemoveUser};
+use holdline_routing::{Route, Routing, TrunkPolicy, Trust};
 use holdline_sip::message::Message;
 
-use super::driver::{Sent, values};
+use super::driver::{Sent, trunk, values};
 use super::registrar_world::{addr, aor};
 use super::standalone_world::*;
 
@@ -123,6 +125,31 @@ fn requests_are_rejected_like_calls() {
     }
     let mut world = World::new();
     assert_eq!(status(&send(&mut world, VOICEMAIL, "x", "bob", "NOTIFY", check_sync)), 200);
+}
+
+#[test]
+fn a_carrier_gets_requests_outside_a_call_only_if_its_trunk_opts_in() {
+    let requests = [("MESSAGE", TEXT), ("NOTIFY", WAITING), ("SUBSCRIBE", MAILBOX)];
+    for (policy, statuses) in [
+        (TrunkPolicy::default(), [403; 3]),
+        (TrunkPolicy { trust: Trust::Internal, ..TrunkPolicy::default() }, [403; 3]),
+        (TrunkPolicy { is_voicemail: true, ..TrunkPolicy::default() }, [403, 200, 200]),
+        (TrunkPolicy { accepts_messages: true, ..TrunkPolicy::default() }, [200; 3]),
+    ] {
+        let mut trunks = vec![trunk("carrier", addr(CARRIER)), trunk("carrier-b", addr(BACKUP))];
+        trunks[1].policy = policy;
+        let names = vec!["carrier".into(), "carrier-b".into()];
+        let route = Route { prefix: "+".to_owned(), trunks: names, ..Route::default() };
+        let table = Arc::new(Routing::new(trunks, vec![route]).unwrap());
+        for ((method, fields), expected) in requests.into_iter().zip(statuses) {
+            let mut world = World::new();
+            world.engine.set_routing(Arc::clone(&table));
+            let response = send(&mut world, ALICE, "alice", "+1555", method, fields);
+            assert_eq!(status(&response), expected, "{method} {statuses:?}");
+            let counts = [CARRIER, BACKUP].map(|at| world.requests_at(at, method).len());
+            assert_eq!(counts, [0, usize::from(expected == 200)], "{method} {statuses:?}");
+        }
+    }
 }
 
 #[test]

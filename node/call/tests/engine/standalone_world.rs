@@ -40,6 +40,7 @@ pub(super) fn routing_with(has_voicemail: bool, is_shared: bool) -> Arc<Routing>
     let peers =
         [("carrier", CARRIER), ("backup", BACKUP), ("voicemail", VOICEMAIL), ("foreign", FOREIGN)];
     let mut trunks: Vec<Trunk> = peers.map(|(name, at)| driver::trunk(name, addr(at))).into();
+    trunks[0].policy.accepts_messages = true;
     let secret = TrunkSecret::Password(PASSWORD.to_owned());
     trunks[2].policy.credentials = Some(TrunkCredentials::new("us", secret));
     trunks[2].policy.is_voicemail = has_voicemail;

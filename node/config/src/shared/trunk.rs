@@ -155,6 +155,9 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
         /// The trunk is the voicemail server for the users of its tenant or, if it is a carrier
         /// without a tenant, for all users. Their phones' subscriptions for message waiting go to it.
         voicemail: ty::boolean(), or(false);
+        /// Send this carrier the MESSAGE, SUBSCRIBE and NOTIFY requests that are routed to it outside
+        /// a call. They have no CDR and are not billed. A customer's trunk always receives them.
+        messages: ty::boolean(), or(false);
         /// Health-check the trunk with OPTIONS pings, as configured in `[probe]`.
         probe: ty::boolean(), or(false);
         /// The limit on post-dial delay for calls to the trunk. 0 disables it.
@@ -300,6 +303,7 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
             media,
             stir: super::role::stir(role, stir),
             is_voicemail: voicemail,
+            accepts_messages: messages,
             inbound: super::role::screening(role, inbound),
             outbound,
         },

@@ -248,6 +248,7 @@ fn authentication_redirects_and_keepalives_of_a_trunk_are_read() {
     assert_eq!((md5.unwrap()[15], sha256), (0x0f, None));
     assert_eq!(full.redirect, RedirectPolicy::Follow);
     assert_eq!(full.relocation_rate, None);
+    assert!(!full.accepts_messages && policy("messages = true").accepts_messages);
     assert_eq!(policy("relocations_per_second = 50").relocation_rate.map(u32::from), Some(50));
     let keepalive = full.alive.unwrap();
     assert_eq!((keepalive.interval, keepalive.failures.get()), (Duration::from_secs(90), 3));
