@@ -82,15 +82,17 @@ impl TrunkHosts<'_> {
         }
         let sender = Sender { port: Some(peer.port()), ..Sender::from(peer.ip()) };
         let sources = self.routing.sources(&sender, self.names);
-        listening.into_iter().any(|trunk| {
-            if sources.iter().any(|source| source.name == trunk.name) {
-                return !is_carrier(trunk) || sources.iter().all(|source| is_carrier(source));
-            }
+        if sources.is_empty() {
             // A trunk that sends no calls, or is known by its certificate, has no matching source.
-            let mut ports = trunk.policy.source_ports.iter();
-            let has_other_port = ports.any(|source| is_same_host(*source, peer));
-            sources.is_empty() && !(is_carrier(trunk) && has_other_port)
-        })
+            return listening.iter().any(|trunk| {
+                let mut ports = trunk.policy.source_ports.iter();
+                !(is_carrier(trunk) && ports.any(|source| is_same_host(*source, peer)))
+            });
+        }
+        // The calls to a carrier may use another trunk than the calls from it.
+        let is_source = |trunk: &Trunk| sources.iter().any(|source| source.name == trunk.name);
+        sources.iter().all(|source| is_carrier(source))
+            || listening.iter().any(|trunk| !is_carrier(trunk) && is_source(trunk))
     }
 
     fn listens_at(&self, trunk: &Trunk, address: SocketAddr) -> bool {
@@ -164,7 +166,13 @@ impl PeerReach<'_> {
         if next == flow.local || hosts.listeners.has(next) {
             return false;
         }
-        if customer.is_some_and(|trunk| trunk.address == TrunkAddress::Socket(next)) {
+        // Trunks of several tenants may have the same servers, as with a hosted PBX.
+        let is_server = |trunk: &Trunk| {
+            trunk.address == TrunkAddress::Socket(next)
+                || (trunk.servers(hosts.names).iter().any(|server| server.address == next)
+                    && hosts.may_call(trunk, next))
+        };
+        if customer.is_some_and(is_server) {
             return true;
         }
         let ip = next.ip();
@@ -241,6 +249,7 @@ fn is_public(ip: IpAddr) -> bool {
 #[cfg(test)]
 pub(crate) mod tests {
     use holdline_model::{Listener, Target, Transport};
+    use holdline_routing::TrunkProxy;
 
     use super::*;
 
@@ -263,7 +272,18 @@ pub(crate) mod tests {
     fn routing() -> Routing {
         let mut local = trunk("local", "", "192.0.2.50:5070", &["192.0.2.50"]);
         local.policy.source_ports = vec!["192.0.2.50:5070".parse().unwrap()];
+        let hosted = |name: &str, address: &str| Trunk {
+            proxy: Some(TrunkProxy {
+                address: "203.0.113.40:5060".parse().unwrap(),
+                transport: Transport::Udp,
+            }),
+            ..trunk(name, name, address, &[])
+        };
         let trunks = vec![
+            hosted("hosted-a", "203.0.113.41:5060"),
+            hosted("hosted-b", "203.0.113.42:5060"),
+            trunk("inbound", "", "192.0.2.60:5060", &["192.0.2.60"]),
+            trunk("outbound", "", "192.0.2.60:5080", &["0.0.0.1"]),
             trunk("carrier", "", "198.51.100.1:5060", &["198.51.100.0/28", "10.7.0.0/24"]),
             trunk("other", "", "10.9.0.9:5060", &[]),
             trunk("pbx", "acme", "203.0.113.9:5060", &["203.0.113.8/29", "10.0.0.0/8"]),
@@ -308,6 +328,8 @@ pub(crate) mod tests {
             ("neighbor", "192.0.2.50:999", "192.0.2.50:5062", true),
             ("neighbor", "192.0.2.50:999", "192.0.2.50:5070", false),
             ("neighbor", "192.0.2.50:999", "192.0.2.50:5071", false),
+            ("hosted-a", "203.0.113.40:999", "203.0.113.40:5060", true),
+            ("hosted-a", "203.0.113.40:999", "203.0.113.40:5070", false),
             ("removed", "192.0.2.7:999", "192.0.2.8:5060", false),
             ("carrier", "198.51.100.1:5060", "198.51.100.77:5070", true),
             ("carrier", "198.51.100.1:5060", "10.7.0.3:5060", true),
@@ -332,6 +354,7 @@ pub(crate) mod tests {
         for (peer, named, is_allowed) in [
             ("198.51.100.1:999", "198.51.100.1:5060", true),
             ("192.0.2.7:999", "192.0.2.7:5060", true),
+            ("192.0.2.60:999", "192.0.2.60:5080", true),
             ("192.0.2.50:999", "192.0.2.50:5062", true),
             ("192.0.2.50:999", "192.0.2.50:5070", false),
             ("192.0.2.1:999", "192.0.2.1:5060", false),
