@@ -26,6 +26,8 @@ pub(crate) enum Access {
     Never,
     /// Only once it has sent a packet itself.
     OnceLatched,
+    /// The same, unless its host has already sent other media of this leg.
+    OnceHeard,
     Always,
 }
 
@@ -85,14 +87,22 @@ impl Destinations {
             // The source of the SIP messages may be a proxy on our host, and not the peer itself.
             return if is_peer { Access::OnceLatched } else { Access::Never };
         }
-        // The sender chooses every byte of such a packet, so it could speak any protocol.
-        if endpoint.kind == StreamKind::Opaque { Access::OnceLatched } else { Access::Always }
+        match endpoint.kind {
+            StreamKind::Audio | StreamKind::OtherRtp => Access::Always,
+            // The sender chooses every byte of such a packet, so it could speak any protocol. Our own
+            // hosts are heard whenever two calls are joined.
+            StreamKind::Opaque if is_own => Access::OnceLatched,
+            StreamKind::Opaque => Access::OnceHeard,
+        }
     }
 }
 
 /// Returns whether a parser that skips leading bytes could find a SIP message in a datagram. This
 /// protects the SIP ports that we do not know. About one in 10¹⁴ audio packets matches by chance.
 pub(crate) fn contains_sip(datagram: &[u8]) -> bool {
+    // The search for "/2" has no early exit, so that it is vectorized.
+    let differences = datagram.windows(2).map(|pair| (pair[0] ^ b'/') | (pair[1] ^ b'2'));
     let mut windows = datagram.windows(SIP_VERSION.len());
-    windows.any(|window| window[3] == b'/' && window.eq_ignore_ascii_case(SIP_VERSION))
+    differences.fold(u8::MAX, u8::min) == 0
+        && windows.any(|window| window[3] == b'/' && window.eq_ignore_ascii_case(SIP_VERSION))
 }

@@ -48,6 +48,9 @@ pub(crate) struct ActiveEndpoint {
     excluded: Vec<SocketAddr>,
     loops: LoopDetector,
     latches: Latches,
+    /// Whether a stream of this leg has a committed latch at the host in the SDP, on any path. A fax
+    /// gateway that has sent audio may wait for T.38 at a new port before it sends any.
+    is_host_heard: bool,
     /// The source of the latest DTLS record. It latches nothing, but the reply must pass its NAT.
     dtls_source: Option<SocketAddr>,
     /// The packets per second that `packets` allows.
@@ -81,6 +84,7 @@ impl ActiveEndpoint {
             excluded: Vec::new(),
             loops: LoopDetector::new(cx.rng.random()),
             latches: Latches::new(now, config.path),
+            is_host_heard: false,
             dtls_source: None,
             rate: AUDIO_RATE,
             packets: Budget::new(now, AUDIO_RATE, AUDIO_RATE),
@@ -96,6 +100,10 @@ impl ActiveEndpoint {
         learned: &Learned,
         excluded: &[SocketAddr],
     ) {
+        let of_leg = learned.endpoints.iter().filter(|endpoint| endpoint.leg == config.leg);
+        let mut heard = of_leg.filter_map(|endpoint| endpoint.latch?.rtp);
+        self.is_host_heard =
+            config.remote.is_some_and(|remote| heard.any(|source| source.ip() == remote.ip()));
         let id = (config.leg, config.stream);
         let learned =
             learned.endpoints.iter().find(|endpoint| (endpoint.leg, endpoint.stream) == id);
@@ -141,7 +149,10 @@ impl ActiveEndpoint {
         let to = to.ok_or(Dropped::NoDestination)?;
         match self.access(cx, to) {
             Access::Never => Err(Dropped::ForbiddenAddress),
-            Access::OnceLatched => self.latches.address(component).ok_or(Dropped::NoDestination),
+            Access::OnceHeard if self.is_host_heard => Ok(to),
+            Access::OnceLatched | Access::OnceHeard => {
+                self.latches.address(component).ok_or(Dropped::NoDestination)
+            }
             Access::Always => Ok(to),
         }
     }

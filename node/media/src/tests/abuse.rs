@@ -112,6 +112,31 @@ fn fax_goes_only_to_an_address_that_has_sent_first_or_to_a_relay() {
 }
 
 #[test]
+fn fax_goes_to_a_new_port_of_a_host_that_has_sent_audio() {
+    let own = at("192.0.2.1:8125");
+    for (source, gateway, is_sent) in [
+        (peer(A, 4_000), peer(A, 4_002), true),
+        (peer(A, 4_000), attacker(), false),
+        (at("192.0.2.1:20100"), own, false),
+    ] {
+        let mut rig = cluster(|session| session.endpoints[A].remote = Some(source));
+        assert_eq!(rig.send_from(A, source, &audio(1)).len(), 1);
+        rig.commit();
+        rig.put(|session| {
+            make_fax(session);
+            session.endpoints[A].path = 2;
+            session.endpoints[A].remote = Some(gateway);
+            session.endpoints[A].networks = vec!["192.0.2.0/24".parse().unwrap()];
+        });
+        let mut successor = Rig::start(rig.session.clone(), 1);
+        for rig in [&mut rig, &mut successor] {
+            let sent = rig.send_from(B, peer(B, 4_000), FAX).pop();
+            assert_eq!(sent.map(|sent| sent.to), is_sent.then_some(gateway), "{gateway}");
+        }
+    }
+}
+
+#[test]
 fn sip_is_not_forwarded_in_any_disguise() {
     let mut fax = cluster(make_fax);
     fax.send(B, FAX);
