@@ -26,7 +26,7 @@ pub struct CallOptions {
     /// are dropped and counted, and the peer retransmits.
     pub max_waiting: NonZeroUsize,
     /// The maximum number of surplus dialogs that a call hangs up concurrently. Further 2xx
-    /// responses are dropped and time out at their sender.
+    /// responses are dropped and time out at their sender, unless they are in a CDR.
     pub max_forks: usize,
     /// The maximum number of pending relayed requests per call. Further requests get 500 with
     /// Retry-After.

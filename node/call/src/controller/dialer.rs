@@ -345,7 +345,9 @@ impl Dialer {
         if !record.is_pending(attempt) {
             let sent = cx.legs.iter().flat_map(|leg| leg.sent());
             let forks = sent.filter(|(kind, _)| matches!(kind, RequestKind::Fork(_))).count();
-            let may_start = forks < cx.env.options.max_forks;
+            // The CDR of a billed answer has ended its cost, so its BYE must not wait.
+            let may_start =
+                forks < cx.env.options.max_forks || record.billed_answers().contains(&answer);
             if !cx.leg(leg).hang_up_fork(dialog, may_start, None) {
                 cx.out.dropped(DropReason::TooManyForks);
             }

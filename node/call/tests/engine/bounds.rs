@@ -53,12 +53,14 @@ fn a_full_queue_drops_messages_that_peers_retransmit() {
 }
 
 #[test]
-fn forks_over_the_limit_are_ignored() {
+fn forks_over_the_limit_are_ignored_unless_they_are_billed() {
     let mut world = World::with(|options| options.max_forks = 1);
     let (invite, _) = world.up();
-    world.receive(target(0), response_tagged(&invite, 200, SDP, "second"));
-    assert_eq!(world.summaries(), ["BYE > target0"]);
-    world.receive(target(0), response_tagged(&invite, 200, SDP, "third"));
+    for fork in 0..holdline_model::limits::MAX_BILLED_ANSWERS {
+        world.receive(target(0), response_tagged(&invite, 200, SDP, &format!("fork{fork}")));
+        assert_eq!(world.summaries(), ["BYE > target0"]);
+    }
+    world.receive(target(0), response_tagged(&invite, 200, SDP, "further"));
     assert_eq!(world.summaries(), Vec::<String>::new());
     assert!(world.events.contains(&Event::Dropped { reason: DropReason::TooManyForks }));
 }

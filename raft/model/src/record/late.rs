@@ -59,10 +59,16 @@ impl CallRecord {
         self.unsettled().iter().any(|attempt| self.payer_of(*attempt) == payer)
     }
 
+    /// Returns [`LateAnswers::billed`].
+    #[must_use]
+    pub fn billed_answers(&self) -> &[AnswerId] {
+        self.late.as_deref().map_or(&[], |late| &late.billed)
+    }
+
     /// Returns whether a 2xx that is not the dialog of its leg has yet to be committed as surplus.
     #[must_use]
     pub fn is_unbilled(&self, answer: AnswerId) -> bool {
-        let billed = self.late.as_deref().map_or(&[][..], |late| &late.billed);
+        let billed = self.billed_answers();
         usize::from(answer.attempt) < self.targets.len()
             && !self.is_pending(answer.attempt)
             && !billed.contains(&answer)
