@@ -61,6 +61,10 @@ pub(crate) fn apply<S: LimitState>(
         return end::apply(state, position, record, &slot, command, actions);
     }
     let charged = cdr::active_parties(&record);
+    let ran_out_at = match charged.is_empty() {
+        true => None,
+        false => state.limits(|table| table.accounts().ran_out_at(&record, command.at))?,
+    };
     let settlement = Settlement::before(&record, &command.change);
     record.change(&command.change, command.at, CdrId::default());
     record.assert_consistent();
@@ -83,6 +87,8 @@ pub(crate) fn apply<S: LimitState>(
         if let Some(loss) = lost_party(&command.change) {
             end::estimate(state, &record, &loss, &mut ending)?;
         }
+        // The call would have ended with its money, had a commit or a takeover not delayed that.
+        ending.at = ran_out_at.map_or(ending.at, |at| at.min(ending.at));
         cdr::put_charged(state, position, &record, &slot, &charged, &ending)?;
     }
     settlement.apply(state, position, &mut record, &slot, command)?;

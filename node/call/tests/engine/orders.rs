@@ -710,6 +710,24 @@ fn a_late_answer_of_a_dialed_party_is_billed() {
     assert_eq!(billed(&world), (2, vec![1]));
 }
 
+#[test]
+fn a_party_that_leaves_while_the_owner_is_stalled_does_not_overspend() {
+    let mut world = with_credit(1);
+    let bob = call_bob(&mut world);
+    world.respond(&bob, 180, "");
+    let dial = || Verb::Dial(DialVerb::to(Destination::Number("+1255".into())));
+    let tenant = "acme".into();
+    let instructions = Instructions::Verbs(vec![dial(), dial()]);
+    order(&mut world, 1, Order::Redirect { tenant, dialect: Dialect::Json, instructions }).unwrap();
+    world.respond(&bob, 487, "");
+    let carol = world.expect_sent("INVITE > target1");
+    connect(&mut world, &carol);
+    world.skip(2_500);
+    world.receive(target(1), request_from_callee("BYE", 1, &carol.message()));
+    let account = world.state.account("acme");
+    assert_eq!([account.charged, account.overrun], [1, 0].map(cents));
+}
+
 /// Like [`with_credit`], and the carriers charge one cent for every second too.
 fn with_costs() -> World {
     let deck = |name: &str| super::rating::deck(name, "prefix,rate,increment\n1,0.60,1/1\n");
