@@ -187,10 +187,8 @@ async fn configure(cluster: &Cluster, hosts: Hosts) -> anyhow::Result<()> {
     let [carrier_ip, pbx_ip, server_ip] = [carrier, pbx, server].map(|address| address.ip());
     let secret = "A".repeat(32);
     let text = format!(
-        r#"{config}
-[sip]
-media_timeout_s = 6
-
+        r#"sip.media_timeout_s = 6
+{config}
 [call_api]
 allow_networks = ["{server_ip}/32"]
 

@@ -63,6 +63,9 @@ pub(super) fn config(site: &Site, nodes: u64) -> String {
     format!(
         r#"
 [[tenant]]
+name = "phones"
+
+[[tenant]]
 name = "tcp-caller"
 
 [[trunk]]
