@@ -11,11 +11,12 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use holdline_model::limits::is_within_share;
 use holdline_model::{Admission, CallRecord, LegRecord, Name, Phase};
 use parking_lot::Mutex;
 
 use crate::pacer::TrunkPacer;
-use crate::quota::{TenantQuota, is_within_share};
+use crate::quota::TenantQuota;
 
 /// The capacity limits of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

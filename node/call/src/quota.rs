@@ -232,15 +232,10 @@ impl TenantQuota {
     }
 }
 
-/// Returns whether a tenant that holds `held` of a pool may take more. It may hold eight times what
-/// is still free (the dynamic thresholds of Choudhury and Hahne), so it is limited only when the
-/// pool is nearly full, and several greedy tenants still leave capacity for one that holds little.
-pub(crate) const fn is_within_share(held: usize, used: usize, capacity: usize) -> bool {
-    held <= capacity.saturating_sub(used).saturating_mul(8)
-}
-
 #[cfg(test)]
 mod tests {
+    use holdline_model::limits::is_within_share;
+
     use super::*;
 
     const NOW: Millis = Millis(1_000_000);

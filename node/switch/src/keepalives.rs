@@ -113,8 +113,9 @@ impl KeepaliveSender {
             let owner = table.slot_of_aor(aor.as_str()).and_then(|slot| table.ownership(slot));
             if owner.is_some_and(|ownership| ownership.owner == self.egress.me)
                 && self.raft.lease().is_valid(self.clock.monotonic())
+                && let Ok(Some(user)) = self.raft.state().user(aor)
             {
-                self.push.refresh(aor, to, by);
+                self.push.refresh(user.tenant, aor, to, by);
             }
         }
     }

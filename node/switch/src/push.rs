@@ -12,6 +12,7 @@ use holdline_call::CallPush;
 use holdline_config::PushWebhook;
 use holdline_http::{Client, Request};
 use holdline_model::hash::{fnv1a, mix};
+use holdline_model::limits::is_within_share;
 use holdline_model::{Aor, Millis, Name, PushAddress};
 use holdline_sip::message::Address;
 use parking_lot::Mutex;
@@ -44,9 +45,36 @@ pub struct PushSender {
     config: watch::Receiver<Arc<ActiveConfig>>,
     clock: Clock,
     calls: Mutex<BTreeMap<Name, usize>>,
-    refreshes: mpsc::Sender<Notification>,
+    refreshes: mpsc::Sender<(Name, Notification)>,
+    queued: Mutex<QueuedRefreshes>,
     /// The number of consecutive failures, with the time and the cause of the last.
     failures: Mutex<Option<(u32, Millis, String)>>,
+}
+
+/// The number of refresh notifications that are queued, in total and for each tenant that has any.
+#[derive(Debug, Default)]
+struct QueuedRefreshes {
+    total: usize,
+    by_tenant: BTreeMap<Name, usize>,
+}
+
+impl QueuedRefreshes {
+    /// Counts a notification, unless the queue or the tenant's share of it is full.
+    fn add(&mut self, tenant: &Name) -> bool {
+        let held = self.by_tenant.get(tenant).copied().unwrap_or(0);
+        let fits = self.total < REFRESH_QUEUE && is_within_share(held, self.total, REFRESH_QUEUE);
+        if fits {
+            self.total += 1;
+            self.by_tenant.insert(tenant.clone(), held + 1);
+        }
+        fits
+    }
+
+    fn remove(&mut self, tenant: Name) {
+        let Some(held) = self.by_tenant.remove(&tenant) else { return };
+        self.total -= 1;
+        self.by_tenant.extend((held > 1).then(|| (tenant, held - 1)));
+    }
 }
 
 #[derive(Debug)]
@@ -71,12 +99,13 @@ impl PushSender {
         config: watch::Receiver<Arc<ActiveConfig>>,
         clock: Clock,
     ) -> (Arc<Self>, impl Future<Output = ()> + use<>) {
-        let (refreshes, mut queue) = mpsc::channel(REFRESH_QUEUE);
-        let (calls, failures) = Default::default();
-        let sender = Arc::new(Self { config, clock, calls, refreshes, failures });
+        let (refreshes, mut queue) = mpsc::channel::<(Name, Notification)>(REFRESH_QUEUE);
+        let (calls, queued, failures) = Default::default();
+        let sender = Arc::new(Self { config, clock, calls, refreshes, queued, failures });
         let this = Arc::clone(&sender);
         let queued = futures::stream::poll_fn(move |cx| queue.poll_recv(cx));
-        let task = queued.for_each_concurrent(MAX_REFRESHES, move |notification| {
+        let task = queued.for_each_concurrent(MAX_REFRESHES, move |(tenant, notification)| {
+            this.queued.lock().remove(tenant);
             let this = Arc::clone(&this);
             async move { _ = this.post(notification).await }
         });
@@ -119,9 +148,11 @@ impl PushSender {
     }
 
     /// Queues the notification that makes an app refresh its binding by the time `by`.
-    pub(crate) fn refresh(&self, aor: &Aor, to: &PushAddress, by: Millis) {
+    pub(crate) fn refresh(&self, tenant: Name, aor: &Aor, to: &PushAddress, by: Millis) {
         let id = format!("refresh_{:016x}_{by}", mix(fnv1a(aor.as_str().as_bytes()) ^ to.device()));
-        if self.refreshes.try_send(Notification::new("refresh", id, aor, to)).is_err() {
+        let fits = self.queued.lock().add(&tenant);
+        let notification = Notification::new("refresh", id, aor, to);
+        if !fits || self.refreshes.try_send((tenant, notification)).is_err() {
             holdline_metrics::push_notifications_total("refresh", "dropped").increment(1);
         }
     }
@@ -179,5 +210,20 @@ impl PushSender {
             410 | 422 => Ok(false),
             status => Err(format!("HTTP status {status}")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenant_leaves_a_ninth_of_the_refresh_queue_to_others() {
+        let mut queued = QueuedRefreshes::default();
+        let [greedy, other] = ["greedy", "other"].map(Name::from);
+        assert_eq!((0..REFRESH_QUEUE).filter(|_| queued.add(&greedy)).count(), 14_564);
+        assert!(queued.add(&other));
+        queued.remove(other);
+        assert_eq!((queued.total, queued.by_tenant.len()), (14_564, 1));
     }
 }

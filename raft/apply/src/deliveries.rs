@@ -4,15 +4,18 @@
 //! Invariant: a record leaves the pending list only when it is acknowledged or becomes a dead letter.
 //! A dead letter that is neither replayed nor deleted is counted as lost.
 //!
+//! Invariant: a tenant that holds its share of a webhook's list displaces only its own records.
+//!
 //! Invariant: expiry needs no configuration, so the queue of a removed webhook or tenant ends too.
 
 use std::sync::Arc;
 
 use holdline_model::delivery::{
     Callback, Delivery, DeliveryChange, DeliveryCommand, Extent, List, MAX_ERROR_BYTES,
-    MAX_PER_COMMAND, Queue, QueueId, WebhookFilter, WebhookTable,
+    MAX_PER_COMMAND, Queue, QueueId, TenantShare, WebhookFilter, WebhookTable,
 };
 use holdline_model::event::{Event, EventType};
+use holdline_model::limits::is_within_share;
 use holdline_model::program::Program;
 use holdline_model::{Millis, Name, Reply, State};
 
@@ -45,12 +48,9 @@ pub(crate) fn enqueue<S: State>(
     for (id, callback) in webhooks.chain(program.and_then(|program| callback(program, kind))) {
         let queue = state.keyed(&id.key())?.unwrap_or_else(|| Queue::new(id, table.first_number));
         let mut queue = QueueWriter { state, queue, at };
-        if queue.is_full(List::Pending) {
-            queue.give_up_oldest(true)?;
-        }
         let event = event.clone();
         let delivery = Delivery { number: 0, since: at, has_overflowed: false, callback, event };
-        queue.push(List::Pending, delivery)?;
+        queue.add(List::Pending, delivery)?;
         if at.0.abs_diff(queue.queue.announced_at.0) >= ANNOUNCE_EVERY_MS {
             queue.announce(actions);
         }
@@ -148,7 +148,49 @@ impl<S: State> QueueWriter<'_, S> {
         self.extent(list).len >= self.queue.id.capacity()
     }
 
+    /// Returns whether a tenant has used up its share of a list.
+    fn is_over_share(&mut self, list: List, tenant: Option<&Name>) -> Result<bool, S::Error> {
+        let len = self.extent(list).len as usize;
+        let capacity = self.queue.id.capacity() as usize;
+        // No tenant holds more than all, so a short list needs no lookup.
+        if is_within_share(len, len, capacity) {
+            return Ok(false);
+        }
+        let Some(key) = self.queue.id.key_of_share(list, tenant) else { return Ok(false) };
+        let held = self.state.keyed::<TenantShare>(&key)?.unwrap_or_default();
+        Ok(!is_within_share(held.0 as usize, len, capacity))
+    }
+
+    fn count(&mut self, list: List, delivery: &Delivery, change: i32) -> Result<(), S::Error> {
+        let tenant = delivery.event.tenant.as_ref();
+        let Some(key) = self.queue.id.key_of_share(list, tenant) else { return Ok(()) };
+        let held = self.state.keyed::<TenantShare>(&key)?.unwrap_or_default();
+        match held.0.saturating_add_signed(change) {
+            0 => self.state.delete_keyed::<TenantShare>(&key),
+            held => self.state.put_keyed(&key, &TenantShare(held)),
+        }
+    }
+
+    /// Adds a record. If the list or its tenant's share is full, the oldest record is given up, or
+    /// else the new one, if a full share would displace the record of another tenant.
+    fn add(&mut self, list: List, delivery: Delivery) -> Result<(), S::Error> {
+        let tenant = delivery.event.tenant.as_ref();
+        let is_over_share = self.is_over_share(list, tenant)?;
+        if is_over_share {
+            let first = self.extent(list).first;
+            let oldest = self.state.keyed::<Delivery>(&self.queue.id.key_of(list, first))?;
+            if oldest.is_none_or(|oldest| oldest.event.tenant.as_ref() != tenant) {
+                return self.give_up(list, Delivery { has_overflowed: true, ..delivery });
+            }
+        }
+        if is_over_share || self.is_full(list) {
+            self.give_up_oldest(list, true)?;
+        }
+        self.push(list, delivery)
+    }
+
     fn push(&mut self, list: List, delivery: Delivery) -> Result<(), S::Error> {
+        self.count(list, &delivery, 1)?;
         let since = self.at;
         let extent = self.extent(list);
         let number = extent.next;
@@ -165,6 +207,7 @@ impl<S: State> QueueWriter<'_, S> {
         let key = self.queue.id.key_of(list, number);
         let Some(delivery) = self.state.keyed::<Delivery>(&key)? else { return Ok(None) };
         self.state.delete_keyed::<Delivery>(&key)?;
+        self.count(list, &delivery, -1)?;
         let extent = self.extent(list);
         extent.len = extent.len.saturating_sub(1);
         Ok(Some(delivery))
@@ -198,17 +241,18 @@ impl<S: State> QueueWriter<'_, S> {
         Ok(oldest)
     }
 
-    /// Turns the oldest pending record into a dead letter.
-    fn give_up_oldest(&mut self, has_overflowed: bool) -> Result<(), S::Error> {
-        let Some(oldest) = self.pop(List::Pending)? else { return Ok(()) };
-        if self.is_full(List::Dead) {
-            self.lose_oldest()?;
-        }
-        self.push(List::Dead, Delivery { has_overflowed, ..oldest })
+    fn give_up_oldest(&mut self, list: List, has_overflowed: bool) -> Result<(), S::Error> {
+        let Some(oldest) = self.pop(list)? else { return Ok(()) };
+        self.give_up(list, Delivery { has_overflowed, ..oldest })
     }
 
-    fn lose_oldest(&mut self) -> Result<(), S::Error> {
-        self.queue.lost += u64::from(self.pop(List::Dead)?.is_some());
+    /// Turns a record that has no place in the pending list into a dead letter, and counts one that
+    /// has none among those as lost.
+    fn give_up(&mut self, list: List, delivery: Delivery) -> Result<(), S::Error> {
+        if list == List::Pending {
+            return self.add(List::Dead, delivery);
+        }
+        self.queue.lost += 1;
         self.queue.lost_at = Some(self.at);
         self.queue.used_at = self.at;
         Ok(())
@@ -226,9 +270,9 @@ impl<S: State> QueueWriter<'_, S> {
     fn expire(&mut self) -> Result<usize, S::Error> {
         for count in 0..MAX_PER_COMMAND {
             if self.queue.has_expired(List::Dead, self.at) {
-                self.lose_oldest()?;
+                self.give_up_oldest(List::Dead, false)?;
             } else if self.queue.has_expired(List::Pending, self.at) {
-                self.give_up_oldest(false)?;
+                self.give_up_oldest(List::Pending, false)?;
             } else {
                 return Ok(count);
             }

@@ -104,6 +104,13 @@ impl QueueId {
         [&self.key(), &[list as u8][..], &number.to_be_bytes()].concat()
     }
 
+    /// Returns the storage key of a [`TenantShare`], or `None` if these records are not counted.
+    #[must_use]
+    pub fn key_of_share(&self, list: List, tenant: Option<&Name>) -> Option<Vec<u8>> {
+        let tenant = tenant.filter(|_| matches!(self, Self::Webhook(_)))?;
+        Some([&self.key(), &[list as u8][..], tenant.as_bytes()].concat())
+    }
+
     /// Returns a hash that stands for the queue in notifications.
     #[must_use]
     pub fn digest(&self) -> u64 {
@@ -193,6 +200,15 @@ impl Queue {
             || self.has_expired(List::Dead, now)
             || self.is_abandoned(now)
     }
+}
+
+/// The number of one tenant's records in one list of a webhook. Zero is not stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TenantShare(pub u32);
+
+impl Keyed for TenantShare {
+    const KEYSPACE: Keyspace = Keyspace::DeliveryShares;
+    const IS_BUFFERED: bool = true;
 }
 
 /// One event for one destination.

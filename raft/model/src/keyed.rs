@@ -88,6 +88,8 @@ pub enum Keyspace {
     DeliveryQueues = 111,
     /// [`crate::delivery::Delivery`], by queue, list and number.
     Deliveries = 112,
+    /// [`crate::delivery::TenantShare`], by queue, list and tenant.
+    DeliveryShares = 113,
     /// [`crate::event::Event`], by [`crate::stream::EventRing::event_key`].
     Events = 50,
     /// [`crate::stream::EventRing`], by scope.

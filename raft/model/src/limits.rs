@@ -205,3 +205,11 @@ pub const MAX_LOST_CDR_RANGES: usize = 128;
 
 /// The maximum number of CDRs that one command purges.
 pub const PURGE_LIMIT: usize = 16_384;
+
+/// Returns whether a tenant that holds `held` of a pool may take more. It may hold eight times what
+/// is still free (the dynamic thresholds of Choudhury and Hahne), so it is limited only when the
+/// pool is nearly full, and several greedy tenants still leave capacity for one that holds little.
+#[must_use]
+pub const fn is_within_share(held: usize, used: usize, capacity: usize) -> bool {
+    held <= capacity.saturating_sub(used).saturating_mul(8)
+}

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use holdline_model::limits::is_within_share;
 use holdline_model::{CallId, Flow, LegId, Millis, Name, SlotId, WaitQueue};
 use holdline_sip::message::Message;
 
@@ -11,7 +12,6 @@ use super::timers::Timers;
 use super::trunk_calls::TrunkCalls;
 use crate::CallOptions;
 use crate::controller::{Call, CallFate, CallInput, Ctx, Outbox, is_superseded};
-use crate::quota::is_within_share;
 
 /// All calls in the slots that this engine owns.
 ///

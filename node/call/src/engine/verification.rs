@@ -6,9 +6,9 @@
 //! Invariant: a call waits only for the certificates that it names, and at most for the fetch
 //! timeout. An emergency call never waits.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use holdline_model::{CallId, Cause, EndReason, Millis, SlotId, Verification, WaitQueue};
+use holdline_model::{CallId, Cause, EndReason, Millis, Name, SlotId, Verification, WaitQueue};
 use holdline_routing::VerifyPolicy;
 use holdline_sip::message::Message;
 
@@ -26,6 +26,8 @@ pub(crate) struct AwaitingCertificates {
     pub(super) waiting: WaitQueue<String, Unverified>,
     /// The transactions of those calls.
     transactions: BTreeSet<u64>,
+    /// The sum of [`Unverified::weight`] for each tenant that has any.
+    weights: BTreeMap<Name, usize>,
     /// At or before the earliest deadline.
     due: Option<Millis>,
 }
@@ -38,6 +40,8 @@ pub(crate) struct Unverified {
     since: Millis,
     /// How many more certificates it may wait for.
     fetches: u8,
+    /// What it takes of its tenant's share while it waits.
+    weight: usize,
 }
 
 impl Default for AwaitingCertificates {
@@ -47,7 +51,7 @@ impl Default for AwaitingCertificates {
             .max_bytes(MAX_WAITING_BYTES, |unverified: &Unverified| {
                 unverified.call.request.message.bytes().len()
             });
-        Self { waiting, transactions: BTreeSet::new(), due: None }
+        Self { waiting, transactions: BTreeSet::new(), weights: BTreeMap::new(), due: None }
     }
 }
 
@@ -64,7 +68,15 @@ impl AwaitingCertificates {
     /// Drops the calls of a lost slot. Their retransmissions reach the new owner.
     pub(crate) fn lost(&mut self, slot: SlotId) {
         for lost in self.waiting.take_if(|_, unverified| unverified.call.slot == slot) {
-            self.transactions.remove(&rejected_invites::key(&lost.call.request.message));
+            self.release(&lost);
+        }
+    }
+
+    /// Forgets a call that has left the queue.
+    fn release(&mut self, Unverified { call, weight, .. }: &Unverified) {
+        self.transactions.remove(&rejected_invites::key(&call.request.message));
+        if let Some((tenant, held)) = self.weights.remove_entry(&call.caller.tenant) {
+            self.weights.extend((held > *weight).then(|| (tenant, held - *weight)));
         }
     }
 
@@ -97,11 +109,19 @@ impl AwaitingCertificates {
         let slot = call.slot;
         let transaction = rejected_invites::key(&call.request.message);
         let is_first = !self.waiting.contains(&url);
+        let tenant = call.caller.tenant.clone();
+        let has_quota = env.quota_of(&tenant, &call.caller.trunk).is_some();
+        let weight = usize::from(has_quota) * if is_first { DOWNLOAD_WEIGHT } else { 1 };
+        let held = self.weights.get(&tenant).copied().unwrap_or(0) + weight;
+        if held > MAX_WEIGHT_PER_TENANT {
+            return Err(failure(unverified, "too many calls are waiting"));
+        }
         let due = self.next_timer();
         self.waiting
-            .push_until(url.clone(), Unverified { fetches, ..unverified }, deadline)
+            .push_until(url.clone(), Unverified { fetches, weight, ..unverified }, deadline)
             .map_err(|call| failure(call, "too many calls are waiting"))?;
         self.transactions.insert(transaction);
+        self.weights.extend((held > 0).then_some((tenant, held)));
         self.due = Some(due.map_or(deadline, |due| due.min(deadline)));
         if is_first {
             // The calls have no ID yet, and the URL identifies them.
@@ -117,7 +137,8 @@ impl CallEngine {
     /// Verifies a new call, routes it and proposes its admission. `is_current` means that this node
     /// has applied every entry that was committed when the INVITE arrived.
     pub(super) fn route_call(&mut self, now: Millis, call: IdentifiedCall, is_current: bool) {
-        self.verify_call(now, Unverified { call, is_current, since: now, fetches: MAX_FETCHES });
+        let fetches = MAX_FETCHES;
+        self.verify_call(now, Unverified { call, is_current, since: now, fetches, weight: 0 });
     }
 
     /// Resumes the calls that wait for a certificate.
@@ -138,9 +159,7 @@ impl CallEngine {
 
     fn resume_unverified(&mut self, now: Millis, calls: Vec<Unverified>) {
         for unverified in calls {
-            self.unverified
-                .transactions
-                .remove(&rejected_invites::key(&unverified.call.request.message));
+            self.unverified.release(&unverified);
             self.verify_call(now, unverified);
         }
     }
@@ -184,6 +203,10 @@ fn verification(
 const MAX_WAITING: usize = 8_192;
 const MAX_WAITING_PER_URL: usize = 1_024;
 const MAX_WAITING_BYTES: usize = 32 << 20;
+
+/// A customer's share: eight downloads, or about a thousand calls that wait for the same one.
+const MAX_WEIGHT_PER_TENANT: usize = 1_024;
+const DOWNLOAD_WEIGHT: usize = 128;
 
 /// The certificates that one call may wait for, one after another.
 const MAX_FETCHES: u8 = 8;

@@ -545,6 +545,19 @@ fn calls_share_one_download_and_delay_no_other_call() {
 }
 
 #[test]
+fn a_customer_has_a_share_of_the_downloads() {
+    let (mut world, _) = verifying(VerifyPolicy::Require);
+    for round in 0..2 {
+        for n in 0..12 {
+            let unknown = identity(|header, _| header["x5u"] = json!(format!("https://h{n}")));
+            world.receive(caller(), signed_call(&format!("{round}-{n}"), &unknown));
+        }
+        assert_eq!(fetches(&mut world).len(), 8);
+        world.pass(2_000);
+    }
+}
+
+#[test]
 fn a_call_waits_for_at_most_the_timeout() {
     let (mut world, keys) = verifying(VerifyPolicy::RejectFailed);
     keys.fetched.lock().clear();

@@ -2,7 +2,7 @@
 
 use holdline_model::delivery::{
     Delivery, DeliveryChange, DeliveryCommand, KEEP_DEAD_LETTERS, KEEP_EMPTY_QUEUE, List,
-    MAX_PER_COMMAND, Queue, QueueId, RETRY_FOR, WebhookFilter,
+    MAX_PER_COMMAND, Queue, QueueId, RETRY_FOR, TenantShare, WebhookFilter,
 };
 use holdline_model::event::{CallEvent, Event, EventBody, EventId, EventType};
 use holdline_model::program::{
@@ -210,4 +210,34 @@ fn a_full_queue_gives_up_its_oldest_events_and_counts_what_it_loses() {
     assert_eq!(cluster.delivery_queue(&id).unwrap().lost, 3);
     let replay = DeliveryChange::Replay { first: 0, last: u64::MAX };
     assert_eq!(cluster.change_queue(id, replay, START), Reply::Count(0), "there is no capacity");
+}
+
+#[test]
+fn a_tenant_that_holds_its_share_of_a_webhook_displaces_only_its_own_events() {
+    let add = |cluster: &mut Cluster, index: u64, tenant: &str| {
+        cluster.enqueue(&event(index, Some(tenant), CallEventKind::Held), START, None);
+    };
+    let index_at = |cluster: &Cluster, list: List, number: u64| {
+        let delivery = cluster.state.keyed::<Delivery>(&crm().key_of(list, number)).unwrap();
+        delivery.map(|delivery| delivery.event.id.index)
+    };
+    let share = |tenant: &str| crm().key_of_share(List::Pending, Some(&tenant.into())).unwrap();
+    let mut cluster = Cluster::with_pending(0);
+    add(&mut cluster, 0, "other");
+    add(&mut cluster, 1, "acme");
+    let mut queue = cluster.delivery_queue(&crm()).unwrap();
+    queue.pending.len += 90_000;
+    cluster.state.put_keyed(&crm().key(), &queue).unwrap();
+    cluster.state.put_keyed(&share("acme"), &TenantShare(90_001)).unwrap();
+
+    add(&mut cluster, 2, "acme");
+    add(&mut cluster, 3, "other");
+    let pending = [0, 1, 2].map(|number| index_at(&cluster, List::Pending, number));
+    assert_eq!(pending, [Some(0), Some(1), Some(3)]);
+    cluster.acknowledge(&[0]);
+    add(&mut cluster, 4, "acme");
+    assert_eq!(index_at(&cluster, List::Pending, 3), Some(4));
+    assert_eq!(cluster.delivered_events(&crm(), List::Dead), [2, 1]);
+    cluster.acknowledge(&[2]);
+    assert_eq!(cluster.state.keyed::<TenantShare>(&share("other")).unwrap(), None);
 }
