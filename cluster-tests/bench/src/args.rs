@@ -178,7 +178,9 @@ impl Args {
 
     /// Returns the production defaults, with the `--raft` settings applied.
     pub(crate) fn cluster(&self) -> ClusterOptions {
-        ClusterOptions { raft: self.raft.clone(), ..ClusterOptions::default() }
+        // One tenant stands for all customers of a benchmark.
+        let commits_per_second = Some(1_000_000);
+        ClusterOptions { raft: self.raft.clone(), commits_per_second, ..ClusterOptions::default() }
     }
 }
 

@@ -17,7 +17,7 @@ use axum::response::Response;
 use holdline_api as api;
 use holdline_api::Problem;
 use holdline_api::kind::TooManyRequests;
-use holdline_call::{Allowed, Throttled, WorkKind};
+use holdline_call::{Allowed, Throttled};
 use holdline_control::Control;
 use holdline_model::Name;
 use holdline_model::limit::{LimitRequest, Operation};
@@ -87,14 +87,12 @@ impl Meter {
 
     fn charge_commits(&self, tenant: &Name) -> Result<(), Problem> {
         let Some(quota) = self.protection.quotas.of(tenant) else { return Ok(()) };
-        let now = self.clock.now();
-        let Some(wait) = quota.wait(now, WorkKind::Change) else {
-            quota.charge(now, COMMITS_PER_CHANGE);
+        if quota.start_change(self.clock.now(), COMMITS_PER_CHANGE) {
             return Ok(());
-        };
+        }
         holdline_metrics::admin_requests_rejected_total("tenant_rate").increment(1);
         let class = "tenant.commits".into();
-        let throttled = Throttled { class, status: 429, retry_after_ms: wait.as_secs() * 1_000 };
+        let throttled = Throttled { class, status: 429, retry_after_ms: 1_000 };
         Err(reject(&throttled, "the operator can raise the tenant's commits_per_second"))
     }
 

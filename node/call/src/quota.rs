@@ -40,9 +40,11 @@ const SECOND_NS: u64 = 1_000_000_000;
 pub enum WorkKind {
     /// A new MESSAGE or subscription, or the NOTIFY of a busy lamp.
     Background,
-    /// A new call, a REGISTER, or a request within a subscription.
+    /// A REGISTER, a request within a subscription, or a change made through the API.
+    Maintenance,
+    /// A new call.
     New,
-    /// A change to an active call, or one made through the API.
+    /// A change to an active call.
     Change,
 }
 
@@ -51,6 +53,7 @@ impl WorkKind {
     const fn burst_ns(self) -> u64 {
         match self {
             Self::Background => 5 * SECOND_NS,
+            Self::Maintenance => 8 * SECOND_NS,
             Self::New => 10 * SECOND_NS,
             Self::Change => 15 * SECOND_NS,
         }
@@ -143,12 +146,23 @@ struct QuotaState {
     calls: usize,
     bytes: usize,
     limited_until: Millis,
+    /// When the last change through the API started.
+    changed_at: Option<Millis>,
 }
 
 impl QuotaState {
     const fn new(rate: NonZeroU32) -> Self {
         let limited_until = Millis(0);
-        Self { rate, due_ns: 0, period: 0, commits: [0; 2], calls: 0, bytes: 0, limited_until }
+        Self {
+            rate,
+            due_ns: 0,
+            period: 0,
+            commits: [0; 2],
+            calls: 0,
+            bytes: 0,
+            limited_until,
+            changed_at: None,
+        }
     }
 
     /// Returns how far the tenant is ahead of its rate. The bound also covers a clock that was stepped.
@@ -200,6 +214,19 @@ impl TenantQuota {
         let excess_ns = self.0.lock().debt_ns(now).checked_sub(kind.burst_ns())?;
         self.note_limited(now);
         Some(Duration::from_secs(excess_ns / SECOND_NS + 1))
+    }
+
+    /// Charges a change through the API, and returns whether it may start. One per second always
+    /// may, so that a tenant can remove the user that has used up its quota.
+    #[must_use]
+    pub fn start_change(&self, now: Millis, commits: usize) -> bool {
+        let is_rare = self.0.lock().changed_at.is_none_or(|at| at.0.abs_diff(now.0) >= 1_000);
+        let may_start = is_rare || self.wait(now, WorkKind::Maintenance).is_none();
+        if may_start {
+            self.0.lock().changed_at = Some(now);
+            self.charge(now, commits);
+        }
+        may_start
     }
 
     /// Like [`Self::wait`], but returns when to try again. `nonce` spreads the tries of many calls
@@ -259,6 +286,16 @@ mod tests {
         assert_eq!(quota.wait(NOW, WorkKind::New), Some(Duration::from_secs(6)));
         assert_eq!(exhaust(&quota, NOW.plus_ms(2_000), WorkKind::Change), 1_000);
         assert_eq!(quotas.of(&"other".into()).unwrap().wait(NOW, WorkKind::Background), None);
+    }
+
+    #[test]
+    fn an_import_through_the_api_stops_no_call_and_a_flood_does_not_close_the_api() {
+        let quota = TenantQuotas::default().of(&"acme".into()).unwrap();
+        assert_eq!((0..5_000).filter(|_| quota.start_change(NOW, 4)).count(), 1_000);
+        assert_eq!(quota.wait(NOW, WorkKind::New), None);
+        quota.charge(NOW, 1_000_000);
+        let later = NOW.plus_ms(1_000);
+        assert_eq!([(); 2].map(|()| quota.start_change(later, 4)), [true, false]);
     }
 
     #[test]

@@ -208,7 +208,7 @@ async fn the_changes_of_a_tenant_count_toward_its_quota_of_commits() {
     for _ in 0..12 {
         statuses.push(status_as(&cluster, &secret, line).await.as_u16());
     }
-    assert!(statuses[..4] == [200; 4] && statuses.contains(&429), "{statuses:?}");
+    assert!(statuses[..2] == [200; 2] && statuses.contains(&429), "{statuses:?}");
     assert_eq!(status_as(&cluster, TOKEN, line).await, 200);
     let quota = get(&cluster, "/v1/tenants/acme").await.json()["quota"].clone();
     assert_eq!([&quota["max_commits_per_second"], &quota["limited"]], [&json!(1), &json!(true)]);

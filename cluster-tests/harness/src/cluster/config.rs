@@ -56,6 +56,8 @@ pub struct ClusterOptions {
     pub raft: Vec<(String, u64)>,
     /// Enables overload control. Disable it only to place calls faster than the nodes can take them.
     pub overload: bool,
+    /// The quota of the built-in trunks' tenants.
+    pub commits_per_second: Option<u32>,
     /// Extra keys for `[protection]`.
     pub protection: Vec<(String, String)>,
     /// Extra keys for `[storage]`. If empty, disk protection is effectively disabled.
@@ -190,6 +192,7 @@ impl Default for ClusterOptions {
             round_trip_ms: None,
             raft: Vec::new(),
             overload: true,
+            commits_per_second: None,
             protection: Vec::new(),
             storage: Vec::new(),
             fronts: false,
@@ -326,8 +329,9 @@ impl ClusterOptions {
         // Tests that edit a trunk search for its name in double quotes.
         for (name, _) in trunks(site) {
             writeln!(text, "[[tenant]]\nname = '{name}'")?;
-            // One of these tenants stands for all customers of a benchmark, on-net calls included.
-            writeln!(text, "commits_per_second = 1000000")?;
+            if let Some(rate) = self.commits_per_second {
+                writeln!(text, "commits_per_second = {rate}")?;
+            }
         }
         writeln!(text, "\n[protection]\noverload = {}", self.overload)?;
         for (key, value) in &self.protection {

@@ -3,7 +3,7 @@
 //! | commit | counts toward |
 //! |---|---|
 //! | the switch's own work: billing, probes and moves | no tenant |
-//! | within the call's allowance, if a carrier takes part | no tenant, unless the record is large |
+//! | within the call's allowance, if a carrier takes part | no tenant, unless the call fails or is large |
 //! | within the allowance, otherwise | the caller's tenant |
 //! | beyond the allowance | the tenant that caused it |
 //!
@@ -23,6 +23,10 @@ const ALLOWANCE: u64 = 16;
 
 /// A call with a carrier may make one more in each such interval.
 const ALLOWANCE_INTERVAL_MS: u64 = 10_000;
+
+/// The admission and the end of a call that a carrier does not answer. It leaves a CDR, and nobody
+/// pays for it.
+const COMMITS_PER_FAILURE: usize = 2;
 
 /// The unreplicated state of a call's metering.
 #[derive(Debug, Default)]
@@ -53,6 +57,7 @@ impl CallMeter {
         users: &Registrar,
         now: Millis,
         record: &CallRecord,
+        change: &CallChange,
     ) {
         let size = || bytes_of(record) / BYTES_PER_COMMIT;
         if !self.is_within_allowance(env, now, record) {
@@ -60,7 +65,12 @@ impl CallMeter {
                 quota.charge(now, 1 + size());
             }
         } else if self.caller.is_some() {
-            let commits = usize::from(!self.has_carrier(env, record)) + size();
+            let is_failure = matches!(change, CallChange::Fail(_) | CallChange::DialFailed(_));
+            let metered = match self.has_carrier(env, record) {
+                true => usize::from(is_failure) * COMMITS_PER_FAILURE,
+                false => 1,
+            };
+            let commits = metered + size();
             if let Some(quota) = self.caller.as_ref().filter(|_| commits > 0) {
                 quota.charge(now, commits);
             }

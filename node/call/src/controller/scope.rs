@@ -712,7 +712,7 @@ impl<'a> Scope<'a> {
         };
         let is_prompted = matches!(trigger, Some(CallEvent::Response(..) | CallEvent::Digit(_)));
         if !metering::is_own_work(&command.change, is_prompted) {
-            self.agenda.meter.charge(self.env, self.users, self.now, record);
+            self.agenda.meter.charge(self.env, self.users, self.now, record, &command.change);
         }
         self.out.outputs.push_back(Output::Propose(command.clone()));
         self.agenda.proposal =

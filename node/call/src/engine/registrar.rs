@@ -91,7 +91,7 @@ impl CallEngine {
                     let tenant = verified.tenant.clone();
                     let charge = |bytes: usize| {
                         let quota = self.env.quotas.of(&tenant)?;
-                        let wait = quota.wait(now, WorkKind::New);
+                        let wait = quota.wait(now, WorkKind::Maintenance);
                         if wait.is_none() {
                             quota.charge(now, 1 + bytes / BYTES_PER_COMMIT);
                         }

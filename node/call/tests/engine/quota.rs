@@ -43,6 +43,20 @@ fn ordinary_calls_to_a_carrier_are_not_metered() {
 }
 
 #[test]
+fn calls_that_a_carrier_rejects_are_metered() {
+    let mut world = World::new();
+    meter(&mut world);
+    for id in 0..20 {
+        world.receive(caller(), invite(&id.to_string()));
+        for sent in world.sent().iter().filter(|sent| sent.summary() == "INVITE > target0") {
+            world.receive(target(0), response(&sent.message(), 603, ""));
+        }
+    }
+    assert_eq!(world.state.cdrs.len(), 5);
+    assert!(was_rejected(&world.events, RejectReason::OverQuota));
+}
+
+#[test]
 fn a_flood_of_failed_calls_is_rejected_without_commits_and_stops_nothing_else() {
     let mut world = World::new();
     let quotas = meter(&mut world);
@@ -110,7 +124,7 @@ fn a_tenant_leaves_a_ninth_of_the_calls_to_others() {
 #[test]
 fn registrations_count_only_beyond_the_routine_rate_of_their_user() {
     let mut world = registrar_world::World::new();
-    meter(&mut world);
+    let quotas = meter(&mut world);
     let mut phone = Device::new();
     assert_eq!(phone.sign_in(&mut world).status(), Some(200));
     for n in 0..20 {
@@ -118,7 +132,8 @@ fn registrations_count_only_beyond_the_routine_rate_of_their_user() {
         let text = phone.register();
         world.answer(&text);
     }
-    assert_eq!(world.commits, 2 + 10);
+    assert_eq!(world.commits, 2 + 8);
+    assert_eq!(quotas.of(&"acme".into()).unwrap().wait(world.now, WorkKind::New), None);
     assert!(was_rejected(&world.events, RejectReason::OverQuota));
     let mut other = Device { user: "bob", call_id: "reg-2", ..Device::new() };
     let text = other.register().replace("sip:alice@", "sip:bob@");

@@ -261,7 +261,8 @@ impl Standalone {
     fn is_over_quota(&self, cx: &Ctx<'_>, request: &Message) -> bool {
         let is_last = self.record.watch().is_some() && request.expires() == Some(0);
         self.quota(cx).filter(|_| !is_last).is_some_and(|quota| {
-            quota.wait(cx.now, WorkKind::New).is_some() || cx.env.capacity.is_outgrown_by(&quota)
+            quota.wait(cx.now, WorkKind::Maintenance).is_some()
+                || cx.env.capacity.is_outgrown_by(&quota)
         })
     }
 
