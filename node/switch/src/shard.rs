@@ -528,7 +528,7 @@ impl Shard {
             let to = call.to.to_string();
             protection.tops.call(protection.clock.elapsed_ns(), &call.tenant, &from, &to);
             let delay = self.delay(now, None);
-            if !protection.enter_first(Some(&call.tenant), delay) {
+            if !protection.enter_first(&call.tenant, || true, delay) {
                 protection.enter(local.ip(), None, delay).map_err(|closed| CallError::Limited {
                     cause: EndReason::Overload.cause_with(503, "the cluster is overloaded"),
                     retry_after_ms: Some(u64::from(closed.retry_after_s) * 1_000),
@@ -640,14 +640,21 @@ impl Shard {
             return Some(Duration::from_secs(1));
         }
         let source = flow.peer.ip();
-        let is_known = self.parts.engine.trunk(*flow).is_some()
-            || protection.registered_tenant(call.from, source).is_some();
-        let tenant = is_known.then_some(&call.tenant);
-        let emergency = tenant.filter(|_| call.is_emergency);
+        let trunk = || self.parts.engine.trunk(*flow);
+        let registered = || protection.registered_tenant(call.from, source);
+        let is_known = || trunk().is_some() || registered().is_some();
+        let emergency = (call.is_emergency && is_known()).then_some(&call.tenant);
+        // The credentials are not checked yet, and may name the trunk of another tenant.
+        let is_proven = || {
+            let routing = protection.routing.load();
+            let own = trunk().and_then(|name| routing.trunk(name));
+            own.is_some_and(|own| own.tenant == call.tenant)
+                || registered().is_some_and(|tenant| tenant == call.tenant)
+        };
         // A message from a connection may be a redelivery, whose age says nothing about the queues.
         let arrived = message.arrived().filter(|_| !flow.transport.is_reliable());
         let delay = self.delay(now, arrived);
-        if emergency.is_none() && protection.enter_first(tenant, delay) {
+        if emergency.is_none() && protection.enter_first(&call.tenant, is_proven, delay) {
             return None;
         }
         let closed = protection.enter(source, emergency, delay).err()?;

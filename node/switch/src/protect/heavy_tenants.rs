@@ -1,6 +1,7 @@
 //! Finds the few tenants that offer most of a node's new calls. Overload control sheds theirs first.
 //!
-//! Invariant: the calls that get priority were at most a quarter of those in the previous window.
+//! Invariant: in one window, a tenant gets priority for at most a fifth as many calls as were offered
+//! in the previous one. A tenant that starts a flood therefore cannot bypass overload control.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +14,21 @@ pub(super) struct HeavyTenants {
     counts: BTreeMap<Option<Name>, u32>,
     /// Those with a fifth of the previous window's calls each, if they had three quarters together.
     heavy: Vec<Option<Name>>,
+    /// That fifth.
+    max_first: u32,
 }
 
 impl HeavyTenants {
+    pub(super) fn is_heavy(&self, tenant: &Name) -> bool {
+        self.heavy.iter().flatten().any(|heavy| heavy == tenant)
+    }
+
     /// Counts a new call. Returns whether it gets priority, because other tenants cause the load.
     pub(super) fn count(&mut self, now_ns: u64, tenant: Option<&Name>) -> bool {
         let window = now_ns / WINDOW_NS;
         if window > self.window {
             let counts = std::mem::take(&mut self.counts);
+            self.max_first = counts.values().sum::<u32>() / 5;
             self.heavy = if window - self.window <= MAX_GAP { heavy(counts) } else { Vec::new() };
             self.window = window;
         }
@@ -28,7 +36,7 @@ impl HeavyTenants {
         let is_first = tenant.is_some() && !self.heavy.is_empty() && !self.heavy.contains(&tenant);
         let count = self.counts.entry(tenant).or_default();
         *count = count.saturating_add(1);
-        is_first
+        is_first && *count <= self.max_first
     }
 }
 
@@ -71,5 +79,14 @@ mod tests {
         assert!(first_after(&[("hostile", 10), ("good", 1)]).is_empty());
         let even = ["a", "b", "c", "d", "e", "f"].map(|tenant| (tenant, 100));
         assert!(first_after(&even).is_empty());
+    }
+
+    #[test]
+    fn a_tenant_that_starts_a_flood_loses_its_priority_at_once() {
+        let mut tenants = HeavyTenants::default();
+        let [large, hostile] = ["large", "hostile"].map(Name::from);
+        assert_eq!((0..50).filter(|_| tenants.count(0, Some(&large))).count(), 0);
+        assert_eq!((0..2_000).filter(|_| tenants.count(WINDOW_NS, Some(&hostile))).count(), 10);
+        assert!(tenants.is_heavy(&large) && !tenants.is_heavy(&hostile));
     }
 }

@@ -154,8 +154,17 @@ impl Protection {
     }
 
     /// Counts a new call, and admits it ahead of the tenants that cause the load, if there are any.
-    /// Returns false if the call must pass [`Self::enter`]. `tenant` is `None` unless it is proven.
-    pub(crate) fn enter_first(&self, tenant: Option<&Name>, delay: ShardDelay) -> bool {
+    /// Returns false if the call must pass [`Self::enter`]. `is_proven` checks that the call is
+    /// from the tenant that it names.
+    pub(crate) fn enter_first(
+        &self,
+        tenant: &Name,
+        is_proven: impl FnOnce() -> bool,
+        delay: ShardDelay,
+    ) -> bool {
+        // The proof may read storage, which is too slow for each call of a flood.
+        let is_heavy = self.heavy_tenants.lock().is_heavy(tenant);
+        let tenant = (is_heavy || is_proven()).then_some(tenant);
         let now_ns = self.clock.elapsed_ns();
         let is_first = self.heavy_tenants.lock().count(now_ns, tenant);
         is_first
