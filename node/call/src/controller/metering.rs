@@ -24,8 +24,8 @@ const ALLOWANCE: u64 = 16;
 /// A call with a carrier may make one more in each such interval.
 const ALLOWANCE_INTERVAL_MS: u64 = 10_000;
 
-/// The admission and the end of a call that a carrier does not answer. It leaves a CDR, and nobody
-/// pays for it.
+/// The admission and the end of a call that a carrier does not answer. It leaves a CDR, but has no
+/// price.
 const COMMITS_PER_FAILURE: usize = 2;
 
 /// The unreplicated state of a call's metering.
