@@ -150,6 +150,7 @@ fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
         let latency_ms = (word == "responded").then_some(5);
         let trunk = TrunkStatus {
             name: if word == "gone" { "b" } else { "a" }.into(),
+            role: holdline_routing::TrunkRole::Carrier,
             tenant: "t".into(),
             address: String::new(),
             resolves_to: None,
