@@ -249,7 +249,7 @@ fn is_public(ip: IpAddr) -> bool {
 #[cfg(test)]
 pub(crate) mod tests {
     use holdline_model::{Listener, Target, Transport};
-    use holdline_routing::TrunkProxy;
+    use holdline_routing::{TrunkPolicy, TrunkProxy};
 
     use super::*;
 
@@ -272,7 +272,8 @@ pub(crate) mod tests {
     fn routing() -> Routing {
         let mut local = trunk("local", "", "192.0.2.50:5070", &["192.0.2.50"]);
         local.policy.source_ports = vec!["192.0.2.50:5070".parse().unwrap()];
-        let hosted = |name: &str, address: &str| Trunk {
+        let hosted = |name: &str, address: &str, tech_prefix: &str| Trunk {
+            policy: TrunkPolicy { tech_prefix: tech_prefix.into(), ..TrunkPolicy::default() },
             proxy: Some(TrunkProxy {
                 address: "203.0.113.40:5060".parse().unwrap(),
                 transport: Transport::Udp,
@@ -280,8 +281,8 @@ pub(crate) mod tests {
             ..trunk(name, name, address, &[])
         };
         let trunks = vec![
-            hosted("hosted-a", "203.0.113.41:5060"),
-            hosted("hosted-b", "203.0.113.42:5060"),
+            hosted("hosted-a", "203.0.113.41:5060", "41#"),
+            hosted("hosted-b", "203.0.113.42:5060", "42#"),
             trunk("inbound", "", "192.0.2.60:5060", &["192.0.2.60"]),
             trunk("outbound", "", "192.0.2.60:5080", &["0.0.0.1"]),
             trunk("carrier", "", "198.51.100.1:5060", &["198.51.100.0/28", "10.7.0.0/24"]),

@@ -168,7 +168,9 @@ fn a_returning_invite_is_a_loop_unless_the_number_changed() {
     let elsewhere = back.replacen("sip:+1555@", "sip:+1556@", 1);
     assert_ne!(elsewhere, back);
     world.receive(target(0), elsewhere);
-    assert!(world.summaries().contains(&"100 INVITE > target0".to_owned()));
+    // It is admitted as a new call, for which a carrier has no route.
+    assert_eq!(world.summaries(), ["404 INVITE > target0"]);
+    assert_eq!(world.cdr().callee(), "+1556");
 }
 
 #[test]

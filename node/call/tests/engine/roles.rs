@@ -47,8 +47,8 @@ fn world_with(change: impl FnOnce(&mut [Trunk], &mut Vec<Route>)) -> World {
     let mut world = World::new();
     world.engine.set_routing(Arc::new(Routing::new(trunks.into(), routes).unwrap()));
     world.state.put_numbers(
-        "+4930100,acme,trunk:office\n+4969555200,beta,trunk:rival\n\
-         +4930200,default,number:+33123456\n+4930300,default,trunk:carrier-b",
+        "+4930100,acme,trunk:office\n+4930200,default,number:+33123456\n\
+         +4930300,default,trunk:carrier-b\n+4969555200,beta,trunk:rival",
     );
     Device::new().sign_in(&mut world);
     world

@@ -237,9 +237,10 @@ mod tests {
     }
 
     #[test]
-    fn no_active_alarm_except_node_stalling_is_green_even_if_acknowledged_and_silenced() {
+    fn no_active_alarm_except_an_advisory_is_green_even_if_acknowledged_and_silenced() {
         assert_eq!(Scene::new().summary(), "green 1");
-        for kind in AlarmKind::ALL.iter().filter(|kind| **kind != AlarmKind::NodeStalling) {
+        let advisories = [AlarmKind::NodeStalling, AlarmKind::TenantOverQuota];
+        for kind in AlarmKind::ALL.iter().filter(|kind| !advisories.contains(kind)) {
             let scene = Scene::new();
             scene.raise(*kind, "node-2");
             let matcher = kind.matcher(None);
