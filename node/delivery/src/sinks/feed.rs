@@ -8,6 +8,7 @@
 //! Invariant: a CDR is quarantined only if the destination rejects it alone, after it has accepted a
 //! later one (see [`super::stall`]). A destination that rejects everything therefore stops its sink.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,8 +46,9 @@ pub(super) struct SinkFeed {
     limit: usize,
     /// Set while the CDR at the cursor is rejected, and no later one has been accepted.
     stall: Option<Stall>,
-    /// The last probe that the destination has accepted over this connection. It is not sent again.
-    accepted_probe: Option<CdrId>,
+    /// The probes that the destination has accepted over this connection, until the cursor passes
+    /// them. They are not sent again.
+    accepted_probes: BTreeSet<CdrId>,
     /// A replay takes turns with new CDRs, so that it does not delay them.
     is_replays_turn: bool,
 }
@@ -97,6 +99,7 @@ impl Feed for SinkFeed {
         }
         let cursor = self.open().await?;
         let fence = cursor.fence;
+        self.accepted_probes.retain(|id| *id > cursor.position);
         if let Some(stall) = self.stall.clone().filter(|stall| Instant::now() < stall.retry_at) {
             let probe = self.collect(Purpose::Probe, stall.examined, None).await?;
             return probe.map(Some).ok_or(Failure::Stalled(stall.error, POLL_EVERY));
@@ -170,7 +173,7 @@ impl SinkFeed {
             fence: None,
             connection: None,
             stall: None,
-            accepted_probe: None,
+            accepted_probes: BTreeSet::new(),
             is_replays_turn: false,
         }
     }
@@ -200,12 +203,12 @@ impl SinkFeed {
         let config = Arc::clone(&self.config);
         let filter = self.cursors.follow_renames(&config.filter)?;
         let stall = self.stall.clone().filter(|_| purpose == Purpose::Probe);
-        let delivered = self.accepted_probe.filter(|_| purpose == Purpose::Next);
+        let delivered = self.accepted_probes.clone();
         let limit = if purpose == Purpose::Probe { 1 } else { self.limit };
         let scan = Scan { purpose, after, planned, limit };
         let is_wanted = move |cdr: &Cdr| {
             filter.matches(cdr)
-                && Some(cdr.id) != delivered
+                && !delivered.contains(&cdr.id)
                 && stall.as_ref().is_none_or(|stall| stall.may_probe(&cdr.tenant))
         };
         self.replica.read(move |state| scan.run(state, &config.destination, is_wanted)).await
@@ -228,7 +231,7 @@ impl SinkFeed {
             }
             Purpose::Probe => {
                 let Some(probe) = batch.records.first() else { return self.keep_probing(last) };
-                self.accepted_probe = Some(probe.id);
+                self.accepted_probes.insert(probe.id);
                 self.stall = None;
                 return (None, Ok(Duration::ZERO));
             }
@@ -252,7 +255,7 @@ impl SinkFeed {
         let rejected = RejectedCdr { id, reason: without_numbers(&error.to_string()) };
         self.limit = 1;
         match purpose {
-            Purpose::Next if self.accepted_probe > Some(id) => {
+            Purpose::Next if self.accepted_probes.last() > Some(&id) => {
                 (Some(CursorChange::Quarantine { fence, rejected }), Ok(Duration::ZERO))
             }
             Purpose::Next => {
@@ -300,7 +303,7 @@ impl SinkFeed {
         if self.connection.is_none() {
             // The destination may have been restored, or the cursor moved.
             self.stall = None;
-            self.accepted_probe = None;
+            self.accepted_probes.clear();
             let cluster_id = self.replica.state.cluster().map_or(0, |record| record.cluster.0);
             let cluster_name = self.cluster_name.clone();
             let claim = Claim { cluster_id, cluster_name, fence, epoch, position };
