@@ -45,6 +45,12 @@ impl Registrar {
             return LocatedUri::Foreign;
         }
         let Some(aor) = self.local_aor(uri) else { return LocatedUri::Unknown };
+        // The bindings of a removed tenant's users are stored until they expire.
+        match self.directory.user(&aor) {
+            Err(_) => return LocatedUri::Unreadable,
+            Ok(None) => return LocatedUri::Unknown,
+            Ok(Some(_)) => {}
+        }
         match self.directory.location(&aor) {
             Err(_) => LocatedUri::Unreadable,
             Ok(Some(location)) if location.live(now).next().is_some() => {
@@ -66,11 +72,7 @@ impl Registrar {
                     }
                 }
             }
-            Ok(_) => match self.directory.user(&aor) {
-                Err(_) => LocatedUri::Unreadable,
-                Ok(None) => LocatedUri::Unknown,
-                Ok(Some(_)) => LocatedUri::Absent,
-            },
+            Ok(_) => LocatedUri::Absent,
         }
     }
 
