@@ -146,7 +146,8 @@ async fn a_call_for_another_tenants_application_shows_neither_tenant_the_others_
         cdr.callee_call_id = call.to_string();
     }
     cdrs[2].from = "sip:+4915112345678@carrier.example".to_owned();
-    let cluster = Setup { cdrs, ..Setup::default() }.start();
+    let config = Some(CONFIG.to_owned() + "[[tenant]]\nname = 'third'\n");
+    let cluster = Setup { config, cdrs, ..Setup::default() }.start();
     let show = async |name: &str, role, tenant| {
         let secret = cluster.grant(name, role, tenant);
         send_as(&cluster, &secret, request(&format!("GET /v1/calls/{call}"))).await

@@ -15,6 +15,7 @@ use super::*;
 /// What all marker numbers have in common. Each use has its own last digit.
 const STEM: &str = "30765432";
 const MARKERS: u8 = 10;
+const BACKUP: &str = "/v1/snapshot";
 
 fn marker(n: u8) -> String {
     format!("+49{STEM}{n}")
@@ -135,7 +136,8 @@ async fn an_erased_number_is_in_no_response_no_table_and_no_trace() {
         let erased = steps(&cluster, "erase?yes=true", &marker(n)).await;
         assert_eq!(count(&erased, "active_calls"), 0, "{erased:?}");
     }
-    for uri in &uris {
+    // A backup is a copy of the tables, so it is searched with them.
+    for uri in uris.iter().filter(|uri| !uri.starts_with(BACKUP)) {
         if uri.starts_with("/v1/top/") || uri.starts_with("/v1/traces") {
             // A top list changes with the next gossip, and a busy node erases traces in the background.
             eventually(async || read(&cluster, uri).await, |late| !late.body.contains(STEM)).await;
@@ -163,6 +165,8 @@ async fn an_erased_number_is_in_no_response_no_table_and_no_trace() {
         [1, 2].into_iter().for_each(|node| drop(cluster.node(node).raft.state().calls(None, 1)));
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+    let backup = read(&cluster, BACKUP).await;
+    assert!(backup.status == 200 && !backup.body.contains(STEM), "{}", backup.body);
     // The files are encrypted, so each node searches its own.
     for n in 0..MARKERS {
         let found =

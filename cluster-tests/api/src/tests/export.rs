@@ -25,8 +25,8 @@ async fn an_export_has_one_line_per_cdr() {
          call,,,,,,,,,false,,,cdr,alice,49691,alice,49691,,fra,,false,false,no_deck,,,,,,,,,,,,,,,,,,,,,,\
          inbound"
     );
-    assert_eq!(cells.split(',').count() + 3, lines[0].split(',').count());
-    let attempts = attempts.strip_suffix("\",busy,false").unwrap().replace("\"\"", "\"");
+    assert_eq!(cells.split(',').count() + 6, lines[0].split(',').count());
+    let attempts = attempts.strip_suffix("\",busy,false,,,").unwrap().replace("\"\"", "\"");
     assert_eq!(serde_json::from_str::<Value>(&attempts).unwrap(), list["items"][1]["attempts"]);
 }
 

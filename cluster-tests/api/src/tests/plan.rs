@@ -274,7 +274,7 @@ async fn a_name_that_does_not_exist_is_rejected_with_a_suggestion() {
         (limit(r#"{"tenant": ["acne"]}"#), "did you mean \"acme\"?"),
         (limit(r#"{"pop": ["far"]}"#), "did you mean \"fra\"?"),
         (limit(r#"{"operation": ["register"]}"#), "applies only to calls"),
-        (r#"PATCH /v1/trunks/a {"tenant": "acne"}"#.into(), "did you mean \"acme\"?"),
+        (r#"PATCH /v1/trunks/carrier-a {"tenant": "acne"}"#.into(), "did you mean \"acme\"?"),
         (r#"PATCH /v1/domains/example.com {"tenant": "globex"}"#.into(), "tenant add globex"),
         (
             r#"PUT /v1/applications/x {"url": "https://192.0.2.7/", "tenant": "globex"}"#.into(),
