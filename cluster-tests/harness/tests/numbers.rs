@@ -89,7 +89,9 @@ async fn a_million_numbers_are_imported_at_200_cps() {
     let size = |name, usual: u32| std::env::var(name).map_or(usual, |text| text.parse().unwrap());
     let entries = size("HOLDLINE_NUMBERS", 1_000_000) as usize;
     let rate = size("HOLDLINE_NUMBER_CALLS", 200);
-    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    // Every commit of an on-net call is metered, and these calls exceed the default quota.
+    let options = ClusterOptions { commits_per_second: Some(100_000), ..ClusterOptions::default() };
+    let mut cluster = Cluster::start(&options).await.unwrap();
     cli(&cluster, "trunk set sipp-callee role=customer --yes");
     let dir = cluster.dir().to_owned();
     let site = cluster.site();

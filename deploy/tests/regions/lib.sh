@@ -27,7 +27,10 @@ add_host caller $caller 198.18.0.1
 add_host callee $callee 198.18.1.1
 add_trunks() { # command that runs holdline...
     "$@" config apply --yes - <<END
-trunk = [{ name = "pbx", address = "$caller" }, { name = "carrier", address = "$callee" }]
+trunk = [
+    { name = "pbx", address = "$caller", role = "customer", inbound.caller_ids = ["*"] },
+    { name = "carrier", address = "$callee" },
+]
 route = [{ prefix = "", trunks = ["carrier"] }]
 END
 }

@@ -80,7 +80,8 @@ pub struct ClusterOptions {
     pub witness: Option<u64>,
     /// PoPs preferred for the leader, in order.
     pub leader_pops: Vec<String>,
-    /// Enables the registrar for `users.test` and for the nodes' SIP addresses.
+    /// Enables the registrar for `users.test` and for the nodes' SIP addresses, and creates the tenant
+    /// `acme` for its users.
     pub registrar: bool,
     /// Text appended to the initial cluster configuration: more trunks, groups, routes or sections.
     pub more: String,
@@ -325,6 +326,7 @@ impl ClusterOptions {
             {
                 writeln!(text, "[[domain]]\nname = \"{domain}\"")?;
             }
+            writeln!(text, "[[tenant]]\nname = 'acme'")?;
         }
         // Tests that edit a trunk search for its name in double quotes.
         for (name, _) in trunks(site) {
