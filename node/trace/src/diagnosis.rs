@@ -235,7 +235,9 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
         EndReason::NoRoute => (
             Configuration,
             "no route matches the dialed number",
-            "add a route, and check it with `holdline route test`",
+            "if a carrier sent the call, the number is not one of ours: add it to the number table \
+             if it should be, and add no route; for a customer's call, add a route, and check it \
+             with `holdline route test`",
         ),
         EndReason::NumberUnassigned => (
             Configuration,
@@ -360,9 +362,12 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
             "the login or password is wrong, or the user does not exist",
             "correct the credentials on the device, and see `holdline user list`",
         ),
-        EndReason::OtherUser => {
-            (Caller, "the device sent another user's credentials", "correct its login")
-        }
+        EndReason::OtherUser => (
+            Caller,
+            "the device named a user or a number that is not its own, or sent another user's \
+             credentials",
+            "correct its caller ID (From) or its login",
+        ),
         EndReason::UnknownUser => {
             (Caller, "the called user does not exist", "see `holdline user list`")
         }
@@ -469,6 +474,17 @@ const TEST_ROUTE: &str = "`holdline route test` shows each step";
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_reason_with_two_causes_has_advice_for_both() {
+        for (reason, causes) in [
+            (EndReason::OtherUser, ["From", "login"]),
+            (EndReason::NoRoute, ["not one of ours", "for a customer's call, add a route"]),
+        ] {
+            let advice = Diagnosis::new(reason, None).next_step.unwrap();
+            assert!(causes.iter().all(|cause| advice.contains(cause)), "{advice}");
+        }
+    }
 
     #[test]
     fn every_failure_has_a_next_step_and_no_placeholder_remains() {
