@@ -343,8 +343,10 @@ pub enum RejectReason {
     OutOfReach,
     /// The switch may not or cannot carry out a REFER: 403.
     Transfer,
-    /// A barring matches, or the caller ID is not allowed: 403 or the barring's status.
+    /// A barring matches, or another rule forbids the call: 403 or the barring's status.
     Barred,
+    /// The caller may not present its caller ID: 403.
+    CallerId,
     /// The tenant's sell deck has no rate for the called number: 403.
     Unpriced,
     /// Every trunk of the route costs more than the call sells for: 503.
@@ -464,6 +466,7 @@ impl RejectReason {
             Self::OutOfReach => EndReason::OutOfReach,
             Self::Transfer => EndReason::NotPermitted,
             Self::Barred => EndReason::Barred,
+            Self::CallerId => EndReason::CallerIdNotAllowed,
             Self::Unpriced => EndReason::Unpriced,
             Self::Unprofitable => EndReason::Unprofitable,
             Self::NotVerified => EndReason::NotVerified,
@@ -542,6 +545,7 @@ impl RejectReason {
             Self::OutOfReach => "out_of_reach",
             Self::Transfer => "transfer",
             Self::Barred => "barred",
+            Self::CallerId => "caller_id_not_allowed",
             Self::Unpriced => "unpriced",
             Self::Unprofitable => "unprofitable",
             Self::NotVerified => "not_verified",

@@ -199,6 +199,7 @@ fn tested_call(body: RouteTestBody, old: Option<&Cdr>) -> Result<TestedCall, Pro
         |given: Option<String>, was: Option<&Name>| given.map(Name::from).or_else(|| was.cloned());
     Ok(TestedCall {
         from: uri(body.from.as_deref().or(from).unwrap_or("sip:anonymous@anonymous.invalid"))?,
+        is_past_caller: body.from.is_none() && old.is_some(),
         to: uri(to)?,
         trunk: name(body.trunk, old.map(|cdr| &cdr.trunk_in)).filter(|name| name.as_str() != USERS),
         tenant: name(body.tenant, old.map(|cdr| &cdr.tenant)).unwrap_or_else(|| "default".into()),

@@ -2,7 +2,7 @@
 
 use holdline_model::{Aor, CallRecord, Cause, EndReason, Flow, Millis, Name, Target};
 use holdline_registrar::{LocatedUri, Registrar, USERS};
-use holdline_routing::{CallOrigin, Routing, ScreenedCall, with_number};
+use holdline_routing::{CallOrigin, Routing, ScreenedCall, is_extension, is_number, with_number};
 use holdline_sip::message::Uri;
 
 use super::{CallNumbers, Caller, Router};
@@ -49,6 +49,14 @@ impl Router<'_> {
         let application = call.application().and_then(|name| routing.application(name));
         application.is_none_or(|application| application.tenant == *tenant)
             && targets.iter().all(is_inside)
+    }
+
+    /// Returns whether `from` has a public number that is neither a user's name nor the tenant's.
+    pub(crate) fn is_foreign_number(&self, tenant: &Name, from: &str) -> bool {
+        is_number(from)
+            && !is_extension(&Routing::number(from))
+            && self.registrar.tenant_of(from).is_none()
+            && !self.parties().owns(tenant, from)
     }
 
     /// Records how to allow the caller ID for which a call is rejected.

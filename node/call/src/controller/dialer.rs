@@ -1024,6 +1024,9 @@ pub(crate) fn rejection_of(record: &CallRecord) -> (Cause, RejectReason) {
             (cause, RejectReason::Unprofitable)
         }
         Some(cause) if cause.reason == EndReason::NotVerified => (cause, RejectReason::NotVerified),
+        Some(cause) if cause.reason == EndReason::CallerIdNotAllowed => {
+            (cause, RejectReason::CallerId)
+        }
         Some(cause) => (cause, RejectReason::Barred),
         None => (EndReason::NoRoute.cause(404), RejectReason::NoRoute),
     }

@@ -109,7 +109,7 @@ impl CallEngine {
     /// Reports a rejected request for the statistics.
     fn count_not_placed(&mut self, call: &NewCall, error: &CallError) {
         let (reason, status) = match error {
-            CallError::CallerId(_) => (RejectReason::Barred, 403),
+            CallError::CallerId(_) => (RejectReason::CallerId, 403),
             CallError::Limited { cause, .. } if cause.reason == EndReason::OverQuota => {
                 (RejectReason::OverQuota, cause.status)
             }

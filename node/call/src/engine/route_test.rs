@@ -6,14 +6,16 @@ use std::sync::Arc;
 
 use holdline_leg::LegView;
 use holdline_model::{
-    CallId, CallRecord, Cause, Epoch, Flow, LegId, Millis, Name, SlotId, Step, Target,
+    CallId, CallRecord, Cause, EndReason, Epoch, Flow, LegId, Millis, Name, SlotId, Step, Target,
 };
-use holdline_routing::{Steps, TrunksView};
+use holdline_routing::{Routing, Steps, TrunksView};
 use holdline_sip::message::{HeaderName, Message};
 
 use super::CallEngine;
 use crate::USERS;
-use crate::admission::{Caller, IdentifiedCall, NamedDialogs, Unroutable, synthetic_invite};
+use crate::admission::{
+    Caller, IdentifiedCall, NamedDialogs, Router, Unroutable, synthetic_invite,
+};
 use crate::controller::rejection_of;
 
 /// The hypothetical call of a route test.
@@ -21,6 +23,8 @@ use crate::controller::rejection_of;
 pub struct TestedCall {
     /// The caller's URI.
     pub from: String,
+    /// Whether `from` is that of a past call, which may have presented another party.
+    pub is_past_caller: bool,
     /// The Request-URI.
     pub to: String,
     /// The inbound trunk, or `None` for a call from a user.
@@ -96,6 +100,19 @@ impl TestedCall {
         RouteExplanation { steps: engine.steps.into_sentences(), ..found }
     }
 
+    /// Rejects a call for which no user of `tenant` could authenticate.
+    fn authenticate(&self, router: &Router<'_>, tenant: &Name, from: &str) -> Result<(), Cause> {
+        let (reason, text) = if !router.registrar.directory.has_tenant(tenant) {
+            (EndReason::Suspended, format!("tenant {tenant} does not exist"))
+        } else if !self.is_past_caller && router.is_foreign_number(tenant, from) {
+            let number = Routing::number(from);
+            (EndReason::OtherUser, format!("{number} is not a number of tenant {tenant}"))
+        } else {
+            return Ok(());
+        };
+        Err(Cause { reason, status: 403, text: text.into() })
+    }
+
     /// Returns the record that would be proposed for a call, or the cause of its stateless rejection.
     fn route(&self, engine: &mut CallEngine, now: Millis, flow: Flow) -> Result<CallRecord, Cause> {
         let [from, to] =
@@ -104,6 +121,9 @@ impl TestedCall {
         let trunk = self.trunk.clone().unwrap_or_else(|| USERS.into());
         let tenant = engine.registrar.tenant_of(&self.from).unwrap_or_else(|| self.tenant.clone());
         let mut router = engine.router();
+        if self.trunk.is_none() {
+            self.authenticate(&router, &tenant, &from)?;
+        }
         if let Some(Caller { tenant, .. }) = router.caller_now(&trunk, &tenant) {
             let source = self
                 .trunk

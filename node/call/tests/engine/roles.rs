@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdline_call::TestedCall;
+use holdline_call::{RouteExplanation, TestedCall};
 use holdline_model::{EndReason, Flow};
 use holdline_routing::{
     Conditions, RedirectPolicy, Route, Routing, Rules, Trunk, TrunksView, Trust,
@@ -162,20 +162,62 @@ fn a_route_to_a_user_gives_the_number_to_the_tenant_of_its_domain() {
 
 #[test]
 fn a_route_test_names_what_allows_a_caller_id() {
-    let mut world = world();
-    let now = world.now;
-    let engine = world.take_over();
     let from = "sip:+1555@c".to_owned();
     let to = "tel:+33123456".to_owned();
     let call = TestedCall { from, to, trunk: Some("office".into()), ..TestedCall::default() };
-    let found =
-        call.explain(engine, now, Flow::udp(addr(OURS), addr(OFFICE)), &TrunksView::default());
+    let found = explained(world(), &call);
     assert_eq!(found.rejection.unwrap().reason, EndReason::CallerIdNotAllowed);
     assert!(
         found.steps.iter().any(|step| step.contains("`inbound.caller_ids`")),
         "{:?}",
         found.steps
     );
+}
+
+fn explained(mut world: World, call: &TestedCall) -> RouteExplanation {
+    let now = world.now;
+    let flow = Flow::udp(addr(OURS), addr(OFFICE));
+    call.explain(world.take_over(), now, flow, &TrunksView::default())
+}
+
+#[test]
+fn a_route_test_rejects_a_number_that_is_not_the_tenants() {
+    for (number, is_past_caller, expected) in [
+        ("+4930100", false, None),
+        ("anonymous", false, None),
+        ("+4969555200", false, Some(EndReason::OtherUser)),
+        ("+15550100", false, Some(EndReason::OtherUser)),
+        ("+15550100", true, None),
+    ] {
+        let call = TestedCall {
+            from: format!("sip:{number}{}", TestedCall::HERE),
+            is_past_caller,
+            to: "tel:+33123456".to_owned(),
+            tenant: "acme".into(),
+            ..TestedCall::default()
+        };
+        let rejection = explained(world(), &call).rejection;
+        assert_eq!(rejection.map(|cause| cause.reason), expected, "{number}");
+    }
+}
+
+#[test]
+fn a_route_test_says_why_a_caller_id_is_replaced() {
+    let world =
+        world_with(|trunks, _| trunks[2].policy.inbound.default_caller_id = Some(OWN.into()));
+    let from = "sip:+1555@c".to_owned();
+    let to = "tel:+33123456".to_owned();
+    let call = TestedCall { from, to, trunk: Some("office".into()), ..TestedCall::default() };
+    let steps = explained(world, &call).steps.join("\n");
+    assert!(steps.contains("because +1555 is not an allowed caller ID"), "{steps}");
+}
+
+#[test]
+fn a_foreign_caller_id_is_not_counted_as_barred() {
+    let mut world = world();
+    world.deliver(OFFICE, request("INVITE", "+1555", "+33123456"));
+    let counted = super::rejected_calls(&world.events);
+    assert_eq!(counted, ["office caller_id_not_allowed 403 with a CDR"]);
 }
 
 #[test]

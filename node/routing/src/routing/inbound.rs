@@ -119,7 +119,17 @@ impl Routing {
         let origin = CallOrigin { caller: shown.as_deref().unwrap_or(received), ..call.origin };
         let caller = (origin.caller != received).then(|| origin.caller.to_owned());
         if let Some(caller) = &caller {
-            steps.record(|| format!("inbound rules: caller {received} → {caller}"));
+            steps.record(|| {
+                let step = format!("inbound rules: caller {received} → {caller}");
+                let translated = rules.translated_caller(received);
+                match translated == caller.as_str() {
+                    true => step,
+                    false => format!(
+                        "{step}, the `default_caller_id`, because {translated} is not an allowed \
+                         caller ID"
+                    ),
+                }
+            });
         }
         let (uri, is_emergency) = self.called(call, rules, &origin);
         let dialled = uri.as_deref().unwrap_or(call.uri);
