@@ -22,7 +22,7 @@ use holdline_model::balance::SpendLimits;
 use holdline_model::deck::RatesId;
 use holdline_model::limits::RETENTION_GRACE_MS;
 use holdline_model::number::{NumberEntry, NumberTable, NumberTarget};
-use holdline_model::{CdrCutoff, Millis, Money, Name, NodeId, SetConfig, UserCount};
+use holdline_model::{CdrCutoff, Customer, Millis, Money, Name, NodeId, SetConfig, UserCount};
 use holdline_routing::TrunkRole;
 use holdline_storage::{CdrQuery, StateReader};
 use holdline_switch::rate_cache::RateCache;
@@ -69,8 +69,8 @@ impl PlanContext {
         let account = self.state.limits(|table| table.accounts().get(tenant).cloned())?;
         let balance = account.map_or(Money::ZERO, |account| account.balance());
         let held = [
-            (users > 0).then(|| format!("{users} users")),
-            (numbers > 0).then(|| format!("{numbers} numbers")),
+            (users > 0).then(|| counted(users, "user")),
+            (numbers > 0).then(|| counted(numbers, "number")),
             (balance != Money::ZERO).then(|| format!("a balance of {balance}")),
         ];
         Ok(held.into_iter().flatten().collect())
@@ -265,6 +265,7 @@ impl ConfigChange {
         }
         let similar = similar_tenants(plan);
         plan.warnings.extend(similar);
+        plan.warnings.extend(foreign_caller_ids(&plan.shared, &context.state.numbers()));
         effects.extend(new_emergency_wildcards(plan));
         let lockouts = self.source.map(|source| plan.lockouts(source, &context.config.node.pop));
         let lockouts = lockouts.into_iter().flatten().map(|how| format!("locks you out: {how}"));
@@ -337,6 +338,30 @@ fn similar_tenants(plan: &ConfigPlan) -> Vec<String> {
         Some(format!("this creates tenant \"{name}\"; did you mean \"{similar}\"?"))
     };
     added.take(MAX_SPELL_CHECKS).filter_map(describe).collect()
+}
+
+/// Describes the default caller IDs of customers that the number table gives to another tenant.
+fn foreign_caller_ids(config: &SharedConfig, numbers: &NumberTable) -> Vec<String> {
+    let customers = config.trunks.iter().filter(|trunk| trunk.role == TrunkRole::Customer);
+    let trunks =
+        customers.map(|trunk| ("trunk", &trunk.name, &trunk.tenant, &trunk.policy.inbound));
+    let tenants =
+        config.tenants.iter().map(|tenant| ("tenant", &tenant.name, &tenant.name, &tenant.inbound));
+    let foreign = trunks.chain(tenants).filter_map(|(kind, name, tenant, rules)| {
+        let number = rules.default_caller_id.as_deref()?;
+        let owner = numbers.get(number.parse().ok()?)?.tenant;
+        (owner != tenant.as_str()).then(|| {
+            format!(
+                "{kind} \"{name}\" presents {number} as its `inbound.default_caller_id`, but that \
+                 number belongs to tenant \"{owner}\""
+            )
+        })
+    });
+    foreign.collect()
+}
+
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Describes the trunks whose role changes. Adding or removing `tenant` can do that unnoticed.
@@ -495,8 +520,9 @@ fn removed_tenants(
         }
         let count = tokens.iter().filter(|(_, token)| token.tenant.as_ref() == Some(name)).count();
         if count > 0 {
+            let revoked = counted(count as u64, "token");
             effects.push(format!(
-                "revokes the {count} tokens of tenant \"{name}\", which a rollback does not restore"
+                "revokes {revoked} of tenant \"{name}\", which a rollback does not restore"
             ));
         }
         if context.state.keyed::<AuthToken>(name.as_bytes())?.is_some() {
@@ -518,6 +544,11 @@ fn reused_tenants(
     for (name, numbers) in tenants_only_in(new, old, context) {
         let mut held = context.holdings(&name, numbers)?;
         held.extend(context.has_cdrs(&name).then(|| "CDRs".to_owned()));
+        let customer = Customer::of_tenant(&name);
+        let is_suspended = context.state.limits(|table| {
+            table.suspension(&customer).is_some() || table.suspended_users(&name) > 0
+        })?;
+        held.extend(is_suspended.then(|| "a suspension".to_owned()));
         if !held.is_empty() {
             let held = held.join(", ");
             effects.push(format!(

@@ -90,7 +90,7 @@ async fn a_destructive_effect_needs_confirmation_whichever_request_causes_it() {
         (r#"PUT /v1/limits {"emergency": ["110", "112", "+*"]}"#.into(), "that start with + from"),
         ("DELETE /v1/routes/any".into(), "removes 1 of 1 routes"),
         ("DELETE /v1/domains/example.com".into(), "its 1 users can no longer register"),
-        ("DELETE /v1/tenants/acme".into(), "revokes the 1 tokens of tenant \"acme\""),
+        ("DELETE /v1/tenants/acme".into(), "revokes 1 token of tenant \"acme\""),
     ] {
         let cluster = configured().await;
         cluster.grant("look", Viewer, Some("acme"));

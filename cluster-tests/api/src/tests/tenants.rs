@@ -135,7 +135,7 @@ async fn nothing_of_a_removed_tenant_works_and_its_name_is_not_reused_silently()
         assert_eq!(run(&cluster, "GET /v1/tenants/acme").await.status, 404);
         let tested = |body: Value| format!("POST /v1/route-tests {body}");
         let call = accepted(&cluster, &tested(json!({"to": "+4940", "tenant": "acme"}))).await;
-        assert!(call.to_string().contains("tenant acme does not exist"), "{call}");
+        assert_eq!(call["steps"], json!(["rejected with 403: tenant acme does not exist"]));
         for to in ["+4930555100", "sip:alice@example.com"] {
             let call = accepted(&cluster, &tested(json!({ "to": to }))).await;
             assert_eq!(call["status"], 404, "{call}");
@@ -145,13 +145,40 @@ async fn nothing_of_a_removed_tenant_works_and_its_name_is_not_reused_silently()
         let rollback = r#"PUT /v1/config {"rollback_to": 1}"#;
         for line in ["PUT /v1/tenants/acme {}", rollback] {
             let problem = run(&cluster, line).await.problem();
-            let left = "has left: 1 users, 1 numbers, a balance of 5";
+            let left = "has left: 1 user, 1 number, a balance of 5";
             assert!(problem.needs_confirmation() && problem.detail.contains(left), "{problem:?}");
         }
         assert_eq!(top_up("-5").await, 201, "the account can be settled");
         accepted(&cluster, &super::plan::with_query(rollback, "yes=true&version=2")).await;
         assert_eq!(accepted(&cluster, "GET /v1/tenants/acme").await["user_count"], 1);
         assert_eq!(whoami().await, 401);
+    }
+}
+
+#[tokio::test]
+async fn reusing_the_name_of_a_suspended_tenant_needs_confirmation() {
+    let cluster = TestCluster::of(1);
+    accepted(&cluster, "PUT /v1/tenants/globex {}").await;
+    accepted(&cluster, "POST /v1/tenants/globex/suspend").await;
+    accepted(&cluster, "DELETE /v1/tenants/globex?yes=true&version=2").await;
+    let problem = run(&cluster, "PUT /v1/tenants/globex {}").await.problem();
+    assert!(problem.detail.contains("has left: a suspension"), "{problem:?}");
+}
+
+#[tokio::test]
+async fn the_number_of_another_tenant_as_the_default_caller_id_causes_a_warning() {
+    let cluster = TestCluster::of(1);
+    let number = r#"{"tenant": "acme", "target": "number:+4915112345678"}"#;
+    accepted(&cluster, &format!("PUT /v1/numbers/+4930555100 {number}")).await;
+    for (tenant, is_foreign) in [("acme", false), ("default", true)] {
+        let text = format!(
+            "{}\n[[trunk]]\nname = 'pbx'\naddress = '127.0.9.9'\nrole = 'customer'\n\
+             tenant = '{tenant}'\ninbound.default_caller_id = '+4930555100'\n",
+            cluster.config().1
+        );
+        let line = format!("PUT /v1/config?dry_run=true&version=1 {}", json!({ "text": text }));
+        let warnings = accepted(&cluster, &line).await["warnings"].to_string();
+        assert_eq!(warnings.contains("that number belongs to tenant"), is_foreign, "{warnings}");
     }
 }
 
