@@ -26,6 +26,13 @@ pub fn bounded(text: &str) -> Cow<'_, str> {
     within(text, limits::MAX_STORED_TEXT_BYTES)
 }
 
+/// Like [`bounded`], for the [`limits::MAX_LIMIT_TEXT`] bytes of a number that checks match. A number
+/// that was merely cut could pass for another, whereas this form is never read as a number.
+#[must_use]
+pub fn bounded_number(number: &str) -> Cow<'_, str> {
+    within(number, limits::MAX_LIMIT_TEXT)
+}
+
 fn within(text: &str, max_bytes: usize) -> Cow<'_, str> {
     if text.len() <= max_bytes && !text.contains('\0') {
         return Cow::Borrowed(text);

@@ -36,7 +36,7 @@ pub mod stream;
 mod wait;
 
 pub use aor::{Aor, InvalidAor};
-pub use bounded::bounded;
+pub use bounded::{bounded, bounded_number};
 pub use command::*;
 pub use criteria::{CallCriteria, InvalidStatusPattern, SearchedCall, StatusPattern};
 pub use holdline_types::{

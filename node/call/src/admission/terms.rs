@@ -1,6 +1,6 @@
 //! The terms of a call: the routing decision and the trunks' settings, which it keeps for its lifetime.
 
-use holdline_model::{Admit, RouteDecision, TrunkTerms, limits};
+use holdline_model::{Admit, RouteDecision, TrunkTerms};
 use holdline_routing::{Route, Routing, ScreenedCall, with_number};
 use holdline_sip::message::Message;
 
@@ -17,8 +17,7 @@ pub(super) fn decision(
     sender: &Caller,
     screened: &ScreenedCall,
 ) -> RouteDecision {
-    let caller = &mut admit.demand.caller;
-    caller.truncate(caller.floor_char_boundary(limits::MAX_LIMIT_TEXT));
+    admit.demand.caller = holdline_model::bounded_number(&admit.demand.caller).into_owned();
     // A user's call keeps the address of record as its From.
     let number = screened.caller.as_ref().filter(|_| admit.trunk.as_str() != USERS);
     let from = number.map(|number| with_number(&admit.from, number));

@@ -181,6 +181,27 @@ fn no_entrance_sends_a_carrier_what_it_could_read_as_a_barred_number() {
 }
 
 #[test]
+fn no_entrance_sends_a_carrier_a_number_that_is_too_long_for_the_checks() {
+    // The limit of 64 bytes falls within the escape, and in the second number before the last digit.
+    let cut_escape = format!("008821234567{}%23", "*".repeat(50));
+    for number in [cut_escape, format!("+883{}", "1".repeat(61))] {
+        for (name, entrance) in ENTRANCES {
+            let sent = entrance(&mut world("+882*"), &format!("sip:{number}@192.0.2.1"));
+            assert_eq!(sent, [""; 0], "{name}: {number}");
+        }
+    }
+    let longest = format!("sip:+8831234567{}@192.0.2.1", "*".repeat(53));
+    assert_eq!(by_trunk(&mut world("+882*"), &longest).len(), 1);
+}
+
+#[test]
+fn a_padded_number_does_not_pass_for_its_start() {
+    let padded = |end| Routing::number(&format!("sip:+4930200{}{end}@192.0.2.1", ",".repeat(60)));
+    assert_ne!(padded("1"), padded("2"));
+    assert_eq!(DialedNumber::new(&padded("1")).international(), None);
+}
+
+#[test]
 fn short_codes_emergency_numbers_and_users_are_not_international_numbers() {
     for (barred, number) in [("+882*", "882"), ("+882*", "882123"), ("+91*", "911")] {
         let sent = by_trunk(&mut world(barred), &format!("sip:{number}@192.0.2.1"));

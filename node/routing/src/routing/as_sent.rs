@@ -4,7 +4,7 @@
 //!
 //! Invariant: no route or trunk rule turns a number into a barred one, or into one with another price.
 
-use holdline_model::{Cause, DialedNumber, NumberForm};
+use holdline_model::{Cause, DialedNumber, NumberForm, limits};
 use percent_encoding::percent_decode_str;
 
 use super::outbound::{Exclusion, callee_rules};
@@ -20,6 +20,13 @@ impl Routing {
         called: &str,
         request: &TrunkRequest<'_>,
     ) -> Option<Exclusion> {
+        // Barring, limits and fraud rules have seen only the start of an overlong text.
+        if called.len() > limits::MAX_LIMIT_TEXT
+            && (trunk.role == TrunkRole::Carrier
+                || DialedNumber::new(called).form() != NumberForm::Other)
+        {
+            return Some(Exclusion::Ambiguous);
+        }
         // An access code may precede a number, but a country code is part of it.
         let has_country = || {
             DialedNumber::international_prefix(&route.prefix).is_some()

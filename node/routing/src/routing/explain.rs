@@ -88,7 +88,7 @@ impl Selector {
                     &format!("is skipped: {}", out_of_reach(routing, request))
                 }
                 (Some(Exclusion::Ambiguous), _) => {
-                    "is skipped: a carrier could read this number in more than one way"
+                    "is skipped: the number is too long, or can be read in more than one way"
                 }
                 (Some(Exclusion::Barred), _) => {
                     "is skipped: the rules for it yield a barred number"

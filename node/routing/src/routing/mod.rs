@@ -356,17 +356,13 @@ impl Routing {
     }
 
     /// Returns the number in a URI as limits match it: the user part without visual separators or,
-    /// if there is no user part, the whole URI in lower case.
+    /// if there is no user part, the whole URI in lower case. An overlong one is shortened by
+    /// [`holdline_model::bounded_number`], and is not sent to a carrier.
     #[must_use]
     pub fn number(uri: &str) -> String {
         let number = Dialled::of(uri).map(|dialled| dialled.number()).unwrap_or_default();
-        let mut number = if number.is_empty() { uri.to_ascii_lowercase() } else { number };
-        let mut end = number.len().min(limits::MAX_LIMIT_TEXT);
-        while !number.is_char_boundary(end) {
-            end -= 1;
-        }
-        number.truncate(end);
-        number
+        let number = if number.is_empty() { uri.to_ascii_lowercase() } else { number };
+        holdline_model::bounded_number(&number).into_owned()
     }
 
     /// Returns the targets for a Request-URI in configuration order, ignoring trunk health and

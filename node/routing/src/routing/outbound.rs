@@ -10,7 +10,7 @@ use crate::{RouteBy, RuleStage, Rules};
 pub(super) enum Exclusion {
     /// The caller may not reach the trunk.
     Reach,
-    /// It is a carrier, and could read the called number in more than one way.
+    /// It is a carrier that could read the called number in more than one way, or the number is too long.
     Ambiguous,
     /// Its rules or the route's turn the called number into a barred one.
     Barred,
