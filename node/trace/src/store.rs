@@ -205,12 +205,12 @@ impl TraceReader {
     pub fn find_number(&self, number: &PersonalNumber) -> io::Result<TraceErasure> {
         let is_in = |entry: &&TraceEntry| match &entry.event {
             TraceEvent::Message(message) | TraceEvent::RecoveredInvite(message) => {
-                number.is_in_text(&message.bytes)
+                number.is_spelled_in(&message.bytes)
             }
             TraceEvent::Remark(text) | TraceEvent::Application(text) => {
-                number.is_in_text(text.as_bytes())
+                number.is_spelled_in(text.as_bytes())
             }
-            TraceEvent::Ended(ending) => number.is_in_text(ending.cause.text.as_bytes()),
+            TraceEvent::Ended(ending) => number.is_spelled_in(ending.cause.text.as_bytes()),
             _ => false,
         };
         let mut found = TraceErasure::default();

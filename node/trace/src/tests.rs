@@ -501,7 +501,7 @@ fn an_erasure_removes_the_traces_of_a_number_and_no_others() {
     for n in [erased, kept, diverted] {
         node.begin(n);
     }
-    let header = "INVITE sip:x@h SIP/2.0\r\nDiversion: <sip:030123456@h>";
+    let header = "INVITE sip:x@h SIP/2.0\r\nDiversion: <sip:030-123-456@h>";
     node.round([Observation::Received(flow(7), message(header, diverted, ""))]);
     [erased, kept, diverted].into_iter().for_each(|n| node.end(n, 486, "Busy"));
     let number = "+4930123456".parse().unwrap();

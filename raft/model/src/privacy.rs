@@ -67,6 +67,13 @@ impl PersonalNumber {
         self.in_text(text) != Match::None
     }
 
+    /// Like [`Self::is_in_text`], but also with separators and escapes. [`without_numbers`] leaves
+    /// those, so this is for texts that are removed as a whole.
+    #[must_use]
+    pub fn is_spelled_in(&self, text: &[u8]) -> bool {
+        self.spelled_in(&String::from_utf8_lossy(text)) != Match::None
+    }
+
     /// Returns the erasure that removes the number from a CDR, or `None` if it does not contain it.
     #[must_use]
     pub fn find_in(&self, cdr: &Cdr) -> Option<CdrErasure> {
@@ -99,7 +106,7 @@ impl PersonalNumber {
         let diverted = call.admission.presentation.diverted_by.as_deref();
         // The text of the whole record covers scripts, targets, messages and any field added later.
         parties.chain(own).chain(diverted).any(|uri| self.is_in_field(uri))
-            || self.is_in_text(format!("{call:?}").as_bytes())
+            || self.is_spelled_in(format!("{call:?}").as_bytes())
     }
 
     /// Returns whether the texts of an alarm contain the number, such as in the name of a user.
@@ -139,8 +146,16 @@ impl PersonalNumber {
         let dialed = DialedNumber::new(DialedNumber::new(&user).without_terminators());
         let digits = dialed.plain_digits().unwrap_or_default().as_bytes();
         // The decoded user part can contain the number after a prefix or before a suffix.
-        let within = self.in_text(user.as_bytes()).max(self.in_text(field.as_bytes()));
+        let within = self.in_text(user.as_bytes()).max(self.spelled_in(field));
         self.compare(dialed.exit() == "+", digits).max(within)
+    }
+
+    fn spelled_in(&self, text: &str) -> Match {
+        // A separator or a space may also be what sets the number apart from other digits.
+        let mut joined = normalized(text);
+        let found = self.in_text(text.as_bytes()).max(self.in_text(joined.as_bytes()));
+        joined.retain(|character| !matches!(character, ' ' | '/'));
+        found.max(self.in_text(joined.as_bytes()))
     }
 
     fn in_text(&self, text: &[u8]) -> Match {
@@ -461,6 +476,9 @@ mod tests {
                 "sip:*67*49-30-12345%36@h",
                 "sip:+15551234;rn=+4930123456@h",
                 "call-4930123456-17@h",
+                "sip:+4930-123456:x@h",
+                "invalid connect_to `+49-30-123-456`: expected a number such as +4930555100",
+                "invalid to: +49 30 / 123 456 is not a number",
             ] {
                 assert!(number(given).is_in_field(field), "{given} in {field}");
             }

@@ -294,9 +294,10 @@ impl Privacy {
         let is_in = |text: &String| number.is_in_text(text.as_bytes());
         match table {
             KeyedTable::Responses => {
+                let is_spelled_in = |text: &String| number.is_spelled_in(text.as_bytes());
                 let visit = |key: Vec<u8>, record: IdempotencyRecord| {
                     if let AttemptState::Completed { headers, body, .. } = &record.state
-                        && headers.iter().map(|(_, value)| value).chain(body).any(is_in)
+                        && headers.iter().map(|(_, value)| value).chain(body).any(is_spelled_in)
                     {
                         copies.push(StoredCopy::Response(key));
                     }

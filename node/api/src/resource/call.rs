@@ -739,8 +739,7 @@ pub fn is_call_sid(text: &str) -> bool {
 /// Returns the user part of a SIP URI, or the host if there is none.
 #[must_use]
 pub fn number_of(uri: &str) -> &str {
-    let rest = uri.split_once(':').map_or(uri, |(_, rest)| rest);
-    rest.split(['@', ';', '?']).next().unwrap_or(rest)
+    holdline_model::user_of(uri)
 }
 
 /// Returns the slot's owners from the call's admission to its end.

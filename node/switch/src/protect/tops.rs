@@ -123,8 +123,7 @@ fn listed<K: Clone + Eq + std::hash::Hash + Ord + ToString>(
 /// Returns the user part of a URI, or the URI without its scheme if it has none, truncated to
 /// `MAX_KEY` characters.
 fn user(uri: &str) -> &str {
-    let rest = uri.split_once(':').map_or(uri, |(_, rest)| rest);
-    let user = rest.split(['@', ';', '?']).next().unwrap_or_default();
+    let user = holdline_model::user_of(uri);
     let end = user.char_indices().nth(MAX_KEY).map_or(user.len(), |(at, _)| at);
     let user = user.get(..end).unwrap_or_default();
     // The gossip format is line-based.

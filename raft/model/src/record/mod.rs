@@ -41,9 +41,8 @@ pub use call::{
     Admission, AnswerState, CallRecord, CancelCause, Controller, EndState, Phase, Presentation,
     SessionTimer, Target,
 };
-pub use cdr::plain_number;
-pub(crate) use cdr::user_of;
 pub use cdr::{Cdr, CdrDetails, CdrProgram, Disposition, HangupBy, InvalidPattern, NumberPattern};
+pub use cdr::{plain_number, user_of};
 pub use cdr_cursor::{
     CdrCursor, CdrFilter, CursorChange, CursorCommand, CursorKind, CursorStart, PlannedBatch,
     Quarantine, RejectedCdr,
