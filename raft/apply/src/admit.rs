@@ -150,5 +150,6 @@ fn out_of_bounds(admit: &Admit) -> Option<&'static str> {
 }
 
 fn is_too_long(demand: &Demand) -> bool {
-    demand.caller.len().max(demand.called.len()) > limits::MAX_LIMIT_TEXT
+    let dialed = demand.foreign_caller.as_ref().map_or(0, |caller| caller.called.len());
+    demand.caller.len().max(demand.called.len()).max(dialed) > limits::MAX_LIMIT_TEXT
 }

@@ -118,8 +118,9 @@ impl ActiveCall {
         self.trunk_out.iter().filter(|_| !self.is_callee_charged).chain(&self.other_trunks)
     }
 
-    fn request(&self) -> LimitRequest<'_> {
-        LimitRequest {
+    /// Returns the call as its payer's, and as that of its caller in another tenant.
+    fn requests(&self) -> impl Iterator<Item = LimitRequest<'_>> {
+        let request = LimitRequest {
             operation: Operation::Invite,
             pop: &self.pop,
             tenant: &self.tenant,
@@ -127,7 +128,13 @@ impl ActiveCall {
             source: self.source,
             caller: &self.caller,
             called: &self.called,
-        }
+        };
+        let foreign = self.payer.foreign_call.as_ref().map(|call| LimitRequest {
+            tenant: &call.customer.tenant,
+            called: &call.called,
+            ..request
+        });
+        [request].into_iter().chain(foreign)
     }
 }
 
@@ -150,7 +157,7 @@ pub(crate) struct ActiveCalls {
     active: BTreeMap<CallId, ActiveCall>,
     /// Number of calls by limit index and key. Counts of zero are removed.
     counts: BTreeMap<(usize, Box<str>), u32>,
-    /// Number of calls by paying tenant, and of legs by trunk. Counts of zero are removed.
+    /// Number of calls by paying or calling tenant, and of legs by trunk. Counts of zero are removed.
     of_tenants: BTreeMap<Box<str>, u32>,
     of_trunks: BTreeMap<Box<str>, u32>,
     /// The calls and charged parties that each fraud counter covers. Empty sets are removed.
@@ -316,7 +323,9 @@ impl ActiveCalls {
     fn count(&mut self, plan: &LimitPlan, call: CallId, tracked: &ActiveCall, is_added: bool) {
         adjust(&mut self.of_trunks, self.trunks.resolve(&tracked.trunk), is_added);
         for (first, party) in tracked.parties() {
-            adjust(&mut self.of_tenants, &party.tenant, is_added);
+            for request in party.requests() {
+                adjust(&mut self.of_tenants, request.tenant, is_added);
+            }
             for trunk in party.trunks_out() {
                 adjust(&mut self.of_trunks, self.trunks.resolve(trunk), is_added);
             }
@@ -359,7 +368,10 @@ impl ActiveCalls {
             trunk_out.into_iter().chain(&call.other_trunks).map(|trunk| Some(trunk.as_str()));
         let nowhere = (trunk_out.is_none() && call.other_trunks.is_empty()).then_some(None);
         let trunks = trunks.chain(nowhere);
-        trunks.filter_map(|trunk| self.value_in(concurrent, &call.request(), trunk)).collect()
+        let values = trunks.flat_map(|trunk| {
+            call.requests().filter_map(move |request| self.value_in(concurrent, &request, trunk))
+        });
+        values.collect()
     }
 
     /// Returns the key under which a limit counts a call, or `None` if the limit does not match the

@@ -168,18 +168,16 @@ impl FraudCounters {
     }
 }
 
-/// Returns the rules that match a call, each with the counter that the call belongs to.
+/// Returns the rules that match a call, once with each counter that the call belongs to.
 pub(crate) fn matching<'a>(
     rules: &'a [FraudRule],
     payer: &'a Payer,
     called: &'a str,
 ) -> impl Iterator<Item = (&'a FraudRule, FraudKey)> {
     let called = DialedNumber::new(called);
-    rules.iter().filter_map(move |rule| {
-        Some((
-            rule,
-            FraudKey { customer: payer.counted_by(rule, called)?, rule: rule.name.clone() },
-        ))
+    rules.iter().flat_map(move |rule| {
+        let customers = payer.counted_by(rule, called).into_iter().flatten();
+        customers.map(move |customer| (rule, FraudKey { customer, rule: rule.name.clone() }))
     })
 }
 

@@ -13,11 +13,18 @@ use holdline_model::{
 pub(crate) struct Payer {
     /// The paying tenant, with the user if one of its users has dialed.
     pub(crate) customer: Customer,
-    /// Who has dialed, if the paying tenant has forwarded the call for another tenant's caller.
-    pub(crate) foreign_caller: Option<Box<Customer>>,
+    /// Set if the paying tenant has forwarded the call for another tenant's caller.
+    pub(crate) foreign_call: Option<Box<ForeignCall>>,
     pub(crate) is_emergency: bool,
     /// The sell rate, or without one the rate of the first carrier.
     pub(crate) rate: Option<Arc<Rate>>,
+}
+
+/// A forwarded call as its caller has dialed it. The caller pays nothing for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ForeignCall {
+    pub(crate) customer: Customer,
+    pub(crate) called: Box<str>,
 }
 
 impl Payer {
@@ -56,9 +63,11 @@ impl Payer {
         decision: Option<&RouteDecision>,
         first: Option<&Target>,
     ) -> Self {
-        let (customer, foreign_caller) = match demand.foreign_tenant.clone() {
-            Some(other) => {
-                (Customer::of_tenant(tenant), Some(Box::new(Customer { tenant: other, user })))
+        let (customer, foreign_call) = match &demand.foreign_caller {
+            Some(caller) => {
+                let customer = Customer { tenant: caller.tenant.clone(), user };
+                let call = ForeignCall { customer, called: caller.called.as_str().into() };
+                (Customer::of_tenant(tenant), Some(Box::new(call)))
             }
             None => (Customer { tenant: tenant.clone(), user }, None),
         };
@@ -66,27 +75,46 @@ impl Payer {
             Some(Pricing::Rated(rate)) => Some(Arc::clone(rate)),
             _ => first.and_then(|target| target.cost.clone()),
         };
-        Self { customer, foreign_caller, is_emergency: demand.is_emergency, rate }
+        Self { customer, foreign_call, is_emergency: demand.is_emergency, rate }
     }
 
     /// Returns the customers whose suspension stops the call.
     pub(crate) fn customers(&self) -> impl Iterator<Item = Customer> {
-        let parties = [Some(&self.customer), self.foreign_caller.as_deref()].into_iter().flatten();
+        let caller = self.foreign_call.as_ref().map(|call| &call.customer);
+        let parties = [Some(&self.customer), caller].into_iter().flatten();
         parties.filter(|_| !self.is_emergency).flat_map(|party| {
             let user = party.user.is_some().then(|| party.clone());
             [Customer::of_tenant(&party.tenant)].into_iter().chain(user)
         })
     }
 
-    /// Returns the customer under which a rule counts a call to `called`, if the rule matches it.
+    /// Returns the rate at which a customer that a fraud rule counts pays for the call.
+    pub(crate) fn rate_of(&self, customer: &Customer) -> Option<&Rate> {
+        self.rate.as_deref().filter(|_| customer.tenant == self.customer.tenant)
+    }
+
+    /// Returns the customers under which a rule counts a call to `called`.
     pub(crate) fn counted_by(
         &self,
         rule: &FraudRule,
         called: DialedNumber<'_>,
+    ) -> [Option<Customer>; 2] {
+        let caller = self.foreign_call.as_ref().and_then(|call| {
+            self.counted_as(&call.customer, rule, DialedNumber::new(&call.called))
+        });
+        [self.counted_as(&self.customer, rule, called), caller]
+    }
+
+    fn counted_as(
+        &self,
+        customer: &Customer,
+        rule: &FraudRule,
+        called: DialedNumber<'_>,
     ) -> Option<Customer> {
-        let Customer { tenant, user } = &self.customer;
+        let Customer { tenant, user } = customer;
         let is_listed = || rule.prefixes.iter().any(|prefix| called.has_prefix(prefix));
-        let is_costly = || rule.min_rate.is_some_and(|least| self.minute_price() >= Some(least));
+        let is_costly =
+            || rule.min_rate.is_some_and(|least| self.minute_price(customer) >= Some(least));
         let matches = !self.is_emergency
             && (rule.tenants.is_empty() || rule.tenants.contains(tenant))
             && (user.is_some() || !rule.is_per_user)
@@ -101,8 +129,8 @@ impl Payer {
 
     /// Returns the price of a call of one minute. It includes the connect fee, which is all that
     /// some premium numbers charge.
-    fn minute_price(&self) -> Option<Money> {
-        self.rate.as_ref().map(|rate| rate.charge(60_000))
+    fn minute_price(&self, customer: &Customer) -> Option<Money> {
+        self.rate_of(customer).map(|rate| rate.charge(60_000))
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use holdline_leg::header_policy::{TrustBoundary, filter_headers, is_withheld};
 use holdline_leg::{LegView, MAX_DATAGRAM_BYTES};
-use holdline_model::limit::Demand;
+use holdline_model::limit::{Demand, ForeignCaller};
 use holdline_model::{
     Admission, Admit, CallId, CallRecord, CallTerms, Cause, EndReason, Epoch, LegId, Millis, Name,
     Presentation, RouteDecision, Step, Target, Verification, limits,
@@ -113,8 +113,7 @@ impl AdmissionBuilder<'_> {
                 caller: calling,
                 is_emergency: screened.is_emergency,
                 emergency_throttled,
-                foreign_tenant: (!screened.is_paid_by(&caller.tenant))
-                    .then(|| caller.tenant.clone()),
+                foreign_caller: foreign_caller(&caller, &screened, received),
                 called,
             },
             timer: self.env.options.session_timer,
@@ -218,7 +217,7 @@ impl AdmissionBuilder<'_> {
         invite: &Message,
     ) -> Option<Target> {
         let admission = &record.admission;
-        let tenant = admission.demand.foreign_tenant.as_ref().unwrap_or(&admission.tenant);
+        let tenant = admission.calling_tenant();
         let caller = Caller { tenant: tenant.clone(), trunk: admission.trunk.clone() };
         let origin = caller.origin(self.now, self.env, &admission.demand.caller, self.verification);
         let routing = &self.env.routing;
@@ -361,4 +360,16 @@ impl AdmissionBuilder<'_> {
             presented: self.presented,
         }
     }
+}
+
+/// Returns the caller of the URI `received`, if another tenant forwards the call and pays for it.
+fn foreign_caller(
+    caller: &Caller,
+    screened: &ScreenedCall,
+    received: &str,
+) -> Option<Box<ForeignCaller>> {
+    (!screened.is_paid_by(&caller.tenant)).then(|| {
+        let called = Routing::number(screened.uri.as_deref().unwrap_or(received));
+        Box::new(ForeignCaller { tenant: caller.tenant.clone(), called })
+    })
 }

@@ -142,7 +142,7 @@ impl Router<'_> {
         let parties = self.parties();
         let admission = &record.admission;
         let replaced = if side == Side::Callee { &admission.to } else { &admission.from };
-        let is_own_call = admission.tenant == *tenant && admission.demand.foreign_tenant.is_none();
+        let is_own_call = admission.tenant == *tenant && admission.demand.foreign_caller.is_none();
         let (calling, is_diverted) = if parties.owns(tenant, replaced) {
             (replaced.as_str(), true)
         } else if (is_own_call && stays == LegId::Inbound)

@@ -45,7 +45,7 @@ impl CallMeter {
         // A call that the switch originates only names a trunk. It does not come from there.
         let caller = match record.is_placed() {
             true => env.quotas.of(&admission.tenant),
-            false => env.quota_of(&admission.tenant, &admission.trunk),
+            false => env.quota_of(admission.calling_tenant(), &admission.trunk),
         };
         Self { caller, ..Self::default() }
     }

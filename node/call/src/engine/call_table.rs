@@ -109,7 +109,8 @@ impl CallTable {
         }
         if call.is_finished() && !was_finished {
             self.tombstones += 1;
-            if let Some([live, tombstones]) = self.tenants.get_mut(&call.record().admission.tenant)
+            if let Some([live, tombstones]) =
+                self.tenants.get_mut(call.record().admission.calling_tenant())
             {
                 *live = live.saturating_sub(1);
                 *tombstones += 1;
@@ -134,7 +135,8 @@ impl CallTable {
             self.tombstones += 1;
             self.superseded.extend(is_superseded(call.record()).then_some(id));
         }
-        let counts = self.tenants.entry(call.record().admission.tenant.clone()).or_default();
+        let counts =
+            self.tenants.entry(call.record().admission.calling_tenant().clone()).or_default();
         *count_of(counts, &call) += 1;
         self.calls.insert(id, Box::new(call));
     }
@@ -149,7 +151,7 @@ impl CallTable {
             if call.is_finished() {
                 self.tombstones = self.tombstones.saturating_sub(1);
             }
-            let tenant = &call.record().admission.tenant;
+            let tenant = call.record().admission.calling_tenant();
             if let Some(counts) = self.tenants.get_mut(tenant) {
                 let count = count_of(counts, &call);
                 *count = count.saturating_sub(1);

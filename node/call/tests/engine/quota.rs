@@ -57,6 +57,25 @@ fn calls_that_a_carrier_rejects_are_metered() {
 }
 
 #[test]
+fn calls_that_another_tenant_forwards_are_metered_for_their_caller() {
+    let mut world = World::new();
+    let quotas = meter(&mut world);
+    world.state.put_numbers("+4930500,beta,number:+1555");
+    for id in 0..20 {
+        world.receive(caller(), invite_to(&id.to_string(), "+4930500", SDP));
+        for sent in world.sent().iter().filter(|sent| sent.summary() == "INVITE > target0") {
+            let admission = &world.record().admission;
+            assert_eq!(admission.tenant.as_str(), "beta");
+            assert_eq!(admission.demand.foreign_caller.as_ref().unwrap().called, "+4930500");
+            world.receive(target(0), response(&sent.message(), 603, ""));
+        }
+    }
+    assert_eq!(world.state.cdrs.len(), 5);
+    assert!(was_rejected(&world.events, RejectReason::OverQuota));
+    assert_eq!(quotas.limited(world.now), [holdline_model::Name::from("acme")]);
+}
+
+#[test]
 fn a_flood_of_failed_calls_is_rejected_without_commits_and_stops_nothing_else() {
     let mut world = World::new();
     let quotas = meter(&mut world);

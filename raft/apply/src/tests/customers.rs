@@ -7,8 +7,8 @@ use std::sync::Arc;
 use holdline_limit::{LimitRecord, LimitTable, TableChange};
 use holdline_model::deck::RatesId;
 use holdline_model::limit::{
-    Capacity, Customer, CustomerCommand, CustomerLimits, Demand, FraudRule, LoginLimit,
-    LoginReport, SuspendedBy, Suspension, TrunkPeers,
+    Capacity, Customer, CustomerCommand, CustomerLimits, Demand, ForeignCaller, FraudRule,
+    LoginLimit, LoginReport, SuspendedBy, Suspension, TrunkPeers,
 };
 use holdline_model::{
     Attempt, CallTerms, Cause, Charge, End, EndReason, HangupBy, LimitTick, Money, Price, Pricing,
@@ -177,6 +177,13 @@ fn of_other(admit: &mut Admit) {
     admit.trunk = "other-in".into();
 }
 
+/// Makes it a call of `acme` to a number that `other` forwards.
+fn forwarded(admit: &mut Admit) {
+    admit.tenant = "other".into();
+    let caller = ForeignCaller { tenant: "acme".into(), called: "+4930".to_owned() };
+    admit.demand.foreign_caller = Some(Box::new(caller));
+}
+
 fn by(name: &'static str) -> impl Fn(&mut Admit) {
     move |admit| {
         (admit.trunk, admit.from) = (Target::USERS.into(), format!("sip:{name}@example.com"))
@@ -257,6 +264,44 @@ fn the_channels_of_a_tenant_count_its_calls_and_transfers_only() {
 }
 
 #[test]
+fn a_forwarded_call_is_within_the_capacity_of_its_caller_and_of_its_payer() {
+    for tenant in ["acme", "other"] {
+        let mut world = World::new(|limits| limits.tenants = [(tenant.into(), channels(1))].into());
+        let first = world.established(forwarded);
+        assert_eq!(world.call(forwarded), rejected("503 tenant.channels"));
+        assert_eq!(world.next(first, end(HangupBy::Caller)), Ok(()));
+        assert!(world.call(forwarded).is_ok());
+
+        let mut world = World::new(|limits| limits.tenants = [(tenant.into(), cps(1))].into());
+        assert!(world.call(forwarded).is_ok());
+        assert_eq!(world.call(forwarded), rejected("503 tenant.cps"));
+    }
+}
+
+#[test]
+fn fraud_rules_count_a_forwarded_call_for_its_caller_by_the_dialed_number_and_without_spend() {
+    let any = FraudRule { name: "any".into(), prefixes: Vec::new(), ..rule() };
+    let prefixes = vec!["+49".into()];
+    let dialed = FraudRule { name: "dialed".into(), prefixes, max_attempts: Some(1), ..rule() };
+    let cases = [
+        (dialed, acme()),
+        (FraudRule { max_attempts: Some(1), ..rule() }, Customer::of_tenant(&"other".into())),
+        (FraudRule { max_spend: Some(Money(1)), ..any }, Customer::of_tenant(&"other".into())),
+    ];
+    for (rule, expected) in cases {
+        let mut world = World::with_rule(FraudRule { suspends: true, ..rule });
+        world.established(|admit| {
+            forwarded(admit);
+            priced(60)(admit);
+        });
+        world.pass(3);
+        assert_eq!(world.call(forwarded), rejected("403 suspension"));
+        let suspended = world.table().suspensions().map(|(customer, _)| customer);
+        assert_eq!(suspended.collect::<Vec<_>>(), [&expected]);
+    }
+}
+
+#[test]
 fn the_cps_of_a_tenant_refills_and_survives_other_changes() {
     let limit = |limits: &mut CustomerLimits| limits.tenants = [("acme".into(), cps(2))].into();
     let mut world = World::new(limit);
@@ -313,10 +358,6 @@ fn a_suspension_stops_calls_and_transfers_until_it_is_ended() {
     world.suspend(acme(), false);
     assert_eq!(world.next(foreign, transfer()), rejected("403 suspension"));
     assert_eq!(world.call(by("alice")), rejected("403 suspension"));
-    let forwarded = |admit: &mut Admit| {
-        admit.tenant = "other".into();
-        admit.demand.foreign_tenant = Some("acme".into());
-    };
     assert_eq!(world.call(forwarded), rejected("403 suspension"));
     assert!(world.call(of_other).is_ok() && world.call(emergency).is_ok());
     let throttled = |admit: &mut Admit| {
@@ -355,10 +396,6 @@ fn a_removed_tenant_pays_for_no_new_call_and_its_active_calls_end_with_their_pri
     assert_eq!(world.to_end(), [own]);
     assert_eq!(world.call(by("alice")), rejected("403 suspension"));
     assert_eq!(world.next(foreign, transfer()), rejected("403 suspension"));
-    let forwarded = |admit: &mut Admit| {
-        admit.tenant = "other".into();
-        admit.demand.foreign_tenant = Some("acme".into());
-    };
     assert_eq!(world.call(forwarded), rejected("403 suspension"));
     assert!(world.call(of_other).is_ok() && world.call(emergency).is_ok());
     assert!(world.call(|admit| admit.tenant = "selftest".into()).is_ok());

@@ -34,9 +34,20 @@ pub struct AdmissionRequest<'a> {
 struct AdmissionTokens {
     /// For each tree: the request's class and the source of its tokens.
     classes: Vec<(usize, TokenSources)>,
+    /// The classes of a forwarded call's caller, with the cost. They may share ancestors with
+    /// `classes`, so their tokens are found again after those are taken.
+    further_classes: Vec<(usize, u64)>,
     /// For each per-key limit: the bucket's shape and key, and the bucket after the deduction.
     buckets: Vec<(BucketShape, BucketKey, Bucket)>,
     permit: LimitPermit,
+}
+
+impl AdmissionTokens {
+    fn mark(&mut self, header: &Name) {
+        if !self.permit.marks.contains(header) {
+            self.permit.marks.push(header.clone());
+        }
+    }
 }
 
 impl<'a> AdmissionRequest<'a> {
@@ -72,6 +83,17 @@ impl<'a> AdmissionRequest<'a> {
             caller: truncate(&self.demand.caller),
             called: truncate(&self.demand.called),
         }
+    }
+
+    /// Returns the call as its payer's, and as that of its caller in another tenant.
+    pub(super) fn requests(self) -> impl Iterator<Item = LimitRequest<'a>> {
+        let request = self.request();
+        let foreign = self.demand.foreign_caller.as_ref().map(|caller| LimitRequest {
+            tenant: &caller.tenant,
+            called: &caller.called,
+            ..request
+        });
+        [request].into_iter().chain(foreign)
     }
 }
 
@@ -202,7 +224,7 @@ impl LimitTable {
         self.evict(EVICTION_CHECKS);
         let mut tokens = AdmissionTokens::default();
         if let Some((charge, _)) = &new {
-            tokens = self.check_rate_limits(&AdmissionRequest::of_charge(charge).request())?;
+            tokens = self.check_rate_limits(AdmissionRequest::of_charge(charge).requests())?;
         }
         if let Some(target) = record.targets.get(usize::from(index)) {
             let trunk = self.calls.trunks.resolve(&target.trunk);
@@ -249,7 +271,8 @@ impl LimitTable {
     /// suspension.
     fn is_unrestricted(&self, tenant: &Name, demand: &Demand) -> bool {
         self.settings.version == 0
-            && !demand.foreign_tenant.iter().chain([tenant]).any(|name| self.is_unknown(name))
+            && !self.is_unknown(tenant)
+            && demand.foreign_caller.as_ref().is_none_or(|caller| !self.is_unknown(&caller.tenant))
             && self.suspensions.is_empty()
             && !self.accounts.is_limited(tenant)
     }
@@ -275,9 +298,8 @@ impl LimitTable {
         let request = AdmissionRequest::new(admit);
         let utc = admit.utc_offset.to_utc(at);
         self.unaffordable(request, admit.sell_rate(), utc).map_or(Ok(()), Err)?;
-        let request = request.request();
-        let first = self.first_available_target(call, &request, admit)?;
-        let mut tokens = self.check_rate_limits(&request)?;
+        let first = self.first_available_target(call, request, admit)?;
+        let mut tokens = self.check_rate_limits(request.requests())?;
         tokens.permit.first = first;
         if let Some(target) = admit.targets.get(usize::from(first)) {
             self.check_cps(TRUNK_CPS, &target.trunk, &mut tokens)?;
@@ -293,7 +315,7 @@ impl LimitTable {
     fn first_available_target(
         &self,
         call: CallId,
-        request: &LimitRequest<'_>,
+        request: AdmissionRequest<'_>,
         admit: &Admit,
     ) -> Result<u16, LimitRejection> {
         let trunks = admit.targets.iter().map(|target| Some(target.trunk.as_str()));
@@ -302,7 +324,7 @@ impl LimitTable {
         for (at, trunk_out) in (0_u16..).zip(trunks.chain(nowhere)) {
             let too_fast =
                 || self.check_cps(TRUNK_CPS, trunk_out?, &mut AdmissionTokens::default()).err();
-            let full = self.calls.rejects(&self.plan, call, None, request, trunk_out);
+            let full = self.check_concurrent(call, None, request, trunk_out);
             match full.or_else(too_fast) {
                 None => return Ok(at),
                 Some(rejection) => first_rejection = first_rejection.or(Some(rejection)),
@@ -343,7 +365,7 @@ impl LimitTable {
     ) -> LimitVerdict {
         self.advance(node, at);
         self.evict(EVICTION_CHECKS);
-        match self.check_rate_limits(request) {
+        match self.check_rate_limits([*request]) {
             Ok(tokens) => LimitVerdict::Admitted(self.take(tokens)),
             Err(rejection) => LimitVerdict::Rejected(rejection),
         }
@@ -355,16 +377,32 @@ impl LimitTable {
         LimitVerdict::Rejected(rejection)
     }
 
-    fn check_rate_limits(
+    /// Checks the forms of one request. A class or a bucket that they have in common is charged once.
+    fn check_rate_limits<'a>(
         &mut self,
-        request: &LimitRequest<'_>,
+        requests: impl IntoIterator<Item = LimitRequest<'a>>,
     ) -> Result<AdmissionTokens, LimitRejection> {
         let mut tokens = AdmissionTokens::default();
+        for (index, request) in requests.into_iter().enumerate() {
+            self.add_tokens(&request, index == 0, &mut tokens)?;
+        }
+        Ok(tokens)
+    }
+
+    fn add_tokens(
+        &mut self,
+        request: &LimitRequest<'_>,
+        is_first: bool,
+        tokens: &mut AdmissionTokens,
+    ) -> Result<(), LimitRejection> {
         let plan = self.plan.clone();
         let now_ms = self.clock.now_ms();
         let cost = plan.cost(request.operation).0;
         for root in &plan.roots {
             let Some(leaf) = plan.leaf(*root, request) else { continue };
+            if tokens.classes.iter().any(|(class, _)| *class == leaf) {
+                continue;
+            }
             let sources = self.levels.find_tokens(&plan, leaf, cost, now_ms).map_err(|short| {
                 self.levels.level_mut(short.class, |level| level.rejected += 1);
                 short.rejection(&plan)
@@ -372,10 +410,13 @@ impl LimitTable {
             tokens.permit.hold_ms = tokens.permit.hold_ms.max(sources.hold_ms);
             for at in &sources.marks {
                 if let Some(Penalty::Mark { header }) = plan.classes.get(*at).map(|c| &c.penalty) {
-                    tokens.permit.marks.push(header.clone());
+                    tokens.mark(header);
                 }
             }
-            tokens.classes.push((leaf, sources));
+            match is_first {
+                true => tokens.classes.push((leaf, sources)),
+                false => tokens.further_classes.push((leaf, cost)),
+            }
         }
         for per_key in &plan.per_key {
             // Per-key limits apply only to calls, because a node cannot lease tokens for every
@@ -391,7 +432,7 @@ impl LimitTable {
                     bucket.take(cost);
                     tokens.buckets.push((per_key.shape, key, bucket));
                 }
-                Penalty::Mark { header } => tokens.permit.marks.push(header.clone()),
+                Penalty::Mark { header } => tokens.mark(header),
                 Penalty::Drop { status } | Penalty::Delay { status, .. } => {
                     return Err(LimitRejection {
                         class: per_key.name.clone(),
@@ -403,15 +444,22 @@ impl LimitTable {
             }
         }
         if request.operation == Operation::Invite {
-            self.check_cps(TENANT_CPS, request.tenant, &mut tokens)?;
-            self.check_cps(TRUNK_CPS, request.trunk, &mut tokens)?;
+            self.check_cps(TENANT_CPS, request.tenant, tokens)?;
+            self.check_cps(TRUNK_CPS, request.trunk, tokens)?;
         }
-        Ok(tokens)
+        Ok(())
     }
 
     fn take(&mut self, tokens: AdmissionTokens) -> LimitPermit {
         for (leaf, sources) in &tokens.classes {
             self.levels.take(&self.plan, *leaf, sources);
+        }
+        for (leaf, cost) in tokens.further_classes {
+            if let Ok(sources) =
+                self.levels.find_tokens(&self.plan, leaf, cost, self.clock.now_ms())
+            {
+                self.levels.take(&self.plan, leaf, &sources);
+            }
         }
         for (shape, key, bucket) in tokens.buckets {
             self.dirty.insert(LimitRecord::Bucket(key.clone()));
@@ -427,4 +475,4 @@ fn is_trunk(target: &Target) -> bool {
 
 /// The number of eviction checks per admission: more than the number of buckets that an admission
 /// can create.
-const EVICTION_CHECKS: usize = 2 * holdline_model::limits::MAX_PER_KEY_LIMITS;
+const EVICTION_CHECKS: usize = 3 * holdline_model::limits::MAX_PER_KEY_LIMITS;

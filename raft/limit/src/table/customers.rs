@@ -188,9 +188,10 @@ impl LimitTable {
             Some(party) => ActiveCall::of_party(record, party),
             None => ActiveCall::new(record),
         };
-        let spend = late.payer.rate.as_ref().map_or(Money::ZERO, |rate| rate.charge(1));
         let customers = Arc::clone(&self.plan.customers);
         for (rule, key) in matching(&customers.fraud, &late.payer, &late.called) {
+            let spend =
+                late.payer.rate_of(&key.customer).map_or(Money::ZERO, |rate| rate.charge(1));
             self.add_spend(rule, &key, spend, at);
         }
     }
@@ -289,7 +290,7 @@ impl LimitTable {
         payer: &Payer,
         called: &str,
     ) -> Result<(), LimitRejection> {
-        self.evict_counters(at, 2 * limits::MAX_FRAUD_RULES);
+        self.evict_counters(at, 3 * limits::MAX_FRAUD_RULES);
         let customers = Arc::clone(&self.plan.customers);
         for (rule, key) in matching(&customers.fraud, payer, truncate(called)) {
             self.count(&key, |counter| counter.add(rule, at, 1, Money::ZERO));
@@ -385,7 +386,8 @@ impl LimitTable {
     fn counted_spend(&self, key: &FraudKey, call: &ActiveCall, now: Millis) -> Money {
         let is_reset =
             self.fraud.get(key).is_some_and(|counter| call.started_at < counter.resumed_at);
-        match (&call.payer.rate, call.final_ms.or(call.answered_at.map(|at| now.since(at)))) {
+        let rate = call.payer.rate_of(&key.customer);
+        match (rate, call.final_ms.or(call.answered_at.map(|at| now.since(at)))) {
             (Some(rate), Some(ms)) if !is_reset => rate.charge(ms),
             _ => Money::ZERO,
         }

@@ -262,15 +262,25 @@ impl LimitTable {
     fn attempt_at(&self, record: &CallRecord, index: u16) -> Option<LimitRejection> {
         let trunk_out = record.targets.get(usize::from(index)).map(|target| target.trunk.as_str());
         if let Some(party) = record.charged_party(LegId::Outbound(index)) {
-            let request = AdmissionRequest::of_charge(&party.charge).request();
-            let party = Some(party.tried.start);
-            return self.calls.rejects(&self.plan, record.call, party, &request, trunk_out);
+            let request = AdmissionRequest::of_charge(&party.charge);
+            return self.check_concurrent(record.call, Some(party.tried.start), request, trunk_out);
         }
-        let request = AdmissionRequest::of_record(record).request();
         if record.admission.demand.bypasses_limits() {
             return None;
         }
-        self.calls.rejects(&self.plan, record.call, None, &request, trunk_out)
+        self.check_concurrent(record.call, None, AdmissionRequest::of_record(record), trunk_out)
+    }
+
+    fn check_concurrent(
+        &self,
+        call: CallId,
+        party: Option<u16>,
+        request: AdmissionRequest<'_>,
+        trunk_out: Option<&str>,
+    ) -> Option<LimitRejection> {
+        request
+            .requests()
+            .find_map(|request| self.calls.rejects(&self.plan, call, party, &request, trunk_out))
     }
 
     /// Counts a new call. [`LimitTable::admit`] must have allowed it.

@@ -1,9 +1,12 @@
 //! Concurrent call limits and remembered rejections.
 
-use holdline_model::limit::{Dimension, LimitConfig, LimitPermit, LimitReason, LimitVerdict};
+use holdline_model::limit::{
+    Borrow, ClassConfig, ConcurrentConfig, Dimension, ForeignCaller, LimitConfig, LimitPermit,
+    LimitReason, LimitVerdict, Match, PerKeyConfig,
+};
 use holdline_model::{CallRecord, Epoch, Millis, Step, TrunkIdentity, limits};
 
-use super::{World, class, concurrent, config, is_admitted, per_key};
+use super::{World, class, concurrent, config, is_admitted, per_key, tenant};
 use crate::LimitTable;
 
 fn limited(by: Option<Dimension>, calls: u32) -> LimitConfig {
@@ -178,5 +181,40 @@ fn counting_a_call_without_checking_the_limit_trips_an_assertion() {
     for _ in 0..2 {
         let (call, admit) = world.invite(&["out"]);
         world.table.track_call(&CallRecord::admitted(call, Step(1), Epoch(1), Millis(0), &admit));
+    }
+}
+
+#[test]
+fn the_named_limits_of_a_caller_count_a_call_that_another_tenant_forwards() {
+    let matches = Match { tenant: vec!["acme".into()], ..Match::default() };
+    let own = ConcurrentConfig { matches: matches.clone(), ..concurrent("own", None, 2) };
+    let rate = PerKeyConfig { matches, ..per_key("own", Dimension::Tenant, 1, 2) };
+    let classes = vec![
+        class("all", None, 100, 100),
+        ClassConfig { borrow: Borrow::Never, ..tenant("acme", "all", 1, 2) },
+        tenant("other", "all", 10, 10),
+    ];
+    let configs = [
+        LimitConfig { concurrent: vec![own], ..LimitConfig::default() },
+        LimitConfig { per_key: vec![rate], ..LimitConfig::default() },
+        config(classes),
+        // A limit that matches both tenants counts the call once.
+        LimitConfig { concurrent: vec![concurrent("all", None, 2)], ..LimitConfig::default() },
+        LimitConfig {
+            per_key: vec![per_key("all", Dimension::Trunk, 1, 2)],
+            ..LimitConfig::default()
+        },
+        config(vec![class("all", None, 1, 2)]),
+    ];
+    for limits in configs {
+        let mut world = World::new(&limits);
+        let admitted = [(); 3].map(|()| {
+            let (call, mut admit) = world.invite(&["carrier"]);
+            admit.tenant = "other".into();
+            let caller = ForeignCaller { tenant: "acme".into(), called: "300".to_owned() };
+            admit.demand.foreign_caller = Some(Box::new(caller));
+            is_admitted(&world.admit(call, &admit))
+        });
+        assert_eq!(admitted, [true, true, false], "{limits:?}");
     }
 }

@@ -23,5 +23,5 @@ pub use error::LimitConfigError;
 pub use holdline_types::tokens::{InvalidTokens, Tokens};
 pub use lease::{LeaseTokens, TokenGrant};
 pub use rate::{InvalidRate, Rate};
-pub use request::{Demand, LimitRequest, Operation};
+pub use request::{Demand, ForeignCaller, LimitRequest, Operation};
 pub use verdict::{LimitPermit, LimitReason, LimitRejection, LimitVerdict};

@@ -57,8 +57,18 @@ pub struct Demand {
     /// Whether this is an emergency call above the rate allowed for emergency calls. Such a call is
     /// subject to limits like any other.
     pub emergency_throttled: bool,
-    /// The caller's tenant, if another tenant has forwarded the call and pays for it.
-    pub foreign_tenant: Option<Name>,
+    /// The caller, if another tenant has forwarded the call and pays for it.
+    pub foreign_caller: Option<Box<ForeignCaller>>,
+}
+
+/// The caller of a number that another tenant forwards. Limits and fraud rules also count the call
+/// as the one that it has dialed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForeignCaller {
+    /// The caller's tenant.
+    pub tenant: Name,
+    /// The number that it has dialed, in the form of [`Demand::called`].
+    pub called: String,
 }
 
 impl Demand {

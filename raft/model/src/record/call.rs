@@ -323,6 +323,12 @@ pub struct Admission {
 }
 
 impl Admission {
+    /// Returns the caller's tenant. It is not the one that pays if another tenant has forwarded the call.
+    #[must_use]
+    pub fn calling_tenant(&self) -> &Name {
+        self.demand.foreign_caller.as_ref().map_or(&self.tenant, |caller| &caller.tenant)
+    }
+
     /// Returns what all copies of the INVITE have in common: the authenticated sender, and the
     /// Call-ID, From tag and CSeq number (RFC 3261 section 8.2.2.2). The From URI as received
     /// identifies the sender if that is a user.

@@ -518,7 +518,10 @@ fn new_target() -> NewTarget {
 
 pub(crate) fn demand() -> Demand {
     Demand {
-        foreign_tenant: Some("other".into()),
+        foreign_caller: Some(Box::new(holdline_model::limit::ForeignCaller {
+            tenant: "other".into(),
+            called: "+493".to_owned(),
+        })),
         pop: "fra".into(),
         caller: "+491".to_owned(),
         called: "+492".to_owned(),

@@ -77,7 +77,7 @@ impl OfferedRequest {
                 is_emergency: routing.is_emergency_number(&self.called)
                     || routing.is_emergency_number(&format!("tel:{}", self.called)),
                 emergency_throttled: false,
-                foreign_tenant: None,
+                foreign_caller: None,
             },
             ..Admit::blank(flow)
         }
