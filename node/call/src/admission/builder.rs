@@ -17,6 +17,7 @@ use holdline_routing::{Author, Routing, ScreenedCall, Steps, Trust, plain};
 use holdline_sip::message::{Message, ReceivedRequest};
 
 use super::numbers::{self, calling_user};
+use super::parties::Parties;
 use super::rewrite::Rewriter;
 use super::stir::{Presented, StirCall, StirEditor};
 use super::{CallNumbers, Caller, Destinations, Unroutable};
@@ -66,6 +67,11 @@ impl AdmissionBuilder<'_> {
             let from = if is_on_behalf { Trust::Trusted } else { trust(&caller.trunk) };
             TrustBoundary { from, to, is_withheld: false }
         });
+        let parties = Parties { env: self.env, registrar: self.registrar };
+        let message = match message {
+            Some(own) if !is_on_behalf => parties.screen_referrer(self.now, &caller, flow, own),
+            other => other,
+        };
         let message = message.ok_or(Unroutable::Dropped(DropReason::Unanswerable))?;
         let timer = session_timer::fields(&self.env.options, &message);
         let presentation = Presentation {

@@ -21,6 +21,7 @@ mod programmed;
 mod rating;
 mod redirect;
 mod rewrite;
+mod screening;
 mod standalone;
 mod stir;
 mod terms;

@@ -22,6 +22,7 @@ use super::messages::{contacts, synthetic_invite, with_from};
 use super::numbers::holder;
 use super::parties::shown;
 use super::rewrite::HeaderEdits;
+use super::screening::Departure;
 use super::transfer::{authorized, replaced, uri_of};
 use super::{Caller, IdentifiedCall, NamedDialogs, Router, Unroutable};
 use crate::diversion::{DIVERSION, HISTORY_INFO, Hop};
@@ -31,6 +32,9 @@ use crate::{USERS, caller_id, link};
 
 /// The URI in an INVITE of which only the absence of other headers matters.
 const BLANK: &str = "sip:blank.invalid";
+
+/// Stands in the CDR for a trunk that was reached at a number which is not its own.
+const UNNAMED: &str = "sip:anonymous@anonymous.invalid";
 
 /// The party that asks for another.
 #[derive(Debug)]
@@ -151,8 +155,9 @@ impl Router<'_> {
         let is_attended = named.target.is_some() || !named.fields.is_empty();
         let hop = hop(record, leg, "deflection");
         let (from, is_private) = self.shown_party(now, record, stays);
+        let referrer = self.parties().diverting(now, &payer.caller, payer.flow, &hop.uri);
         let headers = [
-            (!hop.is_private).then(|| ("Referred-By", format!("<{}>", hop.uri))),
+            referrer.filter(|_| !hop.is_private).map(|uri| ("Referred-By", format!("<{uri}>"))),
             is_private.then(|| ("Privacy", "id".to_owned())),
             is_attended.then(|| ("Require", "replaces".to_owned())),
         ];
@@ -321,6 +326,13 @@ impl Router<'_> {
         // A forwarded INVITE keeps its Request-URI, to which the caller's signature refers (RFC 8946).
         let received_to = destinations.numbers.screened.uri.as_ref().map(|_| uri.to_owned());
         destinations.numbers.screened.uri.get_or_insert_with(|| uri.to_owned());
+        let parties = self.parties();
+        let Payer { caller, calling, flow, .. } = payer;
+        let screened = &destinations.numbers.screened;
+        let departure = (!self.stays_inside(&caller.tenant, screened, &destinations.targets))
+            .then_some(Departure { parties, now, record, payer: caller, calling, flow: *flow });
+        let substitute = (departure.as_ref().zip(self.presented.as_ref()))
+            .and_then(|(departure, presented)| departure.substitute_from(from, presented));
         for target in &mut destinations.targets {
             let to = self.env.routing.trust(&target.trunk);
             let between =
@@ -331,12 +343,17 @@ impl Router<'_> {
                     .is_some_and(|(name, value)| may_disclose(name, value, between))
             };
             let (added, removed) = edits(target);
-            target.fields.extend(added.iter().filter(is_allowed).cloned());
+            let added = added.iter().filter(is_allowed).filter_map(|field| match &departure {
+                Some(departure) => departure.screen_field(field, invite),
+                None => Some(field.clone()),
+            });
+            target.fields.extend(added);
             target.removed_fields.extend(removed);
         }
+        let from = substitute.as_deref().unwrap_or(from);
         let message = with_from(invite, from).ok_or(denied("the INVITE cannot be composed"))?;
         let request = ReceivedRequest { flow: payer.flow, message };
-        if is_signed_by_caller {
+        if is_signed_by_caller && substitute.is_none() {
             self.inherit_verification(record);
         }
         let admitted = self
@@ -355,11 +372,15 @@ impl Router<'_> {
             }
         }
         let terms = admit.terms.as_deref();
+        let account = match caller.trunk.as_str() {
+            USERS => Some(payer.account.clone()),
+            _ => parties.diverting(now, caller, *flow, &payer.account),
+        };
         let charge = Charge {
             kind,
             source: payer.flow.peer,
             call_id: payer.call_id.clone(),
-            from: payer.account.clone(),
+            from: account.unwrap_or_else(|| UNNAMED.to_owned()),
             decision: terms.map(|terms| RouteDecision { received_to, ..terms.decision.clone() }),
             max_duration: terms.and_then(|terms| terms.max_duration),
             tenant: admit.tenant,

@@ -10,7 +10,7 @@ use holdline_model::program::{CallError, Destination, Origin};
 use holdline_model::{CallRecord, EndReason, Flow, LegId, LegState, Millis, Name, Phase, Target};
 use holdline_registrar::Registrar;
 use holdline_routing::{Routing, RuleStage, is_extension, is_number};
-use holdline_sip::message::Uri;
+use holdline_sip::message::{Address, Builder, HeaderName, Message, Uri};
 
 use super::Caller;
 use super::transfer::uri_of;
@@ -176,6 +176,72 @@ impl Parties<'_> {
             rules.calling(RuleStage::Inbound, &number, &caller.origin(now, env, &number, None))?;
         let is_kept = shown == rules.translated_caller(&number);
         Some(if is_kept { uri.to_owned() } else { self.at_ours(flow, &shown) })
+    }
+
+    /// Returns the URI with which a party that is known as `uri` is presented outside its tenant: that
+    /// URI, its translation or the default caller ID. A carrier's word is taken.
+    pub(super) fn presentable(
+        &self,
+        now: Millis,
+        party: &Caller,
+        flow: Flow,
+        uri: &str,
+    ) -> Option<String> {
+        let routing = &self.env.routing;
+        let number = Routing::number(uri);
+        let origin = party.origin(now, self.env, &number, None);
+        if routing.is_carrier(&party.trunk) || origin.owns(&number) {
+            return Some(uri.to_owned());
+        }
+        let rules = routing.inbound_rules(&party.trunk, &party.tenant);
+        let is_unscreened_user = party.trunk.as_str() == USERS && rules.caller_ids.is_none();
+        if is_unscreened_user && !is_extension(&number) && !self.owns(&party.tenant, uri) {
+            return None;
+        }
+        let shown = rules.calling(RuleStage::Inbound, &number, &origin)?;
+        Some(if shown == number.as_str() { uri.to_owned() } else { self.at_ours(flow, &shown) })
+    }
+
+    /// Like [`Parties::presentable`], for a party that passes a call on. An extension or a name is kept,
+    /// because it is not a public number.
+    pub(super) fn diverting(
+        &self,
+        now: Millis,
+        party: &Caller,
+        flow: Flow,
+        uri: &str,
+    ) -> Option<String> {
+        match is_extension(&Routing::number(uri)) {
+            true => Some(uri.to_owned()),
+            false => self.presentable(now, party, flow, uri),
+        }
+    }
+
+    /// Removes a Referred-By that the caller may not present. Returns `None` if the result does not
+    /// parse.
+    pub(super) fn screen_referrer(
+        &self,
+        now: Millis,
+        caller: &Caller,
+        flow: Flow,
+        invite: Message,
+    ) -> Option<Message> {
+        let is_own = |value: &str| {
+            Address::parse(value.as_bytes()).is_ok_and(|address| {
+                self.diverting(now, caller, flow, address.uri).as_deref() == Some(address.uri)
+            })
+        };
+        if invite.header(HeaderName::ReferredBy).is_none()
+            || self.env.routing.is_carrier(&caller.trunk)
+            || matches!(invite.list(HeaderName::ReferredBy).as_slice(), [value] if is_own(value))
+        {
+            return Some(invite);
+        }
+        let builder = Builder::request(invite.method(), invite.request_uri()?);
+        let kept = invite.headers().filter(|field| field.name != HeaderName::ReferredBy);
+        let builder =
+            kept.fold(builder, |all, field| all.header_named(field.raw_name, field.value));
+        Message::parse(builder.body(invite.body())).ok()
     }
 
     /// Returns whether a URI has one of the tenant's numbers, or names one of its users. A tenant

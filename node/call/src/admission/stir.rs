@@ -14,9 +14,9 @@ use holdline_model::{
 use holdline_routing::{Routing, ScreenedCall, Steps, Trunk, VerifyPolicy};
 use holdline_sip::message::{Message, Method};
 
-use super::Router;
 use super::rewrite::{DraftInvite, HeaderEdits, items};
 use super::transfer::uri_of;
+use super::{Caller, Router};
 use crate::Event;
 use crate::caller_id::ASSERTING;
 use crate::controller::Outbox;
@@ -65,12 +65,21 @@ struct SigningInput {
 /// The party of an existing call that is presented to a further destination.
 #[derive(Debug)]
 pub(crate) struct Presented {
+    leg: Option<LegId>,
     /// Its trunk. Forwarding or transferring a call does not raise that trunk's attestation.
     trunk: Option<Name>,
     /// The tenant of that trunk, or of the user.
     tenant: Option<Name>,
     /// The number for which the call arrived.
     called: String,
+}
+
+impl Presented {
+    /// Returns the party's leg and origin. A party whose tenant is unknown counts as one of `tenant`.
+    pub(super) fn party(&self, tenant: &Name) -> Option<(LegId, Caller)> {
+        let tenant = self.tenant.as_ref().unwrap_or(tenant).clone();
+        Some((self.leg?, Caller { tenant, trunk: self.trunk.clone()? }))
+    }
 }
 
 impl<'a> StirCall<'a> {
@@ -128,7 +137,7 @@ impl Router<'_> {
         };
         let received = record.terms().and_then(|terms| terms.decision.received_to.as_ref());
         let called = Routing::number(received.unwrap_or(&record.admission.to));
-        self.presented = Some(Presented { trunk, tenant, called });
+        self.presented = Some(Presented { leg: stays, trunk, tenant, called });
     }
 
     /// Continues with the verification of an existing call, for its redirects.

@@ -21,7 +21,7 @@ use holdline_model::{
     CallChange, CallRecord, Dialog, Exchange, LegId, LegRecord, LocalRequest, Millis, NewTarget,
     Notice, Phase, Pracked, Sdp, Updated, limits,
 };
-use holdline_routing::Trust;
+use holdline_routing::{TrunkRole, Trust};
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
 use super::bridge::is_in_early_dialog;
@@ -165,6 +165,11 @@ impl Relay {
     /// Relays a request that has passed all checks.
     pub(super) fn send(&mut self, cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest) {
         match cx.record.opposite(from).and_then(|to| Some((to, cx.dialog(to)?))) {
+            // Checked here, because a request that has waited for a commit may skip `check`.
+            Some((to, _)) if is_unbilled_message(cx, from, to, &request.message) => {
+                let rejection = RejectReason::OutOfReach.with(ErrorResponse::Forbidden);
+                self.reject(cx, from, &request, rejection);
+            }
             Some((to, dialog)) => start(cx, from, to, &dialog, request, None, None),
             // The dialog ended while the request waited for a commit.
             None => self.reject(cx, from, &request, NO_DIALOG),
@@ -252,6 +257,17 @@ fn check(cx: &mut Scope<'_>, from: LegId, request: &Message) -> Option<Rejection
         return Some(TOO_MANY);
     }
     make_room(cx)
+}
+
+/// Returns whether a customer sends a carrier something that call setup does not need, before the
+/// answer from which the call is billed. A carrier that accepts messages outside a call is exempt.
+fn is_unbilled_message(cx: &Scope<'_>, from: LegId, to: LegId, request: &Message) -> bool {
+    let trunk = |leg| cx.env.routing.trunk(cx.record.trunk_of(leg)?);
+    let carrier = |leg| trunk(leg).filter(|trunk| trunk.role == TrunkRole::Carrier);
+    cx.record.phase == Phase::Inviting
+        && !matches!(request.method(), Method::Invite | Method::Update | Method::Info)
+        && carrier(from).is_none()
+        && carrier(to).is_some_and(|trunk| !trunk.policy.accepts_messages)
 }
 
 /// Returns whether a peer may send this NOTIFY. Phones treat some events as commands, such as

@@ -61,7 +61,7 @@ fn each_fork_behind_a_trunk_keeps_its_own_dialog() {
 
 #[test]
 fn early_dialog_requests_are_relayed_both_ways_after_the_dialog_is_committed() {
-    for (method, sdp) in [("UPDATE", ""), ("INFO", ""), ("MESSAGE", ""), ("UPDATE", SDP)] {
+    for (method, sdp) in [("UPDATE", ""), ("INFO", ""), ("UPDATE", SDP)] {
         let mut world = World::new();
         let invite = world.inviting();
         world.receive(target(0), response(&invite, 180, ""));
@@ -97,6 +97,27 @@ fn early_dialog_requests_are_relayed_both_ways_after_the_dialog_is_committed() {
         let bye = world.expect_sent("BYE > target0").message();
         assert!(bye.cseq().number > again.message().cseq().number);
     }
+}
+
+#[test]
+fn a_customers_messages_reach_a_carrier_only_after_the_answer() {
+    let mut world = World::new();
+    let invite = world.inviting();
+    world.receive(target(0), response(&invite, 180, ""));
+    let ringing = world.expect_sent("180 INVITE > caller").message();
+    for (method, cseq) in [("MESSAGE", 2), ("MESSAGE", 3), ("SUBSCRIBE", 4), ("NOTIFY", 5)] {
+        let request = request_from_caller(method, cseq, &ringing, "");
+        world.receive(caller(), request.replace("Max-Forwards", "Event: dialog\r\nMax-Forwards"));
+        assert_eq!(world.summaries(), [format!("403 {method} > caller")]);
+    }
+    world.receive(target(0), request_from_callee("MESSAGE", 1, &invite));
+    let relayed = world.expect_sent("MESSAGE > caller");
+    world.respond(&relayed, 200, "");
+    world.receive(target(0), response(&invite, 200, SDP));
+    let ok = world.expect_sent("200 INVITE > caller").message();
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    world.receive(caller(), request_from_caller("MESSAGE", 6, &ok, ""));
+    world.expect_sent("MESSAGE > target0");
 }
 
 #[test]

@@ -56,6 +56,7 @@ mod relocation;
 mod retargeting;
 mod roles;
 mod rules;
+mod screening;
 mod session;
 mod session_timer;
 mod setup;
