@@ -56,7 +56,7 @@ endpoints! {
             status(201, "The top-up").headers(&[LOG_INDEX]),
             status(200, "The earlier top-up with this key; nothing was added").headers(&[LOG_INDEX]),
         ],
-        problems: [NotFound, KeyReused],
+        problems: [NotFound, ChangeRejected, KeyReused],
     }
 }
 

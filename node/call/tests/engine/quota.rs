@@ -3,8 +3,10 @@
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::sync::Arc;
 
-use holdline_call::{RejectReason, TenantQuotas, WorkKind};
+use holdline_call::{RegistrarOptions, RejectReason, TenantQuotas, WorkKind};
+use holdline_kit::consensus::IDENTIFIER_KEY;
 use holdline_routing::{Route, Routing};
+use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
 
 use super::driver::*;
@@ -60,6 +62,10 @@ fn calls_that_a_carrier_rejects_are_metered() {
 fn calls_that_another_tenant_forwards_are_metered_for_their_caller() {
     let mut world = World::new();
     let quotas = meter(&mut world);
+    let directory = world.state.directory(IDENTIFIER_KEY);
+    extend(&mut world.engine, |engine| {
+        engine.with_registrar(RegistrarOptions::default(), NonceKey::new(NONCE_KEY), directory)
+    });
     world.state.put_numbers("+4930500,beta,number:+1555");
     for id in 0..20 {
         world.receive(caller(), invite_to(&id.to_string(), "+4930500", SDP));
