@@ -33,6 +33,8 @@ pub struct ShardDelay {
 pub struct OfferedLoad {
     light_load: LightLoad,
     surge: Surge,
+    /// When the latest call arrived.
+    arrived_ns: u64,
 }
 
 impl OfferedLoad {
@@ -46,6 +48,12 @@ impl OfferedLoad {
         gate: &AdmissionGate,
         delay: ShardDelay,
     ) -> Result<(), GateClosed> {
+        // An overloaded node handles calls more slowly than they arrive, so only the times of arrival
+        // show how many are offered.
+        let waited_ns = u64::try_from(delay.waited.as_nanos()).unwrap_or(u64::MAX);
+        self.arrived_ns = self.arrived_ns.max(now_ns.saturating_sub(waited_ns));
+        self.light_load.count(now_ns, self.arrived_ns);
+        self.surge.count(now_ns, self.arrived_ns);
         let is_limiting = gate.is_limiting();
         let is_loaded = is_limiting || self.light_load.is_heavy(now_ns) || self.is_surge(now_ns);
         let delay = if is_loaded { delay.waited.max(delay.commits) } else { delay.waited };
@@ -97,6 +105,19 @@ mod tests {
             let entered = load.enter(0, &gate, slow_commits);
             assert_eq!(entered.is_ok(), is_admitted, "{rate:?}, {offered} calls");
         }
+    }
+
+    #[test]
+    fn a_step_is_measured_by_the_arrivals_although_the_node_handles_fewer_calls() {
+        let gate = AdmissionGate::new(1, 0);
+        let mut load = OfferedLoad::default();
+        // Calls arrive at 500 CPS, and the node handles 100 a second.
+        let first_rejected = (0..1_000_u64).find(|call| {
+            let delay =
+                ShardDelay { waited: Duration::from_millis(call * 8), commits: Duration::ZERO };
+            load.enter(call * 10_000_000, &gate, delay).is_err()
+        });
+        assert!(first_rejected.is_some_and(|call| call < 180), "{first_rejected:?}");
     }
 
     #[test]

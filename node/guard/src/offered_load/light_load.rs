@@ -27,12 +27,16 @@ pub(super) struct LightLoad {
 }
 
 impl LightLoad {
-    /// Counts a new call, and returns whether it passes in addition to the rate, if there is one.
-    /// `delay` is how far the shard is behind.
-    pub(super) fn passes(&mut self, now_ns: u64, is_limiting: bool, delay: Duration) -> bool {
-        if !self.offered.take(now_ns, HEAVY) {
+    /// Counts a new call that arrived at `arrived_ns`.
+    pub(super) const fn count(&mut self, now_ns: u64, arrived_ns: u64) {
+        if !self.offered.take(arrived_ns, HEAVY) {
             self.heavy_until_ns = now_ns.saturating_add(CALM_NS);
         }
+    }
+
+    /// Returns whether a new call passes in addition to the rate, if there is one. `delay` is how far
+    /// the shard is behind.
+    pub(super) fn passes(&mut self, now_ns: u64, is_limiting: bool, delay: Duration) -> bool {
         is_limiting
             && !self.is_heavy(now_ns)
             && delay < MAX_DELAY
@@ -55,6 +59,7 @@ mod tests {
             // The limit begins after two seconds.
             let passed = (0..3 * per_second).filter(|call: &u64| {
                 let now_ns = call * 1_000_000_000 / per_second;
+                load.count(now_ns, now_ns);
                 load.passes(now_ns, *call >= 2 * per_second, Duration::ZERO)
             });
             assert_eq!(passed.count(), expected, "{per_second} CPS");

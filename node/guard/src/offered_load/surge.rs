@@ -25,7 +25,19 @@ pub(super) struct Surge {
 
 #[expect(clippy::float_arithmetic, reason = "no other node must agree with the usual rate")]
 impl Surge {
-    /// Counts a new call, and returns whether it must be rejected. `delay` is how far the shard is behind.
+    /// Counts a new call that arrived at `arrived_ns`.
+    pub(super) fn count(&mut self, now_ns: u64, arrived_ns: u64) {
+        // The burst covers a connection's calls during a stall of one second, which have no arrival time.
+        let rate = MeterRate::new(
+            (LEAST_RATE + GROWTH * self.usual) as u32,
+            (LEAST_BURST + self.usual) as u32,
+        );
+        if !self.offered.take(arrived_ns, rate) {
+            self.until_ns = now_ns.saturating_add(CALM_NS);
+        }
+    }
+
+    /// Returns whether a new call must be rejected. `delay` is how far the shard is behind.
     pub(super) fn rejects(&mut self, now_ns: u64, delay: Duration) -> bool {
         let elapsed = Duration::from_nanos(now_ns.saturating_sub(self.updated_ns));
         self.updated_ns = self.updated_ns.max(now_ns);
@@ -33,14 +45,6 @@ impl Surge {
         // Late calls are not counted, so the usual rate must outlast a stall and its backlog.
         if behind < ON_TIME {
             self.usual *= (-elapsed.as_secs_f64() / MEMORY_S).exp();
-        }
-        // The burst covers the calls that arrive during a stall of one second.
-        let rate = MeterRate::new(
-            (LEAST_RATE + GROWTH * self.usual) as u32,
-            (LEAST_BURST + self.usual) as u32,
-        );
-        if !self.offered.take(now_ns, rate) {
-            self.until_ns = now_ns.saturating_add(CALM_NS);
         }
         if self.is_active(now_ns) && behind >= BEHIND {
             // Commits come in bursts, so the next call may see no delay although the backlog remains.
@@ -89,7 +93,9 @@ mod tests {
         let apart_ns = (span_ms.end - span_ms.start) * 1_000_000 / calls;
         let mut rejected = 0;
         for call in 0..calls {
-            if surge.rejects(span_ms.start * 1_000_000 + call * apart_ns, delay) {
+            let now_ns = span_ms.start * 1_000_000 + call * apart_ns;
+            surge.count(now_ns, now_ns);
+            if surge.rejects(now_ns, delay) {
                 rejected += 1;
             } else {
                 surge.admitted(delay);
