@@ -579,6 +579,10 @@ impl Shard {
         {
             self.timer_hold.extend(self.parts.egress.uptime());
         }
+        // Without any overload here, the call has waited elsewhere, and may be a late copy.
+        if self.is_abandoned(now, &input) && !self.parts.protection.is_loaded() {
+            return report::dropped("stale");
+        }
         match self.check_overload(now, &input) {
             None if self.is_abandoned(now, &input) => report::dropped("stale"),
             None => self.feed(now, input),

@@ -285,6 +285,12 @@ impl Protection {
         *self.overload.lock()
     }
 
+    /// Returns whether overload control limits new calls, or their number has suddenly risen.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.overload().0 != OverloadState::Open
+            || self.offered_load.lock().is_surge(self.clock.elapsed_ns())
+    }
+
     fn set_overload(&self, state: OverloadState, load: MinDelays) {
         *self.overload.lock() = (state, load);
     }
