@@ -100,7 +100,7 @@ pub(crate) struct LookupArgs {
 }
 
 fn number(text: &str) -> Result<DialPrefix, &'static str> {
-    DialPrefix::of_number(&holdline_model::normalized(&text.replace(' ', "")))
+    DialPrefix::of_number(&text.replace([' ', '-', '.', '(', ')'], ""))
         .ok_or("expected a phone number, such as +4915112345678")
 }
 
