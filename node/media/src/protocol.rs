@@ -5,6 +5,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use holdline_codec::CodecError;
 use holdline_types::CallId;
@@ -14,6 +15,14 @@ use serde::{Deserialize, Serialize};
 
 /// The maximum size of a frame's body.
 pub const MAX_FRAME_BYTES: usize = holdline_codec::MAX_RECORD_BYTES;
+
+/// A packet is late if it waits in the relay for longer than this. That is two packets of audio, and
+/// more than a receiver's jitter buffer usually absorbs.
+pub const LATE_AFTER: Duration = Duration::from_millis(40);
+
+/// The reason in [`RelayStatus::dropped`] for packets that the kernel dropped because the relay did not
+/// read them in time. A flood of one stream counts as `rate_limit` instead.
+pub const OVERFLOW: &str = "overflow";
 
 /// A message from the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +57,7 @@ pub enum FromRelay {
     Status(RelayStatus),
 }
 
-/// The relay's statistics. `packets`, `bytes` and `dropped` count since the previous status.
+/// The relay's statistics. All but `sessions` and `unbound` cover the time since the previous status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayStatus {
     pub sessions: u32,
@@ -58,6 +67,10 @@ pub struct RelayStatus {
     pub packets: u64,
     /// The size of their UDP payloads.
     pub bytes: u64,
+    /// The number of forwarded packets that were sent more than [`LATE_AFTER`] after they arrived.
+    pub late: u64,
+    /// The longest time between the arrival of a packet and its forwarding, in microseconds.
+    pub delay_max_us: u32,
     /// The number of dropped packets by reason. Reasons with a count of zero are omitted.
     pub dropped: Vec<(String, u64)>,
 }

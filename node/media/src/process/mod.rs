@@ -208,6 +208,7 @@ impl Process {
                 dropped: dropped
                     .map(|(reason, count)| (reason.label().to_owned(), count))
                     .collect(),
+                ..RelayStatus::default()
             }));
         }
         let timers = [relay.next_timer(), self.sockets.retry_at].into_iter().flatten();

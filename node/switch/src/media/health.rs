@@ -89,8 +89,7 @@ mod tests {
         let start = tokio::time::Instant::now().into_std();
         let fails = |second, unbound, is_stable| {
             let now = start + Duration::from_secs(second);
-            let status =
-                RelayStatus { sessions: 1, unbound, packets: 0, bytes: 0, dropped: vec![] };
+            let status = RelayStatus { sessions: 1, unbound, ..RelayStatus::default() };
             health.status(status, is_stable, now);
             health.failure(now).is_some()
         };
