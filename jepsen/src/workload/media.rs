@@ -29,7 +29,7 @@ pub async fn sample_media(world: &World, is_final: bool) -> anyhow::Result<()> {
             let metrics = world.cluster.admin(process.id).metrics().await?;
             #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count")]
             let sessions = metrics.has(SESSIONS).then(|| metrics.sum(SESSIONS, &[]) as u64);
-            let bound = process.relay_pid().map(udp_sockets).unwrap_or_default();
+            let bound = process.relay_pids().into_iter().flat_map(udp_sockets).collect();
             let holds = world.cluster.sip(node).ip().to_string();
             relays.push(RelaySockets { node, holds, bound, sessions });
         }

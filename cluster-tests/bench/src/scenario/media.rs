@@ -64,7 +64,7 @@ async fn through_rtpengine(calls: u32, seconds: u32) -> Result<Outcome> {
     for call in 0..calls {
         phones.calls.push(relay.connect(call, addresses(&site)).await?);
     }
-    phones.measure(relay.pid(), seconds).await.context("rtpengine")
+    phones.measure(&[relay.pid()], seconds).await.context("rtpengine")
 }
 
 async fn through_holdline(args: &Args, calls: u32, seconds: u32) -> Result<Outcome> {
@@ -74,8 +74,9 @@ async fn through_holdline(args: &Args, calls: u32, seconds: u32) -> Result<Outco
     let agents = start_agents(system.site()).await?;
     let numbers: Vec<String> = (0..calls).map(|call| format!("1{call:06}")).collect();
     phones.connect(&agents, &numbers, &system.ingress).await?;
-    let pid = system.cluster()?.node(1)?.relay_pid().context("the node has no relay process")?;
-    let outcome = phones.measure(pid, seconds).await.context("Holdline")?;
+    let workers = system.cluster()?.node(1)?.relay_pids();
+    ensure!(!workers.is_empty(), "the node has no relay process");
+    let outcome = phones.measure(&workers, seconds).await.context("Holdline")?;
     system.stop()?;
     Ok(outcome)
 }
@@ -150,12 +151,12 @@ impl Phones {
         Ok(())
     }
 
-    /// Measures the process `pid`. Fails if over 1 % of the packets are lost.
-    async fn measure(&mut self, pid: u32, seconds: u32) -> Result<Outcome> {
+    /// Measures the processes `pids`. Fails if over 1 % of the packets are lost.
+    async fn measure(&mut self, pids: &[u32], seconds: u32) -> Result<Outcome> {
         self.talk(WARM_UP_SECONDS).await?;
-        let before = Usage::of(&[pid]);
+        let before = Usage::of(pids);
         let (sent, received) = self.talk(seconds).await?;
-        let cpu_s = (Usage::of(&[pid]) - before).cpu_s();
+        let cpu_s = (Usage::of(pids) - before).cpu_s();
         ensure!(received >= sent - sent / 100, "only {received} of {sent} packets arrived");
         Ok(Outcome { sent, received, cpu_s })
     }

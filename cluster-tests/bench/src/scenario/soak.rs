@@ -174,10 +174,14 @@ fn take_samples(cluster: &Cluster, start: Instant, history: &mut History) -> Res
     let files =
         |pid: u32| fs::read_dir(format!("/proc/{pid}/fd")).map(|entries| entries.count() as f64);
     for node in cluster.nodes() {
-        let (pid, relay) = node.pid().zip(node.relay_pid()).context("a relay is not running")?;
+        let pid = node.pid().context("a node is not running")?;
+        let workers = node.relay_pids();
+        ensure!(!workers.is_empty(), "a relay is not running");
+        let relay_memory = workers.iter().copied().map(memory).sum::<Result<f64>>()?;
+        let relay_files = workers.iter().copied().map(files).sum::<std::io::Result<f64>>()?;
         let du = procfs::first_line("du", &["-sk", &node.data_dir.to_string_lossy()]);
         let kib: f64 = du.split_whitespace().next().context("cannot run du")?.parse()?;
-        let values = [memory(pid)?, memory(relay)?, files(pid)?, files(relay)?, kib / 1024.0];
+        let values = [memory(pid)?, relay_memory, files(pid)?, relay_files, kib / 1024.0];
         let mut sample = Sample::default();
         for ((name, unit, _), value) in RESOURCES.into_iter().zip(values) {
             sample.add(name, unit, value);

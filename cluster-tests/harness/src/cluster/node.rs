@@ -160,10 +160,10 @@ impl NodeProcess {
         self.child.is_some()
     }
 
-    /// Returns the process ID of the node's media relay, if it is running.
+    /// Returns the process IDs of the running workers of the node's media relay.
     #[must_use]
-    pub fn relay_pid(&self) -> Option<u32> {
-        self.children().into_iter().find(|pid| has(*pid, "cmdline", "media-relay"))
+    pub fn relay_pids(&self) -> Vec<u32> {
+        self.children().into_iter().filter(|pid| has(*pid, "cmdline", "media-relay")).collect()
     }
 
     /// Returns the process IDs of the node's children, such as its relay and its exit monitor.
@@ -211,14 +211,18 @@ impl NodeProcess {
         self.kill().map(|_| at)
     }
 
-    /// Sends SIGKILL to the node's media relay, which is its child process.
+    /// Sends SIGKILL to all workers of the node's media relay.
     pub fn kill_relay(&self) -> Result<(), NodeProcessError> {
         let id = self.id;
         self.pid().ok_or(NodeProcessError::WrongState { id, running: false })?;
         let failed = |cause| NodeProcessError::Signal { id, cause };
-        let relay = self.relay_pid().and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
-        let relay = relay.ok_or_else(|| failed(io::Error::other("no media relay is running")))?;
-        kill_process(relay, Signal::KILL).map_err(|errno| failed(errno.into()))
+        let workers = self.relay_pids();
+        if workers.is_empty() {
+            return Err(failed(io::Error::other("no media relay is running")));
+        }
+        let mut pids = workers.into_iter().filter_map(|pid| Pid::from_raw(pid.try_into().ok()?));
+        pids.try_for_each(|pid| kill_process(pid, Signal::KILL))
+            .map_err(|errno| failed(errno.into()))
     }
 
     /// Sends SIGSTOP, which leaves the sockets open. Waits until all threads have stopped: the

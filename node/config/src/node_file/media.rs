@@ -1,7 +1,8 @@
-//! `[media]`: the ports of the media relay.
+//! `[media]`: the ports and the workers of the media relay.
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::ops::RangeInclusive;
 
 use holdline_model::Transport;
@@ -15,6 +16,7 @@ use crate::reader::{Table, keys, ty};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MediaConfig {
     pub ports: RangeInclusive<u16>,
+    pub workers: NonZeroUsize,
 }
 
 /// A range whose `Debug` form is the one in the file, which the reference shows as the default.
@@ -32,8 +34,13 @@ pub(super) fn read(table: &Table<'_>) -> Option<MediaConfig> {
         /// ports are divided evenly among the slots. Use the same range on every node, and keep it
         /// below the kernel's ephemeral ports (`net.ipv4.ip_local_port_range`).
         ports: ty::text("string", parse_ports), or(PortRange(16_384..=32_767));
+        /// The maximum number of relay processes, each of which uses at most one CPU. They are
+        /// started as the number of relayed calls grows.
+        workers: ty::int(1..=256), defaults_to("the number of CPUs that the node may use");
     }
-    Some(MediaConfig { ports: ports.0 })
+    // This respects the CPU affinity, and the quota of the control group.
+    let cpus = || std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
+    Some(MediaConfig { ports: ports.0, workers: workers.unwrap_or_else(cpus) })
 }
 
 fn parse_ports(text: &str) -> Result<PortRange, InvalidValue> {
