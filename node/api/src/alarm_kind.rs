@@ -90,7 +90,7 @@ alarm_kinds! {
         => "Find the `media.` events in the node's log, and check that no other process uses \
             `media.ports`. Drain the node meanwhile.";
     MediaPortsExhausted "media_ports_exhausted" Critical, blocks_restart = true:
-        "In the last minute, a call was rejected or could not be moved because its slot had no free \
+        "In the last minute, a call was rejected or could not be moved because its address had no free \
             media ports, or none within its tenant's quota."
         => "Widen `media.ports` in the node files, or add SIP addresses.";
     TrunkDown "trunk_down" Critical, blocks_restart = false:

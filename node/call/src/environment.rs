@@ -23,7 +23,7 @@ const MAX_STRANDED_PROBE_RATE: NonZeroU32 = NonZeroU32::new(100).expect("it is n
 pub struct MediaRelay {
     /// The same on all nodes.
     pub keys: Arc<holdline_sdp::MediaKeys>,
-    /// The UDP ports that the engine may assign at each address.
+    /// The UDP ports from which calls are assigned theirs at each address.
     pub ports: std::ops::RangeInclusive<u16>,
 }
 

@@ -111,7 +111,7 @@ pub enum Event {
     Transfer { call: CallId, kind: TransferKind, outcome: TransferOutcome },
     /// The move of a leg to another local address has succeeded or was given up.
     Relocated { call: CallId, trunk: Name, outcome: Relocation },
-    /// A call needed ports of the relay, and its slot had too few.
+    /// A call needed ports of the relay, and its address had too few.
     MediaPortsExhausted,
     /// A call was rebuilt after a takeover.
     Recovered {
@@ -425,6 +425,7 @@ impl RejectReason {
             LimitReason::Suspended => Self::Suspended,
             LimitReason::Disabled => Self::TrunkDisabled,
             LimitReason::Balance => Self::NoBalance,
+            LimitReason::MediaPorts => Self::NoMediaPorts,
             LimitReason::DailyLimit => Self::DailyLimit,
             LimitReason::Tokens
             | LimitReason::Ceiling

@@ -1,43 +1,28 @@
-//! Decides whether a call is relayed, and assigns the relay's addresses and ports
-//! (docs/concepts/internals/media.md).
-//!
-//! Invariant: port pair `n` is assigned only to calls of slot `n % slots`, so the owner of a slot
-//! knows every use of its pairs.
+//! Decides whether a call is relayed, at which addresses, and how many ports it needs
+//! (docs/concepts/internals/media.md). Apply chooses the ports.
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{LegView, dialog};
 use holdline_model::media::{
-    CallMedia, DtmfMode, FormerRelay, LegMedia, MediaMode, MediaPolicy, SrtpMode,
+    CallMedia, DtmfMode, FormerRelay, LegMedia, MediaMode, MediaPolicy, SrtpMode, UNASSIGNED_PORT,
 };
 use holdline_model::{
-    CallId, CallIdentifier, CallRecord, Cidr, Controller, Flow, LegId, LegState, Name, Phase, Sdp,
-    SlotId, Target, Transport, is_private,
+    CallIdentifier, CallRecord, Cidr, Controller, Flow, LegId, LegState, Name, Phase, Sdp, Target,
+    Transport, is_private,
 };
 use holdline_registrar::Directory;
 use holdline_sdp::{MediaKeys, Offered, SdpError, Summary, check_offer, inspect, peer_sdp};
 use holdline_sip::message::{Message, Uri};
 
-use crate::environment::{Environment, MediaRelay};
+use crate::environment::Environment;
 use crate::rejection::Rejection;
 use crate::{RejectReason, link};
-
-/// New calls and streams leave one in this many of a slot's pairs to the further legs of existing
-/// calls, and to emergency calls.
-const RESERVE_ONE_IN: usize = 8;
-
-/// A tenant may hold this many times the pairs that are still free: two thirds of an idle slot, and
-/// less of a busy one. [`holdline_model::access`] shares the pools of the admin API in the same way.
-const QUOTA_PER_FREE: usize = 2;
-
-/// The pairs of one call with video, which are within any quota.
-const MIN_QUOTA: usize = 4;
 
 /// The tenant of the operator's own calls, which has no quota.
 const DEFAULT_TENANT: &str = "default";
@@ -62,43 +47,6 @@ pub(crate) const fn reason_phrase(error: SdpError) -> &'static str {
     }
 }
 
-/// The RTP sockets that the calls of one engine use.
-#[derive(Debug, Default)]
-pub(crate) struct PortPool {
-    /// The tenant of the call that holds each socket.
-    used: BTreeMap<SocketAddr, Name>,
-    by_call: BTreeMap<CallId, Vec<SocketAddr>>,
-    /// The last port that each slot has assigned. Continuing from it keeps a freed port idle for as
-    /// long as possible, so that a peer's late packets do not reach another call.
-    last: BTreeMap<SlotId, u16>,
-}
-
-impl PortPool {
-    /// Replaces the sockets of a call.
-    pub(crate) fn set<'a>(&mut self, call: CallId, media: impl Iterator<Item = &'a CallMedia>) {
-        self.free(call);
-        for media in media {
-            self.used.extend(media.sockets().map(|socket| (socket, media.tenant.clone())));
-            self.by_call.entry(call).or_default().extend(media.sockets());
-        }
-    }
-
-    pub(crate) fn free(&mut self, call: CallId) {
-        for socket in self.by_call.remove(&call).into_iter().flatten() {
-            self.used.remove(&socket);
-        }
-    }
-}
-
-/// Returns the RTP ports of a slot.
-fn ports_of(range: &RangeInclusive<u16>, slot: SlotId, slots: u16) -> Vec<u16> {
-    let slots = u32::from(slots.max(1));
-    let first = u32::from(*range.start()).div_ceil(2);
-    let skipped = (u32::from(slot.0) + slots - first % slots) % slots;
-    let pairs = (first + skipped..u32::from(*range.end()).div_ceil(2)).step_by(slots as usize);
-    pairs.filter_map(|pair| u16::try_from(pair * 2).ok()).collect()
-}
-
 /// The SDP of a peer, and its summary if it can be parsed.
 type ParsedOffer = OnceCell<(Bytes, Option<Summary>)>;
 
@@ -106,9 +54,7 @@ type ParsedOffer = OnceCell<(Bytes, Option<Summary>)>;
 #[derive(Debug)]
 pub(crate) struct Planner<'a> {
     pub(crate) env: &'a Environment,
-    pub(crate) relay: &'a MediaRelay,
     pub(crate) directory: &'a dyn Directory,
-    pub(crate) pool: &'a mut PortPool,
     pub(crate) record: &'a CallRecord,
 }
 
@@ -116,21 +62,16 @@ impl Planner<'_> {
     /// Returns the media of a new call, or `None` if it is not relayed.
     ///
     /// # Errors
-    /// The offer is unacceptable, or there are no free ports. An emergency call goes on without the
-    /// relay instead.
-    pub(crate) fn admit(&mut self) -> Result<Option<CallMedia>, Rejection> {
+    /// The offer is unacceptable. An emergency call goes on without the relay instead.
+    pub(crate) fn admit(&self) -> Result<Option<CallMedia>, Rejection> {
         let record = self.record;
         let Some(mut media) = self.start() else { return Ok(None) };
         let is_emergency = record.admission.demand.is_emergency;
         if let Err(error) = self.check_initial_offer() {
             return if is_emergency { Ok(None) } else { Err(bad_media(error)) };
         }
-        let full = ErrorResponse::Unavailable(self.env.options.retry_after);
-        match self.assign(&mut media, 0, !is_emergency) {
-            true => Ok(Some(media)),
-            false if is_emergency => Ok(None),
-            false => Err(RejectReason::NoMediaPorts.with(full)),
-        }
+        self.assign(&mut media, 0);
+        Ok(Some(media))
     }
 
     /// Checks that the caller's offer suits its own settings, and the codecs of some target.
@@ -206,7 +147,7 @@ impl Planner<'_> {
         })
     }
 
-    /// Moves the media to this node if its anchor is lost. [`Self::assign`] then finds new ports.
+    /// Moves the media to this node if its anchor is lost. [`Self::assign`] then asks for ports.
     pub(crate) fn leave_lost_anchor(&self, media: &mut CallMedia) {
         if let Some(home) = successor(self.env, self.record, media) {
             let former =
@@ -222,12 +163,11 @@ impl Planner<'_> {
         }
     }
 
-    /// Frees the ports of the legs that have left, and gives the others one pair for each stream, but
-    /// at least `streams`. Returns `false` if there were too few.
-    pub(crate) fn assign(&mut self, media: &mut CallMedia, streams: u8, is_new: bool) -> bool {
+    /// Frees the ports of the legs that have left, and asks for one pair for each stream of the others,
+    /// but at least `streams`. The new ports are [`UNASSIGNED_PORT`] until they are committed.
+    pub(crate) fn assign(&self, media: &mut CallMedia, streams: u8) {
         let record = self.record;
         let is_open = |id| record.leg(id).is_some_and(|leg| leg.state != LegState::Closed);
-        let before: Vec<_> = media.sockets().collect();
         media.legs.retain(|leg| is_open(leg.leg));
         media.outdated.retain(|id| record.leg(*id).is_some_and(|leg| !leg.is_leaving()));
         if media.outdated.is_empty() {
@@ -238,58 +178,13 @@ impl Planner<'_> {
         let described = described.chain([Sdp::in_message(&record.invite)]);
         let counts = described.filter_map(|sdp| inspect(&sdp).ok()).map(|summary| summary.streams);
         let streams = usize::from(counts.fold(streams.max(1), u8::max));
-        let mut taken: Vec<_> = media.sockets().collect();
-        let mut is_complete = true;
-        // The calls of a lost anchor were within their quota, and must keep their audio.
-        let has_quota = media.tenant.as_str() != DEFAULT_TENANT
-            && !record.admission.demand.is_emergency
-            && (is_new || media.moves <= u32::from(media.began_direct));
-        let quota_of = has_quota.then(|| media.tenant.clone());
         for id in active() {
             if media.leg(id).is_none() {
                 media.legs.push(self.leg(media.anchor, id));
             }
             let Some(leg) = media.legs.iter_mut().find(|leg| leg.leg == id) else { continue };
-            while leg.ports.len() < streams {
-                // A failover can always use the ports of the target that has failed.
-                let freed = before
-                    .iter()
-                    .find(|socket| socket.ip() == leg.address && !taken.contains(socket));
-                let free = self.free_socket(leg.address, &taken, is_new, quota_of.as_ref());
-                let Some(socket) = free.or(freed.copied()) else {
-                    is_complete = false;
-                    break;
-                };
-                leg.ports.push(socket.port());
-                taken.push(socket);
-            }
+            leg.ports.resize(streams.max(leg.ports.len()), UNASSIGNED_PORT);
         }
-        is_complete
-    }
-
-    fn free_socket(
-        &mut self,
-        ip: IpAddr,
-        taken: &[SocketAddr],
-        is_new: bool,
-        quota_of: Option<&Name>,
-    ) -> Option<SocketAddr> {
-        let slot = self.record.call.slot;
-        let mut ports = ports_of(&self.relay.ports, slot, self.directory.slots());
-        let reserve = if is_new { ports.len() / RESERVE_ONE_IN } else { 0 };
-        let last = self.pool.last.entry(slot).or_default();
-        let passed = ports.partition_point(|port| port <= last);
-        ports.rotate_left(passed);
-        let sockets = ports.into_iter().map(|port| SocketAddr::new(ip, port));
-        let used = &self.pool.used;
-        let is_held = |socket: &SocketAddr| taken.contains(socket) || used.get(socket) == quota_of;
-        let held = quota_of.map_or(0, |_| sockets.clone().filter(is_held).count());
-        let spare = reserve + if held < MIN_QUOTA { 0 } else { held / QUOTA_PER_FREE };
-        let mut free =
-            sockets.filter(|socket| !used.contains_key(socket) && !taken.contains(socket));
-        let socket = free.next().filter(|_| free.take(spare).count() == spare)?;
-        *last = socket.port();
-        Some(socket)
     }
 
     /// Chooses the address of a leg among those that fail over with the anchor.
@@ -478,20 +373,4 @@ fn is_behind_nat(record: &CallRecord, leg: LegId, in_sdp: Option<IpAddr>) -> boo
         && (!is_private(source)
             || view.trunk().as_str() == Target::USERS
             || sent_by().is_some_and(|host| host != source))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_whole_pair_belongs_to_one_slot_whatever_the_range() {
-        let ports = |range, slot| ports_of(&range, SlotId(slot), 3);
-        assert_eq!(
-            [0, 1, 2].map(|slot| ports(11..=22, slot)),
-            [vec![12, 18], vec![14, 20], vec![16]]
-        );
-        assert_eq!(ports(18..=25, 0), [18, 24]);
-        assert_eq!(ports(65_530..=65_535, 1), [65_534]);
-    }
 }

@@ -53,11 +53,6 @@ pub trait Directory: fmt::Debug + Send + Sync {
     /// Returns the key that signs call identifiers, or `None` before the cluster is formed.
     fn identifier_key(&self) -> Option<IdentifierKey>;
 
-    /// Returns the number of slots in the cluster.
-    fn slots(&self) -> u16 {
-        1
-    }
-
     /// Returns the count of wrong passwords, or `None` if they are not limited.
     fn logins(&self) -> Option<Arc<dyn LoginCounts>> {
         None

@@ -183,13 +183,9 @@ impl Registrar {
             None => Output::Undecided,
             Some(Reply::Rejected(rejection)) => rejected(request, rejection),
             // The state machine never returns these for a REGISTER.
-            Some(
-                Reply::Admitted(_)
-                | Reply::Reserved(..)
-                | Reply::Limited(_)
-                | Reply::Leased(_)
-                | Reply::Node(_),
-            ) => Output::StrayDecision,
+            Some(Reply::Granted(_) | Reply::Limited(_) | Reply::Leased(_) | Reply::Node(_)) => {
+                Output::StrayDecision
+            }
             Some(Reply::Done | Reply::Count(_) | Reply::At(_) | Reply::Ended(_)) => {
                 self.track_index(reply);
                 self.refreshed.remove(&cseq_key(&command.aor, &request));

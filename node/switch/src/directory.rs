@@ -65,10 +65,6 @@ impl Directory for StateDirectory {
         self.state.identifier_key()
     }
 
-    fn slots(&self) -> u16 {
-        self.state.cluster().map_or(1, |cluster| cluster.slots)
-    }
-
     fn location(&self, aor: &Aor) -> Result<Option<LocationRecord>, Unreadable> {
         self.state.location(aor).map_err(|error| unreadable(&error))
     }

@@ -6,11 +6,11 @@
 use holdline_limit::LimitState;
 use holdline_model::limit::{Demand, LimitVerdict};
 use holdline_model::{
-    Admit, CallCommand, CallRecord, Dial, NodeId, Rejection, Reply, Step, Target, limits,
+    Admit, CallCommand, CallGrant, CallRecord, Dial, NodeId, Rejection, Reply, Step, Target, limits,
 };
 
 use crate::events::Events;
-use crate::{Action, ApplyOutcome, LogPosition, idempotency, media, merged, standalone};
+use crate::{Action, ApplyOutcome, LogPosition, idempotency, media, merged, ports, standalone};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -36,6 +36,9 @@ pub(crate) fn apply<S: LimitState>(
     {
         return Ok(Err(Rejection::OutOfBounds { what: what.to_owned() }));
     }
+    if ports::is_foreign(None, command) {
+        return Ok(Err(Rejection::OutOfBounds { what: "media port".to_owned() }));
+    }
     if let Some(key) = &admit.key
         && let Some(rejection) = idempotency::duplicate(state, key, command.at)?
     {
@@ -43,15 +46,18 @@ pub(crate) fn apply<S: LimitState>(
     }
     let mut record =
         CallRecord::admitted(command.call, command.step, command.epoch, command.at, admit);
-    record.media.clone_from(&command.media);
     if let Some(rejection) = merged::check(state, &record, admit, command.arrived(), actions)? {
         return Ok(Err(rejection));
     }
     // A call that the switch originates only names a trunk. It does not come from there.
-    if !admit.is_placed()
-        && let Some(rejection) =
-            crate::customer::disabled_trunk(state, &admit.trunk, &admit.demand)?
-    {
+    let mut rejection = match admit.is_placed() {
+        true => None,
+        false => crate::customer::disabled_trunk(state, &admit.trunk, &admit.demand)?,
+    };
+    if rejection.is_none() {
+        rejection = ports::admit(state, &mut record, command)?;
+    }
+    if let Some(rejection) = rejection {
         let first =
             state.limits(|table| table.reject_invite(proposer, command.at, admit, rejection))?;
         return Ok(Ok(Reply::Limited(first)));
@@ -69,7 +75,7 @@ pub(crate) fn apply<S: LimitState>(
     match verdict {
         LimitVerdict::Rejected(rejection) => Ok(Ok(Reply::Limited(rejection))),
         LimitVerdict::Admitted(_) => {
-            let reply = admitted(&record);
+            let reply = admitted(&record, command);
             if let Some(key) = &admit.key {
                 idempotency::placed(state, key, command.call, command.at)?;
             }
@@ -80,13 +86,17 @@ pub(crate) fn apply<S: LimitState>(
     }
 }
 
-/// Returns the reply to an admission. It is `Done` unless the limits impose conditions.
-fn admitted(record: &CallRecord) -> Reply {
+/// Returns the reply to an admission. It is `Done` unless the limits impose conditions, or the call
+/// has money or ports.
+fn admitted(record: &CallRecord, command: &CallCommand) -> Reply {
     let permit = Some(&record.admission.permit).filter(|permit| !permit.is_plain()).cloned();
-    match record.funds.clone() {
-        Some(funds) => Reply::Reserved(funds, permit),
-        None => permit.map_or(Reply::Done, Reply::Admitted),
-    }
+    Reply::from(CallGrant { permit, ..grant(record, command) })
+}
+
+/// Returns what a command has been granted. `record` includes the command.
+pub(crate) fn grant(record: &CallRecord, command: &CallCommand) -> CallGrant {
+    let media = record.media.as_ref().filter(|_| command.ports.is_some()).cloned();
+    CallGrant { permit: None, funds: record.funds.clone(), media }
 }
 
 /// Returns the original reply for a duplicate admission, and rejects a different call with the same
@@ -96,7 +106,7 @@ fn repeated(existing: &CallRecord, command: &CallCommand, admit: &Admit) -> Appl
         && existing.admission.from_tag == admit.from_tag
         && existing.admission.cseq == admit.cseq;
     if same {
-        Ok(admitted(existing))
+        Ok(admitted(existing, command))
     } else {
         Err(Rejection::WrongPhase { call: command.call, phase: existing.phase })
     }

@@ -14,7 +14,7 @@ use crate::admit::{dial_out_of_bounds, targets_out_of_bounds};
 use crate::cdr::{self, CallEnding};
 use crate::events::{Events, Progress};
 use crate::late::Settlement;
-use crate::{Action, ApplyOutcome, LogPosition, admit, end, interim, media, standalone};
+use crate::{Action, ApplyOutcome, LogPosition, admit, end, interim, media, ports, standalone};
 
 /// The maximum size of the record of an active call. It leaves room for the change that ends it.
 const MAX_ACTIVE_BYTES: usize = MAX_RECORD_BYTES - 2 * MAX_COMMAND_BYTES;
@@ -55,6 +55,7 @@ pub(crate) fn apply<S: LimitState>(
     if let Some(what) = out_of_bounds(&record, command) {
         return Ok(Err(Rejection::OutOfBounds { what: what.to_owned() }));
     }
+    let command = &*ports::complete(state, &record, command)?;
     let before = Progress::before(state, &record, command)?;
     record.advance(command);
     if matches!(command.change, CallChange::Fail(_) | CallChange::End(_)) {
@@ -101,7 +102,7 @@ pub(crate) fn apply<S: LimitState>(
         })?;
     }
     record.trim_funds();
-    let reply = first_reply(&record);
+    let reply = first_reply(&record, command);
     Events::new(position, actions).changed(state, before, &record, command.at)?;
     standalone::put_call(state, record, actions)?;
     Ok(Ok(reply))
@@ -151,7 +152,7 @@ fn stale(slot: &SlotRecord, command: &CallCommand) -> Option<Rejection> {
 
 fn repeated_or_gap(record: &CallRecord, command: &CallCommand) -> Option<ApplyOutcome> {
     if command.step == record.step {
-        return Some(Ok(first_reply(record)));
+        return Some(Ok(first_reply(record, command)));
     }
     (command.step != record.step.next()).then_some(Err(Rejection::StepGap {
         call: record.call,
@@ -161,11 +162,10 @@ fn repeated_or_gap(record: &CallRecord, command: &CallCommand) -> Option<ApplyOu
 }
 
 /// Returns the reply that the last committed step received.
-fn first_reply(record: &CallRecord) -> Reply {
-    match (&record.end, &record.funds) {
-        (Some(end), _) => Reply::Ended(end.cdr),
-        (None, Some(funds)) => Reply::Reserved(funds.clone(), None),
-        (None, None) => Reply::Done,
+fn first_reply(record: &CallRecord, command: &CallCommand) -> Reply {
+    match &record.end {
+        Some(end) => Reply::Ended(end.cdr),
+        None => Reply::from(admit::grant(record, command)),
     }
 }
 
@@ -266,6 +266,9 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
     }
     if let Some(what) = command.media.as_deref().and_then(media::out_of_bounds) {
         return Some(what);
+    }
+    if ports::is_foreign(record.media.as_deref(), command) {
+        return Some("media port");
     }
     match &command.change {
         CallChange::Dial(dial) => dial_out_of_bounds(usize::from(record.round().end), dial),

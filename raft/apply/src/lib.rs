@@ -14,6 +14,7 @@
 //! - A duplicate command (same call, same step) changes nothing and gets the original reply.
 //! - A proposal takes effect at most once, however late a copy arrives ([`apply_proposal`]).
 //! - The command that ends a call writes its own CDR, and no other command does.
+//! - No two active calls have the same media port at one address.
 //! - Each change of a slot's owner starts the next epoch, and a removed node owns no slot.
 
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
@@ -44,6 +45,7 @@ mod merged;
 mod number;
 mod outage;
 mod outcome;
+mod ports;
 mod privacy;
 mod proposal;
 mod registrar;

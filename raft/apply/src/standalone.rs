@@ -56,8 +56,8 @@ pub(crate) fn apply<S: LimitState>(
     Ok(Ok(Reply::Done))
 }
 
-/// Writes a call, and reports the change to the media relay and for each of its users that is
-/// watched.
+/// Writes a call, takes or frees its media ports, and reports the change to the media relay and for
+/// each of its users that is watched.
 pub(crate) fn put_call<S: LimitState>(
     state: &mut S,
     record: CallRecord,
@@ -68,6 +68,7 @@ pub(crate) fn put_call<S: LimitState>(
         actions.extend(watched.into_iter().map(Action::CallsChanged));
     }
     if record.media.is_some() {
+        state.limits(|table| table.follow_ports(&record))?;
         actions.push(Action::MediaChanged(record.call));
     }
     state.put_call(record)

@@ -264,6 +264,7 @@ impl Restore<'_> {
             change,
             attempts,
             media,
+            ports: None,
         });
         match apply(batch, position, &command, &mut Vec::new()).map_err(storage)? {
             Reply::Ended(_) => Ok(()),
@@ -271,8 +272,7 @@ impl Restore<'_> {
             | Reply::Count(_)
             | Reply::Rejected(_)
             | Reply::At(_)
-            | Reply::Admitted(_)
-            | Reply::Reserved(..)
+            | Reply::Granted(_)
             | Reply::Limited(_)
             | Reply::Leased(_)
             | Reply::Node(_)) => Err(RestoreError::Call { call, reply }),

@@ -1,5 +1,7 @@
 //! The records that storage persists after each batch, so that the limits survive a restart.
 
+use std::net::SocketAddr;
+
 use holdline_model::access::DefinedTenants;
 use holdline_model::balance::Account;
 use holdline_model::limit::{Customer, CustomerLimits, LimitConfig, Suspension};
@@ -33,6 +35,8 @@ pub enum LimitRecord {
     Fraud(FraudKey),
     /// The tenants that exist.
     Tenants,
+    /// One pair of media ports that has been used.
+    Port(SocketAddr),
 }
 
 /// The value of a stored record. There is one variant for each variant of [`LimitRecord`].
@@ -58,6 +62,8 @@ pub enum TableChange {
     Fraud(FraudKey, FraudCounter),
     /// The tenants that exist.
     Tenants(DefinedTenants),
+    /// A pair of media ports, and its position in the order in which those of its address were freed.
+    Port(SocketAddr, u64),
 }
 
 /// The active limits configuration.

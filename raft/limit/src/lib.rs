@@ -7,7 +7,8 @@
 //! offline.
 //!
 //! The table also holds what restricts single customers: the `cps` and `channels` of tenants and
-//! trunks, suspensions, the counters of fraud rules, and wrong passwords.
+//! trunks, suspensions, the counters of fraud rules, and wrong passwords. And it assigns the ports of
+//! the media relay.
 //!
 //! # Token flow
 //!
@@ -53,6 +54,7 @@ mod lease;
 mod payer;
 mod per_key;
 mod plan;
+mod ports;
 mod rejections;
 mod state;
 mod table;
@@ -74,6 +76,7 @@ pub use invites::InviteIndex;
 pub use lease::{LeaseKey, TokenLease};
 pub use per_key::BucketKey;
 pub use plan::{LeasableClass, LimitPlan, check};
+pub use ports::PortRequest;
 pub use rejections::{InviteDigest, RememberedRejection};
 pub use state::LimitState;
 pub use table::{AdmissionRequest, FraudStatus, LimitTable};

@@ -192,7 +192,8 @@ declare_metrics! {
         /// Calls, or attempts to one target, that a limit rejected. `reason` is `tokens` (rate
         /// exceeded), `ceiling` (maximum rate exceeded), `calls` (concurrent call limit reached),
         /// `queue` (delay queue full), `balance` or `daily_limit` (spend limit reached),
-        /// `suspended` (tenant or user) or `disabled` (trunk). `status` is the SIP status code.
+        /// `suspended` (tenant or user), `disabled` (trunk) or `media_ports` (none free). `status` is the
+        /// SIP status code.
         limit_calls_rejected_total(reason, status): Counter;
         /// Calls that exceeded a limit and were admitted and marked instead of rejected.
         limit_calls_marked_total(): Counter;

@@ -171,9 +171,9 @@ impl CommitFirst {
     /// Records an applied command.
     pub fn commit(&mut self, command: &CallCommand, reply: &Reply) {
         let (limited, first) = match (reply, &command.change) {
-            (Reply::Done | Reply::Ended(_) | Reply::Reserved(_, None), _) => (false, 0),
-            (Reply::Admitted(permit) | Reply::Reserved(_, Some(permit)), _) => {
-                (false, permit.first)
+            (Reply::Done | Reply::Ended(_), _) => (false, 0),
+            (Reply::Granted(grant), _) => {
+                (false, grant.permit.as_ref().map_or(0, |permit| permit.first))
             }
             // Any other limited command changes nothing: a full target is skipped.
             (Reply::Limited(_), CallChange::Admit(_)) => (true, 0),

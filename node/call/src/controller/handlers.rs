@@ -747,6 +747,9 @@ impl Handlers {
             (CallChange::Media, Some(CallEvent::Request(leg, request))) => {
                 match *request.message.method() == Method::Info {
                     true => cx.reply_ok(&request),
+                    false if media::lacks_ports(cx, leg, &request.message) => {
+                        self.relay.reject(cx, leg, &request, media::NO_PORTS);
+                    }
                     false => self.forward(cx, leg, request),
                 }
             }

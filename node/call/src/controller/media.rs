@@ -17,7 +17,7 @@ use crate::media::{bad_media, reason_phrase, return_to_former, successor};
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
 
-const NO_PORTS: Rejection =
+pub(super) const NO_PORTS: Rejection =
     RejectReason::NoMediaPorts.with(ErrorResponse::NotAcceptable("No Media Ports"));
 
 const DTMF_RELAY: &str = "application/dtmf-relay";
@@ -51,6 +51,11 @@ pub(super) fn needed(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<N
     }
 }
 
+/// Returns whether a request has an offer with more streams than the call has ports.
+pub(super) fn lacks_ports(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
+    matches!(needed(cx, from, request), Some(Needed::Streams(_)))
+}
+
 fn has_ports(media: &CallMedia, legs: [LegId; 2], streams: u8) -> bool {
     legs.iter().all(|id| media.leg(*id).is_some_and(|leg| leg.ports.len() >= streams.into()))
 }
@@ -78,11 +83,7 @@ pub(super) fn propose(
         }
         _ if !cx.may_change(from) => return Err(TOO_MANY),
         Needed::Play(digit) => play(&mut media, cseq, digit),
-        Needed::Streams(streams) => {
-            if !cx.assign_ports(record, &mut media, streams) {
-                return Err(NO_PORTS);
-            }
-        }
+        Needed::Streams(streams) => cx.assign_ports(record, &mut media, streams),
     }
     cx.propose_with(
         CallChange::Media,
@@ -117,9 +118,7 @@ pub(super) fn act(cx: &mut Scope<'_>) -> bool {
     } else {
         return watch(cx, media);
     };
-    if !cx.assign_ports(record, &mut next, 0) && next.former.is_some() {
-        next = CallMedia { is_pinned: true, ..media.clone() };
-    }
+    cx.assign_ports(record, &mut next, 0);
     cx.propose_with(CallChange::Media, Some(next), None);
     true
 }

@@ -58,11 +58,12 @@ use std::sync::Arc;
 
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Leg, LegView, RequestKind, Served};
-use holdline_model::limit::LimitRejection;
+use holdline_model::limit::{LimitReason, LimitRejection};
+use holdline_model::media::CallMedia;
 use holdline_model::program::CallError;
 use holdline_model::{
-    Admit, CallChange, CallId, CallRecord, Cause, CdrId, EndReason, Epoch, Fail, Flow, HangupBy,
-    LegId, LegState, Millis, Phase, Rejection, Reply, Step, limits, mutant,
+    Admit, CallChange, CallCommand, CallGrant, CallId, CallRecord, Cause, CdrId, EndReason, Epoch,
+    Fail, Flow, HangupBy, LegId, LegState, Millis, Phase, Rejection, Reply, Step, limits, mutant,
 };
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 
@@ -158,16 +159,13 @@ impl Call {
         this.agenda.caller_wait = CallerWait::new(arrived, is_successor);
         let (mut cx, handlers) = this.split(ctx);
         let record = cx.record;
-        let media = cx.planner(record).map_or(Ok(None), |mut planner| planner.admit());
+        let media = cx.planner(record).map_or(Ok(None), |planner| planner.admit());
         let rejection = media.as_ref().err().copied();
         if let Ok(media) = media {
             cx.propose_with(CallChange::Admit(Box::new(admit)), media, None);
         }
         handlers.start(&mut cx, invite, is_successor);
         let Some(rejection) = rejection else { return Some(this) };
-        if rejection.reason == RejectReason::NoMediaPorts {
-            ctx.out.event(Event::MediaPortsExhausted);
-        }
         let cause = rejection.reason.cause(rejection.error.status());
         (this.not_admitted(ctx, rejection, cause) == CallFate::Keep).then_some(this)
     }
@@ -268,17 +266,8 @@ impl Call {
         if let Some(capacity) = &mut self.capacity {
             capacity.follow(&self.record, self.legs.iter().map(Leg::stored_bytes).sum());
         }
-        self.hold_ports(ctx.out);
         let is_over = is_tick && self.forget_at().is_some_and(|at| at <= ctx.now);
         if is_over { CallFate::Forget } else { CallFate::Keep }
-    }
-
-    /// Holds the relay's ports that the record or the proposal in flight names, and frees all others.
-    pub(crate) fn hold_ports(&self, out: &mut Outbox) {
-        let proposed =
-            self.agenda.proposal.as_ref().and_then(|proposal| proposal.command.media.as_deref());
-        let committed = self.record.media.as_deref().filter(|_| !self.is_finished());
-        out.ports.set(self.record.call, committed.into_iter().chain(proposed));
     }
 
     /// Returns when the call needs its next [`CallInput::Tick`].
@@ -345,6 +334,9 @@ impl Call {
                 let reason = RejectReason::of_limit(shortage).end_reason();
                 let cause = Cause { reason, ..EndReason::LimitReached.cause_with(status, &class) };
                 ctx.out.event(Event::Limited { class, shortage, status });
+                if shortage == LimitReason::MediaPorts {
+                    ctx.out.event(Event::MediaPortsExhausted);
+                }
                 let error = ErrorResponse::Limited { status, retry_after_ms };
                 if is_admission {
                     self.agenda.meter.charge_rejected(ctx.now);
@@ -358,19 +350,17 @@ impl Call {
                 handlers.on_limited(&mut cx, *proposal, error, cause);
                 return CallFate::Keep;
             }
-            Ok(Reply::Admitted(permit)) => {
-                self.record.set_permit(&permit);
-                None
-            }
-            Ok(Reply::Reserved(funds, permit)) => {
-                permit.iter().for_each(|permit| self.record.set_permit(permit));
-                self.record.funds = Some(funds);
+            Ok(Reply::Granted(grant)) => {
+                self.granted(ctx.out, &mut proposal.command, *grant);
                 None
             }
             Ok(Reply::Ended(cdr)) => Some(cdr),
             Ok(
                 Reply::Done | Reply::Count(_) | Reply::At(_) | Reply::Leased(_) | Reply::Node(_),
-            ) => None,
+            ) => {
+                self.granted(ctx.out, &mut proposal.command, CallGrant::default());
+                None
+            }
         };
         let command = &proposal.command;
         let commit = Commit::before(&self.record, &self.handlers, command.at, cdr);
@@ -382,6 +372,23 @@ impl Call {
         flags::report(&mut cx, &command.change);
         handlers.committed(&mut cx, &command.change, proposal.trigger, &commit);
         CallFate::Keep
+    }
+
+    /// Copies what apply has decided into the record, and its ports into the committed command.
+    fn granted(&mut self, out: &mut Outbox, command: &mut CallCommand, grant: CallGrant) {
+        if let Some(permit) = &grant.permit {
+            self.record.set_permit(permit);
+        }
+        if grant.funds.is_some() {
+            self.record.funds = grant.funds;
+        }
+        if command.ports.is_some() {
+            let count = |media: Option<&CallMedia>| media.map(|media| media.sockets().count());
+            if count(grant.media.as_deref()) < count(command.media.as_deref()) {
+                out.event(Event::MediaPortsExhausted);
+            }
+            command.media = grant.media;
+        }
     }
 
     fn rejected(&mut self, ctx: &mut Ctx<'_>, rejection: &Rejection) -> CallFate {

@@ -27,7 +27,7 @@ use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 use super::caller_wait::CallerWait;
 use super::metering::{self, CallMeter};
 use crate::environment::Environment;
-use crate::media::{self, Planner, PortPool};
+use crate::media::{self, Planner};
 use crate::rejection::Rejection;
 use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall};
 
@@ -181,7 +181,6 @@ pub(crate) struct Outbox {
     pub(crate) queries: WaitQueue<CallId, (Query, CallEvent)>,
     /// Orders that wait for their call, or for their own commit.
     pub(crate) orders: WaitQueue<CallId, PendingOrder>,
-    pub(crate) ports: PortPool,
 }
 
 impl Default for Outbox {
@@ -197,7 +196,6 @@ impl Default for Outbox {
             waiting: WaitQueue::new("proposal", usize::MAX),
             queries: WaitQueue::new("dns", MAX_QUERIES),
             orders: WaitQueue::new("order", usize::MAX).max_per_key(MAX_ORDERS),
-            ports: PortPool::default(),
         }
     }
 }
@@ -294,7 +292,6 @@ impl Outbox {
         self.events.clear();
         self.waiting.take(&call);
         self.queries.take(&call);
-        self.ports.free(call);
         self.abandon_orders(call);
     }
 
@@ -614,31 +611,20 @@ impl<'a> Scope<'a> {
     }
 
     /// Returns the planner of the call's media, if this node has a relay.
-    pub(super) fn planner<'b>(&'b mut self, record: &'b CallRecord) -> Option<Planner<'b>> {
+    pub(super) fn planner<'b>(&'b self, record: &'b CallRecord) -> Option<Planner<'b>> {
         let env = self.env;
-        let directory = &*self.users.directory;
-        let pool = &mut self.out.ports;
-        Some(Planner { env, relay: env.media.as_ref()?, directory, pool, record })
+        env.media.is_some().then(|| Planner { env, directory: &*self.users.directory, record })
     }
 
     /// See [`Planner::assign`].
-    pub(super) fn assign_ports(
-        &mut self,
-        record: &CallRecord,
-        media: &mut CallMedia,
-        streams: u8,
-    ) -> bool {
-        let is_complete = self
-            .planner(record)
-            .is_some_and(|mut planner| planner.assign(media, streams, streams > 0));
-        if !is_complete {
-            self.out.event(Event::MediaPortsExhausted);
+    pub(super) fn assign_ports(&self, record: &CallRecord, media: &mut CallMedia, streams: u8) {
+        if let Some(planner) = self.planner(record) {
+            planner.assign(media, streams);
         }
-        is_complete
     }
 
     /// Returns the relay's addresses and ports after a change, if they change too.
-    fn media_after(&mut self, change: &CallChange) -> Option<CallMedia> {
+    fn media_after(&self, change: &CallChange) -> Option<CallMedia> {
         use CallChange as C;
         let adds_party =
             matches!(change, C::Dial(_) | C::Attempt(_) | C::Redial(_) | C::Woken(_) | C::Link(_));
@@ -666,7 +652,7 @@ impl<'a> Scope<'a> {
         if let C::OfferAnswered(answer) = change {
             media.outdated.retain(|leg| *leg != answer.leg || answer.status >= 300);
         }
-        self.assign_ports(&next, &mut media, 0);
+        planner.assign(&mut media, 0);
         Some(media).filter(|media| next.media.as_deref() != Some(media))
     }
 
@@ -700,6 +686,8 @@ impl<'a> Scope<'a> {
         };
         // The limit bounds the error if the first node's clock was wrong.
         let waited_ms = arrived.map_or(0, |at| self.now.since(at).min(limits::TOMBSTONE_MS));
+        let lacks_ports = media.as_ref().is_some_and(CallMedia::lacks_ports);
+        let relay = self.env.media.as_ref().filter(|_| lacks_ports);
         let command = CallCommand {
             call: record.call,
             epoch: self.agenda.epoch,
@@ -709,6 +697,7 @@ impl<'a> Scope<'a> {
             change,
             attempts: is_new.then(|| observed.into()),
             media: media.map(Arc::new),
+            ports: relay.map(|relay| relay.ports.clone()),
         };
         let is_prompted = matches!(trigger, Some(CallEvent::Response(..) | CallEvent::Digit(_)));
         if !metering::is_own_work(&command.change, is_prompted) {

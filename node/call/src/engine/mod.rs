@@ -872,7 +872,6 @@ impl CallEngine {
             Some(_) | None => self.originator(&admission.trunk, &call.record().caller_uri()),
         };
         call.hold_capacity(&self.env.capacity, originator);
-        call.hold_ports(&mut self.out);
         self.calls.insert(call);
     }
 

@@ -107,12 +107,17 @@ fn ports_are_held_across_a_takeover_and_freed_when_the_call_ends() {
 }
 
 #[test]
-fn the_ports_of_an_undecided_admission_are_not_given_to_another_call() {
+fn of_two_concurrent_admissions_the_first_in_the_log_gets_the_last_ports() {
     let mut world = world(&relay(), 3);
     world.decide = Decide::Withhold;
-    world.receive(caller(), invite_to("1", "+1555", &sdp("192.0.2.10")));
-    let second = dial(&mut world, "2", "+1555", &sdp("192.0.2.10"));
-    assert_eq!(second.summary(), "503 INVITE > caller");
+    for id in ["1", "2"] {
+        world.receive(caller(), invite_to(id, "+1555", &sdp("192.0.2.10")));
+    }
+    world.commit_held();
+    let [invite, rejection] = world.expect(["INVITE > target0", "503 INVITE > caller"]);
+    assert!(body(&invite).contains("m=audio 20002 "));
+    assert_eq!(values(&rejection.message(), "Retry-After"), ["5"]);
+    assert_eq!(world.proposed, 2, "neither needs a second round trip");
 }
 
 #[test]
@@ -138,6 +143,7 @@ fn a_further_stream_is_offered_only_after_its_ports_are_committed() {
     let ok = connect(&mut full);
     full.receive(caller(), request_from_caller("INVITE", 2, &ok, &video));
     full.expect(["488 INVITE > caller"]);
+    assert!(full.events.contains(&Event::MediaPortsExhausted));
 }
 
 #[test]

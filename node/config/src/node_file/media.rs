@@ -30,9 +30,9 @@ impl fmt::Debug for PortRange {
 
 pub(super) fn read(table: &Table<'_>) -> Option<MediaConfig> {
     keys! { table:
-        /// The UDP ports for relayed RTP and RTCP at each SIP address. An audio call takes four. The
-        /// ports are divided evenly among the slots. Use the same range on every node, and keep it
-        /// below the kernel's ephemeral ports (`net.ipv4.ip_local_port_range`).
+        /// The UDP ports for relayed RTP and RTCP at each SIP address. An audio call takes four, and an
+        /// eighth is reserved for existing and emergency calls. Use the same range on every node, and
+        /// keep it below the kernel's ephemeral ports (`net.ipv4.ip_local_port_range`).
         ports: ty::text("string", parse_ports), or(PortRange(16_384..=32_767));
         /// The maximum number of relay processes, each of which uses at most one CPU. They are
         /// started as the number of relayed calls grows.
@@ -67,14 +67,6 @@ pub(super) fn check(
     sip: &SipConfig,
     cluster: &ClusterConfig,
 ) {
-    let pairs = pairs(&media.ports);
-    let slots = cluster.slots;
-    if pairs < 2 * u32::from(slots) {
-        root.warn(format!(
-            "media.ports has {pairs} pairs of ports for {slots} slots, but a relayed call needs two \
-             pairs of its own slot: widen the range"
-        ));
-    }
     let shares_address = |own: &SocketAddr| {
         sip.listeners
             .iter()

@@ -181,12 +181,11 @@ fn an_error_has_the_position_the_key_the_problem_and_a_fix() {
 }
 
 #[test]
-fn media_ports_are_checked_against_the_listeners_and_the_slots() {
+fn media_ports_are_checked_against_the_listeners() {
     let taken = error("[admin]", "[media]\nports = \"5000-6000\"\n[admin]");
     assert!(taken.contains("media.ports: the range includes this node's UDP port"), "{taken}");
     let few = load(&format!("{VALID}\n[media]\nports = \"10000-10099\"\n")).unwrap();
     assert_eq!(few.media.ports, 10_000..=10_099);
-    assert!(few.warnings.iter().any(|warning| warning.contains("50 pairs of ports for 64 slots")));
 }
 
 #[test]

@@ -98,8 +98,12 @@ impl Cluster {
     }
 
     fn connect(&mut self, call: u64, at: u64, terms: RateTerms) {
-        assert!(matches!(self.dial(call, at, terms), Reply::Reserved(..)));
-        assert!(matches!(self.step(call, at, answer()), Reply::Reserved(..)));
+        assert!(
+            matches!(self.dial(call, at, terms), Reply::Granted(grant) if grant.funds.is_some())
+        );
+        assert!(
+            matches!(self.step(call, at, answer()), Reply::Granted(grant) if grant.funds.is_some())
+        );
     }
 
     fn held(&self, call: u64) -> Reservation {
@@ -162,9 +166,8 @@ fn with_plenty_of_money_a_call_of_five_minutes_needs_no_renewal() {
     cluster.connect(1, 2_000, PER_SECOND);
     assert_eq!(cluster.held(1).until, Some(Millis(302_000)));
     let duplicate = cluster.run(&call_command(id(1), 1, 2, 2_000, answer()));
-    assert!(
-        matches!(duplicate, Reply::Reserved(funds, _) if funds.reservations == [cluster.held(1)])
-    );
+    let Reply::Granted(grant) = duplicate else { panic!("{duplicate:?}") };
+    assert_eq!(grant.funds.unwrap().reservations, [cluster.held(1)]);
     cluster.step(1, 9_500, end(HangupBy::Caller));
     let Account { reserved, reservations, charged, .. } = cluster.account();
     assert_eq!((reserved, reservations, charged), (Money::ZERO, 0, cents(8)));

@@ -253,7 +253,8 @@ fn a_party_on_a_full_trunk_is_not_dialed() {
     let mut cluster = Cluster::after(&replacement()[..3]);
     let other = holdline_model::CallId { nonce: 1, ..CALL };
     let reply = cluster.run(&super::call_command(other, 1, 1, 4_000, admit()));
-    assert!(matches!(reply, Reply::Admitted(permit) if permit.first == 1));
+    let Reply::Granted(grant) = reply else { panic!("{reply:?}") };
+    assert_eq!(grant.permit.unwrap().first, 1);
     let before = cluster.record().clone();
     assert!(matches!(cluster.next(dial("out-2")), Reply::Limited(_)));
     assert_eq!(cluster.record(), &before);

@@ -15,11 +15,17 @@ use crate::{Action, Proposal, apply_proposal};
 const CALLER: LegId = LegId::Inbound;
 const CALLEE: LegId = LegId::Outbound(0);
 
-fn media(legs: &[LegId]) -> CallMedia {
+pub(super) fn media(legs: &[LegId]) -> CallMedia {
     let anchor = flow("127.0.0.31:5060").local;
     let address = anchor.ip();
     let advertised = anchor.ip();
-    let leg = |&leg| LegMedia { leg, address, advertised, ports: vec![2], policy: Arc::default() };
+    let leg = |&leg| LegMedia {
+        leg,
+        address,
+        advertised,
+        ports: vec![UNASSIGNED_PORT],
+        policy: Arc::default(),
+    };
     CallMedia {
         tenant: "acme".into(),
         anchor,
@@ -63,6 +69,7 @@ impl Cluster {
         let mut command = call_command(CALL, 1, step, 2_000, change);
         if let Command::Call(command) = &mut command {
             command.media = Some(Arc::new(media));
+            command.ports = Some(20_000..=20_099);
         }
         self.run(&command)
     }

@@ -17,6 +17,7 @@ mod media;
 mod members;
 mod number;
 mod outages;
+mod ports;
 mod properties;
 mod proposals;
 mod registrar;
@@ -83,6 +84,7 @@ fn call_command(call: CallId, epoch: u64, step: u32, at: u64, change: CallChange
         change,
         attempts: None,
         media: None,
+        ports: None,
     })
 }
 

@@ -84,5 +84,6 @@ fn change(number: u64, step: u32, change: CallChange) -> Command {
         change,
         attempts: None,
         media: None,
+        ports: None,
     })
 }

@@ -15,6 +15,7 @@ use holdline_model::access::DefinedTenants;
 use holdline_model::limit::{
     Customer, Dimension, LimitConfig, LimitConfigError, LimitRejection, Suspension,
 };
+use holdline_model::media::CallMedia;
 use holdline_model::{CallId, CallRecord, LegId, Millis, Name, NodeId, Rejection, TrunkIdentity};
 
 use crate::calls::{ActiveCall, ActiveCalls};
@@ -24,6 +25,7 @@ use crate::invites::InviteIndex;
 use crate::lease::{LeaseKey, TokenLease};
 use crate::per_key::{BucketKey, PerKeyBuckets};
 use crate::plan::LimitPlan;
+use crate::ports::{PortRequest, PortTable};
 use crate::rejections::RecentRejections;
 use crate::tree::{ClassLevel, ClassLevels};
 use crate::{LimitClock, TrunkNames};
@@ -43,6 +45,7 @@ pub struct LimitTable {
     accounts: crate::Accounts,
     invites: InviteIndex,
     users: crate::UserIndex,
+    ports: PortTable,
     rejections: RecentRejections,
     leases: BTreeMap<LeaseKey, TokenLease>,
     tenants: DefinedTenants,
@@ -65,6 +68,7 @@ impl Default for LimitTable {
             accounts: crate::Accounts::default(),
             invites: InviteIndex::default(),
             users: crate::UserIndex::default(),
+            ports: PortTable::default(),
             rejections: RecentRejections::default(),
             leases: BTreeMap::new(),
             tenants: DefinedTenants::default(),
@@ -110,6 +114,8 @@ impl LimitTable {
 
     /// Handles the restart of a node. Tokens leased by its previous incarnation count as spent.
     pub fn node_up(&mut self, node: NodeId) {
+        // Addresses come and go only with nodes.
+        self.dirty.extend(self.ports.forget_idle().into_iter().map(LimitRecord::Port));
         self.clock.forget(node);
         self.dirty.insert(LimitRecord::Levels);
         let keys = self.leases.keys().filter(|key| key.node == node);
@@ -319,6 +325,17 @@ impl LimitTable {
     /// Like [`LimitTable::users`], for apply.
     pub const fn users_mut(&mut self) -> &mut crate::UserIndex {
         &mut self.users
+    }
+
+    /// Chooses as many of the ports that a call's media lacks as the request allows. They stay free
+    /// until [`LimitTable::follow_ports`] finds them in the call's record.
+    pub fn assign_ports(&mut self, call: CallId, media: &mut CallMedia, request: PortRequest<'_>) {
+        self.ports.assign(call, media, request);
+    }
+
+    /// Takes the media ports that a call's record names, and frees those that it no longer uses.
+    pub fn follow_ports(&mut self, record: &CallRecord) {
+        self.dirty.extend(self.ports.follow(record).into_iter().map(LimitRecord::Port));
     }
 
     /// Follows a change to the trunks or attempts of an active call, so that it is counted as it

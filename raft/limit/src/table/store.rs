@@ -31,6 +31,7 @@ impl LimitTable {
             LimitRecord::Settings => TableChange::Settings(Box::new((*self.settings).clone())),
             LimitRecord::Levels => TableChange::Levels(self.clock.clone(), self.levels.clone()),
             LimitRecord::Tenants => TableChange::Tenants(self.tenants.clone()),
+            LimitRecord::Port(socket) => TableChange::Port(*socket, self.ports.stored(*socket)?),
             LimitRecord::Trunks => TableChange::Trunks(self.calls.trunks.clone()),
             LimitRecord::Suspension(customer) => {
                 TableChange::Suspension(customer.clone(), self.suspensions.get(customer)?.clone())
@@ -75,6 +76,7 @@ impl LimitTable {
                 }
                 TableChange::Levels(clock, levels) => (table.clock, table.levels) = (clock, levels),
                 TableChange::Tenants(tenants) => table.tenants = tenants,
+                TableChange::Port(socket, position) => table.ports.restore(socket, position),
                 TableChange::Trunks(trunks) => table.calls.trunks = trunks,
                 TableChange::Bucket(key, bucket, check_at_ms) => {
                     table.buckets.restore(key, bucket, check_at_ms);
@@ -99,6 +101,7 @@ impl LimitTable {
     pub fn restore_call(&mut self, record: &CallRecord) {
         self.invites.insert(record);
         self.users.follow(record);
+        self.follow_ports(record);
         if record.phase != Phase::Finished {
             // The call may exceed a limit that was lowered after its admission.
             self.calls.insert(&self.plan, record.call, ActiveCall::new(record));

@@ -1,6 +1,7 @@
 //! Commands that change one call. Only the owner of the call's slot proposes them, one at a time
 //! per call.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -37,6 +38,9 @@ pub struct CallCommand {
     pub attempts: Option<TrunkAttempts>,
     /// The relay's addresses and ports after the change, if they differ from those in the record.
     pub media: Option<Arc<crate::media::CallMedia>>,
+    /// The range from which apply assigns the ports that `media` lacks, if it lacks any. The reply
+    /// then has the media that was committed.
+    pub ports: Option<RangeInclusive<u16>>,
 }
 
 impl CallCommand {

@@ -14,7 +14,7 @@ pub use call::{
     Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Early,
     End, Fail, Ordered, ScriptChange, Surplus, Woken,
 };
-pub use reply::{Rejection, Reply};
+pub use reply::{CallGrant, Rejection, Reply};
 pub use session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
 
 use std::net::SocketAddr;

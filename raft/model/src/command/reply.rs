@@ -1,10 +1,14 @@
 //! The reply that apply returns to the proposer of a command.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::access::ApiTokenError;
+use crate::balance::Funds;
 use crate::deck::RatesId;
 use crate::limit::{LimitConfigError, LimitPermit, LimitRejection, TokenGrant};
+use crate::media::CallMedia;
 use crate::record::Phase;
 use crate::{CallId, CdrId, Epoch, Name, NodeAddress, NodeId, SlotId, Step};
 
@@ -21,17 +25,31 @@ pub enum Reply {
     Rejected(Rejection),
     /// The command took effect at this log index.
     At(u64),
-    /// The call is admitted with conditions from limits, such as a delay or a marking header.
-    Admitted(LimitPermit),
-    /// The command took effect, and the call now has these reservations. An admission also has its
-    /// conditions.
-    Reserved(Box<crate::balance::Funds>, Option<LimitPermit>),
+    /// The command for a call took effect, and apply has decided parts of the record.
+    Granted(Box<CallGrant>),
     /// A limit rejected the call or its next target. No call record is created or changed.
     Limited(LimitRejection),
     /// Tokens were leased.
     Leased(TokenGrant),
     /// The ID assigned to a node.
     Node(NodeId),
+}
+
+/// The parts of a call's record that apply decides, and that its owner needs for its own copy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CallGrant {
+    /// The conditions of an admission, such as a delay or a marking header.
+    pub permit: Option<LimitPermit>,
+    /// The call's reservations, if it has any.
+    pub funds: Option<Box<Funds>>,
+    /// The call's media, if the command has asked for ports and the call is relayed.
+    pub media: Option<Arc<CallMedia>>,
+}
+
+impl From<CallGrant> for Reply {
+    fn from(grant: CallGrant) -> Self {
+        if grant == CallGrant::default() { Self::Done } else { Self::Granted(Box::new(grant)) }
+    }
 }
 
 impl Reply {
@@ -45,8 +63,7 @@ impl Reply {
             Self::Done
             | Self::Ended(_)
             | Self::Count(_)
-            | Self::Admitted(_)
-            | Self::Reserved(..)
+            | Self::Granted(_)
             | Self::Limited(_)
             | Self::Leased(_)
             | Self::Node(_) => None,

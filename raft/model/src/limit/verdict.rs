@@ -70,6 +70,8 @@ pub enum LimitReason {
     Disabled,
     /// The request would have to be delayed for longer than allowed.
     Queue,
+    /// The relay's address has no free ports, or none within the tenant's quota.
+    MediaPorts,
 }
 
 impl LimitReason {
@@ -85,6 +87,7 @@ impl LimitReason {
             Self::Suspended => "suspended",
             Self::Disabled => "disabled",
             Self::Queue => "queue",
+            Self::MediaPorts => "media_ports",
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The replicated state of the media relay (docs/concepts/internals/media.md).
 //!
-//! It has two writers. The owner of a call decides which addresses and ports the call uses, and
+//! It has two writers. The owner of a call decides which addresses and streams the call uses, and
 //! stores that in [`CallMedia`], as part of the call's record. The node that holds those addresses
 //! relays the packets, and commits what it learns from them as [`MediaState`]. A [`Session`] is
 //! derived from both, and is all that a relay needs to start or resume.
@@ -16,6 +16,9 @@ use crate::{CallId, Cidr, Keyed, Keyspace, LegId, Millis};
 
 /// The maximum number of media descriptions that are relayed per leg. Further ones get port 0.
 pub const MAX_STREAMS: u8 = 4;
+
+/// The port with which a proposal asks apply for a free pair. No record contains it.
+pub const UNASSIGNED_PORT: u16 = 0;
 
 /// The maximum number of [`CallMedia::digits`].
 pub const MAX_DIGITS: usize = 16;
@@ -124,7 +127,8 @@ pub struct LegMedia {
     pub address: IpAddr,
     /// The address in our SDP. It differs from `address` behind a static NAT.
     pub advertised: IpAddr,
-    /// The even RTP port of each media description, in SDP order. RTCP uses the next port.
+    /// The even RTP port of each media description, in SDP order. RTCP uses the next port. Apply
+    /// assigns them: a proposal has [`UNASSIGNED_PORT`] for each new one, and may get fewer.
     pub ports: Vec<u16>,
     /// The settings when the leg was added. `networks` includes the trunk's `sources`.
     pub policy: Arc<MediaPolicy>,
@@ -135,6 +139,12 @@ impl CallMedia {
     #[must_use]
     pub fn leg(&self, id: LegId) -> Option<&LegMedia> {
         self.legs.iter().find(|media| media.leg == id)
+    }
+
+    /// Returns whether some port is [`UNASSIGNED_PORT`].
+    #[must_use]
+    pub fn lacks_ports(&self) -> bool {
+        self.legs.iter().any(|leg| leg.ports.contains(&UNASSIGNED_PORT))
     }
 
     /// Returns the local RTP addresses of all streams, including those at [`Self::former`].

@@ -636,8 +636,10 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
         TableChange::Trunks(..) => "trunks",
         TableChange::Suspension(..) => "suspension",
         TableChange::Fraud(..) => "fraud",
+        TableChange::Port(..) => "port",
     };
     let changes = table.take_changes().into_iter().filter_map(|(_, change)| change);
+    let changes = changes.chain([TableChange::Port(addr(20_000), 7)]);
     changes.map(|change| (name(&change), change)).collect()
 }
 
@@ -665,6 +667,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
                     change,
                     attempts: Some(attempts()),
                     media: Some(media::call_media()),
+                    ports: Some(16_384..=32_767),
                 }),
             )
         })
@@ -771,8 +774,11 @@ pub(crate) fn replies() -> Vec<Reply> {
         Reply::Ended(CdrId { index: 5, position: 6 }),
         Reply::Count(7),
         Reply::At(7),
-        Reply::Admitted(permit),
-        Reply::Reserved(balance::funds(), None),
+        Reply::from(holdline_model::CallGrant {
+            permit: Some(permit),
+            funds: Some(balance::funds()),
+            media: Some(media::call_media()),
+        }),
         Reply::Limited(rejection),
         Reply::Leased(grant),
         Reply::Node(NodeId(4)),

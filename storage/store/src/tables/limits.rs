@@ -12,10 +12,12 @@
 //! | `0x06` | tenant, 0, user | a suspension |
 //! | `0x07` | tenant | an account |
 //! | `0x08` | rule, 0, tenant, 0, user | a fraud counter |
+//! | `0x09` | address and port, as text | when a pair of media ports was last freed |
 //! | `0x20` | | the tenants that exist |
 //!
 //! The whole table is also held decoded in memory, because every admission reads it. The counts for
-//! concurrent call limits are rebuilt from the call records when the table is loaded.
+//! concurrent call limits, and the media ports in use, are rebuilt from the call records when the
+//! table is loaded.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -47,6 +49,7 @@ pub(super) fn key(group: GroupId, record: &LimitRecord) -> Vec<u8> {
         }
         LimitRecord::Account(tenant) => [&*key.u8(7), tenant.as_bytes()].concat(),
         LimitRecord::Tenants => key.u8(0x20).to_vec(),
+        LimitRecord::Port(socket) => [&*key.u8(9), socket.to_string().as_bytes()].concat(),
         LimitRecord::Trunks => key.u8(5).to_vec(),
         LimitRecord::Suspension(customer) => [key.u8(6).to_vec(), customer_key(customer)].concat(),
         LimitRecord::Fraud(FraudKey { rule, customer }) => {
