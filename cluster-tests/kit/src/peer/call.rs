@@ -16,7 +16,7 @@ use super::message::{UaMessage, UaMethod};
 use super::plan::{CalleeScript, CallerPlan, InDialog, PlannedRequest, Trigger, When};
 use super::resend::Time;
 use super::server::Server;
-use super::syntax::{audio_address, origin, streams};
+use super::syntax::{SUITE, audio_address, origin, sdes, streams};
 
 /// How long the dialog must have been idle before a BYE, so that the BYE cannot overtake an ACK.
 const QUIET: Duration = Duration::from_millis(500);
@@ -334,21 +334,26 @@ impl<T: Time> Call<T> {
         }
     }
 
-    /// Returns a session description. Each one after the initial INVITE's has a new version (RFC
-    /// 3264 section 8).
-    pub(super) fn sdp(&mut self, path: &Path, is_initial: bool) -> String {
+    /// Returns the answer to `offer`, or an offer if that is empty. Each description after the initial
+    /// INVITE's has a new version (RFC 3264 section 8).
+    pub(super) fn sdp(&mut self, path: &Path, is_initial: bool, offer: &[u8]) -> String {
         self.sdp_version += u32::from(!is_initial);
         let version = if is_initial { 1 } else { 1 + self.sdp_version };
         let who = if self.is_caller() { "caller" } else { "callee" };
         let ip = path.host.ip();
         let family = if ip.is_ipv4() { "IP4" } else { "IP6" };
         let has_moved = !is_initial && self.in_dialog().is_some_and(|script| script.changes_port);
-        let (Role::Caller(CallerPlan { audio_port, .. })
-        | Role::Callee(CalleeScript { audio_port, .. })) = self.role;
+        let (Role::Caller(CallerPlan { audio_port, sdes_key, .. })
+        | Role::Callee(CalleeScript { audio_port, sdes_key, .. })) = self.role;
         let port = if has_moved { audio_port + 2 } else { audio_port };
+        let tag = if offer.is_empty() { Some("1") } else { sdes(offer).map(|(tag, _)| tag) };
+        let (profile, crypto) = match tag.zip(sdes_key) {
+            Some((tag, key)) => ("SAVP", format!("a=crypto:{tag} {SUITE} inline:{key}\r\n")),
+            None => ("AVP", String::new()),
+        };
         format!(
             "v=0\r\no={who} 1 {version} IN {family} {ip}\r\ns=-\r\nc=IN {family} {ip}\r\nt=0 0\r\n\
-             m=audio {port} RTP/AVP 0\r\na=rtpmap:0 PCMU/8000\r\n"
+             m=audio {port} RTP/{profile} 0\r\na=rtpmap:0 PCMU/8000\r\n{crypto}"
         )
     }
 }

@@ -86,7 +86,7 @@ impl<T: Time> Call<T> {
             Flavor::Plain => draft.line("Allow", "INVITE, ACK, BYE, CANCEL, OPTIONS"),
             Flavor::Rfc | Flavor::Proxied | Flavor::Sipp => draft.line("Supported", "100rel"),
         };
-        let offer = (!plan.late_offer).then(|| self.sdp(path, true));
+        let offer = (!plan.late_offer).then(|| self.sdp(path, true, &[]));
         let method = if self.clients.is_empty() { UaMethod::Invite } else { COPY };
         self.start(cx, method, to, &draft.line(MARKER, &plan.number).end(offer.as_deref()));
     }
@@ -119,7 +119,7 @@ impl<T: Time> Call<T> {
     }
 
     pub(super) fn send_planned(&mut self, cx: &mut Cx<'_, T>, planned: PlannedRequest) {
-        let offer = planned.has_offer.then(|| self.sdp(cx.path, false));
+        let offer = planned.has_offer.then(|| self.sdp(cx.path, false, &[]));
         let marker =
             format!("{}-{}", cx.path.host.ip().to_string().replace('.', "-"), self.clients.len());
         let contact = format!("<{}>", cx.path.contact(&self.user()));
@@ -197,7 +197,8 @@ impl<T: Time> Call<T> {
         };
         let ack = dialog.request(UaMethod::Ack, client.request.cseq().0, &cx.ids.branch(), cx.path);
         let Some((to, draft)) = ack else { return cx.anomaly(Anomaly::Unanswered(UaMethod::Ack)) };
-        let answer = (!client.request.has_sdp()).then(|| self.sdp(cx.path, is_initial));
+        let offer = self.media.remote.last().cloned().unwrap_or_default();
+        let answer = (!client.request.has_sdp()).then(|| self.sdp(cx.path, is_initial, &offer));
         let ack = draft.end(answer.as_deref());
         self.media.agree(answer.unwrap_or_default().as_bytes(), &Bytes::new());
         cx.send(to, &ack, ACK, false);

@@ -29,7 +29,7 @@ pub use ledger::{Anomaly, Entry, Kind, Ledger, LedgerEvent, Stray, UaRole, Way};
 pub use message::{Draft, Malformed, UaMessage, UaMethod, UaStartLine};
 pub use plan::{CalleeScript, CallerPlan, InDialog, Last, Order, PlannedRequest, Trigger, When};
 pub use resend::Time;
-pub use syntax::audio_address;
+pub use syntax::{audio_address, sdes};
 
 /// A header that the switch must relay unchanged. It identifies a request on every leg.
 pub const MARKER: &str = "X-Holdline-Test";

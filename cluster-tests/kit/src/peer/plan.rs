@@ -54,6 +54,8 @@ pub struct CallerPlan {
     pub in_dialog: Option<InDialog>,
     /// The RTP port in its SDP.
     pub audio_port: u16,
+    /// Its SRTP master key and salt in Base64, which it offers, and uses to answer an offer of SRTP.
+    pub sdes_key: Option<&'static str>,
 }
 
 impl CallerPlan {
@@ -72,6 +74,7 @@ impl CallerPlan {
             duplicate_to: None,
             in_dialog: None,
             audio_port: AUDIO_PORT,
+            sdes_key: None,
         }
     }
 
@@ -109,6 +112,8 @@ pub struct CalleeScript {
     pub in_dialog: Option<InDialog>,
     /// The RTP port in its SDP.
     pub audio_port: u16,
+    /// Its SRTP master key and salt in Base64, which it offers, and uses to answer an offer of SRTP.
+    pub sdes_key: Option<&'static str>,
 }
 
 /// What a peer does in an established call.
@@ -175,6 +180,7 @@ impl CalleeScript {
             headers: &[],
             in_dialog: None,
             audio_port: AUDIO_PORT,
+            sdes_key: None,
         }
     }
 

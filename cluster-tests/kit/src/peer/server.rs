@@ -138,7 +138,8 @@ impl<T: Time> Call<T> {
             has_sdp |= status == 183;
             self.is_confirmed = (200..300).contains(&status);
         }
-        let sdp = has_sdp.then(|| self.sdp(path, is_initial));
+        let offer = self.servers[index].request.body.clone();
+        let sdp = has_sdp.then(|| self.sdp(path, is_initial, &offer));
         let server = &mut self.servers[index];
         if (200..300).contains(&status)
             && (is_invite || server.request.cseq().1 == UaMethod::Update)

@@ -91,6 +91,21 @@ pub fn audio_address(sdp: &[u8]) -> Option<SocketAddr> {
     Some(SocketAddr::new(word("c=", 2)?.parse().ok()?, word("m=audio ", 1)?.parse().ok()?))
 }
 
+/// The only SRTP crypto suite that the peers support (RFC 4568 section 6.2).
+pub(super) const SUITE: &str = "AES_CM_128_HMAC_SHA1_80";
+
+/// Returns the tag and the key in Base64 for `AES_CM_128_HMAC_SHA1_80`, if a session description
+/// requires SRTP.
+#[must_use]
+pub fn sdes(sdp: &[u8]) -> Option<(&str, &str)> {
+    let text = std::str::from_utf8(sdp).ok().filter(|text| text.contains(" RTP/SAVP "))?;
+    text.lines().find_map(|line| {
+        let (tag, rest) = line.strip_prefix("a=crypto:")?.split_once(' ')?;
+        let parameters = rest.strip_prefix(SUITE)?.strip_prefix(" inline:")?;
+        Some((tag, parameters.split(['|', ' ']).next()?))
+    })
+}
+
 /// Returns the lines of a session description other than its origin and the switch's hold.
 pub(crate) fn streams(sdp: &[u8]) -> Vec<&[u8]> {
     let is_kept = |line: &&[u8]| !line.starts_with(b"o=") && !line.starts_with(b"a=inactive");
@@ -132,6 +147,14 @@ mod tests {
         assert_eq!(address("sip:a@127.0.0.1;lr"), "127.0.0.1:5060".parse().ok());
         assert_eq!(address("sip:[::1]:5070;lr"), "[::1]:5070".parse().ok());
         assert_eq!(sent_by("SIP/2.0/UDP 127.0.0.1:77;branch=1"), "127.0.0.1:77".parse().ok());
+    }
+
+    #[test]
+    fn finds_the_key_of_the_supported_suite_only_if_srtp_is_required() {
+        let sdp = "m=audio 4000 RTP/SAVP 0\r\na=crypto:1 AEAD_AES_128_GCM inline:other\r\n\
+                   a=crypto:2 AES_CM_128_HMAC_SHA1_80 inline:key|2^31\r\n";
+        assert_eq!(sdes(sdp.as_bytes()), Some(("2", "key")));
+        assert_eq!(sdes(sdp.replace("SAVP", "AVP").as_bytes()), None);
     }
 
     #[test]
