@@ -28,7 +28,7 @@ pub(crate) struct Args {
     /// Systems to compare in `load` and `ramp` [default: all that are installed]
     #[arg(long, value_delimiter = ',')]
     pub(crate) systems: Vec<SystemKind>,
-    /// Interleaved repetitions [default: load and billing 5; transports, traces, events, media, scale and store 3; join 1]
+    /// Interleaved repetitions [default: load and billing 5; transports, traces, events, media, workers, scale and store 3; sizing 2; join 1]
     #[arg(long, value_parser = value_parser!(u32).range(1..=100))]
     pub(crate) runs: Option<u32>,
     /// Length of each run in seconds [default: 6 to 15, depending on the scenario; soak 3600]
@@ -65,11 +65,12 @@ pub(crate) struct Args {
     /// Numbers, and prefixes, in `scale` [default: 1000000]
     #[arg(long, value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub(crate) entries: Option<u32>,
-    /// Times that `takeover` kills a follower, and then the leader [default: 5]
+    /// Times that `takeover` kills a follower, and then the leader [default: 5], and that `gaps` kills a
+    /// follower with each number of calls [default: 3]
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     pub(crate) kills: Option<u32>,
-    /// Active calls at each kill in `takeover` [default: 100], and calls with RTP in `media`
-    /// [default: 200] and `soak` [default: 20]
+    /// Active calls at each kill in `takeover` [default: 100] and `gaps` [default: 1000], and calls with
+    /// RTP in `media` [default: 200], `sizing` and `workers` [default: 300], and `soak` [default: 20]
     #[arg(long, value_parser = value_parser!(u32).range(1..=1000))]
     pub(crate) calls: Option<u32>,
     /// Concurrent writers in `store` [default: 1,16,64,256]
@@ -118,6 +119,12 @@ pub(crate) enum Scenario {
     Join,
     /// CPU time per relayed RTP packet, for Holdline and rtpengine
     Media,
+    /// Relayed calls per core, with plain RTP and with SRTP
+    Sizing,
+    /// Throughput of the relay with two workers and with one
+    Workers,
+    /// Audio gap at a takeover, with and without many silent relayed calls
+    Gaps,
     /// Throughput and latency of Raft and storage alone, without SIP
     Store,
     /// Whether memory, descriptors and disk usage stay flat with rating, events and the relay

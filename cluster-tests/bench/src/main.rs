@@ -1,13 +1,14 @@
 //! The benchmark runner, started by `make bench`.
 //!
 //! It runs the selected [`scenario`]s, writes one JSON [`report`] and prints the same data as tables.
-//! There are no performance thresholds. The exit status is 1 if a scenario could not be completed or
-//! if Holdline lost calls that it should have served, because the measurements are then misleading.
-//! It is also 1 if resource usage keeps growing in `soak`.
+//! The exit status is 1 if a scenario could not be completed or if Holdline lost calls that it should
+//! have served, because the measurements are then misleading. It is also 1 if resource usage keeps
+//! growing in `soak`, or if the media relay misses one of its limits.
 
 mod args;
 mod kamailio;
 mod machine;
+mod phones;
 mod probe;
 mod procfs;
 mod report;

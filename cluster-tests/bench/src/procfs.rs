@@ -3,6 +3,7 @@
 use std::fs;
 use std::ops::Sub;
 use std::process::Command;
+use std::str::FromStr;
 
 use holdline_cluster_tests::cluster::{RPC_PORT, Site};
 
@@ -23,8 +24,8 @@ impl Usage {
     pub(crate) fn of(pids: &[u32]) -> Self {
         let mut sum = Self::default();
         for pid in pids {
-            sum.user_s += stat(*pid, 14).unwrap_or(0.0) / ticks_per_second();
-            sum.system_s += stat(*pid, 15).unwrap_or(0.0) / ticks_per_second();
+            sum.user_s += stat::<f64>(*pid, 14).unwrap_or(0.0) / ticks_per_second();
+            sum.system_s += stat::<f64>(*pid, 15).unwrap_or(0.0) / ticks_per_second();
             sum.disk_bytes += field(&format!("/proc/{pid}/io"), "write_bytes:").unwrap_or(0.0);
         }
         sum
@@ -67,7 +68,7 @@ pub(crate) fn with_children(parent: u32) -> Vec<u32> {
 fn processes_with(number: usize, value: u32) -> Vec<u32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    pids.filter(|pid| stat(*pid, number) == Some(f64::from(value))).collect()
+    pids.filter(|pid| stat::<u32>(*pid, number) == Some(value)).collect()
 }
 
 /// Returns the non-idle CPU seconds of the whole machine since boot.
@@ -108,8 +109,13 @@ pub(crate) fn field(path: &str, key: &str) -> Option<f64> {
     rest.split_whitespace().next()?.parse().ok()
 }
 
+/// Returns whether a process is running or waits for a CPU.
+pub(crate) fn is_runnable(pid: u32) -> bool {
+    stat::<char>(pid, 3) == Some('R')
+}
+
 /// Returns a field of `/proc/PID/stat`, numbered as in proc(5).
-fn stat(pid: u32, number: usize) -> Option<f64> {
+fn stat<T: FromStr>(pid: u32, number: usize) -> Option<T> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // Field 2 is the command name in parentheses, and may contain spaces.
     text.rsplit_once(')')?.1.split_whitespace().nth(number - 3)?.parse().ok()

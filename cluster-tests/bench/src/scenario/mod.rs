@@ -8,6 +8,7 @@ mod active;
 mod billing;
 mod events;
 mod export;
+mod gaps;
 mod join;
 mod load;
 mod media;
@@ -42,7 +43,10 @@ impl Scenario {
             Self::Overload => overload::run(args, recorder).await,
             Self::Takeover => takeover::run(args, recorder).await,
             Self::Join => join::run(args, recorder).await,
-            Self::Media => media::run(args, recorder).await,
+            Self::Media => media::compare(args, recorder).await,
+            Self::Sizing => media::sizing(args, recorder).await,
+            Self::Workers => media::workers(args, recorder).await,
+            Self::Gaps => gaps::run(args, recorder).await,
             Self::Store => store::run(args, recorder).await,
             Self::Soak => soak::run(args, recorder).await,
         }

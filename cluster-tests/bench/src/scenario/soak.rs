@@ -20,9 +20,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::media::{self, Phones};
 use super::{Recorder, billing, events};
 use crate::args::Args;
+use crate::phones::{Phones, start_agents};
 use crate::procfs;
 use crate::report::Sample;
 use crate::rig::{Load, Rig, SIPP_GRACE};
@@ -59,7 +59,7 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
     tasks.spawn(events::follow(events::connect(&admin).await?, to_stream));
     let mut rig = Rig::around(system, load).await?;
     let mut phones = Phones::bind(rig.system.site())?;
-    let agents = media::start_agents(rig.system.site()).await?;
+    let agents = start_agents(rig.system.site())?;
     let mut listeners = [("webhook", posted, 0), ("stream", streamed, 0)];
     let mut count_events = || {
         listeners.each_mut().map(|(name, arrived, completed)| {
