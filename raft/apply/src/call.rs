@@ -293,6 +293,7 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
                     && at < known + attempt.targets.len(),
             )
             .or_else(|| targets_out_of_bounds(known, &attempt.targets))
+            .or_else(|| targets_out_of_bounds(0, std::slice::from_ref(attempt.renewed.as_deref()?)))
             .or_else(|| size(&attempt.best.as_ref()?.response))
         }
         CallChange::Redial(targets) => {

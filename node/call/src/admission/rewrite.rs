@@ -325,7 +325,7 @@ pub(super) fn items(value: &[u8]) -> impl Iterator<Item = String> {
 
 /// Returns an identity with the given number and host, or `None` if it does not parse. A numeric
 /// display name that could contradict the number is removed, because phones show it.
-fn rewritten(identity: &str, number: &str, host: Option<&str>) -> Option<String> {
+pub(super) fn rewritten(identity: &str, number: &str, host: Option<&str>) -> Option<String> {
     let address = Address::parse(identity.as_bytes()).ok()?;
     let is_other = number != Routing::number(address.uri);
     let mut uri = if is_other { with_number(address.uri, number) } else { address.uri.to_owned() };

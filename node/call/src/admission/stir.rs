@@ -3,8 +3,8 @@
 //! This runs after all rules, on the numbers as they leave. Like the rules, it writes its edits into
 //! the [`Target`].
 //!
-//! Invariant: an Identity header is created once and committed with its target. ECDSA signatures are
-//! random, so a successor could not create the same one again.
+//! Invariant: an Identity header and its Date are committed with their target before they are sent.
+//! ECDSA signatures are random, so a successor could not create the same one again.
 
 use holdline_leg::header_policy::is_named;
 use holdline_model::{
@@ -12,16 +12,16 @@ use holdline_model::{
     Side, StirResult, Target, Trust, Verification,
 };
 use holdline_routing::{Routing, ScreenedCall, Steps, Trunk, VerifyPolicy};
-use holdline_sip::message::{Message, Method};
+use holdline_sip::message::{HeaderName, Message, Method};
 
-use super::rewrite::{DraftInvite, HeaderEdits, items};
+use super::rewrite::{DraftInvite, HeaderEdits, items, rewritten};
 use super::transfer::uri_of;
 use super::{Caller, Router};
 use crate::Event;
 use crate::caller_id::ASSERTING;
 use crate::controller::Outbox;
 use crate::environment::Environment;
-use crate::stir::passport::{Claims, Kind, Passports};
+use crate::stir::passport::{Claims, Kind, Passport, Passports};
 use crate::stir::{number, verify, verstat};
 
 /// Edits the targets of one call. See [`Router`] for the fields.
@@ -51,7 +51,7 @@ pub(super) struct StirCall<'a> {
     /// Targets with the same claims share a signature, so failover targets cost no more CPU.
     signed: Vec<(Claims, Option<String>)>,
     /// The previous signed target, before and after. The next one usually needs the same edits.
-    previous: Option<(SigningInput, HeaderEdits)>,
+    previous: Option<(SigningInput, Target)>,
 }
 
 /// Everything about a target that its signature depends on.
@@ -185,7 +185,7 @@ impl StirEditor<'_> {
         }
     }
 
-    /// Sets `verstat` for a target, and signs its INVITE if its trunk wants that.
+    /// Sets `verstat` and Date for a target, and signs its INVITE if its trunk wants that.
     pub(super) fn target(
         &mut self,
         now: Millis,
@@ -206,7 +206,9 @@ impl StirEditor<'_> {
                 .is_some_and(|trunk| trunk.policy.trust == Trust::Untrusted)
             || self.origin(call).is_some_and(is_customer)
             || self.verification.is_some();
-        if !signs && !stamps {
+        let is_signed = call.invite.header(HeaderName::Identity).is_some()
+            || added_identities(&target).next().is_some();
+        if !signs && !stamps && !is_signed {
             return target;
         }
         let from = target.from.clone().unwrap_or_else(|| call.caller_id.to_owned());
@@ -214,6 +216,9 @@ impl StirEditor<'_> {
         let mut draft = DraftInvite { invite: call.invite, target, from, to };
         if stamps {
             self.stamp(call, &mut draft);
+        }
+        if is_signed {
+            date_others_signature(&mut draft);
         }
         if signs {
             self.sign_like_previous(now, call, &mut draft);
@@ -273,19 +278,22 @@ impl StirEditor<'_> {
         call: &mut StirCall<'_>,
         draft: &mut DraftInvite<'_>,
     ) {
-        let edits = |target: &Target| (target.fields.clone(), target.removed_fields.clone());
+        let edits = (draft.target.fields.clone(), draft.target.removed_fields.clone());
         let trunk = self.env.routing.trunk(&draft.target.trunk);
         let default = trunk.and_then(|trunk| trunk.policy.outbound.default_caller_id.clone());
         let called = Routing::number(&draft.target.uri);
         let numbers = [draft.from.clone(), draft.to.clone(), called, default.unwrap_or_default()];
-        let input = SigningInput { numbers, edits: edits(&draft.target) };
+        let input = SigningInput { numbers, edits };
         match &call.previous {
             Some((previous, result)) if *previous == input && !self.steps.is_recording() => {
-                (draft.target.fields, draft.target.removed_fields) = result.clone();
+                draft.target.fields.clone_from(&result.fields);
+                draft.target.removed_fields.clone_from(&result.removed_fields);
+                draft.target.to.clone_from(&result.to);
+                draft.target.signature = result.signature;
             }
             Some(_) | None => {
                 self.sign(now, call, draft);
-                call.previous = Some((input, edits(&draft.target)));
+                call.previous = Some((input, draft.target.clone()));
             }
         }
     }
@@ -296,10 +304,7 @@ impl StirEditor<'_> {
         let Some(claims) = self.claims(utc, call, draft) else {
             return self.steps.record(|| format!("trunk \"{trunk}\": no signature is added"));
         };
-        let kind = match claims.kind {
-            Kind::Shaken { attest, .. } => attest.as_str(),
-            Kind::Base | Kind::Div(_) => "div",
-        };
+        let kind = claims.kind.label();
         self.steps.record(|| {
             let orig = &claims.orig;
             let dest = claims.dest.join(", ");
@@ -316,14 +321,9 @@ impl StirEditor<'_> {
             call.signed.push((claims.clone(), identity.clone()));
             identity
         });
-        let Some(identity) = identity else { return };
-        let mut all = values(draft, IDENTITY);
-        // A new assertion of the caller replaces an earlier one, which does not stand.
-        if kind != "div" && Passports::parse(&all).has_base() {
-            all.clear();
+        if let Some(identity) = identity {
+            add_signature(draft, &claims, identity);
         }
-        all.push(identity);
-        draft.set(IDENTITY, all);
     }
 
     /// Returns what to assert, or `None` if the INVITE's own signatures stand or it has no numbers.
@@ -405,11 +405,53 @@ impl StirEditor<'_> {
     }
 }
 
+/// Adds our Identity header, and sets the headers that a verifier compares with its claims.
+fn add_signature(draft: &mut DraftInvite<'_>, claims: &Claims, identity: String) {
+    let is_diversion = matches!(claims.kind, Kind::Div(_));
+    let mut all = values(draft, IDENTITY);
+    // A new assertion of the caller replaces an earlier one, which does not stand.
+    if !is_diversion && Passports::parse(&all).has_base() {
+        all.clear();
+    }
+    // Asterisk and OpenSIPS verify only the first Identity header.
+    let position = if is_diversion { all.len() } else { 0 };
+    all.insert(position, identity);
+    draft.set(IDENTITY, all);
+    draft.target.signature = u8::try_from(position).ok();
+    draft.set(DATE, claims.date().into_iter().collect());
+    // Verifiers compare `dest` with To (ATIS-1000074). A service URN stays there (RFC 6881).
+    let shown = number::in_identity(&draft.to);
+    if let Some(dest) = claims.dest.first().filter(|_| !is_diversion && !shown.contains(':'))
+        && !number::is_public_format_of(&shown, dest)
+        && let Some(to) = rewritten(&draft.to, dest, None)
+    {
+        draft.target.to = Some(to);
+    }
+}
+
+/// Gives an INVITE that someone else has signed the Date of its newest signature. The caller's Date
+/// stays if the signature came with it.
+fn date_others_signature(draft: &mut DraftInvite<'_>) {
+    if added_identities(&draft.target).next().is_none() && !draft.values(DATE).is_empty() {
+        return;
+    }
+    let identities = values(draft, IDENTITY);
+    let passports = identities.iter().filter_map(|value| Passport::parse(value).ok().flatten());
+    let newest = passports.max_by_key(|passport| passport.claims.iat);
+    if let Some(date) = newest.and_then(|passport| passport.claims.date()) {
+        draft.set(DATE, vec![date]);
+    }
+}
+
 /// Returns whether a redirect has supplied the target with a signature for the caller.
 fn is_signed_by_service(target: &Target) -> bool {
+    Passports::parse(added_identities(target)).has_base()
+}
+
+/// Returns the values of the Identity headers that a target adds to the caller's.
+fn added_identities(target: &Target) -> impl Iterator<Item = &str> {
     let fields = target.fields.iter().filter_map(|field| field.split_once(": "));
-    Passports::parse(fields.filter(|field| is_named(field.0, IDENTITY)).map(|field| field.1))
-        .has_base()
+    fields.filter(|(name, _)| is_named(name, IDENTITY)).map(|(_, value)| value)
 }
 
 /// Returns the `verstat` for one identity. Only the signed number itself has passed, and not one that
@@ -431,6 +473,7 @@ fn values(draft: &DraftInvite<'_>, name: &str) -> Vec<String> {
 }
 
 const IDENTITY: &str = "Identity";
+const DATE: &str = "Date";
 const ASSERTED: &str = "P-Asserted-Identity";
 
 /// Bounds the fields that one header adds to a target, whose total a record limits.

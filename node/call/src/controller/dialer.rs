@@ -422,8 +422,7 @@ impl Dialer {
                 fail(cx, Fail::new(attempt, HangupBy::Switch, cause), Some(trigger));
             }
             Some(Redirected::Targets(targets)) if !targets.is_empty() => {
-                let change =
-                    Attempt { index: record.round().end, targets, best: None, cancels: false };
+                let change = Attempt { targets, ..Attempt::new(record.round().end) };
                 cx.propose(CallChange::Attempt(Box::new(change)), Some(trigger));
             }
             Some(Redirected::Forward(Ok(party))) => dial(cx, party, Some(trigger)),
@@ -472,7 +471,7 @@ impl Dialer {
             if let Some(branch) = self.branch(attempt) {
                 branch.report.on_slow(cx, attempt);
             }
-            let change = Attempt { index, targets: Vec::new(), best: None, cancels: true };
+            let change = Attempt { cancels: true, ..Attempt::new(index) };
             return cx
                 .propose(CallChange::Attempt(Box::new(change)), Some(CallEvent::Silent(attempt)));
         }
@@ -812,7 +811,7 @@ pub(super) fn skip_full_target(record: &CallRecord, rejected: CallChange) -> Opt
         // The rejected change did not add its new targets, so the index stays the same.
         let index =
             if full.targets.is_empty() { record.round_from(full.index).end } else { full.index };
-        let next = Attempt { index, targets: Vec::new(), ..*full };
+        let next = Attempt { index, targets: Vec::new(), renewed: None, ..*full };
         (usize::from(index) < record.targets.len()).then(|| CallChange::Attempt(Box::new(next)))
     } else if let CallChange::Dial(mut party) = rejected {
         party.targets =
@@ -891,12 +890,7 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
     if let Some(index) =
         next_round(cx, status, has_responded, is_to_user, &reached).filter(|_| best.status < 600)
     {
-        let change = Attempt {
-            index,
-            targets: Vec::new(),
-            best: is_to_user.then(|| Box::new(best)),
-            cancels: false,
-        };
+        let change = Attempt { best: is_to_user.then(|| Box::new(best)), ..Attempt::new(index) };
         return cx.propose(CallChange::Attempt(Box::new(change)), trigger);
     }
     // The 3xx that created this call, reduced to its untried contacts.
@@ -928,8 +922,7 @@ fn lookup_failed(
     let mut later = (0_u16..).zip(&cx.record.targets).skip(usize::from(attempt) + 1);
     match later.find(|(_, target)| !(has_responded && target.is_lookup)) {
         Some((index, _)) => {
-            let change = Attempt { index, targets: Vec::new(), best: None, cancels: false };
-            cx.propose(CallChange::Attempt(Box::new(change)), trigger);
+            cx.propose(CallChange::Attempt(Box::new(Attempt::new(index))), trigger);
         }
         None => {
             let cause = EndReason::LookupFailed.cause(UNAVAILABLE);

@@ -29,6 +29,7 @@ use super::metering::{self, CallMeter};
 use crate::environment::Environment;
 use crate::media::{self, Planner};
 use crate::rejection::Rejection;
+use crate::stir::passport;
 use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall};
 
 /// The rate at which each end may change a call: 2 per second with a burst of 30.
@@ -656,8 +657,32 @@ impl<'a> Scope<'a> {
         Some(media).filter(|media| next.media.as_deref() != Some(media))
     }
 
-    /// Proposes a change, with the ports that it needs. `trigger` is returned with the commit.
-    pub(super) fn propose(&mut self, change: CallChange, trigger: Option<CallEvent>) {
+    /// Signs the target to which a change moves on again, if its signature has become too old.
+    fn renew_signature(&mut self, change: &mut CallChange) {
+        let record = self.record;
+        if let CallChange::Attempt(attempt) = change {
+            let known = record.targets.get(usize::from(attempt.index));
+            let next = attempt.targets.first().or(known);
+            attempt.renewed = next.and_then(|target| self.renewed(target)).map(Box::new);
+        } else if let CallChange::Redial(targets) = change
+            && let Some(next) = targets.first_mut()
+            && let Some(renewed) = self.renewed(next)
+        {
+            *next = renewed;
+        }
+    }
+
+    fn renewed(&mut self, target: &Target) -> Option<Target> {
+        let utc = self.env.utc_offset.to_utc(self.now);
+        let (renewed, kind) = passport::renewed(self.env.stir.as_deref()?, utc, target)?;
+        self.out.event(Event::Signed { kind, has_key: true });
+        Some(renewed)
+    }
+
+    /// Proposes a change, with the ports and the signature that it needs. `trigger` is returned with
+    /// the commit.
+    pub(super) fn propose(&mut self, mut change: CallChange, trigger: Option<CallEvent>) {
+        self.renew_signature(&mut change);
         let media = self.media_after(&change);
         self.propose_with(change, media, trigger);
     }

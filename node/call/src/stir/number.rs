@@ -33,6 +33,14 @@ pub(crate) fn is_format_of(number: &str, canonical: &str) -> bool {
     is_same(number, canonical) || (is_long && is_part && !number.starts_with('+'))
 }
 
+/// Returns whether a verifier can derive `canonical` from `number`, which is so for the national
+/// and the international format. It cannot remove any other prefix.
+pub(crate) fn is_public_format_of(number: &str, canonical: &str) -> bool {
+    let significant = number.trim_start_matches(['+', '0']);
+    number.strip_prefix("011") == Some(canonical)
+        || (!significant.is_empty() && canonical.ends_with(significant))
+}
+
 /// Returns the canonical form of a number that we send. `known` are the numbers from which rules
 /// may have derived it.
 pub(crate) fn canonical<'a>(number: &'a str, known: &[&'a str]) -> Option<&'a str> {

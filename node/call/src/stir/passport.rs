@@ -3,8 +3,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use holdline_model::{Attestation, Millis};
+use holdline_model::{Attestation, Millis, Target};
 use holdline_routing::StirKeys;
+use jiff::Timestamp;
+use jiff::fmt::rfc2822::DateTimePrinter;
 use serde_json::{Value, json};
 
 use super::number::digits;
@@ -51,7 +53,25 @@ pub(crate) struct Passports {
     pub(crate) malformed: Option<&'static str>,
 }
 
+impl Kind {
+    /// Returns the name used in metrics and route tests: the attestation, or else the type.
+    pub(crate) const fn label(&self) -> &'static str {
+        match self {
+            Self::Shaken { attest, .. } => attest.as_str(),
+            Self::Base => "base",
+            Self::Div(_) => "div",
+        }
+    }
+}
+
 impl Claims {
+    /// Returns the value of the Date header that matches `iat` (RFC 8224 section 6.1, step 3), or
+    /// `None` for a time after the year 9999.
+    pub(crate) fn date(&self) -> Option<String> {
+        let time = Timestamp::from_second(i64::try_from(self.iat).ok()?).ok()?;
+        DateTimePrinter::new().timestamp_to_rfc9110_string(&time).ok()
+    }
+
     /// Returns the value of an Identity header, or `None` if there is no key.
     pub(crate) fn signed(&self, keys: &dyn StirKeys, now: Millis) -> Option<String> {
         let x5u = keys.certificate_url(now)?;
@@ -121,7 +141,7 @@ impl Passport {
             claims: read_claims(ppt, &claims)?,
             x5u: x5u.to_owned(),
             message: message.to_owned(),
-            signature: BASE64.decode(signature).map_err(|_| MALFORMED)?,
+            signature: decoded(signature).ok_or(MALFORMED)?,
         }))
     }
 }
@@ -162,6 +182,35 @@ impl Passports {
     }
 }
 
+/// Returns a target with a new signature and Date, and the [`Kind::label`] of that signature, if our
+/// signature in it is too old to be sent at the UTC time `now`.
+pub(crate) fn renewed(
+    keys: &dyn StirKeys,
+    now: Millis,
+    target: &Target,
+) -> Option<(Target, &'static str)> {
+    let mut identities = target.fields.iter().filter(|field| field.starts_with("Identity: "));
+    let ours = identities.nth(target.signature?.into())?;
+    let old = Passport::parse(ours.strip_prefix("Identity: ")?).ok()??.claims;
+    let iat = now.0 / 1_000;
+    if iat.abs_diff(old.iat) <= RENEW_AFTER_S {
+        return None;
+    }
+    let claims = Claims { iat, ..old };
+    let identity = claims.signed(keys, now)?;
+    let date = claims.date()?;
+    let fields = target.fields.iter().map(|field| {
+        if field == ours {
+            format!("Identity: {identity}")
+        } else if field.starts_with("Date: ") {
+            format!("Date: {date}")
+        } else {
+            field.clone()
+        }
+    });
+    Some((Target { fields: fields.collect(), ..target.clone() }, claims.kind.label()))
+}
+
 /// Separates the URL of `info`, which may contain semicolons, from the other parameters.
 fn split_info(parameters: &str) -> (Option<&str>, String) {
     let parts = parameters.split_once('<').and_then(|(a, rest)| Some((a, rest.split_once('>')?)));
@@ -171,8 +220,13 @@ fn split_info(parameters: &str) -> (Option<&str>, String) {
     }
 }
 
+/// Decodes base64url. RFC 7515 omits the padding, but some signers keep it.
+fn decoded(encoded: &str) -> Option<Vec<u8>> {
+    BASE64.decode(encoded.trim_end_matches('=')).ok()
+}
+
 fn object(encoded: &str) -> Option<Value> {
-    serde_json::from_slice(&BASE64.decode(encoded).ok()?).ok().filter(Value::is_object)
+    serde_json::from_slice(&decoded(encoded)?).ok().filter(Value::is_object)
 }
 
 fn read_claims(ppt: Option<&str>, claims: &Value) -> Result<Claims, &'static str> {
@@ -204,6 +258,10 @@ fn read_claims(ppt: Option<&str>, claims: &Value) -> Result<Claims, &'static str
 }
 
 const MALFORMED: &str = "the Identity header is malformed";
+
+/// The age up to which a signature serves a further target. Asterisk rejects one that is older than
+/// 15 s, and the INVITE may have to be retransmitted.
+const RENEW_AFTER_S: u64 = 5;
 
 /// Further Identity headers are ignored. Each can cost a download and a signature check.
 const MAX_PASSPORTS: usize = 8;

@@ -64,7 +64,7 @@ impl Verifier<'_> {
         }
         let age = |passport: &Passport| now.saturating_sub(passport.claims.iat);
         if age(last) > max_age || used.iter().any(|passport| age(passport) > max_age + RINGING_S) {
-            return Ok(invalid("the signature is stale"));
+            return Ok(stale());
         }
         for Passport { claims, x5u: url, message, signature } in used {
             let number = if let Kind::Div(from) = &claims.kind { from } else { &claims.orig };
@@ -129,6 +129,12 @@ pub(crate) fn failed(cause: Cause) -> Verification {
 /// Returns a failure for 438 Invalid Identity Header.
 fn invalid(why: &str) -> Verification {
     failed(Cause { reason: EndReason::NotVerified, status: 438, text: why.into() })
+}
+
+/// Returns a failure for 403 Stale Date (RFC 8224 section 6.2.2).
+fn stale() -> Verification {
+    let text = "the signature is stale".into();
+    failed(Cause { reason: EndReason::NotVerified, status: 403, text })
 }
 
 /// Returns a failure for 428 Use Identity Header.

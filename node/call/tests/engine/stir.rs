@@ -30,6 +30,8 @@ const URL: &str = "https://certs.example/a.pem";
 const ORIG: &str = "12025550100";
 const DEST: &str = "12025550101";
 const NOW_S: u64 = START.0 / 1_000;
+const NOW_DATE: &str = "Thu, 01 Jan 1970 00:16:40 GMT";
+const CALLERS_DATE: &str = "Thu, 01 Jan 1970 00:16:38 GMT";
 
 /// Each signature differs, as with ECDSA. A received one is valid if it is `good`.
 #[derive(Debug, Default)]
@@ -247,6 +249,90 @@ fn one_signature_serves_all_targets_and_a_successor() {
 }
 
 #[test]
+fn a_signed_invite_has_one_date_which_matches_the_signature() {
+    let dated = format!("Date: {CALLERS_DATE}\r\n");
+    let theirs = identity(|_, claims| claims["iat"] = json!(NOW_S - 10));
+    for (is_signing, fields, expected) in [
+        (true, String::new(), vec![NOW_DATE]),
+        (true, dated.clone(), vec![NOW_DATE]),
+        (false, format!("{theirs}{dated}"), vec![CALLERS_DATE]),
+        (false, theirs, vec!["Thu, 01 Jan 1970 00:16:30 GMT"]),
+        (false, identity(|_, claims| claims["iat"] = json!(u64::MAX)), Vec::new()),
+        (false, String::new(), Vec::new()),
+    ] {
+        let (mut world, _) = signing(|trunks| trunks[1].policy.stir.sign = is_signing);
+        let invite = forwarded(&mut world, signed_call("1", &fields));
+        assert_eq!(values(&invite, "Date"), expected, "{fields}");
+    }
+}
+
+/// Lets the first target ring for 20 s and then fail.
+fn fail_late(world: &mut World, first: &Message) {
+    world.receive(target(0), response(first, 180, ""));
+    world.pass(20_000);
+    world.sent();
+    world.receive(target(0), response(first, 503, ""));
+}
+
+#[test]
+fn a_late_failover_is_signed_again_and_a_successor_repeats_that() {
+    let (mut world, keys) = signing(|_| {});
+    let first = forwarded(&mut world, signed_call("1", ""));
+    fail_late(&mut world, &first);
+    let second = world.expect_sent("INVITE > target1");
+    let mut expected = claims(&first);
+    expected[0]["iat"] = json!(NOW_S + 20);
+    assert_eq!(claims(&second.message()), expected);
+    assert_eq!(values(&second.message(), "Date"), ["Thu, 01 Jan 1970 00:17:00 GMT"]);
+    world.skip(7_000);
+    world.take_over();
+    world.pass(5);
+    assert_eq!(world.expect_sent("INVITE > target1"), second);
+    assert_eq!(keys.signatures.load(Ordering::Relaxed), 2);
+}
+
+#[test]
+fn only_our_own_signature_is_renewed() {
+    let (mut world, _) = signing(|trunks| trunks[0].policy.stir.attestation = Some(Attestation::C));
+    let forged = identity(|header, claims| {
+        header["x5u"] = json!("https://certs.example/ours.pem");
+        claims["dest"]["tn"] = json!([ORIG]);
+    });
+    let first = forwarded(&mut world, signed_call("1", &forged));
+    fail_late(&mut world, &first);
+    let [base, div] = &claims(&world.expect_sent("INVITE > target1").message())[..] else {
+        panic!("{first:?}")
+    };
+    assert_eq!((&base["iat"], &div["iat"]), (&json!(NOW_S), &json!(NOW_S + 20)));
+}
+
+#[test]
+fn our_signature_precedes_those_of_other_types() {
+    let (mut world, _) = signing(|_| {});
+    let other_type = identity(|header, _| header["ppt"] = json!("rcd"));
+    let invite = forwarded(&mut world, signed_call("1", &other_type));
+    let [ours, theirs] = &values(&invite, "Identity")[..] else { panic!("{invite:?}") };
+    assert!(ours.ends_with(";ppt=shaken") && other_type.contains(theirs.as_str()));
+}
+
+#[test]
+fn to_has_the_signed_number_in_a_format_that_a_verifier_can_read() {
+    for (strip, prepend, to) in [
+        (0, "", "+12025550101"),
+        (2, "", "2025550101"),
+        (1, "011", "01112025550101"),
+        (1, "77", DEST),
+    ] {
+        let edit = NumberEdit::Splice { strip, prepend: prepend.into() };
+        let rule = NumberRule { prefix: String::new(), edit };
+        let (mut world, _) = signing(|trunks| trunks[1].policy.outbound.callee = vec![rule]);
+        let invite = forwarded(&mut world, signed_call("1", ""));
+        assert_eq!(claims(&invite)[0]["dest"]["tn"][0], DEST);
+        assert_eq!(Routing::number(invite.to().uri), to);
+    }
+}
+
+#[test]
 fn an_invite_that_the_signature_makes_large_uses_tcp() {
     for (signs, transport) in [(false, Transport::Udp), (true, Transport::Tcp)] {
         let (mut world, _) = signing(|trunks| trunks[1].policy.stir.sign = signs);
@@ -458,9 +544,8 @@ fn verstat_is_relayed_only_from_a_carrier_or_a_trunk_that_is_marked_as_trusted()
 
 #[test]
 fn invalid_passports_get_438_without_a_download() {
-    let edits: [fn(&mut Value, &mut Value); 11] = [
+    let edits: [fn(&mut Value, &mut Value); 10] = [
         |_, claims| claims["iat"] = json!(NOW_S + 61),
-        |_, claims| claims["iat"] = json!(NOW_S - 61),
         |_, claims| claims["iat"] = json!(u64::MAX),
         |_, claims| claims["attest"] = json!("Z"),
         |_, claims| claims["origid"] = Value::Null,
@@ -479,6 +564,22 @@ fn invalid_passports_get_438_without_a_download() {
         assert_eq!(status(&mut world, signed_call("1", &fields)), 438, "{fields}");
         assert!(world.requests.is_empty());
         assert!(world.cdr().cause.text.starts_with("STIR/SHAKEN verification failed: the "));
+    }
+}
+
+#[test]
+fn a_stale_signature_gets_403_and_the_forms_of_other_signers_pass() {
+    let with = |parameters: &str| valid().replace(">\r\n", &format!(">{parameters}\r\n"));
+    for (fields, expected) in [
+        (identity(|_, claims| claims["iat"] = json!(NOW_S - 61)), 403),
+        (with(";alg=ES256;ppt=\"shaken\""), 0),
+        (with(" ; ppt = shaken ; ALG=ES256"), 0),
+        (valid().replace(";info", "==;info"), 0),
+        (valid().replace("Identity:", "y:"), 0),
+        (identity(|_, claims| claims["orig"]["tn"] = json!(format!("+{ORIG}"))), 0),
+    ] {
+        let (mut world, _) = verifying(VerifyPolicy::Require);
+        assert_eq!(status(&mut world, signed_call("1", &fields)), expected, "{fields}");
     }
 }
 
@@ -626,6 +727,7 @@ fn a_signing_service_supplies_headers_in_its_redirect() {
         world.receive(target(0), redirect);
         let invite = world.expect_sent("INVITE > target1").message();
         assert_eq!(values(&invite, "Identity"), [value], "it replaces the caller's, and ours");
+        assert_eq!(values(&invite, "Date"), [NOW_DATE]);
         assert_eq!(values(&invite, "X-Custom"), [custom]);
         assert_eq!(invite.call_id(), first.call_id());
         assert!(

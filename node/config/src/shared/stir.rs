@@ -71,7 +71,7 @@ pub(super) fn read_trunk(table: &Table<'_>) -> Option<TrunkStir> {
         /// Sign calls to the trunk. This needs `stir.key`.
         sign: ty::boolean(), or(false);
         /// Verify calls from the trunk. `pass` lets every call continue with its result,
-        /// `reject_failed` rejects failures with 436, 437 or 438, and `require` also rejects
+        /// `reject_failed` rejects failures with 403, 436, 437 or 438, and `require` also rejects
         /// unsigned calls with 428. Emergency calls always continue. This needs `stir.roots`.
         verify: ty::choice(policies), or(VerifyPolicy::Off);
         /// The strongest attestation with which calls from the trunk are signed. With `A`, a call

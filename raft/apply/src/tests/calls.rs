@@ -39,12 +39,7 @@ pub(super) fn answer() -> CallChange {
 }
 
 pub(super) fn attempt(index: u16) -> CallChange {
-    CallChange::Attempt(Box::new(Attempt {
-        index,
-        targets: Vec::new(),
-        best: None,
-        cancels: false,
-    }))
+    CallChange::Attempt(Box::new(Attempt::new(index)))
 }
 
 pub(super) fn end(by: HangupBy) -> CallChange {

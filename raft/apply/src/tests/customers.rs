@@ -341,8 +341,7 @@ fn the_cps_of_a_trunk_also_holds_for_calls_that_fail_over_to_it() {
     let mut world = World::new(|limits| limits.trunks = [("out-2".into(), cps(1))].into());
     let targets = Vec::new();
     let best = None;
-    let failover =
-        CallChange::Attempt(Box::new(Attempt { index: 1, targets, best, cancels: false }));
+    let failover = CallChange::Attempt(Box::new(Attempt { targets, best, ..Attempt::new(1) }));
     let [first, second] = [(); 2].map(|()| world.call(plain).expect("admitted"));
     assert_eq!(world.next(first, failover.clone()), Ok(()));
     assert_eq!(world.next(second, failover), rejected("503 trunk.cps"));
@@ -376,7 +375,7 @@ fn a_suspension_stops_calls_and_transfers_until_it_is_ended() {
 #[test]
 fn a_ringing_call_of_a_suspended_tenant_does_not_fail_over() {
     let mut world = World::new(|_| {});
-    let attempt = Attempt { index: 1, targets: Vec::new(), best: None, cancels: false };
+    let attempt = Attempt::new(1);
     let failover = CallChange::Attempt(Box::new(attempt));
     let ordinary = world.call(plain).expect("admitted");
     let urgent = world.call(emergency).expect("admitted");

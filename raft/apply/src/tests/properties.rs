@@ -64,7 +64,7 @@ fn dialing() -> impl Strategy<Value = CallChange> {
         (select(&Side::BOTH[..]), targets())
             .prop_map(|(side, to)| CallChange::Dial(party(side, to))),
         (index(), targets()).prop_map(|(index, targets)| {
-            CallChange::Attempt(Box::new(Attempt { index, targets, best: None, cancels: false }))
+            CallChange::Attempt(Box::new(Attempt { targets, ..Attempt::new(index) }))
         }),
         index().prop_map(|attempt| {
             CallChange::BranchFailed(Box::new(BranchFailed {

@@ -169,6 +169,9 @@ impl CallRecord {
             self.targets.truncate(at);
         }
         self.targets.splice(at..at, change.targets.iter().cloned());
+        if let Some((target, renewed)) = self.targets.get_mut(at).zip(change.renewed.as_deref()) {
+            target.clone_from(renewed);
+        }
         self.best = change.best.clone().or(self.best.take());
         if change.cancels {
             self.cancel_pending();

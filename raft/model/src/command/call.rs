@@ -368,6 +368,16 @@ pub struct Attempt {
     pub best: Option<Box<BranchFailure>>,
     /// Whether the previous round is still proceeding, and so needs a CANCEL.
     pub cancels: bool,
+    /// Replaces the first target of the new round, whose signature has become too old to send.
+    pub renewed: Option<Box<Target>>,
+}
+
+impl Attempt {
+    /// Returns the change that only moves on to the round at `index`.
+    #[must_use]
+    pub const fn new(index: u16) -> Self {
+        Self { index, targets: Vec::new(), best: None, cancels: false, renewed: None }
+    }
 }
 
 /// The new address of a target that was asleep.

@@ -403,6 +403,9 @@ pub struct Target {
     pub fields: AddedFields,
     /// Header fields of the caller's INVITE that are not relayed: a name, or a prefix ending in `*`.
     pub removed_fields: Vec<String>,
+    /// The position of our own signature among the Identity headers in `fields`. No other may be
+    /// renewed, whatever certificate it names.
+    pub signature: Option<u8>,
     /// The value of From, without a tag, if header manipulation replaces it.
     pub from: Option<String>,
     /// The value of To, if header manipulation replaces it.
@@ -437,6 +440,7 @@ impl Target {
             routes: Vec::new(),
             fields: AddedFields::default(),
             removed_fields: Vec::new(),
+            signature: None,
             device: None,
             user: None,
             from: None,

@@ -158,7 +158,7 @@ end_reasons! {
     CallerIdNotAllowed = "caller_id_not_allowed", "caller ID not allowed: <number from trunk>";
     /// None of the route's trunks may present this caller ID (status 403).
     NoTrunkForCallerId = "no_trunk_for_caller_id", "no trunk of the route allows caller ID <number>";
-    /// The inbound trunk's `stir.verify` rejected the call (status 428, 436, 437 or 438).
+    /// The inbound trunk's `stir.verify` rejected the call (status 403, 428, 436, 437 or 438).
     NotVerified = "not_verified", "STIR/SHAKEN verification failed: <cause>";
     /// The header fields added by header rules exceed the size limit (status 513).
     HeadersTooLarge = "headers_too_large", "headers added by rules are too large";

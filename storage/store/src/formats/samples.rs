@@ -243,6 +243,7 @@ pub(crate) fn target() -> Target {
         routes: vec!["<sip:p;lr>".to_owned()],
         fields: vec!["X-A: b".to_owned()].into(),
         removed_fields: vec!["X-B*".to_owned()],
+        signature: Some(1),
         device: Some(3),
         user: Some(aor()),
         from: Some("<sip:c@h>".to_owned()),

@@ -85,7 +85,13 @@ fn fail() -> Fail {
 }
 
 fn attempt() -> Attempt {
-    Attempt { index: 1, targets: vec![target()], best: Some(Box::new(best())), cancels: true }
+    Attempt {
+        index: 1,
+        targets: vec![target()],
+        best: Some(Box::new(best())),
+        cancels: true,
+        renewed: Some(Box::new(target())),
+    }
 }
 
 const fn early(response: Bytes) -> Early {
