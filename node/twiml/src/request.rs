@@ -22,6 +22,7 @@ pub fn fetch_fields(fetch: &Fetch) -> Vec<(String, String)> {
         let duration =
             is_bridged.then(|| ("DialCallDuration", seconds(dialed.duration).to_string()));
         let always = [
+            ("DialCallSid", twilio::dial_call_sid(fetch.call, fetch.number)),
             ("DialCallStatus", dialed.status.as_str().to_owned()),
             ("DialSipResponseCode", dialed.sip_status.to_string()),
             ("DialBridged", is_bridged.to_string()),

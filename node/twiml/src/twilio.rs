@@ -50,6 +50,12 @@ pub fn call_sid(call: CallId) -> String {
     format!("CA{call}{PADDING}")
 }
 
+/// Returns the SID of the party whose outcome a call's request with this number reports. Requests
+/// are numbered from 1, so it differs from the [`call_sid`].
+pub(crate) fn dial_call_sid(call: CallId, request: u16) -> String {
+    format!("CA{call}{request:012x}")
+}
+
 /// The inverse of [`call_sid`].
 #[must_use]
 pub fn parse_call_sid(sid: &str) -> Option<CallId> {

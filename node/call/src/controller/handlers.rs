@@ -1105,6 +1105,7 @@ impl Handlers {
             return false;
         }
         if cx.is_finished() {
+            self.script.fetch(cx);
             return hangup::release_holds(cx);
         }
         if let Some((leg, request)) = self.reinvites.release(cx, &self.relay, &self.bridge) {

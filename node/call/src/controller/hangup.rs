@@ -1,5 +1,6 @@
 //! Ends calls and releases their legs (RFC 3261 section 15). A tombstone repeats earlier responses
-//! to late messages, and proposes only the outcomes of the targets that it has canceled.
+//! to late messages, and proposes only the outcomes of the targets that it has canceled and of its
+//! script's last request.
 
 use holdline_leg::reply::{q850_of, status_of};
 use holdline_leg::{Content, RequestKind, Served};

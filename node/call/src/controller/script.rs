@@ -83,7 +83,7 @@ impl Interpreter {
                 on_fetched(cx, script.fetches, Err("no response in time".to_owned()));
             }
             ScriptStep::Fetching { .. } => {
-                self.fetch(cx, script.fetches);
+                self.fetch(cx);
                 return false;
             }
             ScriptStep::Routing(_) => {
@@ -109,11 +109,14 @@ impl Interpreter {
         true
     }
 
-    /// Sends the request with this number, unless this owner has done so.
-    fn fetch(&mut self, cx: &mut Scope<'_>, number: u16) {
-        let is_sent = self.fetching.is_some_and(|(sent, _)| sent == number);
+    /// Sends the request that the script waits for, unless this owner has done so.
+    pub(super) fn fetch(&mut self, cx: &mut Scope<'_>) {
         let record = cx.record;
-        let Some(program) = record.program.as_deref().filter(|_| !is_sent) else { return };
+        let Some(program) = record.program.as_deref() else { return };
+        let number = program.script.fetches;
+        if self.fetching.is_some_and(|(sent, _)| sent == number) {
+            return;
+        }
         let Some(fetch) = program.fetch(record.call, record.answer.is_some()) else { return };
         let timeout = fetch.application.timeout;
         self.fetching = Some((number, cx.now + timeout + timeout + FETCH_MARGIN));
@@ -165,7 +168,15 @@ pub(super) fn on_fetched(cx: &mut Scope<'_>, number: u16, result: Result<Vec<Ver
     let is_awaited = |script: &Script| {
         matches!(script.step, ScriptStep::Fetching { .. }) && script.fetches == number
     };
-    if !cx.record.script().is_some_and(is_awaited) || cx.record.cancel.is_some() {
+    if !cx.record.script().is_some_and(is_awaited) || cx.has_expired() {
+        return;
+    }
+    if cx.is_finished() {
+        // No verb can run any more. The commit keeps a successor from repeating the request.
+        let change = CallChange::Script(Box::new(ScriptChange::Fetched(Ok(Vec::new()))));
+        return cx.propose_with(change, None, None);
+    }
+    if cx.record.cancel.is_some() {
         return;
     }
     let checked = result.and_then(|verbs| match Verb::out_of_bounds(&verbs) {

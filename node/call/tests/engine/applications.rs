@@ -451,7 +451,13 @@ fn the_action_gets_the_outcome_and_its_party_joins_by_reinvite() {
     let action = fetch(&mut world);
     let status = CallStatus::Completed;
     let duration = Duration::from_secs(4);
-    let outcome = DialOutcome { status, sip_status: 200, party: BOB.parse().ok(), duration };
+    let outcome = DialOutcome {
+        status,
+        sip_status: 200,
+        party: BOB.parse().ok(),
+        duration,
+        call_status: None,
+    };
     assert_eq!((&action.dialed, action.status), (&Some(outcome), CallStatus::InProgress));
     world.input(Input::MediaTimedOut { call: action.call });
     world.pass(1_000);
@@ -470,6 +476,56 @@ fn the_action_gets_the_outcome_and_its_party_joins_by_reinvite() {
         ]
     );
     assert_eq!(own_cdr(&world).duration_ms, 7_000);
+}
+
+#[test]
+fn the_action_is_requested_when_the_caller_hangs_up_until_a_response_is_committed() {
+    let mut world = world();
+    world.engine.set_routing(programmed(Some(CAROL), MediaMode::default()));
+    run(&mut world, &[with_action(&[BOB])]);
+    let (_, ok) = bob_answers(&mut world);
+    world.pass(4_000);
+    world.decide = Decide::Withhold;
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    assert!(world.requests.is_empty());
+    world.commit_held();
+    let action = fetch(&mut world);
+    let outcome = action.dialed.as_ref().unwrap();
+    assert_eq!((outcome.status, outcome.duration), (CallStatus::Completed, Duration::from_secs(4)));
+    assert_eq!((action.status, &action.application.fallback_to), (CallStatus::Completed, &None));
+
+    take_over(&mut world);
+    assert_eq!(fetch(&mut world), action);
+    reply(&mut world, &action, Ok(vec![Verb::Dial(dial(&[CAROL]))]));
+    assert!(!world.summaries().contains(&"INVITE > target1".to_owned()));
+    take_over(&mut world);
+    assert!(world.requests.is_empty());
+    assert_eq!(world.state.cdrs.len(), 2);
+}
+
+#[test]
+fn the_action_is_requested_when_the_caller_cancels() {
+    let mut world = world();
+    run(&mut world, &[with_action(&[BOB])]);
+    let [bob] = world.expect(["INVITE > target0"]);
+    world.respond(&bob, 180, "");
+    world.receive(caller(), cancel("1"));
+    world.respond(&bob, 487, "");
+    let action = fetch(&mut world);
+    let outcome = action.dialed.unwrap();
+    assert_eq!((action.status, outcome.status), (CallStatus::Canceled, CallStatus::Canceled));
+    assert_eq!((outcome.sip_status, outcome.party), (487, BOB.parse().ok()));
+}
+
+#[test]
+fn an_action_that_is_unanswered_when_the_call_ends_is_repeated_unchanged() {
+    let mut world = world();
+    let (ok, action) = left_alone(&mut world);
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    assert_eq!(world.record().phase, Phase::Finished);
+    assert!(world.requests.is_empty());
+    take_over(&mut world);
+    assert_eq!(fetch(&mut world), action);
 }
 
 /// Connects Bob, who hangs up. Returns the 200 to Alice and the request for the `action`.

@@ -121,7 +121,7 @@ impl Fetcher {
                 application: application.name.as_ref(),
                 is_fallback: failed.is_some(),
             };
-            let result = self.request(&client, &to, &endpoint.url, request).await;
+            let result = self.request(&client, fetch, &to, &endpoint.url, request).await;
             let now = self.clock.now();
             let outcome = match &result {
                 Ok(verbs) => format!("returned {}", describe(verbs)),
@@ -145,6 +145,7 @@ impl Fetcher {
     async fn request(
         &self,
         client: &Client,
+        fetch: &Fetch,
         to: &EndpointUse<'_>,
         base: &str,
         request: Request,
@@ -153,6 +154,12 @@ impl Fetcher {
         self.endpoints.lock().begin(self.clock.now(), to)?;
         let response = self.connections.send(client, request).await.map_err(Failure::Http);
         let result = response.and_then(|response| match response.status {
+            // An `action` that only takes note of the outcome often returns no document.
+            200..300 if fetch.is_final() => Ok(Vec::new()),
+            200..300 if fetch.dialed.is_some() && response.body.trim_ascii().is_empty() => {
+                Ok(Vec::new())
+            }
+            204 => Ok(Vec::new()),
             200..300 => {
                 holdline_twiml::parse(&response.body, Some(base)).map_err(Failure::Document)
             }

@@ -3,7 +3,7 @@ use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
-use holdline_model::program::{Application, CallStatus, Origin};
+use holdline_model::program::{Application, CallStatus, DialOutcome, Origin};
 use holdline_model::{CallId, SlotId};
 
 use super::endpoints::*;
@@ -90,6 +90,23 @@ async fn the_fallback_learns_why_the_endpoint_has_failed() {
         assert!(steps.len() == 2 && steps[0].1.contains(cause), "{steps:?}");
         let request = requests.recv().unwrap();
         assert!(request.contains(&format!("ErrorCode={code}&ErrorUrl=http")), "{request}");
+    }
+}
+
+#[tokio::test]
+async fn an_action_may_return_nothing_and_that_of_an_ended_call_anything() {
+    let status = CallStatus::Completed;
+    for (body, call_status, is_ok) in
+        [("", None, true), ("OK", None, false), ("OK", Some(status), true)]
+    {
+        let (url, requests) = server(200, body);
+        let duration = Duration::from_millis(1_500);
+        let outcome = DialOutcome { status, sip_status: 200, party: None, duration, call_status };
+        let fetch = Fetch { dialed: Some(outcome), ..fetch(Dialect::Twilio, &url, None) };
+        let Fetched { result, .. } = run(&Fetcher::new(Clock::start()), &fetch).await;
+        assert_eq!(result.ok(), is_ok.then(Vec::new), "{body:?} {call_status:?}");
+        let fields = format!("DialCallDuration=2&DialCallSid=CA{}000000000001&", fetch.call);
+        assert!(requests.recv().unwrap().contains(&fields));
     }
 }
 

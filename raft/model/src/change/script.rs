@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::command::{CallChange, ScriptChange};
 use crate::record::program::{CallStatus, Dialect, Instructions, Origin, Program, Verb};
 use crate::record::{
-    CallRecord, Cause, Disposition, HangupBy, LegState, PartyFailure, Phase, Script, ScriptEnd,
+    CallRecord, Cause, Disposition, HangupBy, LegState, PartyFailure, Script, ScriptEnd,
     ScriptStep, Side, user_of,
 };
 use crate::{Millis, Name};
@@ -76,8 +76,9 @@ impl CallRecord {
         if self.program.is_none() {
             return;
         }
+        let unanswered = change.failure().map(|fail| CallStatus::from(fail.disposition));
         let progress = CallProgress {
-            is_finished: self.phase == Phase::Finished,
+            ended: self.end.is_some().then_some(unanswered.unwrap_or(CallStatus::Completed)),
             is_alone: self.is_anchor_alone(),
             is_joined: self.answer.is_some() && !self.is_dialing() && self.vacant_end().is_none(),
             attempt: self.attempt,
@@ -92,7 +93,8 @@ impl CallRecord {
 /// The state of a call after a change, as far as its script depends on it.
 #[derive(Clone, Copy, Debug)]
 struct CallProgress {
-    is_finished: bool,
+    /// Set for a tombstone. It is the call's final status if this change has ended the call.
+    ended: Option<CallStatus>,
     /// The script's anchor has no other party.
     is_alone: bool,
     /// Both ends are connected.
@@ -126,16 +128,41 @@ impl Script {
         }
     }
 
-    fn follow(&mut self, change: &CallChange, progress: CallProgress, at: Millis) {
-        let CallProgress { is_finished, is_alone, is_joined, attempt, newest } = progress;
-        match (&self.step, change) {
-            (step, _) if is_finished => {
-                if !matches!(step, ScriptStep::Ending(_)) {
-                    self.step = ScriptStep::Ending(ScriptEnd::Finished);
-                }
-                self.verbs = Vec::new();
-                self.dialed = Vec::new();
+    /// Ends the script with its call. The `action` of a `Dial` is still requested.
+    fn end_with_call(&mut self, call_status: CallStatus, at: Millis) {
+        let has_action = self.dial().is_some_and(|dial| dial.action.is_some());
+        let is_owed = matches!(self.step, ScriptStep::Fetching { dialed: Some(_), .. });
+        match self.step {
+            ScriptStep::Connected { party, since } if has_action => {
+                self.finish_dial(CallStatus::Completed, 200, party, at - since, at);
             }
+            ScriptStep::Routing(_) | ScriptStep::Dialing(_) if has_action => {
+                let party = self.dialed.last().map_or(0, |(_, party)| *party);
+                self.finish_dial(CallStatus::Canceled, 487, party, Duration::ZERO, at);
+            }
+            // The request may not have been sent yet. If it has, a repeat must be identical.
+            ScriptStep::Fetching { .. } if is_owed => {}
+            ScriptStep::Ending(_) => {}
+            ScriptStep::Pending
+            | ScriptStep::Fetching { .. }
+            | ScriptStep::Routing(_)
+            | ScriptStep::Dialing(_)
+            | ScriptStep::Connected { .. }
+            | ScriptStep::Paused(_) => self.step = ScriptStep::Ending(ScriptEnd::Finished),
+        }
+        if !is_owed && let ScriptStep::Fetching { dialed: Some(outcome), .. } = &mut self.step {
+            outcome.call_status = Some(call_status);
+        }
+        self.verbs = Vec::new();
+        self.dialed = Vec::new();
+    }
+
+    fn follow(&mut self, change: &CallChange, progress: CallProgress, at: Millis) {
+        let CallProgress { ended, is_alone, is_joined, attempt, newest } = progress;
+        if let Some(call_status) = ended {
+            return self.end_with_call(call_status, at);
+        }
+        match (&self.step, change) {
             (ScriptStep::Pending, _) if is_alone => self.run(at),
             (&ScriptStep::Routing(party), CallChange::Dial(_)) => {
                 self.dialed.push((newest, party));

@@ -324,6 +324,8 @@ pub struct DialOutcome {
     pub party: Option<Destination>,
     /// The time from that party's answer to its end.
     pub duration: Duration,
+    /// The final status of the call, if that has ended with the `Dial`.
+    pub call_status: Option<CallStatus>,
 }
 
 /// The replicated state of a programmed call.
@@ -453,4 +455,13 @@ pub struct Fetch {
     pub metadata: BTreeMap<String, String>,
     /// Set for the `action` of a `Dial`.
     pub dialed: Option<DialOutcome>,
+}
+
+impl Fetch {
+    /// Returns whether the request only reports the `Dial` of a call that has ended. Its response
+    /// needs no verbs.
+    #[must_use]
+    pub fn is_final(&self) -> bool {
+        self.dialed.as_ref().is_some_and(|dialed| dialed.call_status.is_some())
+    }
 }

@@ -2,7 +2,8 @@
 //!
 //! A script always rests at a step that waits for something: an application, a party or a time.
 //! The change that ends the wait also moves it to the next such step, so a successor finds in the
-//! record what it has to do.
+//! record what it has to do. A tombstone waits only for the response to the `action` of its last
+//! `Dial`.
 
 use std::time::Duration;
 
@@ -274,7 +275,9 @@ impl Script {
         let party = self.dial().and_then(|dial| dial.parties.get(usize::from(party)).cloned());
         match self.dial().and_then(|dial| dial.action.clone()) {
             Some(action) => {
-                self.request(action, Some(DialOutcome { status, sip_status, party, duration }));
+                let outcome =
+                    DialOutcome { status, sip_status, party, duration, call_status: None };
+                self.request(action, Some(outcome));
             }
             None => self.run_next(at),
         }
@@ -375,14 +378,18 @@ impl Program {
     pub fn fetch(&self, call: CallId, is_answered: bool) -> Option<Fetch> {
         let ScriptStep::Fetching { endpoint, dialed } = &self.script.step else { return None };
         let known = self.script.application.as_ref();
+        let ended = dialed.as_ref().and_then(|dialed| dialed.call_status);
+        let active = if is_answered { CallStatus::InProgress } else { CallStatus::Ringing };
+        // A call that has ended has nothing to fall back to.
+        let fallbacks = known.filter(|_| ended.is_none());
         Some(Fetch {
             call,
             number: self.script.fetches,
             application: Application {
                 name: known.and_then(|application| application.name.clone()),
                 endpoint: endpoint.clone(),
-                fallback: known.and_then(|application| application.fallback.clone()),
-                fallback_to: known.and_then(|application| application.fallback_to.clone()),
+                fallback: fallbacks.and_then(|application| application.fallback.clone()),
+                fallback_to: fallbacks.and_then(|application| application.fallback_to.clone()),
                 timeout: known.map_or(FETCH_TIMEOUT, |application| application.timeout),
             },
             tenant: self.tenant.clone(),
@@ -390,7 +397,7 @@ impl Program {
             dialect: self.dialect,
             from: self.from.clone(),
             to: self.to.clone(),
-            status: if is_answered { CallStatus::InProgress } else { CallStatus::Ringing },
+            status: ended.unwrap_or(active),
             metadata: self.metadata.clone(),
             dialed: dialed.clone(),
         })

@@ -42,7 +42,8 @@ pub(super) fn program() -> Box<Program> {
     };
     let status = CallStatus::Completed;
     let duration = Duration::from_secs(9);
-    let dialed = Some(DialOutcome { status, sip_status: 200, party, duration });
+    let dialed =
+        Some(DialOutcome { status, sip_status: 200, party, duration, call_status: Some(status) });
     let by = HangupBy::Callee;
     let disposition = Disposition::Busy;
     Box::new(Program {
