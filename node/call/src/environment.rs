@@ -112,6 +112,13 @@ impl Environment {
             && self.routing.trunk(trunk).is_some_and(|trunk| trunk.role == TrunkRole::Carrier)
     }
 
+    /// Returns the final responses of `trunk` after which the next target is tried.
+    pub(crate) fn failover_statuses(&self, trunk: &Name) -> &[u16] {
+        let trunk = self.routing.trunk(trunk);
+        let own = trunk.and_then(|trunk| trunk.policy.failover_statuses.as_ref());
+        own.unwrap_or(&self.options.failover_statuses)
+    }
+
     /// Reserves the time at which a leg of `trunk` may be moved.
     pub(crate) fn reserve_relocation(&self, now: Millis, trunk: &Name) -> Millis {
         self.capacity.relocations.reserve(now, trunk, self.relocation_rate(trunk))

@@ -47,7 +47,8 @@ pub struct CallOptions {
     /// How long a trunk may take to ring before failover, unless it has its own limit. Zero for no
     /// limit.
     pub progress_timeout: Duration,
-    /// The final statuses that trigger failover to the next target. A 6xx never does.
+    /// The final statuses that trigger failover to the next target, unless the trunk has its own.
+    /// Only those may include a 6xx.
     pub failover_statuses: Vec<u16>,
     /// The session timer mode for new calls.
     pub session_timer: SessionTimer,

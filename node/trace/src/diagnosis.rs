@@ -202,9 +202,11 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
             "{peer} does not permit the call",
             "check your balance, caller ID and allowed IP addresses with its operator",
         ),
-        EndReason::ServiceUnavailable => {
-            (Trunk, "{peer} responded with 503, which a caller receives as 500", "see {show}")
-        }
+        EndReason::ServiceUnavailable => (
+            Trunk,
+            "{peer} responded with 503, which a caller receives as 500 by default",
+            "see {show}",
+        ),
         EndReason::ServerError => (Trunk, "{peer} responded with a server error", ESCALATE),
         EndReason::CalleeRejected => (Trunk, "{peer} rejected the call", ESCALATE),
         EndReason::CredentialsRejected => (

@@ -4,7 +4,7 @@
 //! All targets of a round are sent the INVITE at once. A failure is committed before it is
 //! acknowledged, so that no later owner rings that target again. The first 2xx wins, and each other
 //! leg is canceled as soon as it has a provisional response. If every target fails, the outcome is
-//! the best failure. A 6xx stops the search.
+//! the best failure. A 6xx stops the search, unless its trunk is configured to fail over on it.
 //!
 //! Invariant: a carrier's 2xx that does not win is committed before its BYE and its ACK are sent.
 
@@ -763,7 +763,7 @@ pub(super) fn cancel(cx: &mut Scope<'_>, cause: CancelCause, trigger: Option<Cal
 /// continues.
 pub(super) fn fail(cx: &mut Scope<'_>, mut fail: Fail, trigger: Option<CallEvent>) {
     let response = Message::parse(fail.response.clone()).ok();
-    fail.q850 = response.and_then(|response| q850_of(&response)).or(cx.agenda.q850);
+    fail.q850 = response.and_then(|response| q850_of(&response)).or(fail.q850).or(cx.agenda.q850);
     if fail.late_fork.is_some() && fail.by == HangupBy::Caller {
         fail.cause = cx.cause_if_unwanted(fail.cause);
     }
@@ -864,9 +864,10 @@ fn retry(cx: &Scope<'_>, attempt: u16, failure: &Message) -> Option<Target> {
 /// end of dialing.
 fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent) {
     let record = cx.record;
+    let received =
+        if let CallEvent::Response(.., response) = &trigger { response.status() } else { None };
     let trigger = Some(trigger);
     let BranchFailure { attempt, status, .. } = failure;
-    let has_responded = !failure.response.is_empty();
     let earlier = record.best.as_deref().filter(|best| rank(best) <= rank(&failure));
     if record.pending().any(|other| other != attempt) {
         // A 6xx speaks for all devices of one party, but not for the other parties of a `Dial`.
@@ -879,7 +880,7 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
         return fail(cx, canceled(cause, record.attempt), trigger);
     }
     if record.targets.get(usize::from(attempt)).is_some_and(|target| target.is_lookup) {
-        return lookup_failed(cx, attempt, has_responded, trigger);
+        return lookup_failed(cx, attempt, received.is_some(), trigger);
     }
     let reached =
         [Some(&failure), record.best.as_deref()].map(|failure| device_reached(record, failure?));
@@ -888,7 +889,7 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
         .trunk_of(LegId::Outbound(attempt))
         .is_some_and(|trunk| trunk.as_str() == Target::USERS);
     if let Some(index) =
-        next_round(cx, status, has_responded, is_to_user, &reached).filter(|_| best.status < 600)
+        next_round(cx, received, is_to_user, &reached).filter(|_| !record.is_given_up())
     {
         let change = Attempt { best: is_to_user.then(|| Box::new(best)), ..Attempt::new(index) };
         return cx.propose(CallChange::Attempt(Box::new(change)), trigger);
@@ -951,12 +952,11 @@ fn device_reached(record: &CallRecord, failure: &BranchFailure) -> Option<Device
 /// Returns the index of the round to try after a failure, if any.
 ///
 /// Trunks fail over only on `failover_statuses`, but a user's bindings are all tried (section 16.7).
-/// `has_responded` is false if the target timed out. The other flows of the `reached` devices are
-/// skipped (RFC 5626 section 7).
+/// `received` is the target's own status, or `None` if it timed out. The other flows of the `reached`
+/// devices are skipped (RFC 5626 section 7).
 fn next_round(
     cx: &Scope<'_>,
-    status: u16,
-    has_responded: bool,
+    received: Option<u16>,
     is_to_user: bool,
     reached: &[Option<Device>],
 ) -> Option<u16> {
@@ -967,14 +967,21 @@ fn next_round(
     // The contacts of a 3xx are also tried in turn (section 8.1.3.4). A redirect that preceded the
     // admission of this call does not count.
     let is_contact = next.redirects > targets.first()?.redirects;
-    if !is_to_user && !is_contact && !cx.env.options.failover_statuses.contains(&status) {
+    let fails_over = match received {
+        // Neither silence nor a problem with our credentials says anything about the callee.
+        None | Some(401 | 407) => true,
+        Some(..600) if is_to_user || is_contact => true,
+        Some(status) => cx.env.failover_statuses(&failed.trunk).contains(&status),
+    };
+    if !fails_over {
         return None;
     }
     // Try another address of the same host name only after a timeout or 503 (RFC 3263 section 4.3).
-    let allows_same_uri = is_to_user || matches!(status, REQUEST_TIMEOUT | UNAVAILABLE);
+    let allows_same_uri =
+        is_to_user || matches!(received, None | Some(REQUEST_TIMEOUT | UNAVAILABLE));
     let is_worth_trying = |target: &Target| {
         (allows_same_uri || target.trunk != failed.trunk || target.uri != failed.uri)
-            && !(has_responded && is_udp_fallback(failed, target))
+            && !(received.is_some() && is_udp_fallback(failed, target))
             && device_of(target).is_none_or(|device| !reached.contains(&Some(device)))
     };
     let later = targets.iter().enumerate().skip(index).find(|(_, target)| is_worth_trying(target));
@@ -1049,20 +1056,34 @@ pub(super) fn canceled(cause: CancelCause, attempt: u16) -> Fail {
 /// Builds the outcome of dialing from its best failure.
 fn failed_with(cx: &Scope<'_>, failure: BranchFailure) -> Fail {
     let BranchFailure { attempt, status, response } = failure;
-    let (by, cause) = match Message::parse(response.clone()) {
-        Ok(message) if message.status() == Some(status) => {
+    let message = Message::parse(response.clone()).ok();
+    let (by, mut cause) = match &message {
+        Some(message) if message.status() == Some(status) => {
             let reason = EndReason::of_response(status);
-            let text = reason_of(&message).into();
+            let text = reason_of(message).into();
             (HangupBy::Callee, Cause { reason, status: relayed_status(status), text })
         }
-        Ok(message) if matches!(message.status(), Some(300..=399 | 485)) => {
+        Some(message) if matches!(message.status(), Some(300..=399 | 485)) => {
             (HangupBy::Callee, EndReason::NotForwarded.cause(status))
         }
-        Ok(_) => (HangupBy::Callee, EndReason::CredentialsRejected.cause(status)),
+        Some(_) => (HangupBy::Callee, EndReason::CredentialsRejected.cause(status)),
         // The target has sent nothing, so no response is stored.
-        Err(_) => (HangupBy::Timer, trunk_outcome::cause_of_silence(cx, attempt, status)),
+        None => (HangupBy::Timer, trunk_outcome::cause_of_silence(cx, attempt, status)),
     };
-    Fail { disposition: Disposition::of_failure(status), response, ..Fail::new(attempt, by, cause) }
+    let received = message.as_ref().map_or(status, status_of);
+    let trunk = cx.record.trunk_of(LegId::Outbound(attempt));
+    let trunk = trunk.and_then(|name| cx.env.routing.trunk(name));
+    let Some(&mapped) = trunk.and_then(|trunk| trunk.policy.status_map.get(&received)) else {
+        let disposition = Disposition::of_failure(status);
+        return Fail { disposition, response, ..Fail::new(attempt, by, cause) };
+    };
+    cause.status = mapped;
+    if cause.reason.is_response() {
+        cause.text = format!("{}, mapped from {received}", cause.text).into();
+    }
+    // The response is not relayed, because many callers would prefer its Q.850 cause to our status.
+    let q850 = message.as_ref().and_then(q850_of);
+    Fail { disposition: Disposition::of_failure(mapped), q850, ..Fail::new(attempt, by, cause) }
 }
 
 /// Ranks a failure, lowest first (RFC 3261 section 16.7, step 6): 6xx, then the lowest class.

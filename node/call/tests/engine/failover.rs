@@ -1,8 +1,11 @@
-use holdline_model::{Disposition, EndReason, HangupBy};
+use std::sync::Arc;
+
+use holdline_model::{Disposition, EndReason, Flow, HangupBy};
+use holdline_routing::{InviteOutcome, Routing, TrunkPolicy, TrunksView};
 use holdline_sip::message::{Message, quoted_invite};
 
 use super::driver::*;
-use holdline_call::{Event, Input};
+use holdline_call::{CallEngine, CallOptions, Event, Input, TestedCall};
 
 /// Starts a call to +49, which has two targets.
 fn inviting(world: &mut World) -> Message {
@@ -191,6 +194,110 @@ fn a_final_response_that_does_not_allow_failover_ends_the_call() {
         assert_eq!(world.cdr().disposition, disposition, "{status}");
         assert_eq!(world.cdr().cause.status, status);
         assert_eq!(world.cdr().hangup_by, HangupBy::Callee);
+    }
+}
+
+/// Returns the fixture's routing after `change` has edited the first carrier.
+fn with_carrier(change: impl FnOnce(&mut TrunkPolicy)) -> Arc<Routing> {
+    let mut trunks = routing().trunks().to_vec();
+    change(&mut trunks[1].policy);
+    Arc::new(Routing::new(trunks, routes()).unwrap())
+}
+
+#[test]
+fn a_trunk_has_its_own_statuses_but_silence_and_a_challenge_always_fail_over() {
+    let listing = with_carrier(|policy| policy.failover_statuses = Some(vec![302, 404, 603]));
+    for (status, then) in [
+        (Some(302), "INVITE > target1"),
+        (Some(404), "INVITE > target1"),
+        (Some(603), "INVITE > target1"),
+        (Some(407), "INVITE > target1"),
+        (None, "INVITE > target1"),
+        (Some(503), "500 INVITE > caller"),
+        (Some(600), "600 INVITE > caller"),
+    ] {
+        let mut world = World::new();
+        world.engine.set_routing(Arc::clone(&listing));
+        let first = inviting(&mut world);
+        match status {
+            Some(status) => world.receive(target(0), response(&first, status, "")),
+            None => world.pass(4_000),
+        }
+        assert_eq!(world.summaries().last().map(String::as_str), Some(then), "{status:?}");
+    }
+}
+
+#[test]
+fn a_call_that_has_failed_over_on_a_6xx_can_be_answered() {
+    let mut world = World::new();
+    world.engine.set_routing(with_carrier(|policy| policy.failover_statuses = Some(vec![603])));
+    let first = inviting(&mut world);
+    world.receive(target(0), response(&first, 603, ""));
+    let second = world.expect_sent("INVITE > target1");
+    world.respond(&second, 200, SDP);
+    world.expect_sent("200 INVITE > caller");
+}
+
+#[test]
+fn the_caller_gets_the_mapped_status_and_the_cdr_and_trunk_health_the_real_one() {
+    let mut world = World::new();
+    world.engine.set_routing(with_carrier(|policy| policy.status_map = [(403, 503)].into()));
+    let first = world.inviting();
+    let forbidden = String::from_utf8(response(&first, 403, "").into()).unwrap();
+    let fields = "Reason: Q.850;cause=21\r\nRetry-After: 60\r\nX-Callee:";
+    world.receive(target(0), forbidden.replace("X-Callee:", fields));
+    let [_, failure] = world.expect(["ACK > target0", "503 INVITE > caller"]);
+    for name in ["Reason", "Retry-After"] {
+        assert_eq!(values(&failure.message(), name), [""; 0]);
+    }
+    let cdr = world.cdr();
+    assert_eq!((cdr.cause.status, cdr.cause.reason), (503, EndReason::Forbidden));
+    assert_eq!(cdr.cause.text.as_str(), "Forbidden, mapped from 403");
+    assert_eq!((cdr.attempts[0].status, cdr.details.q850), (Some(403), Some(21)));
+    let real = InviteOutcome::Failed { status: 403, retry_after_s: Some(60) };
+    let is_real = |event: &Event| matches!(event, Event::Trunk(report) if report.result == real);
+    assert!(world.events.iter().any(is_real));
+
+    world.take_over();
+    world.receive(caller(), invite("1"));
+    assert_eq!(world.expect_sent("503 INVITE > caller"), failure, "whatever the configuration");
+}
+
+#[test]
+fn a_timeout_and_a_503_can_reach_the_caller_as_503() {
+    for responds in [true, false] {
+        let mut world = World::new();
+        let map = [(408, 503), (503, 503)].into();
+        world.engine.set_routing(with_carrier(|policy| policy.status_map = map));
+        let first = world.inviting();
+        match responds {
+            true => world.receive(target(0), response(&first, 503, "")),
+            false => world.pass(32_000),
+        }
+        world.expect_sent("503 INVITE > caller");
+    }
+}
+
+#[test]
+fn a_route_test_shows_the_statuses_of_a_trunk() {
+    let routing = with_carrier(|policy| {
+        policy.failover_statuses = Some(vec![404, 503]);
+        policy.status_map = [(404, 503)].into();
+    });
+    let call = TestedCall {
+        from: "sip:alice@192.0.2.10".to_owned(),
+        to: "sip:+49@192.0.2.1".to_owned(),
+        trunk: Some(routing.trunks()[0].name.clone()),
+        ..TestedCall::default()
+    };
+    let engine = CallEngine::new(CallOptions::default(), routing, [7; 32]);
+    let flow = Flow::udp(switch(), caller());
+    let steps = call.explain(engine, START, flow, &TrunksView::default()).steps;
+    for step in [
+        "trunk \"carrier-a\" fails over on 404, 503, timeouts",
+        "trunk \"carrier-a\": its 404 reaches the caller as 503",
+    ] {
+        assert!(steps.iter().any(|recorded| recorded == step), "{steps:?}");
     }
 }
 

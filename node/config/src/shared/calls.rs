@@ -38,7 +38,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
         /// media or a final response. The attempt is then canceled and the next target is tried. The
         /// last target has no limit. 0 disables it.
         progress_timeout_ms: ty::timeout().or_zero() => calls.progress_timeout;
-        /// The final response codes that trigger failover to the next target.
+        /// The final responses after which a call tries the next target, unless the trunk has its own
+        /// list. A timeout and rejected credentials always do.
         failover_statuses: ty::list(ty::int(300..=599)) => calls.failover_statuses;
         /// The maximum duration of an answered call. It bounds the cost of a call that is
         /// never hung up. 0 means no limit.

@@ -162,6 +162,12 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
         probe: ty::boolean(), or(false);
         /// The limit on post-dial delay for calls to the trunk. 0 disables it.
         progress_timeout_ms: ty::timeout().or_zero(), defaults_to("`sip.progress_timeout_ms`");
+        /// The trunk's final responses after which a call tries the next target. A timeout and
+        /// rejected credentials always do.
+        failover_statuses: ty::list(ty::int::<u16>(300..=699)), defaults_to("`sip.failover_statuses`");
+        /// Changes the status that the caller gets if a call fails with this trunk's response. The
+        /// CDR's `attempts` keep the trunk's own status.
+        status_map: ty::tables(read_status_rule).length(0..=32), or_default();
         /// How to handle a 300, 301 or 302 from the trunk: `relay` it to the caller, `follow` it
         /// by routing the call to its contacts, or `forward` the call as a phone does, with the
         /// rules and at the expense of this trunk's tenant.
@@ -289,6 +295,8 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
             source_ports,
             tech_prefix: tech_prefix.unwrap_or_default(),
             progress_timeout: progress_timeout_ms,
+            failover_statuses,
+            status_map: status_map.into_iter().flatten().collect(),
             credentials,
             local: TrunkLocal { addresses: local.unwrap_or_default(), advertise },
             account,
@@ -390,6 +398,26 @@ fn parse_tech_prefix(text: &str) -> Result<String, InvalidValue> {
         });
     let fix = "use 1 to 32 digits, letters or the characters * # +";
     is_valid.then(|| text.to_owned()).ok_or_else(|| is_not(text, "a technical prefix", fix))
+}
+
+/// Returns pairs of a trunk's status and the caller's.
+fn read_status_rule(table: &Table<'_>) -> Option<Vec<(u16, u16)>> {
+    keys! { table:
+        /// The trunk's statuses. 408 also stands for a trunk that does not respond.
+        from: ty::list(ty::int::<u16>(300..=699)).non_empty().or_single(), required();
+        /// The status that the caller gets instead, without the headers of the trunk's response.
+        to: ty::int::<u16>(400..=699), required();
+    }
+    let from = from?;
+    let to = to?;
+    for status in &from {
+        table.unique("from", Some(status));
+    }
+    if matches!(to, 401 | 405 | 407 | 420..=423) {
+        let problem = format!("a {to} response needs a header that tells the caller how to retry");
+        table.error("to", invalid(problem, "use a status such as 403, 404, 486 or 503"));
+    }
+    Some(from.into_iter().map(|status| (status, to)).collect())
 }
 
 fn read_keepalive(table: &Table<'_>) -> Option<DialogKeepalive> {

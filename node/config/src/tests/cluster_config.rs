@@ -250,6 +250,9 @@ fn authentication_redirects_and_keepalives_of_a_trunk_are_read() {
     assert_eq!(full.relocation_rate, None);
     assert!(!full.accepts_messages && policy("messages = true").accepts_messages);
     assert_eq!(policy("relocations_per_second = 50").relocation_rate.map(u32::from), Some(50));
+    let coded = policy("failover_statuses = [603]\nstatus_map = [{ from = [403, 404], to = 503 }]");
+    assert_eq!((coded.failover_statuses, full.failover_statuses), (Some(vec![603]), None));
+    assert_eq!(Vec::from_iter(coded.status_map), [(403, 503), (404, 503)]);
     let keepalive = full.alive.unwrap();
     assert_eq!((keepalive.interval, keepalive.failures.get()), (Duration::from_secs(90), 3));
     assert!(
@@ -277,6 +280,13 @@ fn invalid_trunk_settings_are_rejected() {
             "cannot both be set",
         ),
         ("relocations_per_second = 0", "relocations_per_second: 0 is out of range"),
+        ("failover_statuses = [200]", "200 is out of range; use 300 to 699"),
+        ("status_map = [{ from = 403, to = 200 }]", "to: 200 is out of range; use 400 to 699"),
+        ("status_map = [{ from = 403, to = 407 }]", "to: a 407 response needs a header"),
+        (
+            "status_map = [{ from = 403, to = 503 }, { from = [403], to = 404 }]",
+            "trunk.status_map.from: \"403\" appears more than once",
+        ),
         ("redirect = 'bounce'", "\"bounce\" is not one of relay, follow"),
         ("transport = 'ws'", "\"ws\" is not one of udp, tcp, tls"),
         ("tls_key = '/k.pem'", "\"tls_key\" requires \"tls_certificate\""),

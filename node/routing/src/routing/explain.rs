@@ -1,7 +1,7 @@
 //! Explains a routing decision step by step, for route tests and traces. Nothing is decided here.
 
 use super::outbound::{Exclusion, callee_rules};
-use super::{FoundRoute, Policy, ResolvedRoute, Route, Routing, Selector, TrunkRequest};
+use super::{FoundRoute, Policy, ResolvedRoute, Route, Routing, Selector, Trunk, TrunkRequest};
 use crate::trunks::TrunkState;
 use crate::{Names, RouteBy, Steps};
 
@@ -131,6 +131,7 @@ impl Selector {
             if let Some(rate) = routing.explain_rate(trunk, &rated, &request.origin) {
                 steps.record(|| rate);
             }
+            explain_statuses(trunk, steps);
             let mut number: String = called.chars().skip(found.route.strip).collect();
             for (stage, rules) in callee_rules(found.route, trunk, request) {
                 let new = rules.called(&number).into_owned();
@@ -140,6 +141,19 @@ impl Selector {
                 number = new;
             }
         }
+    }
+}
+
+/// Records the trunk's own rules for its failure responses.
+fn explain_statuses(trunk: &Trunk, steps: &mut Steps) {
+    let name = &trunk.name;
+    if let Some(statuses) = &trunk.policy.failover_statuses {
+        let listed = statuses.iter().map(u16::to_string);
+        let all = listed.chain(["timeouts".to_owned()]).collect::<Vec<_>>().join(", ");
+        steps.record(|| format!("trunk \"{name}\" fails over on {all}"));
+    }
+    for (from, to) in &trunk.policy.status_map {
+        steps.record(|| format!("trunk \"{name}\": its {from} reaches the caller as {to}"));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Per-trunk settings other than addresses: authentication, trust, redirection and rules.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
@@ -25,6 +26,11 @@ pub struct TrunkPolicy {
     pub tech_prefix: String,
     /// The limit on post-dial delay. `None` stands for the cluster's default, and zero for no limit.
     pub progress_timeout: Option<Duration>,
+    /// The trunk's responses after which the next target is tried. `None` stands for the cluster's
+    /// default.
+    pub failover_statuses: Option<Vec<u16>>,
+    /// The status that the caller gets, by the trunk's final response. A timeout counts as 408.
+    pub status_map: BTreeMap<u16, u16>,
     /// Our credentials for the trunk's digest challenges.
     pub credentials: Option<TrunkCredentials>,
     /// The addresses from which we send to the trunk, and the name that it knows us by.

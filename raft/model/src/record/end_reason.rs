@@ -116,7 +116,7 @@ end_reasons! {
     MediaRejected = "media_rejected", "<reason phrase>";
     /// The callee responded with 402 or 403.
     Forbidden = "forbidden", "<reason phrase>";
-    /// The callee responded with 503, which the caller receives as 500.
+    /// The callee responded with 503, which the caller receives as 500 unless the trunk's `status_map` changes that.
     ServiceUnavailable = "service_unavailable", "<reason phrase>";
     /// The callee responded with a 5xx other than 503.
     ServerError = "server_error", "<reason phrase>";

@@ -122,9 +122,10 @@ impl Standalone {
         if let Some(dialing) = &mut self.dialing {
             dialing.best = dialing.best.take().into_iter().chain([failure]).min_by_key(rank);
         }
-        let is_user =
-            self.record.call.trunk_of(id).is_some_and(|trunk| trunk.as_str() == Target::USERS);
-        self.target_failed(cx, is_user || cx.env.options.failover_statuses.contains(&status));
+        let may_continue = self.record.call.trunk_of(id).is_some_and(|trunk| {
+            trunk.as_str() == Target::USERS || cx.env.failover_statuses(trunk).contains(&status)
+        });
+        self.target_failed(cx, may_continue);
     }
 
     /// Repeats the request as a new target if a trunk has challenged it. Returns whether it did.
