@@ -75,6 +75,8 @@ pub use parameters::{Author, for_to_header, relayed_parameters, with_user_phone}
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Routing {
     trunks: Vec<Trunk>,
+    /// Indexes into `trunks`, by name.
+    by_name: BTreeMap<String, usize>,
     /// The configured groups, followed by one implicit group for each route that has none, and
     /// then one for each trunk.
     groups: Vec<ResolvedGroup>,
@@ -180,8 +182,10 @@ impl Routing {
         let has_rules = of_trunks
             .chain(resolved.iter().map(|resolved| &resolved.route.rules))
             .any(|rules| rules != Rules::NONE);
+        let by_name = trunks.iter().map(|trunk| trunk.name.as_str().to_owned()).zip(0..).collect();
         let routing = Self {
             trunks: trunks.into_iter().map(media::with_source_networks).collect(),
+            by_name,
             groups: resolved_groups,
             routes: resolved,
             by_prefix,
@@ -232,7 +236,11 @@ impl Routing {
     /// Returns the trunk with this name.
     #[must_use]
     pub fn trunk(&self, name: &Name) -> Option<&Trunk> {
-        self.trunks.iter().find(|trunk| trunk.name == *name)
+        self.named(name)
+    }
+
+    fn named(&self, name: &str) -> Option<&Trunk> {
+        self.trunks.get(*self.by_name.get(name)?)
     }
 
     /// Returns the trust level of a party. Users, and trunks that are no longer configured, are
@@ -278,8 +286,7 @@ impl Routing {
     /// Returns whether a party may set parameters such as `rn`, which override the dialed number.
     #[must_use]
     pub fn is_network(&self, party: &str) -> bool {
-        let trunk = self.trunks.iter().find(|trunk| trunk.name.as_str() == party);
-        trunk.is_some_and(|trunk| trunk.policy.trust != Trust::Untrusted)
+        self.named(party).is_some_and(|trunk| trunk.policy.trust != Trust::Untrusted)
     }
 
     /// Returns the trunk whose destination is this transport and address.
@@ -420,7 +427,7 @@ impl Routing {
     ) -> Option<(FoundRoute<'a>, Dialled<'b>)> {
         let dialled = self.dialled(request_uri, origin)?;
         let (route, index) = if let Some(RouteBy::Trunk(name)) = origin.route_by {
-            let position = self.trunks.iter().position(|trunk| trunk.name == *name)?;
+            let position = *self.by_name.get(name.as_str())?;
             (&self.direct, self.groups.len() - self.trunks.len() + position)
         } else if let Some(RouteBy::User(_) | RouteBy::Application(_)) = origin.route_by {
             return None;

@@ -19,8 +19,7 @@ impl Routing {
     /// Returns whether a party is a carrier. Users are customers.
     #[must_use]
     pub fn is_carrier(&self, party: &str) -> bool {
-        let trunk = self.trunks.iter().find(|trunk| trunk.name.as_str() == party);
-        trunk.is_some_and(|trunk| trunk.role == TrunkRole::Carrier)
+        self.named(party).is_some_and(|trunk| trunk.role == TrunkRole::Carrier)
     }
 
     /// Returns the numbers that routes give to tenants.
