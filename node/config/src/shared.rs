@@ -40,8 +40,8 @@ use holdline_model::limit::CustomerLimits;
 use holdline_model::limits::MAX_FRAUD_RULES;
 use holdline_model::{Cidr, Name};
 use holdline_routing::{
-    ApplicationRoute, Barring, Route, Routing, RoutingError, Trunk, TrunkAddress, TrunkGroup,
-    TrunkOptions,
+    ApplicationRoute, Barring, NumberEdit, Route, Routing, RoutingError, Trunk, TrunkAddress,
+    TrunkGroup, TrunkOptions,
 };
 use holdline_stir::StirOptions;
 use holdline_trace::TraceOptions;
@@ -213,6 +213,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         route::warn_of_shadowed(root, &config.routes);
         config.check_rating(root);
         config.warn_of_dead_ends(root);
+        config.warn_of_local_emergency_numbers(root);
     }
     Some(config)
 }
@@ -268,6 +269,31 @@ impl SharedConfig {
         }
         sources.extend(&self.protection.allow);
         sources
+    }
+
+    /// Warns if number rules name a country outside North America, and no emergency number is set.
+    fn warn_of_local_emergency_numbers(&self, root: &Table<'_>) {
+        if !self.quotas.limits.emergency.is_empty()
+            || self.routes.iter().any(|route| route.emergency)
+        {
+            return;
+        }
+        let policies = self.trunks.iter().map(|trunk| &trunk.policy);
+        let rules = policies
+            .flat_map(|policy| [&policy.inbound, &policy.outbound])
+            .chain(self.tenants.iter().map(|tenant| &tenant.inbound))
+            .chain(self.routes.iter().map(|route| &route.rules));
+        let code = rules.flat_map(|rules| &rules.callee).find_map(|rule| match &rule.edit {
+            NumberEdit::Format(_, country) => Some(&country.code).filter(|code| *code != "1"),
+            NumberEdit::Splice { .. } | NumberEdit::Replace(_) => None,
+        });
+        if let Some(code) = code {
+            root.warn(format!(
+                "number rules are for country {code}, but only 112 and 911 are emergency numbers, so \
+                 a limit or a suspension can reject a call to any other: list your country's in \
+                 emergency.numbers, or only \"112\" if it has no other"
+            ));
+        }
     }
 
     /// Warns of missing routes and domains, and of trunks and groups that no route uses.

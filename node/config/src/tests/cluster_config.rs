@@ -195,6 +195,17 @@ fn a_trunk_without_sources_claims_no_address_and_needs_a_route() {
 }
 
 #[test]
+fn the_dial_plan_of_a_country_needs_its_emergency_numbers() {
+    let listed = "[emergency]\nnumbers = ['110']";
+    for (country, emergency, count) in [(49, "", 1), (49, listed, 0), (1, "", 0)] {
+        let rule = format!("rules.callee = [{{ format = 'e164', country = {country} }}]");
+        let (_, warnings) = load_cluster(&format!("{VALID}{rule}\n{emergency}")).unwrap();
+        assert_eq!(warnings.len(), count, "{warnings:?}");
+        assert!(warnings.iter().all(|warning| warning.contains("only 112 and 911")));
+    }
+}
+
+#[test]
 fn an_edge_proxy_is_exempt_from_per_source_limits() {
     let config = with("[registrar]\nedge_proxies = ['192.0.2.9']").unwrap();
     assert!(config.protection.allow.contains(&"192.0.2.9".parse().unwrap()));
