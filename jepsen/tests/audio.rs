@@ -45,6 +45,10 @@ struct Rig {
 impl Rig {
     /// Writes the configuration. In namespaces, the nodes talk to each other on a network of their own.
     fn prepare(lan: Option<&Lan>, more: &str) -> Self {
+        Self::with_scope(lan, ClusterOptions::default().address_scope, more)
+    }
+
+    fn with_scope(lan: Option<&Lan>, address_scope: Option<&'static str>, more: &str) -> Self {
         let (data, control) = Lan::networks();
         let site = match lan {
             Some(_) => Site::made(data, control).with_nodes_apart(),
@@ -54,6 +58,7 @@ impl Rig {
         let callee = site.unknown_source();
         let options = ClusterOptions {
             interface: lan.map(|_| "eth0".into()),
+            address_scope,
             more: trunk_config("31", caller, RELAY) + &trunk_config("32", callee, "") + more,
             ..ClusterOptions::default()
         };
@@ -213,6 +218,30 @@ async fn round(rig: &mut Rig, calls: &[(u64, Conversation)]) -> Vec<(Row, Vec<Du
     call.audio_from(since + 5 * SECOND).await.unwrap();
     rows.push((NO_QUORUM, rig.gaps(calls, since, |node| node == survivor).await));
     rows
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an idle machine; run by make chaos"]
+async fn a_drain_of_a_fixed_address_costs_at_most_100_ms() {
+    let mut rig = Rig::with_scope(None, Some("node"), "");
+    rig.cluster.start_all().await.unwrap();
+    let mut calls = Vec::new();
+    for _ in 0..CALLS_PER_NODE {
+        calls.push((1, rig.call(1).await));
+    }
+    rig.gaps(&calls, rig.clock.now(), |_| true).await;
+    let since = rig.clock.now();
+    // A shutdown drains the node, and waits until no call needs its relay.
+    rig.cluster.node(1).unwrap().terminate(LIMIT).await.unwrap();
+    let gaps = rig.gaps(&calls, since, |_| true).await;
+    println!("gap: drain of a fixed address: {:?}", gaps.iter().max());
+    assert!(gaps.iter().all(|gap| gap.as_millis() <= 100), "{gaps:?}");
+    for (_, call) in &calls {
+        assert_ne!(call.caller.remote().unwrap().ip(), rig.cluster.sip(1).ip());
+        assert_eq!(call.foreign_packets(), 0);
+        call.hang_up().await.unwrap();
+    }
+    rig.cluster.pass().unwrap();
 }
 
 #[test]

@@ -6,8 +6,10 @@ use crate::incident::{
 };
 use crate::report::{Allowance, Finding, Harm};
 
-/// The longest gap without a fault.
+/// The longest gap without a fault, on a machine that also runs the load.
 const GAP_MS: u64 = 500;
+/// What a planned move may cost. Only tests on an idle machine can tell that from [`GAP_MS`].
+const PLANNED_MS: u64 = 100;
 
 pub(crate) fn check(gap: &AudioGap, incidents: &Incidents) -> Option<Finding> {
     let during =
@@ -31,13 +33,14 @@ pub(crate) fn check(gap: &AudioGap, incidents: &Incidents) -> Option<Finding> {
 fn promised_ms(incident: &Incident, gap: &AudioGap, incidents: &Incidents) -> u64 {
     match incident.condition {
         Condition::Slow | Condition::Reordering | Condition::Overloaded => 0,
+        Condition::Restarting => PLANNED_MS,
         Condition::Stalled | Condition::Cut => incident.until - incident.from,
         // This is the failback.
         _ if gap.from >= incident.until => HANDOVER_MS,
         _ if incident.is_loss() => incidents.moved_by() - incident.from,
         Condition::Crashed => CRASH_MS,
         Condition::Flapping => FLAPPING_MS,
-        Condition::LeaderCrashed | Condition::Restarting => HANDOVER_MS,
+        Condition::LeaderCrashed => HANDOVER_MS,
         _ if incident.strands_address() => (incident.until - incident.from).saturating_add(GAP_MS),
         _ if incident.site.is_some() => ELECTION_MS,
         _ => TAKEOVER_MS,

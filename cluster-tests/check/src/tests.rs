@@ -364,7 +364,7 @@ fn audio_stops_for_no_longer_than_its_fault_allows() {
         (C::Overloaded, 500),
         (C::Crashed, 500),
         (C::LeaderCrashed, 1_000),
-        (C::Restarting, 1_000),
+        (C::Restarting, 500),
         (C::Slow, 500),
         (C::Off, 2_500),
         (C::Flapping, 5_500),

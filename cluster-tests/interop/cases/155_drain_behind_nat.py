@@ -1,6 +1,6 @@
 """A site is drained while baresip and Linphone talk through its relay from behind a NAT, over UDP and TCP.
 
-Expected: The audio moves to another site with a gap of at most 1 s. The drain waits for the phones, which only the
+Expected: The audio moves to another site with a gap of at most 100 ms. The drain waits for the phones, which only the
 drained node reaches, and names them. The BYE of either phone reaches the other, and the drain then completes.
 """
 import nat

@@ -1,6 +1,6 @@
 """Three sites are drained and restarted in turn, as `holdline upgrade` does, while phones behind a NAT talk at each.
 
-Expected: No audio gap exceeds 1 s, and every BYE arrives. That also holds for a phone's BYE after its node has been
+Expected: No audio gap exceeds 100 ms, and every BYE arrives. That also holds for a phone's BYE after its node has been
 stopped without waiting for the drain.
 """
 import time

@@ -22,7 +22,8 @@ from stacks import Baresip, Linphone, wait
 
 NODES, LAN, PUBLIC = "198.51.100", "192.168.7", "203.0.113.1"
 PASSWORD = "pass-word-nat"
-MAX_GAP_SECONDS = 1
+MAX_GAP_SECONDS = 0.1
+PACKET_SECONDS = 0.02
 CLONE_NEWNET = 0x40000000
 ETH_P_IP = 0x0800
 SO_TIMESTAMP = 29
@@ -197,9 +198,9 @@ class Call:
         until = time.time()
         for phone in self.phones.values():
             self.check(phone.is_in_call(), f"{phone.name} was hung up on")
-            gap = phone.arrivals.longest_gap(self.since, until)
+            gap = phone.arrivals.longest_gap(self.since, until) - PACKET_SECONDS
             self.t.note(f"{self.label}: longest audio gap at {phone.name}: {gap * 1000:.0f} ms")
-            self.check(gap <= MAX_GAP_SECONDS, f"{phone.name} had no audio for {gap:.1f} s")
+            self.check(gap <= MAX_GAP_SECONDS, f"{phone.name} had no audio for {gap * 1000:.0f} ms")
         self.party = "caller" if self.phones[name] is self.caller else "callee"
         self.phones[name].do("hang up")
         self.check(wait(lambda: not any(phone.is_in_call() for phone in self.phones.values()), 5), f"the BYE of {name} does not arrive")

@@ -11,6 +11,7 @@ use holdline_apply::{Action, LogPosition, apply};
 use holdline_call::{Directory, Input, Unreadable};
 use holdline_model::access::DefinedTenants;
 use holdline_model::limit::{Borrow, ClassConfig, LimitAction, Match, Rate, Tokens};
+use holdline_model::media::MediaState;
 use holdline_model::number::{NumberEdit, NumberTable, NumberTarget, PageId};
 use holdline_model::{
     Aor, Binding, CallId, CallRecord, ClusterId, Command, Flow, FormCluster, IdentifierKey,
@@ -46,6 +47,8 @@ struct Replica {
     calls_of: BTreeMap<Aor, Vec<CallId>>,
     numbers: Arc<NumberTable>,
     registrations: Vec<TrunkRegistration>,
+    /// The media state of the calls whose relay is being moved. Engines read no other.
+    media: BTreeMap<CallId, MediaState>,
 }
 
 impl Consensus {
@@ -105,6 +108,13 @@ impl Consensus {
                 |user: &Aor| (user.clone(), self.limits.users().calls_of(user).collect());
             replica.calls_of = self.tables.users.keys().map(calls_of).collect();
             replica.registrations = self.trunk_registrations();
+            let media_state = |record: &CallRecord| {
+                record.media.as_ref()?.former.as_ref()?;
+                let key = MediaState::key(record.call);
+                let Ok(state) = holdline_model::State::keyed::<MediaState>(&self.tables, &key);
+                Some((record.call, state?))
+            };
+            replica.media = self.tables.calls.values().filter_map(media_state).collect();
         }
     }
 
@@ -268,6 +278,10 @@ impl Directory for View {
             .flatten()
             .map(|call| replica.calls[call].clone())
             .collect())
+    }
+
+    fn media_state(&self, call: CallId) -> Option<MediaState> {
+        self.0.lock().media.get(&call).cloned()
     }
 
     fn numbers(&self) -> Arc<NumberTable> {

@@ -170,9 +170,6 @@ impl Planner<'_> {
         let is_open = |id| record.leg(id).is_some_and(|leg| leg.state != LegState::Closed);
         media.legs.retain(|leg| is_open(leg.leg));
         media.outdated.retain(|id| record.leg(*id).is_some_and(|leg| !leg.is_leaving()));
-        if media.outdated.is_empty() {
-            media.former = None;
-        }
         let active = || record.legs.iter().filter(|leg| !leg.is_leaving()).map(|leg| leg.id);
         let described = active().map(|leg| peer_sdp(record, leg));
         let described = described.chain([Sdp::in_message(&record.invite)]);
@@ -302,10 +299,12 @@ pub(crate) fn successor(
 }
 
 /// Returns the media of a call that goes back to its former anchor, and stays there. The ends that have
-/// accepted the newer one are now the outdated ones.
+/// accepted the newer one are now the outdated ones, and the relays exchange their roles.
 pub(crate) fn return_to_former(record: &CallRecord, media: &CallMedia) -> CallMedia {
     let mut next = media.clone();
     if let Some(former) = next.former.take() {
+        next.former =
+            Some(Box::new(FormerRelay { anchor: media.anchor, legs: media.legs.clone() }));
         next.anchor = former.anchor;
         next.legs = former.legs;
         next.moves = media.moves.saturating_add(1);
@@ -316,7 +315,7 @@ pub(crate) fn return_to_former(record: &CallRecord, media: &CallMedia) -> CallMe
     next
 }
 
-/// Returns whether a call is without audio, because this end still sends to an anchor that it has left.
+/// Returns whether this end still sends to an anchor that its call has left.
 pub(crate) fn lacks_relay(record: &CallRecord, leg: LegId) -> bool {
     record.media.as_deref().is_some_and(|media| {
         media.outdated.contains(&leg)

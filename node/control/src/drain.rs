@@ -140,10 +140,9 @@ fn staying_legs(call: &CallRecord, addresses: &BTreeSet<SocketAddr>) -> Vec<Stay
         leg.local_addresses().chain([flow(leg).local]).any(|local| addresses.contains(&local))
     };
     let staying: Vec<_> = legs().filter(is_there).map(|leg| describe(leg, reason(leg))).collect();
-    let is_relayed_there = call.media.as_deref().is_some_and(|media| {
-        addresses.contains(&media.anchor)
-            || media.former.as_ref().is_some_and(|former| addresses.contains(&former.anchor))
-    });
+    let media = call.media.as_deref();
+    let is_relayed_there =
+        media.is_some_and(|media| media.anchors().any(|anchor| addresses.contains(&anchor)));
     if staying.is_empty() && is_relayed_there {
         return legs().map(|leg| describe(leg, StayingReason::Media)).collect();
     }

@@ -226,6 +226,13 @@ impl ActiveEndpoint {
         }
     }
 
+    /// Classifies a packet that the call's other relay has accepted from this endpoint's peer.
+    pub(crate) fn parse_tunneled(&self, packet: &mut Vec<u8>) -> Result<Media, Dropped> {
+        let is_opaque = self.config.kind == StreamKind::Opaque;
+        let protocol = if is_opaque { Protocol::Other } else { Protocol::of(packet) };
+        self.parse(protocol, packet)
+    }
+
     fn parse(&self, protocol: Protocol, packet: &mut Vec<u8>) -> Result<Media, Dropped> {
         match protocol {
             Protocol::Rtp => {

@@ -95,10 +95,20 @@ impl Latches {
                     && config.remote != Some(*address)
                     && config.sources.contains(&address.ip())
             });
-            *self = Self::new(now, config.path);
+            let before = std::mem::replace(self, Self::new(now, config.path));
             self.previous = previous.map(|address| (address, now + HANDOVER));
+            // The checks of an ICE restart may overtake the SDP that has its user name.
+            if config.ice.is_some() && !before.checked.is_empty() {
+                let provisional = |latched: Latched| Latched { is_nominated: false, ..latched };
+                self.latched = before.latched.map(|latched| latched.map(provisional));
+                self.checked = before.checked;
+            }
         }
         self.committed = committed.filter(|latch| latch.path == self.path);
+        // The latch of another path has been committed, such as that of a move that has failed.
+        if self.committed.is_none() && self.latched.iter().any(Option::is_some) {
+            self.report_at.get_or_insert(now);
+        }
         let Some(Latch { rtp, rtcp, .. }) = self.committed else { return };
         for (latched, stored) in self.latched.iter_mut().zip([rtp, rtcp]) {
             let resumed = |address| Latched { address, seen: now, ssrc: None, is_nominated: false };

@@ -25,6 +25,7 @@ mod session;
 mod table;
 #[cfg(test)]
 mod tests;
+mod tunnel;
 
 pub use process::run;
 pub use secure::{SecureError, fingerprint};

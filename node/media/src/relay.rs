@@ -95,7 +95,8 @@ impl Relay {
         });
         let flows = session.endpoints.iter().map(|endpoint| endpoint.flow);
         let sip = flows.filter(|flow| flow.transport == Transport::Udp).map(|flow| flow.peer);
-        let excluded: Vec<_> = sip.chain(sockets.iter().copied()).collect();
+        let other = session.tunnel.iter().flat_map(|tunnel| &tunnel.routes).map(|route| route.1);
+        let excluded: Vec<_> = sip.chain(other).chain(sockets.iter().copied()).collect();
         entry.session.update(&mut self.cx, session, &excluded);
         let mut unused = std::mem::replace(&mut entry.sockets, sockets);
         unused.retain(|socket| !entry.sockets.contains(socket));

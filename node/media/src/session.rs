@@ -10,10 +10,11 @@ use holdline_types::{CallId, LegId};
 
 use crate::context::{Context, Dropped, Output};
 use crate::endpoint::{ActiveEndpoint, Media};
-use crate::latch::Source;
+use crate::latch::{Component, Source};
 use crate::quality::Meter;
 use crate::rtcp::{self, Rewriter};
 use crate::rtp::{self, Header, Protocol};
+use crate::tunnel::{self, ActiveTunnel};
 
 const FIRST_QUALITY: Duration = Duration::from_secs(1);
 const QUALITY_INTERVAL_S: u64 = 5;
@@ -39,6 +40,7 @@ pub(crate) struct ActiveSession {
     timeout_reported: Option<Instant>,
     /// When the quality is next reported. `None` if no packet has arrived since the last report.
     quality_due: Option<Instant>,
+    tunnel: Option<Box<ActiveTunnel>>,
 }
 
 fn meter<'a>(meters: &'a mut [(LegId, Meter)], endpoint: &ActiveEndpoint) -> Option<&'a mut Meter> {
@@ -63,6 +65,7 @@ impl ActiveSession {
             watched: Vec::new(),
             timeout_reported: None,
             quality_due: None,
+            tunnel: None,
         }
     }
 
@@ -73,6 +76,8 @@ impl ActiveSession {
         let since = self.timeout.map_or(cx.now, |timeout| timeout.1);
         self.timeout = session.timeout.map(|limit| (limit, since));
         self.watched = session.watched;
+        let before = self.tunnel.take();
+        self.tunnel = session.tunnel.and_then(|config| ActiveTunnel::updated(cx, before, config));
         if self.meters.len() > MAX_METERS {
             self.meters
                 .retain(|(leg, _)| session.endpoints.iter().any(|endpoint| endpoint.leg == *leg));
@@ -83,7 +88,7 @@ impl ActiveSession {
         let video = in_use.filter(|config| config.kind == StreamKind::OtherRtp);
         let video_legs: Vec<LegId> = video.map(|config| config.leg).collect();
         let mut previous = std::mem::take(&mut self.endpoints);
-        for config in session.endpoints {
+        for mut config in session.endpoints {
             let id = (config.leg, config.stream);
             let index = previous
                 .iter()
@@ -92,6 +97,9 @@ impl ActiveSession {
                 Some(index) => previous.swap_remove(index),
                 None => ActiveEndpoint::new(cx, &config),
             };
+            if self.is_former() {
+                config = tunnel::with_transport_of(&endpoint.config, config);
+            }
             if !self.meters.iter().any(|meter| meter.0 == config.leg) {
                 self.meters.push((config.leg, Meter::default()));
             }
@@ -108,13 +116,20 @@ impl ActiveSession {
         }
     }
 
+    /// Returns whether the call is moving away from this relay.
+    fn is_former(&self) -> bool {
+        self.tunnel.as_ref().is_some_and(|tunnel| tunnel.config.is_former)
+    }
+
     fn play(&mut self, digit: Digit) {
         let mut audio =
             self.endpoints.iter_mut().filter(|endpoint| endpoint.config.kind == StreamKind::Audio);
         let to = audio.find(|endpoint| {
             endpoint.config.leg == digit.to && endpoint.config.receives_events.is_some()
         });
-        if let Some(endpoint) = to {
+        if let Some(endpoint) = to
+            && self.tunnel.as_ref().is_none_or(|tunnel| tunnel.serves(endpoint.config.id()))
+        {
             endpoint.player.enqueue(digit);
         }
     }
@@ -129,9 +144,44 @@ impl ActiveSession {
         spare: &mut Vec<u8>,
     ) -> Result<(), Dropped> {
         let from = self.endpoints.get_mut(index).ok_or(Dropped::NoDestination)?;
+        let is_rtp_socket = source.component == Component::Rtp;
+        let route = (from.config.local, source.address);
+        if let Some(tunnel) = &mut self.tunnel
+            && is_rtp_socket
+            && tunnel.config.routes.contains(&route)
+        {
+            let Some(id) = tunnel.receive(cx, route, packet)? else { return Ok(()) };
+            let index = self.endpoints.iter().position(|endpoint| endpoint.config.id() == id);
+            let index = index.ok_or(Dropped::NoDestination)?;
+            let media = self.endpoints[index].parse_tunneled(packet)?;
+            self.measure(cx, index, &media, packet);
+            return self.forward(cx, index, media, packet, spare);
+        }
         let Some(media) = from.receive(cx, source, packet)? else { return Ok(()) };
         self.measure(cx, index, &media, packet);
+        if let Some(tunnel) = &mut self.tunnel
+            && !matches!(media, Media::Unlisted(_))
+        {
+            let from = &self.endpoints[index].config;
+            if is_rtp_socket {
+                tunnel.hear(cx, from.id());
+            }
+            if let Some(route) = from.forward_to.and_then(|to| tunnel.route_to((to, from.stream))) {
+                return tunnel.forward(cx, route, from.id(), packet);
+            }
+        }
+        self.forward(cx, index, media, packet, spare)
+    }
 
+    /// Sends a packet from the peer of the endpoint with an index to the peer of its partner.
+    fn forward(
+        &mut self,
+        cx: &mut Context,
+        index: usize,
+        media: Media,
+        packet: &mut Vec<u8>,
+        spare: &mut Vec<u8>,
+    ) -> Result<(), Dropped> {
         let config = &self.endpoints[index].config;
         let to = self.endpoints.iter().position(|endpoint| {
             (Some(endpoint.config.leg), endpoint.config.stream)
@@ -214,6 +264,9 @@ impl ActiveSession {
     }
 
     fn report(&self, cx: &mut Context, observed: Observed) {
+        if self.is_former() {
+            return;
+        }
         let report = MediaReport { call: self.call, moves: self.moves, observed };
         cx.outbox.outputs.push(Output::Report(report));
     }
@@ -251,7 +304,8 @@ impl ActiveSession {
             observed.push(Observed::TimedOut { idle_ms });
         }
         observed.into_iter().for_each(|observation| self.report(cx, observation));
-        [next, self.quality_due, self.timeout_due()].into_iter().flatten().min()
+        let status_due = self.tunnel.as_mut().map(|tunnel| tunnel.tick(cx));
+        [next, status_due, self.quality_due, self.timeout_due()].into_iter().flatten().min()
     }
 }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use holdline_model::media::MediaState;
 use holdline_model::number::NumberTable;
 use holdline_model::{
     Aor, CallId, CallRecord, IdentifierKey, LocationRecord, Name, RegistrationId,
@@ -55,6 +56,11 @@ pub trait Directory: fmt::Debug + Send + Sync {
 
     /// Returns the count of wrong passwords, or `None` if they are not limited.
     fn logins(&self) -> Option<Arc<dyn LoginCounts>> {
+        None
+    }
+
+    /// Returns what the relay has committed about a call, if that exists and can be read.
+    fn media_state(&self, _call: CallId) -> Option<MediaState> {
         None
     }
 

@@ -1,7 +1,11 @@
 //! Our SDES keys and ICE credentials, which every node derives instead of storing them.
 
+use std::net::SocketAddr;
+
 use hmac::{Hmac, Mac as _};
-use holdline_model::media::{Fingerprint, IceCredentials, MediaSecret, Secret};
+use holdline_model::media::{
+    Fingerprint, IceCredentials, MediaSecret, Secret, SrtpKeys, SrtpSuite,
+};
 use holdline_model::{CallRecord, LegId};
 use sha2::Sha256;
 
@@ -15,6 +19,22 @@ pub struct MediaKeys {
     pub secret: MediaSecret,
     /// The fingerprint of the cluster's DTLS certificate.
     pub fingerprint: Fingerprint,
+}
+
+impl MediaKeys {
+    /// Returns the keys of the tunnel between a call's relays at two anchors, for the one `here`.
+    pub(crate) fn tunnel(
+        &self,
+        record: &CallRecord,
+        here: SocketAddr,
+        there: SocketAddr,
+    ) -> SrtpKeys {
+        let keys = StreamKeys { keys: self, record, leg: LegId::Inbound, stream: 0 };
+        let from = |anchor: SocketAddr| {
+            Secret(keys.derive(&format!("tunnel {anchor}"))[..SDES_KEY_BYTES].to_vec())
+        };
+        SrtpKeys { suite: SrtpSuite::AesCm128HmacSha1_80, local: from(here), remote: from(there) }
+    }
 }
 
 /// The keys of one stream of one leg.

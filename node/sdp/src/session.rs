@@ -55,6 +55,7 @@ pub fn session(record: &CallRecord, learned: MediaState, keys: &MediaKeys) -> Op
         watched,
         digits: media.digits.clone(),
         learned: Learned { endpoints: learned.endpoints, quality: learned.quality },
+        tunnel: None,
     })
 }
 

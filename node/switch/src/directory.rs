@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use holdline_call::{Directory, LoginCounts, Unreadable};
+use holdline_model::media::MediaState;
 use holdline_model::number::NumberTable;
 use holdline_model::{Aor, CallId, CallRecord, IdentifierKey, LocationRecord, UserRecord};
 use holdline_model::{Name, RegistrationId, TrunkRegistration};
@@ -51,6 +52,10 @@ impl Directory for StateDirectory {
 
     fn logins(&self) -> Option<Arc<dyn LoginCounts>> {
         self.logins.clone()
+    }
+
+    fn media_state(&self, call: CallId) -> Option<MediaState> {
+        self.state.keyed(&MediaState::key(call)).ok()?
     }
 
     fn numbers(&self) -> Arc<NumberTable> {

@@ -56,7 +56,7 @@ pub(crate) fn complete<'a, S: LimitState>(
         return Ok(Cow::Borrowed(command));
     };
     if media.lacks_ports() {
-        match left.filter(|_| proposed.former.is_some()) {
+        match left.filter(|_| proposed.former.is_some() && !proposed.is_pinned) {
             Some(before) => media = CallMedia { is_pinned: true, ..before.clone() },
             None if adds_streams => media.clone_from(proposed),
             None => {}

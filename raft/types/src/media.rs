@@ -137,6 +137,23 @@ pub struct Session {
     /// The latest digits that are played as RTP events, oldest first.
     pub digits: Vec<PlayedDigit>,
     pub learned: Learned,
+    /// Present during a planned move, in which the call has a session at two relays.
+    pub tunnel: Option<Tunnel>,
+}
+
+/// The leg and the stream of an [`Endpoint`].
+pub type EndpointId = (LegId, u8);
+
+/// How the two relays of a planned move reach each other (docs/concepts/internals/relocation.md).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tunnel {
+    /// Whether this is the relay that the call is leaving. It reports nothing.
+    pub is_former: bool,
+    /// Each is an RTP socket of this session, and an address at which the other relay may be.
+    pub routes: Vec<(SocketAddr, SocketAddr)>,
+    pub keys: SrtpKeys,
+    /// The endpoints whose peers the current relay can reach, even if they are silent.
+    pub arrived: Vec<EndpointId>,
 }
 
 /// The committed observations from which a relay resumes a call.
@@ -183,6 +200,14 @@ pub struct Endpoint {
     pub receives_events: Option<(u8, u32)>,
     /// The leg whose endpoint of the same `stream` is sent this one's packets. `None` drops them.
     pub forward_to: Option<LegId>,
+}
+
+impl Endpoint {
+    /// Returns what identifies the endpoint within its call.
+    #[must_use]
+    pub const fn id(&self) -> EndpointId {
+        (self.leg, self.stream)
+    }
 }
 
 /// What a stream carries.

@@ -156,11 +156,8 @@ pub(super) fn on_late_acceptance(
         return false;
     };
     match media.outdated.contains(&id) {
-        true if media.former.is_some() => {
+        true if media.former.is_some() && !media.is_pinned => {
             media.outdated.retain(|leg| *leg != id);
-            if media.outdated.is_empty() {
-                media.former = None;
-            }
         }
         false if media.is_pinned && cx.may_move(id) => {
             media.outdated.push(id);

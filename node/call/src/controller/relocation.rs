@@ -22,9 +22,11 @@ pub(super) fn is_planned(cx: &Scope<'_>, leg: LegId) -> bool {
     way_back(cx, leg).is_some_and(|path| is_lost(cx, path)) || may_return(cx)
 }
 
-/// Returns whether the relay has left an anchor that still works, and can go back there.
+/// Returns whether an end has yet to accept a planned move of the relay, which can still be undone.
 pub(super) fn may_return(cx: &Scope<'_>) -> bool {
-    let former = cx.record.media.as_ref().and_then(|media| media.former.as_ref());
+    let media = cx.record.media.as_deref();
+    let media = media.filter(|media| !media.is_pinned && !media.outdated.is_empty());
+    let former = media.and_then(|media| media.former.as_ref());
     former.is_some_and(|former| !cx.env.addresses.is_dead(former.anchor))
 }
 

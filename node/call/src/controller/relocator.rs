@@ -12,10 +12,12 @@
 
 use holdline_leg::dialog::{listening_flow, request_flow};
 use holdline_leg::{Content, Request, RequestKind, Served};
+use holdline_model::media::CallMedia;
 use holdline_model::{
     BranchFailed, CallChange, CallRecord, CancelCause, Flow, LegId, LegPath, LegRecord,
     LocalRequest, Millis, Phase, Relocated, Relocation, Target, Transport, is_private,
 };
+use holdline_sdp::have_all_arrived;
 use holdline_sip::message::{Message, Method, Uri};
 
 use super::bridge::Bridge;
@@ -24,6 +26,7 @@ use super::relocation::{
 };
 use super::scope::{CallEvent, Scope, is_bridging};
 use super::{dialer, join, reinvite};
+use crate::media::keys;
 
 /// How long a silent peer is tried, in multiples of T1. With the time to detect the loss, its call can
 /// end within 35 s.
@@ -38,8 +41,16 @@ const SILENT_DEVICE_T1S: u64 = 256;
 const BUSY_T1S: u64 = 80;
 
 /// How long a peer has to accept the relay's new address while the old one still works, in multiples of
-/// T1. The call has no audio in the meantime.
+/// T1. If the two relays cannot reach each other, the call may have no audio in the meantime.
 const RELAY_T1S: u64 = 4;
+
+/// How long the former relay keeps forwarding after all peers have accepted the new one, in multiples
+/// of T1. Some peers switch only at the ACK, which may have to be retransmitted twice.
+const TAIL_T1S: u64 = 4;
+
+/// How long it waits for a peer behind a NAT to send to the new one, in multiples of T1. A node that is
+/// shutting down waits longer than that.
+const SILENT_TAIL_T1S: u64 = 20;
 
 /// How long a peer behind a NAT has to respond to a probe before it gets the re-INVITE over its old
 /// flow, in multiples of T1.
@@ -60,6 +71,15 @@ pub(super) struct Relocator {
     moves: Option<Box<[Move; 2]>>,
     /// When to give up the INVITEs that involve a dead address.
     redial_at: Option<Millis>,
+    tail: Option<Box<Tail>>,
+}
+
+/// The time for which a call keeps its former relay, although all peers have accepted the new one.
+#[derive(Debug)]
+struct Tail {
+    since: Millis,
+    /// When to check whether a peer still needs it.
+    check_at: Millis,
 }
 
 #[derive(Debug, Default)]
@@ -92,7 +112,8 @@ struct Move {
 impl Relocator {
     pub(super) fn next_deadline(&self) -> Option<Millis> {
         let moves = self.moves.iter().flat_map(|moves| moves.iter());
-        moves.filter_map(|relocation| relocation.wake_at).chain(self.redial_at).min()
+        let tail = self.tail.as_ref().map(|tail| tail.check_at);
+        moves.filter_map(|relocation| relocation.wake_at).chain(self.redial_at).chain(tail).min()
     }
 
     /// Proposes the next step of a move. Returns `false` if there is none.
@@ -102,6 +123,9 @@ impl Relocator {
             self.redial_at = None;
         } else if *self.redial_at.get_or_insert(cx.now.plus_ms(ANSWER_GRACE_MS)) <= cx.now {
             redial(cx);
+            return true;
+        }
+        if self.release_former_relay(cx) {
             return true;
         }
         let is_open = |leg: &&LegRecord| {
@@ -128,6 +152,41 @@ impl Relocator {
                 None => false,
             }
         })
+    }
+
+    /// Proposes the end of a planned move of the relay, once no peer needs the former one.
+    fn release_former_relay(&mut self, cx: &mut Scope<'_>) -> bool {
+        let record = cx.record;
+        let now = cx.now;
+        let media = record.media.as_deref();
+        let media =
+            media.filter(|media| record.phase == Phase::Confirmed && media.outdated.is_empty());
+        let Some((media, former)) = media.and_then(|media| Some((media, media.former.as_ref()?)))
+        else {
+            self.tail = None;
+            return false;
+        };
+        if !cx.env.addresses.is_dead(former.anchor) {
+            let check_at = after_t1s(cx, now, TAIL_T1S);
+            let tail = self.tail.get_or_insert_with(|| Box::new(Tail { since: now, check_at }));
+            if tail.check_at > now {
+                return false;
+            }
+            tail.check_at = check_at;
+            // An announced leg keeps the drain waiting anyway.
+            let is_announced = |end| record.relocation_of(end) == Relocation::Announced;
+            let may_wait = now < after_t1s(cx, tail.since, SILENT_TAIL_T1S)
+                || record.ends.into_iter().flatten().any(is_announced);
+            let learned = cx.users.directory.media_state(record.call);
+            let is_needed = learned
+                .zip(keys(cx.env))
+                .is_some_and(|(learned, keys)| !have_all_arrived(record, learned, keys));
+            if is_needed && may_wait {
+                return false;
+            }
+        }
+        cx.propose_with(CallChange::Media, Some(CallMedia { former: None, ..media.clone() }), None);
+        true
     }
 
     /// Starts afresh with a leg whose new path or outcome is committed.

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use holdline_call::{Addresses, Input};
-use holdline_model::media::CallMedia;
-use holdline_model::{Flow, LegId, Relocation};
+use holdline_call::{Addresses, Input, RegistrarOptions};
+use holdline_kit::consensus::IDENTIFIER_KEY;
+use holdline_model::media::{CallMedia, Latch, MediaReport, MediaReports, Observed};
+use holdline_model::{Command, Flow, LegId, Relocation};
+use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
 
 use super::driver::*;
@@ -73,6 +75,47 @@ fn the_relay_moves_once_both_peers_have_followed_and_both_are_told_at_once() {
     world.expect(["ACK > caller", "ACK > target0"]);
     assert_eq!((relay_of(&world).anchor, relay_of(&world).former), (second_address(), None));
     assert_eq!(states(&world), [Relocation::Moved; 2]);
+}
+
+/// Returns a call whose peers have both just accepted the new relay.
+fn accepted() -> World {
+    let (mut world, _) = relayed();
+    let directory = world.state.directory(IDENTIFIER_KEY);
+    extend(&mut world.engine, |engine| {
+        engine.with_registrar(RegistrarOptions::default(), NonceKey::new(NONCE_KEY), directory)
+    });
+    let first = drain(&mut world);
+    for invite in accept_new_contact(&mut world, &first) {
+        accept(&mut world, &invite);
+    }
+    world
+}
+
+/// Commits that the caller's packets come from this port, for a path that the relay no longer has.
+fn latch_caller(world: &mut World, port: u16) {
+    let latch = Latch { path: 0, rtp: Some(SocketAddr::new(caller().ip(), port)), rtcp: None };
+    let observed = Observed::Latched { leg: LegId::Inbound, stream: 0, latch };
+    let report = MediaReport { call: world.record().call, moves: relay_of(world).moves, observed };
+    world.state.apply(&Command::Media(MediaReports { at: world.now, reports: vec![report] }));
+}
+
+#[test]
+fn the_former_relay_stays_for_two_seconds_or_ten_if_a_peer_behind_nat_is_silent() {
+    for (port, kept_ms) in [(4_000, 2_000), (50_000, 10_000)] {
+        let mut world = accepted();
+        latch_caller(&mut world, port);
+        world.pass(kept_ms - 1);
+        assert!(relay_of(&world).former.is_some(), "{port}");
+        world.pass(1);
+        assert_eq!(relay_of(&world).former, None, "{port}");
+    }
+}
+
+#[test]
+fn a_former_relay_that_has_died_is_released_at_once() {
+    let mut world = accepted();
+    lose_address(&mut world, false);
+    assert_eq!((relay_of(&world).anchor, relay_of(&world).former), (second_address(), None));
 }
 
 #[test]
@@ -171,7 +214,9 @@ fn returned(status: Option<u16>) -> (World, Sent) {
     assert!(body(&back).contains(OLD_RELAY));
     accept(&mut world, &back);
     world.expect(["ACK > caller"]);
-    assert_eq!(relay_of(&world), CallMedia { moves: 2, is_pinned: true, ..before });
+    let former = relay_of(&world).former;
+    assert_eq!(former.as_ref().map(|former| former.anchor), Some(second_address()));
+    assert_eq!(relay_of(&world), CallMedia { moves: 2, is_pinned: true, former, ..before });
     (world, to_callee)
 }
 
@@ -181,7 +226,7 @@ fn the_relay_returns_to_its_ports_within_two_seconds_if_a_peer_declines_the_new_
         let (mut world, _) = returned(status);
         world.pass(25_000);
         world.expect([]);
-        assert!(world.state.cdrs.is_empty(), "{status:?}");
+        assert!(world.state.cdrs.is_empty() && relay_of(&world).former.is_none(), "{status:?}");
     }
 }
 

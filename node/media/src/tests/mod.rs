@@ -4,6 +4,7 @@ mod abuse;
 mod forwarding;
 mod fuzz;
 mod latching;
+mod moving;
 mod process;
 mod secure;
 
@@ -78,6 +79,7 @@ fn session() -> Session {
         watched: Vec::new(),
         digits: Vec::new(),
         learned: Learned::default(),
+        tunnel: None,
     }
 }
 

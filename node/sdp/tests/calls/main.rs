@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 mod call;
+mod planned_move;
 
 use std::sync::Arc;
 

@@ -327,7 +327,7 @@ impl Supervisor {
     }
 }
 
-/// Reads a relayed call that is active, and derives its session if its anchor is in `held`.
+/// Reads a relayed call that is active, and derives its session if one of its anchors is in `held`.
 fn read_call(
     state: &StateReader,
     call: CallId,
@@ -335,13 +335,14 @@ fn read_call(
     keys: &MediaKeys,
 ) -> Result<Option<Relayed>, StateError> {
     let Some(record) = state.call(call)? else { return Ok(None) };
-    let Some(anchor) = anchor_of(&record) else { return Ok(None) };
+    let media = record.media.as_deref().filter(|_| record.end.is_none());
+    let Some(media) = media else { return Ok(None) };
     let mut session = None;
-    if held.contains(&anchor) {
+    if let Some(anchor) = media.anchors().find(|anchor| held.contains(anchor)) {
         let learned = state.keyed::<MediaState>(&MediaState::key(call))?.unwrap_or_default();
-        session = holdline_sdp::session(&record, learned, keys);
+        session = holdline_sdp::session_at(anchor, &record, learned, keys);
     }
-    Ok(Some(Relayed { anchor, session }))
+    Ok(Some(Relayed { anchors: media.anchors().collect(), session }))
 }
 
 fn relayed_calls(state: &StateReader, slot: SlotId) -> Result<Vec<CallId>, StateError> {

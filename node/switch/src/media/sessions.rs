@@ -13,15 +13,16 @@ use tokio::time::Instant;
 /// An active relayed call.
 #[derive(Debug)]
 pub(super) struct Relayed {
-    pub(super) anchor: SocketAddr,
+    /// There are two during a planned move.
+    pub(super) anchors: Vec<SocketAddr>,
     /// `None` unless this node relays the call.
     pub(super) session: Option<Session>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
-    /// The anchor of every relayed call in the cluster.
-    index: BTreeMap<CallId, SocketAddr>,
+    /// The anchors of every relayed call in the cluster.
+    index: BTreeMap<CallId, Vec<SocketAddr>>,
     /// The anchors that this node serves. One that is being handed over has the end of its overlap.
     held: BTreeMap<SocketAddr, Option<Instant>>,
     /// The calls that must be read again.
@@ -80,14 +81,19 @@ impl Sessions {
         let ended = self.held.extract_if(.., |_, until| until.is_some_and(|at| at <= now));
         let calls: Vec<_> = ended.flat_map(|(anchor, _)| calls_at(&self.index, anchor)).collect();
         for call in calls {
-            self.set(call, None);
+            let mut anchors = self.index.get(&call).into_iter().flatten();
+            if anchors.any(|anchor| self.held.contains_key(anchor)) {
+                self.mark(call);
+            } else {
+                self.set(call, None);
+            }
         }
     }
 
     /// Records the current state of a call. `None` means that it has ended or is not relayed.
     pub(super) fn update(&mut self, call: CallId, relayed: Option<Relayed>) {
         match &relayed {
-            Some(relayed) => self.index.insert(call, relayed.anchor),
+            Some(relayed) => self.index.insert(call, relayed.anchors.clone()),
             None => self.index.remove(&call),
         };
         self.set(call, relayed.and_then(|relayed| relayed.session));
@@ -132,10 +138,10 @@ impl Sessions {
 }
 
 fn calls_at(
-    index: &BTreeMap<CallId, SocketAddr>,
+    index: &BTreeMap<CallId, Vec<SocketAddr>>,
     anchor: SocketAddr,
 ) -> impl Iterator<Item = CallId> {
-    index.iter().filter(move |(_, at)| **at == anchor).map(|(call, _)| *call)
+    index.iter().filter(move |(_, at)| at.contains(&anchor)).map(|(call, _)| *call)
 }
 
 #[cfg(test)]
@@ -159,10 +165,11 @@ mod tests {
                 watched: Vec::new(),
                 digits: Vec::new(),
                 learned: Default::default(),
+                tunnel: None,
             };
             let is_held = sessions.anchors().contains(&ANCHOR);
             let relayed =
-                |moves| Relayed { anchor: ANCHOR, session: is_held.then(|| session(moves)) };
+                |moves| Relayed { anchors: vec![ANCHOR], session: is_held.then(|| session(moves)) };
             sessions.update(call, moves.map(relayed));
         }
         let name = |command| if matches!(command, ToRelay::Put(_)) { "put" } else { "remove" };

@@ -99,8 +99,7 @@ pub struct CallMedia {
     pub outdated: Vec<LegId>,
     /// The ends that no request reaches. Only their packets show that they are still in the call.
     pub watched: Vec<LegId>,
-    /// What a planned move has left, until all ends have accepted the new address. Its ports stay
-    /// reserved, so that the call can return to them.
+    /// The relay that a planned move is leaving. It keeps forwarding until all ends use the new one.
     pub former: Option<Box<FormerRelay>>,
     /// Whether a planned move has failed. Only the loss of the anchor then moves the call.
     pub is_pinned: bool,
@@ -145,6 +144,11 @@ impl CallMedia {
     #[must_use]
     pub fn lacks_ports(&self) -> bool {
         self.legs.iter().any(|leg| leg.ports.contains(&UNASSIGNED_PORT))
+    }
+
+    /// Returns the anchors whose holders relay the call: the current one, then that of [`Self::former`].
+    pub fn anchors(&self) -> impl Iterator<Item = SocketAddr> + '_ {
+        std::iter::once(self.anchor).chain(self.former.iter().map(|former| former.anchor))
     }
 
     /// Returns the local RTP addresses of all streams, including those at [`Self::former`].
