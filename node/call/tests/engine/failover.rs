@@ -259,7 +259,7 @@ fn the_caller_gets_the_mapped_status_and_the_cdr_and_trunk_health_the_real_one()
     assert!(world.events.iter().any(is_real));
 
     world.take_over();
-    world.receive(caller(), invite("1"));
+    world.pass(100);
     assert_eq!(world.expect_sent("503 INVITE > caller"), failure, "whatever the configuration");
 }
 
