@@ -92,7 +92,7 @@ impl AdmissionGate {
 
     /// Admits a call ahead of those that [`Self::enter`] admits, and counts it toward the rate. Returns
     /// false if the gate is closed, or such calls exceed the rate by themselves.
-    pub fn enter_first(&self, now_ns: u64) -> bool {
+    pub(crate) fn enter_first(&self, now_ns: u64) -> bool {
         let period_ns = self.period_ns.load(Ordering::Relaxed);
         let on_time = |due_ns: u64| {
             let due_ns = due_ns.max(now_ns);

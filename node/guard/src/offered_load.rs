@@ -1,11 +1,12 @@
 //! Decides on each new call from the offered load and the delay of its shard.
 //!
-//! [`crate::OverloadController`] reacts within several intervals, and only with a rate. Three rules
+//! [`crate::OverloadController`] reacts within several intervals, and only with a rate. Four rules
 //! correct that rate call by call:
 //!
 //! | rule | effect |
 //! |---|---|
 //! | `MAX_DELAY` | a shard that is far behind admits no call |
+//! | priority | a call that has it passes ahead of the others, and is exempt from `surge` |
 //! | `surge` | a sudden rise of the load admits no call while it keeps the shard behind |
 //! | `light_load` | a light load passes in addition to the rate |
 
@@ -38,7 +39,8 @@ pub struct OfferedLoad {
 }
 
 impl OfferedLoad {
-    /// Counts a new call, and passes it through `gate`.
+    /// Counts a new call, and passes it through `gate`. `has_priority` means that other senders
+    /// cause the load.
     ///
     /// # Errors
     /// [`GateClosed`] if a rule or the gate rejects the call.
@@ -47,6 +49,7 @@ impl OfferedLoad {
         now_ns: u64,
         gate: &AdmissionGate,
         delay: ShardDelay,
+        has_priority: bool,
     ) -> Result<(), GateClosed> {
         // An overloaded node handles calls more slowly than they arrive, so only the times of arrival
         // show how many are offered.
@@ -56,15 +59,19 @@ impl OfferedLoad {
         self.surge.count(now_ns, self.arrived_ns);
         let is_limiting = gate.is_limiting();
         let is_loaded = is_limiting || self.light_load.is_heavy(now_ns) || self.is_surge(now_ns);
-        let delay = if is_loaded { delay.waited.max(delay.commits) } else { delay.waited };
-        let is_light = self.light_load.passes(now_ns, is_limiting, delay);
-        if self.surge.rejects(now_ns, delay) || delay >= MAX_DELAY {
-            return Err(gate.reject());
-        }
-        if is_light {
-            gate.admit();
-        } else {
-            gate.enter(now_ns, false)?;
+        let worst = delay.waited.max(delay.commits);
+        let delay = if is_loaded { worst } else { delay.waited };
+        let is_ahead = has_priority && worst < MAX_DELAY && gate.enter_first(now_ns);
+        if !is_ahead {
+            let is_light = self.light_load.passes(now_ns, is_limiting, delay);
+            if self.surge.rejects(now_ns, delay) || delay >= MAX_DELAY {
+                return Err(gate.reject());
+            }
+            if is_light {
+                gate.admit();
+            } else {
+                gate.enter(now_ns, false)?;
+            }
         }
         self.surge.admitted(delay);
         Ok(())
@@ -100,9 +107,9 @@ mod tests {
             gate.set(rate);
             let mut load = OfferedLoad::default();
             for _ in 0..offered {
-                assert_eq!(load.enter(0, &gate, ShardDelay::default()), Ok(()));
+                assert_eq!(load.enter(0, &gate, ShardDelay::default(), false), Ok(()));
             }
-            let entered = load.enter(0, &gate, slow_commits);
+            let entered = load.enter(0, &gate, slow_commits, false);
             assert_eq!(entered.is_ok(), is_admitted, "{rate:?}, {offered} calls");
         }
     }
@@ -115,7 +122,7 @@ mod tests {
         let first_rejected = (0..1_000_u64).find(|call| {
             let delay =
                 ShardDelay { waited: Duration::from_millis(call * 8), commits: Duration::ZERO };
-            load.enter(call * 10_000_000, &gate, delay).is_err()
+            load.enter(call * 10_000_000, &gate, delay, false).is_err()
         });
         assert!(first_rejected.is_some_and(|call| call < 180), "{first_rejected:?}");
     }
@@ -123,6 +130,20 @@ mod tests {
     #[test]
     fn the_wait_of_a_call_counts_without_any_load() {
         let waited = ShardDelay { waited: MAX_DELAY, ..ShardDelay::default() };
-        assert!(OfferedLoad::default().enter(0, &AdmissionGate::new(1, 0), waited).is_err());
+        for has_priority in [false, true] {
+            let gate = AdmissionGate::new(1, 0);
+            assert!(OfferedLoad::default().enter(0, &gate, waited, has_priority).is_err());
+        }
+    }
+
+    #[test]
+    fn a_call_with_priority_passes_when_a_flood_has_used_up_the_rate() {
+        let gate = AdmissionGate::new(1, 0);
+        gate.set(Some(10));
+        let mut load = OfferedLoad::default();
+        let mut enters =
+            |has_priority| load.enter(0, &gate, ShardDelay::default(), has_priority).is_ok();
+        assert!((0..1_000).filter(|_| enters(false)).count() < 1_000);
+        assert_eq!([enters(false), enters(true)], [false, true]);
     }
 }

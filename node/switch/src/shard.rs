@@ -49,8 +49,8 @@ use crate::catch_up::CatchUp;
 use crate::clock::Clock;
 use crate::egress::Egress;
 use crate::lookups::PendingLookups;
-use crate::protect::Protection;
 use crate::protect::pressure::{QueueWatch, nanos};
+use crate::protect::{OfferedCall, Protection, Triage};
 use crate::pulse::Pulse;
 use crate::rejections::RejectionLog;
 use crate::report;
@@ -528,12 +528,16 @@ impl Shard {
             let to = call.to.to_string();
             protection.tops.call(protection.clock.elapsed_ns(), &call.tenant, &from, &to);
             let delay = self.delay(now, None);
-            if !protection.enter_first(&call.tenant, || true, delay) {
-                protection.enter(local.ip(), None, delay).map_err(|closed| CallError::Limited {
-                    cause: EndReason::Overload.cause_with(503, "the cluster is overloaded"),
-                    retry_after_ms: Some(u64::from(closed.retry_after_s) * 1_000),
-                })?;
-            }
+            let offered = OfferedCall {
+                tenant: &call.tenant,
+                source: local.ip(),
+                is_emergency: false,
+                delay,
+            };
+            protection.enter(offered, || true).map_err(|closed| CallError::Limited {
+                cause: EndReason::Overload.cause_with(503, "the cluster is overloaded"),
+                retry_after_ms: Some(u64::from(closed.retry_after_s) * 1_000),
+            })?;
         }
         self.parts.engine.place(now, slot, local, call)
     }
@@ -579,14 +583,12 @@ impl Shard {
         {
             self.timer_hold.extend(self.parts.egress.uptime());
         }
-        // Without any overload here, the call has waited elsewhere, and may be a late copy.
-        if self.is_abandoned(now, &input) && !self.parts.protection.is_loaded() {
-            return report::dropped("stale");
-        }
-        match self.check_overload(now, &input) {
-            None if self.is_abandoned(now, &input) => report::dropped("stale"),
-            None => self.feed(now, input),
-            Some(retry_after) => {
+        let is_stale = self.is_abandoned(now, &input);
+        let triage = self.parts.protection.triage(is_stale, || self.check_overload(now, &input));
+        match triage {
+            Triage::Handle => self.feed(now, input),
+            Triage::Drop => report::dropped("stale"),
+            Triage::Reject(retry_after) => {
                 let _span = call_span::enter_input(self.parts.egress.me, &input);
                 self.parts.tap.input(now, &input);
                 self.parts.engine.shed(now, input, retry_after);
@@ -647,7 +649,7 @@ impl Shard {
         let trunk = || self.parts.engine.trunk(*flow);
         let registered = || protection.registered_tenant(call.from, source);
         let is_known = || trunk().is_some() || registered().is_some();
-        let emergency = (call.is_emergency && is_known()).then_some(&call.tenant);
+        let is_emergency = call.is_emergency && is_known();
         // The credentials are not checked yet, and may name the trunk of another tenant.
         let is_proven = || {
             let routing = protection.routing.load();
@@ -658,10 +660,8 @@ impl Shard {
         // A message from a connection may be a redelivery, whose age says nothing about the queues.
         let arrived = message.arrived().filter(|_| !flow.transport.is_reliable());
         let delay = self.delay(now, arrived);
-        if emergency.is_none() && protection.enter_first(&call.tenant, is_proven, delay) {
-            return None;
-        }
-        let closed = protection.enter(source, emergency, delay).err()?;
+        let offered = OfferedCall { tenant: &call.tenant, source, is_emergency, delay };
+        let closed = protection.enter(offered, is_proven).err()?;
         Some(Duration::from_secs(closed.retry_after_s.into()))
     }
 

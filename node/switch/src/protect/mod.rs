@@ -109,6 +109,27 @@ pub struct Protection {
     ban_events: mpsc::Sender<BanEvent>,
 }
 
+/// A new call, as overload control sees it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OfferedCall<'a> {
+    pub(crate) tenant: &'a Name,
+    pub(crate) source: IpAddr,
+    /// Set only if the caller is a trunk or a user registered at `source`. Credentials are checked
+    /// later.
+    pub(crate) is_emergency: bool,
+    pub(crate) delay: ShardDelay,
+}
+
+/// What a shard does with an input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Triage {
+    Handle,
+    /// A caller that is still there retransmits its INVITE.
+    Drop,
+    /// The call gets 503 with this Retry-After.
+    Reject(Duration),
+}
+
 impl Protection {
     /// Returns the protection state and the receiver for the ban task. `shards` is the number of
     /// queues besides the dispatcher's.
@@ -153,46 +174,52 @@ impl Protection {
         (Arc::new(this), receiver)
     }
 
-    /// Counts a new call, and admits it ahead of the tenants that cause the load, if there are any.
-    /// Returns false if the call must pass [`Self::enter`]. `is_proven` checks that the call is
-    /// from the tenant that it names.
-    pub(crate) fn enter_first(
-        &self,
-        tenant: &Name,
-        is_proven: impl FnOnce() -> bool,
-        delay: ShardDelay,
-    ) -> bool {
-        // The proof may read storage, which is too slow for each call of a flood.
-        let is_heavy = self.heavy_tenants.lock().is_heavy(tenant);
-        let tenant = (is_heavy || is_proven()).then_some(tenant);
-        let now_ns = self.clock.elapsed_ns();
-        let is_first = self.heavy_tenants.lock().count(now_ns, tenant);
-        is_first
-            && delay.waited.max(delay.commits) < MAX_FIRST_DELAY
-            && self.gate.enter_first(now_ns)
-    }
-
     /// Passes a new call through overload control. The error carries the Retry-After for its 503.
-    /// `emergency` is the tenant of an emergency call. Set it only if the caller is a trunk or a user
-    /// registered at `source`; credentials are checked later.
+    /// `is_proven` checks that the call is from the tenant that it names.
     pub(crate) fn enter(
         &self,
-        source: IpAddr,
-        emergency: Option<&Name>,
-        delay: ShardDelay,
+        call: OfferedCall<'_>,
+        is_proven: impl FnOnce() -> bool,
     ) -> Result<(), GateClosed> {
-        let bypasses =
-            emergency.is_some_and(|tenant| self.may_bypass(Bypass::Overload, tenant, source));
+        let OfferedCall { tenant, source, is_emergency, delay } = call;
+        let bypasses = is_emergency && self.may_bypass(Bypass::Overload, tenant, source);
         let now_ns = self.clock.elapsed_ns();
         let entered = if bypasses || self.config.load().overload.is_none() {
             self.gate.enter(now_ns, bypasses)
         } else {
-            self.offered_load.lock().enter(now_ns, &self.gate, delay)
+            let has_priority = !is_emergency && self.has_priority(now_ns, tenant, is_proven);
+            self.offered_load.lock().enter(now_ns, &self.gate, delay, has_priority)
         };
         if entered.is_err() {
             holdline_metrics::overload_calls_rejected_total().increment(1);
         }
         entered
+    }
+
+    /// Counts a tenant's new call. Returns whether other tenants cause the load.
+    fn has_priority(&self, now_ns: u64, tenant: &Name, is_proven: impl FnOnce() -> bool) -> bool {
+        // The proof may read storage, which is too slow for each call of a flood.
+        let is_heavy = self.heavy_tenants.lock().is_heavy(tenant);
+        let tenant = (is_heavy || is_proven()).then_some(tenant);
+        self.heavy_tenants.lock().count(now_ns, tenant)
+    }
+
+    /// Decides what a shard does with an input. `is_stale` marks a new call that has waited too long
+    /// to be admitted. `check` returns the Retry-After of a call that is to be rejected.
+    pub(crate) fn triage(
+        &self,
+        is_stale: bool,
+        check: impl FnOnce() -> Option<Duration>,
+    ) -> Triage {
+        // Without any overload here, the call has waited elsewhere, and may be a late copy.
+        if is_stale && !self.is_loaded() {
+            return Triage::Drop;
+        }
+        match check() {
+            Some(retry_after) => Triage::Reject(retry_after),
+            None if is_stale => Triage::Drop,
+            None => Triage::Handle,
+        }
     }
 
     /// Counts an emergency call. Returns false if it exceeds its rate and is treated as ordinary.
@@ -286,7 +313,7 @@ impl Protection {
     }
 
     /// Returns whether overload control limits new calls, or their number has suddenly risen.
-    pub(crate) fn is_loaded(&self) -> bool {
+    fn is_loaded(&self) -> bool {
         self.overload().0 != OverloadState::Open
             || self.offered_load.lock().is_surge(self.clock.elapsed_ns())
     }
@@ -306,9 +333,6 @@ impl Protection {
 
 /// The minimum Retry-After of a call rejected under overload. The maximum is twice as long.
 const RETRY_AFTER_S: u32 = 2;
-
-/// A shard that is this far behind gives no call priority.
-const MAX_FIRST_DELAY: Duration = Duration::from_secs(2);
 
 /// The maximum number of bans in the cluster, limited by what gossip can carry.
 pub(crate) const MAX_BANS: usize = 128;

@@ -290,19 +290,31 @@ async fn bans_are_gossiped_and_recovered_after_a_restart() {
     task.end().await;
 }
 
-fn waited(ms: u64) -> ShardDelay {
-    ShardDelay { waited: Duration::from_millis(ms), ..ShardDelay::default() }
+/// Offers a call from 192.0.2.`source` that has waited `ms`, and returns whether it is admitted.
+fn admits(protection: &Protection, source: u8, is_emergency: bool, ms: u64) -> bool {
+    let tenant = Name::from("acme");
+    let source = [192, 0, 2, source].into();
+    let delay = ShardDelay { waited: Duration::from_millis(ms), ..ShardDelay::default() };
+    protection.enter(OfferedCall { tenant: &tenant, source, is_emergency, delay }, || true).is_ok()
+}
+
+#[test]
+fn a_stale_invite_is_dropped_unless_the_node_is_overloaded() {
+    let (protection, _events) = protection();
+    let retry_after = Duration::from_secs(2);
+    let triage =
+        |is_stale| [None, Some(retry_after)].map(|checked| protection.triage(is_stale, || checked));
+    assert_eq!(triage(false), [Triage::Handle, Triage::Reject(retry_after)]);
+    assert_eq!(triage(true), [Triage::Drop; 2], "a 503 could contradict the call's response");
+    protection.set_overload(OverloadState::Limited { per_second: 10 }, MinDelays::default());
+    assert_eq!(triage(true), [Triage::Drop, Triage::Reject(retry_after)]);
 }
 
 #[test]
 fn the_gate_limits_new_calls_and_emergency_calls_have_their_own_ceilings() {
     let (protection, _events) = protection();
     let enters = |source: u8, is_emergency: bool| {
-        let tenant = is_emergency.then(|| Name::from("acme"));
-        let enter = |_: &u8| {
-            protection.enter([192, 0, 2, source].into(), tenant.as_ref(), waited(0)).is_ok()
-        };
-        (0..100).filter(enter).count()
+        (0..100).filter(|_| admits(&protection, source, is_emergency, 0)).count()
     };
     assert_eq!(enters(1, false), 100);
     protection.gate.set(Some(1));
@@ -326,14 +338,12 @@ fn one_tenant_cannot_use_up_the_emergency_rate_of_another() {
 #[test]
 fn a_node_that_is_two_seconds_behind_admits_only_emergency_calls() {
     let (protection, _events) = protection();
-    let enters = |emergency: Option<&Name>, delay_ms| {
-        protection.enter([192, 0, 2, 1].into(), emergency, waited(delay_ms)).is_ok()
-    };
-    assert!(enters(None, 2_000), "overload control is off");
+    let enters = |is_emergency, delay_ms| admits(&protection, 1, is_emergency, delay_ms);
+    assert!(enters(false, 2_000), "overload control is off");
     let overload = Some(holdline_guard::OverloadOptions::default());
     protection.configure(&ProtectionConfig { overload, ..config() }, &[]);
-    assert!(enters(None, 1_999) && !enters(None, 2_000));
-    assert!(enters(Some(&"acme".into()), 2_000));
+    assert!(enters(false, 1_999) && !enters(false, 2_000));
+    assert!(enters(true, 2_000));
 }
 
 #[test]
@@ -343,8 +353,7 @@ fn a_slow_node_serves_a_light_load_late_instead_of_rejecting_it() {
     protection.configure(&ProtectionConfig { overload, ..config() }, &[]);
     protection.gate.set(Some(1));
     let passed = |calls: usize, delay_ms| {
-        let delay = waited(delay_ms);
-        (0..calls).filter(|_| protection.enter([192, 0, 2, 1].into(), None, delay).is_ok()).count()
+        (0..calls).filter(|_| admits(&protection, 1, false, delay_ms)).count()
     };
     assert!(passed(20, 1_500) < 10, "the node is too far behind");
     protection.gate.close(true);
