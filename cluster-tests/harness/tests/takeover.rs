@@ -2,7 +2,6 @@
 //! and never for a stall.
 
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, SipTransport};
@@ -42,8 +41,9 @@ async fn signaling_gap(stage: &mut Stage, victim: Victim, death: Death) -> Durat
         stage.callee.ledger().call(number)?.received(Kind::Request(UaMethod::Bye))
     };
     let resumed = numbers.iter().filter_map(bye).min().unwrap();
-    // A zombie has no executable.
-    let has_ended = |pid: &u32| !Path::new(&format!("/proc/{pid}/exe")).exists();
+    // A zombie has no command line.
+    let has_ended =
+        |pid: &u32| fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty();
     until("the node's children have exited", async || children.iter().all(has_ended)).await;
     Scene::bring_back(stage, node).await.unwrap();
     let verdict = stage.verify_answered(numbers).await.unwrap();

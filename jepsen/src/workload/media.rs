@@ -18,8 +18,10 @@ const SESSIONS: &str = "holdline_media_sessions";
 /// Records the sockets of all relays, once they are as expected or `SETTLE_LIMIT` has passed.
 ///
 /// # Errors
-/// Fails if a node does not respond.
+/// Fails if a node does not respond, or without root.
 pub async fn sample_media(world: &World, is_final: bool) -> anyhow::Result<()> {
+    let is_root = rustix::process::geteuid().is_root();
+    anyhow::ensure!(is_root, "only root can list the sockets of a sandboxed relay");
     let deadline = Instant::now() + SETTLE_LIMIT;
     loop {
         let began = world.recorder.nanos(Instant::now());

@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use holdline_types::media::MediaReport;
 use rand_chacha::ChaCha20Rng;
 
 use crate::destinations::{Destinations, contains_sip};
+use crate::protocol::OVERFLOW;
 use crate::secure::Identity;
 use crate::table::Table;
 
@@ -63,6 +64,8 @@ pub(crate) enum Dropped {
     /// Its sequence number has already been used toward the destination.
     Duplicate,
     SendError,
+    /// The kernel's queue was full, because the relay was behind.
+    Overflow,
 }
 
 impl Dropped {
@@ -80,6 +83,7 @@ impl Dropped {
             Self::Loop => "loop",
             Self::Duplicate => "duplicate",
             Self::SendError => "send_error",
+            Self::Overflow => OVERFLOW,
         }
     }
 }
@@ -94,13 +98,21 @@ pub(crate) struct Counters {
 
 impl Counters {
     pub(crate) fn count_drop(&mut self, reason: Dropped) {
-        *self.dropped.entry(reason).or_default() += 1;
+        self.count_drops(reason, 1);
+    }
+
+    pub(crate) fn count_drops(&mut self, reason: Dropped, count: u64) {
+        if count > 0 {
+            *self.dropped.entry(reason).or_default() += count;
+        }
     }
 }
 
 pub(crate) struct Context {
     /// The time of the input that is being handled.
     pub(crate) now: Instant,
+    /// How long the packet that is being handled has waited since it reached this host.
+    pub(crate) waited: Duration,
     /// The origin of the periodic reports, so that those of all sessions fall into one batch.
     pub(crate) started: Instant,
     pub(crate) rng: ChaCha20Rng,

@@ -37,7 +37,7 @@ pub(crate) struct Destinations {
     reserved: Table<u16, Vec<IpAddr>>,
     /// The addresses of the cluster's nodes, each with its relay's ports if it has any.
     cluster: Table<IpAddr, Option<RangeInclusive<u16>>>,
-    /// The addresses that this machine has or has had. They all come from its configuration.
+    /// The addresses at which sessions have been bound. They all come from the configuration.
     own_hosts: Vec<IpAddr>,
 }
 

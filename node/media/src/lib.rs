@@ -1,4 +1,4 @@
-//! The media relay, which each node runs as a child process (docs/concepts/internals/media.md).
+//! The media relay, which each node runs as child processes (docs/concepts/internals/media.md).
 //!
 //! Only `process` has sockets and a clock. It drives `relay`, which holds a `session` per call. A
 //! session has an `endpoint` per leg and stream. An endpoint authenticates and decrypts what its peer

@@ -1,4 +1,4 @@
-//! The messages between a node and its relay process, which reads standard input and writes
+//! The messages between a node and a worker of its relay, which reads standard input and writes
 //! standard output. A frame is the length of its body as a big-endian `u32`, then the body.
 //!
 //! Both ends are the same binary, so the messages have no version.
@@ -43,7 +43,8 @@ pub struct Reserved {
     /// The ports of all nodes and the SIP ports of all trunks, which are never sent to or latched.
     /// An unspecified address stands for all our hosts.
     pub sockets: Vec<SocketAddr>,
-    /// The addresses of all nodes. Only an endpoint whose networks include one may use it.
+    /// The addresses of all nodes and of this machine's interfaces. Only an endpoint whose networks
+    /// include one may use it.
     pub hosts: Vec<IpAddr>,
     /// The addresses and ports of all relays. Any endpoint may use them, to join two calls.
     pub relays: Vec<(IpAddr, RangeInclusive<u16>)>,
@@ -68,6 +69,7 @@ pub struct RelayStatus {
     /// The size of their UDP payloads.
     pub bytes: u64,
     /// The number of forwarded packets that were sent more than [`LATE_AFTER`] after they arrived.
+    /// Like `delay_max_us`, it leaves out the sockets that are flooded.
     pub late: u64,
     /// The longest time between the arrival of a packet and its forwarding, in microseconds.
     pub delay_max_us: u32,

@@ -113,6 +113,11 @@ impl Meter {
         }
     }
 
+    /// Counts a packet as lost because the relay has delayed it. The receiver will discard it.
+    pub(crate) const fn count_late(&mut self) {
+        self.lost = self.lost.saturating_add(1);
+    }
+
     /// Records that the leg has been sent a sender report.
     pub(crate) fn sent_report(&mut self, now: Instant, stamp: u32) {
         self.sender_reports.truncate(MAX_SENDER_REPORTS - 1);

@@ -50,6 +50,7 @@ impl Relay {
         Self {
             cx: Context {
                 now,
+                waited: Duration::ZERO,
                 started: now,
                 rng,
                 identity,

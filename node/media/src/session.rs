@@ -11,6 +11,7 @@ use holdline_types::{CallId, LegId};
 use crate::context::{Context, Dropped, Output};
 use crate::endpoint::{ActiveEndpoint, Media};
 use crate::latch::{Component, Source};
+use crate::protocol::LATE_AFTER;
 use crate::quality::Meter;
 use crate::rtcp::{self, Rewriter};
 use crate::rtp::{self, Header, Protocol};
@@ -249,6 +250,11 @@ impl ActiveSession {
         }
         let from = &self.endpoints[index];
         let Some(meter) = meter(&mut self.meters, from) else { return };
+        if cx.waited > LATE_AFTER && matches!(media, Media::Rtp { .. }) {
+            meter.count_late();
+        }
+        // Jitter and round-trip time describe the peer's network, so they leave out our own queue.
+        let now = now.checked_sub(cx.waited).unwrap_or(now);
         match *media {
             Media::Rtp { header, is_event, .. } => {
                 let rate = rtp::clock_rate(&from.config.sends, header.payload_type);

@@ -69,7 +69,8 @@ pub struct DtlsKeys {
 pub struct MediaQuality {
     /// The number of RTP packets received.
     pub packets: u64,
-    /// The number of RTP packets that the sequence numbers show to be missing.
+    /// The number of RTP packets that the sequence numbers show to be missing, plus those that the
+    /// relay has forwarded too late to be played.
     pub lost: u64,
     /// The mean interarrival jitter (RFC 3550 section 6.4.1), in microseconds.
     pub jitter_us: u32,

@@ -1,7 +1,7 @@
-//! `holdline media-relay`: the child process that relays a node's media. It is not part of the
+//! `holdline media-relay`: a child process that relays a node's media. It is not part of the
 //! command tree, because only a node runs it.
 
-use std::num::NonZeroU64;
+use std::num::{NonZeroU64, NonZeroUsize};
 use std::process::ExitCode;
 
 use holdline_server::ChildRelay;
@@ -11,9 +11,9 @@ use crate::output::Console;
 
 const SUBCOMMAND: &str = "media-relay";
 
-/// Returns the command that runs this binary as a relay.
-pub(crate) fn command() -> std::io::Result<ChildRelay> {
-    Ok(ChildRelay { program: child::program()?, args: vec![SUBCOMMAND.to_owned()] })
+/// Returns the command that runs this binary as one of up to `workers` workers of the relay.
+pub(crate) fn command(workers: NonZeroUsize) -> std::io::Result<ChildRelay> {
+    Ok(ChildRelay { program: child::program()?, args: vec![SUBCOMMAND.to_owned()], workers })
 }
 
 /// Runs the relay if the command line asks for it.

@@ -96,7 +96,7 @@ fn run_configured(
     let raft_runtime = threads("holdline-raft", config.node.threads.get().min(MAX_RAFT_THREADS))?;
     let raft_threads = raft_runtime.handle().clone();
     let id = config.node.id;
-    let relay: Option<Arc<dyn Relay>> = Some(Arc::new(media_relay::command()?));
+    let relay: Option<Arc<dyn Relay>> = Some(Arc::new(media_relay::command(config.media.workers)?));
     runtime.block_on(async {
         let tasks = TaskTracker::new();
         let stop = CancellationToken::new();

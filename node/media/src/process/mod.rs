@@ -1,11 +1,14 @@
-//! The relay's process: one thread that connects the core to sockets, pipes and the clock.
+//! A worker of the relay: a process with one thread that connects the core to sockets, pipes and the
+//! clock. Workers share nothing.
 
+mod backlog;
+mod batch;
 mod pipe;
+mod sandbox;
 mod sockets;
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
-use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
@@ -17,27 +20,31 @@ use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use self::batch::Incoming;
 use self::pipe::{Input, Reader, Writer};
 use self::sockets::Sockets;
 use crate::context::{Context, Dropped, Output};
-use crate::protocol::{FromRelay, RelayStatus, ToRelay};
-use crate::relay::{MAX_PACKET_BYTES, Relay};
+use crate::protocol::{FromRelay, LATE_AFTER, RelayStatus, ToRelay};
+use crate::relay::Relay;
 use crate::secure::Identity;
 
 const INPUT: Token = Token(0);
 const OUTPUT: Token = Token(1);
 const MAX_EVENTS: usize = 1_024;
-/// The number of packets that one socket delivers before the others have their turn.
-const READS_PER_TURN: usize = 16;
+/// The number of sockets that are read before commands, timers and the heartbeat have their turn.
+const SOCKETS_PER_TURN: usize = 256;
+/// While packets arrive densely, a turn begins only this often. A wakeup costs about as much as a packet.
+const TURN_INTERVAL: Duration = Duration::from_millis(1);
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the relay until standard input ends. The process must have no other thread.
 ///
 /// # Errors
-/// If the pipes or the poller fail, or the node sends something other than [`crate::protocol`].
+/// If the sandbox cannot be set up, the pipes or the poller fail, or the node sends something other than [`crate::protocol`].
 pub fn run() -> io::Result<()> {
     // A terminal or systemd signals the node and the relay together, but the node must drain first.
     SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP]).thread_block()?;
+    sandbox::isolate()?;
     let limit = getrlimit(Resource::Nofile);
     // If the limit stays too low, the status shows sockets that cannot be bound.
     let _optional = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
@@ -49,6 +56,12 @@ fn now() -> Instant {
     Instant::now()
 }
 
+#[expect(clippy::disallowed_methods, reason = "the pause lets packets gather for the next turn")]
+fn pause_until(end: Instant) {
+    std::thread::sleep(end.saturating_duration_since(now()));
+}
+
+/// Confines the calling thread, and serves the node.
 pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result<()> {
     let mut poll = Poll::new()?;
     for (pipe, token, interest) in
@@ -67,12 +80,16 @@ pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result
         readable: VecDeque::new(),
         writer: Writer::default(),
         status_at: now(),
-        buffer: vec![0; MAX_PACKET_BYTES + 1],
+        incoming: Incoming::new(),
+        late: 0,
+        longest_wait: Duration::ZERO,
     };
+    sandbox::restrict(sockets::SYSTEM_CALLS)?;
     let mut events = Events::with_capacity(MAX_EVENTS);
     let mut reader = Reader::default();
     let mut messages = Vec::new();
     let mut state = Input::Ready;
+    let mut forwarded_at = now();
     loop {
         if state == Input::Ready {
             state = reader.read(input, &mut messages)?;
@@ -81,12 +98,20 @@ pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result
         if state == Input::Ended {
             return Ok(());
         }
+        let began = now();
+        let has_packets = !process.readable.is_empty();
         process.forward();
         let idle = process.run_timers();
         process.writer.flush(output)?;
 
         // Events are edge-triggered, so whatever has not been read to its end gets no further one.
         let is_busy = state == Input::Ready || !process.readable.is_empty();
+        if has_packets {
+            if !is_busy && began < forwarded_at + 2 * TURN_INTERVAL {
+                pause_until(began + TURN_INTERVAL);
+            }
+            forwarded_at = began;
+        }
         match poll.poll(&mut events, if is_busy { Some(Duration::ZERO) } else { idle }) {
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,
             result => result?,
@@ -109,8 +134,11 @@ struct Process {
     readable: VecDeque<Token>,
     writer: Writer,
     status_at: Instant,
-    /// One byte longer than the longest packet, so that a truncated one is recognized.
-    buffer: Vec<u8>,
+    incoming: Incoming,
+    /// See [`RelayStatus::late`].
+    late: u64,
+    /// See [`RelayStatus::delay_max_us`].
+    longest_wait: Duration,
 }
 
 fn start(secret: &MediaSecret) -> io::Result<Relay> {
@@ -120,27 +148,15 @@ fn start(secret: &MediaSecret) -> io::Result<Relay> {
     Ok(Relay::new(now(), identity, ChaCha20Rng::from_seed(seed)))
 }
 
-/// Returns the addresses of this machine's interfaces, or none if they cannot be listed.
-fn own_hosts() -> impl Iterator<Item = IpAddr> {
-    nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(|interface| {
-        let address = interface.address?;
-        let v4 = address.as_sockaddr_in().map(|address| address.ip().into());
-        v4.or_else(|| address.as_sockaddr_in6().map(|address| address.ip().into()))
-    })
-}
-
 /// Carries out the outputs of the core.
 fn act(cx: &mut Context, sockets: &mut Sockets, writer: &mut Writer) {
     cx.outbox.drain(|output, bytes| match output {
-        Output::Transmit { socket, to, packet } => {
-            if !sockets.send(socket, to, &bytes[packet]) {
-                cx.counters.count_drop(Dropped::SendError);
-            }
-        }
+        Output::Transmit { socket, to, packet } => sockets.send(socket, to, &bytes[packet]),
         Output::Bind { socket, is_audio } => sockets.bind(cx.now, socket, is_audio),
         Output::Close(socket) => sockets.close(socket),
         Output::Report(report) => writer.push(&FromRelay::Report(report)),
     });
+    sockets.flush();
 }
 
 impl Process {
@@ -154,10 +170,7 @@ impl Process {
         };
         match message {
             ToRelay::Start { .. } => return Err(io::Error::other("Start was sent twice")),
-            ToRelay::Reserved(reserved) => {
-                relay.cx.destinations.reserve(reserved);
-                own_hosts().for_each(|host| relay.cx.destinations.add_own_host(host));
-            }
+            ToRelay::Reserved(reserved) => relay.cx.destinations.reserve(reserved),
             ToRelay::Put(session) => relay.put(now(), *session),
             ToRelay::Remove(call) => relay.remove(call),
         }
@@ -172,21 +185,26 @@ impl Process {
         }
     }
 
-    /// Gives each readable socket one turn.
+    /// Reads one batch from each of the sockets that have been readable the longest.
     fn forward(&mut self) {
         let Some(relay) = &mut self.relay else { return };
-        self.readable.retain(|token| {
-            for _ in 0..READS_PER_TURN {
-                let Some(bound) = self.sockets.bound.get_mut(token) else { return false };
-                let Ok((length, from)) = bound.socket.recv_from(&mut self.buffer) else {
-                    bound.is_listed = false;
-                    return false;
-                };
-                relay.receive(now(), bound.address, from, &self.buffer[..length]);
-                act(&mut relay.cx, &mut self.sockets, &mut self.writer);
-            }
-            true
-        });
+        for _ in 0..self.readable.len().min(SOCKETS_PER_TURN) {
+            let Some(token) = self.readable.pop_front() else { break };
+            let Some(bound) = self.sockets.bound.get_mut(&token) else { continue };
+            let has_more = self.incoming.receive(&bound.socket, |datagram| {
+                let is_measured = bound.backlog.observe(&datagram, &mut relay.cx.counters);
+                let forwarded = relay.cx.counters.packets;
+                relay.cx.waited = datagram.waited;
+                relay.receive(now(), bound.address, datagram.from, datagram.bytes);
+                if is_measured && relay.cx.counters.packets > forwarded {
+                    self.late += u64::from(datagram.waited > LATE_AFTER);
+                    self.longest_wait = self.longest_wait.max(datagram.waited);
+                }
+            });
+            bound.is_listed = has_more;
+            self.readable.extend(has_more.then_some(token));
+            act(&mut relay.cx, &mut self.sockets, &mut self.writer);
+        }
     }
 
     /// Does what is due, and returns the time until the next timer.
@@ -198,17 +216,20 @@ impl Process {
         act(&mut relay.cx, &mut self.sockets, &mut self.writer);
         if self.status_at <= now {
             self.status_at = now + STATUS_INTERVAL;
-            let counters = std::mem::take(&mut relay.cx.counters);
+            let mut counters = std::mem::take(&mut relay.cx.counters);
+            counters.count_drops(Dropped::SendError, std::mem::take(&mut self.sockets.send_errors));
+            let longest_wait = std::mem::take(&mut self.longest_wait);
             let dropped = counters.dropped.into_iter();
             self.writer.push(&FromRelay::Status(RelayStatus {
                 sessions: relay.sessions() as u32,
                 unbound: self.sockets.unbound() as u32,
                 packets: counters.packets,
                 bytes: counters.bytes,
+                late: std::mem::take(&mut self.late),
+                delay_max_us: longest_wait.as_micros().try_into().unwrap_or(u32::MAX),
                 dropped: dropped
                     .map(|(reason, count)| (reason.label().to_owned(), count))
                     .collect(),
-                ..RelayStatus::default()
             }));
         }
         let timers = [relay.next_timer(), self.sockets.retry_at].into_iter().flatten();

@@ -10,8 +10,9 @@ use rustix::io::Errno;
 use crate::protocol::{self, FromRelay, MAX_FRAME_BYTES, ToRelay};
 use crate::rtp::u32_at;
 
-/// The most that is read between two turns of forwarding. It holds a few dozen sessions.
-const READ_BYTES: usize = 16 << 10;
+/// The most that is read between two turns of forwarding. It holds about ten sessions, so a takeover
+/// does not delay the audio of those that have been resumed already.
+const READ_BYTES: usize = 4 << 10;
 
 /// The maximum number of unwritten frames. A further one replaces the oldest.
 const MAX_QUEUED_FRAMES: usize = 16_384;

@@ -143,6 +143,22 @@ fn quality_continues_from_the_committed_totals() {
 }
 
 #[test]
+fn packets_that_the_relay_delays_lower_the_score_but_are_not_the_peers_jitter() {
+    let mut rig = Rig::new(|_| {});
+    // The relay runs every 100 ms, and finds five packets that have waited for 80 ms down to none.
+    for sequence in 0..40 {
+        rig.wait(if sequence % 5 == 0 { 100 } else { 0 });
+        rig.relay.cx.waited = Duration::from_millis(20) * u32::from(4 - sequence % 5);
+        assert!(rig.send(A, &audio(sequence)).is_some());
+    }
+    rig.wait(1_000);
+    rig.commit();
+    let quality = rig.session.learned.quality[0].1;
+    assert_eq!((quality.packets, quality.lost, quality.jitter_us), (40, 16, 0));
+    assert!(quality.mos().unwrap() < 2.5);
+}
+
+#[test]
 fn silence_times_out_from_when_the_limit_applies() {
     let mut rig = Rig::new(|_| {});
     let timeouts = |rig: &Rig| rig.count(|report| matches!(report, Observed::TimedOut { .. }));

@@ -22,8 +22,19 @@ fn wait_for_status(node: &mut UnixStream, is_expected: impl Fn(&RelayStatus) -> 
     );
 }
 
+fn expect_audio(phone: &UdpSocket, sequences: std::ops::Range<u16>) {
+    phone.set_read_timeout(DEADLINE).unwrap();
+    for sequence in sequences {
+        let mut packet = [0; 172];
+        phone.recv(&mut packet).unwrap();
+        assert_eq!(packet[..], audio(sequence));
+    }
+}
+
+/// The relay's thread runs under the seccomp filter.
 #[test]
-fn the_process_retries_binds_forwards_while_its_output_is_full_and_ends_with_its_input() {
+fn the_process_retries_binds_measures_a_stall_forwards_while_its_output_is_full_and_ends_with_its_input()
+ {
     let bind = || UdpSocket::bind("127.0.42.1:0").unwrap();
     let phones = [bind(), bind()];
     let occupied = [bind(), bind()];
@@ -34,6 +45,7 @@ fn the_process_retries_binds_forwards_while_its_output_is_full_and_ends_with_its
     }
     let socket = session.endpoints[A].local;
     let (input, mut commands) = std::io::pipe().unwrap();
+    let stall = input.try_clone().unwrap();
     let (output, mut node) = UnixStream::pair().unwrap();
     let mut filler = output.try_clone().unwrap();
     node.set_read_timeout(DEADLINE).unwrap();
@@ -45,15 +57,30 @@ fn the_process_retries_binds_forwards_while_its_output_is_full_and_ends_with_its
     drop(occupied);
     wait_for_status(&mut node, |status| status.unbound == 0);
 
+    // A blocking read of an incomplete frame stalls the relay after one more turn at most.
+    let frame = encode(&ToRelay::Reserved(Reserved::default()));
+    rustix::io::ioctl_fionbio(&stall, false).unwrap();
+    commands.write_all(&frame[..1]).unwrap();
+    (0..12).for_each(|sequence| drop(phones[A].send_to(&audio(sequence), socket)));
+    let idle = bind();
+    idle.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+    idle.recv(&mut [0]).unwrap_err();
+    // These overflow the socket. The next packet that fits brings the kernel's count of drops.
+    let oversized = vec![0; 60_000];
+    (0..400).for_each(|_| drop(phones[A].send_to(&oversized, socket)));
+    rustix::io::ioctl_fionbio(&stall, true).unwrap();
+    commands.write_all(&frame[1..]).unwrap();
+    expect_audio(&phones[B], 0..12);
+    wait_for_status(&mut node, |status| status.late > 0 && status.delay_max_us > 90_000);
+    wait_for_status(&mut node, |status| status.dropped.is_empty());
+    phones[A].send_to(&audio(12), socket).unwrap();
+    expect_audio(&phones[B], 12..13);
+    wait_for_status(&mut node, |status| status.dropped.iter().any(|dropped| dropped.1 > 100));
+
     while filler.write(&[0; 1_024]).is_ok() {}
     // This is more than one turn's worth.
-    (0..50).for_each(|sequence| drop(phones[A].send_to(&audio(sequence), socket)));
-    phones[B].set_read_timeout(DEADLINE).unwrap();
-    for sequence in 0..50 {
-        let mut packet = [0; 172];
-        phones[B].recv(&mut packet).unwrap();
-        assert_eq!(packet[..], audio(sequence));
-    }
+    (13..63).for_each(|sequence| drop(phones[A].send_to(&audio(sequence), socket)));
+    expect_audio(&phones[B], 13..63);
     drop(commands);
     relay.join().unwrap().unwrap();
 }

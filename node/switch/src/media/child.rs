@@ -1,8 +1,10 @@
-//! Runs the built-in relay as a child process, with frames on its standard input and output.
+//! Runs each worker of the built-in relay as a child process, with frames on its standard input and output.
 //!
 //! The child exits when its input closes, so it does not outlive a node that is killed.
 
 use std::io;
+use std::net::IpAddr;
+use std::num::NonZeroUsize;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -25,20 +27,27 @@ use crate::runtime::NodeRuntime;
 pub struct ChildRelay {
     pub program: PathBuf,
     pub args: Vec<String>,
+    pub workers: NonZeroUsize,
 }
 
 impl Relay for ChildRelay {
+    fn workers(&self) -> NonZeroUsize {
+        self.workers
+    }
+
     fn connect(&self, runtime: &NodeRuntime) -> io::Result<RelayLink> {
         let mut command = std::process::Command::new(&self.program);
         // A separate process group keeps Ctrl-C from stopping audio before the drain.
         command.arg0("holdline").args(&self.args).process_group(0);
+        // The node's environment may hold secrets.
+        command.env_clear().envs(std::env::var_os(LIBRARY_PATH).map(|path| (LIBRARY_PATH, path)));
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = Command::from(command).kill_on_drop(true).spawn()?;
         info!(event = "media.relay_started", pid = child.id(), "media relay started");
         if let Some(stderr) = child.stderr.take() {
             runtime.spawn(log(stderr));
         }
-        let (commands, to_child) = mpsc::channel(QUEUE);
+        let (commands, to_child) = mpsc::channel(MAX_COMMANDS);
         let (from_child, events) = mpsc::channel(QUEUE);
         runtime.tasks.spawn(run(child, to_child, from_child, runtime.halt.clone()));
         Ok(RelayLink { commands, events })
@@ -75,12 +84,27 @@ async fn run(
 }
 
 async fn write(mut stdin: ChildStdin, mut commands: mpsc::Receiver<ToRelay>) -> io::Result<()> {
-    let mut batch = Vec::new();
+    let mut batch: Vec<ToRelay> = Vec::new();
     while commands.recv_many(&mut batch, QUEUE).await > 0 {
+        for command in &mut batch {
+            if let ToRelay::Reserved(reserved) = command {
+                reserved.hosts.extend(interface_addresses());
+            }
+        }
         let frames: Vec<_> = batch.drain(..).map(|command| encode(&command)).collect();
         stdin.write_all(&frames.concat()).await?;
     }
     Ok(())
+}
+
+/// Returns the addresses of this machine, or none if they cannot be listed. The sandbox keeps the relay
+/// from listing them itself.
+fn interface_addresses() -> impl Iterator<Item = IpAddr> {
+    nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(|interface| {
+        let address = interface.address?;
+        let v4 = address.as_sockaddr_in().map(|address| IpAddr::from(address.ip()));
+        v4.or_else(|| address.as_sockaddr_in6().map(|address| address.ip().into()))
+    })
 }
 
 async fn read(
@@ -129,7 +153,13 @@ async fn log(stderr: ChildStderr) {
     }
 }
 
-/// The capacity of each channel. The sender waits when it is full.
+/// The only variable that the child inherits. The binary may be unable to start without it.
+const LIBRARY_PATH: &str = "LD_LIBRARY_PATH";
+
+/// The number of commands that may wait for a worker. It exceeds the sessions of any takeover.
+const MAX_COMMANDS: usize = 65_536;
+
+/// The number of commands in one write, and of events that may wait. The reader then waits too.
 const QUEUE: usize = 256;
 
 /// A relay hangs after 3 s of silence, or after 10 s if it is still starting.

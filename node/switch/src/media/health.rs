@@ -68,7 +68,6 @@ impl MediaHealth {
 
     pub(super) fn stopped(&self, is_crash_looping: bool) {
         holdline_metrics::media_relay_restarts_total().increment(1);
-        holdline_metrics::media_sessions().set(0.0_f64);
         self.0.lock().is_crash_looping = is_crash_looping;
     }
 }

@@ -13,12 +13,15 @@ mod health;
 mod reports;
 mod reserved;
 mod sessions;
+mod workers;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Debug;
 use std::future::{pending, ready};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroUsize;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,21 +29,22 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use holdline_call::MediaRelay;
 use holdline_cluster::ownership::SlotTable;
-use holdline_media::protocol::{FromRelay, Reserved, ToRelay};
+use holdline_media::protocol::{FromRelay, ToRelay};
 use holdline_model::media::MediaState;
-use holdline_model::{CallId, CallRecord, NodeUp, SlotId};
+use holdline_model::{CallId, CallRecord, Millis, NodeUp, SlotId};
 use holdline_raft::{Action, AppliedEffect, RaftHandle, Subscription};
 use holdline_sdp::MediaKeys;
 use holdline_storage::{StateError, StateReader};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
-use tracing::{error, warn};
+use tracing::warn;
 
 pub use child::ChildRelay;
 pub use health::MediaHealth;
 
 use self::reports::Reports;
 use self::sessions::{Relayed, Sessions};
+use self::workers::Workers;
 use crate::active_config::ActiveConfig;
 use crate::names::KnownNames;
 use crate::runtime::NodeRuntime;
@@ -48,14 +52,20 @@ use crate::table::concerns_slots;
 
 /// A media relay that the node controls.
 pub trait Relay: Debug + Send + Sync {
-    /// Starts a run of the relay that has no sessions.
+    /// Returns how many workers may run at a time.
+    fn workers(&self) -> NonZeroUsize {
+        NonZeroUsize::MIN
+    }
+
+    /// Starts a run of one worker, which has no sessions.
     ///
     /// # Errors
     /// Fails if the relay cannot be started. The caller retries.
     fn connect(&self, runtime: &NodeRuntime) -> io::Result<RelayLink>;
 }
 
-/// The channels to one run of a relay. `events` closes when the run has ended or hangs.
+/// The channels to one run of a worker. `events` closes when the run has ended or hangs. If `commands`
+/// is full, the link is dropped, which must end the run, and the worker is restarted.
 #[derive(Debug)]
 pub struct RelayLink {
     pub commands: mpsc::Sender<ToRelay>,
@@ -88,21 +98,24 @@ pub(crate) fn start(
 ) {
     let reports = Arc::new(Reports::default());
     runtime.spawn(Arc::clone(&reports).commit(runtime.clone(), raft.clone()));
+    let relay = Arc::clone(&parts.relay);
+    let host = runtime.clone();
+    let workers = Workers::new(
+        Box::new(move || relay.connect(&host)),
+        parts.relay.workers(),
+        ToRelay::Start { secret: parts.settings.keys.secret },
+        Arc::clone(&health),
+    );
     let supervisor = Supervisor {
         runtime: runtime.clone(),
         me: me.clone(),
         state: raft.state(),
         applied: raft.subscribe(),
-        relay: Arc::clone(&parts.relay),
+        workers,
         keys: Arc::clone(&parts.settings.keys),
         ports: parts.settings.ports.clone(),
         trunks,
-        link: None,
-        connected_at: Instant::now(),
-        connect_at: Some(Instant::now()),
-        crashes: 0,
         sessions: Sessions::default(),
-        reserved: Reserved::default(),
         unscanned: VecDeque::new(),
         rescan_at: Some(Instant::now()),
         reports,
@@ -117,19 +130,11 @@ struct Supervisor {
     me: NodeUp,
     state: StateReader,
     applied: Subscription,
-    relay: Arc<dyn Relay>,
+    workers: Workers,
     keys: Arc<MediaKeys>,
     ports: RangeInclusive<u16>,
     trunks: TrunkAddresses,
-    link: Option<RelayLink>,
-    connected_at: Instant,
-    /// When to start the relay, while there is no link.
-    connect_at: Option<Instant>,
-    /// The number of consecutive runs that ended within [`STABLE_AFTER`].
-    crashes: u32,
     sessions: Sessions,
-    /// The reserved addresses, as last sent to the relay.
-    reserved: Reserved,
     /// The slots whose calls may be missing from the index.
     unscanned: VecDeque<SlotId>,
     rescan_at: Option<Instant>,
@@ -145,20 +150,14 @@ impl Supervisor {
             self.follow_effects(None);
             self.flush();
             let has_work = self.sessions.has_stale() || !self.unscanned.is_empty();
-            let may_read = has_work && self.sessions.outbox.len() < BATCH;
-            let wake = [self.connect_at, self.rescan_at, self.sessions.next_expiry()];
+            let wake = [self.workers.next_start(), self.rescan_at, self.sessions.next_expiry()];
             let wake = wake.into_iter().flatten().min();
-            let (commands, events) =
-                self.link.as_mut().map(|link| (&link.commands, &mut link.events)).unzip();
-            let blocked = commands
-                .filter(|commands| !commands.is_closed() && !self.sessions.outbox.is_empty());
             // Not biased, so that a flood of reports cannot delay sessions.
             tokio::select! {
                 effect = self.applied.next() => self.follow_effects(Some(effect)),
-                event = or_pending(events.map(mpsc::Receiver::recv)) => self.receive(event),
+                event = self.workers.receive() => self.receive(event),
                 Ok(()) = self.trunks.config.changed() => self.follow_reserved(),
-                _ = or_pending(blocked.map(has_capacity)) => {}
-                () = ready(()), if may_read => self.read().await,
+                () = ready(()), if has_work => self.read().await,
                 () = or_pending(wake.map(tokio::time::sleep_until)) => {}
             }
         }
@@ -166,9 +165,7 @@ impl Supervisor {
 
     fn follow_timers(&mut self) {
         let now = Instant::now();
-        if self.connect_at.take_if(|at| *at <= now).is_some() {
-            self.connect(now);
-        }
+        self.sessions.resend(self.workers.start_due(now));
         if self.rescan_at.take_if(|at| *at <= now).is_some() {
             self.rescan();
         }
@@ -219,10 +216,7 @@ impl Supervisor {
         let routing = Arc::clone(&self.trunks.config.borrow().routing);
         let nodes = self.state.nodes();
         let current = reserved::reserved(&nodes, routing.trunks(), &self.trunks.names, &self.ports);
-        if current != self.reserved {
-            self.reserved.clone_from(&current);
-            self.sessions.outbox.push_back(ToRelay::Reserved(current));
-        }
+        self.workers.reserve(current);
     }
 
     /// Queues every slot for a scan. Those that are queued already keep their turn.
@@ -234,22 +228,29 @@ impl Supervisor {
     }
 
     /// Reads a batch of stale calls and scans one slot. The steps are short, so that a long scan
-    /// neither delays new calls nor misses further effects.
+    /// neither delays new calls nor misses further effects. Of the calls that are to be resumed, those
+    /// with the latest audio come first.
     async fn read(&mut self) {
         let state = self.state.clone();
         let keys = Arc::clone(&self.keys);
-        let calls = self.sessions.take_stale(BATCH);
+        let mut resumed = self.sessions.take_unranked();
+        let mut calls = self.sessions.take_stale(BATCH);
         let held = self.sessions.anchors();
         let slot = self.unscanned.pop_front();
         let work = move || {
+            resumed.sort_by_cached_key(|call| Reverse(last_audio(&state, *call)));
+            let later = resumed.split_off(resumed.len().min(BATCH));
+            calls.append(&mut resumed);
             let read = |call| (call, read_call(&state, call, &held, &keys));
             let calls: Vec<_> = calls.into_iter().map(read).collect();
-            (calls, slot.map(|slot| (slot, relayed_calls(&state, slot))))
+            (calls, later, slot.map(|slot| (slot, relayed_calls(&state, slot))))
         };
         // This fails only if the node is stopping.
-        let Ok((calls, scanned)) = holdline_raft::offload(&self.runtime.tasks, work).await else {
+        let Ok((calls, later, scanned)) = holdline_raft::offload(&self.runtime.tasks, work).await
+        else {
             return;
         };
+        self.sessions.resume(later);
         for (call, read) in calls {
             match read {
                 Ok(relayed) => self.sessions.update(call, relayed),
@@ -271,37 +272,11 @@ impl Supervisor {
     }
 
     fn flush(&mut self) {
-        let outbox = &mut self.sessions.outbox;
-        match &self.link {
-            Some(link) => {
-                while !outbox.is_empty()
-                    && let Ok(permit) = link.commands.try_reserve()
-                    && let Some(command) = outbox.pop_front()
-                {
-                    permit.send(command);
-                }
-            }
-            // The next run is sent everything.
-            None => outbox.clear(),
+        for command in self.sessions.outbox.drain(..) {
+            self.workers.send(command);
         }
         if let Some(addresses) = self.sessions.take_addresses() {
             self.in_use.send_replace(addresses);
-        }
-    }
-
-    fn connect(&mut self, now: Instant) {
-        self.connected_at = now;
-        match self.relay.connect(&self.runtime) {
-            Ok(link) => {
-                self.link = Some(link);
-                self.sessions.restart();
-                let start = ToRelay::Start { secret: self.keys.secret };
-                self.sessions.outbox.extend([start, ToRelay::Reserved(self.reserved.clone())]);
-            }
-            Err(error) => {
-                error!(event = "media.relay_start_failed", %error, "cannot start the media relay; retrying");
-                self.disconnected();
-            }
         }
     }
 
@@ -309,22 +284,21 @@ impl Supervisor {
         match event {
             Some(FromRelay::Report(report)) => self.reports.push(report),
             Some(FromRelay::Status(status)) => {
-                let is_stable = self.connected_at.elapsed() >= STABLE_AFTER;
+                let is_stable = !self.workers.is_crash_looping();
                 self.health.status(status, is_stable, self.runtime.clock.monotonic());
                 // Nothing signals a new DNS result, so the heartbeat serves as a timer.
                 self.follow_reserved();
             }
-            None => self.disconnected(),
+            None => {}
         }
     }
+}
 
-    fn disconnected(&mut self) {
-        let is_stable = self.connected_at.elapsed() >= STABLE_AFTER;
-        self.crashes = if is_stable { 1 } else { self.crashes.saturating_add(1) };
-        self.link = None;
-        self.connect_at = Some(Instant::now() + restart_delay(self.crashes));
-        self.health.stopped(self.crashes > IMMEDIATE_RESTARTS);
-    }
+/// Returns when a call last carried audio, at a fraction of the cost of reading the call.
+fn last_audio(state: &StateReader, call: CallId) -> Option<Millis> {
+    let learned = state.keyed::<MediaState>(&MediaState::key(call)).ok()??;
+    // A latch or a key without a report on quality means that the audio has only just begun.
+    Some(learned.last_packet.unwrap_or(Millis(u64::MAX)))
 }
 
 /// Reads a relayed call that is active, and derives its session if one of its anchors is in `held`.
@@ -358,18 +332,6 @@ fn anchor_of(record: &CallRecord) -> Option<SocketAddr> {
     record.media.as_ref().filter(|_| record.end.is_none()).map(|media| media.anchor)
 }
 
-/// Returns the delay before the restart that follows this many consecutive crashes.
-fn restart_delay(crashes: u32) -> Duration {
-    match crashes.checked_sub(IMMEDIATE_RESTARTS + 1) {
-        None => Duration::ZERO,
-        Some(excess) => (RESTART_DELAY * (1 << excess.min(8))).min(MAX_RESTART_DELAY),
-    }
-}
-
-async fn has_capacity(commands: &mpsc::Sender<ToRelay>) -> bool {
-    commands.reserve().await.is_ok()
-}
-
 async fn or_pending<F: Future>(future: Option<F>) -> F::Output {
     match future {
         Some(future) => future.await,
@@ -377,27 +339,8 @@ async fn or_pending<F: Future>(future: Option<F>) -> F::Output {
     }
 }
 
-/// The number of calls that are read in one step. Reading pauses while as many commands wait.
-const BATCH: usize = 64;
-
-/// The number of consecutive crashes after which the relay is still restarted at once.
-const IMMEDIATE_RESTARTS: u32 = 3;
-const RESTART_DELAY: Duration = Duration::from_millis(100);
-const MAX_RESTART_DELAY: Duration = Duration::from_secs(2);
-
-/// How long a relay must run for its earlier crashes to be forgotten.
-const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// The number of changed calls, and of resumed calls, that are read in one step.
+const BATCH: usize = 32;
 
 /// How long after a read error all calls are read again.
 const RESCAN_AFTER: Duration = Duration::from_secs(5);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_repeated_crashes_delay_a_restart() {
-        let delays = [1, 3, 4, 5, u32::MAX].map(|crashes| restart_delay(crashes).as_millis());
-        assert_eq!(delays, [0, 0, 100, 200, 2_000]);
-    }
-}

@@ -27,12 +27,17 @@ pub(super) struct Sessions {
     held: BTreeMap<SocketAddr, Option<Instant>>,
     /// The calls that must be read again.
     stale: BTreeSet<CallId>,
+    /// The calls of a new anchor or a restarted worker, which have no audio until they have been read.
+    unranked: BTreeSet<CallId>,
+    /// The same, once they have been put in order of urgency.
+    ranked: VecDeque<CallId>,
+    /// The calls of `running` whose worker has been restarted since they were sent.
+    lost: BTreeSet<CallId>,
     /// The sessions as they were last sent.
     running: BTreeMap<CallId, Session>,
     /// The number of endpoints in `running` at each address.
     endpoints: BTreeMap<IpAddr, usize>,
     has_changed: bool,
-    is_restarting: bool,
     pub(super) outbox: VecDeque<ToRelay>,
 }
 
@@ -48,11 +53,29 @@ impl Sessions {
     }
 
     pub(super) fn has_stale(&self) -> bool {
-        !self.stale.is_empty()
+        !(self.stale.is_empty() && self.unranked.is_empty() && self.ranked.is_empty())
     }
 
+    /// Returns up to `limit` calls that are being resumed, and up to `limit` that have changed, so that
+    /// neither kind waits for the other.
     pub(super) fn take_stale(&mut self, limit: usize) -> Vec<CallId> {
-        std::iter::from_fn(|| self.stale.pop_first()).take(limit).collect()
+        let count = self.ranked.len().min(limit);
+        let changed = std::iter::from_fn(|| self.stale.pop_first()).take(limit);
+        self.ranked.drain(..count).chain(changed).collect()
+    }
+
+    /// Returns all calls that wait to be resumed, if new ones are among them. The caller must read them
+    /// or pass them to [`Self::resume`].
+    pub(super) fn take_unranked(&mut self) -> Vec<CallId> {
+        if !self.unranked.is_empty() {
+            self.unranked.extend(self.ranked.drain(..));
+        }
+        std::mem::take(&mut self.unranked).into_iter().collect()
+    }
+
+    /// Queues calls to be read in the given order.
+    pub(super) fn resume(&mut self, calls: Vec<CallId>) {
+        self.ranked.extend(calls);
     }
 
     pub(super) fn anchors(&self) -> BTreeSet<SocketAddr> {
@@ -66,7 +89,7 @@ impl Sessions {
         }
         for anchor in anchors {
             if self.held.insert(anchor, None).is_none() {
-                self.stale.extend(calls_at(&self.index, anchor));
+                self.unranked.extend(calls_at(&self.index, anchor));
             }
         }
         self.expire(Instant::now());
@@ -99,27 +122,21 @@ impl Sessions {
         self.set(call, relayed.and_then(|relayed| relayed.session));
     }
 
-    /// Prepares for a relay that has no sessions. They are read again, because the quality totals
-    /// that they continue from change without an action.
-    pub(super) fn restart(&mut self) {
-        self.outbox.clear();
-        self.endpoints.clear();
-        self.stale.extend(std::mem::take(&mut self.running).into_keys());
-        self.has_changed = true;
-        self.is_restarting = true;
+    /// Sends the sessions of a restarted worker again. They are read again first, because the quality
+    /// totals that they continue from change without an action.
+    pub(super) fn resend(&mut self, calls: Vec<CallId>) {
+        self.lost.extend(&calls);
+        self.unranked.extend(calls);
     }
 
     /// Returns the addresses that carry sessions, if they may have changed.
     pub(super) fn take_addresses(&mut self) -> Option<BTreeSet<IpAddr>> {
-        // After a restart the set is incomplete until the sessions have been read again. A node
-        // without a lease would give up an address that is missing from it.
-        self.is_restarting &= self.has_stale();
-        let is_due = !self.is_restarting && std::mem::take(&mut self.has_changed);
-        is_due.then(|| self.endpoints.keys().copied().collect())
+        std::mem::take(&mut self.has_changed).then(|| self.endpoints.keys().copied().collect())
     }
 
     fn set(&mut self, call: CallId, session: Option<Session>) {
-        if self.running.get(&call) == session.as_ref() {
+        let is_lost = self.lost.remove(&call);
+        if !is_lost && self.running.get(&call) == session.as_ref() {
             return;
         }
         for endpoint in self.running.remove(&call).iter().flat_map(|session| &session.endpoints) {
@@ -145,7 +162,7 @@ fn calls_at(
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::net::Ipv4Addr;
     use std::time::Duration;
 
@@ -154,22 +171,27 @@ mod tests {
     const CALL: CallId = CallId { slot: SlotId(3), nonce: 7 };
     const ANCHOR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 5060);
 
+    pub(in crate::media) fn session(call: CallId, moves: u32) -> Session {
+        Session {
+            call,
+            moves,
+            endpoints: Vec::new(),
+            timeout: None,
+            watched: Vec::new(),
+            digits: Vec::new(),
+            learned: Default::default(),
+            tunnel: None,
+        }
+    }
+
     /// Reads the stale calls as the supervisor does, and returns the commands.
     fn settle(sessions: &mut Sessions, moves: Option<u32>) -> Vec<&'static str> {
-        for call in sessions.take_stale(8) {
-            let session = |moves| Session {
-                call,
-                moves,
-                endpoints: Vec::new(),
-                timeout: None,
-                watched: Vec::new(),
-                digits: Vec::new(),
-                learned: Default::default(),
-                tunnel: None,
-            };
+        for call in [sessions.take_unranked(), sessions.take_stale(8)].concat() {
             let is_held = sessions.anchors().contains(&ANCHOR);
-            let relayed =
-                |moves| Relayed { anchors: vec![ANCHOR], session: is_held.then(|| session(moves)) };
+            let relayed = |moves| Relayed {
+                anchors: vec![ANCHOR],
+                session: is_held.then(|| session(call, moves)),
+            };
             sessions.update(call, moves.map(relayed));
         }
         let name = |command| if matches!(command, ToRelay::Put(_)) { "put" } else { "remove" };
@@ -192,8 +214,24 @@ mod tests {
         assert!(settle(&mut sessions, Some(0)).is_empty());
         sessions.mark(CALL);
         assert_eq!(settle(&mut sessions, Some(1)), ["put"]);
-        sessions.restart();
+        sessions.resend(vec![CALL]);
         assert_eq!(settle(&mut sessions, Some(1)), ["put"]);
+        sessions.resend(vec![CALL]);
+        assert_eq!(settle(&mut sessions, None), ["remove"]);
+    }
+
+    #[test]
+    fn resumed_calls_keep_their_order_and_do_not_delay_a_change() {
+        let call = |nonce| CallId { nonce, ..CALL };
+        let mut sessions = Sessions::default();
+        sessions.resume([5, 3, 4].map(call).into());
+        sessions.mark(call(9));
+        assert!(sessions.take_unranked().is_empty());
+        assert_eq!(sessions.take_stale(2), [5, 3, 9].map(call));
+        // A second failure may affect more urgent calls, so the rest are ranked again with those.
+        sessions.resend(vec![call(8)]);
+        assert_eq!(sessions.take_unranked(), [4, 8].map(call));
+        assert!(!sessions.has_stale());
     }
 
     #[test]

@@ -1,0 +1,434 @@
+//! Spreads the sessions over the relay's workers, and restarts a worker that fails.
+//!
+//! Invariant: a call stays with its worker until its session is removed, even across a restart. A call
+//! that crashes its worker therefore cannot go on to crash the others.
+//!
+//! Invariant: nothing here waits for a worker, so one that hangs delays only its own calls.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use holdline_media::protocol::{FromRelay, RelayStatus, Reserved, ToRelay};
+use holdline_model::CallId;
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::time::Instant;
+use tracing::error;
+
+use super::{MediaHealth, RelayLink};
+
+/// Starts a run of one worker.
+pub(super) type Connect = Box<dyn Fn() -> io::Result<RelayLink> + Send + Sync>;
+
+pub(super) struct Workers {
+    connect: Connect,
+    limit: NonZeroUsize,
+    health: Arc<MediaHealth>,
+    /// The first message of each run.
+    start: ToRelay,
+    /// The reserved addresses, as last sent.
+    reserved: Reserved,
+    /// The workers that have been needed so far. There is always one, so that a takeover finds it ready.
+    all: Vec<Worker>,
+    /// The index of each session's worker.
+    placed: BTreeMap<CallId, usize>,
+    /// The worker whose event was received last.
+    turn: usize,
+    /// The statuses that have arrived since the previous sum.
+    statuses: Vec<RelayStatus>,
+}
+
+#[derive(Debug)]
+struct Worker {
+    link: Option<RelayLink>,
+    /// When the run began. Without a link, when the next one begins.
+    starts_at: Instant,
+    /// The number of consecutive runs that ended within [`STABLE_AFTER`].
+    crashes: u32,
+    /// The number of calls that are placed here.
+    calls: usize,
+    /// The values of the run's latest status.
+    sessions: u32,
+    unbound: u32,
+    /// Whether a status of this worker waits for the next sum.
+    has_reported: bool,
+}
+
+impl Worker {
+    fn new() -> Self {
+        Self {
+            link: None,
+            starts_at: Instant::now(),
+            crashes: 0,
+            calls: 0,
+            sessions: 0,
+            unbound: 0,
+            has_reported: false,
+        }
+    }
+
+    const fn is_crash_looping(&self) -> bool {
+        self.crashes > IMMEDIATE_RESTARTS
+    }
+}
+
+impl Workers {
+    pub(super) fn new(
+        connect: Connect,
+        limit: NonZeroUsize,
+        start: ToRelay,
+        health: Arc<MediaHealth>,
+    ) -> Self {
+        Self {
+            connect,
+            limit,
+            health,
+            start,
+            reserved: Reserved::default(),
+            all: vec![Worker::new()],
+            placed: BTreeMap::new(),
+            turn: 0,
+            statuses: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_crash_looping(&self) -> bool {
+        self.all.iter().any(Worker::is_crash_looping)
+    }
+
+    pub(super) fn next_start(&self) -> Option<Instant> {
+        self.all.iter().filter(|worker| worker.link.is_none()).map(|worker| worker.starts_at).min()
+    }
+
+    /// Starts the workers that are due. Returns their calls, whose sessions must be sent again.
+    pub(super) fn start_due(&mut self, now: Instant) -> Vec<CallId> {
+        let mut calls = Vec::new();
+        for index in 0..self.all.len() {
+            let worker = &self.all[index];
+            if worker.link.is_none() && worker.starts_at <= now && self.start(index) {
+                calls.extend(
+                    self.placed.iter().filter(|(_, at)| **at == index).map(|(call, _)| *call),
+                );
+            }
+        }
+        calls
+    }
+
+    /// Returns whether the worker has been started.
+    fn start(&mut self, index: usize) -> bool {
+        match (self.connect)() {
+            Ok(link) => {
+                self.all[index].link = Some(link);
+                self.all[index].starts_at = Instant::now();
+                self.deliver(index, self.start.clone());
+                self.deliver(index, ToRelay::Reserved(self.reserved.clone()));
+                true
+            }
+            Err(error) => {
+                error!(event = "media.relay_start_failed", %error, "cannot start the media relay; retrying");
+                self.failed(index);
+                false
+            }
+        }
+    }
+
+    fn failed(&mut self, index: usize) {
+        let Worker { crashes, calls, .. } = self.all[index];
+        let crashes = crashes.saturating_add(1);
+        let starts_at = Instant::now() + restart_delay(crashes);
+        self.all[index] = Worker { starts_at, crashes, calls, ..Worker::new() };
+        self.health.stopped(self.is_crash_looping());
+        holdline_metrics::media_sessions().set(self.total(|worker| worker.sessions));
+    }
+
+    /// Sends the reserved addresses to all workers if they have changed.
+    pub(super) fn reserve(&mut self, reserved: Reserved) {
+        if reserved != self.reserved {
+            self.reserved.clone_from(&reserved);
+            self.send(ToRelay::Reserved(reserved));
+        }
+    }
+
+    /// Sends a command to the worker of its call, or to all if it concerns no call.
+    pub(super) fn send(&mut self, command: ToRelay) {
+        match &command {
+            ToRelay::Put(session) => {
+                let index = self.place(session.call);
+                self.deliver(index, command);
+            }
+            ToRelay::Remove(call) => {
+                let Some(index) = self.placed.remove(call) else { return };
+                self.all[index].calls -= 1;
+                self.deliver(index, command);
+            }
+            ToRelay::Start { .. } | ToRelay::Reserved(_) => {
+                (0..self.all.len()).for_each(|index| self.deliver(index, command.clone()));
+            }
+        }
+    }
+
+    /// Returns the worker of a call. A new call gets the one with the fewest.
+    fn place(&mut self, call: CallId) -> usize {
+        if let Some(index) = self.placed.get(&call) {
+            return *index;
+        }
+        let load = |worker: &Worker| (worker.is_crash_looping(), worker.calls);
+        let mut index =
+            (0..self.all.len()).min_by_key(|index| load(&self.all[*index])).unwrap_or(0);
+        let best = &self.all[index];
+        if (best.is_crash_looping() || best.calls >= FIRST_CALLS)
+            && self.all.len() < self.limit.get()
+        {
+            index = self.all.len();
+            self.all.push(Worker::new());
+            self.start(index);
+        }
+        self.all[index].calls += 1;
+        self.placed.insert(call, index);
+        index
+    }
+
+    /// A worker that is not running misses nothing, because its next run is sent everything.
+    fn deliver(&mut self, index: usize, command: ToRelay) {
+        let sent = self.all[index].link.as_ref().map(|link| link.commands.try_send(command));
+        if matches!(sent, Some(Err(TrySendError::Full(_)))) {
+            holdline_metrics::queue_overflows_total("media_commands").increment(1);
+            self.failed(index);
+        }
+    }
+
+    /// Waits for an event of any worker. Returns a report, or about once a second the sum of the
+    /// workers' statuses, or `None` if the event has been dealt with. It is cancel-safe.
+    pub(super) async fn receive(&mut self) -> Option<FromRelay> {
+        let event = poll_fn(|cx| self.poll_event(cx)).await;
+        let index = self.turn;
+        match event {
+            // A worker is trusted only with its own calls.
+            Some(FromRelay::Report(report)) => {
+                (self.placed.get(&report.call) == Some(&index)).then_some(FromRelay::Report(report))
+            }
+            Some(FromRelay::Status(status)) => {
+                self.add_status(index, status).map(FromRelay::Status)
+            }
+            None => {
+                self.failed(index);
+                None
+            }
+        }
+    }
+
+    /// Polls the workers in turn, so that none can keep the others' events waiting.
+    fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<FromRelay>> {
+        for _ in 0..self.all.len() {
+            self.turn = (self.turn + 1) % self.all.len();
+            let Some(link) = &mut self.all[self.turn].link else { continue };
+            if let Poll::Ready(event) = link.events.poll_recv(cx) {
+                return Poll::Ready(event);
+            }
+        }
+        Poll::Pending
+    }
+
+    /// Returns the sum once every running worker has reported, or one has reported twice.
+    fn add_status(&mut self, index: usize, status: RelayStatus) -> Option<RelayStatus> {
+        let worker = &mut self.all[index];
+        if worker.starts_at.elapsed() >= STABLE_AFTER {
+            worker.crashes = 0;
+        }
+        worker.sessions = status.sessions;
+        worker.unbound = status.unbound;
+        let is_second = std::mem::replace(&mut worker.has_reported, true);
+        self.statuses.push(status);
+        let is_complete =
+            self.all.iter().all(|worker| worker.has_reported || worker.link.is_none());
+        (is_second || is_complete).then(|| self.take_sum())
+    }
+
+    fn take_sum(&mut self) -> RelayStatus {
+        let mut sum = RelayStatus {
+            sessions: self.total(|worker| worker.sessions),
+            unbound: self.total(|worker| worker.unbound),
+            ..RelayStatus::default()
+        };
+        let mut dropped: BTreeMap<String, u64> = BTreeMap::new();
+        for status in self.statuses.drain(..) {
+            sum.packets = sum.packets.saturating_add(status.packets);
+            sum.bytes = sum.bytes.saturating_add(status.bytes);
+            sum.late = sum.late.saturating_add(status.late);
+            sum.delay_max_us = sum.delay_max_us.max(status.delay_max_us);
+            for (reason, count) in status.dropped {
+                let total = dropped.entry(reason).or_default();
+                *total = total.saturating_add(count);
+            }
+        }
+        sum.dropped = dropped.into_iter().collect();
+        self.all.iter_mut().for_each(|worker| worker.has_reported = false);
+        sum
+    }
+
+    fn total(&self, value: impl Fn(&Worker) -> u32) -> u32 {
+        self.all.iter().map(value).fold(0, u32::saturating_add)
+    }
+}
+
+/// Returns the delay before the restart that follows this many consecutive crashes.
+fn restart_delay(crashes: u32) -> Duration {
+    match crashes.checked_sub(IMMEDIATE_RESTARTS + 1) {
+        None => Duration::ZERO,
+        Some(excess) => (RESTART_DELAY * (1 << excess.min(8))).min(MAX_RESTART_DELAY),
+    }
+}
+
+/// A further worker is started once every worker has this many calls, a small part of what it can carry.
+const FIRST_CALLS: usize = 16;
+
+/// The number of consecutive crashes after which a worker is still restarted at once.
+const IMMEDIATE_RESTARTS: u32 = 3;
+const RESTART_DELAY: Duration = Duration::from_millis(100);
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(2);
+
+/// How long a worker must run for its earlier crashes to be forgotten.
+const STABLE_AFTER: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use holdline_model::SlotId;
+    use holdline_model::media::{MediaReport, Observed};
+    use parking_lot::Mutex;
+    use tokio::sync::mpsc;
+
+    use super::super::sessions::tests::session;
+    use super::*;
+
+    /// The far end of a [`RelayLink`].
+    struct Run {
+        commands: mpsc::Receiver<ToRelay>,
+        events: mpsc::Sender<FromRelay>,
+    }
+
+    const CAPACITY: usize = 64;
+
+    struct Rig {
+        workers: Workers,
+        /// Every run that has been started, in order.
+        runs: Arc<Mutex<Vec<Run>>>,
+    }
+
+    /// All calls are in one slot, and a hash that is a remainder would put them on one worker.
+    const fn call(number: u64) -> CallId {
+        CallId { slot: SlotId(0), nonce: number * 6 }
+    }
+
+    impl Rig {
+        fn new(limit: usize, calls: u64) -> Self {
+            let runs = Arc::new(Mutex::new(Vec::new()));
+            let started = Arc::clone(&runs);
+            let connect: Connect = Box::new(move || {
+                let (commands, to_worker) = mpsc::channel(CAPACITY);
+                let (from_worker, events) = mpsc::channel(CAPACITY);
+                started.lock().push(Run { commands: to_worker, events: from_worker });
+                Ok(RelayLink { commands, events })
+            });
+            let limit = NonZeroUsize::new(limit).unwrap();
+            let start = ToRelay::Reserved(Reserved::default());
+            let mut workers = Workers::new(connect, limit, start, Arc::default());
+            workers.start_due(Instant::now());
+            let mut rig = Self { workers, runs };
+            (0..calls).for_each(|number| rig.put(number));
+            rig
+        }
+
+        fn put(&mut self, number: u64) {
+            self.workers.send(ToRelay::Put(Box::new(session(call(number), 0))));
+        }
+
+        /// Returns the number of sessions that each run has been sent since the last time.
+        fn puts(&self) -> Vec<usize> {
+            let count = |run: &mut Run| {
+                let commands = std::iter::from_fn(|| run.commands.try_recv().ok());
+                commands.filter(|command| matches!(command, ToRelay::Put(_))).count()
+            };
+            self.runs.lock().iter_mut().map(count).collect()
+        }
+
+        async fn event(&mut self, run: usize, event: FromRelay) -> Option<FromRelay> {
+            self.runs.lock()[run].events.try_send(event).unwrap();
+            self.workers.receive().await
+        }
+
+        async fn crash(&mut self, run: usize) {
+            self.runs.lock()[run].events = mpsc::channel(1).0;
+            assert_eq!(self.workers.receive().await, None);
+        }
+    }
+
+    #[test]
+    fn workers_start_when_they_are_needed_and_then_get_equal_shares() {
+        assert_eq!(Rig::new(64, 17).puts(), [16, 1]);
+        let mut rig = Rig::new(3, 90);
+        assert_eq!(rig.puts(), [30, 30, 30]);
+        // The second worker loses four calls and gets the next four. An update follows its call.
+        (16..20).for_each(|number| rig.workers.send(ToRelay::Remove(call(number))));
+        [90, 91, 92, 93, 0].into_iter().for_each(|number| rig.put(number));
+        assert_eq!(rig.puts(), [1, 4, 0]);
+    }
+
+    #[tokio::test]
+    async fn a_failed_worker_is_restarted_with_its_own_calls_and_avoided_if_it_keeps_failing() {
+        let mut rig = Rig::new(2, 17);
+        for run in 1..=3 {
+            rig.crash(run).await;
+            assert_eq!(rig.workers.start_due(Instant::now()), [call(16)]);
+        }
+        assert!(!rig.workers.is_crash_looping());
+        rig.crash(4).await;
+        assert!(rig.workers.is_crash_looping());
+        rig.put(17);
+        assert_eq!(rig.puts(), [17, 1, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_worker_that_takes_no_commands_is_restarted() {
+        let mut rig = Rig::new(2, 17);
+        (0..CAPACITY).for_each(|_| rig.put(16));
+        assert_eq!(rig.workers.start_due(Instant::now()), [call(16)]);
+    }
+
+    #[tokio::test]
+    async fn statuses_are_summed_without_waiting_for_a_silent_worker() {
+        let status = |times: u32| {
+            FromRelay::Status(RelayStatus {
+                sessions: times,
+                late: times.into(),
+                delay_max_us: 7,
+                dropped: vec![("overflow".to_owned(), times.into())],
+                ..RelayStatus::default()
+            })
+        };
+        let mut rig = Rig::new(2, 17);
+        assert_eq!(rig.event(0, status(1)).await, None);
+        assert_eq!(rig.event(1, status(2)).await, Some(status(3)));
+        assert_eq!(rig.event(0, status(1)).await, None);
+        let Some(FromRelay::Status(sum)) = rig.event(0, status(4)).await else { panic!("no sum") };
+        assert_eq!((sum.sessions, sum.late), (6, 5));
+    }
+
+    #[tokio::test]
+    async fn a_worker_cannot_report_on_the_calls_of_another() {
+        let observed = Observed::TimedOut { idle_ms: None };
+        let report = FromRelay::Report(MediaReport { call: call(16), moves: 0, observed });
+        let mut rig = Rig::new(2, 17);
+        assert_eq!(rig.event(0, report.clone()).await, None);
+        assert_eq!(rig.event(1, report.clone()).await, Some(report));
+    }
+
+    #[test]
+    fn only_repeated_crashes_delay_a_restart() {
+        let delays = [1, 3, 4, 5, u32::MAX].map(|crashes| restart_delay(crashes).as_millis());
+        assert_eq!(delays, [0, 0, 100, 200, 2_000]);
+    }
+}
