@@ -280,7 +280,7 @@ declare_metrics! {
         media_bytes_total(): Counter;
         /// Packets that the relay has dropped, by reason.
         media_packets_dropped_total(reason): Counter;
-        /// Restarts of the relay after it exited, hung or could not be started.
+        /// Restarts of one of the relay's workers after it exited, hung or could not be started.
         media_relay_restarts_total(): Counter;
     }
 

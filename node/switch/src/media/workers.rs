@@ -54,7 +54,7 @@ struct Worker {
     /// The values of the run's latest status.
     sessions: u32,
     unbound: u32,
-    /// Whether a status of this worker waits for the next sum.
+    /// Whether the next sum need not wait for a status of this worker.
     has_reported: bool,
 }
 
@@ -245,7 +245,10 @@ impl Workers {
         self.statuses.push(status);
         let is_complete =
             self.all.iter().all(|worker| worker.has_reported || worker.link.is_none());
-        (is_second || is_complete).then(|| self.take_sum())
+        let sum = (is_second || is_complete).then(|| self.take_sum());
+        // While another worker is silent, each further status of this one yields a sum.
+        self.all[index].has_reported |= !is_complete;
+        sum
     }
 
     fn take_sum(&mut self) -> RelayStatus {
@@ -415,6 +418,7 @@ mod tests {
         assert_eq!(rig.event(0, status(1)).await, None);
         let Some(FromRelay::Status(sum)) = rig.event(0, status(4)).await else { panic!("no sum") };
         assert_eq!((sum.sessions, sum.late), (6, 5));
+        assert!(rig.event(0, status(1)).await.is_some());
     }
 
     #[tokio::test]
