@@ -10,7 +10,8 @@ use bytes::Bytes;
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{LegView, dialog};
 use holdline_model::media::{
-    CallMedia, DtmfMode, FormerRelay, LegMedia, MediaMode, MediaPolicy, SrtpMode, UNASSIGNED_PORT,
+    CallMedia, DtmfMode, FormerRelay, Latching, LegMedia, MediaMode, MediaPolicy, SrtpMode,
+    UNASSIGNED_PORT,
 };
 use holdline_model::{
     CallIdentifier, CallRecord, Cidr, Controller, Flow, LegId, LegState, Name, Phase, Sdp, Target,
@@ -203,11 +204,22 @@ impl Planner<'_> {
         let of_trunk = host.and_then(|host| Uri::parse(&format!("sip:{host}")).ok()?.host_ip());
         let advertised = of_trunk.unwrap_or_else(|| listeners.contact(flow, None).flow.local.ip());
         let mut policy = self.policy(id);
+        if policy.latching == Latching::Auto {
+            if view.trunk().as_str() == Target::USERS {
+                Arc::make_mut(&mut policy).latching = Latching::Roaming;
+            } else if is_behind_nat(self.record, id, None) {
+                Arc::make_mut(&mut policy).latching = Latching::Nat;
+            }
+        }
         if view.target.is_some_and(link::is_link) {
             // The other call may be relayed by any node.
             let networks =
                 BTreeSet::from_iter(listeners.ips()).into_iter().map(Cidr::host).collect();
-            policy = Arc::new(MediaPolicy { networks, ..MediaPolicy::default() });
+            policy = Arc::new(MediaPolicy {
+                networks,
+                latching: Latching::Nat,
+                ..MediaPolicy::default()
+            });
         }
         LegMedia { leg: id, address: flow.local.ip(), advertised, ports: Vec::new(), policy }
     }

@@ -9,7 +9,6 @@ use rand_chacha::ChaCha20Rng;
 
 use crate::destinations::{Destinations, contains_sip};
 use crate::protocol::OVERFLOW;
-use crate::secure::Identity;
 use crate::table::Table;
 
 /// Something that the process must do. A socket is identified by its local address.
@@ -116,7 +115,6 @@ pub(crate) struct Context {
     /// The origin of the periodic reports, so that those of all sessions fall into one batch.
     pub(crate) started: Instant,
     pub(crate) rng: ChaCha20Rng,
-    pub(crate) identity: Identity,
     pub(crate) destinations: Destinations,
     pub(crate) outbox: Outbox,
     pub(crate) counters: Counters,

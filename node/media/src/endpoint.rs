@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Instant;
 
-use holdline_types::CallId;
 use holdline_types::media::{Endpoint, Learned, Observed, StreamKind};
 use rand::RngExt as _;
 
@@ -95,7 +94,6 @@ impl ActiveEndpoint {
     pub(crate) fn update(
         &mut self,
         cx: &Context,
-        call: CallId,
         config: Endpoint,
         learned: &Learned,
         excluded: &[SocketAddr],
@@ -110,7 +108,6 @@ impl ActiveEndpoint {
         self.latches.update(cx.now, &config, learned.and_then(|learned| learned.latch));
         self.protection.update(
             cx,
-            call,
             &config.security,
             learned.and_then(|learned| learned.keys.as_ref()),
         );

@@ -230,7 +230,7 @@ impl Latches {
         }
         let rtp = self.address(Component::Rtp);
         let rtcp = self.address(Component::Rtcp);
-        let latch = Some(Latch { path: self.path, rtp, rtcp })
+        let latch = Some(Latch { path: self.path, rtp, rtcp, shows_nat: false })
             .filter(|latch| self.committed != Some(*latch));
         self.report_at = latch.map(|_| now + REPEAT);
         latch

@@ -28,4 +28,4 @@ mod tests;
 mod tunnel;
 
 pub use process::run;
-pub use secure::{SecureError, fingerprint};
+pub use secure::{decrypt_keys, encrypt_keys, fingerprint};

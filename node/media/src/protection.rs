@@ -7,15 +7,15 @@
 
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use holdline_types::CallId;
-use holdline_types::media::{DtlsKeys, Fingerprint, Security, SrtpKeys};
+use holdline_types::media::{
+    CertificateSeed, DtlsKeys, ExportedKeys, Fingerprint, Security, SrtpKeys,
+};
 
 use crate::budget::Budget;
 use crate::context::{Context, Dropped};
 use crate::numbering::Numbering;
 use crate::rtp::{Protocol, u32_at};
-use crate::secure::{Dtls, SecureError, Srtp};
+use crate::secure::{Dtls, Identity, SecureError, Srtp};
 
 /// After this many consecutive packets that cannot be encrypted, their source gets a new SSRC.
 const MAX_FAILURES: u8 = 3;
@@ -55,7 +55,6 @@ impl Protection {
     pub(crate) fn update(
         &mut self,
         cx: &Context,
-        call: CallId,
         security: &Security,
         committed: Option<&DtlsKeys>,
     ) {
@@ -65,14 +64,14 @@ impl Protection {
             Security::Plain => self.replace(Cipher::Plain),
             Security::Blocked => self.replace(Cipher::Blocked),
             Security::Sdes(keys) => self.install(keys),
-            Security::Dtls { is_client, peer } => {
+            Security::Dtls { is_client, peer, certificate } => {
                 let mut keying =
                     keying.filter(|keying| keying.peer == *peer).unwrap_or_else(|| {
                         self.replace(Cipher::Blocked);
-                        Box::new(Keying::new(cx.now, call, *is_client, peer.clone()))
+                        Box::new(Keying::new(cx.now, *certificate, *is_client, peer.clone()))
                     });
-                if let Some(keys) = keying.update(cx, *is_client, committed) {
-                    self.install(&keys);
+                if let Some(keys) = keying.update(*is_client, committed) {
+                    self.install(keys);
                 }
                 self.keying = Some(keying);
             }
@@ -87,11 +86,14 @@ impl Protection {
     fn install(&mut self, keys: &SrtpKeys) {
         match &mut self.cipher {
             Cipher::Srtp(_, active) if active == keys => {}
-            Cipher::Srtp(srtp, active)
-                if (active.suite, &active.local) == (keys.suite, &keys.local) =>
-            {
+            Cipher::Srtp(srtp, active) => {
+                let mut result = srtp.update(keys);
+                if (active.suite, &active.local) != (keys.suite, &keys.local) {
+                    result = result.and(srtp.restart_outbound(keys));
+                    self.numbering = Numbering::new(true);
+                }
                 *active = keys.clone();
-                if srtp.set_remote(keys).is_err() {
+                if result.is_err() {
                     self.replace(Cipher::Blocked);
                 }
             }
@@ -158,13 +160,13 @@ impl Protection {
 
 /// The DTLS state for one certificate of the peer.
 pub(crate) struct Keying {
-    call: CallId,
+    certificate: CertificateSeed,
     is_client: bool,
     peer: Fingerprint,
     /// It is kept after it has completed, because its last flight may need to be retransmitted.
     handshake: Option<Handshake>,
-    /// The committed keys that are in use.
-    active: Option<Bytes>,
+    /// Whether committed keys are in use.
+    has_keys: bool,
     /// The keys that are not yet committed, and when they are reported next.
     uncommitted: Option<(DtlsKeys, Instant)>,
     handshakes: Budget,
@@ -206,43 +208,37 @@ fn client_random(datagram: &[u8]) -> Option<[u8; 32]> {
 }
 
 impl Keying {
-    fn new(now: Instant, call: CallId, is_client: bool, peer: Fingerprint) -> Self {
+    fn new(now: Instant, certificate: CertificateSeed, is_client: bool, peer: Fingerprint) -> Self {
         Self {
-            call,
+            certificate,
             is_client,
             peer,
             handshake: None,
-            active: None,
+            has_keys: false,
             uncommitted: None,
             handshakes: Budget::new(now, 1, HANDSHAKE_BURST),
             records: Budget::new(now, RECORDS_PER_SECOND, RECORDS_PER_SECOND),
         }
     }
 
-    /// Returns the committed keys if they are new.
-    fn update(
-        &mut self,
-        cx: &Context,
-        is_client: bool,
-        keys: Option<&DtlsKeys>,
-    ) -> Option<SrtpKeys> {
+    /// Returns the committed keys if they are for this certificate.
+    fn update<'a>(&mut self, is_client: bool, keys: Option<&'a DtlsKeys>) -> Option<&'a SrtpKeys> {
         if std::mem::replace(&mut self.is_client, is_client) != is_client {
             self.handshake.take_if(|handshake| handshake.deadline.is_some());
         }
         let keys = keys.filter(|keys| keys.peer == self.peer)?;
         self.uncommitted.take_if(|uncommitted| uncommitted.0 == *keys);
-        if self.active.as_ref() == Some(&keys.encrypted) {
-            return None;
-        }
-        let decrypted = cx.identity.decrypt(self.call, &keys.encrypted)?;
-        self.active = Some(keys.encrypted.clone());
-        Some(decrypted)
+        let ExportedKeys::Plaintext(srtp) = &keys.srtp else { return None };
+        self.has_keys = true;
+        Some(srtp)
     }
 
     /// Starts a handshake: as the server if there is a ClientHello, and otherwise as the client.
     fn start(&mut self, cx: &Context, random: Option<[u8; 32]>) {
         // One that cannot be set up runs into its deadline, which spaces the attempts.
-        let dtls = Dtls::new(&cx.identity, random.is_none(), self.peer.clone(), cx.now).ok();
+        let dtls = Identity::new(&self.certificate)
+            .and_then(|identity| Dtls::new(&identity, random.is_none(), self.peer.clone(), cx.now))
+            .ok();
         self.handshake = Some(Handshake {
             dtls,
             has_failed: false,
@@ -259,7 +255,7 @@ impl Keying {
         let random = client_random(datagram);
         let is_new = random.is_some()
             && random != self.handshake.as_ref().and_then(|handshake| handshake.random);
-        if is_new && (!self.is_client || self.active.is_some()) {
+        if is_new && (!self.is_client || self.has_keys) {
             if !self.handshakes.take(cx.now) {
                 return Err(Dropped::RateLimit);
             }
@@ -274,15 +270,15 @@ impl Keying {
     pub(crate) fn tick(&mut self, cx: &Context, has_destination: bool) -> Option<DtlsKeys> {
         self.handshake
             .take_if(|handshake| handshake.deadline.is_some_and(|deadline| deadline <= cx.now));
-        if self.is_client && has_destination && self.handshake.is_none() && self.active.is_none() {
+        if self.is_client && has_destination && self.handshake.is_none() && !self.has_keys {
             self.start(cx, None);
         }
         if let Some(handshake) = &mut self.handshake {
             handshake.step(cx.now, |dtls| dtls.tick(cx.now));
             if let Some(keys) = handshake.dtls.as_mut().and_then(Dtls::take_keys) {
                 handshake.deadline = None;
-                let encrypted = cx.identity.encrypt(self.call, &keys);
-                self.uncommitted = Some((DtlsKeys { peer: self.peer.clone(), encrypted }, cx.now));
+                let srtp = ExportedKeys::Plaintext(keys);
+                self.uncommitted = Some((DtlsKeys { peer: self.peer.clone(), srtp }, cx.now));
             }
         }
         let (keys, due) =

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use holdline_codec::CodecError;
 use holdline_types::CallId;
-use holdline_types::media::{MediaReport, MediaSecret, Session};
+use holdline_types::media::{MediaReport, Session};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +28,7 @@ pub const OVERFLOW: &str = "overflow";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToRelay {
     /// The first message.
-    Start { secret: MediaSecret },
+    Start,
     /// Replaces the reserved addresses, also for the sessions that are running.
     Reserved(Reserved),
     /// Starts or updates a session. Whatever has not changed keeps its state.

@@ -13,7 +13,6 @@ use crate::context::{Context, Counters, Dropped, Outbox, Output};
 use crate::destinations::Destinations;
 use crate::endpoint;
 use crate::latch::{Component, Source};
-use crate::secure::Identity;
 use crate::session::ActiveSession;
 use crate::table::Table;
 
@@ -46,14 +45,13 @@ struct Owner {
 
 impl Relay {
     /// `rng` must never be seeded twice with the same value, because it draws the SSRCs (ADR 18).
-    pub(crate) fn new(now: Instant, identity: Identity, rng: ChaCha20Rng) -> Self {
+    pub(crate) fn new(now: Instant, rng: ChaCha20Rng) -> Self {
         Self {
             cx: Context {
                 now,
                 waited: Duration::ZERO,
                 started: now,
                 rng,
-                identity,
                 destinations: Destinations::default(),
                 outbox: Outbox::default(),
                 counters: Counters::default(),

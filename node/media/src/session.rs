@@ -105,7 +105,7 @@ impl ActiveSession {
                 self.meters.push((config.leg, Meter::default()));
             }
             let video_streams = video_legs.iter().filter(|leg| **leg == config.leg).count();
-            endpoint.update(cx, self.call, config, &session.learned, excluded);
+            endpoint.update(cx, config, &session.learned, excluded);
             endpoint.limit(cx.now, video_streams as u32);
             self.endpoints.push(endpoint);
         }

@@ -1,24 +1,29 @@
-//! Our SDES keys and ICE credentials, which every node derives instead of storing them.
+//! Our SDES keys, ICE credentials and DTLS certificates, which every node derives instead of storing
+//! them.
 
 use std::net::SocketAddr;
 
 use hmac::{Hmac, Mac as _};
 use holdline_model::media::{
-    Fingerprint, IceCredentials, MediaSecret, Secret, SrtpKeys, SrtpSuite,
+    CertificateSeed, Fingerprint, IceCredentials, MediaSecret, Secret, SrtpKeys, SrtpSuite,
 };
 use holdline_model::{CallRecord, LegId};
 use sha2::Sha256;
 
-/// The length of an SRTP master key and its salt (RFC 4568 section 6.2).
-pub(crate) const SDES_KEY_BYTES: usize = 30;
-
 /// What all nodes of a cluster need to describe their side of a call.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct MediaKeys {
     /// The secret from which the keys of each stream derive.
     pub secret: MediaSecret,
-    /// The fingerprint of the cluster's DTLS certificate.
-    pub fingerprint: Fingerprint,
+    /// Returns the fingerprint of the certificate that the relay makes from a seed. It is pure, and
+    /// costs about as much as two ECDSA signatures.
+    pub fingerprint: fn(&CertificateSeed) -> Fingerprint,
+}
+
+impl Default for MediaKeys {
+    fn default() -> Self {
+        Self { secret: MediaSecret::default(), fingerprint: |_| Fingerprint::default() }
+    }
 }
 
 impl MediaKeys {
@@ -30,10 +35,11 @@ impl MediaKeys {
         there: SocketAddr,
     ) -> SrtpKeys {
         let keys = StreamKeys { keys: self, record, leg: LegId::Inbound, stream: 0 };
+        let suite = SrtpSuite::AesCm128HmacSha1_80;
         let from = |anchor: SocketAddr| {
-            Secret(keys.derive(&format!("tunnel {anchor}"))[..SDES_KEY_BYTES].to_vec())
+            keys.derive(&format!("tunnel {anchor}"))[..suite.master_bytes()].to_vec()
         };
-        SrtpKeys { suite: SrtpSuite::AesCm128HmacSha1_80, local: from(here), remote: from(there) }
+        SrtpKeys::new(suite, from(here), from(there))
     }
 }
 
@@ -46,9 +52,20 @@ pub(crate) struct StreamKeys<'a> {
 }
 
 impl StreamKeys<'_> {
-    /// Returns the master key and salt of the packets that we send.
-    pub(crate) fn sdes(&self) -> Vec<u8> {
-        self.derive("sdes").into_iter().take(SDES_KEY_BYTES).collect()
+    /// Returns the master key and salt of the packets that we send. Each suite has its own (RFC 4568
+    /// section 6.1).
+    pub(crate) fn sdes(&self, suite: SrtpSuite) -> Vec<u8> {
+        let halves = [0, 1].map(|half| self.derive(&format!("sdes {} {half}", suite as u8)));
+        halves.into_iter().flatten().take(suite.master_bytes()).collect()
+    }
+
+    /// Returns the seed of our certificate, which all streams of the leg share.
+    pub(crate) fn certificate(&self) -> CertificateSeed {
+        Secret(Self { stream: 0, ..*self }.derive("certificate"))
+    }
+
+    pub(crate) fn fingerprint(&self) -> Fingerprint {
+        (self.keys.fingerprint)(&self.certificate())
     }
 
     /// Returns our credentials. They change with the anchor, which restarts ICE (RFC 8839 section

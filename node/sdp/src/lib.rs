@@ -15,6 +15,7 @@ mod party;
 mod planned_move;
 mod privacy;
 mod rewrite;
+mod sdes;
 mod session;
 mod transport;
 

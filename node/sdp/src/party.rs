@@ -75,6 +75,10 @@ impl<'a> Party<'a> {
         self.flow().peer.ip().to_canonical()
     }
 
+    pub(crate) fn is_udp(&self) -> bool {
+        self.first_flow().transport == Transport::Udp
+    }
+
     pub(crate) fn is_browser(&self) -> bool {
         matches!(self.first_flow().transport, Transport::Ws | Transport::Wss)
     }

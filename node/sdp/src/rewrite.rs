@@ -6,8 +6,6 @@
 use std::fmt::{self, Write as _};
 use std::net::{IpAddr, Ipv4Addr};
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use holdline_model::media::{CallMedia, MAX_STREAMS, MediaPolicy, SrtpMode};
 use holdline_model::{CallRecord, LegId, Sdp};
 use sdp_types::{Attribute, Bandwidth};
@@ -249,13 +247,12 @@ impl Writer {
         }
         match transport.keying {
             Keying::Plain => {}
-            Keying::Sdes { tag, suite } => {
-                let suite = transport::suite_name(suite);
-                let key = BASE64_STANDARD.encode(keys.sdes());
-                self.line(format_args!("a=crypto:{tag} {suite} inline:{key}"));
+            Keying::SdesOffer(offer) => {
+                offer.iter().for_each(|crypto| self.line(crypto.line(keys)))
             }
+            Keying::Sdes(crypto) => self.line(crypto.line(keys)),
             Keying::Dtls { setup } => {
-                let fingerprint = &keys.keys.fingerprint;
+                let fingerprint = keys.fingerprint();
                 let digest: Vec<_> =
                     fingerprint.digest.iter().map(|byte| format!("{byte:02X}")).collect();
                 self.line(format_args!(

@@ -4,8 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use holdline_model::media::{
-    CallMedia, Endpoint, Learned, MAX_STREAMS, MediaPolicy, MediaState, Secret, Security, Session,
-    SrtpKeys, StreamKind,
+    CallMedia, Endpoint, Learned, MAX_STREAMS, MediaPolicy, MediaState, Security, Session,
+    StreamKind,
 };
 use holdline_model::{CallRecord, LegId, Side, is_private};
 use sha2::{Digest as _, Sha256};
@@ -160,8 +160,8 @@ impl<'a> Peer<'a> {
             protection = Protection::Plain;
         }
         let is_match = match (offer.keying, &protection) {
-            (Keying::Sdes { suite: offered, .. }, Protection::Sdes { suite, .. }) => {
-                offered == *suite
+            (Keying::SdesOffer(offer), Protection::Sdes(peer)) => {
+                offer.iter().any(|crypto| crypto.suite == peer.crypto.suite)
             }
             (Keying::Plain, Protection::Plain) | (Keying::Dtls { .. }, Protection::Dtls { .. }) => {
                 true
@@ -177,7 +177,7 @@ impl<'a> Peer<'a> {
         let stream = stream.ok_or(SdpError::NoStream)?;
         let mismatch = match transport::protection(stream, self.party.srtp())? {
             Protection::Plain => SdpError::Unencrypted,
-            Protection::Sdes { .. } | Protection::Dtls { .. } => SdpError::NoCryptoSuite,
+            Protection::Sdes(_) | Protection::Dtls { .. } => SdpError::NoCryptoSuite,
         };
         self.negotiated(index).ok_or(mismatch)?;
         stream.check_address()
@@ -212,6 +212,7 @@ impl<'a> Peer<'a> {
             remote_rtcp: None,
             rtcp_mux: false,
             sources: Vec::new(),
+            latching: self.party.media.policy.latching,
             flow,
             networks,
             ice: None,
@@ -233,10 +234,10 @@ impl<'a> Peer<'a> {
         endpoint.rtcp_mux = transport.rtcp_mux;
         endpoint.security = match protection {
             Protection::Plain => Security::Plain,
-            Protection::Sdes { suite, key, .. } => {
-                Security::Sdes(SrtpKeys { suite, local: Secret(keys.sdes()), remote: key })
+            Protection::Sdes(peer) => Security::Sdes(peer.keys(&keys)),
+            Protection::Dtls { is_client, peer } => {
+                Security::Dtls { is_client, peer, certificate: keys.certificate() }
             }
-            Protection::Dtls { is_client, peer } => Security::Dtls { is_client, peer },
         };
         let address = own.address().filter(|address| self.is_permitted(*address));
         endpoint.sources = [self.party.sip_source()].into_iter().chain(address).collect();

@@ -1,14 +1,12 @@
 //! How one stream reaches one peer: its profile, keys, ICE and RTCP multiplexing.
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-use holdline_model::media::{Fingerprint, Secret, SrtpKeying, SrtpMode, SrtpSuite};
+use holdline_model::media::{Fingerprint, SrtpKeying, SrtpMode};
 
 use crate::SdpError;
 use crate::description::{Description, Stream};
-use crate::keys::SDES_KEY_BYTES;
 use crate::party::Party;
 use crate::privacy::is_token;
+use crate::sdes::{Crypto, PeerCrypto};
 
 /// The protection that a media description asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,8 +21,6 @@ pub enum Offered {
     Dtls,
 }
 
-const SUITES: [SrtpSuite; 2] = [SrtpSuite::AesCm128HmacSha1_80, SrtpSuite::AesCm128HmacSha1_32];
-
 /// The hash functions of fingerprints, in order of preference.
 const HASHES: [&str; 5] = ["sha-256", "sha-384", "sha-512", "sha-224", "sha-1"];
 
@@ -32,7 +28,7 @@ const HASHES: [&str; 5] = ["sha-256", "sha-384", "sha-512", "sha-224", "sha-1"];
 #[derive(Debug)]
 pub(crate) enum Protection {
     Plain,
-    Sdes { tag: u32, suite: SrtpSuite, key: Secret<Vec<u8>> },
+    Sdes(PeerCrypto),
     Dtls { is_client: bool, peer: Fingerprint },
 }
 
@@ -40,12 +36,15 @@ pub(crate) enum Protection {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Keying {
     Plain,
-    Sdes { tag: u32, suite: SrtpSuite },
-    Dtls { setup: &'static str },
+    /// The attributes among which the peer chooses.
+    SdesOffer(&'static [Crypto]),
+    Sdes(Crypto),
+    Dtls {
+        setup: &'static str,
+    },
 }
 
 impl Keying {
-    const SDES_OFFER: Self = Self::Sdes { tag: 1, suite: SrtpSuite::AesCm128HmacSha1_80 };
     /// Also in later offers, where the answerer keeps its role (RFC 8842 section 5.5).
     const DTLS_OFFER: Self = Self::Dtls { setup: "actpass" };
 }
@@ -72,7 +71,7 @@ impl Transport {
     pub(crate) fn answer(offer: &Stream, srtp: SrtpMode) -> Result<Self, SdpError> {
         let keying = match protection(offer, srtp)? {
             Protection::Plain => Keying::Plain,
-            Protection::Sdes { tag, suite, .. } => Keying::Sdes { tag, suite },
+            Protection::Sdes(peer) => Keying::Sdes(peer.crypto),
             Protection::Dtls { is_client: true, .. } => Keying::Dtls { setup: "active" },
             Protection::Dtls { is_client: false, .. } => Keying::Dtls { setup: "passive" },
         };
@@ -130,7 +129,8 @@ impl Transport {
             rtcp_mux: true,
             ..Self::plain(profile)
         };
-        let sdes = || Self { keying: Keying::SDES_OFFER, ..Self::plain("RTP/SAVP") };
+        let keying = Keying::SdesOffer(Crypto::offer(to.is_udp()));
+        let sdes = || Self { keying, ..Self::plain("RTP/SAVP") };
         match (to.srtp(), to.media.policy.keying) {
             _ if to.is_browser() => dtls("UDP/TLS/RTP/SAVPF", true),
             (SrtpMode::Required, SrtpKeying::Dtls) => dtls("UDP/TLS/RTP/SAVP", false),
@@ -163,7 +163,11 @@ pub(crate) fn offered(stream: &Stream) -> Offered {
 
 /// Returns the protection of a peer's stream, if its policy allows it.
 pub(crate) fn protection(stream: &Stream, srtp: SrtpMode) -> Result<Protection, SdpError> {
-    let sdes = || stream.values("crypto").find_map(crypto).ok_or(SdpError::NoCryptoSuite);
+    let sdes = || {
+        PeerCrypto::select(stream.values("crypto"))
+            .map(Protection::Sdes)
+            .ok_or(SdpError::NoCryptoSuite)
+    };
     match (offered(stream), srtp) {
         (Offered::Plain, SrtpMode::Required) => Err(SdpError::Unencrypted),
         (Offered::Sdes | Offered::Dtls, SrtpMode::Off) => Err(SdpError::Encrypted),
@@ -177,31 +181,6 @@ pub(crate) fn protection(stream: &Stream, srtp: SrtpMode) -> Result<Protection, 
             Ok(Protection::Dtls { is_client, peer })
         }
     }
-}
-
-pub(crate) const fn suite_name(suite: SrtpSuite) -> &'static str {
-    match suite {
-        SrtpSuite::AesCm128HmacSha1_80 => "AES_CM_128_HMAC_SHA1_80",
-        SrtpSuite::AesCm128HmacSha1_32 => "AES_CM_128_HMAC_SHA1_32",
-    }
-}
-
-/// Parses the value of `a=crypto` (RFC 4568 section 9.1), if the relay supports all of it.
-fn crypto(value: &str) -> Option<Protection> {
-    let mut fields = value.split(' ');
-    let tag = fields.next()?.parse().ok()?;
-    let name = fields.next()?;
-    let suite = SUITES.into_iter().find(|suite| suite_name(*suite).eq_ignore_ascii_case(name))?;
-    let info = fields.next()?.strip_prefix("inline:")?;
-    // Only an MKI or a second key has a further colon. Session parameters other than the window
-    // size hint and optional ones change the packet format or the key derivation.
-    if info.contains(':')
-        || !fields.all(|field| field.starts_with("WSH=") || field.starts_with('-'))
-    {
-        return None;
-    }
-    let key = BASE64_STANDARD.decode(info.split('|').next()?).ok()?;
-    (key.len() == SDES_KEY_BYTES).then_some(Protection::Sdes { tag, suite, key: Secret(key) })
 }
 
 fn fingerprint(stream: &Stream) -> Option<Fingerprint> {

@@ -79,7 +79,7 @@ pub(crate) async fn start<M: Machine>(
         announcement,
         nonce_key: keys::nonce_key(&config.cluster.key),
         disk: machine.space(&data_dir),
-        media: media::parts(config, relay)?,
+        media: media::parts(config, relay),
     };
     let switch = Switch::start(runtime, &parts)?;
 

@@ -4,8 +4,8 @@
 //! read or written for any other call.
 
 use holdline_model::media::{
-    CallMedia, DtlsKeys, LearnedEndpoint, MAX_DIGITS, MAX_REPORTS, MAX_STREAMS, MediaQuality,
-    MediaReport, MediaReports, MediaState, Observed,
+    CallMedia, DtlsKeys, ExportedKeys, LearnedEndpoint, MAX_DIGITS, MAX_REPORTS, MAX_STREAMS,
+    MediaQuality, MediaReport, MediaReports, MediaState, Observed,
 };
 use holdline_model::{CallRecord, LegId, Millis, Phase, Reply, State, limits};
 
@@ -68,7 +68,7 @@ fn learn(
             }
         }
         Observed::Keys { leg, stream, keys } => {
-            if size(keys) <= MAX_KEYS_BYTES
+            if is_storable(keys)
                 && let Some(endpoint) = endpoint(learned, media, *leg, *stream)
             {
                 endpoint.keys = Some(keys.clone());
@@ -91,8 +91,9 @@ fn learn(
     }
 }
 
-fn size(keys: &DtlsKeys) -> usize {
-    keys.encrypted.len() + keys.peer.algorithm.len() + keys.peer.digest.len()
+fn is_storable(keys: &DtlsKeys) -> bool {
+    let ExportedKeys::Encrypted(encrypted) = &keys.srtp else { return false };
+    encrypted.len() + keys.peer.algorithm.len() + keys.peer.digest.len() <= MAX_KEYS_BYTES
 }
 
 /// Returns the entry of a stream, which is added if necessary. `None` if the stream has no port.

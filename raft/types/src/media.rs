@@ -53,6 +53,23 @@ pub struct Latch {
     pub path: u64,
     pub rtp: Option<SocketAddr>,
     pub rtcp: Option<SocketAddr>,
+    /// Whether the packets have shown a NAT, so that [`Latching::Auto`] sends to these addresses.
+    pub shows_nat: bool,
+}
+
+/// Where a peer without ICE is sent its packets, and whose packets count as its own (RFC 7362).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Latching {
+    /// For a trunk: to the address in its SDP, unless its packets show a NAT. As a setting, it selects
+    /// `Roaming` for a user, and `Nat` for a trunk whose SIP messages show a NAT.
+    #[default]
+    Auto,
+    /// Always to the address in its SDP.
+    Off,
+    /// To the source of its packets.
+    Nat,
+    /// To the source of its packets, which may move to any host that continues its stream.
+    Roaming,
 }
 
 /// The result of a DTLS handshake.
@@ -60,8 +77,16 @@ pub struct Latch {
 pub struct DtlsKeys {
     /// The fingerprint of the peer's certificate. The keys are void for any other.
     pub peer: Fingerprint,
-    /// The SRTP suite and both master keys, encrypted with the [`MediaSecret`].
-    pub encrypted: Bytes,
+    pub srtp: ExportedKeys,
+}
+
+/// The SRTP keys of a handshake. The node converts between the two forms.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ExportedKeys {
+    /// As they pass between a node and its relay.
+    Plaintext(SrtpKeys),
+    /// As they are committed: encrypted with the [`MediaSecret`].
+    Encrypted(Bytes),
 }
 
 /// The reception of one leg's audio at the relay.
@@ -176,7 +201,7 @@ pub struct Endpoint {
     pub local: SocketAddr,
     /// A hash of `local`, and of the ICE user name or else the address and port in the peer's SDP.
     pub path: u64,
-    /// Where RTP is sent until a source is latched. `None` if the SDP names no permitted address.
+    /// The RTP address in the peer's SDP. `None` if it names no permitted one.
     pub remote: Option<SocketAddr>,
     /// The same for RTCP. It is unused with `rtcp_mux`.
     pub remote_rtcp: Option<SocketAddr>,
@@ -184,9 +209,11 @@ pub struct Endpoint {
     /// The hosts that may be latched without ICE: the source of the peer's SIP messages, and the
     /// address in its SDP if that is permitted. Empty until the peer has sent SDP.
     pub sources: Vec<IpAddr>,
+    pub latching: Latching,
     /// The flow of the peer's SIP messages. No stream of the call is sent to its UDP port.
     pub flow: Flow,
-    /// The networks in which even our own hosts may be sent this endpoint's packets.
+    /// The networks in which even our own hosts may be sent this endpoint's packets. A trunk may also
+    /// send from them.
     pub networks: Vec<Cidr>,
     /// Our credentials, if the peer uses ICE. Only an authenticated check then latches an address.
     pub ice: Option<IceCredentials>,
@@ -240,6 +267,7 @@ pub enum Security {
         /// Whether we start the handshake (`a=setup:active`).
         is_client: bool,
         peer: Fingerprint,
+        certificate: CertificateSeed,
     },
 }
 
@@ -249,14 +277,60 @@ pub struct SrtpKeys {
     pub suite: SrtpSuite,
     /// The key of the packets that we send.
     pub local: Secret<Vec<u8>>,
-    pub remote: Secret<Vec<u8>>,
+    /// The keys with which the peer may send.
+    pub remote: Vec<PeerKey>,
+    /// Otherwise the RTCP that we send is only authenticated (RFC 4568 section 6.3.2).
+    pub encrypts_rtcp: bool,
 }
 
-/// The supported SRTP crypto suites. Both have a key and salt of 30 bytes (RFC 4568 section 6.2).
+impl SrtpKeys {
+    /// Returns one key for each direction, without options.
+    #[must_use]
+    pub fn new(suite: SrtpSuite, local: Vec<u8>, remote: Vec<u8>) -> Self {
+        let remote = vec![PeerKey { key: Secret(remote), mki: Vec::new() }];
+        Self { suite, local: Secret(local), remote, encrypts_rtcp: true }
+    }
+}
+
+/// A master key and salt of a peer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerKey {
+    pub key: Secret<Vec<u8>>,
+    /// The master key identifier in each of its packets (RFC 3711 section 3.1). Empty if there is none.
+    pub mki: Vec<u8>,
+}
+
+/// The supported SRTP crypto suites (RFC 4568 section 6.2, RFC 6188, RFC 7714).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SrtpSuite {
     AesCm128HmacSha1_80,
     AesCm128HmacSha1_32,
+    AesCm256HmacSha1_80,
+    AesCm256HmacSha1_32,
+    AeadAes128Gcm,
+    AeadAes256Gcm,
+}
+
+impl SrtpSuite {
+    /// Returns the length of a master key without its salt.
+    #[must_use]
+    pub const fn key_bytes(self) -> usize {
+        match self {
+            Self::AesCm128HmacSha1_80 | Self::AesCm128HmacSha1_32 | Self::AeadAes128Gcm => 16,
+            Self::AesCm256HmacSha1_80 | Self::AesCm256HmacSha1_32 | Self::AeadAes256Gcm => 32,
+        }
+    }
+
+    /// Returns the length of a master key and its salt.
+    #[must_use]
+    pub const fn master_bytes(self) -> usize {
+        self.key_bytes() + if self.is_aead() { 12 } else { 14 }
+    }
+
+    #[must_use]
+    pub const fn is_aead(self) -> bool {
+        matches!(self, Self::AeadAes128Gcm | Self::AeadAes256Gcm)
+    }
 }
 
 /// The fingerprint of a certificate (RFC 8122).
@@ -267,9 +341,13 @@ pub struct Fingerprint {
     pub digest: Vec<u8>,
 }
 
-/// The secret from which our SDES keys, ICE passwords and DTLS certificate derive, and that encrypts
-/// [`DtlsKeys`]. Every node derives it from the cluster key. It is not part of the replicated state.
+/// The secret from which our SDES keys, ICE passwords and DTLS certificates derive, and that encrypts
+/// [`DtlsKeys`]. Every node derives it from the cluster key. It is not part of the replicated state,
+/// and no relay has it.
 pub type MediaSecret = Secret<[u8; 32]>;
+
+/// The secret from which our DTLS certificate for one leg and its private key derive.
+pub type CertificateSeed = Secret<[u8; 32]>;
 
 /// A value that `Debug` does not show.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

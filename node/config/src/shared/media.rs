@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::media::{DtmfMode, MediaMode, MediaPolicy, SrtpKeying, SrtpMode};
+use holdline_model::media::{DtmfMode, Latching, MediaMode, MediaPolicy, SrtpKeying, SrtpMode};
 
 use crate::error::{InvalidValue, invalid, is_not, nearest};
 use crate::reader::{Table, duplicate, keys, ty};
@@ -23,6 +23,13 @@ const MODES: [(&str, MediaMode); 3] =
 const SRTP_MODES: [(&str, SrtpMode); 3] =
     [("optional", SrtpMode::Optional), ("required", SrtpMode::Required), ("off", SrtpMode::Off)];
 
+const LATCHING: [(&str, Latching); 4] = [
+    ("auto", Latching::Auto),
+    ("off", Latching::Off),
+    ("nat", Latching::Nat),
+    ("roaming", Latching::Roaming),
+];
+
 pub(super) fn read(table: &Table<'_>) -> Arc<MediaPolicy> {
     let mut policy = MediaPolicy::default();
     keys! { table:
@@ -42,9 +49,14 @@ pub(super) fn read(table: &Table<'_>) -> Arc<MediaPolicy> {
         /// The allowed audio codecs in order of preference, by their names in SDP, such as `PCMA`,
         /// `PCMU`, `G722` or `opus`. DTMF events and comfort noise are always allowed.
         codecs: ty::list(ty::text("codec name", parse_codec)).length(1..=MAX_LIST_LENGTH), defaults_to("all");
+        /// Where the relay sends this side's media: with `off` to the address in its SDP, and with `nat`
+        /// to the source of its packets. `roaming` also follows its stream to another host. `auto` is
+        /// `roaming` for users, and sends to a trunk's SDP address unless the trunk shows a NAT.
+        media_latching: ty::choice(LATCHING) => policy.latching;
         /// The private networks, and the cluster's own hosts, to which the relay may send this side's
         /// media. Other public addresses, the source of its SIP messages and a trunk's `sources` are
-        /// always allowed. SIP ports never are.
+        /// always allowed. SIP ports never are. A trunk may also send media from any of these networks
+        /// that is at most a /16, or a /32 in IPv6.
         media_networks: ty::list(ty::cidr()).length(0..=MAX_LIST_LENGTH), or_default();
     }
     policy.networks = media_networks;

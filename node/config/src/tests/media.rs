@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use holdline_call::USERS;
-use holdline_model::media::{DtmfMode, MediaMode, MediaPolicy, SrtpKeying, SrtpMode};
+use holdline_model::media::{DtmfMode, Latching, MediaMode, MediaPolicy, SrtpKeying, SrtpMode};
 
 use super::load_cluster;
 
@@ -11,7 +11,7 @@ const DOMAIN: &str = "[[domain]]\nname = 'A.example'\n";
 #[test]
 fn trunks_and_domains_take_the_same_media_keys() {
     let keys = "media = 'relay'\nsrtp = 'required'\nsrtp_keying = 'dtls'\ndtmf = 'info'\n\
-                codecs = ['opus', 'PCMA']\nmedia_networks = ['10.1.0.0/16']\n";
+                codecs = ['opus', 'PCMA']\nmedia_networks = ['10.1.0.0/16']\nmedia_latching = 'off'\n";
     let (config, warnings) = load_cluster(&format!("{TRUNK}{keys}{DOMAIN}{keys}")).unwrap();
     assert_eq!(warnings, [""; 0]);
     let routing = config.routing().unwrap();
@@ -20,6 +20,7 @@ fn trunks_and_domains_take_the_same_media_keys() {
         srtp: SrtpMode::Required,
         keying: SrtpKeying::Dtls,
         dtmf: DtmfMode::Info,
+        latching: Latching::Off,
         codecs: vec!["OPUS".into(), "PCMA".into()],
         networks: vec!["10.1.0.0/16".parse().unwrap()],
     };

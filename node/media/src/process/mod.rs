@@ -12,7 +12,6 @@ use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
-use holdline_types::media::MediaSecret;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 use nix::sys::signal::{SigSet, Signal};
@@ -26,7 +25,6 @@ use self::sockets::Sockets;
 use crate::context::{Context, Dropped, Output};
 use crate::protocol::{FromRelay, LATE_AFTER, RelayStatus, ToRelay};
 use crate::relay::Relay;
-use crate::secure::Identity;
 
 const INPUT: Token = Token(0);
 const OUTPUT: Token = Token(1);
@@ -127,7 +125,7 @@ pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result
 }
 
 struct Process {
-    /// `None` until the node has sent the secret.
+    /// `None` until the node has sent `Start`.
     relay: Option<Relay>,
     sockets: Sockets,
     /// The sockets that may have packets, each at most once.
@@ -141,11 +139,10 @@ struct Process {
     longest_wait: Duration,
 }
 
-fn start(secret: &MediaSecret) -> io::Result<Relay> {
+fn start() -> io::Result<Relay> {
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).map_err(|error| io::Error::other(error.to_string()))?;
-    let identity = Identity::new(secret).map_err(io::Error::other)?;
-    Ok(Relay::new(now(), identity, ChaCha20Rng::from_seed(seed)))
+    Ok(Relay::new(now(), ChaCha20Rng::from_seed(seed)))
 }
 
 /// Carries out the outputs of the core.
@@ -162,14 +159,14 @@ fn act(cx: &mut Context, sockets: &mut Sockets, writer: &mut Writer) {
 impl Process {
     fn handle(&mut self, message: ToRelay) -> io::Result<()> {
         let Some(relay) = &mut self.relay else {
-            let ToRelay::Start { secret } = message else {
+            if message != ToRelay::Start {
                 return Err(io::Error::other("the first message must be Start"));
-            };
-            self.relay = Some(start(&secret)?);
+            }
+            self.relay = Some(start()?);
             return Ok(());
         };
         match message {
-            ToRelay::Start { .. } => return Err(io::Error::other("Start was sent twice")),
+            ToRelay::Start => return Err(io::Error::other("Start was sent twice")),
             ToRelay::Reserved(reserved) => relay.cx.destinations.reserve(reserved),
             ToRelay::Put(session) => relay.put(now(), *session),
             ToRelay::Remove(call) => relay.remove(call),

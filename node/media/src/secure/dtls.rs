@@ -10,7 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdline_types::media::{Fingerprint, Secret, SrtpKeys, SrtpSuite};
+use holdline_types::media::{Fingerprint, SrtpKeys, SrtpSuite};
 use rtc_dtls::cipher_suite::CipherSuiteId;
 use rtc_dtls::config::{ClientAuthType, ConfigBuilder, VerifyPeerCertificateFn};
 use rtc_dtls::crypto_provider::providers::RingProvider;
@@ -20,12 +20,19 @@ use rtc_shared::TransportProtocol;
 use rtc_shared::error::Error;
 
 use super::identity::has_fingerprint;
-use super::{Identity, KEY_BYTES, SALT_BYTES, SecureError};
+use super::{Identity, SecureError};
 
 /// The library tells associations apart by address. We have one, whose real address may change.
 const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 
-const PROFILE: SrtpProtectionProfile = SrtpProtectionProfile::Srtp_Aes128_Cm_Hmac_Sha1_80;
+/// The SRTP profiles in order of preference (RFC 5764 section 4.1.2, RFC 7714 section 14.2). As the
+/// server, we follow the client's order.
+const PROFILES: [(SrtpProtectionProfile, SrtpSuite); 4] = [
+    (SrtpProtectionProfile::Srtp_Aead_Aes_256_Gcm, SrtpSuite::AeadAes256Gcm),
+    (SrtpProtectionProfile::Srtp_Aead_Aes_128_Gcm, SrtpSuite::AeadAes128Gcm),
+    (SrtpProtectionProfile::Srtp_Aes128_Cm_Hmac_Sha1_80, SrtpSuite::AesCm128HmacSha1_80),
+    (SrtpProtectionProfile::Srtp_Aes128_Cm_Hmac_Sha1_32, SrtpSuite::AesCm128HmacSha1_32),
+];
 
 /// The RSA suite is for a server with an RSA certificate.
 const CIPHER_SUITES: [CipherSuiteId; 2] = [
@@ -58,7 +65,7 @@ impl Dtls {
             .with_crypto_provider(Arc::new(RingProvider::new()))
             .with_certificates(vec![identity.certificate.clone()])
             .with_cipher_suites(CIPHER_SUITES.to_vec())
-            .with_srtp_protection_profiles(vec![PROFILE])
+            .with_srtp_protection_profiles(PROFILES.map(|profile| profile.0).to_vec())
             .with_client_auth(ClientAuthType::RequireAnyClientCert)
             // This skips only the chain of authorities. Signatures are checked, and so is `verify`.
             .with_insecure_skip_verify(true)
@@ -117,16 +124,22 @@ impl Dtls {
     /// RFC 5764 section 4.2.
     fn export(&self) -> Result<SrtpKeys, SecureError> {
         let state = self.endpoint.get_connection_state(PEER);
-        let state = state.filter(|state| state.srtp_protection_profile() == PROFILE);
-        let state = state.ok_or_else(|| failed("the peer has not negotiated SRTP"))?;
-        let length = 2 * (KEY_BYTES + SALT_BYTES);
+        let state = state.ok_or_else(|| failed("the association has ended"))?;
+        let profile = state.srtp_protection_profile();
+        let (_, suite) = PROFILES
+            .into_iter()
+            .find(|known| known.0 == profile)
+            .ok_or_else(|| failed("the peer has not negotiated SRTP"))?;
+        let length = 2 * suite.master_bytes();
         let material =
             state.export_keying_material("EXTRACTOR-dtls_srtp", &[], length).map_err(failed)?;
-        let (keys, salts) = material.as_ref().split_at(2 * KEY_BYTES);
-        let client = Secret([&keys[..KEY_BYTES], &salts[..SALT_BYTES]].concat());
-        let server = Secret([&keys[KEY_BYTES..], &salts[SALT_BYTES..]].concat());
+        let (keys, salts) = material.as_ref().split_at(2 * suite.key_bytes());
+        let (client_key, server_key) = keys.split_at(suite.key_bytes());
+        let (client_salt, server_salt) = salts.split_at(salts.len() / 2);
+        let client = [client_key, client_salt].concat();
+        let server = [server_key, server_salt].concat();
         let (local, remote) = if state.is_client() { (client, server) } else { (server, client) };
-        Ok(SrtpKeys { suite: SrtpSuite::AesCm128HmacSha1_80, local, remote })
+        Ok(SrtpKeys::new(suite, local, remote))
     }
 }
 

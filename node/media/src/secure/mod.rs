@@ -1,30 +1,26 @@
-//! SRTP, DTLS and ICE checks, as sans-IO wrappers over libraries.
+//! SRTP, DTLS and ICE checks, without I/O.
 //!
-//! No cryptography is written here, and no library type leaves this module.
+//! The ciphers, DTLS and STUN come from libraries, none of whose types leaves this module.
 
 mod dtls;
 mod ice;
 mod identity;
 mod srtp;
+mod stored;
 
 pub(crate) use dtls::Dtls;
 pub(crate) use ice::answer_check;
 pub(crate) use identity::Identity;
 pub use identity::fingerprint;
 pub(crate) use srtp::Srtp;
-
-/// The length of an SRTP master key, in bytes.
-const KEY_BYTES: usize = 16;
-
-/// The length of an SRTP master salt, in bytes.
-const SALT_BYTES: usize = 14;
+pub use stored::{decrypt_keys, encrypt_keys};
 
 /// Why a key, packet or handshake was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SecureError {
+pub(crate) enum SecureError {
     #[error("cannot create the DTLS certificate: {0}")]
     Certificate(String),
-    #[error("an SRTP master key and its salt must have 30 bytes")]
+    #[error("an SRTP master key has the wrong length for its suite")]
     BadKey,
     #[error("the packet is malformed")]
     Malformed,

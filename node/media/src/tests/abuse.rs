@@ -38,7 +38,8 @@ fn is_sent_to(address: SocketAddr, networks: &[&str]) -> [bool; 3] {
         endpoint.rtcp_mux = false;
         endpoint.networks = networks.iter().map(|network| network.parse().unwrap()).collect();
     });
-    let dtls = Security::Dtls { is_client: true, peer: Fingerprint::default() };
+    let dtls =
+        Security::Dtls { is_client: true, peer: Fingerprint::default(), certificate: CERTIFICATE };
     [
         rig.send(B, &audio(1)).is_some(),
         rig.send(B, &rtcp(201, 0, &[1])).is_some(),

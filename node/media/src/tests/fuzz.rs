@@ -5,10 +5,10 @@ use rand::RngExt as _;
 
 use super::*;
 use crate::rtp::Protocol;
-use crate::secure::{Dtls, Srtp, fingerprint};
+use crate::secure::{Dtls, Identity, Srtp, fingerprint};
 
 fn samples(now: Instant) -> Vec<Vec<u8>> {
-    let identity = Identity::new(&SECRET).unwrap();
+    let identity = Identity::new(&CERTIFICATE).unwrap();
     let mut client = Dtls::new(&identity, true, Fingerprint::default(), now).unwrap();
     let report = rtcp(200, 1, &[0xaaaa, 1, 2, 3, 4, 5, 0xaaaa, 0, 1, 2, 0x1_0000, 4]);
     vec![
@@ -50,7 +50,9 @@ fn reconfigure(rng: &mut ChaCha20Rng, session: &mut Session, peer: &Fingerprint)
     endpoint.receives_events =
         rng.random::<bool>().then(|| (96, rng.random::<u32>() >> rng.random_range(0..32)));
     endpoint.security = match rng.random_range(0..5) {
-        0 => Security::Dtls { is_client: rng.random(), peer: peer.clone() },
+        0 => {
+            Security::Dtls { is_client: rng.random(), peer: peer.clone(), certificate: CERTIFICATE }
+        }
         1 | 2 => Security::Sdes(keys().0),
         _ => Security::Plain,
     };
@@ -67,7 +69,7 @@ fn reconfigure(rng: &mut ChaCha20Rng, session: &mut Session, peer: &Fingerprint)
 fn no_packet_panics_or_reaches_a_third_party() {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let first = number("HOLDLINE_FUZZ_SEED").unwrap_or(1);
-    let certificate = fingerprint(&SECRET).unwrap();
+    let certificate = fingerprint(&CERTIFICATE);
     for seed in first..first + 10 * number("HOLDLINE_FUZZ").unwrap_or(1) {
         println!("seed {seed}");
         let mut rng = ChaCha20Rng::seed_from_u64(seed);

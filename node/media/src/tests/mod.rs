@@ -20,10 +20,9 @@ use crate::context::Output;
 use crate::protocol::Reserved;
 use crate::relay::Relay;
 use crate::rtp::Header;
-use crate::secure::Identity;
 
 const CALL: CallId = CallId { slot: SlotId(1), nonce: 7 };
-const SECRET: MediaSecret = Secret([1; 32]);
+const CERTIFICATE: CertificateSeed = Secret([1; 32]);
 const LEGS: [LegId; 2] = [LegId::Inbound, LegId::Outbound(0)];
 const A: usize = 0;
 const B: usize = 1;
@@ -61,6 +60,7 @@ fn session() -> Session {
         remote_rtcp: Some(peer(side, 4_001)),
         rtcp_mux: true,
         sources: vec![peer(side, 0).ip()],
+        latching: Latching::Nat,
         flow: Flow::new(Transport::Udp, (local(side).ip(), 5_060).into(), peer(side, 5_070)),
         networks: Vec::new(),
         ice: None,
@@ -85,10 +85,8 @@ fn session() -> Session {
 
 /// Returns the keys of an endpoint, and those of its peer.
 fn keys() -> (SrtpKeys, SrtpKeys) {
-    let keys = |local, remote| SrtpKeys {
-        suite: SrtpSuite::AesCm128HmacSha1_80,
-        local: Secret(vec![local; 30]),
-        remote: Secret(vec![remote; 30]),
+    let keys = |local, remote| {
+        SrtpKeys::new(SrtpSuite::AesCm128HmacSha1_80, vec![local; 30], vec![remote; 30])
     };
     (keys(1, 2), keys(2, 1))
 }
@@ -136,8 +134,7 @@ impl Rig {
     #[expect(clippy::disallowed_methods, reason = "virtual time needs an origin")]
     fn start(session: Session, seed: u64) -> Self {
         let now = Instant::now();
-        let identity = Identity::new(&SECRET).unwrap();
-        let mut relay = Relay::new(now, identity, ChaCha20Rng::seed_from_u64(seed));
+        let mut relay = Relay::new(now, ChaCha20Rng::seed_from_u64(seed));
         relay.put(now, session.clone());
         Self { relay, now, session, reports: Vec::new(), bound: Vec::new() }
     }

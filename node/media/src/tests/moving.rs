@@ -13,8 +13,11 @@ fn socket(relay: usize, side: usize) -> SocketAddr {
 /// Returns the keys of an endpoint, and those of its peer, which has another key for each relay.
 fn keys_for(relay: usize) -> (SrtpKeys, SrtpKeys) {
     let (ours, theirs) = keys();
-    let key = Secret(vec![7 + relay as u8; 30]);
-    (SrtpKeys { remote: key.clone(), ..ours }, SrtpKeys { local: key, ..theirs })
+    let key = vec![7 + relay as u8; 30];
+    (
+        SrtpKeys::new(ours.suite, ours.local.0, key.clone()),
+        SrtpKeys { local: Secret(key), ..theirs },
+    )
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]

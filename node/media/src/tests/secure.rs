@@ -2,9 +2,9 @@ use std::collections::HashSet;
 
 use super::*;
 use crate::rtp::u32_at;
-use crate::secure::{Dtls, Srtp, fingerprint};
+use crate::secure::{Dtls, Identity, Srtp, decrypt_keys, encrypt_keys, fingerprint};
 
-const PEER_SECRET: MediaSecret = Secret([2; 32]);
+const PEER_SEED: CertificateSeed = Secret([2; 32]);
 
 /// Returns a relay that encrypts toward B, and B's context.
 fn sdes() -> (Rig, Srtp) {
@@ -102,14 +102,16 @@ fn rtcp_is_translated_both_ways() {
 }
 
 fn dtls(is_client: bool) -> Rig {
-    let peer = fingerprint(&PEER_SECRET).unwrap();
-    Rig::new(|session| session.endpoints[B].security = Security::Dtls { is_client, peer })
+    let peer = fingerprint(&PEER_SEED);
+    Rig::new(|session| {
+        session.endpoints[B].security = Security::Dtls { is_client, peer, certificate: CERTIFICATE }
+    })
 }
 
 /// Runs a handshake as B, and returns B's context if B has completed it.
-fn handshake(rig: &mut Rig, secret: &MediaSecret, is_client: bool) -> Option<Srtp> {
-    let identity = Identity::new(secret).unwrap();
-    let ours = fingerprint(&SECRET).unwrap();
+fn handshake(rig: &mut Rig, seed: &CertificateSeed, is_client: bool) -> Option<Srtp> {
+    let identity = Identity::new(seed).unwrap();
+    let ours = fingerprint(&CERTIFICATE);
     let mut dtls = Dtls::new(&identity, is_client, ours, rig.now).unwrap();
     let mut sent = rig.drain();
     for _flight in 0..6 {
@@ -125,7 +127,7 @@ fn handshake(rig: &mut Rig, secret: &MediaSecret, is_client: bool) -> Option<Srt
 fn dtls_keys_are_used_once_committed_and_resume_without_a_handshake() {
     for is_client in [true, false] {
         let mut rig = dtls(is_client);
-        let mut phone = handshake(&mut rig, &PEER_SECRET, !is_client).unwrap();
+        let mut phone = handshake(&mut rig, &PEER_SEED, !is_client).unwrap();
         let keys = |rig: &Rig| rig.count(|report| matches!(report, Observed::Keys { .. }));
         rig.wait(2_000);
         assert_eq!((keys(&rig), rig.send(A, &audio(1))), (3, None));
@@ -135,14 +137,14 @@ fn dtls_keys_are_used_once_committed_and_resume_without_a_handshake() {
 
         let mut rig = Rig::start(rig.session, 1);
         assert_eq!(rig.wait(30_000), []);
-        let mut renewed = handshake(&mut rig, &PEER_SECRET, true).unwrap();
+        let mut renewed = handshake(&mut rig, &PEER_SEED, true).unwrap();
         assert!(is_heard(&mut rig, &mut phone, 3));
         rig.commit();
         assert!(is_heard(&mut rig, &mut renewed, 4));
 
         rig.put(|session| {
             session.endpoints[B].security =
-                Security::Dtls { is_client, peer: Fingerprint::default() }
+                Security::Dtls { is_client, peer: Fingerprint::default(), certificate: CERTIFICATE }
         });
         assert_eq!(rig.send(A, &audio(5)), None);
     }
@@ -155,5 +157,29 @@ fn a_handshake_with_the_wrong_certificate_fails_and_is_restarted() {
     assert_eq!((rig.wait(999), rig.reports.len()), (vec![], 0));
     rig.now += Duration::from_millis(1);
     rig.relay.tick(rig.now);
-    assert!(handshake(&mut rig, &PEER_SECRET, false).is_some());
+    assert!(handshake(&mut rig, &PEER_SEED, false).is_some());
+}
+
+#[test]
+fn the_node_decrypts_stored_keys_only_for_their_call_and_secret() {
+    let plain = ExportedKeys::Plaintext(keys().0);
+    let encrypt = || {
+        let keys = DtlsKeys { peer: Fingerprint::default(), srtp: plain.clone() };
+        let observed = Observed::Keys { leg: LEGS[B], stream: 0, keys };
+        let mut report = MediaReport { call: CALL, moves: 0, observed };
+        encrypt_keys(&Secret([1; 32]), &mut report);
+        let Observed::Keys { keys, .. } = report.observed else { return None };
+        matches!(keys.srtp, ExportedKeys::Encrypted(_)).then_some(keys)
+    };
+    assert_ne!(encrypt(), encrypt());
+    for (secret, nonce, is_decrypted) in
+        [(1, CALL.nonce, true), (2, CALL.nonce, false), (1, 0, false)]
+    {
+        let mut session = Session { call: CallId { nonce, ..CALL }, ..session() };
+        let stored = LearnedEndpoint { leg: LEGS[B], stream: 0, latch: None, keys: encrypt() };
+        session.learned.endpoints.push(stored);
+        decrypt_keys(&Secret([secret; 32]), &mut session);
+        let keys = session.learned.endpoints[0].keys.as_ref().unwrap();
+        assert_eq!(keys.srtp == plain, is_decrypted);
+    }
 }

@@ -19,8 +19,10 @@ pub(crate) const B: LegId = LegId::Outbound(0);
 pub(crate) const C: LegId = LegId::Outbound(1);
 
 pub(crate) fn keys() -> MediaKeys {
-    let fingerprint = Fingerprint { algorithm: "sha-256".into(), digest: vec![0xab, 0x01] };
-    MediaKeys { fingerprint, ..MediaKeys::default() }
+    MediaKeys {
+        fingerprint: |_| Fingerprint { algorithm: "sha-256".into(), digest: vec![0xab, 0x01] },
+        ..MediaKeys::default()
+    }
 }
 
 pub(crate) fn message(sdp: impl AsRef<[u8]>) -> Bytes {

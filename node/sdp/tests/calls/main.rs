@@ -142,13 +142,17 @@ fn sdes_uses_the_first_supported_key_and_a_key_of_our_own_for_each_leg() {
     else {
         panic!("not SDES")
     };
-    assert_eq!((a.suite, &a.remote.0), (SrtpSuite::AesCm128HmacSha1_32, &b"secret".repeat(5)));
+    assert_eq!((a.suite, b.suite), (SrtpSuite::AeadAes256Gcm, SrtpSuite::AesCm128HmacSha1_80));
+    assert_eq!(b.remote[0].key.0, b"secret".repeat(5));
     assert_ne!(a.local, b.local);
     let [a, b] = [a, b].map(|keys| BASE64_STANDARD.encode(keys.local.0));
     let to_a = rewrite(&call, A, &answer, answering(BARESIP));
-    assert_eq!(lines(&to_a, "a=crypto:"), [format!("3 AES_CM_128_HMAC_SHA1_32 inline:{a}")]);
+    assert_eq!(lines(&to_a, "a=crypto:"), [format!("1 AEAD_AES_256_GCM inline:{a}")]);
     let to_b = rewrite(&call, B, BARESIP, Role::Offer);
-    assert_eq!(lines(&to_b, "a=crypto:"), [format!("1 AES_CM_128_HMAC_SHA1_80 inline:{b}")]);
+    let offered = lines(&to_b, "a=crypto:");
+    assert_eq!(offered[0], format!("1 AES_CM_128_HMAC_SHA1_80 inline:{b}"));
+    assert!(offered.len() == 2 && offered[1].starts_with("2 AEAD_AES_256_GCM inline:"));
+    assert!(!offered[1].contains(&b[..8]) && !to_b.contains(&a[..8]), "a key is used twice");
 }
 
 #[test]
@@ -399,7 +403,7 @@ fn offers_are_checked_against_the_policy() {
         (ASTERISK, srtp(SrtpMode::Required), Err(SdpError::Unencrypted)),
         (FAX, srtp(SrtpMode::Required), Err(SdpError::Unencrypted)),
         (BARESIP, srtp(SrtpMode::Off), Err(SdpError::Encrypted)),
-        (&BARESIP.replace("_32", "_33"), any_policy(), Err(SdpError::NoCryptoSuite)),
+        (&BARESIP.replace("AES_", "DES_"), any_policy(), Err(SdpError::NoCryptoSuite)),
         (CHROMIUM, codecs(&["G729"]), Err(SdpError::NoCodec)),
         (CHROMIUM, codecs(&["OPUS"]), Ok(())),
         (FAX, codecs(&["G729"]), Ok(())),

@@ -62,10 +62,10 @@ fn a_peer_has_arrived_once_it_has_accepted_and_the_current_relay_can_reach_it() 
     let translated = Some(address("10.0.0.3:50000"));
     for (latch, has_arrived) in [
         (None, true),
-        (Some(Latch { path: !path, rtp: signaled, rtcp: None }), true),
-        (Some(Latch { path: !path, rtp: translated, rtcp: None }), false),
-        (Some(Latch { path, rtp: None, rtcp: translated }), false),
-        (Some(Latch { path, rtp: translated, rtcp: None }), true),
+        (Some(Latch { path: !path, rtp: signaled, rtcp: None, shows_nat: false }), true),
+        (Some(Latch { path: !path, rtp: translated, rtcp: None, shows_nat: false }), false),
+        (Some(Latch { path, rtp: None, rtcp: translated, shows_nat: false }), false),
+        (Some(Latch { path, rtp: translated, rtcp: None, shows_nat: false }), true),
     ] {
         let endpoints = vec![LearnedEndpoint { leg: B, stream: 0, latch, keys: None }];
         let learned = MediaState { endpoints, ..MediaState::default() };

@@ -103,7 +103,7 @@ pub(crate) fn start(
     let workers = Workers::new(
         Box::new(move || relay.connect(&host)),
         parts.relay.workers(),
-        ToRelay::Start { secret: parts.settings.keys.secret },
+        ToRelay::Start,
         Arc::clone(&health),
     );
     let supervisor = Supervisor {
@@ -282,7 +282,12 @@ impl Supervisor {
 
     fn receive(&mut self, event: Option<FromRelay>) {
         match event {
-            Some(FromRelay::Report(report)) => self.reports.push(report),
+            // A relay that has been compromised must not change the calls of other nodes.
+            Some(FromRelay::Report(report)) if !self.sessions.is_running(report.call) => {}
+            Some(FromRelay::Report(mut report)) => {
+                holdline_media::encrypt_keys(&self.keys.secret, &mut report);
+                self.reports.push(report);
+            }
             Some(FromRelay::Status(status)) => {
                 let is_stable = !self.workers.is_crash_looping();
                 self.health.status(status, is_stable, self.runtime.clock.monotonic());
@@ -315,6 +320,9 @@ fn read_call(
     if let Some(anchor) = media.anchors().find(|anchor| held.contains(anchor)) {
         let learned = state.keyed::<MediaState>(&MediaState::key(call))?.unwrap_or_default();
         session = holdline_sdp::session_at(anchor, &record, learned, keys);
+    }
+    if let Some(session) = &mut session {
+        holdline_media::decrypt_keys(&keys.secret, session);
     }
     Ok(Some(Relayed { anchors: media.anchors().collect(), session }))
 }

@@ -167,7 +167,7 @@ mod tests {
     }
 
     fn latch(path: u64) -> MediaReport {
-        let latch = Latch { path, rtp: None, rtcp: None };
+        let latch = Latch { path, rtp: None, rtcp: None, shows_nat: false };
         report(Observed::Latched { leg: LegId::Outbound(0), stream: 0, latch })
     }
 

@@ -165,7 +165,7 @@ impl Workers {
                 self.all[index].calls -= 1;
                 self.deliver(index, command);
             }
-            ToRelay::Start { .. } | ToRelay::Reserved(_) => {
+            ToRelay::Start | ToRelay::Reserved(_) => {
                 (0..self.all.len()).for_each(|index| self.deliver(index, command.clone()));
             }
         }

@@ -47,7 +47,11 @@ fn reports(at: u64, observed: Observed) -> Command {
 }
 
 fn latched(leg: LegId, stream: u8, path: u64) -> Observed {
-    Observed::Latched { leg, stream, latch: Latch { path, rtp: None, rtcp: None } }
+    Observed::Latched {
+        leg,
+        stream,
+        latch: Latch { path, rtp: None, rtcp: None, shows_nat: false },
+    }
 }
 
 fn quality(leg: LegId, packets: u64, idle_ms: u32) -> Observed {
@@ -89,7 +93,8 @@ impl Cluster {
 fn only_a_new_latch_or_key_of_a_known_stream_changes_the_session() {
     let mut cluster = Cluster::with_relayed_call();
     let keys = |bytes| {
-        let keys = DtlsKeys { peer: Fingerprint::default(), encrypted: vec![0; bytes].into() };
+        let srtp = ExportedKeys::Encrypted(vec![0; bytes].into());
+        let keys = DtlsKeys { peer: Fingerprint::default(), srtp };
         Observed::Keys { leg: CALLER, stream: 0, keys }
     };
     for observed in [latched(CALLER, 0, 1), latched(CALLER, 0, 2), keys(90)] {

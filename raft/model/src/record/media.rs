@@ -77,6 +77,7 @@ pub struct MediaPolicy {
     pub srtp: SrtpMode,
     pub keying: SrtpKeying,
     pub dtmf: DtmfMode,
+    pub latching: Latching,
     /// The allowed audio codecs in order of preference, by encoding name in upper case. Empty allows
     /// all. `telephone-event` and comfort noise need not be listed.
     pub codecs: Vec<String>,

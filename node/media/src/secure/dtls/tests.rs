@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use holdline_types::media::Secret;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -15,7 +16,7 @@ use crate::secure::fingerprint;
 
 static OURS: LazyLock<(Identity, Fingerprint)> = LazyLock::new(|| {
     let secret = Secret([1; 32]);
-    (Identity::new(&secret).unwrap(), fingerprint(&secret).unwrap())
+    (Identity::new(&secret).unwrap(), fingerprint(&secret))
 });
 
 fn dtls(is_client: bool, now: Instant) -> Dtls {
@@ -49,8 +50,11 @@ fn both_sides_get_the_same_keys_whichever_flight_is_lost() {
             }
         }
         let [client, server] = sides.each_mut().map(|side| side.take_keys().unwrap());
-        assert_ne!(client.local, client.remote);
-        assert_eq!((client.local, client.remote), (server.remote, server.local));
+        assert_ne!(client.local, server.local);
+        assert_eq!(
+            client,
+            SrtpKeys::new(SrtpSuite::AeadAes256Gcm, server.remote[0].key.0.clone(), server.local.0)
+        );
         assert!(
             sides.iter_mut().all(|side| side.take_keys().is_none() && side.next_timer().is_none())
         );
@@ -60,7 +64,7 @@ fn both_sides_get_the_same_keys_whichever_flight_is_lost() {
 #[test]
 fn a_wrong_fingerprint_yields_no_keys() {
     let now = Instant::now();
-    let other = fingerprint(&Secret([2; 32])).unwrap();
+    let other = fingerprint(&Secret([2; 32]));
     let wrong = |is_client| Dtls::new(&OURS.0, is_client, other.clone(), now).unwrap();
     for (mut client, mut server) in
         [(wrong(true), dtls(false, now)), (dtls(true, now), wrong(false))]
@@ -107,7 +111,7 @@ fn openssl(dir: &Path, arguments: &str) -> Command {
     command
 }
 
-fn shake_with_openssl(is_client: bool, key: &str, hash: &str) {
+fn shake_with_openssl(is_client: bool, key: &str, hash: &str, suite: SrtpSuite) {
     let dir = tempfile::tempdir().unwrap();
     let run = |arguments: String| {
         let output = openssl(dir.path(), &arguments).output().unwrap();
@@ -126,10 +130,17 @@ fn shake_with_openssl(is_client: bool, key: &str, hash: &str) {
     } else {
         format!("s_client -connect {}", socket.local_addr().unwrap())
     };
+    let profile = match suite {
+        SrtpSuite::AeadAes256Gcm => "AEAD_AES_256_GCM",
+        SrtpSuite::AeadAes128Gcm => "AEAD_AES_128_GCM",
+        SrtpSuite::AesCm128HmacSha1_32 => "AES128_CM_SHA1_32",
+        _ => "AES128_CM_SHA1_80",
+    };
+    let length = 2 * suite.master_bytes();
     // The small MTU fragments the ClientHello and the certificate.
     let arguments = format!(
-        "{role} -dtls1_2 -mtu 256 -cert cert -key key -use_srtp SRTP_AES128_CM_SHA1_80 \
-         -keymatexport EXTRACTOR-dtls_srtp -keymatexportlen 60"
+        "{role} -dtls1_2 -mtu 256 -cert cert -key key -use_srtp SRTP_{profile} \
+         -keymatexport EXTRACTOR-dtls_srtp -keymatexportlen {length}"
     );
     let log = dir.path().join("log");
     let file = File::create(&log).unwrap();
@@ -158,9 +169,12 @@ fn shake_with_openssl(is_client: bool, key: &str, hash: &str) {
             socket.send_to(&datagram, remote).unwrap();
         }
     }
-    let SrtpKeys { local, remote, .. } = dtls.take_keys().unwrap();
-    let (client, server) = if is_client { (local.0, remote.0) } else { (remote.0, local.0) };
-    let material = [&client[..16], &server[..16], &client[16..], &server[16..]].concat();
+    let keys = dtls.take_keys().unwrap();
+    assert_eq!(keys.suite, suite);
+    let both = [&keys.local.0, &keys.remote[0].key.0];
+    let [ours, theirs] = both.map(|master| master.split_at(suite.key_bytes()));
+    let (client, server) = if is_client { (ours, theirs) } else { (theirs, ours) };
+    let material = [client.0, server.0, client.1, server.1].concat();
     assert_eq!(printed("Keying material: "), Some(hex::encode(material)));
 }
 
@@ -168,14 +182,14 @@ const ECDSA: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 
 #[test]
 fn an_openssl_client_exports_the_same_keys() {
-    shake_with_openssl(false, ECDSA, "sha-256");
-    shake_with_openssl(false, "rsa:2048", "sha-1");
+    shake_with_openssl(false, ECDSA, "sha-256", SrtpSuite::AeadAes128Gcm);
+    shake_with_openssl(false, "rsa:2048", "sha-1", SrtpSuite::AesCm128HmacSha1_80);
 }
 
 #[test]
 fn an_openssl_server_exports_the_same_keys() {
-    shake_with_openssl(true, ECDSA, "sha-384");
-    shake_with_openssl(true, "rsa:2048", "sha-512");
+    shake_with_openssl(true, ECDSA, "sha-384", SrtpSuite::AeadAes256Gcm);
+    shake_with_openssl(true, "rsa:2048", "sha-512", SrtpSuite::AesCm128HmacSha1_32);
 }
 
 proptest! {

@@ -21,6 +21,7 @@ pub(super) fn call_media() -> Arc<CallMedia> {
         srtp: SrtpMode::Required,
         keying: SrtpKeying::Dtls,
         dtmf: DtmfMode::Info,
+        latching: Latching::Roaming,
         codecs: vec!["PCMA".to_owned()],
         networks: vec!["10.1.0.0/16".parse().unwrap()],
     });
@@ -43,12 +44,12 @@ pub(super) fn call_media() -> Arc<CallMedia> {
 }
 
 fn latch() -> Latch {
-    Latch { path: 77, rtp: Some(addr(4000)), rtcp: Some(addr(4001)) }
+    Latch { path: 77, rtp: Some(addr(4000)), rtcp: Some(addr(4001)), shows_nat: true }
 }
 
 fn keys() -> DtlsKeys {
     let peer = Fingerprint { algorithm: "sha-256".into(), digest: vec![5; 32] };
-    DtlsKeys { peer, encrypted: Bytes::from_static(b"keys") }
+    DtlsKeys { peer, srtp: ExportedKeys::Encrypted(Bytes::from_static(b"keys")) }
 }
 
 pub(crate) fn state() -> MediaState {
