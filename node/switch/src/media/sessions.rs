@@ -52,11 +52,6 @@ impl Sessions {
         self.stale.extend(known.map(|(call, _)| *call).chain(found));
     }
 
-    /// Returns whether the relay has been sent a session of this call.
-    pub(super) fn is_running(&self, call: CallId) -> bool {
-        self.running.contains_key(&call)
-    }
-
     pub(super) fn has_stale(&self) -> bool {
         !(self.stale.is_empty() && self.unranked.is_empty() && self.ranked.is_empty())
     }

@@ -28,8 +28,6 @@ pub(super) struct Workers {
     connect: Connect,
     limit: NonZeroUsize,
     health: Arc<MediaHealth>,
-    /// The first message of each run.
-    start: ToRelay,
     /// The reserved addresses, as last sent.
     reserved: Reserved,
     /// The workers that have been needed so far. There is always one, so that a takeover finds it ready.
@@ -77,17 +75,11 @@ impl Worker {
 }
 
 impl Workers {
-    pub(super) fn new(
-        connect: Connect,
-        limit: NonZeroUsize,
-        start: ToRelay,
-        health: Arc<MediaHealth>,
-    ) -> Self {
+    pub(super) fn new(connect: Connect, limit: NonZeroUsize, health: Arc<MediaHealth>) -> Self {
         Self {
             connect,
             limit,
             health,
-            start,
             reserved: Reserved::default(),
             all: vec![Worker::new()],
             placed: BTreeMap::new(),
@@ -124,7 +116,7 @@ impl Workers {
             Ok(link) => {
                 self.all[index].link = Some(link);
                 self.all[index].starts_at = Instant::now();
-                self.deliver(index, self.start.clone());
+                self.deliver(index, ToRelay::Start);
                 self.deliver(index, ToRelay::Reserved(self.reserved.clone()));
                 true
             }
@@ -207,7 +199,7 @@ impl Workers {
         let event = poll_fn(|cx| self.poll_event(cx)).await;
         let index = self.turn;
         match event {
-            // A worker is trusted only with its own calls.
+            // A worker that has been compromised must not change other calls.
             Some(FromRelay::Report(report)) => {
                 (self.placed.get(&report.call) == Some(&index)).then_some(FromRelay::Report(report))
             }
@@ -337,8 +329,7 @@ mod tests {
                 Ok(RelayLink { commands, events })
             });
             let limit = NonZeroUsize::new(limit).unwrap();
-            let start = ToRelay::Reserved(Reserved::default());
-            let mut workers = Workers::new(connect, limit, start, Arc::default());
+            let mut workers = Workers::new(connect, limit, Arc::default());
             workers.start_due(Instant::now());
             let mut rig = Self { workers, runs };
             (0..calls).for_each(|number| rig.put(number));
