@@ -129,6 +129,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} drops SIP datagrams because it does not read them fast enough."
           description: "Run `holdline protection` to look for a flood. Otherwise check the node's CPU usage and net.core.rmem_max."
+      # An early warning: the alarm media_overload is raised at 5%.
+      - alert: HoldlineAudioLate
+        expr: rate(holdline_media_packets_late_total[5m]) > 0.01 * rate(holdline_media_packets_total[5m])
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The media relay of {{ $labels.instance }} forwards more than 1% of its packets late."
+          description: "It is short of CPU time. See docs/how-to/relay-media.md#when-the-relay-is-overloaded."
       - alert: HoldlineQueueFull
         expr: rate(holdline_queue_overflows_total[5m]) > 0
         for: 10m

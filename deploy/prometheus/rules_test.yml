@@ -124,6 +124,10 @@ tests:
         values: 0+600x50
       - series: 'holdline_udp_receive_dropped_total{job="holdline",cluster="c",instance="1",reason="kernel"}'
         values: 0x20 600+600x30
+      - series: 'holdline_media_packets_total{job="holdline",cluster="c",instance="1"}'
+        values: 0+6000x50
+      - series: 'holdline_media_packets_late_total{job="holdline",cluster="c",instance="1"}'
+        values: 0+30x20 720+120x30
       - series: 'holdline_queue_overflows_total{job="holdline",cluster="c",instance="1",queue="proposals"}'
         values: 1 9x19 10+1x30
       - series: 'holdline_emergency_calls_throttled_total{job="holdline",cluster="c",instance="1",stage="limits"}'
@@ -155,6 +159,7 @@ tests:
           - {labels: '{alertname="HoldlineTrunkFailing"}', value: 1}
           - {labels: '{alertname="HoldlineTrunkFlapping"}', value: 1}
           - {labels: '{alertname="HoldlineDatagramsDropped"}', value: 1}
+          - {labels: '{alertname="HoldlineAudioLate"}', value: 1}
           - {labels: '{alertname="HoldlineQueueFull"}', value: 1}
           - {labels: '{alertname="HoldlineEmergencyCallsThrottled"}', value: 1}
           - {labels: '{alertname="HoldlineStorageError"}', value: 1}

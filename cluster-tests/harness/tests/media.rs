@@ -61,6 +61,19 @@ impl Rig {
         call
     }
 
+    /// Checks that a call from phone 0 through node 1 is rejected with 503.
+    async fn assert_unavailable(&self) {
+        let caller = self.phones[0].dial("31001", self.cluster.sip(1), muted()).unwrap();
+        let result = caller.established().await;
+        assert!(matches!(result, Err(AudioError::Rejected(503))), "{result:?}");
+    }
+
+    async fn has_alarm(&self, kind: &str) -> bool {
+        let alarms: api::PageView<api::AlarmView> =
+            self.cluster.admin(1).fetch(api::list_alarms().reading()).await.unwrap();
+        alarms.items.iter().any(|alarm| alarm.kind == kind)
+    }
+
     fn assert_relayed(&self, call: &Conversation) {
         let relay = self.cluster.sip(1).ip();
         for (end, other) in [(&call.caller, &call.callee), (&call.callee, &call.caller)] {
@@ -168,7 +181,7 @@ async fn transfer(rig: &Rig) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_input_is_contained() {
-    let more_per_node = "[media]\nports = \"20000-20511\"\n".into();
+    let more_per_node = "[media]\nports = \"20000-20063\"\n".into();
     let options = ClusterOptions { more_per_node, ..one_node() };
     let rig = Rig::start(&options, &[RELAY, "", ""], "[alarms]\nraise_after_ms = 200\n").await;
     a_third_party_neither_redirects_nor_injects(&rig).await;
@@ -222,40 +235,46 @@ async fn unparsable_sdp_passes_only_without_the_relay(rig: &Rig) {
 }
 
 async fn ports_run_out_and_are_reused(rig: &Rig) {
-    // Each call takes four of the 512 ports. A slot runs out long before the node does.
-    const CAPACITY: usize = 128;
-    let mut active = Vec::new();
-    let mut total = 0;
-    let mut has_run_out = false;
-    while total <= CAPACITY || !has_run_out {
-        assert!(active.len() <= CAPACITY, "no call was rejected");
-        let caller = rig.phones[0].dial("31001", rig.cluster.sip(1), muted()).unwrap();
-        let callee = tokio::select! {
-            callee = rig.phones[1].incoming(muted()) => callee.unwrap(),
-            result = caller.established() => {
-                assert!(matches!(result, Err(AudioError::Rejected(503))), "{result:?}");
-                assert!(!active.is_empty(), "ports have leaked after {total} calls");
-                if !std::mem::replace(&mut has_run_out, true) {
-                    until("the alarm is raised", async || has_port_alarm(&rig.cluster).await).await;
-                }
-                let ended = std::mem::take(&mut active);
-                futures::future::try_join_all(ended.iter().map(Conversation::hang_up)).await.unwrap();
-                continue;
-            }
-        };
-        callee.respond(200);
-        caller.established().await.unwrap();
-        active.push(Conversation { caller, callee });
-        total += 1;
+    // Each call takes four of the 64 ports, and an eighth of them is the reserve.
+    const CAPACITY: usize = 14;
+    for _ in 0..2 {
+        let mut active = Vec::new();
+        while active.len() < CAPACITY {
+            active.push(rig.call(0, 1, [muted(), muted()]).await);
+        }
+        rig.assert_unavailable().await;
+        until("the alarm is raised", async || rig.has_alarm("media_ports_exhausted").await).await;
+        futures::future::try_join_all(active.iter().map(Conversation::hang_up)).await.unwrap();
     }
-    futures::future::try_join_all(active.iter().map(Conversation::hang_up)).await.unwrap();
     rig.relayed(0, 1, [plain(), plain()]).await;
 }
 
-async fn has_port_alarm(cluster: &Cluster) -> bool {
-    let alarms: api::PageView<api::AlarmView> =
-        cluster.admin(1).fetch(api::list_alarms().reading()).await.unwrap();
-    alarms.items.iter().any(|alarm| alarm.kind == "media_ports_exhausted")
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run with make chaos"]
+async fn a_starved_relay_raises_an_alarm_and_gets_no_new_calls_until_it_recovers() {
+    let alarms = "[alarms]\nraise_after_ms = 200\nclear_after_ms = 200\n";
+    let rig = Rig::start(&ClusterOptions::default(), &[RELAY, "", ""], alarms).await;
+    let call = rig.relayed(0, 1, [plain(), plain()]).await;
+    let node = rig.cluster.nodes().next().unwrap();
+    let workers = node.relay_pids();
+    let while_starved = async {
+        until("the alarm is raised", async || rig.has_alarm("media_overload").await).await;
+        let health = rig.cluster.admin(2).health().await.unwrap();
+        assert!(health.reasons.iter().any(|reason| reason.code == "media_overload"), "{health:?}");
+        rig.assert_unavailable().await;
+        rig.call(2, 1, [plain(), plain()]).await.two_way_audio().await.unwrap();
+        let caller = rig.phones[0].dial("31001", rig.cluster.sip(2), plain()).unwrap();
+        let elsewhere = Conversation::answer(caller, &rig.phones[1], plain()).await.unwrap();
+        elsewhere.two_way_audio().await.unwrap();
+        assert_eq!(elsewhere.caller.stream.sources(), [rig.cluster.sip(2).ip()]);
+    };
+    node.starve_relay(while_starved).await.unwrap();
+
+    until("the alarm is cleared", async || !rig.has_alarm("media_overload").await).await;
+    call.audio_from(rig.clock.now() + SECOND).await.unwrap();
+    rig.relayed(0, 1, [plain(), plain()]).await;
+    assert_eq!(node.relay_pids(), workers, "a slow relay must not be restarted");
+    rig.cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -89,6 +89,12 @@ alarm_kinds! {
             ports for 5 s. The affected calls have no audio."
         => "Find the `media.` events in the node's log, and check that no other process uses \
             `media.ports`. Drain the node meanwhile.";
+    MediaOverload "media_overload" Critical, blocks_restart = true:
+        "For 5 s, a node's media relay has forwarded 5% of its packets more than 40 ms late, has \
+            lost them, or has been too slow to report. Its calls have choppy audio, and new calls \
+            that need it get 503."
+        => "Raise or remove the node's CPU limit, and stop other processes that use its cores. If \
+            it relays too many calls, add cores or nodes.";
     MediaPortsExhausted "media_ports_exhausted" Critical, blocks_restart = true:
         "In the last minute, a call was rejected or could not be moved because its address had no free \
             media ports, or none within its tenant's quota."

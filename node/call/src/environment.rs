@@ -42,6 +42,8 @@ pub(crate) struct Environment {
     pub(crate) emergency_rate: Option<Arc<dyn EmergencyRate>>,
     /// `None` means that no call is relayed.
     pub(crate) media: Option<MediaRelay>,
+    /// See [`crate::Input::OverloadedRelays`].
+    pub(crate) overloaded_relays: Arc<std::collections::BTreeSet<std::net::SocketAddr>>,
     pub(crate) trunks: Arc<holdline_routing::TrunksView>,
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) addresses: Arc<Addresses>,
@@ -71,6 +73,7 @@ impl Environment {
             stir: None,
             emergency_rate: None,
             media: None,
+            overloaded_relays: Arc::default(),
             trunks: Arc::default(),
             listeners: Arc::default(),
             addresses: Arc::default(),

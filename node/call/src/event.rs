@@ -355,6 +355,8 @@ pub enum RejectReason {
     NotVerified,
     /// The relay has no free ports: 503, or 488 within a call.
     NoMediaPorts,
+    /// The call must be relayed, and the relay is overloaded: 503.
+    MediaOverload,
     /// The call must be relayed, and its SDP is malformed or violates the media settings: 488.
     BadMedia,
 }
@@ -472,6 +474,7 @@ impl RejectReason {
             Self::Unprofitable => EndReason::Unprofitable,
             Self::NotVerified => EndReason::NotVerified,
             Self::NoMediaPorts => EndReason::NoMediaPorts,
+            Self::MediaOverload => EndReason::MediaOverload,
             Self::BadMedia => EndReason::InvalidOffer,
             Self::TooLong
             | Self::BadExtension
@@ -551,6 +554,7 @@ impl RejectReason {
             Self::Unprofitable => "unprofitable",
             Self::NotVerified => "not_verified",
             Self::NoMediaPorts => "no_media_ports",
+            Self::MediaOverload => "media_overload",
             Self::BadMedia => "bad_media",
         }
     }

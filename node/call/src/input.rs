@@ -93,6 +93,8 @@ pub enum Input {
     Revoked(Arc<std::collections::BTreeMap<holdline_model::Name, u64>>),
     /// The addresses that calls must leave, and the one that they move to.
     Addresses(Arc<Addresses>),
+    /// The SIP addresses whose holder's media relay is overloaded. New calls that need it are rejected.
+    OverloadedRelays(Arc<std::collections::BTreeSet<std::net::SocketAddr>>),
     /// The current trunk health, used for new calls.
     Trunks(Arc<TrunksView>),
     /// Runs the timers that are due.

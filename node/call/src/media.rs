@@ -63,13 +63,18 @@ impl Planner<'_> {
     /// Returns the media of a new call, or `None` if it is not relayed.
     ///
     /// # Errors
-    /// The offer is unacceptable. An emergency call goes on without the relay instead.
+    /// The offer is unacceptable, or the relay is overloaded. An emergency call goes on instead:
+    /// without the relay in the first case, and with it in the second.
     pub(crate) fn admit(&self) -> Result<Option<CallMedia>, Rejection> {
         let record = self.record;
         let Some(mut media) = self.start() else { return Ok(None) };
         let is_emergency = record.admission.demand.is_emergency;
         if let Err(error) = self.check_initial_offer() {
             return if is_emergency { Ok(None) } else { Err(bad_media(error)) };
+        }
+        if !is_emergency && self.env.overloaded_relays.contains(&media.anchor) {
+            let unavailable = ErrorResponse::Unavailable(self.env.options.retry_after);
+            return Err(RejectReason::MediaOverload.with(unavailable));
         }
         self.assign(&mut media, 0);
         Ok(Some(media))

@@ -58,6 +58,7 @@ pub(crate) async fn load(gossip: Arc<Gossip>, raft: RaftHandle, switch: Switch) 
             safe: raft.lease().is_safe(),
             full: switch.fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Protect),
             settled: raft.state().is_settled() && !switch.stats.is_behind(),
+            media_overloaded: switch.media.is_overloaded(),
         });
         tokio::time::sleep(LOAD_INTERVAL).await;
     }

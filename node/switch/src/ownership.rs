@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 use futures::stream::{self, StreamExt};
 use holdline_call::{Addresses, Input};
 use holdline_cluster::forward::Forwarder;
+use holdline_cluster::gossip::ClusterView;
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::{
     Command, Epoch, Name, NodeId, NodeUp, Outage, ServiceHistory, SlotId, TransferReason,
@@ -36,6 +37,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
 use crate::clock::Clock;
+use crate::media::MediaHealth;
 use crate::owned_slots::{OwnedSlots, SlotChange};
 use crate::pulse::Pulse;
 use crate::shard::ToShard;
@@ -56,6 +58,8 @@ pub(crate) struct SlotReconciler {
     pub(crate) virtual_ips: VirtualIps,
     /// The addresses that carry media sessions.
     pub(crate) media_addresses: watch::Receiver<BTreeSet<IpAddr>>,
+    pub(crate) media: Arc<MediaHealth>,
+    pub(crate) cluster: watch::Receiver<ClusterView>,
     /// How long a virtual IP stays on this host after a planned move.
     pub(crate) overlap: Duration,
     pub(crate) ports: Ports,
@@ -114,6 +118,7 @@ struct KnownOutages {
 struct SentToShards {
     listeners: Arc<Listeners>,
     addresses: Arc<Addresses>,
+    overloaded: Arc<BTreeSet<SocketAddr>>,
     outages: KnownOutages,
     revocations: Arc<BTreeMap<Name, u64>>,
 }
@@ -145,6 +150,7 @@ pub(crate) async fn run(reconciler: SlotReconciler, stop: CancellationToken) {
         reconciler.follow_interface(&mut checked_at);
         reconciler.follow_lease();
         reconciler.announce(&mut announced);
+        reconciler.follow_relays(&mut sent.overloaded).await;
         reconciler.pulse.beat();
     }
     reconciler.virtual_ips.hold(BTreeSet::new());
@@ -345,6 +351,27 @@ impl SlotReconciler {
         holdline_metrics::sip_addresses_lost().set(u32::try_from(of_members).unwrap_or(u32::MAX));
         *known = Arc::new(found);
         self.broadcast(|| ToShard::Engine(Input::Addresses(Arc::clone(known)))).await;
+    }
+
+    /// Notifies the shards if the addresses whose relay is overloaded have changed. A call's owner need
+    /// not hold its anchor, so those of the other nodes count too.
+    async fn follow_relays(&self, known: &mut Arc<BTreeSet<SocketAddr>>) {
+        self.media.check_overload(self.clock.monotonic());
+        let found = self.overloaded_addresses();
+        if **known != found {
+            *known = Arc::new(found);
+            let known = &*known;
+            self.broadcast(|| ToShard::Engine(Input::OverloadedRelays(Arc::clone(known)))).await;
+        }
+    }
+
+    fn overloaded_addresses(&self) -> BTreeSet<SocketAddr> {
+        let cluster = self.cluster.borrow();
+        let others = cluster.live.iter().filter_map(|(node, member)| {
+            (*node != self.me && member.status.load.media_overloaded).then_some(*node)
+        });
+        let nodes = others.chain(self.media.is_overloaded().then_some(self.me));
+        nodes.flat_map(|node| self.table.load().addresses_of(node)).collect()
     }
 
     async fn broadcast(&self, message: impl Fn() -> ToShard) {

@@ -358,6 +358,8 @@ impl Switch {
             shards: self.shards.clone(),
             virtual_ips,
             media_addresses,
+            media: Arc::clone(&self.media),
+            cluster: parts.gossip.view(),
             overlap: runtime.config.sip.virtual_ip.overlap(),
             ports: parts.ports.clone(),
             config: self.config.clone(),

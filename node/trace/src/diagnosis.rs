@@ -428,6 +428,9 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
             "see its usage with `holdline tenant show`, and raise its `commits_per_second` if \
              the traffic is genuine",
         ),
+        EndReason::MediaOverload => {
+            (Switch, "the media relay was overloaded", "give the node more CPU time, or add nodes")
+        }
         EndReason::NoMediaPorts => (
             Switch,
             "the relay had no free ports",

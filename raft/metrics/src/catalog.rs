@@ -280,6 +280,10 @@ declare_metrics! {
         media_bytes_total(): Counter;
         /// Packets that the relay has dropped, by reason.
         media_packets_dropped_total(reason): Counter;
+        /// Packets that the relay has forwarded more than 40 ms after they arrived.
+        media_packets_late_total(): Counter;
+        /// 1 while the relay is overloaded and new calls that need it get 503, otherwise 0.
+        media_overload_active(): Gauge;
         /// Restarts of one of the relay's workers after it exited, hung or could not be started.
         media_relay_restarts_total(): Counter;
     }

@@ -213,16 +213,36 @@ impl NodeProcess {
 
     /// Sends SIGKILL to all workers of the node's media relay.
     pub fn kill_relay(&self) -> Result<(), NodeProcessError> {
+        self.signal_relay(&self.relay_pids(), Signal::KILL)
+    }
+
+    /// Lets the workers of the node's media relay run for a tenth of the time, as a CPU limit does,
+    /// until `work` is complete. Fails if one of them is replaced meanwhile.
+    pub async fn starve_relay<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> Result<T, NodeProcessError> {
+        let workers = self.relay_pids();
+        let mut work = std::pin::pin!(work);
+        loop {
+            for (signal, ms) in [(Signal::STOP, 180), (Signal::CONT, 20)] {
+                self.signal_relay(&workers, signal)?;
+                if let Ok(done) = tokio::time::timeout(Duration::from_millis(ms), &mut work).await {
+                    return self.signal_relay(&workers, Signal::CONT).map(|()| done);
+                }
+            }
+        }
+    }
+
+    fn signal_relay(&self, workers: &[u32], signal: Signal) -> Result<(), NodeProcessError> {
         let id = self.id;
         self.pid().ok_or(NodeProcessError::WrongState { id, running: false })?;
         let failed = |cause| NodeProcessError::Signal { id, cause };
-        let workers = self.relay_pids();
         if workers.is_empty() {
             return Err(failed(io::Error::other("no media relay is running")));
         }
-        let mut pids = workers.into_iter().filter_map(|pid| Pid::from_raw(pid.try_into().ok()?));
-        pids.try_for_each(|pid| kill_process(pid, Signal::KILL))
-            .map_err(|errno| failed(errno.into()))
+        let mut pids = workers.iter().filter_map(|pid| Pid::from_raw((*pid).try_into().ok()?));
+        pids.try_for_each(|pid| kill_process(pid, signal)).map_err(|errno| failed(errno.into()))
     }
 
     /// Sends SIGSTOP, which leaves the sockets open. Waits until all threads have stopped: the

@@ -272,6 +272,7 @@ impl CallEngine {
                 self.env.addresses = addresses;
                 self.run_all(now);
             }
+            Input::OverloadedRelays(addresses) => self.env.overloaded_relays = addresses,
             Input::Revoked(revocations) => {
                 self.env.revocations = revocations;
                 self.run_all(now);

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use holdline_call::{CallEngine, Event, Input, MediaRelay};
+use holdline_call::{CallEngine, Event, Input, MediaRelay, RejectReason};
 use holdline_model::media::{Digit, MediaMode, MediaPolicy, SrtpMode};
 use holdline_model::{EndReason, LegId};
 use holdline_routing::Routing;
 use holdline_sip::message::Message;
 
 use super::driver::*;
+use super::was_rejected;
 
 const CALLEE: LegId = LegId::Outbound(0);
 
@@ -118,6 +119,28 @@ fn of_two_concurrent_admissions_the_first_in_the_log_gets_the_last_ports() {
     assert!(body(&invite).contains("m=audio 20002 "));
     assert_eq!(values(&rejection.message(), "Retry-After"), ["5"]);
     assert_eq!(world.proposed, 2, "neither needs a second round trip");
+}
+
+#[test]
+fn an_overloaded_relay_gets_no_new_calls_except_emergency_calls() {
+    let mut world = world(&MediaPolicy::default(), 16);
+    let public = sdp("192.0.2.10");
+    let behind_nat = sdp("192.168.1.7");
+    let overload = |address| Input::OverloadedRelays(Arc::new([address].into()));
+    let ringing = dial(&mut world, "1", "+49", &behind_nat);
+    world.input(overload(switch()));
+
+    let rejection = dial(&mut world, "2", "+1555", &behind_nat);
+    assert_eq!(rejection.summary(), "503 INVITE > caller");
+    assert_eq!(values(&rejection.message(), "Retry-After"), ["5"]);
+    assert!(was_rejected(&world.events, RejectReason::MediaOverload));
+    assert_eq!(body(&dial(&mut world, "3", "+1555", &public)), public, "a direct call goes on");
+    assert!(body(&dial(&mut world, "4", "+1112", &behind_nat)).contains("m=audio 200"));
+    world.respond(&ringing, 503, "");
+    assert!(body(&world.expect_sent("INVITE > target1")).contains("m=audio 200"));
+
+    world.input(overload(second_address()));
+    assert!(body(&dial(&mut world, "5", "+1555", &behind_nat)).contains("m=audio 200"));
 }
 
 #[test]

@@ -43,6 +43,8 @@ pub struct NodeLoad {
     pub full: bool,
     /// The node has no backlog of CDRs to fetch, index or count.
     pub settled: bool,
+    /// The node's media relay is overloaded, and gets no new calls.
+    pub media_overloaded: bool,
 }
 
 impl GossipStatus {
@@ -80,6 +82,7 @@ impl GossipStatus {
                 safe: value(SAFE) == Some("1"),
                 full: value(FULL) == Some("1"),
                 settled: value(SETTLED) == Some("1"),
+                media_overloaded: value(MEDIA_OVERLOADED) == Some("1"),
             },
             trunks: BTreeMap::new(),
         })
@@ -115,6 +118,7 @@ impl NodeLoad {
             (SAFE.to_owned(), flag(self.safe)),
             (FULL.to_owned(), flag(self.full)),
             (SETTLED.to_owned(), flag(self.settled)),
+            (MEDIA_OVERLOADED.to_owned(), flag(self.media_overloaded)),
         ]
     }
 }
@@ -135,6 +139,7 @@ const CPU: &str = "cpu";
 const SAFE: &str = "safe";
 const FULL: &str = "full";
 const SETTLED: &str = "settled";
+const MEDIA_OVERLOADED: &str = "media_overloaded";
 const TRUNK: &str = "trunk.";
 
 /// The maximum number of trunk reports from one node.
@@ -164,6 +169,7 @@ mod tests {
                 safe: true,
                 full: true,
                 settled: true,
+                media_overloaded: true,
             },
             trunks: BTreeMap::from([("carrier-a".into(), "active 7 - 3".to_owned())]),
         }

@@ -101,6 +101,7 @@ mod tests {
             caught_up: true,
             up_for_ms: 1000,
             draining: false,
+            media_overloaded: false,
             is_leader: false,
             voter: true,
             may_own: true,

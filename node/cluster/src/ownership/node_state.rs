@@ -20,6 +20,8 @@ pub struct NodeState {
     pub up_for_ms: u64,
     /// The member should own no slots, because it is being drained or its disk is nearly full.
     pub draining: bool,
+    /// The member's media relay is overloaded.
+    pub media_overloaded: bool,
     /// The member is the leader.
     pub is_leader: bool,
     /// The member is a voter.

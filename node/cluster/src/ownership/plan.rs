@@ -18,11 +18,12 @@
 //! 3. It is within the scope of the preferred owner's addresses, so that they can follow.
 //! 4. It is not the preferred owner, which may be flapping.
 //! 5. It already owns other slots of this preferred owner.
-//! 6. It is in the preferred owner's PoP, close to its peers.
-//! 7. It is the leader, if the owner has failed and the addresses cannot follow. Moving a call takes
+//! 6. Its media relay is not overloaded.
+//! 7. It is in the preferred owner's PoP, close to its peers.
+//! 8. It is the leader, if the owner has failed and the addresses cannot follow. Moving a call takes
 //!    several commits, and each takes the leader one round trip instead of two.
-//! 8. It owns the fewest slots.
-//! 9. It has the lowest ID.
+//! 9. It owns the fewest slots.
+//! 10. It has the lowest ID.
 //!
 //! Invariants:
 //! - Nothing moves unless a majority of the voters is alive.
@@ -216,6 +217,7 @@ impl<'a> Planner<'a> {
                 must_move_calls,
                 state.node == preferred_owner,
                 Reverse(holds_part),
+                state.media_overloaded,
                 Reverse(pop == Some(&state.pop)),
                 Reverse(state.is_leader && must_move_calls && cause == MoveCause::Failure),
                 self.load(state.node),

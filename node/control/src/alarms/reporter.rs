@@ -151,6 +151,7 @@ impl Reporter {
                 .borrow()
                 .addresses_missing_for(clock.monotonic()),
             media_failure: switch.media.failure(clock.monotonic()),
+            is_media_overloaded: switch.media.is_overloaded(),
             lacks_media_ports: switch.media.is_exhausted(clock.monotonic()),
             push_failure: switch.push.failure(),
             failing_applications: switch.applications.failing(),

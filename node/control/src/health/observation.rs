@@ -54,6 +54,8 @@ pub struct NodeVitals {
     pub stalls: Option<StallVitals>,
     /// Why relayed calls lack audio, if they do.
     pub media_failure: Option<&'static str>,
+    /// True if the media relay has too little CPU time, and gets no new calls.
+    pub is_media_overloaded: bool,
     /// True if a call has recently found no free media ports.
     pub lacks_media_ports: bool,
     /// Why the push webhook keeps failing, if it does.
@@ -361,6 +363,13 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
     if let Some(problem) = vitals.media_failure {
         let next_step = "find the `media.` events in the node's log, and drain the node meanwhile";
         find(AlarmKind::MediaRelayFailing, problem, next_step);
+    }
+    if vitals.is_media_overloaded {
+        let problem = "has too little CPU time for its media relay: audio is late or lost, and new \
+             calls that need the relay get 503";
+        let next_step = "raise the node's CPU limit, stop other processes on its cores, or add cores \
+             or nodes";
+        find(AlarmKind::MediaOverload, problem, next_step);
     }
     if vitals.lacks_media_ports {
         let next_step = "widen `media.ports` in the node files, or add SIP addresses";

@@ -256,6 +256,7 @@ mod tests {
             caught_up: true,
             up_for_ms: 60_000,
             draining: false,
+            media_overloaded: false,
             is_leader: id == 2,
             voter: true,
             may_own: true,

@@ -201,6 +201,7 @@ mod tests {
                 caught_up: true,
                 up_for_ms: 1_000,
                 draining: false,
+                media_overloaded: false,
                 is_leader: false,
                 voter: true,
                 may_own: !is_witness,

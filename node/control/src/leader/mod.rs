@@ -240,7 +240,6 @@ impl LeaderLoop {
         let records: BTreeMap<NodeId, NodeRecord> =
             self.state.nodes().into_iter().map(|record| (record.node, record)).collect();
         let view = self.view.borrow();
-        let is_full = |node| view.live.get(&node).is_some_and(|peer| peer.status.load.full);
         let leader = std::iter::once((self.me, None));
         let others = contacts.nodes.iter().map(|(node, contact)| (*node, Some(contact)));
         let mut nodes = Vec::new();
@@ -252,6 +251,7 @@ impl LeaderLoop {
                 _ => presence_of(contact, record),
             };
             let lag = status.lag.get(&node).copied();
+            let load = view.live.get(&node).map(|peer| peer.status.load).unwrap_or_default();
             let flaps = self.raft.repeated_flaps(node).min(MAX_FAILBACK_DOUBLINGS);
             nodes.push(NodeState {
                 node,
@@ -261,7 +261,8 @@ impl LeaderLoop {
                 caught_up: node == self.me || lag.is_some_and(|entries| entries <= CAUGHT_UP),
                 // Each flap doubles the time until the node is settled, and so delays its failback.
                 up_for_ms: up.follow(node, verdict, record, now) >> flaps,
-                draining: record.is_some_and(|record| record.draining) || is_full(node),
+                draining: record.is_some_and(|record| record.draining) || load.full,
+                media_overloaded: load.media_overloaded,
                 is_leader: node == self.me,
                 voter: status.voters.contains(&node),
                 may_own: may_own(&status, node),

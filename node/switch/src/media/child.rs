@@ -64,12 +64,13 @@ async fn run(
 ) {
     let (Some(stdin), Some(stdout)) = (child.stdin.take(), child.stdout.take()) else { return };
     let checks_left = AtomicU32::new(CHECKS_AT_START);
+    let pid = child.id();
     let failure = tokio::select! {
         biased;
         () = halt.cancelled() => None,
         result = read(stdout, &events, &checks_left) => result.err(),
         result = write(stdin, commands) => result.err(),
-        () = watchdog(&checks_left) => Some(io::Error::other("it has stopped sending heartbeats")),
+        () = watchdog(&checks_left, pid) => Some(io::Error::other("it has stopped sending heartbeats")),
     };
     if failure.is_none() && timeout(EXIT_TIMEOUT, child.wait()).await.is_ok() {
         return;
@@ -133,10 +134,39 @@ async fn read(
 
 /// Returns when the relay has been silent for too long. It counts checks rather than time, so a
 /// pause of this process counts only once.
-async fn watchdog(checks_left: &AtomicU32) {
-    while checks_left.fetch_sub(1, Ordering::Relaxed) > 0 {
+async fn watchdog(checks_left: &AtomicU32, pid: Option<u32>) {
+    let mut starvation = Starvation::default();
+    while starvation.excuses(pid.and_then(cpu_time))
+        || checks_left.fetch_sub(1, Ordering::Relaxed) > 0
+    {
         sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// Distinguishes a slow relay, which gets a little CPU time, from one that is blocked or in an endless
+/// loop. A restart would cost a slow relay more of the time that it lacks.
+#[derive(Debug, Default)]
+struct Starvation {
+    /// The relay's CPU time at the previous check.
+    cpu_time: Option<Duration>,
+    slow_checks: u32,
+}
+
+impl Starvation {
+    /// Returns whether a check does not count, given the relay's CPU time so far.
+    fn excuses(&mut self, cpu_time: Option<Duration>) -> bool {
+        let before = std::mem::replace(&mut self.cpu_time, cpu_time);
+        let used = cpu_time.zip(before).map(|(now, before)| now.saturating_sub(before));
+        let is_slow = used.is_some_and(|used| !used.is_zero() && used < CHECK_INTERVAL / 2);
+        self.slow_checks = (self.slow_checks + u32::from(is_slow)) % SLOW_FACTOR;
+        is_slow && self.slow_checks > 0
+    }
+}
+
+/// Returns the CPU time of a process. `/proc` may hide a sandboxed one (`ProtectProc=`).
+fn cpu_time(pid: u32) -> Option<Duration> {
+    let pid = nix::unistd::Pid::from_raw(pid.try_into().ok()?);
+    nix::time::clock_getcpuclockid(pid).ok()?.now().ok().map(Duration::from)
 }
 
 async fn log(stderr: ChildStderr) {
@@ -167,6 +197,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const CHECKS: u32 = 12;
 const CHECKS_AT_START: u32 = 40;
 
+/// A slow relay may be silent for this many times as long.
+const SLOW_FACTOR: u32 = 10;
+
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Longer lines of standard error are split.
@@ -185,6 +218,18 @@ mod tests {
         let ran = run(command.kill_on_drop(true).spawn().unwrap(), to_child, from_child, halt);
         timeout(Duration::from_secs(8), ran).await.unwrap();
         assert!(events.recv().await.is_none());
+    }
+
+    #[test]
+    fn only_a_relay_that_gets_a_little_cpu_time_may_be_silent_for_longer() {
+        let counted = |used_ms: u64| {
+            let mut starvation = Starvation::default();
+            starvation.excuses(Some(Duration::ZERO));
+            let times = (1..=40_u64).map(|check| Duration::from_millis(check * used_ms));
+            times.filter(|time| !starvation.excuses(Some(*time))).count()
+        };
+        assert_eq!([0, 1, 25, 250].map(counted), [40, 4, 4, 40]);
+        assert!(cpu_time(std::process::id()) > Some(Duration::ZERO));
     }
 
     #[tokio::test]

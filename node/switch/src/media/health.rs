@@ -4,7 +4,9 @@ use std::time::{Duration, Instant};
 
 use holdline_media::protocol::RelayStatus;
 use parking_lot::Mutex;
-use tracing::warn;
+use tracing::{info, warn};
+
+use super::overload::Overload;
 
 /// The health of the node's relay.
 #[derive(Debug, Default)]
@@ -17,6 +19,7 @@ struct Conditions {
     unbound_since: Option<Instant>,
     /// When a call last found no free ports.
     exhausted_at: Option<Instant>,
+    overload: Overload,
 }
 
 impl MediaHealth {
@@ -35,6 +38,25 @@ impl MediaHealth {
         self.0.lock().exhausted_at.is_some_and(|at| now < at + EXHAUSTED_FOR)
     }
 
+    /// Returns whether the relay has too little CPU time, so that it must get no new calls.
+    pub fn is_overloaded(&self) -> bool {
+        self.0.lock().overload.is_overloaded()
+    }
+
+    /// Updates [`Self::is_overloaded`]. Call it several times a second.
+    pub(crate) fn check_overload(&self, now: Instant) {
+        let Some(is_overloaded) = self.0.lock().overload.advance(now) else { return };
+        holdline_metrics::media_overload_active().set(u32::from(is_overloaded));
+        if is_overloaded {
+            warn!(
+                event = "media.overload_started",
+                "the media relay has too little CPU time; rejecting new calls that need it"
+            );
+        } else {
+            info!(event = "media.overload_ended", "the media relay accepts new calls again");
+        }
+    }
+
     pub(crate) fn ports_exhausted(&self, now: Instant) {
         if !self.is_exhausted(now) {
             warn!(
@@ -48,8 +70,10 @@ impl MediaHealth {
     /// Records a status. `is_stable` says whether the relay has run for long enough to be trusted.
     pub(super) fn status(&self, status: RelayStatus, is_stable: bool, now: Instant) {
         holdline_metrics::media_sessions().set(status.sessions);
+        holdline_metrics::media_packets_late_total().increment(status.late);
         holdline_metrics::media_packets_total().increment(status.packets);
         holdline_metrics::media_bytes_total().increment(status.bytes);
+        self.0.lock().overload.status(&status, now);
         for (reason, count) in status.dropped {
             holdline_metrics::media_packets_dropped_total(reason).increment(count);
         }
@@ -68,7 +92,9 @@ impl MediaHealth {
 
     pub(super) fn stopped(&self, is_crash_looping: bool) {
         holdline_metrics::media_relay_restarts_total().increment(1);
-        self.0.lock().is_crash_looping = is_crash_looping;
+        let mut conditions = self.0.lock();
+        conditions.is_crash_looping = is_crash_looping;
+        conditions.overload.stopped();
     }
 }
 

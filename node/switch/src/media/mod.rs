@@ -10,6 +10,7 @@
 
 mod child;
 mod health;
+mod overload;
 mod reports;
 mod reserved;
 mod sessions;

@@ -233,6 +233,8 @@ end_reasons! {
     OverQuota = "over_quota", "<detail>";
     /// The relay had no free ports (status 503).
     NoMediaPorts = "no_media_ports", "<detail>";
+    /// The call needed the relay, which had too little CPU time (status 503).
+    MediaOverload = "media_overload", "<detail>";
     /// The node could not read the current replicated state (status 500 or 503).
     StaleState = "stale_state", "<detail>";
     /// The replicated state machine rejected the request (status 500).

@@ -34,6 +34,7 @@ fn up(node: u64) -> NodeState {
         caught_up: true,
         up_for_ms: 60_000,
         draining: false,
+        media_overloaded: false,
         is_leader: false,
         voter: true,
         may_own: true,
@@ -182,6 +183,17 @@ fn slots_fail_back_only_when_the_preferred_owner_is_settled() {
 }
 
 #[test]
+fn slots_go_to_a_node_with_an_overloaded_relay_only_if_there_is_no_other() {
+    let slots = round_robin(3, &[(1, 1), (2, 2), (3, 3)]);
+    let draining = || NodeState { draining: true, ..up(1) };
+    let overloaded = |node| NodeState { media_overloaded: true, ..up(node) };
+    for (third, to) in [(up(3), 3), (overloaded(3), 2)] {
+        let got = moves(&slots, &[draining(), overloaded(2), third]);
+        assert_eq!(got, [(TransferReason::Drain, vec![(0, to)])]);
+    }
+}
+
+#[test]
 fn a_drain_moves_each_group_of_slots_to_one_healthy_survivor() {
     let slots = round_robin(6, &[(1, 1), (2, 2), (3, 1)]);
     let draining = NodeState { draining: true, ..up(1) };
@@ -255,6 +267,7 @@ fn any_node(node: u64) -> impl Strategy<Value = NodeState> {
             caught_up,
             up_for_ms,
             draining,
+            media_overloaded: false,
             is_leader: node == 1,
             voter: true,
             may_own: true,
