@@ -11,7 +11,7 @@ use crate::budget::Budget;
 use crate::context::{Context, Dropped};
 use crate::destinations::Access;
 use crate::dtmf::{Detector, Player};
-use crate::latch::{Component, Latches, Source, Trust};
+use crate::latch::{Claim, Component, Latches, Source, Trust};
 use crate::loops::LoopDetector;
 use crate::protection::Protection;
 use crate::rtp::{self, Header, Protocol};
@@ -56,6 +56,8 @@ pub(crate) struct ActiveEndpoint {
     rate: u32,
     packets: Budget,
     unverified: Budget,
+    /// Separate from `unverified`, so that a flood from elsewhere cannot keep the peer from latching.
+    foreign: Budget,
 }
 
 fn charge(budget: &mut Budget, now: Instant) -> Result<(), Dropped> {
@@ -73,8 +75,11 @@ pub(crate) fn socket(config: &Endpoint, component: Component) -> Option<SocketAd
 
 impl ActiveEndpoint {
     /// Returns an endpoint that passes nothing until it has been updated.
-    pub(crate) fn new(cx: &mut Context, config: &Endpoint) -> Self {
+    pub(crate) fn new(cx: &mut Context, config: &Endpoint, learned: &Learned) -> Self {
         let now = cx.now;
+        let is_resumed = learned.endpoints.iter().any(|endpoint| {
+            (endpoint.leg, endpoint.stream) == config.id() && endpoint.latch.is_some()
+        });
         Self {
             config: config.clone(),
             protection: Protection::new(),
@@ -82,12 +87,13 @@ impl ActiveEndpoint {
             player: Player::new(now),
             excluded: Vec::new(),
             loops: LoopDetector::new(cx.rng.random()),
-            latches: Latches::new(now, config.path),
+            latches: Latches::new(now, config.path, is_resumed),
             is_host_heard: false,
             dtls_source: None,
             rate: AUDIO_RATE,
             packets: Budget::new(now, AUDIO_RATE, AUDIO_RATE),
             unverified: Budget::new(now, UNVERIFIED_RATE, UNVERIFIED_RATE),
+            foreign: Budget::new(now, UNVERIFIED_RATE, UNVERIFIED_RATE),
         }
     }
 
@@ -144,12 +150,12 @@ impl ActiveEndpoint {
     fn destination(&self, cx: &Context, component: Component) -> Result<SocketAddr, Dropped> {
         let to = self.latches.destination(cx.now, &self.config, component);
         let to = to.ok_or(Dropped::NoDestination)?;
+        let latched = self.latches.address(component);
+        let is_heard = self.is_host_heard || latched.is_some_and(|source| source.ip() == to.ip());
         match self.access(cx, to) {
             Access::Never => Err(Dropped::ForbiddenAddress),
-            Access::OnceHeard if self.is_host_heard => Ok(to),
-            Access::OnceLatched | Access::OnceHeard => {
-                self.latches.address(component).ok_or(Dropped::NoDestination)
-            }
+            Access::OnceHeard if is_heard => Ok(to),
+            Access::OnceLatched | Access::OnceHeard => latched.ok_or(Dropped::NoDestination),
             Access::Always => Ok(to),
         }
     }
@@ -176,22 +182,19 @@ impl ActiveEndpoint {
             (protocol @ Protocol::Rtp, Component::Rtp) | (protocol @ Protocol::Rtcp, _) => protocol,
             _ => return Err(Dropped::Malformed),
         };
-        let ssrc = match protocol {
-            Protocol::Rtp => rtp::u32_at(packet, 8),
-            Protocol::Rtcp => rtp::u32_at(packet, 4),
-            _ => None,
-        };
+        let claim = Claim::of(cx.now, protocol, packet);
         let is_secure = !self.protection.is_plain();
-        let trust = self.latches.trust(cx.now, &self.config, source, ssrc, is_secure);
+        let trust = self.latches.trust(cx.now, &self.config, source, claim, is_secure);
         match trust {
             Trust::Known => charge(&mut self.packets, cx.now)?,
             Trust::Candidate if is_secure => charge(&mut self.unverified, cx.now)?,
             Trust::Candidate => {}
+            Trust::Foreign => charge(&mut self.foreign, cx.now)?,
             Trust::Unknown => return Err(Dropped::UnknownSource),
         }
         self.protection.decrypt(protocol, packet)?;
         let media = self.parse(protocol, packet)?;
-        if trust == Trust::Candidate {
+        if trust != Trust::Known {
             charge(&mut self.packets, cx.now)?;
         }
         if self.is_circling(cx.now, &media, packet) {
@@ -200,10 +203,7 @@ impl ActiveEndpoint {
         if matches!(media, Media::Unlisted(_)) {
             return Ok(Some(media));
         }
-        // Some peers send RTCP with another SSRC, which must not displace that of their RTP.
-        let ssrc =
-            ssrc.filter(|_| protocol == Protocol::Rtp || source.component == Component::Rtcp);
-        cx.needs_tick |= self.latches.accept(cx.now, &self.config, source, ssrc);
+        cx.needs_tick |= self.latches.accept(cx.now, &self.config, source, claim);
         Ok(Some(media))
     }
 
@@ -256,7 +256,9 @@ impl ActiveEndpoint {
         // A flood from elsewhere must not keep the peer's consent checks from being answered.
         match self.latches.trust(cx.now, &self.config, source, None, true) {
             Trust::Known => charge(&mut self.packets, cx.now)?,
-            Trust::Candidate | Trust::Unknown => charge(&mut self.unverified, cx.now)?,
+            Trust::Candidate | Trust::Foreign | Trust::Unknown => {
+                charge(&mut self.unverified, cx.now)?
+            }
         }
         let check = self
             .config

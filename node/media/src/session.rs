@@ -96,7 +96,7 @@ impl ActiveSession {
                 .position(|endpoint| (endpoint.config.leg, endpoint.config.stream) == id);
             let mut endpoint = match index {
                 Some(index) => previous.swap_remove(index),
-                None => ActiveEndpoint::new(cx, &config),
+                None => ActiveEndpoint::new(cx, &config, &session.learned),
             };
             if self.is_former() {
                 config = tunnel::with_transport_of(&endpoint.config, config);

@@ -73,7 +73,9 @@ fn must_send_first(endpoint: &Endpoint, latch: Latch) -> bool {
         Some(_) => latch.path != endpoint.path && latch.rtp != endpoint.remote,
         None => latch.rtcp.is_some() && latch.rtcp != endpoint.remote_rtcp,
     };
-    is_elsewhere && endpoint.security != Security::Blocked
+    is_elsewhere
+        && endpoint.is_sent_to_source(latch.shows_nat)
+        && endpoint.security != Security::Blocked
 }
 
 /// Pairs the first port of each leg with that at the other relay. Behind a static NAT, either of its

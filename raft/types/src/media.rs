@@ -231,6 +231,17 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
+    /// Returns whether the peer is sent its packets at their latched source, and not at the address in
+    /// its SDP. See [`Latch::shows_nat`].
+    #[must_use]
+    pub const fn is_sent_to_source(&self, shows_nat: bool) -> bool {
+        match self.latching {
+            Latching::Off => self.ice.is_some(),
+            Latching::Auto => shows_nat || self.ice.is_some() || self.remote.is_none(),
+            Latching::Nat | Latching::Roaming => true,
+        }
+    }
+
     /// Returns what identifies the endpoint within its call.
     #[must_use]
     pub const fn id(&self) -> EndpointId {

@@ -45,6 +45,7 @@ fn reconfigure(rng: &mut ChaCha20Rng, session: &mut Session, peer: &Fingerprint)
     endpoint.path = rng.random_range(0..2);
     endpoint.ice = ice().filter(|_| rng.random_ratio(1, 5));
     endpoint.rtcp_mux = rng.random();
+    endpoint.latching = [Latching::Auto, Latching::Off, Latching::Nat][rng.random_range(0..3)];
     endpoint.kind = if rng.random_ratio(1, 9) { StreamKind::Opaque } else { StreamKind::Audio };
     endpoint.receives = vec![(8 * rng.random_range(0..2), 8_000)];
     endpoint.receives_events =
@@ -86,16 +87,16 @@ fn no_packet_panics_or_reaches_a_third_party() {
                 packet[2..4].copy_from_slice(&step.to_be_bytes());
             }
             mutate(&mut rng, &mut packet);
+            // An attacker that had the sample check or an SRTP key would be the peer.
+            if Protocol::of(&packet) != Protocol::Stun {
+                assert_eq!(rig.send_from(side, attacker(), &packet), []);
+            }
             if rig.session.endpoints[side].security != Security::Plain {
                 let _may_fail = match Protocol::of(&packet) {
                     Protocol::Rtp => phone.protect_rtp(&mut packet),
                     Protocol::Rtcp => phone.protect_rtcp(&mut packet),
                     _ => Ok(()),
                 };
-            }
-            // The sample check is authentic, so an attacker that sent it would be the peer.
-            if Protocol::of(&packet) != Protocol::Stun {
-                assert_eq!(rig.send_from(side, attacker(), &packet), []);
             }
             let mut sent = rig.send_from(side, peer(side, rng.random_range(4_000..4_002)), &packet);
             sent.extend(rig.wait(rng.random_range(0..40)));

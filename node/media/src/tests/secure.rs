@@ -183,3 +183,19 @@ fn the_node_decrypts_stored_keys_only_for_their_call_and_secret() {
         assert_eq!(keys.srtp == plain, is_decrypted);
     }
 }
+
+#[test]
+fn another_suite_keeps_the_old_key_for_packets_in_flight_and_sends_with_a_new_ssrc() {
+    let (mut rig, mut phone) = sdes();
+    let before = header_of(&rig.send(A, &audio(1)).unwrap());
+    assert!(rig.send(B, &protected(&mut phone, audio(1))).is_some());
+    let gcm =
+        |local, remote| SrtpKeys::new(SrtpSuite::AeadAes256Gcm, vec![local; 44], vec![remote; 44]);
+    rig.put(|session| session.endpoints[B].security = Security::Sdes(gcm(3, 4)));
+    assert_eq!(rig.send(B, &protected(&mut phone, audio(2))), Some(audio(2)));
+    let mut phone = Srtp::new(&gcm(4, 3)).unwrap();
+    assert_eq!(rig.send(B, &protected(&mut phone, audio(3))), Some(audio(3)));
+    let mut packet = rig.send(A, &audio(2)).unwrap();
+    phone.unprotect_rtp(&mut packet).unwrap();
+    assert_ne!(header_of(&packet).ssrc, before.ssrc);
+}

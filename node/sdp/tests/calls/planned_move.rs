@@ -44,7 +44,7 @@ fn the_former_relay_keeps_its_endpoints_and_has_a_tunnel_to_the_current_one() {
     let former = former.tunnel.unwrap();
     let current = current.tunnel.unwrap();
     assert!(former.is_former && !current.is_former);
-    assert_eq!(former.keys.local, current.keys.remote);
+    assert_eq!(former.keys.local, current.keys.remote[0].key);
     assert_ne!(former.keys.local, current.keys.local);
     let ours = address("10.0.1.1:30000");
     let theirs = ["10.0.0.1:30000", "203.0.113.1:30000"].map(address);
@@ -62,10 +62,12 @@ fn a_peer_has_arrived_once_it_has_accepted_and_the_current_relay_can_reach_it() 
     let translated = Some(address("10.0.0.3:50000"));
     for (latch, has_arrived) in [
         (None, true),
-        (Some(Latch { path: !path, rtp: signaled, rtcp: None, shows_nat: false }), true),
-        (Some(Latch { path: !path, rtp: translated, rtcp: None, shows_nat: false }), false),
-        (Some(Latch { path, rtp: None, rtcp: translated, shows_nat: false }), false),
-        (Some(Latch { path, rtp: translated, rtcp: None, shows_nat: false }), true),
+        (Some(Latch { path: !path, rtp: signaled, rtcp: None, shows_nat: true }), true),
+        (Some(Latch { path: !path, rtp: translated, rtcp: None, shows_nat: true }), false),
+        // A gateway that sends from another port receives at the one in its SDP.
+        (Some(Latch { path: !path, rtp: translated, rtcp: None, shows_nat: false }), true),
+        (Some(Latch { path, rtp: None, rtcp: translated, shows_nat: true }), false),
+        (Some(Latch { path, rtp: translated, rtcp: None, shows_nat: true }), true),
     ] {
         let endpoints = vec![LearnedEndpoint { leg: B, stream: 0, latch, keys: None }];
         let learned = MediaState { endpoints, ..MediaState::default() };
