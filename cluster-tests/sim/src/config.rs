@@ -22,6 +22,8 @@ pub struct Cluster {
     pub cdr_fetch_bytes_per_s: u64,
     /// How long a node must be up before its slots fail back.
     pub failback_delay_ms: u64,
+    /// Whether the caller's calls are relayed, with SRTP towards the failover trunk.
+    pub relays_media: bool,
 }
 
 /// The caller's address.
@@ -78,7 +80,7 @@ impl Cluster {
         let mut text = String::new();
         let mut initial = String::new();
         self.write(&mut text, node, dir)?;
-        write_cluster_config(&mut initial, self.layout)?;
+        write_cluster_config(&mut initial, self.layout, self.relays_media)?;
         std::fs::write(dir.with_file_name(CLUSTER_FILE), initial)?;
         Ok(Config::from_toml(&text, &dir.join("node.toml"))?)
     }
@@ -124,7 +126,7 @@ pub const fn ring_timeout_ms(layout: Layout) -> u64 {
     if layout.sites > 1 { 12_000 } else { 4_000 }
 }
 
-fn write_cluster_config(text: &mut String, layout: Layout) -> std::fmt::Result {
+fn write_cluster_config(text: &mut String, layout: Layout, relays_media: bool) -> std::fmt::Result {
     // Between sites, these timers must not end a call that the switch has lost track of.
     let ring = ring_timeout_ms(layout);
     let talk = if layout.sites > 1 { 3_600_000 } else { 15_000 };
@@ -136,6 +138,12 @@ fn write_cluster_config(text: &mut String, layout: Layout) -> std::fmt::Result {
         writeln!(text, "address = \"{at}\"\nsources = [\"{ip}\"]")?;
         let role = if at == CALLER { "inbound.caller_ids = [\"*\"]" } else { "role = \"carrier\"" };
         writeln!(text, "{role}")?;
+        if relays_media && at == CALLER {
+            writeln!(text, "media = \"relay\"")?;
+        }
+        if relays_media && at == BACKUP {
+            writeln!(text, "srtp = \"required\"")?;
+        }
         if at == CALLEE {
             writeln!(text, "inbound.caller_ids = [\"{API_CALLER_ID}\"]")?;
         }

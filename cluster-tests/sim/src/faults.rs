@@ -201,4 +201,19 @@ pub enum Mutant {
     ForeignAddress,
     /// No user agent acts on a re-INVITE, as if calls were never moved. Detected by `calls`.
     NoMove,
+    /// The relays start no session. Detected by `media`, like the next two.
+    RelayIgnoresSessions,
+    /// The relays keep the first version of each session.
+    RelayIgnoresUpdates,
+    /// The relays end no session.
+    RelayIgnoresRemovals,
+}
+
+impl Mutant {
+    pub(crate) const fn is_in_relay(self) -> bool {
+        matches!(
+            self,
+            Self::RelayIgnoresSessions | Self::RelayIgnoresUpdates | Self::RelayIgnoresRemovals
+        )
+    }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use holdline_config::Config;
-use holdline_server::{AlarmSender, Clock, Node, NodeContext, NodePhase, NodeRunner as _};
+use holdline_server::{AlarmSender, Clock, Node, NodeContext, NodePhase, NodeRunner as _, Relay};
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
@@ -20,9 +20,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::disk::Disk;
+use crate::faults::Mutant;
 use crate::machine::{SimMachine, Started};
 use crate::net::{HostId, Net};
 use crate::os::{self, Reading};
+use crate::relay::SimRelay;
 
 /// A node and its machine.
 #[derive(Debug)]
@@ -35,6 +37,9 @@ pub struct Host {
     /// The disk and the data directory while they are not mounted.
     volume: Option<(Disk, PathBuf)>,
     pub clocks: Clocks,
+    /// Whether the node has a media relay, and a known bug for it.
+    pub has_relay: bool,
+    pub relay_mutant: Option<Mutant>,
     metrics: PrometheusHandle,
     run: Option<Run>,
     paused: bool,
@@ -73,6 +78,7 @@ struct Run {
     stop: CancellationToken,
     started: Arc<Mutex<Option<Started>>>,
     progress: watch::Receiver<NodePhase>,
+    relay: Option<Arc<SimRelay>>,
 }
 
 impl Host {
@@ -95,6 +101,8 @@ impl Host {
             disk,
             volume: None,
             clocks,
+            has_relay: false,
+            relay_mutant: None,
             metrics,
             run: None,
             paused: false,
@@ -112,6 +120,12 @@ impl Host {
     pub fn started(&self) -> Option<Started> {
         let run = self.run.as_ref()?;
         run.started.lock().clone()
+    }
+
+    /// Returns the media relay, if the node is running and has one.
+    #[must_use]
+    pub fn relay(&self) -> Option<&SimRelay> {
+        self.run.as_ref()?.relay.as_deref()
     }
 
     /// Starts the process.
@@ -139,6 +153,7 @@ impl Host {
         };
         let stop = CancellationToken::new();
         let (phase, progress) = watch::channel(NodePhase::default());
+        let relay = self.has_relay.then(|| Arc::new(SimRelay::new(self.relay_mutant)));
         let context = NodeContext {
             config: self.config.clone(),
             clock: Clock::start(),
@@ -146,7 +161,7 @@ impl Host {
             stop: stop.clone(),
             metrics: self.metrics.clone(),
             phase,
-            relay: None,
+            relay: relay.clone().map(|relay| relay as Arc<dyn Relay>),
             raft_threads: runtime.handle().clone(),
         };
         let node = runtime.spawn(async move {
@@ -155,8 +170,17 @@ impl Host {
         });
         drop(entered);
         let booted_local_ms = self.clocks.local_ms(now_ms);
-        self.run =
-            Some(Run { runtime, base, at_base, booted_local_ms, node, stop, started, progress });
+        self.run = Some(Run {
+            runtime,
+            base,
+            at_base,
+            booted_local_ms,
+            node,
+            stop,
+            started,
+            progress,
+            relay,
+        });
         Ok(())
     }
 

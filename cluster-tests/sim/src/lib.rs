@@ -9,6 +9,7 @@
 //! | [`sites`] | the placement of nodes in sites; the faults of a site |
 //! | [`disk`] | the simulated disk |
 //! | [`machine`], [`host`] | a node's storage and network; its process and clocks |
+//! | [`relay`] | a model of a node's media relay |
 //! | [`user_agent`], [`workload`] | callers and callees; call scenarios |
 //! | [`faults`] | the fault schedule |
 //! | [`invariants`] | invariant checking |
@@ -17,8 +18,8 @@
 //! A failing run prints the command that replays it: `cargo run --profile test --bin sim --
 //! --seed N`.
 //!
-//! The simulation does not cover sub-millisecond ordering within a node, the kernel, RocksDB, TLS
-//! or the admin API's HTTP layer. The crash-point tests (`node/call/tests/crash_points`), the
+//! The simulation does not cover sub-millisecond ordering within a node, the kernel, RocksDB, TLS,
+//! RTP or the admin API's HTTP layer. The crash-point tests (`node/call/tests/crash_points`), the
 //! storage tests and the cluster tests cover those.
 
 mod access;
@@ -32,6 +33,7 @@ pub mod invariants;
 pub mod machine;
 pub mod net;
 pub mod os;
+pub mod relay;
 pub mod rng;
 pub mod run;
 pub mod sites;

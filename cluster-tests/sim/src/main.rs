@@ -9,7 +9,7 @@ use clap::{Parser, ValueEnum};
 use holdline_sim::faults::Mutant;
 use holdline_sim::invariants::SKIPPED;
 use holdline_sim::os;
-use holdline_sim::run::{self, Plan, Scenario};
+use holdline_sim::run::{self, MediaPath, Plan, Scenario};
 use holdline_sim::sites::SiteFault;
 use parking_lot::Mutex;
 
@@ -43,6 +43,9 @@ struct Args {
     /// Run each seed of a batch twice: on a LAN, and with `--sites any`.
     #[arg(long, conflicts_with_all = ["sites", "calm", "wild_clocks", "work_ms"])]
     also_sites: bool,
+    /// The path of the calls' media [default: relayed for two of five seeds].
+    #[arg(long)]
+    media: Option<MediaPath>,
     /// Step wall clocks by up to a minute instead of up to a second.
     #[arg(long)]
     wild_clocks: bool,
@@ -88,6 +91,7 @@ fn one(args: Args) -> anyhow::Result<ExitCode> {
         faults: !args.calm && args.scenario.is_none() && args.sites.is_none(),
         scenario: args.scenario,
         sites: args.sites,
+        media: args.media,
         work_ms: args.work_ms,
         trace: args.trace,
         wild_clocks: args.wild_clocks,
@@ -135,6 +139,7 @@ fn options(args: &Args, seed: u64, sites: Option<SiteFault>) -> Vec<String> {
         ("--mutant", name(args.mutant)),
         ("--scenario", name(args.scenario)),
         ("--sites", name(sites)),
+        ("--media", name(args.media)),
     ];
     let values = values.into_iter().filter_map(|(option, value)| Some([option.to_owned(), value?]));
     let flags = [args.calm.then_some("--calm"), args.wild_clocks.then_some("--wild-clocks")];

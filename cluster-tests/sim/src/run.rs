@@ -45,6 +45,15 @@ pub struct Plan {
     pub scenario: Option<Scenario>,
     /// Spreads the nodes over sites, and replaces the other work with this fault.
     pub sites: Option<SiteFault>,
+    /// With `None`, the seed or the mutant chooses.
+    pub media: Option<MediaPath>,
+}
+
+/// The path of the media of the caller's calls. That of API calls is always direct.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum MediaPath {
+    Direct,
+    Relayed,
 }
 
 /// The result of a run.
@@ -67,6 +76,8 @@ pub struct Outcome {
     pub leaders: usize,
     /// The number of green verdicts checked.
     pub green: usize,
+    /// How often a relay's session agreed with its peers. `None` unless calls were relayed.
+    pub sessions: Option<usize>,
     /// The highest applied index.
     pub entries: u64,
     pub simulated_ms: u64,
@@ -79,6 +90,12 @@ impl Plan {
     /// Returns whether the run ends by replacing every disk, as one in eight runs with faults does.
     fn wipes(&self) -> bool {
         self.faults && self.mutant.is_none() && self.seed.is_multiple_of(8)
+    }
+
+    /// Returns whether calls are relayed, as by default in two of five runs.
+    fn relays_media(&self) -> bool {
+        let by_default = self.mutant.map_or(self.seed % 5 >= 3, Mutant::is_in_relay);
+        self.media.map_or(by_default, |path| path == MediaPath::Relayed)
     }
 }
 
@@ -105,13 +122,20 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
         snapshot_threshold: rng.pick(&[120, 400, 200_000]).unwrap_or(400),
         cdr_fetch_bytes_per_s: if plan.wipes() { 8_000 } else { 6 << 20 },
         failback_delay_ms: rng.between(300, 2_000),
+        relays_media: plan.relays_media(),
     };
     // In a quarter of the runs, clocks drift by up to 3 %, which is within the lease's safety
     // margin.
     let skew = if plan.faults && rng.chance(250) { 30_000 } else { 200 };
     let mut world = World::new(cluster, skew, &mut rng, Trace::new(plan.trace), &metrics)?;
     let sip_addresses = (0..nodes).map(config::sip_address).collect();
-    let workload = Workload::new(rng.fork(), sip_addresses, rng.between(40, 300), sites.is_some());
+    let workload = Workload::new(
+        rng.fork(),
+        sip_addresses,
+        rng.between(40, 300),
+        sites.is_some(),
+        cluster.relays_media,
+    );
     let end = FORMED_MS + plan.work_ms;
     let planned = match plan.mutant {
         Some(Mutant::SlowClock) => repeated_partitions(end),
@@ -158,7 +182,7 @@ struct Run {
 
 impl Run {
     fn run_phases(&mut self, plan: &Plan) -> anyhow::Result<()> {
-        let scripts = workload::scripts(&mut self.rng, plan.sites.is_some());
+        let scripts = workload::scripts(&mut self.rng, plan.sites.is_some(), plan.relays_media());
         for (callee, orders) in self.world.callees.iter_mut().zip(scripts) {
             orders.into_iter().for_each(|order| callee.order(0, order));
         }
@@ -336,6 +360,7 @@ impl Run {
         let mut violations = world.checker.violations();
         let state = world.checker.state();
         let mut report = Report::default();
+        let sessions = world.relays.as_ref().map(|relays| relays.agreed);
         if violations.is_empty() {
             let cdrs = calls::cdrs(&state)?;
             let all = planned.iter().filter_map(calls::on_lan).chain(incidents.iter().copied());
@@ -347,6 +372,9 @@ impl Run {
             }
             report = holdline_check::check(&history);
             violations.extend(calls::violations(&history, &report, &state)?);
+            if sessions == Some(0) {
+                violations.push("media: no session was compared with its peers".to_owned());
+            }
             let charges = world.checker.charges();
             violations.extend(invariants::balance::violations(&state, &cdrs, charges)?);
             if plan.sites.is_some() {
@@ -373,6 +401,7 @@ impl Run {
             answered: answered.filter(|entry| entry.final_status() == Some(200)).count(),
             leaders: world.leaders.elections(),
             green: world.tolerance.checked,
+            sessions,
             entries: world.checker.applied(),
             simulated_ms: world.now_ms(),
             counts: world.net.counts(),
@@ -388,6 +417,9 @@ impl fmt::Display for Outcome {
         write!(f, "{nodes} nodes")?;
         if let Some(Incident { condition, site: Some(_), .. }) = self.incidents.first() {
             write!(f, " in {sites} sites with scope {}, {condition:?}", scope.as_str())?;
+        }
+        if let Some(sessions) = self.sessions {
+            write!(f, ", relayed ({sessions} checks of a session)")?;
         }
         let (hash, lines) = self.trace;
         write!(

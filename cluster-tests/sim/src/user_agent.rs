@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdline_check::{Dialog, INVITE};
 use holdline_cluster_tests::ua::{Draft, Endpoint, Kind, Ledger, Order, UaMessage, UaMethod};
+use holdline_kit::peer::Media;
 use tokio::time::Instant;
 
 use crate::net::Interface;
@@ -68,6 +69,13 @@ impl UserAgent {
     pub fn dialogs(&self) -> impl Iterator<Item = Dialog> {
         let ms = |at: Instant| u64::try_from((at - self.base).as_millis()).unwrap_or(u64::MAX);
         self.ledger.entries().iter().map(move |entry| entry.map_time(ms))
+    }
+
+    /// Returns the SDP of the established call with this Call-ID.
+    #[must_use]
+    pub fn media(&self, call_id: &str) -> Option<&Media> {
+        let mut entries = self.ledger.entries().iter();
+        self.endpoint.media(entries.rposition(|entry| entry.call_id == call_id && entry.up())?)
     }
 
     /// Handles a datagram.

@@ -19,7 +19,8 @@ const KINDS: [(&str, &str); 9] = [
     ("20", "fails at the first trunk, answered at the second"),
 ];
 
-/// The further scenarios of a run between sites. All other parties accept a re-INVITE.
+/// The further scenarios of a run between sites. All other parties accept a re-INVITE. A relayed call
+/// would end for lack of audio, so only direct ones have these.
 const MOVE_KINDS: [(&str, &str); 2] = [
     ("18", "answered; the caller rejects a re-INVITE, and hangs up"),
     (IGNORES_MOVES, "answered; the callee ignores a re-INVITE, and may hang up first"),
@@ -27,6 +28,10 @@ const MOVE_KINDS: [(&str, &str); 2] = [
 
 /// The prefix of the numbers whose callee ignores a re-INVITE.
 pub const IGNORES_MOVES: &str = "19";
+
+/// The SRTP keys of the caller and of the callees, if calls are relayed.
+const CALLER_KEY: &str = "dGhlIG1hc3RlciBrZXkgb2YgZXZlcnkgY2FsbGVy";
+const CALLEE_KEY: &str = "dGhlIG1hc3RlciBrZXkgb2YgZXZlcnkgY2FsbGVl";
 
 /// Returns the final status that a call gets without faults.
 #[must_use]
@@ -58,6 +63,7 @@ pub struct Workload {
     next_ms: u64,
     every_ms: u64,
     has_sites: bool,
+    is_relayed: bool,
 }
 
 impl Workload {
@@ -69,8 +75,9 @@ impl Workload {
         sip_addresses: Vec<SocketAddr>,
         every_ms: u64,
         has_sites: bool,
+        is_relayed: bool,
     ) -> Self {
-        Self { rng, sip_addresses, placed: 0, next_ms: 0, every_ms, has_sites }
+        Self { rng, sip_addresses, placed: 0, next_ms: 0, every_ms, has_sites, is_relayed }
     }
 
     /// Sends more than half of the calls to one address.
@@ -84,7 +91,8 @@ impl Workload {
             return None;
         }
         self.next_ms = now_ms + self.rng.between(1, self.every_ms * 2);
-        let kinds = [&KINDS[..], if self.has_sites { &MOVE_KINDS } else { &[] }].concat();
+        let has_unmovable = self.has_sites && !self.is_relayed;
+        let kinds = [&KINDS[..], if has_unmovable { &MOVE_KINDS } else { &[] }].concat();
         let kind = self.rng.pick(&kinds).map_or("10", |(prefix, _)| prefix);
         self.call(kind)
     }
@@ -114,6 +122,11 @@ impl Workload {
         };
         let mut plan = CallerPlan::hold(number, to).hang_up_after_ms(talk);
         plan.in_dialog = self.has_sites.then_some(InDialog::ACCEPTS);
+        if self.is_relayed {
+            plan.audio_port += 2 * (self.placed % 10_000) as u16;
+            // A callee's late offer requires SRTP.
+            plan.sdes_key = (self.placed.is_multiple_of(2) || kind == "17").then_some(CALLER_KEY);
+        }
         match kind {
             "13" => plan.cancel = When::ms(self.rng.between(0, 1_500)),
             "15" => plan.hang_up = When::OnTrigger,
@@ -134,7 +147,7 @@ impl Workload {
 
 /// Returns the scripts of the callee and of the failover trunk.
 #[must_use]
-pub fn scripts(rng: &mut SimRng, has_sites: bool) -> [Vec<Order>; 2] {
+pub fn scripts(rng: &mut SimRng, has_sites: bool, is_relayed: bool) -> [Vec<Order>; 2] {
     let answer = CalleeScript::answer_after_ms;
     let early = CalleeScript { early_media: true, ..answer(rng.between(100, 800)) };
     let talk = rng.between(100, if has_sites { 12_000 } else { 3_000 });
@@ -155,8 +168,9 @@ pub fn scripts(rng: &mut SimRng, has_sites: bool) -> [Vec<Order>; 2] {
         ("20", fails_over),
     ];
     let in_dialog = has_sites.then_some(InDialog::ACCEPTS);
+    let sdes_key = is_relayed.then_some(CALLEE_KEY);
     let order = |(prefix, script): (&str, CalleeScript)| {
-        Order::Script(prefix.to_owned(), CalleeScript { in_dialog, ..script })
+        Order::Script(prefix.to_owned(), CalleeScript { in_dialog, sdes_key, ..script })
     };
     [all.map(order).into(), vec![order(("", answer(0)))]]
 }

@@ -18,6 +18,7 @@ use crate::host::{Clocks, Host};
 use crate::invariants::alarms::Pager;
 use crate::invariants::checker::{Checker, WireTap};
 use crate::invariants::leader::Leaders;
+use crate::invariants::media::{self, Relays};
 use crate::invariants::owner::{self, Acting};
 use crate::invariants::tolerance::Tolerance;
 use crate::net::{HostId, Link, Net};
@@ -41,6 +42,8 @@ pub struct World {
     pub callees: [UserAgent; 2],
     pub leaders: Leaders,
     pub tolerance: Tolerance,
+    /// `None` unless calls are relayed.
+    pub relays: Option<Relays>,
     owners: Owners,
     /// The times at which [`World::probe`] found a node not ready, each with that node.
     pub unready: Vec<(u64, usize)>,
@@ -97,7 +100,9 @@ impl World {
             let clocks = clocks(rng, skew);
             let net = net.clone();
             let by_rpc = Arc::clone(&hosts_by_rpc);
-            hosts.push(Host::new(id, config, net, by_rpc, disk, clocks, metrics.clone()));
+            let mut host = Host::new(id, config, net, by_rpc, disk, clocks, metrics.clone());
+            host.has_relay = cluster.relays_media;
+            hosts.push(host);
         }
         let base = Instant::now();
         let mut user_agent = |at: SocketAddr, number: usize| {
@@ -117,6 +122,7 @@ impl World {
             callees,
             leaders: Leaders::default(),
             tolerance: Tolerance::default(),
+            relays: cluster.relays_media.then(Relays::default),
             owners: Owners::default(),
             unready: Vec::new(),
             now_ms: 0,
@@ -136,6 +142,11 @@ impl World {
                     user_agent.ignores_moves = Some(String::new());
                 }
             }
+            Some(
+                Mutant::RelayIgnoresSessions
+                | Mutant::RelayIgnoresUpdates
+                | Mutant::RelayIgnoresRemovals,
+            ) => self.hosts.iter_mut().for_each(|host| host.relay_mutant = mutant),
             Some(Mutant::ForeignAddress) | None => {}
         }
     }
@@ -167,7 +178,7 @@ impl World {
     /// Advances the simulation by one millisecond.
     ///
     /// # Errors
-    /// Fails if a node cannot be started.
+    /// Fails if a node cannot be started, or the state cannot be read.
     pub fn step(&mut self) -> anyhow::Result<()> {
         self.now_ms += 1;
         let now = self.now_ms;
@@ -192,6 +203,13 @@ impl World {
             }
         }
         self.check_invariants();
+        if let Some(relays) = self.relays.as_mut().filter(|_| now.is_multiple_of(media::EVERY_MS)) {
+            let [callee, backup] = &self.callees;
+            let peers = [&self.caller, callee, backup];
+            for violation in relays.check(&self.checker, &self.hosts, peers)? {
+                self.checker.report(format!("{now} ms: media: {violation}"));
+            }
+        }
         Ok(())
     }
 

@@ -24,11 +24,13 @@ fn the_seed_determines_the_trace() {
         assert_eq!(trace(&first.1), trace(&second.1), "{}{}", first.1, second.1);
         trace(&first.1).to_owned()
     };
-    assert_ne!(of("7"), of("16"));
+    // The second seed relays its calls.
+    assert_ne!(of("7"), of("18"));
 }
 
-/// Asserts that a run with the mutant fails, and that only the expected invariant reports it.
-fn finds(seed: &str, faults: &str, mutant: &str, checker: &str) {
+/// Asserts that a run with the mutant fails, and that only the expected invariant reports it. Returns
+/// the output.
+fn finds(seed: &str, faults: &str, mutant: &str, checker: &str) -> String {
     let (ok, text) = sim(&["--seed", seed, "--nodes", "3", faults, "--mutant", mutant]);
     let found = text.lines().filter(|line| line.contains("VIOLATION: "));
     let found: Vec<&str> = found.collect();
@@ -38,6 +40,7 @@ fn finds(seed: &str, faults: &str, mutant: &str, checker: &str) {
         text.contains(&format!("replay with: cargo run --profile test --bin sim -- --seed {seed}")),
         "{text}"
     );
+    text
 }
 
 #[test]
@@ -53,6 +56,18 @@ fn detects_messages_sent_before_their_commit() {
 #[test]
 fn detects_a_lease_that_lasts_too_long() {
     finds("1", "--calm", "slow-clock", " ms: owner: ");
+}
+
+#[test]
+fn detects_a_missing_an_outdated_and_a_leaked_media_session() {
+    for (mutant, problem) in [
+        ("relay-ignores-sessions", "has an anchor here, but 0 sessions"),
+        ("relay-ignores-updates", "disagrees with its peer"),
+        ("relay-ignores-removals", "is not active, but has a session"),
+    ] {
+        let text = finds("3", "--calm", mutant, " ms: media: ");
+        assert!(text.contains(problem), "{mutant}: {text}");
+    }
 }
 
 #[test]

@@ -10,13 +10,14 @@ fn four_seeds_violate_no_invariant() {
     println!("{text}");
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     assert!(text.contains("sim: 4 seeds in "), "{text}");
+    assert_eq!(text.matches(", relayed (").count(), 2, "{text}");
 }
 
 #[test]
 #[ignore = "takes two minutes; run by make chaos (`clocks::` covers wrong clocks on real processes)"]
 fn wall_clock_steps_of_a_minute_lose_no_call() {
     for seed in ["90034", "90051"] {
-        passes(&["--seed", seed, "--work-ms", "30000", "--wild-clocks"]);
+        passes(&["--seed", seed, "--work-ms", "30000", "--wild-clocks", "--media", "direct"]);
     }
 }
 
@@ -82,5 +83,5 @@ fn a_successor_responds_to_pings_during_failback() {
 #[test]
 #[ignore = "takes a minute; run by make chaos"]
 fn a_follower_that_is_isolated_with_its_leader_rejects_new_calls() {
-    passes(&["--seed", "5204", "--sites", "any"]);
+    passes(&["--seed", "5204", "--sites", "any", "--media", "direct"]);
 }

@@ -10,6 +10,7 @@
 //! | `scope` | no node binds or sends from a SIP address outside its scope | every datagram |
 //! | `alarms` | exactly the committed events are delivered, in order | every notification |
 //! | `tolerance` | a green status claims no more failure tolerance than there is | four times a second |
+//! | `media` | each relayed call has a session at its anchor, which agrees with its peers; no socket is shared, and no session leaks | four times a second |
 //! | `calls` | no call is harmed ([`holdline_check`]), and none stays active | at the end |
 //! | `balance` | top-ups minus CDRs equals the balance; no reservation leaks; overruns are flagged | at the end |
 //! | `api_calls` | an acknowledged API call is placed exactly once, and has one CDR | at the end |
@@ -26,6 +27,7 @@ pub mod checker;
 pub mod committed;
 pub mod convergence;
 pub mod leader;
+pub mod media;
 pub mod owner;
 pub mod sequence;
 pub mod sites;
