@@ -4,13 +4,10 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result};
 use holdline_cluster_tests::cluster::Site;
 use holdline_cluster_tests::ua::{Agent, CalleeScript, CallerPlan, Ledger, Order};
-use rtc_srtp::context::Context as SrtpContext;
-use rtc_srtp::crypto::RTCCryptoProvider as _;
-use rtc_srtp::crypto::providers::RingProvider;
-use rtc_srtp::protection_profile::ProtectionProfile;
+use ring::hmac;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 /// The port in the SDP of the harness's user agents.
@@ -23,10 +20,12 @@ const SETUP_LIMIT: Duration = Duration::from_secs(30);
 /// How long the last packets may take to arrive.
 const DRAIN_MS: u32 = 100;
 
-/// The SRTP master key and salt of all phones, and both in Base64.
-const KEY: &[u8] = b"benchmark-master";
-const SALT: &[u8] = b"benchmark-salt";
+/// The SRTP master key and salt of all phones, and the authentication key that derives from them (RFC
+/// 3711 section 4.3). Any payload is valid ciphertext, so the phones need not encrypt.
 const SDES_KEY: &str = "YmVuY2htYXJrLW1hc3RlcmJlbmNobWFyay1zYWx0";
+const AUTH_KEY: &[u8] =
+    b"\xd3\xda\x7f\x71\xd2\x19\x2a\x27\x18\x2e\x1f\x48\xa6\x1c\x39\xc5\x2f\x9b\x41\x28";
+const TAG_BYTES: usize = 10;
 
 /// Starts the caller and the callee that signal for [`Phones`].
 pub(crate) fn start_agents(site: &Site) -> Result<[Agent; 2]> {
@@ -54,7 +53,7 @@ pub(crate) struct Phones {
 
 struct End {
     socket: UdpSocket,
-    srtp: Option<SrtpContext>,
+    srtp: Option<hmac::Key>,
 }
 
 impl End {
@@ -66,10 +65,10 @@ impl End {
         Ok(Self { socket, srtp: None })
     }
 
-    fn send(&mut self, packet: &[u8], to: SocketAddr) -> Result<()> {
-        if let Some(srtp) = &mut self.srtp {
-            let protected = srtp.encrypt_rtp(packet).map_err(|error| anyhow!("SRTP: {error}"))?;
-            self.socket.send_to(&protected, to)?;
+    fn send(&self, packet: &[u8], rollovers: u32, to: SocketAddr) -> Result<()> {
+        if let Some(key) = &self.srtp {
+            let tag = hmac::sign(key, &[packet, &rollovers.to_be_bytes()[..]].concat());
+            self.socket.send_to(&[packet, &tag.as_ref()[..TAG_BYTES]].concat(), to)?;
         } else {
             self.socket.send_to(packet, to)?;
         }
@@ -78,7 +77,7 @@ impl End {
 
     /// Reads all datagrams, and counts those that have the size of our packets.
     fn receive(&self) -> u32 {
-        let tag_bytes = if self.srtp.is_some() { 10 } else { 0 };
+        let tag_bytes = if self.srtp.is_some() { TAG_BYTES } else { 0 };
         let mut received = 0;
         while let Ok(length) = self.socket.recv(&mut [0; 256]) {
             received += u32::from(length == PACKET_BYTES + tag_bytes);
@@ -94,15 +93,10 @@ impl Phones {
     }
 
     /// Lets later calls use SRTP on this many legs, beginning with the caller's.
-    pub(crate) fn encrypt(&mut self, legs: usize) -> Result<()> {
+    pub(crate) fn encrypt(&mut self, legs: usize) {
         for end in self.ends.iter_mut().take(legs) {
-            let profile = ProtectionProfile::Aes128CmHmacSha1_80;
-            let srtp =
-                SrtpContext::new(KEY, SALT, profile, None, None, RingProvider::new().crypto())
-                    .map_err(|error| anyhow!("SRTP: {error}"))?;
-            end.srtp = Some(srtp);
+            end.srtp = Some(hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, AUTH_KEY));
         }
-        Ok(())
     }
 
     /// Places calls through the addresses in turn. From then on, only these calls have audio.
@@ -163,10 +157,10 @@ impl Phones {
         let mut sent = 0;
         let due = (0_u32..).zip(&self.calls).filter(|(call, _)| call % PACKET_MS == turn);
         for (call, relays) in due {
-            for ((end, relay), side) in self.ends.iter_mut().zip(relays).zip(1_u32..) {
+            for ((end, relay), side) in self.ends.iter().zip(relays).zip(1_u32..) {
                 let header = [first, self.sequence * SAMPLES_PER_PACKET, 2 * call + side];
                 packet[..12].copy_from_slice(header.map(u32::to_be_bytes).as_flattened());
-                end.send(&packet, *relay)?;
+                end.send(&packet, self.sequence >> 16, *relay)?;
                 sent += 1;
             }
         }

@@ -182,7 +182,7 @@ impl Relay {
             ensure!(set.status.success(), "{srtp}: {}", String::from_utf8_lossy(&set.stderr));
         }
         let mut phones = Phones::bind(system.site())?;
-        phones.encrypt(self.srtp_legs)?;
+        phones.encrypt(self.srtp_legs);
         let agents = phones::start_agents(system.site())?;
         phones.connect(&agents, &phones::numbers(self.calls), &system.ingress).await?;
         let workers = system.cluster()?.node(1)?.relay_pids();
