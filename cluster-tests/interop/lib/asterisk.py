@@ -28,7 +28,8 @@ class Asterisk(Program):
 
     def launch(self):
         user, domain, password = self.account
-        # No name server knows the domain, so the node is named as a proxy.
+        # No name server knows the domain, so the node is named as a proxy. The endpoint names its transport so that
+        # RTP has the same source address as SIP, which it would not on loopback.
         proxy = f"outbound_proxy = sip:{self.node}\\;lr"
         self.write("pjsip.conf", f"""[global]
 type = global
@@ -48,6 +49,8 @@ type = registration
 server_uri = sip:{domain}
 client_uri = sip:{user}@{domain}
 outbound_auth = holdline
+line = yes
+endpoint = holdline
 {proxy}
 
 [holdline]
@@ -61,7 +64,6 @@ context = incoming
 allow = alaw,ulaw
 aors = holdline
 outbound_auth = holdline
-from_domain = {domain}
 {proxy}
 
 [holdline]
