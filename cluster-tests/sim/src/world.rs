@@ -81,7 +81,8 @@ impl World {
         let net = Net::new(rng.fork(), trace);
         let layout = cluster.layout;
         let checker = Checker::new(layout.nodes)?;
-        net.tap(Box::new(WireTap { checker: checker.clone(), layout }));
+        let relays_media = cluster.relays_media;
+        net.tap(Box::new(WireTap { checker: checker.clone(), layout, relays_media }));
         let all_hosts = || 0..layout.nodes + USER_AGENTS;
         for (from, to) in all_hosts().flat_map(|from| all_hosts().map(move |to| (from, to))) {
             if let Some(ms) = layout.delay_ms(from, to) {
@@ -101,7 +102,7 @@ impl World {
             let net = net.clone();
             let by_rpc = Arc::clone(&hosts_by_rpc);
             let mut host = Host::new(id, config, net, by_rpc, disk, clocks, metrics.clone());
-            host.has_relay = cluster.relays_media;
+            host.has_relay = relays_media;
             hosts.push(host);
         }
         let base = Instant::now();
@@ -122,7 +123,7 @@ impl World {
             callees,
             leaders: Leaders::default(),
             tolerance: Tolerance::default(),
-            relays: cluster.relays_media.then(Relays::default),
+            relays: relays_media.then(Relays::default),
             owners: Owners::default(),
             unready: Vec::new(),
             now_ms: 0,
