@@ -108,14 +108,21 @@ impl LegView<'_> {
         for mark in &self.admission.permit.marks {
             builder = with_field(builder, Some(mark));
         }
-        builder = with_allow(builder, content);
+        let allows_transfer = self.allows_transfer();
+        builder = with_allow(builder, Some(content), allows_transfer);
         for field in target.fields.iter() {
             builder = with_field(builder, Some(field));
         }
         let kind = if is_parallel { MessageKind::Parallel } else { MessageKind::Initial };
         let is_removed = |name: &str| header_policy::is_removed(target, name);
-        let builder =
-            header_policy::copy_headers_except(builder, content, kind, self.timer(), is_removed);
+        let builder = header_policy::copy_headers_except(
+            builder,
+            content,
+            kind,
+            self.timer(),
+            allows_transfer,
+            is_removed,
+        );
         Some(builder.body(&self.body_of(content, Role::Offer, false)))
     }
 
@@ -143,6 +150,7 @@ impl LegView<'_> {
             Some((
                 ours,
                 target.party,
+                leg.allows_transfer(),
                 [&target.from, &target.to],
                 &target.fields,
                 [&target.routes, &target.removed_fields],
@@ -230,9 +238,9 @@ impl LegView<'_> {
         match content {
             Content::Empty => builder.finish(),
             Content::Body(body) => builder.body(body),
-            Content::Offer([]) => builder.header(HeaderName::Allow, header_policy::ALLOW).finish(),
-            Content::Offer(sdp) => builder
-                .header(HeaderName::Allow, header_policy::ALLOW)
+            Content::Offer([]) => self.with_own_capabilities(builder).finish(),
+            Content::Offer(sdp) => self
+                .with_own_capabilities(builder)
                 .header(HeaderName::ContentType, SDP)
                 .body(&self.rewritten(Cow::Borrowed(sdp), Role::Offer)),
             Content::Relayed(message) => {
@@ -243,7 +251,7 @@ impl LegView<'_> {
                     && self.record.is_none_or(|leg| leg.sdp.local.is_empty());
                 let offer = is_answer.then(|| self.peer_offer());
                 let role = offer.as_deref().map_or(Role::Offer, |offer| Role::Answer { offer });
-                copy_headers(builder, message, MessageKind::Within, timer)
+                self.copy_headers(builder, message, MessageKind::Within, timer)
                     .body(&self.body_of(message, role, true))
             }
         }
@@ -266,7 +274,7 @@ impl LegView<'_> {
                 .header(HeaderName::Contact, with_features(contact, content));
         }
         if status < 300 || status == header_policy::NOT_ALLOWED {
-            builder = with_allow(builder, content);
+            builder = with_allow(builder, Some(content), self.allows_transfer());
         }
         if let Some(rseq) = rseq {
             builder = builder.header_display(HeaderName::RSeq, rseq);
@@ -279,7 +287,7 @@ impl LegView<'_> {
             _ => MessageKind::Initial,
         };
         let body = self.body_of(content, role_in_response(invite), false);
-        copy_headers(builder, content, kind, timer).body(&body)
+        self.copy_headers(builder, content, kind, timer).body(&body)
     }
 
     /// Composes the response to an in-dialog request from a response that arrived elsewhere.
@@ -296,7 +304,7 @@ impl LegView<'_> {
         let builder = Builder::response_to(&request.message, status, reason);
         let builder = self.with_contact(builder.with_source(request.flow.peer), dialog, content);
         let body = self.body_of(content, role_in_response(&request.message), true);
-        copy_headers(builder, content, MessageKind::Within, timer).body(&body)
+        self.copy_headers(builder, content, MessageKind::Within, timer).body(&body)
     }
 
     /// Returns another party's SDP as the answer to the peer's latest offer.
@@ -347,6 +355,30 @@ impl LegView<'_> {
         }
     }
 
+    /// Copies the relayable headers of a message, and adds the option tags that the switch implements.
+    fn copy_headers(
+        &self,
+        builder: Builder,
+        from: &Message,
+        kind: MessageKind,
+        timer: TimerRewrite,
+    ) -> Builder {
+        let allows_transfer = self.allows_transfer();
+        header_policy::copy_headers_except(builder, from, kind, timer, allows_transfer, |_| false)
+    }
+
+    /// Adds Allow and Supported to a re-INVITE of our own.
+    fn with_own_capabilities(&self, builder: Builder) -> Builder {
+        let allows_transfer = self.allows_transfer();
+        let builder = with_allow(builder, None, allows_transfer);
+        match allows_transfer {
+            true => {
+                builder.header(HeaderName::Supported, header_policy::TRANSFER_OPTIONS.join(", "))
+            }
+            false => builder,
+        }
+    }
+
     /// Adds our Contact if the relayed message has one, and Allow where it applies.
     fn with_contact(&self, mut builder: Builder, dialog: &Dialog, content: &Message) -> Builder {
         if content.contact_uri().is_some() {
@@ -355,7 +387,11 @@ impl LegView<'_> {
         }
         let needs_allow = content.status() == Some(header_policy::NOT_ALLOWED)
             || matches!(content.method(), Method::Invite | Method::Update);
-        if needs_allow { with_allow(builder, content) } else { builder }
+        if needs_allow {
+            with_allow(builder, Some(content), self.allows_transfer())
+        } else {
+            builder
+        }
     }
 
     /// Starts a CANCEL or ACK with the branch and CSeq number of its INVITE.

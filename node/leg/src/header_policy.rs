@@ -12,7 +12,7 @@
 
 use holdline_model::Target;
 use holdline_routing::Trust;
-use holdline_sip::message::{Address, Builder, Header, HeaderName, Message, Start};
+use holdline_sip::message::{Address, Builder, Header, HeaderName, Message, Method, Start};
 
 /// The methods that we handle or relay, for the Allow header.
 pub(crate) const ALLOW: &str =
@@ -26,7 +26,11 @@ pub const MESSAGE_SUMMARY_EVENT: &str = "message-summary";
 pub(crate) const ALLOW_EVENTS: &str = "dialog, message-summary";
 
 /// The methods that work regardless of the other side's capabilities.
-const ALWAYS: &[&str] = &["INVITE", "ACK", "CANCEL", "BYE", "OPTIONS", "REFER"];
+const ALWAYS: &[&str] = &["INVITE", "ACK", "CANCEL", "BYE", "OPTIONS"];
+
+/// The option tags of a transfer (RFC 3891, RFC 4488). The switch carries one out itself if the other
+/// side cannot.
+pub(crate) const TRANSFER_OPTIONS: &[&str] = &["replaces", "norefersub"];
 
 /// Option tags that are not relayed.
 const REMOVED_OPTIONS: &[&str] = &[
@@ -150,14 +154,25 @@ pub(crate) fn is_extension(header: &Header<'_>) -> bool {
 pub(crate) const NOT_ALLOWED: u16 = 405;
 
 /// Adds Allow with the methods that both we and the sender of `from` support, or all of ours if
-/// `from` has no Allow.
-pub(crate) fn with_allow(builder: Builder, from: &Message) -> Builder {
-    if from.header(HeaderName::Allow).is_none() {
+/// there is no such message or it has no Allow. Those of a transfer depend on `allows_transfer`.
+pub(crate) fn with_allow(
+    builder: Builder,
+    from: Option<&Message>,
+    allows_transfer: bool,
+) -> Builder {
+    let from = from.filter(|from| from.header(HeaderName::Allow).is_some());
+    if from.is_none() && allows_transfer {
         return builder.header(HeaderName::Allow, ALLOW);
     }
-    let theirs = from.list(HeaderName::Allow);
-    let both = ALLOW.split(", ").filter(|ours| ALWAYS.contains(ours) || theirs.contains(ours));
-    builder.header(HeaderName::Allow, both.collect::<Vec<_>>().join(", "))
+    let theirs = from.map(|from| from.list(HeaderName::Allow));
+    let is_allowed = |method: &&str| match *method {
+        "REFER" => allows_transfer,
+        // Teams sends REFER only to a peer that lists both.
+        "NOTIFY" if allows_transfer => true,
+        _ => ALWAYS.contains(method) || theirs.as_ref().is_none_or(|all| all.contains(method)),
+    };
+    let allowed: Vec<&str> = ALLOW.split(", ").filter(is_allowed).collect();
+    builder.header(HeaderName::Allow, allowed.join(", "))
 }
 
 /// Copies the relayable headers of `from`. `timer` selects how session timer headers are treated.
@@ -167,15 +182,18 @@ pub(crate) fn copy_headers(
     kind: MessageKind,
     timer: TimerRewrite,
 ) -> Builder {
-    copy_headers_except(builder, from, kind, timer, |_| false)
+    copy_headers_except(builder, from, kind, timer, false, |_| false)
 }
 
-/// Like [`copy_headers`], but skips the headers for which `is_removed` returns true.
+/// Like [`copy_headers`], but skips the headers for which `is_removed` returns true. With
+/// `allows_transfer`, an INVITE and a response that creates or refreshes its dialog also list
+/// [`TRANSFER_OPTIONS`] in Supported.
 pub(crate) fn copy_headers_except(
     mut builder: Builder,
     from: &Message,
     kind: MessageKind,
     timer: TimerRewrite,
+    allows_transfer: bool,
     is_removed: impl Fn(&str) -> bool,
 ) -> Builder {
     // In a 5xx, Retry-After would make the recipient avoid the switch instead of this one peer. The
@@ -209,6 +227,9 @@ pub(crate) fn copy_headers_except(
             builder = builder.header(HeaderName::Warning, warning);
         }
     }
+    let adds_options = allows_transfer
+        && *from.method() == Method::Invite
+        && from.status().is_none_or(|status| status < 300);
     for name in [HeaderName::Require, HeaderName::Supported] {
         let kept: Vec<&str> = from
             .list(name)
@@ -217,7 +238,13 @@ pub(crate) fn copy_headers_except(
             .collect();
         let is_kept =
             |option: &&str| timer != TimerRewrite::Strip || !option.eq_ignore_ascii_case("timer");
-        let kept: Vec<&str> = kept.into_iter().filter(is_kept).collect();
+        let mut kept: Vec<&str> = kept.into_iter().filter(is_kept).collect();
+        if adds_options && name == HeaderName::Supported {
+            kept.retain(|option| {
+                !TRANSFER_OPTIONS.iter().any(|own| own.eq_ignore_ascii_case(option))
+            });
+            kept.extend_from_slice(TRANSFER_OPTIONS);
+        }
         if !kept.is_empty() {
             builder = builder.header(name, kept.join(", "));
         }

@@ -183,7 +183,7 @@ pub fn options(request: &Message, flow: Flow) -> Bytes {
         .header(HeaderName::Allow, header_policy::ALLOW)
         .header(HeaderName::AllowEvents, header_policy::ALLOW_EVENTS)
         .header(HeaderName::Accept, "application/sdp")
-        .header(HeaderName::Supported, "")
+        .header(HeaderName::Supported, header_policy::TRANSFER_OPTIONS.join(", "))
         .finish()
 }
 

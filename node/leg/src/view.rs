@@ -2,7 +2,7 @@
 
 use holdline_model::{
     Admission, CallIdentifiers, CallRecord, CseqShift, Dialog, Flow, LegId, LegRecord, Name,
-    Relocation, Target,
+    Relocation, Side, Target,
 };
 use holdline_routing::{Addresses, Listeners, OurContact, Routing, TrunkRole, is_sips};
 use holdline_sdp::MediaKeys;
@@ -191,6 +191,19 @@ impl<'a> LegView<'a> {
     pub(crate) fn is_carrier(&self) -> bool {
         let trunk = self.local.and_then(|(.., routing)| routing.trunk(self.trunk()));
         trunk.is_some_and(|trunk| trunk.role == TrunkRole::Carrier)
+    }
+
+    /// Returns whether the peer may ask for a transfer: neither its trunk nor the one at the other end
+    /// of the call, as it was set up, rejects REFER.
+    pub(crate) fn allows_transfer(&self) -> bool {
+        let other = match self.id {
+            LegId::Inbound => self.call.trunk(Side::Callee),
+            LegId::Outbound(_) => Some(&self.admission.trunk),
+        };
+        let mut trunks = self.admission.terms.iter().flat_map(|terms| &terms.trunks);
+        !trunks.any(|trunk| {
+            trunk.rejects_refer && (trunk.name == *self.trunk() || Some(&trunk.name) == other)
+        })
     }
 
     /// Returns the flow of the initial INVITE.

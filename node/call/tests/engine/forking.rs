@@ -166,7 +166,7 @@ fn devices_with_equal_q_values_ring_in_parallel_on_separate_branches() {
     let soft = call.invite(SOFT);
     assert_ne!(desk.top_via().branch, soft.top_via().branch);
     assert_eq!((desk.cseq().number, soft.cseq().number), (1, 2));
-    assert_eq!(values(desk, "Supported"), ["timer"], "100rel is not offered");
+    assert_eq!(values(desk, "Supported"), ["timer, replaces, norefersub"], "100rel is not offered");
     assert_eq!(call.answer(DESK, 180, ""), ["180 INVITE > caller"]);
     let of_desk = call.expect_sent("180 INVITE > caller").to().tag.unwrap().to_owned();
     assert_eq!(call.answer(SOFT, 183, SDP), ["183 INVITE > caller"]);

@@ -16,7 +16,7 @@ fn the_outgoing_invite_is_derived_from_the_stored_one() {
     assert_eq!(values(&out, "Contact"), ["<sip:192.0.2.1:5060>"]);
     assert_eq!(values(&out, "Max-Forwards"), ["69"]);
     assert_eq!(values(&out, "X-Custom"), ["kept, as \"it is\""]);
-    assert_eq!(values(&out, "Supported"), ["100rel, timer, histinfo"]);
+    assert_eq!(values(&out, "Supported"), ["100rel, timer, histinfo, replaces, norefersub"]);
     assert_eq!(values(&out, "Allow"), [super::ALLOW]);
     assert!(values(&out, "Record-Route").is_empty());
     assert_eq!(out.body(), SDP.as_bytes());

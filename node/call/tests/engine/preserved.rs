@@ -67,7 +67,7 @@ fn option_tags_are_relayed_unless_they_concern_the_switch() {
     let fields = "Require: precondition, x-new\r\nSupported: path, 199, gruu";
     let sent = relayed(&mut world, with(invite("1"), fields));
     assert_eq!(sent.require(), ["precondition", "x-new"]);
-    assert_eq!(sent.supported(), ["199", "100rel", "timer", "histinfo"]);
+    assert_eq!(sent.supported(), ["199", "100rel", "timer", "histinfo", "replaces", "norefersub"]);
     let progress = with(response(&sent, 183, SDP), "Require: 100rel, precondition\r\nRSeq: 1");
     world.receive(target(0), progress);
     let progress = world.expect_sent("183 INVITE > caller").message();

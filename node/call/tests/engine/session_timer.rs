@@ -130,7 +130,7 @@ fn timer_headers_are_removed_from_both_legs_when_timers_are_off() {
     world.receive(caller(), invite_with(true, "Session-Expires: 240\r\nMin-SE: 100\r\n"));
     let out = world.expect_sent("INVITE > target0").message();
     assert!(none(&out, "Session-Expires") && none(&out, "Min-SE"));
-    assert_eq!(values(&out, "Supported"), ["100rel, histinfo"]);
+    assert_eq!(values(&out, "Supported"), ["100rel, histinfo, replaces, norefersub"]);
     world.receive(target(0), answer(&out, 200, AGREED));
     let ok = world.expect_sent("200 INVITE > caller").message();
     assert!(none(&ok, "Session-Expires") && none(&ok, "Require"));

@@ -8,7 +8,7 @@ use holdline_model::{Name, Target};
 use holdline_sip::message::Uri;
 
 use super::{Routing, ScreenedCall, Trunk};
-use crate::{CallOrigin, RouteBy, Rules, Steps, TrunkAddress};
+use crate::{CallOrigin, RouteBy, Rules, Steps};
 
 /// A configured application.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,17 +58,7 @@ impl Routing {
     /// it has one.
     #[must_use]
     pub fn trunk_at(&self, tenant: &Name, uri: &Uri<'_>) -> Option<&Trunk> {
-        let is_at = |trunk: &&Trunk| match &trunk.address {
-            TrunkAddress::Socket(address) => {
-                uri.host_ip() == Some(address.ip())
-                    && uri.port.is_none_or(|port| port == address.port())
-            }
-            TrunkAddress::Name(name) => {
-                name.host.eq_ignore_ascii_case(uri.host)
-                    && uri.port.zip(name.port).is_none_or(|(named, own)| named == own)
-            }
-        };
-        self.trunks.iter().filter(|trunk| trunk.is_customer_of(tenant)).find(is_at)
+        self.trunks.iter().find(|trunk| trunk.is_customer_of(tenant) && trunk.is_host_of(uri))
     }
 
     /// Returns whether a number, in the format of the tenant's users, is the tenant's by the number

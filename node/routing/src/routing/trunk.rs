@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use holdline_model::{Flow, Name, Target, Transport, TrunkTerms, limits};
 use holdline_sip::locate::{LocateRequest, Location, ServerAddress};
+use holdline_sip::message::Uri;
 use rand::RngExt as _;
 use rand_xoshiro::SplitMix64;
 
-use super::{Dialled, with_number};
+use super::{Dialled, ReferPolicy, with_number};
 use crate::routing::{Cidr, RedirectPolicy, TrunkAuth, TrunkPolicy, Trust};
 use crate::sender::Sender;
 use crate::{Listeners, Names, TrunkAddress};
@@ -71,10 +72,18 @@ impl Trunk {
     /// Returns the settings that a call records at admission.
     #[must_use]
     pub fn terms(&self) -> TrunkTerms {
-        let TrunkPolicy { trust, alive, redirect, .. } = self.policy;
+        let TrunkPolicy { trust, alive, redirect, refer, .. } = self.policy;
         let follows_redirects = redirect == RedirectPolicy::Follow && trust != Trust::Untrusted;
         let advertise = self.policy.local.advertise.clone();
-        TrunkTerms { name: self.name.clone(), trust, alive, follows_redirects, advertise }
+        TrunkTerms {
+            name: self.name.clone(),
+            is_carrier: self.role == TrunkRole::Carrier,
+            rejects_refer: refer == ReferPolicy::Reject,
+            trust,
+            alive,
+            follows_redirects,
+            advertise,
+        }
     }
 
     /// Returns the flow for a request to one of the trunk's servers, with the trunk's local address
@@ -176,6 +185,21 @@ impl Trunk {
         match self.role.owner(&self.tenant) {
             Some(owner) => owner.as_str() == tenant,
             None => self.policy.is_voicemail || self.policy.trust == Trust::Internal,
+        }
+    }
+
+    /// Returns whether a URI has the host of the trunk's address, and its port if both have one.
+    #[must_use]
+    pub fn is_host_of(&self, uri: &Uri<'_>) -> bool {
+        match &self.address {
+            TrunkAddress::Socket(address) => {
+                uri.host_ip() == Some(address.ip())
+                    && uri.port.is_none_or(|port| port == address.port())
+            }
+            TrunkAddress::Name(name) => {
+                name.host.eq_ignore_ascii_case(uri.host)
+                    && uri.port.zip(name.port).is_none_or(|(named, own)| named == own)
+            }
         }
     }
 

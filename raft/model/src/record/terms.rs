@@ -58,6 +58,10 @@ pub struct RouteDecision {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrunkTerms {
     pub name: Name,
+    /// Whether the trunk is a carrier, and not a customer.
+    pub is_carrier: bool,
+    /// Whether every REFER from the trunk and for it is rejected.
+    pub rejects_refer: bool,
     /// The trunk's trust level.
     pub trust: Trust,
     /// The in-dialog keepalive, if it is enabled.

@@ -911,6 +911,8 @@ pub(crate) fn terms() -> CallTerms {
         calling_user: "a@h".parse().ok(),
         rejection: Some(EndReason::Barred.cause_with(403, "b")),
         trunks: vec![TrunkTerms {
+            is_carrier: true,
+            rejects_refer: true,
             advertise: Some("sbc.example.com".into()),
             name: "a".into(),
             trust: Trust::Internal,
