@@ -2,20 +2,21 @@
 //! command.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use holdline_apply::testing::MapState;
 use holdline_apply::{Action, LogPosition, apply};
 use holdline_call::{Directory, Input, Unreadable};
+use holdline_limit::UserIndex;
 use holdline_model::access::DefinedTenants;
 use holdline_model::limit::{Borrow, ClassConfig, LimitAction, Match, Rate, Tokens};
 use holdline_model::media::MediaState;
 use holdline_model::number::{NumberEdit, NumberTable, NumberTarget, PageId};
 use holdline_model::{
     Aor, Binding, CallId, CallRecord, ClusterId, Command, Flow, FormCluster, IdentifierKey,
-    Incarnation, LocationRecord, Millis, NodeId, NodeRole, NodeUp, PutUser, Reply, SlotId,
+    Incarnation, LocationRecord, Millis, Name, NodeId, NodeRole, NodeUp, PutUser, Reply, SlotId,
     SlotMove, TransferReason, TransferSlots, UserRecord,
 };
 use holdline_model::{RegistrationId, TrunkRegistration};
@@ -43,8 +44,7 @@ struct Replica {
     users: BTreeMap<Aor, UserRecord>,
     locations: BTreeMap<Aor, LocationRecord>,
     calls: BTreeMap<CallId, CallRecord>,
-    /// The calls of each user, as the index of the tables has them.
-    calls_of: BTreeMap<Aor, Vec<CallId>>,
+    index: UserIndex,
     numbers: Arc<NumberTable>,
     registrations: Vec<TrunkRegistration>,
     /// The media state of the calls whose relay is being moved. Engines read no other.
@@ -104,9 +104,7 @@ impl Consensus {
             replica.users.clone_from(&self.tables.users);
             replica.locations.clone_from(&self.tables.locations);
             replica.calls.clone_from(&self.tables.calls);
-            let calls_of =
-                |user: &Aor| (user.clone(), self.limits.users().calls_of(user).collect());
-            replica.calls_of = self.tables.users.keys().map(calls_of).collect();
+            replica.index.clone_from(self.limits.users());
             replica.registrations = self.trunk_registrations();
             let media_state = |record: &CallRecord| {
                 record.media.as_ref()?.former.as_ref()?;
@@ -271,13 +269,16 @@ impl Directory for View {
 
     fn calls_of(&self, user: &Aor) -> Result<Vec<CallRecord>, Unreadable> {
         let replica = self.0.lock();
-        Ok(replica
-            .calls_of
-            .get(user)
-            .into_iter()
-            .flatten()
-            .map(|call| replica.calls[call].clone())
-            .collect())
+        Ok(replica.index.calls_of(user).map(|call| replica.calls[&call].clone()).collect())
+    }
+
+    fn calls_to(&self, party: &str, caller: &str) -> Vec<CallRecord> {
+        let replica = self.0.lock();
+        replica.index.calls_to(party, caller).map(|call| replica.calls[&call].clone()).collect()
+    }
+
+    fn domain_at(&self, address: IpAddr) -> Option<Name> {
+        self.0.lock().index.domain_at(address)
     }
 
     fn media_state(&self, call: CallId) -> Option<MediaState> {

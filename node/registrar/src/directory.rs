@@ -1,7 +1,7 @@
 //! Read access to the users, bindings and calls that this node has applied.
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use holdline_model::media::MediaState;
@@ -50,6 +50,17 @@ pub trait Directory: fmt::Debug + Send + Sync {
     /// # Errors
     /// Fails if the state cannot be read.
     fn calls_of(&self, user: &Aor) -> Result<Vec<CallRecord>, Unreadable>;
+
+    /// Returns some of the active calls that may be from the number `caller` to a customer, in any
+    /// slot. See [`CallRecord::deliveries`] for `party`. Calls that cannot be read are left out.
+    fn calls_to(&self, _party: &str, _caller: &str) -> Vec<CallRecord> {
+        Vec::new()
+    }
+
+    /// Returns a domain of which a user has registered from this address.
+    fn domain_at(&self, _address: IpAddr) -> Option<Name> {
+        None
+    }
 
     /// Returns the key that signs call identifiers, or `None` before the cluster is formed.
     fn identifier_key(&self) -> Option<IdentifierKey>;

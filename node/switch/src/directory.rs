@@ -1,5 +1,6 @@
 //! Gives the call engines access to users, bindings and calls in the local state.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use holdline_call::{Directory, LoginCounts, Unreadable};
@@ -12,6 +13,9 @@ use holdline_storage::{StateError, StateReader};
 
 /// The maximum number of a user's calls that are read for a busy lamp.
 const MAX_USER_CALLS: usize = 16;
+
+/// The maximum number of calls from one number to one customer that are read to verify a forward.
+const MAX_DELIVERED_CALLS: usize = 4;
 
 /// Reads the replicated state synchronously. Each read is one key lookup, almost always served from
 /// memory.
@@ -48,6 +52,17 @@ impl Directory for StateDirectory {
             .limits(|table| table.users().calls_of(user).take(MAX_USER_CALLS).collect::<Vec<_>>());
         let calls = calls.map_err(|error| unreadable(&error))?.into_iter();
         calls.filter_map(|call| self.call(call).transpose()).collect()
+    }
+
+    fn calls_to(&self, party: &str, caller: &str) -> Vec<CallRecord> {
+        let calls = self.state.limits(|table| {
+            table.users().calls_to(party, caller).take(MAX_DELIVERED_CALLS).collect::<Vec<_>>()
+        });
+        calls.unwrap_or_default().into_iter().filter_map(|call| self.call(call).ok()?).collect()
+    }
+
+    fn domain_at(&self, address: IpAddr) -> Option<Name> {
+        self.state.limits(|table| table.users().domain_at(address)).ok()?
     }
 
     fn logins(&self) -> Option<Arc<dyn LoginCounts>> {

@@ -1,13 +1,14 @@
-//! Writes the bindings of an address of record, and keeps the expiry index and the totals
+//! Writes the bindings of an address of record, and keeps the indexes and the totals
 //! consistent with them.
 
+use holdline_limit::LimitState;
 use holdline_model::{BindingBytes, LocationRecord, Millis, State, limits};
 
 /// Replaces `before` with `after`. A record without bindings is removed.
 ///
 /// Invariant: an AOR with bindings has exactly one entry in the expiry index, at its earliest
 /// expiry time.
-pub(crate) fn replace<S: State>(
+pub(crate) fn replace<S: LimitState>(
     state: &mut S,
     before: Option<&LocationRecord>,
     mut after: LocationRecord,
@@ -18,6 +19,7 @@ pub(crate) fn replace<S: State>(
     let old_end = before.and_then(LocationRecord::next_end);
     let new_end = after.next_end();
     move_expiry(state, &after, old_end, new_end)?;
+    state.limits(|table| table.users_mut().follow_bindings(before, &after))?;
     if had != has {
         let mut totals = state.registrar_totals()?;
         totals.bindings = (totals.bindings + count(has)).saturating_sub(count(had));

@@ -65,7 +65,7 @@ fn count_user<S: State>(state: &mut S, tenant: &str, change: i64) -> Result<(), 
 
 /// Removes a user and their bindings. A REGISTER that is already in flight is rejected when it is
 /// applied.
-pub(crate) fn remove_user<S: State>(
+pub(crate) fn remove_user<S: LimitState>(
     state: &mut S,
     position: LogPosition,
     command: &RemoveUser,
@@ -255,7 +255,7 @@ fn exceeded_bound(command: &Register) -> Option<&'static str> {
 
 /// Removes bindings at an administrator's request. The device can register again unless its user is
 /// removed too.
-pub(crate) fn remove_bindings<S: State>(
+pub(crate) fn remove_bindings<S: LimitState>(
     state: &mut S,
     position: LogPosition,
     command: &RemoveBindings,
@@ -274,7 +274,7 @@ pub(crate) fn remove_bindings<S: State>(
 
 /// Removes expired bindings. Routing does not depend on this, because readers check the expiry time
 /// themselves.
-pub(crate) fn sweep_bindings<S: State>(
+pub(crate) fn sweep_bindings<S: LimitState>(
     state: &mut S,
     position: LogPosition,
     sweep: SweepBindings,

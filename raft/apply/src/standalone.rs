@@ -63,10 +63,8 @@ pub(crate) fn put_call<S: LimitState>(
     record: CallRecord,
     actions: &mut Vec<Action>,
 ) -> Result<(), S::Error> {
-    if record.has_users() {
-        let watched = state.limits(|table| table.users_mut().follow(&record))?;
-        actions.extend(watched.into_iter().map(Action::CallsChanged));
-    }
+    let watched = state.limits(|table| table.users_mut().follow(&record))?;
+    actions.extend(watched.into_iter().map(Action::CallsChanged));
     if record.media.is_some() {
         state.limits(|table| table.follow_ports(&record))?;
         actions.push(Action::MediaChanged(record.call));

@@ -1,18 +1,24 @@
-//! The active calls of each user, and the counts of requests outside a call. Both are rebuilt from
-//! the records.
+//! The active calls of each user and to each customer, the addresses at which users are registered,
+//! and the counts of requests outside a call. All are rebuilt from the records.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
+use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_model::{
-    Aor, CallId, CallRecord, Name, Phase, Rejection, SlotId, StandaloneRecord, SubscriptionBounds,
-    limits,
+    Aor, CallId, CallRecord, DialedNumber, LocationRecord, Name, Phase, Rejection, SlotId,
+    StandaloneRecord, SubscriptionBounds, limits,
 };
 
-/// Calls by [`Aor::digest`], and the number of [`StandaloneRecord`]s in each limited group.
+/// Calls by user and by delivery, bindings by source, and the number of [`StandaloneRecord`]s in each
+/// limited group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserIndex {
+    /// The key is an [`Aor::digest`] or a [`delivery_key`].
     calls: BTreeSet<(u64, CallId)>,
-    users: BTreeMap<CallId, Vec<u64>>,
+    keys: BTreeMap<CallId, Vec<u64>>,
+    /// The number of bindings by source address and domain. No entry is zero.
+    sources: BTreeMap<(IpAddr, Name), u32>,
     /// A group without records has no entry.
     counts: BTreeMap<Group, u32>,
 }
@@ -31,28 +37,62 @@ impl UserIndex {
     /// Follows a change to a call. Returns the watched users that it has or had.
     pub fn follow(&mut self, record: &CallRecord) -> Vec<u64> {
         let call = record.call;
-        let legs = record.legs.iter().filter(|_| record.phase != Phase::Finished);
-        let users: Vec<u64> =
-            legs.filter_map(|leg| Some(record.user_of(leg.id)?.digest())).collect();
-        let before = self.users.remove(&call).unwrap_or_default();
-        if before != users {
-            before.iter().for_each(|user| _ = self.calls.remove(&(*user, call)));
-            self.calls.extend(users.iter().map(|user| (*user, call)));
+        let mut keys = Vec::new();
+        if record.phase != Phase::Finished {
+            let caller = record.admission.presented_caller();
+            keys.extend(
+                record.legs.iter().filter_map(|leg| Some(record.user_of(leg.id)?.digest())),
+            );
+            keys.extend(record.deliveries().map(|(_, party)| delivery_key(party, caller)));
         }
-        let is_watched = |user: &&u64| self.counts.contains_key(&Group::Watching(**user));
+        let before = self.keys.remove(&call).unwrap_or_default();
+        if before != keys {
+            before.iter().for_each(|key| _ = self.calls.remove(&(*key, call)));
+            self.calls.extend(keys.iter().map(|key| (*key, call)));
+        }
+        let is_watched = |key: &&u64| self.counts.contains_key(&Group::Watching(**key));
         let watched: BTreeSet<u64> =
-            before.iter().chain(&users).filter(is_watched).copied().collect();
-        if !users.is_empty() {
-            self.users.insert(call, users);
+            before.iter().chain(&keys).filter(is_watched).copied().collect();
+        if !keys.is_empty() {
+            self.keys.insert(call, keys);
         }
         watched.into_iter().collect()
     }
 
     /// Returns the active calls in which a user may have a leg, in ID order.
     pub fn calls_of(&self, user: &Aor) -> impl Iterator<Item = CallId> {
-        let user = user.digest();
-        let found = self.calls.range((user, CallId { slot: SlotId(0), nonce: 0 })..);
-        found.take_while(move |(other, _)| *other == user).map(|(_, call)| *call)
+        self.calls_under(user.digest())
+    }
+
+    /// Returns the active calls that may be from `caller` to a party, in ID order. See
+    /// [`CallRecord::deliveries`] for the party.
+    pub fn calls_to(&self, party: &str, caller: &str) -> impl Iterator<Item = CallId> {
+        self.calls_under(delivery_key(party, caller))
+    }
+
+    fn calls_under(&self, key: u64) -> impl Iterator<Item = CallId> {
+        let found = self.calls.range((key, CallId { slot: SlotId(0), nonce: 0 })..);
+        found.take_while(move |(other, _)| *other == key).map(|(_, call)| *call)
+    }
+
+    /// Follows a change to the bindings of a user.
+    pub fn follow_bindings(&mut self, before: Option<&LocationRecord>, after: &LocationRecord) {
+        for source in sources_of(after) {
+            *self.sources.entry(source).or_default() += 1;
+        }
+        for source in before.into_iter().flat_map(sources_of) {
+            if let Some(count) = self.sources.remove(&source).filter(|count| *count > 1) {
+                self.sources.insert(source, count - 1);
+            }
+        }
+    }
+
+    /// Returns the first domain of which a user has registered from an address.
+    #[must_use]
+    pub fn domain_at(&self, address: IpAddr) -> Option<Name> {
+        let address = address.to_canonical();
+        let ((first, domain), _) = self.sources.range((address, Name::default())..).next()?;
+        (*first == address).then(|| domain.clone())
     }
 
     /// Returns the number of subscriptions, including those that have just ended.
@@ -100,6 +140,18 @@ impl UserIndex {
             }
         }
     }
+}
+
+/// Hashes a party with the end of a calling number, which is the same in all formats of the number.
+fn delivery_key(party: &str, caller: &str) -> u64 {
+    let end = caller.as_bytes().rchunks(DialedNumber::MIN_DIGITS).next().unwrap_or_default();
+    fnv1a_extend(fnv1a_extend(fnv1a(party.as_bytes()), b" "), end)
+}
+
+fn sources_of(location: &LocationRecord) -> impl Iterator<Item = (IpAddr, Name)> {
+    let domain = Name::from(location.aor.domain());
+    let addresses = location.bindings.iter().map(|binding| binding.flow.peer.ip().to_canonical());
+    addresses.map(move |address| (address, domain.clone()))
 }
 
 /// Returns the groups of a record. They do not change during its life.

@@ -224,6 +224,9 @@ impl World {
                     self.sent.push(Sent { flow, to: flow.peer, bytes });
                 }
                 Output::Event(event) => self.events.push(event),
+                Output::CatchUp { ticket } if self.is_checked => {
+                    self.engine.handle(self.now, Input::CaughtUp { ticket, is_current: true });
+                }
                 Output::Register { .. } | Output::CatchUp { .. } => {
                     assert!(!self.is_checked, "this engine has no registrar");
                     self.requests.push(output);

@@ -40,6 +40,10 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
         caller_ids: number_patterns(), defaults_to("`[\"owned\"]` for calls from a customer's trunk or with `default_caller_id`, else all");
         /// The number that replaces a caller ID that is not in `caller_ids`.
         default_caller_id: ty::text("string", parse_caller_id);
+        /// Lets a customer forward a call with its caller's number only while a call from that number
+        /// to the customer is active. Otherwise one of its own numbers in Diversion, History-Info or
+        /// an asserted identity is enough. Allowed only in inbound rules.
+        verify_forwarding: ty::boolean(), or(false);
         /// A header rule for the initial INVITE. Rules are applied in order. Each has either `set`
         /// and `value`, or `remove`, or `copy` and `to`. Headers that calls depend on, such as Via
         /// and Contact, cannot be changed.
@@ -66,6 +70,10 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
             invalid(problem, "set it in the route's rules or in `inbound`"),
         );
     }
+    if stage != RuleStage::Inbound && table.has("verify_forwarding") {
+        let problem = "forwarding is verified before a call is routed";
+        table.error("verify_forwarding", invalid(problem, "set it in the customer's `inbound`"));
+    }
     let hosts = Hosts {
         from: from_host.or_else(|| host.clone()),
         to: to_host.or_else(|| host.clone()),
@@ -78,6 +86,7 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
         caller,
         caller_ids,
         default_caller_id,
+        verifies_forwarding: verify_forwarding,
         headers,
         hosts,
         user_phone,

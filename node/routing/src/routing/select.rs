@@ -185,6 +185,18 @@ impl Selector {
         self.targets(&trunks, user, local, names)
     }
 
+    /// Returns the first address of a trunk as a target for a Request-URI that is to stay as it is.
+    pub fn target_at(
+        &mut self,
+        trunk: &Trunk,
+        names: &dyn Names,
+        uri: &str,
+        local: SocketAddr,
+    ) -> Option<Target> {
+        let first = secured(uri, self.targets(&[trunk], "", local, names)).into_iter().next()?;
+        (!self.is_excluded(&trunk.name)).then(|| Target { uri: uri.to_owned(), ..first })
+    }
+
     /// Returns the route's trunks in failover order, or the reason why there are none.
     pub(super) fn trunks<'a>(
         &mut self,

@@ -29,6 +29,9 @@ pub struct Rules {
     pub caller_ids: Option<NumberSet>,
     /// Replaces a calling number that is not allowed. If `None`, such a call does not pass.
     pub default_caller_id: Option<String>,
+    /// Whether a customer presents another's number only while it forwards an active call from that
+    /// number. Otherwise its word is taken that it forwards such a call.
+    pub verifies_forwarding: bool,
     /// Header rules for the INVITE, applied in order.
     pub headers: Vec<HeaderAction>,
     pub hosts: Hosts,
@@ -84,6 +87,7 @@ impl Rules {
         caller: Vec::new(),
         caller_ids: None,
         default_caller_id: None,
+        verifies_forwarding: false,
         headers: Vec::new(),
         hosts: Hosts { from: None, to: None, asserted: None },
         user_phone: false,

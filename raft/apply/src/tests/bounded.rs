@@ -59,7 +59,8 @@ fn no_cdr_or_event_has_a_long_text_or_a_nul() {
             *text = long("id");
         }
         admit.targets.iter_mut().for_each(|target| target.uri = uri());
-        admit.presentation = Presentation { diverted_by: Some(uri().into()), is_withheld: false };
+        admit.presentation =
+            Presentation { diverted_by: Some(uri().into()), ..Presentation::default() };
         let verification = Verification {
             number: Some(long("1")),
             origid: Some(long("id")),

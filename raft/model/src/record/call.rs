@@ -182,11 +182,17 @@ impl CallRecord {
         }
     }
 
-    /// Returns whether a registered user placed the call, or is among its targets.
-    #[must_use]
-    pub fn has_users(&self) -> bool {
-        self.admission.trunk.as_str() == Target::USERS
-            || self.targets.iter().any(|target| target.user.is_some())
+    /// Returns the legs on which the call is sent to a customer, each with the name of its trunk or
+    /// the address of record of its user.
+    pub fn deliveries(&self) -> impl Iterator<Item = (&LegRecord, &str)> {
+        let trunks = self.terms().map_or(&[][..], |terms| terms.trunks.as_slice());
+        self.legs.iter().filter_map(move |leg| {
+            let target = self.target(leg.id)?;
+            let party = target.user.as_ref().map_or(target.trunk.as_str(), crate::Aor::as_str);
+            let is_carrier =
+                trunks.iter().any(|trunk| trunk.is_carrier && trunk.name == target.trunk);
+            (!is_carrier).then_some((leg, party))
+        })
     }
 
     /// Returns the trunk at one end, or `None` if no target has been tried for it.
@@ -329,6 +335,12 @@ impl Admission {
         self.demand.foreign_caller.as_ref().map_or(&self.tenant, |caller| &caller.tenant)
     }
 
+    /// Returns the calling number that is presented, after the inbound rules.
+    #[must_use]
+    pub fn presented_caller(&self) -> &str {
+        self.presentation.forwarded_caller.as_deref().unwrap_or(self.demand.caller.as_str())
+    }
+
     /// Returns what all copies of the INVITE have in common: the authenticated sender, and the
     /// Call-ID, From tag and CSeq number (RFC 3261 section 8.2.2.2). The From URI as received
     /// identifies the sender if that is a user.
@@ -363,6 +375,9 @@ pub struct Presentation {
     pub is_withheld: bool,
     /// The URI of the party that last forwarded the call, from Diversion or History-Info.
     pub diverted_by: Option<Box<str>>,
+    /// The calling number that is presented, if a customer has forwarded the call by an INVITE of its
+    /// own. [`Demand::caller`] is then the forwarding number.
+    pub forwarded_caller: Option<Box<str>>,
 }
 
 /// How the switch handles session timers (RFC 4028).

@@ -24,13 +24,13 @@ use std::ops::ControlFlow;
 
 use holdline_limit::{FraudKey, LimitRecord, LimitTable, TableChange};
 use holdline_model::limit::Customer;
-use holdline_model::{Aor, GroupId, Keyspace, StandaloneRecord};
+use holdline_model::{Aor, GroupId, Keyspace, LocationRecord, StandaloneRecord};
 
-use crate::engine::{EngineBatch, Read, Table};
+use crate::engine::{EngineBatch, KeyRange, Read, Table};
 use crate::key::{TableKey, group_range};
 use crate::tables::batch::encode;
-use crate::tables::cache::scan;
-use crate::tables::{StateError, calls, meta};
+use crate::tables::cache::{scan, scan_by};
+use crate::tables::{StateError, calls, locations, meta};
 
 pub(super) fn key(group: GroupId, record: &LimitRecord) -> Vec<u8> {
     let key = TableKey::new(group);
@@ -66,7 +66,7 @@ fn customer_key(Customer { tenant, user }: &Customer) -> Vec<u8> {
     format!("{tenant}\0{}", user.as_ref().map_or("", Aor::as_str)).into_bytes()
 }
 
-/// Loads the limits and counts the active calls and the subscriptions.
+/// Loads the limits and counts the active calls, the subscriptions and the bindings.
 pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<LimitTable, StateError> {
     let (from, to) = group_range(group);
     let mut stored = Vec::new();
@@ -83,6 +83,11 @@ pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<LimitTable, Stat
     let keyspace = |offset| meta::keyspace(group, Keyspace::Standalone as u8 + offset);
     scan(engine, Table::Meta, &keyspace(0), &keyspace(1), |record: StandaloneRecord| {
         table.users_mut().add(&record);
+        ControlFlow::Continue(())
+    })?;
+    let range = KeyRange { from: &from, to: &to };
+    scan_by(engine, Table::Locations, range, locations::decode, |location: LocationRecord| {
+        table.users_mut().follow_bindings(None, &location);
         ControlFlow::Continue(())
     })?;
     Ok(table)

@@ -12,7 +12,11 @@ const REFER: Refer = Refer { cseq: 4, is_subscribed: true };
 const NOTICE: Notice = Notice { request: LOCAL_REQUEST, status: 180 };
 
 pub(super) fn presentation() -> Presentation {
-    Presentation { is_withheld: true, diverted_by: Some("sip:d@h".into()) }
+    Presentation {
+        is_withheld: true,
+        diverted_by: Some("sip:d@h".into()),
+        forwarded_caller: Some("+1".into()),
+    }
 }
 
 fn charge() -> Charge {
