@@ -76,7 +76,7 @@ fn header_parameters(identity: &[u8], author: Author) -> String {
 
 /// Replaces an IP address in a URI with our own, to hide the caller's topology. A domain is part of
 /// the identity and is kept.
-fn at_ours(ours: IpAddr, uri: &str) -> Cow<'_, str> {
+pub(crate) fn at_ours(ours: IpAddr, uri: &str) -> Cow<'_, str> {
     let parsed = Uri::parse(uri).ok().filter(|uri| uri.host_ip().is_some());
     let Some(Uri { scheme, user, params, .. }) = parsed else { return Cow::Borrowed(uri) };
     let ours = match ours.to_canonical() {

@@ -119,6 +119,18 @@ pub(crate) fn diverted_by(target: Option<&Target>, invite: &Message) -> Option<B
     last.map(|hop| hop.uri.into())
 }
 
+/// Returns the diversions that an INVITE claims, the latest first. Teams does not end its History-Info
+/// with the new target, so any other entry follows as a diversion for an unknown reason.
+pub(crate) fn claimed(invite: &Message) -> Vec<Hop> {
+    let (diversions, history) = values(None, invite);
+    let others = history.iter().filter_map(|value| entry(value)).map(|address| {
+        let is_private = embedded(address.uri, "Privacy").is_some_and(|privacy| privacy != "none");
+        Hop { uri: bare(address.uri), reason: "unknown", counter: 1, is_private }
+    });
+    let hops = others.chain(of_history(&history)).chain(of_diversion(&diversions));
+    hops.rev().collect()
+}
+
 /// Returns the values of Diversion, latest first, and of History-Info, latest last.
 fn values(target: Option<&Target>, invite: &Message) -> (Vec<String>, Vec<String>) {
     let own = |name| target.into_iter().flat_map(move |target| added(target, name));

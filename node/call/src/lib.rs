@@ -36,6 +36,7 @@ mod options;
 mod output;
 mod pacer;
 mod quota;
+mod referral;
 mod rejection;
 mod replaces;
 mod session_timer;

@@ -133,9 +133,10 @@ impl Customer {
             for header in ["P-Asserted-Identity", "P-Preferred-Identity", "Remote-Party-ID"] {
                 headers.push((header, format!("<{foreign}>")));
             }
-            // A phone is identified by its From.
+            // The PBX claims to forward a call that it has never received. A phone keeps its From.
             if !is_phone && plan.rng.random_ratio(1, 2) {
-                from = foreign;
+                let own = std::mem::replace(&mut from, foreign);
+                headers.push(("Diversion", format!("<{own}>;reason=unconditional")));
             }
         }
         leg.local = format!("\"{name}\" <{from}>");

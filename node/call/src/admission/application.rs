@@ -31,10 +31,11 @@ pub(super) fn program(
         true => number.to_owned(),
         false => caller_id::without_parameters(uri),
     };
+    let forwarded = admit.presentation.forwarded_caller.as_deref();
+    let calling = forwarded.unwrap_or(admit.demand.caller.as_str());
     let is_anonymous = admit.presentation.is_withheld
         || caller_id::is_anonymous(shown)
-        || admit.demand.caller.eq_ignore_ascii_case(ANONYMOUS);
-    let calling = &admit.demand.caller;
+        || calling.eq_ignore_ascii_case(ANONYMOUS);
     Some(Program {
         tenant: to.tenant.clone(),
         origin: Origin::Inbound,
@@ -42,7 +43,7 @@ pub(super) fn program(
         from: match is_anonymous {
             true => ANONYMOUS.to_owned(),
             // Screening may have replaced a name by a number.
-            false if is_number(&format!("tel:{calling}")) => calling.clone(),
+            false if is_number(&format!("tel:{calling}")) => calling.to_owned(),
             false => party(shown, calling),
         },
         to: party(&admit.to, &admit.demand.called),

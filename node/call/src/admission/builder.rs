@@ -58,31 +58,23 @@ impl AdmissionBuilder<'_> {
         // The entry that forms the cluster creates both the key and the slots.
         let key = self.registrar.directory.identifier_key();
         let key = key.ok_or(Unroutable::Dropped(DropReason::NotOwner))?;
-        // One copy is stored for all targets, so it is filtered for the least trusted.
-        let message = filter_headers(message, || {
-            let trust = |trunk| self.env.routing.trust(trunk);
-            let to = targets.iter().map(|target| trust(&target.trunk)).min().unwrap_or_default();
-            // Emergency services need the caller's identity.
-            let to = if screened.is_emergency { Trust::Internal } else { to };
-            let from = if is_on_behalf { Trust::Trusted } else { trust(&caller.trunk) };
-            TrustBoundary { from, to, is_withheld: false }
-        });
-        let parties = Parties { env: self.env, registrar: self.registrar };
-        let message = match message {
-            Some(own) if !is_on_behalf => parties.screen_referrer(self.now, &caller, flow, own),
-            other => other,
-        };
+        let least = targets.iter().map(|target| self.env.routing.trust(&target.trunk)).min();
+        // Emergency services need the caller's identity.
+        let to = if screened.is_emergency { Trust::Internal } else { least.unwrap_or_default() };
+        let message = self.filtered(&caller, ReceivedRequest { flow, message }, to, is_on_behalf);
         let message = message.ok_or(Unroutable::Dropped(DropReason::Unanswerable))?;
         let timer = session_timer::fields(&self.env.options, &message);
         let presentation = Presentation {
             is_withheld: is_withheld(&message),
             diverted_by: diversion::diverted_by(targets.first(), &message),
+            forwarded_caller: caller.forwarding.as_ref().map(|call| call.caller.as_str().into()),
         };
+        let presents_user = !is_on_behalf && caller.forwarding.is_none();
         for target in &mut targets {
             target.fields.extend(timer.iter().cloned());
             target
                 .fields
-                .extend(self.asserted(&caller.trunk, target, &message).filter(|_| !is_on_behalf));
+                .extend(self.asserted(&caller.trunk, target, &message).filter(|_| presents_user));
             self.translate_history(target, &message);
         }
         let received = message.request_uri().unwrap_or_default();
@@ -130,12 +122,7 @@ impl AdmissionBuilder<'_> {
             program: None,
             key: None,
         };
-        let first = admit.targets.first().map_or(flow, |target| target.flow);
-        admit.caller_id = caller_id::of(
-            &admit,
-            &message,
-            self.env.listeners.contact(first, None).flow.local.ip(),
-        );
+        admit.caller_id = self.caller_id(&caller, &admit, &message);
         let to = self.callee(&admit.trunk, &admit.demand, &admit.to, &message);
         for target in admit.targets.iter_mut().filter(|target| target.to.is_none()) {
             target.to.clone_from(&to);
@@ -147,6 +134,41 @@ impl AdmissionBuilder<'_> {
         self.stir().complete(now, id, &mut admit, &message);
         self.avoid_large_datagrams(id, &mut admit, &message);
         Ok((admit, message))
+    }
+
+    /// Returns an INVITE as it is stored. One copy serves all targets, so `to` is the trust of the least
+    /// trusted. Returns `None` if the result does not parse.
+    fn filtered(
+        &self,
+        caller: &Caller,
+        request: ReceivedRequest,
+        to: Trust,
+        is_on_behalf: bool,
+    ) -> Option<Message> {
+        let message = filter_headers(request.message, || {
+            let from =
+                if is_on_behalf { Trust::Trusted } else { self.env.routing.trust(&caller.trunk) };
+            TrustBoundary { from, to, is_withheld: false }
+        })?;
+        if is_on_behalf {
+            return Some(message);
+        }
+        let parties = Parties { env: self.env, registrar: self.registrar };
+        let message = parties.screen_referrer(self.now, caller, request.flow, message)?;
+        match &caller.forwarding {
+            Some(forwarding) => forwarding.added_to(message, to),
+            None => Some(message),
+        }
+    }
+
+    /// Returns the default From of a call. See [`caller_id::of`].
+    fn caller_id(&self, caller: &Caller, admit: &Admit, invite: &Message) -> String {
+        let first = admit.targets.first().map_or(admit.flow, |target| target.flow);
+        let ours = self.env.listeners.contact(first, None).flow.local.ip();
+        let identity = caller_id::of(admit, invite, ours);
+        let Some(forwarding) = &caller.forwarding else { return identity };
+        let rules = self.env.routing.inbound_rules(&caller.trunk, &caller.tenant);
+        forwarding.presented(&identity, invite, rules, ours)
     }
 
     /// Builds the admission of a party that the switch dials, or returns why it may not.
@@ -186,7 +208,9 @@ impl AdmissionBuilder<'_> {
             target.from = Some(caller_id::ANONYMOUS.to_owned());
         }
         target.fields.extend(session_timer::fields(&self.env.options, invite));
-        target.fields.extend(self.asserted(&record.admission.trunk, &target, invite));
+        if record.admission.presentation.forwarded_caller.is_none() {
+            target.fields.extend(self.asserted(&record.admission.trunk, &target, invite));
+        }
         self.translate_history(&mut target, invite);
         let mut target = rewriter.target(target, self.steps)?;
         account::adapt(
@@ -224,7 +248,7 @@ impl AdmissionBuilder<'_> {
     ) -> Option<Target> {
         let admission = &record.admission;
         let tenant = admission.calling_tenant();
-        let caller = Caller { tenant: tenant.clone(), trunk: admission.trunk.clone() };
+        let caller = Caller::new(tenant.clone(), admission.trunk.clone());
         let origin = caller.origin(self.now, self.env, &admission.demand.caller, self.verification);
         let routing = &self.env.routing;
         let rewriter =

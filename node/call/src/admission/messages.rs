@@ -4,6 +4,7 @@
 //! caller would have sent, so that the same rules apply to both.
 
 use holdline_leg::dialog::{as_request_uri, name_addr};
+use holdline_leg::header_policy::is_named;
 use holdline_model::{Cause, EndReason, Flow, limits};
 use holdline_registrar::thousandths;
 use holdline_sip::message::{
@@ -59,6 +60,22 @@ pub(super) fn with_from(invite: &Message, from: &str) -> Option<Message> {
         .header(HeaderName::From, format!("{from};tag=forwarded"));
     let fields = invite.headers().filter(|field| field.name != HeaderName::From);
     let builder = fields.fold(builder, |all, field| all.header_named(field.raw_name, field.value));
+    Message::parse(builder.body(invite.body())).ok()
+}
+
+/// Returns a copy of an INVITE with further header fields, each before the others of its name.
+pub(super) fn with_fields(invite: &Message, added: &[(&str, String)]) -> Option<Message> {
+    let mut builder = Builder::request(&Method::Invite, invite.request_uri()?);
+    let is_added = |name: &str| added.iter().any(|(other, _)| is_named(name, other));
+    for field in invite.headers().filter(|field| !is_added(field.raw_name)) {
+        builder = builder.header_named(field.raw_name, field.value);
+    }
+    for (name, value) in added {
+        builder = builder.header_named(name, value);
+    }
+    for field in invite.headers().filter(|field| is_added(field.raw_name)) {
+        builder = builder.header_named(field.raw_name, field.value);
+    }
     Message::parse(builder.body(invite.body())).ok()
 }
 

@@ -2,7 +2,8 @@
 //!
 //! [`Router`] finds the targets of a new call, of a redirect (`redirect`), and of a party that is dialed
 //! for another party (`on_behalf`) or for a tenant (`programmed`, `originate`). [`AdmissionBuilder`]
-//! turns them into what is committed. [`Parties`] decides which parties and caller IDs a tenant may name.
+//! turns them into what is committed. [`Parties`] decides which parties and caller IDs a tenant may name,
+//! and `forwarding` when a PBX may present another's.
 //!
 //! Invariant: a single configuration version makes all routing decisions, and the entry records
 //! them.
@@ -11,6 +12,7 @@ mod account;
 mod application;
 mod builder;
 mod emergency;
+mod forwarding;
 mod messages;
 mod numbers;
 mod on_behalf;
@@ -34,7 +36,7 @@ use holdline_leg::dialog::as_request_uri;
 use holdline_leg::header_policy::{is_withheld, needs_reliability};
 use holdline_leg::reply::ErrorResponse;
 use holdline_model::{
-    CallRecord, Cause, EndReason, Flow, Millis, Name, SlotId, Target, Transport, Verification,
+    Aor, CallRecord, Cause, EndReason, Flow, Millis, Name, SlotId, Target, Transport, Verification,
 };
 use holdline_registrar::{LocatedUri, Registrar, USERS};
 use holdline_routing::{
@@ -50,6 +52,7 @@ use crate::{DropReason, RejectReason};
 
 use builder::AdmissionBuilder;
 pub(crate) use emergency::is_emergency;
+use forwarding::Forwarding;
 pub(crate) use messages::{synthetic_invite, with_request_uri};
 use numbers::Callee;
 pub(crate) use numbers::{calling_user, holder};
@@ -81,6 +84,10 @@ pub(crate) struct Caller {
     pub(crate) tenant: Name,
     /// The inbound trunk, or [`USERS`].
     pub(crate) trunk: Name,
+    /// The user whose credentials the request has.
+    pub(crate) user: Option<Aor>,
+    /// Set if the caller presents another party, whose call it forwards by an INVITE of its own.
+    forwarding: Option<Box<Forwarding>>,
 }
 
 /// A new call whose caller is identified and authorized.
@@ -157,6 +164,22 @@ pub(crate) struct CallNumbers {
 }
 
 impl Caller {
+    /// Returns a caller that presents itself, and has not authenticated as a user.
+    pub(crate) const fn new(tenant: Name, trunk: Name) -> Self {
+        Self { tenant, trunk, user: None, forwarding: None }
+    }
+
+    /// Returns a user who has authenticated.
+    pub(crate) fn of_user(tenant: Name, user: Aor) -> Self {
+        Self { user: Some(user), ..Self::new(tenant, USERS.into()) }
+    }
+
+    /// Adds what was established about the caller of a call at its admission.
+    fn as_in(self, record: &CallRecord) -> Self {
+        let user = record.terms().and_then(|terms| terms.calling_user.clone());
+        Self { user, forwarding: Forwarding::of(record).map(Box::new), ..self }
+    }
+
     /// Returns whether the caller is a user or a trunk of `tenant`.
     fn belongs_to(&self, routing: &Routing, tenant: &Name) -> bool {
         self.tenant == *tenant
@@ -240,9 +263,10 @@ impl<'r> Router<'r> {
     ) -> Result<Destinations, Unroutable> {
         // The configuration may have changed while the request waited for the read barrier.
         let caller = self.caller_now(&call.caller.trunk, &call.caller.tenant);
-        let caller = caller.ok_or(Unroutable::Rejected(
+        let current = caller.ok_or(Unroutable::Rejected(
             RejectReason::UnknownSource.with(ErrorResponse::Forbidden),
         ))?;
+        let mut caller = Caller { tenant: current.tenant, ..call.caller.clone() };
         let IdentifiedCall { request, named, .. } = call;
         let request_uri = request.message.request_uri().unwrap_or_default();
         let in_to =
@@ -289,6 +313,11 @@ impl<'r> Router<'r> {
             let rejection = if_leaving.filter(|_| leaves());
             targets.retain(|_| rejection.is_none());
             numbers.screened.rejection = rejection;
+        }
+        if let Some(forwarding) = &mut caller.forwarding
+            && !self.stays_inside(&caller.tenant, &numbers.screened, &targets)
+        {
+            forwarding.leave_tenant();
         }
         self.explain_caller_id(&caller, &numbers);
         for target in &mut targets {
@@ -340,7 +369,7 @@ impl<'r> Router<'r> {
     pub(crate) fn caller_now(&self, trunk: &Name, tenant: &Name) -> Option<Caller> {
         let tenant =
             if trunk.as_str() == USERS { tenant } else { &self.env.routing.trunk(trunk)?.tenant };
-        Some(Caller { tenant: tenant.clone(), trunk: trunk.clone() })
+        Some(Caller::new(tenant.clone(), trunk.clone()))
     }
 
     /// Applies inbound rules and barrings to a call to `uri`. See [`InboundCall`] for `dialled_by`.
@@ -353,7 +382,9 @@ impl<'r> Router<'r> {
         dialled_by: Option<&Rules>,
     ) -> CallNumbers {
         let routing = &self.env.routing;
-        let number = Routing::number(invite.from().uri);
+        let received = Routing::number(invite.from().uri);
+        let forwarding = caller.forwarding.as_deref();
+        let number = forwarding.map_or(&received, |forwarding| &forwarding.number).clone();
         let asserted =
             if routing.has_rules() { rewrite::asserted_numbers(invite) } else { Vec::new() };
         let origin = self.origin(now, caller, &number);
@@ -366,10 +397,14 @@ impl<'r> Router<'r> {
             call.dialled_by = Some(Rules::NONE);
             call.is_to_user = true;
         }
-        let mut screened = match self.is_on_behalf {
+        let mut screened = match self.is_on_behalf || forwarding.is_some() {
             true => routing.screen_on_behalf(&call, self.steps),
             false => routing.screen(&call, self.steps),
         };
+        if let Some(forwarding) = forwarding {
+            screened.caller = Some(forwarding.caller.clone()).filter(|shown| *shown != received);
+            return CallNumbers { caller: number, screened };
+        }
         let is_screened = !self.is_on_behalf && !screened.is_emergency;
         if is_screened
             && screened.rejection.is_none()

@@ -71,7 +71,7 @@ impl Router<'_> {
                 trunk => format!("trunk \"{trunk}\""),
             };
             format!(
-                "{owner} may not present {}: give the tenant the number, or set `inbound.caller_ids` or `inbound.default_caller_id`",
+                "{owner} may not present {}: give the tenant the number, or set `inbound.caller_ids` or `inbound.default_caller_id`; a forwarded call needs the active call that it continues, or an own number in Diversion",
                 numbers.caller
             )
         });
@@ -177,14 +177,19 @@ impl Callee<'_> {
     }
 }
 
-/// Returns the user who places a call with one of its numbers in `from`.
+/// Returns the user who places a call with anything but its name in `from`.
 pub(crate) fn calling_user(
     env: &Environment,
     users: &Registrar,
     caller: &Caller,
     from: &str,
 ) -> Option<Aor> {
-    (caller.trunk.as_str() == USERS).then(|| holder(env, users, &caller.tenant, from))?
+    match &caller.user {
+        Some(user) => (users.local_aor(from).as_ref() != Some(user)).then(|| user.clone()),
+        None => {
+            (caller.trunk.as_str() == USERS).then(|| holder(env, users, &caller.tenant, from))?
+        }
+    }
 }
 
 /// Returns the user who receives the calls to the number in `from`, and may therefore call with it.

@@ -4,7 +4,8 @@
 //! barrings, routes and limits apply, and that one is billed. It is shown the party that it will
 //! talk to.
 //!
-//! Invariant: a party reaches no destination this way that it could not have called itself.
+//! Invariant: a party reaches no destination this way that it could not have called itself, other than
+//! its own server (see [`referral`]).
 
 use holdline_leg::dialog::as_request_uri;
 use holdline_leg::header_policy::{
@@ -16,7 +17,7 @@ use holdline_model::{
 };
 use holdline_registrar::Registrar;
 use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust};
-use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest, Uri};
+use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest};
 
 use super::messages::{contacts, synthetic_invite, with_from};
 use super::numbers::holder;
@@ -28,7 +29,7 @@ use super::{Caller, IdentifiedCall, NamedDialogs, Router, Unroutable};
 use crate::diversion::{DIVERSION, HISTORY_INFO, Hop};
 use crate::environment::Environment;
 use crate::replaces::{self, DialogName};
-use crate::{USERS, caller_id, link};
+use crate::{USERS, caller_id, link, referral};
 
 /// The URI in an INVITE of which only the absence of other headers matters.
 const BLANK: &str = "sip:blank.invalid";
@@ -52,25 +53,27 @@ pub(super) struct Payer {
 }
 
 impl Payer {
-    /// Returns the peer of a leg as a payer, unless it may not place calls.
+    /// Returns the peer of a leg as a payer, unless it may not place calls. With `is_returned`, it only
+    /// asks for a call to its own server, for which it need not be a source of calls.
     fn of(
         env: &Environment,
         registrar: &Registrar,
         record: &CallRecord,
         leg: LegId,
+        is_returned: bool,
     ) -> Result<Self, Cause> {
         let trunk = record.trunk_of(leg).ok_or(denied("the call has changed"))?.clone();
         let user = record.user_of(leg).map(|user| format!("sip:{}", user.as_str()));
-        let account = user.unwrap_or_else(|| uri_of(record, leg).to_owned());
+        let uri = forwarding_party(record, leg).unwrap_or(uri_of(record, leg));
+        let account = user.unwrap_or_else(|| uri.to_owned());
         let tenant = match env.routing.trunk(&trunk) {
-            Some(known) => known.sends_calls().then(|| known.tenant.clone()),
+            Some(known) => (is_returned || known.sends_calls()).then(|| known.tenant.clone()),
             None => registrar.tenant_of(&account).filter(|_| trunk.as_str() == USERS),
         };
         let tenant = tenant.ok_or(denied("the party may not place calls"))?;
         let first = record.target(leg).map_or(record.admission.flow, |target| target.flow);
         let flow = record.dialog(leg).map_or(first, |dialog| dialog.flow);
         let flow = env.addresses.current(&env.listeners, flow);
-        let uri = uri_of(record, leg);
         let user = record.user_of(leg);
         let has_number = user.is_some() && holder(env, registrar, &tenant, uri) == user;
         let calling = if has_number { uri.to_owned() } else { account.clone() };
@@ -78,7 +81,7 @@ impl Payer {
             Some(target) => record.identifiers().call_id(target.party),
             None => record.admission.call_id.clone(),
         };
-        Ok(Self { call_id, caller: Caller { tenant, trunk }, account, calling, flow })
+        Ok(Self { call_id, caller: Caller::new(tenant, trunk), account, calling, flow })
     }
 }
 
@@ -106,12 +109,17 @@ impl Router<'_> {
         refer: &Message,
     ) -> Result<Dial, Cause> {
         self.present(record, leg);
-        let payer = Payer::of(self.env, self.registrar, record, leg)?;
+        let env = self.env;
+        let back =
+            record.trunk_of(leg).and_then(|trunk| referral::returns_to(&env.routing, trunk, refer));
+        let payer = Payer::of(env, self.registrar, record, leg, back.is_some())?;
         let (side, stays) =
             record.side_of(leg).zip(record.opposite(leg)).ok_or(denied("the call has changed"))?;
         let refer_to = refer.header(HeaderName::ReferTo).unwrap_or_default();
-        let mut uri = referred_uri(refer_to).ok_or(denied("Refer-To does not ask for a call"))?;
-        let refer = Some(Refer { cseq: refer.cseq().number, is_subscribed: is_subscribed(refer) });
+        let mut uri = referral::target(refer).ok_or(denied("Refer-To does not ask for a call"))?;
+        let claimed = referral::referrer(refer);
+        let is_subscribed = referral::is_subscribed(refer);
+        let refer = Some(Refer { cseq: refer.cseq().number, is_subscribed });
 
         let mut named = NamedDialogs::default();
         let value = replaces::replaces_in(refer_to);
@@ -155,9 +163,17 @@ impl Router<'_> {
         let is_attended = named.target.is_some() || !named.fields.is_empty();
         let hop = hop(record, leg, "deflection");
         let (from, is_private) = self.shown_party(now, record, stays);
-        let referrer = self.parties().diverting(now, &payer.caller, payer.flow, &hop.uri);
+        let mut referrer = self.referrer(now, &payer, &hop, claimed);
+        if let Some(trunk) = back {
+            let target = self.selector.target_at(trunk, &*env.names, uri, payer.flow.local);
+            named.target = Some(target.ok_or(denied("the transferor's trunk cannot be reached"))?);
+            named.number = Some(uri.to_owned());
+            // The value returns to its author, so it crosses no trust boundary.
+            let own = claimed.map(|(value, _)| value.to_owned()).or(referrer.take());
+            named.fields.extend(own.map(|value| format!("Referred-By: {value}")));
+        }
         let headers = [
-            referrer.filter(|_| !hop.is_private).map(|uri| ("Referred-By", format!("<{uri}>"))),
+            referrer.map(|value| ("Referred-By", value)),
             is_private.then(|| ("Privacy", "id".to_owned())),
             is_attended.then(|| ("Require", "replaces".to_owned())),
         ];
@@ -175,13 +191,35 @@ impl Router<'_> {
         // A carrier accepts a foreign caller ID on the strength of the Diversion. At a phone, it would
         // select the transferor's mailbox.
         let diversion = |target: &Target| -> HeaderEdits {
-            let is_wanted = !is_attended && target.trunk.as_str() != USERS;
+            let is_wanted = !is_attended && back.is_none() && target.trunk.as_str() != USERS;
             let added = is_wanted.then(|| format!("{DIVERSION}: {}", hop.value()));
             (added.into_iter().collect(), Vec::new())
         };
         let (mut dial, charge) = self.plan_for(now, record, &payer, order, &diversion)?;
         dial.transfer = Some(Box::new(Transfer { leg, refer, charge: Some(charge) }));
         Ok(Dial { side, ..dial })
+    }
+
+    /// Returns the Referred-By for the target of a transfer. That of the REFER is kept if its sender
+    /// may present it. Otherwise it names the party of `hop`.
+    fn referrer(
+        &self,
+        now: Millis,
+        payer: &Payer,
+        hop: &Hop,
+        claimed: Option<(&str, &str)>,
+    ) -> Option<String> {
+        let shown = |uri: &str| self.parties().diverting(now, &payer.caller, payer.flow, uri);
+        let kept = claimed.filter(|&(value, uri)| {
+            shown(uri).as_deref() == Some(uri)
+                && (self.env.routing.is_carrier(&payer.caller.trunk)
+                    || caller_id::number_in_name(value.as_bytes()).is_none())
+        });
+        let value = match kept {
+            Some((value, _)) => value.to_owned(),
+            None => format!("<{}>", shown(&hop.uri)?),
+        };
+        (!hop.is_private).then_some(value)
     }
 
     /// Like [`shown`], but screens a party that an application or an API request may have named.
@@ -227,7 +265,7 @@ impl Router<'_> {
         leg: LegId,
         redirect: &Message,
     ) -> Result<Dial, Cause> {
-        let payer = Payer::of(self.env, self.registrar, record, leg)?;
+        let payer = Payer::of(self.env, self.registrar, record, leg, false)?;
         let (forwarder, invite) =
             (record.target(leg).zip(Message::parse(record.invite.clone()).ok()))
                 .ok_or(denied("the call has changed"))?;
@@ -445,17 +483,11 @@ pub(super) fn is_forwarding(routing: &Routing, record: &CallRecord, leg: LegId) 
         && !is_originating
 }
 
-/// Returns the Request-URI that a Refer-To names, unless it asks for another method than INVITE.
-fn referred_uri(refer_to: &[u8]) -> Option<&str> {
-    let uri = Uri::parse(Address::parse(refer_to).ok()?.uri).ok()?;
-    let is_call = uri.param("method").is_none_or(|method| method == "INVITE");
-    is_call.then(|| as_request_uri(uri.raw))
-}
-
-/// Returns whether the sender of a REFER wants NOTIFYs (RFC 4488).
-fn is_subscribed(refer: &Message) -> bool {
-    let is_false = |value: &[u8]| value.trim_ascii().to_ascii_lowercase().starts_with(b"false");
-    !refer.header_named("Refer-Sub").is_some_and(is_false)
+/// Returns the URI with the forwarding number, if the peer of a leg has called with another's in From.
+fn forwarding_party(record: &CallRecord, leg: LegId) -> Option<&str> {
+    let presentation = &record.admission.presentation;
+    let has_forwarded = leg == LegId::Inbound && presentation.forwarded_caller.is_some();
+    presentation.diverted_by.as_deref().filter(|_| has_forwarded)
 }
 
 fn denied(text: &str) -> Cause {
@@ -469,5 +501,6 @@ fn hop(record: &CallRecord, leg: LegId, reason: &'static str) -> Hop {
     let presented = Address::parse(admission.caller_id.as_bytes()).ok().map(|address| address.uri);
     let presented = presented.filter(|uri| leg == LegId::Inbound && !caller_id::is_anonymous(uri));
     let is_private = leg == LegId::Inbound && admission.presentation.is_withheld;
-    Hop { uri: presented.unwrap_or(uri_of(record, leg)).to_owned(), reason, counter: 1, is_private }
+    let uri = forwarding_party(record, leg).or(presented).unwrap_or(uri_of(record, leg));
+    Hop { uri: uri.to_owned(), reason, counter: 1, is_private }
 }

@@ -141,7 +141,7 @@ impl Router<'_> {
         let offer = loopback::sdp(self.env.listeners.contact(flow, None).flow.local.ip());
         let request =
             synthetic_invite(flow, &from, &uri, headers, Some(&offer)).map_err(not_routed)?;
-        let caller = Caller { tenant: program.tenant.clone(), trunk: Target::USERS.into() };
+        let caller = Caller::new(program.tenant.clone(), Target::USERS.into());
         let named = NamedDialogs { trunk, ..NamedDialogs::default() };
         let call = IdentifiedCall { request, slot: id.slot, caller, named };
         let destinations = match to {

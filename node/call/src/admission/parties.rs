@@ -88,7 +88,7 @@ impl Parties<'_> {
         if !self.owns(tenant, &uri) {
             return Err(not_owned(tenant, &from.to_string()));
         }
-        let caller = Caller { tenant: tenant.clone(), trunk: USERS.into() };
+        let caller = Caller::new(tenant.clone(), USERS.into());
         self.screened(now, &caller, flow, &uri).ok_or_else(|| {
             CallError::CallerId(format!(
                 "tenant \"{tenant}\" may not present the caller ID {from}: add it to the tenant's `inbound.caller_ids`"
@@ -162,7 +162,7 @@ impl Parties<'_> {
             Some(_) => self.owns(tenant, uri),
             None => !self.is_foreign(tenant, uri),
         };
-        let caller = Caller { tenant: tenant.clone(), trunk: own.trunk.clone() };
+        let caller = Caller::new(tenant.clone(), own.trunk.clone());
         let screened = self.screened(now, &caller, record.admission.flow, uri);
         screened.filter(|_| is_plausible).map(|uri| format!("<{uri}>"))
     }
@@ -276,7 +276,7 @@ impl Parties<'_> {
     }
 
     /// Returns whether the number table gives the number in a URI to another tenant.
-    fn is_foreign(&self, tenant: &Name, uri: &str) -> bool {
+    pub(super) fn is_foreign(&self, tenant: &Name, uri: &str) -> bool {
         let env = self.env;
         let number = Routing::number(uri);
         let translated = env.routing.inbound_rules(USERS, tenant).translated_caller(&number);

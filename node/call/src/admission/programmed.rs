@@ -105,7 +105,7 @@ impl Router<'_> {
         };
         let payer = Payer {
             call_id: record.call.to_string(),
-            caller: Caller { tenant: tenant.clone(), trunk: USERS.into() },
+            caller: Caller::new(tenant.clone(), USERS.into()),
             account: parties.account(&identity.calling),
             calling: identity.calling.clone(),
             flow,

@@ -105,6 +105,7 @@ impl Router<'_> {
         admission.to = charge.to.clone();
         admission.demand = charge.demand.clone();
         admission.caller_id = from.from.clone()?;
+        admission.presentation.forwarded_caller = None;
         let redirected =
             self.as_payer(|router| router.contacts_of(now, &own, from, redirect, false));
         let mut targets = match redirected {
@@ -149,6 +150,7 @@ impl Router<'_> {
         else {
             return Redirected::Targets(targets);
         };
+        let caller = caller.as_in(record);
         let lookup = Lookup { record, from };
         let result = contacts(message).first().and_then(|contact| lookup.result(self, contact));
         match result.filter(|_| !is_over) {
@@ -376,8 +378,8 @@ impl Router<'_> {
             !matches!(found, Some(Redirected::Targets(targets)) if targets.is_empty())
         });
         let admission = &record.admission;
-        let caller = Caller { tenant: admission.tenant.clone(), trunk: admission.trunk.clone() };
-        let caller = self.caller_now(&caller.trunk, &caller.tenant).unwrap_or(caller);
+        let caller = Caller::new(admission.tenant.clone(), admission.trunk.clone());
+        let caller = self.caller_now(&caller.trunk, &caller.tenant).unwrap_or(caller).as_in(record);
         let mut numbers = self.screen(now, &caller, &message, &uri, Some(Rules::NONE));
         self.deliver(now, &caller, &mut numbers, &uri);
         let request = ReceivedRequest { flow, message };

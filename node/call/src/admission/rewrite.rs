@@ -68,9 +68,11 @@ impl Rewriter<'_> {
         let shown = target.from.clone().unwrap_or_else(|| from.clone());
         let dialed = target.to.clone().unwrap_or_else(|| to.clone());
         let mut draft = DraftInvite { invite, target, from: shown, to: dialed };
+        let presents_other =
+            self.is_on_behalf || record.admission.presentation.forwarded_caller.is_some();
         for (stage, rules) in stages {
             let before = number_in(&draft.from);
-            let keeps_caller = self.is_on_behalf && stage == RuleStage::Inbound;
+            let keeps_caller = presents_other && stage == RuleStage::Inbound;
             // An INVITE with Replaces has no route: it goes to a Contact rather than a number.
             draft.identities(
                 stage,
@@ -344,7 +346,7 @@ pub(super) fn rewritten(identity: &str, number: &str, host: Option<&str>) -> Opt
 }
 
 /// Replaces the URI of an identity. Returns `None` if the identity does not parse.
-fn with_uri(identity: &str, uri: &str, keeps_name: bool) -> Option<String> {
+pub(super) fn with_uri(identity: &str, uri: &str, keeps_name: bool) -> Option<String> {
     let address = Address::parse(identity.as_bytes()).ok()?;
     let display = std::str::from_utf8(address.display).ok()?;
     let (_, rest) = identity.trim_start().strip_prefix(display)?.split_once(address.uri)?;

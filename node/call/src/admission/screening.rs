@@ -7,7 +7,7 @@
 
 use holdline_leg::header_policy::is_named;
 use holdline_model::{CallRecord, Flow, LegId, Millis};
-use holdline_routing::Routing;
+use holdline_routing::{Routing, is_extension};
 use holdline_sip::message::{Address, HeaderName, Message};
 
 use super::Caller;
@@ -35,8 +35,10 @@ impl Departure<'_> {
     pub(super) fn substitute_from(&self, from: &str, presented: &Presented) -> Option<String> {
         let (leg, party) = presented.party(&self.payer.tenant)?;
         let shown = Address::parse(from.as_bytes()).map_or(from, |address| address.uri);
+        let forwarded = self.record.admission.presentation.forwarded_caller.as_deref();
         if Routing::number(shown).eq_ignore_ascii_case("anonymous")
             || self.presentable(self.payer, shown).as_deref() == Some(shown)
+            || (leg == LegId::Inbound && forwarded.is_some_and(|caller| !is_extension(caller)))
         {
             return None;
         }
@@ -68,11 +70,11 @@ impl Departure<'_> {
 
     /// Returns whether a customer that pays for an earlier part of the call may present a URI.
     fn is_earlier_payer(&self, uri: &str) -> bool {
-        let first = Caller { tenant: self.record.admission.tenant.clone(), trunk: USERS.into() };
+        let first = Caller::new(self.record.admission.tenant.clone(), USERS.into());
         let charges = self.record.charged().iter().map(|party| &party.charge);
         let later = charges
             .filter(|charge| !self.parties.env.routing.is_carrier(&charge.trunk))
-            .map(|charge| Caller { tenant: charge.tenant.clone(), trunk: charge.trunk.clone() });
+            .map(|charge| Caller::new(charge.tenant.clone(), charge.trunk.clone()));
         later.chain([first]).any(|payer| self.presentable(&payer, uri).as_deref() == Some(uri))
     }
 

@@ -43,6 +43,8 @@ pub(super) struct StirCall<'a> {
     trunk: &'a Name,
     /// Whether a number of `tenant` forwards another tenant's call.
     has_foreign_caller: bool,
+    /// The forwarding number, if a PBX forwards the call and presents its caller.
+    forwarded_by: Option<&'a str>,
     /// The default From.
     caller_id: &'a str,
     /// The calling number and the called URI, as routed.
@@ -78,14 +80,14 @@ impl Presented {
     /// Returns the party's leg and origin. A party whose tenant is unknown counts as one of `tenant`.
     pub(super) fn party(&self, tenant: &Name) -> Option<(LegId, Caller)> {
         let tenant = self.tenant.as_ref().unwrap_or(tenant).clone();
-        Some((self.leg?, Caller { tenant, trunk: self.trunk.clone()? }))
+        Some((self.leg?, Caller::new(tenant, self.trunk.clone()?)))
     }
 }
 
 impl<'a> StirCall<'a> {
     pub(super) fn of(id: CallId, admission: &'a Admission, invite: &'a Message) -> Self {
         let Admission { tenant, trunk, caller_id, demand, to, .. } = admission;
-        let caller = &demand.caller;
+        let caller = admission.presented_caller();
         Self {
             id,
             invite,
@@ -93,6 +95,7 @@ impl<'a> StirCall<'a> {
             trunk,
             // A redirected call has a presented party, whose tenant is known.
             has_foreign_caller: false,
+            forwarded_by: Some(demand.caller.as_str()).filter(|number| *number != caller),
             caller_id,
             caller,
             to,
@@ -156,8 +159,9 @@ impl StirEditor<'_> {
         admit: &mut Admit,
         invite: &Message,
     ) {
-        let Admit { tenant, trunk, caller_id, demand, to, targets, terms, .. } = admit;
-        let caller = &demand.caller;
+        let Admit { tenant, trunk, caller_id, demand, to, targets, terms, presentation, .. } =
+            admit;
+        let caller = presentation.forwarded_caller.as_deref().unwrap_or(demand.caller.as_str());
         let mut call = StirCall {
             id,
             invite,
@@ -166,6 +170,7 @@ impl StirEditor<'_> {
             has_foreign_caller: terms
                 .as_ref()
                 .is_some_and(|terms| terms.decision.has_foreign_caller),
+            forwarded_by: Some(demand.caller.as_str()).filter(|number| *number != caller),
             caller_id,
             caller,
             to,
@@ -371,6 +376,7 @@ impl StirEditor<'_> {
         let trunks = trunks.filter_map(|name| self.env.routing.trunk(name));
         // A tenant may have forwarded another's call, whose From proves nothing.
         let is_own = !call.has_foreign_caller
+            && call.forwarded_by.is_none()
             && trunks.clone().all(|trunk| trunk.tenant == *call.tenant)
             && self.presented.is_none_or(|party| party.tenant.as_ref() == Some(call.tenant));
         let best = if is_own && self.owns(call, orig) { Attestation::A } else { Attestation::B };
@@ -387,7 +393,8 @@ impl StirEditor<'_> {
         let is_diverted = !signed_for.iter().any(|signed| number::is_format_of(dest, signed));
         // The call must have been for us, or else a customer could replay a captured signature.
         let received = Routing::number(call.invite.request_uri().unwrap_or_default());
-        let arrived = self.presented.map_or(&received, |party| &party.called);
+        let called = self.presented.map(|party| party.called.as_str());
+        let arrived = call.forwarded_by.or(called).unwrap_or(received.as_str());
         let is_verified =
             self.verification.is_some_and(|verification| verification.failure.is_none());
         let is_ours = |signed: &&String| {

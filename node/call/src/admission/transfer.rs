@@ -38,9 +38,10 @@ pub(crate) fn named_dialogs(
     routing: &Routing,
     find: impl Fn(CallId) -> Option<CallRecord>,
 ) -> Option<NamedDialogs> {
+    let user = caller.user.as_ref().map(|user| format!("sip:{user}")).unwrap_or_default();
     let referenced = |name: &DialogName<'_>| {
         let record = find(name.call()?)?;
-        authorized(name, &record, caller, invite.from().uri, users, routing).then_some(record)
+        authorized(name, &record, caller, &user, users, routing).then_some(record)
     };
     let mut fields = Vec::new();
     if let Some(name) = field(invite, "Target-Dialog").and_then(DialogName::of_target_dialog)
@@ -59,25 +60,21 @@ pub(crate) fn named_dialogs(
     Some(NamedDialogs { target: Some(target), number: Some(number), ..NamedDialogs::default() })
 }
 
-/// Returns whether a caller with this From URI may use a reference to a dialog of `record`.
+/// Returns whether a caller may use a reference to a dialog of `record`. If it is a user, `account` is
+/// the URI with its name.
 pub(super) fn authorized(
     name: &DialogName<'_>,
     record: &CallRecord,
     caller: &Caller,
-    from: &str,
+    account: &str,
     users: &Registrar,
     routing: &Routing,
 ) -> bool {
     let Some(leg) = name.side_in(record).and_then(|side| record.end_leg(side)) else {
         return false;
     };
-    // A user may have called with one of its numbers, which no other user can present.
-    let presented = users.local_aor(&record.admission.from).filter(|_| leg == LegId::Inbound);
-    let is_same_user = || {
-        users
-            .local_aor(from)
-            .is_some_and(|aor| [record.user_of(leg), presented].contains(&Some(aor)))
-    };
+    let is_same_user =
+        || users.local_aor(account).is_some_and(|aor| record.user_of(leg) == Some(aor));
     let is_party = record.trunk_of(leg) == Some(&caller.trunk)
         && (caller.trunk.as_str() != USERS || is_same_user());
     // The dialog with a carrier is not the tenant's, although the call is.

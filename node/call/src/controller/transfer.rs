@@ -24,7 +24,7 @@ use holdline_model::{
     Phase, Referral, Side, Target, TransferKind,
 };
 use holdline_routing::ReferPolicy;
-use holdline_sip::message::{HeaderName, Method, ReceivedRequest, reason_phrase};
+use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest, reason_phrase};
 
 use super::bridge::Bridge;
 use super::liveness::Liveness;
@@ -32,7 +32,8 @@ use super::relay::{self, Relay};
 use super::scope::{CallEvent, NO_DIALOG, Referred, Scope, TOO_MANY};
 use super::{dialer, hangup, relocation};
 use crate::rejection::Rejection;
-use crate::{DropReason, Event, RejectReason, TransferOutcome, link, replaces};
+use crate::replaces::{self, DialogName};
+use crate::{DropReason, Event, RejectReason, TransferOutcome, link, referral};
 
 /// The lifetime of the subscription that we announce, in seconds. It covers the longest ringing.
 const SUBSCRIPTION_S: u32 = 600;
@@ -203,6 +204,7 @@ pub(super) fn on_refer(
             relay.reject(cx, from, &request, FORBIDDEN)
         }
         [_, ReferPolicy::Relay] => return Some(request),
+        _ if needs_switch(cx, from, &request.message) => carry_out(cx, relay, from, request),
         [_, ReferPolicy::Auto] if may_relay && !dialog.lacks_refer && !is_link => {
             return Some(request);
         }
@@ -211,6 +213,20 @@ pub(super) fn on_refer(
         _ => carry_out(cx, relay, from, request),
     }
     None
+}
+
+/// Returns whether the transferee could not reach the target of a REFER by itself: only the transferor's
+/// server knows it, or it is in another call and would not understand Replaces.
+fn needs_switch(cx: &Scope<'_>, from: LegId, refer: &Message) -> bool {
+    let lacks_refer = || {
+        let value = replaces::replaces_in(refer.header(HeaderName::ReferTo)?)?;
+        let name = DialogName::of_replaces(&value)?;
+        let other = cx.users.directory.call(name.call()?).ok()??;
+        let (_, dialog) = name.other_dialog(&other)?;
+        Some(dialog.lacks_refer)
+    };
+    referral::returns_to(&cx.env.routing, cx.view(from).trunk(), refer).is_some()
+        || lacks_refer() == Some(true)
 }
 
 /// Carries out a REFER that was relayed to `to`, if `status` shows that this peer does not take it.
@@ -222,7 +238,7 @@ pub(super) fn on_declined(
     sent_cseq: u32,
     status: u16,
 ) -> bool {
-    let is_declined = matches!(status, 403 | 405 | 501)
+    let is_declined = matches!(status, 403 | 405 | 420 | 501)
         && policy(cx, to) == ReferPolicy::Auto
         && cx.record.answer.is_some();
     let source = relay::source(cx, to, sent_cseq).filter(|_| is_declined);

@@ -1,7 +1,8 @@
 //! Identifies the sender of an out-of-dialog request, for every method (RFC 3261 section 22).
 //!
-//! Credentials decide first: those of a trunk whatever From says, and then those of the user in From.
-//! Only a request without them is identified by its source, or is challenged.
+//! Credentials decide first: those of a trunk, and then those of a user. Only a request without them is
+//! identified by its source, or is challenged. From must name the user, except in an INVITE: a PBX
+//! forwards a call with its caller there, which admission authorizes.
 //!
 //! Invariant: the challenge to an unknown source does not reveal whether a user or a trunk exists.
 
@@ -79,6 +80,7 @@ impl Authenticator<'_> {
         let scope = ChallengeScope { realm: "", slot, epoch, as_registrar };
         let source = source_of(self.env, request);
         let aor = self.claimed_user(message);
+        let is_invite = *message.method() == Method::Invite;
         let named = named_in(self.env, request);
         let mut checked = match &named {
             Some((credentials, trunk, secret)) => {
@@ -90,14 +92,21 @@ impl Authenticator<'_> {
         // the user in From count, because a PBX may send those of its own registration.
         let is_open =
             matches!(checked, Checked::Absent(_) | Checked::Invalid(Authentication::Wrong { .. }));
-        let is_named = |aor: &&Aor| {
-            Credentials::all_in(message).any(|credentials| {
-                credentials.realm == aor.domain()
-                    && (source.is_none() || credentials.user() == aor.user())
-            })
+        let is_of_user = |credentials: &Credentials| match &aor {
+            Some(aor) if credentials.realm == aor.domain() => {
+                source.is_none() || credentials.user() == aor.user()
+            }
+            Some(_) | None => {
+                is_invite
+                    && source.is_none()
+                    && self.registrar.algorithms(&credentials.realm).is_some()
+            }
         };
-        if let Some(aor) = aor.as_ref().filter(|_| is_open).filter(is_named) {
-            checked = self.check_user(now, scope, request, aor);
+        let of_user = Credentials::all_in(message).find(is_of_user);
+        let user_realm = of_user.as_ref().map(|credentials| credentials.realm.as_str());
+        if let Some(realm) = user_realm.filter(|_| is_open) {
+            checked =
+                self.check_user(now, ChallengeScope { realm, ..scope }, request, aor.as_ref());
         }
         // Guessing a trunk's login must have the same effect as guessing its password.
         let needs_digest = source.is_none_or(|trunk| trunk.policy.proof.by_digest.is_some());
@@ -125,7 +134,9 @@ impl Authenticator<'_> {
                 return Some(Identified { caller: caller_of(trunk), nonce: None });
             }
             (Checked::Invalid(Authentication::Wrong { .. }), _)
-                if aor.is_some() && !is_current && self.read_barrier.has_capacity() =>
+                if (aor.is_some() || user_realm.is_some())
+                    && !is_current
+                    && self.read_barrier.has_capacity() =>
             {
                 let request = Box::new(request.clone());
                 self.read_barrier.hold(self.out, AwaitingApply::Unverified { request, slot });
@@ -136,9 +147,13 @@ impl Authenticator<'_> {
         // A phone at the address of a trunk has no hashes for that trunk's realm.
         let is_user = || self.registrar.tenant_of(message.from().uri).is_some();
         let of_source = source.and_then(|trunk| trunk.policy.proof.by_digest.as_ref());
+        let is_unnamed_call = is_invite && aor.is_none();
+        let registered = is_unnamed_call.then(|| self.registered_realm(request)).flatten();
         let realm = (of_source.filter(|_| !is_user()).map(|secret| secret.realm.as_str()))
             .or(aor.as_ref().map(Aor::domain))
             .or(named.as_ref().map(|(credentials, ..)| credentials.realm.as_str()))
+            .or(user_realm)
+            .or(registered.as_deref())
             .or_else(|| any_source(routing, message).map(|secret| secret.realm.as_str()));
         match realm {
             Some(realm) => {
@@ -199,11 +214,21 @@ impl Authenticator<'_> {
         self.registrar.local_aor(if is_register { message.to().uri } else { message.from().uri })
     }
 
-    /// Returns whether From has a number of `user`, who may then use it in place of its name.
+    /// Returns the realm for a request whose From names none of our domains, if a user has registered
+    /// from its source. Several domains may share an address, so one that the request names comes first.
+    fn registered_realm(&self, request: &ReceivedRequest) -> Option<String> {
+        let ReceivedRequest { flow, message } = request;
+        let first = self.registrar.directory.domain_at(flow.peer.ip())?;
+        let mut uris = message.request_uri().into_iter().chain([message.to().uri]);
+        let named = uris.find_map(|uri| self.registrar.local_aor(uri));
+        Some(named.as_ref().map_or(first.as_str(), Aor::domain).to_owned())
+    }
+
+    /// Returns whether a user may send a request whose From does not have its name.
     fn may_present(&self, user: &UserRecord, request: &Message) -> bool {
         let holder = || holder(self.env, self.registrar, &user.tenant, request.from().uri);
-        matches!(request.method(), Method::Invite | Method::Message)
-            && holder().as_ref() == Some(&user.aor)
+        *request.method() == Method::Invite
+            || (*request.method() == Method::Message && holder().as_ref() == Some(&user.aor))
     }
 
     fn check_trunk(
@@ -258,15 +283,13 @@ impl Authenticator<'_> {
         now: Millis,
         scope: ChallengeScope<'_>,
         request: &ReceivedRequest,
-        aor: &Aor,
+        claimed: Option<&Aor>,
     ) -> Checked {
-        let scope = ChallengeScope { realm: aor.domain(), ..scope };
         match self.registrar.check(now, &scope, request, hash_request(request)) {
             Ok(CheckedRequest::Verified(user, nonce))
-                if user.aor == *aor || self.may_present(&user, &request.message) =>
+                if claimed == Some(&user.aor) || self.may_present(&user, &request.message) =>
             {
-                let caller = Caller { tenant: user.tenant, trunk: USERS.into() };
-                valid(request, caller, nonce)
+                valid(request, Caller::of_user(user.tenant.clone(), user.aor.clone()), nonce)
             }
             Ok(CheckedRequest::Verified(user, _)) => {
                 let other = RejectReason::OtherUser.with(ErrorResponse::Forbidden);
@@ -321,9 +344,8 @@ pub(super) fn claimed_caller(
     let is_verified = || registrar.verifies_source(now, flow.peer.ip(), message);
     match claimed_trunk(env, request).filter(|_| env.source(*flow).is_some() || is_verified()) {
         Some(trunk) => Some(caller_of(trunk)),
-        None => is_verified().then(|| Caller {
-            tenant: registrar.tenant_of(message.from().uri).unwrap_or_default(),
-            trunk: USERS.into(),
+        None => is_verified().then(|| {
+            Caller::new(registrar.tenant_of(message.from().uri).unwrap_or_default(), USERS.into())
         }),
     }
 }
@@ -374,7 +396,7 @@ fn any_source<'a>(routing: &'a Routing, request: &Message) -> Option<&'a PeerSec
 }
 
 fn caller_of(trunk: &Trunk) -> Caller {
-    Caller { tenant: trunk.tenant.clone(), trunk: trunk.name.clone() }
+    Caller::new(trunk.tenant.clone(), trunk.name.clone())
 }
 
 fn valid(request: &ReceivedRequest, caller: Caller, nonce: NonceUse) -> Checked {

@@ -769,10 +769,22 @@ impl CallEngine {
     fn route_verified(
         &mut self,
         now: Millis,
-        call: IdentifiedCall,
+        mut call: IdentifiedCall,
         verification: Option<Verification>,
         is_current: bool,
     ) {
+        if !self.router().authorize_from(now, &mut call) {
+            // The call that it forwards may have been committed a moment ago.
+            if !is_current && self.read_barrier.has_capacity() {
+                return self.read_barrier.hold(&mut self.out, AwaitingApply::Call(Box::new(call)));
+            }
+            // The From of a trunk is left to its screening.
+            if call.caller.user.is_some() {
+                let IdentifiedCall { request, caller, .. } = &call;
+                let other = RejectReason::OtherUser.with(ErrorResponse::Forbidden);
+                return self.out.reject_call(request, &caller.tenant, &caller.trunk, other);
+            }
+        }
         let busy = RejectReason::TooManyCalls
             .with(ErrorResponse::Unavailable(self.env.options.retry_after));
         let routed =

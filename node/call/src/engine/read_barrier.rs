@@ -1,5 +1,6 @@
 //! A read barrier for requests that this node is about to reject based on possibly stale state:
-//! calls to unknown or unregistered users, and invalid credentials.
+//! calls to unknown or unregistered users, invalid credentials, and forwards of a call that it has not
+//! seen.
 //!
 //! A REGISTER gets its 200 when the slot's owner has applied it, and a user is reported as created
 //! when a quorum has stored it. Other nodes may lag by milliseconds. Before such a node rejects a
@@ -38,7 +39,7 @@ impl Default for ReadBarrier {
 /// A request held at the read barrier.
 #[derive(Debug)]
 pub(crate) enum AwaitingApply {
-    /// A call to an unknown or unregistered user.
+    /// A call to an unknown or unregistered user, or with a From that is not its sender's.
     Call(Box<IdentifiedCall>),
     /// A request whose credentials failed verification.
     Unverified { request: Box<ReceivedRequest>, slot: SlotId },

@@ -135,8 +135,9 @@ impl TestedCall {
         }
         let id = CallId { slot: SlotId(0), nonce: 0 };
         let named = NamedDialogs::default();
-        let call =
-            IdentifiedCall { request, slot: id.slot, caller: Caller { tenant, trunk }, named };
+        let mut call =
+            IdentifiedCall { request, slot: id.slot, caller: Caller::new(tenant, trunk), named };
+        router.authorize_from(now, &mut call);
         let destinations = router.route(now, &call).map_err(Unroutable::cause)?;
         let admission = router.builder(now).admission(id, call.request, destinations);
         let (admit, _) = admission.map_err(Unroutable::cause)?;

@@ -352,6 +352,109 @@ fn a_caller_that_withheld_its_number_stays_anonymous_after_a_transfer() {
     assert!(!String::from_utf8_lossy(&carol.bytes).to_lowercase().contains("alice"));
 }
 
+/// The Referred-By of a server like Teams at Alice's address.
+const REFERRER: &str = "<sip:192.0.2.10:5060;x-m=8:orgid:1;x-t=2;x-tt=dG9rZW4%3D>";
+
+#[test]
+fn a_target_at_the_transferors_own_server_is_called_there_with_its_uri_and_referrer() {
+    let user = "sip:192.0.2.10:5060;transport=udp;x-m=8:orgid:3;x-t=2";
+    let number = "sip:+44555@192.0.2.10;user=phone";
+    let consulted = "?Replaces=x%3Bto-tag%3D1%3Bfrom-tag%3D2";
+    for (uri, headers) in [(user, ""), (number, ""), (user, consulted)] {
+        // Bob would take the REFER, but could not reach such a target.
+        let (mut world, _, ok) = connected(|trunks| own_pbx(&mut trunks[1], ReferPolicy::Auto));
+        let refer_to = format!("<{uri}{headers}>\r\nReferred-By: {REFERRER}");
+        world.receive(caller(), refer(&ok, 2, &refer_to));
+        let [_, sent, _] =
+            world.expect(["202 REFER > caller", "INVITE > caller", "NOTIFY > caller"]);
+        let invite = sent.message();
+        assert_eq!(invite.request_uri(), Some(uri));
+        assert_eq!(values(&invite, "Referred-By"), [REFERRER]);
+        let replaces = (!headers.is_empty()).then_some("x;to-tag=1;from-tag=2");
+        assert_eq!(values(&invite, "Replaces"), replaces.as_slice());
+        assert!(values(&invite, "Diversion").is_empty());
+    }
+}
+
+#[test]
+fn a_refer_leads_to_no_other_host_and_makes_no_carrier_dial_a_number() {
+    let (mut world, bob, ok) = connected(|trunks| trunks[0].policy.refer = ReferPolicy::Handle);
+    let elsewhere =
+        ["203.0.113.9", "198.51.100.2", "192.0.2.10:5070", "192.0.2.10;maddr=203.0.113.9"];
+    for (cseq, host) in (2..).zip(elsewhere) {
+        world.receive(caller(), refer(&ok, cseq, &format!("<sip:{host};x-m=3>")));
+        assert_eq!(world.summaries(), ["403 REFER > caller"], "{host}");
+    }
+    for (cseq, user, expected) in [(1, "+44555@", 403), (2, "x44555@", 403), (3, "", 202)] {
+        let fields =
+            format!("\r\nRefer-To: <sip:{user}198.51.100.1>\r\nReferred-By: <sip:h;x-m=1>\r\n");
+        world.receive(
+            target(0),
+            request_from_callee("REFER", cseq, &bob).replacen("\r\n", &fields, 1),
+        );
+        assert_eq!(world.summaries()[0], format!("{expected} REFER > target0"), "{user}");
+    }
+}
+
+#[test]
+fn a_number_at_a_pbxs_own_host_is_routed_with_the_referrer_that_it_may_present() {
+    let own = "\"Desk\" <sip:+4930100@pbx.example;x=1>";
+    for (referrer, expected) in
+        [(own, own), ("<sip:+1900555@pbx.example>", "<sip:alice@192.0.2.1>")]
+    {
+        let (mut world, _, ok) = connected(|_| {});
+        world.engine.set_routing(routing_with(|trunks| {
+            trunks[0].policy.inbound.caller_ids = Some(NumberSet::from_iter(["+4930*"]));
+        }));
+        let refer_to = format!("<sip:+44555@192.0.2.10>\r\nReferred-By: {referrer}");
+        world.receive(caller(), refer(&ok, 2, &refer_to));
+        let carol = world.expect_sent("INVITE > target1").message();
+        assert_eq!(values(&carol, "Referred-By"), [expected]);
+    }
+}
+
+#[test]
+fn transfers_are_advertised_whatever_the_other_peer_supports_unless_a_trunk_rejects_them() {
+    for (policy, transfers) in [(ReferPolicy::Auto, true), (ReferPolicy::Reject, false)] {
+        let mut world = World::new();
+        world.engine.set_routing(routing_with(|trunks| trunks[1].policy.refer = policy));
+        let invite = world.inviting();
+        let answer = String::from_utf8(response(&invite, 200, SDP).into()).unwrap();
+        world.receive(target(0), answer.replace("X-Callee: kept", "Allow: INVITE, BYE"));
+        let ok = world.expect_sent("200 INVITE > caller").message();
+        for message in [&invite, &ok] {
+            assert_eq!(values(message, "Allow")[0].contains("REFER, NOTIFY"), transfers);
+            assert_eq!(message.supported().contains(&"replaces"), transfers);
+        }
+        assert!(!values(&ok, "Allow")[0].contains("UPDATE"), "only the callee could answer it");
+    }
+}
+
+#[test]
+fn an_attended_transfer_is_not_relayed_if_its_target_takes_no_part_in_transfers() {
+    for (allow, expected) in
+        [("INVITE, REFER", "REFER > target0"), ("INVITE", "202 REFER > caller")]
+    {
+        let mut world = super::registrar_world::World::new();
+        let world: &mut World = &mut world;
+        world.engine.set_routing(routing_with(|trunks| own_pbx(&mut trunks[1], ReferPolicy::Auto)));
+        let (_, first) = world.up();
+        world.receive(caller(), invite_to("2", "+44555", SDP));
+        let carol = world.expect_sent("INVITE > target1").message();
+        let answer = String::from_utf8(response(&carol, 200, SDP).into()).unwrap();
+        world.receive(target(1), answer.replace("X-Callee: kept", &format!("Allow: {allow}")));
+        let second = world.expect_sent("200 INVITE > caller").message();
+        world.receive(caller(), request_from_caller("ACK", 1, &second, ""));
+        let tag = second.to().tag.unwrap();
+        let name = format!("call2%40192.0.2.10%3Bto-tag%3D{tag}%3Bfrom-tag%3Dfrom2");
+        world.receive(
+            caller(),
+            refer(&first, 2, &format!("<sip:+44555@192.0.2.1?Replaces={name}>")),
+        );
+        world.expect_sent(expected);
+    }
+}
+
 /// An attended transfer in which every peer responds by itself.
 struct Attended {
     world: World,

@@ -37,6 +37,7 @@ mod names;
 mod numbers;
 mod orders;
 mod outage;
+mod pbx_forwarding;
 mod portability;
 mod post_dial_delay;
 mod preserved;

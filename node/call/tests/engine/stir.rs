@@ -378,6 +378,39 @@ fn a_customer_gets_a_div_only_for_its_own_number() {
     }
 }
 
+/// Returns a world that signs, in which the PBX presents only its own numbers.
+fn screened_pbx(trust: Trust) -> World {
+    let (world, _) = signing(|trunks| {
+        trunks[0].policy.trust = trust;
+        trunks[0].policy.inbound.caller_ids = super::rules::numbers("owned");
+    });
+    world
+}
+
+#[test]
+fn a_signed_call_that_a_pbx_forwards_keeps_its_signature_and_gets_a_div() {
+    let mut world = screened_pbx(Trust::Untrusted);
+    let theirs = identity(|_, claims| {
+        claims["orig"]["tn"] = json!("13125550000");
+        claims["dest"]["tn"] = json!([ORIG]);
+    });
+    world.receive(target(1), call("1", "+13125550000", &format!("+{ORIG}"), &theirs));
+    world.expect_sent("INVITE > caller");
+    let invite = forwarded(&mut world, call("2", "+13125550000", "+12025550155", ""));
+    let [base, div] = &claims(&invite)[..] else { panic!("{invite:?}") };
+    assert_eq!(base["origid"], "o1");
+    assert_eq!(div["div"]["tn"], ORIG);
+}
+
+#[test]
+fn a_call_that_a_pbx_claims_to_forward_never_gets_attestation_a() {
+    for trust in [Trust::Untrusted, Trust::Trusted] {
+        let own = format!("P-Asserted-Identity: <tel:+{ORIG}>\r\n");
+        let invite = call("1", "+13125550000", "+12025550155", &own);
+        assert_eq!(claims(&forwarded(&mut screened_pbx(trust), invite))[0]["attest"], "B");
+    }
+}
+
 #[test]
 fn a_customer_cannot_avoid_our_signature_but_a_carriers_passes_unchanged() {
     type Change = fn(&mut Vec<Trunk>);

@@ -21,7 +21,7 @@ pub struct CallTerms {
     pub rejection: Option<Cause>,
     /// The settings of the inbound trunk and of the targets' trunks, without duplicates.
     pub trunks: Vec<TrunkTerms>,
-    /// The user who placed the call, if From has one of the user's numbers instead of its name.
+    /// The user who placed the call, if From does not have the user's name.
     pub calling_user: Option<Aor>,
 }
 

@@ -1,0 +1,372 @@
+//! Calls that a PBX forwards by an INVITE of its own, with the original caller in From (RFC 5806
+//! section 4).
+//!
+//! Such a call is screened, routed, limited and billed as a call from the *forwarding number*, which is
+//! one of the sender's. It presents the original caller on either of two grounds:
+//!
+//! - The sender is the callee of an active call from that caller. The number, its privacy and its
+//!   signature are then taken from that call.
+//! - The INVITE names the forwarding number. Anyone can write that, so it is not enough for a number of
+//!   another tenant, for one of our users, for an emergency call, or if the rules verify forwarding.
+//!
+//! Invariant: the caller of a [`Forwarding`] may be presented anywhere, unless it is an extension or a
+//! name.
+
+use std::net::IpAddr;
+
+use holdline_leg::header_policy::{TrustBoundary, is_withheld, may_disclose};
+use holdline_model::{Aor, CallRecord, LegId, Millis, StirResult};
+use holdline_routing::{
+    CallOrigin, Routing, RuleStage, Rules, Trust, is_extension, is_number, with_number,
+    with_user_phone,
+};
+use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest, Uri};
+
+use super::messages::with_fields;
+use super::numbers::holder;
+use super::parties::Parties;
+use super::rewrite::{asserted_numbers, with_uri};
+use super::transfer::uri_of;
+use super::{Caller, IdentifiedCall, Router, is_emergency};
+use crate::diversion::{self, DIVERSION, Hop};
+use crate::stir::number::{digits, in_identity, is_format_of};
+use crate::{USERS, caller_id};
+
+const ANONYMOUS: &str = "anonymous";
+const IDENTITY: &str = "Identity";
+
+/// The most signatures that are taken from the original call: its own, and those of earlier diversions.
+const MAX_IDENTITIES: usize = 6;
+
+/// The most trunks of the sender's tenant at which the original call is looked for.
+const MAX_TRUNKS: usize = 16;
+
+/// What is presented for a call whose From is not its sender's. Numbers are as after the inbound rules.
+#[derive(Clone, Debug)]
+pub(crate) struct Forwarding {
+    /// The calling number that is presented.
+    pub(super) caller: String,
+    /// The forwarding number.
+    pub(super) number: String,
+    /// The diversion by that number.
+    hop: Option<Hop>,
+    /// The Identity values of the original call.
+    identities: Vec<String>,
+}
+
+impl Forwarding {
+    fn new(caller: String, hop: Hop) -> Self {
+        Self { caller, number: Routing::number(&hop.uri), hop: Some(hop), identities: Vec::new() }
+    }
+
+    /// Returns the forwarding with which a call was admitted, for its redirects.
+    pub(super) fn of(record: &CallRecord) -> Option<Self> {
+        let caller = record.admission.presentation.forwarded_caller.as_deref()?.to_owned();
+        let invite = Message::parse(record.invite.clone()).ok()?;
+        Some(Self {
+            caller,
+            number: record.admission.demand.caller.clone(),
+            hop: diversion::claimed(&invite).into_iter().next(),
+            identities: identities_of(&invite),
+        })
+    }
+
+    /// Notes that the call leaves the tenant, where an extension means nothing.
+    pub(super) fn leave_tenant(&mut self) {
+        if is_extension(&self.caller) && !is_anonymous(&self.caller) {
+            self.caller.clone_from(&self.number);
+        }
+    }
+
+    /// Adds the diversion and the signatures to an INVITE that has been filtered for targets of this
+    /// trust, unless it has them. Returns `None` if the result does not parse.
+    pub(super) fn added_to(&self, invite: Message, to: Trust) -> Option<Message> {
+        let last = diversion::diverted_by(None, &invite);
+        let is_named = last.is_some_and(|uri| Routing::number(&uri) == self.number);
+        let is_unsigned = invite.header(HeaderName::Identity).is_none();
+        let hop = self.hop.iter().filter(|_| !is_named).map(|hop| (DIVERSION, hop.value()));
+        let identities = self.identities.iter().filter(|_| is_unsigned);
+        let between = TrustBoundary { from: Trust::Trusted, to, is_withheld: is_withheld(&invite) };
+        let fields: Vec<(&str, String)> = hop
+            .chain(identities.map(|value| (IDENTITY, value.clone())))
+            .filter(|(name, value)| may_disclose(name, value, between))
+            .collect();
+        if fields.is_empty() { Some(invite) } else { with_fields(&invite, &fields) }
+    }
+
+    /// Returns the From that presents the caller, given the one that `invite` would have by itself.
+    /// `rules` are the sender's, and have yet to be applied to it.
+    pub(super) fn presented(
+        &self,
+        identity: &str,
+        invite: &Message,
+        rules: &Rules,
+        ours: IpAddr,
+    ) -> String {
+        let received = Routing::number(invite.from().uri);
+        let is_hidden = in_identity(identity) != received || is_anonymous(&self.caller);
+        let Some(address) = Address::parse(identity.as_bytes()).ok().filter(|_| !is_hidden) else {
+            return caller_id::ANONYMOUS.to_owned();
+        };
+        if is_anonymous(&received) {
+            let uri = format!("sip:{}@0.0.0.0", self.caller);
+            return format!("<{}>", caller_id::at_ours(ours, &uri));
+        }
+        let uri = match rules.translated_caller(&received) == self.caller.as_str() {
+            true => address.uri.to_owned(),
+            false => with_number(address.uri, &self.caller),
+        };
+        let is_misleading =
+            caller_id::has_unscreened_name(identity, |named| is_same(named, &self.caller));
+        with_uri(identity, &uri, !is_misleading).unwrap_or_else(|| format!("<{uri}>"))
+    }
+}
+
+impl Router<'_> {
+    /// Records in a new call's caller whether it forwards a call. Returns `false` if From is not the
+    /// sender's and nothing in this node's state justifies it.
+    pub(crate) fn authorize_from(&mut self, now: Millis, call: &mut IdentifiedCall) -> bool {
+        let IdentifiedCall { caller, request, .. } = &*call;
+        let from = request.message.from().uri;
+        let rules = self.env.routing.inbound_rules(&caller.trunk, &caller.tenant);
+        let origin = caller.origin(now, self.env, "", None);
+        let sender = Sender { parties: self.parties(), now, caller, request, rules, origin };
+        let received = Routing::number(from);
+        let is_user = || self.registrar.tenant_of(from).is_some();
+        let is_unnamed = is_anonymous(&received) && !is_user();
+        if !sender.is_customer() || (!is_unnamed && sender.owns_from()) {
+            return true;
+        }
+        let forwarding = sender.forwarding(is_unnamed);
+        // Screening decides where a trunk may present an extension.
+        let is_justified = forwarding.is_some()
+            || is_unnamed
+            || (caller.user.is_none() && is_extension(&received) && !is_user());
+        if let Some(Forwarding { caller, number, .. }) = &forwarding {
+            self.steps.record(|| format!("{number} forwards a call from {caller}"));
+        }
+        call.caller.forwarding = forwarding.map(Box::new);
+        is_justified
+    }
+}
+
+/// The sender of a new call, and its INVITE.
+#[derive(Debug)]
+struct Sender<'a> {
+    parties: Parties<'a>,
+    now: Millis,
+    caller: &'a Caller,
+    request: &'a ReceivedRequest,
+    /// Its inbound rules.
+    rules: &'a Rules,
+    origin: CallOrigin<'a>,
+}
+
+impl Sender<'_> {
+    /// Returns whether the sender is a customer's trunk, or a user who has authenticated.
+    fn is_customer(&self) -> bool {
+        let trunk = &self.caller.trunk;
+        match trunk.as_str() {
+            USERS => self.caller.user.is_some(),
+            _ => !self.parties.env.routing.is_carrier(trunk),
+        }
+    }
+
+    /// Returns whether From has a trunk's allowed caller ID, or a user's name or number.
+    fn owns_from(&self) -> bool {
+        let from = self.request.message.from().uri;
+        let Some(user) = &self.caller.user else { return self.is_allowed(&Routing::number(from)) };
+        let Parties { env, registrar } = self.parties;
+        // A PBX puts its own address into From, unless it is given a domain for it.
+        let has_name = |uri: Uri<'_>| uri.host_ip().is_some() && uri.user == Some(user.user());
+        registrar.local_aor(from).as_ref() == Some(user)
+            || (is_extension(user.user()) && Uri::parse(from).is_ok_and(has_name))
+            || holder(env, registrar, &self.caller.tenant, from).as_ref() == Some(user)
+    }
+
+    fn is_allowed(&self, received: &str) -> bool {
+        caller_id::is_allowed(self.rules, RuleStage::Inbound, &self.origin, received)
+    }
+
+    /// Returns what is presented for a From that is anonymous, or else is not the sender's.
+    fn forwarding(&self, is_unnamed: bool) -> Option<Forwarding> {
+        let Parties { env, registrar } = self.parties;
+        let invite = &self.request.message;
+        let from = invite.from().uri;
+        // The headers of a trusted trunk are relayed as they are.
+        if is_unnamed && env.routing.is_network(&self.caller.trunk) {
+            return None;
+        }
+        let caller = self.rules.translated_caller(&Routing::number(from)).into_owned();
+        let is_emergency = is_emergency(env, self.now, self.caller, invite);
+        let diverted = diversion::claimed(invite).into_iter().find_map(|hop| self.if_own(hop));
+        if !is_unnamed
+            && let Some(verified) = self.verified(&caller, diverted.as_ref(), is_emergency)
+        {
+            return Some(verified);
+        }
+        let asserted = || {
+            let mut numbers = asserted_numbers(invite).into_iter();
+            numbers.find_map(|number| self.if_own(self.hop(&number)))
+        };
+        if is_emergency {
+            return self.callback(diverted.or_else(asserted));
+        }
+        if is_unnamed {
+            return diverted.map(|hop| Forwarding::new(ANONYMOUS.to_owned(), hop));
+        }
+        if registrar.tenant_of(from).is_some() {
+            return None;
+        }
+        if is_extension(&caller) {
+            return diverted.map(|hop| Forwarding::new(caller, hop));
+        }
+        let uri = format!("tel:{caller}");
+        if self.rules.verifies_forwarding
+            || !is_number(&uri)
+            || self.parties.is_foreign(&self.caller.tenant, &uri)
+        {
+            return None;
+        }
+        // An asserted identity does not state that the call is forwarded, so it only averts a rejection.
+        let hop =
+            diverted.or_else(|| asserted().filter(|_| self.rules.default_caller_id.is_none()));
+        hop.map(|hop| Forwarding::new(caller, hop))
+    }
+
+    /// Returns a diversion with its number as after the inbound rules, if that number is the sender's.
+    fn if_own(&self, hop: Hop) -> Option<Hop> {
+        let env = self.parties.env;
+        let received = is_number(&hop.uri).then(|| Routing::number(&hop.uri))?;
+        let number = self.rules.translated_caller(&received);
+        let is_own = match &self.caller.user {
+            Some(user) => {
+                let tenant = &self.caller.tenant;
+                env.routing.user_with_number(tenant, &hop.uri, &env.numbers).as_ref() == Some(user)
+                    || (received == user.user() && self.origin.owns(&number))
+            }
+            None => self.rules.caller_ids.is_some() || self.origin.owns(&number),
+        };
+        let is_own = is_own && !is_extension(&number) && self.is_allowed(&received);
+        is_own.then(|| Hop { uri: self.hop(&number).uri, ..hop })
+    }
+
+    /// Returns a diversion by this number, for an INVITE that states none.
+    fn hop(&self, number: &str) -> Hop {
+        let uri = self.parties.at_ours(self.request.flow, number);
+        let uri = with_user_phone(&uri).unwrap_or(uri);
+        Hop { uri, reason: "unknown", counter: 1, is_private: is_withheld(&self.request.message) }
+    }
+
+    /// Returns the caller ID of a sender that names none of its numbers, if it has one.
+    fn default_number(&self) -> Option<String> {
+        let name = self.caller.user.as_ref().map(Aor::user);
+        let own = name.filter(|name| is_extension(name) || self.origin.owns(name));
+        self.rules.default_caller_id.as_deref().or(own).map(str::to_owned)
+    }
+
+    /// Presents an emergency call with a number at which its sender can be called back. A user's call
+    /// is never rejected for the lack of one, and screening does not reject a trunk's.
+    fn callback(&self, own: Option<Hop>) -> Option<Forwarding> {
+        let number = match own {
+            Some(hop) => Routing::number(&hop.uri),
+            None => {
+                let user = self.caller.user.as_ref()?;
+                self.default_number().unwrap_or_else(|| user.user().to_owned())
+            }
+        };
+        Some(Forwarding { caller: number.clone(), number, hop: None, identities: Vec::new() })
+    }
+
+    /// Returns the forwarding of an active call from `caller` to the sender, if there is one. A tenant
+    /// may receive a call on one trunk and forward it on another.
+    fn verified(
+        &self,
+        caller: &str,
+        diverted: Option<&Hop>,
+        is_emergency: bool,
+    ) -> Option<Forwarding> {
+        let Parties { env, registrar } = self.parties;
+        let Caller { tenant, trunk, user, .. } = self.caller;
+        let others =
+            env.routing.trunks().iter().filter(|other| {
+                user.is_none() && other.name != *trunk && other.is_customer_of(tenant)
+            });
+        let own = user.as_ref().map_or(trunk.as_str(), Aor::as_str);
+        let parties = [own].into_iter().chain(others.map(|other| other.name.as_str()));
+        parties.take(MAX_TRUNKS).find_map(|party| {
+            let calls = registrar.directory.calls_to(party, caller);
+            let mut calls = calls.iter().filter(|record| self.is_from(record, caller));
+            calls.find_map(|record| self.continued(record, party, diverted, is_emergency))
+        })
+    }
+
+    /// Returns whether a call's caller has this number, is still in the call, and may be presented.
+    fn is_from(&self, record: &CallRecord, caller: &str) -> bool {
+        let admission = &record.admission;
+        let presented = admission.presented_caller();
+        let is_presentable = || {
+            let party = Caller::new(admission.calling_tenant().clone(), admission.trunk.clone());
+            self.parties.presentable(self.now, &party, admission.flow, &admission.from).is_some()
+        };
+        // A user is not shown a withheld number, and must not find it by guessing.
+        let is_hidden = admission.presentation.is_withheld && self.caller.user.is_some();
+        let is_forwarded = admission.presentation.forwarded_caller.is_some();
+        is_same(caller, presented)
+            && !is_hidden
+            && record.leg(LegId::Inbound).is_some_and(|leg| !leg.is_leaving())
+            && (is_forwarded || is_extension(presented) || is_presentable())
+    }
+
+    /// Returns the forwarding of a call, unless `party` has left it or has no number to forward it by.
+    fn continued(
+        &self,
+        record: &CallRecord,
+        party: &str,
+        diverted: Option<&Hop>,
+        is_emergency: bool,
+    ) -> Option<Forwarding> {
+        let legs = record.deliveries().filter(|(leg, to)| *to == party && !leg.is_leaving());
+        let reached: Vec<String> =
+            legs.map(|(leg, _)| Routing::number(uri_of(record, leg.id))).collect();
+        if reached.is_empty() {
+            return None;
+        }
+        let is_own = |number: &String| {
+            self.origin.owns(number)
+                || self.rules.caller_ids.as_ref().is_some_and(|listed| listed.contains(number))
+        };
+        let number = reached.into_iter().find(is_own).or_else(|| self.default_number());
+        let hop = diverted.cloned().or_else(|| number.map(|number| self.hop(&number)))?;
+        let admission = &record.admission;
+        if admission.presentation.is_withheld
+            && !is_withheld(&self.request.message)
+            && !is_emergency
+        {
+            return Some(Forwarding::new(ANONYMOUS.to_owned(), hop));
+        }
+        let verification = record.terms().and_then(|terms| terms.decision.verification.as_deref());
+        let is_sound = verification.is_none_or(|verified| verified.result != StirResult::Failed);
+        // The INVITE is stored only until the call is answered.
+        let invite = Message::parse(record.invite.clone()).ok().filter(|_| is_sound);
+        let identities = invite.as_ref().map(identities_of).unwrap_or_default();
+        Some(Forwarding {
+            identities,
+            ..Forwarding::new(admission.presented_caller().to_owned(), hop)
+        })
+    }
+}
+
+fn is_anonymous(number: &str) -> bool {
+    number.eq_ignore_ascii_case(ANONYMOUS)
+}
+
+/// Returns whether a PBX has written the calling number `known` in any format.
+fn is_same(written: &str, known: &str) -> bool {
+    written == known || digits(known).is_some_and(|known| is_format_of(written, known))
+}
+
+fn identities_of(invite: &Message) -> Vec<String> {
+    let values = invite.header_values(HeaderName::Identity).take(MAX_IDENTITIES);
+    values.map(|value| String::from_utf8_lossy(value).into_owned()).collect()
+}

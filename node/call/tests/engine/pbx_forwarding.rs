@@ -1,0 +1,317 @@
+//! Calls that a PBX forwards by a new INVITE with the original caller in From. One PBX registers as
+//! `alice`, and another is the trunk `office`.
+
+use std::sync::Arc;
+
+use holdline_model::CallRecord;
+use holdline_routing::{
+    Barring, Conditions, RedirectPolicy, Route, Routing, Rules, TrunkPolicy, Trust,
+};
+use holdline_sip::message::{Address, Message, Method};
+
+use super::driver::{self, values};
+use super::redirects::moved;
+use super::registrar_world::*;
+
+const OFFICE: &str = "198.51.100.9:5060";
+/// The address of each PBX, and one of its numbers.
+const PBXS: [(&str, &str); 2] = [(PHONE, "+4969555103"), (OFFICE, "+4969555200")];
+const CALLER: &str = "+33155550199";
+const MOBILE: &str = "+491515550245";
+/// A number of the tenant `beta`.
+const NEIGHBOR: &str = "+4940555100";
+
+/// `change` gets the policy of the office, and the inbound rules of the users.
+fn world_with(change: impl FnOnce(&mut TrunkPolicy, &mut Rules)) -> World {
+    let mut carrier = driver::trunk("carrier", addr(CARRIER));
+    carrier.tenant = "default".into();
+    carrier.policy.redirect = RedirectPolicy::Follow;
+    let mut office = driver::trunk("office", addr(OFFICE));
+    office.policy.trust = Trust::Untrusted;
+    office.policy.inbound.caller_ids = Some([Rules::OWNED].into_iter().collect());
+    let mut users = Rules::default();
+    change(&mut office.policy, &mut users);
+    let premium = Barring {
+        name: "premium".into(),
+        callees: Some(["+49900*"].into_iter().collect()),
+        when: Conditions {
+            callers: Some(["+4969*"].into_iter().collect()),
+            ..Conditions::default()
+        },
+        status: 603,
+        ..Barring::default()
+    };
+    let route = Route { trunks: vec!["carrier".into()], ..Route::default() };
+    let routing = Routing::new(vec![carrier, office], vec![route]).unwrap();
+    let routing = routing.with_barrings(vec![premium]).with_user_rules([("acme".into(), users)]);
+    let mut world = World::new();
+    world.engine.set_routing(Arc::new(routing));
+    world.state.put_numbers(&format!(
+        "+49695551XX,acme,pbx:alice@example.com\n+4969555200,acme,trunk:office\n{NEIGHBOR},beta,trunk:x"
+    ));
+    Device::new().sign_in(&mut world);
+    world
+}
+
+fn world() -> World {
+    world_with(|_, _| {})
+}
+
+fn verifying() -> World {
+    world_with(|office, users| {
+        office.inbound.verifies_forwarding = true;
+        users.verifies_forwarding = true;
+    })
+}
+
+fn is_invite(message: &Message) -> bool {
+    message.is_request() && *message.method() == Method::Invite
+}
+
+/// Returns the INVITE among the messages of the switch, or else the last of them.
+fn outcome(sent: &[Message]) -> Message {
+    sent.iter().find(|message| is_invite(message)).or(sent.last()).unwrap().clone()
+}
+
+fn from_trunk(id: &str, from: &str, to: &str, fields: &str) -> String {
+    let invite = from_carrier("INVITE", to, id).replace("<sip:1@c>", from);
+    invite.replace("Contact:", &format!("{fields}Contact:"))
+}
+
+/// Lets the carrier call a number, and returns the INVITE to the PBX.
+fn deliver(world: &mut World, caller: &str, number: &str, fields: &str) -> Message {
+    let invite = from_trunk("in", &format!("<sip:{caller}@c>"), number, fields);
+    let invite = outcome(&world.receive_from(CARRIER, &invite));
+    assert!(is_invite(&invite), "{invite:?}");
+    invite
+}
+
+/// Lets a PBX call. Nothing in its INVITE names one of our domains.
+fn call_with(world: &mut World, pbx: &str, from: &str, to: &str, fields: &str) -> Message {
+    if pbx == OFFICE {
+        return outcome(&world.receive_from(OFFICE, &from_trunk("out", from, to, fields)));
+    }
+    let fields = format!("{fields}Contact: <sip:asterisk@{PHONE}>\r\n");
+    let mut device = Device { call_id: "out", ..Device::with(&fields) };
+    let invite = |device: &mut Device| {
+        device.invite(&format!("sip:{to}@{OURS}")).replace("<sip:alice@example.com>", from)
+    };
+    let challenge = world.answer(&invite(&mut device));
+    assert_eq!(device.challenged(&challenge).realm, DOMAIN);
+    outcome(&world.receive(&invite(&mut device)))
+}
+
+fn call(world: &mut World, pbx: &str, caller: &str, to: &str, fields: &str) -> Message {
+    call_with(world, pbx, &format!("<sip:{caller}@10.0.0.5>"), to, fields)
+}
+
+/// Returns the numbers in From and Diversion of an INVITE, or the status of a response.
+fn shown(message: &Message) -> String {
+    let number = |value: &String| Routing::number(Address::parse(value.as_bytes()).unwrap().uri);
+    let identities = [values(message, "From"), values(message, "Diversion")].concat();
+    let numbers: Vec<String> = identities.iter().map(number).collect();
+    message.status().map_or(numbers.join(" by "), |status| status.to_string())
+}
+
+fn diversion(number: &str) -> String {
+    format!("Diversion: <sip:{number}@10.0.0.5>;reason=no-answer\r\n")
+}
+
+fn record(world: &World) -> &CallRecord {
+    world.state.calls.values().find(|record| record.admission.call_id == "out").unwrap()
+}
+
+#[test]
+fn a_delivered_call_is_forwarded_without_any_header_as_a_call_of_the_pbx() {
+    for (pbx, own) in PBXS {
+        for written in [CALLER, "0033155550199", "0155550199"] {
+            let mut world = verifying();
+            deliver(&mut world, CALLER, own, "");
+            let sent = call(&mut world, pbx, written, MOBILE, "");
+            assert_eq!(shown(&sent), format!("{CALLER} by {own}"), "{pbx} {written}");
+            let record = record(&world);
+            assert_eq!(record.admission.tenant.as_str(), "acme");
+            assert_eq!(record.admission.demand.caller, own);
+            assert!(record.admission.presentation.diverted_by.as_ref().unwrap().contains(own));
+            assert_eq!(record.caller_uri() == "sip:alice@example.com", pbx == PHONE);
+        }
+    }
+}
+
+#[test]
+fn a_call_proves_nothing_for_another_caller_or_after_its_end() {
+    for (pbx, own) in PBXS {
+        let mut world = world();
+        deliver(&mut world, CALLER, own, "");
+        assert_eq!(shown(&call(&mut world, pbx, "+12025550199", MOBILE, "")), "403", "{pbx}");
+
+        let mut world = self::world();
+        let invite = deliver(&mut world, CALLER, own, "");
+        world.deliver(pbx, driver::response(&invite, 486, ""));
+        assert_eq!(shown(&call(&mut world, pbx, CALLER, MOBILE, "")), "403", "{pbx}");
+    }
+}
+
+#[test]
+fn a_call_to_one_pbx_proves_nothing_for_another() {
+    for [(_, number), (other, _)] in [PBXS, [PBXS[1], PBXS[0]]] {
+        let mut world = world();
+        deliver(&mut world, CALLER, number, "");
+        assert_eq!(shown(&call(&mut world, other, CALLER, MOBILE, "")), "403", "{other}");
+    }
+}
+
+#[test]
+fn an_own_number_in_any_header_is_enough_unless_forwarding_is_verified() {
+    for (pbx, own) in PBXS {
+        for fields in [
+            diversion(own),
+            diversion("201") + &diversion(own),
+            format!("History-Info: <sip:{own}@teams?Reason=SIP%3Bcause%3D302>;index=1\r\n"),
+            format!("P-Asserted-Identity: <tel:{own}>\r\n"),
+            format!("P-Preferred-Identity: <sip:{own}@10.0.0.5>\r\n"),
+        ] {
+            let sent = call(&mut world(), pbx, CALLER, MOBILE, &fields);
+            assert_eq!(shown(&sent), format!("{CALLER} by {own}"), "{pbx} {fields}");
+            let sent = call(&mut verifying(), pbx, CALLER, MOBILE, &fields);
+            assert_eq!(shown(&sent), "403", "{pbx} {fields}");
+        }
+        let sent = call(&mut world(), pbx, CALLER, MOBILE, &diversion(own));
+        assert!(values(&sent, "Diversion")[0].contains("reason=no-answer"), "{sent:?}");
+    }
+}
+
+#[test]
+fn a_header_covers_neither_another_forwarding_number_nor_the_number_of_a_neighbor() {
+    for (pbx, own) in PBXS {
+        for (caller, by) in [(CALLER, NEIGHBOR), (CALLER, "+4989555100"), (NEIGHBOR, own)] {
+            let sent = call(&mut world(), pbx, caller, MOBILE, &diversion(by));
+            assert_eq!(shown(&sent), "403", "{pbx}: {caller} by {by}");
+        }
+    }
+}
+
+#[test]
+fn the_barring_of_the_forwarding_number_applies() {
+    for (pbx, own) in PBXS {
+        assert_eq!(shown(&call(&mut world(), pbx, CALLER, "+49900123456", &diversion(own))), "603");
+    }
+}
+
+#[test]
+fn an_extension_is_replaced_and_an_anonymous_caller_stays_anonymous() {
+    for (pbx, own) in PBXS {
+        for (caller, expected) in [("201", own), ("anonymous", "anonymous")] {
+            let sent = call(&mut world(), pbx, caller, MOBILE, &diversion(own));
+            assert_eq!(shown(&sent), format!("{expected} by {own}"), "{pbx}");
+        }
+    }
+}
+
+#[test]
+fn a_withheld_number_is_neither_disclosed_nor_confirmed_by_a_forward() {
+    for ((pbx, own), expected) in PBXS.into_iter().zip(["403", "anonymous by +4969555200"]) {
+        let mut world = world();
+        deliver(&mut world, CALLER, own, "Privacy: id\r\n");
+        assert_eq!(shown(&call(&mut world, pbx, CALLER, MOBILE, "")), expected);
+    }
+}
+
+#[test]
+fn a_display_name_is_kept_unless_it_shows_another_number() {
+    for (name, is_kept) in [("Marie", true), ("+1 202 555 0100", false)] {
+        let mut world = verifying();
+        deliver(&mut world, CALLER, PBXS[1].1, "");
+        let from = format!("\"{name}\" <sip:{CALLER}@10.0.0.5>");
+        let sent = call_with(&mut world, OFFICE, &from, MOBILE, "");
+        assert!(is_invite(&sent));
+        assert_eq!(sent.from().text().contains(name), is_kept, "{name}");
+    }
+}
+
+/// Lets a user call the number of the PBX that registers.
+fn call_from_user(world: &mut World, user: &'static str) {
+    world.state.put_user(aor(user), "acme", PASSWORD);
+    let mut device = Device { user, call_id: "in", ..Device::new() };
+    let uri = format!("sip:{}@example.com", PBXS[0].1);
+    let challenge = world.answer(&device.invite(&uri));
+    device.challenged(&challenge);
+    assert!(is_invite(&outcome(&world.receive(&device.invite(&uri)))));
+}
+
+#[test]
+fn another_user_is_presented_only_while_it_calls_and_never_pays() {
+    let own = PBXS[0].1;
+    let bob = "<sip:bob@example.com>";
+    assert_eq!(shown(&call_with(&mut world(), PHONE, bob, MOBILE, &diversion(own))), "403");
+    let mut world = world();
+    call_from_user(&mut world, "bob");
+    assert_eq!(shown(&call_with(&mut world, PHONE, bob, MOBILE, "")), format!("{own} by {own}"));
+    assert_eq!(record(&world).caller_uri(), "sip:alice@example.com");
+}
+
+#[test]
+fn a_tenant_cannot_prove_a_foreign_number_by_calling_itself_under_that_name() {
+    let mut world = world();
+    call_from_user(&mut world, CALLER);
+    assert_eq!(shown(&call(&mut world, PHONE, CALLER, MOBILE, "")), "403");
+}
+
+#[test]
+fn a_pbx_that_registers_needs_no_domain_in_from() {
+    for (from, expected) in [("alice", "alice"), ("+4969555117", "+4969555117"), ("bob", "403")] {
+        assert_eq!(shown(&call(&mut world(), PHONE, from, MOBILE, "")), expected);
+    }
+}
+
+#[test]
+fn only_an_address_with_a_binding_is_challenged_for_a_foreign_from() {
+    let mut world = world();
+    let invite = from_trunk("out", "<sip:1@10.0.0.5>", MOBILE, "");
+    assert_eq!(shown(&outcome(&world.receive_from("203.0.113.6:5060", &invite))), "403");
+    assert_eq!(shown(&world.answer(&invite)), "407");
+    let mut leaving = Device { call_id: "2", ..Device::with("Contact: *\r\nExpires: 0\r\n") };
+    assert_eq!(leaving.sign_in(&mut world).status(), Some(200));
+    assert_eq!(shown(&world.answer(&invite)), "403");
+}
+
+#[test]
+fn a_node_that_lags_waits_for_the_original_call() {
+    let own = PBXS[1].1;
+    let mut world = world();
+    world.decide = Decide::Hold;
+    let invite = from_trunk("out", &format!("<sip:{CALLER}@10.0.0.5>"), MOBILE, "");
+    assert!(world.receive_from(OFFICE, &invite).is_empty());
+    deliver(&mut world, CALLER, own, "");
+    world.catch_up(true);
+    let sent: Vec<Message> = world.sent.iter().map(|(_, message)| message.clone()).collect();
+    assert_eq!(shown(&outcome(&sent)), format!("{CALLER} by {own}"));
+}
+
+#[test]
+fn an_emergency_call_presents_a_number_that_is_known_to_be_right() {
+    for (pbx, own) in PBXS {
+        assert_eq!(shown(&call(&mut world(), pbx, CALLER, "112", &diversion(own))), own, "{pbx}");
+        let mut world = world();
+        deliver(&mut world, CALLER, own, "");
+        assert_eq!(shown(&call(&mut world, pbx, CALLER, "112", "")), format!("{CALLER} by {own}"));
+    }
+    let own = PBXS[0].1;
+    for from in ["201", "anonymous", CALLER] {
+        let mut world = world_with(|_, users| users.default_caller_id = Some(own.to_owned()));
+        assert_eq!(shown(&call(&mut world, PHONE, from, "112", "")), own, "{from}");
+    }
+}
+
+#[test]
+fn a_forward_stays_one_when_the_carrier_redirects_it() {
+    for (pbx, own) in PBXS {
+        let mut world = world();
+        let first = call(&mut world, pbx, CALLER, MOBILE, &diversion(own));
+        world.deliver(CARRIER, moved(&first, "tel:+491705550100"));
+        let sent: Vec<Message> = world.sent.iter().map(|(_, message)| message.clone()).collect();
+        let second = outcome(&sent);
+        assert_eq!(shown(&second), format!("{CALLER} by {own}"), "{pbx}");
+        assert!(second.request_uri().unwrap().contains("+491705550100"));
+    }
+}
