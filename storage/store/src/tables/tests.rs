@@ -542,6 +542,19 @@ fn a_corrupt_record_is_reported_with_its_table_and_key() {
 }
 
 #[test]
+fn the_sources_of_bindings_are_indexed_after_a_restart() {
+    let engine = MemoryEngine::new();
+    let (store, _dir) = open(&engine);
+    let mut batch = store.batch();
+    batch.put_location(location()).unwrap();
+    batch.commit(b"one").unwrap();
+    let source = location().bindings[0].flow.peer.ip();
+    let reader = open(&engine).0.reader();
+    let domain = reader.limits(|table| table.users().domain_at(source)).unwrap();
+    assert_eq!(domain.as_deref(), Some(aor().domain()));
+}
+
+#[test]
 fn a_batch_reads_its_own_user_and_binding_writes() {
     let (store, _dir) = open(&MemoryEngine::new());
     let reader = store.reader();
