@@ -93,7 +93,8 @@ fn accepted() -> World {
 
 /// Commits that the caller's packets come from this port, for a path that the relay no longer has.
 fn latch_caller(world: &mut World, port: u16) {
-    let latch = Latch { path: 0, rtp: Some(SocketAddr::new(caller().ip(), port)), rtcp: None };
+    let rtp = Some(SocketAddr::new(caller().ip(), port));
+    let latch = Latch { path: 0, rtp, rtcp: None, shows_nat: port != 4_000 };
     let observed = Observed::Latched { leg: LegId::Inbound, stream: 0, latch };
     let report = MediaReport { call: world.record().call, moves: relay_of(world).moves, observed };
     world.state.apply(&Command::Media(MediaReports { at: world.now, reports: vec![report] }));
