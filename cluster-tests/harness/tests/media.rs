@@ -373,7 +373,7 @@ async fn sdes_keys_reach_no_file_and_survive_a_key_rotation_and_a_restart() {
     let raft = vec![("snapshot_threshold".into(), 40), ("trailing_logs".into(), 10)];
     let options = ClusterOptions { raft, ..ClusterOptions::default() };
     let direct = "media = \"direct\"";
-    let mut rig = Rig::start(&options, &[direct, direct, RELAY, RELAY], "").await;
+    let mut rig = Rig::start(&options, &[direct, direct, RELAY, "srtp = \"required\""], "").await;
     let sdes = || AudioOptions { body: Some(SDP), ..muted() };
     let direct = rig.call(0, 1, [sdes(), sdes()]).await;
     let relayed = rig.call(2, 3, [sdes(), sdes()]).await;

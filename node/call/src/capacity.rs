@@ -196,6 +196,9 @@ impl Drop for CapacityGuard {
 pub(crate) fn bytes_of(record: &CallRecord) -> usize {
     let legs: usize = record.legs.iter().map(LegRecord::stored_bytes).sum();
     let sdp: usize = record.legs.iter().map(|leg| leg.sdp.local.len() + leg.sdp.remote.len()).sum();
+    let negotiations = record.media.iter().flat_map(|media| &media.negotiations);
+    let negotiated: usize =
+        negotiations.map(holdline_model::negotiation::Negotiation::stored_bytes).sum();
     let answer = record.answer.as_ref().map_or(0, |known| known.response.len());
     let end = record.end.as_ref().map_or(0, |end| end.response.len());
     let otherwise = record.admission.redirect.as_ref().map_or(0, |left| left.len());
@@ -207,6 +210,7 @@ pub(crate) fn bytes_of(record: &CallRecord) -> usize {
         + charged
         + fields
         + sdp
+        + negotiated
         + text_bytes(record).saturating_sub(USUAL_TEXT_BYTES)
         + COPIES * (record.invite.len() + legs + answer + end + otherwise)
 }

@@ -32,6 +32,7 @@ mod input;
 mod link;
 mod loopback;
 mod media;
+mod negotiate;
 mod options;
 mod output;
 mod pacer;

@@ -22,14 +22,12 @@ use holdline_sdp::{MediaKeys, Offered, SdpError, Summary, check_offer, inspect, 
 use holdline_sip::message::{Message, Uri};
 
 use crate::environment::Environment;
+use crate::negotiate::{G711, Negotiations};
 use crate::rejection::Rejection;
 use crate::{RejectReason, link};
 
 /// The tenant of the operator's own calls, which has no quota.
 const DEFAULT_TENANT: &str = "default";
-
-/// The codecs between which the relay converts.
-const G711: [&str; 2] = ["PCMA", "PCMU"];
 
 /// Returns the response to an offer that cannot be relayed.
 pub(crate) const fn bad_media(error: SdpError) -> Rejection {
@@ -77,6 +75,7 @@ impl Planner<'_> {
             return Err(RejectReason::MediaOverload.with(unavailable));
         }
         self.assign(&mut media, 0);
+        Negotiations { record, media: &mut media }.invite();
         Ok(Some(media))
     }
 
@@ -87,6 +86,9 @@ impl Planner<'_> {
             return Ok(());
         }
         check_offer(&offer, &self.policy(LegId::Inbound))?;
+        if inspect(&offer)?.is_unusable {
+            return Err(SdpError::NoStream);
+        }
         let suits = |(index, _): (u16, &Target)| {
             let mut codecs = self.policy(LegId::Outbound(index)).codecs.clone();
             if codecs.iter().any(|codec| G711.contains(&codec.as_str())) {
@@ -112,9 +114,9 @@ impl Planner<'_> {
             CallMedia {
                 anchor: record.admission.flow.local,
                 tenant: self.tenant(),
-                // The peers of a direct call must see a new SDP version.
                 moves: u32::from(!outdated.is_empty()),
                 legs: Vec::new(),
+                negotiations: Vec::new(),
                 began_direct: !outdated.is_empty(),
                 outdated,
                 watched: Vec::new(),
@@ -267,6 +269,7 @@ impl Planner<'_> {
         let [one, other] = hosts.map(|ip| ip.to_canonical());
         let is_useful = any(|policy| policy.srtp == SrtpMode::Off || policy.dtmf == DtmfMode::Info)
             || any(|policy| !policy.codecs.is_empty())
+            || (policies[1].needs_offer && Sdp::in_message(&record.invite).is_empty())
             || flows.into_iter().any(is_browser)
             || one.is_ipv4() != other.is_ipv4()
             || (is_private(one) != is_private(other) && !one.is_loopback() && !other.is_loopback())
@@ -305,7 +308,7 @@ impl Planner<'_> {
 }
 
 /// Returns the anchor to which a call's media must move, if its own is lost. An offer of ours has to
-/// be completed first, because its retransmissions must not change.
+/// be completed first, because its answer shows which address the peer has.
 pub(crate) fn successor(
     env: &Environment,
     record: &CallRecord,
@@ -341,7 +344,7 @@ pub(crate) fn lacks_relay(record: &CallRecord, leg: LegId) -> bool {
     })
 }
 
-/// Returns the keys with which SDP is rewritten, if this node has a relay.
+/// Returns the keys with which our SDP is written, if this node has a relay.
 pub(crate) fn keys(env: &Environment) -> Option<&MediaKeys> {
     env.media.as_ref().map(|relay| &*relay.keys)
 }

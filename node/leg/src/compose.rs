@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use holdline_model::{AckBody, Dialog, Flow, Sdp, SessionTimer, Target};
+use holdline_model::negotiation::{Carrier, RequestId};
+use holdline_model::{AckBody, Dialog, Flow, LegId, Sdp, SessionTimer, Target};
 use holdline_routing::{OurVia, is_sips};
-use holdline_sdp::{Role, peer_sdp, rewrite};
+use holdline_sdp::describe;
 use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
 
-use crate::guarded_body::{Replacement, guarded};
+use crate::guarded_body::{Body, SDP, guarded};
 use crate::header_policy::{self, MessageKind, TimerRewrite, copy_headers, with_allow};
 use crate::reply::{reason_of, status_of};
 use crate::view::{LegView, RequestKind};
@@ -16,8 +17,6 @@ use crate::{dialog, digest};
 
 /// The Max-Forwards of our own requests, also assumed for a request without the header.
 const DEFAULT_MAX_FORWARDS: u32 = 70;
-
-const SDP: &str = "application/sdp";
 
 /// The end-to-end part of a request.
 #[derive(Clone, Copy, Debug)]
@@ -114,16 +113,12 @@ impl LegView<'_> {
             builder = with_field(builder, Some(field));
         }
         let kind = if is_parallel { MessageKind::Parallel } else { MessageKind::Initial };
-        let is_removed = |name: &str| header_policy::is_removed(target, name);
-        let builder = header_policy::copy_headers_except(
-            builder,
-            content,
-            kind,
-            self.timer(),
-            allows_transfer,
-            is_removed,
-        );
-        Some(builder.body(&self.body_of(content, Role::Offer, false)))
+        let body = self.body_of(content, false, || self.described(None, Carrier::Invite));
+        let is_removed =
+            |name: &str| header_policy::is_removed(target, name) || is_replaced(&body, name);
+        let builder =
+            copy_headers(builder, content, kind, self.timer(), allows_transfer, is_removed);
+        Some(body.finish(builder))
     }
 
     /// Returns whether the INVITEs of two legs are known to be equally long, apart from their
@@ -131,7 +126,7 @@ impl LegView<'_> {
     #[must_use]
     pub fn has_invite_size_of(&self, other: &Self) -> bool {
         let parts = |leg: &Self| {
-            // The relay rewrites the SDP for each leg, and a longer CSeq number adds bytes.
+            // Each leg of a relayed call has its own SDP, and a longer CSeq number adds bytes.
             let target =
                 leg.target.filter(|_| leg.call.media.is_none() && leg.invite_cseq() < 10)?;
             let ours = [
@@ -207,14 +202,17 @@ impl LegView<'_> {
         let ack = match body {
             Some(AckBody::Relayed(ack)) => Message::parse(ack.clone()).ok(),
             Some(AckBody::Sdp(sdp)) => {
-                return builder.header(HeaderName::ContentType, SDP).body(&self.answer(sdp));
+                return match self.answer(sdp) {
+                    Some(sdp) => builder.header(HeaderName::ContentType, SDP).body(&sdp),
+                    None => builder.finish(),
+                };
             }
             None => None,
         };
         let Some(ack) = ack else { return builder.finish() };
-        let role = Role::Answer { offer: &self.peer_offer() };
-        copy_headers(builder, &ack, MessageKind::Within, TimerRewrite::Strip)
-            .body(&self.body_of(&ack, role, true))
+        let carrier = kind.cseq().map_or(Carrier::Ack, Carrier::ReinviteAck);
+        let body = self.body_of(&ack, true, || self.described(None, carrier));
+        self.with_content(builder, &ack, MessageKind::Within, TimerRewrite::Strip, &body)
     }
 
     /// Composes an in-dialog request that is sent on `flow`.
@@ -238,21 +236,22 @@ impl LegView<'_> {
         match content {
             Content::Empty => builder.finish(),
             Content::Body(body) => builder.body(body),
-            Content::Offer([]) => self.with_own_capabilities(builder).finish(),
-            Content::Offer(sdp) => self
-                .with_own_capabilities(builder)
-                .header(HeaderName::ContentType, SDP)
-                .body(&self.rewritten(Cow::Borrowed(sdp), Role::Offer)),
+            Content::Offer(sdp) => {
+                let builder = self.with_own_capabilities(builder);
+                let ours = self.is_relayed().then(|| self.described(None, Carrier::Offer(cseq)));
+                match ours.map_or(Cow::Borrowed(*sdp), |ours| Cow::Owned(ours.unwrap_or_default()))
+                {
+                    sdp if sdp.is_empty() => builder.finish(),
+                    sdp => builder.header(HeaderName::ContentType, SDP).body(&sdp),
+                }
+            }
             Content::Relayed(message) => {
                 let timer = if relayed.is_some() { self.timer() } else { TimerRewrite::Strip };
-                // A PRACK answers the offer of a reliable provisional response (RFC 3262 section 5).
-                let is_answer = *method == Method::Prack
-                    && Sdp::in_message(&self.call.invite).is_empty()
-                    && self.record.is_none_or(|leg| leg.sdp.local.is_empty());
-                let offer = is_answer.then(|| self.peer_offer());
-                let role = offer.as_deref().map_or(Role::Offer, |offer| Role::Answer { offer });
-                self.copy_headers(builder, message, MessageKind::Within, timer)
-                    .body(&self.body_of(message, role, true))
+                let body = self.body_of(message, true, || {
+                    let to = if self.id == LegId::Inbound { &dialog.local } else { &dialog.remote };
+                    self.described(dialog::tag_of(to), Carrier::Request(request_id(message)?, cseq))
+                });
+                self.with_content(builder, message, MessageKind::Within, timer, &body)
             }
         }
     }
@@ -286,8 +285,13 @@ impl LegView<'_> {
             ..300 if rseq.is_none() => MessageKind::Within,
             _ => MessageKind::Initial,
         };
-        let body = self.body_of(content, role_in_response(invite), false);
-        self.copy_headers(builder, content, kind, timer).body(&body)
+        let body = self.body_of(content, false, || match status {
+            ..200 => Sdp::in_body(content.body())
+                .and_then(|_| self.described(Some(tag), Carrier::Provisional)),
+            200..300 => self.described(Some(tag), Carrier::Success),
+            300.. => None,
+        });
+        self.with_content(builder, content, kind, timer, &body)
     }
 
     /// Composes the response to an in-dialog request from a response that arrived elsewhere.
@@ -303,49 +307,63 @@ impl LegView<'_> {
         let reason = if status == status_of(content) { reason_of(content) } else { "" };
         let builder = Builder::response_to(&request.message, status, reason);
         let builder = self.with_contact(builder.with_source(request.flow.peer), dialog, content);
-        let body = self.body_of(content, role_in_response(&request.message), true);
-        self.copy_headers(builder, content, MessageKind::Within, timer).body(&body)
+        let body = self.body_of(content, true, || {
+            let message = &request.message;
+            let id = request_id(message).filter(|_| (200..300).contains(&status))?;
+            // A PRACK may be in another early dialog than the latest.
+            let tag = if self.id == LegId::Inbound { message.to().tag } else { message.from().tag };
+            self.described(tag, Carrier::Response(id))
+        });
+        self.with_content(builder, content, MessageKind::Within, timer, &body)
     }
 
-    /// Returns another party's SDP as the answer to the peer's latest offer.
+    /// Returns the answer to the offer in the peer's 2xx or link, given another party's. Returns `None` if
+    /// the relay has made the offer itself.
     #[must_use]
-    pub fn answer<'m>(&self, sdp: &'m [u8]) -> Cow<'m, [u8]> {
-        self.rewritten(sdp.into(), Role::Answer { offer: &self.peer_offer() })
-    }
-
-    /// Returns the peer's latest offer. It is empty for a direct call, whose SDP is not rewritten.
-    fn peer_offer(&self) -> Bytes {
-        if self.call.media.is_some() { peer_sdp(self.call, self.id) } else { Bytes::new() }
-    }
-
-    /// Returns SDP that describes the relay if the call uses it, and otherwise `sdp` itself.
-    fn rewritten<'m>(&self, sdp: Cow<'m, [u8]>, role: Role<'_>) -> Cow<'m, [u8]> {
-        let ours = self.media_keys.and_then(|keys| rewrite(self.call, keys, self.id, &sdp, role));
-        ours.map_or(sdp, Cow::Owned)
-    }
-
-    /// Returns the body to relay. Within a dialog, its SDP gets our own origin if this leg maintains
-    /// one, and is inactive while the switch holds the call.
-    fn body_of<'m>(&self, message: &'m Message, role: Role<'_>, in_dialog: bool) -> Cow<'m, [u8]> {
-        let body = message.body();
-        let origin = self.record.map(|leg| &leg.sdp).filter(|sdp| sdp.owns_origin && in_dialog);
-        let is_guarded = self.call.media.is_some() && *message.method() != Method::Message;
-        let is_held = in_dialog && self.call.is_held_by_order();
-        if (origin.is_none() && self.call.media.is_none() && !is_held) || !message.has_sdp() {
-            return if is_guarded { guarded(message, None).into() } else { body.into() };
+    pub fn answer<'m>(&self, sdp: &'m [u8]) -> Option<Cow<'m, [u8]>> {
+        if !self.is_relayed() {
+            return Some(sdp.into());
         }
-        // SDP that we cannot locate must not pass a relay unchanged.
-        let Some(sdp) = Sdp::in_body(body) else { return self.rewritten(body.into(), role) };
+        let state = self.call.media.as_deref().and_then(|media| media.negotiation(self.id));
+        // The party was given up before anybody could answer.
+        let is_abandoned = state.is_none_or(|state| state.sent.is_empty());
+        let rejection = || is_abandoned.then(|| Sdp::rejecting(sdp).to_vec());
+        self.described(None, Carrier::Ack).or_else(rejection).map(Cow::Owned)
+    }
+
+    const fn is_relayed(&self) -> bool {
+        self.call.media.is_some() && self.media_keys.is_some()
+    }
+
+    /// Returns the relay's SDP for a message. See [`describe`].
+    fn described(&self, tag: Option<&str>, carrier: Carrier) -> Option<Vec<u8>> {
+        describe(self.call, self.media_keys?, self.id, tag, carrier)
+    }
+
+    /// Returns the body to relay. That of a relayed call has no SDP but `ours`. Within a dialog, other SDP
+    /// gets our own origin if this leg maintains one, and is inactive while the switch holds the call.
+    fn body_of<'m>(
+        &self,
+        message: &'m Message,
+        in_dialog: bool,
+        ours: impl FnOnce() -> Option<Vec<u8>>,
+    ) -> Body<'m> {
+        let body = message.body();
+        if self.is_relayed() && (*message.method() != Method::Message || message.has_sdp()) {
+            return guarded(message, ours());
+        }
+        let origin = self.record.map(|leg| &leg.sdp).filter(|sdp| sdp.owns_origin && in_dialog);
+        let is_held = in_dialog && self.call.is_held_by_order();
+        let is_changed = (origin.is_some() || is_held) && message.has_sdp();
+        let Some(sdp) = is_changed.then(|| Sdp::in_body(body)).flatten() else {
+            return Body::Kept(body.into());
+        };
         let (before, rest) = body.split_at(sdp.as_ptr().addr() - body.as_ptr().addr());
         let held = is_held.then(|| Sdp::inactive(sdp));
         let continued =
             origin.map(|origin| origin.continued(held.as_deref().unwrap_or(sdp))).or(held);
-        let ours = self.rewritten(continued.as_deref().unwrap_or(sdp).into(), role);
-        if is_guarded {
-            let ours = Replacement { start: before.len(), len: sdp.len(), sdp: &ours };
-            return guarded(message, Some(ours)).into();
-        }
-        [before, &ours, rest.split_at(sdp.len()).1].concat().into()
+        let changed = continued.as_deref().unwrap_or(sdp);
+        Body::Kept([before, changed, rest.split_at(sdp.len()).1].concat().into())
     }
 
     const fn timer(&self) -> TimerRewrite {
@@ -355,16 +373,18 @@ impl LegView<'_> {
         }
     }
 
-    /// Copies the relayable headers of a message, and adds the option tags that the switch implements.
-    fn copy_headers(
+    /// Completes a message with the relayable headers of `content`, the option tags that the switch
+    /// implements, and a body.
+    fn with_content(
         &self,
         builder: Builder,
-        from: &Message,
+        content: &Message,
         kind: MessageKind,
         timer: TimerRewrite,
-    ) -> Builder {
-        let allows_transfer = self.allows_transfer();
-        header_policy::copy_headers_except(builder, from, kind, timer, allows_transfer, |_| false)
+        body: &Body<'_>,
+    ) -> Bytes {
+        let is_removed = |name: &str| is_replaced(body, name);
+        body.finish(copy_headers(builder, content, kind, timer, self.allows_transfer(), is_removed))
     }
 
     /// Adds Allow and Supported to a re-INVITE of our own.
@@ -460,10 +480,24 @@ impl LegView<'_> {
     }
 }
 
-/// Returns the role of the SDP in a response to `request` (RFC 6337 section 2.2).
-fn role_in_response(request: &Message) -> Role<'_> {
-    let offer = Sdp::in_body(request.body()).filter(|_| request.has_sdp());
-    offer.map_or(Role::Offer, |offer| Role::Answer { offer })
+/// Identifies a peer's in-dialog request, if its method can have an offer or an answer.
+#[must_use]
+pub fn request_id(request: &Message) -> Option<RequestId> {
+    let method = request.method();
+    let cseq = request.cseq().number;
+    let sdp = Sdp::in_body(request.body()).unwrap_or_default();
+    if *method == Method::Invite {
+        Some(RequestId::invite(cseq, sdp))
+    } else if *method == Method::Update {
+        Some(RequestId::update(cseq, sdp))
+    } else {
+        (*method == Method::Prack).then(|| RequestId::prack(sdp))
+    }
+}
+
+/// Returns whether a header describes a body that another has replaced.
+fn is_replaced(body: &Body<'_>, name: &str) -> bool {
+    !matches!(body, Body::Kept(_)) && header_policy::is_named(name, "Content-*")
 }
 
 /// Returns our Contact with the feature tags of the Contact that it replaces.

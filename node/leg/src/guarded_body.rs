@@ -1,45 +1,87 @@
-//! Removes from the body of a relayed call's message what would let a peer address media past the
-//! relay. Such peers could talk without being billed.
+//! The body of a relayed call's message: with our SDP, and without anything that would let a peer address
+//! media past the relay. Such peers could talk without being billed.
 
-use holdline_sip::message::{HeaderName, Message};
+use std::borrow::Cow;
 
-/// Our SDP, and the part of a body that it replaces.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Replacement<'a> {
-    pub(crate) start: usize,
-    pub(crate) len: usize,
-    pub(crate) sdp: &'a [u8],
+use bytes::Bytes;
+use holdline_model::Sdp;
+use holdline_sip::message::{Builder, HeaderName, Message};
+
+pub(crate) const SDP: &str = "application/sdp";
+
+/// The delimiter and the type of a body in which our SDP joins a message's other content.
+const DELIMITER: &[u8] = b"--holdline";
+const MULTIPART: &str = "multipart/mixed;boundary=holdline";
+
+/// A body that takes the place of a message's own.
+#[derive(Debug)]
+pub(crate) enum Body<'a> {
+    /// The message's Content headers describe it.
+    Kept(Cow<'a, [u8]>),
+    /// It has this Content-Type instead.
+    Typed(&'static str, Vec<u8>),
+    Empty,
 }
 
-/// Returns the body of a message with no SDP other than ours.
-pub(crate) fn guarded(message: &Message, ours: Option<Replacement<'_>>) -> Vec<u8> {
+impl Body<'_> {
+    /// Completes a message that has the right Content headers for [`Self::Kept`], and otherwise none.
+    pub(crate) fn finish(&self, builder: Builder) -> Bytes {
+        match self {
+            Self::Kept(bytes) => builder.body(bytes),
+            Self::Typed(kind, bytes) => builder.header(HeaderName::ContentType, kind).body(bytes),
+            Self::Empty => builder.finish(),
+        }
+    }
+}
+
+/// Returns the body of a message with no SDP other than `ours`.
+pub(crate) fn guarded(message: &Message, ours: Option<Vec<u8>>) -> Body<'static> {
     let body = message.body();
-    let Some(delimiter) = delimiter(message) else {
-        let Replacement { start, len, sdp } =
-            ours.unwrap_or(Replacement { start: 0, len: 0, sdp: &[] });
-        let [before, after] = [body.get(..start), body.get(start + len..)];
-        let [before, after] =
-            [before, after].map(|text| without_addresses(text.unwrap_or_default()));
-        return [&before, sdp, &after].concat();
-    };
+    let start = Sdp::in_body(body).map(|sdp| sdp.as_ptr().addr() - body.as_ptr().addr());
+    if let Some(delimiter) = delimiter(message) {
+        let parts = parts(body, &delimiter, start, ours.as_deref());
+        return if parts.is_empty() { Body::Empty } else { Body::Kept(parts.into()) };
+    }
+    let is_sdp = message.has_sdp() || start.is_some();
+    let is_plain =
+        !is_sdp && !body.is_empty() && message.header(HeaderName::ContentEncoding).is_none();
+    match (ours, message.header(HeaderName::ContentType).filter(|_| is_plain)) {
+        (None, _) if message.has_sdp() => Body::Empty,
+        (None, _) => Body::Kept(without_addresses(body).into()),
+        (Some(ours), None) => Body::Typed(SDP, ours),
+        (Some(ours), Some(kind)) => {
+            let mut part = [DELIMITER, b"\r\nContent-Type: ", kind].concat();
+            if let Some(disposition) = message.header(HeaderName::ContentDisposition) {
+                part.extend([b"\r\nContent-Disposition: ".as_slice(), disposition].concat());
+            }
+            part.extend([b"\r\n\r\n".as_slice(), body, b"\r\n"].concat());
+            Body::Typed(MULTIPART, parts(&part, DELIMITER, None, Some(ours.as_slice())))
+        }
+    }
+}
+
+/// Returns a multipart body in which `ours` replaces the part that has the peer's SDP at `start`, or else
+/// comes first. It is empty if no part remains.
+fn parts(body: &[u8], delimiter: &[u8], start: Option<usize>, ours: Option<&[u8]>) -> Vec<u8> {
+    // The peer's own headers could declare an encoding, under which our SDP reads differently.
+    let head = b"\r\nContent-Type: application/sdp\r\n\r\n";
+    let ours = ours.map(|sdp| [delimiter, head, sdp, b"\r\n"].concat());
+    let mut kept = ours.clone().filter(|_| start.is_none()).unwrap_or_default();
     // A compressed body has no delimiter, and so is dropped like a preamble.
-    let is_start = |at: &usize| body[*at - 1] == b'\n' && body[*at..].starts_with(&delimiter);
+    let is_start = |at: &usize| body[*at - 1] == b'\n' && body[*at..].starts_with(delimiter);
     let starts = [0].into_iter().chain((1..body.len()).filter(is_start));
     let starts: Vec<_> = starts.chain([body.len()]).collect();
-    let mut kept = Vec::new();
     for range in starts.iter().zip(starts.iter().skip(1)).map(|(from, to)| *from..*to) {
         let part = &body[range.clone()];
-        let is_part = part.strip_prefix(&*delimiter).is_some_and(|rest| !rest.starts_with(b"--"));
-        if let Some(ours) = ours.filter(|ours| range.contains(&ours.start)) {
-            // The peer's own headers could declare an encoding, under which our SDP reads differently.
-            let head = b"\r\nContent-Type: application/sdp\r\n\r\n";
-            kept.extend([&*delimiter, head, ours.sdp, b"\r\n"].concat());
+        let is_part = part.strip_prefix(delimiter).is_some_and(|rest| !rest.starts_with(b"--"));
+        if start.is_some_and(|start| range.contains(&start)) {
+            kept.extend(ours.iter().flatten());
         } else if is_part && !declares_sdp(part) {
             kept.extend(without_addresses(part));
         }
     }
     if !kept.is_empty() {
-        kept.extend([&*delimiter, b"--\r\n"].concat());
+        kept.extend([delimiter, b"--\r\n"].concat());
     }
     kept
 }

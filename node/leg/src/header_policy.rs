@@ -176,19 +176,10 @@ pub(crate) fn with_allow(
 }
 
 /// Copies the relayable headers of `from`. `timer` selects how session timer headers are treated.
+///
+/// Those for which `is_removed` returns true are skipped. With `allows_transfer`, an INVITE and a response
+/// that creates or refreshes its dialog also list [`TRANSFER_OPTIONS`] in Supported.
 pub(crate) fn copy_headers(
-    builder: Builder,
-    from: &Message,
-    kind: MessageKind,
-    timer: TimerRewrite,
-) -> Builder {
-    copy_headers_except(builder, from, kind, timer, false, |_| false)
-}
-
-/// Like [`copy_headers`], but skips the headers for which `is_removed` returns true. With
-/// `allows_transfer`, an INVITE and a response that creates or refreshes its dialog also list
-/// [`TRANSFER_OPTIONS`] in Supported.
-pub(crate) fn copy_headers_except(
     mut builder: Builder,
     from: &Message,
     kind: MessageKind,

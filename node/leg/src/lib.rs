@@ -29,7 +29,7 @@ mod transaction;
 mod udp_mtu;
 mod view;
 
-pub use compose::{CancelReason, Content, InviteResponse, Request};
+pub use compose::{CancelReason, Content, InviteResponse, Request, request_id};
 pub use leg::{ActiveLeg, Leg, LegEnv, LegEvent, LegOutput, Peer};
 pub use reach::{PeerReach, TrunkHosts, is_leg_of_user};
 pub use transaction::{Served, ServerTransaction};

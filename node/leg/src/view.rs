@@ -21,7 +21,7 @@ pub struct LegView<'a> {
     pub record: Option<&'a LegRecord>,
     pub(crate) identifiers: CallIdentifiers,
     pub(crate) admission: &'a Admission,
-    /// What the SDP of a relayed call is rewritten from. The leg uses it for nothing else.
+    /// What the SDP of a relayed call is written from. The leg uses it for nothing else.
     pub(crate) call: &'a CallRecord,
     pub(crate) media_keys: Option<&'a MediaKeys>,
     /// The node's current addresses. Without them, none counts as lost.

@@ -49,6 +49,8 @@ pub(crate) enum Dropped {
     UnknownSource,
     Malformed,
     PayloadType,
+    /// Its sender or its recipient has agreed not to exchange media in this direction.
+    Direction,
     RateLimit,
     /// It failed the authentication or the replay check.
     Unauthenticated,
@@ -73,6 +75,7 @@ impl Dropped {
             Self::UnknownSource => "unknown_source",
             Self::Malformed => "malformed",
             Self::PayloadType => "payload_type",
+            Self::Direction => "direction",
             Self::RateLimit => "rate_limit",
             Self::Unauthenticated => "unauthenticated",
             Self::NoKeys => "no_keys",

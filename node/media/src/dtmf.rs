@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use holdline_types::media::Digit;
+use holdline_types::media::{Digit, Payload};
 use rand::RngExt as _;
 
 use crate::budget::Budget;
@@ -57,7 +57,7 @@ impl Detector {
         }
         self.ended.rotate_right(1);
         self.ended[0] = id;
-        let duration_ms = u32::from(u16::from_be_bytes([high, low])) * 1_000 / rate;
+        let duration_ms = u32::from(u16::from_be_bytes([high, low])) * 1_000 / rate.max(1);
         self.budget.take(now).then(|| (event, duration_ms.try_into().unwrap_or(u16::MAX)))
     }
 }
@@ -100,14 +100,14 @@ impl Player {
         (self.is_playing() || !self.queue.is_empty()).then_some(self.due)
     }
 
-    /// Returns the packet that is due, if any. `events` is the endpoint's payload type and clock rate.
+    /// Returns the packet that is due, if any. `events` is the endpoint's payload type.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context,
         numbering: &mut Numbering,
-        events: Option<(u8, u32)>,
+        events: Option<Payload>,
     ) -> Option<Vec<u8>> {
-        let Some((payload_type, rate)) = events else {
+        let Some(Payload { number: payload_type, clock_hz: rate, .. }) = events else {
             *self = Self::new(cx.now);
             return None;
         };

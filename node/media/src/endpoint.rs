@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Instant;
 
-use holdline_types::media::{Endpoint, Learned, Observed, StreamKind};
+use holdline_types::media::{Endpoint, Learned, Observed, Payload, StreamKind};
 use rand::RngExt as _;
 
 use crate::budget::Budget;
@@ -15,7 +15,7 @@ use crate::latch::{Claim, Component, Latches, Source, Trust};
 use crate::loops::LoopDetector;
 use crate::protection::Protection;
 use crate::rtp::{self, Header, Protocol};
-use crate::{rtcp, secure};
+use crate::{payload, rtcp, secure};
 
 /// The packets per second and the burst for audio and T.38. Audio normally has 50 per second.
 const AUDIO_RATE: u32 = 500;
@@ -30,7 +30,7 @@ pub(crate) enum Media {
     Rtp {
         header: Header,
         payload: Range<usize>,
-        is_event: bool,
+        format: Payload,
     },
     /// RTP with a payload type that was not negotiated. It is counted, but not forwarded.
     Unlisted(Header),
@@ -234,11 +234,10 @@ impl ActiveEndpoint {
         match protocol {
             Protocol::Rtp => {
                 let (header, payload) = Header::parse(packet).ok_or(Dropped::Malformed)?;
-                let is_event = self.config.sends_events.contains(&header.payload_type);
-                if !is_event && rtp::clock_rate(&self.config.sends, header.payload_type).is_none() {
-                    return Ok(Media::Unlisted(header));
-                }
-                Ok(Media::Rtp { header, payload, is_event })
+                Ok(match payload::find(&self.config.sends, header.payload_type) {
+                    Some(format) => Media::Rtp { header, payload, format },
+                    None => Media::Unlisted(header),
+                })
             }
             Protocol::Rtcp if rtcp::is_valid(packet) => Ok(Media::Rtcp),
             Protocol::Other if !packet.is_empty() => Ok(Media::Opaque),
@@ -319,13 +318,12 @@ impl ActiveEndpoint {
         cx: &mut Context,
         observed: &mut Vec<Observed>,
     ) -> Option<Instant> {
-        let Endpoint { leg, stream, receives_events, .. } = self.config;
+        let Endpoint { leg, stream, .. } = self.config;
+        let events = Payload::events_in(&self.config.receives);
         if let Some(latch) = self.latches.poll_report(cx.now) {
             observed.push(Observed::Latched { leg, stream, latch });
         }
-        if let Some(mut packet) =
-            self.player.poll(cx, &mut self.protection.numbering, receives_events)
-        {
+        if let Some(mut packet) = self.player.poll(cx, &mut self.protection.numbering, events) {
             let sent =
                 self.route(cx, Protocol::Rtp).and_then(|route| self.send(cx, route, &mut packet));
             sent.unwrap_or_else(|reason| cx.counters.count_drop(reason));

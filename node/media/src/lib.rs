@@ -13,6 +13,7 @@ mod endpoint;
 mod latch;
 mod loops;
 mod numbering;
+mod payload;
 mod process;
 mod protection;
 pub mod protocol;

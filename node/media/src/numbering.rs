@@ -165,6 +165,18 @@ impl Numbering {
         }
     }
 
+    /// Translates the original sequence number in the payload of a retransmission from the source `ssrc`
+    /// (RFC 4588 section 4). It repeats a packet of the other source whose numbers are nearest.
+    pub(crate) fn renumber_retransmission(&self, ssrc: u32, payload: &mut [u8]) {
+        // A packet that only probes the bandwidth has no payload.
+        let Some(field) = payload.first_chunk_mut::<2>() else { return };
+        let original = u16::from_be_bytes(*field);
+        let others = self.sources.iter().filter(|source| source.original != ssrc);
+        let positions = others.filter_map(|source| source.position);
+        let nearest = positions.min_by_key(|position| position.step_to(original).unsigned_abs());
+        *field = original.wrapping_add(nearest.map_or(0, |position| position.offset)).to_be_bytes();
+    }
+
     /// Numbers a packet that the relay adds to the source `header.ssrc`.
     pub(crate) fn insert(&mut self, cx: &mut Context, header: Header) -> Header {
         let source = self.source(cx, header.ssrc);

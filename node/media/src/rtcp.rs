@@ -178,8 +178,8 @@ impl Rewriter<'_> {
                 self.push(self.sender.origin(media)?.ssrc);
                 self.out.extend(details);
             }
-            // TMMBR and FIR.
-            (RTPFB, 3) | (PSFB, 4) => {
+            // TMMBR, TMMBN, FIR, TSTR and TSTN. Each entry names a source of the packet's receiver.
+            (RTPFB, 3 | 4) | (PSFB, 4..=6) => {
                 self.push(0);
                 for entry in details.as_chunks::<8>().0 {
                     self.push(self.sender.origin(u32_at(entry, 0)?)?.ssrc);

@@ -2,14 +2,10 @@
 
 use std::ops::Range;
 
-use audio_codec_algorithms::{convert_alaw_to_ulaw, convert_ulaw_to_alaw};
-
 const HEADER_BYTES: usize = 12;
 const PADDING: u8 = 0x20;
 const EXTENSION: u8 = 0x10;
 const MARKER: u8 = 0x80;
-const PCMU: u8 = 0;
-const PCMA: u8 = 8;
 
 /// The protocol of a datagram (RFC 7983 section 7, RFC 5761 section 4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,25 +90,4 @@ impl Header {
         self.write(&mut packet);
         packet
     }
-}
-
-/// Returns the clock rate of a payload type, if it is in the list.
-pub(crate) fn clock_rate(types: &[(u8, u32)], payload_type: u8) -> Option<u32> {
-    types.iter().find(|format| format.0 == payload_type).map(|format| format.1.max(1))
-}
-
-/// Returns the payload type with which a peer can be sent a payload. G.711 is converted to the other
-/// law if the peer receives only that.
-pub(crate) fn adapt(payload_type: u8, payload: &mut [u8], receives: &[(u8, u32)]) -> Option<u8> {
-    if clock_rate(receives, payload_type).is_some() {
-        return Some(payload_type);
-    }
-    let (other, convert): (u8, fn(u8) -> u8) = match payload_type {
-        PCMU => (PCMA, convert_ulaw_to_alaw),
-        PCMA => (PCMU, convert_alaw_to_ulaw),
-        _ => return None,
-    };
-    clock_rate(receives, other)?;
-    payload.iter_mut().for_each(|sample| *sample = convert(*sample));
-    Some(other)
 }

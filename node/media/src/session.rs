@@ -4,24 +4,23 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use holdline_types::media::{
-    Digit, MediaQuality, MediaReport, Observed, Security, Session, StreamKind,
+    Codec, Digit, MediaQuality, MediaReport, Observed, Payload, Security, Session, StreamKind,
 };
 use holdline_types::{CallId, LegId};
 
 use crate::context::{Context, Dropped, Output};
 use crate::endpoint::{ActiveEndpoint, Media};
 use crate::latch::{Component, Source};
+use crate::payload::translate;
 use crate::protocol::LATE_AFTER;
 use crate::quality::Meter;
 use crate::rtcp::{self, Rewriter};
-use crate::rtp::{self, Header, Protocol};
+use crate::rtp::{Header, Protocol};
 use crate::tunnel::{self, ActiveTunnel};
 
 const FIRST_QUALITY: Duration = Duration::from_secs(1);
 const QUALITY_INTERVAL_S: u64 = 5;
 const TIMEOUT_REPEAT: Duration = Duration::from_secs(2);
-/// The clock rate of events if the session names none (RFC 4733 section 2.4.1).
-const EVENT_RATE: u32 = 8_000;
 /// The number of legs with statistics, above which the legs that have ended lose theirs.
 const MAX_METERS: usize = 32;
 
@@ -126,7 +125,8 @@ impl ActiveSession {
         let mut audio =
             self.endpoints.iter_mut().filter(|endpoint| endpoint.config.kind == StreamKind::Audio);
         let to = audio.find(|endpoint| {
-            endpoint.config.leg == digit.to && endpoint.config.receives_events.is_some()
+            endpoint.config.leg == digit.to
+                && Payload::events_in(&endpoint.config.receives).is_some()
         });
         if let Some(endpoint) = to
             && self.tunnel.as_ref().is_none_or(|tunnel| tunnel.serves(endpoint.config.id()))
@@ -193,23 +193,28 @@ impl ActiveSession {
         let pair = to.and_then(|to| self.endpoints.get_disjoint_mut([index, to]).ok());
         let [from, to] = pair.ok_or(Dropped::NoDestination)?;
         match media {
-            Media::Rtp { header, payload, is_event: false } => {
-                let adapted =
-                    rtp::adapt(header.payload_type, &mut packet[payload], &to.config.receives);
-                let Some(payload_type) = adapted else {
-                    to.protection.numbering.withhold(cx, header);
-                    return Err(Dropped::PayloadType);
-                };
-                forward_rtp(cx, to, Header { payload_type, ..header }, packet)
+            // The packet has latched its source and counts as a sign of life all the same.
+            Media::Rtp { header, .. }
+                if !(from.config.direction.sends && to.config.direction.receives) =>
+            {
+                to.protection.numbering.withhold(cx, header);
+                Err(Dropped::Direction)
             }
-            Media::Rtp { header, payload, is_event: true } => {
-                if let Some((payload_type, _)) = to.config.receives_events {
+            Media::Rtp { header, payload, format } => {
+                let content = &mut packet[payload];
+                let receives = &to.config.receives;
+                if let Some(payload_type) = translate(format, content, &from.config.sends, receives)
+                {
+                    if let Codec::Rtx(_) = format.codec {
+                        to.protection.numbering.renumber_retransmission(header.ssrc, content);
+                    }
                     return forward_rtp(cx, to, Header { payload_type, ..header }, packet);
                 }
                 to.protection.numbering.withhold(cx, header);
-                let rate = rtp::clock_rate(&from.config.sends, header.payload_type);
-                let rate = rate.unwrap_or(EVENT_RATE);
-                let digit = from.detector.detect(cx.now, header, &packet[payload], rate);
+                if format.codec != Codec::Events {
+                    return Err(Dropped::PayloadType);
+                }
+                let digit = from.detector.detect(cx.now, header, content, format.clock_hz);
                 if let Some((event, duration_ms)) = digit {
                     let digit = Digit { to: to.config.leg, event, duration_ms };
                     self.report(cx, Observed::Digit(digit));
@@ -256,9 +261,9 @@ impl ActiveSession {
         // Jitter and round-trip time describe the peer's network, so they leave out our own queue.
         let now = now.checked_sub(cx.waited).unwrap_or(now);
         match *media {
-            Media::Rtp { header, is_event, .. } => {
-                let rate = rtp::clock_rate(&from.config.sends, header.payload_type);
-                meter.count(now, header, rate.filter(|_| !is_event));
+            Media::Rtp { header, format, .. } => {
+                let rate = (format.codec != Codec::Events).then_some(format.clock_hz.max(1));
+                meter.count(now, header, rate);
             }
             Media::Unlisted(header) => meter.count(now, header, None),
             Media::Rtcp => {

@@ -1,17 +1,16 @@
-//! The RTP payload formats of a stream.
+//! The RTP payload formats of a stream, and their numbers on each leg.
 //!
-//! The relay changes payload types only between the two laws of G.711, and for RTP events. Every
-//! other format therefore keeps the number that the party that receives it has chosen.
+//! A format has the same [`Codec`] on all legs, by which the relay translates its number. It keeps the
+//! other party's number wherever the leg's payload map allows that.
 
-use holdline_model::media::{DtmfMode, MediaPolicy, StreamKind};
+use holdline_model::hash::fnv1a;
+use holdline_model::media::{Codec, DtmfMode, MediaPolicy, Payload, StreamKind};
+use holdline_model::negotiation::{Format, MediaDescription};
 
 use crate::description::Stream;
+use crate::privacy::Privacy;
 
-const EVENTS: &str = "TELEPHONE-EVENT";
 const NARROWBAND_HZ: u32 = 8_000;
-
-/// Formats that repair other packets. They rely on the SSRCs that we hide.
-const REPAIRS: [&str; 5] = ["RTX", "RED", "ULPFEC", "FLEXFEC", "FLEXFEC-03"];
 
 /// The payload types that need no `a=rtpmap` (RFC 3551 section 6).
 const STATIC: [(u8, &str); 17] = [
@@ -34,227 +33,358 @@ const STATIC: [(u8, &str); 17] = [
     (34, "H263/90000"),
 ];
 
-#[derive(Clone, Debug)]
-pub(crate) struct Format {
-    pub(crate) number: u8,
-    /// The encoding name in upper case. Empty if it is unknown.
-    name: String,
-    pub(crate) clock_hz: u32,
-    /// The values of `a=rtpmap` and `a=fmtp` after the number.
-    pub(crate) rtpmap: Option<String>,
-    pub(crate) fmtp: Option<String>,
+/// The further codecs that an offer of our own can name, with their usual numbers.
+const DYNAMIC: [(u8, &str); 4] =
+    [(111, "opus/48000/2"), (96, "AMR-WB/16000"), (97, "AMR/8000"), (98, "iLBC/8000")];
+
+/// The parameters of `a=fmtp` that make another format of a codec, each with its default.
+const VARIANTS: [(&str, &str, &str); 8] = [
+    ("AMR", "octet-align", "0"),
+    ("AMR-WB", "octet-align", "0"),
+    ("AV1", "profile", "0"),
+    ("G7221", "bitrate", ""),
+    ("H264", "packetization-mode", "0"),
+    ("H264", "profile-level-id", "42"),
+    ("H265", "profile-id", "1"),
+    ("VP9", "profile-id", "0"),
+];
+
+/// Formats that protect the headers of other packets, which the relay changes.
+const FEC: [&str; 4] = ["ULPFEC", "PARITYFEC", "FLEXFEC", "FLEXFEC-03"];
+
+/// Returns a format with these attributes.
+fn described(number: u8, mut attributes: Vec<(String, String)>) -> Format {
+    // A static type goes by its number, whatever name its peer has given it.
+    if let Some(assigned) = assigned(number) {
+        attributes.retain(|(name, _)| name != "rtpmap");
+        attributes.insert(0, ("rtpmap".to_owned(), assigned.to_owned()));
+    }
+    let payload = Payload { number, codec: Codec::Other(0), clock_hz: NARROWBAND_HZ };
+    let mut format = Format { payload, attributes };
+    let rate = format.attribute("rtpmap").and_then(|rtpmap| rtpmap.split('/').nth(1));
+    let clock_hz = rate.and_then(|rate| rate.parse::<u32>().ok()).filter(|hz| *hz > 0);
+    format.payload.clock_hz = clock_hz.unwrap_or(NARROWBAND_HZ);
+    format.payload.codec = codec(&format);
+    format
 }
 
-impl Format {
-    fn new(number: u8, rtpmap: Option<&str>, fmtp: Option<&str>) -> Self {
-        // The other party goes by the number of a static type, whatever name its peer has given it.
-        let assigned = STATIC.iter().find(|format| format.0 == number).map(|format| format.1);
-        let rtpmap = assigned.or(rtpmap);
-        let mut fields = rtpmap.unwrap_or_default().split('/');
-        let name = fields.next().unwrap_or_default().to_ascii_uppercase();
-        let clock_hz = fields.next().and_then(|field| field.parse().ok()).filter(|hz| *hz > 0);
-        let [rtpmap, fmtp] = [rtpmap, fmtp].map(|text| text.map(str::to_owned));
-        Self { number, name, clock_hz: clock_hz.unwrap_or(NARROWBAND_HZ), rtpmap, fmtp }
-    }
+fn assigned(number: u8) -> Option<&'static str> {
+    STATIC.iter().find(|format| format.0 == number).map(|format| format.1)
+}
 
-    pub(crate) fn is_event(&self) -> bool {
-        self.name == EVENTS
-    }
+/// Returns the encoding name in upper case. It is empty if it is unknown.
+pub(crate) fn name(format: &Format) -> String {
+    let rtpmap = format.attribute("rtpmap").unwrap_or_default();
+    let name = rtpmap.split('/').next().unwrap_or_default().to_ascii_uppercase();
+    // The annexes of G.729 have the same packets.
+    if matches!(name.as_str(), "G729A" | "G729B" | "G729AB") { "G729".to_owned() } else { name }
+}
 
-    /// Returns whether the format carries media by itself.
-    pub(crate) fn is_codec(&self) -> bool {
-        !matches!(self.name.as_str(), EVENTS | "CN" | "RED")
-    }
-
-    fn is_same(&self, other: &Self) -> bool {
-        if self.name.is_empty() || other.name.is_empty() {
-            return self.number == other.number && !self.is_event() && !other.is_event();
+fn codec(format: &Format) -> Codec {
+    let name = name(format);
+    let channels = format.attribute("rtpmap").and_then(|rtpmap| rtpmap.split('/').nth(2));
+    // Opus always names two channels, but some peers omit them.
+    let channels = channels.filter(|_| name != "OPUS").unwrap_or("1");
+    match (name.as_str(), channels) {
+        ("PCMU", "1") => Codec::Pcmu,
+        ("PCMA", "1") => Codec::Pcma,
+        ("TELEPHONE-EVENT", _) => Codec::Events,
+        ("CN", _) => Codec::ComfortNoise,
+        ("RED", _) => Codec::Red,
+        ("RTX", _) => Codec::Rtx(0),
+        ("", _) => Codec::Other(format.payload.number.into()),
+        _ => {
+            let mut identity = format!("{name}/{channels}");
+            for (_, key, default) in VARIANTS.into_iter().filter(|variant| variant.0 == name) {
+                let value = parameter(format, key).unwrap_or(default);
+                // The two sides may have different levels of one profile.
+                let profile = value.get(..2).filter(|_| key == "profile-level-id");
+                identity.extend([";", profile.unwrap_or(value)]);
+            }
+            Codec::Other(fnv1a(identity.to_ascii_uppercase().as_bytes()) as u32)
         }
-        (&self.name, self.clock_hz) == (&other.name, other.clock_hz)
     }
+}
 
-    /// Returns the G.711 format into which the relay can convert this one.
-    fn other_law(&self) -> Option<Self> {
-        match (self.number, self.name.as_str()) {
-            (0, "PCMU") => Some(Self::new(8, None, None)),
-            (8, "PCMA") => Some(Self::new(0, None, None)),
-            _ => None,
+fn parameter<'a>(format: &'a Format, key: &str) -> Option<&'a str> {
+    let mut all = format.attribute("fmtp")?.split(';').filter_map(|pair| pair.split_once('='));
+    all.find(|(name, _)| name.trim().eq_ignore_ascii_case(key)).map(|(_, value)| value.trim())
+}
+
+/// Returns whether a format carries media by itself.
+pub(crate) const fn is_codec(format: &Format) -> bool {
+    matches!(format.payload.codec, Codec::Pcmu | Codec::Pcma | Codec::Other(_))
+}
+
+pub(crate) fn is_event(format: &Format) -> bool {
+    format.payload.codec == Codec::Events
+}
+
+/// Returns whether the relay can send a peer with the format `to` what it receives as `from`.
+pub(crate) fn converts(from: &Format, to: &Format) -> bool {
+    from.payload.is_same(to.payload) || (is_g711(from) && is_g711(to))
+}
+
+const fn is_g711(format: &Format) -> bool {
+    matches!(format.payload.codec, Codec::Pcmu | Codec::Pcma)
+        && format.payload.clock_hz == NARROWBAND_HZ
+}
+
+fn is_allowed(format: &Format, policy: &MediaPolicy) -> bool {
+    policy.codecs.is_empty()
+        || matches!(format.payload.codec, Codec::Events | Codec::ComfortNoise)
+        || policy.codecs.contains(&name(format))
+}
+
+/// Returns the payload types of a stream, each once.
+pub(crate) fn numbers(stream: &Stream) -> Vec<u8> {
+    let mut numbers = Vec::new();
+    for number in stream.formats.split(' ').filter_map(|number| number.parse::<u8>().ok()) {
+        if number < 128 && stream.is_rtp() && !numbers.contains(&number) {
+            numbers.push(number);
         }
     }
-
-    fn is_allowed(&self, policy: &MediaPolicy) -> bool {
-        policy.codecs.is_empty()
-            || matches!(self.name.as_str(), EVENTS | "CN")
-            || policy.codecs.contains(&self.name)
-    }
+    numbers
 }
 
-/// Returns the formats of a stream, each once.
-fn listed(stream: &Stream) -> Vec<Format> {
-    let numbers = stream.formats.split(' ').filter_map(|number| number.parse::<u8>().ok());
-    let mut formats: Vec<Format> = Vec::new();
-    for number in numbers.filter(|number| *number < 128 && stream.is_rtp()) {
-        let value = |name| {
-            let mut values = stream.values(name).filter_map(|value| value.split_once(' '));
-            values.find(|(of, _)| of.parse() == Ok(number)).map(|(_, value)| value)
-        };
-        if !has_number(&formats, number) {
-            formats.push(Format::new(number, value("rtpmap"), value("fmtp")));
+/// Returns the formats of a peer's stream that the relay can carry and the peer's policy allows.
+pub(crate) fn read(stream: &Stream, policy: &MediaPolicy, privacy: &Privacy) -> Vec<Format> {
+    let of_number = |number| described(number, privacy.format_attributes(stream, number));
+    let mut formats: Vec<Format> = numbers(stream).into_iter().map(of_number).collect();
+    let payloads: Vec<Payload> = formats.iter().map(|format| format.payload).collect();
+    for format in &mut formats {
+        let number = parameter(format, "apt").and_then(|number| number.parse::<u8>().ok());
+        let repeated = payloads.iter().find(|payload| Some(payload.number) == number);
+        if let (Codec::Rtx(_), Some(Codec::Other(hash))) =
+            (format.payload.codec, repeated.map(|payload| payload.codec))
+        {
+            format.payload.codec = Codec::Rtx(hash);
         }
     }
-    formats
-}
-
-/// Returns the name of the first codec of a stream that the other stream also lists.
-pub(crate) fn first_common(stream: &Stream, other: &Stream) -> Option<String> {
-    let others = listed(other);
-    let is_common =
-        |format: &Format| format.is_codec() && others.iter().any(|other| format.is_same(other));
-    listed(stream).into_iter().find(is_common).map(|format| format.name)
-}
-
-/// Returns the formats of a peer's stream that its own policy allows.
-pub(crate) fn allowed(stream: &Stream, policy: &MediaPolicy) -> Vec<Format> {
-    let mut formats = listed(stream);
-    formats.retain(|format| match stream.kind {
-        Some(StreamKind::Audio) => format.is_allowed(policy),
-        _ => !REPAIRS.contains(&format.name.as_str()),
-    });
-    formats
-}
-
-/// Returns the formats that a peer with the policy `to` is offered for the other party's stream.
-pub(crate) fn offer(source: &Stream, from: &MediaPolicy, to: &MediaPolicy) -> Vec<Format> {
-    let mut formats = allowed(source, from);
-    if source.kind != Some(StreamKind::Audio) {
-        return formats;
-    }
-    let laws: Vec<_> = formats.iter().filter_map(Format::other_law).collect();
-    extend(&mut formats, laws);
-    formats.retain(|format| format.is_allowed(to));
-    let clocks = clocks(&formats);
     formats.retain(|format| {
-        format.is_codec() || format.clock_hz == NARROWBAND_HZ || clocks.contains(&format.clock_hz)
+        // Video has redundancy only as an envelope for FEC.
+        let is_envelope = stream.media == "video" && format.payload.codec == Codec::Red;
+        !(is_envelope || FEC.contains(&name(format).as_str()))
+            && (stream.kind != Some(StreamKind::Audio) || is_allowed(format, policy))
     });
-    if to.dtmf == DtmfMode::Info {
-        formats.retain(|format| !format.is_event());
-    } else if !formats.iter().any(|format| format.is_event() && format.clock_hz == NARROWBAND_HZ) {
-        let taken = listed(source);
-        let free = (101..128).chain(96..101).find(|number| !has_number(&taken, *number));
-        formats.extend(
-            free.map(|number| Format::new(number, Some("telephone-event/8000"), Some("0-16"))),
-        );
-    }
-    sort(&mut formats, to);
     formats
 }
 
-/// Returns the formats with which a peer's `offer` is answered, given the other party's answer.
-pub(crate) fn answer(
-    source: &Stream,
-    from: &MediaPolicy,
-    offer: &Stream,
-    to: &MediaPolicy,
-) -> Vec<Format> {
-    let offered = allowed(offer, to);
-    let mut formats = Vec::new();
-    let is_offered = |format: &Format| offered.iter().any(|other| other.is_same(format));
-    let chosen = allowed(source, from).into_iter().filter(|format| !format.is_event());
-    let chosen = chosen.filter_map(|format| {
-        if is_offered(&format) { Some(format) } else { format.other_law().filter(is_offered) }
+/// Returns the audio codec with this encoding name, if an offer of our own can have it.
+pub(crate) fn named(wanted: &str) -> Option<Format> {
+    let known = STATIC.iter().chain(&DYNAMIC).map(|(number, rtpmap)| {
+        described(*number, vec![("rtpmap".to_owned(), (*rtpmap).to_owned())])
     });
-    extend(&mut formats, chosen);
-    if offer.kind == Some(StreamKind::Audio) {
-        sort(&mut formats, to);
-        let events = events(&offered, &formats, to);
-        formats.extend(events);
-    }
-    formats
+    known.filter(is_codec).find(|format| name(format).eq_ignore_ascii_case(wanted))
 }
 
-/// The payload types of one peer's stream, as [`holdline_model::media::Endpoint`] has them.
-#[derive(Debug, Default)]
-pub(crate) struct Payloads {
-    pub(crate) receives: Vec<(u8, u32)>,
-    pub(crate) sends: Vec<(u8, u32)>,
-    pub(crate) sends_events: Vec<u8>,
-    pub(crate) receives_events: Option<(u8, u32)>,
-}
-
-impl Payloads {
-    /// Returns what a peer has agreed on. `other` is the stream that it was told of, with that
-    /// party's policy. The record does not say which of the two was the offer, so this holds for both.
-    pub(crate) fn agreed(
-        own: &Stream,
-        policy: &MediaPolicy,
-        other: Option<(&Stream, &MediaPolicy)>,
-    ) -> Self {
-        let own_formats = allowed(own, policy);
-        let (other, other_policy) = other.unwrap_or((own, policy));
-        let mut sends = answer(other, other_policy, own, policy);
-        sends.retain(|format| !format.is_event());
-        let mut receives = own_formats.clone();
-        receives.retain(|format| sends.iter().any(|sent| sent.is_same(format)));
-        let laws = receives
-            .iter()
-            .filter_map(Format::other_law)
-            .filter(|format| format.is_allowed(policy));
-        extend(&mut sends, receives.iter().cloned().chain(laws));
-
-        let events = events(&own_formats, &receives, policy);
-        let any_events = own_formats.iter().cloned().chain(offer(other, other_policy, policy));
-        extend(&mut sends, any_events.filter(Format::is_event));
-        let pair = |format: &Format| (format.number, format.clock_hz);
-        Self {
-            receives: receives.iter().chain(&events).map(pair).collect(),
-            sends_events: sends
-                .iter()
-                .filter(|format| format.is_event())
-                .map(|format| format.number)
-                .collect(),
-            sends: sends.iter().map(pair).collect(),
-            receives_events: events.first().map(pair),
+/// Appends the laws of G.711 that a list lacks, as far as the policy allows them.
+pub(crate) fn add_g711(formats: &mut Vec<Format>, policy: &MediaPolicy) {
+    for law in [8, 0].map(|number| described(number, Vec::new())) {
+        if !has_number(formats, law.payload.number) && is_allowed(&law, policy) {
+            formats.push(law);
         }
     }
 }
 
-/// Returns a peer's event formats for the clock rates of `codecs`, in their order. If it has none
-/// for these, one with another rate is better than none.
-fn events(own: &[Format], codecs: &[Format], policy: &MediaPolicy) -> Vec<Format> {
-    let is_usable = |format: &&Format| {
-        format.is_event() && policy.dtmf == DtmfMode::Rfc4733 && !has_number(codecs, format.number)
+/// Appends narrowband events, unless a list has them.
+pub(crate) fn add_events(formats: &mut Vec<Format>) {
+    if formats.iter().any(|format| is_event(format) && format.payload.clock_hz == NARROWBAND_HZ) {
+        return;
+    }
+    let attributes = [("rtpmap", "telephone-event/8000"), ("fmtp", "0-16")];
+    let attributes = attributes.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let free = (101..128).chain(96..101).find(|number| !has_number(formats, *number));
+    formats.extend(free.map(|number| described(number, attributes.into())));
+}
+
+/// Returns the formats that a peer is offered for a stream. `map` has the payload types that the peer
+/// already knows.
+pub(crate) fn offer(
+    source: &MediaDescription,
+    policy: &MediaPolicy,
+    map: &[Payload],
+) -> Vec<Format> {
+    let mut formats = source.formats.clone();
+    if source.kind == Some(StreamKind::Audio) {
+        if formats.iter().any(is_g711) {
+            add_g711(&mut formats, policy);
+        }
+        // A peer that is offered events stops listening for tones, which may be all that it gets.
+        if formats.iter().any(is_event) {
+            add_events(&mut formats);
+        }
+        formats.retain(|format| is_allowed(format, policy));
+        let clocks = clocks(&formats);
+        formats.retain(|format| {
+            let clock_hz = format.payload.clock_hz;
+            (clock_hz == NARROWBAND_HZ || clocks.contains(&clock_hz))
+                && !(is_event(format) && policy.dtmf == DtmfMode::Info)
+        });
+        sort(&mut formats, policy);
+    }
+    let numbers = assign(&formats, map);
+    let numbered = formats.into_iter().zip(numbers);
+    renumbered(numbered.filter_map(|(format, number)| Some((format, number?))).collect())
+}
+
+/// Returns a number for each format: its static one, or the one that the leg knows it by, or the other
+/// party's, or else any that the leg has never used.
+fn assign(formats: &[Format], map: &[Payload]) -> Vec<Option<u8>> {
+    let mut numbers = vec![None; formats.len()];
+    for choice in 0..3 {
+        for (at, format) in formats.iter().enumerate() {
+            let own = format.payload;
+            let is_free = |number: &u8| !numbers.contains(&Some(*number));
+            let is_new =
+                |number: &u8| is_free(number) && map.iter().all(|old| old.number != *number);
+            let known = map.iter().filter(|old| old.is_same(own)).map(|old| old.number);
+            let number = match choice {
+                0 if assigned(own.number).is_some() => Some(own.number),
+                0 => known.filter(is_free).min_by_key(|number| *number != own.number),
+                1 => Some(own.number).filter(is_new),
+                // A format without a name means nothing under another number.
+                _ => (96..128).chain(35..64).find(is_new).filter(|_| !name(format).is_empty()),
+            };
+            numbers[at] = numbers[at].or(number);
+        }
+    }
+    numbers
+}
+
+/// Returns the formats with which the `offered` ones are answered, under the numbers of the offer.
+pub(crate) fn answer(
+    source: &MediaDescription,
+    offered: &[Format],
+    policy: &MediaPolicy,
+) -> Vec<Format> {
+    let mut chosen: Vec<(Format, u8)> = Vec::new();
+    for format in source.formats.iter().filter(|format| !is_event(format)) {
+        let mut unused = offered
+            .iter()
+            .filter(|other| chosen.iter().all(|(_, number)| *number != other.payload.number));
+        let same = unused.clone().filter(|other| other.payload.is_same(format.payload));
+        let same = same.min_by_key(|other| {
+            let has_other_parameters = other.attribute("fmtp") != format.attribute("fmtp");
+            (other.payload.number != format.payload.number, has_other_parameters)
+        });
+        let next = match same {
+            Some(other) => Some((format.clone(), other.payload.number)),
+            None => unused
+                .find(|other| converts(format, other) && !has_format(&source.formats, other))
+                .map(|other| (other.clone(), other.payload.number)),
+        };
+        chosen.extend(next);
+    }
+    let mut formats = renumbered(chosen);
+    if source.kind == Some(StreamKind::Audio) {
+        sort(&mut formats, policy);
+        if source.formats.iter().any(is_event) && policy.dtmf == DtmfMode::Rfc4733 {
+            let events = events(offered, &formats);
+            formats.extend(events);
+        }
+    }
+    formats
+}
+
+/// Returns the formats of a peer's answer that we have offered.
+pub(crate) fn accepted(answered: Vec<Format>, offered: &[Format]) -> Vec<Format> {
+    let matched = answered.into_iter().filter_map(|mut format| {
+        let Payload { number, clock_hz, .. } = format.payload;
+        let encoding = name(&format);
+        // An answer may omit the name or the parameters of a format if it repeats the number.
+        match offered.iter().find(|other| other.payload.number == number) {
+            Some(other) if encoding.is_empty() => format = other.clone(),
+            Some(other) if name(other) == encoding && other.payload.clock_hz == clock_hz => {
+                format.payload = other.payload;
+            }
+            Some(_) | None => {}
+        }
+        let is_offered =
+            has_format(offered, &format) || (is_event(&format) && offered.iter().any(is_event));
+        is_offered.then_some((format, number))
+    });
+    renumbered(matched.collect())
+}
+
+/// Records in a leg's payload map what the dynamic types of a stream mean.
+pub(crate) fn remember(map: &mut Vec<(u8, Payload)>, stream: usize, formats: &[Format]) {
+    let stream = stream as u8;
+    for payload in formats.iter().map(|format| format.payload) {
+        match map.iter_mut().find(|known| known.0 == stream && known.1.number == payload.number) {
+            // A peer may break the rule, and then means what it has written last.
+            Some(known) => known.1 = payload,
+            None if assigned(payload.number).is_none() => map.push((stream, payload)),
+            None => {}
+        }
+    }
+}
+
+/// Gives each format its new number, also where another one refers to it. A format that refers to one
+/// that is missing is removed.
+fn renumbered(formats: Vec<(Format, u8)>) -> Vec<Format> {
+    let numbers: Vec<(u8, u8)> =
+        formats.iter().map(|(format, number)| (format.payload.number, *number)).collect();
+    let renumber = |text: &str| {
+        let old = text.trim().parse::<u8>().ok()?;
+        numbers.iter().find(|pair| pair.0 == old).map(|pair| pair.1.to_string())
     };
-    let with_clock =
-        |hz| own.iter().filter(is_usable).find(|format| format.clock_hz == hz).cloned();
+    let in_retransmission = |pair: &str| match pair.split_once('=') {
+        Some((key, value)) if key.trim().eq_ignore_ascii_case("apt") => {
+            Some(format!("{key}={}", renumber(value)?))
+        }
+        Some(_) | None => Some(pair.to_owned()),
+    };
+    let all = formats.into_iter().filter_map(|(mut format, number)| {
+        format.payload.number = number;
+        for (_, value) in format.attributes.iter_mut().filter(|attribute| attribute.0 == "fmtp") {
+            if format.payload.codec == Codec::Red {
+                *value = value.split('/').map(renumber).collect::<Option<Vec<_>>>()?.join("/");
+            } else if let Codec::Rtx(_) = format.payload.codec {
+                let pairs = value.split(';').map(in_retransmission);
+                *value = pairs.collect::<Option<Vec<_>>>()?.join(";");
+            }
+        }
+        Some(format)
+    });
+    all.collect()
+}
+
+/// Returns the offered event formats for the clock rates of `codecs`, in their order. If there is none
+/// for these, one with another rate is better than none.
+fn events(offered: &[Format], codecs: &[Format]) -> Vec<Format> {
+    let all = || offered.iter().filter(|format| is_event(format));
+    let with_clock = |hz: u32| all().find(|format| format.payload.clock_hz == hz);
     let mut events = Vec::new();
-    extend(&mut events, clocks(codecs).into_iter().filter_map(with_clock));
+    for format in clocks(codecs).into_iter().filter_map(with_clock) {
+        if !has_format(&events, format) {
+            events.push(format.clone());
+        }
+    }
     if events.is_empty() {
-        events.extend(with_clock(NARROWBAND_HZ).or_else(|| own.iter().find(is_usable).cloned()));
+        events.extend(with_clock(NARROWBAND_HZ).or_else(|| all().next()).cloned());
     }
     events
 }
 
 fn clocks(formats: &[Format]) -> Vec<u32> {
-    formats.iter().filter(|format| format.is_codec()).map(|format| format.clock_hz).collect()
+    let codecs = formats.iter().filter(|format| is_codec(format));
+    codecs.map(|format| format.payload.clock_hz).collect()
 }
 
 /// Puts the codecs first, in the order of the policy if it has one.
 fn sort(formats: &mut [Format], policy: &MediaPolicy) {
-    let rank = |format: &Format| policy.codecs.iter().position(|name| *name == format.name);
-    formats.sort_by_key(|format| {
-        (format.is_event(), !format.is_codec() && format.name != "RED", rank(format))
+    formats.sort_by_cached_key(|format| {
+        let name = name(format);
+        let rank = policy.codecs.iter().position(|allowed| *allowed == name);
+        (is_event(format), format.payload.codec == Codec::ComfortNoise, rank)
     });
 }
 
-/// Appends the formats whose numbers are still free.
-fn extend(formats: &mut Vec<Format>, more: impl IntoIterator<Item = Format>) {
-    for format in more {
-        if !has_number(formats, format.number) {
-            formats.push(format);
-        }
-    }
+fn has_format(formats: &[Format], wanted: &Format) -> bool {
+    formats.iter().any(|format| format.payload.is_same(wanted.payload))
 }
 
 fn has_number(formats: &[Format], number: u8) -> bool {
-    formats.iter().any(|format| format.number == number)
+    formats.iter().any(|format| format.payload.number == number)
 }

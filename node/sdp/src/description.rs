@@ -2,10 +2,9 @@
 
 use std::net::IpAddr;
 
-use holdline_model::media::StreamKind;
+use holdline_model::media::{Direction, StreamKind};
+use holdline_model::negotiation::SdpError;
 use sdp_types::{Attribute, Bandwidth, Media, Session};
-
-use crate::SdpError;
 
 /// The maximum number of media descriptions, including rejected ones. More are malformed.
 const MAX_DESCRIPTIONS: usize = 64;
@@ -24,7 +23,7 @@ const INHERITED: [&str; 9] = [
 ];
 
 /// The port of a stream that has no ICE candidate yet (RFC 8840 section 4.1.1).
-const PLACEHOLDER_PORT: u16 = 9;
+pub(crate) const PLACEHOLDER_PORT: u16 = 9;
 
 #[derive(Debug, Default)]
 pub(crate) struct Description {
@@ -49,26 +48,6 @@ pub(crate) struct Stream {
     pub(crate) host: String,
     pub(crate) bandwidths: Vec<Bandwidth>,
     pub(crate) attributes: Vec<Attribute>,
-}
-
-/// The direction of a stream, as seen by the party that the description is from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Direction {
-    pub(crate) sends: bool,
-    pub(crate) receives: bool,
-}
-
-impl Direction {
-    pub(crate) const BOTH: Self = Self { sends: true, receives: true };
-
-    pub(crate) const fn as_str(self) -> &'static str {
-        match (self.sends, self.receives) {
-            (true, true) => "sendrecv",
-            (true, false) => "sendonly",
-            (false, true) => "recvonly",
-            (false, false) => "inactive",
-        }
-    }
 }
 
 impl Description {
@@ -188,7 +167,7 @@ impl Stream {
         self.values(name).next()
     }
 
-    /// Returns the direction. The unspecified address means hold (RFC 3264 section 8.4).
+    /// Returns the direction as the peer sees it. The unspecified address means hold (RFC 3264 section 8.4).
     pub(crate) fn direction(&self) -> Direction {
         let all = [(true, true), (true, false), (false, true), (false, false)];
         let all = all.map(|(sends, receives)| Direction { sends, receives });

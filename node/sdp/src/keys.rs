@@ -70,9 +70,8 @@ impl StreamKeys<'_> {
 
     /// Returns our credentials. They change with the anchor, which restarts ICE (RFC 8839 section
     /// 4.4.1.1.1). A peer that has rejected a move still has the right ones when the call returns.
-    pub(crate) fn ice(&self) -> IceCredentials {
-        let anchor = self.record.media.as_ref().map(|media| media.anchor.to_string());
-        let bytes = self.derive(&format!("ice {}", anchor.unwrap_or_default()));
+    pub(crate) fn ice(&self, anchor: SocketAddr) -> IceCredentials {
+        let bytes = self.derive(&format!("ice {anchor}"));
         IceCredentials {
             ufrag: hex::encode(&bytes[..4]),
             password: Secret(hex::encode(&bytes[16..])),

@@ -1,42 +1,51 @@
 //! The SDP of relayed calls (RFC 3264, RFC 8866; docs/concepts/internals/media.md).
 //!
-//! A call's record holds SDP as the peers wrote it. This crate derives from it both what each peer
-//! is told ([`rewrite`]) and what the relay does ([`session`]). It is pure, so every node derives
-//! the same.
+//! The relay is an endpoint in each dialog. Before a change is proposed, a [`Negotiator`] records the
+//! offers and answers in it, from the [`Content`] of another party or of the switch itself. What each
+//! peer is sent ([`describe`]) and what the relay does ([`session`]) are then read from that record alone.
 //!
 //! **Invariant:** a peer is never sent an address or a key from the other party's SDP. The exception
 //! is the `o=` line of a call that began with direct media, which the peer has already seen.
 
 mod codecs;
+mod content;
 mod description;
-mod error;
 mod keys;
+mod negotiator;
 mod party;
+mod peer;
 mod planned_move;
 mod privacy;
-mod rewrite;
 mod sdes;
 mod session;
 mod transport;
+mod write;
 
 use std::net::IpAddr;
 
 use holdline_model::media::{MAX_STREAMS, MediaPolicy, StreamKind};
+pub use holdline_model::negotiation::SdpError;
+use holdline_model::{CallRecord, LegId};
 
+pub use crate::content::Content;
 use crate::description::{Description, Stream};
-pub use crate::error::SdpError;
 pub use crate::keys::MediaKeys;
+pub use crate::negotiator::Negotiator;
+use crate::party::Party;
 pub use crate::party::peer_sdp;
 pub use crate::planned_move::{have_all_arrived, session_at};
-pub use crate::rewrite::{Role, rewrite};
-pub use crate::session::{receives_events, session, unusable};
+use crate::privacy::Privacy;
+pub use crate::session::{agreed_audio, fault, is_mismatched, receives_events, session, unusable};
 pub use crate::transport::Offered;
+pub use crate::write::describe;
 
 /// What decides whether a call is relayed, and how many ports it needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// The number of media descriptions up to the last that can be relayed, at most [`MAX_STREAMS`].
     pub streams: u8,
+    /// Whether it has media descriptions, and none of them can be relayed.
+    pub is_unusable: bool,
     /// The address of the first active stream. `None` if it is unspecified or a host name.
     pub address: Option<IpAddr>,
     /// The protection of the first active RTP stream.
@@ -54,25 +63,23 @@ pub fn inspect(sdp: &[u8]) -> Result<Summary, SdpError> {
     let used = streams.iter().rposition(Stream::is_active).map_or(0, |last| last + 1);
     Ok(Summary {
         streams: u8::try_from(used).unwrap_or(u8::MAX).min(MAX_STREAMS),
+        is_unusable: !streams.is_empty()
+            && !streams.iter().take(MAX_STREAMS.into()).any(Stream::is_active),
         address: first.and_then(Stream::address).filter(|address| !address.is_unspecified()),
         security: rtp.map_or(Offered::Plain, transport::offered),
     })
 }
 
-/// Returns the name of the audio codec that a leg has agreed on, and its SRTP keying: `off`, `sdes`
-/// or `dtls`.
+/// Returns whether a target that has rejected our INVITE for its SDP can be sent another: with an offer
+/// if it had none, and otherwise with another transport.
 #[must_use]
-pub fn agreed_audio(sdp: &holdline_model::Sdp) -> Option<(String, &'static str)> {
-    let [ours, theirs] = [&sdp.local, &sdp.remote].map(|body| Description::stored(body).streams);
-    let mut pairs = ours.iter().zip(&theirs);
-    let (ours, theirs) =
-        pairs.find(|(_, stream)| stream.is_active() && stream.kind == Some(StreamKind::Audio))?;
-    let keying = match [ours, theirs].map(transport::offered) {
-        [Offered::Plain, _] | [_, Offered::Plain] => "off",
-        [Offered::Dtls, _] | [_, Offered::Dtls] => "dtls",
-        [Offered::BestEffort | Offered::Sdes, Offered::BestEffort | Offered::Sdes] => "sdes",
-    };
-    Some((codecs::first_common(theirs, ours)?, keying))
+pub fn may_reoffer(record: &CallRecord, leg: LegId) -> bool {
+    let is_first = record.target(leg).is_some_and(|target| !target.is_reoffered);
+    let media = record.media.as_deref().filter(|_| is_first);
+    let found = media.and_then(|media| media.leg(leg).zip(media.negotiation(leg)));
+    found.is_some_and(|(media, state)| {
+        state.sent.is_empty() || transport::has_alternative(Party { record, media }, state)
+    })
 }
 
 /// Checks a peer's offer against its own policy. One acceptable stream is enough, because the answer
@@ -81,7 +88,9 @@ pub fn agreed_audio(sdp: &holdline_model::Sdp) -> Option<(String, &'static str)>
 /// # Errors
 /// Why the offer is malformed, or else why its first such stream is not acceptable.
 pub fn check_offer(sdp: &[u8], policy: &MediaPolicy) -> Result<(), SdpError> {
-    let mut streams = Description::parse(sdp)?.streams;
+    let parsed = Description::parse(sdp)?;
+    let privacy = Privacy::of(&parsed);
+    let mut streams = parsed.streams;
     streams.truncate(MAX_STREAMS.into());
     streams.retain(Stream::is_active);
     let is_audio = |stream: &Stream| stream.kind == Some(StreamKind::Audio);
@@ -91,7 +100,7 @@ pub fn check_offer(sdp: &[u8], policy: &MediaPolicy) -> Result<(), SdpError> {
     let check = |stream: &Stream| {
         transport::protection(stream, policy.srtp)?;
         stream.check_address()?;
-        let has_codec = codecs::allowed(stream, policy).iter().any(codecs::Format::is_codec);
+        let has_codec = codecs::read(stream, policy, &privacy).iter().any(codecs::is_codec);
         if has_codec || !is_audio(stream) { Ok(()) } else { Err(SdpError::NoCodec) }
     };
     streams.iter().map(check).reduce(|first, next| next.or(first)).unwrap_or(Ok(()))

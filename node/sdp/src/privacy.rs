@@ -1,12 +1,12 @@
 //! Which parts of one party's SDP the other party may see.
 
-use sdp_types::Attribute;
+use sdp_types::{Attribute, Bandwidth};
 
-use crate::description::Description;
+use crate::description::{Description, Stream};
 
 /// The attributes that we write ourselves, or that describe the party's transport, keys, sources or
 /// software.
-const HIDDEN: &str = "sendrecv sendonly recvonly inactive rtpmap fmtp rtcp-fb mid \
+const HIDDEN: &str = "sendrecv sendonly recvonly inactive mid \
     rtcp rtcp-mux rtcp-mux-only rtcp-rsize rtcp-unicast multicast-rtcp portmapping-req \
     candidate remote-candidates end-of-candidates alt altc source-filter connection path \
     crypto cryptex fingerprint setup tls-id dtls-id identity key-mgmt zrtp-hash 3ge2ae encryption \
@@ -15,6 +15,16 @@ const HIDDEN: &str = "sendrecv sendonly recvonly inactive rtpmap fmtp rtcp-fb mi
 
 /// Families of such attributes.
 const HIDDEN_PREFIXES: [&str; 6] = ["ice-", "ssrc", "msid", "extmap", "sctp", "x-nat"];
+
+/// The attributes that always begin with a payload type.
+const OF_FORMAT: [&str; 3] = ["rtpmap", "fmtp", "rtcp-fb"];
+
+/// The kinds of RTCP feedback that the relay does not forward: they need header extensions, or name
+/// sequence numbers that it does not translate.
+const DROPPED_FEEDBACK: [&str; 4] = ["transport-cc", "ack ccfb", "ccm vbcm", "ccm pause"];
+
+/// The maximum length of a media type, protocol, format or `a=mid`.
+pub(crate) const MAX_LABEL_BYTES: usize = 32;
 
 /// Recognizes text that would reveal the party that wrote a description.
 pub(crate) struct Privacy {
@@ -34,7 +44,7 @@ impl Privacy {
     }
 
     /// Returns whether the text has nothing that looks like an address, a URI or a key.
-    pub(crate) fn allows(&self, text: &str) -> bool {
+    fn allows(&self, text: &str) -> bool {
         let text = text.to_ascii_lowercase();
         let marks = ["inline:", "://", "@", "in ip4", "in ip6"].into_iter();
         let is_ipv4 = |run: &str| run.split('.').filter(|octet| !octet.is_empty()).count() >= 4;
@@ -48,25 +58,61 @@ impl Privacy {
                 .any(is_ipv6)
     }
 
-    /// Returns the text, or `instead` if it is not allowed.
+    /// Returns a field of an `m=` line, or `instead` if it is not allowed.
     pub(crate) fn or<'a>(&self, text: &'a str, instead: &'a str) -> &'a str {
-        if self.allows(text) && !text.is_empty() { text } else { instead }
+        if (1..=MAX_LABEL_BYTES).contains(&text.len()) && self.allows(text) {
+            text
+        } else {
+            instead
+        }
     }
 
-    /// Returns the text after `a=` if the attribute is passed on unchanged.
-    pub(crate) fn passed(&self, Attribute { attribute, value }: &Attribute) -> Option<String> {
-        let name = attribute.to_ascii_lowercase();
-        let is_hidden = !is_token(&name)
-            || HIDDEN.split(' ').any(|hidden| hidden == name)
-            || HIDDEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-        if is_hidden {
-            return None;
-        }
-        let text = value
-            .as_ref()
-            .map_or_else(|| attribute.clone(), |value| format!("{attribute}:{value}"));
-        self.allows(&text).then_some(text)
+    /// Returns the lines that are passed on unchanged. Those about one of the `formats` are left out.
+    pub(crate) fn lines(
+        &self,
+        bandwidths: &[Bandwidth],
+        attributes: &[Attribute],
+        formats: &[u8],
+    ) -> Vec<String> {
+        let bandwidths = bandwidths.iter().filter(|line| is_token(&line.bwtype));
+        let bandwidths = bandwidths.map(|line| format!("b={}:{}", line.bwtype, line.bandwidth));
+        let attributes = attributes.iter().filter(|attribute| {
+            let name = attribute.attribute.to_ascii_lowercase();
+            match attribute.value.as_deref().and_then(|value| value.trim().split_once(' ')) {
+                Some(("*", rest)) => is_passed(&name, rest),
+                Some((number, _))
+                    if number.parse().is_ok_and(|number: u8| formats.contains(&number)) =>
+                {
+                    false
+                }
+                Some(_) | None => !OF_FORMAT.contains(&name.as_str()) && is_passed(&name, ""),
+            }
+        });
+        let attributes = attributes.map(|Attribute { attribute, value }| match value {
+            Some(value) => format!("a={attribute}:{value}"),
+            None => format!("a={attribute}"),
+        });
+        bandwidths.chain(attributes).filter(|line| self.allows(line)).collect()
     }
+
+    /// Returns the attributes of a payload type that are passed on: each name, and what follows the number.
+    pub(crate) fn format_attributes(&self, stream: &Stream, number: u8) -> Vec<(String, String)> {
+        let all = stream.attributes.iter().filter_map(|Attribute { attribute, value }| {
+            let (of, rest) = value.as_deref()?.trim().split_once(' ')?;
+            let name = (of.parse() == Ok(number)).then(|| attribute.to_ascii_lowercase())?;
+            let is_allowed = is_passed(&name, rest) && self.allows(&format!("{name}: {rest}"));
+            is_allowed.then(|| (name, rest.to_owned()))
+        });
+        all.collect()
+    }
+}
+
+/// Returns whether an attribute means the same behind the relay. `name` is in lower case.
+fn is_passed(name: &str, value: &str) -> bool {
+    is_token(name)
+        && HIDDEN.split(' ').all(|hidden| hidden != name)
+        && !HIDDEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+        && !(name == "rtcp-fb" && DROPPED_FEEDBACK.iter().any(|kind| value.starts_with(kind)))
 }
 
 pub(crate) fn is_token(text: &str) -> bool {

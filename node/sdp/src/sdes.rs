@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use holdline_model::media::{PeerKey, Secret, SrtpKeys, SrtpSuite};
+use holdline_model::negotiation::Crypto;
 
 use crate::keys::StreamKeys;
 
@@ -34,46 +35,39 @@ const SUITES: [(&str, SrtpSuite); 8] = [
     ("AES_CM_256_HMAC_SHA1_32", SrtpSuite::AesCm256HmacSha1_32),
 ];
 
-/// The attributes of our first offer. The suite that every peer has comes first, because old ones
-/// read no further.
-const OFFER: &[Crypto] =
-    &[Crypto::offered(1), Crypto::offered(2), Crypto::offered(3), Crypto::offered(4)];
+/// The longest value of an attribute, in bytes. The accepted one is stored.
+const MAX_VALUE_BYTES: usize = 2_048;
 
-/// An attribute without its keys, which is what an answer repeats of the offer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Crypto {
-    tag: u32,
-    /// The suite as the peer spells it.
-    name: &'static str,
-    pub(crate) suite: SrtpSuite,
-    encrypts_rtcp: bool,
+/// Returns the attributes of a first offer. The suite that every peer has comes first, because old ones
+/// read no further. Each takes about 100 bytes, so only two are sent over UDP, where a large INVITE is
+/// fragmented.
+pub(crate) fn offer(is_udp: bool) -> Vec<Crypto> {
+    let suites = SUITES.into_iter().take(if is_udp { 2 } else { 4 });
+    let tagged = suites.zip(1..);
+    tagged
+        .map(|((name, suite), tag)| Crypto {
+            tag,
+            name: name.to_owned(),
+            suite,
+            encrypts_rtcp: true,
+        })
+        .collect()
 }
 
-impl Crypto {
-    const fn offered(tag: u32) -> Self {
-        let (name, suite) = SUITES[tag as usize - 1];
-        Self { tag, name, suite, encrypts_rtcp: true }
-    }
-
-    /// Returns the attributes of a first offer. Each takes about 100 bytes, so only two are sent over
-    /// UDP, where a large INVITE is fragmented.
-    pub(crate) fn offer(is_udp: bool) -> &'static [Self] {
-        if is_udp { &OFFER[..2] } else { OFFER }
-    }
-
-    /// Returns our line. Our key needs no MKI, because it is the only one, and never changes.
-    pub(crate) fn line(self, keys: &StreamKeys<'_>) -> String {
-        let Self { tag, name, suite, encrypts_rtcp } = self;
-        let key = BASE64.encode(keys.sdes(suite));
-        let parameters = if encrypts_rtcp { "" } else { " UNENCRYPTED_SRTCP" };
-        format!("a=crypto:{tag} {name} inline:{key}{parameters}")
-    }
+/// Returns our line. Our key needs no MKI, because it is the only one, and never changes.
+pub(crate) fn line(crypto: &Crypto, keys: &StreamKeys<'_>) -> String {
+    let Crypto { tag, name, suite, encrypts_rtcp } = crypto;
+    let key = BASE64.encode(keys.sdes(*suite));
+    let parameters = if *encrypts_rtcp { "" } else { " UNENCRYPTED_SRTCP" };
+    format!("a=crypto:{tag} {name} inline:{key}{parameters}")
 }
 
 /// An attribute of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerCrypto {
     pub(crate) crypto: Crypto,
+    /// The value as the peer wrote it.
+    pub(crate) text: Secret<String>,
     keys: Vec<PeerKey>,
 }
 
@@ -101,8 +95,9 @@ impl PeerCrypto {
     }
 
     /// Parses a value (RFC 4568 section 9.1), if the relay supports all of it.
-    fn parse(value: &str) -> Option<Self> {
-        let mut fields = value.split_ascii_whitespace();
+    pub(crate) fn parse(value: &str) -> Option<Self> {
+        let mut fields =
+            (value.len() <= MAX_VALUE_BYTES).then_some(value)?.split_ascii_whitespace();
         let tag = fields.next()?.parse().ok()?;
         let named = fields.next()?;
         let (name, suite) = SUITES.into_iter().find(|suite| suite.0.eq_ignore_ascii_case(named))?;
@@ -124,7 +119,8 @@ impl PeerCrypto {
                 _ => return None,
             }
         }
-        Some(Self { crypto: Crypto { tag, name, suite, encrypts_rtcp }, keys })
+        let crypto = Crypto { tag, name: name.to_owned(), suite, encrypts_rtcp };
+        Some(Self { crypto, text: Secret(value.to_owned()), keys })
     }
 }
 
@@ -174,7 +170,10 @@ mod tests {
             let key = BASE64.encode(vec![7; suite.master_bytes()]);
             for key in [key.as_str(), key.trim_end_matches('=')] {
                 let crypto = select(&[&format!("9  {name} inline:{key}")]).unwrap().crypto;
-                assert_eq!(crypto, Crypto { tag: 9, name, suite, encrypts_rtcp: true });
+                assert_eq!(
+                    crypto,
+                    Crypto { tag: 9, name: name.into(), suite, encrypts_rtcp: true }
+                );
             }
         }
         assert_eq!(select(&["1 AEAD_AES_128_GCM K30", "2 AES_256_CM_HMAC_SHA1_80 K44"]), None);

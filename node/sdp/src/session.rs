@@ -1,21 +1,22 @@
-//! What the relay does for a call, derived from the same SDP that the peers' descriptions are.
+//! What the relay does for a call, from what each leg has agreed on.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use holdline_model::media::{
-    CallMedia, Endpoint, Learned, MAX_STREAMS, MediaPolicy, MediaState, Security, Session,
-    StreamKind,
+    CallMedia, Codec, Direction, DtmfMode, Endpoint, Learned, MAX_STREAMS, MediaState, Payload,
+    Security, Session, StreamKind,
 };
-use holdline_model::{CallRecord, LegId, Side, is_private};
+use holdline_model::negotiation::{
+    DialogId, Fork, Ice, Keying, MediaDescription, Negotiation, PeerStream, RemoteKeys, SdpError,
+};
+use holdline_model::{CallRecord, LegId, LegState, Phase, Side, is_private};
 use sha2::{Digest as _, Sha256};
 
-use crate::codecs::Payloads;
-use crate::description::{self, Description, Direction, Stream};
+use crate::codecs;
 use crate::keys::{MediaKeys, StreamKeys};
-use crate::party::{Party, current_sdp};
-use crate::transport::{self, Keying, Protection, Transport};
-use crate::{Offered, SdpError};
+use crate::party::Party;
+use crate::sdes::PeerCrypto;
 
 /// The lowest port that SDP may name. Those below belong to services, such as DNS.
 const MIN_REMOTE_PORT: u16 = 1024;
@@ -32,12 +33,15 @@ pub fn session(record: &CallRecord, learned: MediaState, keys: &MediaKeys) -> Op
         .legs
         .iter()
         .filter(|media| record.leg(media.leg).is_some_and(|leg| !leg.is_leaving()));
-    let peers: Vec<_> = legs.map(|media| Peer::new(Party { record, media })).collect();
+    let heard = heard(record, media);
+    let peers: Vec<_> =
+        legs.map(|leg| Peer::new(Party { record, media: leg }, media, heard)).collect();
     let mut endpoints = Vec::new();
     for peer in &peers {
-        let partner = peers.iter().find(|other| Some(other.party.id()) == peer.partner);
+        let partner = partner(record, peer.party.id(), heard);
+        let partner = peers.iter().find(|other| Some(other.party.id()) == partner);
         for (stream, port) in (0..MAX_STREAMS).zip(&peer.party.media.ports) {
-            let mut endpoint = peer.endpoint(stream, *port, keys);
+            let mut endpoint = peer.endpoint(stream, *port, media.anchor, keys);
             let is_alike = |other: &&Peer<'_>| other.kind(stream.into()) == endpoint.kind;
             endpoint.forward_to = partner.filter(is_alike).map(|partner| partner.party.id());
             endpoints.push(endpoint);
@@ -46,7 +50,7 @@ pub fn session(record: &CallRecord, learned: MediaState, keys: &MediaKeys) -> Op
     // The packets of one end prove nothing while the other still sends to another address.
     let watched = [media.watched.as_slice(), media.outdated.as_slice()].concat();
     let longest = if media.watched.is_empty() { Duration::MAX } else { UNREACHABLE_TIMEOUT };
-    let timeout = media.timeout.filter(|_| expects_packets(record, media, &peers));
+    let timeout = media.timeout.filter(|_| expects_packets(record, media));
     Some(Session {
         call: record.call,
         moves: media.moves,
@@ -59,49 +63,118 @@ pub fn session(record: &CallRecord, learned: MediaState, keys: &MediaKeys) -> Op
     })
 }
 
+/// Returns the early dialog whose media the caller hears: the latest (RFC 3960 section 3.1).
+fn heard(record: &CallRecord, media: &CallMedia) -> Option<Fork> {
+    let of_caller = media.negotiations.iter().filter(|state| state.dialog.leg == LegId::Inbound);
+    let agreed = of_caller.filter(|state| state.agreed.is_some());
+    agreed.filter_map(|state| state.dialog.fork).rfind(|fork| record.is_pending(fork.attempt))
+}
+
+/// Returns the leg with which another exchanges packets.
+fn partner(record: &CallRecord, id: LegId, heard: Option<Fork>) -> Option<LegId> {
+    match heard.map(|fork| LegId::Outbound(fork.attempt)) {
+        Some(callee) if id == LegId::Inbound => Some(callee),
+        Some(callee) => (id == callee).then_some(LegId::Inbound),
+        None => {
+            let is_connected =
+                |id| record.leg(id).is_some_and(|leg| leg.state == LegState::Connected);
+            record.opposite(id).filter(|other| is_connected(id) && is_connected(*other))
+        }
+    }
+}
+
+/// Returns the streams that a leg's peer has agreed on in its confirmed dialog.
+fn streams_of(media: &CallMedia, leg: LegId) -> &[PeerStream] {
+    media.negotiation(leg).map_or(&[][..], Negotiation::streams)
+}
+
+fn has_events(stream: &MediaDescription) -> bool {
+    stream.formats.iter().any(codecs::is_event)
+}
+
 /// Returns whether digits for a leg can be played as RTP events (RFC 4733).
 #[must_use]
 pub fn receives_events(record: &CallRecord, leg: LegId) -> bool {
-    let Some(peer) = Party::of(record, leg).map(Peer::new) else { return false };
-    (0..peer.party.media.ports.len()).any(|index| {
-        peer.negotiated(index).is_some() && peer.payloads(index).receives_events.is_some()
+    record.media.as_deref().is_some_and(|media| {
+        let state = current(media, leg, heard(record, media));
+        state.is_some_and(|state| {
+            state.streams().iter().any(|stream| has_events(&stream.description))
+        })
     })
 }
 
-/// Returns the end whose SDP leaves a relayed call without any stream, and why. Returns `None` while
-/// an end has sent no SDP, and if both have disabled all streams.
+/// Returns the name of the audio codec that a leg has agreed on, and its SRTP keying: `off`, `sdes`
+/// or `dtls`.
+#[must_use]
+pub fn agreed_audio(record: &CallRecord, leg: LegId) -> Option<(String, &'static str)> {
+    let mut streams =
+        streams_of(record.media.as_deref()?, leg).iter().map(|stream| &stream.description);
+    let audio = streams.find(|stream| stream.kind == Some(StreamKind::Audio))?;
+    let keying = match audio.transport.keying {
+        Keying::Plain => "off",
+        Keying::Sdes(_) => "sdes",
+        Keying::Dtls { .. } => "dtls",
+    };
+    Some((codecs::name(audio.formats.iter().find(|format| codecs::is_codec(format))?), keying))
+}
+
+/// Returns why the peer of a dialog has no usable stream, if that is its own doing. It is not if we have
+/// disabled all streams, for the other party.
+#[must_use]
+pub fn fault(state: &Negotiation) -> Option<SdpError> {
+    let streams = state.streams();
+    if streams.iter().any(|stream| stream.remote.is_ok()) {
+        return None;
+    }
+    let mut errors = streams.iter().filter_map(|stream| stream.remote.as_ref().err().copied());
+    let ours = state.in_effect().or(state.sent.last());
+    let is_wanted =
+        ours.is_some_and(|sdp| sdp.body.streams.iter().any(|(_, stream)| stream.kind.is_some()));
+    errors.find(|error| *error != SdpError::NoStream).or(is_wanted.then_some(SdpError::NoStream))
+}
+
+/// Returns the end whose SDP leaves a relayed call without any stream, and why. Returns `None` while an
+/// answer may still arrive in the caller's ACK, and if an end has offered to disable all streams.
 #[must_use]
 pub fn unusable(record: &CallRecord) -> Option<(Side, SdpError)> {
-    let peer = |side| {
-        let leg = record.connected_end(side)?.id;
-        Party::of(record, leg).filter(|_| !current_sdp(record, leg).is_empty()).map(Peer::new)
+    let media = record.media.as_deref().filter(|_| record.connected_ends().is_some())?;
+    Side::BOTH.into_iter().find_map(|side| {
+        let state = media.negotiation(record.end_leg(side)?)?;
+        let is_complete = state.agreed.is_some() || record.phase == Phase::Confirmed;
+        Some((side, fault(state).filter(|_| is_complete)?))
+    })
+}
+
+/// Returns whether the peer of `leg` may send something that the peer of `other` cannot receive, or
+/// expects events that it will not get. That happens if the switch has made an offer of its own.
+#[must_use]
+pub fn is_mismatched(media: &CallMedia, leg: LegId, other: LegId) -> bool {
+    let uses_info = media.leg(other).is_some_and(|other| other.policy.dtmf == DtmfMode::Info);
+    let others = streams_of(media, other);
+    let is_stranded = |(index, stream): (usize, &PeerStream)| {
+        let own = &stream.description;
+        let Some(theirs) = others.get(index).map(|stream| &stream.description) else {
+            return own.kind.is_some();
+        };
+        let mut sent = own.formats.iter().filter(|format| codecs::is_codec(format));
+        (own.kind.is_some() && own.kind != theirs.kind)
+            || sent
+                .any(|format| !theirs.formats.iter().any(|other| codecs::converts(format, other)))
+            || (has_events(own) && !has_events(theirs) && !uses_info)
     };
-    let ends = [peer(Side::Caller)?, peer(Side::Callee)?];
-    let mut first = None;
-    for index in 0..usize::from(MAX_STREAMS) {
-        let fault = |side: Side| Some((side, side.of(&ends).check(index).err()?));
-        match Side::BOTH.map(fault) {
-            [None, None] => return None,
-            [Some((_, SdpError::NoStream)), Some((_, SdpError::NoStream))] => {}
-            // One end is told that a stream is rejected if the other's is at fault.
-            [Some((_, SdpError::NoStream)), Some(fault)] => first = first.or(Some(fault)),
-            [caller, callee] => first = first.or(caller).or(callee),
-        }
-    }
-    first
+    others.iter().any(|stream| stream.remote.is_ok())
+        && streams_of(media, leg).iter().enumerate().any(is_stranded)
 }
 
 /// Returns whether silence means that the call is dead.
-fn expects_packets(record: &CallRecord, media: &CallMedia, peers: &[Peer<'_>]) -> bool {
+fn expects_packets(record: &CallRecord, media: &CallMedia) -> bool {
     let is_talking = |end: &Option<LegId>| {
-        let Some(peer) = peers.iter().find(|peer| Some(peer.party.id()) == *end) else {
-            return false;
+        let streams = end.map_or(&[][..], |leg| streams_of(media, leg));
+        let is_held = |stream: &PeerStream| {
+            let MediaDescription { kind, direction, .. } = stream.description;
+            kind == Some(StreamKind::Audio) && direction != Direction::BOTH
         };
-        let active = || peer.own.streams.iter().filter(|stream| stream.is_active());
-        let is_held = |stream: &Stream| {
-            stream.kind == Some(StreamKind::Audio) && stream.direction() != Direction::BOTH
-        };
-        active().next().is_some() && !active().any(is_held)
+        streams.iter().any(|stream| stream.remote.is_ok()) && !streams.iter().any(is_held)
     };
     record.answer.is_some()
         && !record.is_dialing()
@@ -111,97 +184,64 @@ fn expects_packets(record: &CallRecord, media: &CallMedia, peers: &[Peer<'_>]) -
         && record.ends.iter().all(is_talking)
 }
 
-/// One leg with both sides of its last exchange.
+/// Returns the state of the dialog whose media a leg's ports carry.
+fn current(media: &CallMedia, leg: LegId, heard: Option<Fork>) -> Option<&Negotiation> {
+    media.negotiation(DialogId { leg, fork: heard }).or_else(|| media.negotiation(leg))
+}
+
+/// One leg with its dialog.
 struct Peer<'a> {
     party: Party<'a>,
-    partner: Option<LegId>,
-    own: Description,
-    /// The other party's description, from which ours was written.
-    told: Description,
-    told_policy: Option<&'a MediaPolicy>,
+    state: Option<&'a Negotiation>,
 }
 
 impl<'a> Peer<'a> {
-    fn new(party: Party<'a>) -> Self {
-        let told = party.told();
-        Self {
-            party,
-            partner: party.partner(),
-            own: Description::stored(&current_sdp(party.record, party.id())),
-            told: Description::stored(&told),
-            told_policy: party.policy_of_author(&told),
-        }
+    fn new(party: Party<'a>, media: &'a CallMedia, heard: Option<Fork>) -> Self {
+        Self { party, state: current(media, party.id(), heard) }
+    }
+
+    /// Returns the peer's side of a stream, if it is in use.
+    fn agreed(&self, index: usize) -> Option<&'a PeerStream> {
+        self.state?.streams().get(index).filter(|stream| stream.remote.is_ok())
+    }
+
+    /// Returns the agreed description of a stream, or else our latest.
+    fn description(&self, index: usize) -> Option<&'a MediaDescription> {
+        let latest = || Some(&self.state?.sent.last()?.body.streams.get(index)?.1);
+        self.agreed(index).map(|stream| &stream.description).or_else(latest)
     }
 
     fn kind(&self, index: usize) -> StreamKind {
-        let stream = self.own.streams.get(index).or_else(|| self.told.streams.get(index));
-        stream.and_then(|stream| stream.kind).unwrap_or(StreamKind::Audio)
+        self.description(index).and_then(|stream| stream.kind).unwrap_or(StreamKind::Audio)
     }
 
-    /// Returns the transport of our first offer.
-    fn first_offer(&self, index: usize) -> Option<Transport> {
-        let source = self.told.streams.get(index)?;
-        Some(Transport::offer(&self.party, &Description::default(), index, source))
-    }
-
-    /// Returns the peer's stream and what was agreed for it, or `None` if it must be blocked.
-    fn negotiated(&self, index: usize) -> Option<(&Stream, Transport, Protection)> {
-        let stream = self.own.streams.get(index).filter(|stream| stream.is_active())?;
-        let mut transport = Transport::answer(stream, self.party.srtp()).ok()?;
-        let mut protection = transport::protection(stream, self.party.srtp()).ok()?;
-        let Some(offer) = self.first_offer(index).filter(|_| self.party.has_answered_first_offer())
-        else {
-            return Some((stream, transport, protection));
-        };
-        // An answer cannot add what was not offered.
-        transport.has_ice &= offer.has_ice;
-        transport.rtcp_mux &= offer.rtcp_mux;
-        if offer.keying == Keying::Plain && transport::offered(stream) == Offered::BestEffort {
-            protection = Protection::Plain;
+    /// Returns the payload types that the peer may send. It should use our numbers (RFC 3264 section
+    /// 5.1), but many use their own.
+    fn sends(&self, index: usize, stream: &PeerStream) -> Vec<Payload> {
+        let ours = self.state.and_then(|state| state.in_effect()?.body.streams.get(index));
+        let ours = ours.into_iter().flat_map(|(_, ours)| &ours.formats);
+        let mut sends: Vec<Payload> = Vec::new();
+        for format in ours.chain(&stream.description.formats).chain(&stream.unused) {
+            if sends.iter().all(|known| known.number != format.payload.number) {
+                sends.push(format.payload);
+            }
         }
-        let is_match = match (offer.keying, &protection) {
-            (Keying::SdesOffer(offer), Protection::Sdes(peer)) => {
-                offer.iter().any(|crypto| crypto.suite == peer.crypto.suite)
-            }
-            (Keying::Plain, Protection::Plain) | (Keying::Dtls { .. }, Protection::Dtls { .. }) => {
-                true
-            }
-            _ => false,
-        };
-        is_match.then_some((stream, transport, protection))
-    }
-
-    /// Checks that the relay can exchange the packets of a stream with the peer.
-    fn check(&self, index: usize) -> Result<(), SdpError> {
-        let stream = self.own.streams.get(index).filter(|stream| stream.is_active());
-        let stream = stream.ok_or(SdpError::NoStream)?;
-        let mismatch = match transport::protection(stream, self.party.srtp())? {
-            Protection::Plain => SdpError::Unencrypted,
-            Protection::Sdes(_) | Protection::Dtls { .. } => SdpError::NoCryptoSuite,
-        };
-        self.negotiated(index).ok_or(mismatch)?;
-        stream.check_address()
-    }
-
-    fn payloads(&self, index: usize) -> Payloads {
-        let Some(own) = self.own.streams.get(index) else { return Payloads::default() };
-        let any = MediaPolicy::default();
-        let other = self.told.streams.get(index).filter(|stream| stream.kind == own.kind);
-        let other = other.map(|stream| (stream, self.told_policy.unwrap_or(&any)));
-        Payloads::agreed(own, &self.party.media.policy, other)
+        sends
     }
 
     /// Returns an endpoint that forwards nowhere.
-    fn endpoint(&self, stream: u8, port: u16, keys: &MediaKeys) -> Endpoint {
+    fn endpoint(&self, stream: u8, port: u16, anchor: SocketAddr, keys: &MediaKeys) -> Endpoint {
         let index = usize::from(stream);
         let leg = self.party.id();
         let keys = StreamKeys { keys, record: self.party.record, leg, stream: index };
         let local = SocketAddr::new(self.party.media.address, port);
-        let Payloads { receives, sends, sends_events, receives_events } = self.payloads(index);
         let flow = self.party.flow();
         // A link to another call lists all our hosts, but needs only the ports of their relays.
         let is_link = flow.peer == flow.local;
         let networks = if is_link { Vec::new() } else { self.party.media.policy.networks.clone() };
+        // The peer's checks may overtake its answer.
+        let transport = self.description(index).map(|description| &description.transport);
+        let has_ice = transport.is_some_and(|transport| transport.ice == Ice::Lite);
         let mut endpoint = Endpoint {
             leg,
             stream,
@@ -210,66 +250,63 @@ impl<'a> Peer<'a> {
             path: hash(&local.to_string()),
             remote: None,
             remote_rtcp: None,
-            rtcp_mux: false,
+            rtcp_mux: transport.is_some_and(|transport| transport.rtcp_mux),
             sources: Vec::new(),
             latching: self.party.media.policy.latching,
             flow,
             networks,
-            ice: None,
+            ice: has_ice.then(|| keys.ice(anchor)),
             security: Security::Blocked,
-            receives,
-            sends,
-            sends_events,
-            receives_events,
+            direction: Direction::BOTH,
+            receives: Vec::new(),
+            sends: Vec::new(),
             forward_to: None,
         };
-        let Some((own, transport, protection)) = self.negotiated(index) else {
-            // The peer's checks may overtake its answer.
-            if let Some(offer) = self.first_offer(index).filter(|_| self.own.streams.is_empty()) {
-                endpoint.ice = offer.has_ice.then(|| keys.ice());
-                endpoint.rtcp_mux = offer.rtcp_mux;
-            }
+        let Some(agreed @ PeerStream { description, remote: Ok(remote), .. }) = self.agreed(index)
+        else {
             return endpoint;
         };
-        endpoint.rtcp_mux = transport.rtcp_mux;
-        endpoint.security = match protection {
-            Protection::Plain => Security::Plain,
-            Protection::Sdes(peer) => Security::Sdes(peer.keys(&keys)),
-            Protection::Dtls { is_client, peer } => {
-                Security::Dtls { is_client, peer, certificate: keys.certificate() }
-            }
+        endpoint.security = match &remote.keys {
+            RemoteKeys::None => Security::Plain,
+            RemoteKeys::Sdes(text) => PeerCrypto::parse(&text.0)
+                .map_or(Security::Blocked, |peer| Security::Sdes(peer.keys(&keys))),
+            RemoteKeys::Dtls(peer) => Security::Dtls {
+                is_client: matches!(
+                    description.transport.keying,
+                    Keying::Dtls { is_client: Some(true) }
+                ),
+                peer: peer.clone(),
+                certificate: keys.certificate(),
+            },
         };
-        let address = own.address().filter(|address| self.is_permitted(*address));
+        endpoint.direction = description.direction;
+        endpoint.sends = self.sends(index, agreed);
+        endpoint.receives = description.formats.iter().map(|format| format.payload).collect();
+        // Digits are played with the first events, which should have the clock of the audio.
+        let clock_hz = endpoint.receives.first().map(|payload| payload.clock_hz);
+        endpoint.receives.sort_by_key(|payload| {
+            payload.codec == Codec::Events && Some(payload.clock_hz) != clock_hz
+        });
+        let address = remote.rtp.map(|rtp| rtp.ip()).filter(|address| self.is_permitted(*address));
         endpoint.sources = [self.party.sip_source()].into_iter().chain(address).collect();
         endpoint.sources.dedup();
-        if transport.has_ice {
+        if let Some(user) = remote.ice_user {
             // Only a new user name restarts ICE. The address changes whenever a browser has found a
             // better default candidate, and that must not void the latch.
-            endpoint.path =
-                hash(&format!("{local} {}", own.value("ice-ufrag").unwrap_or_default()));
-            endpoint.ice = Some(keys.ice());
+            endpoint.path = hash(&format!("{local} {user}"));
         } else {
-            endpoint.path = hash(&format!("{local} {} {}", own.host, own.port));
-            endpoint.remote = self.destination(own.address(), Some(own.port));
-            endpoint.remote_rtcp = self.rtcp_destination(own);
+            let named = remote.rtp.map(|rtp| rtp.to_string());
+            endpoint.path = hash(&format!("{local} at {}", named.unwrap_or_default()));
+            endpoint.remote = remote.rtp.filter(|address| self.is_destination(*address));
+            endpoint.remote_rtcp = remote.rtcp.filter(|address| self.is_destination(*address));
         }
         endpoint
     }
 
-    /// Returns where RTCP is sent without multiplexing (RFC 3605).
-    fn rtcp_destination(&self, own: &Stream) -> Option<SocketAddr> {
-        let mut fields = own.value("rtcp").unwrap_or_default().split(' ');
-        let port =
-            fields.next().and_then(|field| field.parse().ok()).or_else(|| own.port.checked_add(1));
-        let address = fields.nth(2).map_or_else(|| own.address(), description::address);
-        self.destination(address, port).filter(|_| own.is_rtp())
-    }
-
-    fn destination(&self, address: Option<IpAddr>, port: Option<u16>) -> Option<SocketAddr> {
-        let (address, port) = address.zip(port)?;
-        let is_reachable = address.is_ipv4() == self.party.media.address.to_canonical().is_ipv4();
-        (is_reachable && port >= MIN_REMOTE_PORT && self.is_permitted(address))
-            .then_some(SocketAddr::new(address, port))
+    fn is_destination(&self, address: SocketAddr) -> bool {
+        address.is_ipv4() == self.party.media.address.to_canonical().is_ipv4()
+            && address.port() >= MIN_REMOTE_PORT
+            && self.is_permitted(address.ip())
     }
 
     /// Returns whether the peer may direct packets to an address. Without this check, its SDP could

@@ -1,12 +1,15 @@
 //! How one stream reaches one peer: its profile, keys, ICE and RTCP multiplexing.
 
-use holdline_model::media::{Fingerprint, SrtpKeying, SrtpMode};
+use holdline_model::hash::fnv1a;
+use holdline_model::media::{Fingerprint, SrtpKeying, SrtpMode, StreamKind};
+use holdline_model::negotiation::{
+    Ice, Keying, MediaDescription, Negotiation, PeerStream, RemoteKeys, SdpError, StreamTransport,
+};
 
-use crate::SdpError;
-use crate::description::{Description, Stream};
+use crate::description::{self, PLACEHOLDER_PORT, Stream};
 use crate::party::Party;
-use crate::privacy::is_token;
-use crate::sdes::{Crypto, PeerCrypto};
+use crate::privacy::{MAX_LABEL_BYTES, is_token};
+use crate::sdes::{self, PeerCrypto};
 
 /// The protection that a media description asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,122 +35,177 @@ pub(crate) enum Protection {
     Dtls { is_client: bool, peer: Fingerprint },
 }
 
-/// The protection in our SDP.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Keying {
-    Plain,
-    /// The attributes among which the peer chooses.
-    SdesOffer(&'static [Crypto]),
-    Sdes(Crypto),
-    Dtls {
-        setup: &'static str,
-    },
-}
-
-impl Keying {
-    /// Also in later offers, where the answerer keeps its role (RFC 8842 section 5.5).
-    const DTLS_OFFER: Self = Self::Dtls { setup: "actpass" };
-}
-
-/// The transport in our SDP for one stream.
-#[derive(Clone, Debug)]
-pub(crate) struct Transport {
-    pub(crate) profile: String,
-    pub(crate) keying: Keying,
-    pub(crate) mid: Option<String>,
-    pub(crate) has_ice: bool,
-    pub(crate) rtcp_mux: bool,
-}
-
-impl Transport {
-    /// Returns a transport with no keys and no options.
-    pub(crate) fn plain(profile: &str) -> Self {
-        let profile = profile.to_owned();
-        let keying = Keying::Plain;
-        Self { profile, keying, mid: None, has_ice: false, rtcp_mux: false }
-    }
-
-    /// Returns the transport that answers a peer's stream.
-    pub(crate) fn answer(offer: &Stream, srtp: SrtpMode) -> Result<Self, SdpError> {
-        let keying = match protection(offer, srtp)? {
-            Protection::Plain => Keying::Plain,
-            Protection::Sdes(peer) => Keying::Sdes(peer.crypto),
-            Protection::Dtls { is_client: true, .. } => Keying::Dtls { setup: "active" },
-            Protection::Dtls { is_client: false, .. } => Keying::Dtls { setup: "passive" },
-        };
-        let has = |name| offer.is_rtp() && offer.value(name).is_some();
-        // Neither of two lite agents sends checks (RFC 8445 section 6.1.1).
-        let has_ice = has("ice-ufrag") && !has("ice-lite");
-        let profile = offer.profile.clone();
-        let mid = mid(offer);
-        Ok(Self { profile, keying, mid, has_ice, rtcp_mux: has("rtcp-mux") })
-    }
-
-    /// Returns the transport that a party is offered for the other party's stream number `index`.
-    /// `known` is the party's own SDP, which has no streams before its first.
-    pub(crate) fn offer(
-        to: &Party<'_>,
-        known: &Description,
-        index: usize,
-        source: &Stream,
-    ) -> Self {
-        let same = known.streams.get(index);
-        // A new stream is protected like those that the party already has.
-        let mut models = same
-            .into_iter()
-            .chain(&known.streams)
-            .filter(|stream| stream.is_active() && stream.is_rtp());
-        let established = models.find_map(|model| Self::answer(model, to.srtp()).ok());
-        let first = Self::first_offer(to, source);
-        let mut transport = match established {
-            _ if !source.is_rtp() => Self::plain(&source.profile),
-            // What the party has declined stays on offer, so that its answer does not change the
-            // bytes of a retransmission.
-            Some(established) if matches!(established.keying, Keying::Dtls { .. }) => {
-                let again = first.keying == Keying::DTLS_OFFER;
-                let has_ice = established.has_ice || first.has_ice;
-                let rtcp_mux = established.rtcp_mux || again;
-                Self { keying: Keying::DTLS_OFFER, has_ice, rtcp_mux, ..established }
-            }
-            Some(established) => established,
-            None => first,
-        };
-        let mids: Vec<_> = known.streams.iter().filter_map(mid).collect();
-        let needs_mid = !mids.is_empty() || transport.keying == Keying::DTLS_OFFER;
-        // Each index has its own candidates, so that two new streams never get the same.
-        let unused = (0..=mids.len()).map(|round| format!("{}{index}", "m".repeat(round)));
-        let mut unused = unused.filter(|mid| needs_mid && !mids.contains(mid));
-        transport.mid = same.and_then(mid).or_else(|| unused.next());
-        transport
-    }
-
-    /// Returns the transport that the policy selects for an RTP stream.
-    fn first_offer(to: &Party<'_>, source: &Stream) -> Self {
-        let dtls = |profile, has_ice| Self {
-            keying: Keying::DTLS_OFFER,
-            has_ice,
-            rtcp_mux: true,
-            ..Self::plain(profile)
-        };
-        let keying = Keying::SdesOffer(Crypto::offer(to.is_udp()));
-        let sdes = || Self { keying, ..Self::plain("RTP/SAVP") };
-        match (to.srtp(), to.media.policy.keying) {
-            _ if to.is_browser() => dtls("UDP/TLS/RTP/SAVPF", true),
-            (SrtpMode::Required, SrtpKeying::Dtls) => dtls("UDP/TLS/RTP/SAVP", false),
-            (SrtpMode::Required, SrtpKeying::Sdes) => sdes(),
-            (SrtpMode::Optional, _) if offered(source) == Offered::Sdes => sdes(),
-            (SrtpMode::Optional | SrtpMode::Off, _) => Self::plain("RTP/AVP"),
+/// Returns the transport of a peer's stream as we describe it, without `mid`, and the peer's keys.
+/// `before` is the stream as it was agreed, and `ours` our offer if the peer answers.
+pub(crate) fn accept(
+    party: Party<'_>,
+    stream: &Stream,
+    before: Option<&PeerStream>,
+    ours: Option<&StreamTransport>,
+) -> Result<(StreamTransport, RemoteKeys), SdpError> {
+    let known = before.and_then(|before| before.remote.as_ref().ok());
+    let protection = match ours {
+        Some(ours) => answered(stream, &ours.keying, party.srtp())?,
+        None => protection(stream, party.srtp())?,
+    };
+    let (keying, keys) = match protection {
+        Protection::Plain => (Keying::Plain, RemoteKeys::None),
+        Protection::Sdes(peer) => (Keying::Sdes(vec![peer.crypto]), RemoteKeys::Sdes(peer.text)),
+        Protection::Dtls { is_client, peer } => {
+            let keys = RemoteKeys::Dtls(peer);
+            // A later offer leaves the choice to us, and we keep our role (RFC 8842 section 5.3).
+            let is_open = stream.value("setup").is_some_and(|setup| setup == "actpass");
+            let kept = before.filter(|_| is_open && known.is_some_and(|known| known.keys == keys));
+            let keying = kept.map(|before| before.description.transport.keying.clone());
+            (keying.unwrap_or(Keying::Dtls { is_client: Some(is_client) }), keys)
         }
-    }
+    };
+    let has = |name| stream.is_rtp() && stream.value(name).is_some();
+    // Neither of two lite agents sends checks (RFC 8445 section 6.1.1), and an answer cannot add ICE.
+    let has_ice = has("ice-ufrag")
+        && !has("ice-lite")
+        && !has("ice-mismatch")
+        && ours.is_none_or(|ours| ours.ice == Ice::Lite);
+    // Nothing rewrites the SDP on a WebSocket, or between peers whose checks have already succeeded.
+    let is_intact = || {
+        party.is_browser()
+            || known.is_some_and(|known| known.ice_user == ice_user(stream))
+            || has_default_candidate(stream)
+    };
+    let ice = match has_ice {
+        true if is_intact() => Ice::Lite,
+        true if ours.is_none() => Ice::Mismatch,
+        true | false => Ice::Off,
+    };
+    let rtcp_mux = has("rtcp-mux") && ours.is_none_or(|ours| ours.rtcp_mux);
+    Ok((StreamTransport { keying, ice, rtcp_mux, ..StreamTransport::plain(&stream.profile) }, keys))
+}
 
-    /// Returns whether the profile has RTCP feedback (RFC 4585).
-    pub(crate) fn has_feedback(&self) -> bool {
-        self.profile.ends_with("AVPF")
+/// Returns the protection of a peer's answer, if it fits our offer.
+fn answered(stream: &Stream, ours: &Keying, srtp: SrtpMode) -> Result<Protection, SdpError> {
+    match (ours, offered(stream)) {
+        // A key that we have not asked for is ignored (RFC 4568 section 5.1.2).
+        (Keying::Plain, Offered::Plain | Offered::BestEffort) => Ok(Protection::Plain),
+        (Keying::Sdes(ours), answer @ (Offered::Plain | Offered::BestEffort | Offered::Sdes)) => {
+            let peer = PeerCrypto::select(stream.values("crypto"));
+            match peer.filter(|peer| ours.iter().any(|crypto| crypto.suite == peer.crypto.suite)) {
+                Some(peer) => Ok(Protection::Sdes(peer)),
+                None if answer != Offered::Sdes && srtp == SrtpMode::Optional => {
+                    Ok(Protection::Plain)
+                }
+                None if answer == Offered::Plain => Err(SdpError::Unencrypted),
+                None => Err(SdpError::NoCryptoSuite),
+            }
+        }
+        (Keying::Dtls { .. }, Offered::Plain | Offered::Dtls) => {
+            protection(stream, SrtpMode::Required)
+        }
+        (Keying::Plain | Keying::Sdes(_) | Keying::Dtls { .. }, _) => Err(SdpError::NoCryptoSuite),
     }
+}
+
+/// Returns whether the address and port of a stream are a placeholder, or among its candidates. If not,
+/// a device without ICE has put itself into the path (RFC 8839 section 4.2.5).
+fn has_default_candidate(stream: &Stream) -> bool {
+    let address = stream.address().filter(|address| !address.is_unspecified());
+    let is_default = |candidate: &str| {
+        let mut fields = candidate.split(' ').skip(4);
+        fields.next().and_then(description::address) == address
+            && fields.next().and_then(|port| port.parse::<u16>().ok()) == Some(stream.port)
+    };
+    address.is_none()
+        || stream.port == PLACEHOLDER_PORT
+        || stream.values("candidate").any(is_default)
+}
+
+pub(crate) fn ice_user(stream: &Stream) -> Option<u64> {
+    stream.value("ice-ufrag").map(|user| fnv1a(user.as_bytes()))
+}
+
+/// Returns the transport that a party is offered for the stream with an index. `known` is what the party
+/// has agreed on so far.
+pub(crate) fn offer(
+    to: Party<'_>,
+    known: &[PeerStream],
+    index: usize,
+    source: &MediaDescription,
+) -> StreamTransport {
+    let same = known.get(index).map(|stream| &stream.description);
+    let all = || known.iter().map(|stream| &stream.description);
+    let is_rtp = |stream: &&MediaDescription| !stream.formats.is_empty();
+    // A new stream is protected like those that the party already has.
+    let established = same.into_iter().chain(all()).find(is_rtp);
+    let mut transport = match established {
+        _ if !source.transport.profile.contains("RTP/") => {
+            StreamTransport::plain(&source.transport.profile)
+        }
+        Some(established) => established.transport.clone(),
+        None => first_offer(to, source),
+    };
+    if let Keying::Dtls { is_client } = &mut transport.keying {
+        *is_client = None;
+    }
+    if transport.ice == Ice::Mismatch {
+        transport.ice = Ice::Off;
+    }
+    // Many peers reject the feedback profile for audio, and a browser names it whatever it needs. They
+    // are offered the same `a=rtcp-fb` without it, as room systems do.
+    let wants_feedback = source.kind == Some(StreamKind::OtherRtp)
+        && source.transport.has_feedback()
+        && !matches!(source.transport.keying, Keying::Dtls { .. });
+    if wants_feedback
+        && same.filter(is_rtp).is_none()
+        && !transport.has_feedback()
+        && !to.is_reoffered()
+    {
+        transport.profile.push('F');
+    }
+    let mids: Vec<&String> = all().filter_map(|stream| stream.transport.mid.as_ref()).collect();
+    let needs_mid = !mids.is_empty() || matches!(transport.keying, Keying::Dtls { .. });
+    // Each index has its own candidates, so that two new streams never get the same.
+    let unused = (0..=mids.len()).map(|round| format!("{}{index}", "m".repeat(round)));
+    let mut unused = unused.filter(|mid| needs_mid && !mids.contains(&mid));
+    transport.mid = same.and_then(|same| same.transport.mid.clone()).or_else(|| unused.next());
+    transport
+}
+
+/// Returns the transport of an RTP stream for a party that has agreed on none.
+fn first_offer(to: Party<'_>, source: &MediaDescription) -> StreamTransport {
+    let dtls = |profile, ice| StreamTransport {
+        keying: Keying::Dtls { is_client: None },
+        ice,
+        rtcp_mux: true,
+        ..StreamTransport::plain(profile)
+    };
+    let sdes = |profile| StreamTransport {
+        keying: Keying::Sdes(sdes::offer(to.is_udp())),
+        ..StreamTransport::plain(profile)
+    };
+    let is_encrypted = matches!(source.transport.keying, Keying::Sdes(_))
+        && source.transport.profile.contains("SAVP");
+    // An offer in a response cannot be followed by another, so it leaves the choice (RFC 8643).
+    let profile = if to.record.target(to.id()).is_some() { "RTP/SAVP" } else { "RTP/AVP" };
+    match (to.srtp(), to.media.policy.keying) {
+        _ if to.is_browser() => dtls("UDP/TLS/RTP/SAVPF", Ice::Lite),
+        (SrtpMode::Required, SrtpKeying::Dtls) => dtls("UDP/TLS/RTP/SAVP", Ice::Off),
+        (SrtpMode::Required, SrtpKeying::Sdes) => sdes("RTP/SAVP"),
+        _ if to.may_have_sdes() && is_encrypted != to.is_reoffered() => sdes(profile),
+        _ => StreamTransport::plain("RTP/AVP"),
+    }
+}
+
+/// Returns whether a party that has rejected our first offer would be offered another transport.
+pub(crate) fn has_alternative(to: Party<'_>, state: &Negotiation) -> bool {
+    let mut streams = state.sent.iter().flat_map(|sdp| &sdp.body.streams);
+    to.may_have_sdes()
+        || (!to.is_browser() && streams.any(|(_, stream)| stream.transport.has_feedback()))
 }
 
 pub(crate) fn mid(stream: &Stream) -> Option<String> {
-    stream.value("mid").filter(|mid| is_token(mid)).map(str::to_owned)
+    stream
+        .value("mid")
+        .filter(|mid| is_token(mid) && mid.len() <= MAX_LABEL_BYTES)
+        .map(str::to_owned)
 }
 
 /// Returns the protection that a stream asks for, whether or not we support its keys.

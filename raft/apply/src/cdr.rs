@@ -160,7 +160,13 @@ pub(crate) fn compose(
     let rating = match late {
         Some((leg, at)) => {
             let period = arrival(record, leg, at)..at;
-            late_rating(record, leg, decision, period, record.pays_for_late_answer(ending.by))
+            late_rating(
+                record,
+                leg,
+                decision,
+                period,
+                record.pays_for_late_answer(ending.by, Some(ending.cause.reason)),
+            )
         }
         None => own_rating(record, decision, duration_ms, ending),
     };
@@ -399,7 +405,7 @@ fn of_party(
     let period = |at: Millis| arrival(record, leg, at)..until.max(at);
     let rating = match (late, party.answer) {
         (Some(_), _) => {
-            let is_paid = record.pays_for_late_answer(ending.by);
+            let is_paid = record.pays_for_late_answer(ending.by, Some(ending.cause.reason));
             late_rating(record, leg, decision, period(until), is_paid)
         }
         (None, Some((_, at))) => {

@@ -25,7 +25,7 @@ impl Settlement {
             {
                 false
             }
-            Some(fail) => record.pays_for_late_answer(fail.by),
+            Some(fail) => record.pays_for_late_answer(fail.by, Some(fail.cause.reason)),
             None => record.unsettled().contains(&answer.attempt),
         });
         Self { holds: record.holds(), paid: paid.map(|answer| LegId::Outbound(answer.attempt)) }

@@ -26,11 +26,12 @@ pub(crate) fn admit<S: LimitState>(
     record: &mut CallRecord,
     command: &CallCommand,
 ) -> Result<Option<LimitRejection>, S::Error> {
-    let Some(media) = assigned(state, record, command, true)? else {
+    let Some(mut media) = assigned(state, record, command, true)? else {
         record.media.clone_from(&command.media);
         return Ok(None);
     };
     if !media.lacks_ports() {
+        media.describe_ports();
         record.media = Some(Arc::new(media));
         return Ok(None);
     }
@@ -65,6 +66,7 @@ pub(crate) fn complete<'a, S: LimitState>(
             leg.ports.retain(|port| *port != UNASSIGNED_PORT);
         }
     }
+    media.describe_ports();
     Ok(Cow::Owned(CallCommand { media: Some(Arc::new(media)), ..command.clone() }))
 }
 

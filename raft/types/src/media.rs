@@ -218,14 +218,12 @@ pub struct Endpoint {
     /// Our credentials, if the peer uses ICE. Only an authenticated check then latches an address.
     pub ice: Option<IceCredentials>,
     pub security: Security,
-    /// The payload types that the peer receives, each with its clock rate in Hz.
-    pub receives: Vec<(u8, u32)>,
-    /// The payload types that the peer may send, each with its clock rate in Hz.
-    pub sends: Vec<(u8, u32)>,
-    /// The payload types with which the peer sends RTP events (RFC 4733).
-    pub sends_events: Vec<u8>,
-    /// The payload type and clock rate with which it receives them. `None` means that it needs INFO.
-    pub receives_events: Option<(u8, u32)>,
+    /// Whether the peer's RTP is forwarded, and whether it is sent any. RTCP passes regardless.
+    pub direction: Direction,
+    /// The payload types that the peer receives. Without one for events, it needs digits by INFO.
+    pub receives: Vec<Payload>,
+    /// The payload types that the peer may send.
+    pub sends: Vec<Payload>,
     /// The leg whose endpoint of the same `stream` is sent this one's packets. `None` drops them.
     pub forward_to: Option<LegId>,
 }
@@ -247,6 +245,74 @@ impl Endpoint {
     pub const fn id(&self) -> EndpointId {
         (self.leg, self.stream)
     }
+}
+
+/// The direction of a stream, as one of its two sides sees it (RFC 3264 section 5.1).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Direction {
+    pub sends: bool,
+    pub receives: bool,
+}
+
+impl Direction {
+    pub const BOTH: Self = Self { sends: true, receives: true };
+    pub const INACTIVE: Self = Self { sends: false, receives: false };
+
+    /// Returns what remains of this direction if the other side has `theirs`.
+    #[must_use]
+    pub const fn against(self, theirs: Self) -> Self {
+        Self { sends: self.sends && theirs.receives, receives: self.receives && theirs.sends }
+    }
+
+    /// Returns its attribute in SDP.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match (self.sends, self.receives) {
+            (true, true) => "sendrecv",
+            (true, false) => "sendonly",
+            (false, true) => "recvonly",
+            (false, false) => "inactive",
+        }
+    }
+}
+
+/// What a payload type means on one leg.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Payload {
+    pub number: u8,
+    pub codec: Codec,
+    pub clock_hz: u32,
+}
+
+impl Payload {
+    /// Returns whether both are the same format, whatever their numbers.
+    #[must_use]
+    pub fn is_same(self, other: Self) -> bool {
+        self.codec == other.codec && self.clock_hz == other.clock_hz
+    }
+
+    /// Returns the preferred payload type for RTP events in a list.
+    #[must_use]
+    pub fn events_in(types: &[Self]) -> Option<Self> {
+        types.iter().find(|payload| payload.codec == Codec::Events).copied()
+    }
+}
+
+/// Identifies a payload format on all legs. Only those that the relay must understand have a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Codec {
+    Pcmu,
+    Pcma,
+    /// RFC 4733.
+    Events,
+    /// RFC 3389.
+    ComfortNoise,
+    /// Redundancy (RFC 2198), whose blocks have payload types of their own.
+    Red,
+    /// Retransmissions (RFC 4588), with a hash of the format that they repeat.
+    Rtx(u32),
+    /// A hash of the encoding name, and of the parameters that both sides must share.
+    Other(u32),
 }
 
 /// What a stream carries.

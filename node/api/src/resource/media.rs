@@ -107,7 +107,7 @@ impl LegMediaView {
         let media = record.media.as_ref()?.leg(leg)?;
         let endpoint =
             learned.endpoints.iter().find(|endpoint| endpoint.leg == leg && endpoint.stream == 0);
-        let audio = record.leg(leg).and_then(|leg| holdline_sdp::agreed_audio(&leg.sdp));
+        let audio = holdline_sdp::agreed_audio(record, leg);
         let (codec, srtp) = audio.map(|(codec, srtp)| (codec, srtp.to_owned())).unzip();
         Some(Self {
             codec,

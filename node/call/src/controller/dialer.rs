@@ -15,22 +15,30 @@ use holdline_leg::dialog::tag_of;
 use holdline_leg::header_policy::relayed_status;
 use holdline_leg::reply::{q850_of, reason_of, status_of};
 use holdline_leg::{CancelReason, RequestKind, digest};
+use holdline_model::media::CallMedia;
 use holdline_model::{
     Accepted, AnswerId, Attempt, BranchFailed, BranchFailure, CallChange, CallRecord, Cancel,
     CancelCause, Cause, Dial, Disposition, Early, EndReason, Fail, HangupBy, LegId, LegRecord,
     LegState, Millis, Phase, Script, Surplus, Target, TransferKind, Transport, limits, mutant,
 };
 use holdline_routing::{Routing, TrunkRole};
+use holdline_sdp::{SdpError, may_reoffer};
 use holdline_sip::message::{Message, Method};
 
 use super::scope::{CallEvent, Scope, callee_dialog, is_bridging};
 use super::trunk_outcome::{self, TrunkReport};
 use super::waker::Waker;
+use crate::media::reason_phrase;
+use crate::negotiate;
 use crate::{DropReason, Event, RejectReason, RejectedCall, TransferOutcome, session_timer};
 
 const REQUEST_TIMEOUT: u16 = 408;
 const TEMPORARILY_UNAVAILABLE: u16 = 480;
+const NOT_ACCEPTABLE: u16 = 488;
 const UNAVAILABLE: u16 = 503;
+
+/// The responses with which a peer rejects the SDP of an INVITE, or the lack of it.
+const BAD_OFFER: [u16; 3] = [415, NOT_ACCEPTABLE, 606];
 
 /// How long a canceled or declined party's targets get for their final responses.
 const CANCEL_GRACE_MS: u64 = 1_000;
@@ -218,6 +226,50 @@ impl Dialer {
         record.pending().for_each(|attempt| self.start_target(cx, attempt, resend_at));
     }
 
+    /// Sends the INVITEs that have waited for their SDP to be committed.
+    pub(super) fn start_planned(&mut self, cx: &mut Scope<'_>) {
+        let record = cx.record;
+        if self.release_at.is_none() && !record.is_gathering() && !record.is_given_up() {
+            let unsent: Vec<u16> = self.unsent(record).collect();
+            unsent.into_iter().for_each(|attempt| self.start_target(cx, attempt, None));
+        }
+    }
+
+    /// Returns the pending targets that are awake, and have no INVITE transaction.
+    fn unsent<'a>(&'a self, record: &'a CallRecord) -> impl Iterator<Item = u16> + 'a {
+        record.pending().filter(move |attempt| {
+            record.asleep(*attempt).is_none()
+                && self.branches.iter().all(|branch| branch.attempt != *attempt)
+        })
+    }
+
+    /// Proposes what a target of a relayed call needs if it cannot be sent its INVITE: an offer, because a
+    /// limit has chosen it at the admission, or its end, because the offer has no stream.
+    fn act_on_unsent(&self, cx: &mut Scope<'_>) -> bool {
+        let record = cx.record;
+        let is_open = !record.is_gathering() && !record.is_given_up();
+        let unready = self.unsent(record).find(|attempt| is_open && !is_ready(cx, *attempt));
+        let Some((attempt, media)) = unready.zip(record.media.as_deref()) else { return false };
+        let next = record.round().end;
+        let change = if negotiate::lacks_invite(record, media, attempt) {
+            CallChange::Media
+        } else if record.pending().any(|other| other != attempt) {
+            let change = BranchFailed { attempt, best: None, retry: None, cancels: false };
+            CallChange::BranchFailed(Box::new(change))
+        } else if usize::from(next) < record.targets.len() {
+            CallChange::Attempt(Box::new(Attempt::new(next)))
+        } else {
+            let cause = match media.leg(LegId::Outbound(attempt)) {
+                Some(leg) if leg.ports.is_empty() => RejectReason::NoMediaPorts.cause(UNAVAILABLE),
+                Some(_) | None => unusable_cause(SdpError::NoCodec),
+            };
+            fail(cx, Fail::new(attempt, HangupBy::Switch, cause), None);
+            return true;
+        };
+        cx.propose(change, None);
+        true
+    }
+
     /// Sends the INVITE to a target, or the push notification that must precede it.
     pub(super) fn start_target(
         &mut self,
@@ -230,6 +282,9 @@ impl Dialer {
         let Some(invite) = self.invite.as_deref() else { return };
         if record.asleep(attempt).is_some() {
             return self.waker.start(cx, attempt);
+        }
+        if !is_ready(cx, attempt) {
+            return;
         }
         // The last round waits for Timer B, because no other target could take the call.
         let has_next = usize::from(record.round().end) < record.targets.len();
@@ -384,7 +439,7 @@ impl Dialer {
         let response = message.bytes().clone();
         let is_open = record.round().len() == 1 && !record.is_given_up();
         let is_shared = record.script().is_some_and(Script::is_simultaneous);
-        if is_shared
+        if (is_shared || BAD_OFFER.contains(&status))
             && !is_open
             && !record.is_given_up()
             && let retry @ Some(_) = retry(cx, attempt, &message)
@@ -632,6 +687,9 @@ impl Dialer {
         if !record.is_dialing() {
             return false;
         }
+        if self.act_on_unsent(cx) {
+            return true;
+        }
         let is_over = self.over_at.is_some_and(|at| at <= now);
         let silent =
             self.branches.iter_mut().find(|branch| branch.deadline().is_some_and(|at| at <= now));
@@ -661,6 +719,57 @@ impl Dialer {
             (None, _, None) => return self.waker.act(cx),
         }
         true
+    }
+}
+
+/// Returns whether a target can be sent its INVITE. Even a silent emergency call tells the operator where
+/// the caller is.
+fn is_ready(cx: &Scope<'_>, attempt: u16) -> bool {
+    let record = cx.record;
+    record.media.as_deref().filter(|_| cx.env.media.is_some()).is_none_or(|media| {
+        !negotiate::lacks_invite(record, media, attempt)
+            && (record.admission.demand.is_emergency
+                || !negotiate::is_disabled(media, LegId::Outbound(attempt)))
+    })
+}
+
+fn unusable_cause(error: SdpError) -> Cause {
+    EndReason::UnusableMedia
+        .cause_with(NOT_ACCEPTABLE, format!("{} (callee)", reason_phrase(error)))
+}
+
+/// Returns why the relay could carry no stream with a target that has answered. `planned` is the media
+/// with its 2xx, if that differs from the record's.
+pub(super) fn unusable(
+    record: &CallRecord,
+    planned: Option<&CallMedia>,
+    accepted: &Accepted,
+) -> Option<Cause> {
+    let media =
+        planned.or(record.media.as_deref()).filter(|_| !record.admission.demand.is_emergency)?;
+    negotiate::fault_of(record, media, accepted).map(unusable_cause)
+}
+
+/// Proposes that a 2xx without a usable stream does not connect its target. The other devices of a user
+/// go on ringing. No further trunk is tried, because each answer may be charged.
+pub(super) fn decline(cx: &mut Scope<'_>, accepted: Accepted, cause: Cause, answer: CallEvent) {
+    let record = cx.record;
+    let Accepted { attempt, dialog, .. } = accepted;
+    let leg = LegId::Outbound(attempt);
+    let is_device = record.trunk_of(leg).is_some_and(|trunk| trunk.as_str() == Target::USERS);
+    if is_device && record.pending().any(|other| other != attempt) {
+        let change = BranchFailed { attempt, best: None, retry: None, cancels: false };
+        cx.propose(CallChange::BranchFailed(Box::new(change)), None);
+        return cx.push(answer);
+    }
+    // An offer in the 2xx gets no answer, so its dialog is ended as a surplus one: BYE first.
+    let state = record.media.as_deref().and_then(|media| media.negotiation(leg));
+    let is_offer = state.is_none_or(|state| state.sent.is_empty());
+    let late_fork = Some(AnswerId::new(attempt, &dialog).fork);
+    let late_answer = (!is_offer).then(|| Box::new(dialog));
+    fail(cx, Fail { late_answer, late_fork, ..Fail::new(attempt, HangupBy::Switch, cause) }, None);
+    if is_offer {
+        cx.push(answer);
     }
 }
 
@@ -833,12 +942,16 @@ pub(super) fn on_all_full(cx: &mut Scope<'_>, trigger: Option<CallEvent>) {
     }
 }
 
-/// Returns a copy of a target with credentials (401, 407) or a longer session interval (422), if
-/// the failure asks for that and we can comply.
+/// Returns a copy of a target with credentials (401, 407), a longer session interval (422) or another
+/// SDP offer, if the failure asks for that and we can comply.
 fn retry(cx: &Scope<'_>, attempt: u16, failure: &Message) -> Option<Target> {
     let view = cx.view(LegId::Outbound(attempt));
     let targets = &cx.record.targets;
     let target = view.target.filter(|_| targets.len() < limits::MAX_TARGETS)?;
+    if BAD_OFFER.contains(&status_of(failure)) {
+        let again = || Target { is_reoffered: true, parallel: false, ..target.clone() };
+        return may_reoffer(cx.record, view.id).then(again);
+    }
     let fields = if failure.status() == Some(422) {
         session_timer::longer(target, failure)?
     } else {

@@ -18,6 +18,7 @@ use super::hangup::{self, Hangup};
 use super::join::{self, Join};
 use super::liveness::{self, Liveness};
 use super::media;
+use super::offers;
 use super::orders::{self, Orders};
 use super::reinvite::{self, Reinvites};
 use super::relay::{self, Relay};
@@ -656,6 +657,7 @@ impl Handlers {
                 return bye.into_iter().for_each(|bye| hangup::on_request(cx, leg, bye));
             }
             (Method::Cancel, _) => return hangup::on_request(cx, leg, request),
+            (Method::Prack, _) => return relay::on_prack(cx, leg, request),
             (Method::Ack, true) => self.bridge.ack_to_commit(cx, message),
             (Method::Ack, false) => reinvite::ack_to_commit(cx, leg, message),
             _ => {
@@ -691,15 +693,15 @@ impl Handlers {
             _ => {
                 let Some(accepted) = self.dialer.on_success(cx, attempt, &message) else { return };
                 let change = match is_bridging(cx.record) {
-                    true => bridge::answer(cx, accepted, &message),
-                    false => Some(CallChange::Accepted(Box::new(accepted))),
+                    true => bridge::answer(cx, accepted.clone(), &message),
+                    false => Some(CallChange::Accepted(Box::new(accepted.clone()))),
                 };
-                match change {
-                    Some(change) => cx.propose(
-                        change,
-                        Some(CallEvent::Response(leg, RequestKind::Invite, message)),
-                    ),
-                    None => cx.out.dropped(DropReason::StrayResponse),
+                let Some(change) = change else { return cx.out.dropped(DropReason::StrayResponse) };
+                let media = cx.media_after(&change);
+                let trigger = CallEvent::Response(leg, RequestKind::Invite, message);
+                match dialer::unusable(cx.record, media.as_ref(), &accepted) {
+                    Some(cause) => dialer::decline(cx, accepted, cause, trigger),
+                    None => cx.propose_with(change, media, Some(trigger)),
                 }
             }
         }
@@ -745,14 +747,9 @@ impl Handlers {
                 self.forward(cx, leg, request)
             }
             (CallChange::Media, Some(CallEvent::Request(leg, request))) => {
-                match *request.message.method() == Method::Info {
-                    true => cx.reply_ok(&request),
-                    false if media::lacks_ports(cx, leg, &request.message) => {
-                        self.relay.reject(cx, leg, &request, media::NO_PORTS);
-                    }
-                    false => self.forward(cx, leg, request),
-                }
+                self.on_media(cx, leg, request)
             }
+            (CallChange::Media, None) => self.dialer.start_planned(cx),
             (
                 CallChange::LocalRequest(request) | CallChange::DigitSent(Some(request)),
                 Some(CallEvent::Digit(digit)),
@@ -796,6 +793,22 @@ impl Handlers {
         }
         // Each of these changes can start the probes, or change who refreshes the session.
         self.liveness.start(cx, false);
+    }
+
+    /// Continues with a request whose digit, ports or SDP are now committed.
+    fn on_media(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
+        let message = &request.message;
+        if *message.method() == Method::Info {
+            cx.reply_ok(&request);
+        } else if *message.method() == Method::Prack {
+            relay::on_prack(cx, leg, request);
+        } else if media::lacks_ports(cx, leg, message) {
+            self.relay.reject(cx, leg, &request, media::NO_PORTS);
+        } else if offers::is_committed(cx.record, message) {
+            self.forward_queued(cx, leg, request);
+        } else {
+            self.forward(cx, leg, request);
+        }
     }
 
     fn committed_in_dialog(

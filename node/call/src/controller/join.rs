@@ -16,6 +16,8 @@
 //! The ends change only when the peer that stays has accepted the new SDP, so a failure before that
 //! leaves an established call as it was.
 //!
+//! On a relayed call the relay makes the offer in the INVITE, so the 200 has an answer and the ACK no SDP.
+//!
 //! An answer to our re-INVITE may differ from the SDP that the other end has. It is then offered to
 //! that end in turn, at most [`limits::MAX_OFFERS`] times.
 
@@ -29,6 +31,7 @@ use holdline_model::{
     CallChange, CallRecord, Controller, EndReason, Fail, HangupBy, LegId, LegRecord, LegState,
     Millis, Offer, OfferAnswered, Phase, Sdp, Side, limits,
 };
+use holdline_sdp::is_mismatched;
 use holdline_sip::message::{Message, Method};
 
 use super::scope::{CallEvent, Scope};
@@ -120,9 +123,6 @@ pub(super) fn is_busy(cx: &Scope<'_>, to: LegId) -> bool {
 pub(super) fn propose_offer(cx: &mut Scope<'_>, to: LegId, of: LegId, sdp: Bytes) {
     // The timer was negotiated between the current ends, so it does not apply to one that joins.
     let session_s = session_interval(cx).filter(|_| cx.record.opposite(to) == Some(of));
-    // The relay's offer lists more than its answer did for the same description.
-    let is_repeated = cx.record.leg(to).is_some_and(|leg| leg.sdp.local == sdp);
-    let sdp = if is_repeated && cx.record.media.is_some() { Sdp::next_version(&sdp) } else { sdp };
     let offer = Offer { request: cx.next_request(to), sdp, of, session_s, authorization: None };
     cx.propose(CallChange::Offer(Box::new(offer)), None);
 }
@@ -188,6 +188,7 @@ fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
         to.offers() < limits::MAX_OFFERS
             && !of.sdp.remote.is_empty()
             && (lacks_relay
+                || media.is_some_and(|media| is_mismatched(media, to.id, of.id))
                 || (may_differ && to.sdp.is_outdated_by(&record.sdp_to_send(&of.sdp.remote))))
     })
 }

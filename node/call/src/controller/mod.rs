@@ -12,6 +12,7 @@
 //! | `copies` | whether a copy of the INVITE at another address replaces the call |
 //! | `join` | how a party that the switch has dialed is connected (RFC 3725), and our own re-INVITEs |
 //! | `relay`, `reinvite` | how in-dialog requests pass between the two ends |
+//! | `offers` | when our SDP for such a request is committed, if the call is relayed |
 //! | `transfer` | whether a REFER is relayed or carried out, and what its sender is notified |
 //! | `orders` | whether an order of the API is accepted, and when its digits are sent |
 //! | `script` | what a programmed call does next: ask its application, dial, wait or end |
@@ -40,6 +41,7 @@ mod liveness;
 mod matching;
 mod media;
 mod metering;
+mod offers;
 mod orders;
 mod reinvite;
 mod relay;

@@ -1,7 +1,7 @@
 //! Relays re-INVITEs (RFC 3261 section 14).
 //!
-//! A re-INVITE is relayed immediately, without a commit and without a 100. Its sender therefore
-//! keeps retransmitting it, and any owner of the call relays an identical INVITE. If it stays
+//! A re-INVITE is relayed without a 100, and with no commit other than that of the relay's SDP. Its
+//! sender keeps retransmitting it, and any owner of the call relays an identical INVITE. If it stays
 //! pending, it is committed and the sender gets a 100. The final response is committed before it is
 //! relayed and acknowledged. A failure leaves the session unchanged.
 //!
@@ -22,6 +22,7 @@ use holdline_sip::message::{Message, ParseError, ReceivedRequest};
 
 use super::bridge::Bridge;
 use super::join::finish_offer;
+use super::offers;
 use super::relay::{self, Relay};
 use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY};
 use crate::rejection::Rejection;
@@ -64,7 +65,7 @@ impl Reinvites {
         if relay::must_wait(cx, from, &request.message) {
             return cx.push(CallEvent::Request(from, request));
         }
-        if !cx.may_change(from) {
+        if !offers::is_committed(cx.record, &request.message) && !cx.may_change(from) {
             return relay.reject(cx, from, &request, TOO_MANY);
         }
         if from == LegId::Inbound {

@@ -4,8 +4,8 @@
 //! A relayed request is a function of the committed dialogs and the received request, so it needs no
 //! commit. Its sender retransmits until it gets a response, and any owner of the call relays an
 //! identical request. Only these are committed: the effect of a 2xx to an UPDATE or PRACK, CSeq
-//! numbers that run too far ahead, and the new number of a request that is retried with
-//! credentials.
+//! numbers that run too far ahead, the new number of a request that is retried with credentials,
+//! and the relay's own SDP.
 //!
 //! Crossing offers in UPDATEs (RFC 3311 section 5.2) are left to the endpoints, which know their own
 //! offer state even across a takeover.
@@ -26,10 +26,10 @@ use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
 use super::bridge::is_in_early_dialog;
 use super::join::finish_offer;
-use super::relocation;
 use super::scope::{
     CallEvent, NO_DIALOG, OVERLAPPING, Relayed, Scope, TOO_MANY, callee_dialog, early_response,
 };
+use super::{offers, relocation};
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason, replaces, session_timer};
 
@@ -170,7 +170,11 @@ impl Relay {
                 let rejection = RejectReason::OutOfReach.with(ErrorResponse::Forbidden);
                 self.reject(cx, from, &request, rejection);
             }
-            Some((to, dialog)) => start(cx, from, to, &dialog, request, None, None),
+            Some((to, dialog)) => match offers::commit_first(cx, from, to, &dialog, &request) {
+                Ok(true) => start(cx, from, to, &dialog, request, None, None),
+                Ok(false) => {}
+                Err(rejection) => self.reject(cx, from, &request, rejection),
+            },
             // The dialog ended while the request waited for a commit.
             None => self.reject(cx, from, &request, NO_DIALOG),
         }
@@ -327,7 +331,9 @@ pub(super) fn must_wait(cx: &Scope<'_>, from: LegId, request: &Message) -> bool 
         Some(CallChange::Offer(_) | CallChange::OfferAnswered(_)) => true,
         Some(_) | None => false,
     };
-    is_reserving || cseq_to_commit(cx.record, from, request).is_some()
+    is_reserving
+        || offers::has_earlier(cx, from, request.cseq().number)
+        || cseq_to_commit(cx.record, from, request).is_some()
 }
 
 /// Returns the change that must be committed before a request with a high CSeq number is relayed.
@@ -435,9 +441,12 @@ pub(super) fn on_prack(cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest
         // That target is gone. Respond locally to stop the caller's retransmissions.
         return cx.reply_ok(&request);
     }
-    match runs_ahead(record, from, &request.message).then_some(TOO_MANY).or_else(|| make_room(cx)) {
-        Some(rejection) => cx.out.reject(&request, rejection),
-        None => start(cx, from, to, &dialog, request, Some(known.rseq), None),
+    let rejection =
+        runs_ahead(record, from, &request.message).then_some(TOO_MANY).or_else(|| make_room(cx));
+    match rejection.map_or_else(|| offers::commit_first(cx, from, to, &dialog, &request), Err) {
+        Ok(true) => start(cx, from, to, &dialog, request, Some(known.rseq), None),
+        Ok(false) => {}
+        Err(rejection) => cx.out.reject(&request, rejection),
     }
 }
 

@@ -13,7 +13,6 @@ use holdline_leg::reply::{self, ErrorResponse, label, reply_flow};
 use holdline_leg::{
     ActiveLeg, Leg, LegEnv, LegEvent, LegOutput, LegView, RequestKind, Served, TrunkHosts, dialog,
 };
-use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_model::media::{CallMedia, Digit};
 use holdline_model::program::{CallError, Order, Verb};
 use holdline_model::{
@@ -28,6 +27,7 @@ use super::caller_wait::CallerWait;
 use super::metering::{self, CallMeter};
 use crate::environment::Environment;
 use crate::media::{self, Planner};
+use crate::negotiate::Negotiations;
 use crate::rejection::Rejection;
 use crate::stir::passport;
 use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall};
@@ -624,8 +624,8 @@ impl<'a> Scope<'a> {
         }
     }
 
-    /// Returns the relay's addresses and ports after a change, if they change too.
-    fn media_after(&self, change: &CallChange) -> Option<CallMedia> {
+    /// Returns the relay's addresses, ports and descriptions after a change, if they change too.
+    pub(super) fn media_after(&self, change: &CallChange) -> Option<CallMedia> {
         use CallChange as C;
         let adds_party =
             matches!(change, C::Dial(_) | C::Attempt(_) | C::Redial(_) | C::Woken(_) | C::Link(_));
@@ -654,6 +654,7 @@ impl<'a> Scope<'a> {
             media.outdated.retain(|leg| *leg != answer.leg || answer.status >= 300);
         }
         planner.assign(&mut media, 0);
+        Negotiations { record: &next, media: &mut media }.follow(record, change);
         Some(media).filter(|media| next.media.as_deref() != Some(media))
     }
 
@@ -758,14 +759,8 @@ pub(super) fn is_bridging(record: &CallRecord) -> bool {
 }
 
 /// Returns our tag in the caller's dialog that corresponds to a target's response.
-///
-/// Each responding UAS gets its own dialog, even behind the same target, because within one dialog
-/// the caller would keep the first SDP answer (RFC 3261 section 13.2.1).
 pub(super) fn caller_tag(record: &CallRecord, attempt: u16, response: &Message) -> String {
-    let theirs = response.to().tag.unwrap_or_default();
-    let hash = fnv1a_extend(fnv1a(&attempt.to_be_bytes()), theirs.as_bytes());
-    // 32 bits are enough to distinguish the few callees of one call.
-    record.identifiers().dialog_tag(hash >> 32)
+    record.caller_tag(attempt, response.to().tag.unwrap_or_default())
 }
 
 /// Builds the dialog that a target's response creates. It skips the CSeq numbers that requests

@@ -114,7 +114,7 @@ impl Transfers {
             |leg: LegId| record.leg(leg).is_none_or(|leg| leg.state != LegState::Joining);
         if let Some(held) = self.link.take_if(|held| is_decided(held.0)) {
             let leg = record.leg(held.0).filter(|leg| leg.state == LegState::Connected);
-            let answer = leg.map(|leg| cx.view(leg.id).answer(&leg.sdp.local));
+            let answer = leg.and_then(|leg| cx.view(leg.id).answer(&leg.sdp.local));
             respond_to_link(cx, &held.1, answer.as_deref());
         }
     }

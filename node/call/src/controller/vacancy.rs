@@ -11,12 +11,14 @@ use holdline_model::{
     CallChange, CallRecord, Exchange, LegId, LegRecord, LegState, Reinvited, Reinviting, Sdp,
     Updated,
 };
+use holdline_sdp::check_offer;
 use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
 
 use super::reinvite::{self, GLARE};
 use super::relay;
 use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Scope, TOO_MANY};
 use crate::RejectReason;
+use crate::media::bad_media;
 use crate::rejection::Rejection;
 
 const NOT_ACCEPTABLE: Rejection = RejectReason::BadMedia.with(ErrorResponse::NotAcceptable(""));
@@ -99,9 +101,12 @@ fn next_sdp(cx: &Scope<'_>, leg: &LegRecord, offer: &[u8]) -> Result<Bytes, Reje
     if reinvite::has_late_offer(cx) || served.is_some_and(|reinvite| reinvite.is_pending()) {
         return Err(OVERLAPPING);
     }
-    // The relay fits its own description to the offer, so that may change even if ours does not.
-    if record.media.is_some() {
-        return Ok(Sdp::next_version(&record.sdp_to_send(local)));
+    // The relay makes its own offer or answer.
+    if let Some(media) = record.media.as_deref().and_then(|media| media.leg(leg.id)) {
+        if !offer.is_empty() {
+            check_offer(offer, &media.policy).map_err(bad_media)?;
+        }
+        return Ok(record.sdp_to_send(local));
     }
     let sdp = if offer.is_empty() { Some(local.clone()) } else { leg.sdp.answering(offer) };
     Ok(leg.sdp.continued(&record.sdp_to_send(&sdp.ok_or(NOT_ACCEPTABLE)?)))

@@ -46,8 +46,9 @@ fn relayed() -> (World, Message) {
     (world, ok)
 }
 
+/// Returns where the relay is, without the descriptions, which each re-INVITE changes.
 fn relay_of(world: &World) -> CallMedia {
-    world.record().media.as_deref().unwrap().clone()
+    CallMedia { negotiations: Vec::new(), ..world.record().media.as_deref().unwrap().clone() }
 }
 
 /// Accepts the first round of re-INVITEs, and returns the second.

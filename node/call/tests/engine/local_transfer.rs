@@ -790,11 +790,12 @@ fn a_blind_transfer_of_a_relayed_call_has_audio_in_both_directions() {
     world.respond(&carol, 200, &sdp("carol", 5000));
     let [offer] = world.expect(["INVITE > target0"]);
     world.respond(&offer, 200, &sdp("bob", 4000));
-    let [_, answer, done] = world.expect(["ACK > target0", "ACK > target1", "NOTIFY > caller"]);
+    let [_, ack, done] = world.expect(["ACK > target0", "ACK > target1", "NOTIFY > caller"]);
+    assert_eq!(body(&ack), "", "the relay has made the offer");
     world.respond(&done, 200, "");
     world.expect(["BYE > caller"]);
     assert_eq!(receiver_of(&world, &offer.message()), 5000);
-    assert_eq!(receiver_of(&world, &answer.message()), 4000);
+    assert_eq!(receiver_of(&world, &carol.message()), 4000);
 }
 
 #[test]

@@ -34,6 +34,7 @@ mod merged;
 mod messages;
 mod multihomed;
 mod names;
+mod negotiation;
 mod numbers;
 mod orders;
 mod outage;

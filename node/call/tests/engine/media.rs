@@ -158,8 +158,11 @@ fn a_further_stream_is_offered_only_after_its_ports_are_committed() {
     let ok = connect(&mut world);
     world.decide = Decide::Withhold;
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, &video));
-    world.expect([]);
-    world.commit_held();
+    // The ports, and then the offer that names them.
+    for _ in 0..2 {
+        world.expect([]);
+        world.commit_held();
+    }
     assert!(body(&world.expect_sent("INVITE > target0")).contains("m=video 2000"));
 
     let mut full = self::world(&relay(), 3);

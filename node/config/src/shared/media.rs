@@ -38,7 +38,7 @@ pub(super) fn read(table: &Table<'_>) -> Arc<MediaPolicy> {
         /// not exchange media directly. See `docs/how-to/relay-media.md`.
         media: ty::choice(MODES) => policy.mode;
         /// Whether media on this side is encrypted. `required` offers SRTP and rejects plain RTP,
-        /// and `off` does the opposite. `optional` accepts both.
+        /// and `off` does the opposite. `optional` accepts both, and offers SRTP only over TLS.
         srtp: ty::choice(SRTP_MODES) => policy.srtp;
         /// How our SRTP offers exchange keys: in the SDP, which needs TLS to keep them secret, or by
         /// a DTLS handshake. A peer on WebSocket is always offered DTLS.
@@ -46,6 +46,9 @@ pub(super) fn read(table: &Table<'_>) -> Arc<MediaPolicy> {
         /// How this side receives DTMF digits: as RTP events if it negotiates them, or always by
         /// SIP INFO.
         dtmf: ty::choice([("rfc4733", DtmfMode::Rfc4733), ("info", DtmfMode::Info)]) => policy.dtmf;
+        /// Whether this side accepts an INVITE without SDP. With `false`, such a call is relayed, and
+        /// the relay makes the offer.
+        late_offer: ty::boolean(), or(true);
         /// The allowed audio codecs in order of preference, by their names in SDP, such as `PCMA`,
         /// `PCMU`, `G722` or `opus`. DTMF events and comfort noise are always allowed.
         codecs: ty::list(ty::text("codec name", parse_codec)).length(1..=MAX_LIST_LENGTH), defaults_to("all");
@@ -59,6 +62,7 @@ pub(super) fn read(table: &Table<'_>) -> Arc<MediaPolicy> {
         /// that is at most a /16, or a /32 in IPv6.
         media_networks: ty::list(ty::cidr()).length(0..=MAX_LIST_LENGTH), or_default();
     }
+    policy.needs_offer = !late_offer;
     policy.networks = media_networks;
     policy.codecs = codecs.unwrap_or_default();
     check_codecs(table, &policy.codecs);
@@ -110,6 +114,7 @@ fn check_conflicts(table: &Table<'_>, policy: &MediaPolicy) {
     let needs_relay = [
         ("srtp", "srtp = \"required\"", policy.srtp == SrtpMode::Required),
         ("dtmf", "dtmf = \"info\"", policy.dtmf == DtmfMode::Info),
+        ("late_offer", "late_offer = false", policy.needs_offer),
         ("codecs", "a list of codecs", !policy.codecs.is_empty()),
     ];
     for (key, setting, is_set) in needs_relay {

@@ -45,8 +45,8 @@ fn sockets_follow_the_session_and_pass_to_their_next_user() {
 #[test]
 fn g711_is_converted_and_other_types_are_dropped() {
     let mut rig = Rig::new(|session| {
-        session.endpoints[A].sends.push((9, 8_000));
-        session.endpoints[B].receives = vec![(8, 8_000)];
+        session.endpoints[A].sends.push(Payload { number: 9, codec: Codec::Other(9), ..PCMU });
+        session.endpoints[B].receives = vec![PCMA];
     });
     let silence = Header { payload_type: 8, ..header(1) }.packet(&[0xd5; 160]);
     assert_eq!(rig.send(A, &audio(1)), Some(silence));
@@ -64,16 +64,90 @@ fn rtcp_loses_its_addresses_and_follows_each_sides_multiplexing() {
     assert_eq!(rig.send_from(A, peer(A, 4_000), &compound), [expected]);
 }
 
+/// Returns a relay whose legs have these formats under consecutive numbers: from 96 at A, and from 110
+/// at B.
+fn renumbering(formats: &[(Codec, u32)], change: impl FnOnce(&mut Session)) -> Rig {
+    Rig::new(|session| {
+        for (endpoint, first) in session.endpoints.iter_mut().zip([96, 110]) {
+            let numbered = formats.iter().zip(first..);
+            endpoint.sends = numbered
+                .map(|(&(codec, clock_hz), number)| Payload { number, codec, clock_hz })
+                .collect();
+            endpoint.receives = endpoint.sends.clone();
+        }
+        change(session);
+    })
+}
+
+fn typed(payload_type: u8, sequence: u16, payload: &[u8]) -> Vec<u8> {
+    Header { payload_type, ..header(sequence) }.packet(payload)
+}
+
 #[test]
-fn events_get_the_receivers_payload_type() {
-    let mut rig = Rig::new(|session| session.endpoints[B].receives_events = Some((96, 8_000)));
-    let forwarded = rig.send(A, &event(1, 0, [5, 10, 0, 160])).unwrap();
-    assert_eq!(header_of(&forwarded).payload_type, 96);
+fn each_format_gets_the_receivers_payload_type() {
+    let formats = [(Codec::Other(1), 48_000), (Codec::Events, 48_000), (Codec::Events, 8_000)];
+    let mut rig = renumbering(&formats, |_| {});
+    for (sequence, at_a, at_b) in [(1, 96, 110), (2, 97, 111), (3, 98, 112)] {
+        let [from_a, from_b] = [at_a, at_b].map(|number| typed(number, sequence, &[5, 10, 0, 160]));
+        assert_eq!(rig.send(A, &from_a).as_ref(), Some(&from_b));
+        assert_eq!(rig.send(B, &from_b), Some(from_a));
+    }
+    assert_eq!(rig.send(A, &typed(110, 4, &[0])), None, "that is the other leg's number");
+    rig.put(|session| session.endpoints[B].receives.truncate(2));
+    assert_eq!(header_of(&rig.send(A, &typed(98, 5, &[5, 10, 0, 160])).unwrap()).payload_type, 111);
+}
+
+#[test]
+fn the_blocks_of_a_redundant_payload_are_renumbered() {
+    let mut rig = renumbering(&[(Codec::Other(1), 1_000), (Codec::Red, 1_000)], |_| {});
+    let blocks = |number: u8| [0x80 | number, 4, 176, 1, number, 96, 96];
+    assert_eq!(rig.send(A, &typed(97, 1, &blocks(96))), Some(typed(111, 1, &blocks(110))));
+    assert_eq!(rig.send(A, &typed(97, 2, &blocks(5))), None);
+    assert_eq!(rig.send(A, &typed(97, 3, &blocks(96)[..4])), None);
+}
+
+#[test]
+fn a_retransmission_names_the_sequence_number_that_its_receiver_knows() {
+    let mut rig = renumbering(&[(Codec::Other(1), 90_000), (Codec::Rtx(1), 90_000)], |session| {
+        session.endpoints[A].sends.push(PCMU);
+    });
+    rig.send(A, &typed(96, 10, &[1]));
+    assert_eq!(rig.send(A, &audio(11)), None);
+    assert_eq!(header_of(&rig.send(A, &typed(96, 12, &[2])).unwrap()).sequence, 11);
+    let repair = |payload_type, original| {
+        Header { payload_type, ssrc: 0xbbbb, ..header(500) }.packet(&[0, original, 2])
+    };
+    assert_eq!(rig.send(A, &repair(97, 12)), Some(repair(111, 11)));
+}
+
+#[test]
+fn requests_for_key_frames_and_bit_rates_pass() {
+    let mut rig = Rig::new(|_| {});
+    rig.send(A, &audio(1));
+    let entry = [7, 0, 0xaaaa, 0x0100_0000];
+    let loss = rtcp(206, 1, &[7, 0xaaaa]);
+    for feedback in [loss, rtcp(206, 4, &entry), rtcp(205, 3, &entry), rtcp(205, 4, &entry)] {
+        assert_eq!(rig.send(B, &feedback), Some(feedback));
+    }
+}
+
+#[test]
+fn a_held_peer_is_not_heard_but_its_packets_latch_and_its_rtcp_passes() {
+    let mut rig = Rig::new(|session| {
+        session.endpoints[A].direction.sends = false;
+        session.endpoints[A].remote = None;
+    });
+    assert_eq!(rig.send_from(A, peer(A, 50_000), &audio(1)), []);
+    assert_eq!(rig.destination_of_a(), Some(peer(A, 50_000)));
+    assert_eq!(rig.send_from(A, peer(A, 50_000), &rtcp(201, 0, &[0xaaaa])).len(), 1);
+    rig.put(|session| session.endpoints[A].direction = Direction { sends: true, receives: false });
+    assert_eq!(rig.send(B, &audio(2)), None);
+    assert_eq!(rig.send_from(A, peer(A, 50_000), &audio(2)).len(), 1);
 }
 
 #[test]
 fn a_digit_for_info_is_reported_once_and_leaves_no_gap() {
-    let mut rig = Rig::new(|session| session.endpoints[B].receives_events = None);
+    let mut rig = Rig::new(|session| session.endpoints[B].receives = vec![PCMU]);
     rig.send(A, &audio(1));
     for (sequence, flags) in [(2, 0), (3, 0x80), (4, 0x80), (4, 0x80)] {
         assert_eq!(rig.send(A, &event(sequence, 320, [5, flags, 3, 32])), None);

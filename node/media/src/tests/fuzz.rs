@@ -47,9 +47,13 @@ fn reconfigure(rng: &mut ChaCha20Rng, session: &mut Session, peer: &Fingerprint)
     endpoint.rtcp_mux = rng.random();
     endpoint.latching = [Latching::Auto, Latching::Off, Latching::Nat][rng.random_range(0..3)];
     endpoint.kind = if rng.random_ratio(1, 9) { StreamKind::Opaque } else { StreamKind::Audio };
-    endpoint.receives = vec![(8 * rng.random_range(0..2), 8_000)];
-    endpoint.receives_events =
-        rng.random::<bool>().then(|| (96, rng.random::<u32>() >> rng.random_range(0..32)));
+    endpoint.receives = vec![if rng.random() { PCMU } else { PCMA }];
+    let clock_hz = rng.random::<u32>() >> rng.random_range(0..32);
+    endpoint.receives.extend(rng.random::<bool>().then_some(Payload {
+        number: 96,
+        clock_hz,
+        ..EVENTS
+    }));
     endpoint.security = match rng.random_range(0..5) {
         0 => {
             Security::Dtls { is_client: rng.random(), peer: peer.clone(), certificate: CERTIFICATE }

@@ -26,6 +26,9 @@ const CERTIFICATE: CertificateSeed = Secret([1; 32]);
 const LEGS: [LegId; 2] = [LegId::Inbound, LegId::Outbound(0)];
 const A: usize = 0;
 const B: usize = 1;
+const PCMU: Payload = Payload { number: 0, codec: Codec::Pcmu, clock_hz: 8_000 };
+const PCMA: Payload = Payload { number: 8, codec: Codec::Pcma, ..PCMU };
+const EVENTS: Payload = Payload { number: 101, codec: Codec::Events, ..PCMU };
 
 /// The Binding request of RFC 5769 section 2.1. It does not nominate.
 const CHECK: &str = "000100582112a442b7e7a701bc34d686fa87dfae802200105354554e207465737420636c69656e\
@@ -65,10 +68,9 @@ fn session() -> Session {
         networks: Vec::new(),
         ice: None,
         security: Security::Plain,
-        receives: vec![(0, 8_000)],
-        sends: vec![(0, 8_000)],
-        sends_events: vec![101],
-        receives_events: Some((101, 8_000)),
+        direction: Direction::BOTH,
+        receives: vec![PCMU, EVENTS],
+        sends: vec![PCMU, EVENTS],
         forward_to: Some(LEGS[1 - side]),
     };
     Session {

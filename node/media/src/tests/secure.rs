@@ -53,7 +53,7 @@ fn a_put_keeps_the_context_and_its_replay_protection() {
     let first = header_of(&rig.send(A, &audio(1)).unwrap());
     let packet = protected(&mut phone, audio(1));
     assert_eq!(rig.send(B, &packet), Some(audio(1)));
-    rig.put(|session| session.endpoints[B].receives.push((8, 8_000)));
+    rig.put(|session| session.endpoints[B].receives.push(PCMA));
     assert_eq!((rig.send(B, &packet), rig.send(B, &audio(2))), (None, None));
     assert_eq!(rig.send_from(B, peer(B, 9), &packet), []);
     let second = header_of(&rig.send(A, &audio(2)).unwrap());

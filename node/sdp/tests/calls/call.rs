@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_model::media::{CallMedia, Fingerprint, LegMedia, MediaPolicy, MediaState, Session};
+use holdline_model::negotiation::{Carrier, DialogId, RequestId};
 use holdline_model::{
     Admit, CallId, CallRecord, Epoch, Flow, LegId, Millis, SlotId, Step, Target, Transport,
 };
-use holdline_sdp::{MediaKeys, Role};
+use holdline_sdp::{Content, MediaKeys, Negotiator, describe};
 
 pub(crate) const CHROMIUM: &str = include_str!("../samples/chromium.sdp");
 pub(crate) const BARESIP: &str = include_str!("../samples/baresip.sdp");
@@ -40,7 +41,7 @@ pub(crate) fn call(
     };
     let first = Target::new("out".into(), flow(transport, "10.0.0.3:5060"), "sip:b".to_owned());
     let admit = Admit {
-        invite: message(offer),
+        invite: message(&offer),
         targets: vec![first.clone(), Target { parallel: true, ..first }],
         ..Admit::blank(flow(Transport::Udp, "10.0.0.2:5060"))
     };
@@ -58,6 +59,7 @@ pub(crate) fn call(
         anchor: admit.flow.local,
         moves: 0,
         legs: vec![leg(A, 30_000, &caller), leg(B, 31_000, &callee), leg(C, 32_000, &callee)],
+        negotiations: Vec::new(),
         outdated: Vec::new(),
         watched: Vec::new(),
         former: None,
@@ -66,20 +68,72 @@ pub(crate) fn call(
         timeout: Some(std::time::Duration::from_secs(60)),
         digits: Vec::new(),
     }));
+    for to in [B, C] {
+        pass_offer(&mut record, [A, to], Carrier::Invite, &offer);
+    }
     record
 }
 
-/// Returns the rewritten description, with LF as the line ending.
-pub(crate) fn rewrite(
-    call: &CallRecord,
-    to: LegId,
-    sdp: impl AsRef<[u8]>,
-    role: Role<'_>,
-) -> String {
-    let sdp = holdline_sdp::rewrite(call, &keys(), to, sdp.as_ref(), role).unwrap();
+pub(crate) fn media(call: &mut CallRecord) -> &mut CallMedia {
+    Arc::make_mut(call.media.as_mut().unwrap())
+}
+
+pub(crate) fn negotiate(
+    call: &mut CallRecord,
+    dialog: impl Into<DialogId>,
+    step: impl FnOnce(&mut Negotiator<'_>),
+) {
+    let record = call.clone();
+    step(&mut Negotiator::new(&record, media(call), dialog.into()).unwrap());
+}
+
+/// Returns the SDP of a message with LF as the line ending. It is empty if there is none.
+pub(crate) fn sent(call: &CallRecord, to: LegId, carrier: Carrier) -> String {
+    let sdp = describe(call, &keys(), to, None, carrier).unwrap_or_default();
     let text = String::from_utf8(sdp).unwrap();
     assert_eq!(text.matches("\r\n").count(), text.matches('\n').count());
     text.replace("\r\n", "\n")
+}
+
+/// Returns the offer that is made from another peer's.
+pub(crate) fn pass_offer(
+    call: &mut CallRecord,
+    [from, to]: [LegId; 2],
+    carrier: Carrier,
+    sdp: impl AsRef<[u8]>,
+) -> String {
+    let media = call.media.as_deref().unwrap();
+    if let Some(content) = Content::offered(call, media, from.into(), sdp.as_ref()) {
+        negotiate(call, to, |dialog| dialog.offer(carrier, &content));
+    }
+    sent(call, to, carrier)
+}
+
+/// Completes the caller's offer with the callee's answer. Returns the answer that the caller gets.
+pub(crate) fn pass_answer(
+    call: &mut CallRecord,
+    [request, response]: [Carrier; 2],
+    offer: impl AsRef<[u8]>,
+    answer: impl AsRef<[u8]>,
+) -> String {
+    negotiate(call, B, |dialog| dialog.accept(request, answer.as_ref()));
+    if let Some(content) = Content::agreed(media(call), B.into()) {
+        negotiate(call, A, |dialog| dialog.answer(response, offer.as_ref(), &content));
+    }
+    sent(call, A, response)
+}
+
+/// Relays a re-INVITE of the caller. Returns what the callee is offered, and the caller's answer.
+pub(crate) fn reinvite(
+    call: &mut CallRecord,
+    cseq: u32,
+    offer: impl AsRef<[u8]>,
+    answer: impl AsRef<[u8]>,
+) -> [String; 2] {
+    let id = RequestId::invite(cseq, offer.as_ref());
+    let request = Carrier::Request(id, cseq);
+    let offered = pass_offer(call, [A, B], request, &offer);
+    [offered, pass_answer(call, [request, Carrier::Response(id)], offer, answer)]
 }
 
 pub(crate) fn session(call: &CallRecord) -> Session {

@@ -13,11 +13,20 @@ mod mutation;
 #[path = "../../../sip/tests/fuzz/rng.rs"]
 mod rng;
 
-use call::{A, ASTERISK, B, BARESIP, CHROMIUM, FAX, call, rewrite, session};
+use call::{ASTERISK, B, BARESIP, CHROMIUM, FAX, call, reinvite, session};
 use holdline_model::Transport;
 use holdline_model::media::MediaPolicy;
-use holdline_sdp::{Role, check_offer, inspect, receives_events};
+use holdline_sdp::{check_offer, inspect, receives_events};
 use rng::{Case, FuzzRng, seeds};
+
+fn assert_hides_peers(sent: &str) {
+    // A peer's own `a=mid` is repeated to it, whatever it contains.
+    for line in sent.lines().filter(|line| !line.starts_with("a=mid:")) {
+        for hidden in ["192.168.1.7", "198.51.100.9", "2001:db8::9", "inline:c2VjcmV0"] {
+            assert!(!line.contains(hidden), "{hidden} in {sent}");
+        }
+    }
+}
 
 #[test]
 fn mutated_descriptions_cause_no_panic_and_reveal_no_address() {
@@ -31,17 +40,16 @@ fn mutated_descriptions_cause_no_panic_and_reveal_no_address() {
         let _case = Case { seed, bytes: &sdp };
         let transport = if rng.once_in(2) { Transport::Wss } else { Transport::Udp };
         let mut call = call(valid, transport, Default::default());
-        let answer = Role::Answer { offer: valid.as_bytes() };
-        for sent in [rewrite(&call, B, &sdp, Role::Offer), rewrite(&call, A, &sdp, answer)] {
-            for hidden in ["192.168.1.7", "198.51.100.9", "2001:db8::9", "inline:c2VjcmV0"] {
-                assert!(!sent.contains(hidden), "{hidden} in {sent}");
-            }
-            assert!(inspect(&sdp).is_err() || inspect(sent.as_bytes()).is_ok(), "{sent}");
+        let exchanges = [
+            reinvite(&mut call, 2, &sdp, valid),
+            reinvite(&mut call, 3, valid, &sdp),
+            reinvite(&mut call, 4, FAX, &sdp),
+        ];
+        for sent in exchanges.iter().flatten().filter(|sent| !sent.is_empty()) {
+            assert!(inspect(sent.as_bytes()).is_ok(), "{sent}");
+            assert_hides_peers(sent);
         }
         _ = check_offer(&sdp, &MediaPolicy::default());
-        rewrite(&call, A, valid, Role::Answer { offer: &sdp });
-        call.legs[1].sdp.remote = sdp.clone().into();
-        rewrite(&call, B, FAX, Role::Offer);
         session(&call);
         _ = receives_events(&call, B);
     }

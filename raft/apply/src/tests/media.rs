@@ -31,6 +31,7 @@ pub(super) fn media(legs: &[LegId]) -> CallMedia {
         anchor,
         moves: 0,
         legs: legs.iter().map(leg).collect(),
+        negotiations: Vec::new(),
         outdated: Vec::new(),
         watched: Vec::new(),
         former: None,

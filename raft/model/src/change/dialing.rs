@@ -5,8 +5,8 @@ use bytes::Bytes;
 use crate::command::{Accepted, Admit, Attempt, BranchFailed, Early, Fail, Woken};
 use crate::limit::LimitPermit;
 use crate::record::{
-    AckBody, Admission, AnswerState, CallRecord, Controller, CseqShift, Dial, EarlyState, HangupBy,
-    LegId, LegRecord, LegState, Phase, ReliableProvisional, Script, Sdp, Side, Target,
+    AckBody, Admission, AnswerState, CallRecord, Controller, CseqShift, Dial, Dialog, EarlyState,
+    HangupBy, LegId, LegRecord, LegState, Phase, ReliableProvisional, Script, Sdp, Side, Target,
     TrunkAttempts,
 };
 use crate::{CallId, Epoch, Millis, Step};
@@ -223,10 +223,31 @@ impl CallRecord {
     /// Records a target's 2xx, and marks the other targets of its round for cancellation.
     pub(crate) fn target_answered(&mut self, change: &Accepted, state: LegState) {
         let offer = Sdp::in_message(&self.invite);
-        self.update_leg(LegId::Outbound(change.attempt), |leg| leg.answered(change, offer, state));
+        let theirs = self.sdp_of_fork(change);
+        self.update_leg(LegId::Outbound(change.attempt), |leg| {
+            leg.answered(&change.dialog, [offer, theirs], state);
+        });
         self.cancel_pending();
         self.set_attempt(change.attempt);
         self.best = None;
+    }
+
+    /// Returns the SDP in a 2xx, or else in the latest provisional response of the same UAS.
+    fn sdp_of_fork(&self, change: &Accepted) -> Bytes {
+        let reliable = self.leg(LegId::Inbound).and_then(|leg| leg.session.as_deref());
+        let reliable = reliable.into_iter().flat_map(|session| session.reliable.iter().rev());
+        let reliable =
+            reliable.filter(|sent| sent.attempt == change.attempt).map(|sent| &sent.response);
+        let latest = self.early_of(change.attempt).map(|early| &early.response);
+        let to = format!("{}\r\n", change.dialog.remote);
+        let is_own = |response: &&Bytes| memchr::memmem::find(response, to.as_bytes()).is_some();
+        let own = latest.into_iter().chain(reliable).filter(is_own);
+        // A UAS may spell its To differently in the 2xx.
+        let messages = [&change.response].into_iter().chain(own).chain(latest);
+        messages
+            .map(|message| Sdp::in_message(message))
+            .find(|sdp| !sdp.is_empty())
+            .unwrap_or_default()
     }
 
     /// Records the 2xx of a party that the switch dialed by itself. That of its callee answers an API
@@ -345,19 +366,15 @@ impl LegRecord {
         self.early = Some(Box::new(EarlyState { status, response, ringing }));
     }
 
-    /// Records the 2xx to our INVITE, whose SDP was `offer`.
-    fn answered(&mut self, change: &Accepted, offer: Bytes, state: LegState) {
+    /// Records the 2xx to our INVITE. `sdp` is that of the INVITE and that of the peer.
+    fn answered(&mut self, dialog: &Dialog, sdp: [Bytes; 2], state: LegState) {
         // An exchange in the early dialog is more recent than the INVITE and its 2xx.
-        if self.sdp.local.is_empty() {
-            self.sdp.local = offer;
-        }
-        let early = self.early.iter().map(|early| &early.response);
-        for message in [&change.response].into_iter().chain(early) {
-            if self.sdp.remote.is_empty() {
-                self.sdp.remote = Sdp::in_message(message);
+        for (known, first) in [&mut self.sdp.local, &mut self.sdp.remote].into_iter().zip(sdp) {
+            if known.is_empty() {
+                *known = first;
             }
         }
-        self.confirm(&change.dialog, state);
+        self.confirm(dialog, state);
     }
 
     /// Records the SDP answer for our ACK, if the offer in the peer's 2xx has none yet.

@@ -12,8 +12,8 @@ impl CallRecord {
         // A branch is canceled only because its address is lost.
         let is_our_fault = self.cancel == Some(CancelCause::AddressLost)
             || matches!(change, CallChange::BranchFailed(_));
-        if is_our_fault || !self.pays_for_late_answer(fail.map_or(HangupBy::Switch, |fail| fail.by))
-        {
+        let by = fail.map_or(HangupBy::Switch, |fail| fail.by);
+        if is_our_fault || !self.pays_for_late_answer(by, fail.map(|fail| fail.cause.reason)) {
             return Vec::new();
         }
         // A payer has reserved one minimum charge, which an answer in this change uses up.

@@ -11,6 +11,8 @@ mod script;
 mod session;
 mod transfer;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::record::{
@@ -220,6 +222,12 @@ impl CallRecord {
         self.phase = Phase::Finished;
         self.end = Some(Box::new(end));
         self.legs.iter_mut().for_each(LegRecord::discard_session);
+        // The relay's own descriptions stay for the same reason, but not the peers' addresses and keys.
+        for state in self.media.iter_mut().flat_map(|media| &mut Arc::make_mut(media).negotiations)
+        {
+            state.agreed = None;
+            state.payload_map = Vec::new();
+        }
     }
 }
 

@@ -36,7 +36,7 @@ pub struct CallCommand {
     pub change: CallChange,
     /// All attempts so far, if they differ from those in the record. Always `None` in an admission.
     pub attempts: Option<TrunkAttempts>,
-    /// The relay's addresses and ports after the change, if they differ from those in the record.
+    /// The relay's addresses, ports and descriptions after the change, if they differ from those in the record.
     pub media: Option<Arc<crate::media::CallMedia>>,
     /// The range from which apply assigns the ports that `media` lacks, if it lacks any. The reply
     /// then has the media that was committed.
@@ -148,9 +148,9 @@ pub enum CallChange {
     Left(LegId),
     /// Accepts a dialog from another call. Committed before its SDP is offered.
     Link(Box<Link>),
-    /// Changes nothing but [`CallCommand::media`]. Committed before a request that needs further ports
-    /// is relayed, before a re-INVITE announces a new media address, and before the 200 to an INFO
-    /// whose digit the relay plays.
+    /// Changes nothing but [`CallCommand::media`]. Committed before a request with the relay's SDP is
+    /// relayed, before a re-INVITE announces a new media address, and before the 200 to an INFO whose
+    /// digit the relay plays.
     Media,
     /// Moves the call's script on. Committed before its next verb has any effect.
     Script(Box<ScriptChange>),

@@ -11,7 +11,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use crate::hash::{fnv1a, fnv1a_extend};
 use crate::limit::{Demand, LimitPermit};
+use crate::negotiation::Fork;
 use crate::record::{
     AddedFields, BranchFailure, Cause, Dialog, HangupBy, LegId, LegRecord, LegState, Relocation,
     Side, Transfers,
@@ -246,6 +248,23 @@ impl CallRecord {
         user.map_or(Cow::Borrowed(&self.admission.from), |aor| format!("sip:{aor}").into())
     }
 
+    /// Returns our tag in the caller's dialog that corresponds to a target's response with this To tag.
+    ///
+    /// Each responding UAS gets its own dialog, even behind the same target, because within one dialog
+    /// the caller would keep the first SDP answer (RFC 3261 section 13.2.1).
+    #[must_use]
+    pub fn caller_tag(&self, attempt: u16, callee_tag: &str) -> String {
+        let hash = fnv1a_extend(fnv1a(&attempt.to_be_bytes()), callee_tag.as_bytes());
+        // 32 bits are enough to distinguish the few callees of one call.
+        self.identifiers().dialog_tag(hash >> 32)
+    }
+
+    /// Identifies the early dialogs that a target's response with this To tag creates.
+    #[must_use]
+    pub fn fork(&self, attempt: u16, callee_tag: &str) -> Fork {
+        Fork { attempt, tag: fnv1a(self.caller_tag(attempt, callee_tag).as_bytes()) }
+    }
+
     /// Returns the generator of the call's tags, branches and Call-ID.
     #[must_use]
     pub const fn identifiers(&self) -> CallIdentifiers {
@@ -407,6 +426,8 @@ pub struct Target {
     /// Whether the target is a redirect server that looks up ported numbers (RFC 4694). The targets
     /// after it are tried only if it fails.
     pub is_lookup: bool,
+    /// Whether the peer has rejected our first SDP offer, or the lack of one, and now gets another.
+    pub is_reoffered: bool,
     /// Equal for the targets that are flows of one registered device (RFC 5626 section 7). `None` if
     /// the target has no instance ID.
     pub device: Option<u8>,
@@ -452,6 +473,7 @@ impl Target {
             uri,
             parallel: false,
             is_lookup: false,
+            is_reoffered: false,
             routes: Vec::new(),
             fields: AddedFields::default(),
             removed_fields: Vec::new(),

@@ -68,7 +68,7 @@ end_reasons! {
     SessionExpired = "session_expired", "session expired";
     /// The relay received no RTP or RTCP from either side for `media_timeout` (status 408). The call is billed until our BYE, and `silent_ms` shows how much of that was silence.
     MediaTimeout = "media_timeout", "media timeout";
-    /// The relay could not carry the session to which the parties had agreed, so Holdline hung up at once (status 488).
+    /// An offer or answer left the relay no stream to carry, so Holdline rejected the call or hung up at once (status 488).
     UnusableMedia = "unusable_media", "unusable media: <cause>";
     /// The relay's address was lost, and a party did not accept the new one, so the call had no audio (status 503). It is billed to the start of the outage, or to that party's last packet.
     MediaLost = "media_lost", "a party did not accept the new media address";

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::hash::fnv1a;
 use crate::limits::MAX_BILLED_ANSWERS;
-use crate::record::{CallRecord, CancelCause, Dialog, HangupBy, LegId};
+use crate::record::{CallRecord, CancelCause, Dialog, EndReason, HangupBy, LegId};
 
 /// Identifies a 2xx to one of our INVITEs, and its retransmissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,14 +77,15 @@ impl CallRecord {
 
     /// Returns whether the tenant pays for a target that answers after `by` has given it up. It does
     /// unless the switch gave up an ordinary call by itself: a caller, an API client, a script and a
-    /// transferor can all time that on purpose.
+    /// transferor can all time that on purpose. A caller can also make an offer whose answer is unusable.
     #[must_use]
-    pub fn pays_for_late_answer(&self, by: HangupBy) -> bool {
+    pub fn pays_for_late_answer(&self, by: HangupBy, reason: Option<EndReason>) -> bool {
         // A caller can have its call replaced at will, but cannot cause a takeover.
         let is_replaced_by_caller =
             self.cancel == Some(CancelCause::Replaced) && self.epoch == self.admit_epoch;
         matches!(by, HangupBy::Caller | HangupBy::Admin)
             || is_replaced_by_caller
+            || reason == Some(EndReason::UnusableMedia)
             || self.program.is_some()
             || self.answer.is_some()
     }

@@ -12,6 +12,7 @@ use std::time::Duration;
 pub use holdline_types::media::*;
 use serde::{Deserialize, Serialize};
 
+use crate::negotiation::{DialogId, Negotiation};
 use crate::{CallId, Cidr, Keyed, Keyspace, LegId, Millis};
 
 /// The maximum number of media descriptions that are relayed per leg. Further ones get port 0.
@@ -41,7 +42,8 @@ pub enum MediaMode {
 /// Whether a leg's media is encrypted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SrtpMode {
-    /// Any offer is accepted. The leg is offered SDES only if the other side has offered it.
+    /// Any offer is accepted. The leg is offered SDES only over TLS: at first if the other side uses it,
+    /// and otherwise after it has rejected plain RTP.
     #[default]
     Optional,
     /// The leg is offered SRTP, and its offers of plain RTP are rejected.
@@ -63,7 +65,7 @@ pub enum SrtpKeying {
 /// How a leg receives DTMF digits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DtmfMode {
-    /// As RTP events (RFC 4733), or by INFO if the peer does not negotiate them.
+    /// As RTP events (RFC 4733) if the peer negotiates them.
     #[default]
     Rfc4733,
     /// By INFO with an `application/dtmf-relay` body.
@@ -78,6 +80,8 @@ pub struct MediaPolicy {
     pub keying: SrtpKeying,
     pub dtmf: DtmfMode,
     pub latching: Latching,
+    /// Whether the peer rejects an INVITE without SDP.
+    pub needs_offer: bool,
     /// The allowed audio codecs in order of preference, by encoding name in upper case. Empty allows
     /// all. `telephone-event` and comfort noise need not be listed.
     pub codecs: Vec<String>,
@@ -92,10 +96,12 @@ pub struct CallMedia {
     pub anchor: SocketAddr,
     /// The tenant against whose quota the ports count.
     pub tenant: crate::Name,
-    /// How often the call has moved to another anchor. It is added to the version of every SDP.
+    /// How often the call has moved to another anchor.
     pub moves: u32,
     /// The legs that have ports.
     pub legs: Vec<LegMedia>,
+    /// The state of each dialog. Of the early ones, the caller hears the last that has an agreement.
+    pub negotiations: Vec<Negotiation>,
     /// The ends of the call that were last sent an earlier anchor's address, or none of the relay's.
     pub outdated: Vec<LegId>,
     /// The ends that no request reaches. Only their packets show that they are still in the call.
@@ -139,6 +145,31 @@ impl CallMedia {
     #[must_use]
     pub fn leg(&self, id: LegId) -> Option<&LegMedia> {
         self.legs.iter().find(|media| media.leg == id)
+    }
+
+    /// Returns the offer/answer state of a dialog.
+    #[must_use]
+    pub fn negotiation(&self, dialog: impl Into<DialogId>) -> Option<&Negotiation> {
+        let dialog = dialog.into();
+        self.negotiations.iter().find(|negotiation| negotiation.dialog == dialog)
+    }
+
+    /// Writes newly assigned ports into the descriptions that were planned without them. A stream that
+    /// has got none is disabled.
+    pub fn describe_ports(&mut self) {
+        for negotiation in &mut self.negotiations {
+            let leg = self.legs.iter().find(|leg| leg.leg == negotiation.dialog.leg);
+            let streams =
+                negotiation.sent.iter_mut().flat_map(|sdp| sdp.body.streams.iter_mut().enumerate());
+            for (index, (port, stream)) in streams {
+                if stream.kind.is_some() && *port == UNASSIGNED_PORT {
+                    match leg.and_then(|leg| leg.ports.get(index)) {
+                        Some(assigned) => *port = *assigned,
+                        None => *stream = stream.disabled(),
+                    }
+                }
+            }
+        }
     }
 
     /// Returns whether some port is [`UNASSIGNED_PORT`].

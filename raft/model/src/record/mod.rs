@@ -18,6 +18,7 @@ mod late;
 mod leg;
 mod location;
 pub mod media;
+pub mod negotiation;
 mod node;
 mod orders;
 mod outage;

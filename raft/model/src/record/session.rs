@@ -92,7 +92,7 @@ pub struct LocalRequest {
 pub struct Offer {
     /// The leg and the CSeq number.
     pub request: LocalRequest,
-    /// The SDP offer, exactly as it is sent.
+    /// The SDP offer, exactly as it is sent unless the call is relayed.
     pub sdp: Bytes,
     /// The leg whose peer the SDP describes.
     pub of: LegId,

@@ -250,6 +250,7 @@ pub(crate) fn target() -> Target {
         to: Some("<sip:d@h>".to_owned()),
         redirects: 2,
         is_lookup: true,
+        is_reoffered: true,
         asleep: Some(Box::new(holdline_model::SleepingDevice {
             aor: aor(),
             device: 7,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdline_model::media::*;
+use holdline_model::negotiation::*;
 use holdline_model::{Command, LegId, Millis};
 
 use super::{addr, call_id};
@@ -22,6 +23,7 @@ pub(super) fn call_media() -> Arc<CallMedia> {
         keying: SrtpKeying::Dtls,
         dtmf: DtmfMode::Info,
         latching: Latching::Roaming,
+        needs_offer: true,
         codecs: vec!["PCMA".to_owned()],
         networks: vec!["10.1.0.0/16".parse().unwrap()],
     });
@@ -33,6 +35,7 @@ pub(super) fn call_media() -> Arc<CallMedia> {
         anchor: addr(5060),
         moves: 2,
         legs: legs.clone(),
+        negotiations: vec![negotiation()],
         outdated: vec![LegId::Inbound],
         watched: vec![LEG],
         former: Some(Box::new(FormerRelay { anchor: addr(5070), legs })),
@@ -41,6 +44,55 @@ pub(super) fn call_media() -> Arc<CallMedia> {
         timeout: Some(Duration::from_secs(60)),
         digits: vec![PlayedDigit { number: 4, cseq: 9, digit: DIGIT }],
     })
+}
+
+fn negotiation() -> Negotiation {
+    let payload = Payload { number: 111, codec: Codec::Other(7), clock_hz: 48_000 };
+    let format = Format { payload, attributes: vec![("rtpmap".into(), "opus/48000/2".into())] };
+    let suite = SrtpSuite::AesCm128HmacSha1_32;
+    let crypto =
+        Crypto { tag: 2, name: "AES_CM_128_HMAC_SHA1_32".into(), suite, encrypts_rtcp: true };
+    let lines = vec!["a=ptime:20".to_owned()];
+    let description = MediaDescription {
+        media: "audio".into(),
+        kind: Some(StreamKind::Audio),
+        transport: StreamTransport {
+            profile: "RTP/SAVP".into(),
+            keying: Keying::Sdes(vec![crypto]),
+            mid: Some("0".into()),
+            ice: Ice::Lite,
+            rtcp_mux: true,
+        },
+        listed: "111".into(),
+        formats: vec![format.clone()],
+        lines: lines.clone(),
+        direction: Direction::BOTH,
+    };
+    let keys = RemoteKeys::Sdes(Secret("2 AES_CM_128_HMAC_SHA1_32 inline:key".into()));
+    let remote =
+        Ok(Remote { rtp: Some(addr(4000)), rtcp: Some(addr(4001)), ice_user: Some(3), keys });
+    let streams = vec![
+        PeerStream { description: description.clone(), unused: vec![format], remote },
+        PeerStream {
+            description: description.disabled(),
+            unused: Vec::new(),
+            remote: Err(SdpError::NoCodec),
+        },
+    ];
+    let body = LocalBody {
+        address: addr(0).ip(),
+        anchor: Some(addr(5060)),
+        lines: lines.clone(),
+        streams: vec![(20_000, description)],
+    };
+    let carrier = Carrier::Request(RequestId::invite(2, b"v=0"), 3);
+    Negotiation {
+        dialog: DialogId { leg: LEG, fork: Some(Fork { attempt: 1, tag: 9 }) },
+        origin: Some(Box::new(["bob 7".into(), "IN IP4 host".into()])),
+        sent: vec![LocalSdp { version: 5, carriers: vec![Carrier::Invite, carrier], body }],
+        agreed: Some(Agreement { offerer: Offerer::Switch, carrier, version: 5, lines, streams }),
+        payload_map: vec![(0, payload)],
+    }
 }
 
 fn latch() -> Latch {

@@ -1,0 +1,72 @@
+//! Commits our own SDP for a request of a relayed call before that request is relayed. Its version and
+//! payload types depend on all that the peer was sent before, so a successor could not derive it.
+
+use holdline_leg::request_id;
+use holdline_model::negotiation::Carrier;
+use holdline_model::{CallChange, CallRecord, Dialog, Exchange, LegId, Sdp};
+use holdline_sip::message::{Message, Method, ReceivedRequest};
+
+use super::scope::{CallEvent, Scope, TOO_MANY};
+use crate::negotiate::Negotiations;
+use crate::rejection::Rejection;
+
+/// Returns whether a request can be relayed in `dialog` now. Otherwise it returns with a commit.
+///
+/// # Errors
+/// Returns the response if its sender may not cause a commit.
+pub(super) fn commit_first(
+    cx: &mut Scope<'_>,
+    from: LegId,
+    to: LegId,
+    dialog: &Dialog,
+    request: &ReceivedRequest,
+) -> Result<bool, Rejection> {
+    let record = cx.record;
+    let message = &request.message;
+    let media = record.media.as_deref().filter(|_| !cx.is_finished() && has_sdp(message));
+    let (Some(media), Some(id)) = (media, request_id(message)) else { return Ok(true) };
+    let cseq = message.cseq().number;
+    let exchange = Exchange { from, cseq, to, sent_cseq: dialog.relayed_cseq(cseq) };
+    let mut next = media.clone();
+    Negotiations { record, media: &mut next }.relay(exchange, dialog, message, id);
+    if next == *media {
+        return Ok(true);
+    }
+    let event = CallEvent::Request(from, request.clone());
+    if cx.agenda.is_blocked() {
+        cx.push(event);
+    } else if *message.method() == Method::Prack && !cx.may_change(from) {
+        // The other methods have passed this check.
+        return Err(TOO_MANY);
+    } else {
+        cx.propose_with(CallChange::Media, Some(next), Some(event));
+    }
+    Ok(false)
+}
+
+/// Returns whether our SDP for a request is committed. It has then passed the limit on changes.
+pub(super) fn is_committed(record: &CallRecord, request: &Message) -> bool {
+    record.media.as_deref().is_some_and(|media| {
+        request_id(request).is_some_and(|id| {
+            media
+                .negotiations
+                .iter()
+                .any(|state| state.carried_by(Carrier::Request(id, 0)).is_some())
+        })
+    })
+}
+
+/// Returns whether an earlier request from a leg waits for the commit of our SDP. A later one must not
+/// overtake it, because the peer would then reject its lower CSeq number (RFC 3261 section 12.2.2).
+pub(super) fn has_earlier(cx: &Scope<'_>, from: LegId, cseq: u32) -> bool {
+    let deciding = cx.agenda.proposal.iter().flat_map(|proposal| &proposal.trigger);
+    cx.record.media.is_some()
+        && deciding.chain(cx.out.waiting.get(&cx.record.call)).any(|event| {
+            matches!(event, CallEvent::Request(leg, earlier)
+                if *leg == from && earlier.message.cseq().number < cseq && has_sdp(&earlier.message))
+        })
+}
+
+fn has_sdp(request: &Message) -> bool {
+    *request.method() != Method::Ack && Sdp::in_body(request.body()).is_some()
+}

@@ -1,0 +1,244 @@
+//! The offers and answers of relayed calls. The tests of `holdline-sdp` cover their content.
+
+use std::sync::Arc;
+
+use holdline_call::{CallEngine, MediaRelay};
+use holdline_model::media::{Endpoint, MediaPolicy, MediaState, Security, Session};
+use holdline_model::{EndReason, LegId, Transport};
+use holdline_routing::{Routing, Trunk};
+use holdline_sdp::MediaKeys;
+use holdline_sip::message::Message;
+
+use super::drain::reply;
+use super::driver::*;
+use super::media::{body, connect, relay, sdp};
+
+const CALLER: &str = "192.0.2.10";
+const CALLEE: &str = "198.51.100.1";
+const KEY: &str = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0";
+
+/// Relays the caller's media, and changes the first carrier.
+fn configure(engine: &mut CallEngine, change: impl FnOnce(&mut Trunk)) {
+    let mut trunks = routing().trunks().to_vec();
+    trunks[0].policy.media = Arc::new(relay());
+    change(&mut trunks[1]);
+    engine.set_routing(Routing::new(trunks, routes()).unwrap().into());
+    engine.set_media(MediaRelay { keys: Arc::default(), ports: 20_000..=20_099 });
+}
+
+fn world(change: impl FnOnce(&mut Trunk)) -> World {
+    let mut world = World::new();
+    configure(&mut world.engine, change);
+    world
+}
+
+fn dial(world: &mut World, offer: &str) -> Sent {
+    world.receive(caller(), invite_to("1", "+1555", offer));
+    world.expect_sent("INVITE > target0")
+}
+
+fn secure(ip: &str) -> String {
+    let plain = sdp(ip).replace("RTP/AVP", "RTP/SAVP");
+    format!("{plain}a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:{KEY}\r\n")
+}
+
+/// Returns the profile and the formats of the first stream.
+fn audio(sent: &Sent) -> String {
+    let body = body(sent);
+    let line = body.lines().find_map(|line| line.strip_prefix("m=audio ")).unwrap();
+    line.split_once(' ').unwrap().1.to_owned()
+}
+
+fn version(sdp: &str) -> u64 {
+    let origin = sdp.lines().find(|line| line.starts_with("o=")).unwrap();
+    origin.split(' ').nth(2).unwrap().parse().unwrap()
+}
+
+fn session(world: &World) -> Session {
+    holdline_sdp::session(world.record(), MediaState::default(), &MediaKeys::default()).unwrap()
+}
+
+/// Returns the audio endpoints of the caller and of the leg that it hears.
+fn endpoints(world: &World) -> [Endpoint; 2] {
+    let all = session(world).endpoints;
+    let of = |leg: LegId| all.iter().find(|endpoint| endpoint.leg == leg).unwrap().clone();
+    let caller = of(LegId::Inbound);
+    let callee = of(caller.forward_to.unwrap());
+    [caller, callee]
+}
+
+fn callee_port(world: &World) -> u16 {
+    endpoints(world)[1].remote.unwrap().port()
+}
+
+/// Delivers a response of the UAS with this tag, and returns the caller's copy.
+fn respond_as(world: &mut World, invite: &Message, tag: &str, status: u16, sdp: &str) -> Sent {
+    world.receive(target(0), response_tagged(invite, status, sdp, tag));
+    world.expect_sent(&format!("{status} INVITE > caller"))
+}
+
+#[test]
+fn an_srtp_caller_reaches_a_plain_trunk_and_its_key_leaves_with_the_call() {
+    let mut world = world(|_| {});
+    let invite = dial(&mut world, &secure(CALLER));
+    assert!(audio(&invite).starts_with("RTP/AVP ") && !body(&invite).contains("inline:"));
+    world.respond(&invite, 200, &sdp(CALLEE));
+    let ok = world.expect_sent("200 INVITE > caller");
+    assert_eq!(audio(&ok), "RTP/SAVP 0 101");
+    let securities = endpoints(&world).map(|endpoint| endpoint.security);
+    assert!(matches!(securities, [Security::Sdes(_), Security::Plain]));
+
+    let ok = ok.message();
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    let states = &world.record().media.as_deref().unwrap().negotiations;
+    assert!(states.iter().all(|state| state.agreed.is_none()), "{states:?}");
+}
+
+#[test]
+fn a_target_over_tls_that_rejects_one_protection_is_offered_the_other_once() {
+    for (offer, profiles) in
+        [(sdp(CALLER), ["RTP/AVP ", "RTP/SAVP "]), (secure(CALLER), ["RTP/SAVP ", "RTP/AVP "])]
+    {
+        let mut world = world(|trunk| trunk.transport = Transport::Tls);
+        world.receive(caller(), invite_to("1", "+1555", &offer));
+        for profile in profiles {
+            let invite = world.expect_sent("INVITE > target0");
+            assert!(audio(&invite).starts_with(profile), "{}", body(&invite));
+            reply(&mut world, &invite, 488, "");
+        }
+        world.expect_sent("488 INVITE > caller");
+    }
+}
+
+#[test]
+fn a_target_over_udp_is_not_sent_a_key_after_a_488() {
+    let mut world = world(|_| {});
+    let invite = dial(&mut world, &secure(CALLER));
+    world.respond(&invite, 488, "");
+    world.expect_sent("488 INVITE > caller");
+}
+
+#[test]
+fn a_late_offer_is_answered_in_the_ack() {
+    let mut world = world(|_| {});
+    let invite = dial(&mut world, "");
+    assert_eq!(body(&invite), "");
+    world.respond(&invite, 200, &secure(CALLEE));
+    let [ok] = world.expect(["200 INVITE > caller"]);
+    assert_eq!(audio(&ok), "RTP/AVP 0 8 101");
+    world.receive(caller(), request_from_caller("ACK", 1, &ok.message(), &sdp(CALLER)));
+    let [ack] = world.expect(["ACK > target0"]);
+    assert_eq!(audio(&ack), "RTP/SAVP 0 101");
+    assert_eq!(callee_port(&world), 4_000);
+}
+
+#[test]
+fn a_trunk_that_needs_an_offer_gets_one_for_a_caller_that_has_made_none() {
+    for needs_offer in [true, false] {
+        let policy = MediaPolicy { needs_offer, ..MediaPolicy::default() };
+        let mut world = world(|trunk| trunk.policy.media = Arc::new(policy));
+        let mut invite = dial(&mut world, "");
+        if !needs_offer {
+            world.respond(&invite, 488, "");
+            invite = world.expect_sent("INVITE > target0");
+        }
+        assert_eq!(audio(&invite), "RTP/AVP 8 0 101");
+        world.respond(&invite, 200, &sdp(CALLEE));
+        let ok = world.expect_sent("200 INVITE > caller");
+        assert_eq!(audio(&ok), "RTP/AVP 0 8 101");
+        world.receive(caller(), request_from_caller("ACK", 1, &ok.message(), &sdp(CALLER)));
+        let [ack] = world.expect(["ACK > target0"]);
+        assert_eq!(body(&ack), "");
+        let securities = endpoints(&world).map(|endpoint| endpoint.security);
+        assert_eq!(securities, [Security::Plain, Security::Plain]);
+    }
+}
+
+#[test]
+fn the_call_uses_the_answer_of_the_fork_that_wins() {
+    let mut world = world(|_| {});
+    let invite = dial(&mut world, &sdp(CALLER)).message();
+    respond_as(&mut world, &invite, "callee", 183, &sdp(CALLEE));
+    assert_eq!(callee_port(&world), 4_000);
+    respond_as(&mut world, &invite, "other", 183, &sdp(CALLEE).replace("4000", "5000"));
+    assert_eq!(callee_port(&world), 5_000);
+    respond_as(&mut world, &invite, "callee", 200, "");
+    assert_eq!(callee_port(&world), 4_000);
+}
+
+#[test]
+fn a_2xx_may_repeat_or_replace_the_answer_of_its_early_dialog() {
+    for port in [4_000, 5_000] {
+        let mut world = world(|_| {});
+        let invite = dial(&mut world, &sdp(CALLER)).message();
+        let early = respond_as(&mut world, &invite, "callee", 183, &sdp(CALLEE));
+        let last = sdp(CALLEE).replace("4000", &port.to_string());
+        let ok = respond_as(&mut world, &invite, "callee", 200, &last);
+        assert_eq!((body(&ok), callee_port(&world)), (body(&early), port));
+    }
+}
+
+#[test]
+fn a_rejected_offer_changes_nothing_and_a_refresh_keeps_the_version() {
+    let mut world = world(|_| {});
+    let ok = connect(&mut world);
+    let before = session(&world);
+    let other = secure(CALLER).replace("4000", "5000") + "a=sendonly\r\n";
+    world.receive(caller(), request_from_caller("INVITE", 2, &ok, &other));
+    let rejected = world.expect_sent("INVITE > target0");
+    assert_eq!(session(&world), before);
+    world.respond(&rejected, 488, "");
+    world.expect_sent("488 INVITE > caller");
+    let ack = request_from_caller("ACK", 2, &ok, "").replace("z9hG4bKACK", "z9hG4bKINVITE");
+    world.receive(caller(), ack);
+    assert_eq!(session(&world), before);
+
+    for cseq in [3, 4] {
+        world.receive(caller(), request_from_caller("UPDATE", cseq, &ok, &sdp(CALLER)));
+        let refresh = world.expect_sent("UPDATE > target0");
+        assert_eq!(version(&body(&refresh)), version(&body(&rejected)) + 1);
+        world.respond(&refresh, 200, &sdp(CALLEE));
+        assert_eq!(body(&world.expect_sent("200 UPDATE > caller")).as_bytes(), ok.body());
+        assert_eq!(session(&world), before);
+    }
+}
+
+#[test]
+fn an_offer_is_committed_before_it_is_relayed_and_a_successor_repeats_it() {
+    for method in ["INVITE", "UPDATE"] {
+        let mut world = world(|_| {});
+        let ok = connect(&mut world);
+        let hold = request_from_caller(method, 2, &ok, &(sdp(CALLER) + "a=sendonly\r\n"));
+        let relayed = format!("{method} > target0");
+        world.decide = Decide::Withhold;
+        world.receive(caller(), hold.clone());
+        assert!(!world.summaries().contains(&relayed));
+        world.commit_held();
+        let first = world.expect_sent(&relayed);
+        world.replace_engine(|engine| configure(engine, |_| {}));
+        world.receive(caller(), hold);
+        assert_eq!(world.expect_sent(&relayed).bytes, first.bytes);
+    }
+}
+
+#[test]
+fn a_target_that_allows_none_of_the_callers_codecs_is_skipped() {
+    let policy = MediaPolicy { codecs: vec!["G729".into()], ..MediaPolicy::default() };
+    let mut world = world(|trunk| trunk.policy.media = Arc::new(policy));
+    world.receive(caller(), invite_to("1", "+49", &sdp(CALLER)));
+    let mut invites = world.summaries();
+    invites.retain(|summary| summary.starts_with("INVITE"));
+    assert_eq!(invites, ["INVITE > target1"]);
+}
+
+#[test]
+fn a_call_whose_answer_has_no_common_codec_is_rejected_and_its_callee_released() {
+    let mut world = world(|_| {});
+    let invite = dial(&mut world, &sdp(CALLER));
+    world.respond(&invite, 200, &sdp(CALLEE).replace("AVP 0", "AVP 18"));
+    let mut sent = world.summaries();
+    sent.sort();
+    assert_eq!(sent, ["488 INVITE > caller", "ACK > target0", "BYE > target0"]);
+    assert_eq!(world.cdr().cause.reason, EndReason::UnusableMedia);
+}

@@ -1,0 +1,119 @@
+//! What our offer or answer is made from: the media of another party, or of the switch itself.
+
+use holdline_model::media::{CallMedia, Direction, DtmfMode, MediaPolicy, StreamKind};
+use holdline_model::negotiation::{DialogId, MediaDescription, Offerer, StreamTransport};
+use holdline_model::{CallRecord, LegId};
+
+use crate::codecs;
+use crate::description::Description;
+use crate::party::Party;
+use crate::peer::PeerSdp;
+
+/// The streams, formats and directions that a peer is to get. It has no addresses or keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Content {
+    pub(crate) lines: Vec<String>,
+    pub(crate) streams: Vec<MediaDescription>,
+    /// Whether it is the switch's own audio, which answers that of an offer in whatever place.
+    pub(crate) is_own: bool,
+}
+
+impl Content {
+    /// Returns audio of the switch itself, with events and the codecs that have these encoding names.
+    /// Names that have no usual `a=rtpmap` are skipped.
+    #[must_use]
+    pub fn audio(names: &[impl AsRef<str>]) -> Self {
+        let mut formats: Vec<_> =
+            names.iter().filter_map(|name| codecs::named(name.as_ref())).collect();
+        codecs::add_events(&mut formats);
+        let audio = MediaDescription {
+            media: "audio".to_owned(),
+            kind: Some(StreamKind::Audio),
+            transport: StreamTransport::plain("RTP/AVP"),
+            listed: "0".to_owned(),
+            formats,
+            lines: Vec::new(),
+            direction: Direction::BOTH,
+        };
+        Self { lines: Vec::new(), streams: vec![audio], is_own: true }
+    }
+
+    /// Returns what the peer of a dialog offers in `sdp`. Returns `None` if that is malformed, or the leg
+    /// has left.
+    #[must_use]
+    pub fn offered(
+        record: &CallRecord,
+        media: &CallMedia,
+        dialog: DialogId,
+        sdp: &[u8],
+    ) -> Option<Self> {
+        let party = Party { record, media: media.leg(dialog.leg)? };
+        let before = media.negotiation(dialog).map_or(&[][..], |state| state.streams());
+        let PeerSdp { lines, streams } = PeerSdp::offer(party, before, sdp).ok()?;
+        let streams = streams.into_iter().map(|stream| stream.description).collect();
+        Some(Self::of_party(lines, streams, &party.media.policy))
+    }
+
+    /// Returns what the peer of a dialog has agreed on, if anything.
+    #[must_use]
+    pub fn agreed(media: &CallMedia, dialog: DialogId) -> Option<Self> {
+        let agreed = media.negotiation(dialog)?.agreed.as_ref()?;
+        let streams = agreed.streams.iter().map(|stream| stream.description.clone()).collect();
+        Some(Self::of_party(agreed.lines.clone(), streams, &media.leg(dialog.leg)?.policy))
+    }
+
+    /// Returns what to offer a party that is dialed for a leg's peer: all that the peer is known to
+    /// support, with its present codecs first, and without its hold.
+    #[must_use]
+    pub fn supported(media: &CallMedia, leg: LegId) -> Option<Self> {
+        let agreed = media.negotiation(leg)?.agreed.as_ref()?;
+        let policy = &media.leg(leg)?.policy;
+        let used = agreed.streams.iter().rposition(|stream| stream.remote.is_ok())?;
+        let streams = agreed.streams.iter().take(used + 1).map(|stream| {
+            let mut description = stream.description.clone();
+            description.formats.extend_from_slice(&stream.unused);
+            // An answer shows only what the peer prefers, and nearly every peer has G.711.
+            if agreed.offerer == Offerer::Switch && description.kind == Some(StreamKind::Audio) {
+                codecs::add_g711(&mut description.formats, policy);
+            }
+            description
+        });
+        let content = Self::of_party(agreed.lines.clone(), streams.collect(), policy);
+        Some(content.with_direction(Direction::BOTH))
+    }
+
+    fn of_party(
+        lines: Vec<String>,
+        mut streams: Vec<MediaDescription>,
+        policy: &MediaPolicy,
+    ) -> Self {
+        // The relay converts between this party's INFO requests and the other's events.
+        let audio = streams.iter_mut().filter(|stream| stream.kind == Some(StreamKind::Audio));
+        for stream in audio.filter(|_| policy.dtmf == DtmfMode::Info) {
+            codecs::add_events(&mut stream.formats);
+        }
+        Self { lines, streams, is_own: false }
+    }
+
+    /// Sets the direction of all streams.
+    #[must_use]
+    pub fn with_direction(mut self, direction: Direction) -> Self {
+        self.streams.iter_mut().for_each(|stream| stream.direction = direction);
+        self
+    }
+
+    /// Gives each stream the direction that it has in `sdp`.
+    #[must_use]
+    pub fn with_directions_of(mut self, sdp: &[u8]) -> Self {
+        for (stream, model) in self.streams.iter_mut().zip(&Description::stored(sdp).streams) {
+            stream.direction = model.direction();
+        }
+        self
+    }
+
+    /// Returns whether any stream is in use.
+    #[must_use]
+    pub fn has_stream(&self) -> bool {
+        self.streams.iter().any(|stream| stream.kind.is_some())
+    }
+}

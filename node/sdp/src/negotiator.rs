@@ -1,0 +1,266 @@
+//! The relay as an RFC 3264 endpoint in one dialog.
+//!
+//! Invariant: the session version increases by one exactly when our description differs from the
+//! previous one, whether or not the peer has accepted that.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use holdline_model::media::{
+    CallMedia, Direction, MAX_STREAMS, MediaPolicy, Payload, SrtpMode, StreamKind,
+};
+use holdline_model::negotiation::{
+    Agreement, Carrier, DialogId, Format, Ice, LocalBody, LocalSdp, MediaDescription, Negotiation,
+    Offerer, PeerStream, SdpError,
+};
+use holdline_model::{CallRecord, Phase};
+
+use crate::content::Content;
+use crate::description::Description;
+use crate::party::Party;
+use crate::peer::{self, PeerSdp};
+use crate::privacy::Privacy;
+use crate::{codecs, transport};
+
+/// Changes the [`Negotiation`] of one dialog in media that is about to be proposed. Once that is
+/// committed, [`crate::describe`] returns the SDP of each [`Carrier`].
+///
+/// The [`Content`] of an offer or answer may be another party's, or the switch's own.
+#[derive(Debug)]
+pub struct Negotiator<'a> {
+    party: Party<'a>,
+    anchor: SocketAddr,
+    state: &'a mut Negotiation,
+}
+
+impl<'a> Negotiator<'a> {
+    /// Selects a dialog, and creates its state if it has none. An early dialog begins with that of its
+    /// INVITE. Returns `None` if the leg has left.
+    pub fn new(record: &'a CallRecord, media: &'a mut CallMedia, dialog: DialogId) -> Option<Self> {
+        let CallMedia { anchor, legs, negotiations, .. } = media;
+        let party = Party { record, media: legs.iter().find(|leg| leg.leg == dialog.leg)? };
+        if negotiations.iter().all(|state| state.dialog != dialog) {
+            let base = negotiations.iter().find(|state| state.dialog == DialogId::from(dialog.leg));
+            let state = base.cloned().unwrap_or_else(|| Negotiation::new(dialog));
+            negotiations.push(Negotiation { dialog, ..state });
+        }
+        let state = negotiations.iter_mut().find(|state| state.dialog == dialog)?;
+        Some(Self { party, anchor: *anchor, state })
+    }
+
+    /// Returns the state of the dialog.
+    #[must_use]
+    pub fn state(&self) -> &Negotiation {
+        self.state
+    }
+
+    /// Makes an offer. Nothing is agreed until [`Self::accept`] has its answer.
+    pub fn offer(&mut self, carrier: Carrier, content: &Content) {
+        let known = self.state.in_effect().map_or(&[][..], |sdp| &sdp.body.streams[..]);
+        // After a transfer, the new party may have fewer streams. None may be removed (section 8).
+        let removed = known.iter().skip(content.streams.len()).map(|(_, stream)| stream.disabled());
+        let streams = content.streams.iter().enumerate();
+        let streams = streams.map(|(index, source)| self.offered(index, source)).chain(removed);
+        let body = self.body(content, streams.collect());
+        self.send(carrier, body);
+        self.prune();
+    }
+
+    /// Records the peer's answer to the offer that `carrier` had. It may replace an earlier answer to the
+    /// same offer, but not the result of a later one.
+    pub fn accept(&mut self, carrier: Carrier, answer: &[u8]) {
+        let agreed = self.state.agreed.as_ref().map(|agreed| agreed.version);
+        let offer = self.state.carried_by(carrier).filter(|offer| agreed <= Some(offer.version));
+        let Some(offer) = offer else { return };
+        let version = offer.version;
+        let PeerSdp { lines, streams } =
+            PeerSdp::answer(self.party, self.state.streams(), answer, &offer.body);
+        self.agree(Agreement { offerer: Offerer::Switch, carrier, version, lines, streams });
+    }
+
+    /// Answers the peer's offer with what it has in common with `content`. A malformed offer is ignored.
+    pub fn answer(&mut self, carrier: Carrier, offer: &[u8], content: &Content) {
+        let Ok(PeerSdp { lines, mut streams }) =
+            PeerSdp::offer(self.party, self.state.streams(), offer)
+        else {
+            return;
+        };
+        let is_audio = |stream: &PeerStream| stream.description.kind == Some(StreamKind::Audio);
+        let first = streams.iter().position(is_audio).filter(|_| content.is_own).unwrap_or(0);
+        let mut ours = Vec::new();
+        for (index, theirs) in streams.iter_mut().enumerate() {
+            let source = index.checked_sub(first).and_then(|index| content.streams.get(index));
+            ours.push(match self.answered(index, source, &theirs.description) {
+                Ok(answer) => {
+                    narrow(theirs, &answer);
+                    answer
+                }
+                Err(error) => {
+                    let error = theirs.remote.as_ref().err().copied().unwrap_or(error);
+                    *theirs = peer::unused(theirs.description.disabled(), error);
+                    theirs.description.clone()
+                }
+            });
+        }
+        let body = self.body(content, ours);
+        let version = self.send(carrier, body);
+        self.agree(Agreement { offerer: Offerer::Peer, carrier, version, lines, streams });
+    }
+
+    /// Lets a message repeat our agreed description, or else our latest, unless it already has one.
+    pub fn repeat(&mut self, carrier: Carrier) {
+        let repeated = self.state.in_effect().or(self.state.sent.last()).map(|sdp| sdp.version);
+        let repeated = repeated.filter(|_| self.state.carried_by(carrier).is_none());
+        if let Some(sdp) = self.state.sent.iter_mut().find(|sdp| Some(sdp.version) == repeated) {
+            sdp.carriers.push(carrier);
+        }
+    }
+
+    /// Takes over a dialog with direct media. The peer's transport and payload types stay, and our
+    /// descriptions continue the origin of the last one that it was sent.
+    pub fn adopt(&mut self) {
+        let Some(leg) = self.party.record.leg(self.party.id()) else { return };
+        let Ok(peer) = PeerSdp::offer(self.party, &[], &leg.sdp.remote) else { return };
+        let told = Description::stored(&leg.sdp.local);
+        let privacy = Privacy::of(&told);
+        for (index, stream) in told.streams.iter().take(MAX_STREAMS.into()).enumerate() {
+            let formats = codecs::read(stream, &MediaPolicy::default(), &privacy);
+            codecs::remember(&mut self.state.payload_map, index, &formats);
+        }
+        let streams = peer.streams.into_iter().map(|stream| stream.description).collect();
+        let own = Content { lines: Vec::new(), streams, is_own: false };
+        self.answer(Carrier::Offer(0), &leg.sdp.remote, &own.with_direction(Direction::BOTH));
+        let Some((sdp, agreed)) = self.state.sent.last_mut().zip(self.state.agreed.as_mut()) else {
+            return;
+        };
+        // The peer has never seen this description, so the next one must count as a change.
+        sdp.body.address = Ipv4Addr::UNSPECIFIED.into();
+        if let [user, id, version, address @ ..] = told.origin.as_slice()
+            && address.len() == 3
+            && told.origin.iter().all(|field| field.len() <= 255)
+            && let Ok(version) = version.parse::<u64>()
+        {
+            sdp.version = version;
+            agreed.version = version;
+            self.state.origin = Some(Box::new([format!("{user} {id}"), address.join(" ")]));
+        }
+    }
+
+    /// Returns our offer for one stream.
+    fn offered(&self, index: usize, source: &MediaDescription) -> MediaDescription {
+        let map = self.state.payload_map.iter().filter(|known| usize::from(known.0) == index);
+        let map: Vec<Payload> = map.map(|known| known.1).collect();
+        let formats = codecs::offer(source, &self.party.media.policy, &map);
+        let is_usable = match source.kind {
+            Some(StreamKind::Audio | StreamKind::OtherRtp) => formats.iter().any(codecs::is_codec),
+            Some(StreamKind::Opaque) => self.party.srtp() != SrtpMode::Required,
+            None => false,
+        };
+        let transport = transport::offer(self.party, self.state.streams(), index, source);
+        let offer = MediaDescription { transport, ..with_formats(source, formats) };
+        if is_usable && self.port(index).is_some() { offer } else { offer.disabled() }
+    }
+
+    /// Returns our answer for one stream.
+    fn answered(
+        &self,
+        index: usize,
+        source: Option<&MediaDescription>,
+        offered: &MediaDescription,
+    ) -> Result<MediaDescription, SdpError> {
+        let is_alike = |source: &&MediaDescription| {
+            source.kind.is_some() && source.kind == offered.kind && source.media == offered.media
+        };
+        let source = source.filter(is_alike).filter(|_| self.port(index).is_some());
+        let source = source.ok_or(SdpError::NoStream)?;
+        let formats = codecs::answer(source, &offered.formats, &self.party.media.policy);
+        if offered.kind != Some(StreamKind::Opaque) && !formats.iter().any(codecs::is_codec) {
+            return Err(SdpError::NoCodec);
+        }
+        Ok(MediaDescription {
+            transport: offered.transport.clone(),
+            lines: source.lines.clone(),
+            direction: source.direction.against(offered.direction),
+            ..with_formats(offered, formats)
+        })
+    }
+
+    fn port(&self, index: usize) -> Option<u16> {
+        self.party.media.ports.get(index).copied()
+    }
+
+    fn body(&self, content: &Content, streams: Vec<MediaDescription>) -> LocalBody {
+        let has_ice = streams.iter().any(|stream| stream.transport.ice == Ice::Lite);
+        let with_port = |(index, stream): (usize, MediaDescription)| {
+            (self.port(index).filter(|_| stream.kind.is_some()).unwrap_or(0), stream)
+        };
+        LocalBody {
+            address: self.party.media.advertised.to_canonical(),
+            anchor: has_ice.then_some(self.anchor),
+            lines: content.lines.clone(),
+            streams: streams.into_iter().enumerate().map(with_port).collect(),
+        }
+    }
+
+    /// Records a description of ours, and returns its version.
+    fn send(&mut self, carrier: Carrier, body: LocalBody) -> u64 {
+        let record = self.party.record;
+        let is_set_up =
+            record.phase == Phase::Confirmed && record.dialog(self.party.id()).is_some();
+        let is_over = |earlier: Carrier| {
+            let is_initial =
+                matches!(earlier, Carrier::Invite | Carrier::Provisional | Carrier::Success);
+            carrier.supersedes(earlier) || (is_set_up && is_initial)
+        };
+        for sdp in &mut self.state.sent {
+            sdp.carriers.retain(|earlier| !is_over(*earlier));
+        }
+        if let Some(last) = self.state.sent.last_mut().filter(|last| last.body == body) {
+            last.carriers.push(carrier);
+            return last.version;
+        }
+        for (index, (_, stream)) in body.streams.iter().enumerate() {
+            codecs::remember(&mut self.state.payload_map, index, &stream.formats);
+        }
+        // Some callers ignore the SDP of a further early dialog unless its version is higher.
+        let previous = self.state.sent.last().map_or(record.step.0.into(), |last| last.version);
+        let version = previous.wrapping_add(1);
+        self.state.sent.push(LocalSdp { version, carriers: vec![carrier], body });
+        version
+    }
+
+    fn agree(&mut self, agreement: Agreement) {
+        for (index, stream) in agreement.streams.iter().enumerate() {
+            codecs::remember(&mut self.state.payload_map, index, &stream.unused);
+            codecs::remember(&mut self.state.payload_map, index, &stream.description.formats);
+        }
+        self.state.agreed = Some(agreement);
+        self.prune();
+    }
+
+    /// Drops the descriptions that are neither in effect nor sent again. The latest always has a carrier.
+    fn prune(&mut self) {
+        let agreed = self.state.agreed.as_ref().map(|agreed| agreed.version);
+        self.state.sent.retain(|sdp| !sdp.carriers.is_empty() || Some(sdp.version) == agreed);
+    }
+}
+
+/// Returns a stream with other formats.
+fn with_formats(stream: &MediaDescription, formats: Vec<Format>) -> MediaDescription {
+    let first = formats.first().map(|format| format.payload.number.to_string());
+    MediaDescription {
+        listed: first.unwrap_or_else(|| stream.listed.clone()),
+        formats,
+        ..stream.clone()
+    }
+}
+
+/// Reduces the peer's offer for a stream to what our answer has accepted.
+fn narrow(theirs: &mut PeerStream, answer: &MediaDescription) {
+    let description = &mut theirs.description;
+    let rank = |format: &Format| {
+        answer.formats.iter().position(|ours| ours.payload.number == format.payload.number)
+    };
+    theirs.unused = description.formats.extract_if(.., |format| rank(format).is_none()).collect();
+    description.formats.sort_by_key(rank);
+    description.direction = description.direction.against(answer.direction);
+}
