@@ -82,7 +82,7 @@ impl World {
         let layout = cluster.layout;
         let checker = Checker::new(layout.nodes)?;
         let relays_media = cluster.relays_media;
-        net.tap(Box::new(WireTap { checker: checker.clone(), layout, relays_media }));
+        net.tap(Box::new(WireTap { checker: checker.clone(), layout }));
         let all_hosts = || 0..layout.nodes + USER_AGENTS;
         for (from, to) in all_hosts().flat_map(|from| all_hosts().map(move |to| (from, to))) {
             if let Some(ms) = layout.delay_ms(from, to) {

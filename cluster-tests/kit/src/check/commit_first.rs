@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use holdline_model::hash::{fnv1a, fnv1a_extend};
+use holdline_model::negotiation::Carrier;
 use holdline_model::{CallChange, CallCommand, Exchange, LegId, Reply, ScriptChange, Step, Target};
 
 use crate::peer::{UaMessage, UaMethod};
@@ -54,6 +55,8 @@ struct Committed {
     declined: bool,
     /// Provisional responses with SDP.
     early: Vec<Bytes>,
+    /// The versions of the relay's SDP that such responses to the caller have instead.
+    early_versions: BTreeSet<u64>,
     pracked: bool,
     /// Whether a copy of the INVITE was rejected.
     merged: bool,
@@ -189,6 +192,9 @@ impl CommitFirst {
         }
         call.limited |= limited;
         call.attempt = call.attempt.max(first);
+        let states = command.media.iter().flat_map(|media| &media.negotiations);
+        let early = states.filter_map(|state| state.carried_by(Carrier::Provisional));
+        call.early_versions.extend(early.map(|sdp| sdp.version));
         record(call, &command.change);
     }
 
@@ -387,7 +393,13 @@ fn head_hash(message: &UaMessage) -> u64 {
 fn other_early_sdp(call: &Committed, response: &UaMessage) -> Option<CommitViolation> {
     let is_early =
         matches!((response.status(), response.cseq().1), (Some(..200), UaMethod::Invite));
-    let is_committed = || call.early.iter().any(|early| early.ends_with(&response.body));
+    let has_version = |version: &u64| {
+        String::from_utf8_lossy(&response.body).contains(&format!(" {version} IN IP"))
+    };
+    let is_committed = || match call.early_versions.is_empty() {
+        true => call.early.iter().any(|early| early.ends_with(&response.body)),
+        false => call.early_versions.iter().any(has_version),
+    };
     (is_early && response.has_sdp() && !call.is_in_dialog(response) && !is_committed())
         .then_some(CommitViolation::OtherEarlySdp)
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_kit::check::{CommitFirst, CommitViolation, at_first_address};
+use holdline_kit::check::{CommitFirst, at_first_address};
 use holdline_kit::peer::UaMessage;
 use holdline_model::Command;
 use holdline_storage::StateReader;
@@ -123,7 +123,6 @@ impl DiskObserver for Checker {
 pub struct WireTap {
     pub checker: Checker,
     pub layout: Layout,
-    pub relays_media: bool,
 }
 
 impl WireTap {
@@ -150,12 +149,9 @@ impl Tap for WireTap {
                     let all: Vec<_> = (0..self.layout.nodes).map(config::sip_address).collect();
                     message = at_first_address(&message, &all);
                 }
-                // A committed provisional response has the callee's SDP, and not the relay's.
-                let applies = |violation: &CommitViolation| {
-                    !self.relays_media || *violation != CommitViolation::OtherEarlySdp
-                };
-                let early = state.commit_first.sent(&message).filter(applies);
-                let early = early
+                let early = state
+                    .commit_first
+                    .sent(&message)
                     .map(|violation| format!("commit first: {violation}: {}", message.brief()));
                 [foreign, early, state.sequence.sent(to, &message)]
             }

@@ -9,7 +9,7 @@ use holdline_model::{Disposition, EndReason, HangupBy, Money, limits};
 
 use super::limit::Limit;
 use super::node::Counts;
-use super::party::PartyOutcome;
+use super::party::{Party, PartyOutcome};
 use super::point::Point;
 use super::script::{Injection, Moves};
 use super::trace::TraceEntry;
@@ -183,20 +183,6 @@ fn allowed_duration_error_ms(run: &Run) -> u64 {
     takeovers_ms + 1_000 + 2 * run.point.commit_ms + loss_ms
 }
 
-/// Removes the formats from the SDP that a peer has received. The relay's offer and its answer for one
-/// description have the same version, although the offer lists more (docs/concepts/internals/media.md).
-fn without_formats(mut media: Media) -> Media {
-    for sdp in &mut media.remote {
-        let text = String::from_utf8_lossy(sdp).into_owned();
-        let lines = text
-            .lines()
-            .filter(|line| !line.starts_with("a=rtpmap") && !line.starts_with("a=fmtp"));
-        let lines = lines.map(|line| line.split(" RTP/").next().unwrap_or(line));
-        *sdp = lines.collect::<Vec<_>>().join("\r\n").into();
-    }
-    media
-}
-
 fn rtp_address(sdp: &[u8]) -> Option<SocketAddr> {
     let mut lines = std::str::from_utf8(sdp).ok()?.lines();
     let ip = lines.clone().find_map(|line| line.strip_prefix("c=IN IP4 "))?;
@@ -288,8 +274,7 @@ fn media_violations(world: &World, outcome: &Outcome) -> Option<String> {
     let lacks_answer = anomalies.into_iter().any(|(_, anomaly)| *anomaly == NO_SDP_ANSWER);
     // The peers of the scripts that name their ends make one offer at a time.
     let is_in_order = script.ends.is_some() && world.is_in_order();
-    let media = world.parties.iter().filter_map(|party| party.media().cloned());
-    let mut media = media.map(|media| if script.relays { without_formats(media) } else { media });
+    let mut media = world.parties.iter().filter_map(Party::media);
     if let Some(media) = media.find(|media| !media.has_one_origin(is_in_order)) {
         return Some(format!("the origin of the SDP changed: {:?}", media.remote));
     }

@@ -408,7 +408,6 @@ impl World {
                 .flag(format!("node {id} sent to {to}: {}", String::from_utf8_lossy(&bytes)));
         };
         let early = self.commit_first.sent(&self.at_first_address(&message));
-        let early = early.filter(|violation| !is_rewritten(self.script(), *violation, &message));
         // A re-INVITE was acknowledged blindly, in case its 2xx had gone to the lost address. It had not.
         let may_follow_blind_ack = !self.losses.is_empty()
             && has_late_reinvite(self)
@@ -417,7 +416,7 @@ impl World {
         let early = early
             .filter(|violation| !(may_follow_blind_ack && *violation == CommitViolation::Altered));
         let relayed = self.relay.node_sent(id, to, &message).filter(|violation| match violation {
-            // The relay rewrites SDP. The verdict follows the audio instead.
+            // The relay writes its own SDP. The verdict follows the audio instead.
             RelayViolation::ChangedSdp | RelayViolation::ChangedBody => {
                 !(self.script().relays && message.has_sdp())
             }
@@ -549,18 +548,4 @@ fn slot_of(message: &Message) -> SlotId {
         .bytes()
         .fold(0_u16, |hash, byte| hash.wrapping_mul(31).wrapping_add(u16::from(byte)));
     SlotId((hash % (SLOTS / 3)) * 3)
-}
-
-/// Returns whether a violation is only the effect of the media relay on a message's SDP.
-fn is_rewritten(script: &Script, violation: CommitViolation, message: &UaMessage) -> bool {
-    script.relays
-        && match (violation, message.status(), message.cseq().1) {
-            // The committed response has the callee's SDP.
-            (CommitViolation::OtherEarlySdp, ..) => true,
-            // An ACK that is repeated after the call has ended rejects all streams.
-            (CommitViolation::AlteredBody, None, UaMethod::Ack) => true,
-            // A re-INVITE that is relayed again after a move names the new media address.
-            (CommitViolation::AlteredBody, None, UaMethod::Invite) => script.moves.is_some(),
-            _ => false,
-        }
 }
