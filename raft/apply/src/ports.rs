@@ -45,6 +45,7 @@ pub(crate) fn admit<S: LimitState>(
 
 /// Returns a command for an existing call with the media that the call gets. If there are too few
 /// ports, a planned move is given up, further streams get none, and other changes get those there are.
+/// An emergency call with direct media keeps that instead.
 pub(crate) fn complete<'a, S: LimitState>(
     state: &mut S,
     record: &CallRecord,
@@ -57,6 +58,9 @@ pub(crate) fn complete<'a, S: LimitState>(
         return Ok(Cow::Borrowed(command));
     };
     if media.lacks_ports() {
+        if record.media.is_none() && record.admission.demand.is_emergency {
+            return Ok(Cow::Owned(CallCommand { media: None, ..command.clone() }));
+        }
         match left.filter(|_| proposed.former.is_some() && !proposed.is_pinned) {
             Some(before) => media = CallMedia { is_pinned: true, ..before.clone() },
             None if adds_streams => media.clone_from(proposed),

@@ -228,6 +228,19 @@ fn a_further_stream_gets_ports_on_both_legs_or_on_none() {
 }
 
 #[test]
+fn an_emergency_call_keeps_its_direct_media_while_there_are_too_few_ports() {
+    let mut world = World::with_pairs(3);
+    let other = world.dial(at(1, "acme"), false).unwrap();
+    assert_eq!(world.dial(at(1, "acme"), true), None);
+    let emergency = other + 1;
+    assert_eq!(world.change(emergency, at(1, "acme")), Reply::Done);
+    assert_eq!(world.cluster.state.calls[&id(emergency)].media, None);
+    world.end(other);
+    world.change(emergency, at(1, "acme"));
+    assert_eq!(world.ports(emergency).len(), 2);
+}
+
+#[test]
 fn a_command_cannot_choose_a_port() {
     let mut world = World::with_pairs(8);
     let [first, second] = [(); 2].map(|()| world.dial(at(1, "acme"), false).unwrap());
