@@ -117,7 +117,7 @@ impl Worker {
                 return latches;
             }
             (ToRelay::Remove(call), _) => _ = self.sessions.remove(&call),
-            (ToRelay::Start | ToRelay::Reserved(_), _) => {}
+            (ToRelay::Reserved(_), _) => {}
         }
         Vec::new()
     }

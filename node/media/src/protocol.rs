@@ -27,9 +27,7 @@ pub const OVERFLOW: &str = "overflow";
 /// A message from the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToRelay {
-    /// The first message.
-    Start,
-    /// Replaces the reserved addresses, also for the sessions that are running.
+    /// Replaces the reserved addresses, also for the sessions that are running. It is sent first.
     Reserved(Reserved),
     /// Starts or updates a session. Whatever has not changed keeps its state.
     Put(Box<Session>),

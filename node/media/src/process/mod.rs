@@ -73,7 +73,7 @@ pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result
         }
     }
     let mut process = Process {
-        relay: None,
+        relay: start()?,
         sockets: Sockets::new(poll.registry().try_clone()?),
         readable: VecDeque::new(),
         writer: Writer::default(),
@@ -91,7 +91,7 @@ pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result
     loop {
         if state == Input::Ready {
             state = reader.read(input, &mut messages)?;
-            messages.drain(..).try_for_each(|message| process.handle(message))?;
+            messages.drain(..).for_each(|message| process.handle(message));
         }
         if state == Input::Ended {
             return Ok(());
@@ -110,7 +110,7 @@ pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result
             }
             forwarded_at = began;
         }
-        match poll.poll(&mut events, if is_busy { Some(Duration::ZERO) } else { idle }) {
+        match poll.poll(&mut events, Some(if is_busy { Duration::ZERO } else { idle })) {
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,
             result => result?,
         }
@@ -125,8 +125,7 @@ pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result
 }
 
 struct Process {
-    /// `None` until the node has sent `Start`.
-    relay: Option<Relay>,
+    relay: Relay,
     sockets: Sockets,
     /// The sockets that may have packets, each at most once.
     readable: VecDeque<Token>,
@@ -157,22 +156,14 @@ fn act(cx: &mut Context, sockets: &mut Sockets, writer: &mut Writer) {
 }
 
 impl Process {
-    fn handle(&mut self, message: ToRelay) -> io::Result<()> {
-        let Some(relay) = &mut self.relay else {
-            if message != ToRelay::Start {
-                return Err(io::Error::other("the first message must be Start"));
-            }
-            self.relay = Some(start()?);
-            return Ok(());
-        };
+    fn handle(&mut self, message: ToRelay) {
+        let relay = &mut self.relay;
         match message {
-            ToRelay::Start => return Err(io::Error::other("Start was sent twice")),
             ToRelay::Reserved(reserved) => relay.cx.destinations.reserve(reserved),
             ToRelay::Put(session) => relay.put(now(), *session),
             ToRelay::Remove(call) => relay.remove(call),
         }
         act(&mut relay.cx, &mut self.sockets, &mut self.writer);
-        Ok(())
     }
 
     fn list(&mut self, token: Token) {
@@ -184,7 +175,7 @@ impl Process {
 
     /// Reads one batch from each of the sockets that have been readable the longest.
     fn forward(&mut self) {
-        let Some(relay) = &mut self.relay else { return };
+        let relay = &mut self.relay;
         for _ in 0..self.readable.len().min(SOCKETS_PER_TURN) {
             let Some(token) = self.readable.pop_front() else { break };
             let Some(bound) = self.sockets.bound.get_mut(&token) else { continue };
@@ -205,8 +196,8 @@ impl Process {
     }
 
     /// Does what is due, and returns the time until the next timer.
-    fn run_timers(&mut self) -> Option<Duration> {
-        let relay = self.relay.as_mut()?;
+    fn run_timers(&mut self) -> Duration {
+        let relay = &mut self.relay;
         let now = now();
         self.sockets.retry(now);
         relay.tick(now);
@@ -230,6 +221,6 @@ impl Process {
             }));
         }
         let timers = [relay.next_timer(), self.sockets.retry_at].into_iter().flatten();
-        Some(timers.fold(self.status_at, Instant::min) - now)
+        timers.fold(self.status_at, Instant::min) - now
     }
 }

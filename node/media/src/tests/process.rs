@@ -50,9 +50,7 @@ fn the_process_retries_binds_measures_a_stall_forwards_while_its_output_is_full_
     let mut filler = output.try_clone().unwrap();
     node.set_read_timeout(DEADLINE).unwrap();
     let relay = std::thread::spawn(move || crate::process::serve(input.as_fd(), output.as_fd()));
-    for message in [ToRelay::Start, ToRelay::Put(Box::new(session))] {
-        commands.write_all(&encode(&message)).unwrap();
-    }
+    commands.write_all(&encode(&ToRelay::Put(Box::new(session)))).unwrap();
     wait_for_status(&mut node, |status| (status.sessions, status.unbound) == (1, 2));
     drop(occupied);
     wait_for_status(&mut node, |status| status.unbound == 0);

@@ -116,7 +116,6 @@ impl Workers {
             Ok(link) => {
                 self.all[index].link = Some(link);
                 self.all[index].starts_at = Instant::now();
-                self.deliver(index, ToRelay::Start);
                 self.deliver(index, ToRelay::Reserved(self.reserved.clone()));
                 true
             }
@@ -157,7 +156,7 @@ impl Workers {
                 self.all[index].calls -= 1;
                 self.deliver(index, command);
             }
-            ToRelay::Start | ToRelay::Reserved(_) => {
+            ToRelay::Reserved(_) => {
                 (0..self.all.len()).for_each(|index| self.deliver(index, command.clone()));
             }
         }
