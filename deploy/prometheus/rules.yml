@@ -129,7 +129,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} drops SIP datagrams because it does not read them fast enough."
           description: "Run `holdline protection` to look for a flood. Otherwise check the node's CPU usage and net.core.rmem_max."
-      # An early warning: the alarm media_overload is raised at 5%.
+      # An early warning: the alarm media_overload is raised at 5% in any worker.
       - alert: HoldlineAudioLate
         expr: rate(holdline_media_packets_late_total[5m]) > 0.01 * rate(holdline_media_packets_total[5m])
         for: 10m

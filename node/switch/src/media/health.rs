@@ -1,5 +1,6 @@
 //! The relay's metrics, and the conditions that raise its alarms.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use holdline_media::protocol::RelayStatus;
@@ -15,11 +16,27 @@ pub struct MediaHealth(Mutex<Conditions>);
 #[derive(Debug, Default)]
 struct Conditions {
     is_crash_looping: bool,
-    /// Since when some socket has been unbound in every status.
-    unbound_since: Option<Instant>,
     /// When a call last found no free ports.
     exhausted_at: Option<Instant>,
+    /// The workers that have sent a status, by index.
+    workers: BTreeMap<usize, WorkerHealth>,
+}
+
+/// Each worker is judged alone. In a sum, one that is starved would be hidden by the others, and the
+/// unrelated stalls of many would look like an overload.
+#[derive(Debug, Default)]
+struct WorkerHealth {
+    sessions: u32,
+    /// Since when some socket has been unbound in every status.
+    unbound_since: Option<Instant>,
     overload: Overload,
+}
+
+impl Conditions {
+    fn publish_sessions(&self) {
+        let sessions = self.workers.values().map(|worker| worker.sessions);
+        holdline_metrics::media_sessions().set(sessions.fold(0, u32::saturating_add));
+    }
 }
 
 impl MediaHealth {
@@ -29,7 +46,8 @@ impl MediaHealth {
         if conditions.is_crash_looping {
             return Some("has a media relay that keeps failing");
         }
-        let is_unbound = conditions.unbound_since.is_some_and(|at| now >= at + UNBOUND_GRACE);
+        let mut unbound = conditions.workers.values().filter_map(|worker| worker.unbound_since);
+        let is_unbound = unbound.any(|since| now >= since + UNBOUND_GRACE);
         is_unbound.then_some("cannot bind the media ports of some calls")
     }
 
@@ -38,14 +56,19 @@ impl MediaHealth {
         self.0.lock().exhausted_at.is_some_and(|at| now < at + EXHAUSTED_FOR)
     }
 
-    /// Returns whether the relay has too little CPU time, so that it must get no new calls.
+    /// Returns whether some worker has too little CPU time, so that the relay must get no new calls.
     pub fn is_overloaded(&self) -> bool {
-        self.0.lock().overload.is_overloaded()
+        self.0.lock().workers.values().any(|worker| worker.overload.is_overloaded())
     }
 
     /// Updates [`Self::is_overloaded`]. Call it several times a second.
     pub(crate) fn check_overload(&self, now: Instant) {
-        let Some(is_overloaded) = self.0.lock().overload.advance(now) else { return };
+        let was_overloaded = self.is_overloaded();
+        self.0.lock().workers.values_mut().for_each(|worker| worker.overload.advance(now));
+        let is_overloaded = self.is_overloaded();
+        if is_overloaded == was_overloaded {
+            return;
+        }
         holdline_metrics::media_overload_active().set(u32::from(is_overloaded));
         if is_overloaded {
             warn!(
@@ -67,34 +90,40 @@ impl MediaHealth {
         self.0.lock().exhausted_at = Some(now);
     }
 
-    /// Records a status. `is_stable` says whether the relay has run for long enough to be trusted.
-    pub(super) fn status(&self, status: RelayStatus, is_stable: bool, now: Instant) {
-        holdline_metrics::media_sessions().set(status.sessions);
+    /// Records a worker's status. `is_stable` says whether all have run for long enough to be trusted.
+    pub(super) fn status(&self, index: usize, status: &RelayStatus, is_stable: bool, now: Instant) {
         holdline_metrics::media_packets_late_total().increment(status.late);
         holdline_metrics::media_packets_total().increment(status.packets);
         holdline_metrics::media_bytes_total().increment(status.bytes);
-        self.0.lock().overload.status(&status, now);
-        for (reason, count) in status.dropped {
-            holdline_metrics::media_packets_dropped_total(reason).increment(count);
+        for (reason, count) in &status.dropped {
+            holdline_metrics::media_packets_dropped_total(reason.clone()).increment(*count);
         }
         let mut conditions = self.0.lock();
         conditions.is_crash_looping &= !is_stable;
-        if status.unbound > 0 && conditions.unbound_since.is_none() {
+        let worker = conditions.workers.entry(index).or_default();
+        if status.unbound > 0 && worker.unbound_since.is_none() {
             warn!(
                 event = "media.ports_unbound",
                 sockets = status.unbound,
                 "cannot bind some media ports; retrying: look for another process in media.ports"
             );
         }
-        conditions.unbound_since =
-            (status.unbound > 0).then(|| conditions.unbound_since.unwrap_or(now));
+        worker.unbound_since = (status.unbound > 0).then(|| worker.unbound_since.unwrap_or(now));
+        worker.sessions = status.sessions;
+        worker.overload.status(status, now);
+        conditions.publish_sessions();
     }
 
-    pub(super) fn stopped(&self, is_crash_looping: bool) {
+    /// Records that a worker has failed. `is_crash_looping` says whether any keeps failing.
+    pub(super) fn stopped(&self, index: usize, is_crash_looping: bool) {
         holdline_metrics::media_relay_restarts_total().increment(1);
         let mut conditions = self.0.lock();
         conditions.is_crash_looping = is_crash_looping;
-        conditions.overload.stopped();
+        if let Some(worker) = conditions.workers.get_mut(&index) {
+            worker.sessions = 0;
+            worker.overload.stopped();
+        }
+        conditions.publish_sessions();
     }
 }
 
@@ -115,11 +144,38 @@ mod tests {
         let fails = |second, unbound, is_stable| {
             let now = start + Duration::from_secs(second);
             let status = RelayStatus { sessions: 1, unbound, ..RelayStatus::default() };
-            health.status(status, is_stable, now);
+            health.status(0, &status, is_stable, now);
+            health.status(1, &RelayStatus::default(), is_stable, now);
             health.failure(now).is_some()
         };
         assert_eq!([fails(0, 1, true), fails(5, 2, true), fails(6, 0, true)], [false, true, false]);
-        health.stopped(true);
+        health.stopped(0, true);
         assert_eq!([fails(7, 0, false), fails(17, 0, true)], [true, false]);
+    }
+
+    /// Runs 32 workers for a minute, and returns whether the relay was ever overloaded. `late` returns
+    /// how many of 1,000 packets were late for a worker in a second, or `None` if it is silent.
+    fn becomes_overloaded(late: impl Fn(usize, usize) -> Option<u64>) -> bool {
+        let health = MediaHealth::default();
+        let mut now = tokio::time::Instant::now().into_std();
+        (0..60).any(|second| {
+            for worker in 0..32 {
+                let Some(late) = late(worker, second) else { continue };
+                let status = RelayStatus { packets: 1_000, late, ..RelayStatus::default() };
+                health.status(worker, &status, true, now);
+            }
+            now += Duration::from_secs(1);
+            health.check_overload(now);
+            health.is_overloaded()
+        })
+    }
+
+    #[test]
+    fn one_starved_worker_is_an_overload_and_a_stall_of_each_in_turn_is_not() {
+        assert!(becomes_overloaded(|worker, _| Some(if worker == 7 { 500 } else { 0 })));
+        assert!(becomes_overloaded(|worker, second| (worker != 7 || second == 0).then_some(0)));
+        assert!(!becomes_overloaded(|worker, second| {
+            Some(if worker == second % 32 { 1_000 } else { 0 })
+        }));
     }
 }

@@ -19,7 +19,7 @@ mod workers;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Debug;
-use std::future::{pending, ready};
+use std::future::ready;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroUsize;
@@ -118,6 +118,7 @@ pub(crate) fn start(
         sessions: Sessions::default(),
         unscanned: VecDeque::new(),
         rescan_at: Some(Instant::now()),
+        reserve_at: Instant::now(),
         reports,
         health,
         in_use,
@@ -138,6 +139,8 @@ struct Supervisor {
     /// The slots whose calls may be missing from the index.
     unscanned: VecDeque<SlotId>,
     rescan_at: Option<Instant>,
+    /// When the reserved addresses are listed again. Nothing signals a new DNS result.
+    reserve_at: Instant,
     reports: Arc<Reports>,
     health: Arc<MediaHealth>,
     in_use: watch::Sender<BTreeSet<IpAddr>>,
@@ -151,14 +154,14 @@ impl Supervisor {
             self.flush();
             let has_work = self.sessions.has_stale() || !self.unscanned.is_empty();
             let wake = [self.workers.next_start(), self.rescan_at, self.sessions.next_expiry()];
-            let wake = wake.into_iter().flatten().min();
+            let wake = wake.into_iter().flatten().fold(self.reserve_at, Instant::min);
             // Not biased, so that a flood of reports cannot delay sessions.
             tokio::select! {
                 effect = self.applied.next() => self.follow_effects(Some(effect)),
                 event = self.workers.receive() => self.receive(event),
                 Ok(()) = self.trunks.config.changed() => self.follow_reserved(),
                 () = ready(()), if has_work => self.read().await,
-                () = or_pending(wake.map(tokio::time::sleep_until)) => {}
+                () = tokio::time::sleep_until(wake) => {}
             }
         }
     }
@@ -168,6 +171,9 @@ impl Supervisor {
         self.sessions.resend(self.workers.start_due(now));
         if self.rescan_at.take_if(|at| *at <= now).is_some() {
             self.rescan();
+        }
+        if self.reserve_at <= now {
+            self.follow_reserved();
         }
         self.sessions.expire(now);
     }
@@ -217,6 +223,7 @@ impl Supervisor {
         let nodes = self.state.nodes();
         let current = reserved::reserved(&nodes, routing.trunks(), &self.trunks.names, &self.ports);
         self.workers.reserve(current);
+        self.reserve_at = Instant::now() + RESERVE_INTERVAL;
     }
 
     /// Queues every slot for a scan. Those that are queued already keep their turn.
@@ -280,17 +287,15 @@ impl Supervisor {
         }
     }
 
-    fn receive(&mut self, event: Option<FromRelay>) {
+    fn receive(&mut self, event: Option<(usize, FromRelay)>) {
         match event {
-            Some(FromRelay::Report(mut report)) => {
+            Some((_, FromRelay::Report(mut report))) => {
                 holdline_media::encrypt_keys(&self.keys.secret, &mut report);
                 self.reports.push(report);
             }
-            Some(FromRelay::Status(status)) => {
+            Some((worker, FromRelay::Status(status))) => {
                 let is_stable = !self.workers.is_crash_looping();
-                self.health.status(status, is_stable, self.runtime.clock.monotonic());
-                // Nothing signals a new DNS result, so the heartbeat serves as a timer.
-                self.follow_reserved();
+                self.health.status(worker, &status, is_stable, self.runtime.clock.monotonic());
             }
             None => {}
         }
@@ -338,15 +343,10 @@ fn anchor_of(record: &CallRecord) -> Option<SocketAddr> {
     record.media.as_ref().filter(|_| record.end.is_none()).map(|media| media.anchor)
 }
 
-async fn or_pending<F: Future>(future: Option<F>) -> F::Output {
-    match future {
-        Some(future) => future.await,
-        None => pending().await,
-    }
-}
-
 /// The number of changed calls, and of resumed calls, that are read in one step.
 const BATCH: usize = 32;
+
+const RESERVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long after a read error all calls are read again.
 const RESCAN_AFTER: Duration = Duration::from_secs(5);

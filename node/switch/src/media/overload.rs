@@ -1,13 +1,13 @@
-//! Decides whether the relay is overloaded (docs/concepts/internals/media.md). No I/O.
+//! Decides whether one worker of the relay is overloaded (docs/concepts/internals/media.md). No I/O.
 //!
-//! The relay is *behind* after a status with many late or lost packets, and while no status
+//! The worker is *behind* after a status with many late or lost packets, and while no status
 //! arrives. Time that it spends behind fills a leaky bucket, and other time drains it.
 
 use std::time::{Duration, Instant};
 
 use holdline_media::protocol::{OVERFLOW, RelayStatus};
 
-/// The relay is behind if one in this many of its packets are late or lost, and at least [`MIN_PACKETS`].
+/// A worker is behind if one in this many of its packets are late or lost, and at least [`MIN_PACKETS`].
 const BEHIND_ONE_IN: u64 = 20;
 const MIN_PACKETS: u64 = 10;
 
@@ -16,10 +16,10 @@ const MIN_PACKETS: u64 = 10;
 const MIN_HOLD: Duration = Duration::from_millis(1_500);
 const MAX_HOLD: Duration = Duration::from_secs(3);
 
-/// A relay reports every second, so after this long without a status it is behind.
+/// A worker reports every second, so after this long without a status it is behind.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
 
-/// The level at which the relay is overloaded. A stall of 1 s adds at most half of it.
+/// The level at which a worker is overloaded. A stall of 1 s adds at most half of it.
 const OVERLOADED_AT: Duration = Duration::from_secs(5);
 
 /// The highest level. The overload ends when the bucket is empty.
@@ -30,7 +30,7 @@ const MAX_STEP: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Overload {
-    /// When the last status arrived. `None` while no relay has sent one.
+    /// When the last status arrived. `None` if the worker has exited since.
     status_at: Option<Instant>,
     behind_until: Option<Instant>,
     level: Duration,
@@ -51,14 +51,13 @@ impl Overload {
         self.status_at = Some(now);
     }
 
-    /// Notes that a relay has exited. Its silence is then no sign of overload.
+    /// Notes that the worker has exited. Its silence is then no sign of overload.
     pub(super) const fn stopped(&mut self) {
         self.status_at = None;
     }
 
-    /// Counts the time since the previous call, which should be a fraction of a second. Returns the
-    /// verdict if it has changed.
-    pub(super) fn advance(&mut self, now: Instant) -> Option<bool> {
+    /// Counts the time since the previous call, which should be a fraction of a second.
+    pub(super) fn advance(&mut self, now: Instant) {
         let since = self.counted_until.replace(now).unwrap_or(now);
         let step = now.saturating_duration_since(since).min(MAX_STEP);
         let is_behind = self.behind_until.is_some_and(|until| now < until)
@@ -67,10 +66,8 @@ impl Overload {
             true => (self.level + step).min(MAX_LEVEL),
             false => self.level.saturating_sub(step),
         };
-        let was_overloaded = self.is_overloaded;
         self.is_overloaded =
-            self.level >= OVERLOADED_AT || (was_overloaded && !self.level.is_zero());
-        (self.is_overloaded != was_overloaded).then_some(self.is_overloaded)
+            self.level >= OVERLOADED_AT || (self.is_overloaded && !self.level.is_zero());
     }
 
     pub(super) const fn is_overloaded(&self) -> bool {
@@ -88,19 +85,19 @@ mod tests {
         RelayStatus { packets: 1_000, late, delay_max_us, ..RelayStatus::default() }
     }
 
-    /// Runs for a minute, with the statuses of each second. Returns the seconds in which the verdict
+    /// Runs for a minute, with the status of each second. Returns the seconds in which the verdict
     /// changes.
-    fn changes(statuses: impl Fn(u64) -> Vec<RelayStatus>) -> Vec<u64> {
+    fn changes(statuses: impl Fn(u64) -> Option<RelayStatus>) -> Vec<u64> {
         let start = tokio::time::Instant::now().into_std();
         let mut overload = Overload::default();
         let mut changes = Vec::new();
         for tenth in 0_u64..600 {
             let now = start + Duration::from_millis(100 * tenth);
-            changes.extend(overload.advance(now).map(|_| tenth / 10));
-            if tenth.is_multiple_of(10) {
-                for status in statuses(tenth / 10) {
-                    overload.status(&status, now);
-                }
+            let was_overloaded = overload.is_overloaded();
+            overload.advance(now);
+            changes.extend((overload.is_overloaded() != was_overloaded).then_some(tenth / 10));
+            if let Some(status) = statuses(tenth / 10).filter(|_| tenth.is_multiple_of(10)) {
+                overload.status(&status, now);
             }
         }
         changes
@@ -109,12 +106,12 @@ mod tests {
     #[test]
     fn stalls_of_a_second_and_a_few_late_packets_are_no_overload() {
         let stalls = |second: u64| match second % 6 {
-            1 => vec![],
-            2 | 3 => vec![status(500, 1_000)],
-            _ => vec![status(0, 1)],
+            1 => None,
+            2 | 3 => Some(status(500, 1_000)),
+            _ => Some(status(0, 1)),
         };
         assert_eq!(changes(stalls), [0_u64; 0]);
-        assert_eq!(changes(|_| vec![status(49, 100)]), [0_u64; 0]);
+        assert_eq!(changes(|_| Some(status(49, 100))), [0_u64; 0]);
     }
 
     #[test]
@@ -122,7 +119,7 @@ mod tests {
         let dropped =
             |reason: &str| RelayStatus { dropped: vec![(reason.to_owned(), 500)], ..status(0, 1) };
         let for_20_s = |bad: RelayStatus| {
-            changes(|second| vec![if second < 20 { bad.clone() } else { status(0, 1) }])
+            changes(|second| Some(if second < 20 { bad.clone() } else { status(0, 1) }))
         };
         assert_eq!(for_20_s(status(50, 100)), [5, 30]);
         assert_eq!(for_20_s(dropped(OVERFLOW)), [5, 30]);
@@ -130,25 +127,23 @@ mod tests {
     }
 
     #[test]
-    fn one_starved_worker_that_reports_rarely_is_an_overload() {
-        let statuses = |second: u64| {
-            let starved = second.is_multiple_of(3).then(|| status(1_000, 3_000));
-            starved.into_iter().chain([status(0, 1)]).collect::<Vec<_>>()
-        };
-        assert_eq!(changes(statuses), [5]);
+    fn a_starved_worker_that_reports_rarely_is_overloaded() {
+        assert_eq!(changes(|second| second.is_multiple_of(3).then(|| status(1_000, 3_000))), [5]);
     }
 
     #[test]
-    fn a_silent_relay_is_overloaded_unless_it_has_exited_or_the_node_was_paused_too() {
-        assert_eq!(changes(|second| Vec::from_iter((second == 0).then(|| status(0, 1)))), [7]);
+    fn a_silent_worker_is_overloaded_unless_it_has_exited_or_the_node_was_paused_too() {
+        assert_eq!(changes(|second| (second == 0).then(|| status(0, 1))), [7]);
 
         let start = tokio::time::Instant::now().into_std();
         let at = |second| start + Duration::from_secs(second);
         let mut overload = Overload::default();
         overload.advance(at(0));
         overload.status(&status(0, 1), at(0));
-        assert_eq!(overload.advance(at(60)), None);
+        overload.advance(at(60));
+        assert!(!overload.is_overloaded());
         overload.stopped();
-        assert!((61..80).all(|second| overload.advance(at(second)).is_none()));
+        (61..80).for_each(|second| overload.advance(at(second)));
+        assert!(!overload.is_overloaded());
     }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use holdline_media::protocol::{FromRelay, RelayStatus, Reserved, ToRelay};
+use holdline_media::protocol::{FromRelay, Reserved, ToRelay};
 use holdline_model::CallId;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::Instant;
@@ -36,8 +36,6 @@ pub(super) struct Workers {
     placed: BTreeMap<CallId, usize>,
     /// The worker whose event was received last.
     turn: usize,
-    /// The statuses that have arrived since the previous sum.
-    statuses: Vec<RelayStatus>,
 }
 
 #[derive(Debug)]
@@ -49,24 +47,11 @@ struct Worker {
     crashes: u32,
     /// The number of calls that are placed here.
     calls: usize,
-    /// The values of the run's latest status.
-    sessions: u32,
-    unbound: u32,
-    /// Whether the next sum need not wait for a status of this worker.
-    has_reported: bool,
 }
 
 impl Worker {
     fn new() -> Self {
-        Self {
-            link: None,
-            starts_at: Instant::now(),
-            crashes: 0,
-            calls: 0,
-            sessions: 0,
-            unbound: 0,
-            has_reported: false,
-        }
+        Self { link: None, starts_at: Instant::now(), crashes: 0, calls: 0 }
     }
 
     const fn is_crash_looping(&self) -> bool {
@@ -84,7 +69,6 @@ impl Workers {
             all: vec![Worker::new()],
             placed: BTreeMap::new(),
             turn: 0,
-            statuses: Vec::new(),
         }
     }
 
@@ -131,9 +115,8 @@ impl Workers {
         let Worker { crashes, calls, .. } = self.all[index];
         let crashes = crashes.saturating_add(1);
         let starts_at = Instant::now() + restart_delay(crashes);
-        self.all[index] = Worker { starts_at, crashes, calls, ..Worker::new() };
-        self.health.stopped(self.is_crash_looping());
-        holdline_metrics::media_sessions().set(self.total(|worker| worker.sessions));
+        self.all[index] = Worker { link: None, starts_at, crashes, calls };
+        self.health.stopped(index, self.is_crash_looping());
     }
 
     /// Sends the reserved addresses to all workers if they have changed.
@@ -192,24 +175,23 @@ impl Workers {
         }
     }
 
-    /// Waits for an event of any worker. Returns a report, or about once a second the sum of the
-    /// workers' statuses, or `None` if the event has been dealt with. It is cancel-safe.
-    pub(super) async fn receive(&mut self) -> Option<FromRelay> {
+    /// Waits for an event of any worker. Returns it with the worker's index, or `None` if it has been
+    /// dealt with. It is cancel-safe.
+    pub(super) async fn receive(&mut self) -> Option<(usize, FromRelay)> {
         let event = poll_fn(|cx| self.poll_event(cx)).await;
         let index = self.turn;
-        match event {
+        match &event {
             // A worker that has been compromised must not change other calls.
-            Some(FromRelay::Report(report)) => {
-                (self.placed.get(&report.call) == Some(&index)).then_some(FromRelay::Report(report))
+            Some(FromRelay::Report(report)) if self.placed.get(&report.call) != Some(&index) => {
+                return None;
             }
-            Some(FromRelay::Status(status)) => {
-                self.add_status(index, status).map(FromRelay::Status)
+            Some(FromRelay::Status(_)) if self.all[index].starts_at.elapsed() >= STABLE_AFTER => {
+                self.all[index].crashes = 0;
             }
-            None => {
-                self.failed(index);
-                None
-            }
+            Some(FromRelay::Report(_) | FromRelay::Status(_)) => {}
+            None => self.failed(index),
         }
+        Some((index, event?))
     }
 
     /// Polls the workers in turn, so that none can keep the others' events waiting.
@@ -222,50 +204,6 @@ impl Workers {
             }
         }
         Poll::Pending
-    }
-
-    /// Returns the sum once every running worker has reported, or one has reported twice.
-    fn add_status(&mut self, index: usize, status: RelayStatus) -> Option<RelayStatus> {
-        let worker = &mut self.all[index];
-        if worker.starts_at.elapsed() >= STABLE_AFTER {
-            worker.crashes = 0;
-        }
-        worker.sessions = status.sessions;
-        worker.unbound = status.unbound;
-        let is_second = std::mem::replace(&mut worker.has_reported, true);
-        self.statuses.push(status);
-        let is_complete =
-            self.all.iter().all(|worker| worker.has_reported || worker.link.is_none());
-        let sum = (is_second || is_complete).then(|| self.take_sum());
-        // While another worker is silent, each further status of this one yields a sum.
-        self.all[index].has_reported |= !is_complete;
-        sum
-    }
-
-    fn take_sum(&mut self) -> RelayStatus {
-        let mut sum = RelayStatus {
-            sessions: self.total(|worker| worker.sessions),
-            unbound: self.total(|worker| worker.unbound),
-            ..RelayStatus::default()
-        };
-        let mut dropped: BTreeMap<String, u64> = BTreeMap::new();
-        for status in self.statuses.drain(..) {
-            sum.packets = sum.packets.saturating_add(status.packets);
-            sum.bytes = sum.bytes.saturating_add(status.bytes);
-            sum.late = sum.late.saturating_add(status.late);
-            sum.delay_max_us = sum.delay_max_us.max(status.delay_max_us);
-            for (reason, count) in status.dropped {
-                let total = dropped.entry(reason).or_default();
-                *total = total.saturating_add(count);
-            }
-        }
-        sum.dropped = dropped.into_iter().collect();
-        self.all.iter_mut().for_each(|worker| worker.has_reported = false);
-        sum
-    }
-
-    fn total(&self, value: impl Fn(&Worker) -> u32) -> u32 {
-        self.all.iter().map(value).fold(0, u32::saturating_add)
     }
 }
 
@@ -348,7 +286,7 @@ mod tests {
             self.runs.lock().iter_mut().map(count).collect()
         }
 
-        async fn event(&mut self, run: usize, event: FromRelay) -> Option<FromRelay> {
+        async fn event(&mut self, run: usize, event: FromRelay) -> Option<(usize, FromRelay)> {
             self.runs.lock()[run].events.try_send(event).unwrap();
             self.workers.receive().await
         }
@@ -392,32 +330,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn statuses_are_summed_without_waiting_for_a_silent_worker() {
-        let status = |times: u32| {
-            FromRelay::Status(RelayStatus {
-                sessions: times,
-                late: times.into(),
-                delay_max_us: 7,
-                dropped: vec![("overflow".to_owned(), times.into())],
-                ..RelayStatus::default()
-            })
-        };
-        let mut rig = Rig::new(2, 17);
-        assert_eq!(rig.event(0, status(1)).await, None);
-        assert_eq!(rig.event(1, status(2)).await, Some(status(3)));
-        assert_eq!(rig.event(0, status(1)).await, None);
-        let Some(FromRelay::Status(sum)) = rig.event(0, status(4)).await else { panic!("no sum") };
-        assert_eq!((sum.sessions, sum.late), (6, 5));
-        assert!(rig.event(0, status(1)).await.is_some());
-    }
-
-    #[tokio::test]
     async fn a_worker_cannot_report_on_the_calls_of_another() {
         let observed = Observed::TimedOut { idle_ms: None };
         let report = FromRelay::Report(MediaReport { call: call(16), moves: 0, observed });
         let mut rig = Rig::new(2, 17);
         assert_eq!(rig.event(0, report.clone()).await, None);
-        assert_eq!(rig.event(1, report.clone()).await, Some(report));
+        assert_eq!(rig.event(1, report.clone()).await, Some((1, report)));
     }
 
     #[test]
