@@ -16,7 +16,6 @@ mod reserved;
 mod sessions;
 mod workers;
 
-use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Debug;
 use std::future::ready;
@@ -32,7 +31,7 @@ use holdline_call::MediaRelay;
 use holdline_cluster::ownership::SlotTable;
 use holdline_media::protocol::{FromRelay, ToRelay};
 use holdline_model::media::MediaState;
-use holdline_model::{CallId, CallRecord, Millis, NodeUp, SlotId};
+use holdline_model::{CallId, CallRecord, NodeUp, SlotId};
 use holdline_raft::{Action, AppliedEffect, RaftHandle, Subscription};
 use holdline_sdp::MediaKeys;
 use holdline_storage::{StateError, StateReader};
@@ -44,7 +43,7 @@ pub use child::ChildRelay;
 pub use health::MediaHealth;
 
 use self::reports::Reports;
-use self::sessions::{Relayed, Sessions};
+use self::sessions::{Relayed, Sessions, rank};
 use self::workers::Workers;
 use crate::active_config::ActiveConfig;
 use crate::names::KnownNames;
@@ -245,7 +244,8 @@ impl Supervisor {
         let held = self.sessions.anchors();
         let slot = self.unscanned.pop_front();
         let work = move || {
-            resumed.sort_by_cached_key(|call| Reverse(last_audio(&state, *call)));
+            // These records cost a fraction of the calls' own.
+            rank(&mut resumed, |call| state.keyed(&MediaState::key(call)).ok().flatten());
             let later = resumed.split_off(resumed.len().min(BATCH));
             calls.append(&mut resumed);
             let read = |call| (call, read_call(&state, call, &held, &keys));
@@ -300,13 +300,6 @@ impl Supervisor {
             None => {}
         }
     }
-}
-
-/// Returns when a call last carried audio, at a fraction of the cost of reading the call.
-fn last_audio(state: &StateReader, call: CallId) -> Option<Millis> {
-    let learned = state.keyed::<MediaState>(&MediaState::key(call)).ok()??;
-    // A latch or a key without a report on quality means that the audio has only just begun.
-    Some(learned.last_packet.unwrap_or(Millis(u64::MAX)))
 }
 
 /// Reads a relayed call that is active, and derives its session if one of its anchors is in `held`.

@@ -2,12 +2,13 @@
 //!
 //! Every collection holds at most one entry per call of the replicated state.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 
 use holdline_media::protocol::ToRelay;
-use holdline_model::media::Session;
-use holdline_model::{CallId, SlotId};
+use holdline_model::media::{MediaState, Session};
+use holdline_model::{CallId, Millis, SlotId};
 use tokio::time::Instant;
 
 /// An active relayed call.
@@ -154,6 +155,13 @@ impl Sessions {
     }
 }
 
+/// Sorts calls by their last packet, latest first, given what the relay has learned about each.
+pub(super) fn rank(calls: &mut [CallId], learned: impl Fn(CallId) -> Option<MediaState>) {
+    // A latch or a key without a report on quality means that the audio has only just begun.
+    let last_audio = |learned: MediaState| learned.last_packet.unwrap_or(Millis(u64::MAX));
+    calls.sort_by_cached_key(|call| Reverse(learned(*call).map(last_audio)));
+}
+
 fn calls_at(
     index: &BTreeMap<CallId, Vec<SocketAddr>>,
     anchor: SocketAddr,
@@ -218,6 +226,19 @@ pub(super) mod tests {
         assert_eq!(settle(&mut sessions, Some(1)), ["put"]);
         sessions.resend(vec![CALL]);
         assert_eq!(settle(&mut sessions, None), ["remove"]);
+    }
+
+    #[test]
+    fn calls_with_the_latest_audio_are_resumed_first() {
+        let heard = |last_packet| Some(MediaState { last_packet, ..MediaState::default() });
+        let mut calls = [0, 1, 2, 3].map(|nonce| CallId { nonce, ..CALL });
+        rank(&mut calls, |call| match call.nonce {
+            0 => None,
+            1 => heard(Some(Millis(1_000))),
+            2 => heard(None),
+            _ => heard(Some(Millis(9_000))),
+        });
+        assert_eq!(calls.map(|call| call.nonce), [2, 3, 1, 0]);
     }
 
     #[test]
