@@ -1,8 +1,9 @@
 //! The media workload: records the relay addresses in the parties' SDP, and the relays' sockets.
 
-use std::fs;
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
+use std::{fs, io};
 
 use holdline_cluster_tests::ua::{Entry, Kind, UaMethod, Way};
 use tokio::time::Instant;
@@ -18,10 +19,8 @@ const SESSIONS: &str = "holdline_media_sessions";
 /// Records the sockets of all relays, once they are as expected or `SETTLE_LIMIT` has passed.
 ///
 /// # Errors
-/// Fails if a node does not respond, or without root.
+/// Fails if a node does not respond, or if the sockets of its relay cannot be listed.
 pub async fn sample_media(world: &World, is_final: bool) -> anyhow::Result<()> {
-    let is_root = rustix::process::geteuid().is_root();
-    anyhow::ensure!(is_root, "only root can list the sockets of a sandboxed relay");
     let deadline = Instant::now() + SETTLE_LIMIT;
     loop {
         let began = world.recorder.nanos(Instant::now());
@@ -31,7 +30,10 @@ pub async fn sample_media(world: &World, is_final: bool) -> anyhow::Result<()> {
             let metrics = world.cluster.admin(process.id).metrics().await?;
             #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a count")]
             let sessions = metrics.has(SESSIONS).then(|| metrics.sum(SESSIONS, &[]) as u64);
-            let bound = process.relay_pids().into_iter().flat_map(udp_sockets).collect();
+            let mut bound = Vec::new();
+            for worker in process.relay_pids() {
+                bound.extend(udp_sockets(worker)?);
+            }
             let holds = world.cluster.sip(node).ip().to_string();
             relays.push(RelaySockets { node, holds, bound, sessions });
         }
@@ -83,9 +85,15 @@ fn legs(world: &World) -> Vec<MediaLeg> {
 }
 
 /// Returns the local addresses of a process's IPv4 UDP sockets.
-fn udp_sockets(pid: u32) -> Vec<String> {
-    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-    let files: Vec<_> = descriptors.filter_map(|fd| fs::read_link(fd.path()).ok()).collect();
+fn udp_sockets(pid: u32) -> io::Result<Vec<String>> {
+    let mut files = Vec::new();
+    for descriptor in fs::read_dir(format!("/proc/{pid}/fd"))? {
+        match fs::read_link(descriptor?.path()) {
+            // It has been closed meanwhile.
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            file => files.push(file?),
+        }
+    }
     let parse = |line: &str| {
         let columns: Vec<&str> = line.split_whitespace().collect();
         let (ip, port) = columns.get(1)?.split_once(':')?;
@@ -93,8 +101,8 @@ fn udp_sockets(pid: u32) -> Vec<String> {
         let address = SocketAddr::from((ip, u16::from_str_radix(port, 16).ok()?));
         files.contains(&format!("socket:[{}]", columns.get(9)?).into()).then(|| address.to_string())
     };
-    let table = fs::read_to_string(format!("/proc/{pid}/net/udp")).unwrap_or_default();
-    table.lines().filter_map(parse).collect()
+    let table = fs::read_to_string(format!("/proc/{pid}/net/udp"))?;
+    Ok(table.lines().filter_map(parse).collect())
 }
 
 #[cfg(test)]
@@ -105,8 +113,9 @@ mod tests {
     fn lists_the_sockets_of_a_process() {
         let socket = std::net::UdpSocket::bind("127.0.0.2:0").unwrap();
         let address = socket.local_addr().unwrap().to_string();
-        assert!(udp_sockets(std::process::id()).contains(&address));
+        assert!(udp_sockets(std::process::id()).unwrap().contains(&address));
         drop(socket);
-        assert!(!udp_sockets(std::process::id()).contains(&address));
+        assert!(!udp_sockets(std::process::id()).unwrap().contains(&address));
+        assert_eq!(udp_sockets(0).unwrap_err().kind(), ErrorKind::NotFound);
     }
 }

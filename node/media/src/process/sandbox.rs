@@ -8,7 +8,7 @@ use std::os::fd::RawFd;
 use std::{fs, io};
 
 use nix::libc::{self, c_int, c_long};
-use rustix::process::{DumpableBehavior, set_dumpable_behavior};
+use rustix::process::{Resource, Rlimit, setrlimit};
 use seccompiler::{
     BackendError, BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition,
     SeccompFilter, SeccompRule, TargetArch,
@@ -54,8 +54,8 @@ const RUNTIME: &[Allowed<'static>] = &[
     (libc::SYS_sigaltstack, &[]),
 ];
 
-/// Closes all descriptors except the standard three, and keeps the process's keys out of core dumps
-/// and debuggers. The process must not have opened anything yet.
+/// Closes all descriptors except the standard three, and keeps the process's keys out of core dumps.
+/// The process must not have opened anything yet.
 pub(super) fn isolate() -> io::Result<()> {
     let open: Vec<RawFd> = match fs::read_dir("/proc/self/fd") {
         Ok(list) => {
@@ -67,7 +67,7 @@ pub(super) fn isolate() -> io::Result<()> {
         // That of the directory is closed already.
         let _closed = nix::unistd::close(descriptor);
     }
-    Ok(set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
+    Ok(setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?)
 }
 
 /// Restricts the calling thread to `calls` and [`RUNTIME`] for good, and sets `no_new_privs`.

@@ -163,7 +163,7 @@ impl Starvation {
     }
 }
 
-/// Returns the CPU time of a process. `/proc` may hide a sandboxed one (`ProtectProc=`).
+/// Returns the CPU time of a process, in finer steps than `/proc` has.
 fn cpu_time(pid: u32) -> Option<Duration> {
     let pid = nix::unistd::Pid::from_raw(pid.try_into().ok()?);
     nix::time::clock_getcpuclockid(pid).ok()?.now().ok().map(Duration::from)
