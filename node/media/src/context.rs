@@ -8,7 +8,7 @@ use holdline_types::media::MediaReport;
 use rand_chacha::ChaCha20Rng;
 
 use crate::destinations::{Destinations, contains_sip};
-use crate::protocol::OVERFLOW;
+pub(crate) use crate::protocol::Dropped;
 use crate::table::Table;
 
 /// Something that the process must do. A socket is identified by its local address.
@@ -40,53 +40,6 @@ impl Outbox {
     pub(crate) fn drain(&mut self, mut act: impl FnMut(Output, &[u8])) {
         self.outputs.drain(..).for_each(|output| act(output, &self.bytes));
         self.bytes.clear();
-    }
-}
-
-/// Why a packet was not forwarded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Dropped {
-    UnknownSource,
-    Malformed,
-    PayloadType,
-    /// Its sender or its recipient has agreed not to exchange media in this direction.
-    Direction,
-    RateLimit,
-    /// It failed the authentication or the replay check.
-    Unauthenticated,
-    /// One side has no keys yet, or its negotiation has failed.
-    NoKeys,
-    NoDestination,
-    ForbiddenAddress,
-    /// It contains a SIP message.
-    Sip,
-    /// It has arrived too often.
-    Loop,
-    /// Its sequence number has already been used toward the destination.
-    Duplicate,
-    SendError,
-    /// The kernel's queue was full, because the relay was behind.
-    Overflow,
-}
-
-impl Dropped {
-    pub(crate) const fn label(self) -> &'static str {
-        match self {
-            Self::UnknownSource => "unknown_source",
-            Self::Malformed => "malformed",
-            Self::PayloadType => "payload_type",
-            Self::Direction => "direction",
-            Self::RateLimit => "rate_limit",
-            Self::Unauthenticated => "unauthenticated",
-            Self::NoKeys => "no_keys",
-            Self::NoDestination => "no_destination",
-            Self::ForbiddenAddress => "forbidden_address",
-            Self::Sip => "sip",
-            Self::Loop => "loop",
-            Self::Duplicate => "duplicate",
-            Self::SendError => "send_error",
-            Self::Overflow => OVERFLOW,
-        }
     }
 }
 

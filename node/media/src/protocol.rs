@@ -20,10 +20,6 @@ pub const MAX_FRAME_BYTES: usize = holdline_codec::MAX_RECORD_BYTES;
 /// more than a receiver's jitter buffer usually absorbs.
 pub const LATE_AFTER: Duration = Duration::from_millis(40);
 
-/// The reason in [`RelayStatus::dropped`] for packets that the kernel dropped because the relay did not
-/// read them in time. A flood of one stream counts as `rate_limit` instead.
-pub const OVERFLOW: &str = "overflow";
-
 /// A message from the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToRelay {
@@ -72,7 +68,56 @@ pub struct RelayStatus {
     /// The longest time between the arrival of a packet and its forwarding, in microseconds.
     pub delay_max_us: u32,
     /// The number of dropped packets by reason. Reasons with a count of zero are omitted.
-    pub dropped: Vec<(String, u64)>,
+    pub dropped: Vec<(Dropped, u64)>,
+}
+
+/// Why a packet was not forwarded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Dropped {
+    UnknownSource,
+    Malformed,
+    PayloadType,
+    /// Its sender or its recipient has agreed not to exchange media in this direction.
+    Direction,
+    RateLimit,
+    /// It failed the authentication or the replay check.
+    Unauthenticated,
+    /// One side has no keys yet, or its negotiation has failed.
+    NoKeys,
+    NoDestination,
+    ForbiddenAddress,
+    /// It contains a SIP message.
+    Sip,
+    /// It has arrived too often.
+    Loop,
+    /// Its sequence number has already been used toward the destination.
+    Duplicate,
+    SendError,
+    /// The kernel's queue was full, because the relay was behind. A flood counts as `RateLimit`.
+    Overflow,
+}
+
+impl Dropped {
+    /// Returns the label in the metrics.
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::UnknownSource => "unknown_source",
+            Self::Malformed => "malformed",
+            Self::PayloadType => "payload_type",
+            Self::Direction => "direction",
+            Self::RateLimit => "rate_limit",
+            Self::Unauthenticated => "unauthenticated",
+            Self::NoKeys => "no_keys",
+            Self::NoDestination => "no_destination",
+            Self::ForbiddenAddress => "forbidden_address",
+            Self::Sip => "sip",
+            Self::Loop => "loop",
+            Self::Duplicate => "duplicate",
+            Self::SendError => "send_error",
+            Self::Overflow => "overflow",
+        }
+    }
 }
 
 /// Returns the frame of a message. The result is empty, so that nothing is sent, if the body would

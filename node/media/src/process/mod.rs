@@ -207,7 +207,6 @@ impl Process {
             let mut counters = std::mem::take(&mut relay.cx.counters);
             counters.count_drops(Dropped::SendError, std::mem::take(&mut self.sockets.send_errors));
             let longest_wait = std::mem::take(&mut self.longest_wait);
-            let dropped = counters.dropped.into_iter();
             self.writer.push(&FromRelay::Status(RelayStatus {
                 sessions: relay.sessions() as u32,
                 unbound: self.sockets.unbound() as u32,
@@ -215,9 +214,7 @@ impl Process {
                 bytes: counters.bytes,
                 late: std::mem::take(&mut self.late),
                 delay_max_us: longest_wait.as_micros().try_into().unwrap_or(u32::MAX),
-                dropped: dropped
-                    .map(|(reason, count)| (reason.label().to_owned(), count))
-                    .collect(),
+                dropped: counters.dropped.into_iter().collect(),
             }));
         }
         let timers = [relay.next_timer(), self.sockets.retry_at].into_iter().flatten();

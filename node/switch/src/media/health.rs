@@ -96,7 +96,7 @@ impl MediaHealth {
         holdline_metrics::media_packets_total().increment(status.packets);
         holdline_metrics::media_bytes_total().increment(status.bytes);
         for (reason, count) in &status.dropped {
-            holdline_metrics::media_packets_dropped_total(reason.clone()).increment(*count);
+            holdline_metrics::media_packets_dropped_total(reason.label()).increment(*count);
         }
         let mut conditions = self.0.lock();
         conditions.is_crash_looping &= !is_stable;

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use holdline_media::protocol::{OVERFLOW, RelayStatus};
+use holdline_media::protocol::{Dropped, RelayStatus};
 
 /// A worker is behind if one in this many of its packets are late or lost, and at least [`MIN_PACKETS`].
 const BEHIND_ONE_IN: u64 = 20;
@@ -41,7 +41,7 @@ pub(super) struct Overload {
 
 impl Overload {
     pub(super) fn status(&mut self, status: &RelayStatus, now: Instant) {
-        let overflows = status.dropped.iter().filter(|(reason, _)| reason == OVERFLOW);
+        let overflows = status.dropped.iter().filter(|(reason, _)| *reason == Dropped::Overflow);
         let lost = overflows.fold(0_u64, |sum, (_, count)| sum.saturating_add(*count));
         let all = status.packets.saturating_add(lost);
         if status.late.saturating_add(lost) >= (all / BEHIND_ONE_IN).max(MIN_PACKETS) {
@@ -117,13 +117,13 @@ mod tests {
     #[test]
     fn late_or_lost_packets_are_an_overload_until_well_after_they_end() {
         let dropped =
-            |reason: &str| RelayStatus { dropped: vec![(reason.to_owned(), 500)], ..status(0, 1) };
+            |reason: Dropped| RelayStatus { dropped: vec![(reason, 500)], ..status(0, 1) };
         let for_20_s = |bad: RelayStatus| {
             changes(|second| Some(if second < 20 { bad.clone() } else { status(0, 1) }))
         };
         assert_eq!(for_20_s(status(50, 100)), [5, 30]);
-        assert_eq!(for_20_s(dropped(OVERFLOW)), [5, 30]);
-        assert_eq!(for_20_s(dropped("rate_limit")), [0_u64; 0], "a peer can cause these");
+        assert_eq!(for_20_s(dropped(Dropped::Overflow)), [5, 30]);
+        assert_eq!(for_20_s(dropped(Dropped::RateLimit)), [0_u64; 0], "a peer can cause these");
     }
 
     #[test]
