@@ -200,7 +200,8 @@ impl ActiveEndpoint {
         if self.is_circling(cx.now, &media, packet) {
             return Err(Dropped::Loop);
         }
-        if matches!(media, Media::Unlisted(_)) {
+        // The holder of a replaced key may be a party that has left the call.
+        if matches!(media, Media::Unlisted(_)) || self.protection.uses_replaced_key() {
             return Ok(Some(media));
         }
         cx.needs_tick |= self.latches.accept(cx.now, &self.config, source, claim);

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use holdline_types::media::{Endpoint, Latch, Latching};
+use holdline_types::media::{Endpoint, Latch, Latching, Security};
 
 use crate::budget::Budget;
 use crate::numbering::PLAUSIBLE_STEPS;
@@ -123,7 +123,7 @@ pub(crate) struct Latches {
     checked: VecDeque<Source>,
     /// The RTP source of the previous path, and the end of its handover.
     previous: Option<(SocketAddr, Instant)>,
-    /// Whether another relay has received the peer's packets, so that SRTP cannot detect their replay.
+    /// Whether an earlier SRTP context has received the peer's packets, so that a replay looks new.
     is_resumed: bool,
     /// The committed latch, which may be that of an earlier path.
     committed: Option<Latch>,
@@ -181,6 +181,7 @@ impl Latches {
             }
         }
         self.committed = committed;
+        self.is_resumed |= config.security == Security::Blocked && committed.is_some();
         let has_latched = self.latched.iter().any(Option::is_some);
         match committed.filter(|latch| latch.path == self.path) {
             // The latch of another path has been committed, such as that of a move that has failed.
@@ -258,9 +259,10 @@ impl Latches {
             silence >= SHORT_SILENCE || (is_same_host && signaled != Some(latched.address));
         let may_roam = is_peer || is_secure || config.latching == Latching::Roaming;
         let continues = may_roam && latched.is_continued_by(if is_same_host { claim } else { rtp });
-        // A host that only the configuration names, or that signaling no longer does, comes second.
+        // A host that signaling does not name comes second, unless it has better proof.
         let outranks = config.sources.contains(&host)
-            && !(latched.is_proven || config.sources.contains(&latched.address.ip()));
+            && !config.sources.contains(&latched.address.ip())
+            && (is_secure || !latched.is_proven);
         let is_new_stream = latched.last.map(|last| last.ssrc) != rtp.map(|claim| claim.ssrc);
         if outranks || (is_peer && silence >= SILENCE) || (yields && continues) {
             Trust::Candidate

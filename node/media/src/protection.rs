@@ -109,6 +109,10 @@ impl Protection {
         matches!(self.cipher, Cipher::Blocked)
     }
 
+    pub(crate) fn uses_replaced_key(&self) -> bool {
+        matches!(&self.cipher, Cipher::Srtp(srtp, _) if srtp.uses_replaced_key())
+    }
+
     pub(crate) fn decrypt(
         &mut self,
         protocol: Protocol,

@@ -133,6 +133,11 @@ impl Srtp {
         self.with_any_key(|key| key.unprotect_rtcp(packet, ssrc))
     }
 
+    /// Returns whether the latest authentic packet had a key that has been replaced.
+    pub(crate) fn uses_replaced_key(&self) -> bool {
+        self.inbound.first().is_some_and(|inbound| inbound.is_replaced)
+    }
+
     /// Tries the peer's keys until one succeeds. A key with another MKI fails without any work.
     fn with_any_key<T>(
         &mut self,

@@ -346,3 +346,41 @@ fn new_srtp_moves_the_latch_and_replayed_srtp_does_not_even_after_a_takeover() {
     rig.wait(200);
     assert_eq!(rig.step(elsewhere(6), &protect(other_stream())), (true, elsewhere(6)));
 }
+
+#[test]
+fn a_host_that_signaling_has_left_cannot_keep_the_audio_with_its_srtp() {
+    for has_new_key in [true, false] {
+        let (mut rig, mut protect) = secure(Latching::Nat);
+        rig.send(A, &protect(audio(1)));
+        rig.commit();
+        rig.put(|session| {
+            let endpoint = &mut session.endpoints[A];
+            endpoint.path = 2;
+            endpoint.remote = Some(elsewhere(4_000));
+            endpoint.sources = vec![elsewhere(0).ip()];
+            let remote = vec![2 + u8::from(has_new_key); 30];
+            endpoint.security = Security::Sdes(SrtpKeys::new(keys().0.suite, vec![1; 30], remote));
+        });
+        let late = rig.step(peer(A, 4_000), &protect(audio(2)));
+        if has_new_key {
+            assert_eq!(late, (true, elsewhere(4_000)));
+        } else {
+            assert_eq!(rig.step(elsewhere(6), &protect(audio(3))), (true, elsewhere(6)));
+        }
+    }
+}
+
+#[test]
+fn srtp_from_before_a_stream_was_disabled_latches_no_third_party() {
+    let (mut rig, mut protect) = secure(Latching::Nat);
+    let recorded = protect(audio(1));
+    rig.send(A, &recorded);
+    rig.commit();
+    for (path, security) in [(2, Security::Blocked), (3, Security::Sdes(keys().0))] {
+        rig.put(|session| {
+            session.endpoints[A].path = path;
+            session.endpoints[A].security = security;
+        });
+    }
+    assert_eq!(rig.step(attacker(), &recorded), (false, peer(A, 4_000)));
+}
