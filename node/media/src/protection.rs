@@ -88,7 +88,10 @@ impl Protection {
             Cipher::Srtp(_, active) if active == keys => {}
             Cipher::Srtp(srtp, active) => {
                 let mut result = srtp.update(keys);
-                if (active.suite, &active.local) != (keys.suite, &keys.local) {
+                let is_new_key = (active.suite, &active.local) != (keys.suite, &keys.local);
+                // A peer with a new key may have a new context for our packets too, which assumes a
+                // rollover counter of zero (RFC 4568 section 7.1.4).
+                if is_new_key || srtp.has_rolled_over() {
                     result = result.and(srtp.restart_outbound(keys));
                     self.numbering = Numbering::new(true);
                 }

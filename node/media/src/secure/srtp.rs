@@ -68,6 +68,11 @@ impl Srtp {
         Ok(())
     }
 
+    /// Returns whether a stream has been sent with a rollover counter other than zero.
+    pub(crate) fn has_rolled_over(&self) -> bool {
+        self.outbound.sent.values().any(|sent| sent.rtp.highest > u64::from(u16::MAX))
+    }
+
     /// Replaces everything but the local key. A key that stays keeps its replay protection.
     ///
     /// The key in use stays valid until the peer uses a new one, because a peer switches only when the

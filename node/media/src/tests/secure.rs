@@ -199,3 +199,18 @@ fn another_suite_keeps_the_old_key_for_packets_in_flight_and_sends_with_a_new_ss
     phone.unprotect_rtp(&mut packet).unwrap();
     assert_ne!(header_of(&packet).ssrc, before.ssrc);
 }
+
+#[test]
+fn a_peer_with_a_new_key_gets_a_new_stream_if_ours_has_rolled_over() {
+    for (step, is_new_stream) in [(1, false), (2_900, true)] {
+        let (mut rig, _) = sdes();
+        let ssrc = |rig: &mut Rig, count: u16| {
+            header_of(&rig.send(A, &audio(count.wrapping_mul(step))).unwrap()).ssrc
+        };
+        let before = ssrc(&mut rig, 0);
+        assert!((1..25).all(|count| ssrc(&mut rig, count) == before));
+        let renewed = SrtpKeys::new(keys().0.suite, vec![1; 30], vec![3; 30]);
+        rig.put(|session| session.endpoints[B].security = Security::Sdes(renewed));
+        assert_eq!(ssrc(&mut rig, 25) != before, is_new_stream);
+    }
+}
