@@ -19,7 +19,7 @@ use holdline_model::{
 };
 use holdline_registrar::Directory;
 use holdline_sdp::{MediaKeys, Offered, SdpError, Summary, check_offer, inspect, peer_sdp};
-use holdline_sip::message::{Message, Uri};
+use holdline_sip::message::{Message, Rport, Uri};
 
 use crate::environment::Environment;
 use crate::negotiate::{G711, Negotiations};
@@ -214,7 +214,9 @@ impl Planner<'_> {
         if policy.latching == Latching::Auto {
             if view.trunk().as_str() == Target::USERS {
                 Arc::make_mut(&mut policy).latching = Latching::Roaming;
-            } else if is_behind_nat(self.record, id, None) {
+            } else if is_behind_nat(self.record, id, None)
+                || (view.target.is_none() && has_translated_via(self.record))
+            {
                 Arc::make_mut(&mut policy).latching = Latching::Nat;
             }
         }
@@ -392,4 +394,15 @@ fn is_behind_nat(record: &CallRecord, leg: LegId, in_sdp: Option<IpAddr>) -> boo
         && (!is_private(source)
             || view.trunk().as_str() == Target::USERS
             || sent_by().is_some_and(|host| host != source))
+}
+
+/// Returns whether the caller's Via shows a NAT that its Contact and SDP may hide: it names a private
+/// address, or with `rport` a UDP port, that the INVITE has not come from (RFC 3581).
+fn has_translated_via(record: &CallRecord) -> bool {
+    let Flow { transport, peer, .. } = record.admission.flow;
+    let Ok(invite) = Message::parse(record.invite.clone()) else { return false };
+    let via = invite.top_via();
+    let is_symmetric = transport == Transport::Udp && via.rport != Rport::Absent;
+    via.host_ip().is_some_and(|host| is_private(host) && host != peer.ip().to_canonical())
+        || (is_symmetric && via.port.is_some_and(|port| port != peer.port()))
 }

@@ -183,14 +183,17 @@ impl Latches {
         self.committed = committed;
         self.is_resumed |= config.security == Security::Blocked && committed.is_some();
         let has_latched = self.latched.iter().any(Option::is_some);
+        if !has_latched {
+            // A NAT outlasts a path.
+            self.shows_nat = committed.is_some_and(|latch| latch.shows_nat);
+        }
         match committed.filter(|latch| latch.path == self.path) {
             // The latch of another path has been committed, such as that of a move that has failed.
             None if has_latched => self.report_at = self.report_at.or(Some(now)),
-            Some(Latch { rtp, rtcp, shows_nat, .. }) if !has_latched => {
+            Some(Latch { rtp, rtcp, .. }) if !has_latched => {
                 let resumed =
                     |from: SocketAddr| Latched::new(now, from, !is_permitted(config, from.ip()));
                 self.latched = [rtp.map(resumed), rtcp.map(resumed)];
-                self.shows_nat = shows_nat;
             }
             None | Some(_) => {}
         }
@@ -264,7 +267,13 @@ impl Latches {
             && !config.sources.contains(&latched.address.ip())
             && (is_secure || !latched.is_proven);
         let is_new_stream = latched.last.map(|last| last.ssrc) != rtp.map(|claim| claim.ssrc);
-        if outranks || (is_peer && silence >= SILENCE) || (yields && continues) {
+        // An asymmetric gateway may change both its port and its SSRC, as at the end of an
+        // announcement. That diverts no audio.
+        let is_asymmetric = rtp.is_some()
+            && signaled != Some(latched.address)
+            && !(config.is_sent_to_source(self.shows_nat) || self.is_translated(config, host));
+        let has_ended = silence >= if is_asymmetric { SHORT_SILENCE } else { SILENCE };
+        if outranks || (is_peer && has_ended) || (yields && continues) {
             Trust::Candidate
         } else if yields && is_fresh && is_new_stream {
             if_fresh
@@ -317,12 +326,21 @@ impl Latches {
             return false;
         };
         let host = next.address.ip();
-        let is_translated = host != signaled.ip() && host == config.flow.peer.ip().to_canonical();
+        // DTLS is tied to one pair of addresses (RFC 5764 section 3).
+        let is_symmetric = matches!(config.security, Security::Dtls { .. });
         let is_rebound = |before: Latched| {
             (host == before.address.ip() || next.is_proven)
                 && (self.shows_nat || (before.address == signaled && before.is_continued_by(claim)))
         };
-        is_translated || self.latched[Component::Rtp as usize].is_some_and(is_rebound)
+        is_symmetric
+            || self.is_translated(config, host)
+            || self.latched[Component::Rtp as usize].is_some_and(is_rebound)
+    }
+
+    /// Returns whether a host is the source of the peer's SIP messages, and appears to be its NAT.
+    fn is_translated(&self, config: &Endpoint, host: IpAddr) -> bool {
+        host == config.flow.peer.ip().to_canonical()
+            && (self.shows_nat || config.remote.is_some_and(|remote| remote.ip() != host))
     }
 
     /// Records an authenticated ICE check. Returns whether the latch has changed.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdline_call::{CallEngine, Event, Input, MediaRelay, RejectReason};
-use holdline_model::media::{Digit, MediaMode, MediaPolicy, SrtpMode};
+use holdline_model::media::{Digit, Latching, MediaMode, MediaPolicy, SrtpMode};
 use holdline_model::{EndReason, LegId};
 use holdline_routing::Routing;
 use holdline_sip::message::Message;
@@ -71,6 +71,25 @@ fn a_call_is_relayed_if_a_side_asks_for_it_or_is_behind_nat() {
         let offer = body(&dial(&mut world(&policy, 8), "1", "+1555", &sdp(address)));
         assert_eq!(!offer.contains(address), is_relayed, "{policy:?} {offer}");
         assert_eq!(offer == sdp(address), !is_relayed);
+    }
+}
+
+#[test]
+fn a_trunk_is_latched_as_behind_nat_if_its_contact_or_via_shows_one() {
+    let via = "UDP 192.0.2.10:5060";
+    for (from, to, expected) in [
+        (via, "UDP 192.0.2.10:5060;rport", Latching::Auto),
+        // It may just send from another port than it receives at.
+        (via, "UDP 192.0.2.10:5062", Latching::Auto),
+        (via, "UDP 192.0.2.10:5062;rport", Latching::Nat),
+        (via, "UDP 192.168.1.7:5060", Latching::Nat),
+        ("alice@192.0.2.10:5060", "alice@192.168.1.7:5060", Latching::Nat),
+    ] {
+        let mut world = world(&relay(), 8);
+        world.receive(caller(), invite_to("1", "+1555", &sdp("192.0.2.10")).replace(from, to));
+        let media = world.record().media.clone().unwrap();
+        let latching = [LegId::Inbound, CALLEE].map(|leg| media.leg(leg).unwrap().policy.latching);
+        assert_eq!(latching, [expected, Latching::Auto], "{to}");
     }
 }
 

@@ -199,6 +199,31 @@ fn a_trunk_is_sent_to_its_source_once_its_packets_show_a_nat() {
 }
 
 #[test]
+fn a_nat_that_a_trunk_has_shown_is_remembered_at_a_new_relay() {
+    let mut rig = of_kind(Latching::Auto, |_| {});
+    rig.send(A, &audio(1));
+    rig.wait(200);
+    rig.send_from(A, peer(A, 6), &audio(11));
+    let mut session = rig.successor().session;
+    session.endpoints[A].path = 2;
+    assert_eq!(Rig::start(session, 2).step(peer(A, 7), &audio(12)), (true, peer(A, 7)));
+}
+
+#[test]
+fn only_an_asymmetric_gateway_may_change_its_port_and_ssrc_after_a_short_pause() {
+    for (latching, first, expected) in [
+        (Latching::Auto, 6, (true, peer(A, 4_000))),
+        (Latching::Auto, 4_000, (false, peer(A, 4_000))),
+        (Latching::Nat, 6, (false, peer(A, 6))),
+    ] {
+        let mut rig = of_kind(latching, |_| {});
+        rig.send_from(A, peer(A, first), &audio(1));
+        rig.wait(200);
+        assert_eq!(rig.step(peer(A, 8), &other_stream()), expected, "{latching:?} {first}");
+    }
+}
+
+#[test]
 fn a_trunk_may_send_from_its_networks_unless_they_are_too_wide() {
     let sdp = peer(A, 4_000);
     for (latching, network, expected) in [

@@ -151,6 +151,16 @@ fn dtls_keys_are_used_once_committed_and_resume_without_a_handshake() {
 }
 
 #[test]
+fn a_trunk_with_dtls_is_sent_its_packets_at_their_source() {
+    let mut rig = dtls(false);
+    let mut phone = handshake(&mut rig, &PEER_SEED, true).unwrap();
+    rig.session.endpoints[B].latching = Latching::Auto;
+    rig.commit();
+    rig.send_from(B, peer(B, 6), &protected(&mut phone, audio(1)));
+    assert_eq!(rig.send_from(A, peer(A, 4_000), &audio(1))[0].to, peer(B, 6));
+}
+
+#[test]
 fn a_handshake_with_the_wrong_certificate_fails_and_is_restarted() {
     let mut rig = dtls(true);
     assert!(handshake(&mut rig, &Secret([3; 32]), false).is_none());
