@@ -275,7 +275,8 @@ impl ActiveSession {
     }
 
     fn report(&self, cx: &mut Context, observed: Observed) {
-        if self.is_former() {
+        // Only the relay that serves its recipient sees a digit.
+        if self.is_former() && !matches!(observed, Observed::Digit(_)) {
             return;
         }
         let report = MediaReport { call: self.call, moves: self.moves, observed };

@@ -323,6 +323,18 @@ fn a_digit_is_played_once_and_only_the_current_relay_reports() {
 }
 
 #[test]
+fn the_former_relay_reports_a_digit_for_info() {
+    let mut rig = Rig::new(|session| {
+        session.endpoints[B].receives = vec![PCMU];
+        let keys = keys().0;
+        session.tunnel =
+            Some(Tunnel { is_former: true, routes: Vec::new(), keys, arrived: Vec::new() });
+    });
+    rig.send(A, &Header { payload_type: 101, ..header(1) }.packet(&[5, 0x80, 3, 32]));
+    assert_eq!(rig.reports, [Observed::Digit(Digit { to: LEGS[B], event: 5, duration_ms: 100 })]);
+}
+
+#[test]
 fn a_check_that_overtakes_the_answer_of_an_ice_restart_still_counts() {
     let mut rig = Rig::new(|session| session.endpoints[A].ice = ice());
     rig.send_from(A, peer(A, 5), &hex::decode(CHECK).unwrap());

@@ -151,6 +151,27 @@ fn dtls_keys_are_used_once_committed_and_resume_without_a_handshake() {
 }
 
 #[test]
+fn both_relays_of_a_move_use_the_dtls_keys_and_follow_a_new_handshake() {
+    let mut former = dtls(false);
+    let mut phone = handshake(&mut former, &PEER_SEED, true).unwrap();
+    former.commit();
+    let mut current = Rig::start(former.session.clone(), 1);
+    let tunnel =
+        Tunnel { is_former: true, routes: Vec::new(), keys: keys().0, arrived: Vec::new() };
+    former.put(|session| session.tunnel = Some(tunnel));
+    for (sequence, rig) in [(1, &mut former), (2, &mut current)] {
+        assert!(is_heard(rig, &mut phone, sequence));
+        assert!(rig.send(B, &protected(&mut phone, audio(sequence))).is_some());
+    }
+
+    let mut renewed = handshake(&mut current, &PEER_SEED, true).unwrap();
+    current.commit();
+    former.put(|session| session.learned = current.session.learned.clone());
+    assert!(former.send(B, &protected(&mut phone, audio(3))).is_some(), "it was in flight");
+    assert!(is_heard(&mut former, &mut renewed, 3) && is_heard(&mut current, &mut renewed, 4));
+}
+
+#[test]
 fn a_trunk_with_dtls_is_sent_its_packets_at_their_source() {
     let mut rig = dtls(false);
     let mut phone = handshake(&mut rig, &PEER_SEED, true).unwrap();
