@@ -138,13 +138,11 @@ const fn signaled(config: &Endpoint, component: Component) -> Option<SocketAddr>
     }
 }
 
-/// Returns whether signaling or the configuration names a host as the peer's. The networks of a domain
-/// hold the hosts of all its users, and so do not count.
+/// Returns whether signaling or the configuration names a host as the peer's.
 fn is_permitted(config: &Endpoint, host: IpAddr) -> bool {
     let shortest = if host.is_ipv4() { MIN_PREFIX_V4 } else { MIN_PREFIX_V6 };
     let mut networks = config.networks.iter().filter(|network| network.prefix() >= shortest);
-    config.sources.contains(&host)
-        || (config.latching != Latching::Roaming && networks.any(|network| network.contains(host)))
+    config.sources.contains(&host) || networks.any(|network| network.contains(host))
 }
 
 impl Latches {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use holdline_model::media::{LegMedia, SrtpMode};
-use holdline_model::{CallRecord, Controller, Flow, LegId, Sdp, Transport};
+use holdline_model::{CallRecord, Controller, Flow, LegId, Sdp, Target, Transport};
 
 /// Returns the latest SDP that a leg's peer has sent, whether or not it is in effect. It is empty if there
 /// is none. It shows whether a call needs the relay, and how many ports.
@@ -46,6 +46,13 @@ impl Party<'_> {
     /// Returns the flow of the peer's SIP messages.
     pub(crate) fn flow(&self) -> Flow {
         self.record.dialog(self.id()).map_or_else(|| self.first_flow(), |dialog| dialog.flow)
+    }
+
+    pub(crate) fn is_user(&self) -> bool {
+        let record = self.record;
+        let trunk =
+            record.target(self.id()).map_or(&record.admission.trunk, |target| &target.trunk);
+        trunk.as_str() == Target::USERS
     }
 
     /// Returns the source of the peer's SIP messages.

@@ -10,7 +10,7 @@ use holdline_model::media::{
 use holdline_model::negotiation::{
     DialogId, Fork, Ice, Keying, MediaDescription, Negotiation, PeerStream, RemoteKeys, SdpError,
 };
-use holdline_model::{CallRecord, LegId, LegState, Phase, Side, is_private};
+use holdline_model::{CallRecord, Cidr, LegId, LegState, Phase, Side, is_private};
 use sha2::{Digest as _, Sha256};
 
 use crate::codecs;
@@ -290,6 +290,13 @@ impl<'a> Peer<'a> {
         let address = remote.rtp.map(|rtp| rtp.ip()).filter(|address| self.is_permitted(*address));
         endpoint.sources = [self.party.sip_source()].into_iter().chain(address).collect();
         endpoint.sources.dedup();
+        if self.party.is_user() && !has_ice {
+            // The networks of a domain hold the hosts of all its users, who could pose as this one.
+            let is_listed =
+                |host: &&IpAddr| endpoint.networks.iter().any(|network| network.contains(**host));
+            let own = endpoint.sources.iter().filter(is_listed).copied().map(Cidr::host).collect();
+            endpoint.networks = own;
+        }
         if let Some(user) = remote.ice_user {
             // Only a new user name restarts ICE. The address changes whenever a browser has found a
             // better default candidate, and that must not void the latch.

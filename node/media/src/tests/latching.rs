@@ -232,7 +232,7 @@ fn a_trunk_may_send_from_its_networks_unless_they_are_too_wide() {
         (Latching::Nat, "198.18.0.0/28", (true, elsewhere(6))),
         (Latching::Nat, "198.18.0.0/15", (false, sdp)),
         (Latching::Auto, "198.19.0.0/16", (false, sdp)),
-        (Latching::Roaming, "198.18.0.0/16", (false, sdp)),
+        (Latching::Roaming, "198.18.0.0/16", (true, elsewhere(6))),
     ] {
         let networks = vec![network.parse().unwrap()];
         let mut rig = of_kind(latching, |endpoint| endpoint.networks = networks);

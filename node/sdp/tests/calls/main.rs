@@ -18,8 +18,8 @@ use holdline_model::media::{
 };
 use holdline_model::negotiation::{Carrier, DialogId};
 use holdline_model::{
-    Accepted, CallChange, CallRecord, CalleeAnswer, CdrId, Controller, CseqShift, Dialog, LegId,
-    LegState, Millis, Relocation, Sdp, Side, Transport,
+    Accepted, CallChange, CallRecord, CalleeAnswer, CdrId, Cidr, Controller, CseqShift, Dialog,
+    LegId, LegState, Millis, Relocation, Sdp, Side, Target, Transport,
 };
 use holdline_sdp::{
     Content, Offered, SdpError, check_offer, inspect, may_reoffer, receives_events, unusable,
@@ -506,6 +506,17 @@ fn packets_go_only_to_permitted_addresses() {
     let hosts = "10.0.0.3 127.0.0.1 169.254.169.254 100.64.0.1 224.0.0.1 0.1.2.3 255.255.255.255 \
         ::ffff:10.0.0.3 2001:db8::9 example.net";
     hosts.split(' ').for_each(|host| assert!(!is_used(host, 4000), "{host}"));
+}
+
+#[test]
+fn a_trunk_may_send_from_all_its_networks_and_a_user_only_from_its_own_hosts() {
+    let policy = MediaPolicy { networks: vec!["10.9.0.0/16".parse().unwrap()], ..any_policy() };
+    let offer = "v=0\nc=IN IP4 10.9.1.1\nm=audio 4000 RTP/AVP 0\n";
+    let call = call(offer, Transport::Udp, [policy.clone(), any_policy()]);
+    let mut call = answered(call, &audio("RTP/AVP 0"));
+    assert_eq!(endpoint(&call, A, 0).networks, policy.networks);
+    call.admission.trunk = Target::USERS.into();
+    assert_eq!(endpoint(&call, A, 0).networks, [Cidr::host([10, 9, 1, 1].into())]);
 }
 
 #[test]
