@@ -184,7 +184,7 @@ fn unaffordable(accounts: &Accounts, record: &CallRecord) -> Option<Cause> {
 
 /// Builds the call that a request describes. `old` supplies what the request omits.
 fn tested_call(body: RouteTestBody, old: Option<&Cdr>) -> Result<TestedCall, Problem> {
-    let (from, to) = old.map(Cdr::received).unzip();
+    let (from, to) = old.map(Cdr::replayed).unzip();
     let to = body.to.as_deref().or(to).ok_or_else(|| {
         BadRequest::problem("the request does not specify a call", "set `to` or `cdr`")
     })?;

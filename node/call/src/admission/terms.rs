@@ -35,6 +35,7 @@ pub(super) fn decision(
         route: route.map(|route| route.id().into()),
         is_emergency: admit.demand.is_emergency,
         has_foreign_caller,
+        is_forward: sender.forwarding.is_some(),
         is_redirected: false,
         hides_caller: admit.presentation.is_withheld && has_foreign_caller,
         verification: None,

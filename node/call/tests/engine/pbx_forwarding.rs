@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
+use holdline_call::USERS;
 use holdline_model::CallRecord;
+use holdline_model::number::NumberTable;
 use holdline_routing::{
     Barring, Conditions, RedirectPolicy, Route, Routing, Rules, TrunkPolicy, Trust,
 };
@@ -22,7 +24,7 @@ const MOBILE: &str = "+491515550245";
 const NEIGHBOR: &str = "+4940555100";
 
 /// `change` gets the policy of the office, and the inbound rules of the users.
-fn world_with(change: impl FnOnce(&mut TrunkPolicy, &mut Rules)) -> World {
+fn routing_with(change: impl FnOnce(&mut TrunkPolicy, &mut Rules)) -> Routing {
     let mut carrier = driver::trunk("carrier", addr(CARRIER));
     carrier.tenant = "default".into();
     carrier.policy.redirect = RedirectPolicy::Follow;
@@ -43,9 +45,12 @@ fn world_with(change: impl FnOnce(&mut TrunkPolicy, &mut Rules)) -> World {
     };
     let route = Route { trunks: vec!["carrier".into()], ..Route::default() };
     let routing = Routing::new(vec![carrier, office], vec![route]).unwrap();
-    let routing = routing.with_barrings(vec![premium]).with_user_rules([("acme".into(), users)]);
+    routing.with_barrings(vec![premium]).with_user_rules([("acme".into(), users)])
+}
+
+fn world_with(change: impl FnOnce(&mut TrunkPolicy, &mut Rules)) -> World {
     let mut world = World::new();
-    world.engine.set_routing(Arc::new(routing));
+    world.engine.set_routing(Arc::new(routing_with(change)));
     world.state.put_numbers(&format!(
         "+49695551XX,acme,pbx:alice@example.com\n+4969555200,acme,trunk:office\n{NEIGHBOR},beta,trunk:x"
     ));
@@ -195,6 +200,23 @@ fn a_header_covers_neither_another_forwarding_number_nor_the_number_of_a_neighbo
 fn the_barring_of_the_forwarding_number_applies() {
     for (pbx, own) in PBXS {
         assert_eq!(shown(&call(&mut world(), pbx, CALLER, "+49900123456", &diversion(own))), "603");
+    }
+}
+
+#[test]
+fn a_replay_routes_a_forward_by_its_forwarding_number() {
+    let listed = |office: &mut TrunkPolicy, _: &mut Rules| {
+        office.inbound.caller_ids = Some([PBXS[1].1].into_iter().collect());
+    };
+    let routing = routing_with(listed);
+    for (to, expected) in [("+49900123456", "rejected (603)"), (MOBILE, "carrier")] {
+        let mut world = world_with(listed);
+        let sent = call(&mut world, OFFICE, CALLER, to, &diversion(PBXS[1].1));
+        if is_invite(&sent) {
+            world.deliver(CARRIER, driver::response(&sent, 486, ""));
+        }
+        let replayed = routing.destination(world.cdr(), USERS, &NumberTable::default());
+        assert_eq!(replayed.to_string(), expected);
     }
 }
 

@@ -36,7 +36,7 @@ impl Routing {
         if from.is_none() && cdr.trunk_in.as_str() != users {
             return Destination::Rejected(403);
         }
-        let (caller, uri) = cdr.received();
+        let (caller, uri) = cdr.replayed();
         let origin = CallOrigin {
             now: cdr.started_at,
             pop: &cdr.pop,

@@ -166,6 +166,15 @@ impl Cdr {
         (from, decision.and_then(|decision| decision.received_to.as_ref()).unwrap_or(&self.to))
     }
 
+    /// Returns the calling and called URIs with which the routing can be repeated: those that were
+    /// received, but the forwarding number if a PBX has forwarded the call.
+    #[must_use]
+    pub fn replayed(&self) -> (&str, &str) {
+        let (from, to) = self.received();
+        let is_forward = self.decision.as_ref().is_some_and(|decision| decision.is_forward);
+        (self.details.diverted_by.as_deref().filter(|_| is_forward).unwrap_or(from), to)
+    }
+
     /// Returns whether the calling number is withheld from the CDR's tenant.
     #[must_use]
     pub fn hides_caller(&self) -> bool {

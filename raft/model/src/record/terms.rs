@@ -36,6 +36,8 @@ pub struct RouteDecision {
     pub is_emergency: bool,
     /// Whether the call's tenant has forwarded it for a caller of another tenant.
     pub has_foreign_caller: bool,
+    /// Whether the caller has presented another party, and was routed by its forwarding number.
+    pub is_forward: bool,
     /// Whether the called URI comes from a 3xx response, and not from the caller.
     pub is_redirected: bool,
     /// Whether a foreign caller has withheld its number, which the call's tenant must then not see.

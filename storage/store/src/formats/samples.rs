@@ -890,6 +890,7 @@ pub(crate) fn terms() -> CallTerms {
     CallTerms {
         decision: RouteDecision {
             has_foreign_caller: true,
+            is_forward: true,
             is_redirected: true,
             hides_caller: true,
             version: 7,
