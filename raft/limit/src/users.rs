@@ -16,7 +16,8 @@ use holdline_model::{
 pub struct UserIndex {
     /// The key is an [`Aor::digest`] or a [`delivery_key`].
     calls: BTreeSet<(u64, CallId)>,
-    keys: BTreeMap<CallId, Vec<u64>>,
+    /// The same pairs by call.
+    keys: BTreeSet<(CallId, u64)>,
     /// The number of bindings by source address and domain. No entry is zero.
     sources: BTreeMap<(IpAddr, Name), u32>,
     /// A group without records has no entry.
@@ -45,17 +46,21 @@ impl UserIndex {
             );
             keys.extend(record.deliveries().map(|(_, party)| delivery_key(party, caller)));
         }
-        let before = self.keys.remove(&call).unwrap_or_default();
+        keys.sort_unstable();
+        keys.dedup();
+        let before: Vec<u64> =
+            self.keys.range((call, 0)..=(call, u64::MAX)).map(|(_, key)| *key).collect();
         if before != keys {
-            before.iter().for_each(|key| _ = self.calls.remove(&(*key, call)));
+            for key in &before {
+                self.calls.remove(&(*key, call));
+                self.keys.remove(&(call, *key));
+            }
             self.calls.extend(keys.iter().map(|key| (*key, call)));
+            self.keys.extend(keys.iter().map(|key| (call, *key)));
         }
         let is_watched = |key: &&u64| self.counts.contains_key(&Group::Watching(**key));
         let watched: BTreeSet<u64> =
             before.iter().chain(&keys).filter(is_watched).copied().collect();
-        if !keys.is_empty() {
-            self.keys.insert(call, keys);
-        }
         watched.into_iter().collect()
     }
 

@@ -131,10 +131,13 @@ impl Router<'_> {
         let rules = self.env.routing.inbound_rules(&caller.trunk, &caller.tenant);
         let origin = caller.origin(now, self.env, "", None);
         let sender = Sender { parties: self.parties(), now, caller, request, rules, origin };
+        if !sender.is_customer() {
+            return true;
+        }
         let received = Routing::number(from);
         let is_user = || self.registrar.tenant_of(from).is_some();
         let is_unnamed = is_anonymous(&received) && !is_user();
-        if !sender.is_customer() || (!is_unnamed && sender.owns_from()) {
+        if !is_unnamed && sender.owns_from() {
             return true;
         }
         let forwarding = sender.forwarding(is_unnamed);

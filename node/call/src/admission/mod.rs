@@ -175,7 +175,7 @@ impl Caller {
     }
 
     /// Adds what was established about the caller of a call at its admission.
-    fn as_in(self, record: &CallRecord) -> Self {
+    fn with_admission_of(self, record: &CallRecord) -> Self {
         let user = record.terms().and_then(|terms| terms.calling_user.clone());
         Self { user, forwarding: Forwarding::of(record).map(Box::new), ..self }
     }

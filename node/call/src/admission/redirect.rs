@@ -150,7 +150,7 @@ impl Router<'_> {
         else {
             return Redirected::Targets(targets);
         };
-        let caller = caller.as_in(record);
+        let caller = caller.with_admission_of(record);
         let lookup = Lookup { record, from };
         let result = contacts(message).first().and_then(|contact| lookup.result(self, contact));
         match result.filter(|_| !is_over) {
@@ -379,7 +379,10 @@ impl Router<'_> {
         });
         let admission = &record.admission;
         let caller = Caller::new(admission.tenant.clone(), admission.trunk.clone());
-        let caller = self.caller_now(&caller.trunk, &caller.tenant).unwrap_or(caller).as_in(record);
+        let caller = self
+            .caller_now(&caller.trunk, &caller.tenant)
+            .unwrap_or(caller)
+            .with_admission_of(record);
         let mut numbers = self.screen(now, &caller, &message, &uri, Some(Rules::NONE));
         self.deliver(now, &caller, &mut numbers, &uri);
         let request = ReceivedRequest { flow, message };

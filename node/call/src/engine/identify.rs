@@ -147,7 +147,7 @@ impl Authenticator<'_> {
         // A phone at the address of a trunk has no hashes for that trunk's realm.
         let is_user = || self.registrar.tenant_of(message.from().uri).is_some();
         let of_source = source.and_then(|trunk| trunk.policy.proof.by_digest.as_ref());
-        let is_unnamed_call = is_invite && aor.is_none();
+        let is_unnamed_call = is_invite && aor.is_none() && of_source.is_none();
         let registered = is_unnamed_call.then(|| self.registered_realm(request)).flatten();
         let realm = (of_source.filter(|_| !is_user()).map(|secret| secret.realm.as_str()))
             .or(aor.as_ref().map(Aor::domain))

@@ -50,7 +50,7 @@ impl Routing {
     /// `tenant`.
     #[must_use]
     pub fn inbound_rules(&self, trunk: &str, tenant: &str) -> &Rules {
-        match self.trunks.iter().find(|candidate| candidate.name.as_str() == trunk) {
+        match self.named(trunk) {
             Some(trunk) => &trunk.policy.inbound,
             None => self.user_rules.get(&Name::from(tenant)).unwrap_or(Rules::NONE),
         }
