@@ -66,7 +66,9 @@ impl AdmissionBuilder<'_> {
         let timer = session_timer::fields(&self.env.options, &message);
         let presentation = Presentation {
             is_withheld: is_withheld(&message),
-            diverted_by: diversion::diverted_by(targets.first(), &message),
+            // The CDR names the forwarding number even if privacy keeps it from the targets.
+            diverted_by: diversion::diverted_by(targets.first(), &message)
+                .or_else(|| caller.forwarding.as_ref()?.diverted_by()),
             forwarded_caller: caller.forwarding.as_ref().map(|call| call.caller.as_str().into()),
         };
         let presents_user = !is_on_behalf && caller.forwarding.is_none();

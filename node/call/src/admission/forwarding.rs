@@ -6,8 +6,8 @@
 //!
 //! - The sender is the callee of an active call from that caller. The number, its privacy and its
 //!   signature are then taken from that call.
-//! - The INVITE names the forwarding number. Anyone can write that, so it is not enough for a number of
-//!   another tenant, for one of our users, for an emergency call, or if the rules verify forwarding.
+//! - The INVITE names the forwarding number. Anyone can write that, so it is enough only for a PBX to
+//!   present an outside number, and neither in an emergency call nor if the rules verify forwarding.
 //!
 //! Invariant: the caller of a [`Forwarding`] may be presented anywhere, unless it is an extension or a
 //! name.
@@ -17,8 +17,8 @@ use std::net::IpAddr;
 use holdline_leg::header_policy::{TrustBoundary, is_withheld, may_disclose};
 use holdline_model::{Aor, CallRecord, LegId, Millis, StirResult};
 use holdline_routing::{
-    CallOrigin, Routing, RuleStage, Rules, Trust, is_extension, is_number, with_number,
-    with_user_phone,
+    CallOrigin, Routing, RuleStage, Rules, ScreenedCall, Steps, Trust, is_extension, is_number,
+    with_number, with_user_phone,
 };
 use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest, Uri};
 
@@ -69,6 +69,11 @@ impl Forwarding {
             hop: diversion::claimed(&invite).into_iter().next(),
             identities: identities_of(&invite),
         })
+    }
+
+    /// Returns the URI with the forwarding number, unless the sender only presents itself.
+    pub(super) fn diverted_by(&self) -> Option<Box<str>> {
+        self.hop.as_ref().map(|hop| hop.uri.as_str().into())
     }
 
     /// Notes that the call leaves the tenant, where an extension means nothing.
@@ -224,17 +229,24 @@ impl Sender<'_> {
         if is_extension(&caller) {
             return diverted.map(|hop| Forwarding::new(caller, hop));
         }
-        let uri = format!("tel:{caller}");
-        if self.rules.verifies_forwarding
-            || !is_number(&uri)
-            || self.parties.is_foreign(&self.caller.tenant, &uri)
-        {
+        if self.rules.verifies_forwarding || !self.origin.is_outside(&caller) {
             return None;
         }
         // An asserted identity does not state that the call is forwarded, so it only averts a rejection.
         let hop =
             diverted.or_else(|| asserted().filter(|_| self.rules.default_caller_id.is_none()));
-        hop.map(|hop| Forwarding::new(caller, hop))
+        hop.filter(|hop| self.is_pbx(hop)).map(|hop| Forwarding::new(caller, hop))
+    }
+
+    /// Returns whether the sender is a trunk, or receives the calls to its forwarding number as a PBX.
+    /// A phone forwards by a redirect, so its password need not be good for other caller IDs.
+    fn is_pbx(&self, hop: &Hop) -> bool {
+        if self.caller.user.is_none() {
+            return true;
+        }
+        let mut call = ScreenedCall::default();
+        self.parties.env.routing.deliver(&hop.uri, &self.origin, &mut call, &mut Steps::default());
+        call.user().is_some_and(|user| user.is_pbx)
     }
 
     /// Returns a diversion with its number as after the inbound rules, if that number is the sender's.
@@ -314,11 +326,15 @@ impl Sender<'_> {
         };
         // A user is not shown a withheld number, and must not find it by guessing.
         let is_hidden = admission.presentation.is_withheld && self.caller.user.is_some();
-        let is_forwarded = admission.presentation.forwarded_caller.is_some();
+        let is_proof = || match admission.presentation.forwarded_caller {
+            // By forwarding a call to itself, a tenant could keep its caller's number for ever.
+            Some(_) => *admission.calling_tenant() != self.caller.tenant,
+            None => is_presentable(),
+        };
         is_same(caller, presented)
             && !is_hidden
             && record.leg(LegId::Inbound).is_some_and(|leg| !leg.is_leaving())
-            && (is_forwarded || is_extension(presented) || is_presentable())
+            && (is_extension(presented) || is_proof())
     }
 
     /// Returns the forwarding of a call, unless `party` has left it or has no number to forward it by.

@@ -16,7 +16,7 @@ use holdline_model::{
     Millis, Phase, Refer, RouteDecision, Side, Target, Transfer, TransferKind, Transport, limits,
 };
 use holdline_registrar::Registrar;
-use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust};
+use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust, with_number};
 use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest};
 
 use super::messages::{contacts, synthetic_invite, with_from};
@@ -64,7 +64,8 @@ impl Payer {
     ) -> Result<Self, Cause> {
         let trunk = record.trunk_of(leg).ok_or(denied("the call has changed"))?.clone();
         let user = record.user_of(leg).map(|user| format!("sip:{}", user.as_str()));
-        let uri = forwarding_party(record, leg).unwrap_or(uri_of(record, leg));
+        let forwarding = forwarding_party(record, leg);
+        let uri = forwarding.as_deref().unwrap_or(uri_of(record, leg));
         let account = user.unwrap_or_else(|| uri.to_owned());
         let tenant = match env.routing.trunk(&trunk) {
             Some(known) => (is_returned || known.sends_calls()).then(|| known.tenant.clone()),
@@ -484,10 +485,12 @@ pub(super) fn is_forwarding(routing: &Routing, record: &CallRecord, leg: LegId) 
 }
 
 /// Returns the URI with the forwarding number, if the peer of a leg has called with another's in From.
-fn forwarding_party(record: &CallRecord, leg: LegId) -> Option<&str> {
+fn forwarding_party(record: &CallRecord, leg: LegId) -> Option<String> {
     let presentation = &record.admission.presentation;
     let has_forwarded = leg == LegId::Inbound && presentation.forwarded_caller.is_some();
-    presentation.diverted_by.as_deref().filter(|_| has_forwarded)
+    // The last diversion is another tenant's if the number table has forwarded the call again.
+    let last = presentation.diverted_by.as_deref().filter(|_| has_forwarded)?;
+    Some(with_number(last, &record.admission.demand.caller))
 }
 
 fn denied(text: &str) -> Cause {
@@ -501,6 +504,7 @@ fn hop(record: &CallRecord, leg: LegId, reason: &'static str) -> Hop {
     let presented = Address::parse(admission.caller_id.as_bytes()).ok().map(|address| address.uri);
     let presented = presented.filter(|uri| leg == LegId::Inbound && !caller_id::is_anonymous(uri));
     let is_private = leg == LegId::Inbound && admission.presentation.is_withheld;
-    let uri = forwarding_party(record, leg).or(presented).unwrap_or(uri_of(record, leg));
+    let forwarding = forwarding_party(record, leg);
+    let uri = forwarding.as_deref().or(presented).unwrap_or(uri_of(record, leg));
     Hop { uri: uri.to_owned(), reason, counter: 1, is_private }
 }

@@ -276,7 +276,7 @@ impl Parties<'_> {
     }
 
     /// Returns whether the number table gives the number in a URI to another tenant.
-    pub(super) fn is_foreign(&self, tenant: &Name, uri: &str) -> bool {
+    fn is_foreign(&self, tenant: &Name, uri: &str) -> bool {
         let env = self.env;
         let number = Routing::number(uri);
         let translated = env.routing.inbound_rules(USERS, tenant).translated_caller(&number);

@@ -22,6 +22,8 @@ const CALLER: &str = "+33155550199";
 const MOBILE: &str = "+491515550245";
 /// A number of the tenant `beta`.
 const NEIGHBOR: &str = "+4940555100";
+/// A number that reaches `alice` as a phone.
+const DESK: &str = "+4969555300";
 
 /// `change` gets the policy of the office, and the inbound rules of the users.
 fn routing_with(change: impl FnOnce(&mut TrunkPolicy, &mut Rules)) -> Routing {
@@ -43,8 +45,14 @@ fn routing_with(change: impl FnOnce(&mut TrunkPolicy, &mut Rules)) -> Routing {
         status: 603,
         ..Barring::default()
     };
-    let route = Route { trunks: vec!["carrier".into()], ..Route::default() };
-    let routing = Routing::new(vec![carrier, office], vec![route]).unwrap();
+    let mut rival = driver::trunk("rival", addr("198.51.100.10:5060"));
+    rival.tenant = "beta".into();
+    let routes = [("", "carrier"), ("+4950", "rival")].map(|(prefix, trunk)| Route {
+        prefix: prefix.into(),
+        trunks: vec![trunk.into()],
+        ..Route::default()
+    });
+    let routing = Routing::new(vec![carrier, office, rival], routes.into()).unwrap();
     routing.with_barrings(vec![premium]).with_user_rules([("acme".into(), users)])
 }
 
@@ -52,7 +60,8 @@ fn world_with(change: impl FnOnce(&mut TrunkPolicy, &mut Rules)) -> World {
     let mut world = World::new();
     world.engine.set_routing(Arc::new(routing_with(change)));
     world.state.put_numbers(&format!(
-        "+49695551XX,acme,pbx:alice@example.com\n+4969555200,acme,trunk:office\n{NEIGHBOR},beta,trunk:x"
+        "+49695551XX,acme,pbx:alice@example.com\n+4969555200,acme,trunk:office\n{NEIGHBOR},beta,trunk:x\n\
+         {DESK},acme,user:alice@example.com"
     ));
     Device::new().sign_in(&mut world);
     world
@@ -187,13 +196,27 @@ fn an_own_number_in_any_header_is_enough_unless_forwarding_is_verified() {
 }
 
 #[test]
-fn a_header_covers_neither_another_forwarding_number_nor_the_number_of_a_neighbor() {
+fn a_header_covers_only_an_outside_number_that_a_pbx_forwards_by_its_own() {
+    let [(_, own), (_, colleague)] = PBXS;
+    assert_eq!(shown(&call(&mut world(), PHONE, colleague, MOBILE, &diversion(own))), "403");
+    assert_eq!(shown(&call(&mut world(), PHONE, CALLER, MOBILE, &diversion(DESK))), "403");
     for (pbx, own) in PBXS {
-        for (caller, by) in [(CALLER, NEIGHBOR), (CALLER, "+4989555100"), (NEIGHBOR, own)] {
+        let others = [NEIGHBOR, "+4989555100"].map(|by| (CALLER, by));
+        let callers = [NEIGHBOR, "004940555100", "040555100", "+4950555100", "+49110"];
+        for (caller, by) in others.into_iter().chain(callers.map(|caller| (caller, own))) {
             let sent = call(&mut world(), pbx, caller, MOBILE, &diversion(by));
             assert_eq!(shown(&sent), "403", "{pbx}: {caller} by {by}");
         }
     }
+}
+
+#[test]
+fn the_forwarding_number_is_recorded_even_if_the_callee_may_not_see_it() {
+    let [(_, own), (_, office)] = PBXS;
+    let mut world = world();
+    let sent = call(&mut world, PHONE, CALLER, office, &(diversion(own) + "Privacy: id\r\n"));
+    assert!(is_invite(&sent) && values(&sent, "Diversion").is_empty(), "{sent:?}");
+    assert!(record(&world).admission.presentation.diverted_by.as_ref().unwrap().contains(own));
 }
 
 #[test]
@@ -277,6 +300,15 @@ fn a_tenant_cannot_prove_a_foreign_number_by_calling_itself_under_that_name() {
     let mut world = world();
     call_from_user(&mut world, CALLER);
     assert_eq!(shown(&call(&mut world, PHONE, CALLER, MOBILE, "")), "403");
+}
+
+#[test]
+fn a_call_that_a_tenant_has_forwarded_to_itself_proves_nothing() {
+    let [(_, own), (_, office)] = PBXS;
+    let mut world = verifying();
+    deliver(&mut world, CALLER, own, "");
+    assert_eq!(shown(&call(&mut world, PHONE, CALLER, office, "")), format!("{CALLER} by {own}"));
+    assert_eq!(shown(&call(&mut world, OFFICE, CALLER, MOBILE, "")), "403");
 }
 
 #[test]

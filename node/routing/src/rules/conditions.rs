@@ -67,9 +67,13 @@ impl RoutedNumbers {
     }
 
     /// The longest prefix decides, as it does for a call to the number.
-    fn owns(&self, tenant: &str, number: &str) -> bool {
+    fn owners_of(&self, number: &str) -> Option<&Vec<Name>> {
         let mut heads = (1..=self.longest_prefix).rev().filter_map(|end| number.get(..end));
-        let owners = heads.find_map(|head| self.owners.get(head));
+        heads.find_map(|head| self.owners.get(head))
+    }
+
+    fn owns(&self, tenant: &str, number: &str) -> bool {
+        let owners = self.owners_of(number);
         owners.is_some_and(|owners| owners.iter().any(|owner| owner.as_str() == tenant))
     }
 }
@@ -83,6 +87,16 @@ impl<'a> CallOrigin<'a> {
             Some(entry) => entry.tenant == self.tenant,
             None => self.routed.is_some_and(|routed| routed.owns(self.tenant, number)),
         }
+    }
+
+    /// Returns whether a text is a full number in E.164 that neither the number table nor a route gives
+    /// to any customer. In another format, it could be one of theirs.
+    #[must_use]
+    pub fn is_outside(&self, text: &str) -> bool {
+        let Ok(number) = text.parse() else { return false };
+        text.len() > DialedNumber::MIN_DIGITS
+            && self.numbers.is_none_or(|table| table.get(number).is_none())
+            && self.routed.is_none_or(|routed| routed.owners_of(text).is_none())
     }
 
     /// Returns the origin of a call that a number of `tenant` forwards. The owner has chosen the
