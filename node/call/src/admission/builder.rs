@@ -9,13 +9,14 @@ use holdline_leg::header_policy::{TrustBoundary, filter_headers, is_withheld};
 use holdline_leg::{LegView, MAX_DATAGRAM_BYTES};
 use holdline_model::limit::{Demand, ForeignCaller};
 use holdline_model::{
-    Admission, Admit, CallId, CallRecord, CallTerms, Cause, EndReason, Epoch, LegId, Millis, Name,
-    Presentation, RouteDecision, Step, Target, Verification, limits,
+    Admission, Admit, Aor, CallId, CallRecord, CallTerms, Cause, EndReason, Epoch, LegId, Millis,
+    Name, Presentation, RouteDecision, Step, Target, Verification, limits,
 };
 use holdline_registrar::{Registrar, USERS};
 use holdline_routing::{Author, Routing, ScreenedCall, Steps, Trust, plain};
-use holdline_sip::message::{Message, ReceivedRequest};
+use holdline_sip::message::{Message, ReceivedRequest, Uri};
 
+use super::forwarding::is_anonymous;
 use super::numbers::{self, calling_user};
 use super::parties::Parties;
 use super::rewrite::Rewriter;
@@ -71,12 +72,13 @@ impl AdmissionBuilder<'_> {
                 .or_else(|| caller.forwarding.as_ref()?.diverted_by()),
             forwarded_caller: caller.forwarding.as_ref().map(|call| call.caller.as_str().into()),
         };
-        let presents_user = !is_on_behalf && caller.forwarding.is_none();
+        let forwarding = caller.forwarding.as_ref().map(|call| call.number.as_str());
         for target in &mut targets {
             target.fields.extend(timer.iter().cloned());
-            target
-                .fields
-                .extend(self.asserted(&caller.trunk, target, &message).filter(|_| presents_user));
+            if !is_on_behalf && caller.trunk.as_str() == USERS {
+                let user = caller.user.as_ref();
+                target.fields.extend(self.asserted(user, forwarding, target, &message));
+            }
             self.translate_history(target, &message);
         }
         let received = message.request_uri().unwrap_or_default();
@@ -210,8 +212,11 @@ impl AdmissionBuilder<'_> {
             target.from = Some(caller_id::ANONYMOUS.to_owned());
         }
         target.fields.extend(session_timer::fields(&self.env.options, invite));
-        if record.admission.presentation.forwarded_caller.is_none() {
-            target.fields.extend(self.asserted(&record.admission.trunk, &target, invite));
+        if !self.is_on_behalf && trunk.as_str() == USERS {
+            let user = record.terms().and_then(|terms| terms.calling_user.as_ref());
+            let presented = record.admission.presentation.forwarded_caller.as_ref();
+            let forwarding = presented.map(|_| demand.caller.as_str());
+            target.fields.extend(self.asserted(user, forwarding, &target, invite));
         }
         self.translate_history(&mut target, invite);
         let mut target = rewriter.target(target, self.steps)?;
@@ -331,12 +336,29 @@ impl AdmissionBuilder<'_> {
         caller_id::callee(to, invite, author)
     }
 
-    /// Returns the P-Asserted-Identity header for a call from an authenticated user to a target in
-    /// the trust domain (RFC 3325 section 5).
-    fn asserted(&self, from: &Name, target: &Target, invite: &Message) -> Option<String> {
-        let is_allowed =
-            from.as_str() == USERS && self.env.routing.trust(&target.trunk) == Trust::Internal;
-        let aor = is_allowed.then(|| self.registrar.local_aor(invite.from().uri))??;
+    /// Returns the P-Asserted-Identity header for a user's call to a target in the trust domain (RFC
+    /// 3325 section 5). `forwarding` is the user's own number, if From has none of its own.
+    fn asserted(
+        &self,
+        user: Option<&Aor>,
+        forwarding: Option<&str>,
+        target: &Target,
+        invite: &Message,
+    ) -> Option<String> {
+        if self.env.routing.trust(&target.trunk) != Trust::Internal {
+            return None;
+        }
+        let from = invite.from().uri;
+        let name = Uri::parse(from).ok()?.user?;
+        // Without privacy, the callee would be shown the user in place of what From has.
+        if forwarding.is_some() && !(is_anonymous(name) && is_withheld(invite)) {
+            return None;
+        }
+        let aor = match user {
+            // The host in From is the sender's choice.
+            Some(user) => Aor::new(forwarding.unwrap_or(name), user.domain()).ok()?,
+            None => self.registrar.local_aor(from)?,
+        };
         Some(format!("P-Asserted-Identity: <sip:{}>", aor.as_str()))
     }
 

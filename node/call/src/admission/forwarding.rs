@@ -218,10 +218,15 @@ impl Sender<'_> {
             numbers.find_map(|number| self.if_own(self.hop(&number)))
         };
         if is_emergency {
-            return self.callback(diverted.or_else(asserted));
+            return self.itself(diverted.or_else(asserted));
         }
         if is_unnamed {
-            return diverted.map(|hop| Forwarding::new(ANONYMOUS.to_owned(), hop));
+            // A user must not escape the barrings and limits for its caller IDs.
+            let hidden = || {
+                let own = self.caller.user.as_ref().and_then(|_| self.itself(asserted()))?;
+                Some(Forwarding { caller: ANONYMOUS.to_owned(), ..own })
+            };
+            return diverted.map(|hop| Forwarding::new(ANONYMOUS.to_owned(), hop)).or_else(hidden);
         }
         if registrar.tenant_of(from).is_some() {
             return None;
@@ -280,9 +285,9 @@ impl Sender<'_> {
         self.rules.default_caller_id.as_deref().or(own).map(str::to_owned)
     }
 
-    /// Presents an emergency call with a number at which its sender can be called back. A user's call
-    /// is never rejected for the lack of one, and screening does not reject a trunk's.
-    fn callback(&self, own: Option<Hop>) -> Option<Forwarding> {
+    /// Presents the sender by a number at which it can be called back. A user's name stands in for that,
+    /// so that its emergency call is never rejected. Screening does not reject a trunk's.
+    fn itself(&self, own: Option<Hop>) -> Option<Forwarding> {
         let number = match own {
             Some(hop) => Routing::number(&hop.uri),
             None => {
@@ -376,7 +381,7 @@ impl Sender<'_> {
     }
 }
 
-fn is_anonymous(number: &str) -> bool {
+pub(super) fn is_anonymous(number: &str) -> bool {
     number.eq_ignore_ascii_case(ANONYMOUS)
 }
 

@@ -30,6 +30,7 @@ fn routing_with(change: impl FnOnce(&mut TrunkPolicy, &mut Rules)) -> Routing {
     let mut carrier = driver::trunk("carrier", addr(CARRIER));
     carrier.tenant = "default".into();
     carrier.policy.redirect = RedirectPolicy::Follow;
+    carrier.policy.trust = Trust::Internal;
     let mut office = driver::trunk("office", addr(OFFICE));
     office.policy.trust = Trust::Untrusted;
     office.policy.inbound.caller_ids = Some([Rules::OWNED].into_iter().collect());
@@ -315,6 +316,28 @@ fn a_call_that_a_tenant_has_forwarded_to_itself_proves_nothing() {
 fn a_pbx_that_registers_needs_no_domain_in_from() {
     for (from, expected) in [("alice", "alice"), ("+4969555117", "+4969555117"), ("bob", "403")] {
         assert_eq!(shown(&call(&mut world(), PHONE, from, MOBILE, "")), expected);
+    }
+}
+
+#[test]
+fn a_user_is_screened_and_asserted_as_itself_whatever_from_has() {
+    let own = PBXS[0].1;
+    let preferred = format!("Privacy: id\r\nP-Preferred-Identity: <tel:{own}>\r\n");
+    let diverted = diversion(own);
+    for (from, fields, screened, is_asserted) in [
+        ("alice", "", "alice", true),
+        (own, "", own, true),
+        ("anonymous", "Privacy: id\r\n", "alice", true),
+        ("anonymous", preferred.as_str(), own, true),
+        ("anonymous", "", "alice", false),
+        (CALLER, diverted.as_str(), own, false),
+    ] {
+        let mut world = world();
+        let sent = call(&mut world, PHONE, from, MOBILE, fields);
+        assert_eq!(Routing::number(sent.from().uri), from);
+        assert_eq!(record(&world).admission.demand.caller, screened, "{from} {fields}");
+        let expected = is_asserted.then(|| format!("<sip:{screened}@{DOMAIN}>"));
+        assert_eq!(values(&sent, "P-Asserted-Identity"), expected.as_slice(), "{from} {fields}");
     }
 }
 
