@@ -46,7 +46,7 @@ mod stir;
 pub use admission::Originate;
 pub use allowance::{Allowance, Allowed, EmergencyRate, Throttled, Unlimited};
 pub use capacity::{CallCapacity, CapacityOptions};
-pub use engine::{CallEngine, NewCall, RouteExplanation, TestedCall};
+pub use engine::{CallEngine, NewCall, RouteExplanation, TestedCall, claimed_users};
 pub use environment::MediaRelay;
 pub use event::{
     Authentication, DropReason, Event, Registration, RejectReason, RejectedCall, TransferOutcome,

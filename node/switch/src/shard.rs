@@ -647,7 +647,7 @@ impl Shard {
         }
         let source = flow.peer.ip();
         let trunk = || self.parts.engine.trunk(*flow);
-        let registered = || protection.registered_tenant(call.from, source);
+        let registered = || protection.registered_tenant(message, source);
         let is_known = || trunk().is_some() || registered().is_some();
         let is_emergency = call.is_emergency && is_known();
         // The credentials are not checked yet, and may name the trunk of another tenant.

@@ -332,6 +332,14 @@ pub(super) fn claimed_trunk<'a>(
     named_in(env, request).map(|(_, trunk, _)| trunk).or_else(|| source_of(env, request))
 }
 
+/// Returns the URIs of the users that a request may be from: the one in its credentials, and then
+/// From, where a PBX has a number instead. Neither is verified.
+pub fn claimed_users(request: &Message) -> impl Iterator<Item = String> {
+    let credentials = Credentials::all_in(request).next();
+    let login = credentials.map(|login| format!("sip:{}@{}", login.user(), login.realm));
+    login.into_iter().chain([request.from().uri.to_owned()])
+}
+
 /// Returns the sender of a request that is from a trunk's source, or has a nonce that was issued to
 /// its source. No credentials are verified. The tenant is empty for a user who does not exist.
 pub(super) fn claimed_caller(
@@ -345,7 +353,8 @@ pub(super) fn claimed_caller(
     match claimed_trunk(env, request).filter(|_| env.source(*flow).is_some() || is_verified()) {
         Some(trunk) => Some(caller_of(trunk)),
         None => is_verified().then(|| {
-            Caller::new(registrar.tenant_of(message.from().uri).unwrap_or_default(), USERS.into())
+            let tenant = claimed_users(message).find_map(|user| registrar.tenant_of(&user));
+            Caller::new(tenant.unwrap_or_default(), USERS.into())
         }),
     }
 }

@@ -65,6 +65,7 @@ use crate::{
 
 use call_table::CallTable;
 use identify::Authenticator;
+pub use identify::claimed_users;
 pub use load_shedding::NewCall;
 use outages::Outages;
 use placing::PlacedKeys;

@@ -481,7 +481,10 @@ fn a_register_decided_without_a_lease_gets_its_response_on_retransmission() {
 fn a_users_call_is_attributed_to_its_tenant_before_the_password_is_checked() {
     let mut world = World::new();
     let tenant_of = |world: &World, device: &mut Device, from: &str| {
-        let message = Message::parse(device.invite("sip:+4969@example.com").into()).unwrap();
+        // A PBX has a number in From, so only its credentials name the user.
+        let invite = device.invite("sip:+4969@example.com");
+        let invite = invite.replace("From: <sip:alice@example.com>", "From: <sip:+4930@10.0.0.5>");
+        let message = Message::parse(invite.into()).unwrap();
         let flow = holdline_model::Flow::udp(addr(OURS), addr(from));
         let input = Input::Sip { flow, message, slot: SLOT };
         let call = world.engine.new_call(world.now, &input);

@@ -53,6 +53,7 @@ use holdline_guard::{
 use holdline_model::{Cidr, IdentifierKey, Name, NodeId};
 use holdline_routing::Routing;
 use holdline_sip::digest::NonceKey;
+use holdline_sip::message::Message;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -276,9 +277,12 @@ impl Protection {
         }
     }
 
-    /// Returns the tenant of the user in `from`, if that user is registered at `source`.
-    pub(crate) fn registered_tenant(&self, from: &str, source: IpAddr) -> Option<Name> {
-        self.registered.get()?.tenant_of(self.clock.now(), from, source)
+    /// Returns the tenant of the user that a request claims to be from, if it is registered at `source`.
+    pub(crate) fn registered_tenant(&self, request: &Message, source: IpAddr) -> Option<Name> {
+        let registered = self.registered.get()?;
+        let now = self.clock.now();
+        holdline_call::claimed_users(request)
+            .find_map(|user| registered.tenant_of(now, &user, source))
     }
 
     /// Returns whether another emergency call may be parsed to identify its caller.

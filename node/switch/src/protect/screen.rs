@@ -121,7 +121,7 @@ impl DatagramScreen<'_> {
             return false;
         }
         let Ok(call) = Message::parse(bytes.clone()) else { return false };
-        let Some(tenant) = protection.registered_tenant(call.from().uri, address) else {
+        let Some(tenant) = protection.registered_tenant(&call, address) else {
             return false;
         };
         if is_verified || protection.nonces.verifies_source(*now, address, &call) {
