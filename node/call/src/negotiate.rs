@@ -274,6 +274,7 @@ impl Negotiations<'_> {
         sdp: &[u8],
     ) -> Option<()> {
         let content = self.unless_held(Content::offered(self.record, self.media, from, sdp)?);
+        self.dialog(from)?.note_keys(sdp);
         self.dialog(to)?.offer(carrier, &content);
         Some(())
     }

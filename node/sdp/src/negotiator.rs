@@ -10,7 +10,7 @@ use holdline_model::media::{
 };
 use holdline_model::negotiation::{
     Agreement, Carrier, DialogId, Format, Ice, LocalBody, LocalSdp, MediaDescription, Negotiation,
-    Offerer, PeerStream, SdpError,
+    Offerer, PeerStream, RemoteKeys, SdpError,
 };
 use holdline_model::{CallRecord, Phase};
 
@@ -75,6 +75,15 @@ impl<'a> Negotiator<'a> {
         let PeerSdp { lines, streams } =
             PeerSdp::answer(self.party, self.state.streams(), answer, &offer.body);
         self.agree(Agreement { offerer: Offerer::Switch, carrier, version, lines, streams });
+    }
+
+    /// Records the keys in an offer of the peer whose answer depends on another party.
+    pub fn note_keys(&mut self, offer: &[u8]) {
+        let Ok(peer) = PeerSdp::offer(self.party, self.state.streams(), offer) else { return };
+        let streams = peer.streams.into_iter().take(self.state.streams().len());
+        let keys =
+            |stream: PeerStream| stream.remote.map_or(RemoteKeys::None, |remote| remote.keys);
+        self.state.offered_keys = streams.map(keys).collect();
     }
 
     /// Answers the peer's offer with what it has in common with `content`. A malformed offer is ignored.
@@ -234,6 +243,7 @@ impl<'a> Negotiator<'a> {
             codecs::remember(&mut self.state.payload_map, index, &stream.description.formats);
         }
         self.state.agreed = Some(agreement);
+        self.state.offered_keys = Vec::new();
         self.prune();
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdline_model::media::{
     CallMedia, Codec, Direction, DtmfMode, Endpoint, Learned, MAX_STREAMS, MediaState, Payload,
-    Security, Session, StreamKind,
+    Security, Session, SrtpKeys, StreamKind,
 };
 use holdline_model::negotiation::{
     DialogId, Fork, Ice, Keying, MediaDescription, Negotiation, PeerStream, RemoteKeys, SdpError,
@@ -229,6 +229,20 @@ impl<'a> Peer<'a> {
         sends
     }
 
+    /// Returns the keys of the agreed `a=crypto`, and those with its suite that the peer has offered since.
+    fn sdes(&self, index: usize, agreed: &str, ours: &StreamKeys<'_>) -> Option<SrtpKeys> {
+        let mut keys = PeerCrypto::parse(agreed)?.keys(ours);
+        if let Some(RemoteKeys::Sdes(text)) = self.state?.offered_keys.get(index)
+            && let Some(offered) = PeerCrypto::parse(&text.0)
+            && offered.crypto.suite == keys.suite
+        {
+            let mut added = offered.keys(ours).remote;
+            added.retain(|key| !keys.remote.contains(key));
+            keys.remote.extend(added);
+        }
+        Some(keys)
+    }
+
     /// Returns an endpoint that forwards nowhere.
     fn endpoint(&self, stream: u8, port: u16, anchor: SocketAddr, keys: &MediaKeys) -> Endpoint {
         let index = usize::from(stream);
@@ -268,8 +282,9 @@ impl<'a> Peer<'a> {
         };
         endpoint.security = match &remote.keys {
             RemoteKeys::None => Security::Plain,
-            RemoteKeys::Sdes(text) => PeerCrypto::parse(&text.0)
-                .map_or(Security::Blocked, |peer| Security::Sdes(peer.keys(&keys))),
+            RemoteKeys::Sdes(text) => {
+                self.sdes(index, &text.0, &keys).map_or(Security::Blocked, Security::Sdes)
+            }
             RemoteKeys::Dtls(peer) => Security::Dtls {
                 is_client: matches!(
                     description.transport.keying,

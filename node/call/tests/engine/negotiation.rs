@@ -242,3 +242,27 @@ fn a_call_whose_answer_has_no_common_codec_is_rejected_and_its_callee_released()
     assert_eq!(sent, ["488 INVITE > caller", "ACK > target0", "BYE > target0"]);
     assert_eq!(world.cdr().cause.reason, EndReason::UnusableMedia);
 }
+
+#[test]
+fn the_key_in_a_pending_offer_is_accepted_beside_the_agreed_one() {
+    let keys = |world: &World| {
+        let [caller, _] = endpoints(world);
+        let Security::Sdes(keys) = caller.security else { panic!("{caller:?}") };
+        keys.remote
+    };
+    for method in ["INVITE", "UPDATE"] {
+        let mut world = world(|_| {});
+        let invite = dial(&mut world, &secure(CALLER)).message();
+        let ok = respond_as(&mut world, &invite, "callee", 200, &sdp(CALLEE)).message();
+        world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+        let old = keys(&world);
+        let offer = secure(CALLER).replace(KEY, &"A".repeat(KEY.len()));
+        world.receive(caller(), request_from_caller(method, 2, &ok, &offer));
+        let relayed = world.expect_sent(&format!("{method} > target0"));
+        let both = keys(&world);
+        world.respond(&relayed, 200, &sdp(CALLEE));
+        let new = keys(&world);
+        assert_ne!(old, new);
+        assert_eq!(both, [old, new].concat());
+    }
+}

@@ -226,6 +226,7 @@ impl CallRecord {
         for state in self.media.iter_mut().flat_map(|media| &mut Arc::make_mut(media).negotiations)
         {
             state.agreed = None;
+            state.offered_keys = Vec::new();
             state.payload_map = Vec::new();
         }
     }

@@ -24,6 +24,8 @@ pub struct Negotiation {
     /// Our latest description, the agreed one, and those that may have to be sent again. Oldest first.
     pub sent: Vec<LocalSdp>,
     pub agreed: Option<Agreement>,
+    /// The keys of each stream in the peer's latest offer since then. Some peers use a new key at once.
+    pub offered_keys: Vec<RemoteKeys>,
     /// The dynamic payload types that either side has used, each with the index of its stream. They
     /// keep their meaning for as long as the dialog lasts (RFC 3264 section 8.3.2).
     pub payload_map: Vec<(u8, Payload)>,
@@ -295,7 +297,14 @@ impl Negotiation {
     /// Returns the state before the first offer.
     #[must_use]
     pub const fn new(dialog: DialogId) -> Self {
-        Self { dialog, origin: None, sent: Vec::new(), agreed: None, payload_map: Vec::new() }
+        Self {
+            dialog,
+            origin: None,
+            sent: Vec::new(),
+            agreed: None,
+            offered_keys: Vec::new(),
+            payload_map: Vec::new(),
+        }
     }
 
     /// Returns the description that a message carries.

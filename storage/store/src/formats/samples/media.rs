@@ -91,6 +91,7 @@ fn negotiation() -> Negotiation {
         origin: Some(Box::new(["bob 7".into(), "IN IP4 host".into()])),
         sent: vec![LocalSdp { version: 5, carriers: vec![Carrier::Invite, carrier], body }],
         agreed: Some(Agreement { offerer: Offerer::Switch, carrier, version: 5, lines, streams }),
+        offered_keys: vec![RemoteKeys::None],
         payload_map: vec![(0, payload)],
     }
 }
