@@ -397,6 +397,28 @@ fn a_transferred_end_is_released_once_the_other_has_accepted_the_new_sdp() {
 }
 
 #[test]
+fn a_resume_reaches_a_party_that_the_relay_has_dialed_on_hold() {
+    let (mut world, _) = call_with(MediaMode::Relay);
+    order(&mut world, 1, Order::Hold).unwrap();
+    renegotiate(&mut world, 2, INACTIVE);
+    order(&mut world, 2, transfer("+2555")).unwrap();
+    let carol = world.expect_sent("INVITE > target1");
+    assert!(body(&carol).contains(INACTIVE));
+    order(&mut world, 3, Order::Resume).unwrap();
+    renegotiate(&mut world, 3, "");
+
+    world.respond(&carol, 200, &sdp(CAROL, 1, INACTIVE));
+    let join = world.expect_sent("INVITE > caller");
+    world.respond(&join, 200, &sdp(ALICE, 4, INACTIVE));
+    for (summary, port) in [("INVITE > target1", CAROL), ("INVITE > caller", ALICE)] {
+        let resume = world.expect_sent(summary);
+        assert!(body(&resume).contains("a=sendrecv"), "{summary}");
+        world.respond(&resume, 200, &sdp(port, 5, ""));
+    }
+    world.expect(["ACK > caller"]);
+}
+
+#[test]
 fn a_transfer_keeps_the_hold() {
     let (mut world, _) = held();
     let carol = dial_carol(&mut world);

@@ -2,7 +2,8 @@
 
 use crate::record::program::Order;
 use crate::record::{
-    CallRecord, LocalRequest, MAX_ORDER_IDS, Offer, Orders, PendingDigit, Relocation, Sdp, Side,
+    CallRecord, LegState, LocalRequest, MAX_ORDER_IDS, Offer, Orders, PendingDigit, Relocation,
+    Sdp, Side,
 };
 use crate::{Millis, Ordered};
 
@@ -31,7 +32,11 @@ impl CallRecord {
         let ends = Side::BOTH.into_iter().filter_map(|side| self.connected_end(side));
         // The timeout of a re-INVITE would end the call.
         let ends = ends.filter(|leg| leg.relocation != Relocation::Unreachable);
-        let ends = ends.map(|leg| leg.id).collect();
+        // The relay's offer to a party that is being dialed predates this order.
+        let dialed = self.legs.iter().filter(|leg| {
+            self.media.is_some() && matches!(leg.state, LegState::Inviting | LegState::Joining)
+        });
+        let ends = ends.chain(dialed).map(|leg| leg.id).collect();
         let orders = self.orders.get_or_insert_default();
         if orders.is_held != is_held {
             orders.is_held = is_held;
