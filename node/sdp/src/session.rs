@@ -8,7 +8,8 @@ use holdline_model::media::{
     Security, Session, SrtpKeys, StreamKind,
 };
 use holdline_model::negotiation::{
-    DialogId, Fork, Ice, Keying, MediaDescription, Negotiation, PeerStream, RemoteKeys, SdpError,
+    Carrier, DialogId, Fork, Ice, Keying, MediaDescription, Negotiation, PeerStream, RemoteKeys,
+    SdpError,
 };
 use holdline_model::{CallRecord, Cidr, LegId, LegState, Phase, Side, is_private};
 use sha2::{Digest as _, Sha256};
@@ -134,14 +135,18 @@ pub fn fault(state: &Negotiation) -> Option<SdpError> {
 }
 
 /// Returns the end whose SDP leaves a relayed call without any stream, and why. Returns `None` while an
-/// answer may still arrive in the caller's ACK, and if an end has offered to disable all streams.
+/// answer may still arrive in the caller's ACK, and if an end has offered to disable all streams. Nor is
+/// it a fault to decline the other end's later offer, such as one of T.38: that end makes the next.
 #[must_use]
 pub fn unusable(record: &CallRecord) -> Option<(Side, SdpError)> {
     let media = record.media.as_deref().filter(|_| record.connected_ends().is_some())?;
     Side::BOTH.into_iter().find_map(|side| {
         let state = media.negotiation(record.end_leg(side)?)?;
-        let is_complete = state.agreed.is_some() || record.phase == Phase::Confirmed;
-        Some((side, fault(state).filter(|_| is_complete)?))
+        let carrier = state.agreed.as_ref().map(|agreed| agreed.carrier);
+        let is_complete = carrier.is_some() || record.phase == Phase::Confirmed;
+        let is_later = matches!(carrier, Some(Carrier::Request(..) | Carrier::Response(_)));
+        let error = fault(state).filter(|_| is_complete)?;
+        (error != SdpError::NoStream || !is_later).then_some((side, error))
     })
 }
 

@@ -444,6 +444,19 @@ fn fax_is_relayed_without_being_parsed() {
 }
 
 #[test]
+fn a_call_survives_an_answer_that_declines_fax_but_not_one_that_declines_our_own_offer() {
+    let mut call = answered(plain_call(ASTERISK), ASTERISK);
+    let [_, answer] = reinvite(&mut call, 2, FAX, FAX.replace("image 10002", "image 0"));
+    assert!(answer.ends_with("m=image 0 udptl t38\n"), "{answer}");
+    assert_eq!(unusable(&call), None);
+
+    pass_offer(&mut call, [A, B], Carrier::Offer(3), ASTERISK);
+    let declined = ASTERISK.replace("audio 10000", "audio 0");
+    negotiate(&mut call, B, |dialog| dialog.accept(Carrier::Offer(3), declined.as_bytes()));
+    assert_eq!(unusable(&call), Some((Side::Callee, SdpError::NoStream)));
+}
+
+#[test]
 fn hold_is_a_direction_and_suspends_the_timeout() {
     let hold = ASTERISK.replace("c=IN IP4 198.51.100.9", "c=IN IP4 0.0.0.0");
     let call = answered(plain_call(&hold), ASTERISK);
