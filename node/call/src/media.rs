@@ -18,11 +18,13 @@ use holdline_model::{
     Transport, is_private,
 };
 use holdline_registrar::Directory;
-use holdline_sdp::{MediaKeys, Offered, SdpError, Summary, check_offer, inspect, peer_sdp};
+use holdline_sdp::{
+    MediaKeys, Offered, SdpError, Summary, check_offer, check_recipient, inspect, peer_sdp,
+};
 use holdline_sip::message::{Message, Rport, Uri};
 
 use crate::environment::Environment;
-use crate::negotiate::{G711, Negotiations};
+use crate::negotiate::Negotiations;
 use crate::rejection::Rejection;
 use crate::{RejectReason, link};
 
@@ -90,11 +92,7 @@ impl Planner<'_> {
             return Err(SdpError::NoStream);
         }
         let suits = |(index, _): (u16, &Target)| {
-            let mut codecs = self.policy(LegId::Outbound(index)).codecs.clone();
-            if codecs.iter().any(|codec| G711.contains(&codec.as_str())) {
-                codecs.extend(G711.map(str::to_owned));
-            }
-            check_offer(&offer, &MediaPolicy { codecs, ..MediaPolicy::default() }).is_ok()
+            check_recipient(&offer, &self.policy(LegId::Outbound(index))).is_ok()
         };
         let targets = &self.record.targets;
         (targets.is_empty() || (0..).zip(targets).any(suits)).then_some(()).ok_or(SdpError::NoCodec)

@@ -24,7 +24,7 @@ const MAX_BYTES: usize = 128 << 10;
 const CALLER: LegId = LegId::Inbound;
 
 /// The codecs that nearly every peer has, and between which the relay converts.
-pub(crate) const G711: [&str; 2] = ["PCMA", "PCMU"];
+const G711: [&str; 2] = ["PCMA", "PCMU"];
 
 /// The media that is about to be proposed. `record` includes the change.
 #[derive(Debug)]

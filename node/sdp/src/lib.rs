@@ -23,7 +23,7 @@ mod write;
 
 use std::net::IpAddr;
 
-use holdline_model::media::{MAX_STREAMS, MediaPolicy, StreamKind};
+use holdline_model::media::{MAX_STREAMS, MediaPolicy, SrtpMode, StreamKind};
 pub use holdline_model::negotiation::SdpError;
 use holdline_model::{CallRecord, LegId};
 
@@ -104,4 +104,24 @@ pub fn check_offer(sdp: &[u8], policy: &MediaPolicy) -> Result<(), SdpError> {
         if has_codec || !is_audio(stream) { Ok(()) } else { Err(SdpError::NoCodec) }
     };
     streams.iter().map(check).reduce(|first, next| next.or(first)).unwrap_or(Ok(()))
+}
+
+/// Checks that a party with `policy` can be offered what matters in another's offer: its audio, or else
+/// any stream. An offer that disables all streams is passed on as it is.
+///
+/// # Errors
+/// Why the party would be left without that stream.
+pub fn check_recipient(sdp: &[u8], policy: &MediaPolicy) -> Result<(), SdpError> {
+    const G711: [&str; 2] = ["PCMA", "PCMU"];
+    let mut streams = Description::parse(sdp)?.streams;
+    streams.retain(Stream::is_active);
+    let is_fax = !streams.is_empty() && !streams.iter().any(Stream::is_rtp);
+    if is_fax && policy.srtp == SrtpMode::Required {
+        return Err(SdpError::Unencrypted);
+    }
+    let mut codecs = policy.codecs.clone();
+    if codecs.iter().any(|codec| G711.contains(&codec.as_str())) {
+        codecs.extend(G711.map(str::to_owned));
+    }
+    check_offer(sdp, &MediaPolicy { codecs, ..MediaPolicy::default() })
 }

@@ -7,7 +7,7 @@ use holdline_model::media::{CallMedia, Digit, MAX_DIGITS, PlayedDigit};
 use holdline_model::{
     CallChange, EndReason, HangupBy, LegId, LegRecord, LocalRequest, Phase, Relocation, Sdp, Side,
 };
-use holdline_sdp::{check_offer, inspect, receives_events, unusable};
+use holdline_sdp::{check_offer, check_recipient, inspect, receives_events, unusable};
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
 use super::liveness::Liveness;
@@ -44,7 +44,9 @@ pub(super) fn needed(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<N
         return None;
     }
     let offer = Sdp::in_body(request.body()).unwrap_or_default();
-    match check_offer(offer, &media.leg(from)?.policy).and_then(|()| inspect(offer)) {
+    let checked = check_offer(offer, &media.leg(from)?.policy)
+        .and_then(|()| media.leg(to).map_or(Ok(()), |leg| check_recipient(offer, &leg.policy)));
+    match checked.and_then(|()| inspect(offer)) {
         Ok(offer) if has_ports(media, [from, to], offer.streams) => None,
         Ok(offer) => Some(Needed::Streams(offer.streams)),
         Err(error) => Some(Needed::Reject(bad_media(error))),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdline_call::{CallEngine, MediaRelay};
-use holdline_model::media::{Endpoint, MediaPolicy, MediaState, Security, Session};
+use holdline_model::media::{Endpoint, MediaPolicy, MediaState, Security, Session, SrtpMode};
 use holdline_model::{EndReason, LegId, Transport};
 use holdline_routing::{Routing, Trunk};
 use holdline_sdp::MediaKeys;
@@ -219,6 +219,24 @@ fn an_offer_is_committed_before_it_is_relayed_and_a_successor_repeats_it() {
         world.replace_engine(|engine| configure(engine, |_| {}));
         world.receive(caller(), hold);
         assert_eq!(world.expect_sent(&relayed).bytes, first.bytes);
+    }
+}
+
+#[test]
+fn a_later_offer_that_the_other_side_cannot_take_is_rejected_and_the_audio_goes_on() {
+    let codecs = vec!["PCMU".into()];
+    let policy = MediaPolicy { srtp: SrtpMode::Required, codecs, ..MediaPolicy::default() };
+    for stream in ["image 4000 udptl t38", "audio 4000 RTP/AVP 18"] {
+        let mut world = world(|trunk| trunk.policy.media = Arc::new(policy.clone()));
+        let invite = dial(&mut world, &sdp(CALLER));
+        world.respond(&invite, 200, &secure(CALLEE));
+        let ok = world.expect_sent("200 INVITE > caller").message();
+        world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+        let before = session(&world);
+        let offer = sdp(CALLER).replace("audio 4000 RTP/AVP 0 101", stream);
+        world.receive(caller(), request_from_caller("INVITE", 2, &ok, &offer));
+        world.expect_sent("488 INVITE > caller");
+        assert_eq!(session(&world), before);
     }
 }
 
