@@ -1,5 +1,7 @@
 //! How one stream reaches one peer: its profile, keys, ICE and RTCP multiplexing.
 
+use std::net::SocketAddr;
+
 use holdline_model::hash::fnv1a;
 use holdline_model::media::{Fingerprint, SrtpKeying, SrtpMode, StreamKind};
 use holdline_model::negotiation::{
@@ -44,8 +46,15 @@ pub(crate) fn accept(
     ours: Option<&StreamTransport>,
 ) -> Result<(StreamTransport, RemoteKeys), SdpError> {
     let known = before.and_then(|before| before.remote.as_ref().ok());
+    // A refresh may repeat an answer whose key or candidates we have ignored, which is no change for its
+    // sender (RFC 3264 section 8). A stream that works without them therefore stays so at its address.
+    let address = stream.address().map(|address| SocketAddr::new(address, stream.port));
+    let is_alike = before.is_some_and(|before| before.description.kind == stream.kind);
+    let unmoved = known.filter(|known| ours.is_none() && is_alike && known.rtp == address);
+    let stays_plain = unmoved.is_some_and(|known| known.keys == RemoteKeys::None);
     let protection = match ours {
         Some(ours) => answered(stream, &ours.keying, party.srtp())?,
+        None if stays_plain && offered(stream) == Offered::BestEffort => Protection::Plain,
         None => protection(stream, party.srtp())?,
     };
     let (keying, keys) = match protection {
@@ -67,14 +76,12 @@ pub(crate) fn accept(
         && !has("ice-mismatch")
         && ours.is_none_or(|ours| ours.ice == Ice::Lite);
     // Nothing rewrites the SDP on a WebSocket, or between peers whose checks have already succeeded.
-    let is_intact = || {
-        party.is_browser()
-            || known.is_some_and(|known| known.ice_user == ice_user(stream))
-            || has_default_candidate(stream)
-    };
+    let is_intact = party.is_browser()
+        || known.is_some_and(|known| known.ice_user == ice_user(stream))
+        || has_default_candidate(stream);
     let ice = match has_ice {
-        true if is_intact() => Ice::Lite,
-        true if ours.is_none() => Ice::Mismatch,
+        true if is_intact && unmoved.is_none_or(|known| known.ice_user.is_some()) => Ice::Lite,
+        true if !is_intact && ours.is_none() => Ice::Mismatch,
         true | false => Ice::Off,
     };
     let rtcp_mux = has("rtcp-mux") && ours.is_none_or(|ours| ours.rtcp_mux);

@@ -16,7 +16,7 @@ use holdline_model::media::{
     Direction, DtmfMode, Endpoint, MediaPolicy, Payload, Security, SrtpKeying, SrtpMode, SrtpSuite,
     StreamKind,
 };
-use holdline_model::negotiation::{Carrier, DialogId};
+use holdline_model::negotiation::{Carrier, DialogId, RequestId};
 use holdline_model::{
     Accepted, CallChange, CallRecord, CalleeAnswer, CdrId, Cidr, Controller, CseqShift, Dialog,
     LegId, LegState, Millis, Relocation, Sdp, Side, Target, Transport,
@@ -221,6 +221,23 @@ fn each_leg_keeps_its_own_protection_in_later_offers() {
     let offer = pass_offer(&mut call, [B, A], Carrier::Offer(3), &plain);
     assert!(offer.contains("RTP/SAVP "), "{offer}");
     assert_eq!(lines(&offer, "a=crypto:"), lines(&answer, "a=crypto:"));
+}
+
+#[test]
+fn a_refresh_that_repeats_an_ignored_key_and_candidates_changes_nothing() {
+    let theirs = audio(&format!(
+        "RTP/AVP 8\na=crypto:1 {KEY}\na=ice-ufrag:abcd\na=ice-pwd:0123456789012345678901\n\
+         a=candidate:1 1 UDP 1 10.0.0.3 4000 typ host"
+    ));
+    let mut call = answered(plain_call(ASTERISK), &theirs);
+    let content = Content::agreed(media(&mut call), A.into()).unwrap();
+    for (cseq, port, is_new) in [(2, "4000", false), (3, "5000", true)] {
+        let offer = theirs.replace("4000", port);
+        let carrier = Carrier::Response(RequestId::invite(cseq, offer.as_bytes()));
+        negotiate(&mut call, B, |dialog| dialog.answer(carrier, offer.as_bytes(), &content));
+        let callee = endpoint(&call, B, 0);
+        assert_eq!([callee.security != Security::Plain, callee.ice.is_some()], [is_new; 2]);
+    }
 }
 
 #[test]
