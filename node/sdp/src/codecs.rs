@@ -292,9 +292,10 @@ pub(crate) fn accepted(answered: Vec<Format>, offered: &[Format]) -> Vec<Format>
     let matched = answered.into_iter().filter_map(|mut format| {
         let Payload { number, clock_hz, .. } = format.payload;
         let encoding = name(&format);
-        // An answer may omit the name or the parameters of a format if it repeats the number.
+        // Either side may omit the name or the parameters of a format if the number is the same.
         match offered.iter().find(|other| other.payload.number == number) {
             Some(other) if encoding.is_empty() => format = other.clone(),
+            Some(other) if name(other).is_empty() => format.payload = other.payload,
             Some(other) if name(other) == encoding && other.payload.clock_hz == clock_hz => {
                 format.payload = other.payload;
             }

@@ -65,13 +65,26 @@ impl PeerSdp {
         let reader = Reader { party, before, privacy: Privacy::of(&parsed) };
         let streams = offer.streams.iter().enumerate().map(|(index, (_, offered))| {
             let disabled = offered.disabled();
-            let stream = parsed.streams.get(index).ok_or(missing);
+            let stream = counterpart(&parsed.streams, offer, index).ok_or(missing);
             let read =
                 stream.and_then(|stream| reader.stream(index, stream, &disabled, Some(offered)));
             read.unwrap_or_else(|error| unused(disabled, error))
         });
         Self { streams: streams.collect(), lines: reader.session_lines(&parsed) }
     }
+}
+
+/// Returns the stream that answers the offered one with an index. Some peers omit, add or reorder media
+/// descriptions, and those in use are then matched by their type.
+fn counterpart<'a>(answer: &'a [Stream], offer: &LocalBody, index: usize) -> Option<&'a Stream> {
+    let offered = || offer.streams.iter().map(|(_, stream)| stream);
+    if offered().map(|stream| &stream.media).eq(answer.iter().map(|stream| &stream.media)) {
+        return answer.get(index);
+    }
+    let media = &offered().nth(index)?.media;
+    let earlier =
+        offered().take(index).filter(|stream| stream.kind.is_some() && stream.media == *media);
+    answer.iter().filter(|stream| stream.is_active() && stream.media == *media).nth(earlier.count())
 }
 
 /// Returns a stream that is not in use.

@@ -581,6 +581,28 @@ fn each_early_dialog_of_a_target_has_its_own_agreement() {
 }
 
 #[test]
+fn an_answer_may_omit_or_add_media_descriptions() {
+    let only_image = FAX.replace("m=audio 0 RTP/AVP 8\n", "");
+    for (offer, answer, expected) in
+        [(FAX, only_image.as_str(), "30002 udptl t38"), (&only_image, FAX, "30000 udptl t38")]
+    {
+        let call = answered(plain_call(offer), answer);
+        assert_eq!(lines(&ok(&call), "m=image "), [expected]);
+    }
+}
+
+#[test]
+fn a_format_that_only_one_side_names_goes_by_its_number() {
+    let named = audio("RTP/AVP 2\na=rtpmap:2 G726-32/8000");
+    let unnamed = audio("RTP/AVP 2");
+    for [offer, answer] in [[&named, &unnamed], [&unnamed, &named]] {
+        let call = answered(plain_call(offer), answer);
+        let [caller, callee] = [A, B].map(|leg| endpoint(&call, leg, 0).receives);
+        assert_eq!((numbers(&caller), &caller), (vec![2], &callee));
+    }
+}
+
+#[test]
 fn a_malformed_answer_rejects_all_streams() {
     let call = answered(plain_call(ASTERISK), &ASTERISK.replace("10000", "x"));
     assert!(ok(&call).ends_with("t=0 0\nm=audio 0 RTP/AVP 8\n"));
