@@ -29,7 +29,7 @@ pub(crate) fn translate(
 ) -> Option<u8> {
     if let Some(number) = number_in(receives, format) {
         if format.codec == Codec::Red {
-            renumber_blocks(payload, |block| number_in(receives, find(sends, block)?))?;
+            renumber_blocks(payload, |block| number_in(receives, find(sends, block)?));
         }
         return Some(number);
     }
@@ -45,13 +45,14 @@ pub(crate) fn translate(
     Some(number)
 }
 
-/// Replaces the payload type of each block of a redundant payload.
-fn renumber_blocks(payload: &mut [u8], renumber: impl Fn(u8) -> Option<u8>) -> Option<()> {
+/// Replaces the payload type of each block of a redundant payload. One that we do not know stays, so that
+/// its receiver can still use the others.
+fn renumber_blocks(payload: &mut [u8], renumber: impl Fn(u8) -> Option<u8>) {
     for first in payload.iter_mut().step_by(BLOCK_HEADER_BYTES) {
-        *first = (*first & FOLLOWS) | renumber(*first & !FOLLOWS)?;
+        let number = *first & !FOLLOWS;
+        *first = (*first & FOLLOWS) | renumber(number).unwrap_or(number);
         if *first & FOLLOWS == 0 {
-            return Some(());
+            break;
         }
     }
-    None
 }

@@ -102,8 +102,9 @@ fn the_blocks_of_a_redundant_payload_are_renumbered() {
     let mut rig = renumbering(&[(Codec::Other(1), 1_000), (Codec::Red, 1_000)], |_| {});
     let blocks = |number: u8| [0x80 | number, 4, 176, 1, number, 96, 96];
     assert_eq!(rig.send(A, &typed(97, 1, &blocks(96))), Some(typed(111, 1, &blocks(110))));
-    assert_eq!(rig.send(A, &typed(97, 2, &blocks(5))), None);
-    assert_eq!(rig.send(A, &typed(97, 3, &blocks(96)[..4])), None);
+    let mixed = |primary: u8| [0x85, 4, 176, 1, primary, 96, 96];
+    assert_eq!(rig.send(A, &typed(97, 2, &mixed(96))), Some(typed(111, 2, &mixed(110))));
+    assert_eq!(rig.send(A, &typed(97, 3, &[])), Some(typed(111, 3, &[])));
 }
 
 #[test]
