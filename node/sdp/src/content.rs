@@ -8,6 +8,7 @@ use crate::codecs;
 use crate::description::Description;
 use crate::party::Party;
 use crate::peer::PeerSdp;
+use crate::privacy::is_precondition;
 
 /// The streams, formats and directions that a peer is to get. It has no addresses or keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +73,8 @@ impl Content {
         let streams = agreed.streams.iter().take(used + 1).map(|stream| {
             let mut description = stream.description.clone();
             description.formats.extend_from_slice(&stream.unused);
+            // The new party would wait for an UPDATE that nobody sends.
+            description.lines.retain(|line| !is_precondition(line));
             // An answer shows only what the peer prefers, and nearly every peer has G.711.
             if agreed.offerer == Offerer::Switch && description.kind == Some(StreamKind::Audio) {
                 codecs::add_g711(&mut description.formats, policy);

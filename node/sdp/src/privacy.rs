@@ -10,7 +10,7 @@ const HIDDEN: &str = "sendrecv sendonly recvonly inactive mid \
     rtcp rtcp-mux rtcp-mux-only rtcp-rsize rtcp-unicast multicast-rtcp portmapping-req \
     candidate remote-candidates end-of-candidates alt altc source-filter connection path \
     crypto cryptex fingerprint setup tls-id dtls-id identity key-mgmt zrtp-hash 3ge2ae encryption \
-    acap tcap pcfg acfg lcfg csup creq curr des conf \
+    acap tcap pcfg acfg lcfg csup creq \
     group bundle-only rid simulcast cname mslabel ts-refclk mediaclk tool keywds cat";
 
 /// Families of such attributes.
@@ -18,6 +18,9 @@ const HIDDEN_PREFIXES: [&str; 6] = ["ice-", "ssrc", "msid", "extmap", "sctp", "x
 
 /// The attributes that always begin with a payload type.
 const OF_FORMAT: [&str; 3] = ["rtpmap", "fmtp", "rtcp-fb"];
+
+/// The attributes of preconditions (RFC 3312).
+const PRECONDITIONS: [&str; 3] = ["curr", "des", "conf"];
 
 /// The kinds of RTCP feedback that the relay does not forward: they need header extensions, or name
 /// sequence numbers that it does not translate.
@@ -78,14 +81,15 @@ impl Privacy {
         let bandwidths = bandwidths.map(|line| format!("b={}:{}", line.bwtype, line.bandwidth));
         let attributes = attributes.iter().filter(|attribute| {
             let name = attribute.attribute.to_ascii_lowercase();
-            match attribute.value.as_deref().and_then(|value| value.trim().split_once(' ')) {
+            let value = attribute.value.as_deref().unwrap_or_default().trim();
+            match value.split_once(' ') {
                 Some(("*", rest)) => is_passed(&name, rest),
                 Some((number, _))
                     if number.parse().is_ok_and(|number: u8| formats.contains(&number)) =>
                 {
                     false
                 }
-                Some(_) | None => !OF_FORMAT.contains(&name.as_str()) && is_passed(&name, ""),
+                Some(_) | None => !OF_FORMAT.contains(&name.as_str()) && is_passed(&name, value),
             }
         });
         let attributes = attributes.map(|Attribute { attribute, value }| match value {
@@ -109,10 +113,20 @@ impl Privacy {
 
 /// Returns whether an attribute means the same behind the relay. `name` is in lower case.
 fn is_passed(name: &str, value: &str) -> bool {
+    if PRECONDITIONS.contains(&name) {
+        // Only the status of an access network does not concern the path between the parties.
+        return value.starts_with("qos ") && !value.contains("e2e");
+    }
     is_token(name)
         && HIDDEN.split(' ').all(|hidden| hidden != name)
         && !HIDDEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         && !(name == "rtcp-fb" && DROPPED_FEEDBACK.iter().any(|kind| value.starts_with(kind)))
+}
+
+/// Returns whether a line that is passed on belongs to a precondition.
+pub(crate) fn is_precondition(line: &str) -> bool {
+    let name = line.trim_start_matches("a=").split(':').next().unwrap_or_default();
+    PRECONDITIONS.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
 pub(crate) fn is_token(text: &str) -> bool {

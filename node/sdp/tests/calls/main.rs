@@ -377,6 +377,17 @@ fn video_keeps_its_feedback_and_an_unknown_stream_is_rejected_in_place() {
 }
 
 #[test]
+fn the_preconditions_of_access_networks_pass_between_the_parties_that_have_them() {
+    let passed = "a=curr:qos local none\na=des:qos mandatory local sendrecv\na=sendrecv\n";
+    let sdp = audio(&format!("RTP/AVP 8\n{passed}a=conf:qos e2e recv\na=curr:sec local none"));
+    let mut call = answered(plain_call(&sdp), &sdp);
+    assert!(invite(&call).ends_with(passed) && ok(&call).ends_with(passed), "{}", ok(&call));
+    let content = Content::supported(media(&mut call), A).unwrap();
+    negotiate(&mut call, C, |dialog| dialog.offer(Carrier::Invite, &content));
+    assert!(sent(&call, C, Carrier::Invite).ends_with("/8000\na=sendrecv\n"));
+}
+
+#[test]
 fn ice_is_not_used_if_the_address_is_no_candidate() {
     for (candidate, is_used) in [("10.0.0.3", true), ("192.168.1.7", false)] {
         let offer = audio(&format!(
