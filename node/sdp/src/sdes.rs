@@ -27,9 +27,9 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 const SUITES: [(&str, SrtpSuite); 8] = [
     ("AES_CM_128_HMAC_SHA1_80", SrtpSuite::AesCm128HmacSha1_80),
     ("AEAD_AES_256_GCM", SrtpSuite::AeadAes256Gcm),
+    ("AES_CM_128_HMAC_SHA1_32", SrtpSuite::AesCm128HmacSha1_32),
     ("AEAD_AES_128_GCM", SrtpSuite::AeadAes128Gcm),
     ("AES_256_CM_HMAC_SHA1_80", SrtpSuite::AesCm256HmacSha1_80),
-    ("AES_CM_128_HMAC_SHA1_32", SrtpSuite::AesCm128HmacSha1_32),
     ("AES_256_CM_HMAC_SHA1_32", SrtpSuite::AesCm256HmacSha1_32),
     ("AES_CM_256_HMAC_SHA1_80", SrtpSuite::AesCm256HmacSha1_80),
     ("AES_CM_256_HMAC_SHA1_32", SrtpSuite::AesCm256HmacSha1_32),
@@ -38,11 +38,11 @@ const SUITES: [(&str, SrtpSuite); 8] = [
 /// The longest value of an attribute, in bytes. The accepted one is stored.
 const MAX_VALUE_BYTES: usize = 2_048;
 
-/// Returns the attributes of a first offer. The suite that every peer has comes first, because old ones
-/// read no further. Each takes about 100 bytes, so only two are sent over UDP, where a large INVITE is
-/// fragmented.
+/// Returns the attributes of a first offer. The suite that most peers have comes first, because old ones
+/// read no further, and older Cisco gateways have only the third. Each takes about 100 bytes, so no more are
+/// sent over UDP, where a large INVITE is fragmented.
 pub(crate) fn offer(is_udp: bool) -> Vec<Crypto> {
-    let suites = SUITES.into_iter().take(if is_udp { 2 } else { 4 });
+    let suites = SUITES.into_iter().take(if is_udp { 3 } else { 5 });
     let tagged = suites.zip(1..);
     tagged
         .map(|((name, suite), tag)| Crypto {

@@ -177,8 +177,9 @@ fn sdes_uses_the_first_supported_key_and_a_key_of_our_own_for_each_leg() {
     let to_b = invite(&call);
     let offered = lines(&to_b, "a=crypto:");
     assert_eq!(offered[0], format!("1 AES_CM_128_HMAC_SHA1_80 inline:{b}"));
-    assert!(offered.len() == 4 && offered[1].starts_with("2 AEAD_AES_256_GCM inline:"));
+    assert!(offered.len() == 5 && offered[1].starts_with("2 AEAD_AES_256_GCM inline:"));
     assert!(!offered[1].contains(&b[..8]) && !to_b.contains(&a[..8]), "a key is used twice");
+    assert!(offered[2].starts_with("3 AES_CM_128_HMAC_SHA1_32 inline:"));
     assert!(!format!("{:?}", call.media).contains("c2VjcmV0"), "a key can be logged");
 }
 
@@ -244,9 +245,11 @@ fn a_refresh_that_repeats_an_ignored_key_and_candidates_changes_nothing() {
 fn an_answer_that_does_not_match_is_unusable() {
     let secure = format!("RTP/SAVP 8\na=crypto:1 {KEY}");
     let best_effort = format!("RTP/AVP 8\na=crypto:1 {KEY}");
+    let key = BASE64_STANDARD.encode([7; 46]);
+    let unoffered = format!("RTP/SAVP 8\na=crypto:1 AES_256_CM_HMAC_SHA1_32 inline:{key}");
     for (offer, policy, answer, expected) in [
         (ASTERISK, srtp(SrtpMode::Required), "RTP/AVP 8", Some(SdpError::Unencrypted)),
-        (BARESIP, any_policy(), &secure.replace("_80", "_32"), Some(SdpError::NoCryptoSuite)),
+        (BARESIP, any_policy(), &unoffered, Some(SdpError::NoCryptoSuite)),
         (ASTERISK, any_policy(), &secure, Some(SdpError::NoCryptoSuite)),
         (ASTERISK, any_policy(), "RTP/AVP 18", Some(SdpError::NoCodec)),
         (ASTERISK, any_policy(), "RTP/AVP 96", Some(SdpError::NoCodec)),
