@@ -73,7 +73,7 @@ impl Content {
         let streams = agreed.streams.iter().take(used + 1).map(|stream| {
             let mut description = stream.description.clone();
             description.formats.extend_from_slice(&stream.unused);
-            // The new party would wait for an UPDATE that nobody sends.
+            // The new party would wait for an UPDATE that never comes.
             description.lines.retain(|line| !is_precondition(line));
             // An answer shows only what the peer prefers, and nearly every peer has G.711.
             if agreed.offerer == Offerer::Switch && description.kind == Some(StreamKind::Audio) {
