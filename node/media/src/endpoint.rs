@@ -14,7 +14,7 @@ use crate::dtmf::{Detector, Player};
 use crate::latch::{Claim, Component, Latches, Source, Trust};
 use crate::loops::LoopDetector;
 use crate::protection::Protection;
-use crate::rtp::{self, Header, Protocol};
+use crate::rtp::{Header, Protocol};
 use crate::{payload, rtcp, secure};
 
 /// The packets per second and the burst for audio and T.38. Audio normally has 50 per second.

@@ -173,7 +173,7 @@ pub type EndpointId = (LegId, u8);
 /// How the two relays of a planned move reach each other (docs/concepts/internals/relocation.md).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tunnel {
-    /// Whether this is the relay that the call is leaving. It reports nothing.
+    /// Whether this is the relay that the call is leaving. It reports only digits.
     pub is_former: bool,
     /// Each is an RTP socket of this session, and an address at which the other relay may be.
     pub routes: Vec<(SocketAddr, SocketAddr)>,
