@@ -10,7 +10,7 @@ use holdline_model::media::{CallMedia, Direction};
 use holdline_model::negotiation::{Carrier, DialogId, Fork, Negotiation, RequestId};
 use holdline_model::{
     Accepted, CallChange, CallRecord, Controller, Dialog, Exchange, LegId, LegRecord, LegState,
-    Offer, Reinvited, Sdp,
+    Offer, Pracked, Reinvited, Sdp,
 };
 use holdline_sdp::{Content, Negotiator, SdpError, check_offer};
 use holdline_sip::message::{Message, Method};
@@ -188,18 +188,17 @@ impl Negotiations<'_> {
         } else if let CallChange::AckSeen(ack) = change {
             self.accept_first(CALLER.into(), Carrier::Success, &Sdp::in_message(ack))
         } else if let CallChange::Pracked(pracked) = change {
-            let (_, acked) =
-                before.leg(CALLER)?.reliable().find(|(ours, _)| *ours == pracked.rseq)?;
-            let to = LegId::Outbound(acked.attempt);
-            let [offer, _] = &pracked.sdp;
-            // Otherwise the PRACK had an answer.
-            let has_offer = !Sdp::in_message(&before.invite).is_empty();
-            has_offer
-                .then(|| self.pass_answer(CALLER, to, RequestId::prack(offer), &pracked.sdp))?
+            self.pracked(pracked)
         } else if let CallChange::Updated(updated) = change {
             let Exchange { from, cseq, to, .. } = updated.exchange;
             let [offer, _] = &updated.sdp;
-            self.pass_answer(from, to, RequestId::update(cseq, offer), &updated.sdp)
+            let id = RequestId::update(cseq, offer);
+            let has_offer = |state: &&Negotiation| {
+                state.dialog.leg == to && state.carried_by(Carrier::Request(id, 0)).is_some()
+            };
+            let state = self.media.negotiations.iter().rfind(has_offer);
+            let fork = state.and_then(|state| state.dialog.fork);
+            self.pass_answer(from, DialogId { leg: to, fork }, id, &updated.sdp)
         } else if let CallChange::Reinvited(reinvited) = change {
             (reinvited.status < 300).then(|| self.reinvited(reinvited))?
         } else if let CallChange::ReinviteAcked { from, ack } = change {
@@ -284,37 +283,48 @@ impl Negotiations<'_> {
     fn pass_answer(
         &mut self,
         from: LegId,
-        to: LegId,
+        to: DialogId,
         id: RequestId,
         sdp: &[Bytes; 2],
     ) -> Option<()> {
         let [offer, answer] = sdp;
-        let request = Carrier::Request(id, 0);
-        let has_offer =
-            |state: &&Negotiation| state.dialog.leg == to && state.carried_by(request).is_some();
-        let fork =
-            self.media.negotiations.iter().rfind(has_offer).and_then(|state| state.dialog.fork);
-        let is_local = from == to;
-        let from = DialogId { leg: from, fork };
-        let to = DialogId { leg: to, fork };
+        let from = DialogId { leg: from, ..to };
         let carrier = Carrier::Response(id);
         // A successor relays an UPDATE again if its response was lost.
         let is_repeated =
             self.media.negotiation(from).is_some_and(|state| state.carried_by(carrier).is_some());
         if offer.is_empty()
             || is_repeated
-            || (fork.is_none() && self.record.dialog(from.leg).is_none())
+            || (from.fork.is_none() && self.record.dialog(from.leg).is_none())
         {
             return None;
         }
-        if is_local {
+        if from == to {
             let own = Content::offered(self.record, self.media, from, offer)?;
             let own = self.unless_held(own.with_direction(Direction::BOTH));
             self.dialog(from)?.answer(carrier, offer, &own);
             return Some(());
         }
-        self.accept(to, request, answer)?;
+        // Some peers omit an answer that would not differ from their last.
+        self.accept(to, Carrier::Request(id, 0), answer);
         self.answer(from, carrier, offer, to)
+    }
+
+    /// Records the 2xx to a PRACK. A caller may make the same offer in each of its early dialogs.
+    fn pracked(&mut self, change: &Pracked) -> Option<()> {
+        let record = self.record;
+        let (_, acked) = record.leg(CALLER)?.reliable().find(|(ours, _)| *ours == change.rseq)?;
+        let response = Message::parse(acked.response.clone()).ok()?;
+        let fork = record.fork(acked.attempt, response.to().tag.unwrap_or_default());
+        let fork = record.dialog(CALLER).is_none().then_some(fork);
+        let to = DialogId { leg: LegId::Outbound(acked.attempt), fork };
+        let [offer, _] = &change.sdp;
+        let id = RequestId::prack(offer);
+        let request = Carrier::Request(id, 0);
+        let state = self.media.negotiation(to)?;
+        let was_answer = state.agreed.as_ref().is_some_and(|agreed| agreed.carrier.is(request));
+        state.carried_by(request).filter(|_| !was_answer)?;
+        self.pass_answer(CALLER, to, id, &change.sdp)
     }
 
     fn reinvited(&mut self, change: &Reinvited) -> Option<()> {
@@ -325,7 +335,7 @@ impl Negotiations<'_> {
         let [in_request, in_response] = &sdp;
         let id = RequestId::invite(cseq, in_request);
         if !in_request.is_empty() {
-            return self.pass_answer(from, to, id, &sdp);
+            return self.pass_answer(from, to.into(), id, &sdp);
         }
         if !exchange.is_local() {
             return self.pass_offer(to.into(), from.into(), Carrier::Response(id), in_response);
@@ -347,20 +357,13 @@ impl Negotiations<'_> {
         Some(())
     }
 
-    /// Records a provisional response. The caller then hears that early dialog, if its answer is new.
+    /// Records a provisional response.
     fn early(&mut self, attempt: u16, response: &Bytes) -> Option<()> {
         let sdp = Some(Sdp::in_message(response)).filter(|sdp| !sdp.is_empty())?;
         let message = Message::parse(response.clone()).ok()?;
         let fork = self.record.fork(attempt, message.to().tag.unwrap_or_default());
-        let callee = DialogId { leg: LegId::Outbound(attempt), fork: Some(fork) };
-        let agreement = |media: &CallMedia| media.negotiation(callee)?.agreed.clone();
-        let before = agreement(self.media);
         self.responded(fork, Carrier::Provisional, &sdp);
-        let has_changed = agreement(self.media) != before;
         let all = &mut self.media.negotiations;
-        if has_changed {
-            all.sort_by_key(|state| state.dialog.fork == Some(fork));
-        }
         while all.iter().filter(|state| state.dialog.leg == CALLER).count() > MAX_FORKS
             || all.iter().map(Negotiation::stored_bytes).sum::<usize>() > MAX_BYTES
         {
@@ -384,15 +387,16 @@ impl Negotiations<'_> {
         Some(())
     }
 
-    /// Records the SDP in a response to our INVITE, which may be empty, and plans the caller's copy.
+    /// Records the SDP in a response to our INVITE, which may be empty, and plans the caller's copy. The
+    /// caller then hears that dialog, if its answer is new.
     fn responded(&mut self, fork: Fork, carrier: Carrier, sdp: &[u8]) -> Option<()> {
         let record = self.record;
         let callee = DialogId { leg: LegId::Outbound(fork.attempt), fork: Some(fork) };
         let target = self.dialog(callee)?;
         let has_invited_with_offer = target.state().carried_by(Carrier::Invite).is_some();
+        let before = target.state().agreed.clone();
         // A later exchange is not undone by the repetition of the first (RFC 6337 section 3.1.1).
-        let is_superseded =
-            target.state().agreed.as_ref().is_some_and(|agreed| agreed.carrier != Carrier::Invite);
+        let is_superseded = before.as_ref().is_some_and(|agreed| agreed.carrier != Carrier::Invite);
         let content = if is_superseded {
             None
         } else if has_invited_with_offer {
@@ -401,6 +405,7 @@ impl Negotiations<'_> {
         } else {
             Content::offered(record, self.media, callee, sdp)
         };
+        let has_changed = self.media.negotiation(callee)?.agreed != before;
         let offer = Sdp::in_message(&record.invite);
         let mut caller = self.dialog(DialogId { leg: CALLER, fork: Some(fork) })?;
         let has_agreed = caller.state().agreed.is_some();
@@ -408,9 +413,14 @@ impl Negotiations<'_> {
             // The final response may still have a usable stream.
             Some(content) if carrier == Carrier::Provisional && !content.has_stream() => {}
             Some(content) if offer.is_empty() => caller.offer(carrier, &content),
+            // A new version would void the offer of an UPDATE that is still pending.
+            Some(_) if has_agreed && !has_changed => caller.repeat(carrier),
             Some(content) => caller.answer(carrier, &offer, &content),
             None if has_agreed && sdp.is_empty() => {}
             None => caller.repeat(carrier),
+        }
+        if has_changed {
+            self.media.negotiations.sort_by_key(|state| state.dialog.fork == Some(fork));
         }
         Some(())
     }

@@ -23,8 +23,11 @@ pub(super) fn commit_first(
 ) -> Result<bool, Rejection> {
     let record = cx.record;
     let message = &request.message;
-    let media = record.media.as_deref().filter(|_| !cx.is_finished() && has_sdp(message));
-    let (Some(media), Some(id)) = (media, request_id(message)) else { return Ok(true) };
+    let media = record.media.as_deref().filter(|_| !cx.is_finished());
+    let Some(media) = media else { return Ok(true) };
+    let Some((_, id)) = Sdp::in_body(message.body()).zip(request_id(message)) else {
+        return Ok(true);
+    };
     let cseq = message.cseq().number;
     let exchange = Exchange { from, cseq, to, sent_cseq: dialog.relayed_cseq(cseq) };
     let mut next = media.clone();
@@ -56,17 +59,15 @@ pub(super) fn is_committed(record: &CallRecord, request: &Message) -> bool {
     })
 }
 
-/// Returns whether an earlier request from a leg waits for the commit of our SDP. A later one must not
-/// overtake it, because the peer would then reject its lower CSeq number (RFC 3261 section 12.2.2).
+/// Returns whether a request, or an earlier one from its leg, already waits for a commit. That must not
+/// be overtaken, because the peer would then reject its lower CSeq number (RFC 3261 section 12.2.2).
 pub(super) fn has_earlier(cx: &Scope<'_>, from: LegId, cseq: u32) -> bool {
     let deciding = cx.agenda.proposal.iter().flat_map(|proposal| &proposal.trigger);
     cx.record.media.is_some()
         && deciding.chain(cx.out.waiting.get(&cx.record.call)).any(|event| {
-            matches!(event, CallEvent::Request(leg, earlier)
-                if *leg == from && earlier.message.cseq().number < cseq && has_sdp(&earlier.message))
+            let CallEvent::Request(leg, ReceivedRequest { message, .. }) = event else {
+                return false;
+            };
+            *leg == from && message.cseq().number <= cseq && *message.method() != Method::Ack
         })
-}
-
-fn has_sdp(request: &Message) -> bool {
-    *request.method() != Method::Ack && Sdp::in_body(request.body()).is_some()
 }

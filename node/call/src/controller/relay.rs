@@ -441,6 +441,9 @@ pub(super) fn on_prack(cx: &mut Scope<'_>, from: LegId, request: ReceivedRequest
         // That target is gone. Respond locally to stop the caller's retransmissions.
         return cx.reply_ok(&request);
     }
+    if offers::has_earlier(cx, from, request.message.cseq().number) {
+        return cx.push(CallEvent::Request(from, request));
+    }
     let rejection =
         runs_ahead(record, from, &request.message).then_some(TOO_MANY).or_else(|| make_room(cx));
     match rejection.map_or_else(|| offers::commit_first(cx, from, to, &dialog, &request), Err) {

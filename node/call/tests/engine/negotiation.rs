@@ -77,6 +77,28 @@ fn respond_as(world: &mut World, invite: &Message, tag: &str, status: u16, sdp: 
     world.expect_sent(&format!("{status} INVITE > caller"))
 }
 
+/// Delivers a reliable 183 of the UAS with this tag, and returns the caller's copy.
+fn reliable(world: &mut World, invite: &Message, tag: &str) -> Sent {
+    let text = String::from_utf8(response_tagged(invite, 183, &sdp(CALLEE), tag).into()).unwrap();
+    world.receive(target(0), text.replace("X-Callee", "Require: 100rel\r\nRSeq: 7\r\nX-Callee"));
+    world.expect_sent("183 INVITE > caller")
+}
+
+fn prack(cseq: u32, early: &Sent, sdp: &str) -> String {
+    let early = early.message();
+    let rack = format!("RAck: {} 1 INVITE\r\nMax-Forwards", early.rseq().unwrap());
+    request_from_caller("PRACK", cseq, &early, sdp).replace("Max-Forwards", &rack)
+}
+
+fn at_port(ip: &str, port: u16) -> String {
+    sdp(ip).replace("4000", &port.to_string())
+}
+
+/// Returns the ports to which the caller's and the callee's audio is sent.
+fn ports(world: &World) -> [u16; 2] {
+    endpoints(world).map(|endpoint| endpoint.remote.unwrap().port())
+}
+
 #[test]
 fn an_srtp_caller_reaches_a_plain_trunk_and_its_key_leaves_with_the_call() {
     let mut world = world(|_| {});
@@ -283,4 +305,91 @@ fn the_key_in_a_pending_offer_is_accepted_beside_the_agreed_one() {
         assert_ne!(old, new);
         assert_eq!(both, [old, new].concat());
     }
+}
+
+#[test]
+fn a_prack_answers_the_offer_of_a_reliable_response_and_a_successor_repeats_it() {
+    let mut world = world(|_| {});
+    let invite = dial(&mut world, "").message();
+    let early = reliable(&mut world, &invite, "callee");
+    assert_eq!(audio(&early), "RTP/AVP 0 8 101");
+    let prack = prack(2, &early, &at_port(CALLER, 5_000));
+    world.receive(caller(), prack.clone());
+    let first = world.expect_sent("PRACK > target0");
+    assert_eq!(audio(&first), "RTP/AVP 0 101");
+    assert_eq!(ports(&world), [5_000, 4_000]);
+
+    world.replace_engine(|engine| configure(engine, |_| {}));
+    world.receive(caller(), prack);
+    assert_eq!(world.expect_sent("PRACK > target0").bytes, first.bytes);
+    world.respond(&first, 200, "");
+    assert_eq!(body(&world.expect_sent("200 PRACK > caller")), "");
+    let ok = respond_as(&mut world, &invite, "callee", 200, "");
+    world.receive(caller(), request_from_caller("ACK", 1, &ok.message(), ""));
+    assert_eq!(body(&world.expect_sent("ACK > target0")), "");
+    assert_eq!(ports(&world), [5_000, 4_000]);
+}
+
+#[test]
+fn the_same_offer_in_a_prack_to_each_fork_gets_the_answer_of_that_fork() {
+    let mut world = world(|_| {});
+    let invite = dial(&mut world, &sdp(CALLER)).message();
+    let [first, second] = ["callee", "other"].map(|tag| reliable(&mut world, &invite, tag));
+    let offer = at_port(CALLER, 5_000) + "a=sendonly\r\n";
+    for (cseq, early, port) in [(2, &second, 6_000), (3, &first, 7_000)] {
+        world.receive(caller(), prack(cseq, early, &offer));
+        let relayed = world.expect_sent("PRACK > target0");
+        assert!(body(&relayed).contains("a=sendonly"));
+        world.respond(&relayed, 200, &at_port(CALLEE, port));
+        assert!(body(&world.expect_sent("200 PRACK > caller")).contains("a=recvonly"));
+    }
+    respond_as(&mut world, &invite, "callee", 200, "");
+    assert_eq!(ports(&world), [5_000, 7_000]);
+}
+
+#[test]
+fn an_early_update_is_neither_overtaken_by_a_prack_nor_undone_by_the_2xx() {
+    let mut world = world(|_| {});
+    let invite = dial(&mut world, &sdp(CALLER)).message();
+    let early = reliable(&mut world, &invite, "callee");
+    let offer = at_port(CALLER, 5_000) + "a=sendonly\r\n";
+    world.decide = Decide::Withhold;
+    world.receive(caller(), request_from_caller("UPDATE", 2, &early.message(), &offer));
+    world.receive(caller(), prack(3, &early, ""));
+    world.expect([]);
+    world.decide = Decide::Commit;
+    world.commit_held();
+    let [update, _] = world.expect(["UPDATE > target0", "PRACK > target0"]);
+    world.respond(&update, 200, &at_port(CALLEE, 6_000));
+    let answer = body(&world.expect_sent("200 UPDATE > caller"));
+    assert_eq!(version(&answer), version(&body(&early)) + 1);
+    assert_eq!(body(&respond_as(&mut world, &invite, "callee", 200, &sdp(CALLEE))), answer);
+    assert_eq!(ports(&world), [5_000, 6_000]);
+}
+
+#[test]
+fn an_early_update_of_the_callee_takes_effect_although_its_2xx_has_overtaken_the_answer() {
+    let mut world = world(|_| {});
+    let invite = dial(&mut world, &sdp(CALLER)).message();
+    let early = respond_as(&mut world, &invite, "callee", 183, &sdp(CALLEE));
+    let offer = at_port(CALLEE, 6_000);
+    let content = format!("Type: application/sdp\r\nContent-Length: {}", offer.len());
+    let update = request_from_callee("UPDATE", 1, &invite).replace("Length: 0", &content);
+    world.receive(target(0), update + &offer);
+    let relayed = world.expect_sent("UPDATE > caller");
+    assert_eq!(body(&respond_as(&mut world, &invite, "callee", 200, &sdp(CALLEE))), body(&early));
+    world.respond(&relayed, 200, &at_port(CALLER, 5_000));
+    assert_eq!(audio(&world.expect_sent("200 UPDATE > target0")), "RTP/AVP 0 101");
+    assert_eq!(ports(&world), [5_000, 6_000]);
+}
+
+#[test]
+fn an_offer_is_answered_even_if_the_other_party_omits_its_answer() {
+    let mut world = world(|_| {});
+    let ok = connect(&mut world);
+    world.receive(caller(), request_from_caller("UPDATE", 2, &ok, &at_port(CALLER, 5_000)));
+    let relayed = world.expect_sent("UPDATE > target0");
+    world.respond(&relayed, 200, "");
+    assert_eq!(body(&world.expect_sent("200 UPDATE > caller")).as_bytes(), ok.body());
+    assert_eq!(ports(&world), [5_000, 4_000]);
 }
