@@ -318,12 +318,12 @@ impl Negotiations<'_> {
         let fork = record.fork(acked.attempt, response.to().tag.unwrap_or_default());
         let fork = record.dialog(CALLER).is_none().then_some(fork);
         let to = DialogId { leg: LegId::Outbound(acked.attempt), fork };
-        let [offer, _] = &change.sdp;
+        let [offer, answer] = &change.sdp;
         let id = RequestId::prack(offer);
         let request = Carrier::Request(id, 0);
         let state = self.media.negotiation(to)?;
         let was_answer = state.agreed.as_ref().is_some_and(|agreed| agreed.carrier.is(request));
-        state.carried_by(request).filter(|_| !was_answer)?;
+        state.carried_by(request).filter(|_| !was_answer && !answer.is_empty())?;
         self.pass_answer(CALLER, to, id, &change.sdp)
     }
 

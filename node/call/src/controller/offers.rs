@@ -2,18 +2,22 @@
 //! payload types depend on all that the peer was sent before, so a successor could not derive it.
 
 use holdline_leg::request_id;
-use holdline_model::negotiation::Carrier;
+use holdline_model::media::CallMedia;
+use holdline_model::negotiation::{Carrier, LocalSdp, RequestId};
 use holdline_model::{CallChange, CallRecord, Dialog, Exchange, LegId, Sdp};
+use holdline_sdp::{SdpError, inspect};
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
 use super::scope::{CallEvent, Scope, TOO_MANY};
+use crate::media::bad_media;
 use crate::negotiate::Negotiations;
 use crate::rejection::Rejection;
 
 /// Returns whether a request can be relayed in `dialog` now. Otherwise it returns with a commit.
 ///
 /// # Errors
-/// Returns the response if its sender may not cause a commit.
+/// Returns the response if the other party can take none of its streams, or its sender may not cause a
+/// commit.
 pub(super) fn commit_first(
     cx: &mut Scope<'_>,
     from: LegId,
@@ -25,7 +29,7 @@ pub(super) fn commit_first(
     let message = &request.message;
     let media = record.media.as_deref().filter(|_| !cx.is_finished());
     let Some(media) = media else { return Ok(true) };
-    let Some((_, id)) = Sdp::in_body(message.body()).zip(request_id(message)) else {
+    let Some((sdp, id)) = Sdp::in_body(message.body()).zip(request_id(message)) else {
         return Ok(true);
     };
     let cseq = message.cseq().number;
@@ -35,10 +39,16 @@ pub(super) fn commit_first(
     if next == *media {
         return Ok(true);
     }
+    let is_prack = *message.method() == Method::Prack;
+    // The other party would accept the end of all streams. A PRACK must get a 2xx (RFC 3262 section 3).
+    let is_silent = planned(&next, id).is_some_and(|ours| ours.body.is_disabled());
+    if is_silent && !is_prack && inspect(sdp).is_ok_and(|offer| offer.streams > 0) {
+        return Err(bad_media(SdpError::NoCodec));
+    }
     let event = CallEvent::Request(from, request.clone());
     if cx.agenda.is_blocked() {
         cx.push(event);
-    } else if *message.method() == Method::Prack && !cx.may_change(from) {
+    } else if is_prack && !cx.may_change(from) {
         // The other methods have passed this check.
         return Err(TOO_MANY);
     } else {
@@ -49,14 +59,12 @@ pub(super) fn commit_first(
 
 /// Returns whether our SDP for a request is committed. It has then passed the limit on changes.
 pub(super) fn is_committed(record: &CallRecord, request: &Message) -> bool {
-    record.media.as_deref().is_some_and(|media| {
-        request_id(request).is_some_and(|id| {
-            media
-                .negotiations
-                .iter()
-                .any(|state| state.carried_by(Carrier::Request(id, 0)).is_some())
-        })
-    })
+    record.media.as_deref().and_then(|media| planned(media, request_id(request)?)).is_some()
+}
+
+/// Returns the SDP with which a request is relayed.
+fn planned(media: &CallMedia, id: RequestId) -> Option<&LocalSdp> {
+    media.negotiations.iter().find_map(|state| state.carried_by(Carrier::Request(id, 0)))
 }
 
 /// Returns whether a request, or an earlier one from its leg, already waits for a commit. That must not

@@ -53,7 +53,8 @@ impl Reinvites {
         from: LegId,
         request: ReceivedRequest,
     ) {
-        let is_in_doubt = relay.may_predate_takeover(cx, from, request.message.cseq().number);
+        let cseq = request.message.cseq().number;
+        let is_in_doubt = relay.may_predate_takeover(cx, from, cseq);
         if is_in_doubt && is_blocked(cx, bridge, from) {
             self.held = Some(Box::new((from, request)));
             return cx.out.dropped(DropReason::Waiting);
@@ -71,9 +72,11 @@ impl Reinvites {
         if from == LegId::Inbound {
             bridge.mark_acked(cx);
         }
-        // A new re-INVITE implies that the sender has the final response to the previous one.
-        self.acked.retain(|leg| *leg != from);
         relay.send(cx, from, request);
+        // The ACK of the previous one still needs its commit, unless this one takes its place.
+        if served(cx, from).is_some_and(|transaction| transaction.cseq() == cseq) {
+            self.acked.retain(|leg| *leg != from);
+        }
     }
 
     /// Sends the committed 2xx to a re-INVITE that is not relayed.

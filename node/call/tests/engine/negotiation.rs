@@ -1,6 +1,7 @@
 //! The offers and answers of relayed calls. The tests of `holdline-sdp` cover their content.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdline_call::{CallEngine, MediaRelay};
 use holdline_model::media::{Endpoint, MediaPolicy, MediaState, Security, Session, SrtpMode};
@@ -392,4 +393,28 @@ fn an_offer_is_answered_even_if_the_other_party_omits_its_answer() {
     world.respond(&relayed, 200, "");
     assert_eq!(body(&world.expect_sent("200 UPDATE > caller")).as_bytes(), ok.body());
     assert_eq!(ports(&world), [5_000, 4_000]);
+}
+
+#[test]
+fn an_offer_of_which_the_other_party_can_take_nothing_gets_488_and_changes_nothing() {
+    for method in ["INVITE", "UPDATE"] {
+        let mut world =
+            World::with(|options| options.lazy_commit_interval = Duration::from_millis(250));
+        let policy = MediaPolicy { codecs: vec!["PCMU".into()], ..MediaPolicy::default() };
+        configure(&mut world.engine, |trunk| trunk.policy.media = Arc::new(policy));
+        let ok = connect(&mut world);
+        world.receive(caller(), request_from_caller("INVITE", 2, &ok, &sdp(CALLER)));
+        let refresh = world.expect_sent("INVITE > target0");
+        world.respond(&refresh, 200, &sdp(CALLEE));
+        world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
+        world.sent();
+
+        let before = session(&world);
+        let offer = sdp(CALLER).replace("AVP 0", "AVP 18");
+        world.receive(caller(), request_from_caller(method, 3, &ok, &offer));
+        assert_eq!(world.summaries(), [format!("488 {method} > caller")]);
+        world.pass(1_000);
+        assert_eq!(session(&world), before);
+        assert!(world.record().legs[0].reinvite().unwrap().acked, "the last ACK is committed");
+    }
 }
