@@ -61,10 +61,12 @@ impl Negotiations<'_> {
         for leg in record.legs.iter().filter(|leg| leg.state == LegState::Connected) {
             self.answer_in_ack(leg);
             let has_joined = before.joining().is_some_and(|joining| joining.id == leg.id);
-            if has_joined
-                && self.has_earlier_address(leg.id)
-                && !self.media.outdated.contains(&leg.id)
-            {
+            let version = |media: &CallMedia| Some(media.negotiation(leg.id)?.in_effect()?.version);
+            let has_agreed = version(self.media) != before.media.as_deref().and_then(version);
+            if !self.has_earlier_address(leg.id) {
+                // A relayed offer or answer tells a peer the new address as well as our own does.
+                self.media.outdated.retain(|id| *id != leg.id || !has_agreed);
+            } else if has_joined && !self.media.outdated.contains(&leg.id) {
                 self.media.outdated.push(leg.id);
             }
         }
@@ -219,7 +221,7 @@ impl Negotiations<'_> {
     }
 
     /// Records an answer, if there is one.
-    fn accept(&mut self, id: DialogId, carrier: Carrier, answer: &[u8]) -> Option<()> {
+    pub(crate) fn accept(&mut self, id: DialogId, carrier: Carrier, answer: &[u8]) -> Option<()> {
         if answer.is_empty() {
             return None;
         }
@@ -425,11 +427,14 @@ impl Negotiations<'_> {
         Some(())
     }
 
-    /// Returns whether the relay has moved since a peer agreed on its address.
+    /// Returns whether the relay has moved since a peer agreed on its address and ports.
     fn has_earlier_address(&self, leg: LegId) -> bool {
         let told = self.media.negotiation(leg).and_then(Negotiation::in_effect);
-        told.zip(self.media.leg(leg))
-            .is_some_and(|(told, media)| told.body.address != media.advertised.to_canonical())
+        told.zip(self.media.leg(leg)).is_some_and(|(told, media)| {
+            let mut streams = told.body.streams.iter().zip(&media.ports);
+            told.body.address != media.advertised.to_canonical()
+                || streams.any(|((port, stream), own)| stream.kind.is_some() && port != own)
+        })
     }
 }
 

@@ -4,6 +4,7 @@
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Content, Request, RequestKind};
 use holdline_model::media::{CallMedia, Digit, MAX_DIGITS, PlayedDigit};
+use holdline_model::negotiation::Carrier;
 use holdline_model::{
     CallChange, EndReason, HangupBy, LegId, LegRecord, LocalRequest, Phase, Relocation, Sdp, Side,
 };
@@ -14,6 +15,7 @@ use super::liveness::Liveness;
 use super::scope::{CallEvent, Scope, TOO_MANY};
 use super::{hangup, join, relocation};
 use crate::media::{bad_media, reason_phrase, return_to_former, successor};
+use crate::negotiate::Negotiations;
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
 
@@ -167,6 +169,9 @@ pub(super) fn on_late_acceptance(
         }
         true | false => return false,
     }
+    let offer = Carrier::Offer(kind.cseq().unwrap_or_default());
+    let answer = Sdp::in_message(response.bytes());
+    Negotiations { record, media: &mut media }.accept(id.into(), offer, &answer);
     let trigger = CallEvent::Response(id, kind, response.clone());
     cx.propose_with(CallChange::Media, Some(media), Some(trigger));
     true

@@ -236,14 +236,33 @@ fn the_relay_returns_to_its_ports_within_two_seconds_if_a_peer_declines_the_new_
 fn a_peer_that_accepts_the_new_ports_too_late_is_given_the_old_ones_again() {
     let (mut world, to_callee) = returned(None);
     world.decide = Decide::Withhold;
-    accept(&mut world, &to_callee);
+    reply(&mut world, &to_callee, 200, &media::sdp("198.51.100.1").replace("4000", "5000"));
     world.expect([]);
     world.decide = Decide::Commit;
     world.commit_held();
+    assert_eq!(super::negotiation::ports(&world), [4_000, 5_000]);
     let [_, back] = world.expect(["ACK > target0", "INVITE > target0"]);
     assert!(body(&back).contains(OLD_RELAY));
     accept(&mut world, &back);
     assert!(relay_of(&world).outdated.is_empty());
+}
+
+#[test]
+fn a_relayed_reinvite_that_has_crossed_ours_completes_the_move_of_the_relay() {
+    let (mut world, ok) = relayed();
+    let first = drain(&mut world);
+    for invite in accept_new_contact(&mut world, &first) {
+        reply(&mut world, &invite, 491, "");
+    }
+    let flow = Flow::udp(second_address(), caller());
+    world.receive_over(flow, request_from_caller("INVITE", 2, &ok, &media::sdp("192.0.2.10")));
+    let theirs = world.expect_sent("INVITE > target0");
+    accept(&mut world, &theirs);
+    assert!(body(&world.expect_sent("200 INVITE > caller")).contains(NEW_RELAY));
+    world.receive_over(flow, request_from_caller("ACK", 2, &ok, ""));
+    world.pass(25_000);
+    world.expect([]);
+    assert_eq!((relay_of(&world).anchor, relay_of(&world).former), (second_address(), None));
 }
 
 /// Drains a relayed call whose caller is behind a NAT, until nothing more can be moved. Returns the 200

@@ -96,7 +96,7 @@ fn at_port(ip: &str, port: u16) -> String {
 }
 
 /// Returns the ports to which the caller's and the callee's audio is sent.
-fn ports(world: &World) -> [u16; 2] {
+pub(super) fn ports(world: &World) -> [u16; 2] {
     endpoints(world).map(|endpoint| endpoint.remote.unwrap().port())
 }
 
