@@ -34,6 +34,7 @@ use holdline_model::{
 use holdline_sdp::is_mismatched;
 use holdline_sip::message::{Message, Method};
 
+use super::media::has_ports;
 use super::scope::{CallEvent, Scope};
 use super::{dialer, relocation};
 use crate::session_timer;
@@ -184,7 +185,10 @@ fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
     let is_settled = caller.offer().is_none() && callee.offer().is_none();
     let media = record.media.as_deref().filter(|_| !record.is_dialing());
     [(caller, callee), (callee, caller)].into_iter().filter(|_| is_settled).find(|(to, of)| {
-        let lacks_relay = media.is_some_and(|media| media.outdated.contains(&to.id));
+        // Without ports, a call is better off with the direct media that it began with.
+        let lacks_relay = media.is_some_and(|media| {
+            media.outdated.contains(&to.id) && has_ports(media, [to.id, of.id], 1)
+        });
         to.offers() < limits::MAX_OFFERS
             && !of.sdp.remote.is_empty()
             && (lacks_relay

@@ -14,7 +14,7 @@ use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 use super::liveness::Liveness;
 use super::scope::{CallEvent, Scope, TOO_MANY};
 use super::{hangup, join, relocation};
-use crate::media::{bad_media, reason_phrase, return_to_former, successor};
+use crate::media::{bad_media, lacks_relay, reason_phrase, return_to_former, successor};
 use crate::negotiate::Negotiations;
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
@@ -60,7 +60,7 @@ pub(super) fn lacks_ports(cx: &Scope<'_>, from: LegId, request: &Message) -> boo
     matches!(needed(cx, from, request), Some(Needed::Streams(_)))
 }
 
-fn has_ports(media: &CallMedia, legs: [LegId; 2], streams: u8) -> bool {
+pub(super) fn has_ports(media: &CallMedia, legs: [LegId; 2], streams: u8) -> bool {
     legs.iter().all(|id| media.leg(*id).is_some_and(|leg| leg.ports.len() >= streams.into()))
 }
 
@@ -202,7 +202,7 @@ fn has_declined_relay(cx: &Scope<'_>) -> bool {
         && record.legs.iter().all(|leg| leg.offer().is_none())
 }
 
-/// Ends an answered call whose SDP leaves the relay nothing to carry, or whose peer has not followed the
+/// Ends an answered call whose SDP leaves the relay nothing to carry, or whose peer could not follow the
 /// relay, so that its silence is not billed. Returns whether it proposed anything.
 pub(super) fn end_if_unusable(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bool {
     let record = cx.record;
@@ -210,7 +210,9 @@ pub(super) fn end_if_unusable(cx: &mut Scope<'_>, liveness: &mut Liveness) -> bo
     if record.admission.demand.is_emergency {
         return false;
     }
-    if has_declined_relay(cx) {
+    let mut legs = record.media.iter().flat_map(|media| &media.legs);
+    let has_no_ports = legs.any(|leg| leg.ports.is_empty() && lacks_relay(record, leg.leg));
+    if has_no_ports || has_declined_relay(cx) {
         hangup::end(cx, liveness, HangupBy::Switch, EndReason::MediaLost.cause(503), None);
         return true;
     }

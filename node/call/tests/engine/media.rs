@@ -9,6 +9,7 @@ use holdline_routing::Routing;
 use holdline_sip::message::Message;
 
 use super::driver::*;
+use super::relocation::lose_address;
 use super::was_rejected;
 
 const CALLEE: LegId = LegId::Outbound(0);
@@ -160,6 +161,15 @@ fn an_overloaded_relay_gets_no_new_calls_except_emergency_calls() {
 
     world.input(overload(second_address()));
     assert!(body(&dial(&mut world, "5", "+1555", &behind_nat)).contains("m=audio 200"));
+}
+
+#[test]
+fn a_call_ends_if_its_anchor_is_lost_and_the_next_has_too_few_ports() {
+    let mut world = world(&relay(), 2);
+    connect(&mut world);
+    configure(&mut world.engine, &relay(), 1);
+    lose_address(&mut world, false);
+    assert_eq!(world.cdr().cause.reason, EndReason::MediaLost);
 }
 
 #[test]

@@ -419,6 +419,22 @@ fn a_resume_reaches_a_party_that_the_relay_has_dialed_on_hold() {
 }
 
 #[test]
+fn a_direct_call_keeps_its_audio_if_a_transfer_finds_too_few_ports() {
+    let (mut world, _) = call();
+    let routing = routing_with(MediaMode::Direct);
+    let mut trunks = routing.trunks().to_vec();
+    trunks[2].policy.media =
+        Arc::new(MediaPolicy { mode: MediaMode::Relay, ..MediaPolicy::default() });
+    let carol = Route { prefix: "+2".into(), trunks: vec!["carrier-b".into()], ..Route::default() };
+    world.engine.set_routing(Routing::new(trunks, vec![carol]).unwrap().into());
+    world.engine.set_media(MediaRelay { keys: Arc::default(), ports: 20_000..=20_001 });
+    order(&mut world, 1, transfer("+2555")).unwrap();
+    world.expect([]);
+    assert_eq!(progress(&world), ["started", "failed"]);
+    assert!(world.record().connected_ends().is_some());
+}
+
+#[test]
 fn a_transfer_keeps_the_hold() {
     let (mut world, _) = held();
     let carol = dial_carol(&mut world);
