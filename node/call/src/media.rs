@@ -335,6 +335,11 @@ pub(crate) fn return_to_former(record: &CallRecord, media: &CallMedia) -> CallMe
     next
 }
 
+/// Returns whether both legs have ports for this many streams.
+pub(crate) fn has_ports(media: &CallMedia, legs: [LegId; 2], streams: u8) -> bool {
+    legs.iter().all(|id| media.leg(*id).is_some_and(|leg| leg.ports.len() >= streams.into()))
+}
+
 /// Returns whether this end still sends to an anchor that its call has left.
 pub(crate) fn lacks_relay(record: &CallRecord, leg: LegId) -> bool {
     record.media.as_deref().is_some_and(|media| {

@@ -34,9 +34,9 @@ use holdline_model::{
 use holdline_sdp::is_mismatched;
 use holdline_sip::message::{Message, Method};
 
-use super::media::has_ports;
 use super::scope::{CallEvent, Scope};
 use super::{dialer, relocation};
+use crate::media::has_ports;
 use crate::session_timer;
 
 /// The unreplicated state of our own re-INVITEs.

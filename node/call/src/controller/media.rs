@@ -14,7 +14,7 @@ use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 use super::liveness::Liveness;
 use super::scope::{CallEvent, Scope, TOO_MANY};
 use super::{hangup, join, relocation};
-use crate::media::{bad_media, lacks_relay, reason_phrase, return_to_former, successor};
+use crate::media::{bad_media, has_ports, lacks_relay, reason_phrase, return_to_former, successor};
 use crate::negotiate::Negotiations;
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason};
@@ -58,10 +58,6 @@ pub(super) fn needed(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<N
 /// Returns whether a request has an offer with more streams than the call has ports.
 pub(super) fn lacks_ports(cx: &Scope<'_>, from: LegId, request: &Message) -> bool {
     matches!(needed(cx, from, request), Some(Needed::Streams(_)))
-}
-
-pub(super) fn has_ports(media: &CallMedia, legs: [LegId; 2], streams: u8) -> bool {
-    legs.iter().all(|id| media.leg(*id).is_some_and(|leg| leg.ports.len() >= streams.into()))
 }
 
 /// Proposes what a request needs. The request returns with the commit.
