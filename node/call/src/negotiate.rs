@@ -10,7 +10,7 @@ use holdline_model::media::{CallMedia, Direction};
 use holdline_model::negotiation::{Carrier, DialogId, Fork, Negotiation, RequestId};
 use holdline_model::{
     Accepted, CallChange, CallRecord, Controller, Dialog, Exchange, LegId, LegRecord, LegState,
-    Offer, Pracked, Reinvited, Sdp,
+    Offer, Pracked, Reinvite, Reinvited, Sdp,
 };
 use holdline_sdp::{Content, Negotiator, SdpError, check_offer};
 use holdline_sip::message::{Message, Method};
@@ -204,12 +204,7 @@ impl Negotiations<'_> {
         } else if let CallChange::Reinvited(reinvited) = change {
             (reinvited.status < 300).then(|| self.reinvited(reinvited))?
         } else if let CallChange::ReinviteAcked { from, ack } = change {
-            let reinvite = before.leg(*from)?.reinvite()?;
-            let Exchange { cseq, to, sent_cseq, .. } = reinvite.exchange;
-            let carrier = Carrier::Response(RequestId::invite(cseq, &[]));
-            self.accept((*from).into(), carrier, &Sdp::in_message(ack)).filter(|()| to != *from)?;
-            let offer = Sdp::in_message(&reinvite.response);
-            self.answer(to.into(), Carrier::ReinviteAck(sent_cseq), &offer, (*from).into())
+            self.reinvite_acked(before.leg(*from)?.reinvite()?, &Sdp::in_message(ack))
         } else if let CallChange::Offer(offer) = change {
             self.own_offer(offer)
         } else if let CallChange::OfferAnswered(answered) = change {
@@ -345,6 +340,26 @@ impl Negotiations<'_> {
         let own = self.unless_held(Content::supported(self.media, from)?);
         self.dialog(from)?.offer(Carrier::Response(id), &own);
         Some(())
+    }
+
+    /// Records the answer in the ACK of a re-INVITE that had no offer. An offer in a 2xx cannot get a 488,
+    /// so an unacceptable one is answered and ends the call (RFC 3261 section 13.2.2.4).
+    fn reinvite_acked(&mut self, reinvite: &Reinvite, answer: &[u8]) -> Option<()> {
+        let Exchange { from, cseq, to, sent_cseq } = reinvite.exchange;
+        let carrier = Carrier::Response(RequestId::invite(cseq, &[]));
+        let ours = self.media.negotiation(from).and_then(|state| state.carried_by(carrier));
+        let is_silent = ours.is_some_and(|ours| ours.body.is_disabled());
+        let is_answered = self.accept(from.into(), carrier, answer).is_some();
+        if to == from || !(is_answered || is_silent) {
+            return None;
+        }
+        let offer = Sdp::in_message(&reinvite.response);
+        let ack = Carrier::ReinviteAck(sent_cseq);
+        if is_silent {
+            self.dialog(to)?.reject(ack, &offer);
+            return Some(());
+        }
+        self.answer(to.into(), ack, &offer, from.into())
     }
 
     /// Plans a re-INVITE of our own. Its SDP in the change decides only the direction, unless it is the

@@ -115,6 +115,25 @@ impl<'a> Negotiator<'a> {
         self.agree(Agreement { offerer: Offerer::Peer, carrier, version, lines, streams });
     }
 
+    /// Rejects all streams of an offer of which the other party could be offered none. Each that the peer
+    /// has wanted is then a [`crate::fault`].
+    pub fn reject(&mut self, carrier: Carrier, offer: &[u8]) {
+        let Ok(PeerSdp { lines, mut streams }) =
+            PeerSdp::offer(self.party, self.state.streams(), offer)
+        else {
+            return;
+        };
+        for theirs in &mut streams {
+            let error = theirs.remote.as_ref().err().copied().unwrap_or(SdpError::NoCodec);
+            *theirs = peer::unused(theirs.description.disabled(), error);
+        }
+        let ours = streams.iter().map(|stream| stream.description.clone()).collect();
+        let nothing = Content { lines: Vec::new(), streams: Vec::new(), is_own: false };
+        let body = self.body(&nothing, ours);
+        let version = self.send(carrier, body);
+        self.agree(Agreement { offerer: Offerer::Peer, carrier, version, lines, streams });
+    }
+
     /// Lets a message repeat our agreed description, or else our latest, unless it already has one.
     pub fn repeat(&mut self, carrier: Carrier) {
         let repeated = self.state.in_effect().or(self.state.sent.last()).map(|sdp| sdp.version);

@@ -362,3 +362,25 @@ fn a_direct_call_moves_to_the_relay_only_if_its_next_target_needs_it() {
         assert_eq!(body(&world.expect_sent("INVITE > target1")) != offer, policy == relay());
     }
 }
+
+#[test]
+fn a_2xx_to_a_reinvite_ends_the_call_if_it_offers_only_codecs_that_the_other_side_forbids() {
+    for (stream, ends) in [("4000 RTP/AVP 18", true), ("0 RTP/AVP 18", false)] {
+        let mut world = world(&MediaPolicy { codecs: vec!["PCMU".into()], ..relay() }, 2);
+        let ok = connect(&mut world);
+        world.receive(caller(), request_from_caller("INVITE", 2, &ok, ""));
+        let reinvite = world.expect_sent("INVITE > target0");
+        world.respond(&reinvite, 200, &sdp("198.51.100.1").replace("4000 RTP/AVP 0", stream));
+        assert!(body(&world.expect_sent("200 INVITE > caller")).contains("m=audio 0 "));
+        let answer = sdp("192.0.2.10").replace("4000", "0");
+        world.receive(caller(), request_from_caller("ACK", 2, &ok, &answer));
+        let sent = world.sent();
+        assert_eq!(sent[0].summary(), "ACK > target0");
+        assert!(body(&sent[0]).contains("m=audio 0 "));
+        assert_eq!(sent.iter().any(|sent| sent.summary() == "BYE > target0"), ends);
+        if ends {
+            let cause = EndReason::UnusableMedia.cause_with(488, "No Allowed Codec (callee)");
+            assert_eq!(world.cdr().cause, cause);
+        }
+    }
+}
