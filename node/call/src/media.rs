@@ -68,11 +68,8 @@ impl Planner<'_> {
     pub(crate) fn admit(&self) -> Result<Option<CallMedia>, Rejection> {
         let record = self.record;
         let Some(mut media) = self.start() else { return Ok(None) };
-        let is_emergency = record.admission.demand.is_emergency;
-        if let Err(error) = self.check_initial_offer() {
-            return if is_emergency { Ok(None) } else { Err(bad_media(error)) };
-        }
-        if !is_emergency && self.env.overloaded_relays.contains(&media.anchor) {
+        self.check_initial_offer().map_err(bad_media)?;
+        if self.is_shed(&media) {
             let unavailable = ErrorResponse::Unavailable(self.env.options.retry_after);
             return Err(RejectReason::MediaOverload.with(unavailable));
         }
@@ -81,8 +78,18 @@ impl Planner<'_> {
         Ok(Some(media))
     }
 
+    /// Returns whether a call gets no ports because the relay is overloaded. That applies until it has
+    /// got its first or has been answered.
+    pub(crate) fn is_shed(&self, media: &CallMedia) -> bool {
+        self.env.overloaded_relays.contains(&media.anchor)
+            && self.record.phase == Phase::Inviting
+            && !self.record.admission.demand.is_emergency
+            && media.moves == 0
+            && media.legs.iter().all(|leg| leg.ports.is_empty())
+    }
+
     /// Checks that the caller's offer suits its own settings, and the codecs of some target.
-    fn check_initial_offer(&self) -> Result<(), SdpError> {
+    pub(crate) fn check_initial_offer(&self) -> Result<(), SdpError> {
         let offer = offer_of(self.record, LegId::Inbound);
         if offer.is_empty() {
             return Ok(());
@@ -98,7 +105,8 @@ impl Planner<'_> {
         (targets.is_empty() || (0..).zip(targets).any(suits)).then_some(()).ok_or(SdpError::NoCodec)
     }
 
-    /// Returns media without ports if the parties that are being dialed need the relay.
+    /// Returns media without ports if the parties that are being dialed need the relay. An emergency call
+    /// stays direct if the relay cannot carry its offer.
     pub(crate) fn start(&self) -> Option<CallMedia> {
         let record = self.record;
         let joining = record.joining().map(|leg| leg.id);
@@ -107,7 +115,12 @@ impl Planner<'_> {
         let is_scripted = record.targets.is_empty() && record.program.is_some();
         let is_needed = (is_scripted && is_always_relayed(&self.policy(LegId::Inbound)))
             || self.is_needed_by_any(dialed);
-        is_needed.then(|| {
+        let stays_direct = || {
+            record.admission.demand.is_emergency
+                && record.phase == Phase::Inviting
+                && self.check_initial_offer().is_err()
+        };
+        (is_needed && !stays_direct()).then(|| {
             let outdated = connected(record);
             CallMedia {
                 anchor: record.admission.flow.local,
@@ -173,6 +186,7 @@ impl Planner<'_> {
     /// but at least `streams`. The new ports are [`UNASSIGNED_PORT`] until they are committed.
     pub(crate) fn assign(&self, media: &mut CallMedia, streams: u8) {
         let record = self.record;
+        let is_shed = self.is_shed(media);
         let is_open = |id| record.leg(id).is_some_and(|leg| leg.state != LegState::Closed);
         media.legs.retain(|leg| is_open(leg.leg));
         media.outdated.retain(|id| record.leg(*id).is_some_and(|leg| !leg.is_leaving()));
@@ -180,7 +194,7 @@ impl Planner<'_> {
         let described = active().map(|leg| peer_sdp(record, leg));
         let described = described.chain([Sdp::in_message(&record.invite)]);
         let counts = described.filter_map(|sdp| inspect(&sdp).ok()).map(|summary| summary.streams);
-        let streams = usize::from(counts.fold(streams.max(1), u8::max));
+        let streams = if is_shed { 0 } else { usize::from(counts.fold(streams.max(1), u8::max)) };
         for id in active() {
             if media.leg(id).is_none() {
                 media.legs.push(self.leg(media.anchor, id));

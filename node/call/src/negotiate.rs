@@ -160,8 +160,12 @@ impl Negotiations<'_> {
             return Some(self.unless_held(content.unwrap_or_else(|| self.own_audio(leg))));
         }
         let offer = Sdp::in_message(&record.invite);
-        if !offer.is_empty() {
-            return Content::offered(record, self.media, CALLER.into(), &offer);
+        if !offer.is_empty()
+            || Message::parse(record.invite.clone()).is_ok_and(|invite| invite.has_sdp())
+        {
+            // A call that began direct may have a malformed offer. Without a codec, the target is skipped.
+            let content = Content::offered(record, self.media, CALLER.into(), &offer);
+            return Some(content.unwrap_or_else(|| Content::audio(&G711[..0])));
         }
         let needs_offer =
             self.media.leg(leg)?.policy.needs_offer || record.target(leg)?.is_reoffered;

@@ -259,10 +259,7 @@ impl Dialer {
         } else if usize::from(next) < record.targets.len() {
             CallChange::Attempt(Box::new(Attempt::new(next)))
         } else {
-            let cause = match media.leg(LegId::Outbound(attempt)) {
-                Some(leg) if leg.ports.is_empty() => RejectReason::NoMediaPorts.cause(UNAVAILABLE),
-                Some(_) | None => unusable_cause(SdpError::NoCodec),
-            };
+            let cause = cause_of_skipping(cx, media, attempt);
             fail(cx, Fail::new(attempt, HangupBy::Switch, cause), None);
             return true;
         };
@@ -731,6 +728,23 @@ fn is_ready(cx: &Scope<'_>, attempt: u16) -> bool {
             && (record.admission.demand.is_emergency
                 || !negotiate::is_disabled(media, LegId::Outbound(attempt)))
     })
+}
+
+/// Returns why the offer for a target has no stream.
+fn cause_of_skipping(cx: &Scope<'_>, media: &CallMedia, attempt: u16) -> Cause {
+    let planner = cx.planner(cx.record);
+    if planner.as_ref().is_some_and(|planner| planner.is_shed(media)) {
+        return RejectReason::MediaOverload.cause(UNAVAILABLE);
+    }
+    if media.leg(LegId::Outbound(attempt)).is_some_and(|leg| leg.ports.is_empty()) {
+        return RejectReason::NoMediaPorts.cause(UNAVAILABLE);
+    }
+    let planner = planner.filter(|_| is_bridging(cx.record));
+    match planner.and_then(|planner| planner.check_initial_offer().err()) {
+        None | Some(SdpError::NoCodec) => unusable_cause(SdpError::NoCodec),
+        Some(error) => EndReason::UnusableMedia
+            .cause_with(NOT_ACCEPTABLE, format!("{} (caller)", reason_phrase(error))),
+    }
 }
 
 fn unusable_cause(error: SdpError) -> Cause {

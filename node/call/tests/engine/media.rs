@@ -384,3 +384,40 @@ fn a_2xx_to_a_reinvite_ends_the_call_if_it_offers_only_codecs_that_the_other_sid
         }
     }
 }
+
+/// Returns a world in which only the second carrier needs the relay.
+fn with_relayed_failover() -> World {
+    let mut world = world(&MediaPolicy::default(), 8);
+    let mut trunks = routing().trunks().to_vec();
+    trunks[2].policy.media = Arc::new(relay());
+    let routing = Routing::new(trunks, routes()).unwrap();
+    world.engine.set_routing(routing.with_emergency_numbers(vec!["+49112".into()]).into());
+    world
+}
+
+#[test]
+fn a_malformed_offer_does_not_fail_over_to_the_relay_and_an_emergency_call_stays_direct() {
+    for offer in ["v=0\r\nm=audio many\r\n", "hello"] {
+        let mut world = with_relayed_failover();
+        let first = dial(&mut world, "1", "+49", offer);
+        world.respond(&first, 503, "");
+        world.expect_sent("488 INVITE > caller");
+        let cause = EndReason::UnusableMedia.cause_with(488, "Malformed SDP (caller)");
+        assert_eq!(world.cdr().cause, cause);
+
+        let mut world = with_relayed_failover();
+        let first = dial(&mut world, "1", "+49112", offer);
+        world.respond(&first, 503, "");
+        assert_eq!(body(&world.expect_sent("INVITE > target1")), offer);
+    }
+}
+
+#[test]
+fn a_direct_call_does_not_fail_over_to_an_overloaded_relay() {
+    let mut world = with_relayed_failover();
+    world.input(Input::OverloadedRelays(Arc::new([switch()].into())));
+    let first = dial(&mut world, "1", "+49", &sdp("192.0.2.10"));
+    world.respond(&first, 503, "");
+    world.expect_sent("503 INVITE > caller");
+    assert_eq!(world.cdr().cause.reason, EndReason::MediaOverload);
+}
