@@ -288,7 +288,8 @@ impl Planner<'_> {
             || one.is_ipv4() != other.is_ipv4()
             || (is_private(one) != is_private(other) && !one.is_loopback() && !other.is_loopback())
             || is_behind_nat(record, waiting, named)
-            || is_behind_nat(record, dialed, None);
+            || is_behind_nat(record, dialed, None)
+            || wakes_among_others(record, dialed);
         // The peers may agree on a session that the relay cannot carry, or would carry unencrypted.
         let is_end_to_end =
             |summary: Summary| summary.security == Offered::Dtls && !is_browser(flows[0]);
@@ -366,6 +367,13 @@ pub(crate) fn lacks_relay(record: &CallRecord, leg: LegId) -> bool {
 /// Returns the keys with which our SDP is written, if this node has a relay.
 pub(crate) fn keys(env: &Environment) -> Option<&MediaKeys> {
     env.media.as_ref().map(|relay| &*relay.keys)
+}
+
+/// Returns whether a target is a sleeping app that rings in parallel with others. It may wake behind a NAT,
+/// and they cannot be sent another offer then.
+fn wakes_among_others(record: &CallRecord, leg: LegId) -> bool {
+    let LegId::Outbound(attempt) = leg else { return false };
+    record.asleep(attempt).is_some() && record.is_branch(attempt)
 }
 
 fn is_always_relayed(policy: &MediaPolicy) -> bool {

@@ -641,6 +641,12 @@ impl<'a> Scope<'a> {
         {
             return None;
         }
+        // The targets that already ring have the caller's own SDP.
+        if let (C::Woken(_), None) = (change, &record.media)
+            && record.pending().any(|attempt| record.asleep(attempt).is_none())
+        {
+            return None;
+        }
         let mut next = record.clone();
         next.change(change, self.now, CdrId::default());
         let planner = self.planner(&next)?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdline_call::{Addresses, CallPush, Input, Output};
+use holdline_call::{Addresses, CallPush, Input, MediaRelay, Output};
 use holdline_model::Command;
 use holdline_sip::message::{HeaderName, Message};
 
@@ -248,5 +248,41 @@ fn the_app_rings_once_whichever_step_the_owner_dies_after() {
         assert_eq!(invite.to, addr(AWAKE), "step {last}");
         world.respond(&invite, 200, SDP);
         world.expect_sent("200 INVITE > target0");
+    }
+}
+
+fn add_relay(world: &mut World) {
+    world.engine.set_media(MediaRelay { keys: Arc::default(), ports: 20_000..=20_099 });
+}
+
+#[test]
+fn a_call_is_relayed_from_its_start_if_other_devices_ring_while_an_app_wakes() {
+    for has_desk in [false, true] {
+        let mut world = with_webhook();
+        add_relay(&mut world);
+        register(&mut world, PHONE, "first", &contact(PHONE, PUSH));
+        world.skip(60_000);
+        if has_desk {
+            register(&mut world, DESK, "desk", &contact(DESK, "ob"));
+        }
+        call(&mut world);
+        assert_eq!(pushes(&mut world).len(), 1);
+        assert_eq!(world.record().media.is_some(), has_desk);
+    }
+}
+
+#[test]
+fn an_app_that_wakes_behind_nat_starts_the_relay_only_if_no_other_device_rings() {
+    for has_desk in [false, true] {
+        let (mut world, again) = asleep();
+        if has_desk {
+            register(&mut world, DESK, "desk", &contact(DESK, "ob"));
+        }
+        call(&mut world);
+        add_relay(&mut world);
+        wake(&mut world, &again);
+        world.pass(100);
+        world.expect_sent("INVITE > 203.0.113.77:41000");
+        assert_eq!(world.record().media.is_some(), !has_desk);
     }
 }
