@@ -183,7 +183,7 @@ impl<'a> Negotiator<'a> {
             Some(StreamKind::Opaque) => self.party.srtp() != SrtpMode::Required,
             None => false,
         };
-        let transport = transport::offer(self.party, self.state.streams(), index, source);
+        let transport = transport::offer(self.party, self.state, index, source);
         let offer = MediaDescription { transport, ..with_formats(source, formats) };
         if is_usable && self.port(index).is_some() { offer } else { offer.disabled() }
     }
@@ -267,9 +267,11 @@ impl<'a> Negotiator<'a> {
     }
 
     /// Drops the descriptions that are neither in effect nor sent again. The latest always has a carrier.
+    /// The last one with RTP stays too, because audio that returns after T.38 needs its transport.
     fn prune(&mut self) {
         let agreed = self.state.agreed.as_ref().map(|agreed| agreed.version);
-        self.state.sent.retain(|sdp| !sdp.carriers.is_empty() || Some(sdp.version) == agreed);
+        let kept = [agreed, transport::last_rtp(self.state).map(|(version, _)| version)];
+        self.state.sent.retain(|sdp| !sdp.carriers.is_empty() || kept.contains(&Some(sdp.version)));
     }
 }
 

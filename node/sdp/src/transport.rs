@@ -129,19 +129,20 @@ pub(crate) fn ice_user(stream: &Stream) -> Option<u64> {
     stream.value("ice-ufrag").map(|user| fnv1a(user.as_bytes()))
 }
 
-/// Returns the transport that a party is offered for the stream with an index. `known` is what the party
-/// has agreed on so far.
+/// Returns the transport that a party is offered for the stream with an index.
 pub(crate) fn offer(
     to: Party<'_>,
-    known: &[PeerStream],
+    state: &Negotiation,
     index: usize,
     source: &MediaDescription,
 ) -> StreamTransport {
+    let known = state.streams();
     let same = known.get(index).map(|stream| &stream.description);
     let all = || known.iter().map(|stream| &stream.description);
     let is_rtp = |stream: &&MediaDescription| !stream.formats.is_empty();
-    // A new stream is protected like those that the party already has.
-    let established = same.into_iter().chain(all()).find(is_rtp);
+    // A new stream is protected like those that the party already has, or had before T.38.
+    let former = last_rtp(state).filter(|_| state.agreed.is_some()).map(|(_, stream)| stream);
+    let established = same.into_iter().chain(all()).chain(former).find(is_rtp);
     let mut transport = match established {
         _ if !source.transport.profile.contains("RTP/") => {
             StreamTransport::plain(&source.transport.profile)
@@ -174,6 +175,14 @@ pub(crate) fn offer(
     let mut unused = unused.filter(|mid| needs_mid && !mids.contains(&mid));
     transport.mid = same.and_then(|same| same.transport.mid.clone()).or_else(|| unused.next());
     transport
+}
+
+/// Returns the version of our latest description that has an RTP stream, and the first such stream.
+pub(crate) fn last_rtp(state: &Negotiation) -> Option<(u64, &MediaDescription)> {
+    state.sent.iter().rev().find_map(|sdp| {
+        let (_, stream) = sdp.body.streams.iter().find(|(_, stream)| !stream.formats.is_empty())?;
+        Some((sdp.version, stream))
+    })
 }
 
 /// Returns the transport of an RTP stream for a party that has agreed on none.

@@ -653,6 +653,22 @@ fn offers_are_checked_against_the_policy() {
     }
 }
 
+#[test]
+fn audio_that_the_other_party_restores_after_fax_is_protected_as_before() {
+    let plain = audio("RTP/AVP 0");
+    for fax in [FAX.to_owned(), FAX.replace("m=audio 0 RTP/AVP 8\n", "")] {
+        let mut call = answered(plain_call(BARESIP), &plain);
+        let before = ok(&call);
+        change(&mut call, &CallChange::AckSeen(Bytes::new()));
+        for cseq in [2, 3] {
+            reinvite(&mut call, cseq, &fax, &fax);
+        }
+        let offer = pass_offer(&mut call, [B, A], Carrier::Offer(4), &plain);
+        assert!(offer.contains("m=audio 30000 RTP/SAVP "), "{offer}");
+        assert_eq!(lines(&offer, "a=crypto:"), lines(&before, "a=crypto:"));
+    }
+}
+
 proptest! {
     #[test]
     fn no_address_or_key_of_the_source_is_passed_on(
