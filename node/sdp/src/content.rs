@@ -1,7 +1,9 @@
 //! What our offer or answer is made from: the media of another party, or of the switch itself.
 
 use holdline_model::media::{CallMedia, Direction, DtmfMode, MediaPolicy, StreamKind};
-use holdline_model::negotiation::{DialogId, MediaDescription, Offerer, StreamTransport};
+use holdline_model::negotiation::{
+    DialogId, MediaDescription, Offerer, PeerStream, StreamTransport,
+};
 use holdline_model::{CallRecord, LegId};
 
 use crate::codecs;
@@ -51,8 +53,7 @@ impl Content {
         let party = Party { record, media: media.leg(dialog.leg)? };
         let before = media.negotiation(dialog).map_or(&[][..], |state| state.streams());
         let PeerSdp { lines, streams } = PeerSdp::offer(party, before, sdp).ok()?;
-        let streams = streams.into_iter().map(|stream| stream.description).collect();
-        Some(Self::of_party(lines, streams, &party.media.policy))
+        Some(Self::of_party(lines, without_alternatives(&streams, before), &party.media.policy))
     }
 
     /// Returns what the peer of a dialog has agreed on, if anything.
@@ -90,6 +91,13 @@ impl Content {
         mut streams: Vec<MediaDescription>,
         policy: &MediaPolicy,
     ) -> Self {
+        // Simple peers cannot cope with a second audio line, even a disabled one.
+        while let [earlier @ .., last] = streams.as_slice()
+            && last.kind.is_none()
+            && earlier.iter().any(|other| other.kind.is_some() && other.media == last.media)
+        {
+            streams.pop();
+        }
         // The relay converts between this party's INFO requests and the other's events.
         let audio = streams.iter_mut().filter(|stream| stream.kind == Some(StreamKind::Audio));
         for stream in audio.filter(|_| policy.dtmf == DtmfMode::Info) {
@@ -119,4 +127,22 @@ impl Content {
     pub fn has_stream(&self) -> bool {
         self.streams.iter().any(|stream| stream.kind.is_some())
     }
+}
+
+/// Returns the streams of an offer. Some phones list each both with and without SRTP, and expect one to be
+/// accepted. That is the one which was in use `before`, or else the first. The other is disabled.
+fn without_alternatives(offered: &[PeerStream], before: &[PeerStream]) -> Vec<MediaDescription> {
+    let all = || offered.iter().map(|stream| &stream.description);
+    let is_secure = |stream: &MediaDescription| stream.transport.profile.contains("SAVP");
+    let is_new = |index: usize| before.get(index).is_none_or(|stream| stream.remote.is_err());
+    let is_alternative = |stream: &MediaDescription| {
+        let rivals = all()
+            .enumerate()
+            .filter(|(_, other)| other.media == stream.media && !other.formats.is_empty());
+        let chosen = rivals.min_by_key(|(index, _)| is_new(*index));
+        chosen.is_some_and(|(_, chosen)| is_secure(chosen) != is_secure(stream))
+    };
+    all()
+        .map(|stream| if is_alternative(stream) { stream.disabled() } else { stream.clone() })
+        .collect()
 }

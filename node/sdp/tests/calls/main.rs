@@ -669,6 +669,27 @@ fn audio_that_the_other_party_restores_after_fax_is_protected_as_before() {
     }
 }
 
+#[test]
+fn of_alternatives_with_and_without_srtp_only_one_is_relayed() {
+    let offer = audio(&format!("RTP/SAVP 0\na=crypto:1 {KEY}\nm=audio 4000 RTP/AVP 0"));
+    let one = audio("RTP/AVP 0");
+    let two = audio("RTP/AVP 0\nm=audio 4002 RTP/AVP 0");
+    for answer in [&one, &two] {
+        let mut call = answered(plain_call(&offer), answer);
+        let first = [invite(&call), ok(&call)];
+        assert_eq!(lines(&first[0], "m=audio "), ["31000 RTP/AVP 0 8"]);
+        assert_eq!(lines(&first[1], "m=audio "), ["30000 RTP/SAVP 0", "0 RTP/AVP 0"]);
+        assert_eq!(reinvite(&mut call, 2, &offer, answer), first);
+    }
+
+    let policies = [srtp(SrtpMode::Off), any_policy()];
+    let plain = answered(call(&offer, Transport::Udp, policies), &one);
+    assert_eq!(lines(&ok(&plain), "m=audio "), ["0 RTP/SAVP 0", "30002 RTP/AVP 0"]);
+
+    let both = answered(plain_call(&two), &two);
+    assert_eq!(lines(&ok(&both), "m=audio "), ["30000 RTP/AVP 0", "30002 RTP/AVP 0"]);
+}
+
 proptest! {
     #[test]
     fn no_address_or_key_of_the_source_is_passed_on(
