@@ -5,9 +5,9 @@ use sdp_types::{Attribute, Bandwidth};
 use crate::description::{Description, Stream};
 
 /// The attributes that we write ourselves, or that describe the party's transport, keys, sources or
-/// software.
+/// software. `rtcp-xr` asks for reports that the relay does not forward.
 const HIDDEN: &str = "sendrecv sendonly recvonly inactive mid \
-    rtcp rtcp-mux rtcp-mux-only rtcp-rsize rtcp-unicast multicast-rtcp portmapping-req \
+    rtcp rtcp-mux rtcp-mux-only rtcp-rsize rtcp-xr rtcp-unicast multicast-rtcp portmapping-req \
     candidate remote-candidates end-of-candidates alt altc source-filter connection path \
     crypto cryptex fingerprint setup tls-id dtls-id identity key-mgmt zrtp-hash 3ge2ae encryption \
     acap tcap pcfg acfg lcfg csup creq \

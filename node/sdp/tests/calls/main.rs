@@ -690,6 +690,16 @@ fn of_alternatives_with_and_without_srtp_only_one_is_relayed() {
     assert_eq!(lines(&ok(&both), "m=audio "), ["30000 RTP/AVP 0", "30002 RTP/AVP 0"]);
 }
 
+#[test]
+fn extended_reports_are_not_negotiated_because_the_relay_drops_them() {
+    let xr = "a=rtcp-xr:voip-metrics";
+    let sdp = audio(&format!("RTP/AVP 8\n{xr}")).replace("m=", &format!("{xr}\nm="));
+    let call = answered(plain_call(&sdp), &sdp);
+    for sent in [invite(&call), ok(&call)] {
+        assert!(sent.contains("RTP/AVP 8") && !sent.contains("rtcp-xr"), "{sent}");
+    }
+}
+
 proptest! {
     #[test]
     fn no_address_or_key_of_the_source_is_passed_on(
