@@ -245,7 +245,7 @@ fn a_refer_is_carried_out_unless_the_trunk_may_be_referred_and_takes_it() {
         let answer = String::from_utf8(response(&invite, 200, SDP).into()).unwrap();
         world.receive(target(0), answer.replace("X-Callee: kept", allow));
         let ok = world.expect_sent("200 INVITE > caller").message();
-        assert!(values(&ok, "Allow")[0].contains("REFER"));
+        assert_eq!(values(&ok, "Allow")[0].contains("REFER"), refer_policy != ReferPolicy::Reject);
         world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
         world.receive(caller(), refer(&ok, 2, CAROL));
         world.summaries().remove(0)

@@ -135,7 +135,8 @@ fn of_two_concurrent_admissions_the_first_in_the_log_gets_the_last_ports() {
         world.receive(caller(), invite_to(id, "+1555", &sdp("192.0.2.10")));
     }
     world.commit_held();
-    let [invite, rejection] = world.expect(["INVITE > target0", "503 INVITE > caller"]);
+    let [_, invite, rejection] =
+        world.expect(["100 INVITE > caller", "INVITE > target0", "503 INVITE > caller"]);
     assert!(body(&invite).contains("m=audio 20002 "));
     assert_eq!(values(&rejection.message(), "Retry-After"), ["5"]);
     assert_eq!(world.proposed, 2, "neither needs a second round trip");

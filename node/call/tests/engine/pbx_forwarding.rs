@@ -61,7 +61,7 @@ fn world_with(change: impl FnOnce(&mut TrunkPolicy, &mut Rules)) -> World {
     let mut world = World::new();
     world.engine.set_routing(Arc::new(routing_with(change)));
     world.state.put_numbers(&format!(
-        "+49695551XX,acme,pbx:alice@example.com\n+4969555200,acme,trunk:office\n{NEIGHBOR},beta,trunk:x\n\
+        "{NEIGHBOR},beta,trunk:x\n+49695551XX,acme,pbx:alice@example.com\n+4969555200,acme,trunk:office\n\
          {DESK},acme,user:alice@example.com"
     ));
     Device::new().sign_in(&mut world);

@@ -387,6 +387,8 @@ fn a_route_test_explains_the_call_without_using_a_trial_call() {
     assert_eq!(found.steps, steps);
     assert!(trials.has_any());
     let real = String::from_utf8(calling(&mut ruled(|_| {})).bytes().to_vec()).unwrap();
+    // Only the real caller has options of its own.
+    let real = real.replace("Supported: 100rel, timer, histinfo, ", "Supported: ");
     let (target, headers) = &found.targets[0];
     assert!(
         headers.len() >= 7 && headers.iter().chain([&target.uri]).all(|text| real.contains(text)),
