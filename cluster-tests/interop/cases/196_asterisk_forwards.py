@@ -2,8 +2,10 @@
 takes itself out of the audio path by re-INVITEs. All this is done with direct and with relayed media.
 
 Expected: The second carrier gets the outside caller's number, and that of the PBX in Diversion. The two parties talk, and
-the caller's BYE ends both calls.
+the caller's BYE ends both calls. No re-INVITE is rejected.
 """
+import time
+
 from asterisk import CALLER, MOBILE, accept_reinvites, connect, dial
 from rtp import Stream, check_audio, target
 from sip import final
@@ -22,7 +24,7 @@ DIALPLAN = {
 def run(t):
     t.start_cluster(route="c", a="", c="")
     a, c, one, other = t.ua("a"), t.ua("c"), Stream(t, "a"), Stream(t, "c")
-    connect(t, DIALPLAN)
+    pbx = connect(t, DIALPLAN)
 
     def forward(number, media):
         when = f"{number} with {media} media"
@@ -34,6 +36,8 @@ def run(t):
         ok = out.expect(final)
         assert ok.status == 200, f"{when}: the caller gets {ok.start}"
         caller = out.leg(ok)
+        # As over a real network, Asterisk's re-INVITE reaches the switch before the caller's ACK.
+        time.sleep(0.2)
         caller.ack()
         one.to, other.to = target(ok), target(got)
         accept_reinvites((a, one), (c, other))
@@ -50,5 +54,6 @@ def run(t):
         forward(number, "direct")
     t.cluster.command(11, "domain", "set", t.user("b")[1], "media=relay", f"media_networks={t.node}/32").check_returncode()
     forward("+4969555101", "relayed")
+    t.check(not pbx.has_logged("491 Request Pending"), "Asterisk gets 491 for a re-INVITE that has crossed none")
     outcomes = [cdr["disposition"] for cdr in t.cluster.cdrs(6)]
     t.check(outcomes == ["ANSWERED"] * 6, f"three calls in and three out have the CDRs {outcomes}")

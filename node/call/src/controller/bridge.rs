@@ -97,6 +97,11 @@ impl Bridge {
         record.phase == Phase::Answered && !self.has_ack
     }
 
+    /// Returns whether the callee has our ACK, and the caller must still send its own or lose the call.
+    pub(super) fn expects_ack(&self, record: &CallRecord) -> bool {
+        self.is_unacked(record) && !self.has_no_offer && !self.is_ack_lost(record)
+    }
+
     /// Handles a retransmission of the INVITE.
     pub(super) fn on_retransmission(&mut self, cx: &mut Scope<'_>, invite: &ReceivedRequest) {
         let wait = cx.agenda.caller_wait;

@@ -291,6 +291,9 @@ impl Handlers {
 
     fn on_new_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
         let method = request.message.method().clone();
+        let cseq = request.message.cseq().number;
+        // A re-INVITE that this request overtakes would arrive out of order.
+        self.reinvites.reject_held(cx, &mut self.relay, |from, held| from == leg && held < cseq);
         self.bridge.on_activity(cx.record, leg, &method);
         if method != Method::Bye {
             self.liveness.mark_active(cx.record, leg);
@@ -1017,6 +1020,7 @@ impl Handlers {
         self.dialer.settle(cx, trigger.as_ref());
         self.hangup.confirm(cx, trigger);
         if matches!(change, CallChange::End(_)) {
+            self.reinvites.reject_held(cx, &mut self.relay, |_, _| true);
             reinvite::on_end(cx);
         }
         self.release_legs(cx, commit);

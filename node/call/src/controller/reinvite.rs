@@ -5,6 +5,9 @@
 //! pending, it is committed and the sender gets a 100. The final response is committed before it is
 //! relayed and acknowledged. A failure leaves the session unchanged.
 //!
+//! The callee gets our ACK before the caller has sent its own, and may send a re-INVITE at once. It has
+//! crossed nothing, so it is held until the caller's ACK instead of getting 491.
+//!
 //! Invariant: a successor never rejects a re-INVITE that its predecessor may have relayed. It relays
 //! one that crosses the other end's, and leaves the glare to the endpoints. One that cannot be
 //! relayed yet is held.
@@ -39,8 +42,22 @@ const ORPHAN_T1S: u64 = 16;
 pub(super) struct Reinvites {
     /// The legs whose ACK has arrived and awaits a lazy commit.
     acked: Vec<LegId>,
-    /// A re-INVITE that a previous owner may have relayed, and that must wait.
-    held: Option<Box<(LegId, ReceivedRequest)>>,
+    held: Option<Box<Held>>,
+}
+
+/// A re-INVITE that cannot be relayed yet.
+#[derive(Debug)]
+struct Held {
+    from: LegId,
+    request: ReceivedRequest,
+    /// Whether a previous owner may have relayed it.
+    is_in_doubt: bool,
+}
+
+impl Held {
+    fn cseq(&self) -> u32 {
+        self.request.message.cseq().number
+    }
 }
 
 impl Reinvites {
@@ -55,8 +72,10 @@ impl Reinvites {
     ) {
         let cseq = request.message.cseq().number;
         let is_in_doubt = relay.may_predate_takeover(cx, from, cseq);
-        if is_in_doubt && is_blocked(cx, bridge, from) {
-            self.held = Some(Box::new((from, request)));
+        // A retransmission takes the place of the held copy.
+        self.held.take_if(|held| held.from == from && held.cseq() == cseq);
+        if must_hold(cx, bridge, from, is_in_doubt) {
+            self.held = Some(Box::new(Held { from, request, is_in_doubt }));
             return cx.out.dropped(DropReason::Waiting);
         }
         let rejection = relay::check_dialogs(cx, from, &request.message);
@@ -98,18 +117,33 @@ impl Reinvites {
         response.into_iter().for_each(|response| leg.respond(Served::Reinvite, response));
     }
 
-    /// Returns the held re-INVITE once it can be relayed. It is dropped when its sender has timed
-    /// out.
+    /// Returns the held re-INVITE once it can be relayed. One that is in doubt is dropped when its
+    /// sender has timed out.
     pub(super) fn release(
         &mut self,
         cx: &Scope<'_>,
         relay: &Relay,
         bridge: &Bridge,
     ) -> Option<(LegId, ReceivedRequest)> {
-        let (from, request) = *self.held.take_if(|held| !is_blocked(cx, bridge, held.0))?;
-        relay
-            .may_predate_takeover(cx, from, request.message.cseq().number)
-            .then_some((from, request))
+        let held =
+            *self.held.take_if(|held| !must_hold(cx, bridge, held.from, held.is_in_doubt))?;
+        let is_awaited =
+            !held.is_in_doubt || relay.may_predate_takeover(cx, held.from, held.cseq());
+        is_awaited.then_some((held.from, held.request))
+    }
+
+    /// Rejects the held re-INVITE if `is_over` is true for its leg and CSeq number, unless it is in doubt.
+    pub(super) fn reject_held(
+        &mut self,
+        cx: &mut Scope<'_>,
+        relay: &mut Relay,
+        is_over: impl FnOnce(LegId, u32) -> bool,
+    ) {
+        if let Some(held) =
+            self.held.take_if(|held| !held.is_in_doubt && is_over(held.from, held.cseq()))
+        {
+            relay.reject(cx, held.from, &held.request, GLARE);
+        }
     }
 
     /// Handles the ACK of a re-INVITE.
@@ -240,6 +274,15 @@ pub(super) fn fail_pending(cx: &mut Scope<'_>) -> bool {
 fn is_blocked(cx: &Scope<'_>, bridge: &Bridge, from: LegId) -> bool {
     let is_unacked = from != LegId::Inbound && bridge.is_unacked(cx.record);
     is_unacked || cx.record.legs.iter().any(|leg| !leg.is_leaving() && leg.offer().is_some())
+}
+
+/// Returns whether a leg's re-INVITE waits instead of being relayed or rejected.
+fn must_hold(cx: &Scope<'_>, bridge: &Bridge, from: LegId, is_in_doubt: bool) -> bool {
+    if is_in_doubt {
+        is_blocked(cx, bridge, from)
+    } else {
+        from != LegId::Inbound && bridge.expects_ack(cx.record)
+    }
 }
 
 /// Checks that no other INVITE is in progress (section 14.1).

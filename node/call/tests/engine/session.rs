@@ -149,6 +149,35 @@ fn a_crossing_reinvite_gets_491_and_an_overlapping_one_gets_500_with_retry_after
 }
 
 #[test]
+fn a_reinvite_from_the_callee_waits_for_the_callers_ack() {
+    let mut world = World::new();
+    let (invite, ok) = world.answered();
+    for _ in 0..2 {
+        world.receive(target(0), request_from_callee("INVITE", 1, &invite));
+        world.expect([]);
+    }
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    world.expect(["INVITE > caller"]);
+}
+
+#[test]
+fn a_waiting_reinvite_gets_491_if_it_is_overtaken_or_the_ack_seems_lost_or_the_call_ends() {
+    for (sender, method) in [(target(0), "INFO"), (caller(), "INFO"), (caller(), "BYE")] {
+        let mut world = World::new();
+        let (invite, ok) = world.answered();
+        world.receive(target(0), request_from_callee("INVITE", 1, &invite));
+        world.expect([]);
+        let request = if sender == caller() {
+            request_from_caller(method, 2, &ok, "")
+        } else {
+            request_from_callee(method, 2, &invite)
+        };
+        world.receive(sender, request);
+        world.expect_sent("491 INVITE > target0");
+    }
+}
+
+#[test]
 fn a_retransmission_of_a_rejected_reinvite_is_rejected_again() {
     let mut world = World::new();
     let (invite, ok) = world.up();
