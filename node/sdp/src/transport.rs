@@ -104,6 +104,12 @@ fn answered(stream: &Stream, ours: &Keying, srtp: SrtpMode) -> Result<Protection
                 None => Err(SdpError::NoCryptoSuite),
             }
         }
+        // Not every client on a WebSocket is a browser.
+        (Keying::Dtls { .. }, Offered::Plain | Offered::BestEffort)
+            if srtp == SrtpMode::Optional =>
+        {
+            Ok(Protection::Plain)
+        }
         (Keying::Dtls { .. }, Offered::Plain | Offered::Dtls) => {
             protection(stream, SrtpMode::Required)
         }

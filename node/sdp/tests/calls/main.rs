@@ -264,6 +264,25 @@ fn an_answer_that_does_not_match_is_unusable() {
 }
 
 #[test]
+fn a_plain_answer_to_dtls_is_accepted_unless_srtp_is_required() {
+    let plain = audio("RTP/AVP 8");
+    let on_websocket =
+        |mode| answered(call(ASTERISK, Transport::Ws, [any_policy(), srtp(mode)]), &plain);
+    let required = on_websocket(SrtpMode::Required);
+    assert_eq!(unusable(&required), Some((Side::Callee, SdpError::Unencrypted)));
+    for mode in [SrtpMode::Optional, SrtpMode::Off] {
+        let mut call = on_websocket(mode);
+        assert_eq!(unusable(&call), None);
+        let callee = endpoint(&call, B, 0);
+        assert!(callee.ice.is_none() && !callee.rtcp_mux);
+        assert_eq!(callee.security, Security::Plain);
+        assert_eq!(callee.remote, "10.0.0.3:4000".parse().ok());
+        let [offer, _] = reinvite(&mut call, 2, ASTERISK, &plain);
+        assert!(offer.contains(" RTP/AVP ") && !offer.contains("fingerprint"), "{offer}");
+    }
+}
+
+#[test]
 fn the_version_increases_exactly_when_our_description_changes() {
     let mut call = answered(plain_call(ASTERISK), ASTERISK);
     let first = [invite(&call), ok(&call)];
