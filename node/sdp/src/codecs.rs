@@ -228,6 +228,18 @@ pub(crate) fn offer(
     renumbered(numbered.filter_map(|(format, number)| Some((format, number?))).collect())
 }
 
+/// Removes from an offer the law of G.711 that we have added, if the leg already does without it. A refresh
+/// would otherwise change the session (RFC 4028 section 7.4), and could start a needless conversion.
+pub(crate) fn keep_law(offer: &mut Vec<Format>, source: &[Format], in_effect: &[Format]) {
+    let is_shared =
+        |law: &Format| is_g711(law) && has_format(source, law) && has_format(in_effect, law);
+    if offer.iter().any(is_shared) {
+        offer.retain(|format| {
+            !is_g711(format) || has_format(source, format) || has_format(in_effect, format)
+        });
+    }
+}
+
 /// Returns a number for each format: its static one, or the one that the leg knows it by, or the other
 /// party's, or else any that the leg has never used.
 fn assign(formats: &[Format], map: &[Payload]) -> Vec<Option<u8>> {

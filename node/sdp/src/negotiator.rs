@@ -177,7 +177,11 @@ impl<'a> Negotiator<'a> {
     fn offered(&self, index: usize, source: &MediaDescription) -> MediaDescription {
         let map = self.state.payload_map.iter().filter(|known| usize::from(known.0) == index);
         let map: Vec<Payload> = map.map(|known| known.1).collect();
-        let formats = codecs::offer(source, &self.party.media.policy, &map);
+        let mut formats = codecs::offer(source, &self.party.media.policy, &map);
+        if let Some((_, ours)) = self.state.in_effect().and_then(|sdp| sdp.body.streams.get(index))
+        {
+            codecs::keep_law(&mut formats, &source.formats, &ours.formats);
+        }
         let is_usable = match source.kind {
             Some(StreamKind::Audio | StreamKind::OtherRtp) => formats.iter().any(codecs::is_codec),
             Some(StreamKind::Opaque) => self.party.srtp() != SrtpMode::Required,

@@ -300,6 +300,15 @@ fn the_version_increases_exactly_when_our_description_changes() {
 }
 
 #[test]
+fn a_refresh_of_the_callee_offers_the_caller_no_further_law() {
+    let mut call = answered(plain_call(ASTERISK), ASTERISK);
+    let before = ok(&call);
+    assert_eq!(pass_offer(&mut call, [B, A], Carrier::Offer(2), ASTERISK), before);
+    let changed = pass_offer(&mut call, [B, A], Carrier::Offer(3), audio("RTP/AVP 0"));
+    assert_eq!(lines(&changed, "m=audio "), ["30000 RTP/AVP 0 8"]);
+}
+
+#[test]
 fn an_offer_changes_nothing_until_it_is_answered() {
     let browser = CHROMIUM.replace("actpass", "active");
     let ringing = call(ASTERISK, Transport::Wss, Default::default());
