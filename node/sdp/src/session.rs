@@ -221,14 +221,21 @@ impl<'a> Peer<'a> {
     }
 
     /// Returns the payload types that the peer may send. It should use our numbers (RFC 3264 section
-    /// 5.1), but many use their own.
+    /// 5.1), but many use their own, or keep those of an earlier offer.
     fn sends(&self, index: usize, stream: &PeerStream) -> Vec<Payload> {
         let ours = self.state.and_then(|state| state.in_effect()?.body.streams.get(index));
         let ours = ours.into_iter().flat_map(|(_, ours)| &ours.formats);
+        let agreed = &stream.description.formats;
+        let listed = ours.chain(agreed).chain(&stream.unused).map(|format| format.payload);
+        let map = self.state.into_iter().flat_map(|state| &state.payload_map);
+        let earlier = map
+            .filter(|known| usize::from(known.0) == index)
+            .map(|known| known.1)
+            .filter(|payload| agreed.iter().any(|format| format.payload.is_same(*payload)));
         let mut sends: Vec<Payload> = Vec::new();
-        for format in ours.chain(&stream.description.formats).chain(&stream.unused) {
-            if sends.iter().all(|known| known.number != format.payload.number) {
-                sends.push(format.payload);
+        for payload in listed.chain(earlier) {
+            if sends.iter().all(|known| known.number != payload.number) {
+                sends.push(payload);
             }
         }
         sends

@@ -367,6 +367,16 @@ fn a_payload_type_keeps_its_meaning_on_each_leg() {
 }
 
 #[test]
+fn a_peer_may_still_send_with_the_numbers_of_our_offer_after_its_own_refresh() {
+    let theirs = audio("RTP/AVP 8 97\na=rtpmap:97 telephone-event/8000");
+    let mut call = answered(plain_call(ASTERISK), &theirs);
+    let content = Content::agreed(media(&mut call), A.into()).unwrap();
+    let carrier = Carrier::Response(RequestId::invite(2, theirs.as_bytes()));
+    negotiate(&mut call, B, |dialog| dialog.answer(carrier, theirs.as_bytes(), &content));
+    assert_eq!(numbers(&endpoint(&call, B, 0).sends), [8, 97, 96]);
+}
+
+#[test]
 fn events_are_answered_at_the_rate_of_the_codec() {
     let answer =
         audio("RTP/AVP 111 126\na=rtpmap:111 opus/48000/2\na=rtpmap:126 telephone-event/8000");
