@@ -63,7 +63,8 @@ impl Destinations {
         let host = address.ip().to_canonical();
         let port = address.port();
         let node = self.cluster.get(&host);
-        let is_own = node.is_some() || host.is_loopback() || self.own_hosts.contains(&host);
+        let is_node = node.is_some() || self.own_hosts.contains(&host);
+        let is_own = is_node || host.is_loopback();
         let is_peer = host == endpoint.flow.peer.ip().to_canonical();
         let is_broadcast = matches!(host, IpAddr::V4(ip) if ip.is_broadcast());
         let is_host = |ip: &IpAddr| *ip == host || (ip.is_unspecified() && is_own);
@@ -89,9 +90,9 @@ impl Destinations {
         }
         match endpoint.kind {
             StreamKind::Audio | StreamKind::OtherRtp => Access::Always,
-            // The sender chooses every byte of such a packet, so it could speak any protocol. Our own
-            // hosts are heard whenever two calls are joined.
-            StreamKind::Opaque if is_own => Access::OnceLatched,
+            // The sender chooses every byte of such a packet, so it could speak any protocol. A node's
+            // address is heard whenever two calls are joined.
+            StreamKind::Opaque if is_node => Access::OnceLatched,
             StreamKind::Opaque => Access::OnceHeard,
         }
     }

@@ -119,15 +119,19 @@ fn fax_goes_to_a_new_port_of_a_host_that_has_sent_audio() {
         (peer(A, 4_000), peer(A, 4_002), true),
         (peer(A, 4_000), attacker(), false),
         (at("192.0.2.1:20100"), own, false),
+        (at("127.0.0.21:4000"), at("127.0.0.21:4002"), true),
     ] {
-        let mut rig = cluster(|session| session.endpoints[A].remote = Some(source));
+        let mut rig = cluster(|session| {
+            session.endpoints[A].remote = Some(source);
+            session.endpoints[A].networks =
+                vec!["192.0.2.0/24".parse().unwrap(), "127.0.0.0/24".parse().unwrap()];
+        });
         assert_eq!(rig.send_from(A, source, &audio(1)).len(), 1);
         rig.commit();
         rig.put(|session| {
             make_fax(session);
             session.endpoints[A].path = 2;
             session.endpoints[A].remote = Some(gateway);
-            session.endpoints[A].networks = vec!["192.0.2.0/24".parse().unwrap()];
         });
         let mut successor = Rig::start(rig.session.clone(), 1);
         for rig in [&mut rig, &mut successor] {
