@@ -15,7 +15,7 @@
 use std::net::IpAddr;
 
 use holdline_leg::header_policy::{TrustBoundary, is_withheld, may_disclose};
-use holdline_model::{Aor, CallRecord, LegId, Millis, StirResult};
+use holdline_model::{Aor, CallRecord, LegId, Millis, Name, StirResult};
 use holdline_routing::{
     CallOrigin, Routing, RuleStage, Rules, ScreenedCall, Steps, Trust, is_extension, is_number,
     with_number, with_user_phone,
@@ -155,6 +155,16 @@ impl Router<'_> {
         }
         call.caller.forwarding = forwarding.map(Box::new);
         is_justified
+    }
+
+    /// Returns the user of `tenant` whose number an INVITE names as the forwarding number. A route test
+    /// has no credentials to identify the sender by.
+    pub(crate) fn forwarding_user(&self, tenant: &Name, invite: &Message) -> Option<Aor> {
+        let env = self.env;
+        let diverted = diversion::claimed(invite).into_iter().map(|hop| hop.uri);
+        let asserted = asserted_numbers(invite).into_iter().map(|number| format!("tel:{number}"));
+        let mut uris = diverted.chain(asserted);
+        uris.find_map(|uri| env.routing.user_with_number(tenant, &uri, &env.numbers))
     }
 }
 

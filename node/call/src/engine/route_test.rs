@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use holdline_leg::LegView;
 use holdline_model::{
-    CallId, CallRecord, Cause, EndReason, Epoch, Flow, LegId, Millis, Name, SlotId, Step, Target,
+    Aor, CallId, CallRecord, Cause, EndReason, Epoch, Flow, LegId, Millis, Name, SlotId, Step,
+    Target,
 };
 use holdline_routing::{Routing, Steps, TrunksView};
 use holdline_sip::message::{HeaderName, Message};
@@ -100,17 +101,24 @@ impl TestedCall {
         RouteExplanation { steps: engine.steps.into_sentences(), ..found }
     }
 
-    /// Rejects a call for which no user of `tenant` could authenticate.
-    fn authenticate(&self, router: &Router<'_>, tenant: &Name, from: &str) -> Result<(), Cause> {
-        let (reason, text) = if !router.registrar.directory.has_tenant(tenant) {
-            (EndReason::Suspended, format!("tenant {tenant} does not exist"))
-        } else if !self.is_past_caller && router.is_foreign_number(tenant, from) {
-            let number = Routing::number(from);
-            (EndReason::OtherUser, format!("{number} is not a number of tenant {tenant}"))
-        } else {
-            return Ok(());
-        };
-        Err(Cause { reason, status: 403, text: text.into() })
+    /// Rejects a call for which no user of `tenant` could authenticate. If its From is foreign, returns
+    /// the user who claims to forward it.
+    fn authenticate(
+        &self,
+        router: &Router<'_>,
+        tenant: &Name,
+        invite: &Message,
+    ) -> Result<Option<Aor>, Cause> {
+        if !router.registrar.directory.has_tenant(tenant) {
+            return Err(forbidden(EndReason::Suspended, format!("tenant {tenant} does not exist")));
+        }
+        let from = invite.from().uri;
+        if self.is_past_caller || !router.is_foreign_number(tenant, from) {
+            return Ok(None);
+        }
+        let text = format!("{} is not a number of tenant {tenant}", Routing::number(from));
+        let user = router.forwarding_user(tenant, invite);
+        user.map(Some).ok_or_else(|| forbidden(EndReason::OtherUser, text))
     }
 
     /// Returns the record that would be proposed for a call, or the cause of its stateless rejection.
@@ -121,10 +129,12 @@ impl TestedCall {
         let trunk = self.trunk.clone().unwrap_or_else(|| USERS.into());
         let tenant = engine.registrar.tenant_of(&self.from).unwrap_or_else(|| self.tenant.clone());
         let mut router = engine.router();
-        if self.trunk.is_none() {
-            self.authenticate(&router, &tenant, &from)?;
-        }
-        if let Some(Caller { tenant, .. }) = router.caller_now(&trunk, &tenant) {
+        let user = match self.trunk {
+            Some(_) => None,
+            None => self.authenticate(&router, &tenant, &request.message)?,
+        };
+        let current = router.caller_now(&trunk, &tenant);
+        if let Some(Caller { tenant, .. }) = &current {
             let source = self
                 .trunk
                 .as_ref()
@@ -135,14 +145,26 @@ impl TestedCall {
         }
         let id = CallId { slot: SlotId(0), nonce: 0 };
         let named = NamedDialogs::default();
-        let mut call =
-            IdentifiedCall { request, slot: id.slot, caller: Caller::new(tenant, trunk), named };
-        router.authorize_from(now, &mut call);
+        let is_claimed_by_user = user.is_some();
+        let caller = match user {
+            Some(user) => Caller::of_user(tenant, user),
+            None => current.unwrap_or_else(|| Caller::new(tenant, trunk)),
+        };
+        let mut call = IdentifiedCall { request, slot: id.slot, caller, named };
+        if !router.authorize_from(now, &mut call) && is_claimed_by_user {
+            let text = "only a PBX without `inbound.verify_forwarding` may forward a call that is \
+                        not active, and only from an outside number";
+            return Err(forbidden(EndReason::OtherUser, text.to_owned()));
+        }
         let destinations = router.route(now, &call).map_err(Unroutable::cause)?;
         let admission = router.builder(now).admission(id, call.request, destinations);
         let (admit, _) = admission.map_err(Unroutable::cause)?;
         Ok(CallRecord::admitted(id, Step(0), Epoch(1), now, &admit))
     }
+}
+
+fn forbidden(reason: EndReason, text: String) -> Cause {
+    Cause { reason, status: 403, text: text.into() }
 }
 
 /// Returns the headers of the INVITE to a target, omitting values that differ for every call.

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdline_call::USERS;
+use holdline_call::{TestedCall, USERS};
 use holdline_model::CallRecord;
 use holdline_model::number::NumberTable;
 use holdline_routing::{
@@ -14,6 +14,7 @@ use holdline_sip::message::{Address, Message, Method};
 use super::driver::{self, values};
 use super::redirects::moved;
 use super::registrar_world::*;
+use super::roles::explained;
 
 const OFFICE: &str = "198.51.100.9:5060";
 /// The address of each PBX, and one of its numbers.
@@ -193,6 +194,30 @@ fn an_own_number_in_any_header_is_enough_unless_forwarding_is_verified() {
         }
         let sent = call(&mut world(), pbx, CALLER, MOBILE, &diversion(own));
         assert!(values(&sent, "Diversion")[0].contains("reason=no-answer"), "{sent:?}");
+    }
+}
+
+#[test]
+fn a_route_test_treats_a_forward_like_a_real_call() {
+    for (pbx, own) in PBXS {
+        let call = TestedCall {
+            from: format!("sip:{CALLER}{}", TestedCall::HERE),
+            to: format!("tel:{MOBILE}"),
+            trunk: (pbx == OFFICE).then(|| "office".into()),
+            // The tenant of a trunk need not be given.
+            tenant: if pbx == OFFICE { "default".into() } else { "acme".into() },
+            headers: vec![("Diversion".to_owned(), format!("<sip:{own}@pbx>"))],
+            ..TestedCall::default()
+        };
+        let found = explained(world(), &call);
+        assert!(found.rejection.is_none(), "{pbx}: {found:?}");
+        assert!(found.steps.contains(&format!("{own} forwards a call from {CALLER}")), "{found:?}");
+
+        let found = explained(verifying(), &call);
+        let cause = found.rejection.unwrap();
+        let said = format!("{} {}", found.steps.join(" "), cause.text);
+        assert_eq!(cause.status, 403, "{pbx}");
+        assert!(said.contains("`inbound.verify_forwarding`"), "{said}");
     }
 }
 

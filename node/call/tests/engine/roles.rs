@@ -174,7 +174,7 @@ fn a_route_test_names_what_allows_a_caller_id() {
     );
 }
 
-fn explained(mut world: World, call: &TestedCall) -> RouteExplanation {
+pub(super) fn explained(mut world: World, call: &TestedCall) -> RouteExplanation {
     let now = world.now;
     let flow = Flow::udp(addr(OURS), addr(OFFICE));
     call.explain(world.take_over(), now, flow, &TrunksView::default())
