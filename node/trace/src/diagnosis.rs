@@ -282,7 +282,8 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
         EndReason::CallerIdNotAllowed => (
             Configuration,
             "the caller may not use this caller ID",
-            "give its tenant the number, or set `inbound.caller_ids` or `inbound.default_caller_id`",
+            "give its tenant the number, or set `inbound.caller_ids` or `inbound.default_caller_id`; \
+             with `inbound.verify_forwarding`, a forward needs an active call from that caller",
         ),
         EndReason::NoTrunkForCallerId => {
             (Configuration, "no trunk of the route may present this caller ID", TEST_ROUTE)
@@ -368,7 +369,8 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
             Caller,
             "the device named a user or a number that is not its own, or sent another user's \
              credentials",
-            "correct its caller ID (From) or its login",
+            "correct its caller ID (From) or its login; with `inbound.verify_forwarding`, a forward \
+             needs an active call from that caller",
         ),
         EndReason::UnknownUser => {
             (Caller, "the called user does not exist", "see `holdline user list`")
@@ -433,8 +435,9 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
         }
         EndReason::NoMediaPorts => (
             Switch,
-            "the relay had no free ports",
-            "widen the relay's port range, or spread the calls over more nodes",
+            "the relay had no free ports, or none within the tenant's share",
+            "widen the relay's port range, which also raises each tenant's share, or spread the calls \
+             over more nodes",
         ),
         EndReason::StaleState => (
             Switch,
@@ -484,6 +487,9 @@ mod tests {
     fn a_reason_with_two_causes_has_advice_for_both() {
         for (reason, causes) in [
             (EndReason::OtherUser, ["From", "login"]),
+            (EndReason::OtherUser, ["From", "verify_forwarding"]),
+            (EndReason::CallerIdNotAllowed, ["caller_ids", "verify_forwarding"]),
+            (EndReason::NoMediaPorts, ["port range", "tenant's share"]),
             (EndReason::NoRoute, ["not one of ours", "for a customer's call, add a route"]),
         ] {
             let advice = Diagnosis::new(reason, None).next_step.unwrap();

@@ -230,6 +230,7 @@ impl TraceTap {
                         | RejectReason::Limited
                         | RejectReason::NoBalance
                         | RejectReason::DailyLimit
+                        | RejectReason::NoMediaPorts
                 ) =>
             {
                 self.rejection = Some((reason.end_reason(), reason.as_str()));
