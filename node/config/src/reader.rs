@@ -29,6 +29,9 @@ use crate::error::{
 /// The maximum number of errors reported for one document.
 const MAX_ERRORS: usize = 50;
 
+/// A key that differs by more edits is suggested, but may mean something else and take other values.
+const MAX_TYPO_EDITS: usize = 2;
+
 /// Declares and reads the keys of a [`Table`]. The doc comment is the key's description in the
 /// reference.
 ///
@@ -313,7 +316,7 @@ impl<'a> Table<'a> {
         self
     }
 
-    /// Reports an unknown key and returns the key that was probably intended.
+    /// Reports an unknown key and returns the key of which it is a misspelling, if any.
     fn report_unknown(&self, name: &str, offset: usize) -> Option<&'a ConfigKey> {
         let Schema { other_keys, other_name, .. } = self.reader.schema;
         let keys = self.keys;
@@ -325,12 +328,14 @@ impl<'a> Table<'a> {
         }
         let names: Vec<&str> = keys.iter().map(|key| key.name).collect();
         let intended = nearest(name, names.iter().copied());
-        let fix = match intended {
+        let fix = match intended.map(str::to_owned).or_else(|| related_key(keys, name)) {
             Some(intended) => format!("did you mean {intended:?}?"),
             None => format!("the valid keys are {} (see {REFERENCE})", names.join(", ")),
         };
         self.reader.error(&self.path, offset, invalid(format!("unknown key {name:?}"), fix));
-        keys.iter().find(|key| Some(key.name) == intended)
+        let misspelled =
+            intended.filter(|key| strsim::damerau_levenshtein(name, key) <= MAX_TYPO_EDITS);
+        keys.iter().find(|key| Some(key.name) == misspelled)
     }
 
     /// Declares a key. [`keys!`] is the usual way to call this.
@@ -451,6 +456,16 @@ impl<'a> Table<'a> {
             name.parse::<usize>().map_or_else(|_| value.get(name), |index| value.get(index))
         })
     }
+}
+
+/// Returns the first key that has `name` among its words, or else the path of `name` in a subtable.
+fn related_key(keys: &[ConfigKey], name: &str) -> Option<String> {
+    let words = format!("_{name}_");
+    if let Some(key) = keys.iter().find(|key| format!("_{}_", key.name).contains(&words)) {
+        return Some(key.name.to_owned());
+    }
+    let table = keys.iter().find(|table| table.keys.iter().any(|key| key.name == name))?;
+    Some(format!("{}.{name}", table.name))
 }
 
 pub(crate) fn duplicate(value: impl Display) -> InvalidValue {

@@ -224,10 +224,23 @@ impl SharedConfig {
     /// # Errors
     /// Never fails for a configuration from [`SharedConfig::from_toml`], which builds it once.
     pub fn routing(&self) -> Result<Routing, RoutingError> {
+        let verifying: BTreeSet<&Name> = (self.tenants.iter())
+            .filter(|tenant| tenant.inbound.verifies_forwarding)
+            .map(|tenant| &tenant.name)
+            .collect();
         let trunks = self.trunks.iter().zip(0_u32..).map(|(trunk, index)| {
             let TrunkConfig {
-                name, tenant, role, address, transport, proxy, policy, sources, ..
+                name,
+                tenant,
+                role,
+                address,
+                transport,
+                proxy,
+                mut policy,
+                sources,
+                ..
             } = trunk.clone();
+            policy.inbound.verifies_forwarding |= verifying.contains(&tenant);
             let sources = match sources {
                 // For `Routing`, an empty list means the trunk's own address. A trunk that sends no
                 // calls therefore gets a unique source in 0.0.0.0/8, from which no packet can come

@@ -71,12 +71,23 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
         calls.answer_timeout,
     );
     table.ordered("target_timeout_ms", calls.target_timeout, "64 × t1_ms", timer_b);
+    check_failover(table, "[sip]", &calls.failover_statuses);
     if table.is_valid()
         && let Err(conflict) = calls.validate()
     {
         table.error("", invalid(conflict, "change the value, or remove it to use the default"));
     }
     Some(calls)
+}
+
+/// Warns of a list that was probably meant to extend the default. An empty one is deliberate.
+pub(super) fn check_failover(table: &Table<'_>, owner: &str, statuses: &[u16]) {
+    if !statuses.is_empty() && !statuses.contains(&503) {
+        table.warn(format!(
+            "failover_statuses of {owner} lacks 503, so a call does not fail over on it: the list \
+             replaces the default, so repeat 408, 500 and 503"
+        ));
+    }
 }
 
 fn read_session_timer(table: &Table<'_>, mut calls: CallOptions) -> Option<CallOptions> {

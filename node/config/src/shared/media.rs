@@ -123,6 +123,11 @@ fn check_conflicts(table: &Table<'_>, policy: &MediaPolicy) {
             table.error(key, invalid(problem, format!("remove either {key} or media")));
         }
     }
+    if policy.mode == MediaMode::Direct && policy.latching != Latching::Auto {
+        let warning = "with media = \"direct\", media_latching applies only to calls whose other \
+                       side has media = \"relay\"";
+        table.warn(warning.to_owned());
+    }
     if policy.srtp == SrtpMode::Off && policy.keying == SrtpKeying::Dtls {
         let problem = "no keys are exchanged with srtp = \"off\"";
         table.error("srtp_keying", invalid(problem, "remove either srtp_keying or srtp"));

@@ -42,7 +42,8 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
         default_caller_id: ty::text("string", parse_caller_id);
         /// Lets a customer forward a call with its caller's number only while a call from that number
         /// to the customer is active. Otherwise one of its own numbers in Diversion, History-Info or
-        /// an asserted identity is enough. Allowed only in inbound rules.
+        /// an asserted identity is enough. Allowed only in inbound rules. If it is set for a tenant,
+        /// it also holds for all of the tenant's trunks.
         verify_forwarding: ty::boolean(), or(false);
         /// A header rule for the initial INVITE. Rules are applied in order. Each has either `set`
         /// and `value`, or `remove`, or `copy` and `to`. Headers that calls depend on, such as Via

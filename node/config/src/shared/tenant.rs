@@ -20,7 +20,8 @@ pub struct TenantConfig {
     pub name: Name,
     pub description: String,
     pub rating: super::rating::RatingConfig,
-    /// The rules for calls from the tenant's users. Its trunks have their own.
+    /// The rules for calls from the tenant's users. Its trunks have their own, and inherit only
+    /// `verifies_forwarding`.
     pub inbound: Rules,
     pub capacity: Capacity,
     /// Overrides `call_api.requests_per_second`.

@@ -266,6 +266,15 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
     }
     let implied_role = if table.has("tenant") { TrunkRole::Customer } else { TrunkRole::Carrier };
     let role = role.unwrap_or(implied_role);
+    if role == TrunkRole::Carrier && inbound.verifies_forwarding {
+        table.warn(format!(
+            "inbound.verify_forwarding has no effect on trunk \"{name}\", which is a carrier: remove \
+             it, or set role = \"customer\""
+        ));
+    }
+    if let Some(statuses) = &failover_statuses {
+        super::calls::check_failover(table, &format!("trunk \"{name}\""), statuses);
+    }
     let trust = match trusted {
         None if role == TrunkRole::Carrier => Trust::Trusted,
         Some(true) => Trust::Internal,

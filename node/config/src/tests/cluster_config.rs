@@ -272,6 +272,52 @@ fn authentication_redirects_and_keepalives_of_a_trunk_are_read() {
 }
 
 #[test]
+fn an_unknown_key_causes_one_error_that_names_a_related_key() {
+    for (keys, related) in [
+        ("latching = 'nat'", "media_latching"),
+        ("verify_forwarding = true", "inbound.verify_forwarding"),
+        ("early_offer = 'always'", "late_offer"),
+    ] {
+        let error = trunk(&format!("{ADDRESS}\n{keys}")).expect_err(keys);
+        assert!(error.ends_with(&format!("did you mean \"{related}\"?")), "{error}");
+        assert_eq!(error.lines().count(), 1, "{error}");
+    }
+}
+
+#[test]
+fn a_setting_that_is_unlikely_to_do_what_was_meant_causes_a_warning() {
+    let warnings = |keys: &str| {
+        let text = VALID.replace(ADDRESS, &format!("{ADDRESS}\n{keys}"));
+        load_cluster(&text).unwrap().1.join("\n")
+    };
+    for (keys, expected) in [
+        ("media = 'direct'\nmedia_latching = 'nat'", "media_latching applies only"),
+        ("inbound.verify_forwarding = true", "no effect on trunk \"carrier-a\""),
+        ("failover_statuses = [404]", "of trunk \"carrier-a\" lacks 503"),
+        ("[sip]\nfailover_statuses = [404]", "of [sip] lacks 503"),
+    ] {
+        assert!(warnings(keys).contains(expected), "{keys}");
+    }
+    for keys in
+        ["media_latching = 'nat'", "failover_statuses = [404, 503]", "failover_statuses = []"]
+    {
+        assert_eq!(warnings(keys), "", "{keys}");
+    }
+}
+
+#[test]
+fn a_tenant_that_verifies_forwarding_does_so_on_its_trunks() {
+    let config = with(
+        "[[tenant]]\nname = 'acme'\ninbound.verify_forwarding = true\n[[tenant]]\nname = 'beta'\n\
+         [[trunk]]\nname = 'office'\ntenant = 'acme'\naddress = '10.0.0.1'\n\
+         [[trunk]]\nname = 'rival'\ntenant = 'beta'\naddress = '10.0.0.2'\n",
+    );
+    let routing = config.unwrap().routing().unwrap();
+    assert!(routing.inbound_rules("office", "acme").verifies_forwarding);
+    assert!(!routing.inbound_rules("rival", "beta").verifies_forwarding);
+}
+
+#[test]
 fn invalid_trunk_settings_are_rejected() {
     for (keys, expected) in [
         ("auth = ['digest']", "trunk.auth: \"digest\" requires a password; add peer_credentials"),
