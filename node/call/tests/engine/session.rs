@@ -157,7 +157,7 @@ fn a_reinvite_from_the_callee_waits_for_the_callers_ack() {
         world.expect([]);
     }
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
-    world.expect(["INVITE > caller"]);
+    world.expect(["INVITE > caller", "100 INVITE > target0"]);
 }
 
 #[test]
