@@ -25,6 +25,8 @@ const FLIGHT_US: u64 = 6000;
 const EXPIRING: u32 = 10;
 /// The interval between those calls.
 const EXPIRE_APART: Duration = Duration::from_millis(25);
+/// How long the targeted calls may ring during a fault's second step. They must not reach the ring timeout.
+const LONGEST_RINGING: Duration = Duration::from_secs(60);
 /// Polling interval for the effect of a fault.
 const POLL: Duration = Duration::from_millis(20);
 /// How late the harness may end a stall or cut of the longest kind.
@@ -156,10 +158,17 @@ impl Run<'_> {
         self.stores.iter().for_each(Stores::release);
         target_calls.send_racing(Half::After).await?;
         let injected = match injected.context("cannot inject the fault") {
-            Ok(()) => fault
-                .proceed(&mut self.world, target)
-                .await
-                .context("the fault's second step failed"),
+            Ok(()) => {
+                let mut second = fault.proceed(&mut self.world, target);
+                let result = match tokio::time::timeout(LONGEST_RINGING, &mut second).await {
+                    Ok(result) => result,
+                    Err(_) => {
+                        target_calls.answer().await?;
+                        second.await
+                    }
+                };
+                result.context("the fault's second step failed")
+            }
             failed => failed,
         };
         if let Err(error) = injected {

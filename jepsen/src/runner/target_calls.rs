@@ -123,9 +123,17 @@ impl<'a> TargetCalls<'a> {
     /// Fails if a user agent has stopped.
     pub(super) async fn proceed(&mut self) -> Result<(), AgentError> {
         self.invite().await?;
-        self.calls.trigger_callee(&self.ringing, Trigger::Answer).await?;
+        self.answer().await?;
         let (now, _) = self.answered.split_at(CALLS);
         self.calls.trigger_caller(now, Trigger::HangUp).await
+    }
+
+    /// Answers the calls that still ring.
+    ///
+    /// # Errors
+    /// Fails if a user agent has stopped.
+    pub(super) async fn answer(&self) -> Result<(), AgentError> {
+        self.calls.trigger_callee(&self.ringing, Trigger::Answer).await
     }
 
     /// Hangs up the remaining calls without waiting for them to end.
