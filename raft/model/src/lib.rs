@@ -45,7 +45,7 @@ pub use holdline_types::{
     IdentifierKey, IdentifierKind, Incarnation, InvalidCidr, InvalidCurrency, InvalidMoney,
     InvalidNodeAddress, InvalidPrice, Millis, Money, Name, NodeAddress, NodeId, NumberForm,
     PeerCertificate, Price, SlotId, Step, Transport, TrunkKey, UtcOffset, country_code_digits,
-    hash, international, is_private, is_valid_for, mutant, normalized, plain,
+    hash, international, is_private, is_valid_for, mutant, normalized, persistent, plain,
 };
 pub use keyed::{Keyed, KeyedRecords, Keyspace};
 pub use record::*;

@@ -23,6 +23,7 @@ mod money;
 pub mod mutant;
 mod name;
 mod node_address;
+pub mod persistent;
 mod rates;
 mod time;
 pub mod tokens;
