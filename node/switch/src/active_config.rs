@@ -13,7 +13,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_config::SharedConfig;
+use holdline_config::{SharedConfig, TenantTable};
 use holdline_limit::TrunkNames;
 use holdline_model::{Cidr, Name, PeerCertificate, TrunkKey};
 use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};
@@ -33,7 +33,15 @@ pub struct ActiveConfig {
     pub version: u64,
     /// The newest stored version. It is higher than `version` if this binary cannot parse it.
     pub newest: u64,
-    pub shared: SharedConfig,
+    /// The document. Use `tenants` to find a tenant or one of its resources.
+    pub shared: Arc<SharedConfig>,
+    /// The tenants of the document and of the rows.
+    pub tenants: TenantTable,
+    /// The revision of the rows. Every change up to it is included.
+    pub revision: u64,
+    /// False while some rows are still merged with the profiles of an earlier version.
+    pub is_settled: bool,
+    /// The routing table of the document and of the effective rows.
     pub routing: Arc<Routing>,
     /// The rate tables of its decks.
     pub tables: DeckTables,
@@ -219,7 +227,24 @@ pub async fn wait_for_version(
     version: u64,
     within: Duration,
 ) -> bool {
+    wait_until(active, within, |active| active.version >= version).await
+}
+
+/// Waits until the rows of `revision` or a later one are active on this node. Returns false on
+/// timeout.
+pub async fn wait_for_revision(
+    active: &watch::Receiver<Arc<ActiveConfig>>,
+    revision: u64,
+    within: Duration,
+) -> bool {
+    wait_until(active, within, |active| active.revision >= revision).await
+}
+
+async fn wait_until(
+    active: &watch::Receiver<Arc<ActiveConfig>>,
+    within: Duration,
+    is_reached: impl FnMut(&Arc<ActiveConfig>) -> bool,
+) -> bool {
     let mut active = active.clone();
-    let reached = active.wait_for(|active| active.version >= version);
-    matches!(tokio::time::timeout(within, reached).await, Ok(Ok(_)))
+    matches!(tokio::time::timeout(within, active.wait_for(is_reached)).await, Ok(Ok(_)))
 }
