@@ -57,6 +57,9 @@ impl Consensus {
             cdr_keep_ms: 0,
             sinks: Vec::new(),
             webhooks: Vec::new(),
+            profiles: std::collections::BTreeMap::new(),
+            deck_currencies: std::collections::BTreeMap::new(),
+            tenant_revision: None,
             if_unconfirmed: false,
             at,
         };

@@ -166,6 +166,9 @@ fn of_rejection(rejection: &Rejection, detail: String) -> Problem {
             detail,
             "read the active version (holdline config show), and repeat the change for it",
         ),
+        Rejection::TenantsChanged | Rejection::TenantsNotStaged => {
+            Unavailable::problem(detail, "nothing was changed; send the request again")
+        }
         Rejection::UnknownRates(_) => InvalidConfig::problem(
             detail,
             "remove `rates` from that deck, and apply its file again",

@@ -139,7 +139,7 @@ pub(crate) async fn run(reconciler: SlotReconciler, stop: CancellationToken) {
         tokio::select! {
             biased;
             () = stop.cancelled() => break,
-            () = applied.changed(concerns_slots) => {
+            () = applied.changed(|action| concerns_slots(&action)) => {
                 reconciler.reconcile(&mut holdings, &mut sent).await;
             }
             () = tokio::time::sleep(reconciler.pause()) => {}

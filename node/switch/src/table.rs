@@ -8,7 +8,7 @@ use holdline_model::SlotId;
 use holdline_raft::Action;
 
 /// Returns whether an action may change the slots, their addresses, the outages or the revocations.
-pub(crate) const fn concerns_slots(action: Action) -> bool {
+pub(crate) const fn concerns_slots(action: &Action) -> bool {
     match action {
         Action::SlotMoved { .. }
         | Action::NodeChanged(_)
@@ -18,6 +18,7 @@ pub(crate) const fn concerns_slots(action: Action) -> bool {
         | Action::OutageRecorded => true,
         Action::CallsChanged(_)
         | Action::ConfigChanged(_)
+        | Action::TenantsChanged { .. }
         | Action::RatesPinned
         | Action::EventRecorded(_)
         | Action::DeliveryQueued(_)

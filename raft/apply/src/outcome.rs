@@ -1,7 +1,11 @@
 //! The inputs and results that all command handlers share.
 
+use std::sync::Arc;
+
 use holdline_model::media::Digit;
-use holdline_model::{CallId, Epoch, NodeId, Rejection, Reply, SlotId, State, TransferReason};
+use holdline_model::{
+    CallId, Epoch, Name, NodeId, Rejection, Reply, SlotId, State, TransferReason,
+};
 
 /// The position of a command in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,7 +17,7 @@ pub struct LogPosition {
 }
 
 /// A state change that the local node must react to. Actions are produced in log order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// A slot has a new owner, or the same owner in a new epoch.
     SlotMoved {
@@ -52,6 +56,13 @@ pub enum Action {
     PreferredOwnersChanged,
     /// This version of the cluster configuration became active.
     ConfigChanged(u64),
+    /// An entry has created, changed or removed rows.
+    TenantsChanged {
+        /// The revision after the entry, which is one above that of the previous such action.
+        revision: u64,
+        /// The tenants that the entry names.
+        names: Arc<[Name]>,
+    },
     /// The rates of a deck are about to become active.
     RatesPinned,
     /// The queue with this [`holdline_model::delivery::QueueId::digest`] has new pending records.
@@ -78,6 +89,14 @@ pub(crate) type ApplyOutcome = Result<Reply, Rejection>;
 /// Rejects a command in which `what` exceeds its bound.
 pub(crate) fn out_of_bounds(what: &str) -> Rejection {
     Rejection::OutOfBounds { what: what.to_owned() }
+}
+
+/// Rejects a command if `count` exceeds the limit of `what`, which is a plural.
+pub(crate) fn check_limit(count: usize, limit: usize, what: &str) -> Result<(), Rejection> {
+    match count <= limit {
+        true => Ok(()),
+        false => Err(Rejection::OverLimit { what: what.to_owned(), limit: limit as u64 }),
+    }
 }
 
 /// Returns the rejection of a command unless its proposer's epoch is that of the slot.

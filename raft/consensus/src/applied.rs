@@ -14,7 +14,7 @@ use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{broadcast, watch};
 
 /// A notification about applied entries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AppliedEffect {
     /// An entry produced this action.
     Action(Action),
@@ -78,7 +78,11 @@ impl Subscription {
     /// One read of the state afterward covers all effects so far, so these are discarded.
     /// Cancel-safe.
     pub async fn changed(&mut self, concerns: impl Fn(Action) -> bool) {
-        while matches!(self.next().await, AppliedEffect::Action(action) if !concerns(action)) {}
+        while let AppliedEffect::Action(action) = self.next().await {
+            if concerns(action) {
+                break;
+            }
+        }
         while matches!(self.0.try_recv(), Ok(_) | Err(TryRecvError::Lagged(_))) {}
     }
 }
@@ -96,17 +100,18 @@ mod tests {
     fn a_subscriber_wakes_once_for_its_actions_a_snapshot_or_missed_effects() {
         let publisher = broadcast::Sender::new(4);
         let mut subscription = Subscription(publisher.subscribe());
-        let [ours, other] = [Action::Formed, Action::RatesPinned].map(AppliedEffect::Action);
+        let ours = || AppliedEffect::Action(Action::Formed);
+        let other = || AppliedEffect::Action(Action::RatesPinned);
         for (effects, wakes) in [
-            (vec![other], false),
-            (vec![other, ours, ours], true),
+            (vec![other()], false),
+            (vec![other(), ours(), ours()], true),
             (vec![], false),
             (vec![AppliedEffect::Replaced { index: 9 }], true),
-            (vec![ours, other, other, other, other], true),
+            (vec![ours(), other(), other(), other(), other()], true),
             (vec![], false),
         ] {
             for effect in &effects {
-                publisher.send(*effect).unwrap();
+                publisher.send(effect.clone()).unwrap();
             }
             let changed = subscription.changed(|action| action == Action::Formed);
             assert_eq!(changed.now_or_never().is_some(), wakes, "{effects:?}");

@@ -100,6 +100,14 @@ pub enum Keyspace {
     StreamInterests = 53,
     /// [`crate::stream::PartyPrices`], by the ID of the call.
     PartyPrices = 54,
+    /// [`crate::tenant::TenantRecord`], by name.
+    Tenants = 130,
+    /// [`crate::tenant::TenantIndex`], under the empty key.
+    TenantIndex = 131,
+    /// [`crate::tenant::TenantChunk`], by the ID of the import and the index.
+    TenantChunks = 132,
+    /// [`crate::tenant::ChunkOutline`], under the key of its chunk.
+    TenantOutlines = 133,
 }
 
 /// The result of a scan: records with their keys.

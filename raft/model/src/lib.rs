@@ -33,6 +33,7 @@ mod resolution;
 mod standalone;
 mod state;
 pub mod stream;
+pub mod tenant;
 mod wait;
 
 pub use aor::{Aor, InvalidAor};

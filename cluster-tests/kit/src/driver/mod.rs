@@ -176,7 +176,7 @@ impl World {
     pub fn notify(&mut self) {
         for action in std::mem::take(&mut self.state.actions) {
             if let (Action::InviteCopied { call, copy, arrived }, Some(is_served)) =
-                (action, self.is_served)
+                (action.clone(), self.is_served)
             {
                 self.input(Input::InviteCopied { call, copy, arrived, is_served });
             } else if let Action::CallsChanged(user) = action {

@@ -108,16 +108,16 @@ impl Webhooks {
             let mut applied = self.replica.raft.subscribe();
             let mut effect = AppliedEffect::Missed;
             while leadership.borrow().is_me {
-                self.wake(effect);
+                self.wake(&effect);
                 effect = applied.next().await;
             }
         }
     }
 
-    fn wake(&self, effect: AppliedEffect) {
+    fn wake(&self, effect: &AppliedEffect) {
         match effect {
             AppliedEffect::Action(Action::DeliveryQueued(digest)) => {
-                let feed = self.feeds.lock().get(&digest).and_then(Weak::upgrade);
+                let feed = self.feeds.lock().get(digest).and_then(Weak::upgrade);
                 feed.as_deref().unwrap_or(&self.unknown_queue).notify_one();
             }
             AppliedEffect::Action(_) => {}

@@ -184,7 +184,7 @@ impl Supervisor {
         while let Some(effect) = first.take().or_else(|| self.applied.next().now_or_never()) {
             match effect {
                 AppliedEffect::Action(Action::MediaChanged(call)) => self.sessions.mark(call),
-                AppliedEffect::Action(action) => has_moved |= concerns_slots(action),
+                AppliedEffect::Action(action) => has_moved |= concerns_slots(&action),
                 AppliedEffect::Replaced { .. } | AppliedEffect::Missed => has_missed = true,
             }
         }

@@ -29,6 +29,9 @@ pub(super) fn command(config: ConfigVersion) -> SetConfig {
         cdr_keep_ms: limits::DEFAULT_CDR_KEEP_MS,
         sinks: Vec::new(),
         webhooks: Vec::new(),
+        profiles: std::collections::BTreeMap::new(),
+        deck_currencies: std::collections::BTreeMap::new(),
+        tenant_revision: None,
         if_unconfirmed: false,
         at: Millis(1_000),
     }

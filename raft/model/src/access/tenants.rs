@@ -9,7 +9,7 @@ use crate::Name;
 /// The tenant of test calls. It may place calls although it does not exist.
 pub const SELFTEST_TENANT: &str = "selftest";
 
-/// The tenants that have been created and not removed. Every configuration has the tenant `default`,
+/// The tenants that the configuration document defines. Every configuration has the tenant `default`,
 /// so the set is empty only before the first one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefinedTenants(pub BTreeSet<Name>);

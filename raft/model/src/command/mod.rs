@@ -109,6 +109,8 @@ pub enum Command {
     Stream(Box<crate::stream::StreamCommand>),
     /// Changes the queue of a webhook, or of a tenant's status callbacks.
     Delivery(Box<crate::delivery::DeliveryCommand>),
+    /// Changes the rows of tenants.
+    Tenant(Box<crate::tenant::TenantCommand>),
 }
 
 /// Forms the cluster and assigns the slots to the members round-robin. A second such command has no
@@ -403,7 +405,7 @@ pub struct SetTrunk {
 }
 
 /// Activates a new configuration version atomically, together with the settings from it that apply
-/// needs.
+/// needs. They describe the document only, with its profiles already merged into its own tenants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetConfig {
     /// The new version. Its number must be the current one plus one.
@@ -424,6 +426,12 @@ pub struct SetConfig {
     pub sinks: Vec<(Name, crate::CursorStart)>,
     /// The webhooks of the new version.
     pub webhooks: Vec<crate::delivery::WebhookFilter>,
+    /// The profiles of the new version, which apply merges into rows.
+    pub profiles: std::collections::BTreeMap<Name, crate::tenant::ProfileTerms>,
+    /// The currency of each deck of the new version that has one.
+    pub deck_currencies: std::collections::BTreeMap<Name, crate::Currency>,
+    /// The revision of the rows against which the version was validated. If set, it must be current.
+    pub tenant_revision: Option<u64>,
     /// Whether to apply the command only if the current version is still unconfirmed.
     pub if_unconfirmed: bool,
     /// The proposer's cluster clock. The grace period of a shorter retention starts then.

@@ -314,4 +314,32 @@ pub enum Rejection {
         /// Whether the key came with the same request.
         is_same_request: bool,
     },
+    /// The rows or the document changed after the command was validated, or a committed import is not
+    /// finished yet.
+    #[error("the tenants or the configuration were changed concurrently: try again")]
+    TenantsChanged,
+    /// Chunks of an import are missing, because it was discarded as abandoned.
+    #[error("the import of tenants took too long and was discarded: try again")]
+    TenantsNotStaged,
+    /// The configuration lacks a profile that rows name.
+    #[error(
+        "profile \"{profile}\" cannot be removed, because {tenants} tenants use it: first give \
+         them another profile"
+    )]
+    ProfileInUse {
+        profile: Name,
+        /// The number of rows that name it.
+        tenants: u64,
+    },
+    /// A row names a profile that the configuration lacks.
+    #[error("profile \"{profile}\" of tenant \"{tenant}\" does not exist: first create it")]
+    UnknownProfile { tenant: Name, profile: Name },
+    /// The command would exceed a size limit.
+    #[error("the limit of {limit} {what} would be exceeded")]
+    OverLimit {
+        /// What the limit counts, in the plural.
+        what: String,
+        /// The value of the limit.
+        limit: u64,
+    },
 }

@@ -94,6 +94,14 @@ pub struct Capacity {
     pub channels: Option<u32>,
 }
 
+impl Capacity {
+    /// Returns these limits, with the value of `defaults` for each that is not set.
+    #[must_use]
+    pub fn or(self, defaults: Self) -> Self {
+        Self { cps: self.cps.or(defaults.cps), channels: self.channels.or(defaults.channels) }
+    }
+}
+
 /// Thresholds for the calls of one tenant or user to costly destinations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FraudRule {

@@ -36,6 +36,7 @@ fn records_round_trip() {
     check(&samples::media::state());
     check(&samples::stream::events());
     check(&samples::stream::records());
+    check(&samples::tenant::records());
     check(&user());
     check(&proposal::Horizon(7));
     check(&proposal::RememberedReply(Reply::At(7)));

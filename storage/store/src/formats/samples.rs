@@ -14,6 +14,7 @@ mod rejected;
 mod script;
 pub(crate) mod standalone;
 pub(crate) mod stream;
+pub(crate) mod tenant;
 mod transfer;
 
 use std::net::SocketAddr;
@@ -150,6 +151,9 @@ fn set_config() -> holdline_model::SetConfig {
         cdr_keep_ms: 2,
         sinks: vec![("s1".into(), CursorStart::Now)],
         webhooks: delivery::filters(),
+        profiles: tenant::profiles(),
+        deck_currencies: [("retail".into(), "EUR".parse().unwrap())].into(),
+        tenant_revision: Some(8),
         if_unconfirmed: true,
         at: Millis(1_000),
     }
@@ -719,6 +723,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.extend(alarm::commands());
     all.extend(delivery::commands());
     all.extend(stream::commands());
+    all.extend(tenant::commands());
     all
 }
 
@@ -770,6 +775,11 @@ pub(crate) fn replies() -> Vec<Reply> {
         Rejection::CursorExists { name: "a".into() },
         Rejection::CdrsPurged { floor },
         Rejection::ConfigVersion { proposed: 4, current: 5 },
+        Rejection::TenantsChanged,
+        Rejection::TenantsNotStaged,
+        Rejection::ProfileInUse { profile: "p".into(), tenants: 3 },
+        Rejection::UnknownProfile { tenant: "a".into(), profile: "p".into() },
+        Rejection::OverLimit { what: "x".to_owned(), limit: 3 },
     ];
     let replies = [
         Reply::Done,

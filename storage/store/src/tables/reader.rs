@@ -8,10 +8,11 @@ use holdline_codec::decode_prefix;
 use holdline_limit::LimitTable;
 use holdline_model::number::NumberTable;
 use holdline_model::privacy::CdrErasure;
+use holdline_model::tenant::{TenantIndex, TenantRecord};
 use holdline_model::{
     Aor, CallId, CallRecord, CdrCutoff, CdrId, CdrRetention, ClusterRecord, ConfigVersion,
-    DisabledTrunks, Format, IdentifierKey, Keyed, KeyedRecords, LocationRecord, Millis, NodeId,
-    NodeRecord, RegistrarTotals, SlotId, SlotRecord, State as _, UserRecord,
+    DisabledTrunks, Format, IdentifierKey, Keyed, KeyedRecords, LocationRecord, Millis, Name,
+    NodeId, NodeRecord, RegistrarTotals, SlotId, SlotRecord, State as _, UserRecord,
 };
 
 use crate::engine::{KeyRange, ScanOrder, Table};
@@ -227,6 +228,16 @@ impl StateReader {
     /// Returns the record of type `R` with the given key. Like the scans, it may block on disk I/O.
     pub fn keyed<R: Keyed>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
         KeyedWrites::default().get(&self.shared, key)
+    }
+
+    /// Returns the row of a tenant, even if the document overrides it.
+    pub fn tenant(&self, name: &Name) -> Result<Option<TenantRecord>, StateError> {
+        self.keyed(name.as_bytes())
+    }
+
+    /// Returns the revision of the rows, and the unfinished imports.
+    pub fn tenant_index(&self) -> Result<TenantIndex, StateError> {
+        Ok(self.keyed(&[])?.unwrap_or_default())
     }
 
     /// Returns whether a number has been erased from an ended call. Its tombstone must
