@@ -140,7 +140,7 @@ impl ApiCalls {
         while Instant::now() < deadline {
             let mut is_settled = true;
             for (_, admin) in &self.client.admins {
-                let queues = admin.fetch(api::list_webhooks()).await;
+                let queues = admin.fetch(api::list_webhooks(&api::ResourceQuery::longest())).await;
                 is_settled &=
                     queues.is_ok_and(|all| all.items.iter().all(|queue| queue.pending == 0));
             }

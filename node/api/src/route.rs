@@ -20,6 +20,7 @@ use crate::parameter::PathValue;
 use crate::problem::Problem;
 use crate::problem::kind::{BadRequest, Forbidden, StateUnreadable};
 use crate::restrict::{Restrict, TenantFilter};
+use crate::rights::TenantScope;
 
 /// An endpoint with its handler. `C` is the server's context of a request.
 pub struct Route<C> {
@@ -117,6 +118,17 @@ impl Input {
         reply.try_map(|view| to_json(&view))
     }
 
+    /// Encodes the reply of an endpoint whose scope is known only at run time.
+    pub(crate) fn encode_in_scope<T: Serialize + Restrict>(
+        &self,
+        reply: Reply<T>,
+    ) -> Result<Reply<String>, Problem> {
+        match self.operation.endpoint.right.scope {
+            TenantScope::AllTenants => self.encode(reply),
+            TenantScope::OwnTenant => self.encode_restricted(reply),
+        }
+    }
+
     /// Encodes the reply of an endpoint that accepts a tenant's token.
     pub(crate) fn encode_restricted<T: Serialize + Restrict>(
         &self,
@@ -189,7 +201,7 @@ impl<T> Reply<T> {
         self
     }
 
-    /// Adds the configuration version as the ETag (RFC 9110, section 8.8.3).
+    /// Adds the version of the document or of a row as the ETag (RFC 9110, section 8.8.3).
     pub fn etag(self, version: u64) -> Self {
         self.header(ETAG, format!("\"{version}\""))
     }

@@ -10,7 +10,7 @@ use holdline_api as api;
 use holdline_api::{
     CallState, CallView, CallsQuery, CdrView, CdrsQuery, Client, ClientError, ClusterHealthView,
     ConfigBody, ConfigChangedView, ConfigQuery, InitQuery, MembersView, MembershipChangeView,
-    PageView, PagingQuery, Reason, RegistrationView, Request, Response, SlotView, UserView,
+    PageView, Reason, RegistrationView, Request, Response, SlotView, UserView,
 };
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -219,12 +219,17 @@ impl Admin {
     }
 
     pub async fn users(&self) -> Result<Vec<UserView>, ClientError> {
-        self.pages(None, |cursor| api::list_users(&PagingQuery { limit: PAGE, cursor })).await
+        self.pages(None, |cursor| {
+            api::list_users(&api::UserQuery { tenant: None, limit: PAGE, cursor })
+        })
+        .await
     }
 
     pub async fn registrations(&self) -> Result<Vec<RegistrationView>, ClientError> {
-        self.pages(None, |cursor| api::list_registrations(&PagingQuery { limit: PAGE, cursor }))
-            .await
+        self.pages(None, |cursor| {
+            api::list_registrations(&api::UserQuery { tenant: None, limit: PAGE, cursor })
+        })
+        .await
     }
 
     pub async fn metrics(&self) -> Result<Metrics, ClientError> {

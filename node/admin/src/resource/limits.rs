@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use holdline_api::kind::InvalidLimits;
 use holdline_api::{
-    ConfigChangedView, ConfigQuery, LimitsApi, LimitsView, Problem, Reply, ResetQuery, time,
+    ConfigChangedView, ConfigQuery, LimitConcurrentView, LimitsApi, LimitsView, Problem, Reply,
+    ResetQuery, time,
 };
 use holdline_config::NewConfig;
 use holdline_control::{Configuration, Control};
@@ -33,11 +34,12 @@ impl LimitsApi<Context> for Limits {
             .replica
             .read(|state| state.limits(|table| (Arc::clone(table.settings()), table.view())));
         let (settings, usage) = read.await?;
+        let concurrent = |limit| LimitConcurrentView::new(limit, &settings.config);
         Ok(LimitsView {
             set_at: (settings.version > 0).then(|| time::format(settings.set_at)),
             classes: usage.classes.iter().map(Into::into).collect(),
             per_key: usage.per_key.iter().map(Into::into).collect(),
-            concurrent: usage.concurrent.iter().map(Into::into).collect(),
+            concurrent: usage.concurrent.iter().map(concurrent).collect(),
             active_calls: usage.active_calls,
             config: settings.config.clone(),
         })

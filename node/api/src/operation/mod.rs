@@ -179,7 +179,7 @@ pub const LOG_INDEX: ResponseHeader = ResponseHeader {
 
 pub const ETAG: ResponseHeader = ResponseHeader {
     name: "etag",
-    description: "The configuration version, for If-Match",
+    description: "The version of the configuration, or of the tenant's row, for If-Match",
     is_integer: false,
 };
 

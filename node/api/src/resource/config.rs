@@ -2,6 +2,7 @@
 
 use axum::http::{HeaderMap, header};
 use holdline_derive::{View, endpoints};
+use holdline_model::Name;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -9,6 +10,7 @@ use super::ReroutedView;
 use crate::operation::{ETAG, RequestBody, ResponseHeader, status};
 use crate::page::PageView;
 use crate::route::Reply;
+use crate::schema;
 use crate::time::Timestamp;
 
 const VERSION_ETAG: ResponseHeader =
@@ -101,13 +103,20 @@ impl ConfigView {
 }
 
 /// The result of a configuration change.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema, View)]
 pub struct ConfigChangedView {
-    /// The version that is now active.
+    /// The tenant whose row the change is made in; `null` if it is made in the document.
+    #[view(tenant)]
+    #[schema(value_type = Option<schema::Name>)]
+    pub tenant: Option<Name>,
+    /// The version of that row, or of the document, that is now active.
+    #[view(tenant)]
     pub version: u64,
     /// What the change does; empty if it has no effect.
+    #[view(tenant)]
     pub changes: Vec<String>,
     /// The destructive effects, such as removed resources. A change that has any needs `yes=true`.
+    #[view(tenant)]
     pub effects: Vec<String>,
     /// Settings that are valid but probably unintended.
     pub warnings: Vec<String>,
@@ -175,7 +184,8 @@ pub struct ConfirmQuery {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct ConfigQuery {
-    /// Reject the change unless this is the active version
+    /// Reject the change unless this is the active version: that of the tenant's row if the
+    /// change is made there, and otherwise that of the document
     pub version: Option<u64>,
     /// Return the plan without applying it
     #[serde(default)]
@@ -186,9 +196,9 @@ pub struct ConfigQuery {
     pub yes: bool,
     /// For a PUT of one resource: whether to replace an existing one; defaults to true
     pub replace: Option<bool>,
-    /// A comment for the history
+    /// A comment for the history, or for the audit log if the change is made in a row
     pub comment: Option<String>,
-    /// Roll the change back unless it is confirmed within this many seconds
+    /// Roll the change back unless it is confirmed within this many seconds; not for a row
     #[param(minimum = 1, maximum = 86400)]
     pub confirm_within_s: Option<u64>,
 }

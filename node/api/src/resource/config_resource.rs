@@ -1,14 +1,16 @@
-//! The resources in the configuration document, such as routes. All kinds have the same endpoints,
-//! which clients select at run time, so they are declared as data instead of with `endpoints!`.
+//! The resources that are defined by configuration keys, such as routes. They are stored in the
+//! configuration document or in a tenant's row. All kinds have the same endpoints, which clients
+//! select at run time, so they are declared as data instead of with `endpoints!`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::http::Method;
-use holdline_derive::View;
+use holdline_derive::{TenantQuery, View};
+use holdline_model::Name;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use utoipa::{IntoResponses as _, ToSchema};
+use utoipa::{IntoParams, IntoResponses as _, ToSchema};
 
 use super::{ConfigChangedView, ConfigHeaders, ConfigQuery, invalid_keys};
 use crate::endpoint::{Endpoint, Request};
@@ -18,8 +20,9 @@ use crate::operation::{
 use crate::page::PageView;
 use crate::problem::Problem;
 use crate::problem::kind::{AlreadyExists, AnyConfigChange, InUse, NotFound};
+use crate::restrict::TenantQuery;
 use crate::rights::AuditRule::{Change, Never, Read};
-use crate::rights::TenantScope::AllTenants;
+use crate::rights::TenantScope::{AllTenants, OwnTenant};
 use crate::rights::{ADMIN, OPERATOR, Right, VIEWER};
 use crate::route::{Reply, Route};
 use crate::schema;
@@ -29,12 +32,74 @@ use crate::table::{Grid, ToCell as _};
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema, View)]
 pub struct ResourceView {
     /// The name. An unnamed route is identified by its prefix, or by `any` if the prefix is empty.
-    #[view(column = "Name")]
+    /// An application, webhook or barring rule in a row is `NAME@TENANT`, except to that tenant.
+    #[view(tenant, column = "Name")]
     pub name: String,
+    /// The tenant in whose row the resource is stored; `null` if it is in the document.
+    #[view(tenant)]
+    #[schema(value_type = Option<schema::Name>)]
+    pub row: Option<Name>,
+    /// The number of tenants that use a profile; `null` for all other kinds.
+    #[view(column = "Tenant count")]
+    pub tenant_count: Option<u64>,
     /// The keys, in the form that PUT accepts. Secrets appear as `<unchanged>`, and keep their
     /// value if sent back that way.
+    #[view(tenant(only = SELF_SERVICE_KEYS))]
     #[schema(value_type = Object)]
     pub config: toml::Table,
+}
+
+/// The keys of applications and webhooks that a tenant's own admin sees and sets.
+pub const SELF_SERVICE_KEYS: [&str; 11] = [
+    "name",
+    "tenant",
+    "url",
+    "method",
+    "dialect",
+    "fallback_url",
+    "fallback_to",
+    "timeout_ms",
+    "secret",
+    "token",
+    "events",
+];
+
+/// Where a tenant or one of its resources is stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+#[serde(rename_all = "snake_case")]
+pub enum Placement {
+    #[default]
+    Document,
+    Row,
+}
+
+/// The filters of a list. It has the items of the document in their order, and then those of the
+/// tenants' rows by name.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams, TenantQuery)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct ResourceQuery {
+    /// Only those whose name contains this text, in any case
+    #[view(tenant)]
+    pub search: Option<String>,
+    /// Only those of this tenant
+    #[view(tenant)]
+    pub tenant: Option<String>,
+    /// Maximum number of items
+    #[view(tenant)]
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page
+    #[view(tenant)]
+    pub cursor: Option<String>,
+}
+
+impl ResourceQuery {
+    /// Returns the query for the longest first page.
+    #[must_use]
+    pub fn longest() -> Self {
+        Self { limit: Some(1_000), ..Self::default() }
+    }
 }
 
 impl ResourceView {
@@ -43,7 +108,7 @@ impl ResourceView {
     pub fn grid(resources: &[Self]) -> Grid {
         let keys = resources.iter().flat_map(|resource| resource.config.keys());
         let keys: BTreeSet<_> = keys.filter(|key| *key != "name").cloned().collect();
-        let mut grid = Grid::new(resources);
+        let mut grid = Grid::new(resources).without_empty(&["Tenant count"]);
         for (row, resource) in grid.rows.iter_mut().zip(resources) {
             row.extend(keys.iter().map(|key| resource.config.get(key).map(summary).to_cell()));
         }
@@ -64,9 +129,11 @@ fn summary(value: &toml::Value) -> String {
 /// The endpoints of one kind of resource.
 #[derive(Clone, Copy, Debug)]
 pub struct ResourceKind {
-    /// Whether `list` and `show` are served. Some kinds are read together with their state, through
-    /// endpoints of their own.
-    is_readable: bool,
+    /// Whether `show` is served. Some kinds are read together with their state, through endpoints
+    /// of their own.
+    is_shown: bool,
+    /// Whether `list` is served.
+    is_listed: bool,
     list: &'static Operation,
     show: &'static Operation,
     put: &'static Operation,
@@ -91,7 +158,8 @@ macro_rules! kind {
             keys: $keys,
         };
         ResourceKind {
-            is_readable: TEMPLATE.read.is_some(),
+            is_shown: TEMPLATE.read.is_some(),
+            is_listed: TEMPLATE.read.is_some(),
             list: &TEMPLATE.list(concat!("list", $noun, "s")),
             show: &TEMPLATE.show(concat!("get", $noun)),
             put: &TEMPLATE.put(concat!("put", $noun)),
@@ -104,6 +172,8 @@ macro_rules! kind {
 const VIEW: Option<Right> = Some(Right::new(VIEWER, AllTenants, Never));
 const OPERATE: Right = Right::new(OPERATOR, AllTenants, Change);
 const ADMINISTER: Right = Right::new(ADMIN, AllTenants, Change);
+const VIEW_OWN: Option<Right> = Some(Right::new(VIEWER, OwnTenant, Never));
+const ADMINISTER_OWN: Right = Right::new(ADMIN, OwnTenant, Change);
 
 pub const TRUNKS: ResourceKind = kind! {
     noun: "Trunk",
@@ -150,6 +220,15 @@ pub const TENANTS: ResourceKind = kind! {
     keys: r#"{"description": "Acme Ltd", "channels": 30}"#,
 };
 
+pub const PROFILES: ResourceKind = kind! {
+    noun: "Profile",
+    path: "/v1/profiles",
+    read: VIEW,
+    write: ADMINISTER,
+    name: "small",
+    keys: r#"{"cps": 2, "channels": 10}"#,
+};
+
 pub const FRAUD_RULES: ResourceKind = kind! {
     noun: "FraudRule",
     path: "/v1/fraud/rules",
@@ -171,8 +250,8 @@ pub const DOMAINS: ResourceKind = kind! {
 pub const APPLICATIONS: ResourceKind = kind! {
     noun: "Application",
     path: "/v1/applications",
-    read: VIEW,
-    write: ADMINISTER,
+    read: VIEW_OWN,
+    write: ADMINISTER_OWN,
     name: "ivr",
     keys: r#"{"url": "https://app.example.com/calls", "tenant": "acme"}"#,
 };
@@ -186,11 +265,14 @@ pub const SINKS: ResourceKind = kind! {
     keys: r#"{"type": "https", "url": "https://erp.example.com/cdrs"}"#,
 };
 
-pub const WEBHOOKS: ResourceKind = kind! {
+/// They are listed with the state of their queues, by `list_webhooks`.
+pub const WEBHOOKS: ResourceKind = ResourceKind { is_listed: false, ..WEBHOOK_KEYS };
+
+const WEBHOOK_KEYS: ResourceKind = kind! {
     noun: "Webhook",
     path: "/v1/webhooks",
-    read: None,
-    write: ADMINISTER,
+    read: VIEW_OWN,
+    write: ADMINISTER_OWN,
     name: "crm",
     keys: r#"{"url": "https://crm.example.com/events", "secret": "whsec_c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"}"#,
 };
@@ -209,6 +291,7 @@ pub trait ResourceApi<C>: Send + Sync + 'static {
     fn list(
         &self,
         context: &C,
+        query: ResourceQuery,
     ) -> impl Future<Output = Result<Reply<PageView<ResourceView>>, Problem>> + Send;
 
     fn show(
@@ -240,7 +323,7 @@ impl ResourceEdit {
 }
 
 impl ResourceKind {
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 12] = [
         TRUNKS,
         GROUPS,
         ROUTES,
@@ -248,6 +331,7 @@ impl ResourceKind {
         BARRINGS,
         FRAUD_RULES,
         TENANTS,
+        PROFILES,
         DOMAINS,
         CONCURRENT_LIMITS,
         SINKS,
@@ -255,8 +339,8 @@ impl ResourceKind {
     ];
 
     /// Lists the resources. Only for kinds that have a `read` right.
-    pub fn list(self) -> Request<PageView<ResourceView>> {
-        Request::new(self.list.endpoint.clone(), &[])
+    pub fn list(self, query: &ResourceQuery) -> Request<PageView<ResourceView>> {
+        Request::new(self.list.endpoint.clone(), &[]).query(query)
     }
 
     /// Shows a resource. Only for kinds that have a `read` right.
@@ -293,23 +377,26 @@ impl ResourceKind {
                         _ => ResourceEdit::Remove,
                     };
                     let reply = handler.change(&context, name, query, edit).await?;
-                    input.encode(reply)
+                    input.encode_in_scope(reply)
                 })
             })
         };
         let mut routes = Vec::from([self.put, self.set, self.remove].map(change));
-        if self.is_readable {
+        if self.is_listed {
             routes.push(Route::new(self.list, &handler, |handler, context, input| {
                 Box::pin(async move {
-                    let reply = handler.list(&context).await?;
-                    input.encode(reply)
+                    let query = input.query()?;
+                    let reply = handler.list(&context, query).await?;
+                    input.encode_in_scope(reply)
                 })
             }));
+        }
+        if self.is_shown {
             routes.push(Route::new(self.show, &handler, |handler, context, mut input| {
                 Box::pin(async move {
                     let name = input.segment()?;
                     let reply = handler.show(&context, name).await?;
-                    input.encode(reply)
+                    input.encode_in_scope(reply)
                 })
             }));
         }
@@ -322,7 +409,8 @@ impl ResourceKind {
     }
 
     pub(super) fn operations(self) -> impl Iterator<Item = &'static Operation> {
-        let reads = [self.list, self.show].into_iter().filter(move |_| self.is_readable);
+        let list = self.is_listed.then_some(self.list);
+        let reads = list.into_iter().chain(self.is_shown.then_some(self.show));
         reads.chain([self.put, self.set, self.remove])
     }
 }
@@ -341,10 +429,12 @@ impl Template {
     const fn list(&self, id: &'static str) -> Operation {
         let mut list = self.show(id);
         list.endpoint.path = self.list_path;
-        list.doc = "List all resources of this kind, in configuration order";
+        list.doc = "List the resources of this kind: those of the document, then those of rows";
+        list.parameters = &[schema::parameters::<ResourceQuery>];
+        list.tenant_parameters = ResourceQuery::ALLOWED;
         list.segments = &[];
         list.schema = Some(schema::page::<ResourceView>);
-        list.responses = const { &[status(200, "All")] };
+        list.responses = const { &[status(200, "A page")] };
         list.problems = &[];
         list
     }
@@ -365,7 +455,7 @@ impl Template {
         let mut put = self.change(id, Method::PUT, "Create or replace the resource");
         let body = self.body("The resource's keys (docs/reference/configuration.md)");
         put.body = Some((body, schema::object));
-        put.problems = &[AlreadyExists::responses, AnyConfigChange::responses];
+        put.problems = &[NotFound::responses, AlreadyExists::responses, AnyConfigChange::responses];
         put
     }
 

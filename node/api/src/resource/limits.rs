@@ -3,7 +3,7 @@
 use holdline_derive::{View, endpoints};
 use holdline_limit::{ClassView, ConcurrentView, PerKeyView};
 use holdline_model::Name;
-use holdline_model::limit::{Dimension, LimitConfig};
+use holdline_model::limit::{Dimension, LimitConfig, Match};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
@@ -170,6 +170,10 @@ pub struct LimitConcurrentView {
     /// The dimension that is counted separately per value; `null` if all calls count together.
     #[view(column = "By")]
     pub by: Option<LimitDimension>,
+    /// The tenants and trunks that the limit is restricted to, such as `tenant acme`; empty if it
+    /// names none.
+    #[view(column = "Applies to")]
+    pub applies_to: Vec<String>,
     /// The maximum number of concurrent calls.
     #[view(column = "Max calls")]
     pub calls: u32,
@@ -215,6 +219,30 @@ impl LimitPerKeyView {
 }
 
 impl LimitConcurrentView {
+    /// Returns the view of a limit that is configured in `config`.
+    #[must_use]
+    pub fn new(limit: &ConcurrentView, config: &LimitConfig) -> Self {
+        let configured = config.concurrent.iter().find(|known| known.name == limit.name);
+        let fullest = limit.fullest.iter().cloned();
+        Self {
+            name: limit.name.clone(),
+            by: limit.by.map(Into::into),
+            applies_to: configured.map(|known| customers(&known.matches)).unwrap_or_default(),
+            calls: limit.calls,
+            fullest: fullest.map(|(value, calls)| LimitCountView { value, calls }).collect(),
+        }
+    }
+
+    /// Names whose calls a count is of, such as `tenant acme`.
+    #[must_use]
+    pub fn subject(&self, count: &LimitCountView) -> String {
+        match self.by {
+            Some(by) => format!("{by} {}", count.value),
+            None if self.applies_to.is_empty() => "all matching calls".to_owned(),
+            None => self.applies_to.join(", "),
+        }
+    }
+
     /// Returns the active calls of the busiest key.
     #[must_use]
     pub fn most_calls(&self) -> u32 {
@@ -224,6 +252,12 @@ impl LimitConcurrentView {
     fn busiest_key(&self) -> Option<&String> {
         self.fullest.first().map(|count| &count.value)
     }
+}
+
+fn customers(matches: &Match) -> Vec<String> {
+    let tenants = matches.tenant.iter().map(|tenant| format!("tenant {tenant}"));
+    let trunks = matches.trunk.iter().chain(&matches.trunk_out);
+    tenants.chain(trunks.map(|trunk| format!("trunk {trunk}"))).collect()
 }
 
 fn level(tokens: &str, size: &str) -> Cell {
@@ -266,18 +300,6 @@ impl From<&PerKeyView> for LimitPerKeyView {
             size: limit.size.to_string(),
             count: limit.count,
             emptiest: emptiest.collect(),
-        }
-    }
-}
-
-impl From<&ConcurrentView> for LimitConcurrentView {
-    fn from(limit: &ConcurrentView) -> Self {
-        let fullest = limit.fullest.iter().cloned();
-        Self {
-            name: limit.name.clone(),
-            by: limit.by.map(Into::into),
-            calls: limit.calls,
-            fullest: fullest.map(|(value, calls)| LimitCountView { value, calls }).collect(),
         }
     }
 }

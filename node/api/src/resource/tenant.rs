@@ -1,30 +1,72 @@
-//! Tenants with their usage, and the credentials of their programmable calls. The configuration of a
-//! tenant is changed like that of other resources (`config_resource.rs`).
+//! Tenants with their usage, their changes in bulk, and the credentials of their programmable calls.
+//! The configuration of one tenant is changed like that of other resources (`config_resource.rs`).
 
-use holdline_derive::{View, endpoints};
+use axum::body::Body;
+use holdline_derive::{TenantQuery, View, endpoints};
 use holdline_model::{Aor, Money, Name};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use super::{BalanceView, SuspensionView, TENANT_NAME, YesQuery};
-use crate::operation::{ETAG, status};
+use super::{BalanceView, Placement, SuspensionView, TENANT_NAME, YesQuery};
+use crate::endpoint::Raw;
+use crate::operation::{ETAG, RequestBody, status};
 use crate::page::PageView;
 use crate::route::Reply;
 use crate::schema;
 use crate::table::{Cell, ToCell as _, Tone};
 
+/// The maximum size of a file of tenants.
+pub const MAX_TENANT_FILE_BYTES: usize = 128 << 20;
+
 endpoints! {
     handler: TenantApi,
     tag: "tenants",
 
-    /// List tenants with their state, limits and usage
-    fn list_tenants() -> Reply<PageView<TenantView>> {
+    /// List tenants by name, with their state, limits and usage
+    fn list_tenants(query: TenantListQuery) -> PageView<TenantView> {
         route: GET "/v1/tenants",
         roles: ANY,
         scope: OwnTenant,
         audit: Never,
-        responses: [status(200, "All tenants, on one page")],
+        responses: [status(200, "A page")],
         command: "tenant list",
+    }
+
+    /// Import a file of tenants as rows, all or none; tenants that it does not name stay as they are
+    fn import_tenants(query: TenantImportQuery, file: Body) -> TenantsChangedView {
+        route: PATCH "/v1/tenants",
+        roles: ADMIN,
+        audit: Change,
+        body: RequestBody::csv("name,channels\ninitech,30\n")
+            .description("CSV, or TOML as `application/toml` (docs/how-to/manage-many-customers.md)"),
+        responses: [status(200, "The changes")],
+        problems: [AlreadyExists, AnyConfigChange],
+    }
+
+    /// Download the tenants' rows as a file that can be imported again
+    ///
+    /// Secrets appear as `<unchanged>`. Tenants that are managed in the configuration document are not included.
+    fn export_tenants(query: TenantExportQuery) -> Reply<Raw> {
+        route: GET "/v1/tenant-export",
+        roles: OPERATOR,
+        audit: Read,
+        responses: [
+            status(200, "One revision of the rows").content(&[("application/toml", schema::text)]),
+        ],
+        problems: [NotFound],
+    }
+
+    /// Remove the rows of several tenants, all or none
+    fn remove_tenants(query: TenantRemovalQuery, body: TenantNamesBody) -> TenantsChangedView {
+        route: POST "/v1/tenant-removals",
+        roles: ADMIN,
+        audit: Change,
+        body: RequestBody::json(
+            r#"{"names": ["globex"]}"#,
+            r#"send, for example, {"names": ["acme", "globex"]}"#,
+        ),
+        responses: [status(200, "The changes")],
+        problems: [NotFound, InUse, AnyConfigChange],
     }
 
     /// Show a tenant's trunks, users, numbers, limits, usage and spend
@@ -69,6 +111,20 @@ pub struct TenantView {
     pub name: Name,
     #[view(tenant, column = "State", cell = Self::health)]
     pub state: TenantState,
+    /// The profile that provides the keys which the tenant does not set; `null` if it has none.
+    #[view(column = "Profile")]
+    #[schema(value_type = Option<schema::Name>)]
+    pub profile: Option<Name>,
+    /// `row`, or `document` if the tenant is managed in the configuration document.
+    #[view(tenant, detail = "Stored in")]
+    pub stored_in: Placement,
+    /// The version of its row, or of the document, for `version` and `If-Match`.
+    #[view(tenant)]
+    pub version: u64,
+    /// Whether a row of the same name is stored, which the document overrides.
+    pub has_overridden_row: bool,
+    /// Why the responding node cannot use the tenant's row, if it cannot.
+    pub error: Option<String>,
     /// The suspension, if the tenant is suspended.
     #[view(tenant)]
     pub suspension: Option<SuspensionView>,
@@ -78,13 +134,13 @@ pub struct TenantView {
     /// The active calls that are charged to the tenant, across the cluster.
     #[view(tenant, column = "Calls")]
     pub calls: u32,
-    /// The limit on concurrent calls; `null` if there is none.
+    /// The limit on concurrent calls, its own or its profile's; `null` if there is none.
     #[view(tenant, column = "Channels")]
     pub channels: Option<u32>,
-    /// The limit on calls per second; `null` if there is none.
+    /// The limit on calls per second, its own or its profile's; `null` if there is none.
     #[view(tenant, column = "CPS limit")]
     pub cps: Option<u32>,
-    /// The balance and the spend; `null` if no call has been charged and there is no `[[tenant]]`.
+    /// The balance and the spend; `null` for `default` until it has a `[[tenant]]` or a charge.
     #[view(tenant, column = "Balance", cell = Self::balance)]
     #[view(detail = "Spent today", cell = Self::spent_today)]
     pub balance: Option<BalanceView>,
@@ -93,17 +149,20 @@ pub struct TenantView {
     /// The tenant's SIP domains.
     #[view(tenant)]
     pub domains: Vec<String>,
-    /// The keys, in the form that PUT accepts. Empty for a tenant that is only named by a trunk,
-    /// domain or user, and for a token that may not read the configuration.
+    /// The deck that prices its calls, its own or its profile's; `null` if there is none.
+    #[view(tenant, detail = "Sell deck")]
+    #[schema(value_type = Option<schema::Name>)]
+    pub sell_deck: Option<Name>,
+    /// The keys that the tenant itself sets, in the form that PUT accepts. Empty for a token that
+    /// may not read the configuration.
     #[view(tenant(only = VISIBLE_KEYS))]
-    #[view(detail = "Sell deck", cell = Self::sell_deck)]
     #[view(column = "Description", cell = Self::description)]
     #[schema(value_type = Object)]
     pub config: toml::Table,
 }
 
 /// The keys of its own configuration that a tenant sees.
-const VISIBLE_KEYS: [&str; 12] = [
+const VISIBLE_KEYS: [&str; 14] = [
     "name",
     "cps",
     "channels",
@@ -116,6 +175,8 @@ const VISIBLE_KEYS: [&str; 12] = [
     "low_balance",
     "api_requests_per_second",
     "api_burst",
+    "max_applications",
+    "max_webhooks",
 ];
 
 impl TenantView {
@@ -124,6 +185,7 @@ impl TenantView {
     pub fn health(&self) -> Cell {
         let reached = self.balance.as_ref().and_then(|account| account.limit_reached);
         match (self.state, reached) {
+            _ if self.error.is_some() => Cell::State(Tone::Bad, "unusable".to_owned()),
             (TenantState::Suspended, _) | (TenantState::Active, None) => self.state.to_cell(),
             (TenantState::Active, Some(limit)) => Cell::State(Tone::Bad, limit.effect().to_owned()),
         }
@@ -133,10 +195,6 @@ impl TenantView {
     #[must_use]
     pub fn description(&self) -> Option<&str> {
         self.config.get("description")?.as_str()
-    }
-
-    fn sell_deck(&self) -> Option<&str> {
-        self.config.get("sell_deck")?.as_str()
     }
 
     fn trunk_count(&self) -> usize {
@@ -205,6 +263,17 @@ pub struct TenantDetailView {
     /// The first 20 numbers and ranges. Empty for a token that may not list numbers.
     #[view(tenant)]
     pub numbers: Vec<String>,
+    /// The names of the applications in the tenant's row.
+    #[view(tenant)]
+    #[schema(value_type = Vec<schema::Name>)]
+    pub applications: Vec<Name>,
+    /// The names of the webhooks in the tenant's row.
+    #[view(tenant)]
+    #[schema(value_type = Vec<schema::Name>)]
+    pub webhooks: Vec<Name>,
+    /// The names of the barring rules in the tenant's row.
+    #[schema(value_type = Vec<schema::Name>)]
+    pub barrings: Vec<Name>,
     /// The limits in `[limits]` and the fraud rules that can apply to the tenant's calls. Empty for
     /// a token that may not read the configuration.
     pub other_limits: Vec<String>,
@@ -232,6 +301,86 @@ pub struct QuotaView {
 impl TenantDetailView {
     /// The maximum length of `users` and of `numbers`.
     pub const LISTED: usize = 20;
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams, TenantQuery)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct TenantListQuery {
+    /// Only tenants with this text in their name, description, domains, or the name or address of
+    /// a trunk; a complete telephone number finds its owner
+    pub search: Option<String>,
+    /// Only tenants that use this profile
+    pub profile: Option<String>,
+    /// Only tenants that are stored in the `document`, or in a `row`
+    #[param(inline)]
+    pub stored_in: Option<Placement>,
+    /// Maximum number of items
+    #[view(tenant)]
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page
+    #[view(tenant)]
+    pub cursor: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct TenantImportQuery {
+    /// Replace the rows of tenants that exist; otherwise, a row that differs is an error
+    #[serde(default)]
+    pub replace: bool,
+    /// Return the result without applying the change
+    #[serde(default)]
+    pub dry_run: bool,
+    /// Confirm the destructive effects
+    #[serde(default)]
+    pub yes: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct TenantExportQuery {
+    /// Only these tenants, separated by commas
+    pub names: Option<String>,
+    /// Only tenants that use this profile
+    pub profile: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct TenantRemovalQuery {
+    /// Return the result without applying the change
+    #[serde(default)]
+    pub dry_run: bool,
+    /// Confirm the removal
+    #[serde(default)]
+    pub yes: bool,
+}
+
+/// The tenants to remove.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TenantNamesBody {
+    /// The names of tenants that are stored as rows.
+    pub names: Vec<String>,
+}
+
+/// The result of a change to several tenants.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct TenantsChangedView {
+    /// A summary, followed by the first changes.
+    pub changes: Vec<String>,
+    /// The destructive effects. A change that has any needs `yes=true`.
+    pub effects: Vec<String>,
+    /// Settings that are valid but probably unintended.
+    pub warnings: Vec<String>,
+    /// Members that have not yet reported the change as active. They activate it when they catch
+    /// up.
+    pub nodes_behind: Vec<u64>,
 }
 
 /// The credentials of a tenant's programmable calls.

@@ -2,13 +2,14 @@
 
 use std::net::SocketAddr;
 
-use holdline_derive::{View, endpoints};
+use holdline_derive::{TenantQuery, View, endpoints};
 pub use holdline_model::TrunkDirection;
 use holdline_model::{ClockReading, Name, TrunkRegistration};
 use holdline_routing::Reachability;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::Placement;
 use crate::enums::SipTransport;
 use crate::operation::{ETAG, LOG_INDEX, Segment, SegmentForm, Status, status};
 use crate::page::PageView;
@@ -28,13 +29,13 @@ endpoints! {
     handler: TrunkApi,
     tag: "trunks",
 
-    /// List trunks and their state
-    fn list_trunks() -> PageView<TrunkView> {
+    /// List trunks and their state: those of the document, then those of rows by name
+    fn list_trunks(query: TrunkQuery) -> PageView<TrunkView> {
         route: GET "/v1/trunks",
         roles: VIEWER,
         scope: OwnTenant,
         audit: Never,
-        responses: [status(200, "All trunks, on one page")],
+        responses: [status(200, "A page")],
     }
 
     /// Show a trunk's state and configuration
@@ -117,6 +118,41 @@ pub struct DisableQuery {
     #[serde(default)]
     #[param(value_type = Option<schema::TrunkDirection>)]
     pub direction: TrunkDirection,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams, TenantQuery)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct TrunkQuery {
+    /// Only trunks with this text in their name or address, or with this IP address as a source
+    #[view(tenant)]
+    pub search: Option<String>,
+    /// Only the customer trunks of this tenant
+    #[view(tenant)]
+    pub tenant: Option<String>,
+    /// Only `carrier` or `customer` trunks
+    #[view(tenant)]
+    #[param(inline)]
+    pub role: Option<TrunkRole>,
+    /// Only trunks that are stored in the `document`, or in a `row`
+    #[view(tenant)]
+    #[param(inline)]
+    pub stored_in: Option<Placement>,
+    /// Maximum number of items
+    #[view(tenant)]
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page
+    #[view(tenant)]
+    pub cursor: Option<String>,
+}
+
+impl TrunkQuery {
+    /// Returns the query for the trunks of the document, which include all carriers.
+    #[must_use]
+    pub fn of_document() -> Self {
+        Self { stored_in: Some(Placement::Document), limit: Some(1_000), ..Self::default() }
+    }
 }
 
 /// A trunk's status, as seen by the responding node.
@@ -302,6 +338,9 @@ pub struct TrunkDetailView {
     #[serde(flatten)]
     #[view(tenant)]
     pub trunk: TrunkView,
+    /// `row` if the trunk is stored in its tenant's row, and otherwise `document`.
+    #[view(tenant)]
+    pub stored_in: Placement,
     /// The keys, in the form that PUT accepts. Secrets appear as `<unchanged>`, and keep their
     /// value if sent back that way.
     #[view(tenant(only = [
@@ -323,7 +362,7 @@ mod tests {
     fn office() -> TrunkDetailView {
         let trunk = json!({
             "name": "office", "tenant": "acme", "address": "127.0.0.1:5070", "state": "up",
-            "role": "customer",
+            "role": "customer", "stored_in": "row",
             "resolves_to": [], "probed": false, "reachability": "reachable", "calls": 0,
             "registrations": [], "unusable_cause": "/etc/holdline/rival.pem is missing",
             "config": {"sources": ["192.0.2.1"], "application": "rival", "proxy": {"new": 1}},

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use holdline_derive::{View, endpoints};
+use holdline_derive::{TenantQuery, View, endpoints};
 use holdline_model::{Aor, Binding, ClockReading, LocationRecord, Name, UserRecord, UtcOffset};
 use holdline_sip::digest::{ha1, qualified_logins};
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::{USER_ID, YesQuery};
 use crate::enums::SipTransport;
 use crate::operation::{LOG_INDEX, RequestBody, status};
-use crate::page::{PageView, PagingQuery};
+use crate::page::PageView;
 use crate::route::Reply;
 use crate::schema;
 use crate::time::{self, Timestamp};
@@ -21,7 +21,7 @@ endpoints! {
     tag: "users",
 
     /// List users, ordered by address of record
-    fn list_users(query: PagingQuery) -> PageView<UserView> {
+    fn list_users(query: UserQuery) -> PageView<UserView> {
         route: GET "/v1/users",
         roles: OPERATOR,
         scope: OwnTenant,
@@ -67,7 +67,7 @@ endpoints! {
     }
 
     /// List registrations, ordered by address of record
-    fn list_registrations(query: PagingQuery) -> PageView<RegistrationView> {
+    fn list_registrations(query: UserQuery) -> PageView<RegistrationView> {
         route: GET "/v1/registrations",
         roles: OPERATOR,
         scope: OwnTenant,
@@ -95,6 +95,22 @@ endpoints! {
         responses: [status(204, "Ended")],
         problems: [NotFound],
     }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams, TenantQuery)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct UserQuery {
+    /// Only those of this tenant
+    #[view(tenant)]
+    pub tenant: Option<String>,
+    /// Maximum number of items
+    #[view(tenant)]
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page
+    #[view(tenant)]
+    pub cursor: Option<String>,
 }
 
 /// Reports only where a body is invalid, because the parser's message could quote a password.

@@ -9,7 +9,7 @@ use holdline_model::{Millis, Name};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::EventView;
+use super::{EventView, ResourceQuery};
 use crate::operation::status;
 use crate::page::PageView;
 use crate::schema;
@@ -21,12 +21,12 @@ endpoints! {
     tag: "calls",
 
     /// List the queues of webhooks and status callbacks, with their state and lag
-    fn list_webhooks() -> PageView<WebhookView> {
+    fn list_webhooks(query: ResourceQuery) -> PageView<WebhookView> {
         route: GET "/v1/webhooks",
         roles: VIEWER,
         scope: OwnTenant,
         audit: Never,
-        responses: [status(200, "All")],
+        responses: [status(200, "A page")],
     }
 
     /// List the events that are no longer retried, oldest first in each queue
@@ -65,7 +65,8 @@ endpoints! {
 /// The queue of a webhook, or of a tenant's status callbacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct WebhookView {
-    /// The name of the webhook, or of the tenant.
+    /// The name of the webhook, or of the tenant. A webhook in a row is `NAME@TENANT`, except to
+    /// that tenant.
     #[view(tenant, column = "Name")]
     #[schema(value_type = schema::Name)]
     pub name: Name,
@@ -227,6 +228,7 @@ impl FromStr for DeadLetterId {
 #[into_params(parameter_in = Query)]
 pub struct DeadLetterQuery {
     /// Only those of this webhook
+    #[view(tenant)]
     pub webhook: Option<String>,
     /// Only those of this tenant's status callbacks
     #[view(tenant)]

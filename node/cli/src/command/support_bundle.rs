@@ -51,7 +51,7 @@ pub(crate) fn run(
         bundle["nodes"][node.id.to_string()] = part(api::node_report(node.id).reading());
     }
     for (path, mut document) in [
-        ("trunks", part(api::list_trunks().reading())),
+        ("trunks", part(api::list_trunks(&api::TrunkQuery::of_document()).reading())),
         ("alarms", part(api::list_alarms().reading())),
         ("config", part(api::get_config().reading())),
     ] {

@@ -115,7 +115,7 @@ impl MonitorFeed {
     }
 
     fn poll_stats(&mut self, client: &Client) -> Result<StatsView, ClientError> {
-        self.state.trunks = client.fetch(api::list_trunks())?.items;
+        self.state.trunks = client.fetch(api::list_trunks(&api::TrunkQuery::of_document()))?.items;
         client.fetch(api::show_stats(&StatsParams {
             by: Some("trunk".to_owned()),
             since: Some("5m".to_owned()),

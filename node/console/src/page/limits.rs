@@ -80,7 +80,7 @@ fn currently_limited(user: &ConsoleUser, limits: &LimitsView) -> Markup {
     for limit in &limits.concurrent {
         let full = limit.fullest.iter().filter(|count| count.calls >= limit.calls);
         rows.extend(full.map(|count| Limited {
-            key: format!("{} {}", limit.by.map_or("all", |by| by.as_str()), count.value),
+            key: limit.subject(count),
             state: bad("full"),
             limit: format!("{}: {} concurrent calls", limit.name, limit.calls),
             refill: None,

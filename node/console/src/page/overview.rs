@@ -15,7 +15,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (health, stats, trunks) = tokio::join!(
         user.read(api::cluster_health()),
         user.read(api::show_stats(&hour)),
-        user.read(api::list_trunks()),
+        user.read(api::list_trunks(&api::TrunkQuery::of_document())),
     );
     render(&health, |health| {
         html! {

@@ -13,8 +13,9 @@ const ROUTE: Form = Form::Resource(Resource::Route);
 const GROUP: Form = Form::Resource(Resource::Group);
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
+    let all = api::ResourceQuery::longest();
     let (routes, groups) =
-        tokio::join!(user.read(api::ROUTES.list()), user.read(api::GROUPS.list()));
+        tokio::join!(user.read(api::ROUTES.list(&all)), user.read(api::GROUPS.list(&all)));
     let buttons = html! {
         (Form::RouteTest.button(user, "Test a route", ""))
         (ROUTE.button(user, "Add a route", ""))

@@ -15,7 +15,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (sinks, consumers, webhooks) = tokio::join!(
         user.read(api::list_sinks()),
         user.read(api::list_cdr_consumers()),
-        user.part(api::list_webhooks()),
+        user.part(api::list_webhooks(&api::ResourceQuery::default())),
     );
     let sinks = render(&sinks, |sinks| pushed(user, &sinks.items));
     let consumers = render(&consumers, |consumers| pulled(user, &consumers.items));

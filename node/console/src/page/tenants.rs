@@ -18,8 +18,10 @@ const COLUMNS: [&str; 7] =
 const EDIT: Form = Form::Resource(Resource::Tenant);
 
 pub(super) async fn list(user: &ConsoleUser) -> Markup {
-    let list = render(&user.read(api::list_tenants()).await, |page| {
-        List::with_columns(&page.items, Grid::wide(&page.items).only(&COLUMNS), user.now())
+    let list = render(
+        &user.read(api::list_tenants(&api::TenantListQuery::default())).await,
+        |page| {
+            List::with_columns(&page.items, Grid::wide(&page.items).only(&COLUMNS), user.now())
             .id(|tenant| format!("tenant-{}", tenant.name))
             .link("Tenant", |tenant| tenant_url(&tenant.name))
             .cell("Tenant", |tenant, link| {
@@ -28,7 +30,8 @@ pub(super) async fn list(user: &ConsoleUser) -> Markup {
             .cell("Calls", |tenant, calls| usage(calls, tenant.channels))
             .actions(|tenant| EDIT.button(user, "Edit", &tenant.name))
             .render_or("There are no tenants yet.")
-    });
+        },
+    );
     html! {
         (heading("Tenants", &EDIT.button(user, "Add a tenant", "")))
         (card("All tenants", "tenant list", &list))

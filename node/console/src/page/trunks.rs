@@ -36,7 +36,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let side = if is_tenant { "from" } else { "to" };
     let hour = StatsParams { by: given(by), limit: Some(1000), ..StatsParams::default() };
     let (trunks, stats, compared) = tokio::join!(
-        user.read(api::list_trunks()),
+        user.read(api::list_trunks(&api::TrunkQuery::default())),
         user.read(api::show_stats(&hour)),
         user.part(api::compare_stats(&CompareParams::default())),
     );

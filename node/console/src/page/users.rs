@@ -1,7 +1,7 @@
 //! The page of SIP users and their domains.
 
 use holdline_api as api;
-use holdline_api::{FraudStatusView, PagingQuery, ResourceView, View};
+use holdline_api::{FraudStatusView, ResourceView, UserQuery, View};
 use maud::{Markup, html};
 
 use super::PageQuery;
@@ -15,7 +15,7 @@ use crate::widget::{card, heading, render};
 const DOMAIN: Form = Form::Resource(Resource::Domain);
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
-    let paging = PagingQuery { cursor: given(&query.cursor), limit: None };
+    let paging = UserQuery { cursor: given(&query.cursor), ..UserQuery::default() };
     let users = match query.user.trim() {
         "" => user.read(api::list_users(&paging)).await.map(|page| (page.items, page.next)),
         aor => user.read(api::show_user(aor)).await.map(|found| (vec![found], None)),
@@ -29,8 +29,10 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
             @if let Some(next) = next { a.more href=(with_query("#/users", &[("cursor", next)])) { "Next" } }
         }
     });
-    let (domains, fraud) =
-        tokio::join!(user.part(api::DOMAINS.list()), user.part(api::get_fraud_status()));
+    let (domains, fraud) = tokio::join!(
+        user.part(api::DOMAINS.list(&api::ResourceQuery::default())),
+        user.part(api::get_fraud_status())
+    );
     let buttons = html! { (Form::User.button(user, "Add a user", "")) (DOMAIN.button(user, "Add a domain", "")) };
     html! {
         (heading("Users", &buttons))
