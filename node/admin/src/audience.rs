@@ -72,8 +72,9 @@ const CALL_API: [&str; 3] =
     [api::list_calls::PATH, api::stream_events::PATH, api::list_dead_letters::PATH];
 
 /// The other routes of the customer listener.
-const OWN_RECORDS: [&str; 6] = [
+const OWN_RECORDS: [&str; 7] = [
     api::whoami::PATH,
+    api::list_alerts::PATH,
     api::list_cdrs::PATH,
     api::export_cdrs::PATH,
     api::get_balance::PATH,

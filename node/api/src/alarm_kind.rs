@@ -1,5 +1,6 @@
 //! The alarm kinds. `docs/reference/alarms.md` is generated from this list.
 
+use holdline_model::Name;
 use holdline_model::alarm::{AlarmKey, AlarmMatcher, AlarmTable, Finding, Severity};
 
 macro_rules! alarm_kinds {
@@ -58,7 +59,7 @@ alarm_kinds! {
         => "Start the members that are down, and check the network between the members.";
     QuorumAtRisk "quorum_at_risk" Critical, blocks_restart = true:
         "Failure tolerance is 0: the cluster loses quorum if one more voter fails. This is \
-            always true with one or two voters."
+            always true with one or two voters, except for a node that has always been alone."
         => "Restart or replace the failed member, or add members. Do not restart any other node \
             meanwhile.";
     CdrsLost "cdrs_lost" Critical, blocks_restart = true:
@@ -115,6 +116,11 @@ alarm_kinds! {
             uses its earlier copy, or else does not sign or verify calls."
         => "Provide what the alarm names, or change the resource. The node finds a new file within \
             5 s; a change of the node file needs a restart.";
+    CustomersFailing "customers_failing" Critical, blocks_restart = false:
+        "At least five tenants, and at least half of those that could, have the same kind of alert, \
+            so the cause is probably on our side. The subject is that kind."
+        => "Run `holdline alert list --kind KIND`, and look for a common cause: the nodes' network, \
+            firewall or DNS, or the last change to the configuration.";
     CertificateExpired "certificate_expired" Critical, blocks_restart = true:
         "A certificate for SIP, STIR/SHAKEN, the admin API or traffic between nodes has expired."
         => "Replace the certificate file. The node reloads it without a restart.";
@@ -151,24 +157,35 @@ alarm_kinds! {
         "The ASR, NER, PDD or MOS of a trunk or destination is much worse than its baseline."
         => "Run `holdline stats compare`. Route around the trunk, or contact the carrier.";
     BalanceLow "balance_low" Warning, blocks_restart = false:
-        "The balance of a tenant plus its credit limit is below its `low_balance`, or no longer \
-            covers its calls. A tenant without `low_balance` never raises this alarm."
+        "The balance of a tenant plus its credit limit is below its `low_balance`."
         => "Run `holdline tenant top-up NAME AMOUNT` when the customer has paid, or raise its \
             `credit_limit`.";
+    BalanceExhausted "balance_exhausted" Warning, blocks_restart = false:
+        "A call was rejected or ended because its tenant's balance and credit limit did not cover it."
+        => "Run `holdline tenant top-up NAME AMOUNT` when the customer has paid, or raise its \
+            `credit_limit`.";
+    TenantSuspended "tenant_suspended" Warning, blocks_restart = false:
+        "An operator or a fraud rule has suspended the tenant."
+        => "Run `holdline tenant show NAME` for the reason, and `holdline tenant resume NAME` to end \
+            the suspension.";
+    TenantUnusable "tenant_unusable" Warning, blocks_restart = false:
+        "The stored settings of a tenant cannot be loaded, so its trunks, domains and applications are \
+            out of service."
+        => "The alert's next step has the error. Correct the tenant, or roll back the change to its \
+            profile.";
     DailyLimitReached "daily_limit_reached" Warning, blocks_restart = false:
         "A call was rejected or ended because its tenant has reached its `daily_limit`."
         => "Check the tenant's CDRs for fraud, and raise the limit if the calls are genuine. The \
-            alarm clears at midnight UTC, or when a call is admitted again.";
+            alert clears when the billing day ends, or when a call is admitted again.";
     TenantOverQuota "tenant_over_quota" Warning, blocks_restart = false:
         "In the last minute, a node rejected or delayed a tenant's work, because the tenant exceeded \
-            its `commits_per_second`, or held its share of the node's calls or their memory. It is an \
-            advisory."
+            its `commits_per_second`, or held its share of the node's calls or their memory."
         => "Run `holdline tenant show NAME` and `holdline stats --tenant NAME`. If the traffic is \
             genuine, see [Raise a tenant's quota](../how-to/set-limits.md#raise-a-tenants-quota).";
     CallsRejected "calls_rejected" Warning, blocks_restart = false:
         "In the last five minutes, Holdline rejected at least `alarms.rejected_calls` calls from one \
             inbound trunk, and at least `alarms.rejected_percent` of them. The subject is \
-            `TENANT/TRUNK`. The condition ends within two minutes of the last rejection."
+            `TENANT/TRUNK`, or the tenant for calls from carriers to its numbers. The condition ends within two minutes of the last rejection."
         => "Run `holdline stats --tenant NAME` to see the reasons. Raise the limit, add the route or \
             contact the customer.";
     CertificateExpiring "certificate_expiring" Warning, blocks_restart = false:
@@ -201,12 +218,12 @@ alarm_kinds! {
         "A CDR has been waiting for a sink for longer than its `interval_ms` plus `max_lag_s`."
         => "Run `holdline sink list`. If the sink works but is too slow, raise its `batch_size`.";
     WebhookFailing "webhook_failing" Warning, blocks_restart = false:
-        "An event has been waiting for a `[[webhook]]` for more than a minute. Calls are not \
-            affected. The status callbacks of tenants never raise an alarm."
+        "An event has been waiting for a `[[webhook]]` or a tenant's status callback for more than a \
+            minute. Calls are not affected."
         => "Run `holdline webhook list` for the last error, and fix the endpoint or the \
             `[[webhook]]`. Events are retried for a day.";
     WebhookDeadLetters "webhook_dead_letters" Warning, blocks_restart = false:
-        "A `[[webhook]]` has events that are no longer retried, because they are a day old or its \
+        "A `[[webhook]]`, or a tenant's queue of status callbacks, has events that are no longer retried, because they are a day old or its \
             queue was full. They are kept for seven days."
         => "Fix the endpoint and run `holdline webhook replay NAME`, or run `holdline webhook \
             discard NAME`.";
@@ -238,9 +255,9 @@ alarm_kinds! {
             the allow list if they are customers.";
     FraudSuspected "fraud_suspected" Warning, blocks_restart = false:
         "The tenant or one of its users has exceeded a threshold of a fraud rule within the rule's \
-            window, or is suspended by a fraud rule."
+            window, or is suspended by a fraud rule. The tenant does not see this alert."
         => "Run `holdline fraud status`, and check the CDRs. Change stolen passwords. `holdline \
-            tenant resume` or `holdline user resume` ends a suspension and clears the alarm.";
+            tenant resume` or `holdline user resume` ends a suspension and clears the alert.";
     PasswordGuessing "password_guessing" Warning, blocks_restart = false:
         "A user or trunk has used up most of its wrong passwords. At the limit, only its registered \
             devices and known addresses can authenticate."
@@ -267,7 +284,7 @@ alarm_kinds! {
         "A node's last five requests to an endpoint of an `[[application]]` have failed, so its \
             calls use the fallback or are rejected. If the endpoint is unreachable or responds with \
             5xx, its circuit breaker is open."
-        => "Run `holdline call trace` for one of the calls, and fix the application. The alarm \
+        => "Run `holdline call trace` for one of the calls, and fix the application. The alert \
             clears when the endpoint returns verbs to that node, or ten minutes after the last \
             failure.";
     PushFailing "push_failing" Warning, blocks_restart = false:
@@ -281,6 +298,17 @@ alarm_kinds! {
             works again.";
 }
 
+/// Whose problem a kind of condition is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Concern {
+    /// It raises an alarm.
+    Platform,
+    /// It raises an alert of one tenant.
+    Tenant,
+    /// It raises an alert if its trunk, webhook or user belongs to a tenant, and otherwise an alarm.
+    Owner,
+}
+
 impl AlarmKind {
     /// Returns the kind with this name, or `None` if this version does not know it.
     #[must_use]
@@ -292,14 +320,46 @@ impl AlarmKind {
     /// unchanged. The fault itself has an alarm of its own.
     #[must_use]
     pub const fn is_advisory(self) -> bool {
-        matches!(self, Self::NodeStalling | Self::TenantOverQuota)
+        matches!(self, Self::NodeStalling)
+    }
+
+    /// Returns whether the condition raises an alarm, an alert, or either.
+    #[must_use]
+    pub const fn concern(self) -> Concern {
+        match self {
+            Self::BalanceLow
+            | Self::BalanceExhausted
+            | Self::DailyLimitReached
+            | Self::TenantSuspended
+            | Self::TenantUnusable
+            | Self::TenantOverQuota
+            | Self::FraudSuspected
+            | Self::ApplicationFailing => Concern::Tenant,
+            Self::TrunkDown
+            | Self::TrunkRegistrationFailed
+            | Self::ResourceUnusable
+            | Self::Anomaly
+            | Self::CallsRejected
+            | Self::PasswordGuessing
+            | Self::WebhookFailing
+            | Self::WebhookDeadLetters
+            | Self::WebhookEventsLost => Concern::Owner,
+            _ => Concern::Platform,
+        }
+    }
+
+    /// Builds an alert about a tenant as a whole. The tenant may read `cause`, but not `next_step`.
+    #[must_use]
+    pub fn alert(self, tenant: &Name, cause: &str, next_step: &str) -> Finding {
+        debug_assert!(self.concern() != Concern::Platform, "{self:?} raises no alerts");
+        self.finding(tenant, cause, next_step).of_tenant(Some(tenant))
     }
 
     /// Builds a finding of this kind. The texts are truncated to the length that apply accepts, and
     /// control characters become spaces.
     #[must_use]
     pub fn finding(self, subject: &str, cause: &str, next_step: &str) -> Finding {
-        let key = AlarmKey { kind: self.as_str().to_owned(), subject: line(subject) };
+        let key = AlarmKey { tenant: None, kind: self.as_str().to_owned(), subject: line(subject) };
         Finding { key, severity: self.severity(), cause: line(cause), next_step: line(next_step) }
     }
 

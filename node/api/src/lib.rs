@@ -37,14 +37,14 @@ mod table;
 mod tests;
 pub mod time;
 
-pub use alarm_kind::AlarmKind;
+pub use alarm_kind::{AlarmKind, Concern};
 pub use client::{Client, ClientError, Response, ResponseStream};
 pub use endpoint::{Endpoint, Raw, Request, encoded};
 pub use holdline_derive::{TenantQuery, View};
 pub use holdline_model::access::{AccessRole, AuditKind};
 pub use holdline_model::{
     Aor, CallId, CdrId, Cidr, Currency, InvalidAor, Millis, Money, Name, NodeAddress, NodeId,
-    Price, duration,
+    Price, counted, duration, plural,
 };
 pub use operation::{
     Authentication, Command, Consistency, ETAG, LOG_INDEX, Operation, Presentation, QueryParameter,

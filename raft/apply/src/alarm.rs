@@ -6,7 +6,7 @@
 //! Invariant: the entry that changes an alarm also writes its event.
 
 use holdline_model::alarm::{
-    Alarm, AlarmCommand, AlarmEvent, AlarmReview, AlarmStep, AlarmTable, Finding, OperatorNote,
+    Alarm, AlarmCommand, AlarmEvent, AlarmKey, AlarmReview, AlarmScope, AlarmStep, AlarmTable, Finding, OperatorNote,
     ReceiverCursor, Silence,
 };
 use holdline_model::{Millis, Rejection, Reply, State};
@@ -51,9 +51,10 @@ pub(crate) fn apply<S: State>(
             table.silences.remove(id);
             announce(state, &mut table, *at)?;
         }
-        AlarmCommand::Delivered { receiver, up_to } => {
-            if let Some(cursor) = table.receivers.get_mut(receiver) {
-                cursor.delivered = cursor.delivered.max(*up_to).min(table.last_event);
+        AlarmCommand::Delivered { receiver, scope, up_to } => {
+            let log = table.log_mut(*scope);
+            if let Some(cursor) = log.receivers.get_mut(receiver) {
+                cursor.delivered = cursor.delivered.max(*up_to).min(log.last_event);
             }
         }
     }
@@ -73,39 +74,98 @@ fn review<S: State>(
     table
         .silences
         .retain(|_, silence| silence.until > at && silence.note.at.since(at) < SILENCE_AHEAD_MS);
-    table.receivers.retain(|name, _| review.receivers.contains(name));
-    for name in &review.receivers {
-        table.receivers.entry(name.clone()).or_insert_with(|| ReceiverCursor {
-            delivered: table.last_event.saturating_sub(AlarmTable::MAX_EVENTS),
-            dropped: 0,
-            added_after: table.last_event,
-            inherited: table.active.iter().map(|alarm| alarm.id).collect(),
-        });
-    }
-    let (ended, active): (Vec<_>, Vec<_>) =
-        table.active.drain(..).partition(|alarm| review.end.contains(&alarm.finding.key));
-    table.active = active;
-    for alarm in ended {
-        let alarm = Alarm { ended_at: Some(at.max(alarm.began_at)), ..alarm };
-        events.alarm(state, &alarm)?;
-        append(state, table, at, AlarmStep::Ended, alarm)?;
+    set_receivers(table, review);
+    for key in &review.end {
+        if let Some(alarm) = remove(state, table, key)? {
+            let alarm = Alarm { ended_at: Some(at.max(alarm.began_at)), ..alarm };
+            events.alarm(state, &alarm)?;
+            append(state, table, at, AlarmStep::Ended, alarm)?;
+        }
     }
     for finding in &review.begin {
-        if table.find(&finding.key).is_none() && table.has_room(&finding.key.kind) {
-            table.last_alarm += 1;
-            let alarm = Alarm {
-                id: table.last_alarm,
-                finding: finding.clone(),
-                began_at: at,
-                ended_at: None,
-                acknowledged: None,
-                is_announced: false,
-            };
-            events.alarm(state, &alarm)?;
-            table.active.push(alarm);
+        let key = &finding.key;
+        let known = match key.scope() {
+            AlarmScope::Platform => table.find(key).cloned(),
+            AlarmScope::Customers => state.keyed::<Alarm>(key.path().as_bytes())?,
+        };
+        let mut alarm = match known {
+            Some(alarm) => alarm,
+            None if table.has_room(key) => {
+                let alarm = insert(table, finding, at);
+                events.alarm(state, &alarm)?;
+                alarm
+            }
+            None => continue,
+        };
+        // There are too many alerts for `announce` to look at them all, so the leader names them.
+        if key.scope() == AlarmScope::Customers {
+            if !alarm.is_announced && table.silenced_until(key).is_none() {
+                alarm.is_announced = true;
+                append(state, table, at, AlarmStep::Began, alarm.clone())?;
+            }
+            state.put_keyed(key.path().as_bytes(), &alarm)?;
         }
     }
     announce(state, table, at)
+}
+
+/// Adds and removes cursors. A new receiver is owed the active alarms, but only later alerts.
+fn set_receivers(table: &mut AlarmTable, review: &AlarmReview) {
+    let AlarmTable { active, platform, customers, .. } = table;
+    platform.receivers.retain(|name, _| review.receivers.contains(name));
+    customers.receivers.retain(|name, _| review.receivers.contains(name));
+    for name in &review.receivers {
+        platform.receivers.entry(name.clone()).or_insert_with(|| ReceiverCursor {
+            delivered: platform.last_event.saturating_sub(AlarmScope::Platform.max_events()),
+            dropped: 0,
+            added_after: platform.last_event,
+            inherited: active.iter().map(|alarm| alarm.id).collect(),
+        });
+        customers.receivers.entry(name.clone()).or_insert_with(|| ReceiverCursor {
+            delivered: customers.last_event,
+            added_after: customers.last_event,
+            ..ReceiverCursor::default()
+        });
+    }
+}
+
+/// Adds a new alarm to the table, or counts a new alert, which the caller then stores.
+fn insert(table: &mut AlarmTable, finding: &Finding, at: Millis) -> Alarm {
+    table.last_alarm += 1;
+    let alarm = Alarm {
+        id: table.last_alarm,
+        finding: finding.clone(),
+        began_at: at,
+        ended_at: None,
+        acknowledged: None,
+        is_announced: false,
+    };
+    match finding.key.scope() {
+        AlarmScope::Platform => table.active.push(alarm.clone()),
+        AlarmScope::Customers => {
+            *table.open_alerts.entry(finding.key.kind.clone()).or_default() += 1;
+        }
+    }
+    alarm
+}
+
+/// Removes and returns an active alarm or an open alert.
+fn remove<S: State>(
+    state: &mut S,
+    table: &mut AlarmTable,
+    key: &AlarmKey,
+) -> Result<Option<Alarm>, S::Error> {
+    if key.scope() == AlarmScope::Platform {
+        let position = table.active.iter().position(|alarm| alarm.finding.key == *key);
+        return Ok(position.map(|position| table.active.remove(position)));
+    }
+    let path = key.path();
+    let Some(alert) = state.keyed::<Alarm>(path.as_bytes())? else { return Ok(None) };
+    state.delete_keyed::<Alarm>(path.as_bytes())?;
+    let open = table.open_alerts.remove(&key.kind).unwrap_or(0);
+    debug_assert!(open > 0, "{path} was not counted");
+    table.open_alerts.extend((open > 1).then(|| (key.kind.clone(), open - 1)));
+    Ok(Some(alert))
 }
 
 /// Writes the `Began` event of every active alarm that has none yet and is not silenced.
@@ -128,12 +188,14 @@ fn append<S: State>(
     step: AlarmStep,
     alarm: Alarm,
 ) -> Result<(), S::Error> {
-    table.last_event += 1;
-    let seq = table.last_event;
-    state.put_keyed(&seq.to_be_bytes(), &AlarmEvent { seq, at, step, alarm })?;
-    let key = seq.saturating_sub(AlarmTable::MAX_EVENTS).to_be_bytes();
+    let scope = alarm.finding.key.scope();
+    let log = table.log_mut(scope);
+    log.last_event += 1;
+    let seq = log.last_event;
+    state.put_keyed(&scope.event_key(seq), &AlarmEvent { seq, at, step, alarm })?;
+    let key = scope.event_key(seq.saturating_sub(scope.max_events()));
     let Some(oldest) = state.keyed::<AlarmEvent>(&key)? else { return Ok(()) };
-    for cursor in table.receivers.values_mut() {
+    for cursor in log.receivers.values_mut() {
         cursor.dropped += u64::from(cursor.is_owed(&oldest));
         cursor.delivered = cursor.delivered.max(oldest.seq);
     }

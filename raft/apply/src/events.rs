@@ -209,10 +209,15 @@ impl<'a> Events<'a> {
             .try_for_each(|body| self.emit(state, at, utc, tenant.clone(), body, None))
     }
 
-    /// Reports an alarm that was just raised or cleared. A silence does not suppress the event.
+    /// Reports an alarm or alert that was just raised or cleared, even during a silence.
     pub(crate) fn alarm<S: State>(&mut self, state: &mut S, alarm: &Alarm) -> Result<(), S::Error> {
         let id = alarm.id;
-        let finding = alarm.finding.clone();
+        let mut finding = alarm.finding.clone();
+        let tenant = finding.key.visible_to().cloned();
+        if tenant.is_some() {
+            // The next step is for the operator, and may name resources of the platform.
+            finding.next_step.clear();
+        }
         let trunk = (finding.key.kind == TRUNK_DOWN).then(|| Name::from(&*finding.key.subject));
         let (of_alarm, of_trunk) = match alarm.ended_at {
             None => (EventBody::AlarmRaised(id, finding), trunk.map(EventBody::TrunkDown)),
@@ -221,7 +226,7 @@ impl<'a> Events<'a> {
         let utc = alarm.ended_at.unwrap_or(alarm.began_at);
         let at = state.cached::<StreamInterests>()?.utc_offset.to_cluster(utc);
         let mut bodies = [of_alarm].into_iter().chain(of_trunk);
-        bodies.try_for_each(|body| self.emit(state, at, utc, None, body, None))
+        bodies.try_for_each(|body| self.emit(state, at, utc, tenant.clone(), body, None))
     }
 
     fn of_call<S: State>(

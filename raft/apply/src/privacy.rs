@@ -49,6 +49,7 @@ fn erase_copy<S: State>(state: &mut S, copy: &StoredCopy) -> Result<(), S::Error
         StoredCopy::Alarm(id) => rewrite(state, &[], |table: &mut AlarmTable| {
             table.active.iter_mut().filter(|alarm| alarm.id == *id).for_each(erase_alarm);
         }),
+        StoredCopy::Alert(key) => rewrite(state, key, erase_alarm),
         StoredCopy::AlarmEvent(key) => {
             rewrite(state, key, |event: &mut AlarmEvent| erase_alarm(&mut event.alarm))
         }

@@ -1,5 +1,9 @@
 //! Alarms: the active alarms, their history, silences, and the delivery cursor of each receiver.
 //!
+//! An alarm whose key names a tenant is an *alert*: it is about one customer, and not about the
+//! platform. Alerts share the reviews, IDs and silences of alarms. They have their own records,
+//! history and cursors, so that no number of them can displace or delay an alarm.
+//!
 //! An alarm's kind is a string rather than an enum, so adding a kind does not change the storage
 //! format.
 
@@ -33,6 +37,7 @@ pub enum AlarmCommand {
     Delivered {
         /// The name of the receiver.
         receiver: Name,
+        scope: AlarmScope,
         /// The sequence number of the last event that needs no further delivery.
         up_to: u64,
     },
@@ -45,7 +50,7 @@ pub struct AlarmReview {
     pub revision: u64,
     /// The proposer's time. Silences that have expired by then are removed.
     pub at: Millis,
-    /// The alarms to raise.
+    /// The alarms to raise, and the open alerts to announce because their silence has ended.
     pub begin: Vec<Finding>,
     /// The alarms to clear.
     pub end: Vec<AlarmKey>,
@@ -59,12 +64,56 @@ impl AlarmReview {
     pub fn changes(&self, table: &AlarmTable) -> bool {
         !self.begin.is_empty()
             || !self.end.is_empty()
-            || table.receivers.keys().ne(&self.receivers)
+            || table.platform.receivers.keys().ne(&self.receivers)
             || table.silences.values().any(|silence| silence.until <= self.at)
     }
 }
 
-/// All alarm state except the history. It is stored under the empty key.
+/// Whether something is about the platform or about single customers. The numbers are part of the
+/// storage format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AlarmScope {
+    Platform = 0,
+    Customers = 1,
+}
+
+impl AlarmScope {
+    pub const BOTH: [Self; 2] = [Self::Platform, Self::Customers];
+
+    /// Returns the number of events in the history. The oldest are dropped first.
+    #[must_use]
+    pub const fn max_events(self) -> u64 {
+        match self {
+            Self::Platform => 4_096,
+            Self::Customers => 65_536,
+        }
+    }
+
+    /// Returns the storage key of an [`AlarmEvent`].
+    #[must_use]
+    pub fn event_key(self, seq: u64) -> Vec<u8> {
+        [&[self as u8][..], &seq.to_be_bytes()].concat()
+    }
+}
+
+/// The end of one scope's history, and how far each receiver has got in it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlarmLog {
+    /// The sequence number of the newest event.
+    pub last_event: u64,
+    /// The delivery cursors, by receiver name.
+    pub receivers: BTreeMap<Name, ReceiverCursor>,
+}
+
+impl AlarmLog {
+    /// Returns the number of events after a receiver's cursor.
+    #[must_use]
+    pub const fn pending(&self, cursor: &ReceiverCursor) -> u64 {
+        self.last_event.saturating_sub(cursor.delivered)
+    }
+}
+
+/// All alarm state except the history and the open alerts. It is stored under the empty key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlarmTable {
     /// The number of reviews applied.
@@ -73,14 +122,14 @@ pub struct AlarmTable {
     pub last_alarm: u64,
     /// The ID of the newest silence.
     pub last_silence: u64,
-    /// The sequence number of the newest event.
-    pub last_event: u64,
-    /// The active alarms, oldest first. Their keys are unique.
+    /// The active alarms of the platform, oldest first. Their keys are unique.
     pub active: Vec<Alarm>,
+    /// The number of open alerts of each kind that has any.
+    pub open_alerts: BTreeMap<String, usize>,
     /// The silences, by ID.
     pub silences: BTreeMap<u64, Silence>,
-    /// The delivery cursors, by receiver name.
-    pub receivers: BTreeMap<Name, ReceiverCursor>,
+    pub platform: AlarmLog,
+    pub customers: AlarmLog,
 }
 
 impl AlarmTable {
@@ -93,21 +142,42 @@ impl AlarmTable {
     pub const MAX_SILENCES: usize = 100;
     /// The maximum number of receivers. A review with more is rejected.
     pub const MAX_RECEIVERS: usize = 8;
-    /// The number of events in the history. The oldest are dropped first.
-    pub const MAX_EVENTS: u64 = 4_096;
+    /// The maximum number of open alerts of one kind. Further ones are not raised until one is cleared.
+    pub const MAX_ALERTS_OF_KIND: usize = 50_000;
     /// The maximum size of a subject, cause, next step or comment.
     pub const MAX_TEXT_BYTES: usize = 500;
 
-    /// Returns the active alarm with this key.
+    /// Returns the log of a scope.
+    #[must_use]
+    pub const fn log(&self, scope: AlarmScope) -> &AlarmLog {
+        match scope {
+            AlarmScope::Platform => &self.platform,
+            AlarmScope::Customers => &self.customers,
+        }
+    }
+
+    /// Returns the log of a scope, to change it.
+    pub const fn log_mut(&mut self, scope: AlarmScope) -> &mut AlarmLog {
+        match scope {
+            AlarmScope::Platform => &mut self.platform,
+            AlarmScope::Customers => &mut self.customers,
+        }
+    }
+
+    /// Returns the platform's active alarm with this key.
     #[must_use]
     pub fn find(&self, key: &AlarmKey) -> Option<&Alarm> {
         self.active.iter().find(|alarm| alarm.finding.key == *key)
     }
 
-    /// Returns whether another alarm of this kind can be raised.
+    /// Returns whether another alarm or alert like this one can be raised.
     #[must_use]
-    pub fn has_room(&self, kind: &str) -> bool {
-        let of_kind = self.active.iter().filter(|alarm| alarm.finding.key.kind == kind);
+    pub fn has_room(&self, key: &AlarmKey) -> bool {
+        if key.tenant.is_some() {
+            let open = self.open_alerts.get(&key.kind);
+            return open.is_none_or(|open| *open < Self::MAX_ALERTS_OF_KIND);
+        }
+        let of_kind = self.active.iter().filter(|alarm| alarm.finding.key.kind == key.kind);
         self.active.len() < Self::MAX_ACTIVE && of_kind.count() < Self::MAX_OF_KIND
     }
 
@@ -126,7 +196,7 @@ impl Keyed for AlarmTable {
     const KEYSPACE: Keyspace = Keyspace::Alarms;
 }
 
-/// An active or cleared alarm.
+/// An active or cleared alarm. An open alert is stored by itself, under [`AlarmKey::path`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alarm {
     /// The ID. Numbering starts at 1.
@@ -144,6 +214,10 @@ pub struct Alarm {
     pub is_announced: bool,
 }
 
+impl Keyed for Alarm {
+    const KEYSPACE: Keyspace = Keyspace::Alerts;
+}
+
 /// A detected problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
@@ -156,13 +230,49 @@ pub struct Finding {
     pub next_step: String,
 }
 
+impl Finding {
+    /// Makes this an alert of the tenant, if there is one. An alert is always a warning, so that a
+    /// customer cannot page the operator.
+    #[must_use]
+    pub fn of_tenant(mut self, tenant: Option<&Name>) -> Self {
+        if tenant.is_some() {
+            self.key.tenant = tenant.cloned();
+            self.severity = Severity::Warning;
+        }
+        self
+    }
+}
+
 /// Identifies an alarm among the active alarms.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AlarmKey {
+    /// The customer that an alert is about, or `None` for an alarm of the platform.
+    pub tenant: Option<Name>,
     /// The kind, for example `trunk_down`.
     pub kind: String,
     /// The affected resource, for example the name of a trunk.
     pub subject: String,
+}
+
+impl AlarmKey {
+    /// Returns whether this is the key of an alarm or of an alert.
+    #[must_use]
+    pub const fn scope(&self) -> AlarmScope {
+        if self.tenant.is_some() { AlarmScope::Customers } else { AlarmScope::Platform }
+    }
+
+    /// Returns `TENANT/KIND/SUBJECT`, the storage key of an open alert.
+    #[must_use]
+    pub fn path(&self) -> String {
+        format!("{}/{}/{}", self.tenant.as_deref().unwrap_or_default(), self.kind, self.subject)
+    }
+
+    /// Returns the tenant that may see the alert. A suspected fraudster learns neither of the
+    /// suspicion nor of the thresholds.
+    #[must_use]
+    pub fn visible_to(&self) -> Option<&Name> {
+        self.tenant.as_ref().filter(|_| self.kind != "fraud_suspected")
+    }
 }
 
 /// The severity of an alarm.
@@ -225,11 +335,11 @@ impl AlarmMatcher {
     }
 }
 
-/// A state change of an alarm, stored under its big-endian sequence number. The events serve as
+/// A state change of an alarm, stored under [`AlarmScope::event_key`]. The events serve as
 /// both the history and the notification outbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlarmEvent {
-    /// The sequence number. Numbering starts at 1 and has no gaps.
+    /// The sequence number within its scope. Numbering starts at 1 and has no gaps.
     pub seq: u64,
     /// The time of the change.
     pub at: Millis,
@@ -237,6 +347,14 @@ pub struct AlarmEvent {
     pub step: AlarmStep,
     /// The alarm after the change.
     pub alarm: Alarm,
+}
+
+impl AlarmEvent {
+    /// Returns the history that the event is part of.
+    #[must_use]
+    pub const fn scope(&self) -> AlarmScope {
+        self.alarm.finding.key.scope()
+    }
 }
 
 impl Keyed for AlarmEvent {

@@ -63,8 +63,10 @@ pub enum Keyspace {
     ServiceHistory = 20,
     /// [`crate::alarm::AlarmTable`], under the empty key.
     Alarms = 7,
-    /// [`crate::alarm::AlarmEvent`], by sequence number.
+    /// [`crate::alarm::AlarmEvent`], by scope and sequence number.
     AlarmEvents = 8,
+    /// [`crate::alarm::Alarm`], by [`crate::alarm::AlarmKey::path`].
+    Alerts = 9,
     /// [`crate::rejected::RejectedCounts`], by resolution and time.
     RejectedCalls = 95,
     /// [`crate::rejected::RejectedIndex`], under the empty key.

@@ -384,6 +384,8 @@ pub enum StoredCopy {
     CallbackUrl(Vec<u8>),
     /// An event that is stored for streams.
     Event(Vec<u8>),
+    /// An open alert.
+    Alert(Vec<u8>),
 }
 
 /// Erases every field that [`PersonalNumber::is_in_event`] searches. IDs and amounts stay.

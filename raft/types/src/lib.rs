@@ -10,6 +10,7 @@
 mod certificate;
 mod certified;
 mod cidr;
+mod counted;
 mod dialed;
 mod flow;
 mod format;
@@ -31,6 +32,7 @@ pub mod tokens;
 pub use certificate::{CertificatePolicy, PeerCertificate, is_valid_for};
 pub use certified::CertifiedNode;
 pub use cidr::{Cidr, InvalidCidr, is_private};
+pub use counted::{counted, plural};
 pub use dialed::{DialedNumber, NumberForm, country_code_digits, international, normalized, plain};
 pub use flow::{Flow, Transport, TrunkKey, USERS};
 pub use format::Format;

@@ -1,4 +1,4 @@
-//! Active and ended alarms, acknowledgements and silences.
+//! Active and ended alarms and alerts, acknowledgements and silences.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -7,15 +7,16 @@ use std::sync::Arc;
 use holdline_api::kind::{BadRequest, ChangeRejected, NotFound};
 use holdline_api::{
     AcknowledgeQuery, AlarmApi, AlarmKind, AlarmReceiverView, AlarmSeverity, AlarmView, AlarmsView,
-    PageView, PagingQuery, Problem, SilenceQuery, SilenceView,
+    AlertQuery, AlertView, PageView, PagingQuery, Problem, SilenceQuery, SilenceView,
 };
 use holdline_control::health::{NodeReport, Observation, RESTORE_QUORUM};
 use holdline_control::{ClusterMonitor, Control};
-use holdline_model::Command;
 use holdline_model::alarm::{
-    Alarm, AlarmCommand, AlarmEvent, AlarmMatcher, AlarmStep, AlarmTable, OperatorNote, Silence,
+    Alarm, AlarmCommand, AlarmEvent, AlarmMatcher, AlarmScope, AlarmStep, AlarmTable, OperatorNote, Silence,
 };
+use holdline_model::{Command, Name};
 use holdline_replica::{Replica, ReplicaError};
+use holdline_storage::{StateError, StateReader};
 use tokio::sync::watch;
 
 use crate::dispatch::Context;
@@ -44,10 +45,13 @@ impl AlarmApi<Context> for Alarms {
         items.extend(table.active.iter().rev().map(view));
         items.sort_by_key(|alarm| Reverse(alarm.severity == AlarmSeverity::Critical));
         let silences = table.silences.iter().map(|(id, silence)| SilenceView::new(*id, silence));
-        let receivers = table.receivers.iter().map(|(name, cursor)| AlarmReceiverView {
-            name: name.clone(),
-            pending: table.last_event.saturating_sub(cursor.delivered),
-            dropped: cursor.dropped,
+        let receivers = table.platform.receivers.iter().map(|(name, of_alarms)| {
+            let of_alerts = table.customers.receivers.get(name).cloned().unwrap_or_default();
+            AlarmReceiverView {
+                name: name.clone(),
+                pending: table.platform.pending(of_alarms) + table.customers.pending(&of_alerts),
+                dropped: of_alarms.dropped + of_alerts.dropped,
+            }
         });
         Ok(AlarmsView {
             items,
@@ -63,20 +67,34 @@ impl AlarmApi<Context> for Alarms {
         _: &Context,
         query: PagingQuery,
     ) -> Result<PageView<AlarmView>, Problem> {
+        self.ended(AlarmScope::Platform, query, |alarm| AlarmView::new(alarm, None)).await
+    }
+
+    async fn list_alerts(
+        &self,
+        Context { caller, .. }: &Context,
+        query: AlertQuery,
+    ) -> Result<PageView<AlertView>, Problem> {
+        check_kind(query.kind.as_deref())?;
         let limit = params::limit(query.limit)?;
-        let before =
-            query.cursor.map_or(Ok(u64::MAX), |text| params::parse("cursor", &text, "4711"))?;
-        // An ended alarm has up to three events and an active one up to two, so this many events fill a
-        // page.
-        let enough = 3 * (limit + 1) + 2 * AlarmTable::MAX_ACTIVE;
-        let newest = self
-            .replica
-            .read(move |state| state.scan_keyed_back::<AlarmEvent>(&before.to_be_bytes(), enough));
-        let mut events: Vec<_> = newest.await?.into_iter().map(|(_, event)| event).collect();
-        events.retain(|event| event.step == AlarmStep::Ended);
-        let next = events.get(limit).map(|event| (event.seq + 1).to_string());
-        let items = events.iter().take(limit).map(|event| AlarmView::new(&event.alarm, None));
-        Ok(PageView { items: items.collect(), next })
+        let filter = AlertFilter {
+            tenant: caller.resolve_tenant(query.tenant.map(Name::from))?,
+            kind: query.kind,
+            is_restricted: caller.tenant.is_some(),
+        };
+        let cursor = query.cursor;
+        let (alerts, next) = self.replica.read(move |state| filter.page(state, cursor, limit)).await?;
+        let table = self.replica.singleton::<AlarmTable>().await?;
+        let view = |alert: &Alarm| AlertView::new(alert, table.silenced_until(&alert.finding.key));
+        Ok(PageView { items: alerts.iter().map(view).collect(), next })
+    }
+
+    async fn list_ended_alerts(
+        &self,
+        _: &Context,
+        query: PagingQuery,
+    ) -> Result<PageView<AlertView>, Problem> {
+        self.ended(AlarmScope::Customers, query, |alert| AlertView::new(alert, None)).await
     }
 
     async fn acknowledge_alarm(
@@ -110,13 +128,7 @@ impl AlarmApi<Context> for Alarms {
         query: SilenceQuery,
     ) -> Result<SilenceView, Problem> {
         let lifetime_ms = params::lifetime_ms(query.duration_s)?;
-        if let Some(word) =
-            query.kind.as_deref().filter(|word| AlarmKind::from_name(word).is_none())
-        {
-            let known: Vec<_> = AlarmKind::ALL.iter().map(|kind| kind.as_str()).collect();
-            let detail = format!("unknown alarm kind {:?}", params::shortened(word));
-            return Err(BadRequest::problem(detail, format!("use one of {}", known.join(", "))));
-        }
+        check_kind(query.kind.as_deref())?;
         let matcher = AlarmMatcher { kind: query.kind, subject: line("subject", query.subject)? };
         let note = self.note(caller, query.comment)?;
         let silence = Silence { matcher, until: note.at.plus_ms(lifetime_ms), note };
@@ -149,6 +161,31 @@ impl Alarms {
         }
     }
 
+    /// Returns a page of a scope's history. Its events are read in bounded numbers, so the page may be
+    /// short.
+    async fn ended<T>(
+        &self,
+        scope: AlarmScope,
+        query: PagingQuery,
+        view: impl Fn(&Alarm) -> T,
+    ) -> Result<PageView<T>, Problem> {
+        let limit = params::limit(query.limit)?;
+        let before =
+            query.cursor.map_or(Ok(u64::MAX), |text| params::parse("cursor", &text, "4711"))?;
+        // An ended alarm has up to three events and an active one up to two, so this many events fill a
+        // page of the platform's.
+        let enough = 3 * (limit + 1) + 2 * AlarmTable::MAX_ACTIVE;
+        let key = scope.event_key(before);
+        let newest = self.replica.read(move |state| state.scan_keyed_back::<AlarmEvent>(&key, enough));
+        let mut events: Vec<_> = newest.await?.into_iter().map(|(_, event)| event).collect();
+        events.retain(|event| event.scope() == scope);
+        let unread = events.last().filter(|_| events.len() == enough).map(|oldest| oldest.seq);
+        events.retain(|event| event.step == AlarmStep::Ended);
+        let next = events.get(limit).map(|event| event.seq + 1).or(unread);
+        let items = events.iter().take(limit).map(|event| view(&event.alarm));
+        Ok(PageView { items: items.collect(), next: next.map(|seq| seq.to_string()) })
+    }
+
     /// Returns the findings of a node without a quorum, except those that are active alarms.
     fn uncommitted(&self, table: &AlarmTable, cause: &str) -> Vec<AlarmView> {
         let cluster = self.cluster.status_without_calls();
@@ -170,6 +207,62 @@ impl Alarms {
     }
 }
 
+/// Selects open alerts.
+struct AlertFilter {
+    tenant: Option<Name>,
+    kind: Option<String>,
+    /// Whether the caller has a tenant's token.
+    is_restricted: bool,
+}
+
+impl AlertFilter {
+    /// Returns up to `limit` alerts from the path `cursor` on, and the path of the next.
+    fn page(
+        &self,
+        state: &StateReader,
+        cursor: Option<String>,
+        limit: usize,
+    ) -> Result<(Vec<Alarm>, Option<String>), StateError> {
+        let prefix = self.tenant.as_ref().map(|tenant| format!("{tenant}/")).unwrap_or_default();
+        let mut from = cursor.unwrap_or_default().max(prefix.clone()).into_bytes();
+        let at_once = limit.max(MIN_READ_ALERTS) + 1;
+        let mut items = Vec::new();
+        let mut scanned = 0;
+        loop {
+            let records = state.scan_keyed::<Alarm>(&from, at_once)?;
+            let is_last = records.len() < at_once;
+            for (path, alert) in records {
+                if !path.starts_with(prefix.as_bytes()) {
+                    return Ok((items, None));
+                }
+                let key = &alert.finding.key;
+                let is_wanted = self.kind.as_ref().is_none_or(|kind| *kind == key.kind)
+                    && (!self.is_restricted || key.visible_to().is_some());
+                // The cursor must not name an alert that the caller may not see.
+                if (is_wanted && items.len() >= limit) || scanned >= MAX_SCANNED_ALERTS {
+                    return Ok((items, Some(key.path())));
+                }
+                scanned += 1;
+                items.extend(is_wanted.then_some(alert));
+                from = path;
+            }
+            if is_last {
+                return Ok((items, None));
+            }
+            from.push(0);
+        }
+    }
+}
+
+fn check_kind(word: Option<&str>) -> Result<(), Problem> {
+    let Some(word) = word.filter(|word| AlarmKind::from_name(word).is_none()) else {
+        return Ok(());
+    };
+    let known: Vec<_> = AlarmKind::ALL.iter().map(|kind| kind.as_str()).collect();
+    let detail = format!("unknown alarm kind {:?}", params::shortened(word));
+    Err(BadRequest::problem(detail, format!("use one of {}", known.join(", "))))
+}
+
 /// Validates text that will be shown in other operators' terminals.
 fn line(name: &str, text: Option<String>) -> Result<Option<String>, Problem> {
     let max = AlarmTable::MAX_TEXT_BYTES;
@@ -183,3 +276,8 @@ fn line(name: &str, text: Option<String>) -> Result<Option<String>, Problem> {
 }
 
 const SEE_LIST: &str = "see holdline alarm list";
+
+const MIN_READ_ALERTS: usize = 100;
+
+/// A search for one kind returns a short page after this many alerts.
+const MAX_SCANNED_ALERTS: usize = 100_000;

@@ -132,6 +132,8 @@ fn health_view(
         applied_index: cluster.applied_index,
         slots: cluster.slots,
         calls: cluster.members.iter().map(|member| member.calls).sum(),
+        alerts: verdict.alerts,
+        standalone: cluster.is_standalone(),
         members: node_views(cluster),
         pop_losses: pop_loss::predict(cluster),
         layout_warnings: placement::layout(cluster).iter().map(ToString::to_string).collect(),

@@ -16,7 +16,7 @@ use holdline_api::{
 };
 use holdline_control::{AccessStore, ClusterApiError, Control, Peers};
 use holdline_model::access::{AccessCommand, AttemptState, IdempotencyRecord};
-use holdline_model::alarm::{AlarmEvent, AlarmTable};
+use holdline_model::alarm::{Alarm, AlarmEvent, AlarmTable};
 use holdline_model::delivery::Delivery;
 use holdline_model::event::Event;
 use holdline_model::privacy::{CdrErasure, PersonalNumber, StoredCopy};
@@ -80,19 +80,21 @@ enum PrivacyCursor {
 enum KeyedTable {
     Responses,
     Alarms,
+    Alerts,
     AlarmHistory,
     Deliveries,
     Events,
 }
 
 impl KeyedTable {
-    const ALL: [Self; 5] =
-        [Self::Responses, Self::Alarms, Self::AlarmHistory, Self::Deliveries, Self::Events];
+    const ALL: [Self; 6] =
+        [Self::Responses, Self::Alarms, Self::Alerts, Self::AlarmHistory, Self::Deliveries, Self::Events];
 
     const fn as_str(self) -> &'static str {
         match self {
             Self::Responses => "responses",
             Self::Alarms => "alarms",
+            Self::Alerts => "alerts",
             Self::AlarmHistory => "history",
             Self::Deliveries => "deliveries",
             Self::Events => "events",
@@ -308,6 +310,14 @@ impl Privacy {
                 let visit = |_: Vec<u8>, alarms: AlarmTable| {
                     let matching = alarms.active.iter().filter(|alarm| number.is_in_alarm(alarm));
                     copies.extend(matching.map(|alarm| StoredCopy::Alarm(alarm.id)));
+                };
+                self.scan(from, visit).await
+            }
+            KeyedTable::Alerts => {
+                let visit = |key: Vec<u8>, alert: Alarm| {
+                    if number.is_in_alarm(&alert) {
+                        copies.push(StoredCopy::Alert(key));
+                    }
                 };
                 self.scan(from, visit).await
             }

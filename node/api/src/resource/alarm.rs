@@ -1,6 +1,6 @@
-//! Alarms and silences.
+//! The platform's alarms, the customers' alerts, and silences.
 
-use holdline_derive::{View, endpoints};
+use holdline_derive::{TenantQuery, View, endpoints};
 use holdline_model::alarm::{Alarm, Finding, Severity, Silence};
 use holdline_model::{Millis, Name, NodeId};
 use serde::{Deserialize, Serialize};
@@ -37,6 +37,25 @@ endpoints! {
         command: "alarm history",
     }
 
+    /// List the open alerts of customers, by tenant; they do not affect the cluster's health
+    fn list_alerts(query: AlertQuery) -> PageView<AlertView> {
+        route: GET "/v1/alerts",
+        roles: VIEWER,
+        scope: OwnTenant,
+        audit: Never,
+        responses: [status(200, "A page")],
+        command: "alert list",
+    }
+
+    /// List the ended alerts of all customers, newest first
+    fn list_ended_alerts(query: PagingQuery) -> PageView<AlertView> {
+        route: GET "/v1/alerts/history",
+        roles: VIEWER,
+        audit: Never,
+        responses: [status(200, "A page")],
+        command: "alert history",
+    }
+
     /// Acknowledge an alarm; it stays active until its cause is resolved
     fn acknowledge_alarm(#[path(ID)] id: u64, query: AcknowledgeQuery) {
         route: POST "/v1/alarms/{id}/ack",
@@ -46,7 +65,7 @@ endpoints! {
         problems: [NotFound, ChangeRejected],
     }
 
-    /// Suppress notifications for matching alarms; replaces a silence with the same kind and subject
+    /// Suppress notifications for matching alarms and alerts; replaces a silence with the same kind and subject
     fn add_silence(query: SilenceQuery) -> SilenceView {
         route: POST "/v1/silences",
         roles: OPERATOR,
@@ -112,6 +131,56 @@ pub struct AlarmView {
     pub silenced_until: Option<Timestamp>,
 }
 
+/// A problem of one customer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+pub struct AlertView {
+    /// The alert's id. No alarm has the same one.
+    #[view(tenant)]
+    pub id: u64,
+    #[view(tenant, column = "Tenant")]
+    #[schema(value_type = schema::Name)]
+    pub tenant: Name,
+    /// The kind, such as `balance_low` (docs/reference/alarms.md). New kinds may be added.
+    #[view(tenant, column = "Kind")]
+    pub kind: String,
+    /// The affected object: the tenant, or one of its trunks, applications or webhooks.
+    #[view(tenant, detail = "Subject")]
+    pub subject: String,
+    /// When the alert was raised.
+    #[view(tenant, column = "Started")]
+    pub started_at: Timestamp,
+    /// When the alert was cleared; `null` while it is open.
+    #[view(tenant, column = "Ended")]
+    pub ended_at: Option<Timestamp>,
+    /// What was wrong when the alert was raised.
+    #[view(tenant, column = "Cause")]
+    pub cause: String,
+    /// How an operator can fix it; empty for a tenant's token.
+    #[view(column = "Next step")]
+    pub next_step: String,
+    /// The end of the silence that covers the alert, if any.
+    pub silenced_until: Option<Timestamp>,
+}
+
+impl AlertView {
+    /// Returns the view of an alarm that has a tenant.
+    #[must_use]
+    pub fn new(alert: &Alarm, silenced_until: Option<Millis>) -> Self {
+        let Finding { key, cause, next_step, .. } = &alert.finding;
+        Self {
+            id: alert.id,
+            tenant: key.tenant.clone().unwrap_or_default(),
+            kind: key.kind.clone(),
+            subject: key.subject.clone(),
+            started_at: time::format(alert.began_at),
+            ended_at: alert.ended_at.map(time::format),
+            cause: cause.clone(),
+            next_step: next_step.clone(),
+            silenced_until: silenced_until.map(time::format),
+        }
+    }
+}
+
 /// How urgent an alarm is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 #[serde(rename_all = "snake_case")]
@@ -161,7 +230,7 @@ pub struct AlarmReceiverView {
     /// The receiver's name in the configuration.
     #[schema(value_type = schema::Name)]
     pub name: Name,
-    /// The number of events waiting to be delivered.
+    /// The number of events of alarms and alerts that are waiting to be delivered.
     pub pending: u64,
     /// The number of events that expired from the history before they were delivered.
     pub dropped: u64,
@@ -228,6 +297,25 @@ impl SilenceView {
     fn subject_or_any(&self) -> &str {
         self.subject.as_deref().unwrap_or("any")
     }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams, TenantQuery)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct AlertQuery {
+    /// Only the alerts of this tenant
+    #[view(tenant)]
+    pub tenant: Option<String>,
+    /// Only alerts of this kind, such as balance_low
+    #[view(tenant)]
+    pub kind: Option<String>,
+    /// Maximum number of items
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    #[view(tenant)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page
+    #[view(tenant)]
+    pub cursor: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]

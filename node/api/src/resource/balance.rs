@@ -112,7 +112,7 @@ pub struct BalanceView {
     #[view(tenant, detail = "Daily limit")]
     #[schema(value_type = Option<schema::Money>)]
     pub daily_limit: Option<Money>,
-    /// The threshold of the alarm `balance_low`; `null` if there is none.
+    /// The threshold of the alert `balance_low`; `null` if there is none.
     #[view(tenant, detail = "Low balance")]
     #[schema(value_type = Option<schema::Money>)]
     pub low_balance: Option<Money>,

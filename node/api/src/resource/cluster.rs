@@ -107,9 +107,16 @@ pub struct ClusterHealthView {
     pub slots: usize,
     /// The number of active calls.
     pub calls: usize,
+    /// The number of customers' open alerts of each kind. They do not affect `status`.
+    #[serde(default)]
+    pub alerts: BTreeMap<String, usize>,
+    /// Whether the cluster is one node that never had another member, and so is green although its
+    /// failure tolerance is 0.
+    #[serde(default)]
+    pub standalone: bool,
     /// The members, ordered by id.
     pub members: Vec<NodeView>,
-    /// What the loss of each PoP would do, ordered by name.
+    /// What the loss of each PoP would do, ordered by name; empty if there is only one.
     pub pop_losses: Vec<PopLossView>,
     /// Signs that the layout does not do what was intended, each with a fix. They do not affect
     /// `status`.
@@ -272,7 +279,7 @@ pub struct ClusterInitView {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum HealthStatus {
-    /// Every node is ready, no alarm is active, and the failure tolerance is at least 1.
+    /// Every node is ready, no alarm is active, and a node can fail unless it is meant to be alone.
     Green,
     /// Calls are served, but the cluster needs attention.
     Yellow,

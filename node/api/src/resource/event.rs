@@ -77,7 +77,7 @@ pub struct EventView {
     pub kind: String,
     #[view(tenant)]
     pub timestamp: Timestamp,
-    /// The tenant; `null` for trunks and alarms.
+    /// The tenant; `null` for carriers, the platform's alarms, and suspected fraud.
     #[view(tenant)]
     #[schema(value_type = Option<schema::Name>)]
     pub tenant: Option<Name>,
@@ -144,13 +144,18 @@ pub struct EventDataView {
     /// Why the binding was removed: `unregistered`, `expired` or `admin`.
     #[view(tenant)]
     pub reason: Option<String>,
+    #[view(tenant(own_trunk))]
     #[schema(value_type = Option<schema::Name>)]
     pub trunk: Option<Name>,
+    #[view(tenant)]
     pub alarm_id: Option<u64>,
-    /// The alarm's kind.
+    /// The kind of the alarm or alert.
+    #[view(tenant)]
     pub kind: Option<String>,
-    /// The object that the alarm concerns.
+    /// The object that it concerns.
+    #[view(tenant)]
     pub subject: Option<String>,
+    #[view(tenant)]
     pub severity: Option<AlarmSeverity>,
     /// How to fix the alarm's cause.
     pub next_step: Option<String>,
@@ -228,7 +233,7 @@ impl EventDataView {
             subject: Some(finding.key.subject.clone()),
             severity: Some(finding.severity.into()),
             cause: Some(finding.cause.clone()),
-            next_step: Some(finding.next_step.clone()),
+            next_step: Some(finding.next_step.clone()).filter(|text| !text.is_empty()),
             ..Self::default()
         }
     }

@@ -27,6 +27,17 @@ endpoints! {
         operation_id: "stats",
     }
 
+    /// Show the concurrent calls and the CPU usage of each node, minute by minute
+    ///
+    /// The responding node keeps the last 24 hours in memory, so the series start when it did.
+    fn show_node_load(query: NodeLoadParams) -> NodeLoadView {
+        route: GET "/v1/stats/nodes",
+        roles: VIEWER,
+        audit: Never,
+        consistency: Local,
+        responses: [status(200, "The series")],
+    }
+
     /// List anomalies: trunks and destinations whose ASR, NER, PDD or MOS has degraded
     fn compare_stats(query: CompareParams) -> StatsComparisonView {
         route: GET "/v1/stats/compare",
@@ -256,6 +267,32 @@ pub struct StatusCountView {
     /// The number of attempts.
     #[view(tenant)]
     pub count: u64,
+}
+
+/// The load of the nodes over time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeLoadView {
+    /// The nodes that were up in the period, ordered by id.
+    pub nodes: Vec<NodeSeriesView>,
+}
+
+/// The load of one node over time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeSeriesView {
+    pub node: u64,
+    /// One point for each minute in which the node was up, oldest first.
+    pub series: Vec<LoadPointView>,
+}
+
+/// The load of one node in one minute, from a sample every five seconds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LoadPointView {
+    /// The start of the minute.
+    pub at: Timestamp,
+    /// The highest number of active calls that the node owned.
+    pub calls: u64,
+    /// The mean share of its CPUs that the node's process used, 0 to 100; `null` if not measured.
+    pub cpu_percent: Option<u8>,
 }
 
 /// Anomalies in the statistics of trunks and destinations.
@@ -526,4 +563,13 @@ pub struct CompareParams {
     /// Only this tenant's destinations
     #[view(tenant)]
     pub tenant: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct NodeLoadParams {
+    /// Length of the period, such as 30m or 24h
+    #[param(default = "1h")]
+    pub since: Option<String>,
 }

@@ -21,7 +21,7 @@ pub(crate) enum AlarmCommand {
         #[arg(long, value_name = "TEXT")]
         comment: Option<String>,
     },
-    /// Suppress notifications for matching alarms
+    /// Suppress notifications for matching alarms and alerts
     Silence(SilenceArgs),
     /// End a silence early
     Unsilence {
@@ -127,8 +127,8 @@ fn silence(
         && client.fetch(api::list_alarms())?.items.iter().all(|alarm| alarm.subject != *subject)
     {
         output.line(
-            "no active alarm has this subject; subjects must match exactly, and a node's \
-             subject has the form node-2",
+            "no active alarm has this subject, although an alert may; subjects must match exactly, and \
+             a node's subject has the form node-2",
         )?;
     }
     Ok(())

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use holdline_api as api;
-use holdline_api::DoctorView;
+use holdline_api::{DoctorView, counted};
 
 use crate::error::{CliError, UNHEALTHY};
 use crate::output::Console;
@@ -25,16 +25,18 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
             output.line(&format!("  → {}", found.next_step))?;
             output.line("")?;
         }
-        super::pop::show_losses(&pop_losses, output)?;
-        output.line("")?;
+        if !pop_losses.is_empty() {
+            super::pop::show_losses(&pop_losses, output)?;
+            output.line("")?;
+        }
         output.status("the cluster is ", status, "")?;
         let summary = match items.len() {
             0 => "no problems".to_owned(),
-            1 => "1 problem".to_owned(),
-            count => format!("{count} problems"),
+            count => counted(count, "problem"),
         };
+        let members = counted(members, "node");
         output
-            .line(&format!("{responded} of {members} nodes checked {CHECKED}: {summary} found"))?;
+            .line(&format!("{responded} of {members} checked {CHECKED}: {summary} found"))?;
     }
     Ok(if items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }

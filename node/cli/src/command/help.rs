@@ -9,7 +9,7 @@ use crate::error::EXIT_CODES;
 /// The headings of `holdline --help`, each with its commands. The last one also gets all commands
 /// that are not listed.
 pub(crate) const GROUPS: &[(&str, &[&str])] = &[
-    ("Monitoring", &["status", "monitor", "alarm", "stats", "top", "events"]),
+    ("Monitoring", &["status", "monitor", "alarm", "alert", "stats", "top", "events"]),
     ("Troubleshooting", &["doctor", "selftest", "healthcheck", "support-bundle"]),
     ("Calls and records", &["call", "cdr", "sink", "webhook", "privacy"]),
     ("Routing", &["config", "trunk", "group", "route", "number", "deck", "application"]),

@@ -80,6 +80,9 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
 
 /// Prints what the loss of each PoP would do, followed by each distinct note.
 pub(super) fn show_losses(losses: &[PopLossView], output: &mut Console) -> Result<(), CliError> {
+    if losses.is_empty() {
+        return Ok(());
+    }
     output.line("If a PoP is lost now:")?;
     let width = losses.iter().map(|loss| loss.pop.len()).max().unwrap_or(0);
     for loss in losses {

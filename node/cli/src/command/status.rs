@@ -6,7 +6,7 @@
 use std::process::ExitCode;
 
 use holdline_api as api;
-use holdline_api::{Client, ClientError, ClusterHealthView, HealthStatus, Response};
+use holdline_api::{Client, ClientError, ClusterHealthView, HealthStatus, Response, counted};
 
 use crate::error::{CliError, UNHEALTHY};
 use crate::human;
@@ -72,12 +72,8 @@ fn show(
 ) -> Result<(), CliError> {
     output.status(&format!("cluster {} is ", health.cluster), health.status, "")?;
     let leader = human::dash(health.leader);
-    output.line(&format!(
-        "leader {leader}, term {}, {}, failure tolerance {}",
-        health.term,
-        human::active_calls(health.calls),
-        health.failure_tolerance,
-    ))?;
+    let calls = counted(health.calls, "active call");
+    output.line(&format!("leader {leader}, term {}, {calls}, {}", health.term, tolerance(health)))?;
     if let Some(id) = &health.cluster_id {
         output.line(&format!("cluster ID {id}"))?;
     }
@@ -88,13 +84,16 @@ fn show(
         output.status("  ", reason.status, &format!(": {}", reason.detail))?;
         output.line(&format!("    {}", reason.next_step))?;
     }
+    if let Some(line) = alerts_line(health) {
+        output.line(&line)?;
+    }
     for node in failures {
         output.line(&format!("  no response from {node}"))?;
     }
     output.line("")?;
     output.table(&health.members)?;
     // Without a quorum the reasons above are what matters, and every loss would read as an outage.
-    if health.has_quorum() {
+    if health.has_quorum() && health.pop_losses.len() + health.layout_warnings.len() > 0 {
         output.line("")?;
         super::pop::show_losses(&health.pop_losses, output)?;
         for warning in &health.layout_warnings {
@@ -102,6 +101,21 @@ fn show(
         }
     }
     Ok(())
+}
+
+/// Describes how many nodes can fail.
+pub(crate) fn tolerance(health: &ClusterHealthView) -> String {
+    match health.standalone {
+        true => "single node".to_owned(),
+        false => format!("failure tolerance {}", health.failure_tolerance),
+    }
+}
+
+/// Returns a line that counts the customers' alerts, if there are any.
+fn alerts_line(health: &ClusterHealthView) -> Option<String> {
+    let kinds: Vec<_> = health.alerts.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+    let all = counted(health.alerts.values().sum::<usize>(), "customer alert");
+    (!kinds.is_empty()).then(|| format!("{all} ({}); see holdline alert list", kinds.join(", ")))
 }
 
 /// Returns a line that names the nodes blocking a format upgrade, if there are any.

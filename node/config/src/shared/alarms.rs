@@ -144,7 +144,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<AlarmsConfig> {
         rejected_calls: ty::int(0..=1_000_000_000) => alarms.rejected_calls;
         /// The share of the trunk's calls, in percent, that must also have been rejected.
         rejected_percent: ty::int(0..=100) => alarms.rejected_percent;
-        /// An HTTP endpoint that is notified when an alarm is raised or cleared.
+        /// An HTTP endpoint that is notified when an alarm or a customer's alert is raised or cleared.
         receiver: ty::tables(read_receiver).length(0..=AlarmTable::MAX_RECEIVERS), or_default();
     }
     Some(AlarmsConfig { receivers: receiver, ..alarms })
@@ -162,7 +162,7 @@ fn read_receiver(table: &Table<'_>) -> Option<AlarmReceiver> {
         url: ty::string::<String>(), required();
         /// The payload format: Standard Webhooks, or the API of the Prometheus Alertmanager.
         format: ty::choice(formats), or(ReceiverFormat::Webhook);
-        /// The lowest severity that is sent to this receiver.
+        /// The lowest severity that is sent to this receiver. Customers' alerts are warnings.
         min_severity: ty::choice(severities), or(Severity::Warning);
         /// The key for signing notifications: at least 24 bytes in base64, with an optional `whsec_`
         /// prefix. Generate it with `openssl rand -base64 32`.

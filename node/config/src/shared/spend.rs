@@ -31,7 +31,7 @@ pub(super) fn read(table: &Table<'_>, tenant: &str) -> SpendLimits {
         credit_limit: ty::money(), defaults_to("no limit");
         /// The maximum spend per day, from midnight UTC. It is enforced like `credit_limit`.
         daily_limit: ty::money(), defaults_to("no limit");
-        /// Raises the alarm `balance_low` when the balance plus the credit limit falls below this
+        /// Raises the alert `balance_low` when the balance plus the credit limit falls below this
         /// amount.
         low_balance: ty::money();
     }

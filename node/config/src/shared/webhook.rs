@@ -53,7 +53,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<WebhookConfig> {
         secret_file: ty::absolute_path();
         /// A bearer token. If `url` contains `{token}`, the token is inserted there instead.
         token: ty::text("string", parse_token);
-        /// Only the events of this tenant. Trunks and alarms have no tenant.
+        /// Only the events of this tenant, including its alerts. Carriers and alarms have no tenant.
         tenant: ty::name(), defaults_to("all events");
         /// Only these types of event, such as `call.completed`, or groups, such as `call.*`.
         events: ty::list(ty::text("event type", parse_types)).length(1..=64), defaults_to("all types");

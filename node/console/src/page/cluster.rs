@@ -43,7 +43,9 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
                     span { i.slot.away {} "on another node" }
                 }
             }))
-            (card("If a PoP is lost now", "status", &losses(user, &health.pop_losses)))
+            @if !health.pop_losses.is_empty() {
+                (card("If a PoP is lost now", "status", &losses(user, &health.pop_losses)))
+            }
             div.columns {
                 (card("Round-trip times", "pop list", &render(&pops, |pops| round_trips(user, pops, &health.members))))
                 (card("Slot moves", "", &render(&slots, |page| moves(user, &page.items))))

@@ -1,13 +1,13 @@
-//! The outbox's feed of alarm events for one receiver.
+//! The outbox's feed of events for one receiver: either those of alarms, or those of alerts.
 
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use holdline_config::AlarmReceiver;
-use holdline_model::Command;
-use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
+use holdline_config::{AlarmReceiver, ReceiverFormat};
+use holdline_model::alarm::{Alarm, AlarmCommand, AlarmEvent, AlarmScope, AlarmTable};
+use holdline_model::{Command, Millis};
 use holdline_replica::Replica;
 use holdline_switch::active_config::ActiveConfig;
 use tokio::sync::watch;
@@ -26,11 +26,15 @@ pub(super) struct ReceiverFeed {
     pub(super) to: AlarmReceiver,
     /// When all active alarms are sent again. `None` means as soon as no event is pending.
     pub(super) refresh_at: Option<Instant>,
+    pub(super) scope: AlarmScope,
+    /// The key of the first alert that the current refresh has not sent yet.
+    pub(super) refresh_from: Vec<u8>,
 }
 
 pub(super) enum Pending {
     Events(NotificationBatch),
-    Refresh(Notification),
+    /// Active alarms, and the key of the alert at which the refresh continues, if it does.
+    Refresh(Option<Notification>, Option<Vec<u8>>),
 }
 
 #[async_trait]
@@ -44,35 +48,43 @@ impl Feed for ReceiverFeed {
 
     async fn is_due(&mut self) -> bool {
         let Ok(table) = self.replica.singleton::<AlarmTable>().await else { return true };
-        let cursor = table.receivers.get(&self.to.name);
-        cursor.is_some_and(|cursor| {
-            cursor.delivered < table.last_event || self.refresh(&table).is_some()
-        })
+        let log = table.log(self.scope);
+        let cursor = log.receivers.get(&self.to.name);
+        cursor.is_some_and(|cursor| log.pending(cursor) > 0 || self.is_refresh_due(&table))
     }
 
     async fn read(&mut self) -> Result<Option<Pending>, Failure> {
         let table = self.replica.singleton::<AlarmTable>().await?;
-        let Some(cursor) = table.receivers.get(&self.to.name) else { return Ok(None) };
+        let scope = self.scope;
+        let log = table.log(scope);
+        let Some(cursor) = log.receivers.get(&self.to.name) else { return Ok(None) };
         // Refresh only when the receiver has exactly the events in `table`, so that the refresh
         // contradicts none of them.
-        if cursor.delivered >= table.last_event {
-            return Ok(self.refresh(&table).map(Pending::Refresh));
+        if log.pending(cursor) == 0 {
+            return self.refresh(&table).await;
         }
-        let from = (cursor.delivered + 1).to_be_bytes();
+        let from = scope.event_key(cursor.delivered + 1);
         let events =
             self.replica.read(move |state| state.scan_keyed::<AlarmEvent>(&from, BATCH)).await?;
-        let events: Vec<_> = events.into_iter().map(|(_, event)| event).collect();
-        Ok(Some(Pending::Events(NotificationBatch::new(&self.cluster, &self.to, &table, &events))))
+        let events = events.into_iter().map(|(_, event)| event);
+        let events: Vec<_> = events.filter(|event| event.scope() == scope).collect();
+        Ok(Some(Pending::Events(NotificationBatch::new(&self.cluster, &self.to, log, &events))))
     }
 
     async fn write(&mut self, batch: Pending) -> (Option<u64>, Result<Duration, Failure>) {
-        self.refresh_at = None;
+        // Alerts are too many to be sent again after every event.
+        if self.scope == AlarmScope::Platform {
+            self.refresh_at = None;
+        }
         let (reached, outcome) = match batch {
             Pending::Events(events) => self.deliver(events).await,
-            Pending::Refresh(all) => {
-                let outcome = self.post(Some(all)).await;
-                let next = self.replica.clock.monotonic() + self.period() * REFRESH_PERIODS;
-                self.refresh_at = outcome.is_ok().then_some(next);
+            Pending::Refresh(active, rest) => {
+                let outcome = self.post(active).await;
+                if outcome.is_ok() {
+                    let next = self.replica.clock.monotonic() + self.period() * REFRESH_PERIODS;
+                    self.refresh_at = rest.is_none().then_some(next);
+                    self.refresh_from = rest.unwrap_or_default();
+                }
                 (None, outcome)
             }
         };
@@ -81,17 +93,43 @@ impl Feed for ReceiverFeed {
     }
 
     async fn commit(&mut self, up_to: u64) -> Result<(), Failure> {
-        let advance = AlarmCommand::Delivered { receiver: self.to.name.clone(), up_to };
+        let advance = AlarmCommand::Delivered { receiver: self.to.name.clone(), scope: self.scope, up_to };
         self.replica.committed(&Command::Alarm(Box::new(advance))).await?;
         Ok(())
     }
 }
 
 impl ReceiverFeed {
-    fn refresh(&self, table: &AlarmTable) -> Option<Notification> {
-        let clock = &self.replica.clock;
-        let is_due = self.refresh_at <= Some(clock.monotonic());
-        is_due.then(|| Notification::refresh(&self.cluster, &self.to, table, clock.utc())).flatten()
+    fn is_refresh_due(&self, table: &AlarmTable) -> bool {
+        let has_active = match self.scope {
+            AlarmScope::Platform => {
+                Notification::refresh(&self.cluster, &self.to, &table.active, Millis(0)).is_some()
+            }
+            AlarmScope::Customers => {
+                self.to.format == ReceiverFormat::Alertmanager && !table.open_alerts.is_empty()
+            }
+        };
+        has_active && self.refresh_at <= Some(self.replica.clock.monotonic())
+    }
+
+    /// Returns all active alarms or the next page of alerts, if that is due.
+    async fn refresh(&self, table: &AlarmTable) -> Result<Option<Pending>, Failure> {
+        if !self.is_refresh_due(table) {
+            return Ok(None);
+        }
+        let (active, rest) = match self.scope {
+            AlarmScope::Platform => (table.active.clone(), None),
+            AlarmScope::Customers => {
+                let from = self.refresh_from.clone();
+                let read = self.replica.read(move |state| state.scan_keyed::<Alarm>(&from, PAGE + 1));
+                let mut page = read.await?;
+                let rest = page.get(PAGE).map(|(key, _)| key.clone());
+                page.truncate(PAGE);
+                (page.into_iter().map(|(_, alert)| alert).collect(), rest)
+            }
+        };
+        let now = self.replica.clock.utc();
+        Ok(Some(Pending::Refresh(Notification::refresh(&self.cluster, &self.to, &active, now), rest)))
     }
 
     /// Sends a batch and returns the last event that needs no further attempt.
@@ -142,6 +180,9 @@ impl ReceiverFeed {
 /// Maximum number of events between two commits of the cursor, and therefore of duplicates after a
 /// crash.
 const BATCH: usize = 256;
+
+/// The number of alerts in one request of a refresh.
+const PAGE: usize = 1_000;
 
 /// Interval at which all active alarms are sent again, in case an Alertmanager has restarted.
 const REFRESH_PERIODS: u32 = 30;

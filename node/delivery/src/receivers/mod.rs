@@ -10,6 +10,8 @@ mod tests;
 use std::sync::Arc;
 
 use holdline_config::AlarmReceiver;
+use holdline_model::Name;
+use holdline_model::alarm::AlarmScope;
 use holdline_replica::Replica;
 use holdline_switch::active_config::ActiveConfig;
 use holdline_switch::runtime::NodeRuntime;
@@ -20,6 +22,22 @@ pub use self::http::{AlarmSender, HttpSender};
 pub use self::notification::{Notification, NotificationBatch};
 use crate::outbox::{FeedKind, Outbox};
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct FeedSettings {
+    to: AlarmReceiver,
+    scope: AlarmScope,
+}
+
+/// Returns the name of a receiver's feed in the outbox. Alerts have their own feed, so that they never
+/// delay an alarm.
+#[must_use]
+pub fn feed_name(receiver: &Name, scope: AlarmScope) -> Name {
+    match scope {
+        AlarmScope::Platform => receiver.clone(),
+        AlarmScope::Customers => format!("{receiver} (alerts)").into(),
+    }
+}
+
 pub(crate) fn start(
     runtime: &NodeRuntime,
     outbox: &Outbox,
@@ -29,19 +47,26 @@ pub(crate) fn start(
 ) {
     let configured = |active: &ActiveConfig| {
         let receivers = active.shared.alarms.receivers.iter();
-        receivers.map(|receiver| (receiver.name.clone(), receiver.clone())).collect::<Vec<_>>()
+        let feeds = receivers.flat_map(|receiver| {
+            AlarmScope::BOTH.map(|scope| {
+                (feed_name(&receiver.name, scope), FeedSettings { to: receiver.clone(), scope })
+            })
+        });
+        feeds.collect::<Vec<_>>()
     };
     let feed = {
         let replica = replica.clone();
         let active = active.clone();
         let cluster = runtime.config.cluster.name.clone();
-        move |to: AlarmReceiver| ReceiverFeed {
+        move |settings: FeedSettings| ReceiverFeed {
             replica: replica.clone(),
             active: active.clone(),
             cluster: cluster.clone(),
             sender: Arc::clone(&sender),
-            to,
+            to: settings.to,
+            scope: settings.scope,
             refresh_at: None,
+            refresh_from: Vec::new(),
         }
     };
     runtime.spawn(outbox.clone().run(FeedKind::Receiver, active.clone(), configured, feed));

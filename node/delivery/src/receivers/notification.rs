@@ -3,10 +3,10 @@
 //! Invariant: the ID and body of an event's notification depend only on the committed event, so a
 //! new leader sends an identical retry.
 
-use holdline_api::{AlarmView, time};
+use holdline_api::{AlarmView, AlertView, time};
 use holdline_config::{AlarmReceiver, ReceiverFormat};
 use holdline_model::Millis;
-use holdline_model::alarm::{Alarm, AlarmEvent, AlarmStep, AlarmTable, Finding};
+use holdline_model::alarm::{Alarm, AlarmEvent, AlarmLog, AlarmScope, AlarmStep, Finding};
 use serde_json::{Value, json};
 
 /// The next notifications for one receiver, in order.
@@ -32,10 +32,10 @@ impl NotificationBatch {
     pub fn new(
         cluster: &str,
         receiver: &AlarmReceiver,
-        table: &AlarmTable,
+        log: &AlarmLog,
         events: &[AlarmEvent],
     ) -> Self {
-        let Some(cursor) = table.receivers.get(&receiver.name) else { return Self::default() };
+        let Some(cursor) = log.receivers.get(&receiver.name) else { return Self::default() };
         let of_event = |event: &AlarmEvent| {
             let is_owed =
                 cursor.is_owed(event) && event.alarm.finding.severity >= receiver.min_severity;
@@ -50,7 +50,11 @@ impl Notification {
     #[must_use]
     pub fn of(cluster: &str, format: ReceiverFormat, event: &AlarmEvent) -> Self {
         // The ID includes the time because sequence numbers repeat after a restore from backup.
-        let id = format!("evt_{}_{}", event.at, event.seq);
+        let (prefix, data) = match event.scope() {
+            AlarmScope::Platform => ("evt", json!(AlarmView::new(&event.alarm, None))),
+            AlarmScope::Customers => ("alert", json!(AlertView::new(&event.alarm, None))),
+        };
+        let id = format!("{prefix}_{}_{}", event.at, event.seq);
         let Finding { severity, cause, next_step, .. } = &event.alarm.finding;
         let (step, text) = match event.step {
             AlarmStep::Began => {
@@ -69,13 +73,13 @@ impl Notification {
                 "cluster": cluster,
                 "seq": event.seq,
                 "text": format!("[{cluster}] {text}"),
-                "data": AlarmView::new(&event.alarm, None),
+                "data": data,
             }),
         };
         Self { id, body: body.to_string() }
     }
 
-    /// Builds a notification of all active alarms for an Alertmanager, which forgets its alerts
+    /// Builds a notification of active alarms for an Alertmanager, which forgets its alerts
     /// when it restarts. Returns `None` for other receivers, or if there is nothing to send.
     ///
     /// The alerts are valid for a day. Otherwise Alertmanager would resolve them minutes after the
@@ -84,10 +88,10 @@ impl Notification {
     pub fn refresh(
         cluster: &str,
         receiver: &AlarmReceiver,
-        table: &AlarmTable,
+        active: &[Alarm],
         now: Millis,
     ) -> Option<Self> {
-        let firing = table.active.iter().filter(|Alarm { finding, is_announced, .. }| {
+        let firing = active.iter().filter(|Alarm { finding, is_announced, .. }| {
             receiver.format == ReceiverFormat::Alertmanager
                 && finding.severity >= receiver.min_severity
                 && *is_announced
@@ -112,6 +116,10 @@ fn alert(cluster: &str, alarm: &Alarm, ends_at: Option<Millis>) -> Value {
         "annotations": {"summary": cause, "description": next_step, "alarm": alarm.id.to_string()},
         "startsAt": time::format(alarm.began_at),
     });
+    if let Some(tenant) = &key.tenant {
+        alert["labels"]["alertname"] = json!("HoldlineCustomerAlert");
+        alert["labels"]["tenant"] = json!(tenant);
+    }
     if let Some(note) = &alarm.acknowledged {
         alert["annotations"]["acknowledged_by"] = json!(note.by);
     }

@@ -32,6 +32,7 @@ fn records_round_trip() {
     check(&samples::access::audit_log());
     check(&samples::alarm::table());
     check(&samples::alarm::event());
+    check(&samples::alarm::event().alarm);
     check(&samples::delivery::records());
     check(&samples::media::state());
     check(&samples::stream::events());

@@ -13,7 +13,7 @@ fn silence() -> Silence {
 }
 
 pub(crate) fn event() -> AlarmEvent {
-    let key = AlarmKey { kind: "k".into(), subject: "s".into() };
+    let key = AlarmKey { tenant: Some("t".into()), kind: "k".into(), subject: "s".into() };
     let alarm = Alarm {
         id: 3,
         finding: Finding {
@@ -36,10 +36,11 @@ pub(crate) fn table() -> AlarmTable {
         revision: 1,
         last_alarm: 3,
         last_silence: 2,
-        last_event: 4,
         active: vec![event().alarm],
         silences: [(2, silence())].into(),
-        receivers: [("r".into(), cursor)].into(),
+        open_alerts: [("k".into(), 1)].into(),
+        platform: AlarmLog { last_event: 4, receivers: [("r".into(), cursor)].into() },
+        customers: AlarmLog::default(),
     }
 }
 
@@ -54,7 +55,7 @@ pub(super) fn commands() -> [(&'static str, Command); 5] {
         ("acknowledge_alarm", AlarmCommand::Acknowledge { id: 3, note: note() }),
         ("silence_alarms", AlarmCommand::Silence(silence())),
         ("unsilence_alarms", AlarmCommand::Unsilence { id: 2, at }),
-        ("alarms_delivered", AlarmCommand::Delivered { receiver: "r".into(), up_to: 4 }),
+        ("alarms_delivered", AlarmCommand::Delivered { receiver: "r".into(), scope: AlarmScope::Customers, up_to: 4 }),
     ]
     .map(|(name, command)| (name, Command::Alarm(Box::new(command))))
 }
