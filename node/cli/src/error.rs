@@ -86,6 +86,8 @@ pub(crate) enum CliError {
         "{}, line {line}: {aor} is already on line {first}; remove one of them. No users were imported", .path.display()
     )]
     DuplicateUser { path: std::path::PathBuf, aor: String, line: usize, first: usize },
+    #[error("--if-version, --confirm and --comment apply to one tenant; remove them one at a time")]
+    SeveralTenants,
     #[error("alarm {0} is not active; see: holdline alarm list")]
     NoAlarm(u64),
     #[error("monitor needs a terminal; in a script, use: holdline stats --watch")]
@@ -123,6 +125,7 @@ impl CliError {
             | Self::User { .. }
             | Self::Key(_)
             | Self::NodeFile
+            | Self::SeveralTenants
             | Self::Password { .. }
             | Self::NotWatchable
             | Self::NoTerminal

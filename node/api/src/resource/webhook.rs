@@ -230,7 +230,7 @@ pub struct DeadLetterQuery {
     /// Only those of this webhook
     #[view(tenant)]
     pub webhook: Option<String>,
-    /// Only those of this tenant's status callbacks
+    /// Only those of this tenant's status callbacks, and of the webhooks in its row
     #[view(tenant)]
     pub tenant: Option<String>,
     /// The `next` of the previous page
@@ -248,7 +248,7 @@ pub struct DeadLetterQuery {
 pub struct DeadLetterSelection {
     /// Only those of this webhook
     pub webhook: Option<String>,
-    /// Only those of this tenant's status callbacks
+    /// Only those of this tenant's status callbacks, and of the webhooks in its row
     pub tenant: Option<String>,
     /// Only the dead letter with this id
     pub id: Option<String>,

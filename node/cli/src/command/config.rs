@@ -90,14 +90,15 @@ pub(crate) enum ConfigCommand {
 /// Options shared by all commands that change the cluster configuration.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct ApplyArgs {
-    /// Fail unless this is the active configuration version
+    /// Fail unless this is the active version of the configuration, or of the tenant whose row
+    /// is changed
     #[arg(long, value_name = "N")]
     pub(crate) if_version: Option<u64>,
-    /// Comment to record in the configuration history
+    /// Comment to record in the configuration history, or in the audit log for a tenant's row
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub(crate) comment: String,
     /// Roll back automatically unless `config confirm` is run within this time, such as 5m. No
-    /// other change is accepted meanwhile
+    /// other change to the configuration is accepted meanwhile. Not for a tenant's row
     #[arg(long, value_name = "DURATION", value_parser = confirm_time)]
     pub(crate) confirm: Option<u64>,
     /// Show the changes without applying them
@@ -265,18 +266,7 @@ pub(super) fn print_change(
     is_dry_run: bool,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    for warning in &changed.warnings {
-        output.error(&format!("warning: {warning}"));
-    }
-    for change in &changed.changes {
-        output.line(change)?;
-    }
-    for effect in &changed.effects {
-        output.line(&format!(
-            "{}: {effect}",
-            if is_dry_run { "needs confirmation" } else { "confirmed" }
-        ))?;
-    }
+    print_plan(&changed.warnings, &changed.changes, &changed.effects, is_dry_run, output)?;
     if let Some(hour) = changed.rerouted.filter(|_| !changed.changes.is_empty()) {
         let sampled = if hour.sampled { " sampled" } else { "" };
         output.line(&format!(
@@ -288,16 +278,17 @@ pub(super) fn print_change(
         }
     }
     let version = changed.version;
-    output.line(&match (is_dry_run, changed.changes.is_empty()) {
-        (true, true) => format!("no changes; version {version} is active"),
-        (true, false) => format!("dry run, nothing was changed; version {version} is active"),
-        (false, _) => format!("version {version} is active"),
+    output.line(&match (&changed.tenant, is_dry_run, changed.changes.is_empty()) {
+        (Some(tenant), _, true) => format!("no changes to tenant {tenant}"),
+        (Some(tenant), true, false) => {
+            format!("dry run, nothing was changed; tenant {tenant} is at version {version}")
+        }
+        (Some(tenant), false, false) => format!("the change to tenant {tenant} is active"),
+        (None, true, true) => format!("no changes; version {version} is active"),
+        (None, true, false) => format!("dry run, nothing was changed; version {version} is active"),
+        (None, false, _) => format!("version {version} is active"),
     })?;
-    for node in changed.nodes_behind {
-        output.error(&format!(
-            "warning: node {node} has not confirmed the new version; it will apply it when it has caught up"
-        ));
-    }
+    warn_of_nodes_behind(&changed.nodes_behind, output);
     if let Some(until) = changed.confirm_by {
         output.line(&format!(
             "it will be rolled back at {} UTC unless you run: holdline config confirm",
@@ -305,6 +296,29 @@ pub(super) fn print_change(
         ))?;
     }
     Ok(())
+}
+
+pub(super) fn print_plan(
+    warnings: &[String],
+    changes: &[String],
+    effects: &[String],
+    is_dry_run: bool,
+    output: &mut Console,
+) -> std::io::Result<()> {
+    for warning in warnings {
+        output.error(&format!("warning: {warning}"));
+    }
+    changes.iter().try_for_each(|change| output.line(change))?;
+    let state = if is_dry_run { "needs confirmation" } else { "confirmed" };
+    effects.iter().try_for_each(|effect| output.line(&format!("{state}: {effect}")))
+}
+
+pub(super) fn warn_of_nodes_behind(nodes: &[u64], output: &mut Console) {
+    for node in nodes {
+        output.error(&format!(
+            "warning: node {node} has not confirmed the new version; it will apply it when it has caught up"
+        ));
+    }
 }
 
 /// Opens the configuration in an editor, in a private temporary directory. The result is applied

@@ -126,7 +126,8 @@ fn option(parameter: QueryParameter) -> Arg {
 /// Returns the placeholder of a value in `--help`. An option has the same one in every command.
 fn value_name(name: &str) -> &'static str {
     match name {
-        "tenant" | "trunk" | "user" => "NAME",
+        "tenant" | "trunk" | "user" | "profile" => "NAME",
+        "search" => "TEXT",
         "caller" | "callee" => "NUMBER",
         other => leak(other.to_uppercase()),
     }

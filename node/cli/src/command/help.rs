@@ -13,7 +13,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
     ("Troubleshooting", &["doctor", "selftest", "healthcheck", "support-bundle"]),
     ("Calls and records", &["call", "cdr", "sink", "webhook", "privacy"]),
     ("Routing", &["config", "trunk", "group", "route", "number", "deck", "application"]),
-    ("Customers", &["tenant", "domain", "user", "registration", "subscription"]),
+    ("Customers", &["tenant", "profile", "domain", "user", "registration", "subscription"]),
     ("Limits and protection", &["limit", "barring", "fraud", "ban", "protection"]),
     ("Setup", &["dev", "init", "cluster", "ca"]),
     (

@@ -179,9 +179,12 @@ pub(crate) enum CliCommand {
     /// Manage carrier rate decks for least-cost routing (LCR)
     #[command(subcommand)]
     Deck(deck::RateDeckCommand),
-    /// Manage and suspend tenants (customers)
+    /// Manage, import and suspend tenants (customers)
     #[command(subcommand)]
     Tenant(tenant::TenantCommand),
+    /// Manage profiles, which hold the settings that many tenants share
+    #[command(subcommand)]
+    Profile(resource::SectionCommand),
     /// Manage the SIP domains in which users register
     #[command(subcommand)]
     Domain(resource::SectionCommand),
@@ -352,6 +355,7 @@ fn run_written(
         CliCommand::Dev(args) => dev::run(&args, output),
         CliCommand::Group(command) => resource::run(target, resource::GROUPS, &command, output),
         CliCommand::Tenant(command) => tenant::run(target, &command, output),
+        CliCommand::Profile(command) => resource::run(target, resource::PROFILES, &command, output),
         CliCommand::Application(command) => {
             resource::run(target, resource::APPLICATIONS, &command, output)
         }
@@ -452,6 +456,10 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Route all other numbers to a trunk group", "route add any group=lcr"),
     ("Explain the routing of a call from a PBX", "route test +4930123456 --trunk office"),
     ("Add a customer, or change its limits", "tenant set acme cps=10 channels=30"),
+    ("Define limits that many customers share", "profile add small cps=2 channels=10"),
+    ("Add a customer with those limits", "tenant add globex profile=small"),
+    ("Find the owner of a number", "tenant list --search +4930555100"),
+    ("Check a file of customers without importing it", "tenant import customers.csv --dry-run"),
     ("Show a customer's credentials for Twilio's SDKs", "tenant auth-token acme"),
     ("Stop all calls of a customer", "tenant suspend acme --hang-up --reason unpaid"),
     ("Accept registrations for a domain", "domain add example.com tenant=acme"),

@@ -126,4 +126,4 @@ pub(super) fn download(
 }
 
 /// As long as a node allows for an import.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30 * 60);

@@ -1,6 +1,6 @@
 //! Options that several commands share, so that each has one name and one meaning.
 
-use holdline_api::Millis;
+use holdline_api::{Millis, ResourceQuery};
 
 use crate::human;
 
@@ -13,6 +13,26 @@ pub(crate) struct PageArgs {
     /// Show the next page, using the cursor printed after the previous one
     #[arg(long, value_name = "CURSOR")]
     pub(crate) cursor: Option<String>,
+}
+
+/// The filters of a list of resources that may belong to tenants.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ListArgs {
+    /// Only those whose name contains this text
+    #[arg(long, value_name = "TEXT")]
+    search: Option<String>,
+    /// Only those of this tenant
+    #[arg(long, value_name = "NAME")]
+    tenant: Option<String>,
+    #[command(flatten)]
+    page: PageArgs,
+}
+
+impl ListArgs {
+    pub(crate) fn query(&self) -> ResourceQuery {
+        let Self { search, tenant, page: PageArgs { limit, cursor } } = self.clone();
+        ResourceQuery { search, tenant, limit: Some(limit), cursor }
+    }
 }
 
 /// A period of time.

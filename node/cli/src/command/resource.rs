@@ -1,11 +1,12 @@
 //! `add`, `set`, `remove`, `show` and `list` for trunks, routes and the other resources in the
-//! cluster configuration.
+//! cluster configuration and in the rows of tenants.
 
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{ConfigQuery, ResourceKind, ResourceView};
 
 use super::config::{self, ApplyArgs};
+use super::options::ListArgs;
 use super::settings::{self, Section};
 use crate::error::CliError;
 use crate::output::Console;
@@ -15,7 +16,7 @@ use crate::target::ClusterTarget;
 #[derive(Debug, Subcommand)]
 pub(crate) enum SectionCommand {
     /// List resources
-    List,
+    List(ListArgs),
     /// Show the settings of a resource
     Show {
         /// Name of the resource
@@ -75,6 +76,7 @@ pub(super) const TRUNKS: Kind = kind("trunk", "trunk", Section::Trunk, api::TRUN
 pub(super) const GROUPS: Kind = kind("group", "trunk group", Section::TrunkGroup, api::GROUPS);
 pub(super) const ROUTES: Kind = kind("route", "route", Section::Route, api::ROUTES);
 pub(super) const TENANTS: Kind = kind("tenant", "tenant", Section::Tenant, api::TENANTS);
+pub(super) const PROFILES: Kind = kind("profile", "profile", Section::Profile, api::PROFILES);
 pub(super) const BARRINGS: Kind = kind("barring", "barring rule", Section::Barring, api::BARRINGS);
 pub(super) const FRAUD_RULES: Kind =
     kind("fraud", "fraud rule", Section::FraudRule, api::FRAUD_RULES);
@@ -89,12 +91,13 @@ pub(super) const CONCURRENT_LIMITS: Kind = kind(
     Section::ConcurrentLimit,
     api::CONCURRENT_LIMITS,
 );
-pub(super) const ALL: [Kind; 11] = [
+pub(super) const ALL: [Kind; 12] = [
     TRUNKS,
     GROUPS,
     ROUTES,
     APPLICATIONS,
     TENANTS,
+    PROFILES,
     BARRINGS,
     FRAUD_RULES,
     DOMAINS,
@@ -111,15 +114,28 @@ pub(super) fn run(
 ) -> Result<(), CliError> {
     match command {
         SectionCommand::Change(command) => change(target, kind, command, output),
-        SectionCommand::List => {
-            let Some(page) = target.fetch(kind.api.list(), output)? else { return Ok(()) };
-            Ok(output.grid(&ResourceView::grid(&page.items))?)
+        SectionCommand::List(filter) => {
+            let request = kind.api.list(&filter.query());
+            let Some(page) = target.fetch(request, output)? else { return Ok(()) };
+            output.grid(&ResourceView::grid(&page.items))?;
+            Ok(output.next_page(page.next.as_deref())?)
         }
-        SectionCommand::Show { name } => {
-            let Some(resource) = target.fetch(kind.api.show(name), output)? else { return Ok(()) };
-            Ok(show(&resource.config, output)?)
-        }
+        SectionCommand::Show { name } => print(target, kind, name, output),
     }
+}
+
+/// Fetches a resource, and prints its settings.
+pub(super) fn print(
+    target: &ClusterTarget,
+    kind: Kind,
+    name: &str,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let Some(resource) = target.fetch(kind.api.show(name), output)? else { return Ok(()) };
+    if let Some(count) = resource.tenant_count {
+        output.line(&format!("# tenants that use it: {count}"))?;
+    }
+    Ok(show(&resource.config, output)?)
 }
 
 pub(super) fn change(
@@ -129,20 +145,34 @@ pub(super) fn change(
     output: &mut Console,
 ) -> Result<(), CliError> {
     match command {
-        ResourceCommand::Add(ResourceArgs { name, keys, options }) => {
-            let keys = settings::body(kind.section, keys)?;
-            config::change(target, options, output, |query| {
-                kind.api.put(name, &ConfigQuery { replace: Some(false), ..query.clone() }, &keys)
-            })
-        }
-        ResourceCommand::Set(ResourceArgs { name, keys, options }) => {
-            let keys = settings::body(kind.section, keys)?;
-            config::change(target, options, output, |query| kind.api.set(name, query, &keys))
-        }
+        ResourceCommand::Add(args) => add(target, kind, args, output),
+        ResourceCommand::Set(args) => set(target, kind, args, output),
         ResourceCommand::Remove { name, options } => {
             config::change(target, options, output, |query| kind.api.remove(name, query))
         }
     }
+}
+
+pub(super) fn add(
+    target: &ClusterTarget,
+    kind: Kind,
+    ResourceArgs { name, keys, options }: &ResourceArgs,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let keys = settings::body(kind.section, keys)?;
+    config::change(target, options, output, |query| {
+        kind.api.put(name, &ConfigQuery { replace: Some(false), ..query.clone() }, &keys)
+    })
+}
+
+pub(super) fn set(
+    target: &ClusterTarget,
+    kind: Kind,
+    ResourceArgs { name, keys, options }: &ResourceArgs,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let keys = settings::body(kind.section, keys)?;
+    config::change(target, options, output, |query| kind.api.set(name, query, &keys))
 }
 
 /// Prints settings in TOML syntax.

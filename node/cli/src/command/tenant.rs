@@ -1,12 +1,18 @@
-//! `holdline tenant show`, `suspend`, `resume`, `auth-token` and `top-up`.
+//! `holdline tenant`, except for its plain lists.
+
+use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    Cell, Money, SuspendBody, SuspensionView, TenantDetailView, ToCell as _, TopUpBody, TopUpView,
+    Cell, MAX_TENANT_FILE_BYTES, Money, Placement, Request, SuspendBody, SuspensionView,
+    TenantDetailView, TenantExportQuery, TenantImportQuery, TenantNamesBody, TenantRemovalQuery,
+    TenantView, TenantsChangedView, ToCell as _, TopUpBody, TopUpView,
 };
 
-use super::resource::{self, ResourceCommand};
+use super::config::{self, ApplyArgs};
+use super::resource::{self, ResourceArgs};
+use super::{deck, number};
 use crate::error::CliError;
 use crate::human;
 use crate::output::Console;
@@ -62,8 +68,44 @@ pub(crate) enum TenantCommand {
         #[arg(long, value_name = "TEXT")]
         note: Option<String>,
     },
-    #[command(flatten)]
-    Change(ResourceCommand),
+    /// Add a tenant
+    Add(ResourceArgs),
+    /// Change the settings of a tenant, or add it. KEY= with no value restores the default
+    Set(ResourceArgs),
+    /// Remove tenants with all that is in their rows, unless the configuration refers to them
+    Remove {
+        /// Tenant names. Several tenants are removed together, and must all be rows
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+    /// Add the tenants in a file, all or none
+    ///
+    /// Tenants that the file does not name stay as they are.
+    Import {
+        /// TOML file as `tenant export` writes it, CSV file with a tenant on each line, or - for
+        /// standard input
+        file: PathBuf,
+        /// Replace the tenants that exist, with their trunks and all else in their rows
+        #[arg(long)]
+        replace: bool,
+        /// Show what would change, without changing it
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Print tenants as a file that can be imported again
+    ///
+    /// Secrets are redacted, and keep their values when the file is imported into the same cluster.
+    /// Tenants that are managed in the configuration are printed by `config show` instead.
+    Export {
+        /// Tenant names. Defaults to all
+        #[arg(value_name = "NAME")]
+        names: Vec<String>,
+        /// Only tenants that use this profile
+        #[arg(long, value_name = "NAME")]
+        profile: Option<String>,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -95,10 +137,68 @@ pub(crate) fn run(
             let note = note.clone().unwrap_or_default();
             top_up(target, name, &TopUpBody { amount: *amount, key, note }, output)
         }
-        TenantCommand::Change(change) => {
-            resource::change(target, resource::TENANTS, change, output)
+        TenantCommand::Add(args) => resource::add(target, resource::TENANTS, args, output),
+        TenantCommand::Set(args) => resource::set(target, resource::TENANTS, args, output),
+        TenantCommand::Remove { names, options } => remove(target, names, options, output),
+        TenantCommand::Import { file, replace, dry_run } => {
+            let query = TenantImportQuery { replace: *replace, dry_run: *dry_run, yes: false };
+            import(target, file, query, output)
+        }
+        TenantCommand::Export { names, profile } => {
+            let names = (!names.is_empty()).then(|| names.join(","));
+            let request =
+                api::export_tenants(&TenantExportQuery { names, profile: profile.clone() });
+            number::download(target, request, "the exported tenants", output)
         }
     }
+}
+
+fn remove(
+    target: &ClusterTarget,
+    names: &[String],
+    options: &ApplyArgs,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    if let [name] = names {
+        return config::change(target, options, output, |query| api::TENANTS.remove(name, query));
+    }
+    if options.if_version.is_some() || options.confirm.is_some() || !options.comment.is_empty() {
+        return Err(CliError::SeveralTenants);
+    }
+    let dry_run = options.dry_run;
+    let body = TenantNamesBody { names: names.to_vec() };
+    let request = |yes| api::remove_tenants(&TenantRemovalQuery { dry_run, yes }, &body);
+    change_in_bulk(target, dry_run, output, request)
+}
+
+fn import(
+    target: &ClusterTarget,
+    path: &Path,
+    query: TenantImportQuery,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let file = deck::read(path, MAX_TENANT_FILE_BYTES)?;
+    // The node recognizes the format by the content.
+    let request = |yes| api::import_tenants(&TenantImportQuery { yes, ..query }).csv(file.clone());
+    change_in_bulk(target, query.dry_run, output, request)
+}
+
+/// Sends a change to several tenants, has its destructive effects confirmed, and prints the outcome.
+fn change_in_bulk(
+    target: &ClusterTarget,
+    is_dry_run: bool,
+    output: &mut Console,
+    request: impl Fn(bool) -> Request<TenantsChangedView>,
+) -> Result<(), CliError> {
+    let client = target.client()?.with_timeout(number::TRANSFER_TIMEOUT);
+    let response = target.send_confirmed(&client, output, |yes, _| request(yes))?;
+    let Some(changed) = target.view(&response, output)? else { return Ok(()) };
+    config::print_plan(&changed.warnings, &changed.changes, &changed.effects, is_dry_run, output)?;
+    config::warn_of_nodes_behind(&changed.nodes_behind, output);
+    if is_dry_run {
+        output.line("dry run, nothing was changed")?;
+    }
+    Ok(())
 }
 
 /// Suspends a tenant or a user.
@@ -184,8 +284,12 @@ fn summary(detail: &TenantDetailView) -> Vec<(&'static str, String)> {
     let mut lines = vec![
         ("tenant", tenant.name.to_string()),
         ("state", state),
-        ("usage", usage(tenant.calls, tenant.channels, tenant.cps)),
+        ("stored in", placement(tenant)),
     ];
+    lines.extend(tenant.error.clone().map(|error| ("error", error)));
+    lines.extend(tenant.profile.as_ref().map(|profile| ("profile", profile.to_string())));
+    lines.push(("usage", usage(tenant.calls, tenant.channels, tenant.cps)));
+    lines.extend(tenant.sell_deck.as_ref().map(|deck| ("sell deck", deck.to_string())));
     if let Some(account) = &tenant.balance {
         let optional = |label: &str, amount: Option<Money>| {
             amount.map(|amount| format!(", {label} {amount}")).unwrap_or_default()
@@ -214,12 +318,24 @@ fn summary(detail: &TenantDetailView) -> Vec<(&'static str, String)> {
         lines.push(("trunk", format!("{}: {usage}", trunk.name)));
     }
     lines.extend(tenant.domains.iter().map(|domain| ("domain", domain.clone())));
+    lines.extend(detail.applications.iter().map(|name| ("app", name.to_string())));
+    lines.extend(detail.webhooks.iter().map(|name| ("webhook", name.to_string())));
+    lines.extend(detail.barrings.iter().map(|name| ("barring", name.to_string())));
     lines.push(("users", counted(detail.user_count, &detail.users)));
     if tenant.suspended_users > 0 {
         lines.push(("suspended", format!("{} of the users", tenant.suspended_users)));
     }
     lines.push(("numbers", counted(detail.number_count, &detail.numbers)));
     lines
+}
+
+fn placement(tenant: &TenantView) -> String {
+    let place = match tenant.stored_in {
+        Placement::Row => "its own row",
+        Placement::Document => "the configuration",
+    };
+    let hidden = if tenant.has_overridden_row { "; this overrides its row" } else { "" };
+    format!("{place}, at version {}{hidden}", tenant.version)
 }
 
 fn usage(calls: u32, channels: Option<u32>, cps: Option<u32>) -> String {

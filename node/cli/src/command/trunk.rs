@@ -2,8 +2,11 @@
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{DisableQuery, Grid, TrunkChangedView, TrunkDetailView, TrunkDirection};
+use holdline_api::{
+    DisableQuery, Grid, TrunkChangedView, TrunkDetailView, TrunkDirection, TrunkQuery, TrunkRole,
+};
 
+use super::options::PageArgs;
 use super::resource::{self, ResourceCommand};
 use crate::error::CliError;
 use crate::human;
@@ -13,7 +16,19 @@ use crate::target::ClusterTarget;
 #[derive(Debug, Subcommand)]
 pub(crate) enum TrunkCommand {
     /// List trunks with their state: up, down, recovering or disabled
-    List,
+    List {
+        /// Only trunks with this text in their name or address, or with this IP address as a source
+        #[arg(long, value_name = "TEXT")]
+        search: Option<String>,
+        /// Only the customer trunks of this tenant
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
+        /// Only carriers, or only customers
+        #[arg(long, value_parser = human::one_of::<TrunkRole>(["carrier", "customer"]))]
+        role: Option<TrunkRole>,
+        #[command(flatten)]
+        page: PageArgs,
+    },
     /// Show a trunk's state, resolved addresses and configuration
     Show {
         /// Trunk name
@@ -46,7 +61,17 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     match command {
-        TrunkCommand::List => list(target, output),
+        TrunkCommand::List { search, tenant, role, page } => {
+            let query = TrunkQuery {
+                search: search.clone(),
+                tenant: tenant.clone(),
+                role: *role,
+                stored_in: None,
+                limit: Some(page.limit),
+                cursor: page.cursor.clone(),
+            };
+            list(target, &query, output)
+        }
         TrunkCommand::Show { name } => show(target, name, output),
         TrunkCommand::Disable { name, direction } => set(target, name, Some(*direction), output),
         TrunkCommand::Enable { name } => set(target, name, None, output),
@@ -54,8 +79,8 @@ pub(crate) fn run(
     }
 }
 
-fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
-    let Some(page) = target.fetch(api::list_trunks(), output)? else { return Ok(()) };
+fn list(target: &ClusterTarget, query: &TrunkQuery, output: &mut Console) -> Result<(), CliError> {
+    let Some(page) = target.fetch(api::list_trunks(query), output)? else { return Ok(()) };
     output.grid(&Grid::new(&page.items).without_empty(&["Registration"]))?;
     for trunk in &page.items {
         let mut registrations = trunk.registrations.iter();
@@ -66,11 +91,11 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
             output.line(&format!("trunk {} is unusable on this node: {cause}", trunk.name))?;
         }
     }
-    Ok(())
+    Ok(output.next_page(page.next.as_deref())?)
 }
 
 fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), CliError> {
-    let Some(TrunkDetailView { trunk, config }) = target.fetch(api::get_trunk(name), output)?
+    let Some(TrunkDetailView { trunk, config, .. }) = target.fetch(api::get_trunk(name), output)?
     else {
         return Ok(());
     };

@@ -4,7 +4,7 @@ use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{DeadLetterQuery, DeadLetterSelection, WebhookView};
 
-use super::options::PageArgs;
+use super::options::{ListArgs, PageArgs};
 use super::resource::{self, ResourceCommand};
 use crate::error::CliError;
 use crate::output::Console;
@@ -13,7 +13,12 @@ use crate::target::ClusterTarget;
 #[derive(Debug, Subcommand)]
 pub(crate) enum WebhookCommand {
     /// List the webhooks and the tenants' status callbacks, with their state and lag
-    List,
+    List(ListArgs),
+    /// Show the settings of a webhook
+    Show {
+        /// Name of the webhook
+        name: String,
+    },
     /// List the events that are no longer retried
     DeadLetters {
         #[command(flatten)]
@@ -33,7 +38,7 @@ pub(crate) enum WebhookCommand {
 pub(crate) struct QueueArgs {
     /// Only those of this webhook
     name: Option<String>,
-    /// Only those of this tenant's status callbacks
+    /// Only those of this tenant's status callbacks, and of the webhooks in its row
     #[arg(long, value_name = "NAME", conflicts_with = "name")]
     tenant: Option<String>,
 }
@@ -60,7 +65,10 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let (verb, changed) = match command {
-        WebhookCommand::List => return list(target, output),
+        WebhookCommand::List(filter) => return list(target, filter, output),
+        WebhookCommand::Show { name } => {
+            return resource::print(target, resource::WEBHOOKS, name, output);
+        }
         WebhookCommand::Change(change) => {
             return resource::change(target, resource::WEBHOOKS, change, output);
         }
@@ -83,8 +91,10 @@ pub(crate) fn run(
     Ok(())
 }
 
-fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
-    let Some(page) = target.fetch(api::list_webhooks(), output)? else { return Ok(()) };
+fn list(target: &ClusterTarget, filter: &ListArgs, output: &mut Console) -> Result<(), CliError> {
+    let Some(page) = target.fetch(api::list_webhooks(&filter.query()), output)? else {
+        return Ok(());
+    };
     if page.items.is_empty() {
         return Ok(output.line("no webhooks: add one with `holdline webhook add`")?);
     }
@@ -94,7 +104,7 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
             output.line(&format!("{kind} {name}: {error}"))?;
         }
     }
-    Ok(())
+    Ok(output.next_page(page.next.as_deref())?)
 }
 
 fn dead_letters(
