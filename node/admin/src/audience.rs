@@ -72,7 +72,7 @@ const CALL_API: [&str; 3] =
     [api::list_calls::PATH, api::stream_events::PATH, api::list_dead_letters::PATH];
 
 /// The other routes of the customer listener.
-const OWN_RECORDS: [&str; 7] = [
+const OWN_RECORDS: [&str; 11] = [
     api::whoami::PATH,
     api::list_alerts::PATH,
     api::list_cdrs::PATH,
@@ -80,4 +80,8 @@ const OWN_RECORDS: [&str; 7] = [
     api::get_balance::PATH,
     api::get_auth_token::PATH,
     api::show_trace::PATH,
+    "/v1/applications",
+    "/v1/applications/{name}",
+    api::list_webhooks::PATH,
+    "/v1/webhooks/{name}",
 ];

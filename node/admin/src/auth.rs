@@ -29,6 +29,7 @@ use super::metered::Meter;
 use super::pool::{Pool, Pools};
 use super::{AdminOptions, guard, request_span};
 
+pub(crate) use audit::line as audit_line;
 pub use caller::Caller;
 pub(crate) use credential::CATCH_UP;
 

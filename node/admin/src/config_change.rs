@@ -1,7 +1,8 @@
 //! What all configuration changes share: conditional requests (RFC 9110 section 13), dry runs and
 //! comments.
 //!
-//! The ETag of the document, and of every resource in it, is the configuration version.
+//! The ETag of the document, and of every resource in it, is the configuration version. That of a
+//! tenant's row, and of every resource in it, is the row's version.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -10,8 +11,11 @@ use holdline_api::kind::{BadRequest, PreconditionFailed};
 use holdline_api::{
     ConfigChangedView, ConfigHeaders, ConfigQuery, Problem, Reply, invalid_keys, time,
 };
-use holdline_config::{EditError, NewConfig, PlanError, ResourceChange};
-use holdline_control::{ClusterApiError, ConfigChange, ConfigOutcome, Configuration};
+use holdline_config::{ConfigEdit, EditError, NewConfig, PlanError, ResourceChange};
+use holdline_control::{
+    ClusterApiError, ConfigChange, ConfigOutcome, Configuration, NewRows, TenantChange, Tenants,
+};
+use holdline_model::Name;
 use holdline_model::limits::MAX_CONFIG_NOTE_BYTES;
 use serde_json::Value;
 
@@ -65,15 +69,8 @@ impl<'a> ChangeRequest<'a> {
             yes,
             source,
         };
-        let outcome = configuration.change(change).await.map_err(|error| match error {
-            ClusterApiError::ConfigChanged { .. } if headers.if_match.is_some() => unmet(&error),
-            ClusterApiError::Config(PlanError::Edit(EditError::Exists(..)))
-                if headers.if_none_match.is_some() =>
-            {
-                unmet(&error)
-            }
-            error => error.into(),
-        })?;
+        let outcome =
+            configuration.change(change).await.map_err(|error| problem(error, &headers))?;
         if let Some(index) = outcome.index {
             tracing::info!(
                 event = "config.change_requested",
@@ -83,11 +80,52 @@ impl<'a> ChangeRequest<'a> {
             );
         }
         if !query.dry_run {
-            caller.audit([format!("version {}", outcome.version)]);
-            caller.audit(outcome.effects.iter().map(|effect| format!("confirmed: {effect}")));
-            caller.audit(outcome.changes.clone());
+            audit(caller, format!("version {}", outcome.version), &outcome);
         }
-        Ok(view(outcome))
+        Ok(view(outcome, None))
+    }
+
+    /// Like [`Self::apply`], for an edit that is made in the row of `tenant`.
+    pub(crate) async fn apply_to_row(
+        self,
+        tenants: &Tenants,
+        tenant: Name,
+        mut edit: ConfigEdit,
+    ) -> Result<ConfigChangedView, Problem> {
+        let Self { caller, query, headers, .. } = &self;
+        if query.confirm_within_s.is_some() {
+            return Err(BadRequest::problem(
+                format!(
+                    "this change is made in the row of tenant \"{tenant}\", and a row has no rollback"
+                ),
+                "omit confirm_within_s (--confirm), and check the change with a dry run instead",
+            ));
+        }
+        let comment = query.comment.as_deref().unwrap_or_default();
+        check_bounds(None, comment)?;
+        self.forbid_replacing(Some(&mut edit))?;
+        let mut expected = self.named_version()?;
+        if self.needs_existing() {
+            let active = tenants.active().await;
+            let row = active.tenants.row(&tenant);
+            let text = row.map_or("", |row| &*row.text);
+            edit.section.find(text, &edit.name).map_err(|error| unmet(&error))?;
+            expected = row.map(|row| row.version);
+        }
+        let change = TenantChange {
+            to: NewRows::Edited { tenant: tenant.clone(), edit },
+            expected,
+            role: caller.role,
+            is_self_service: caller.tenant.is_some(),
+            dry_run: query.dry_run,
+            yes: self.is_confirmed(),
+        };
+        let outcome = tenants.change(change).await.map_err(|error| problem(error, headers))?;
+        if !query.dry_run {
+            let why = if comment.is_empty() { String::new() } else { format!(": {comment}") };
+            audit(caller, format!("tenant {tenant}, version {}{why}", outcome.version), &outcome);
+        }
+        Ok(view(outcome, Some(tenant)))
     }
 
     /// Plans the change, and fails as [`Self::apply`] would, without applying it.
@@ -122,37 +160,51 @@ impl<'a> ChangeRequest<'a> {
         self.query.yes && names_version
     }
 
-    /// Returns the version that the preconditions require. Also turns a PUT that must not replace
-    /// into an addition.
+    /// Returns the version of the document that the preconditions require. Also turns a PUT that
+    /// must not replace into an addition.
     async fn expected(&self, to: &mut NewConfig) -> Result<Option<u64>, Problem> {
-        let ConfigHeaders { if_match, if_none_match } = &self.headers;
-        if self.only_adds() {
-            if if_none_match.as_ref().is_none_or(|tag| tag == "*")
-                && let NewConfig::Edited(edit) = to
-                && let ResourceChange::Put(keys) = &mut edit.change
-            {
-                edit.change = ResourceChange::Add(std::mem::take(keys));
-            } else {
-                return Err(BadRequest::problem(
-                    "If-None-Match: * and replace=false apply only to a PUT of one resource",
-                    "use If-Match",
-                ));
-            }
+        let mut edit = if let NewConfig::Edited(edit) = to { Some(edit) } else { None };
+        self.forbid_replacing(edit.as_deref_mut())?;
+        let named = self.named_version()?;
+        let Some(edit) = edit.filter(|_| self.needs_existing()) else { return Ok(named) };
+        let config = self.configuration.active().await?;
+        edit.section.find(&config.text, &edit.name).map_err(|error| unmet(&error))?;
+        Ok(Some(config.version))
+    }
+
+    fn needs_existing(&self) -> bool {
+        self.headers.if_match.as_deref() == Some("*")
+    }
+
+    /// Turns a PUT that must not replace into an addition.
+    fn forbid_replacing(&self, edit: Option<&mut ConfigEdit>) -> Result<(), Problem> {
+        if !self.only_adds() {
+            return Ok(());
         }
-        match (if_match.as_deref(), to) {
-            (None, _) => Ok(self.query.version),
-            (Some(_), _) if self.query.version.is_some() => Err(BadRequest::problem(
+        if self.headers.if_none_match.as_ref().is_none_or(|tag| tag == "*")
+            && let Some(edit) = edit
+            && let ResourceChange::Put(keys) = &mut edit.change
+        {
+            edit.change = ResourceChange::Add(std::mem::take(keys));
+            return Ok(());
+        }
+        Err(BadRequest::problem(
+            "If-None-Match: * and replace=false apply only to a PUT of one resource",
+            "use If-Match",
+        ))
+    }
+
+    /// Returns the version in the query or in If-Match.
+    fn named_version(&self) -> Result<Option<u64>, Problem> {
+        match self.headers.if_match.as_deref() {
+            None => Ok(self.query.version),
+            Some(_) if self.query.version.is_some() => Err(BadRequest::problem(
                 "If-Match cannot be combined with version",
                 "use only one of them",
             )),
-            (Some("*"), NewConfig::Edited(edit)) => {
-                let config = self.configuration.active().await?;
-                edit.section.find(&config.text, &edit.name).map_err(|error| unmet(&error))?;
-                Ok(Some(config.version))
-            }
-            (Some("*"), _) => Ok(None),
+            Some("*") => Ok(None),
             // Versions only increase, so of several ETags only the highest can still be active.
-            (Some(tags), _) => {
+            Some(tags) => {
                 let newest = tags
                     .split(',')
                     .filter_map(|tag| tag.trim().trim_matches('"').parse().ok())
@@ -163,6 +215,29 @@ impl<'a> ChangeRequest<'a> {
             }
         }
     }
+}
+
+/// Reports a conflict as a failed precondition if the request has one.
+fn problem(error: ClusterApiError, headers: &ConfigHeaders) -> Problem {
+    match error {
+        ClusterApiError::ConfigChanged { .. } | ClusterApiError::TenantChanged { .. }
+            if headers.if_match.is_some() =>
+        {
+            unmet(&error)
+        }
+        ClusterApiError::Config(PlanError::Edit(EditError::Exists(..)))
+            if headers.if_none_match.is_some() =>
+        {
+            unmet(&error)
+        }
+        error => error.into(),
+    }
+}
+
+fn audit(caller: &Caller, heading: String, outcome: &ConfigOutcome) {
+    caller.audit([heading]);
+    caller.audit(outcome.effects.iter().map(|effect| format!("confirmed: {effect}")));
+    caller.audit(outcome.changes.clone());
 }
 
 /// Converts a JSON object to a section of the configuration. TOML has no null, so null values are
@@ -195,8 +270,9 @@ fn check_bounds(confirm_within_s: Option<u64>, comment: &str) -> Result<(), Prob
     Ok(())
 }
 
-fn view(outcome: ConfigOutcome) -> ConfigChangedView {
+fn view(outcome: ConfigOutcome, tenant: Option<Name>) -> ConfigChangedView {
     ConfigChangedView {
+        tenant,
         version: outcome.version,
         changes: outcome.changes,
         effects: outcome.effects,

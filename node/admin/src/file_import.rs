@@ -1,4 +1,4 @@
-//! Receives the large files that a client imports: rate decks and number tables.
+//! Receives the large files that a client imports: rate decks, number tables and tenants.
 //!
 //! Invariant: a listener holds only one such file in memory at a time.
 

@@ -35,7 +35,8 @@ pub(super) async fn check(
     };
     let import = import_limit(&request);
     let limit = import.unwrap_or(limit);
-    let timeout = if import.is_some() { IMPORT_TIMEOUT } else { limits.request_timeout };
+    let is_bulk = import.is_some() || path == holdline_api::remove_tenants::PATH;
+    let timeout = if is_bulk { IMPORT_TIMEOUT } else { limits.request_timeout };
     if announced_too_large(&request, limit) {
         return too_large(limit).into_response();
     }
@@ -73,6 +74,9 @@ pub(super) fn import_limit(request: &Request) -> Option<usize> {
     match request.method().as_str() {
         "PUT" if path.starts_with("/v1/decks/") => Some(holdline_deck::MAX_FILE_BYTES),
         "PATCH" if path == "/v1/numbers" => Some(holdline_routing::numbers::MAX_FILE_BYTES),
+        "PATCH" if path == holdline_api::import_tenants::PATH => {
+            Some(holdline_api::MAX_TENANT_FILE_BYTES)
+        }
         _ => None,
     }
 }
@@ -105,5 +109,5 @@ pub(super) fn too_large(limit: usize) -> Problem {
     )
 }
 
-/// The timeout for a whole import of rates or numbers, from the first byte to activation.
+/// The timeout for a whole import of rates, numbers or tenants, from the first byte to activation.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(30 * 60);

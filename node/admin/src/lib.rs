@@ -23,6 +23,7 @@ mod document;
 mod file_import;
 mod guard;
 mod idempotency;
+mod listing;
 mod metered;
 mod params;
 mod pool;

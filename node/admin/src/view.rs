@@ -75,11 +75,8 @@ impl View {
     pub(crate) fn new(caller: &Caller, config: &watch::Receiver<Arc<ActiveConfig>>) -> Self {
         let tenant = caller.tenant.as_ref().map(|tenant| {
             let active = config.borrow();
-            let own = active
-                .shared
-                .trunks
-                .iter()
-                .filter(|trunk| trunk.role.owner(&trunk.tenant) == Some(tenant));
+            let own = active.tenants.trunks_of(tenant);
+            let own = own.filter(|trunk| trunk.role.owner(&trunk.tenant) == Some(tenant));
             let own_trunks = own.map(|trunk| trunk.name.clone()).collect();
             Arc::new(TenantFilter { name: tenant.clone(), own_trunks })
         });

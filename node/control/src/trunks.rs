@@ -28,12 +28,20 @@ pub struct Trunks {
 }
 
 impl Trunks {
-    /// Returns the status of each configured trunk, in configuration order.
+    /// Returns the status of each trunk of the document, in its order.
     pub fn status(&self) -> Vec<TrunkStatus> {
+        let config = Arc::clone(&self.config.borrow());
+        self.status_of(&config.shared.trunks)
+    }
+
+    /// Returns the status of these trunks, which may be those of rows.
+    pub fn status_of<'a>(
+        &self,
+        trunks: impl IntoIterator<Item = &'a TrunkConfig>,
+    ) -> Vec<TrunkStatus> {
         let Replica { state, clock, .. } = &self.replica;
         let view = Arc::clone(&self.view.borrow());
         let disabled = state.disabled_trunks();
-        let config = Arc::clone(&self.config.borrow());
         let stored = holdline_switch::registrations::stored(state).unwrap_or_default();
         let registrations = |account: &TrunkAccount| {
             let ours = stored.iter().filter(|record| record.id.account == account.id);
@@ -44,7 +52,7 @@ impl Trunks {
             }
             views
         };
-        let status = config.shared.trunks.iter().map(|trunk| TrunkStatus {
+        let status = trunks.into_iter().map(|trunk| TrunkStatus {
             name: trunk.name.clone(),
             tenant: trunk.tenant.clone(),
             role: trunk.role,

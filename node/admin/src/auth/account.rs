@@ -5,13 +5,14 @@
 //! who knows a tenant's name knows its SID.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::http::{HeaderValue, Method};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use holdline_api::kind::{Unauthorized, Unavailable};
 use holdline_api::{self as api, Problem, Right};
-use holdline_control::Control;
+use holdline_control::{Control, Tenants};
 use holdline_model::Name;
 use holdline_model::access::Sha256Hash;
 use holdline_replica::{Replica, ReplicaError};
@@ -46,13 +47,17 @@ impl Basic {
 pub(super) struct Accounts {
     replica: Replica,
     auth_tokens: AuthTokens,
-    known: Mutex<KnownAccounts>,
+    tenants: Arc<Tenants>,
+    known: Mutex<Arc<KnownAccounts>>,
+    /// Held while `known` is built again, so that unknown SIDs cause that work only once.
+    rebuilding: tokio::sync::Mutex<()>,
 }
 
-/// The tenant of each Account SID, as of a configuration version.
+/// The tenant of each Account SID, as of a configuration version and a revision of the rows.
 #[derive(Default)]
 struct KnownAccounts {
     version: u64,
+    revision: u64,
     tenants: BTreeMap<String, Name>,
 }
 
@@ -61,7 +66,9 @@ impl Accounts {
         Self {
             replica: control.replica.clone(),
             auth_tokens: control.switch.auth_tokens.clone(),
+            tenants: Arc::clone(&control.tenants),
             known: Mutex::default(),
+            rebuilding: tokio::sync::Mutex::default(),
         }
     }
 
@@ -82,15 +89,25 @@ impl Accounts {
         }
     }
 
+    /// A SID is derived from the tenant's name, so a known one stays right when tenants change.
     async fn tenant(&self, sid: &str) -> Result<Option<Name>, Problem> {
-        let version = self.replica.state.config().map_or(0, |config| config.version);
-        if self.known.lock().version != version {
-            let defined = self.replica.read(|state| state.limits(|table| table.tenants().clone()));
-            let defined = defined.await?.0.into_iter();
-            let tenants = defined.map(|tenant| (account_sid(&tenant), tenant)).collect();
-            *self.known.lock() = KnownAccounts { version, tenants };
+        let active = self.tenants.active().await;
+        let mut known = Arc::clone(&self.known.lock());
+        if !known.tenants.contains_key(sid) {
+            let _turn = self.rebuilding.lock().await;
+            known = Arc::clone(&self.known.lock());
+            if known.version < active.version || known.revision < active.revision {
+                let active = Arc::clone(&active);
+                let rebuilt = self.replica.run(move |_| {
+                    let names = active.tenants.names(None);
+                    let tenants = names.map(|name| (account_sid(name), name.clone())).collect();
+                    KnownAccounts { version: active.version, revision: active.revision, tenants }
+                });
+                known = Arc::new(rebuilt.await?);
+                *self.known.lock() = Arc::clone(&known);
+            }
         }
-        Ok(self.known.lock().tenants.get(sid).cloned())
+        Ok(known.tenants.get(sid).filter(|tenant| active.tenants.has(tenant)).cloned())
     }
 }
 

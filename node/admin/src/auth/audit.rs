@@ -205,7 +205,7 @@ fn shortened_number(value: &str) -> String {
 }
 
 /// Returns `text` as one line of bounded length, without control characters or token secrets.
-pub(super) fn line(text: &str) -> String {
+pub(crate) fn line(text: &str) -> String {
     let mut parts = text[..text.floor_char_boundary(LINE_BYTES)].split(PREFIX);
     let mut line = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -240,7 +240,8 @@ const URI_BYTES: usize = 1000;
 const SECRETS: [&str; 5] = ["token", "password", "secret", "auth", "ha1"];
 
 /// The query parameters and the lists in which a client can name a phone number.
-const SEARCHES: [&str; 8] = ["number", "caller", "callee", "call_id", "user", "q", "From", "To"];
+const SEARCHES: [&str; 9] =
+    ["number", "search", "caller", "callee", "call_id", "user", "q", "From", "To"];
 const LISTS_BY_NUMBER: [&str; 4] = ["traces", "numbers", "users", "registrations"];
 const MIN_NUMBER_DIGITS: usize = 7;
 

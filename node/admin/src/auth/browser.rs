@@ -51,7 +51,8 @@ pub(super) fn check_host(headers: &HeaderMap) -> Result<(), Problem> {
 pub(super) fn check_content_type(request: &Request) -> Result<(), Problem> {
     let headers = request.headers();
     let path = request.uri().path();
-    let is_file = path.starts_with("/v1/decks/") || path == "/v1/numbers";
+    let is_tenants = path == holdline_api::import_tenants::PATH;
+    let is_file = is_tenants || path.starts_with("/v1/decks/") || path == "/v1/numbers";
     let expected = match is_file {
         true => "text/csv",
         // A page can send a form, but cannot set the Authorization header that these paths require.
@@ -66,6 +67,7 @@ pub(super) fn check_content_type(request: &Request) -> Result<(), Problem> {
             let essence = declared.to_str().unwrap_or_default().split(';').next();
             let essence = essence.unwrap_or_default().trim().to_ascii_lowercase();
             essence == expected
+                || (is_tenants && essence == "application/toml")
                 || essence == "application/merge-patch+json"
                 || (has_token && !has_body)
         }

@@ -25,6 +25,9 @@ use crate::{auth, params};
 const ENTRIES_PER_READ: usize = 256;
 const MAX_READS_PER_PAGE: usize = 128;
 
+/// More than the combinations of a role and an outcome.
+const MAX_CHAINS_OF_TENANT: usize = 128;
+
 pub(super) struct Audit {
     replica: Replica,
     access: AccessStore,
@@ -57,7 +60,7 @@ impl AuditApi<Context> for Audit {
         // proceeds anyway.
         let caught_up = async { self.trail.committed().await.and(self.replica.linearize().await) };
         let _best_effort = tokio::time::timeout(auth::CATCH_UP, caught_up).await;
-        let (log, mut chains) = self.log().await?;
+        let (log, mut chains) = self.log(tenant).await?;
         chains.retain(|chain| {
             tenant.is_none_or(|tenant| tenant == chain.tenant)
                 && query.kind.is_none_or(|kind| kind == chain.kind)
@@ -90,7 +93,7 @@ impl AuditApi<Context> for Audit {
     }
 
     async fn get_audit_retention(&self, _: &Context) -> Result<AuditLogView, Problem> {
-        let (log, chains) = self.log().await?;
+        let (log, chains) = self.log(None).await?;
         Ok(AuditLogView::new(&log, chains))
     }
 
@@ -132,11 +135,16 @@ impl Audit {
     }
 
     /// Returns the log's metadata and its chains. The chains are read last, so they contain every
-    /// entry up to [`AuditLog::last`].
-    async fn log(&self) -> Result<(AuditLog, Vec<AuditChain>), ReplicaError> {
-        let read = |state: &StateReader| -> Result<_, StateError> {
+    /// entry up to [`AuditLog::last`]. With a tenant, they include at least that tenant's.
+    async fn log(&self, tenant: Option<&str>) -> Result<(AuditLog, Vec<AuditChain>), ReplicaError> {
+        let (from, limit) = match tenant {
+            Some("") => ("*/".to_owned(), MAX_CHAINS_OF_TENANT),
+            Some(tenant) => (format!("{tenant}/"), MAX_CHAINS_OF_TENANT),
+            None => (String::new(), usize::MAX),
+        };
+        let read = move |state: &StateReader| -> Result<_, StateError> {
             let log = state.keyed::<AuditLog>(&[])?.unwrap_or_default();
-            let chains = state.scan_keyed::<AuditChain>(&[], usize::MAX)?;
+            let chains = state.scan_keyed::<AuditChain>(from.as_bytes(), limit)?;
             Ok((log, chains.into_iter().map(|(_, chain)| chain).collect()))
         };
         self.replica.read(read).await

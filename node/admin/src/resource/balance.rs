@@ -96,7 +96,7 @@ impl Balances {
             move |state: &StateReader| state.limits(|table| table.accounts().get(&name).cloned());
         let account = self.replica.read(stored).await?.or_else(|| {
             let config = self.config.borrow();
-            config.shared.tenants.iter().any(|known| known.name == *tenant).then(Account::default)
+            config.tenants.tenant(tenant).map(|_| Account::default())
         });
         let utc = self.replica.clock.utc();
         Ok(account.map(|account| BalanceView::new(tenant.clone(), &account, utc)))

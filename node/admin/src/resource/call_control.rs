@@ -2,7 +2,7 @@
 //!
 //! Invariant: only the tenant that pays for the parties that an order dials may give it.
 
-mod validate;
+pub(super) mod validate;
 
 use std::sync::Arc;
 

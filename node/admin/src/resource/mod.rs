@@ -31,6 +31,7 @@ mod snapshot;
 mod stats;
 mod subscription;
 mod tenant;
+mod tenant_file;
 mod test_call;
 mod token;
 mod trace;
@@ -68,7 +69,7 @@ pub(crate) fn routes(options: &AdminOptions, pools: &Pools) -> Vec<Route> {
     routes.extend(api::ListenerApi::routes(listener::SipListeners::new(control)));
     routes.extend(api::LocalNodeApi::routes(node::LocalNode::new(control)));
     routes.extend(api::MemberApi::routes(member::Members::new(control)));
-    routes.extend(api::NumberApi::routes(number::Numbers::new(control, imports)));
+    routes.extend(api::NumberApi::routes(number::Numbers::new(control, imports.clone())));
     routes.extend(api::PrivacyApi::routes(privacy::Privacy::new(control)));
     routes.extend(api::ProtectionApi::routes(protection::NodeProtection::new(control)));
     routes.extend(api::RetentionApi::routes(retention::Retention::new(control)));
@@ -79,7 +80,7 @@ pub(crate) fn routes(options: &AdminOptions, pools: &Pools) -> Vec<Route> {
         .extend(api::SnapshotApi::routes(snapshot::Snapshots::new(control, pools.backups.clone())));
     routes.extend(api::StatsApi::routes(stats::Statistics::new(control)));
     routes.extend(api::SubscriptionApi::routes(subscription::Subscriptions::new(control)));
-    routes.extend(api::TenantApi::routes(tenant::Tenants::new(control)));
+    routes.extend(api::TenantApi::routes(tenant::TenantStates::new(control, imports)));
     routes.extend(api::TestCallApi::routes(test_call::TestCalls::new(control)));
     routes.extend(api::TokenApi::routes(token::Tokens::new(control)));
     routes.extend(api::TraceApi::routes(trace::Traces::new(control)));

@@ -249,10 +249,8 @@ impl Sinks {
     /// the CDRs that were meant.
     async fn check_references(&self, caller: &Caller, filter: &CdrFilter) -> Result<(), Problem> {
         let active = Arc::clone(&self.config.borrow());
-        let exists = |name: &Name| {
-            name.as_str() == Target::USERS
-                || active.shared.trunks.iter().any(|trunk| trunk.name == *name)
-        };
+        let exists =
+            |name: &Name| name.as_str() == Target::USERS || active.tenants.trunk(name).is_some();
         if let Some(name) = filter.trunks.iter().find(|name| !exists(name)) {
             let detail = format!("trunk \"{name}\" does not exist");
             return Err(BadRequest::problem(detail, "see holdline trunk list"));

@@ -7,19 +7,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use axum::body::Body;
+use axum::http::header;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, NotFound};
 use holdline_api::{
-    AuthTokenView, Endpoint, PageView, Problem, Reply, SuspensionView, TenantApi, TenantDetailView,
-    TenantState, TenantTrunkView, TenantView, YesQuery,
+    AccessRole, AuthTokenView, Endpoint, PageView, Placement, Problem, Raw, Reply, SuspensionView,
+    TenantApi, TenantDetailView, TenantExportQuery, TenantImportQuery, TenantListQuery,
+    TenantNamesBody, TenantRemovalQuery, TenantState, TenantTrunkView, TenantView,
+    TenantsChangedView, YesQuery,
 };
-use holdline_config::{ConfigSection, SharedConfig};
-use holdline_control::{ClusterApiError, Configuration, Control, Peers};
+use holdline_config::{ConfigSection, TenantTable, TrunkConfig};
+use holdline_control::{ClusterApiError, Configuration, Control, Peers, Tenants};
 use holdline_limit::LimitTable;
 use holdline_model::limit::{Capacity, Customer, Match};
-use holdline_model::{BindingBytes, Name, UserCount, UtcOffset};
+use holdline_model::number::PhoneNumber;
+use holdline_model::{Aor, BindingBytes, Name, UserCount, UserRecord, UtcOffset};
 use holdline_replica::{Replica, ReplicaError};
 use holdline_storage::{StateError, StateReader};
 use holdline_switch::active_config::ActiveConfig;
@@ -27,41 +32,77 @@ use holdline_switch::auth_tokens::AuthTokens;
 use tokio::sync::watch;
 
 use super::balance::Balances;
+use super::config_resource::keys_in;
+use super::tenant_file::TenantFiles;
 use super::user::DEFAULT_TENANT;
 use crate::Caller;
 use crate::dispatch::Context;
-use crate::params::shortened;
+use crate::file_import::FileImports;
+use crate::listing::{Search, names_in};
+use crate::params::{self, shortened};
 
 const USERS_PER_READ: usize = 1_000;
 
-pub(super) struct Tenants {
+pub(super) struct TenantStates {
     replica: Replica,
-    config: watch::Receiver<Arc<ActiveConfig>>,
+    tenants: Arc<Tenants>,
     configuration: Arc<Configuration>,
     auth_tokens: AuthTokens,
     balances: Balances,
+    files: TenantFiles,
     peers: Peers,
     known: KnownTenants,
 }
 
-impl TenantApi<Context> for Tenants {
+impl TenantApi<Context> for TenantStates {
     async fn list_tenants(
         &self,
         Context { caller, .. }: &Context,
-    ) -> Result<Reply<PageView<TenantView>>, Problem> {
-        let newest = self.configuration.active().await?;
-        let mut items = self.all().await?;
-        items.retain(|tenant| caller.can_see(&tenant.name));
-        for tenant in &mut items {
-            tenant.balance = self.balances.of_tenant(&tenant.name).await?;
-        }
-        if may_read_keys(caller) {
-            let mut keys = BTreeMap::from_iter(ConfigSection::Tenant.list(&newest.text));
-            for tenant in &mut items {
-                tenant.config = keys.remove(tenant.name.as_str()).unwrap_or_default();
+        query: TenantListQuery,
+    ) -> Result<PageView<TenantView>, Problem> {
+        let limit = params::limit(query.limit)?;
+        let active = self.tenants.active().await;
+        let mut names = match &caller.tenant {
+            Some(own) => Vec::from_iter(active.tenants.has(own).then(|| own.clone())),
+            None => {
+                let active = Arc::clone(&active);
+                let filter = TenantFilter::new(caller, query);
+                self.replica
+                    .run(move |state| filter.first(&active.tenants, state, limit + 1))
+                    .await?
             }
-        }
-        Ok(Reply::new(PageView { items, next: None }).etag(newest.version))
+        };
+        let has_more = names.len() > limit;
+        names.truncate(limit);
+        let next = names.last().filter(|_| has_more).map(Name::to_string);
+        Ok(PageView { items: self.views(caller, active, names).await?, next })
+    }
+
+    async fn import_tenants(
+        &self,
+        context: &Context,
+        query: TenantImportQuery,
+        file: Body,
+    ) -> Result<TenantsChangedView, Problem> {
+        self.files.import(&context.caller, query, file).await
+    }
+
+    async fn export_tenants(
+        &self,
+        _: &Context,
+        query: TenantExportQuery,
+    ) -> Result<Reply<Raw>, Problem> {
+        let file = self.files.export(query).await?;
+        Ok(Reply::raw(([(header::CONTENT_TYPE, "application/toml")], file)))
+    }
+
+    async fn remove_tenants(
+        &self,
+        context: &Context,
+        query: TenantRemovalQuery,
+        body: TenantNamesBody,
+    ) -> Result<TenantsChangedView, Problem> {
+        self.files.remove(&context.caller, query, body.names).await
     }
 
     async fn get_tenant(
@@ -69,20 +110,19 @@ impl TenantApi<Context> for Tenants {
         Context { caller, .. }: &Context,
         name: String,
     ) -> Result<Reply<TenantDetailView>, Problem> {
-        if !caller.can_see(&name) {
+        let active = self.tenants.active().await;
+        if !caller.can_see(&name) || !active.tenants.has(&name) {
             return Err(not_found(&name));
         }
-        let newest = self.configuration.active().await?;
-        let tenant = Name::from(name);
-        let mut detail = self.detail(tenant.clone()).await?.ok_or_else(|| not_found(&tenant))?;
-        detail.tenant.balance = self.balances.of_tenant(&tenant).await?;
+        let name = Name::from(name);
+        let mut views = self.views(caller, Arc::clone(&active), vec![name.clone()]).await?;
+        let tenant = views.pop().ok_or_else(|| not_found(&name))?;
+        let version = tenant.version;
+        let mut detail =
+            self.replica.read(move |state| detail(tenant, &active.tenants, state)).await?;
         // A tenant's own token does not see the result, and must not be able to cause the queries.
         if caller.tenant.is_none() {
-            detail.quota = self.peers.quota_usage(&tenant).await;
-        }
-        if may_read_keys(caller) {
-            let keys = ConfigSection::Tenant.find(&newest.text, &tenant);
-            detail.tenant.config = keys.unwrap_or_default();
+            detail.quota = self.peers.quota_usage(&name).await;
         }
         if !may(caller, &api::list_users::ENDPOINT) {
             detail.users.clear();
@@ -92,8 +132,9 @@ impl TenantApi<Context> for Tenants {
         }
         if !may(caller, &api::get_config::ENDPOINT) {
             detail.other_limits.clear();
+            detail.barrings.clear();
         }
-        Ok(Reply::new(detail).etag(newest.version))
+        Ok(Reply::new(detail).etag(version))
     }
 
     async fn get_auth_token(
@@ -126,51 +167,56 @@ impl TenantApi<Context> for Tenants {
     }
 }
 
-impl Tenants {
-    pub(super) fn new(control: &Control) -> Self {
+impl TenantStates {
+    pub(super) fn new(control: &Control, imports: FileImports) -> Self {
         Self {
             replica: control.replica.clone(),
-            config: control.switch.config.clone(),
+            tenants: Arc::clone(&control.tenants),
             configuration: Arc::clone(&control.configuration),
             auth_tokens: control.switch.auth_tokens.clone(),
             balances: Balances::new(control),
+            files: TenantFiles::new(control, imports),
             peers: control.peers.clone(),
             known: KnownTenants::new(control),
         }
     }
 
-    /// Returns all tenants, ordered by name.
-    async fn all(&self) -> Result<Vec<TenantView>, ReplicaError> {
-        let config = Arc::clone(&self.config.borrow());
-        let offset = self.replica.clock.read().offset;
-        let list = move |state: &StateReader| {
-            let all = outlines(&config.shared);
-            state.limits(|table| {
-                let all = all.into_iter();
-                all.map(|(name, outline)| with_usage(outline, &name, table, offset)).collect()
-            })
+    /// Returns these tenants with their usage.
+    async fn views(
+        &self,
+        caller: &Caller,
+        active: Arc<ActiveConfig>,
+        names: Vec<Name>,
+    ) -> Result<Vec<TenantView>, Problem> {
+        let needs_document = names.iter().any(|name| active.tenants.row(name).is_none());
+        let document = match needs_document {
+            true => self.configuration.active().await?,
+            false => api::ConfigView::default(),
         };
-        self.replica.read(list).await
-    }
-
-    /// Returns `None` if the tenant does not exist.
-    async fn detail(&self, name: Name) -> Result<Option<TenantDetailView>, ReplicaError> {
-        let config = Arc::clone(&self.config.borrow());
+        let shows_keys = may_read_keys(caller);
         let offset = self.replica.clock.read().offset;
-        let show = move |state: &StateReader| -> Result<_, StateError> {
-            let Some(outline) = outlines(&config.shared).remove(&name) else { return Ok(None) };
-            let mut detail = TenantDetailView {
-                tenant: state.limits(|table| with_usage(outline, &name, table, offset))?,
-                other_limits: other_limits(&config.shared, &name),
-                ..TenantDetailView::default()
-            };
-            add_users_and_numbers(&mut detail, state)?;
-            detail.binding_bytes =
-                state.keyed::<BindingBytes>(name.as_bytes())?.unwrap_or_default().0;
-            detail.max_binding_bytes = BindingBytes::quota(UserCount(detail.user_count));
-            Ok(Some(detail))
+        let read = move |state: &StateReader| -> Result<_, StateError> {
+            let mut keys = BTreeMap::from_iter(ConfigSection::Tenant.list(&document.text));
+            let mut views = Vec::new();
+            for name in names {
+                let (version, config) = match active.tenants.row(&name) {
+                    Some(row) => (row.version, keys_in(row, ConfigSection::Tenant, &name).ok()),
+                    None => (document.version, keys.remove(name.as_str())),
+                };
+                let config = config.filter(|_| shows_keys).unwrap_or_default();
+                let mut view = TenantView { version, config, ..outline(&active.tenants, name) };
+                view.error.take_if(|_| !shows_keys);
+                // One tenant at a time, because apply waits meanwhile.
+                state.limits(|table| add_usage(&mut view, table, offset))?;
+                views.push(view);
+            }
+            Ok(views)
         };
-        self.replica.read(show).await
+        let mut views = self.replica.read(read).await?;
+        for view in &mut views {
+            view.balance = self.balances.of_tenant(&view.name).await?;
+        }
+        Ok(views)
     }
 
     /// Returns the name if the caller may see the tenant and it exists.
@@ -179,6 +225,69 @@ impl Tenants {
             true => Ok(tenant),
             false => Err(not_found(&tenant)),
         }
+    }
+}
+
+/// The filters of a list of tenants.
+struct TenantFilter {
+    query: TenantListQuery,
+    search: Search,
+    /// Whether the search covers descriptions and addresses.
+    reads_keys: bool,
+    /// Whether the search covers telephone numbers.
+    reads_numbers: bool,
+}
+
+impl TenantFilter {
+    fn new(caller: &Caller, query: TenantListQuery) -> Self {
+        Self {
+            search: Search::new(query.search.as_deref()),
+            query,
+            reads_keys: may_read_keys(caller),
+            // Support may search for a complete number, as it may among calls.
+            reads_numbers: caller.role == AccessRole::Support
+                || may(caller, &api::list_numbers::ENDPOINT),
+        }
+    }
+
+    /// Returns the first `count` matching tenants after the cursor.
+    fn first(&self, table: &TenantTable, state: &StateReader, count: usize) -> Vec<Name> {
+        let owner = self.number_owner(state);
+        let names = table.names(self.query.cursor.as_deref());
+        let names = names.filter(|name| self.admits(table, name));
+        let names = names.filter(|name| owner.as_ref() == Some(*name) || self.finds(table, name));
+        names.take(count).cloned().collect()
+    }
+
+    /// Returns the owner of the number that is searched for. It may be formatted, and lack its `+`.
+    fn number_owner(&self, state: &StateReader) -> Option<Name> {
+        let text = Some(self.search.as_str()).filter(|_| self.reads_numbers)?;
+        let digits = text.replace(['+', ' ', '-', '(', ')', '/'], "");
+        let number: PhoneNumber = format!("+{}", digits.trim_start_matches("00")).parse().ok()?;
+        let numbers = state.numbers();
+        numbers.get(number).map(|entry| Name::from(entry.tenant))
+    }
+
+    fn admits(&self, table: &TenantTable, name: &str) -> bool {
+        let TenantListQuery { profile, stored_in, .. } = &self.query;
+        stored_in.is_none_or(|wanted| wanted == placement(table, name))
+            && profile.as_deref().is_none_or(|wanted| {
+                profile_of(table, name).is_some_and(|profile| profile.as_str() == wanted)
+            })
+    }
+
+    fn finds(&self, table: &TenantTable, name: &str) -> bool {
+        let search = &self.search;
+        let finds_trunk = |trunk: &TrunkConfig| match self.reads_keys {
+            true => search.matches_trunk(trunk),
+            false => search.matches(&trunk.name),
+        };
+        let is_described =
+            || table.tenant(name).is_some_and(|tenant| search.matches(&tenant.description));
+        search.matches(name)
+            || (self.reads_keys && is_described())
+            || customer_trunks(table, name).any(finds_trunk)
+            || table.domains_of(name).any(|domain| search.matches(&domain.name))
     }
 }
 
@@ -197,8 +306,9 @@ impl KnownTenants {
     /// Apply accepts any tenant before the first configuration, but only `default` exists then.
     pub(super) async fn exists(&self, name: &Name) -> Result<bool, ReplicaError> {
         let name = name.clone();
+        let is_configured = self.replica.state.config().is_some();
         let exists = move |table: &LimitTable| {
-            name.as_str() == DEFAULT_TENANT || table.tenants().0.contains(&name)
+            name.as_str() == DEFAULT_TENANT || (is_configured && table.tenants().has(&name))
         };
         self.replica.read(move |state| state.limits(exists)).await
     }
@@ -241,79 +351,123 @@ fn may(caller: &Caller, endpoint: &Endpoint) -> bool {
     endpoint.right.allows(caller.role, caller.tenant.as_deref())
 }
 
-/// Returns the trunks and domains of each tenant that the configuration names.
-fn outlines(config: &SharedConfig) -> BTreeMap<Name, TenantView> {
-    let names = config.defined_names().tenants.into_iter();
-    let mut all: BTreeMap<_, _> = names.map(|name| (name, TenantView::default())).collect();
-    for trunk in config.trunks.iter().filter(|trunk| trunk.role.owner(&trunk.tenant).is_some()) {
-        let Capacity { cps, channels } = trunk.capacity;
-        let view = TenantTrunkView { name: trunk.name.clone(), cps, channels, calls: 0 };
-        all.entry(trunk.tenant.clone()).or_default().trunks.push(view);
-    }
-    for domain in &config.domains {
-        let tenant = domain.tenant.clone().unwrap_or_else(|| DEFAULT_TENANT.into());
-        all.entry(tenant).or_default().domains.push(domain.name.clone());
-    }
-    all
+fn placement(table: &TenantTable, tenant: &str) -> Placement {
+    if table.row(tenant).is_some() { Placement::Row } else { Placement::Document }
 }
 
-fn with_usage(
-    mut outline: TenantView,
-    name: &Name,
-    table: &LimitTable,
-    offset: UtcOffset,
-) -> TenantView {
-    let customer = Customer::of_tenant(name);
-    let suspension =
-        table.suspension(&customer).map(|found| SuspensionView::new(&customer, found, offset));
-    for trunk in &mut outline.trunks {
-        trunk.calls = table.calls_of_trunk(&trunk.name);
+/// A row names its profile even while it is unusable.
+fn profile_of<'a>(table: &'a TenantTable, tenant: &str) -> Option<&'a Name> {
+    match table.row(tenant) {
+        Some(row) => row.profile.as_ref(),
+        None => table.tenant(tenant)?.profile.as_ref(),
     }
-    let Capacity { cps, channels } = table.plan().of_tenant(name);
+}
+
+/// Returns the trunks that are part of a tenant. A carrier is part of none.
+fn customer_trunks<'a>(
+    table: &'a TenantTable,
+    tenant: &'a str,
+) -> impl Iterator<Item = &'a TrunkConfig> {
+    table.trunks_of(tenant).filter(|trunk| trunk.role.owner(&trunk.tenant).is_some())
+}
+
+/// Returns what the configuration defines for a tenant, with its profile merged.
+fn outline(table: &TenantTable, name: Name) -> TenantView {
+    let trunks = customer_trunks(table, &name).map(|trunk| {
+        let Capacity { cps, channels } = trunk.capacity;
+        TenantTrunkView { name: trunk.name.clone(), cps, channels, calls: 0 }
+    });
+    let trunks = trunks.collect();
+    let domains = table.domains_of(&name).map(|domain| domain.name.clone()).collect();
+    let tenant = table.tenant(&name);
+    let Capacity { cps, channels } = tenant.map(|tenant| tenant.capacity).unwrap_or_default();
+    let row = table.row(&name);
     TenantView {
-        name: name.clone(),
-        state: if suspension.is_some() { TenantState::Suspended } else { TenantState::Active },
-        suspension,
-        suspended_users: table.suspended_users(name) as u64,
+        profile: profile_of(table, &name).cloned(),
+        stored_in: placement(table, &name),
+        has_overridden_row: row.is_none() && table.stored(&name).is_some(),
+        error: row.and_then(|row| row.error.clone()),
+        sell_deck: tenant.and_then(|tenant| tenant.rating.sell_deck.clone()),
         cps,
         channels,
-        calls: table.calls_of_tenant(name),
-        ..outline
+        trunks,
+        domains,
+        name,
+        ..TenantView::default()
     }
 }
 
-fn add_users_and_numbers(
-    detail: &mut TenantDetailView,
+fn add_usage(view: &mut TenantView, table: &LimitTable, offset: UtcOffset) {
+    let customer = Customer::of_tenant(&view.name);
+    view.suspension =
+        table.suspension(&customer).map(|found| SuspensionView::new(&customer, found, offset));
+    view.state =
+        if view.suspension.is_some() { TenantState::Suspended } else { TenantState::Active };
+    view.suspended_users = table.suspended_users(&view.name) as u64;
+    view.calls = table.calls_of_tenant(&view.name);
+    for trunk in &mut view.trunks {
+        trunk.calls = table.calls_of_trunk(&trunk.name);
+    }
+}
+
+fn detail(
+    tenant: TenantView,
+    table: &TenantTable,
     state: &StateReader,
-) -> Result<(), StateError> {
-    let name = detail.tenant.name.as_str();
+) -> Result<TenantDetailView, StateError> {
+    let name = tenant.name.clone();
+    let names = |section| table.row(&name).map(|row| names_in(row, section)).unwrap_or_default();
+    let users = state.keyed::<UserCount>(name.as_bytes())?.unwrap_or_default();
+    let mut detail = TenantDetailView {
+        tenant,
+        user_count: users.0,
+        applications: names(ConfigSection::Application),
+        webhooks: names(ConfigSection::Webhook),
+        barrings: names(ConfigSection::Barring),
+        other_limits: other_limits(table, &name),
+        binding_bytes: state.keyed::<BindingBytes>(name.as_bytes())?.unwrap_or_default().0,
+        max_binding_bytes: BindingBytes::quota(users),
+        ..TenantDetailView::default()
+    };
     let numbers = state.numbers();
-    let mut after = None;
-    for entry in numbers.entries().filter(|entry| entry.tenant == name) {
+    for entry in numbers.entries().filter(|entry| entry.tenant == name.as_str()) {
         detail.number_count += entry.range.count();
         if detail.numbers.len() < TenantDetailView::LISTED {
             detail.numbers.push(entry.range.to_string());
         }
     }
-    loop {
+    let users = users_of(state, &name, None, TenantDetailView::LISTED)?;
+    detail.users = users.into_iter().map(|user| user.aor).collect();
+    Ok(detail)
+}
+
+/// Returns the first `limit` users of a tenant after `after`. Users are stored by their address, so
+/// it scans those of all tenants until it has found as many as the tenant has.
+pub(super) fn users_of(
+    state: &StateReader,
+    tenant: &Name,
+    mut after: Option<Aor>,
+    limit: usize,
+) -> Result<Vec<UserRecord>, StateError> {
+    let UserCount(count) = state.keyed(tenant.as_bytes())?.unwrap_or_default();
+    let wanted = usize::try_from(count).map_or(limit, |count| count.min(limit));
+    let mut users = Vec::new();
+    while users.len() < wanted {
         let page = state.users(after.as_ref(), USERS_PER_READ)?;
-        for user in page.users.iter().filter(|user| user.tenant.as_str() == name) {
-            detail.user_count += 1;
-            if detail.users.len() < TenantDetailView::LISTED {
-                detail.users.push(user.aor.clone());
-            }
-        }
+        users.extend(page.users.into_iter().filter(|user| user.tenant == *tenant));
         after = page.next;
         if after.is_none() {
-            return Ok(());
+            break;
         }
     }
+    users.truncate(limit);
+    Ok(users)
 }
 
 /// Describes the limits in `[limits]` and the fraud rules that some call of a tenant could match.
-fn other_limits(config: &SharedConfig, tenant: &Name) -> Vec<String> {
-    let own = config.trunks.iter().filter(|trunk| trunk.tenant == *tenant);
-    let own = own.map(|trunk| trunk.name.as_str());
+fn other_limits(table: &TenantTable, tenant: &Name) -> Vec<String> {
+    let config = table.document();
+    let own = table.trunks_of(tenant).map(|trunk| trunk.name.as_str());
     let own: BTreeSet<&str> = own.chain([holdline_call::USERS]).collect();
     let includes = |tenants: &[Name]| tenants.is_empty() || tenants.contains(tenant);
     let applies = |matches: &Match| {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use hex::FromHex;
 use holdline_api::kind::{BadRequest, ChangeRejected, Forbidden, InUse};
 use holdline_api::{
-    BindingQuery, LOG_INDEX, MIN_PASSWORD, PageView, PagingQuery, Problem, RegistrationView, Reply,
-    UserApi, UserBody, UserView, YesQuery,
+    BindingQuery, LOG_INDEX, MIN_PASSWORD, PageView, Problem, RegistrationView, Reply, UserApi,
+    UserBody, UserQuery, UserView, YesQuery,
 };
 use holdline_control::{ClusterApiError, Control};
 use holdline_model::{
@@ -20,7 +20,7 @@ use holdline_sip::digest::{ha1, qualified_logins};
 use holdline_switch::active_config::ActiveConfig;
 use tokio::sync::watch;
 
-use super::tenant::KnownTenants;
+use super::tenant::{KnownTenants, users_of};
 use crate::dispatch::Context;
 use crate::{Caller, params};
 
@@ -37,7 +37,7 @@ impl UserApi<Context> for Users {
     async fn list_users(
         &self,
         Context { caller, .. }: &Context,
-        query: PagingQuery,
+        query: UserQuery,
     ) -> Result<PageView<UserView>, Problem> {
         let page = self.visible_page(caller, &query).await?;
         let items = page.items.iter().map(UserView::from).collect();
@@ -105,10 +105,10 @@ impl UserApi<Context> for Users {
     async fn list_registrations(
         &self,
         Context { caller, .. }: &Context,
-        query: PagingQuery,
+        query: UserQuery,
     ) -> Result<PageView<RegistrationView>, Problem> {
         let mut items = Vec::new();
-        let next = if caller.tenant.is_some() {
+        let next = if caller.tenant.is_some() || query.tenant.is_some() {
             // A registration has no tenant of its own, so page through the tenant's users.
             let users = self.visible_page(caller, &query).await?;
             for user in users.items {
@@ -210,25 +210,19 @@ impl Users {
     async fn visible_page(
         &self,
         caller: &Caller,
-        query: &PagingQuery,
+        query: &UserQuery,
     ) -> Result<Page<UserRecord, Aor>, Problem> {
-        let mut after = cursor(query)?;
+        let after = cursor(query)?;
         let limit = params::limit(query.limit)?;
-        if caller.tenant.is_none() {
+        let Some(tenant) = caller.resolve_tenant(query.tenant.as_deref().map(Name::from))? else {
             return Ok(self.page(after, limit).await?);
-        }
-        let mut items = Vec::new();
-        loop {
-            let page = self.page(after, params::MAX_PAGE).await?;
-            items.extend(page.items.into_iter().filter(|user| caller.can_see(&user.tenant)));
-            let has_more = items.len() > limit;
-            if has_more || page.next.is_none() {
-                items.truncate(limit);
-                let next = items.last().filter(|_| has_more).map(|last| last.aor.clone());
-                return Ok(Page { items, next });
-            }
-            after = page.next;
-        }
+        };
+        let mut items =
+            self.replica.read(move |state| users_of(state, &tenant, after, limit + 1)).await?;
+        let has_more = items.len() > limit;
+        items.truncate(limit);
+        let next = items.last().filter(|_| has_more).map(|last| last.aor.clone());
+        Ok(Page { items, next })
     }
 
     /// Returns the bindings of a user that have not expired.
@@ -245,8 +239,7 @@ impl Users {
     /// its calls.
     fn tenant_of_domain(&self, caller: &Caller, domain: &str) -> Result<Option<Name>, Problem> {
         let active = self.config.borrow();
-        let configured = active.shared.domains.iter().find(|known| known.name == domain);
-        let owner = configured.and_then(|known| known.tenant.clone());
+        let owner = active.tenants.domain(domain).and_then(|known| known.tenant.clone());
         if caller.tenant.is_some() && caller.tenant != owner {
             return Err(Forbidden::problem(
                 format!(
@@ -260,8 +253,9 @@ impl Users {
 
     /// Rejects a new user in an unknown domain, or beyond a tenant's quota.
     async fn check_new(&self, caller: &Caller, aor: &Aor) -> Result<(), Problem> {
-        let fix = self.config.borrow().shared.missing_domain(aor.domain());
-        if let Some(fix) = fix {
+        let active = Arc::clone(&self.config.borrow());
+        let is_unknown = active.tenants.domain(aor.domain()).is_none();
+        if is_unknown && let Some(fix) = active.shared.missing_domain(aor.domain()) {
             let detail = format!("domain \"{}\" is not in the configuration", aor.domain());
             return Err(BadRequest::problem(detail, fix));
         }
@@ -294,7 +288,7 @@ impl Users {
     }
 }
 
-fn cursor(query: &PagingQuery) -> Result<Option<Aor>, Problem> {
+fn cursor(query: &UserQuery) -> Result<Option<Aor>, Problem> {
     let cursor = query.cursor.as_deref();
     cursor.map(|text| params::parse("cursor", text, "alice@example.com")).transpose()
 }

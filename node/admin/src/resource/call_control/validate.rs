@@ -117,14 +117,22 @@ fn endpoint(
 /// Checks a tenant's normalized URL, as far as that is possible without DNS. The addresses of a host
 /// name are checked at each request.
 fn check_address(config: &ActiveConfig, field: &'static str, endpoint: &Endpoint) -> Validated<()> {
+    if is_allowed_url(config, &endpoint.url) { Ok(()) } else { Err(invalid(field, ADDRESS_POLICY)) }
+}
+
+/// What [`is_allowed_url`] requires.
+pub(crate) const ADDRESS_POLICY: &str =
+    "a URL outside call_api.allow_networks must use HTTPS and a public address";
+
+/// Returns whether a tenant may choose a URL. The addresses of a host name are checked when a
+/// request is sent.
+pub(crate) fn is_allowed_url(config: &ActiveConfig, url: &str) -> bool {
     let networks = &config.call_api.allow_networks;
-    let is_tls = endpoint.url.starts_with("https:");
-    let is_allowed = match literal_address(&endpoint.url) {
+    let is_tls = url.starts_with("https:");
+    match literal_address(url) {
         Some(address) => AddressPolicy::Tenant(networks.clone()).allows(address, is_tls),
         None => is_tls || !networks.is_empty(),
-    };
-    let cause = "a URL outside call_api.allow_networks must use HTTPS and a public address";
-    if is_allowed { Ok(()) } else { Err(invalid(field, cause)) }
+    }
 }
 
 fn literal_address(url: &str) -> Option<IpAddr> {
