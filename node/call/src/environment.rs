@@ -8,8 +8,8 @@ use holdline_leg::{LargeRequests, TrunkHosts, WithoutTcp};
 use holdline_model::number::NumberTable;
 use holdline_model::{Flow, Millis, Name, Target, Transport, UtcOffset};
 use holdline_routing::{
-    Addresses, Certificates, Listeners, Names, NoCertificates, NoNames, Routing, Sender, StirKeys,
-    Trunk, TrunkRole,
+    Addresses, Certificates, Listeners, Names, NoCertificates, NoNames, Routing, Sender, Sources,
+    StirKeys, Trunk, TrunkRole,
 };
 
 use crate::{CallCapacity, CallOptions, EmergencyRate, TenantQuota, TenantQuotas};
@@ -144,7 +144,7 @@ impl Environment {
     }
 
     /// Returns the trunks to which traffic on `flow` may belong.
-    pub(crate) fn sources(&self, flow: Flow) -> Vec<&Trunk> {
+    pub(crate) fn sources(&self, flow: Flow) -> Sources<'_> {
         self.routing.sources(&self.sender(flow), &*self.names)
     }
 

@@ -313,6 +313,10 @@ mod tests {
             let at = holdline_sip::locate::Location::at(Transport::Udp, self.0.parse().ok()?);
             (lookup.host == "a.test").then(|| at.into())
         }
+
+        fn hosts_at(&self, _ip: std::net::IpAddr) -> Vec<LocateRequest> {
+            Vec::new()
+        }
     }
 
     #[test]

@@ -17,13 +17,6 @@ use holdline_routing::{
     Cidr, Listeners, Names, NoNames, Routing, Sender, Trunk, TrunkAddress, TrunkRole,
 };
 
-/// The shortest prefix in `sources` whose hosts count as a trunk's own.
-const WIDEST_PREFIX: u8 = 8;
-
-/// The same for a trunk with a password, whose wider prefixes are those of its Internet provider.
-const WIDEST_V4_PREFIX_WITH_DIGEST: u8 = 24;
-const WIDEST_V6_PREFIX_WITH_DIGEST: u8 = 48;
-
 /// Maps addresses to trunks and to the cluster, using the configuration and DNS results.
 #[derive(Clone, Copy, Debug)]
 pub struct TrunkHosts<'a> {
@@ -43,15 +36,18 @@ pub struct PeerReach<'a> {
 impl TrunkHosts<'_> {
     /// Returns whether `ip` is a destination address of any trunk.
     pub fn is_a_trunk(&self, ip: IpAddr) -> bool {
-        self.routing.trunks().iter().any(|trunk| trunk.is_at(ip, self.names))
+        TrunkRole::ALL.into_iter().any(|role| self.has_trunk_at(role, ip))
     }
 
     /// Returns whether both a carrier and a customer's trunk are at `ip`.
     pub fn is_shared(&self, ip: IpAddr) -> bool {
-        [TrunkRole::Carrier, TrunkRole::Customer].into_iter().all(|role| {
-            let mut trunks = self.routing.trunks().iter();
-            trunks.any(|trunk| trunk.role == role && trunk.is_at(ip, self.names))
-        })
+        TrunkRole::ALL.into_iter().all(|role| self.has_trunk_at(role, ip))
+    }
+
+    /// Returns whether the calls to any trunk are sent to `address`.
+    pub fn is_a_server(&self, address: SocketAddr) -> bool {
+        let mut trunks = TrunkRole::ALL.into_iter().flat_map(|role| self.listening(role, address));
+        trunks.any(|trunk| trunk.servers(self.names).iter().any(|server| server.address == address))
     }
 
     /// Returns whether calls for a trunk may go to one of its servers. A customer controls its host
@@ -60,10 +56,10 @@ impl TrunkHosts<'_> {
         if is_carrier(trunk) || trunk.host_name().is_none() {
             return true;
         }
-        let mut carriers = self.routing.trunks().iter().filter(|other| is_carrier(other));
+        let of_carriers = self.foreign_claim(TrunkRole::Carrier, server.ip(), &|_| true);
         !self.listeners.has(server)
-            && !carriers.any(|carrier| self.listens_at(carrier, server))
-            && self.own_claim(trunk, server.ip()) >= self.foreign_claim(server.ip(), is_carrier)
+            && self.listening(TrunkRole::Carrier, server).next().is_none()
+            && self.own_claim(trunk, server.ip()) >= of_carriers
     }
 
     /// Returns whether a message for `peer` may go to `named`, a port of the same host that the peer
@@ -75,32 +71,30 @@ impl TrunkHosts<'_> {
         if self.listeners.has(named) {
             return false;
         }
-        let trunks = self.routing.trunks().iter();
-        let listening: Vec<&Trunk> = trunks.filter(|trunk| self.listens_at(trunk, named)).collect();
-        if listening.is_empty() {
+        let mut listening =
+            TrunkRole::ALL.into_iter().flat_map(|role| self.listening(role, named)).peekable();
+        if listening.peek().is_none() {
             return true;
         }
         let sender = Sender { port: Some(peer.port()), ..Sender::from(peer.ip()) };
         let sources = self.routing.sources(&sender, self.names);
         if sources.is_empty() {
             // A trunk that sends no calls, or is known by its certificate, has no matching source.
-            return listening.iter().any(|trunk| {
+            return listening.any(|trunk| {
                 let mut ports = trunk.policy.source_ports.iter();
                 !(is_carrier(trunk) && ports.any(|source| is_same_host(*source, peer)))
             });
         }
         // The calls to a carrier may use another trunk than the calls from it.
-        let is_source = |trunk: &Trunk| sources.iter().any(|source| source.name == trunk.name);
-        sources.iter().all(|source| is_carrier(source))
-            || listening.iter().any(|trunk| !is_carrier(trunk) && is_source(trunk))
+        !sources.has_customer() || sources.has_customer_at(named)
     }
 
-    fn listens_at(&self, trunk: &Trunk, address: SocketAddr) -> bool {
-        trunk.is_at(address.ip(), self.names)
-            && trunk
-                .servers(self.names)
-                .iter()
-                .any(|server| server.address.port() == address.port())
+    fn has_trunk_at(&self, role: TrunkRole, ip: IpAddr) -> bool {
+        self.routing.trunks_at(role, ip, self.names).next().is_some()
+    }
+
+    fn listening(&self, role: TrunkRole, address: SocketAddr) -> impl Iterator<Item = &Trunk> {
+        self.routing.trunks_listening_at(role, address, self.names)
     }
 
     /// Returns how specifically `ip` is a customer's own host, as a prefix length. DNS is the weakest
@@ -109,27 +103,24 @@ impl TrunkHosts<'_> {
         configured_claim(trunk, ip).or_else(|| trunk.is_at(ip, self.names).then_some(0))
     }
 
-    /// Returns how specifically `ip` is a host of any of the selected trunks, as a prefix length.
-    fn foreign_claim(&self, ip: IpAddr, is_selected: impl Fn(&Trunk) -> bool) -> Option<u8> {
-        let trunks = self.routing.trunks().iter().filter(|trunk| is_selected(trunk));
-        let claims = trunks.filter_map(|trunk| {
-            let as_server = trunk.is_at(ip, self.names).then(|| host_prefix(ip));
-            as_server.or_else(|| configured_claim(trunk, ip))
-        });
-        claims.max()
+    /// Returns how specifically `ip` is a host of any of the selected trunks of a role, as a prefix
+    /// length.
+    fn foreign_claim(
+        &self,
+        role: TrunkRole,
+        ip: IpAddr,
+        is_selected: &dyn Fn(&Trunk) -> bool,
+    ) -> Option<u8> {
+        match self.routing.trunks_at(role, ip, self.names).any(is_selected) {
+            true => Some(host_prefix(ip)),
+            false => self.routing.longest_network(role, ip, is_selected),
+        }
     }
 
     /// Returns whether `ip` belongs to another trunk and not to `party`.
     fn is_other_trunk(&self, party: &str, ip: IpAddr) -> bool {
-        let mut is_other_trunk = false;
-        for trunk in self.routing.trunks() {
-            let is_there = trunk.is_at(ip, self.names);
-            if is_there && trunk.name.as_str() == party {
-                return false;
-            }
-            is_other_trunk |= is_there;
-        }
-        is_other_trunk
+        !self.routing.named(party).is_some_and(|own| own.is_at(ip, self.names))
+            && self.is_a_trunk(ip)
     }
 }
 
@@ -140,8 +131,7 @@ impl PeerReach<'_> {
         if next == flow.peer {
             return true;
         }
-        let mut trunks = self.hosts.routing.trunks().iter();
-        match trunks.find(|trunk| trunk.name.as_str() == self.party) {
+        match self.hosts.routing.named(self.party) {
             Some(carrier) if is_carrier(carrier) => self.allows_carrier(carrier, next, flow),
             customer => self.allows_customer(customer, next, flow),
         }
@@ -153,10 +143,9 @@ impl PeerReach<'_> {
             trunk.is_at(ip, self.hosts.names)
                 || trunk.sources.iter().any(|block| block.contains(ip))
         };
-        let mut trunks = self.hosts.routing.trunks().iter();
         is_same_host(next, flow.peer)
             || next == flow.local
-            || trunks.any(|trunk| trunk.tenant == carrier.tenant && is_there(trunk))
+            || self.hosts.routing.trunks_of(&carrier.tenant).any(is_there)
             || (is_public(ip) && !self.hosts.is_other_trunk(self.party, ip))
     }
 
@@ -184,10 +173,16 @@ impl PeerReach<'_> {
         } else if is_same_host(next, flow.local) || hosts.listeners.is_at(ip) {
             None
         } else {
-            let trunks = hosts.routing.trunks().iter().filter(|trunk| is_own(trunk));
-            trunks.filter_map(|trunk| hosts.own_claim(trunk, ip)).max()
+            let trunks = customer.into_iter().flat_map(|own| hosts.routing.trunks_of(&own.tenant));
+            trunks
+                .filter(|trunk| is_own(trunk))
+                .filter_map(|trunk| hosts.own_claim(trunk, ip))
+                .max()
         };
-        own_claim > hosts.foreign_claim(ip, |trunk| !is_own(trunk))
+        let is_foreign = |trunk: &Trunk| !is_own(trunk);
+        TrunkRole::ALL
+            .into_iter()
+            .all(|role| own_claim > hosts.foreign_claim(role, ip, &is_foreign))
     }
 
     /// Returns whether a target refresh would move the dialog from `before` to another trunk's
@@ -222,13 +217,7 @@ fn host_prefix(ip: IpAddr) -> u8 {
 
 /// Returns the length of the longest prefix by which the configuration makes `ip` a host of a trunk.
 fn configured_claim(trunk: &Trunk, ip: IpAddr) -> Option<u8> {
-    let widest = match (trunk.policy.proof.by_digest.is_some(), ip.to_canonical()) {
-        (false, _) => WIDEST_PREFIX,
-        (true, IpAddr::V4(_)) => WIDEST_V4_PREFIX_WITH_DIGEST,
-        (true, IpAddr::V6(_)) => WIDEST_V6_PREFIX_WITH_DIGEST,
-    };
-    let blocks = trunk.sources.iter().filter(|block| block.contains(ip) && trunk.sends_calls());
-    let as_source = blocks.map(Cidr::prefix).filter(|prefix| *prefix >= widest).max();
+    let as_source = trunk.networks().filter(|block| block.contains(ip)).map(Cidr::prefix).max();
     trunk.is_at(ip, &NoNames).then(|| host_prefix(ip)).or(as_source)
 }
 

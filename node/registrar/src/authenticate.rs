@@ -96,12 +96,6 @@ impl Registrar {
         self.key.verifies_source(now, address, message)
     }
 
-    /// Returns the digest algorithms of a domain, or `None` if we do not serve it.
-    pub fn algorithms(&self, domain: &str) -> Option<&Algorithms> {
-        let own = self.options.domain_algorithms.get(domain);
-        self.options.is_local(domain).then(|| own.unwrap_or(&self.options.algorithms))
-    }
-
     /// Builds a stateless 401 or 407 challenge. `salt` must be unpredictable.
     pub fn challenge(
         &self,

@@ -50,7 +50,7 @@ pub use authenticate::{
 pub use directory::{Directory, LoginCounts, NoUsers, Unreadable};
 pub use keepalive::{KeepaliveOptions, Keepalives, NatKeepalive};
 pub use locate::LocatedUri;
-pub use options::RegistrarOptions;
+pub use options::{Domains, RegistrarOptions};
 pub use output::{Authentication, Output, RegisterError, Registration};
 pub use push::{PushOptions, without_push};
 pub use register::{RegisterVerdict, VerifiedRegister};

@@ -39,8 +39,7 @@ impl Registrar {
         is_reserved: &dyn Fn(IpAddr) -> bool,
         source: &dyn Fn(Flow) -> Option<SocketAddr>,
     ) -> LocatedUri {
-        let is_local =
-            Uri::parse(uri).is_ok_and(|uri| uri.is_sip() && self.options.is_local(uri.host));
+        let is_local = Uri::parse(uri).is_ok_and(|uri| uri.is_sip() && self.is_local(uri.host));
         if !is_local {
             return LocatedUri::Foreign;
         }

@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use holdline_model::{Cidr, Flow, RegisterBounds, SubscriptionBounds, limits};
+use holdline_model::persistent::PersistentMap;
+use holdline_model::{Cidr, Flow, Name, RegisterBounds, SubscriptionBounds, limits};
 use holdline_sip::digest::Algorithms;
 use holdline_sip::message::{Address, Uri};
 
@@ -15,10 +16,13 @@ use crate::push::PushOptions;
 /// The interval for a request that names none (RFC 3261 section 10.2.1.1).
 const DEFAULT_EXPIRES: Duration = Duration::from_secs(3_600);
 
+/// Domains in lower case, each with its digest algorithms if it has a list of its own.
+pub type Domains = PersistentMap<Name, Option<Algorithms>>;
+
 /// The domains, timeouts and limits of the registrar.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegistrarOptions {
-    /// The served domains, in lower case. If empty, the registrar is disabled.
+    /// The domains of the document, in lower case. The registrar also serves those of the rows.
     pub domains: Vec<String>,
     /// The digest algorithms of the domains that have no list of their own.
     pub algorithms: Algorithms,
@@ -95,9 +99,13 @@ impl RegistrarOptions {
         path.iter().map(AsRef::as_ref).take_while(is_trusted).collect()
     }
 
-    /// Returns whether we serve a domain, ignoring case.
-    #[must_use]
-    pub fn is_local(&self, domain: &str) -> bool {
-        self.domains.iter().any(|local| local.eq_ignore_ascii_case(domain))
+    /// Returns the domains with their own digest algorithms.
+    pub(crate) fn indexed_domains(&self) -> Domains {
+        let with_algorithms = |domain: &String| {
+            let name = domain.to_ascii_lowercase();
+            let algorithms = self.domain_algorithms.get(&name).cloned();
+            (Name::from(name), algorithms)
+        };
+        self.domains.iter().map(with_algorithms).collect()
     }
 }

@@ -5,12 +5,12 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use holdline_model::{Aor, Millis, Name, Register, Reply, SlotId, WaitQueue, WaitReport};
-use holdline_sip::digest::{NonceKey, NonceReplays};
+use holdline_sip::digest::{Algorithms, NonceKey, NonceReplays};
 use holdline_sip::message::{ReceivedRequest, Uri};
 
 use crate::changes::RegisterChanges;
 use crate::directory::{Directory, NoUsers};
-use crate::options::RegistrarOptions;
+use crate::options::{Domains, RegistrarOptions};
 use crate::output::Registration;
 
 /// The reserved trunk name that call records use for registered users.
@@ -23,6 +23,9 @@ pub(crate) const MAX_NONCES: NonZeroUsize = NonZeroUsize::new(65_536).expect("it
 #[derive(Debug)]
 pub struct Registrar {
     pub(crate) options: RegistrarOptions,
+    /// The domains in `options`.
+    domains: Domains,
+    row_domains: Domains,
     /// The locally applied state.
     pub directory: Arc<dyn Directory>,
     pub(crate) key: NonceKey,
@@ -67,6 +70,8 @@ impl Registrar {
         let replays = NonceReplays::new(Millis::from(options.nonce_life).0, MAX_NONCES);
         let waiting = WaitQueue::new("registered", options.max_pending.get());
         Self {
+            domains: options.indexed_domains(),
+            row_domains: Domains::default(),
             options,
             directory,
             key,
@@ -85,12 +90,34 @@ impl Registrar {
     /// keeps its limit.
     pub fn set_options(&mut self, now: Millis, options: &RegistrarOptions) {
         self.replays.set_bounds(now, Millis::from(options.nonce_life).0, MAX_NONCES);
-        self.options.clone_from(options);
+        if self.options != *options {
+            self.options.clone_from(options);
+            self.domains = options.indexed_domains();
+        }
+    }
+
+    /// Replaces the domains of the tenants' rows.
+    pub fn set_row_domains(&mut self, domains: Domains) {
+        self.row_domains = domains;
+    }
+
+    /// Returns the digest algorithms of a domain in any case, or `None` if we do not serve it.
+    pub fn algorithms(&self, domain: &str) -> Option<&Algorithms> {
+        if domain.bytes().any(|byte| byte.is_ascii_uppercase()) {
+            return self.algorithms(&domain.to_ascii_lowercase());
+        }
+        let own = self.domains.get(domain).or_else(|| self.row_domains.get(domain))?;
+        Some(own.as_ref().unwrap_or(&self.options.algorithms))
+    }
+
+    /// Returns whether we serve a domain, ignoring case.
+    pub(crate) fn is_local(&self, domain: &str) -> bool {
+        self.algorithms(domain).is_some()
     }
 
     /// Returns whether any domain is served.
-    pub const fn is_enabled(&self) -> bool {
-        !self.options.domains.is_empty()
+    pub fn is_enabled(&self) -> bool {
+        !self.domains.is_empty() || !self.row_domains.is_empty()
     }
 
     /// Returns the limits on the number of subscriptions.
@@ -132,7 +159,7 @@ impl Registrar {
     /// Returns the address of record for a URI in one of our domains.
     pub fn local_aor(&self, uri: &str) -> Option<Aor> {
         let uri = Uri::parse(uri).ok().filter(Uri::is_sip)?;
-        if !self.options.is_local(uri.host) {
+        if !self.is_local(uri.host) {
             return None;
         }
         Aor::new(uri.user?, uri.host).ok()

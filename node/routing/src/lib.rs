@@ -2,8 +2,8 @@
 //! serve a number, and tracks trunk health.
 //!
 //! This crate is pure: it has no clock, IO or system randomness. [`Routing`] is an immutable value
-//! built from the configuration. [`Trunks`] tracks probes and call outcomes, and runs each trunk's
-//! circuit breaker. A [`Selector`] uses both to choose trunks for a call.
+//! built from the configuration and the rows of tenants. [`Trunks`] tracks probes and call outcomes,
+//! and runs each trunk's circuit breaker. A [`Selector`] uses both to choose trunks for a call.
 
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
@@ -39,7 +39,8 @@ pub use routing::{
 };
 pub use routing::{DiversionPolicy, ReferPolicy, TrunkRole};
 pub use routing::{Forward, is_extension, with_portability};
-pub use routing::{RateDeck, SaleRequest, SellTerms, UnpricedPolicy};
+pub use routing::{RateDeck, SaleRequest, SellDeck, SellPolicy, SellTerms, UnpricedPolicy};
+pub use routing::{Sources, TenantDomain, TenantRoutes};
 pub use rules::{
     Barring, CallOrigin, Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat,
     NumberRule, NumberSet, Replacement, RuleError, RuleStage, Rules, Schedule, Steps, TimeWindow,

@@ -25,7 +25,7 @@ pub(super) fn program(
     screened: &ScreenedCall,
 ) -> Option<Program> {
     let is_handed_over = admit.targets.is_empty() && screened.rejection.is_none();
-    let to = routing.application(screened.application().filter(|_| is_handed_over)?)?;
+    let to = routing.application_named(screened.application().filter(|_| is_handed_over)?)?;
     let shown = Address::parse(admit.caller_id.as_bytes()).map_or("", |address| address.uri);
     let party = |uri: &str, number: &str| match is_number(uri) {
         true => number.to_owned(),

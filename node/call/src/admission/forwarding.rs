@@ -318,10 +318,10 @@ impl Sender<'_> {
     ) -> Option<Forwarding> {
         let Parties { env, registrar } = self.parties;
         let Caller { tenant, trunk, user, .. } = self.caller;
-        let others =
-            env.routing.trunks().iter().filter(|other| {
-                user.is_none() && other.name != *trunk && other.is_customer_of(tenant)
-            });
+        let others = env
+            .routing
+            .trunks_of(tenant)
+            .filter(|other| user.is_none() && other.name != *trunk && other.is_customer_of(tenant));
         let own = user.as_ref().map_or(trunk.as_str(), Aor::as_str);
         let parties = [own].into_iter().chain(others.map(|other| other.name.as_str()));
         parties.take(MAX_TRUNKS).find_map(|party| {

@@ -46,7 +46,7 @@ impl Router<'_> {
                 trunk.is_customer_of(tenant) || (trunk.policy.is_voicemail && trunk.serves(tenant))
             }),
         };
-        let application = call.application().and_then(|name| routing.application(name));
+        let application = call.application().and_then(|name| routing.application_named(name));
         application.is_none_or(|application| application.tenant == *tenant)
             && targets.iter().all(is_inside)
     }

@@ -756,7 +756,7 @@ pub(super) fn is_from(
         && (!went.transport.is_secure() || came.transport.is_secure());
     is_as_safe
         && ([went, view.invite_flow()].into_iter().chain(latest).any(is_host)
-            || env.sources(came).iter().any(|trunk| trunk.name == *view.trunk()))
+            || env.sources(came).contains(view.trunk()))
 }
 
 /// Returns whether the callee is being dialed on behalf of an inbound leg.

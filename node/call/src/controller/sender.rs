@@ -10,7 +10,6 @@ use std::net::{IpAddr, SocketAddr};
 use holdline_leg::LegView;
 use holdline_leg::reply::ErrorResponse;
 use holdline_model::{CallRecord, Flow, LegId, Target};
-use holdline_routing::Trunk;
 use holdline_sip::message::{Address, Method, ReceivedRequest, Uri};
 
 use super::Outbox;
@@ -50,25 +49,21 @@ fn is_peer(env: &Environment, record: &CallRecord, leg: LegId, came: Flow) -> bo
     let ip = came.peer.ip().to_canonical();
     let is_known_host = known.iter().any(|flow| flow.peer.ip().to_canonical() == ip);
     let sources = env.sources(came);
-    let is_source_of = |name: &str| sources.iter().any(|trunk| trunk.name.as_str() == name);
     let other = record.opposite(leg).map(|other| LegView::of(record, other));
     let other = other.filter(|other| other.trunk() != view.trunk() || is_user(view));
     let is_other =
         other.is_some_and(|other| flows(other).iter().any(|flow| is_same(flow.peer, came.peer)));
     if is_user(view) {
         // A device may change networks, and its NAT may give it another address at any time.
-        let is_other_trunk = other.is_some_and(|other| is_source_of(other.trunk()));
+        let is_other_trunk = other.is_some_and(|other| sources.contains(other.trunk()));
         return !is_other && (is_known_host || !is_other_trunk);
     }
-    if is_source_of(view.trunk()) {
+    if sources.contains(view.trunk()) {
         // Two trunks may share all their sources, but a user is not the trunk at whose host it is.
         return !(is_other && other.is_some_and(is_user));
     }
     if is_known_host {
-        let has_port = |trunk: &&Trunk| {
-            trunk.policy.source_ports.iter().any(|source| is_same(*source, came.peer))
-        };
-        return !is_other && !sources.iter().any(has_port);
+        return !is_other && !sources.is_by_port();
     }
     let is_server =
         || env.routing.trunk(view.trunk()).is_some_and(|trunk| trunk.is_at(ip, &*env.names));

@@ -400,8 +400,7 @@ fn source_of<'a>(env: &'a Environment, request: &ReceivedRequest) -> Option<&'a 
 /// address, preferably one whose realm is the host of the Request-URI.
 fn any_source<'a>(routing: &'a Routing, request: &Message) -> Option<&'a PeerSecret> {
     let host = request.request_uri().and_then(|uri| Uri::parse(uri).ok()).map(|uri| uri.host);
-    let secrets = routing.known_by_digest().map(|(_, secret)| secret);
-    secrets.min_by_key(|secret| host.is_none_or(|host| !secret.realm.eq_ignore_ascii_case(host)))
+    routing.known_by_digest(host)
 }
 
 fn caller_of(trunk: &Trunk) -> Caller {

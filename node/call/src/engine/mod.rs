@@ -135,11 +135,13 @@ impl CallEngine {
     #[must_use]
     pub fn new(options: CallOptions, routing: Arc<Routing>, seed: [u8; 32]) -> Self {
         let mut rng = ChaCha20Rng::from_seed(seed);
+        let mut registrar = Registrar::none();
+        registrar.set_row_domains(routing.row_domains().clone());
         Self {
             env: Environment::new(options, routing),
             calls: CallTable::default(),
             standalone: standalone::StandaloneTable::default(),
-            registrar: Registrar::none(),
+            registrar,
             slots: BTreeMap::new(),
             selector: Selector::new(rng.next_u64()),
             steps: Steps::default(),
@@ -167,6 +169,7 @@ impl CallEngine {
         directory: Arc<dyn Directory>,
     ) -> Self {
         self.registrar = Registrar::new(options, key, directory);
+        self.registrar.set_row_domains(self.env.routing.row_domains().clone());
         self
     }
 
@@ -212,10 +215,14 @@ impl CallEngine {
         self
     }
 
-    /// Replaces the routing configuration for new calls.
+    /// Replaces the routing configuration for new calls. If only rows have changed, this takes constant
+    /// time, and load balancing continues where it was.
     pub fn set_routing(&mut self, routing: Arc<Routing>) {
+        if !routing.shares_routes_with(&self.env.routing) {
+            self.selector.forget_turns();
+        }
+        self.registrar.set_row_domains(routing.row_domains().clone());
         self.env.routing = routing;
-        self.selector.forget_turns();
     }
 
     /// Replaces the keys with which new calls are signed and verified.
@@ -402,8 +409,7 @@ impl CallEngine {
     /// Returns the trunk to which traffic on `flow` belongs, unless several trunks share that source.
     #[must_use]
     pub fn trunk(&self, flow: Flow) -> Option<&Name> {
-        let sources = self.env.sources(flow);
-        sources.first().copied().filter(|_| sources.len() == 1).map(|trunk| &trunk.name)
+        self.env.sources(flow).only().map(|trunk| &trunk.name)
     }
 
     /// Returns the committed record of a call that this engine owns.

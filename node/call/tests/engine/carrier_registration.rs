@@ -366,6 +366,10 @@ impl Names for TwoServers {
         };
         Some(Arc::new(Location { groups: vec![vec![server(0)], vec![server(1)]] }))
     }
+
+    fn hosts_at(&self, _: std::net::IpAddr) -> Vec<LocateRequest> {
+        vec![LocateRequest::name("edge.test", None).unwrap()]
+    }
 }
 
 #[test]

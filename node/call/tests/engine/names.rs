@@ -22,6 +22,10 @@ impl Names for FakeDns {
     fn location(&self, locate_request: &LocateRequest) -> Option<Arc<Location>> {
         self.0.get(locate_request).cloned()
     }
+
+    fn hosts_at(&self, ip: std::net::IpAddr) -> Vec<LocateRequest> {
+        self.0.iter().filter(|(_, found)| found.has(ip)).map(|(host, _)| host.clone()).collect()
+    }
 }
 
 fn locate_request(text: &str) -> LocateRequest {
@@ -158,6 +162,10 @@ struct Cache(Mutex<FakeDns>);
 impl Names for Cache {
     fn location(&self, host: &LocateRequest) -> Option<Arc<Location>> {
         self.0.lock().unwrap().location(host)
+    }
+
+    fn hosts_at(&self, ip: std::net::IpAddr) -> Vec<LocateRequest> {
+        self.0.lock().unwrap().hosts_at(ip)
     }
 
     fn is_fresh(&self, host: &LocateRequest) -> bool {

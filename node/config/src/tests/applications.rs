@@ -35,7 +35,7 @@ fn an_application_reaches_the_routing_table() {
     assert_eq!(warnings, [""; 0]);
     assert_eq!((shared.call_api.allow_networks.len(), shared.call_api.burst.get()), (1, 100));
     let routing = shared.routing().unwrap();
-    let ivr = routing.application(&"ivr".into()).unwrap();
+    let ivr = routing.application_named("ivr").unwrap();
     assert_eq!((ivr.dialect, ivr.application.timeout), (Dialect::Twilio, Duration::from_secs(2)));
     assert_eq!(ivr.application.fallback.as_ref().unwrap().method, HttpMethod::Get);
 }

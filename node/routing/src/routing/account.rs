@@ -7,6 +7,8 @@ use holdline_model::hash::fnv1a;
 use holdline_model::{Name, RegistrationId};
 use holdline_sip::message::{Message, Uri};
 
+use super::index::Listed;
+use super::keys::Place;
 use super::{Routing, Trunk};
 use crate::{Names, Sender, TrunkAddress};
 
@@ -106,19 +108,19 @@ impl Routing {
         let claim = trunk.claims(sender, names);
         // The sender chooses what its request names, so that must not outweigh a more specific source.
         let is_equal = |other: &&Trunk| other.claims(sender, names) == claim;
-        let accounts =
-            self.trunks.iter().filter_map(|trunk| Some((trunk, trunk.policy.account.as_ref()?)));
-        let mut accounts = accounts.filter(|(trunk, _)| is_equal(trunk));
-        let named = accounts.clone().filter_map(|(trunk, of)| Some((of.named_by(request)?, trunk)));
+        let accounts = || {
+            let trunks = self.index.all(Place::Accounts.key()).map(Listed::trunk).filter(is_equal);
+            trunks.filter_map(|trunk| Some((trunk, trunk.policy.account.as_ref()?)))
+        };
+        let named = accounts().filter_map(|(trunk, of)| Some((of.named_by(request)?, trunk)));
         if let Some((_, named)) = named.max_by_key(|(rank, _)| *rank) {
             return Some(named);
         }
         if trunk.policy.account.is_none() {
             return Some(trunk);
         }
-        let plain =
-            self.trunks.iter().filter(|trunk| trunk.policy.account.is_none()).find(is_equal);
-        let is_shared = accounts.any(|(other, _)| other.tenant != trunk.tenant);
+        let plain = claim.and_then(|claim| self.without_account(sender, names, claim));
+        let is_shared = accounts().any(|(other, _)| other.tenant != trunk.tenant);
         plain.or((!is_shared).then_some(trunk))
     }
 }

@@ -40,8 +40,8 @@ impl Routing {
             return Some(Exclusion::Ambiguous);
         }
         let is_priced = self.decks.contains_key(&trunk.name)
-            || self.sell_terms.contains_key(request.origin.tenant);
-        if self.barrings.is_empty() && !is_priced {
+            || self.sell_terms_of(request.origin.tenant).is_some();
+        if !is_priced && self.barrings_of(request.origin.tenant).next().is_none() {
             return None;
         }
         let other = rewritten(route, trunk, called, request)?;

@@ -28,7 +28,7 @@ impl Routing {
     /// Adds rate decks, keyed by trunk name.
     #[must_use]
     pub fn with_decks(self, decks: BTreeMap<Name, RateDeck>) -> Self {
-        Self { decks, ..self }
+        Self { decks: Arc::new(decks), ..self }
     }
 
     /// Returns the rate that a trunk's carrier charges for a call to `number`.
@@ -52,7 +52,7 @@ impl Routing {
         origin: &CallOrigin<'a>,
     ) -> CallOrigin<'a> {
         let matters = self.decks.get(trunk).is_some_and(|deck| deck.table.has_jurisdictions());
-        if !(matters && self.has_rules) {
+        if !(matters && self.has_rules()) {
             return *origin;
         }
         let route = self.route(&format!("sip:{number}@invalid"), origin);
@@ -97,7 +97,7 @@ impl Routing {
         number: &str,
         origin: &CallOrigin<'_>,
     ) -> Option<Price> {
-        let trunk = &self.trunks.get(member.trunk)?.name;
+        let trunk = &member.trunk;
         let Some(deck) = self.decks.get(trunk) else {
             return member.cost.map(Price::from_millionths);
         };

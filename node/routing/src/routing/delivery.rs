@@ -152,8 +152,8 @@ impl Routing {
                 call.route_by = Some(RouteBy::Trunk(trunk.name.clone()));
             }
             NumberTarget::Application(name) => {
-                let name = Name::from(&**name);
-                let application = self.application(&name);
+                let name = self.application_name(tenant, name);
+                let application = self.application_named(&name);
                 application
                     .filter(|application| application.tenant.as_str() == tenant)
                     .ok_or_else(unassigned)?;
@@ -175,7 +175,7 @@ impl Routing {
     /// The cause, if a rule bars the number.
     pub fn check_barring(&self, number: &str, origin: &CallOrigin<'_>) -> Result<(), Cause> {
         let number = DialedNumber::new(number);
-        let barring = self.barrings.iter().find(|barring| barring.bars(origin, number));
+        let barring = self.barrings_of(origin.tenant).find(|barring| barring.bars(origin, number));
         barring.map_or(Ok(()), |barring| Err(barring.cause()))
     }
 

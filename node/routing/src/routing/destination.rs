@@ -49,7 +49,7 @@ impl Routing {
                 .and_then(|decision| Some(decision.verification.as_ref()?.result))
                 .unwrap_or_default(),
             numbers: Some(numbers),
-            routed: Some(&self.routed_numbers),
+            routed: Some(self.routed_numbers()),
             route_by: None,
         };
         let is_to_user = cdr.trunk_out.as_deref() == Some(users);
@@ -119,8 +119,7 @@ impl Routing {
         }
         let number = request.origin.routing_number(called);
         match Selector::new(call).trunks(self, found, &number, request) {
-            Ok(trunks) => self
-                .first(found, &trunks, call)
+            Ok(trunks) => Self::first(found, &trunks, call)
                 .map_or(Destination::Rejected(503), Destination::Party),
             Err(TrunkChoice::Rejected(cause)) => Destination::Rejected(cause.status),
             Err(TrunkChoice::NoRoute) => Destination::Rejected(404),
@@ -130,14 +129,12 @@ impl Routing {
 
     /// Returns the first trunk. Weighted round robin needs many calls to show its proportions, so
     /// for that policy the trunk is drawn from a hash of the call.
-    fn first(&self, found: FoundRoute<'_>, trunks: &[&Trunk], call: u64) -> Option<Name> {
+    fn first(found: FoundRoute<'_>, trunks: &[&Trunk], call: u64) -> Option<Name> {
         if found.group.policy != Policy::Weighted {
             return trunks.first().map(|trunk| trunk.name.clone());
         }
         found.group.tiers.iter().find_map(|tier| {
-            let members = tier
-                .iter()
-                .filter_map(|member| Some((&self.trunks.get(member.trunk)?.name, member.weight)));
+            let members = tier.iter().map(|member| (&member.trunk, member.weight));
             let members =
                 members.filter(|(name, _)| trunks.iter().any(|trunk| trunk.name == **name));
             let mut tickets =

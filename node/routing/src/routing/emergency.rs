@@ -4,6 +4,8 @@
 //! Invariant: only the called number, the configuration and the route decide. No header or URI
 //! parameter lets a caller claim the status.
 
+use std::sync::Arc;
+
 use super::{Dialled, Route, Routing};
 use crate::CallOrigin;
 
@@ -11,7 +13,7 @@ impl Routing {
     /// Adds emergency numbers: exact numbers, and prefixes with a trailing `*`.
     #[must_use]
     pub fn with_emergency_numbers(self, emergency_numbers: Vec<String>) -> Self {
-        Self { emergency_numbers, ..self }
+        Self { emergency_numbers: Arc::new(emergency_numbers), ..self }
     }
 
     /// Returns whether a call to `uri`, as it is after the inbound rules, is an emergency call: one

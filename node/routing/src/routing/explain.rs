@@ -76,7 +76,7 @@ impl Selector {
         for (rank, tier, member) in
             tiers.flat_map(|(rank, tier)| tier.iter().map(move |member| (rank, tier, member)))
         {
-            let Some(trunk) = routing.trunks.get(member.trunk) else { continue };
+            let Some(trunk) = routing.trunk(&member.trunk) else { continue };
             let health = self.view.trunks.get(&trunk.name);
             let is_unresolved =
                 trunk.host_name().is_some_and(|host| names.location(host).is_none());

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use holdline_model::{Cause, DialedNumber, EndReason, Name};
+use holdline_model::{Cause, DialedNumber, EndReason};
 
 use super::emergency::SHORT_CODE_DIGITS;
 use super::{Dialled, Forward, Routing, with_number};
@@ -52,7 +52,10 @@ impl Routing {
     pub fn inbound_rules(&self, trunk: &str, tenant: &str) -> &Rules {
         match self.named(trunk) {
             Some(trunk) => &trunk.policy.inbound,
-            None => self.user_rules.get(&Name::from(tenant)).unwrap_or(Rules::NONE),
+            None => {
+                let of_row = || self.rows.get(tenant)?.user_rules.as_deref();
+                self.user_rules.get(tenant).or_else(of_row).unwrap_or(Rules::NONE)
+            }
         }
     }
 
@@ -146,7 +149,7 @@ impl Routing {
         let barring =
             [Cow::Borrowed(origin.caller)].into_iter().chain(asserted).find_map(|caller| {
                 let origin = CallOrigin { caller: &caller, ..origin };
-                self.barrings.iter().find(|barring| barring.bars(&origin, called))
+                self.barrings_of(origin.tenant).find(|barring| barring.bars(&origin, called))
             });
         let may_stay_inside = shown.is_none()
             && barring.is_none()

@@ -19,7 +19,7 @@ impl Routing {
     /// Sets the media settings of each domain's users. The domain names are in lower case.
     #[must_use]
     pub fn with_domain_media(self, domain_media: BTreeMap<String, Arc<MediaPolicy>>) -> Self {
-        Self { domain_media, ..self }
+        Self { domain_media: Arc::new(domain_media), ..self }
     }
 
     /// Returns the media settings of a trunk or, if `trunk` is [`Target::USERS`], of `domain`.
@@ -29,25 +29,23 @@ impl Routing {
         let policy = if trunk == Target::USERS {
             domain.and_then(|domain| self.media_of_domain(domain))
         } else {
-            self.trunks
-                .iter()
-                .find(|candidate| candidate.name.as_str() == trunk)
-                .map(|trunk| &trunk.policy.media)
+            self.named(trunk).map(|trunk| &trunk.policy.media)
         };
         Arc::clone(policy.unwrap_or(&self.default_media))
     }
 
     /// Returns the media settings of all trunks and domains.
     pub fn media_policies(&self) -> impl Iterator<Item = &MediaPolicy> {
-        let of_trunks = self.trunks.iter().map(|trunk| &trunk.policy.media);
-        of_trunks.chain(self.domain_media.values()).map(|policy| &**policy)
+        let of_trunks = self.trunks().iter().map(|trunk| &trunk.policy.media);
+        let of_document = of_trunks.chain(self.domain_media.values());
+        of_document.chain(self.rows.media_policies()).map(|policy| &**policy)
     }
 
-    fn media_of_domain(&self, domain: &str) -> Option<&Arc<MediaPolicy>> {
+    pub(super) fn media_of_domain(&self, domain: &str) -> Option<&Arc<MediaPolicy>> {
         if domain.bytes().any(|byte| byte.is_ascii_uppercase()) {
-            return self.domain_media.get(&domain.to_ascii_lowercase());
+            return self.media_of_domain(&domain.to_ascii_lowercase());
         }
-        self.domain_media.get(domain)
+        self.domain_media.get(domain).or_else(|| self.rows.media_of(domain))
     }
 }
 

@@ -1,10 +1,12 @@
 //! The routing table: identifies a call's trunk by its source, and its route by the dialed number.
 //!
-//! A `Routing` is immutable; each configuration version builds a new one. It performs no DNS
-//! queries and reads resolved addresses from [`Names`]. It determines which trunks serve a number,
-//! and a [`Selector`] orders them for each call by their health.
+//! Each configuration version builds a new `Routing`, and each change to a tenant's row edits a clone.
+//! It performs no DNS queries and reads resolved addresses from [`crate::Names`]. It determines which
+//! trunks serve a number, and a [`Selector`] orders them for each call by their health.
 //!
-//! Invariant: every trunk that a route or group refers to exists.
+//! Routes and groups refer to trunks by name. A row's trunk that no longer exists is skipped.
+//!
+//! Invariant: no lookup visits the trunks or domains of all tenants.
 
 pub(crate) mod account;
 mod application;
@@ -17,7 +19,11 @@ mod emergency;
 mod error;
 mod explain;
 mod group;
+mod hosts;
+mod identity;
 mod inbound;
+mod index;
+mod keys;
 mod media;
 mod order;
 mod outbound;
@@ -28,6 +34,7 @@ mod reach;
 mod route;
 mod sale;
 mod select;
+mod tenant;
 mod test_call;
 mod trunk;
 
@@ -38,13 +45,14 @@ use std::sync::Arc;
 use dialled::Dialled;
 use emergency::is_sos;
 use holdline_model::media::MediaPolicy;
-use holdline_model::{CallRecord, DialedNumber, Name, Target, Transport, TrunkTerms, limits};
-use holdline_sip::digest::Credentials;
+use holdline_model::{CallRecord, DialedNumber, Name, Target, TrunkTerms, limits};
+use index::{Listed, TrunkIndex, TrunkList};
+use keys::Place;
 use rand::SeedableRng as _;
 use rand_xoshiro::SplitMix64;
+use tenant::Rows;
 
-use crate::sender::Sender;
-use crate::{Barring, CallOrigin, Names, RouteBy, RoutedNumbers, Rules, TrunkAddress};
+use crate::{Barring, CallOrigin, RouteBy, RoutedNumbers, Rules};
 
 pub use account::{AccountHeader, TrunkAccount};
 pub use application::ApplicationRoute;
@@ -55,6 +63,7 @@ pub use emergency::EMERGENCY_NUMBERS;
 pub use error::RoutingError;
 pub use group::{GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
 pub use holdline_model::{Cidr, DialogKeepalive, InvalidCidr, Trust};
+pub use identity::Sources;
 pub use inbound::{InboundCall, ScreenedCall, is_extension};
 pub use policy::{
     DiversionPolicy, PeerSecret, RedirectPolicy, ReferPolicy, TrunkAuth, TrunkCredentials,
@@ -62,8 +71,9 @@ pub use policy::{
 };
 pub use portability::with_portability;
 pub use route::Route;
-pub use sale::{SaleRequest, SellTerms, UnpricedPolicy};
+pub use sale::{SaleRequest, SellDeck, SellPolicy, SellTerms, UnpricedPolicy};
 pub use select::{Selector, TrunkChoice, TrunkRequest};
+pub use tenant::{TenantDomain, TenantRoutes};
 pub(crate) use trunk::ServerSelection;
 pub use trunk::{Trunk, TrunkProxy, TrunkRole};
 
@@ -71,38 +81,48 @@ pub use dialled::with_number;
 pub use holdline_model::plain;
 pub use parameters::{Author, for_to_header, relayed_parameters, with_user_phone};
 
-/// All trunks, trunk groups and routes of one configuration version.
+/// The trunks, trunk groups and routes of one configuration version, and the rows of the tenants.
+///
+/// A clone takes constant time. All fields but `rows` and `routed_numbers` describe the document only.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Routing {
-    trunks: Vec<Trunk>,
-    /// Indexes into `trunks`, by name.
-    by_name: BTreeMap<String, usize>,
-    /// The configured groups, followed by one implicit group for each route that has none, and
-    /// then one for each trunk.
-    groups: Vec<ResolvedGroup>,
+    trunks: Arc<TrunkList>,
+    index: TrunkIndex,
+    rows: Rows,
+    /// The configured groups, followed by one implicit group for each route that has none.
+    groups: Arc<Vec<ResolvedGroup>>,
     /// Longest prefix first.
-    routes: Vec<ResolvedRoute>,
+    routes: Arc<Vec<ResolvedRoute>>,
     /// Indexes into `routes`, by prefix.
-    by_prefix: BTreeMap<String, Vec<usize>>,
-    routed_numbers: RoutedNumbers,
+    by_prefix: Arc<BTreeMap<String, Vec<usize>>>,
+    routed_numbers: Arc<RoutedNumbers>,
+    /// The trunks and domains that routes lead to. Only a row with one of them affects
+    /// `routed_numbers`.
+    routed_names: Arc<BTreeSet<Name>>,
     /// The tenant of each domain that has one.
-    domain_tenants: BTreeMap<String, Name>,
+    domain_tenants: Arc<BTreeMap<String, Name>>,
     /// The route of the calls that go directly to a trunk. It has no rules.
-    direct: Route,
-    applications: BTreeMap<Name, ApplicationRoute>,
-    barrings: Vec<Barring>,
-    emergency_numbers: Vec<String>,
+    direct: Arc<Route>,
+    applications: Arc<BTreeMap<Name, ApplicationRoute>>,
+    barrings: Arc<Vec<Barring>>,
+    /// Barrings by profile name.
+    profile_barrings: Arc<BTreeMap<Name, Vec<Barring>>>,
+    /// Profile names by tenant name.
+    tenant_profiles: Arc<BTreeMap<Name, Name>>,
+    emergency_numbers: Arc<Vec<String>>,
     /// Inbound rules for calls from local users, by tenant.
-    user_rules: BTreeMap<Name, Rules>,
+    user_rules: Arc<BTreeMap<Name, Rules>>,
     /// Whether any trunk or route has rules.
-    has_rules: bool,
+    has_document_rules: bool,
     version: u64,
     /// Rate decks by trunk name.
-    decks: BTreeMap<Name, RateDeck>,
+    decks: Arc<BTreeMap<Name, RateDeck>>,
     /// Sell decks by tenant name.
-    sell_terms: BTreeMap<String, SellTerms>,
+    sell_terms: Arc<BTreeMap<String, SellTerms>>,
+    /// The decks that rows may name, by deck name.
+    sell_decks: Arc<BTreeMap<Name, SellDeck>>,
     /// The media settings of local users, by domain.
-    domain_media: BTreeMap<String, Arc<MediaPolicy>>,
+    domain_media: Arc<BTreeMap<String, Arc<MediaPolicy>>>,
     /// The media settings of a trunk or domain that is not configured.
     default_media: Arc<MediaPolicy>,
 }
@@ -122,12 +142,19 @@ struct ResolvedGroup {
     tiers: Vec<Vec<ResolvedMember>>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct ResolvedMember {
-    /// Index into `trunks`.
-    trunk: usize,
+    trunk: Name,
     weight: u16,
     cost: Option<u64>,
+}
+
+impl ResolvedGroup {
+    /// Returns a group whose trunks are tried in order.
+    fn in_order(trunks: Vec<Name>) -> Self {
+        let tier = trunks.into_iter().map(|trunk| ResolvedMember { trunk, weight: 1, cost: None });
+        Self { policy: Policy::InOrder, when_down: WhenDown::Try, tiers: vec![tier.collect()] }
+    }
 }
 
 impl Routing {
@@ -148,16 +175,31 @@ impl Routing {
         groups: Vec<TrunkGroup>,
         routes: Vec<Route>,
     ) -> Result<Self, RoutingError> {
-        let index = check_trunks(&trunks)?;
-        check_sources(&trunks)?;
+        Self::with_row_trunks(trunks, groups, routes, &|_| false)
+    }
+
+    /// Like [`Routing::with_groups`], but groups and routes may also name the trunks for which
+    /// `is_row_trunk` is true. Those are looked up for each call.
+    ///
+    /// # Errors
+    /// Returns the first error found.
+    pub fn with_row_trunks(
+        trunks: Vec<Trunk>,
+        groups: Vec<TrunkGroup>,
+        routes: Vec<Route>,
+        is_row_trunk: &dyn Fn(&str) -> bool,
+    ) -> Result<Self, RoutingError> {
+        let trunks = TrunkList::of_document(trunks);
+        let index = TrunkIndex::checked(&trunks)?;
+        let exists = |trunk: &str| index.named(trunk).is_some() || is_row_trunk(trunk);
         let mut names: HashMap<Name, usize> = HashMap::with_capacity(groups.len());
         let mut resolved_groups = Vec::with_capacity(groups.len() + routes.len());
         for group in groups {
-            let is_taken = index.contains_key(group.name.as_str());
+            let is_taken = index.named(&group.name).is_some();
             if names.insert(group.name.clone(), resolved_groups.len()).is_some() || is_taken {
                 return Err(RoutingError::DuplicateGroup { group: group.name });
             }
-            resolved_groups.push(resolve_group(group, &index)?);
+            resolved_groups.push(resolve_group(group, &exists)?);
         }
         let mut resolved: Vec<ResolvedRoute> = Vec::with_capacity(routes.len());
         let mut ids = BTreeSet::new();
@@ -165,10 +207,7 @@ impl Routing {
             if !ids.insert(route.id().to_owned()) {
                 return Err(RoutingError::DuplicateRoute { prefix: route.id().to_owned() });
             }
-            resolved.push(resolve_route(route, &index, &names, &mut resolved_groups)?);
-        }
-        for trunk in &trunks {
-            resolved_groups.push(group_of_route("", vec![trunk.name.clone()], &index)?);
+            resolved.push(resolve_route(route, &exists, &names, &mut resolved_groups)?);
         }
         resolved.sort_by(|ResolvedRoute { route: a, .. }, ResolvedRoute { route: b, .. }| {
             (b.prefix.len(), &a.prefix, a.rank()).cmp(&(a.prefix.len(), &b.prefix, b.rank()))
@@ -177,36 +216,43 @@ impl Routing {
         for (position, ResolvedRoute { route, .. }) in resolved.iter().enumerate() {
             by_prefix.entry(route.prefix.clone()).or_default().push(position);
         }
-        let of_trunks =
-            trunks.iter().flat_map(|trunk| [&trunk.policy.inbound, &trunk.policy.outbound]);
-        let has_rules = of_trunks
+        let of_trunks = trunks
+            .as_slice()
+            .iter()
+            .flat_map(|trunk| [&trunk.policy.inbound, &trunk.policy.outbound]);
+        let has_document_rules = of_trunks
             .chain(resolved.iter().map(|resolved| &resolved.route.rules))
             .any(|rules| rules != Rules::NONE);
-        let by_name = trunks.iter().map(|trunk| trunk.name.as_str().to_owned()).zip(0..).collect();
-        let routing = Self {
-            trunks: trunks.into_iter().map(media::with_source_networks).collect(),
-            by_name,
-            groups: resolved_groups,
-            routes: resolved,
-            by_prefix,
-            direct: Route { name: Some("(number table)".into()), ..Route::default() },
-            has_rules,
+        let members = resolved_groups.iter().flat_map(|group| group.tiers.iter().flatten());
+        let users = resolved.iter().filter_map(|resolved| resolved.route.user.as_ref());
+        let domains = users.map(|user| Name::from(user.domain()));
+        let routed_names = members.map(|member| member.trunk.clone()).chain(domains).collect();
+        let mut routing = Self {
+            trunks,
+            index,
+            groups: Arc::new(resolved_groups),
+            routes: Arc::new(resolved),
+            by_prefix: Arc::new(by_prefix),
+            routed_names: Arc::new(routed_names),
+            direct: Arc::new(Route { name: Some("(number table)".into()), ..Route::default() }),
+            has_document_rules,
             ..Self::default()
         };
-        Ok(routing.with_routed_numbers())
+        routing.assign_routed_numbers();
+        Ok(routing)
     }
 
     /// Sets the barring rules. The first rule that matches a call rejects it.
     #[must_use]
     pub fn with_barrings(self, barrings: Vec<Barring>) -> Self {
-        Self { barrings, ..self }
+        Self { barrings: Arc::new(barrings), ..self }
     }
 
     /// Sets the inbound rules for calls from each tenant's users.
     #[must_use]
     pub fn with_user_rules(self, rules: impl IntoIterator<Item = (Name, Rules)>) -> Self {
         let user_rules = rules.into_iter().filter(|(_, rules)| rules != Rules::NONE).collect();
-        Self { user_rules, ..self }
+        Self { user_rules: Arc::new(user_rules), ..self }
     }
 
     /// Sets the configuration version.
@@ -221,16 +267,39 @@ impl Routing {
         self.version
     }
 
-    /// Returns true if any rule or barring is configured.
+    /// Returns whether both tables have the same routes and groups, because one is a clone of the other.
     #[must_use]
-    pub fn has_rules(&self) -> bool {
-        self.has_rules || !self.barrings.is_empty() || !self.user_rules.is_empty()
+    pub fn shares_routes_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.groups, &other.groups)
     }
 
-    /// Returns the trunks in configuration order.
+    /// Returns false if no rule or barring is configured. Rows are assumed to have some.
+    #[must_use]
+    pub fn has_rules(&self) -> bool {
+        self.has_document_rules
+            || !self.rows.is_empty()
+            || !self.barrings.is_empty()
+            || !self.profile_barrings.is_empty()
+            || !self.user_rules.is_empty()
+    }
+
+    /// Returns the document's trunks in configuration order. All other lookups also cover the rows.
     #[must_use]
     pub fn trunks(&self) -> &[Trunk] {
-        &self.trunks
+        self.trunks.as_slice()
+    }
+
+    /// Returns the trunks whose calls belong to a tenant: the document's, and then its row's.
+    pub fn trunks_of<'a>(&'a self, tenant: &str) -> impl Iterator<Item = &'a Trunk> + use<'a> {
+        let place = Place::Tenant(tenant).key();
+        let tenant = Name::from(tenant);
+        let trunks = self.indexes().flat_map(move |index| index.all(place));
+        trunks.map(Listed::trunk).filter(move |trunk| trunk.tenant == tenant)
+    }
+
+    /// Returns the index of the document's trunks, and then that of the rows'.
+    fn indexes(&self) -> impl Iterator<Item = &TrunkIndex> {
+        [&self.index, &self.rows.trunks].into_iter()
     }
 
     /// Returns the trunk with this name.
@@ -239,8 +308,10 @@ impl Routing {
         self.named(name)
     }
 
-    fn named(&self, name: &str) -> Option<&Trunk> {
-        self.trunks.get(*self.by_name.get(name)?)
+    /// Like [`Routing::trunk`], for a name that is a string.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Option<&Trunk> {
+        self.indexes().find_map(|index| index.named(name)).map(Listed::trunk)
     }
 
     /// Returns the trust level of a party. Users, and trunks that are no longer configured, are
@@ -289,79 +360,6 @@ impl Routing {
         self.named(party).is_some_and(|trunk| trunk.policy.trust != Trust::Untrusted)
     }
 
-    /// Returns the trunk whose destination is this transport and address.
-    pub fn at(&self, transport: Transport, address: SocketAddr) -> Option<&Trunk> {
-        let mut trunks = self.trunks.iter();
-        trunks.find(|trunk| {
-            trunk.transport == transport && trunk.address == TrunkAddress::Socket(address)
-        })
-    }
-
-    /// Returns the trunks that are identified by digest credentials alone, from any source.
-    pub fn known_by_digest(&self) -> impl Iterator<Item = (&Trunk, &PeerSecret)> {
-        let alone = |proof: &TrunkAuth| !proof.by_source && proof.by_certificate.is_none();
-        let trunks = self.trunks.iter().filter(move |trunk| alone(&trunk.policy.proof));
-        trunks.filter_map(|trunk| Some((trunk, trunk.policy.proof.by_digest.as_ref()?)))
-    }
-
-    /// Returns the trunks whose source addresses or certificate match a sender best. A certificate
-    /// match takes precedence, followed by the longest matching CIDR prefix and then the port. There
-    /// are several if technical prefixes or credentials distinguish them.
-    pub fn sources(&self, sender: &Sender, names: &dyn Names) -> Vec<&Trunk> {
-        let mut best = None;
-        let mut trunks = Vec::new();
-        for trunk in &self.trunks {
-            let claim = trunk.claims(sender, names);
-            if claim > best {
-                best = claim;
-                trunks.clear();
-            }
-            trunks.extend((claim.is_some() && claim == best).then_some(trunk));
-        }
-        trunks
-    }
-
-    /// Returns one of the [`Routing::sources`] of a sender, preferably one without a technical prefix.
-    #[must_use]
-    pub fn source(&self, sender: &Sender, names: &dyn Names) -> Option<&Trunk> {
-        self.sources(sender, names).into_iter().min_by_key(|trunk| trunk.policy.tech_prefix.len())
-    }
-
-    /// Returns the trunk that a request for `uri` belongs to by its sender and technical prefix.
-    #[must_use]
-    pub fn source_of(&self, sender: &Sender, names: &dyn Names, uri: &str) -> Option<&Trunk> {
-        let claims = self.trunks.iter().filter_map(|trunk| {
-            let claim = trunk.claims(sender, names)?;
-            let length = trunk.policy.tech_prefix.len();
-            let is_dialed = length == 0 || trunk.without_tech_prefix(uri).is_some();
-            is_dialed.then_some(((claim, length), trunk))
-        });
-        claims.max_by_key(|(claim, _)| *claim).map(|(_, trunk)| trunk)
-    }
-
-    /// Returns the trunk that a sender would be if `credentials` for a request to `uri` are valid.
-    #[must_use]
-    pub fn named_by(
-        &self,
-        credentials: &Credentials,
-        sender: &Sender,
-        names: &dyn Names,
-        uri: &str,
-    ) -> Option<(&Trunk, &PeerSecret)> {
-        let named = self.trunks.iter().filter_map(|trunk| {
-            let TrunkAuth { by_source, by_certificate, by_digest } = &trunk.policy.proof;
-            let logins = [credentials.username.as_str(), credentials.user()];
-            let secret =
-                by_digest.as_ref().filter(|secret| logins.contains(&secret.username.as_str()))?;
-            let claim = trunk.claims(sender, names);
-            let is_allowed = claim.is_some() || (!by_source && by_certificate.is_none());
-            let prefix = trunk.without_tech_prefix(uri).map(|_| trunk.policy.tech_prefix.len());
-            let rank = (claim, prefix, trunk.policy.tech_prefix.is_empty());
-            is_allowed.then_some((rank, (trunk, secret)))
-        });
-        named.max_by_key(|(rank, _)| *rank).map(|(_, found)| found)
-    }
-
     /// Returns the number in a URI as limits match it: the user part without visual separators or,
     /// if there is no user part, the whole URI in lower case. An overlong one is shortened by
     /// [`holdline_model::bounded_number`], and is not sent to a carrier.
@@ -380,9 +378,8 @@ impl Routing {
         let Some((found, dialled)) = self.find(request_uri, &CallOrigin::default()) else {
             return Vec::new();
         };
-        let members = found.group.tiers.iter().flatten();
         let user = dialled.stripped(found.route.strip);
-        let trunks = members.filter_map(|member| self.trunks.get(member.trunk));
+        let trunks = self.members(found.group);
         let mut rng = SplitMix64::seed_from_u64(0);
         let avoid = |_| false;
         let mut draw = ServerSelection { names: &crate::NoNames, avoid: &avoid, rng: &mut rng };
@@ -426,26 +423,26 @@ impl Routing {
         origin: &CallOrigin<'_>,
     ) -> Option<(FoundRoute<'a>, Dialled<'b>)> {
         let dialled = self.dialled(request_uri, origin)?;
-        let (route, index) = if let Some(RouteBy::Trunk(name)) = origin.route_by {
-            let position = *self.by_name.get(name.as_str())?;
-            (&self.direct, self.groups.len() - self.trunks.len() + position)
+        let found = if let Some(RouteBy::Trunk(name)) = origin.route_by {
+            let group = self.indexes().find_map(|index| index.named(name))?.group();
+            FoundRoute { index: None, group, route: &self.direct }
         } else if let Some(RouteBy::User(_) | RouteBy::Application(_)) = origin.route_by {
             return None;
         } else {
             let found = self.route_of(&origin.routing_number(dialled.number()), origin);
-            found
-                .filter(|resolved| resolved.route.has_trunks())
-                .map(|resolved| (&resolved.route, resolved.group))?
+            let ResolvedRoute { route, group } =
+                found.filter(|resolved| resolved.route.has_trunks())?;
+            FoundRoute { index: Some(*group), group: self.groups.get(*group)?, route }
         };
-        Some((FoundRoute { index, group: self.groups.get(index)?, route }, dialled))
+        Some((found, dialled))
     }
 }
 
 /// A matched route and its trunk group.
 #[derive(Clone, Copy, Debug)]
 struct FoundRoute<'a> {
-    /// Index of the group in `groups`.
-    index: usize,
+    /// Index of the group in `groups`, or `None` for a call that goes directly to a trunk.
+    index: Option<usize>,
     group: &'a ResolvedGroup,
     route: &'a Route,
 }
@@ -455,83 +452,9 @@ pub fn is_number(request_uri: &str) -> bool {
     Dialled::of(request_uri).is_some_and(|dialled| DialedNumber::new(&dialled.number()).is_number())
 }
 
-fn check_trunks(trunks: &[Trunk]) -> Result<HashMap<&str, usize>, RoutingError> {
-    let mut index = HashMap::with_capacity(trunks.len());
-    for (position, trunk) in trunks.iter().enumerate() {
-        if trunk.name.is_empty() {
-            return Err(RoutingError::UnnamedTrunk { address: trunk.address.to_string() });
-        }
-        let proxy = trunk.proxy.as_ref().map(|proxy| &proxy.address);
-        for address in [Some(&trunk.address), proxy].into_iter().flatten() {
-            if let TrunkAddress::Socket(address) = *address
-                && (address.port() == 0 || address.ip().is_unspecified())
-            {
-                return Err(RoutingError::UnusableAddress { trunk: trunk.name.clone(), address });
-            }
-        }
-        if index.insert(trunk.name.as_str(), position).is_some() {
-            return Err(RoutingError::DuplicateTrunk { trunk: trunk.name.clone() });
-        }
-    }
-    Ok(index)
-}
-
-/// Checks that every request maps to one trunk. Source prefixes may nest (the longest wins), but may
-/// be equal only if certificates, ports, technical prefixes or user names distinguish the trunks.
-/// Trunks that are not identified by source need different domains or user names.
-fn check_sources(trunks: &[Trunk]) -> Result<(), RoutingError> {
-    let mut seen: HashMap<_, Vec<(&Name, Option<&str>)>> = HashMap::new();
-    // The requests of an account name it.
-    for trunk in trunks.iter().filter(|trunk| trunk.policy.account.is_none()) {
-        let TrunkAuth { by_source, by_certificate, by_digest } = &trunk.policy.proof;
-        // A pinned certificate is the same whatever name the trunk has.
-        let domain = by_certificate.as_ref().map(|policy| {
-            (
-                policy.name.as_deref().filter(|_| policy.fingerprints.is_empty()),
-                &policy.ca,
-                &policy.fingerprints,
-            )
-        });
-        let username = by_digest.as_ref().map(|secret| secret.username.as_str());
-        let implied = match trunk.proxy.as_ref().map_or(&trunk.address, |proxy| &proxy.address) {
-            TrunkAddress::Socket(address) => Some(Cidr::host(address.ip().to_canonical())),
-            // The addresses of a host name are not known yet.
-            TrunkAddress::Name(_) => None,
-        };
-        let implied = implied.filter(|_| trunk.sources.is_empty());
-        let mut sources = Vec::new();
-        for block in trunk.sources.iter().chain(&implied).filter(|_| *by_source) {
-            // Port 0 stands for any port.
-            let any = trunk.ports_of(*block).next().is_none().then_some(0);
-            sources.extend(trunk.ports_of(*block).chain(any).map(|port| Some((*block, port))));
-        }
-        sources.extend((!by_source && (domain.is_some() || username.is_some())).then_some(None));
-        for source in sources {
-            let others = seen.entry((domain, source, &trunk.policy.tech_prefix)).or_default();
-            let rival = others.iter().find(|(name, other)| {
-                **name != trunk.name && username.zip(*other).is_none_or(|(one, two)| one == two)
-            });
-            if let Some((first, _)) = rival {
-                let first = (*first).clone();
-                let second = trunk.name.clone();
-                return Err(match (source, domain) {
-                    (Some((block, _)), _) => RoutingError::SharedSource { first, second, block },
-                    (None, Some((name, ..))) => {
-                        let domain = name.unwrap_or("one fingerprint").to_owned();
-                        RoutingError::SharedCertificate { first, second, domain }
-                    }
-                    (None, None) => RoutingError::SharedLogin { first, second },
-                });
-            }
-            others.push((&trunk.name, username));
-        }
-    }
-    Ok(())
-}
-
 fn resolve_group(
     group: TrunkGroup,
-    index: &HashMap<&str, usize>,
+    exists: &dyn Fn(&str) -> bool,
 ) -> Result<ResolvedGroup, RoutingError> {
     let TrunkGroup { name, policy, mut members, when_down } = group;
     if members.is_empty() {
@@ -547,11 +470,12 @@ fn resolve_group(
     let mut tiers: Vec<Vec<ResolvedMember>> = Vec::new();
     let mut priority = None;
     for (position, member) in members.iter().enumerate() {
-        let Some(trunk) = index.get(member.trunk.as_str()).copied() else {
-            return Err(RoutingError::UnknownMember { group: name, trunk: member.trunk.clone() });
-        };
+        let trunk = member.trunk.clone();
+        if !exists(&trunk) {
+            return Err(RoutingError::UnknownMember { group: name, trunk });
+        }
         if members.iter().take(position).any(|other| other.trunk == member.trunk) {
-            return Err(RoutingError::DuplicateMember { group: name, trunk: member.trunk.clone() });
+            return Err(RoutingError::DuplicateMember { group: name, trunk });
         }
         if priority.replace(member.priority) != Some(member.priority) {
             tiers.push(Vec::new());
@@ -565,7 +489,7 @@ fn resolve_group(
 
 fn resolve_route(
     route: Route,
-    index: &HashMap<&str, usize>,
+    exists: &dyn Fn(&str) -> bool,
     names: &HashMap<Name, usize>,
     groups: &mut Vec<ResolvedGroup>,
 ) -> Result<ResolvedRoute, RoutingError> {
@@ -588,7 +512,7 @@ fn resolve_route(
             groups.len().saturating_sub(1)
         }
         None => {
-            groups.push(group_of_route(&prefix, trunks, index)?);
+            groups.push(group_of_route(&prefix, trunks, exists)?);
             groups.len().saturating_sub(1)
         }
     };
@@ -599,7 +523,7 @@ fn resolve_route(
 fn group_of_route(
     prefix: &str,
     trunks: Vec<Name>,
-    index: &HashMap<&str, usize>,
+    exists: &dyn Fn(&str) -> bool,
 ) -> Result<ResolvedGroup, RoutingError> {
     let prefix = prefix.to_owned();
     if trunks.is_empty() {
@@ -610,14 +534,10 @@ fn group_of_route(
         let max = limits::MAX_TARGETS;
         return Err(RoutingError::TooManyTrunks { prefix, count, max });
     }
-    let mut tier = Vec::with_capacity(trunks.len());
-    for trunk in trunks {
-        match index.get(trunk.as_str()) {
-            Some(position) => tier.push(ResolvedMember { trunk: *position, weight: 1, cost: None }),
-            None => return Err(RoutingError::UnknownTrunk { prefix, trunk }),
-        }
+    match trunks.iter().find(|trunk| !exists(trunk)) {
+        Some(trunk) => Err(RoutingError::UnknownTrunk { prefix, trunk: trunk.clone() }),
+        None => Ok(ResolvedGroup::in_order(trunks)),
     }
-    Ok(ResolvedGroup { policy: Policy::InOrder, when_down: WhenDown::Try, tiers: vec![tier] })
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ impl Routing {
         } else if route.skips_unprofitable && self.is_loss(trunk, number, request) {
             Some(Exclusion::Loss)
         } else {
-            (self.has_rules && !is_allowed()).then_some(Exclusion::CallerId)
+            (self.has_rules() && !is_allowed()).then_some(Exclusion::CallerId)
         }
     }
 

@@ -9,6 +9,7 @@
 //! Emergency calls are exempt from both.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use holdline_model::{Aor, Name};
 
@@ -24,7 +25,7 @@ impl Routing {
 
     /// Returns the numbers that routes give to tenants.
     #[must_use]
-    pub const fn routed_numbers(&self) -> &RoutedNumbers {
+    pub fn routed_numbers(&self) -> &RoutedNumbers {
         &self.routed_numbers
     }
 
@@ -54,7 +55,7 @@ impl Routing {
     fn is_open(&self, resolved: &ResolvedRoute, origin: &CallOrigin<'_>) -> bool {
         let route = &resolved.route;
         if let Some(application) =
-            route.application.as_ref().and_then(|name| self.application(name))
+            route.application.as_ref().and_then(|name| self.applications.get(name))
         {
             return application.tenant.as_str() == origin.tenant || self.is_public(route, origin);
         }
@@ -86,26 +87,29 @@ impl Routing {
         &'a self,
         group: &'a ResolvedGroup,
     ) -> impl Iterator<Item = &'a Trunk> {
-        group.tiers.iter().flatten().filter_map(|member| self.trunks.get(member.trunk))
+        group.tiers.iter().flatten().filter_map(|member| self.trunk(&member.trunk))
     }
 
     /// Sets the tenants of the domains. Each owns the numbers that routes lead to the domain's users.
     #[must_use]
-    pub fn with_domain_tenants(self, domain_tenants: BTreeMap<String, Name>) -> Self {
-        Self { domain_tenants, ..self }.with_routed_numbers()
+    pub fn with_domain_tenants(mut self, domain_tenants: BTreeMap<String, Name>) -> Self {
+        self.domain_tenants = Arc::new(domain_tenants);
+        self.assign_routed_numbers();
+        self
     }
 
     /// Records the owners of the numbers that routes lead to customers.
-    pub(super) fn with_routed_numbers(self) -> Self {
+    pub(super) fn assign_routed_numbers(&mut self) {
         let mut routed_numbers = RoutedNumbers::default();
-        for ResolvedRoute { route, group } in &self.routes {
+        for ResolvedRoute { route, group } in self.routes.iter() {
             let trunks = self.groups.get(*group).into_iter().flat_map(|group| self.members(group));
             let customers = trunks.filter(|trunk| trunk.role == TrunkRole::Customer);
             let mut owners: Vec<_> = customers.map(|trunk| trunk.tenant.clone()).collect();
-            let application = route.application.as_ref().and_then(|name| self.application(name));
+            let application =
+                route.application.as_ref().and_then(|name| self.applications.get(name));
             owners.extend(application.map(|application| application.tenant.clone()));
             let domain = route.user.as_ref().map(Aor::domain);
-            owners.extend(domain.and_then(|domain| self.domain_tenants.get(domain)).cloned());
+            owners.extend(domain.and_then(|domain| self.tenant_of_domain(domain)).cloned());
             // A route to a user of a shared domain still takes its numbers out of a larger block.
             let is_ours = !owners.is_empty() || !route.has_trunks();
             // A route for some tenants only is their private shortcut, and proves no ownership.
@@ -114,7 +118,11 @@ impl Routing {
                 routed_numbers.add(&route.prefix, owners);
             }
         }
-        Self { routed_numbers, ..self }
+        self.routed_numbers = Arc::new(routed_numbers);
+    }
+
+    fn tenant_of_domain(&self, domain: &str) -> Option<&Name> {
+        self.domain_tenants.get(domain).or_else(|| self.rows.tenant_of(domain))
     }
 }
 

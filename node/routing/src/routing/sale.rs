@@ -2,10 +2,11 @@
 //!
 //! The sell rate is that of the called number, never of a routing number, which a caller can supply.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdline_model::{Cause, Currency, EndReason, Pricing};
+use holdline_model::{Cause, Currency, EndReason, Name, Pricing};
 
 use super::outbound::Exclusion;
 use super::{RateDeck, Routing, Trunk, TrunkRequest};
@@ -19,6 +20,28 @@ pub struct SellTerms {
     /// The currency in which the tenant is billed.
     pub currency: Option<Currency>,
     pub unpriced: UnpricedPolicy,
+}
+
+/// How the calls of a row are priced. It names its deck, so that new rates change no row.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SellPolicy {
+    /// The name of a deck in [`Routing::with_sell_decks`]. Calls are rejected if there is no such deck.
+    pub deck: Option<Name>,
+    /// The currency in which the tenant is billed. `None` stands for that of the deck.
+    pub currency: Option<Currency>,
+    pub unpriced: UnpricedPolicy,
+    /// Whether the tenant has a spend limit. Without prices that would never apply, so its calls are
+    /// unpriced if it has no deck.
+    pub is_limited: bool,
+}
+
+/// A deck that rows may name as their sell deck.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SellDeck {
+    /// `None` while it has no rates. Its `currency` is replaced with each tenant's.
+    pub rates: Option<RateDeck>,
+    /// The currency of the deck's prices.
+    pub currency: Option<Currency>,
 }
 
 /// What happens to a call for which the sell deck has no rate.
@@ -43,22 +66,43 @@ pub struct SaleRequest<'a> {
 }
 
 impl Routing {
-    /// Adds sell decks, keyed by tenant name.
+    /// Adds the sell terms of the document's tenants, keyed by tenant name.
     #[must_use]
     pub fn with_sell_terms(self, sell_terms: BTreeMap<String, SellTerms>) -> Self {
-        Self { sell_terms, ..self }
+        Self { sell_terms: Arc::new(sell_terms), ..self }
+    }
+
+    /// Adds the decks that rows may name in their [`SellPolicy`], keyed by deck name.
+    #[must_use]
+    pub fn with_sell_decks(self, sell_decks: BTreeMap<Name, SellDeck>) -> Self {
+        Self { sell_decks: Arc::new(sell_decks), ..self }
+    }
+
+    /// Returns how a tenant's calls are priced, or `None` if they are not.
+    pub(super) fn sell_terms_of(&self, tenant: &str) -> Option<Cow<'_, SellTerms>> {
+        if let Some(terms) = self.sell_terms.get(tenant) {
+            return Some(Cow::Borrowed(terms));
+        }
+        let policy = &self.rows.get(tenant)?.sell;
+        let found = policy.deck.as_ref().and_then(|name| self.sell_decks.get(name));
+        let currency = policy.currency.or_else(|| found?.currency);
+        let deck = found.and_then(|found| Some(RateDeck { currency, ..found.rates.clone()? }));
+        let is_missing = policy.deck.is_some() && found.is_none();
+        let unpriced = if is_missing { UnpricedPolicy::Reject } else { policy.unpriced };
+        let is_billed = policy.deck.is_some() || policy.is_limited;
+        is_billed.then_some(Cow::Owned(SellTerms { deck, currency, unpriced }))
     }
 
     /// Returns the currency in which a tenant with a sell deck is billed.
     #[must_use]
     pub fn currency_of(&self, tenant: &str) -> Option<Currency> {
-        self.sell_terms.get(tenant)?.currency
+        self.sell_terms_of(tenant)?.currency
     }
 
     /// Returns how a call is priced, and the cause if it must be rejected.
     pub fn sell(&self, request: &SaleRequest<'_>, steps: &mut Steps) -> (Pricing, Option<Cause>) {
         let SaleRequest { number, origin, is_emergency, is_internal } = *request;
-        let Some(terms) = self.sell_terms.get(origin.tenant) else {
+        let Some(terms) = self.sell_terms_of(origin.tenant) else {
             return (Pricing::NoDeck, None);
         };
         if is_emergency || is_internal() {
@@ -90,7 +134,8 @@ impl Routing {
     /// call that lacks either rate is not known to lose money.
     pub(super) fn is_loss(&self, trunk: &Trunk, number: &str, request: &TrunkRequest<'_>) -> bool {
         let rates = || {
-            let deck = self.sell_terms.get(request.origin.tenant)?.deck.as_ref()?;
+            let terms = self.sell_terms_of(request.origin.tenant)?;
+            let deck = terms.deck.as_ref()?;
             let sell = deck.priced(&Self::number(request.uri), &request.origin).ok()?;
             Some((self.cost_rate(&trunk.name, number, &request.origin)?, sell))
         };

@@ -67,7 +67,7 @@ pub struct Selector {
     /// Calls assigned to each trunk since the view was published.
     given: BTreeMap<Name, u64>,
     /// Policy state by group and tier. Its size is bounded by the configuration.
-    turns: BTreeMap<(usize, usize), PolicyMemory>,
+    turns: BTreeMap<(Option<usize>, usize), PolicyMemory>,
     /// Randomizes the order of SRV targets.
     rng: SplitMix64,
 }
@@ -117,7 +117,7 @@ impl Selector {
             || self.excluded.contains(trunk)
     }
 
-    /// Resets the load-balancing state. Call this when the configuration changes.
+    /// Resets the load-balancing state. Call this when the routes change.
     pub fn forget_turns(&mut self) {
         self.turns.clear();
     }
@@ -154,7 +154,7 @@ impl Selector {
         for target in targets.iter_mut().filter(|_| !is_emergency) {
             target.cost = routing.cost_rate(&target.trunk, &number, &request.origin);
         }
-        for target in targets.iter_mut().filter(|_| routing.has_rules) {
+        for target in targets.iter_mut().filter(|_| routing.has_rules()) {
             routing.translate(found.route, target, request);
         }
         if targets.is_empty() {
@@ -178,10 +178,8 @@ impl Selector {
         user: &str,
         local: SocketAddr,
     ) -> Vec<Target> {
-        let serves = |trunk: &&Trunk| {
-            trunk.policy.is_voicemail && trunk.serves(tenant) && !self.is_excluded(&trunk.name)
-        };
-        let trunks: Vec<&Trunk> = routing.trunks.iter().filter(serves).collect();
+        let mut trunks = routing.voicemail_servers(tenant);
+        trunks.retain(|trunk| !self.is_excluded(&trunk.name));
         self.targets(&trunks, user, local, names)
     }
 
@@ -213,9 +211,8 @@ impl Selector {
             None => {}
             Some(Exclusion::Reach | Exclusion::Ambiguous) => return Err(TrunkChoice::NoRoute),
             Some(Exclusion::Barred) => {
-                let all = found.group.tiers.iter().flatten();
-                let cause = all
-                    .filter_map(|member| routing.trunks.get(member.trunk))
+                let cause = routing
+                    .members(found.group)
                     .find_map(|trunk| routing.barred_as_sent(found.route, trunk, request));
                 return Err(cause.map_or(TrunkChoice::NoRoute, TrunkChoice::Rejected));
             }
@@ -283,7 +280,7 @@ impl Selector {
             let turn = self.turns.entry((found.index, tier));
             let turn = turn.or_insert_with(|| PolicyMemory::starting(seed));
             let trunk_at = |candidate: &TrunkCandidate<'_>| {
-                members.get(candidate.position).and_then(|member| routing.trunks.get(member.trunk))
+                members.get(candidate.position).and_then(|member| routing.trunk(&member.trunk))
             };
             // If no trunk is usable, those that are down may be tried anyway, in policy order.
             let ordered = if usable.is_empty() { &mut down } else { &mut usable };
@@ -306,7 +303,7 @@ impl Selector {
         let mut usable = Vec::new();
         let mut down = Vec::new();
         for (position, member) in members.iter().enumerate() {
-            let trunk = routing.trunks.get(member.trunk).filter(|trunk| reaches(trunk));
+            let trunk = routing.trunk(&member.trunk).filter(|trunk| reaches(trunk));
             let Some(trunk) = trunk.filter(|trunk| !self.is_excluded(&trunk.name)) else {
                 continue;
             };

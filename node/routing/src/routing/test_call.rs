@@ -1,5 +1,7 @@
 //! Routing for test calls: through one trunk group whatever the number.
 
+use std::sync::Arc;
+
 use holdline_model::Name;
 
 use super::{ResolvedRoute, Route, Routing};
@@ -21,15 +23,17 @@ impl Routing {
     pub fn only_through(mut self, name: &Name) -> Option<Self> {
         let leads_there = |resolved: &ResolvedRoute| resolved.route.group.as_ref() == Some(name);
         let group = self.routes.iter().find(|resolved| leads_there(resolved))?.group;
-        for positions in self.by_prefix.values_mut() {
-            positions.retain(|position| self.routes.get(*position).is_some_and(leads_there));
+        let routes = Arc::make_mut(&mut self.routes);
+        let by_prefix = Arc::make_mut(&mut self.by_prefix);
+        for positions in by_prefix.values_mut() {
+            positions.retain(|position| routes.get(*position).is_some_and(leads_there));
         }
-        for resolved in &mut self.routes {
+        for resolved in routes.iter_mut() {
             resolved.route.when = Conditions::default();
         }
-        self.by_prefix.entry(String::new()).or_default().push(self.routes.len());
+        by_prefix.entry(String::new()).or_default().push(routes.len());
         let route = Route { group: Some(name.clone()), ..Route::default() };
-        self.routes.push(ResolvedRoute { route, group });
+        routes.push(ResolvedRoute { route, group });
         Some(self)
     }
 }

@@ -3,6 +3,7 @@ use std::net::IpAddr;
 use holdline_model::Transport;
 
 use super::*;
+use crate::Sender;
 
 fn us() -> SocketAddr {
     "192.0.2.99:5060".parse().unwrap()

@@ -10,9 +10,20 @@ use rand::RngExt as _;
 use rand_xoshiro::SplitMix64;
 
 use super::{Dialled, ReferPolicy, with_number};
-use crate::routing::{Cidr, RedirectPolicy, TrunkAuth, TrunkPolicy, Trust};
+use crate::routing::{Cidr, PeerSecret, RedirectPolicy, TrunkAuth, TrunkPolicy, Trust};
 use crate::sender::Sender;
 use crate::{Listeners, Names, TrunkAddress};
+
+/// The shortest prefix in `sources` whose hosts count as a trunk's own.
+const WIDEST_PREFIX: u8 = 8;
+
+/// The same for a trunk with a password, whose wider prefixes are those of its Internet provider.
+const WIDEST_V4_PREFIX_WITH_DIGEST: u8 = 24;
+const WIDEST_V6_PREFIX_WITH_DIGEST: u8 = 48;
+
+/// How specifically a trunk matches a sender: whether by certificate, the length of the longest matching
+/// prefix, and whether by port.
+pub(super) type Claim = (bool, (u8, bool));
 
 /// A carrier, PBX or other peer that we exchange calls with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +45,7 @@ pub struct Trunk {
 }
 
 /// Which side of the business a trunk is on. It decides where the trunk's calls may go.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TrunkRole {
     /// A network from which we buy calls, and which delivers the calls to our numbers.
     Carrier,
@@ -43,6 +54,8 @@ pub enum TrunkRole {
 }
 
 impl TrunkRole {
+    pub const ALL: [Self; 2] = [Self::Carrier, Self::Customer];
+
     /// Returns the tenant that a trunk with this role and tenant is part of. The calls of a carrier
     /// are recorded under `default` unless it names another tenant, but it is no part of `default`.
     #[must_use]
@@ -100,10 +113,9 @@ impl Trunk {
         Some(Flow::new(transport, local, peer).of_trunk(&self.name))
     }
 
-    /// Returns how specifically the trunk matches a sender: whether by certificate, the length of the
-    /// longest matching prefix, and whether by port. Returns `None` if it does not match by source or
+    /// Returns how specifically the trunk matches a sender, or `None` if it does not match by source or
     /// certificate.
-    pub(crate) fn claims(&self, sender: &Sender, names: &dyn Names) -> Option<(bool, (u8, bool))> {
+    pub(super) fn claims(&self, sender: &Sender, names: &dyn Names) -> Option<Claim> {
         let TrunkAuth { by_source, by_certificate, by_digest } = &self.policy.proof;
         let certified = by_certificate.as_ref().map(|policy| sender.is(policy));
         match (by_source, certified) {
@@ -112,6 +124,17 @@ impl Trunk {
             (false, Some(true)) => Some((true, (0, false))),
             (true, _) => Some((certified.is_some(), self.longest_prefix(sender, names)?)),
         }
+    }
+
+    /// Returns the digest user name that the trunk must present.
+    pub(super) fn login(&self) -> Option<&str> {
+        self.policy.proof.by_digest.as_ref().map(|secret| secret.username.as_str())
+    }
+
+    /// Returns the trunk's digest secret, if it is identified by that alone.
+    pub(super) fn password_alone(&self) -> Option<&PeerSecret> {
+        let TrunkAuth { by_source, by_certificate, by_digest } = &self.policy.proof;
+        by_digest.as_ref().filter(|_| !by_source && by_certificate.is_none())
     }
 
     /// Returns the ports to which a source is restricted. There are none if it may use any.
@@ -124,7 +147,7 @@ impl Trunk {
     #[must_use]
     pub fn without_tech_prefix(&self, uri: &str) -> Option<String> {
         let prefix = Some(&self.policy.tech_prefix).filter(|prefix| !prefix.is_empty())?;
-        let number = Dialled::of(uri)?.number().replace("%23", "#");
+        let number = prefixed_number(uri)?;
         let rest = number.strip_prefix(prefix.as_str()).filter(|rest| !rest.is_empty())?;
         Some(with_number(uri, &rest.replace('#', "%23")))
     }
@@ -206,11 +229,34 @@ impl Trunk {
     /// Returns true if `ip` is an address of the trunk or of its proxy.
     #[must_use]
     pub fn is_at(&self, ip: IpAddr, names: &dyn Names) -> bool {
-        let proxy = self.proxy.as_ref().map(|proxy| &proxy.address);
-        let mut servers = [Some(&self.address), proxy].into_iter().flatten();
-        servers.any(|server| match server {
+        self.addresses().any(|server| match server {
             TrunkAddress::Socket(address) => address.ip().to_canonical() == ip.to_canonical(),
             TrunkAddress::Name(host) => names.location(host).is_some_and(|found| found.has(ip)),
+        })
+    }
+
+    /// Returns the trunk's address, and then its proxy's.
+    pub(super) fn addresses(&self) -> impl Iterator<Item = &TrunkAddress> {
+        [&self.address].into_iter().chain(self.proxy.as_ref().map(|proxy| &proxy.address))
+    }
+
+    /// Returns whether the trunk is at the host of `address`, and is called at its port.
+    #[must_use]
+    pub fn listens_at(&self, address: SocketAddr, names: &dyn Names) -> bool {
+        self.is_at(address.ip(), names)
+            && self.servers(names).iter().any(|server| server.address.port() == address.port())
+    }
+
+    /// Returns the sources that are narrow enough for their hosts to count as the trunk's own.
+    pub fn networks(&self) -> impl Iterator<Item = &Cidr> {
+        let sends_calls = self.sends_calls();
+        self.sources.iter().filter(move |block| {
+            let widest = match (self.policy.proof.by_digest.is_some(), block.network()) {
+                (false, _) => WIDEST_PREFIX,
+                (true, IpAddr::V4(_)) => WIDEST_V4_PREFIX_WITH_DIGEST,
+                (true, IpAddr::V6(_)) => WIDEST_V6_PREFIX_WITH_DIGEST,
+            };
+            sends_calls && block.prefix() >= widest
         })
     }
 
@@ -281,6 +327,11 @@ impl Trunk {
         };
         self.proxy.iter().map(route).collect()
     }
+}
+
+/// Returns the number in a URI as technical prefixes are matched against it.
+pub(super) fn prefixed_number(uri: &str) -> Option<String> {
+    Some(Dialled::of(uri)?.number().replace("%23", "#"))
 }
 
 /// The inputs for ordering a host name's addresses for one call.

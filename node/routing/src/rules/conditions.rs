@@ -35,7 +35,7 @@ pub enum RouteBy {
     /// The call goes to this trunk, whichever tenant it comes from.
     Trunk(Name),
     User(UserDestination),
-    /// The call is handed to the application with this name.
+    /// The call is handed to the application with this cluster-wide name.
     Application(Name),
     /// The number has been looked up (RFC 4694). If it is ported, this is its routing number.
     Ported(Option<String>),

@@ -81,7 +81,7 @@ impl Applications {
     /// Returns the configured applications that keep failing, each with its last outcome.
     pub fn failing(&self) -> BTreeMap<Name, &'static str> {
         let mut failing = self.fetcher.endpoints.lock().failing(self.fetcher.clock.now());
-        failing.retain(|name, _| self.config.borrow().routing.application(name).is_some());
+        failing.retain(|name, _| self.config.borrow().routing.application_named(name).is_some());
         failing
     }
 

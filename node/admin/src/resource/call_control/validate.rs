@@ -49,7 +49,7 @@ pub(super) fn instructions(
             })
         }
         (None, None, Some(name), None) => {
-            let found = config.routing.application(&name.as_str().into());
+            let found = config.routing.application(tenant, name);
             let found = found.filter(|application| application.tenant == *tenant).cloned();
             let unknown = format!("tenant \"{tenant}\" has no such application");
             let found = found.ok_or_else(|| invalid_value("application", name, unknown))?;
