@@ -57,6 +57,7 @@ mod rejections;
 mod relocation;
 mod retargeting;
 mod roles;
+mod rows;
 mod rules;
 mod screening;
 mod session;

@@ -246,3 +246,121 @@ impl Row {
         found.map(|(_, application)| application)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::IpAddr;
+
+    use holdline_model::Transport;
+
+    use super::*;
+    use crate::{CallOrigin, NoNames, Route, TrunkPolicy, TrunkRole};
+
+    fn trunk(name: &str, tenant: &str, address: &str) -> Trunk {
+        Trunk {
+            name: name.into(),
+            tenant: tenant.into(),
+            role: TrunkRole::Customer,
+            address: address.parse().unwrap(),
+            transport: Transport::Udp,
+            proxy: None,
+            sources: Vec::new(),
+            policy: TrunkPolicy::default(),
+        }
+    }
+
+    fn row(tenant: &str, name: &str, address: &str) -> TenantRoutes {
+        let trunks = vec![trunk(name, tenant, address)];
+        TenantRoutes { tenant: tenant.into(), trunks, ..TenantRoutes::default() }
+    }
+
+    fn source<'a>(routing: &'a Routing, ip: &str) -> Option<&'a str> {
+        let sender = ip.parse::<IpAddr>().unwrap().into();
+        routing.source(&sender, &NoNames).map(|trunk| trunk.tenant.as_str())
+    }
+
+    #[test]
+    fn a_change_to_a_row_leaves_earlier_clones_and_the_routes_alone() {
+        let mut routing = Routing::default();
+        routing.put_tenant(row("acme", "office", "10.0.0.1:5060"));
+        let before = routing.clone();
+        routing.put_tenant(row("acme", "office", "10.0.0.2:5060"));
+        assert_eq!(source(&before, "10.0.0.1"), Some("acme"));
+        assert_eq!(source(&routing, "10.0.0.1"), None);
+        assert_eq!(source(&routing, "10.0.0.2"), Some("acme"));
+        assert!(routing.shares_routes_with(&before));
+    }
+
+    #[test]
+    fn a_trunk_and_a_domain_survive_a_move_between_rows() {
+        let with_domain = |tenant: &str| TenantRoutes {
+            domains: vec![TenantDomain { name: "a.test".to_owned(), ..TenantDomain::default() }],
+            ..row(tenant, "office", "10.0.0.1:5060")
+        };
+        let mut routing = Routing::default();
+        routing.put_tenant(with_domain("acme"));
+        routing.put_tenant(with_domain("beta"));
+        routing.remove_tenant("acme");
+        assert_eq!(source(&routing, "10.0.0.1"), Some("beta"));
+        assert!(routing.has_domain("A.test") && routing.row_domains().contains_key("a.test"));
+    }
+
+    #[test]
+    fn a_row_conflicts_with_the_document_and_other_rows_but_not_with_itself() {
+        let document = |address: &str| {
+            Routing::new(vec![trunk("own", "default", address)], Vec::new()).unwrap()
+        };
+        let mut routing = document("10.0.0.1:5060");
+        routing.put_tenant(row("acme", "office", "10.0.0.2:5060"));
+        assert_eq!(routing.conflict(&row("acme", "office", "10.0.0.2:5062")), None);
+        for (name, address, expected) in [
+            ("pbx", "10.0.0.1:5060", "\"own\" and \"pbx\" both claim"),
+            ("pbx", "10.0.0.2:5060", "\"office\" and \"pbx\" both claim"),
+            ("office", "10.0.0.3:5060", "defined twice"),
+            ("pbx", "0.0.0.0:5060", "calls cannot be sent"),
+        ] {
+            let error = routing.conflict(&row("beta", name, address)).unwrap().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+        assert_eq!(routing.document_conflict(), None);
+        assert!(document("10.0.0.2:5060").with_tenants_of(&routing).document_conflict().is_some());
+    }
+
+    #[test]
+    fn a_row_owns_the_numbers_that_a_route_leads_to_its_trunk() {
+        let route =
+            Route { prefix: "+49".to_owned(), trunks: vec!["office".into()], ..Route::default() };
+        let document = Routing::with_row_trunks(Vec::new(), Vec::new(), vec![route], &|_| true);
+        let document = document.unwrap();
+        let owns = |routing: &Routing| {
+            let routed = Some(routing.routed_numbers());
+            CallOrigin { tenant: "acme", routed, ..CallOrigin::default() }.owns("+4930")
+        };
+        let mut routing = document.clone();
+        routing.put_tenant(row("acme", "office", "10.0.0.1:5060"));
+        assert!(owns(&routing) && !owns(&document));
+        assert!(owns(&document.with_tenants_of(&routing)));
+        routing.put_tenant(row("acme", "renamed", "10.0.0.1:5060"));
+        assert!(!owns(&routing));
+    }
+
+    #[test]
+    fn the_barrings_of_the_document_precede_the_profiles_and_the_rows() {
+        let barrings = |name: &str| vec![Barring { name: name.into(), ..Barring::default() }];
+        let mut routing = Routing::default().with_barrings(barrings("all")).with_profile_barrings(
+            [("small".into(), barrings("profile"))].into(),
+            [("beta".into(), "small".into())].into(),
+        );
+        routing.put_tenant(TenantRoutes {
+            profile: Some("small".into()),
+            barrings: barrings("own"),
+            ..row("acme", "office", "10.0.0.1:5060")
+        });
+        let names = |tenant: &str| -> Vec<String> {
+            routing.barrings_of(tenant).map(|barring| barring.name.to_string()).collect()
+        };
+        assert_eq!(names("acme"), ["all", "profile", "own"]);
+        assert_eq!(names("beta"), ["all", "profile"]);
+        assert_eq!(names("other"), ["all"]);
+    }
+}
