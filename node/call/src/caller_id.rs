@@ -110,6 +110,13 @@ pub(crate) fn is_anonymous(identity: &str) -> bool {
     identity.to_ascii_lowercase().contains("@anonymous.invalid")
 }
 
+/// Returns whether a calling number is the one that stands for a withheld number.
+pub(crate) fn is_anonymous_number(number: &str) -> bool {
+    number.eq_ignore_ascii_case(ANONYMOUS_NUMBER)
+}
+
+pub(crate) const ANONYMOUS_NUMBER: &str = "anonymous";
+
 pub(crate) const ANONYMOUS: &str = "\"Anonymous\" <sip:anonymous@anonymous.invalid>";
 
 /// Returns whether the display name is a number, in any script or formatting.

@@ -31,17 +31,16 @@ pub(super) fn program(
         true => number.to_owned(),
         false => caller_id::without_parameters(uri),
     };
-    let forwarded = admit.presentation.forwarded_caller.as_deref();
-    let calling = forwarded.unwrap_or(admit.demand.caller.as_str());
+    let calling = admit.presentation.caller(&admit.demand);
     let is_anonymous = admit.presentation.is_withheld
         || caller_id::is_anonymous(shown)
-        || calling.eq_ignore_ascii_case(ANONYMOUS);
+        || caller_id::is_anonymous_number(calling);
     Some(Program {
         tenant: to.tenant.clone(),
         origin: Origin::Inbound,
         dialect: to.dialect,
         from: match is_anonymous {
-            true => ANONYMOUS.to_owned(),
+            true => caller_id::ANONYMOUS_NUMBER.to_owned(),
             // Screening may have replaced a name by a number.
             false if is_number(&format!("tel:{calling}")) => calling.to_owned(),
             false => party(shown, calling),
@@ -52,5 +51,3 @@ pub(super) fn program(
         script: Script::new(Instructions::Application(to.application.clone())),
     })
 }
-
-const ANONYMOUS: &str = "anonymous";

@@ -16,7 +16,6 @@ use holdline_registrar::{Registrar, USERS};
 use holdline_routing::{Author, Routing, ScreenedCall, Steps, Trust, plain};
 use holdline_sip::message::{Message, ReceivedRequest, Uri};
 
-use super::forwarding::is_anonymous;
 use super::numbers::{self, calling_user};
 use super::parties::Parties;
 use super::rewrite::Rewriter;
@@ -351,7 +350,7 @@ impl AdmissionBuilder<'_> {
         let from = invite.from().uri;
         let name = Uri::parse(from).ok()?.user?;
         // Without privacy, the callee would be shown the user in place of what From has.
-        if forwarding.is_some() && !(is_anonymous(name) && is_withheld(invite)) {
+        if forwarding.is_some() && !(caller_id::is_anonymous_number(name) && is_withheld(invite)) {
             return None;
         }
         let aor = match user {

@@ -28,12 +28,11 @@ use super::parties::Parties;
 use super::rewrite::{asserted_numbers, with_uri};
 use super::transfer::uri_of;
 use super::{Caller, IdentifiedCall, Router, is_emergency};
+use crate::caller_id::{ANONYMOUS_NUMBER, is_anonymous_number};
 use crate::diversion::{self, DIVERSION, Hop};
+use crate::stir::IDENTITY;
 use crate::stir::number::{digits, in_identity, is_format_of};
 use crate::{USERS, caller_id};
-
-const ANONYMOUS: &str = "anonymous";
-const IDENTITY: &str = "Identity";
 
 /// The most signatures that are taken from the original call: its own, and those of earlier diversions.
 const MAX_IDENTITIES: usize = 6;
@@ -78,7 +77,7 @@ impl Forwarding {
 
     /// Notes that the call leaves the tenant, where an extension means nothing.
     pub(super) fn leave_tenant(&mut self) {
-        if is_extension(&self.caller) && !is_anonymous(&self.caller) {
+        if is_extension(&self.caller) && !is_anonymous_number(&self.caller) {
             self.caller.clone_from(&self.number);
         }
     }
@@ -109,11 +108,11 @@ impl Forwarding {
         ours: IpAddr,
     ) -> String {
         let received = Routing::number(invite.from().uri);
-        let is_hidden = in_identity(identity) != received || is_anonymous(&self.caller);
+        let is_hidden = in_identity(identity) != received || is_anonymous_number(&self.caller);
         let Some(address) = Address::parse(identity.as_bytes()).ok().filter(|_| !is_hidden) else {
             return caller_id::ANONYMOUS.to_owned();
         };
-        if is_anonymous(&received) {
+        if is_anonymous_number(&received) {
             let uri = format!("sip:{}@0.0.0.0", self.caller);
             return format!("<{}>", caller_id::at_ours(ours, &uri));
         }
@@ -141,7 +140,7 @@ impl Router<'_> {
         }
         let received = Routing::number(from);
         let is_user = || self.registrar.tenant_of(from).is_some();
-        let is_unnamed = is_anonymous(&received) && !is_user();
+        let is_unnamed = is_anonymous_number(&received) && !is_user();
         if !is_unnamed && sender.owns_from() {
             return true;
         }
@@ -234,9 +233,11 @@ impl Sender<'_> {
             // A user must not escape the barrings and limits for its caller IDs.
             let hidden = || {
                 let own = self.caller.user.as_ref().and_then(|_| self.itself(asserted()))?;
-                Some(Forwarding { caller: ANONYMOUS.to_owned(), ..own })
+                Some(Forwarding { caller: ANONYMOUS_NUMBER.to_owned(), ..own })
             };
-            return diverted.map(|hop| Forwarding::new(ANONYMOUS.to_owned(), hop)).or_else(hidden);
+            return diverted
+                .map(|hop| Forwarding::new(ANONYMOUS_NUMBER.to_owned(), hop))
+                .or_else(hidden);
         }
         if registrar.tenant_of(from).is_some() {
             return None;
@@ -377,7 +378,7 @@ impl Sender<'_> {
             && !is_withheld(&self.request.message)
             && !is_emergency
         {
-            return Some(Forwarding::new(ANONYMOUS.to_owned(), hop));
+            return Some(Forwarding::new(ANONYMOUS_NUMBER.to_owned(), hop));
         }
         let verification = record.terms().and_then(|terms| terms.decision.verification.as_deref());
         let is_sound = verification.is_none_or(|verified| verified.result != StirResult::Failed);
@@ -389,10 +390,6 @@ impl Sender<'_> {
             ..Forwarding::new(admission.presented_caller().to_owned(), hop)
         })
     }
-}
-
-pub(super) fn is_anonymous(number: &str) -> bool {
-    number.eq_ignore_ascii_case(ANONYMOUS)
 }
 
 /// Returns whether a PBX has written the calling number `known` in any format.

@@ -44,6 +44,7 @@ use crate::DropReason;
 use crate::controller::Redirected;
 use crate::diversion::{DIVERSION, HISTORY_INFO};
 use crate::replaces::unescaped;
+use crate::stir::IDENTITY;
 use crate::stir::passport::Passports;
 
 impl Router<'_> {
@@ -455,8 +456,6 @@ fn embedded_fields(uri: &str) -> Vec<(String, String)> {
         .filter_map(|(name, value)| unescaped(name).filter(is_safe).zip(unescaped(value)))
         .collect()
 }
-
-const IDENTITY: &str = "Identity";
 
 /// The headers of a 3xx that are meant for the next INVITE: why the call was redirected (RFC 5806),
 /// and the signature from a signing service (RFC 8224, RFC 4474).

@@ -159,7 +159,7 @@ impl DraftInvite<'_> {
         };
         let hosts = &rules.hosts;
         let is_anonymous = caller_id::is_anonymous(&self.from)
-            && number_in(&self.from).eq_ignore_ascii_case("anonymous");
+            && caller_id::is_anonymous_number(&number_in(&self.from));
         // A disallowed caller ID gets this far only on an emergency call or with `keeps_caller`.
         let as_it_is = || {
             let number = number_in(&self.from);

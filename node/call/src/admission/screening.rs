@@ -36,7 +36,7 @@ impl Departure<'_> {
         let (leg, party) = presented.party(&self.payer.tenant)?;
         let shown = Address::parse(from.as_bytes()).map_or(from, |address| address.uri);
         let forwarded = self.record.admission.presentation.forwarded_caller.as_deref();
-        if Routing::number(shown).eq_ignore_ascii_case("anonymous")
+        if caller_id::is_anonymous_number(&Routing::number(shown))
             || self.presentable(self.payer, shown).as_deref() == Some(shown)
             || (leg == LegId::Inbound && forwarded.is_some_and(|caller| !is_extension(caller)))
         {

@@ -22,7 +22,7 @@ use crate::caller_id::ASSERTING;
 use crate::controller::Outbox;
 use crate::environment::Environment;
 use crate::stir::passport::{Claims, Kind, Passport, Passports};
-use crate::stir::{number, verify, verstat};
+use crate::stir::{IDENTITY, number, verify, verstat};
 
 /// Edits the targets of one call. See [`Router`] for the fields.
 #[derive(Debug)]
@@ -161,7 +161,7 @@ impl StirEditor<'_> {
     ) {
         let Admit { tenant, trunk, caller_id, demand, to, targets, terms, presentation, .. } =
             admit;
-        let caller = presentation.forwarded_caller.as_deref().unwrap_or(demand.caller.as_str());
+        let caller = presentation.caller(demand);
         let mut call = StirCall {
             id,
             invite,
@@ -479,7 +479,6 @@ fn values(draft: &DraftInvite<'_>, name: &str) -> Vec<String> {
     values.iter().flat_map(|value| items(value.as_bytes())).take(MAX_VALUES).collect()
 }
 
-const IDENTITY: &str = "Identity";
 const DATE: &str = "Date";
 const ASSERTED: &str = "P-Asserted-Identity";
 

@@ -6,3 +6,6 @@ pub(crate) mod number;
 pub(crate) mod passport;
 pub(crate) mod verify;
 pub(crate) mod verstat;
+
+/// The name of the header that carries a signature (RFC 8224 section 4).
+pub(crate) const IDENTITY: &str = "Identity";

@@ -357,7 +357,7 @@ impl Admission {
     /// Returns the calling number that is presented, after the inbound rules.
     #[must_use]
     pub fn presented_caller(&self) -> &str {
-        self.presentation.forwarded_caller.as_deref().unwrap_or(self.demand.caller.as_str())
+        self.presentation.caller(&self.demand)
     }
 
     /// Returns what all copies of the INVITE have in common: the authenticated sender, and the
@@ -397,6 +397,14 @@ pub struct Presentation {
     /// The calling number that is presented, if a customer has forwarded the call by an INVITE of its
     /// own. [`Demand::caller`] is then the forwarding number.
     pub forwarded_caller: Option<Box<str>>,
+}
+
+impl Presentation {
+    /// Returns the calling number that is presented for a call with this demand.
+    #[must_use]
+    pub fn caller<'a>(&'a self, demand: &'a Demand) -> &'a str {
+        self.forwarded_caller.as_deref().unwrap_or(demand.caller.as_str())
+    }
 }
 
 /// How the switch handles session timers (RFC 4028).
