@@ -3,7 +3,8 @@
 use holdline_api::kind::BadRequest;
 pub(super) use holdline_api::parameter::{parse, shortened};
 use holdline_api::{Problem, time};
-use holdline_model::{Millis, NumberPattern};
+use holdline_model::{Calendar, Millis, NumberPattern};
+use holdline_replica::{Replica, ReplicaError};
 
 /// Parses a time: RFC 3339, a date, or Unix milliseconds.
 pub(super) fn time(name: &str, text: &str) -> Result<Millis, Problem> {
@@ -13,6 +14,17 @@ pub(super) fn time(name: &str, text: &str) -> Result<Millis, Problem> {
             format!("use the form {name}=2026-11-23T00:00:00Z, {name}=2026-11-23 or {name}=1795392000000"),
         )
     })
+}
+
+/// Returns the calendar in which dates select CDRs.
+pub(super) fn billing_days(replica: &Replica) -> Result<Calendar, Problem> {
+    let calendar = replica.state.limits(|table| table.settings().customers.calendar.clone());
+    Ok(calendar.map_err(ReplicaError::from)?)
+}
+
+/// Like [`time()`], but a date stands for its midnight in `calendar`.
+pub(super) fn time_in(calendar: &Calendar, name: &str, text: &str) -> Result<Millis, Problem> {
+    time(name, text).map(|at| if time::is_date(text) { calendar.utc(at) } else { at })
 }
 
 /// Parses a phone number, or a prefix followed by `*`.
@@ -30,12 +42,13 @@ pub(super) fn duration_ms(name: &str, text: &str) -> Result<u64, Problem> {
 
 /// Parses a time range, given either as `since` (a duration back from `now`) or as `from` and `to`.
 pub(super) fn time_range(
+    calendar: &Calendar,
     now: Millis,
     since: Option<&str>,
     from: Option<&str>,
     to: Option<&str>,
 ) -> Result<(Option<Millis>, Option<Millis>), Problem> {
-    let Some(since) = since else { return period(from, to) };
+    let Some(since) = since else { return period_in(calendar, from, to) };
     if from.is_some() || to.is_some() {
         let detail = "since cannot be combined with from or to";
         return Err(BadRequest::problem(detail, "use either since, or from and to"));
@@ -43,13 +56,22 @@ pub(super) fn time_range(
     Ok((Some(Millis(now.0.saturating_sub(duration_ms("since", since)?))), None))
 }
 
-/// Parses `from` (inclusive) and `to` (exclusive).
+/// Parses `from` (inclusive) and `to` (exclusive). Dates are in UTC.
 pub(super) fn period(
     from: Option<&str>,
     to: Option<&str>,
 ) -> Result<(Option<Millis>, Option<Millis>), Problem> {
-    let from = from.map(|text| time("from", text)).transpose()?;
-    let to = to.map(|text| time("to", text)).transpose()?;
+    period_in(&Calendar::default(), from, to)
+}
+
+/// Parses `from` (inclusive) and `to` (exclusive). Dates are in `calendar`.
+pub(super) fn period_in(
+    calendar: &Calendar,
+    from: Option<&str>,
+    to: Option<&str>,
+) -> Result<(Option<Millis>, Option<Millis>), Problem> {
+    let from = from.map(|text| time_in(calendar, "from", text)).transpose()?;
+    let to = to.map(|text| time_in(calendar, "to", text)).transpose()?;
     match (from, to) {
         (Some(from), Some(to)) if from >= to => Err(BadRequest::problem(
             format!("from ({from}) is not before to ({to})"),

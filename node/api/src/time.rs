@@ -67,6 +67,12 @@ pub fn parse(text: &str) -> Option<Millis> {
     u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok().map(Millis)
 }
 
+/// Returns whether a text that [`parse`] accepts is a date without a time.
+#[must_use]
+pub fn is_date(text: &str) -> bool {
+    text.contains('-') && !text.contains(':')
+}
+
 /// Parses a duration such as `90d` or `1h30m`. Returns `None` unless it is whole seconds.
 #[must_use]
 pub fn seconds(text: &str) -> Option<u64> {

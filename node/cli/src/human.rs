@@ -43,6 +43,13 @@ pub(super) fn instant(text: &str) -> Result<Millis, &'static str> {
         .ok_or("expected a date or time, such as 2026-12-01 or 2026-12-01T08:00:00Z")
 }
 
+/// Like [`instant`], but returns the text for the API. A date stays one, because only the cluster
+/// knows the time zone of its billing days.
+pub(super) fn time_parameter(text: &str) -> Result<String, &'static str> {
+    let at = instant(text)?;
+    Ok(if holdline_api::time::is_date(text) { text.to_owned() } else { at.to_string() })
+}
+
 /// Returns the current time on this host.
 #[expect(clippy::disallowed_methods, reason = "a CLI command has no node clock")]
 pub(super) fn now() -> Millis {

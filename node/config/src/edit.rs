@@ -103,11 +103,11 @@ impl ConfigSection {
             Self::TrunkGroup => &["group"],
             Self::Application => &["application"],
             Self::Tenant => &["tenant", "tenants", "match.tenant"],
+            Self::Deck => &["base"],
             Self::Route
             | Self::FraudRule
             | Self::Barring
             | Self::Domain
-            | Self::Deck
             | Self::Sink
             | Self::Webhook
             | Self::ConcurrentLimit => &[],
@@ -291,7 +291,8 @@ pub(crate) fn keep_rates(mut text: String, before: &str) -> Result<String, EditE
         return Ok(text);
     }
     for (name, new) in section.list(&text) {
-        let Some(old) = old.get(&name).filter(|_| !new.contains_key("rates")) else { continue };
+        let has_prices = new.contains_key("rates") || new.contains_key("base");
+        let Some(old) = old.get(&name).filter(|_| !has_prices) else { continue };
         let kept = ["rates", "currency", "dates"].into_iter().filter(|key| !new.contains_key(*key));
         let change =
             ResourceChange::Set(kept.map(|key| (key.to_owned(), old.get(key).cloned())).collect());

@@ -6,6 +6,7 @@
 pub(crate) mod alarms;
 pub(crate) mod application;
 mod barring;
+mod billing;
 mod calls;
 pub(crate) mod deck;
 mod fraud;
@@ -124,7 +125,9 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         barring: ty::tables(|table| barring::read(table, &origins)).length(0..=MAX_BARRINGS), or_default();
         /// A carrier's rate deck, or a sell deck for tenants. `holdline deck apply` imports the rates,
         /// which are stored separately.
-        deck: ty::tables(|table| deck::read(table, &trunk_names)), or_default();
+        deck: ty::tables(|table| deck::read(table, &trunk_names, &deck_names)), or_default();
+        /// The time zone of billing days.
+        billing: ty::table(billing::read), or_default();
         /// Watches the attempts, concurrent calls and spend of each tenant or user to costly
         /// destinations. See `docs/how-to/control-fraud.md`.
         fraud_rule: ty::tables(fraud::read).length(0..=MAX_FRAUD_RULES), or_default();
@@ -169,6 +172,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     let trunk = trunk::with_distinct_sources(root, trunk);
     stir::check(root, &stir, trunk.iter().map(|trunk| &trunk.policy.stir));
     trunk_account::check_unique(root, &trunk);
+    let deck = deck::with_bases(root, &deck);
     role::check(root, &trunk, &trunk_group, &route, &deck);
     deck::check_conflicts(root, &deck, &trunk_group);
     let calls = sip?;
@@ -179,7 +183,14 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     // Many phones share an edge proxy's address, so it must not be limited as a single source.
     protection.allow.extend(&registrar.edge_proxies);
     let config = SharedConfig {
-        customers: fraud::limits(&tenant, &trunk, fraud_rule, protection.logins, &call_api),
+        customers: fraud::limits(
+            &tenant,
+            &trunk,
+            fraud_rule,
+            protection.logins,
+            &call_api,
+            billing,
+        ),
         trunks: trunk,
         groups: trunk_group,
         routes: route,

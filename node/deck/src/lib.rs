@@ -32,7 +32,7 @@ pub use layout::{Column, DateOrder, DeckLayout, Headings, LayoutError, ZoneOffse
 pub use prefix::DialPrefix;
 
 pub use table::{DeckRate, MAX_RATES, RateChanges, RateTable};
-pub use tariff::{RateStatus, Tariff};
+pub use tariff::{Markup, RateStatus, Tariff};
 
 /// Yields the CPU at every `period`th step of a long loop, which should be about a millisecond of
 /// work. Linux lets even a low-priority thread finish its time slice, and a commit can wait for

@@ -10,7 +10,7 @@ use std::fmt;
 
 use holdline_types::Millis;
 
-use crate::{Currency, DialPrefix, Jurisdiction, RateStatus, Tariff, yielding};
+use crate::{Currency, DialPrefix, Jurisdiction, Markup, RateStatus, Tariff, yielding};
 
 /// The rates of one deck.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -98,6 +98,17 @@ impl RateTable {
             }
             row = self.rows.get(row.parent as usize)?;
         }
+    }
+
+    /// Returns a copy with the markups added to every price, in order.
+    #[must_use]
+    pub fn marked_up(&self, markups: &[Markup]) -> Self {
+        let mut table = self.clone();
+        let priced = table.tariffs.iter_mut().filter(|tariff| tariff.status == RateStatus::Priced);
+        for tariff in yielding(priced) {
+            markups.iter().for_each(|markup| markup.apply(tariff));
+        }
+        table
     }
 
     /// Returns the currency of the prices, if it is known.

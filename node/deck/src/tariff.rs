@@ -75,3 +75,23 @@ impl Tariff {
         Price(u64::try_from(amount.0).unwrap_or(u64::MAX))
     }
 }
+
+/// What a sell deck adds to the prices of another deck.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Markup {
+    /// The percentage that is added to the prices per minute and to the connect fee.
+    pub percent: Price,
+    /// The amount that is then added to the prices per minute.
+    pub per_minute: Price,
+}
+
+impl Markup {
+    /// Marks a tariff up. Each price is rounded half up to twelve places.
+    pub(crate) fn apply(self, tariff: &mut Tariff) {
+        let whole = 100 * Price::ONE.0;
+        let scaled = |price: Price| price.scaled(whole.saturating_add(self.percent.0), whole);
+        tariff.connect_fee = scaled(tariff.connect_fee);
+        tariff.rates =
+            tariff.rates.map(|rate| Price(scaled(rate).0.saturating_add(self.per_minute.0)));
+    }
+}

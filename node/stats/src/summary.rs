@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use holdline_model::{Cdr, Millis, Money, Name};
+use holdline_model::{Calendar, Cdr, Millis, Money, Name};
 
 use crate::rollup::RollupDefect;
 use crate::rollups::RollupKey;
@@ -31,6 +31,8 @@ pub struct SummaryQuery {
     pub step: Option<Resolution>,
     /// Includes only calls that have these values. A destination matches by prefix.
     pub filter: CdrGroup,
+    /// The days by which a step of one day groups.
+    pub calendar: Calendar,
 }
 
 /// The reason why a summary needs too much work.
@@ -51,8 +53,8 @@ impl SummaryError {
                 "group by fewer dimensions, or select one tenant or a shorter period"
             }
             Self::TooManyCdrs => {
-                "start and end the period at midnight UTC and do not group by prefix or user, or \
-                 select one tenant or a shorter period"
+                "select one tenant or a shorter period, do not group by prefix or user, or start and \
+                 end the period at midnight UTC"
             }
         }
     }
@@ -84,9 +86,8 @@ impl<S: RollupStore> StatsReader<'_, S> {
     /// Fails if the store cannot be read.
     pub fn summary(&self, query: SummaryQuery) -> Result<Result<Summary, SummaryError>, S::Error> {
         let period = query.period(self.now);
-        let step = query.step;
         let (keys, gaps) = match query.by.iter().all(|dimension| dimension.is_stored()) {
-            true => split(period.clone(), step, self.now),
+            true => split(period.clone(), &query, self.now),
             false => (Vec::new(), vec![period.clone()]),
         };
         let sums = BTreeMap::new();
@@ -104,7 +105,7 @@ impl<S: RollupStore> StatsReader<'_, S> {
         }
         // Rejected calls are known only by the minute.
         let minutes = Resolution::Minute.floor(period.start)..ceil(Resolution::Minute, period.end);
-        for (resolution, at) in split(minutes, step, self.now).0 {
+        for (resolution, at) in split(minutes, &summary.query, self.now).0 {
             for (group, count) in &self.rollups.store.rejected(resolution, at)?.0 {
                 let totals = CdrTotals::of_rejected(group, *count);
                 if let Err(error) = summary.add(at, &CdrGroup::of_rejected(group), &totals) {
@@ -128,6 +129,17 @@ impl SummaryQuery {
         self.by.contains(&dimension) || self.filter.value(dimension).is_some()
     }
 
+    /// Returns the step that contains `at`, if the query has steps.
+    #[must_use]
+    pub fn step_at(&self, at: Millis) -> Option<Range<Millis>> {
+        Some(match self.step? {
+            Resolution::Day => self.calendar.midnight(at)..self.calendar.next_midnight(at),
+            step @ (Resolution::Minute | Resolution::Hour) => {
+                step.floor(at)..step.floor(at).plus_ms(step.ms())
+            }
+        })
+    }
+
     fn period(&self, now: Millis) -> Range<Millis> {
         let to = self.to.filter(|to| *to <= now);
         let start = Millis(to.unwrap_or(now).0.saturating_sub(self.last_ms));
@@ -136,7 +148,8 @@ impl SummaryQuery {
         };
         let unit = Resolution::ALL.into_iter().find(is_usable).unwrap_or(Resolution::Day);
         let to = to.unwrap_or(ceil(Resolution::Minute, now.plus_ms(1)));
-        self.from.unwrap_or(unit.floor(start)).min(to)..to
+        let day = self.step_at(start).filter(|_| self.step == Some(Resolution::Day));
+        self.from.or(day.map(|day| day.start)).unwrap_or(unit.floor(start)).min(to)..to
     }
 }
 
@@ -180,7 +193,7 @@ impl Summary {
         }
         if is_match {
             self.sums
-                .entry((self.query.step.map(|step| step.floor(at)), row))
+                .entry((self.query.step_at(at).map(|step| step.start), row))
                 .or_default()
                 .merge(more);
         }
@@ -231,13 +244,14 @@ fn rows(sums: BTreeMap<(Option<Millis>, CdrGroup), CdrTotals>) -> Vec<SummaryRow
     rows
 }
 
-/// Splits a period into the fewest retained rollups that are no longer than `step`, and the gaps
-/// between them.
+/// Splits a period into the fewest retained rollups that each lie within one step of the query,
+/// and the gaps between them.
 fn split(
     period: Range<Millis>,
-    step: Option<Resolution>,
+    query: &SummaryQuery,
     now: Millis,
 ) -> (Vec<RollupKey>, Vec<Range<Millis>>) {
+    let step = query.step;
     let usable = || {
         Resolution::ALL.into_iter().filter(|resolution| step.is_none_or(|step| *resolution <= step))
     };
@@ -247,7 +261,9 @@ fn split(
     while at < period.end {
         // No call has ended in the future, so the current rollups fit a period that includes now.
         let fits = |resolution: &Resolution| {
-            let is_within = at.plus_ms(resolution.ms()) <= period.end || period.end > now;
+            let end = at.plus_ms(resolution.ms());
+            let is_within = (end <= period.end || period.end > now)
+                && query.step_at(at).is_none_or(|step| end <= step.end);
             resolution.floor(at) == at && at >= resolution.oldest(now) && is_within
         };
         if let Some(resolution) = usable().rfind(fits) {

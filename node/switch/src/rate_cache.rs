@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use holdline_config::{DeckConfig, SharedConfig};
-use holdline_deck::{CorruptRates, RateTable, rates_id};
+use holdline_deck::{CorruptRates, Markup, RateTable, rates_id};
 use holdline_model::Name;
 use holdline_model::deck::{CHUNK_BYTES, MAX_STORED_RATES, RatesChunk, RatesId, StoredRates};
 use holdline_routing::{RateDeck, Routing, SellTerms};
@@ -17,9 +17,14 @@ use parking_lot::Mutex;
 pub struct RateCache {
     state: StateReader,
     tables: Mutex<BTreeMap<RatesId, Weak<RateTable>>>,
+    /// The tables of the decks that are markups.
+    marked_up: Mutex<BTreeMap<MarkedUp, Weak<RateTable>>>,
     /// Tables loaded ahead of the version that they are pinned for, so that no call waits for them.
     upcoming: Mutex<BTreeMap<RatesId, (u64, Arc<RateTable>)>>,
 }
+
+/// Imported rates, and what is added to them.
+type MarkedUp = (RatesId, Vec<Markup>);
 
 /// The reason why a rate table cannot be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -39,13 +44,36 @@ pub enum RatesError {
 
 impl RateCache {
     pub fn new(state: StateReader) -> Arc<Self> {
-        Arc::new(Self { state, tables: Mutex::default(), upcoming: Mutex::default() })
+        Arc::new(Self {
+            state,
+            tables: Mutex::default(),
+            marked_up: Mutex::default(),
+            upcoming: Mutex::default(),
+        })
     }
 
     /// Returns the rate table of each deck.
     pub fn of_decks(&self, decks: &[DeckConfig]) -> Result<DeckTables, RatesError> {
-        let rated = decks.iter().filter_map(|deck| Some((&deck.name, deck.rates?)));
-        rated.map(|(name, id)| Ok((name.clone(), self.table(id)?))).collect()
+        let rated = decks.iter().filter_map(|deck| Some((deck, deck.rates?)));
+        rated
+            .map(|(deck, id)| Ok((deck.name.clone(), self.marked_up(id, &deck.markups)?)))
+            .collect()
+    }
+
+    /// Returns a rate table with markups added to its prices.
+    pub fn marked_up(&self, id: RatesId, markups: &[Markup]) -> Result<Arc<RateTable>, RatesError> {
+        if markups.is_empty() {
+            return self.table(id);
+        }
+        let key = (id, markups.to_vec());
+        if let Some(table) = self.marked_up.lock().get(&key).and_then(Weak::upgrade) {
+            return Ok(table);
+        }
+        let table = Arc::new(self.table(id)?.marked_up(markups));
+        let mut tables = self.marked_up.lock();
+        tables.retain(|_, table| table.strong_count() > 0);
+        tables.insert(key, Arc::downgrade(&table));
+        Ok(table)
     }
 
     /// Returns the cached table for `id` if there is one. Otherwise caches and returns `table`.

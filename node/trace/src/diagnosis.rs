@@ -97,7 +97,7 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
         EndReason::DailyLimitReached => (
             Account,
             "the tenant has reached its `daily_limit`",
-            "wait until midnight UTC, or raise the limit",
+            "wait for the next billing day, or raise the limit",
         ),
         EndReason::TestCompleted => (NoFault, "the test call was hung up by the switch", ""),
         EndReason::SessionExpired => (

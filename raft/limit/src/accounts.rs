@@ -18,7 +18,9 @@ use holdline_model::balance::{
     Account, PAYMENT_REQUIRED, Payer, RENEW_AHEAD_MS, Reservation, SpendLimits,
 };
 use holdline_model::limit::{LimitReason, LimitRejection};
-use holdline_model::{CallRecord, Cdr, Millis, Money, Name, Rate, Rejection, limits, mutant};
+use holdline_model::{
+    Calendar, CallRecord, Cdr, Millis, Money, Name, Rate, Rejection, limits, mutant,
+};
 
 /// How far ahead a call reserves if there is plenty of money. Most calls are shorter, and so need no
 /// renewal.
@@ -43,6 +45,8 @@ pub struct Accounts {
     by_tenant: BTreeMap<Name, Account>,
     /// The accounts that have changed since they were last persisted.
     pub(crate) dirty: BTreeSet<Name>,
+    /// The billing days: a copy of those in the settings, which are persisted.
+    pub(crate) calendar: Calendar,
 }
 
 impl Accounts {
@@ -148,8 +152,8 @@ impl Accounts {
     /// Returns the rejection of a new call or party whose tenant cannot pay the minimum charge.
     pub fn rejects(&mut self, tenant: &Name, rate: &Rate, utc: Millis) -> Option<LimitRejection> {
         let shortage = self.shortage(tenant, rate, utc)?;
-        let account = self.edit(tenant);
-        account.reached = Some((shortage, account.day(utc)));
+        let day_end = self.day_end(tenant, utc);
+        self.edit(tenant).reached = Some((shortage, day_end));
         let class = shortage.as_str().into();
         Some(LimitRejection { class, shortage, status: PAYMENT_REQUIRED, retry_after_ms: 0 })
     }
@@ -171,7 +175,9 @@ impl Accounts {
             if let Some(held) = held.filter(is_current) {
                 reservations.push(held.clone());
             } else if held.is_some() || self.is_limited(payer.tenant) {
-                reservations.extend(reserve(self.edit(payer.tenant), &payer, held, at, utc));
+                let day_end = self.day_end(payer.tenant, utc);
+                let account = self.edit(payer.tenant);
+                reservations.extend(reserve(account, &payer, held, at, utc, day_end));
             }
         }
         if renews || (record.funds.is_none() && !reservations.is_empty()) {
@@ -218,8 +224,8 @@ impl Accounts {
         if price == Money::ZERO {
             return true;
         }
+        let day = self.day_end(&cdr.tenant, cdr.ended_at);
         let account = self.edit(&cdr.tenant);
-        let day = account.day(cdr.ended_at);
         let today = if account.waivers.0 == day { account.waivers.1 } else { 0 };
         let is_waived = today < DAILY_WAIVERS
             || account.waived + price <= account.charged.scaled(1, WAIVED_SHARE);
@@ -238,6 +244,7 @@ impl Accounts {
             return;
         }
         let utc = cdr.ended_at;
+        let day_end = self.day_end(&cdr.tenant, utc);
         let account = self.edit(&cdr.tenant);
         if let Some((left, _)) = account.available(utc) {
             let covered =
@@ -247,7 +254,14 @@ impl Accounts {
         release(account, held);
         account.charged += price;
         account.overrun += cdr.rating.overrun;
-        account.spend = (account.day(utc), account.spent_on(utc) + price);
+        account.spend = (day_end, account.spent_on(utc) + price);
+    }
+
+    fn day_end(&self, tenant: &Name, utc: Millis) -> Millis {
+        match self.get(tenant) {
+            Some(account) => account.day_end(&self.calendar, utc),
+            None => self.calendar.next_midnight(utc),
+        }
     }
 }
 
@@ -265,6 +279,7 @@ fn reserve(
     held: Option<&Reservation>,
     at: Millis,
     utc: Millis,
+    day_end: Millis,
 ) -> Option<Reservation> {
     release(account, held);
     let (mut left, reason) = account.available(utc)?;
@@ -295,7 +310,7 @@ fn reserve(
     let paid_ms = rate.billed_seconds(paid_ms).saturating_mul(1_000);
     let exhausted = (paid_ms < needed_ms && payer.answered_at.is_some()).then_some(reason);
     if exhausted.is_some() {
-        account.reached = Some((reason, account.day(utc)));
+        account.reached = Some((reason, day_end));
         account.calls_exhausted = account.calls_exhausted.saturating_add(1);
     } else if held.is_none() {
         account.reached = None;

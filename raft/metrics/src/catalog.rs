@@ -208,7 +208,7 @@ declare_metrics! {
         tenant_balance(tenant): Gauge;
         /// What a tenant's calls can still reserve, or `+Inf` if it has no spend limit.
         tenant_available(tenant): Gauge;
-        /// The price of a tenant's calls that ended since midnight UTC.
+        /// The price of a tenant's calls that ended on the current billing day.
         tenant_spent_today(tenant): Gauge;
         /// Answered calls that were ended because their tenant reached a spend limit.
         tenant_calls_exhausted_total(tenant): Counter;

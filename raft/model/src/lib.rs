@@ -14,6 +14,7 @@ pub mod access;
 pub mod alarm;
 mod aor;
 mod bounded;
+mod calendar;
 mod change;
 pub mod command;
 mod criteria;
@@ -38,6 +39,7 @@ mod wait;
 
 pub use aor::{Aor, InvalidAor};
 pub use bounded::{bounded, bounded_number};
+pub use calendar::Calendar;
 pub use command::*;
 pub use criteria::{CallCriteria, InvalidStatusPattern, SearchedCall, StatusPattern};
 pub use holdline_types::{

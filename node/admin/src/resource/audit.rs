@@ -41,6 +41,7 @@ impl AuditApi<Context> for Audit {
         query: AuditQuery,
     ) -> Result<PageView<AuditEntryView>, Problem> {
         let (from, to) = params::time_range(
+            &holdline_model::Calendar::default(),
             self.replica.clock.utc(),
             query.since.as_deref(),
             query.from.as_deref(),

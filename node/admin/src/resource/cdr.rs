@@ -78,6 +78,7 @@ impl CdrApi<Context> for Cdrs {
             query.address.as_deref(),
         )?;
         let (ended_from, ended_before) = params::time_range(
+            &params::billing_days(&self.replica)?,
             self.replica.clock.utc(),
             query.since.as_deref(),
             query.from.as_deref(),
@@ -130,6 +131,7 @@ impl CdrApi<Context> for Cdrs {
         let consumer = self.consumer(caller, &query)?;
         let after = resumed_after.or(consumer.as_ref().map(|cursor| cursor.position));
         let (ended_from, ended_before) = params::time_range(
+            &params::billing_days(&self.replica)?,
             self.replica.clock.utc(),
             query.since.as_deref(),
             query.from.as_deref(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdline_api::kind::BadRequest;
 use holdline_api::{CdrSummaryApi, Problem, SummaryParams, SummaryView};
 use holdline_control::Control;
-use holdline_model::Name;
+use holdline_model::{Calendar, Name};
 use holdline_replica::{Replica, ReplicaError};
 use holdline_stats::{
     CdrDimension, CdrGroup, Coverage, MAX_SCANNED_CDRS, Resolution, Summary, SummaryError,
@@ -33,7 +33,7 @@ impl CdrSummaryApi<Context> for CdrSummaries {
         Context { caller, .. }: &Context,
         query: SummaryParams,
     ) -> Result<SummaryView, Problem> {
-        let query = summary_query(query, caller)?;
+        let query = summary_query(query, caller, params::billing_days(&self.replica)?)?;
         let summary = self.stats.read(move |reader| reader.summary(query)).await;
         let mut summary = summary.map_err(ReplicaError::from)?.map_err(too_large)?;
         self.fill_gaps(&mut summary).await?;
@@ -92,8 +92,12 @@ fn too_large(error: SummaryError) -> Problem {
     BadRequest::problem(error.to_string(), error.next_step())
 }
 
-fn summary_query(query: SummaryParams, caller: &Caller) -> Result<SummaryQuery, Problem> {
-    let (from, to) = params::period(query.from.as_deref(), query.to.as_deref())?;
+fn summary_query(
+    query: SummaryParams,
+    caller: &Caller,
+    calendar: Calendar,
+) -> Result<SummaryQuery, Problem> {
+    let (from, to) = params::period_in(&calendar, query.from.as_deref(), query.to.as_deref())?;
     if query.since.is_some() && from.or(to).is_some() {
         let detail = "since cannot be combined with from or to";
         return Err(BadRequest::problem(detail, "use either since, or from and to"));
@@ -116,7 +120,7 @@ fn summary_query(query: SummaryParams, caller: &Caller) -> Result<SummaryQuery, 
         .with(CdrDimension::Trunk, query.trunk.map(Name::from))
         .with(CdrDimension::Destination, query.destination.as_deref().map(destination));
     let last_ms = params::duration_ms("since", query.since.as_deref().unwrap_or("30d"))?;
-    Ok(SummaryQuery { from, to, last_ms, by, step, filter })
+    Ok(SummaryQuery { from, to, last_ms, by, step, filter, calendar })
 }
 
 fn dimension(word: &str) -> Result<CdrDimension, Problem> {

@@ -71,7 +71,8 @@ impl RetentionApi<Context> for Retention {
         Context { caller, .. }: &Context,
         query: PurgeQuery,
     ) -> Result<PurgedView, Problem> {
-        let before = params::time("before", &query.before)?;
+        let before =
+            params::time_in(&params::billing_days(&self.replica)?, "before", &query.before)?;
         let cutoff = CdrCutoff::Date { before, clock: self.replica.clock.read() };
         if query.yes && !query.dry_run {
             let purged = holdline_control::purge_cdrs(&self.replica, cutoff, query.force).await;

@@ -86,7 +86,7 @@ pub struct BalanceView {
     #[view(tenant, detail = "Overrun")]
     #[schema(value_type = schema::Money)]
     pub overrun: Money,
-    /// The sum of the prices of the calls that ended since midnight UTC.
+    /// The sum of the prices of the calls that ended on the current billing day.
     #[view(tenant, detail = "Spent today")]
     #[schema(value_type = schema::Money)]
     pub spent_today: Money,
@@ -108,7 +108,7 @@ pub struct BalanceView {
     #[view(tenant, detail = "Credit limit")]
     #[schema(value_type = Option<schema::Money>)]
     pub credit_limit: Option<Money>,
-    /// The maximum spend per UTC day; `null` if there is none.
+    /// The maximum spend per billing day; `null` if there is none.
     #[view(tenant, detail = "Daily limit")]
     #[schema(value_type = Option<schema::Money>)]
     pub daily_limit: Option<Money>,

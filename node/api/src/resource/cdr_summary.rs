@@ -2,7 +2,7 @@
 
 use holdline_derive::{TenantQuery, View, endpoints};
 use holdline_model::{Currency, Money, Name};
-use holdline_stats::{CdrDimension, Resolution, Summary, SummaryRow};
+use holdline_stats::{CdrDimension, Summary, SummaryRow};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -34,6 +34,9 @@ pub struct SummaryView {
     /// The end of the period (exclusive).
     #[view(tenant)]
     pub to: Timestamp,
+    /// The time zone of billing days, and of dates in the query.
+    #[view(tenant)]
+    pub time_zone: String,
     /// Why some calls are missing or are not in their own row; `null` if the totals are complete.
     #[view(tenant)]
     pub incomplete: Option<String>,
@@ -49,7 +52,7 @@ pub struct SummaryView {
 /// The totals of one group of calls. Dimensions that it is not grouped by are `null`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema, View)]
 pub struct SummaryRowView {
-    /// The day (UTC), such as `2026-11-23`, if the rows are grouped by day, hour or minute.
+    /// The billing day, such as `2026-11-23`, if the rows are grouped by day, hour or minute.
     #[view(tenant, detail = "Day")]
     pub day: Option<String>,
     /// The start of the day, hour or minute, or of the period if that is later.
@@ -133,6 +136,7 @@ impl From<&Summary> for SummaryView {
         Self {
             from: time::format(summary.period.start),
             to: time::format(summary.period.end),
+            time_zone: summary.query.calendar.zone.to_string(),
             incomplete: incomplete(summary.coverage),
             totals: views(summary.totals()),
             rows: views(summary.rows()),
@@ -145,11 +149,11 @@ impl SummaryRowView {
         let of = |dimension| group.value(dimension).cloned();
         let text = |dimension| group.value(dimension).map(ToString::to_string);
         let period = &summary.period;
-        let step_ms = summary.query.step.map_or(0, Resolution::ms);
+        let step = at.and_then(|at| summary.query.step_at(at));
         Self {
-            day: at.map(|at| format!("{:.10}", time::format(at))),
+            day: at.map(|at| format!("{:.10}", time::format(summary.query.calendar.local(at)))),
             from: at.map(|at| time::format(at.max(period.start))),
-            to: at.map(|at| time::format(at.plus_ms(step_ms).min(period.end))),
+            to: step.map(|step| time::format(step.end.min(period.end))),
             tenant: of(CdrDimension::Tenant),
             trunk_in: of(CdrDimension::TrunkIn),
             trunk: of(CdrDimension::Trunk),

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    CdrsQuery, Grid, InterimQuery, LossQuery, LostCdrsView, Millis, PurgeQuery, PurgedView,
+    CdrsQuery, Grid, InterimQuery, LossQuery, LostCdrsView, PurgeQuery, PurgedView,
 };
 
 use super::cdr_consumer::{self, ConsumerCommand};
@@ -63,8 +63,8 @@ pub(crate) enum CdrCommand {
     /// Delete old CDRs that every sink and consumer has read
     Purge {
         /// Delete the CDRs of calls that ended before this time
-        #[arg(long, value_name = "TIME", value_parser = human::instant)]
-        before: Millis,
+        #[arg(long, value_name = "TIME", value_parser = human::time_parameter)]
+        before: String,
         /// Also delete CDRs that a sink or consumer has not read yet
         #[arg(long)]
         force: bool,
@@ -115,7 +115,7 @@ pub(crate) fn run(
         CdrCommand::Summary(args) => return cdr_summary::run(target, args, output),
         CdrCommand::Retention(command) => cdr_retention::run(target, command, output)?,
         CdrCommand::Purge { before, force, dry_run } => {
-            purge(target, *before, *force, *dry_run, output)?
+            purge(target, before, *force, *dry_run, output)?
         }
         CdrCommand::Interim(args) => interim(target, args, output)?,
         CdrCommand::AcceptLoss => accept_loss(target, output)?,
@@ -175,14 +175,13 @@ fn interim(
 
 fn purge(
     target: &ClusterTarget,
-    before: Millis,
+    before: &str,
     force: bool,
     dry_run: bool,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let before = api::time::format(before);
     let request =
-        |yes| api::purge_cdrs(&PurgeQuery { before: before.to_string(), force, dry_run, yes });
+        |yes| api::purge_cdrs(&PurgeQuery { before: before.to_owned(), force, dry_run, yes });
     let Some(PurgedView { purged }) = target.fetch_confirmed(request, output)? else {
         return Ok(());
     };

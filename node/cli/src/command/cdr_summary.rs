@@ -43,8 +43,8 @@ pub(super) fn run(
     let query = SummaryParams {
         by: Some(args.by.join(",")),
         since: args.period.since.map(|seconds| format!("{seconds}s")),
-        from: args.period.from.map(|at| at.to_string()),
-        to: args.period.to.map(|at| at.to_string()),
+        from: args.period.from.clone(),
+        to: args.period.to.clone(),
         tenant: args.tenant.clone(),
         trunk: args.trunk.clone(),
         trunk_in: args.trunk_in.clone(),
@@ -63,7 +63,9 @@ impl SummaryArgs {
     fn show(&self, summary: &SummaryView, output: &mut Console) -> Result<(), CliError> {
         let from = summary.from.to_cell();
         let to = summary.to.to_cell();
-        output.line(&format!("calls that ended between {from} and {to} UTC"))?;
+        let zone = Some(&summary.time_zone).filter(|zone| *zone != "UTC");
+        let days = zone.map(|zone| format!("; days are in {zone}")).unwrap_or_default();
+        output.line(&format!("calls that ended between {from} and {to} UTC{days}"))?;
         let mut columns: Vec<_> = self.by.iter().map(|dimension| column_of(dimension)).collect();
         columns.extend(["Attempts", "Answered", "Rejected", "ASR", "Minutes", "Billed seconds"]);
         let has_findings =

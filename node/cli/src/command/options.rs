@@ -42,12 +42,13 @@ pub(crate) struct PeriodArgs {
     #[arg(long, value_name = "DURATION", value_parser = human::seconds)]
     #[arg(conflicts_with_all = ["from", "to"])]
     pub(crate) since: Option<u64>,
-    /// Only from this time on, such as 2026-12-01 (midnight UTC) or 2026-12-01T08:00:00+01:00
-    #[arg(long, value_name = "TIME", value_parser = human::instant)]
-    pub(crate) from: Option<Millis>,
+    /// Only from this time on, such as 2026-12-01 or 2026-12-01T08:00:00+01:00. A date is a
+    /// billing day for CDRs, and otherwise in UTC
+    #[arg(long, value_name = "TIME", value_parser = human::time_parameter)]
+    pub(crate) from: Option<String>,
     /// Only before this time
-    #[arg(long, value_name = "TIME", value_parser = human::instant)]
-    pub(crate) to: Option<Millis>,
+    #[arg(long, value_name = "TIME", value_parser = human::time_parameter)]
+    pub(crate) to: Option<String>,
     // Read once per command. An export takes several requests, and would skip records if the
     // start of its period moved between them.
     #[arg(skip = human::now())]
@@ -58,8 +59,8 @@ impl PeriodArgs {
     /// Returns the period as the API query parameters `from` and `to`.
     pub(crate) fn query(&self) -> (Option<String>, Option<String>) {
         let start = |seconds: u64| Millis(self.now.0.saturating_sub(seconds.saturating_mul(1_000)));
-        let from = self.from.or(self.since.map(start));
-        (from.map(|at| at.to_string()), self.to.map(|at| at.to_string()))
+        let since = self.since.map(|seconds| start(seconds).to_string());
+        (self.from.clone().or(since), self.to.clone())
     }
 }
 

@@ -19,7 +19,7 @@ The text on this page is also available with `--help` and as man pages.
 | Placeholder | Format |
 |---|---|
 | `DURATION` | A number with a unit: `30s`, `5m`, `36h`, `90d` |
-| `TIME` | A date (`2026-12-01`, midnight UTC), RFC 3339 (`2026-12-01T08:00:00+01:00`), or Unix time in milliseconds |
+| `TIME` | A date (`2026-12-01`: midnight in `billing.time_zone` for CDRs, otherwise in UTC), RFC 3339 (`2026-12-01T08:00:00+01:00`), or Unix time in milliseconds |
 | `KEY=VALUE` | A setting from the [configuration reference](configuration.md) |
 ";
 

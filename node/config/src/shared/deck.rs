@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use holdline_deck::{Column, DateOrder, DeckLayout, Headings, Price};
-use holdline_model::Name;
+use holdline_deck::{Column, DateOrder, DeckLayout, Headings, Markup, Price};
 use holdline_model::deck::RatesId;
+use holdline_model::{Money, Name};
 use holdline_routing::{Policy, TrunkGroup};
 
 use crate::error::{InvalidValue, invalid};
@@ -45,21 +45,36 @@ const COLUMNS: [(&str, Column, &str); 15] = [
     ("direction", Column::Direction, "The call direction. Rows marked `inbound` are skipped."),
 ];
 
+/// The largest percentage, and the largest amount per minute, of a markup.
+const MAX_MARKUP: u64 = 100_000;
+
+/// The maximum number of markups between an imported price and a sell price.
+const MAX_BASES: usize = 8;
+
 /// A `[[deck]]` table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeckConfig {
     pub name: Name,
     /// The trunks that the deck prices, sorted. A trunk has at most one deck.
     pub trunks: Vec<Name>,
-    /// `None` until a file is imported. Until then the deck has no effect.
+    /// `None` until a file is imported. Until then the deck has no effect. A markup has the rates
+    /// and the currency of its base.
     pub rates: Option<RatesId>,
     /// The value of one unit of the deck's currency in the currency used to compare trunks.
     pub exchange_rate: Option<Price>,
     /// The format of the carrier's files.
     pub layout: DeckLayout,
+    /// The deck on which this one is a markup.
+    pub base: Option<Name>,
+    /// What is added to `rates`, in order: the markups of the base, and then this deck's own.
+    pub markups: Vec<Markup>,
 }
 
-pub(super) fn read(table: &Table<'_>, trunk_names: &[&str]) -> Option<DeckConfig> {
+pub(super) fn read(
+    table: &Table<'_>,
+    trunk_names: &[&str],
+    deck_names: &[&str],
+) -> Option<DeckConfig> {
     let orders = [("day_first", DateOrder::DayFirst), ("month_first", DateOrder::MonthFirst)];
     keys! { table:
         /// The deck's name.
@@ -69,6 +84,13 @@ pub(super) fn read(table: &Table<'_>, trunk_names: &[&str]) -> Option<DeckConfig
         /// The ID of the imported rates. `holdline deck apply` sets it. If a new document omits it,
         /// the current rates are kept.
         rates: ty::verbatim("string", parse_rates);
+        /// Makes this a sell deck whose prices are those of another deck plus a markup. It follows
+        /// every import of that deck, and has no trunks and no rates of its own.
+        base: ty::reference("deck", deck_names);
+        /// The percentage that is added to each price and connect fee of `base`.
+        markup_percent: ty::money(), defaults_to("none");
+        /// The amount that is then added to each price per minute.
+        markup_per_minute: ty::money(), defaults_to("none");
         /// The value of one unit of the deck's currency in the currency in which trunks are
         /// compared and tenants are billed, such as `"1.08"`.
         exchange_rate: ty::parsed::<Price>("string");
@@ -90,13 +112,65 @@ pub(super) fn read(table: &Table<'_>, trunk_names: &[&str]) -> Option<DeckConfig
         let problem = "an exchange rate of 0 makes every call free";
         table.error("exchange_rate", invalid(problem, "use a rate such as \"1.08\""));
     }
+    let percent = markup(table, "markup_percent", markup_percent);
+    let per_minute = markup(table, "markup_per_minute", markup_per_minute);
+    let markups = base.iter().map(|_| Markup { percent, per_minute }).collect();
+    for key in ["trunks", "rates", "exchange_rate"] {
+        table.at_most_one("base", key);
+    }
     let name = name?;
-    let namesake = trunk_names.contains(&name.as_str()).then(|| name.clone());
+    let has_namesake = base.is_none() && trunk_names.contains(&name.as_str());
+    let namesake = has_namesake.then(|| name.clone());
     let mut trunks = trunks.unwrap_or_else(|| namesake.into_iter().collect());
     trunks.sort();
     trunks.dedup();
     let layout = DeckLayout { columns, currency, dates, utc_offset, country_code };
-    Some(DeckConfig { name, trunks, rates, exchange_rate, layout })
+    Some(DeckConfig { name, trunks, rates, exchange_rate, layout, base, markups })
+}
+
+fn markup(table: &Table<'_>, key: &str, amount: Option<Money>) -> Price {
+    table.requires(key, "base");
+    let units = u64::try_from(amount.unwrap_or_default().0).ok();
+    let price = units.map(Price).filter(|price| price.0 <= MAX_MARKUP * Price::ONE.0);
+    if price.is_none() {
+        let problem = format!("the markup exceeds the maximum of {MAX_MARKUP}");
+        table.error(key, invalid(problem, "write a markup of 20% as markup_percent = 20"));
+    }
+    price.unwrap_or_default()
+}
+
+/// Gives each markup the rates and the currency of the imported deck at the end of its bases.
+pub(super) fn with_bases(root: &Table<'_>, decks: &[DeckConfig]) -> Vec<DeckConfig> {
+    let names = root.names("deck");
+    let base_of =
+        |deck: &DeckConfig| decks.iter().find(|base| deck.base.as_ref() == Some(&base.name));
+    let resolved = |deck: &DeckConfig| {
+        let mut deck = deck.clone();
+        let index = names.iter().position(|name| *name == deck.name.as_str()).unwrap_or(0);
+        let fail = |error: InvalidValue| root.error(&format!("deck.{index}.base"), error);
+        let bases = std::iter::successors(base_of(&deck), |base| base_of(base));
+        let bases: Vec<&DeckConfig> = bases.take(MAX_BASES).collect();
+        let Some(imported) = bases.last() else { return deck };
+        if bases.iter().any(|base| base.name == deck.name) {
+            let problem = format!("deck \"{}\" is a markup on itself, through its base", deck.name);
+            fail(invalid(problem, "base it on a deck with imported rates"));
+        } else if base_of(imported).is_some() {
+            let problem = format!("a price would pass through more than {MAX_BASES} markups");
+            fail(invalid(problem, "base the deck on one with imported rates"));
+        }
+        if let Some((own, other)) = deck.layout.currency.zip(imported.layout.currency)
+            && own != other
+        {
+            let problem = format!("the deck is in {own}, but its base is in {other}");
+            fail(invalid(problem, "remove its `currency`: a markup converts no prices"));
+        }
+        deck.rates = imported.rates;
+        deck.layout.currency = imported.layout.currency.or(deck.layout.currency);
+        let inherited = bases.iter().rev().flat_map(|base| &base.markups);
+        deck.markups = inherited.chain(&deck.markups).copied().collect();
+        deck
+    };
+    decks.iter().map(resolved).collect()
 }
 
 fn read_columns(table: &Table<'_>) -> Option<BTreeMap<Column, Headings>> {

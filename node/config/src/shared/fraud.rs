@@ -99,6 +99,7 @@ pub(super) fn limits(
     fraud: Vec<FraudRule>,
     logins: LoginLimit,
     api: &CallApiConfig,
+    calendar: holdline_model::Calendar,
 ) -> CustomerLimits {
     let api_rate = ApiRate { per_second: api.requests_per_second.get(), burst: api.burst.get() };
     let api_rates = tenants.iter().filter_map(|tenant| {
@@ -112,6 +113,7 @@ pub(super) fn limits(
         (capacity != Capacity::default()).then(|| (name.into(), capacity))
     };
     CustomerLimits {
+        calendar,
         tenants: tenants
             .iter()
             .filter_map(|tenant| limited(&tenant.name, tenant.capacity))

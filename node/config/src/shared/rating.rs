@@ -119,6 +119,7 @@ impl SharedConfig {
                 ));
             }
         }
+        sold.extend(self.decks.iter().filter_map(|deck| deck.base.as_ref()));
         for (index, deck) in self.decks.iter().enumerate() {
             if deck.trunks.is_empty() && !sold.contains(&deck.name) {
                 root.warn(format!(

@@ -200,9 +200,7 @@ pub(super) fn read_conditions(table: &Table<'_>, origins: &[&str]) -> Conditions
     let times = times.and_then(|windows| {
         let schedule = Schedule::new(windows, &time_zone);
         if schedule.is_none() {
-            let zones = Schedule::zones();
-            let intended = nearest(&time_zone, zones.iter().map(String::as_str)).map(str::to_owned);
-            table.error("time_zone", RuleError::TimeZone(time_zone, intended));
+            table.error("time_zone", unknown_zone(time_zone));
         }
         schedule
     });
@@ -271,4 +269,11 @@ fn parse_header_value(value: &str) -> Result<String, InvalidValue> {
 
 fn accept(text: &str, is_valid: bool, expected: &str, fix: &str) -> Result<String, InvalidValue> {
     if is_valid { Ok(text.to_owned()) } else { Err(is_not(text, expected, fix)) }
+}
+
+/// Returns the error for an unknown time zone, with the one that was probably meant.
+pub(super) fn unknown_zone(name: String) -> RuleError {
+    let zones = Schedule::zones();
+    let intended = nearest(&name, zones.iter().map(String::as_str)).map(str::to_owned);
+    RuleError::TimeZone(name, intended)
 }

@@ -29,7 +29,8 @@ pub(super) fn read(table: &Table<'_>, tenant: &str) -> SpendLimits {
         /// How far the balance may fall below zero. New calls are then rejected with 402, and active
         /// calls are ended.
         credit_limit: ty::money(), defaults_to("no limit");
-        /// The maximum spend per day, from midnight UTC. It is enforced like `credit_limit`.
+        /// The maximum spend per day, from midnight in `billing.time_zone`. It is enforced like
+        /// `credit_limit`.
         daily_limit: ty::money(), defaults_to("no limit");
         /// Raises the alert `balance_low` when the balance plus the credit limit falls below this
         /// amount.

@@ -81,16 +81,25 @@ impl Trends<'_> {
             "hour" => (3_600_000, 11..16),
             _ => (86_400_000, 0..10),
         };
-        let index = |at: &str| time::parse(at).map_or(0, |at| at.0 / width);
+        // Billing days need not start at midnight UTC, and some have 23 or 25 hours.
+        let start = time::parse(&summary.from).map_or(0, |at| at.0);
+        let since_start = |at: &str| time::parse(at).map_or(0, |at| at.0.saturating_sub(start));
+        let index = |at: &str| (since_start(at) + width / 2) / width;
         let mut rows: BTreeMap<u64, Vec<&SummaryRowView>> = BTreeMap::new();
         for row in &summary.rows {
             rows.entry(row.from.as_deref().map_or(0, index)).or_default().push(row);
         }
-        let end = time::parse(&summary.to).map_or(0, |at| at.0.div_ceil(width));
-        let first = index(&summary.from).max(end.saturating_sub(MAX_BARS));
+        let last = rows.keys().next_back().map_or(0, |last| last + 1);
+        let end = since_start(&summary.to).div_ceil(width).max(last);
+        let first = end.saturating_sub(MAX_BARS);
         let interval = |at: u64| {
-            let from = time::format(Millis(at.saturating_mul(width)));
-            let to = time::format(Millis((at + 1).saturating_mul(width)));
+            let own = rows.remove(&at).unwrap_or_default();
+            let after = |ms: u64| time::format(Millis(start).plus_ms(at * width + ms));
+            let day = own.first().filter(|_| self.step == "day");
+            let from = day.and_then(|row| row.from.clone()).unwrap_or_else(|| after(0));
+            let to = day.and_then(|row| row.to.clone()).unwrap_or_else(|| after(width));
+            let named = after(if self.step == "day" { width / 2 } else { 0 });
+            let label = day.and_then(|row| row.day.as_deref()).or(named.get(shown.clone()));
             let search = CallSearch {
                 from: format!("{from:.16}"),
                 to: format!("{to:.16}"),
@@ -99,9 +108,9 @@ impl Trends<'_> {
                 ..CallSearch::default()
             };
             Interval {
-                label: from.get(shown.clone()).unwrap_or_default().to_owned(),
+                label: label.unwrap_or_default().to_owned(),
                 calls_url: format!("#/calls?{}", search.query()),
-                rows: rows.remove(&at).unwrap_or_default(),
+                rows: own,
             }
         };
         (first..end).map(interval).collect()

@@ -58,8 +58,9 @@ mod tests {
     #[test]
     fn the_alarm_about_the_daily_limit_clears_at_midnight() {
         let limits = SpendLimits { daily: Some(Money(10)), ..SpendLimits::default() };
-        let reached = Some((LimitReason::DailyLimit, 5));
-        let account = Account { limits, reached, spend: (5, Money(10)), ..Account::default() };
+        let reached = Some((LimitReason::DailyLimit, Millis(6 * 86_400_000)));
+        let spend = (Millis(6 * 86_400_000), Money(10));
+        let account = Account { limits, reached, spend, ..Account::default() };
         assert_eq!(kinds(&account, 5), ["daily_limit_reached"]);
         assert!(kinds(&account, 6).is_empty());
     }

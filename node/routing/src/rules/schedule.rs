@@ -3,7 +3,7 @@
 
 use std::str::FromStr;
 
-use holdline_model::Millis;
+use holdline_model::{Calendar, Millis};
 use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
@@ -37,6 +37,23 @@ impl Schedule {
     #[must_use]
     pub fn zones() -> Vec<String> {
         TimeZoneDatabase::bundled().available().map(|name| name.to_string()).collect()
+    }
+
+    /// Returns the days of a time zone, or `None` if it is unknown.
+    #[must_use]
+    pub fn calendar(name: &str) -> Option<Calendar> {
+        if name == "UTC" {
+            return Some(Calendar::default());
+        }
+        let zone = TimeZoneDatabase::bundled().get(name).ok()?;
+        let start = timestamp(CALENDAR_YEARS.start);
+        let changes = zone.following(start).map_while(|change| {
+            let at = Millis(change.timestamp().as_millisecond().try_into().ok()?);
+            CALENDAR_YEARS.contains(&at).then_some((at, change.offset().seconds()))
+        });
+        let first = (Millis(0), zone.to_offset(start).seconds());
+        let offsets = std::iter::once(first).chain(changes).collect();
+        Some(Calendar { zone: name.into(), offsets })
     }
 
     pub(super) fn contains(&self, now: Millis) -> bool {
@@ -109,11 +126,29 @@ fn minute(text: &str) -> Option<u16> {
     Some(u16::from(hour) * 60 + u16::from(minute)).filter(|all| minute < 60 && *all <= 24 * 60)
 }
 
+/// The years 2020 to 2099, for which a [`Calendar`] has the changes of the clocks.
+const CALENDAR_YEARS: std::ops::Range<Millis> =
+    Millis(1_577_836_800_000)..Millis(4_102_444_800_000);
+
 const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_calendar_has_the_midnights_of_its_zone_for_decades() {
+        for (zone, at, end) in [
+            ("Europe/Berlin", "2026-03-28T23:00:00Z", "2026-03-29T22:00:00Z"),
+            ("Europe/Berlin", "2076-07-01T12:00:00Z", "2076-07-01T22:00:00Z"),
+            ("America/New_York", "2026-11-01T04:00:00Z", "2026-11-02T05:00:00Z"),
+            ("Asia/Kolkata", "2026-01-01T18:29:59Z", "2026-01-01T18:30:00Z"),
+        ] {
+            let found = Schedule::calendar(zone).unwrap().next_midnight(parse_time(at).unwrap());
+            assert_eq!(found, parse_time(end).unwrap(), "{zone} {at}");
+        }
+        assert_eq!(Schedule::calendar("Europe/Bonn"), None);
+    }
 
     #[test]
     fn a_window_follows_daylight_saving_time() {

@@ -94,6 +94,27 @@ fn whole_days_and_a_period_back_from_now_need_no_single_cdr() {
 }
 
 #[test]
+fn days_are_those_of_the_billing_time_zone() {
+    let offsets = [(Millis(0), 19_800)].into();
+    let calendar = holdline_model::Calendar { zone: "Asia/Kolkata".into(), offsets };
+    let midnight = calendar.next_midnight(START);
+    let ended = |ended_at| Cdr { ended_at, ..call(0, "+331", &[("a", 200)]) };
+    let ends = [Millis(midnight.0 - 1), midnight, midnight.plus_ms(DAY - 1), midnight.plus_ms(DAY)];
+    let log = log(ends.map(ended));
+    // Only recent days have rollups of hours and minutes.
+    for age in [3 * DAY, 50 * DAY] {
+        let step = Some(Resolution::Day);
+        let query = SummaryQuery { step, calendar: calendar.clone(), ..since_start(&[]) };
+        let rows = summarize(&Node::at(age, &log), &log, query).rows();
+        let days: Vec<_> = rows.iter().map(|row| (row.at.unwrap(), row.totals.calls)).collect();
+        assert_eq!(
+            days,
+            [(Millis(midnight.0 - DAY), 1), (midnight, 2), (midnight.plus_ms(DAY), 1)]
+        );
+    }
+}
+
+#[test]
 fn currencies_are_kept_apart_and_rejected_calls_join_their_tenant() {
     let answered = || call(0, "+331", &[("a", 200)]);
     let globex = Cdr { tenant: "globex".into(), ..rated(answered(), "USD", 5, 1) };

@@ -261,6 +261,30 @@ fn the_daily_limit_starts_again_at_midnight() {
 }
 
 #[test]
+fn a_change_of_the_time_zone_grants_no_additional_daily_limit() {
+    const HOUR_MS: u64 = 3_600_000;
+    let mut cluster = Cluster::new();
+    let limits = SpendLimits { daily: Some(cents(30)), ..SpendLimits::default() };
+    cluster.limit(limits);
+    cluster.connect(1, DAY_MS, PER_SECOND);
+    cluster.talk(u64::MAX);
+    let spend_limits = [("acme".into(), limits)].into();
+    let mut set = SetConfig { spend_limits, ..config::command(config::version(2)) };
+    set.customers.calendar.offsets = [(Millis(0), -5 * 3_600)].into();
+    cluster.run(&Command::SetConfig(Box::new(set)));
+    let rejected = Some((LimitReason::DailyLimit, 402));
+    assert_eq!(shortage(cluster.dial(2, DAY_MS + 6 * HOUR_MS, PER_SECOND)), rejected);
+    // The day after the change has 29 hours, and not 5.
+    cluster.connect(3, 2 * DAY_MS, PER_SECOND);
+    cluster.talk(u64::MAX);
+    assert_eq!(shortage(cluster.dial(4, 3 * DAY_MS + 5 * HOUR_MS - 1, PER_SECOND)), rejected);
+    cluster.connect(5, 3 * DAY_MS + 5 * HOUR_MS, PER_SECOND);
+    cluster.talk(u64::MAX);
+    assert_eq!(cluster.billed_seconds(), [30, 30, 30]);
+    assert_eq!(cluster.account().spend.0, Millis(4 * DAY_MS + 5 * HOUR_MS));
+}
+
+#[test]
 fn emergency_calls_and_free_calls_need_no_money() {
     let mut cluster = prepaid(-100);
     let mut emergency = admission(1, PER_SECOND);

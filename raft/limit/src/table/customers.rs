@@ -38,6 +38,7 @@ pub struct FraudStatus {
 impl LimitTable {
     /// Replaces the limits of tenants, trunks and logins, and the fraud rules.
     pub fn set_customers(&mut self, customers: &CustomerLimits, at: Millis) {
+        self.accounts.calendar = customers.calendar.clone();
         if *self.plan.customers == *customers {
             return;
         }

@@ -69,6 +69,7 @@ impl LimitTable {
         for change in stored {
             match change {
                 TableChange::Settings(settings) => {
+                    table.accounts.calendar = settings.customers.calendar.clone();
                     let customers = Arc::new(settings.customers.clone());
                     table.plan =
                         Arc::new(LimitPlan { customers, ..LimitPlan::new(&settings.config)? });

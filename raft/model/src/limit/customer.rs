@@ -51,6 +51,8 @@ pub struct CustomerLimits {
     pub api_rate: ApiRate,
     /// The tenants that have a rate of API requests of their own.
     pub api_rates: BTreeMap<Box<str>, ApiRate>,
+    /// The days to which daily spend limits apply.
+    pub calendar: crate::Calendar,
 }
 
 /// The rate at which one tenant may send requests to the call API, across the cluster.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::limit::LimitReason;
-use crate::{CallRecord, Currency, Keyed, Keyspace, Millis, Money, Name, Phase, Rate};
+use crate::{Calendar, CallRecord, Currency, Keyed, Keyspace, Millis, Money, Name, Phase, Rate};
 
 /// How long before its paid time ends a call renews its reservation, in milliseconds. If there is
 /// no more money, that leaves time to send the BYE before the carrier bills another increment.
@@ -15,7 +15,11 @@ pub const RENEW_AHEAD_MS: u64 = 300;
 /// The SIP status of a call that is rejected or ended for lack of money.
 pub const PAYMENT_REQUIRED: u16 = 402;
 
-const DAY_MS: u64 = 86_400_000;
+/// The length of a day on which the clocks go forward by two hours, which is the shortest.
+const SHORTEST_DAY_MS: u64 = 22 * 3_600_000;
+
+/// No billing day is longer, even after a change of the time zone.
+const LONGEST_DAY_MS: u64 = 48 * 3_600_000;
 
 /// What the configuration says about the money of a tenant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +28,7 @@ pub struct SpendLimits {
     pub currency: Option<Currency>,
     /// How far the balance may fall below zero. It is zero for a prepaid tenant.
     pub credit: Option<Money>,
-    /// The maximum spend per UTC day.
+    /// The maximum spend per billing day.
     pub daily: Option<Money>,
     /// The alarm threshold for the balance plus the credit limit.
     pub low_balance: Option<Money>,
@@ -49,18 +53,18 @@ pub struct Account {
     pub reservations: u32,
     /// The number of calls that have been ended for lack of money.
     pub calls_exhausted: u64,
-    /// The latest UTC day with a charge, in days since 1970, and the sum of its charges.
-    pub spend: (u64, Money),
-    /// The limit that last rejected or ended a call, and the day. New money, new limits and the next
-    /// admitted call clear it.
-    pub reached: Option<(LimitReason, u64)>,
+    /// The end of the latest billing day with a charge, and the sum of its charges.
+    pub spend: (Millis, Money),
+    /// The limit that last rejected or ended a call, and the end of that day. New money, new limits
+    /// and the next admitted call clear it.
+    pub reached: Option<(LimitReason, Millis)>,
     /// The log index at which the reservations last became invalid, because the limits no longer
     /// covered them. 0 if that has not happened.
     pub revoked_at: u64,
     /// The sum of the prices that were waived for abandoned attempts.
     pub waived: Money,
-    /// The latest UTC day with such a waiver, and the number of its waivers.
-    pub waivers: (u64, u32),
+    /// The end of the latest billing day with such a waiver, and the number of its waivers.
+    pub waivers: (Millis, u32),
 }
 
 /// A payment into an account, or a correction if the amount is negative.
@@ -153,30 +157,31 @@ impl SpendLimits {
 }
 
 impl Account {
-    /// Returns the number of the UTC day of a date.
-    #[must_use]
-    pub const fn day_of(utc: Millis) -> u64 {
-        utc.0 / DAY_MS
-    }
-
     /// Returns the top-ups minus the charges.
     #[must_use]
     pub fn balance(&self) -> Money {
         self.topped_up - self.charged
     }
 
-    /// Returns the day to which a charge at `utc` counts. The clocks of the nodes differ slightly, so
-    /// a day that has begun is not left for the one before. A larger step is a corrected clock.
+    /// Returns the end of the day to which a charge at `utc` counts.
+    ///
+    /// A change of the time zone never grants an additional daily limit: the running day keeps its
+    /// end, and the next one is lengthened if it would be shorter than a day.
     #[must_use]
-    pub const fn day(&self, utc: Millis) -> u64 {
-        let day = Self::day_of(utc);
-        if day + 1 == self.spend.0 { self.spend.0 } else { day }
+    pub fn day_end(&self, calendar: &Calendar, utc: Millis) -> Millis {
+        let last = self.spend.0;
+        if is_running(last, utc) {
+            return last;
+        }
+        let has_ended = last > Millis(0) && last <= utc;
+        let earliest = if has_ended { last.plus_ms(SHORTEST_DAY_MS - 1) } else { utc };
+        calendar.next_midnight(utc.max(earliest))
     }
 
     /// Returns the sum of the prices of the calls that ended on the day of `utc`.
     #[must_use]
     pub fn spent_on(&self, utc: Millis) -> Money {
-        if self.day(utc) == self.spend.0 { self.spend.1 } else { Money::ZERO }
+        if is_running(self.spend.0, utc) { self.spend.1 } else { Money::ZERO }
     }
 
     /// Returns what can still be reserved, and the limit that determines it. `None` means unlimited.
@@ -193,9 +198,16 @@ impl Account {
     /// Returns the limit that has rejected or ended a call, unless there has been money since.
     #[must_use]
     pub fn reached_limit(&self, utc: Millis) -> Option<LimitReason> {
-        let (reason, day) = self.reached?;
-        (reason != LimitReason::DailyLimit || day == self.day(utc)).then_some(reason)
+        let (reason, day_end) = self.reached?;
+        (reason != LimitReason::DailyLimit || is_running(day_end, utc)).then_some(reason)
     }
+}
+
+/// Returns whether `utc` counts to the day that ends at `day_end`. The clocks of the nodes differ
+/// slightly, so a day that has begun is not left for the one before. A larger step is a corrected
+/// clock.
+const fn is_running(day_end: Millis, utc: Millis) -> bool {
+    matches!(day_end.since(utc), 1..=LONGEST_DAY_MS)
 }
 
 impl TopUp {

@@ -14,7 +14,9 @@ pub(crate) fn limits() -> CustomerLimits {
         max_spend: Some(Money::ONE),
         ..FraudRule::default()
     };
+    let offsets = [(holdline_model::Millis(1_000), -3_600)].into();
     CustomerLimits {
+        calendar: holdline_model::Calendar { zone: "Atlantic/Azores".into(), offsets },
         tenants: [("big".into(), capacity)].into(),
         trunks: [("wide".into(), capacity)].into(),
         fraud: vec![rule],
