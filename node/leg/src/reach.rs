@@ -44,12 +44,6 @@ impl TrunkHosts<'_> {
         TrunkRole::ALL.into_iter().all(|role| self.has_trunk_at(role, ip))
     }
 
-    /// Returns whether the calls to any trunk are sent to `address`.
-    pub fn is_a_server(&self, address: SocketAddr) -> bool {
-        let mut trunks = TrunkRole::ALL.into_iter().flat_map(|role| self.listening(role, address));
-        trunks.any(|trunk| trunk.servers(self.names).iter().any(|server| server.address == address))
-    }
-
     /// Returns whether calls for a trunk may go to one of its servers. A customer controls its host
     /// name, which must not resolve to a carrier or to us.
     pub fn may_call(&self, trunk: &Trunk, server: SocketAddr) -> bool {

@@ -8,7 +8,7 @@ use holdline_config::{DeckConfig, SharedConfig};
 use holdline_deck::{CorruptRates, Markup, RateTable, rates_id};
 use holdline_model::Name;
 use holdline_model::deck::{CHUNK_BYTES, MAX_STORED_RATES, RatesChunk, RatesId, StoredRates};
-use holdline_routing::{RateDeck, Routing, SellTerms};
+use holdline_routing::{RateDeck, Routing, SellDeck, SellTerms};
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
 
@@ -145,8 +145,13 @@ pub fn rated_routing(shared: &SharedConfig, tables: &DeckTables) -> Routing {
         let is_billed = sell_deck.is_some() || tenant.spend.is_limited();
         is_billed.then(|| (tenant.name.to_string(), SellTerms { deck, currency, unpriced }))
     });
+    let by_name = shared.decks.iter().map(|deck| {
+        let currency = deck.layout.currency;
+        (deck.name.clone(), SellDeck { rates: loaded(deck, currency), currency })
+    });
     // Parsing has built the routing table once, so this cannot fail.
-    shared.routing().unwrap_or_default().with_decks(by_trunk).with_sell_terms(by_tenant.collect())
+    let routing = shared.routing().unwrap_or_default().with_decks(by_trunk);
+    routing.with_sell_terms(by_tenant.collect()).with_sell_decks(by_name.collect())
 }
 
 pub fn stored_rates(state: &StateReader) -> Result<Vec<StoredRates>, StateError> {
