@@ -400,7 +400,7 @@ async fn initial_secrets_are_encrypted_and_survive_key_rotation_and_restore() {
 #[tokio::test]
 async fn the_initial_configuration_is_committed_once_and_then_ignored() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    cli(&cluster, "tenant add added-later");
+    cli(&cluster, "profile add added-later");
     for id in 1..=3 {
         cluster.kill(id).unwrap();
     }

@@ -14,6 +14,7 @@ mod repeat;
 mod sinks;
 mod stats;
 mod status;
+mod tenants;
 mod users;
 
 use std::io::Write;

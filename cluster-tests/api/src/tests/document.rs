@@ -81,7 +81,7 @@ pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
     // The examples assume that the active configuration is version 1, so it includes the limits.
     let limits: toml::Table =
         serde_json::from_value(json!({ "limits": *super::limits::LIMITS })).unwrap();
-    let rule = "[[tenant]]\nname = 'third'\n\
+    let rule = "[[profile]]\nname = 'small'\n[[tenant]]\nname = 'third'\n\
         [[fraud_rule]]\nname = 'satellite'\nprefixes = ['+870']\nmax_attempts = 9\n";
     let sink =
         "[[sink]]\nname = 'billing'\ntype = 'https'\nurl = 'http://127.0.0.1:9'\nstart = 'now'\n";
@@ -90,6 +90,7 @@ pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
     let config =
         Some(CONFIG.to_owned() + sink + &webhook + rule + &toml::to_string(&limits).unwrap());
     let cluster = Setup { nodes, config, ..Setup::default() }.start();
+    assert_eq!(put(&cluster, "/v1/tenants/globex", "{}").await.status, 200);
     cluster.raise_alarms();
     webhooks::add_dead_letter(&cluster, &QueueId::Webhook("crm".into()), None);
     let forward = r#"{"tenant": "acme", "target": "number:+4915112345678"}"#;

@@ -24,6 +24,7 @@ mod reads;
 mod reference;
 mod removals;
 mod roles;
+mod rows;
 mod sinks;
 mod slips;
 mod tenants;

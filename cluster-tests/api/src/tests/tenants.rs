@@ -32,7 +32,8 @@ async fn one_request_creates_or_edits_a_tenant_with_its_limits() {
 
 #[tokio::test]
 async fn moving_a_trunk_to_a_tenant_without_prices_needs_confirmation() {
-    let cluster = TestCluster::of(1);
+    let config = Some(format!("{CONFIG}[[tenant]]\nname = 'globex'\n"));
+    let cluster = Setup { config, ..Setup::default() }.start();
     accepted(&cluster, "PUT /v1/decks/retail prefix,rate (EUR)\n49,0.01\n").await;
     accepted(&cluster, r#"PATCH /v1/tenants/globex {"sell_deck": "retail"}"#).await;
     accepted(&cluster, r#"PUT /v1/trunks/pbx {"tenant": "globex", "address": "192.0.2.88"}"#).await;
@@ -160,7 +161,7 @@ async fn reusing_the_name_of_a_suspended_tenant_needs_confirmation() {
     let cluster = TestCluster::of(1);
     accepted(&cluster, "PUT /v1/tenants/globex {}").await;
     accepted(&cluster, "POST /v1/tenants/globex/suspend").await;
-    accepted(&cluster, "DELETE /v1/tenants/globex?yes=true&version=2").await;
+    assert_eq!(rows::confirmed(&cluster, TOKEN, "DELETE /v1/tenants/globex").await.status, 200);
     let problem = run(&cluster, "PUT /v1/tenants/globex {}").await.problem();
     assert!(problem.detail.contains("has left: a suspension"), "{problem:?}");
 }
@@ -185,7 +186,9 @@ async fn the_number_of_another_tenant_as_the_default_caller_id_causes_a_warning(
 #[tokio::test]
 async fn a_tenant_whose_creation_is_not_confirmed_loses_its_tokens() {
     let cluster = TestCluster::of(1);
-    accepted(&cluster, "PUT /v1/tenants/globex?confirm_within_s=60 {}").await;
+    let text = cluster.config().1 + "\n[[tenant]]\nname = 'globex'\n";
+    let body = json!({"text": text, "confirm_within_s": 60});
+    accepted(&cluster, &format!("PUT /v1/config {body}")).await;
     let secret = cluster.grant("boss", Admin, Some("globex"));
     super::plan::advance(&cluster, 61_000);
     assert_eq!(send_as(&cluster, &secret, request("GET /v1/whoami")).await.status, 401);

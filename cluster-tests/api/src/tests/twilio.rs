@@ -251,6 +251,7 @@ async fn the_customer_listener_serves_only_the_call_api_and_only_to_tenants() {
     let own = ["/v1/cdrs", "/v1/cdrs/export", "/v1/traces/{id}"];
     for path in document::paths() {
         let is_served = served.iter().any(|prefix| path.starts_with(prefix))
+            || ["/v1/applications", "/v1/webhooks"].iter().any(|prefix| path.starts_with(prefix))
             || own.contains(&path.as_str())
             || ["/balance", "/auth-token"].iter().any(|suffix| path.ends_with(suffix));
         let response = ask("wrong", &format!("GET {}", path.replace(['{', '}'], ""))).await;

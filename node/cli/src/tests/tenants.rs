@@ -1,0 +1,26 @@
+//! Tests of the commands for tenants that are stored as rows.
+
+use super::*;
+
+#[test]
+fn tenants_are_added_exported_removed_and_imported() {
+    let cluster = TestCluster::of(1);
+    let run = |line: &str| shown(&cluster, &grammar::words(line));
+    has(&run("profile add small channels=10"), &["version 2 is active"]);
+    for name in ["globex", "initech"] {
+        let added = run(&format!("tenant add {name} profile=small"));
+        assert!(added.ends_with(&format!("the change to tenant {name} is active\n")), "{added}");
+    }
+    has(&run("tenant show globex"), &["stored in its own row", "profile small", "of 10 channels"]);
+    has(&run("profile show small"), &["tenants that use it: 2"]);
+    has(&run("tenant list --profile small --limit 1"), &["next page: --cursor globex"]);
+
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    file.write_all(run("tenant export").as_bytes()).unwrap();
+    let path = file.path().display();
+    run("tenant remove globex initech --yes");
+    has(&run(&format!("tenant import {path} --dry-run")), &["dry run, nothing was changed"]);
+    assert!(!run("tenant list").contains("initech"));
+    run(&format!("tenant import {path}"));
+    has(&run("tenant list --search INIT"), &["initech active small"]);
+}
