@@ -113,7 +113,14 @@ async fn only_a_valid_id_token_creates_a_session_which_works_on_every_node() {
     }
     let stolen = authorized(&first, &provider, json!({})).await + "x";
     assert!(finish(&stolen).await.to_string().contains("invalid_grant"));
-    assert!(first.fetch(api::list_tokens()).await.unwrap().items.is_empty());
+    assert!(
+        first
+            .fetch(api::list_tokens(&api::ResourceQuery::default()))
+            .await
+            .unwrap()
+            .items
+            .is_empty()
+    );
 
     let at = |node, response: &Value| {
         cluster.admin(node).with_token(response["token"].as_str().unwrap())

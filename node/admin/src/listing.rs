@@ -80,7 +80,7 @@ impl Listing {
         let Some(tenant) = &self.tenant else { return Box::new(table.resources(section, after)) };
         let Some(row) = table.row(tenant) else { return Box::new(std::iter::empty()) };
         let mut names = names_in(row, section);
-        if is_scoped(section) {
+        if section.is_scoped() {
             names = names.iter().map(|name| qualified(name, tenant)).collect();
         }
         names.retain(|name| after.is_none_or(|after| after < name.as_str()));
@@ -120,11 +120,6 @@ impl Start {
 pub(crate) fn invalid_cursor(cursor: &str) -> Problem {
     let detail = format!("invalid cursor \"{}\"", params::shortened(cursor));
     BadRequest::problem(detail, "use `next` from the previous page")
-}
-
-/// Returns whether the names of this kind are unique only within a row.
-pub(crate) const fn is_scoped(section: ConfigSection) -> bool {
-    matches!(section, ConfigSection::Application | ConfigSection::Barring | ConfigSection::Webhook)
 }
 
 /// Returns the names that a row gives to its resources of one kind.

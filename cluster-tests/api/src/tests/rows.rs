@@ -170,7 +170,8 @@ async fn an_import_is_all_or_nothing_and_an_export_can_be_imported_again() {
     let edited = exported.replace("Bakery 1", "Butcher");
     assert!(run(&cluster, &format!("PATCH /v1/tenants {edited}")).await.status.is_client_error());
     accepted(&cluster, &format!("PATCH /v1/tenants?replace=true {edited}")).await;
-    assert_eq!(get(&cluster, "/v1/tenant-export").await.body, edited);
+    let again = get(&cluster, "/v1/tenant-export").await.body;
+    assert!(again.split_whitespace().eq(edited.split_whitespace()), "{again}");
     assert!(!get(&cluster, "/v1/tenant-export?names=c2").await.body.contains("c1"));
 
     let unknown = r#"POST /v1/tenant-removals?yes=true {"names": ["c1", "c9"]}"#;

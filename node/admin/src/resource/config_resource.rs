@@ -29,7 +29,7 @@ use super::user::DEFAULT_TENANT;
 use crate::Caller;
 use crate::config_change::ChangeRequest;
 use crate::dispatch::{Context, Route};
-use crate::listing::{Listing, is_scoped};
+use crate::listing::Listing;
 use crate::params::shortened;
 
 const KINDS: &[(ResourceKind, ConfigSection)] = &[
@@ -183,7 +183,8 @@ impl Resources {
         caller: &Caller,
         name: &'a str,
     ) -> Result<(&'a str, Option<Name>), Problem> {
-        let (name, tenant) = if is_scoped(self.section) { unqualified(name) } else { (name, None) };
+        let (name, tenant) =
+            if self.section.is_scoped() { unqualified(name) } else { (name, None) };
         Ok((name, caller.resolve_tenant(tenant.map(Name::from))?))
     }
 
@@ -320,7 +321,7 @@ fn in_row(
     is_own: bool,
 ) -> Result<ResourceView, EditError> {
     let config = keys_in(row, section, name)?;
-    let name = match is_scoped(section) && !is_own {
+    let name = match section.is_scoped() && !is_own {
         true => qualified(name, &row.name).to_string(),
         false => name.to_owned(),
     };

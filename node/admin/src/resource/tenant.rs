@@ -323,7 +323,7 @@ impl KnownTenants {
             return Err(not_found(name));
         }
         let name = shortened(name);
-        let fix = self.config.borrow().shared.defined_names().missing_tenant(&name);
+        let fix = self.config.borrow().tenants.defined_names().missing_tenant(&name);
         Err(BadRequest::problem(format!("tenant \"{name}\" does not exist"), fix))
     }
 }

@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use holdline_api::kind::{BadRequest, ChangeRejected, NotFound, Unavailable};
 use holdline_api::{
-    IdentityView, JoinTokenQuery, JoinTokenView, PageView, Problem, RenewQuery, Reply, TokenApi,
-    TokenBody, TokenQuery, TokenView, time,
+    IdentityView, JoinTokenQuery, JoinTokenView, PageView, Problem, RenewQuery, Reply,
+    ResourceQuery, TokenApi, TokenBody, TokenQuery, TokenView, time,
 };
 use holdline_control::{AccessStore, ClusterApiError, Control, JoinTokens};
 use holdline_model::access::{AccessCommand, ApiToken, Sha256Hash};
 use holdline_model::{Millis, Name, limits};
+use holdline_replica::{Replica, ReplicaError};
+use holdline_storage::{StateError, StateReader};
 use holdline_switch::clock::Clock;
 use holdline_transport::CertificateInfo;
 use sha2::{Digest as _, Sha256};
@@ -22,7 +24,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
 use super::tenant::KnownTenants;
 use crate::dispatch::Context;
-use crate::params::shortened;
+use crate::listing::{Search, invalid_cursor};
+use crate::params::{self, shortened};
 use crate::{Caller, token};
 
 const DEFAULT_TTL_S: u64 = 90 * 86_400;
@@ -31,6 +34,7 @@ const DEFAULT_JOIN_TTL_S: u64 = 900;
 const MAX_JOIN_TTL_S: u64 = 86_400;
 
 pub(super) struct Tokens {
+    replica: Replica,
     access: AccessStore,
     join_tokens: Arc<JoinTokens>,
     tenants: KnownTenants,
@@ -47,10 +51,29 @@ impl TokenApi<Context> for Tokens {
         })
     }
 
-    async fn list_tokens(&self, context: &Context) -> Result<PageView<TokenView>, Problem> {
-        let tokens = self.visible(&context.caller).await?;
+    async fn list_tokens(
+        &self,
+        Context { caller, .. }: &Context,
+        query: ResourceQuery,
+    ) -> Result<PageView<TokenView>, Problem> {
+        let tenant = caller.resolve_tenant(query.tenant.map(Name::from))?;
+        let search = Search::new(query.search.as_deref());
+        let limit = params::limit(query.limit)?;
+        let after = query.cursor.as_deref().map(position).transpose()?;
+        let is_wanted = move |token: &ApiToken| {
+            let is_ahead = |(name, tenant): &(Name, Option<Name>)| {
+                (name, tenant) < (&token.name, &token.tenant)
+            };
+            after.as_ref().is_none_or(is_ahead) && search.matches(&token.name)
+        };
+        let mut tokens = self.select(tenant, limit + 1, is_wanted).await?;
+        let has_more = tokens.len() > limit;
+        tokens.truncate(limit);
+        let last = tokens.last().filter(|_| has_more);
+        let next = last
+            .map(|last| format!("{}:{}", last.tenant.as_deref().unwrap_or_default(), last.name));
         let items = tokens.iter().map(|token| view(token, self.clock.utc())).collect();
-        Ok(PageView { items, next: None })
+        Ok(PageView { items, next })
     }
 
     async fn create_token(
@@ -154,6 +177,7 @@ impl TokenApi<Context> for Tokens {
 impl Tokens {
     pub(super) fn new(control: &Control) -> Self {
         Self {
+            replica: control.replica.clone(),
             access: control.access.clone(),
             join_tokens: Arc::clone(&control.join_tokens),
             tenants: KnownTenants::new(control),
@@ -182,11 +206,28 @@ impl Tokens {
         Ok(Reply::new(TokenView { secret, ..view }).uncached())
     }
 
-    async fn visible(&self, caller: &Caller) -> Result<Vec<ApiToken>, Problem> {
-        let mut tokens = self.access.tokens().await?;
-        tokens.retain(|token| caller.tenant.is_none() || token.tenant == caller.tenant);
-        tokens.sort_by(|one, other| (&one.name, &one.tenant).cmp(&(&other.name, &other.tenant)));
-        Ok(tokens)
+    /// Returns the first `limit` wanted tokens by name, among those of a tenant or else among all.
+    async fn select(
+        &self,
+        tenant: Option<Name>,
+        limit: usize,
+        is_wanted: impl Fn(&ApiToken) -> bool + Send + 'static,
+    ) -> Result<Vec<ApiToken>, ReplicaError> {
+        let select = move |state: &StateReader| -> Result<_, StateError> {
+            let mut tokens: Vec<ApiToken> = match &tenant {
+                Some(tenant) => state.tokens_of(Some(tenant))?,
+                None => {
+                    let all = state.scan_keyed::<ApiToken>(&[], ApiToken::MAX_COUNT)?;
+                    all.into_iter().map(|(_, token)| token).collect()
+                }
+            };
+            tokens.retain(is_wanted);
+            tokens
+                .sort_by(|one, other| (&one.name, &one.tenant).cmp(&(&other.name, &other.tenant)));
+            tokens.truncate(limit);
+            Ok(tokens)
+        };
+        self.replica.read(select).await
     }
 
     /// Without a tenant, a name means the token for all tenants, or else the only token of that name. A
@@ -198,8 +239,8 @@ impl Tokens {
         tenant: Option<&str>,
     ) -> Result<ApiToken, Problem> {
         let tenant = caller.resolve_tenant(tenant.map(Into::into))?;
-        let mut named = self.visible(caller).await?;
-        named.retain(|token| *token.name == *name && (tenant.is_none() || token.tenant == tenant));
+        let wanted = Name::from(name);
+        let named = self.select(tenant, usize::MAX, move |token| token.name == wanted).await?;
         if named.len() > 1 && named.iter().all(|token| token.tenant.is_some()) {
             return Err(ChangeRejected::problem(
                 format!("{} tenants have a token named \"{name}\"", named.len()),
@@ -216,6 +257,12 @@ impl Tokens {
             NotFound::problem(format!("token \"{}\" does not exist", shortened(name)), next_step)
         })
     }
+}
+
+/// Parses a cursor into the name and the tenant of the last token of a page.
+fn position(cursor: &str) -> Result<(Name, Option<Name>), Problem> {
+    let (tenant, name) = cursor.split_once(':').ok_or_else(|| invalid_cursor(cursor))?;
+    Ok((name.into(), (!tenant.is_empty()).then(|| tenant.into())))
 }
 
 /// Names a token, with its tenant if it has one.

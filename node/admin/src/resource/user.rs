@@ -253,9 +253,8 @@ impl Users {
 
     /// Rejects a new user in an unknown domain, or beyond a tenant's quota.
     async fn check_new(&self, caller: &Caller, aor: &Aor) -> Result<(), Problem> {
-        let active = Arc::clone(&self.config.borrow());
-        let is_unknown = active.tenants.domain(aor.domain()).is_none();
-        if is_unknown && let Some(fix) = active.shared.missing_domain(aor.domain()) {
+        let fix = self.config.borrow().tenants.missing_domain(aor.domain());
+        if let Some(fix) = fix {
             let detail = format!("domain \"{}\" is not in the configuration", aor.domain());
             return Err(BadRequest::problem(detail, fix));
         }

@@ -73,8 +73,7 @@ pub enum Placement {
     Row,
 }
 
-/// The filters of a list. It has the items of the document in their order, and then those of the
-/// tenants' rows by name.
+/// The filters of a list whose items have a name, and may belong to a tenant.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams, TenantQuery)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]

@@ -6,6 +6,7 @@ use holdline_model::access::AccessRole;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::ResourceQuery;
 use crate::endpoint::Endpoint;
 use crate::operation::{RequestBody, Segment, SegmentForm, status};
 use crate::page::PageView;
@@ -32,12 +33,12 @@ endpoints! {
     }
 
     /// List tokens, without their secrets
-    fn list_tokens() -> PageView<TokenView> {
+    fn list_tokens(query: ResourceQuery) -> PageView<TokenView> {
         route: GET "/v1/tokens",
         roles: ADMIN,
         scope: OwnTenant,
         audit: Never,
-        responses: [status(200, "All tokens, on one page")],
+        responses: [status(200, "A page")],
         command: "token list",
     }
 

@@ -11,7 +11,7 @@ use crate::list::List;
 use crate::widget::{card, heading, render};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
-    let list = render(&user.read(api::list_tokens()).await, |page| {
+    let list = render(&user.read(api::list_tokens(&api::ResourceQuery::longest())).await, |page| {
         List::new(&page.items, user.now())
             .id(|token| format!("token-{}", qualified_name(&token.identity)))
             .actions(|token| buttons(user, &token.identity))
