@@ -9,8 +9,7 @@ use std::sync::Arc;
 use holdline_apply::testing::MapState;
 use holdline_apply::{Action, LogPosition, apply};
 use holdline_call::{Directory, Input, Unreadable};
-use holdline_limit::UserIndex;
-use holdline_model::access::DefinedTenants;
+use holdline_limit::{Tenants, UserIndex};
 use holdline_model::limit::{Borrow, ClassConfig, LimitAction, Match, Rate, Tokens};
 use holdline_model::media::MediaState;
 use holdline_model::number::{NumberEdit, NumberTable, NumberTarget, PageId};
@@ -40,7 +39,7 @@ pub struct Consensus {
 #[derive(Debug, Default)]
 struct Replica {
     is_behind: bool,
-    tenants: DefinedTenants,
+    tenants: Tenants,
     users: BTreeMap<Aor, UserRecord>,
     locations: BTreeMap<Aor, LocationRecord>,
     calls: BTreeMap<CallId, CallRecord>,

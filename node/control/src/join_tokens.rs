@@ -145,7 +145,7 @@ impl JoinTokens {
         })?;
         let now = self.replica.clock.utc();
         let digest = secret.digest();
-        let mut expired = self.access.tokens().await?;
+        let mut expired = self.access.tokens_of(None).await?;
         expired.retain(|token| is_join_token(token) && token.has_expired(now));
         for token in expired.into_iter().take(PURGED_AT_ONCE) {
             // Another node may have deleted it already.

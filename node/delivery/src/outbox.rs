@@ -127,6 +127,20 @@ impl Outbox {
         of_kind.map(|((_, name), state)| (name.clone(), state.borrow().clone())).collect()
     }
 
+    /// Starts a feed that delivers for as long as this node leads in `term`. Dropping the handle ends it.
+    pub(crate) fn spawn(
+        &self,
+        term: u64,
+        kind: FeedKind,
+        name: Name,
+        feed: impl Feed,
+    ) -> (AbortOnDropHandle<()>, watch::Receiver<DeliveryState>) {
+        let (state, observer) = watch::channel(DeliveryState::Starting);
+        let fence = Term { raft: self.replica.raft.clone(), term };
+        let task = self.replica.tasks.spawn(deliver(feed, fence, kind, name, state));
+        (AbortOnDropHandle::new(task), observer)
+    }
+
     /// Runs a feed for each destination that is `configured` in `source`, while this node is the
     /// leader. A new term, or a change of the destination's settings, starts a new feed.
     pub(crate) async fn run<S: Send + Sync, C: Clone + PartialEq + Send, F: Feed>(
@@ -136,7 +150,7 @@ impl Outbox {
         configured: impl Fn(&S) -> Vec<(Name, C)> + Send,
         feed: impl Fn(C) -> F + Send,
     ) {
-        let Replica { raft, clock, tasks, .. } = &self.replica;
+        let Replica { raft, clock, .. } = &self.replica;
         clock.wait_until_set().await;
         let mut leadership = raft.leadership();
         let mut running: BTreeMap<Name, RunningFeed<C>> = BTreeMap::new();
@@ -155,11 +169,9 @@ impl Outbox {
             wanted.retain(|name, _| !running.contains_key(name));
             if let Some(term) = leading_term {
                 for (name, settings) in wanted {
-                    let (state, observer) = watch::channel(DeliveryState::Starting);
-                    self.states.lock().insert((kind, name.clone()), observer);
-                    let fence = Term { raft: raft.clone(), term };
-                    let task = deliver(feed(settings.clone()), fence, kind, name.clone(), state);
-                    let task = AbortOnDropHandle::new(tasks.spawn(task));
+                    let (task, state) =
+                        self.spawn(term, kind, name.clone(), feed(settings.clone()));
+                    self.states.lock().insert((kind, name.clone()), state);
                     running.insert(name, RunningFeed { term, settings, _task: task });
                 }
             }

@@ -17,15 +17,24 @@ impl Queues {
     /// A longer wait raises an alarm. A restart of the endpoint should take less.
     pub const MAX_LAG: Duration = Duration::from_secs(60);
 
+    /// The number of queues that a background task reads at once.
+    pub const PAGE: usize = 1_024;
+
     #[must_use]
     pub const fn new(replica: Replica) -> Self {
         Self { replica }
     }
 
-    /// Returns all stored queues. A webhook has none before its first event.
-    pub async fn stored(&self) -> Result<Vec<Queue>, ReplicaError> {
-        let all = self.replica.read(|state| state.scan_keyed::<Queue>(&[], usize::MAX)).await?;
-        Ok(all.into_iter().map(|(_, queue)| queue).collect())
+    /// Returns up to `limit` stored queues that follow `after` in the order of their storage keys. A
+    /// webhook has none before its first event.
+    pub async fn page(
+        &self,
+        after: Option<&QueueId>,
+        limit: usize,
+    ) -> Result<Vec<Queue>, ReplicaError> {
+        let from = after.map(|queue| [queue.key(), vec![0]].concat()).unwrap_or_default();
+        let page = self.replica.read(move |state| state.scan_keyed::<Queue>(&from, limit)).await?;
+        Ok(page.into_iter().map(|(_, queue)| queue).collect())
     }
 
     pub async fn get(&self, queue: &QueueId) -> Result<Option<Queue>, ReplicaError> {

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use holdline_limit::LimitState;
 use holdline_model::access::{
     AccessCommand, ApiToken, ApiTokenError, AuditChain, AuditEntry, AuditEvent, AuditLog,
-    AuditRetention, AuthToken, DefinedTenants, Sha256Hash, Usage,
+    AuditRetention, AuthToken, Sha256Hash,
 };
-use holdline_model::{ConfigVersion, Millis, NodeId, Rejection, Reply, State, limits};
+use holdline_model::{ConfigVersion, Millis, Name, NodeId, Rejection, Reply, State, limits};
 
 use crate::customer::unknown_tenant;
 use crate::outcome::out_of_bounds;
@@ -23,10 +23,9 @@ pub(crate) fn apply<S: LimitState>(
 ) -> Result<ApplyOutcome, S::Error> {
     let done = match command {
         AccessCommand::PutToken { token, replaces } => put_token(state, token, *replaces)?,
-        AccessCommand::RevokeToken(digest) => match state.keyed::<ApiToken>(digest)? {
-            Some(_) => Ok(state.delete_keyed::<ApiToken>(digest)?),
-            None => Err(Rejection::Token(ApiTokenError::Gone)),
-        },
+        AccessCommand::RevokeToken(digest) => {
+            revoke(state, digest)?.then_some(()).ok_or(Rejection::Token(ApiTokenError::Gone))
+        }
         AccessCommand::Audit { node, events, at } => audit(state, *node, events, *at)?,
         AccessCommand::PurgeAudit { chains, at } => {
             let log: AuditLog = state.keyed(&[])?.unwrap_or_default();
@@ -66,24 +65,22 @@ fn put_auth_token<S: State>(
     Ok(Ok(()))
 }
 
-/// Records which tenants exist, and revokes the credentials of the others for good. An added tenant
-/// can have an auth token, with which the last events of its predecessor were signed.
-pub(crate) fn follow_tenants<S: LimitState>(
-    state: &mut S,
-    new: &DefinedTenants,
-) -> Result<(), S::Error> {
-    let old = state.limits(|table| table.set_tenants(new))?;
-    for tenant in old.0.symmetric_difference(&new.0) {
-        state.delete_keyed::<AuthToken>(tenant.as_bytes())?;
-    }
-    if old.0.is_empty() || !old.0.is_subset(&new.0) {
-        for (key, token) in state.scan_keyed::<ApiToken>(&[], ApiToken::MAX_COUNT)? {
-            if token.tenant.is_some_and(|tenant| !new.has(&tenant)) {
-                state.delete_keyed::<ApiToken>(&key)?;
-            }
-        }
-    }
-    Ok(())
+/// Follows the creation or removal of a tenant. Its credentials are revoked for good when it is
+/// removed. A new tenant can have an auth token, with which the last events of its predecessor were
+/// signed.
+pub(crate) fn follow_tenant<S: LimitState>(state: &mut S, tenant: &Name) -> Result<(), S::Error> {
+    state.delete_keyed::<AuthToken>(tenant.as_bytes())?;
+    let orphans: Vec<Sha256Hash> = state.limits(|table| {
+        table.tokens().of(Some(tenant)).filter(|_| !table.tenants().has(tenant)).collect()
+    })?;
+    orphans.iter().try_for_each(|digest| revoke(state, digest).map(drop))
+}
+
+/// Removes a token. Returns whether it existed.
+fn revoke<S: LimitState>(state: &mut S, digest: &Sha256Hash) -> Result<bool, S::Error> {
+    let Some(token) = state.keyed::<ApiToken>(digest)? else { return Ok(false) };
+    state.limits(|table| table.tokens_mut().remove(&token))?;
+    state.delete_keyed::<ApiToken>(digest).map(|()| true)
 }
 
 fn put_token<S: LimitState>(
@@ -100,49 +97,45 @@ fn put_token<S: LimitState>(
     {
         return Ok(Err(rejection));
     }
-    let all = state.scan_keyed::<ApiToken>(&[], ApiToken::MAX_COUNT)?;
-    if all.iter().any(|(_, there)| there == token) {
+    let same_secret = state.keyed::<ApiToken>(&token.digest)?;
+    if same_secret.as_ref() == Some(token) {
         return Ok(Ok(()));
     }
-    let (replaced, others): (Vec<_>, Vec<_>) =
-        all.into_iter().map(|(_, token)| token).partition(|token| Some(token.digest) == replaces);
-    let checked = match (replaces, replaced.is_empty()) {
-        (Some(_), true) => Err(ApiTokenError::Gone),
-        (Some(_), false) => check_unique(token, &others),
-        (None, _) => check_unique(token, &others).and_then(|()| check_quota(token, &others)),
-    };
+    if let Some(old) = replaces
+        && state.keyed::<ApiToken>(&old)?.is_none()
+    {
+        return Ok(Err(Rejection::Token(ApiTokenError::Gone)));
+    }
+    let checked = state.limits(|table| {
+        check_unique(token, same_secret, table.tokens().named_like(token), replaces)?;
+        if replaces.is_some() { Ok(()) } else { table.tokens().check_quota(token) }
+    })?;
     if let Err(error) = checked {
         return Ok(Err(Rejection::Token(error)));
     }
     if let Some(old) = replaces {
-        state.delete_keyed::<ApiToken>(&old)?;
+        revoke(state, &old)?;
     }
+    state.limits(|table| table.tokens_mut().add(token))?;
     state.put_keyed(&token.digest, token).map(Ok)
 }
 
-/// The errors name no token of another tenant.
-fn check_unique(token: &ApiToken, others: &[ApiToken]) -> Result<(), ApiTokenError> {
-    others.iter().try_for_each(|other| match other.tenant == token.tenant {
-        true if other.name == token.name || other.digest == token.digest => {
-            Err(ApiTokenError::Exists(other.name.clone()))
+/// Checks the tokens that have the same secret or name, except the one that is replaced. The errors
+/// name no token of another tenant.
+fn check_unique(
+    token: &ApiToken,
+    same_secret: Option<ApiToken>,
+    same_name: Option<Sha256Hash>,
+    replaces: Option<Sha256Hash>,
+) -> Result<(), ApiTokenError> {
+    match same_secret.filter(|other| Some(other.digest) != replaces) {
+        Some(other) if other.tenant == token.tenant => Err(ApiTokenError::Exists(other.name)),
+        Some(_) => Err(ApiTokenError::CertificateInUse),
+        None if same_name.is_some() && same_name != replaces => {
+            Err(ApiTokenError::Exists(token.name.clone()))
         }
-        false if other.digest == token.digest => Err(ApiTokenError::CertificateInUse),
-        true | false => Ok(()),
-    })
-}
-
-fn check_quota(token: &ApiToken, others: &[ApiToken]) -> Result<(), ApiTokenError> {
-    let counts = |other: &ApiToken| {
-        other.tenant.is_some() && other.tenant == token.tenant && !other.is_session()
-    };
-    if counts(token)
-        && others.iter().filter(|other| counts(other)).count() >= ApiToken::MAX_OF_TENANT
-    {
-        return Err(ApiTokenError::TooManyOfTenant);
+        None => Ok(()),
     }
-    let mut usage = Usage::default();
-    others.iter().for_each(|other| usage.add(&other.creator()));
-    usage.check(&token.creator(), ApiToken::MAX_COUNT).map_err(|_| ApiTokenError::TooMany)
 }
 
 fn audit<S: State>(

@@ -5,16 +5,17 @@
 //!
 //! Invariant: the entry that changes an alarm also writes its event.
 
+use holdline_limit::LimitState;
 use holdline_model::alarm::{
-    Alarm, AlarmCommand, AlarmEvent, AlarmKey, AlarmReview, AlarmScope, AlarmStep, AlarmTable, Finding, OperatorNote,
-    ReceiverCursor, Silence,
+    Alarm, AlarmCommand, AlarmEvent, AlarmKey, AlarmReview, AlarmScope, AlarmStep, AlarmTable,
+    Finding, OperatorNote, ReceiverCursor, Silence,
 };
 use holdline_model::{Millis, Rejection, Reply, State};
 
 use crate::events::Events;
 use crate::{Action, ApplyOutcome, LogPosition};
 
-pub(crate) fn apply<S: State>(
+pub(crate) fn apply<S: LimitState>(
     state: &mut S,
     position: LogPosition,
     command: &AlarmCommand,
@@ -62,7 +63,7 @@ pub(crate) fn apply<S: State>(
     Ok(Ok(Reply::At(position.index)))
 }
 
-fn review<S: State>(
+fn review<S: LimitState>(
     state: &mut S,
     table: &mut AlarmTable,
     review: &AlarmReview,

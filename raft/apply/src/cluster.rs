@@ -6,7 +6,7 @@ use holdline_model::{
     SetTrunk, SlotId, SlotRecord, State, Sweep, TransferReason, limits,
 };
 
-use crate::outcome::out_of_bounds;
+use crate::outcome::{out_of_bounds, over_limit};
 use crate::slots::{assert_slots, assign_owner};
 use crate::{Action, ApplyOutcome, LogPosition, proposal};
 
@@ -83,20 +83,21 @@ pub(crate) fn set_trunk<S: State>(
         return Ok(Err(out_of_bounds("length of the trunk's name")));
     }
     let mut disabled = state.disabled_trunks()?;
-    let place = disabled.trunks.binary_search_by(|other| other.trunk.cmp(&set.trunk));
+    let trunks = std::sync::Arc::make_mut(&mut disabled.trunks);
+    let place = trunks.binary_search_by(|other| other.trunk.cmp(&set.trunk));
     match (place, set.disabled) {
         (Ok(place), None) => {
-            disabled.trunks.remove(place);
+            trunks.remove(place);
         }
-        (Err(_), Some(_)) if disabled.trunks.len() >= limits::MAX_DISABLED_TRUNKS => {
-            return Ok(Err(out_of_bounds("number of disabled trunks")));
+        (Err(_), Some(_)) if trunks.len() >= limits::MAX_DISABLED_TRUNKS => {
+            return Ok(Err(over_limit(limits::MAX_DISABLED_TRUNKS, "disabled trunks")));
         }
         (Err(place), Some(direction)) => {
             let trunk = set.trunk.clone();
-            disabled.trunks.insert(place, DisabledTrunk { trunk, since: set.at, direction });
+            trunks.insert(place, DisabledTrunk { trunk, since: set.at, direction });
         }
         (Ok(place), Some(direction)) => {
-            if let Some(trunk) = disabled.trunks.get_mut(place) {
+            if let Some(trunk) = trunks.get_mut(place) {
                 trunk.direction = direction;
             }
         }

@@ -5,8 +5,11 @@
 //! alongside it.
 //!
 //! Invariant: limits and the configured CDR retention change only with a new version.
+//!
+//! Invariant: every profile that a row names exists.
 
-use holdline_limit::LimitState;
+use holdline_limit::{DocumentTenants, LimitState};
+use holdline_model::tenant::TenantIndex;
 use holdline_model::{ConfigVersion, ConfirmConfig, Rejection, Reply, SetConfig, State, limits};
 
 use crate::outcome::out_of_bounds;
@@ -38,8 +41,13 @@ pub(crate) fn set<S: LimitState>(
             return Ok(Err(out_of_bounds(what)));
         }
     }
+    let rows: TenantIndex = state.keyed(&[])?.unwrap_or_default();
+    if set.tenant_revision.is_some_and(|revision| !rows.is_at(revision)) {
+        return Ok(Err(Rejection::TenantsChanged));
+    }
+    let tenants = DocumentTenants::of(set);
     if let Err(rejection) =
-        state.limits(|table| table.accounts().check_limits(&set.spend_limits))?
+        state.limits(|table| table.check_tenants(&tenants, &rows.imported_profiles))?
     {
         return Ok(Err(rejection));
     }
@@ -52,12 +60,10 @@ pub(crate) fn set<S: LimitState>(
     if let Err(rejection) = set_limits_and_retention(state, position, set)? {
         return Ok(Err(rejection));
     }
-    if state.limits(|table| table.accounts_mut().set_limits(&set.spend_limits, position.index))? {
-        actions.push(Action::ReservationsRevoked);
-    }
+    let effects = state.limits(|table| table.set_tenants(tenants, position.index))?;
+    crate::tenant::follow(state, &effects, actions)?;
     follow_trunks(state, set)?;
     crate::deliveries::configure(state, &set.webhooks)?;
-    crate::access::follow_tenants(state, &set.tenants)?;
     state.put_config(new)?;
     crate::access::audit_config(state, new, set.at)?;
     if let Some(old) = proposed.checked_sub(limits::MAX_CONFIG_VERSIONS).filter(|old| *old > 0) {

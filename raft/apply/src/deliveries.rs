@@ -10,6 +10,7 @@
 
 use std::sync::Arc;
 
+use holdline_limit::LimitState;
 use holdline_model::delivery::{
     Callback, Delivery, DeliveryChange, DeliveryCommand, Extent, List, MAX_ERROR_BYTES,
     MAX_PER_COMMAND, Queue, QueueId, TenantShare, WebhookFilter, WebhookTable,
@@ -23,17 +24,33 @@ use crate::outcome::out_of_bounds;
 use crate::{Action, ApplyOutcome};
 
 /// Returns whether a webhook or callback may want an event of this tenant, or of the cluster.
-pub(crate) fn wants<S: State>(
-    state: &S,
+pub(crate) fn wants<S: LimitState>(
+    state: &mut S,
     tenant: Option<&Name>,
     program: Option<&Program>,
 ) -> Result<bool, S::Error> {
     Ok(program.is_some_and(|program| program.callback.is_some())
-        || table(state)?.filters.iter().any(|filter| filter.sees(tenant)))
+        || table(state)?.filters.iter().any(|filter| filter.sees(tenant))
+        || !of_row(state, tenant, None)?.is_empty())
+}
+
+/// Returns the webhooks of a tenant's row that want this type of event, or any.
+fn of_row<S: LimitState>(
+    state: &mut S,
+    tenant: Option<&Name>,
+    kind: Option<EventType>,
+) -> Result<Vec<Name>, S::Error> {
+    let Some(tenant) = tenant else { return Ok(Vec::new()) };
+    state.limits(|table| {
+        (table.tenants().webhooks(tenant).iter())
+            .filter(|filter| kind.is_none_or(|kind| filter.events.contains(&kind)))
+            .map(|filter| filter.name.clone())
+            .collect()
+    })
 }
 
 /// Adds an event to each queue that wants it. `at` is its time on the cluster clock.
-pub(crate) fn enqueue<S: State>(
+pub(crate) fn enqueue<S: LimitState>(
     state: &mut S,
     event: &Event,
     at: Millis,
@@ -44,7 +61,9 @@ pub(crate) fn enqueue<S: State>(
     let kind = event.kind();
     let webhooks = (table.filters.iter())
         .filter(|filter| filter.events.contains(&kind) && filter.sees(event.tenant.as_ref()))
-        .map(|filter| (QueueId::Webhook(filter.name.clone()), None));
+        .map(|filter| filter.name.clone())
+        .chain(of_row(state, event.tenant.as_ref(), Some(kind))?)
+        .map(|name| (QueueId::Webhook(name), None));
     for (id, callback) in webhooks.chain(program.and_then(|program| callback(program, kind))) {
         let queue = state.keyed(&id.key())?.unwrap_or_else(|| Queue::new(id, table.first_number));
         let mut queue = QueueWriter { state, queue, at };
@@ -303,7 +322,7 @@ impl<S: State> QueueWriter<'_, S> {
 
     fn announce(&mut self, actions: &mut Vec<Action>) {
         self.queue.announced_at = self.at;
-        actions.push(Action::DeliveryQueued(self.queue.id.digest()));
+        actions.push(Action::DeliveryQueued(self.queue.id.clone()));
     }
 
     fn store(mut self) -> Result<(), S::Error> {

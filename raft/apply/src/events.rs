@@ -4,6 +4,7 @@
 //!
 //! Invariant: an event contains nothing that its tenant may not see.
 
+use holdline_limit::LimitState;
 use holdline_model::alarm::Alarm;
 use holdline_model::event::{
     CallEnd, CallEvent, Event, EventBody, EventId, RegisteredContact, RemovalReason,
@@ -20,7 +21,7 @@ use holdline_model::{
 use crate::outcome::{fenced, out_of_bounds};
 use crate::{Action, ApplyOutcome, LogPosition, deliveries, streams};
 
-pub(crate) fn apply<S: State>(
+pub(crate) fn apply<S: LimitState>(
     state: &mut S,
     position: LogPosition,
     command: &StreamCommand,
@@ -50,7 +51,7 @@ impl<'a> Events<'a> {
     }
 
     /// Reports a call that was admitted.
-    pub(crate) fn admitted<S: State>(
+    pub(crate) fn admitted<S: LimitState>(
         &mut self,
         state: &mut S,
         record: &CallRecord,
@@ -62,7 +63,7 @@ impl<'a> Events<'a> {
     }
 
     /// Reports what a change has done to a call that is still active.
-    pub(crate) fn changed<S: State>(
+    pub(crate) fn changed<S: LimitState>(
         &mut self,
         state: &mut S,
         before: Option<Progress>,
@@ -102,7 +103,7 @@ impl<'a> Events<'a> {
     }
 
     /// Reports the end of a call, after all of its CDRs have been written.
-    pub(crate) fn ended<S: State>(
+    pub(crate) fn ended<S: LimitState>(
         &mut self,
         state: &mut S,
         record: &CallRecord,
@@ -143,7 +144,7 @@ impl<'a> Events<'a> {
     }
 
     /// Reports each call at most once per epoch, if it is still active.
-    fn taken_over<S: State>(
+    fn taken_over<S: LimitState>(
         &mut self,
         state: &mut S,
         batch: &TakenOver,
@@ -175,7 +176,7 @@ impl<'a> Events<'a> {
 
     /// Reports the bindings that a user has gained and lost. One that is lost before its expiry is
     /// removed for `reason`.
-    pub(crate) fn bindings<S: State>(
+    pub(crate) fn bindings<S: LimitState>(
         &mut self,
         state: &mut S,
         before: Option<&LocationRecord>,
@@ -210,7 +211,11 @@ impl<'a> Events<'a> {
     }
 
     /// Reports an alarm or alert that was just raised or cleared, even during a silence.
-    pub(crate) fn alarm<S: State>(&mut self, state: &mut S, alarm: &Alarm) -> Result<(), S::Error> {
+    pub(crate) fn alarm<S: LimitState>(
+        &mut self,
+        state: &mut S,
+        alarm: &Alarm,
+    ) -> Result<(), S::Error> {
         let id = alarm.id;
         let mut finding = alarm.finding.clone();
         let tenant = finding.key.visible_to().cloned();
@@ -229,7 +234,7 @@ impl<'a> Events<'a> {
         bodies.try_for_each(|body| self.emit(state, at, utc, tenant.clone(), body, None))
     }
 
-    fn of_call<S: State>(
+    fn of_call<S: LimitState>(
         &mut self,
         state: &mut S,
         record: &CallRecord,
@@ -241,7 +246,7 @@ impl<'a> Events<'a> {
         self.emit(state, at, utc, Some(tenant), EventBody::Call(event), record.program.as_deref())
     }
 
-    fn emit<S: State>(
+    fn emit<S: LimitState>(
         &mut self,
         state: &mut S,
         at: Millis,
@@ -269,8 +274,8 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// Returns the facts before a command, or `None` if it ends the call or nothing listens.
-    pub(crate) fn before<S: State>(
-        state: &S,
+    pub(crate) fn before<S: LimitState>(
+        state: &mut S,
         record: &CallRecord,
         command: &CallCommand,
     ) -> Result<Option<Self>, S::Error> {
@@ -318,7 +323,7 @@ pub(crate) fn add_price<S: State>(state: &mut S, cdr: &Cdr) -> Result<(), S::Err
     state.put_keyed(&key, &prices)
 }
 
-fn is_call_wanted<S: State>(state: &S, record: &CallRecord) -> Result<bool, S::Error> {
+fn is_call_wanted<S: LimitState>(state: &mut S, record: &CallRecord) -> Result<bool, S::Error> {
     let tenant = Some(tenant_of(record));
     Ok(state.cached::<StreamInterests>()?.scopes_of(tenant).next().is_some()
         || deliveries::wants(state, tenant, record.program.as_deref())?)

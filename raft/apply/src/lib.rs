@@ -53,6 +53,7 @@ mod rejected;
 mod slots;
 mod standalone;
 mod streams;
+mod tenant;
 mod trunk_registration;
 
 #[cfg(any(test, feature = "testing"))]
@@ -121,6 +122,7 @@ pub fn apply<S: LimitState>(
         Command::Media(command) => media::apply(state, command, actions)?,
         Command::Delivery(command) => deliveries::apply(state, command, actions)?,
         Command::Stream(command) => events::apply(state, position, command, actions)?,
+        Command::Tenant(command) => tenant::apply(state, position, command, actions)?,
         Command::Deck(command) => deck::apply(state, position, command, actions)?,
     };
     Ok(outcome.unwrap_or_else(Reply::Rejected))

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use holdline_model::delivery::QueueId;
 use holdline_model::media::Digit;
 use holdline_model::{
     CallId, Epoch, Name, NodeId, Rejection, Reply, SlotId, State, TransferReason,
@@ -65,9 +66,9 @@ pub enum Action {
     },
     /// The rates of a deck are about to become active.
     RatesPinned,
-    /// The queue with this [`holdline_model::delivery::QueueId::digest`] has new pending records.
+    /// This queue has new pending records.
     /// More may follow within a short time without another action.
-    DeliveryQueued(u64),
+    DeliveryQueued(QueueId),
     /// A relayed call has changed or ended, or has new latched addresses or keys.
     MediaChanged(CallId),
     /// The relay has received no packet of this call for its timeout. The call's owner must end it.
@@ -93,10 +94,12 @@ pub(crate) fn out_of_bounds(what: &str) -> Rejection {
 
 /// Rejects a command if `count` exceeds the limit of `what`, which is a plural.
 pub(crate) fn check_limit(count: usize, limit: usize, what: &str) -> Result<(), Rejection> {
-    match count <= limit {
-        true => Ok(()),
-        false => Err(Rejection::OverLimit { what: what.to_owned(), limit: limit as u64 }),
-    }
+    if count <= limit { Ok(()) } else { Err(over_limit(limit, what)) }
+}
+
+/// Rejects a command that would exceed the limit of `what`, which is a plural.
+pub(crate) fn over_limit(limit: usize, what: &str) -> Rejection {
+    Rejection::OverLimit { what: what.to_owned(), limit: limit as u64 }
 }
 
 /// Returns the rejection of a command unless its proposer's epoch is that of the slot.

@@ -7,7 +7,7 @@ use holdline_model::event::{Event, EventId};
 use holdline_model::stream::{EventRing, RETENTION_MS, Scope, StreamInterests};
 use holdline_model::{ClockReading, Millis, Reply, State, limits};
 
-use crate::outcome::out_of_bounds;
+use crate::outcome::{out_of_bounds, over_limit};
 use crate::{Action, ApplyOutcome};
 
 /// Adds or extends an interest. `now` is below the IDs of all later events.
@@ -23,7 +23,7 @@ pub(crate) fn listen<S: State>(
             return Ok(Err(out_of_bounds("length of the tenant's name")));
         }
         if scope.is_some() && interests.tenants() >= StreamInterests::MAX_TENANTS {
-            return Ok(Err(out_of_bounds("number of tenants with event streams")));
+            return Ok(Err(over_limit(StreamInterests::MAX_TENANTS, "tenants with event streams")));
         }
         let key = EventRing::key(scope);
         let ring: EventRing = state.keyed(&key)?.unwrap_or_default();

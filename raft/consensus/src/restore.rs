@@ -25,10 +25,11 @@ use std::sync::Arc;
 
 use holdline_apply::{LogPosition, apply};
 use holdline_model::access::AuthToken;
+use holdline_model::tenant::{TenantChunk, TenantRecord};
 use holdline_model::{
     CallChange, CallCommand, CallRecord, CdrRange, CdrRetention, ClockReading, ClusterId,
-    ClusterRecord, Command, ConfigVersion, End, EndReason, Fail, GroupId, HangupBy, LostCdrs,
-    Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply, SlotRecord, State as _, Sweep,
+    ClusterRecord, Command, ConfigVersion, End, EndReason, Fail, GroupId, HangupBy, KeyedRecords,
+    LostCdrs, Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply, SlotRecord, State as _, Sweep,
     TransferReason, limits,
 };
 use holdline_storage::{Engine, LogOptions, LogStore, SnapshotStore, StateBatch, StateStore};
@@ -55,6 +56,9 @@ pub struct Restore<'a> {
     pub configs: Vec<ConfigVersion>,
     /// The auth tokens that replace the backup's in the same way.
     pub auth_tokens: Vec<AuthToken>,
+    /// The rows of tenants, and the chunks of unfinished imports, that do so too.
+    pub tenants: KeyedRecords<TenantRecord>,
+    pub tenant_chunks: KeyedRecords<TenantChunk>,
     /// When the backup was taken.
     pub at: ClockReading,
     /// The current time, which determines the generation.
@@ -116,10 +120,16 @@ impl Restore<'_> {
         self.take_members(&mut batch, ClusterRecord { formed_at, ..cluster })?;
         self.configs.iter().try_for_each(|config| batch.put_config(config)).map_err(storage)?;
         for (key, _) in batch.scan_keyed::<AuthToken>(&[], usize::MAX).map_err(storage)? {
-            match self.auth_tokens.iter().find(|token| token.tenant.as_bytes() == key) {
-                Some(token) => batch.put_keyed(&key, token).map_err(storage)?,
-                None => batch.delete_keyed::<AuthToken>(&key).map_err(storage)?,
-            }
+            batch.delete_keyed::<AuthToken>(&key).map_err(storage)?;
+        }
+        for token in &self.auth_tokens {
+            batch.put_keyed(token.tenant.as_bytes(), token).map_err(storage)?;
+        }
+        for (key, row) in &self.tenants {
+            batch.put_keyed(key, row).map_err(storage)?;
+        }
+        for (key, chunk) in &self.tenant_chunks {
+            batch.put_keyed(key, chunk).map_err(storage)?;
         }
         let mut retention = batch.cdr_retention().map_err(storage)?;
         let gaps = CdrRange::subtract(self.lost_cdrs, retention.lost_ranges());

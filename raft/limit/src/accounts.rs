@@ -6,6 +6,9 @@
 //! entry that writes a CDR charges its price and releases its reservation. If a target of that CDR may
 //! still answer at the tenant's expense, the reservation is held until its outcome is known.
 //!
+//! [`Account::limits`] are derived from the document and the rows, also when the table is loaded. New
+//! limits therefore write no account, unless they affect its calls, its currency or a reached limit.
+//!
 //! Invariants:
 //!
 //! - The balance of a tenant is the sum of its top-ups minus the sum of the prices of its CDRs.
@@ -19,7 +22,7 @@ use holdline_model::balance::{
 };
 use holdline_model::limit::{LimitReason, LimitRejection};
 use holdline_model::{
-    Calendar, CallRecord, Cdr, Millis, Money, Name, Rate, Rejection, limits, mutant,
+    Calendar, CallRecord, Cdr, Currency, Millis, Money, Name, Rate, Rejection, limits, mutant,
 };
 
 /// How far ahead a call reserves if there is plenty of money. Most calls are shorter, and so need no
@@ -43,6 +46,10 @@ const WAIVED_SHARE: u64 = 50;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Accounts {
     by_tenant: BTreeMap<Name, Account>,
+    /// The accounts that are persisted. The others have nothing but limits.
+    stored: BTreeSet<Name>,
+    /// The accounts whose [`Account::revoked_at`] is set.
+    revoked: BTreeSet<Name>,
     /// The accounts that have changed since they were last persisted.
     pub(crate) dirty: BTreeSet<Name>,
     /// The billing days: a copy of those in the settings, which are persisted.
@@ -50,7 +57,7 @@ pub struct Accounts {
 }
 
 impl Accounts {
-    /// Returns the account of a tenant, unless it has never had limits, top-ups or charges.
+    /// Returns the account of a tenant, unless it has no limits and has never been used.
     #[must_use]
     pub fn get(&self, tenant: &Name) -> Option<&Account> {
         self.by_tenant.get(tenant)
@@ -64,8 +71,13 @@ impl Accounts {
     /// Returns [`Account::revoked_at`] for each tenant whose calls may have to renew at once.
     #[must_use]
     pub fn revocations(&self) -> BTreeMap<Name, u64> {
-        let revoked = self.all().filter(|(_, account)| account.revoked_at > 0);
-        revoked.map(|(tenant, account)| (tenant.clone(), account.revoked_at)).collect()
+        let revoked = self.revoked.iter();
+        revoked.filter_map(|tenant| Some((tenant.clone(), self.get(tenant)?.revoked_at))).collect()
+    }
+
+    /// Returns the tenants whose accounts have been used.
+    pub(crate) fn stored(&self) -> impl Iterator<Item = &Name> {
+        self.stored.iter()
     }
 
     pub(crate) fn is_limited(&self, tenant: &Name) -> bool {
@@ -73,59 +85,74 @@ impl Accounts {
     }
 
     pub(crate) fn restore(&mut self, tenant: Name, account: Account) {
+        self.stored.insert(tenant.clone());
+        self.revoked.extend((account.revoked_at > 0).then(|| tenant.clone()));
         self.by_tenant.insert(tenant, account);
     }
 
     fn edit(&mut self, tenant: &Name) -> &mut Account {
         self.dirty.insert(tenant.clone());
+        self.stored.insert(tenant.clone());
         self.by_tenant.entry(tenant.clone()).or_default()
     }
 
     /// Checks that new limits do not change the currency in which a tenant has money.
-    ///
-    /// # Errors
-    /// [`Rejection::CurrencyInUse`] for the first such tenant.
-    pub fn check_limits(&self, all: &BTreeMap<Name, SpendLimits>) -> Result<(), Rejection> {
-        for (tenant, account) in self.all() {
-            let new = all.get(tenant).and_then(|limits| limits.currency);
-            let has_money = (account.top_ups > 0 || account.limits.credit.is_some())
-                && (account.balance() != Money::ZERO || account.reservations > 0);
-            if let Some((currency, new)) = account.limits.currency.zip(new)
-                && currency != new
-                && has_money
-            {
-                return Err(Rejection::CurrencyInUse { tenant: tenant.clone(), currency });
+    pub(crate) fn check_currency(
+        &self,
+        tenant: &Name,
+        new: Option<Currency>,
+    ) -> Result<(), Rejection> {
+        let Some(account) = self.get(tenant) else { return Ok(()) };
+        let has_money = (account.top_ups > 0 || account.limits.credit.is_some())
+            && (account.balance() != Money::ZERO || account.reservations > 0);
+        match account.limits.currency.zip(new) {
+            Some((currency, new)) if currency != new && has_money => {
+                Err(Rejection::CurrencyInUse { tenant: tenant.clone(), currency })
             }
+            Some(_) | None => Ok(()),
         }
-        Ok(())
     }
 
-    /// Replaces the limits of all tenants by the entry at `index`. Returns whether that revokes
-    /// reservations. A tenant that is no longer configured keeps its balance.
-    pub fn set_limits(&mut self, all: &BTreeMap<Name, SpendLimits>, index: u64) -> bool {
-        let tenants: BTreeSet<Name> = self.by_tenant.keys().chain(all.keys()).cloned().collect();
-        let mut has_revoked = false;
-        for tenant in &tenants {
-            let old = self.get(tenant).map(|account| account.limits).unwrap_or_default();
-            let new = all.get(tenant).copied().unwrap_or_default();
-            let new = SpendLimits { currency: new.currency.or(old.currency), ..new };
-            if new == old {
-                continue;
-            }
-            let account = self.edit(tenant);
-            account.limits = new;
-            account.reached = None;
-            let is_lower = |new: Option<Money>, old: Option<Money>| {
-                new.is_some_and(|new| old.is_none_or(|old| new < old))
-            };
-            if is_lower(new.credit, old.credit) || is_lower(new.daily, old.daily) {
-                account.revoked_at = index;
-                has_revoked = true;
-            } else if !new.is_limited() {
-                account.revoked_at = 0;
-            }
+    /// Replaces the limits of a tenant in memory. An account that has been used keeps its currency if
+    /// the new limits have none. A tenant that is no longer configured keeps its balance.
+    pub(crate) fn derive_limits(&mut self, tenant: &Name, limits: SpendLimits) {
+        if limits == SpendLimits::default() && !self.stored.contains(tenant) {
+            self.by_tenant.remove(tenant);
+            return;
         }
-        has_revoked
+        let account = self.by_tenant.entry(tenant.clone()).or_default();
+        let kept = account.limits.currency.filter(|_| self.stored.contains(tenant));
+        account.limits = SpendLimits { currency: limits.currency.or(kept), ..limits };
+    }
+
+    /// Follows a change to the limits of a tenant. Returns whether one of them is now lower.
+    pub(crate) fn set_limits(&mut self, tenant: &Name, limits: SpendLimits) -> bool {
+        let old = self.get(tenant).map(|account| account.limits).unwrap_or_default();
+        self.derive_limits(tenant, limits);
+        let Some(account) = self.get(tenant).filter(|account| account.limits != old) else {
+            return false;
+        };
+        let new = account.limits;
+        let has_new_currency = new.currency != old.currency && self.stored.contains(tenant);
+        if has_new_currency || account.reached.is_some() {
+            self.edit(tenant).reached = None;
+        }
+        if !new.is_limited() && self.revoked.contains(tenant) {
+            self.set_revoked_at(tenant, 0);
+        }
+        let is_lower = |new: Option<Money>, old: Option<Money>| {
+            new.is_some_and(|new| old.is_none_or(|old| new < old))
+        };
+        is_lower(new.credit, old.credit) || is_lower(new.daily, old.daily)
+    }
+
+    /// Revokes the reservations of a tenant by the entry at `index`. 0 removes the revocation.
+    pub(crate) fn set_revoked_at(&mut self, tenant: &Name, index: u64) {
+        self.edit(tenant).revoked_at = index;
+        match index {
+            0 => self.revoked.remove(tenant),
+            _ => self.revoked.insert(tenant.clone()),
+        };
     }
 
     /// Adds a top-up by the entry at `index`, and returns the account. A correction that leaves less
@@ -136,10 +163,12 @@ impl Accounts {
         account.top_ups = account.top_ups.saturating_add(1);
         if amount > Money::ZERO {
             account.reached.take_if(|(reason, _)| *reason == LimitReason::Balance);
-        } else if account.available(utc).is_some_and(|(left, _)| left < Money::ZERO) {
-            account.revoked_at = index;
+        } else if account.reservations > 0
+            && account.available(utc).is_some_and(|(left, _)| left < Money::ZERO)
+        {
+            self.set_revoked_at(tenant, index);
         }
-        account
+        self.edit(tenant)
     }
 
     /// Returns the limit that does not cover the minimum charge of a new call.

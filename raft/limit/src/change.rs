@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use holdline_model::access::DefinedTenants;
 use holdline_model::balance::Account;
 use holdline_model::limit::{Customer, CustomerLimits, LimitConfig, Suspension};
 use holdline_model::{Millis, Name};
@@ -11,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::lease::{LeaseKey, TokenLease};
 use crate::per_key::BucketKey;
 use crate::rejections::{InviteDigest, RememberedRejection};
-use crate::{Bucket, ClassLevels, FraudCounter, FraudKey, LimitClock, TrunkNames};
+use crate::{Bucket, ClassLevels, DocumentTenants, FraudCounter, FraudKey, LimitClock, TrunkNames};
 
 /// The key of a stored record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +32,7 @@ pub enum LimitRecord {
     Suspension(Customer),
     /// One fraud counter.
     Fraud(FraudKey),
-    /// The tenants that exist.
+    /// The tenants and profiles of the document.
     Tenants,
     /// One pair of media ports that has been used.
     Port(SocketAddr),
@@ -60,8 +59,8 @@ pub enum TableChange {
     Suspension(Customer, Suspension),
     /// A fraud counter.
     Fraud(FraudKey, FraudCounter),
-    /// The tenants that exist.
-    Tenants(DefinedTenants),
+    /// The tenants and profiles of the document.
+    Tenants(Box<DocumentTenants>),
     /// A pair of media ports, and its position in the order in which those of its address were freed.
     Port(SocketAddr, u64),
 }

@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 use crate::plan::LimitPlan;
 use crate::tree::{ClassLevels, TokenSources};
 
-/// Identifies a lease.
+/// Identifies a lease. The leases of one class are adjacent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LeaseKey {
-    /// The node that holds the lease.
-    pub node: NodeId,
     /// The class whose tokens are leased.
     pub class: Name,
+    /// The node that holds the lease.
+    pub node: NodeId,
 }
 
 /// The tokens of one class that one node holds.

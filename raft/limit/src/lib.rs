@@ -7,8 +7,9 @@
 //! offline.
 //!
 //! The table also holds what restricts single customers: the `cps` and `channels` of tenants and
-//! trunks, suspensions, the counters of fraud rules, and wrong passwords. And it assigns the ports of
-//! the media relay.
+//! trunks, suspensions, the counters of fraud rules, and wrong passwords. It merges the limits of rows
+//! with those of their profiles ([`Tenants`]), indexes the API tokens, and assigns the ports of the
+//! media relay.
 //!
 //! # Token flow
 //!
@@ -58,6 +59,8 @@ mod ports;
 mod rejections;
 mod state;
 mod table;
+mod tenants;
+mod tokens;
 mod tree;
 mod trunk_names;
 mod users;
@@ -79,7 +82,9 @@ pub use plan::{LeasableClass, LimitPlan, check};
 pub use ports::PortRequest;
 pub use rejections::{InviteDigest, RememberedRejection};
 pub use state::LimitState;
-pub use table::{AdmissionRequest, FraudStatus, LimitTable};
+pub use table::{AdmissionRequest, FraudStatus, LimitTable, TenantEffects};
+pub use tenants::{DocumentTenants, Tenants};
+pub use tokens::TokenIndex;
 pub use tree::ClassLevels;
 pub use trunk_names::TrunkNames;
 pub use users::UserIndex;

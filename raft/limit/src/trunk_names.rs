@@ -6,6 +6,8 @@
 //! The calls of a removed trunk that has no successor count against the only trunk at its address. That
 //! covers adding the new name before removing the old one. The two may also be separate accounts with
 //! one carrier, so this is not a rename: no other state is carried over.
+//!
+//! Only the trunks of the document are followed. The name of a row's trunk is never a former name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,9 +40,9 @@ impl TrunkNames {
         if self.former.is_empty() {
             return name;
         }
-        let former = self.former.get(&Name::from(name));
+        let former = self.former.get(name);
         let latest = former.and_then(|former| former.renamed_to.as_deref()).unwrap_or(name);
-        let Some(removed) = self.former.get(&Name::from(latest)) else { return latest };
+        let Some(removed) = self.former.get(latest) else { return latest };
         let mut survivors = self.current.iter().filter(|trunk| trunk.address == removed.address);
         match (survivors.next(), survivors.next()) {
             (Some(only), None) => only.name.as_str(),
@@ -68,8 +70,19 @@ impl TrunkNames {
         self.current == trunks
     }
 
+    /// Forgets the former names that trunks of rows now have. Returns whether there were any.
+    pub(crate) fn forget(&mut self, is_of_row: impl Fn(&str) -> bool) -> bool {
+        let before = self.former.len();
+        self.former.retain(|name, _| !is_of_row(name.as_str()));
+        self.former.len() < before
+    }
+
     /// Switches to the trunks of a new version. Returns the old and new name of each renamed trunk.
-    pub(crate) fn update(&mut self, trunks: &[TrunkIdentity]) -> Vec<(Name, Name)> {
+    pub(crate) fn update(
+        &mut self,
+        trunks: &[TrunkIdentity],
+        is_of_row: impl Fn(&str) -> bool,
+    ) -> Vec<(Name, Name)> {
         self.updates += 1;
         let before = std::mem::replace(&mut self.current, trunks.to_vec());
         let [was, is] = [&before[..], trunks]
@@ -81,6 +94,7 @@ impl TrunkNames {
             let former = FormerTrunk { address, removed_in, position, renamed_to: None };
             self.former.insert(trunk.name.clone(), former);
         }
+        self.forget(is_of_row);
         let mut added: Vec<_> = trunks.iter().filter(|trunk| !was.contains(&trunk.name)).collect();
         // A trunk that returns unchanged is not a rename, even if others share its address.
         added.retain(|trunk| {

@@ -319,7 +319,8 @@ declare_metrics! {
     }
 
     "Webhooks and status callbacks" {
-        /// How long the oldest of these events has been waiting. Cluster-wide.
+        /// How long the oldest of these events has been waiting. Cluster-wide. In this group, all queues
+        /// of tenants share the `name` `(tenants)`.
         webhook_lag_seconds(kind, name): Gauge;
         /// Events that are no longer retried, and can be replayed. Cluster-wide.
         webhook_dead_letters(kind, name): Gauge;

@@ -11,9 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::event::{Event, EventType};
 use crate::program::{Dialect, Endpoint};
-use crate::{Keyed, Keyspace, Millis, Name, hash};
+use crate::qualified_name::unqualified;
+use crate::{Keyed, Keyspace, Millis, Name};
 
-/// The maximum number of webhooks.
+/// The maximum number of webhooks of the document, and of each row.
 pub const MAX_WEBHOOKS: usize = 16;
 /// The maximum number of records that one command changes.
 pub const MAX_PER_COMMAND: usize = 1_024;
@@ -43,7 +44,7 @@ impl WebhookFilter {
     }
 }
 
-/// The configured webhooks, stored under the empty key.
+/// The webhooks of the document, stored under the empty key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebhookTable {
     pub filters: Vec<WebhookFilter>,
@@ -72,6 +73,16 @@ impl QueueId {
         name
     }
 
+    /// Returns the tenant that owns the queue: that of the callbacks, or of the row with the webhook.
+    /// The webhooks of the document belong to the operator, even if they are restricted to a tenant.
+    #[must_use]
+    pub fn tenant(&self) -> Option<&str> {
+        match self {
+            Self::Webhook(name) => unqualified(name).1,
+            Self::Callbacks(tenant) => Some(tenant.as_str()),
+        }
+    }
+
     /// Returns `webhook` or `callbacks`.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
@@ -83,11 +94,8 @@ impl QueueId {
 
     /// Returns the maximum length of each list. A full list gives up its oldest record.
     #[must_use]
-    pub const fn capacity(&self) -> u32 {
-        match self {
-            Self::Webhook(_) => 100_000,
-            Self::Callbacks(_) => 20_000,
-        }
+    pub fn capacity(&self) -> u32 {
+        if self.tenant().is_some() { 20_000 } else { 100_000 }
     }
 
     /// Returns the storage key of the [`Queue`]. No such key is a prefix of another.
@@ -107,14 +115,8 @@ impl QueueId {
     /// Returns the storage key of a [`TenantShare`], or `None` if these records are not counted.
     #[must_use]
     pub fn key_of_share(&self, list: List, tenant: Option<&Name>) -> Option<Vec<u8>> {
-        let tenant = tenant.filter(|_| matches!(self, Self::Webhook(_)))?;
+        let tenant = tenant.filter(|_| self.tenant().is_none())?;
         Some([&self.key(), &[list as u8][..], tenant.as_bytes()].concat())
-    }
-
-    /// Returns a hash that stands for the queue in notifications.
-    #[must_use]
-    pub fn digest(&self) -> u64 {
-        hash::fnv1a(&self.key())
     }
 }
 

@@ -28,6 +28,7 @@ pub mod limits;
 pub mod number;
 pub mod privacy;
 pub mod proposal;
+mod qualified_name;
 pub mod record;
 pub mod rejected;
 mod resolution;

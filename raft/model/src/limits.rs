@@ -166,7 +166,7 @@ pub const MAX_REPORTED_LOGINS: usize = 1_024;
 pub const MAX_TRUNK_PEERS: usize = 16;
 
 /// The maximum number of disabled trunks.
-pub const MAX_DISABLED_TRUNKS: usize = 1024;
+pub const MAX_DISABLED_TRUNKS: usize = 4096;
 
 /// The maximum size of a name, such as that of a trunk.
 pub const MAX_NAME_BYTES: usize = 64;

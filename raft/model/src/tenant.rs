@@ -18,6 +18,8 @@ use crate::delivery::WebhookFilter;
 use crate::limit::Capacity;
 use crate::{Currency, Keyed, Keyspace, Millis, Money, Name};
 
+pub use crate::qualified_name::{qualified, unqualified};
+
 /// The maximum number of rows.
 pub const MAX_TENANTS: usize = 200_000;
 /// The maximum length of the text of a row.
@@ -32,18 +34,6 @@ pub const MAX_STAGED_IMPORTS: usize = 4;
 pub const MAX_STAGED_CHUNKS: usize = 4_096;
 /// The number of finished imports that are remembered, to recognize a retransmitted command.
 pub const MAX_FINISHED_IMPORTS: usize = 16;
-
-/// Returns the cluster-wide name of an application, webhook or barring of a row: `NAME@TENANT`.
-#[must_use]
-pub fn qualified(name: &str, tenant: &str) -> Name {
-    format!("{name}@{tenant}").into()
-}
-
-/// The inverse of [`qualified`]. The name of a resource of the document has no tenant.
-#[must_use]
-pub fn unqualified(name: &str) -> (&str, Option<&str>) {
-    name.rsplit_once('@').map_or((name, None), |(name, tenant)| (name, Some(tenant)))
-}
 
 /// The row of one tenant, stored under its name.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -118,7 +118,7 @@ impl Sessions {
     }
 
     async fn evict_old_sessions(&self, new: &ApiToken) -> Result<(), Problem> {
-        let sessions = self.access.tokens().await?.into_iter().filter(ApiToken::is_session);
+        let sessions = self.access.sessions().await?.into_iter();
         let (mut gone, mut good): (Vec<_>, Vec<_>) =
             sessions.partition(|session| session.has_expired(new.created_at));
         good.retain(|session| session.created_by == new.created_by);

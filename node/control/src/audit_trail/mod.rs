@@ -128,9 +128,10 @@ impl AuditTrail {
     async fn run(self: &Arc<Self>) {
         let mut window = Instant::now();
         let mut purge_at = Instant::now();
+        let mut scan = ChainScan::default();
         loop {
             if Instant::now() >= purge_at {
-                let has_purged = self.purge().await.unwrap_or(false);
+                let has_purged = self.purge(&mut scan).await.unwrap_or(false);
                 purge_at = Instant::now() + if has_purged { RETRY_AFTER } else { PURGE_INTERVAL };
             }
             if window.elapsed() >= repeats::WINDOW {
@@ -181,8 +182,10 @@ impl AuditTrail {
     }
 
     /// On the leader, purges chains that exceed the retention. Returns whether there were any.
-    async fn purge(self: &Arc<Self>) -> Result<bool, ReplicaError> {
-        let chains = self.on_disk(|this| Ok(this.due_chains()?)).await?;
+    async fn purge(self: &Arc<Self>, scan: &mut ChainScan) -> Result<bool, ReplicaError> {
+        let position = std::mem::take(scan);
+        let (chains, next) = self.on_disk(move |this| Ok(this.due_chains(position)?)).await?;
+        *scan = next;
         if chains.is_empty() || !self.raft.knows_time() || !self.raft.leadership().borrow().is_me {
             return Ok(false);
         }
@@ -190,25 +193,31 @@ impl AuditTrail {
         Ok(self.raft.propose(&Command::Access(Box::new(purge))).await.is_ok())
     }
 
-    /// Returns some of the chains that exceed the retention, and updates the eviction metric.
-    fn due_chains(&self) -> Result<Vec<String>, StateError> {
+    /// Reads the next page of chains, and returns some that exceed the retention. Updates the eviction
+    /// metric after the last page.
+    fn due_chains(&self, mut scan: ChainScan) -> Result<(Vec<String>, ChainScan), StateError> {
         let state = self.raft.state();
         let now = self.clock.now();
         let AuditLog { retention, .. } = state.keyed(&[])?.unwrap_or_default();
-        let chains = state.scan_keyed::<AuditChain>(&[], usize::MAX)?;
-        let chains = || chains.iter().map(|(_, chain)| chain);
-        for kind in AuditKind::ALL {
+        let page = state.scan_keyed::<AuditChain>(&scan.from, CHAINS_PER_ROUND)?;
+        let chains = || page.iter().map(|(_, chain)| chain);
+        let last = page.last().filter(|_| page.len() == CHAINS_PER_ROUND);
+        scan.from = last.map(|(key, _)| [&key[..], &[0]].concat()).unwrap_or_default();
+        for (kind, evicted) in AuditKind::ALL.into_iter().zip(&mut scan.evicted) {
             // Intents and failures are not counted as changes, so that a flood raises no alert.
             let counted = chains().filter(|chain| {
                 chain.kind == kind && (kind != AuditKind::Change || chain.is_of_changes())
             });
-            holdline_metrics::audit_events_evicted_total(kind.as_str())
-                .absolute(counted.map(|chain| chain.evicted).sum());
+            *evicted += counted.map(|chain| chain.evicted).sum::<u64>();
+            if last.is_none() {
+                holdline_metrics::audit_events_evicted_total(kind.as_str())
+                    .absolute(std::mem::take(evicted));
+            }
         }
         let due = chains().filter(|chain| {
             chain.has_expired_entries(retention, now) || chain.is_too_large(retention)
         });
-        Ok(due.take(AuditLog::MAX_APPEND).map(|chain| chain.name.clone()).collect())
+        Ok((due.take(AuditLog::MAX_APPEND).map(|chain| chain.name.clone()).collect(), scan))
     }
 
     async fn on_disk<T: Send + 'static>(
@@ -220,6 +229,15 @@ impl AuditTrail {
     }
 }
 
+/// The progress of a pass over all chains. Each tenant has its own, so a round reads only some.
+#[derive(Default)]
+struct ChainScan {
+    /// The key at which the next page starts.
+    from: Vec<u8>,
+    /// The evictions of the chains so far, in the order of [`AuditKind::ALL`].
+    evicted: [u64; AuditKind::ALL.len()],
+}
+
 /// The capacity of the spool, in events.
 const SPOOL_EVENTS: usize = 16_384;
 
@@ -228,5 +246,6 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// How long a read waits for the commit of its client's backlog.
 const BACKPRESSURE: Duration = Duration::from_millis(500);
+const CHAINS_PER_ROUND: usize = 4_096;
 const PURGE_INTERVAL: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

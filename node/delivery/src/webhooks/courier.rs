@@ -1,7 +1,9 @@
 //! Reads deliveries from this node's state, signs them and sends them over HTTP.
 //!
-//! Invariant: the error of a status callback, which its tenant reads, is the same for every way in
-//! which a connection can fail. It therefore reveals nothing about the network.
+//! Invariant: a request to a URL that a tenant may have chosen, for a status callback or the webhook of
+//! a row, follows the address policy for tenants and uses no file of the node. Its error, which the
+//! tenant reads, is the same for every way in which a connection can fail. It therefore reveals nothing
+//! about the network.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,9 +39,11 @@ pub(super) struct NodeCourier {
 /// Sends the requests of one queue.
 pub(super) enum Sender {
     Webhook(Box<WebhookSender>),
-    Callbacks {
-        shared: Arc<CallbackSender>,
-        /// The requests that the tenant can make even if others have exhausted the shared ones.
+    Tenant {
+        shared: Arc<TenantSender>,
+        /// The webhook of a row, or `None` for status callbacks.
+        webhook: Option<Box<WebhookConfig>>,
+        /// The requests that the queue can make even if others have exhausted the shared ones.
         reserved: Semaphore,
     },
 }
@@ -55,12 +59,14 @@ pub(super) struct WebhookSender {
 /// The signing key, and the client with the trusted CAs.
 type WebhookFiles = Result<Arc<(Vec<u8>, Client)>, String>;
 
-/// Sends the status callbacks of all tenants.
-pub(super) struct CallbackSender {
+/// Sends the status callbacks of all tenants, and the events for the webhooks of rows.
+pub(super) struct TenantSender {
     auth_tokens: AuthTokens,
     active: watch::Receiver<Arc<ActiveConfig>>,
     clock: Clock,
     requests: Semaphore,
+    /// Bounds the shared and the reserved requests together.
+    all_requests: Semaphore,
     connections: Connections,
 }
 
@@ -74,8 +80,9 @@ impl Sender {
         }))
     }
 
-    pub(super) fn callbacks(shared: Arc<CallbackSender>) -> Self {
-        Self::Callbacks { shared, reserved: Semaphore::new(RESERVED_REQUESTS) }
+    pub(super) fn tenant(shared: Arc<TenantSender>, webhook: Option<WebhookConfig>) -> Self {
+        let reserved = Semaphore::new(RESERVED_REQUESTS);
+        Self::Tenant { shared, webhook: webhook.map(Box::new), reserved }
     }
 }
 
@@ -106,39 +113,66 @@ impl Courier for NodeCourier {
     async fn send(&self, Delivery { event, callback, .. }: Delivery) -> Result<(), String> {
         match &self.sender {
             Sender::Webhook(webhook) => webhook.post(&event).await,
-            Sender::Callbacks { shared, reserved } => {
-                let callback = callback.ok_or("the callback has no URL")?;
+            Sender::Tenant { shared, webhook, reserved } => {
                 let _permit = tokio::select! {
                     biased;
                     permit = reserved.acquire() => permit,
                     permit = shared.requests.acquire() => permit,
                 };
-                let sent = shared.send(self.queue.name(), &callback, &event).await;
+                let _total = shared.all_requests.acquire().await;
+                if let Some(webhook) = webhook {
+                    return shared.post(webhook, &event).await;
+                }
+                let callback = callback.ok_or("the callback has no URL")?;
+                let sent = shared.call_back(self.queue.name(), &callback, &event).await;
                 sent.map_err(|cause| format!("{}: {cause}", host_of(&callback.endpoint.url)))
             }
         }
     }
 }
 
-impl CallbackSender {
+impl TenantSender {
     pub(super) fn new(
         auth_tokens: AuthTokens,
         active: watch::Receiver<Arc<ActiveConfig>>,
         clock: Clock,
     ) -> Self {
         let requests = Semaphore::new(SHARED_REQUESTS);
-        Self { auth_tokens, active, clock, requests, connections: Connections::default() }
+        let all_requests = Semaphore::new(MAX_TENANT_REQUESTS);
+        Self {
+            auth_tokens,
+            active,
+            clock,
+            requests,
+            all_requests,
+            connections: Connections::default(),
+        }
     }
 
-    async fn send(&self, tenant: &Name, callback: &Callback, event: &Event) -> Result<(), String> {
+    async fn post(&self, webhook: &WebhookConfig, event: &Event) -> Result<(), String> {
+        let key = webhook.target.secret.as_deref().ok_or("the webhook has no `secret`: set one")?;
+        let request = webhook_request(webhook, event, key, self.clock.utc());
+        self.send(&webhook.filter.name, request).await
+    }
+
+    async fn call_back(
+        &self,
+        tenant: &Name,
+        callback: &Callback,
+        event: &Event,
+    ) -> Result<(), String> {
         let token = self.auth_tokens.signing_token(tenant).await.map_err(|error| {
             debug!(%tenant, %error, "cannot sign a status callback");
             "the tenant's auth token is not available"
         })?;
         let request = callback_request(callback, event, tenant, &token, self.clock.utc());
+        self.send(tenant, request).await
+    }
+
+    async fn send(&self, queue: &Name, request: Request) -> Result<(), String> {
         let client = self.active.borrow().call_api.client(TIMEOUT);
         let response = self.connections.send(&client, request).await.map_err(|error| {
-            debug!(%tenant, %error, "a status callback failed");
+            debug!(%queue, %error, "a request to the endpoint of a tenant failed");
             match error {
                 Error::NoAllowedAddress => error.to_string(),
                 _ => format!("no response within {} s: check the URL and TLS", TIMEOUT.as_secs()),
@@ -152,14 +186,7 @@ impl WebhookSender {
     async fn post(&self, event: &Event) -> Result<(), String> {
         let files = self.files().await?;
         let (key, client) = &*files;
-        let target = &self.config.target;
-        let body = json(event);
-        let authorization = target.authorization.as_deref();
-        let now = self.replica.clock.utc();
-        let headers =
-            webhook_headers(&event.id.to_string(), &body, now, Some(&key[..]), authorization);
-        let request = (headers.into_iter())
-            .fold(Request::post(&target.url, body), |all, (name, value)| all.header(name, value));
+        let request = webhook_request(&self.config, event, key, self.replica.clock.utc());
         let sent = self.connections.send(client, request).await;
         let response = sent.map_err(|error| error.to_string())?;
         response.is_success().then_some(()).ok_or_else(|| status_error(response.status))
@@ -178,6 +205,16 @@ impl WebhookSender {
         *cached = Some((Instant::now(), files.clone()));
         files
     }
+}
+
+/// Builds one attempt to post an event to a webhook, signed with `key` at the UTC time `now`.
+fn webhook_request(webhook: &WebhookConfig, event: &Event, key: &[u8], now: Millis) -> Request {
+    let target = &webhook.target;
+    let body = json(event);
+    let authorization = target.authorization.as_deref();
+    let headers = webhook_headers(&event.id.to_string(), &body, now, Some(key), authorization);
+    (headers.into_iter())
+        .fold(Request::post(&target.url, body), |all, (name, value)| all.header(name, value))
 }
 
 /// Builds one attempt of a status callback, signed with the tenant's token at the UTC time `now`.
@@ -234,6 +271,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a changed or restored file can go unnoticed.
 const REREAD_AFTER: Duration = Duration::from_secs(5);
 
-/// The concurrent status callbacks of all tenants, beyond those reserved for each.
+/// The concurrent requests of all tenants, beyond those reserved for each queue.
 const SHARED_REQUESTS: usize = 512;
 const RESERVED_REQUESTS: usize = 2;
+
+/// The concurrent requests of all tenants, including the reserved ones. Further ones wait in turn.
+const MAX_TENANT_REQUESTS: usize = 2_048;

@@ -210,7 +210,12 @@ impl<C: Courier> DeliveryFeed<C> {
         let outcome = if result.is_ok() { Outcome::Accepted } else { Outcome::Failed };
         self.schedule.finish(attempt, outcome, Instant::now());
         let label = if result.is_ok() { "delivered" } else { "failed" };
-        holdline_metrics::webhook_requests_total(kind, name.to_string(), label).increment(1);
+        holdline_metrics::webhook_requests_total(
+            kind,
+            super::maintenance::label(&self.queue),
+            label,
+        )
+        .increment(1);
         match result {
             Ok(()) => {
                 self.accepted.push(attempt.number);

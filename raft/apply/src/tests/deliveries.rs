@@ -114,7 +114,7 @@ impl Cluster {
 fn without_a_destination_nothing_is_wanted_or_written() {
     let mut cluster = Cluster::new();
     let before = cluster.state.clone();
-    assert!(!wants(&cluster.state, Some(&"acme".into()), None).unwrap());
+    assert!(!wants(&mut cluster.state, Some(&"acme".into()), None).unwrap());
     cluster.enqueue(&event(1, Some("acme"), CallEventKind::Held), START, None);
     assert_eq!((&cluster.state, &cluster.actions[..]), (&before, &[][..]));
 }
@@ -141,7 +141,7 @@ fn each_destination_gets_only_its_tenant_and_its_types() {
         .map(|delivery| (delivery.event.id.index, delivery.callback.unwrap().sequence))
         .collect();
     assert_eq!(sent, [(1, 0), (3, 1)]);
-    let announced = [webhook, callbacks, crm()].map(|queue| Action::DeliveryQueued(queue.digest()));
+    let announced = [webhook, callbacks, crm()].map(Action::DeliveryQueued);
     assert_eq!(cluster.actions, announced, "a queue is announced once for simultaneous events");
 }
 

@@ -260,7 +260,8 @@ fn a_binding_is_reported_when_it_is_added_and_removed_but_not_when_it_is_refresh
 fn a_trunks_alarm_is_also_an_event_of_the_trunk_and_no_tenant_sees_either() {
     let mut cluster = listening();
     cluster.listen(Some("acme"));
-    let key = AlarmKey { tenant: None, kind: "trunk_down".to_owned(), subject: "carrier".to_owned() };
+    let key =
+        AlarmKey { tenant: None, kind: "trunk_down".to_owned(), subject: "carrier".to_owned() };
     let cause = String::new();
     let next_step = String::new();
     let severity = Severity::Critical;

@@ -24,6 +24,7 @@ mod registrar;
 mod rejected;
 mod session;
 mod slots;
+mod tenants;
 mod trunks;
 
 use bytes::Bytes;

@@ -9,7 +9,7 @@ fn set(cluster: &mut Cluster, trunk: &str, enabled: bool, at: u64) -> Reply {
 }
 
 fn disabled(cluster: &Cluster) -> Vec<DisabledTrunk> {
-    cluster.state.disabled_trunks().expect("maps do not fail").trunks
+    cluster.state.disabled_trunks().expect("maps do not fail").trunks.to_vec()
 }
 
 #[test]
@@ -44,7 +44,8 @@ fn the_names_and_number_of_disabled_trunks_are_bounded() {
     for n in 0..limits::MAX_DISABLED_TRUNKS {
         assert!(matches!(set(&mut cluster, &n.to_string(), false, 10), Reply::At(_)));
     }
-    assert!(out_of_bounds(&set(&mut cluster, "one more", false, 10)));
+    let full = set(&mut cluster, "one more", false, 10);
+    assert!(matches!(full, Reply::Rejected(Rejection::OverLimit { .. })));
     assert!(matches!(set(&mut cluster, "7", false, 10), Reply::At(_)), "already disabled");
     set(&mut cluster, "7", true, 10);
     assert!(matches!(set(&mut cluster, "one more", false, 10), Reply::At(_)));

@@ -21,12 +21,14 @@ pub(crate) const BUILT_IN: [&str; 6] =
 impl LimitPlan {
     #[must_use]
     pub fn of_tenant(&self, tenant: &str) -> Capacity {
-        self.customers.tenants.get(tenant).copied().unwrap_or_default()
+        let of_row = || Some(self.tenants.limits(tenant)?.capacity);
+        self.customers.tenants.get(tenant).copied().or_else(of_row).unwrap_or_default()
     }
 
     #[must_use]
     pub fn of_trunk(&self, trunk: &str) -> Capacity {
-        self.customers.trunks.get(trunk).copied().unwrap_or_default()
+        let of_row = || self.tenants.trunk(trunk);
+        self.customers.trunks.get(trunk).copied().or_else(of_row).unwrap_or_default()
     }
 
     /// Returns the shape of a per-key bucket, or `None` if its limit no longer exists.
@@ -53,7 +55,13 @@ impl LimitPlan {
     /// Returns the rate of a tenant's API requests.
     #[must_use]
     pub fn api_rate(&self, tenant: &str) -> ApiRate {
-        self.customers.api_rates.get(tenant).copied().unwrap_or(self.customers.api_rate)
+        let default = self.customers.api_rate;
+        let of_row = || {
+            let limits = self.tenants.limits(tenant)?;
+            let per_second = limits.api_requests_per_second.unwrap_or(default.per_second);
+            Some(ApiRate { per_second, burst: limits.api_burst.unwrap_or(default.burst) })
+        };
+        self.customers.api_rates.get(tenant).copied().or_else(of_row).unwrap_or(default)
     }
 
     pub(crate) fn api_shape(&self, tenant: &str) -> BucketShape {

@@ -14,7 +14,7 @@ use holdline_model::limit::{
 };
 use holdline_model::{Name, limits};
 
-use crate::BucketShape;
+use crate::{BucketShape, Tenants};
 
 pub(crate) use customers::{
     BUILT_IN, LOGIN, TENANT_CHANNELS, TENANT_CPS, TRUNK_CHANNELS, TRUNK_CPS,
@@ -33,6 +33,8 @@ pub struct LimitPlan {
     /// The status of rejections by the limits in `customers`.
     pub(crate) status: u16,
     pub(crate) customers: Arc<CustomerLimits>,
+    /// The rows, whose limits are not in `customers`.
+    pub(crate) tenants: Tenants,
 }
 
 /// A node of a class tree. Rates are in billionths of a token per millisecond, amounts in
@@ -151,6 +153,7 @@ impl LimitPlan {
             cost: config.cost.clone(),
             status: config.status,
             customers: Arc::default(),
+            tenants: Tenants::default(),
         })
     }
 
@@ -164,6 +167,7 @@ impl LimitPlan {
             cost: BTreeMap::new(),
             status: LimitConfig::default().status,
             customers: Arc::default(),
+            tenants: Tenants::default(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Which tenants exist, suspensions, the fraud rules that cause them, and the count of wrong passwords.
+//! Suspensions, the fraud rules that cause them, and the count of wrong passwords.
 //!
 //! A tenant that does not exist counts as suspended, with its active calls to be ended.
 //!
@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::access::{DefinedTenants, SELFTEST_TENANT};
+use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::limit::{
     Customer, CustomerLimits, FraudRule, LimitReason, LimitRejection, LoginReport, SuspendedBy,
     Suspension, Tokens,
@@ -56,23 +56,6 @@ impl LimitTable {
         let customers = customers.clone();
         self.settings = Arc::new(LimitSettings { version, set_at: at, config, customers });
         self.dirty.insert(LimitRecord::Settings);
-    }
-
-    /// Returns the tenants that exist.
-    #[must_use]
-    pub const fn tenants(&self) -> &DefinedTenants {
-        &self.tenants
-    }
-
-    /// Replaces the tenants that exist, and returns the former ones. A suspension outlasts its tenant,
-    /// so that neither a rollback nor a removal ends it.
-    pub fn set_tenants(&mut self, tenants: &DefinedTenants) -> DefinedTenants {
-        let former = std::mem::replace(&mut self.tenants, tenants.clone());
-        if former != *tenants {
-            self.dirty.insert(LimitRecord::Tenants);
-            self.find_ending();
-        }
-        former
     }
 
     /// Suspends a customer. Returns false if its tenant has too many suspended users.
@@ -264,7 +247,7 @@ impl LimitTable {
 
     /// Returns whether a tenant may not pay for calls because it does not exist.
     pub(super) fn is_unknown(&self, tenant: &Name) -> bool {
-        !self.tenants.has(tenant) && tenant.as_str() != SELFTEST_TENANT
+        !self.tenants().has(tenant) && tenant.as_str() != SELFTEST_TENANT
     }
 
     /// Returns a customer of the payer that is suspended or does not exist.
@@ -333,7 +316,7 @@ impl LimitTable {
         }
     }
 
-    fn find_ending(&mut self) {
+    pub(super) fn find_ending(&mut self) {
         let calls = self.calls.after(None).filter(|(_, call)| self.must_end(call));
         self.ending = calls.map(|(id, _)| *id).collect();
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdline_model::limit::{ApiRate, LeaseTokens, LimitConfigError, TokenGrant, Tokens};
-use holdline_model::{Name, Rejection};
+use holdline_model::{Name, NodeId, Rejection};
 
 use super::LimitTable;
 use crate::change::LimitRecord;
@@ -32,7 +32,14 @@ impl LimitTable {
             Rejection::Limits(Box::new(error))
         })?;
         self.advance(command.node, command.at);
-        self.expire_leases();
+        match source {
+            Source::Class(_) => self.expire_leases(),
+            // Many tenants can have leases, but none shares its bucket. The tick expires the others.
+            Source::Tenant(_) => {
+                let expired = self.expired(self.leases_of(&command.class));
+                expired.iter().for_each(|key| self.drop_lease(key));
+            }
+        }
         let key = LeaseKey { node: command.node, class: command.class.clone() };
         let known = self.leases.get(&key);
         let mut lease = match known.filter(|lease| lease.incarnation == command.incarnation) {
@@ -92,8 +99,7 @@ impl LimitTable {
         let limit = ApiRate::LIMIT.into();
         let shape = self.plan.api_shape(tenant);
         let (_, bucket) = self.buckets.peek(&limit, shape, tenant, self.now_ms());
-        let others =
-            self.leases.iter().filter(|(other, _)| other.class == key.class && *other != key);
+        let others = self.leases_of(&key.class).filter(|(other, _)| *other != key);
         let own = lease.held().0;
         let held = others.fold(own, |sum, (_, lease)| sum.saturating_add(lease.held().0));
         let free = bucket.level(shape).saturating_sub(held);
@@ -159,11 +165,20 @@ impl LimitTable {
     }
 
     pub(super) fn expire_leases(&mut self) {
-        let now_ms = self.clock.now_ms();
-        let expired = self.leases.iter().filter(|(_, lease)| lease.until_ms <= now_ms);
-        for key in expired.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
-            self.drop_lease(&key);
-        }
+        self.expired(self.leases.iter()).iter().for_each(|key| self.drop_lease(key));
+    }
+
+    fn expired<'a>(
+        &self,
+        leases: impl Iterator<Item = (&'a LeaseKey, &'a TokenLease)>,
+    ) -> Vec<LeaseKey> {
+        let expired = leases.filter(|(_, lease)| lease.until_ms <= self.now_ms());
+        expired.map(|(key, _)| key.clone()).collect()
+    }
+
+    fn leases_of(&self, class: &Name) -> impl Iterator<Item = (&LeaseKey, &TokenLease)> {
+        let key = |node| LeaseKey { class: class.clone(), node: NodeId(node) };
+        self.leases.range(key(0)..=key(u64::MAX))
     }
 
     /// Removes a lease and counts its tokens as spent.

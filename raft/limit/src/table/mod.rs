@@ -1,17 +1,17 @@
 //! The state of all limits.
 //!
-//! It is persisted as [`TableChange`]s. The active calls are not, because they are rebuilt from the
-//! call records.
+//! It is persisted as [`TableChange`]s. The active calls, the rows of tenants and the index of API
+//! tokens are not, because they are rebuilt from their own records.
 
 mod admit;
 mod customers;
 mod lease;
 mod store;
+mod tenants;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdline_model::access::DefinedTenants;
 use holdline_model::limit::{
     Customer, Dimension, LimitConfig, LimitConfigError, LimitRejection, Suspension,
 };
@@ -32,6 +32,7 @@ use crate::{LimitClock, TrunkNames};
 
 pub use admit::AdmissionRequest;
 pub use customers::FraudStatus;
+pub use tenants::TenantEffects;
 
 /// All limits and their current state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +49,7 @@ pub struct LimitTable {
     ports: PortTable,
     rejections: RecentRejections,
     leases: BTreeMap<LeaseKey, TokenLease>,
-    tenants: DefinedTenants,
+    tokens: crate::TokenIndex,
     suspensions: BTreeMap<Customer, Suspension>,
     /// The active calls that a suspension, or the removal of a tenant, requires to end.
     ending: BTreeSet<CallId>,
@@ -71,7 +72,7 @@ impl Default for LimitTable {
             ports: PortTable::default(),
             rejections: RecentRejections::default(),
             leases: BTreeMap::new(),
-            tenants: DefinedTenants::default(),
+            tokens: crate::TokenIndex::default(),
             suspensions: BTreeMap::new(),
             ending: BTreeSet::new(),
             fraud: FraudCounters::default(),
@@ -130,7 +131,8 @@ impl LimitTable {
     /// [`Rejection::Limits`] if it is invalid. Nothing is changed then.
     pub fn set(&mut self, config: &LimitConfig, at: Millis) -> Result<(), Rejection> {
         let plan = LimitPlan::new(config).map_err(|error| Rejection::Limits(Box::new(error)))?;
-        let plan = LimitPlan { customers: Arc::clone(&self.plan.customers), ..plan };
+        let customers = Arc::clone(&self.plan.customers);
+        let plan = LimitPlan { customers, tenants: self.plan.tenants.clone(), ..plan };
         self.levels = self.carried_over(&plan);
         for lease in self.leases.values() {
             lease.reserve(&plan, &mut self.levels);
@@ -154,7 +156,8 @@ impl LimitTable {
         if self.calls.trunks.is_current(trunks) {
             return Vec::new();
         }
-        let renames = self.calls.trunks.update(trunks);
+        let tenants = &self.plan.tenants;
+        let renames = self.calls.trunks.update(trunks, |trunk| tenants.trunk(trunk).is_some());
         self.calls.recount(&self.plan);
         self.dirty.insert(LimitRecord::Trunks);
         for per_key in self.plan.per_key.iter().filter(|limit| limit.by == Dimension::Trunk) {
@@ -325,6 +328,17 @@ impl LimitTable {
     /// Like [`LimitTable::users`], for apply.
     pub const fn users_mut(&mut self) -> &mut crate::UserIndex {
         &mut self.users
+    }
+
+    /// Returns the index of the API tokens.
+    #[must_use]
+    pub const fn tokens(&self) -> &crate::TokenIndex {
+        &self.tokens
+    }
+
+    /// Like [`LimitTable::tokens`], for apply.
+    pub const fn tokens_mut(&mut self) -> &mut crate::TokenIndex {
+        &mut self.tokens
     }
 
     /// Chooses as many of the ports that a call's media lacks as the request allows. They stay free

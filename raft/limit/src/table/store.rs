@@ -6,6 +6,7 @@ use holdline_model::limit::LimitConfigError;
 use holdline_model::{CallRecord, Phase};
 
 use super::LimitTable;
+use crate::DocumentTenants;
 use crate::calls::ActiveCall;
 use crate::change::{LimitRecord, TableChange};
 use crate::plan::LimitPlan;
@@ -30,7 +31,9 @@ impl LimitTable {
         Some(match record {
             LimitRecord::Settings => TableChange::Settings(Box::new((*self.settings).clone())),
             LimitRecord::Levels => TableChange::Levels(self.clock.clone(), self.levels.clone()),
-            LimitRecord::Tenants => TableChange::Tenants(self.tenants.clone()),
+            LimitRecord::Tenants => {
+                TableChange::Tenants(Box::new((*self.tenants().document).clone()))
+            }
             LimitRecord::Port(socket) => TableChange::Port(*socket, self.ports.stored(*socket)?),
             LimitRecord::Trunks => TableChange::Trunks(self.calls.trunks.clone()),
             LimitRecord::Suspension(customer) => {
@@ -55,8 +58,8 @@ impl LimitTable {
         })
     }
 
-    /// Rebuilds a table from its stored records, in any order. Add the active calls with
-    /// [`LimitTable::restore_call`].
+    /// Rebuilds a table from its stored records, in any order. Add the rows with
+    /// [`LimitTable::restore_row`], and then the active calls with [`LimitTable::restore_call`].
     ///
     /// # Errors
     /// The stored configuration is invalid, which can happen only if another version of Holdline
@@ -66,6 +69,7 @@ impl LimitTable {
     ) -> Result<Self, LimitConfigError> {
         let mut table = Self::default();
         let mut rejections = Vec::new();
+        let mut document = Arc::default();
         for change in stored {
             match change {
                 TableChange::Settings(settings) => {
@@ -76,7 +80,7 @@ impl LimitTable {
                     table.settings = Arc::from(settings);
                 }
                 TableChange::Levels(clock, levels) => (table.clock, table.levels) = (clock, levels),
-                TableChange::Tenants(tenants) => table.tenants = tenants,
+                TableChange::Tenants(tenants) => document = Arc::<DocumentTenants>::from(tenants),
                 TableChange::Port(socket, position) => table.ports.restore(socket, position),
                 TableChange::Trunks(trunks) => table.calls.trunks = trunks,
                 TableChange::Bucket(key, bucket, check_at_ms) => {
@@ -92,6 +96,12 @@ impl LimitTable {
                 }
                 TableChange::Rejection(key, rejected) => rejections.push((key, rejected)),
             }
+        }
+        Arc::make_mut(&mut table.plan).tenants.document = document;
+        let tenants = &table.plan.tenants;
+        let limited = tenants.document.spend_limits.keys();
+        for tenant in table.accounts.stored().chain(limited).cloned().collect::<Vec<_>>() {
+            table.accounts.derive_limits(&tenant, tenants.spend(&tenant));
         }
         table.rejections.restore(rejections);
         table.levels.classes.resize(table.plan.classes.len(), Default::default());

@@ -78,10 +78,19 @@ pub enum ApiTokenError {
     /// The token no longer exists.
     #[error("the token has been revoked or replaced")]
     Gone,
-    /// The tenant or the creator has used its share of the cluster's tokens.
-    #[error("the quota of tokens and sessions has been reached: revoke unused tokens")]
+    /// The tenant or the creator has used its share of [`ApiToken::MAX_SHARED`].
+    #[error(
+        "the quota of tokens and sessions has been reached (a share of {}): revoke unused tokens",
+        ApiToken::MAX_SHARED
+    )]
     TooMany,
     /// The tenant has the maximum number of tokens.
     #[error("the tenant has reached its limit of {} tokens: revoke some", ApiToken::MAX_OF_TENANT)]
     TooManyOfTenant,
+    /// The tenant has used its share of the tokens of all tenants.
+    #[error(
+        "the tenants together are at their limit of {} tokens: revoke unused tokens",
+        ApiToken::MAX_OF_TENANTS
+    )]
+    TooManyOfTenants,
 }

@@ -1,4 +1,4 @@
-//! Which tenants exist.
+//! The tenants of the configuration document.
 
 use std::collections::BTreeSet;
 
@@ -13,12 +13,3 @@ pub const SELFTEST_TENANT: &str = "selftest";
 /// so the set is empty only before the first one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefinedTenants(pub BTreeSet<Name>);
-
-impl DefinedTenants {
-    /// Returns whether a tenant exists. No name is ruled out before the first configuration, when
-    /// there is no trunk that a call could reach.
-    #[must_use]
-    pub fn has(&self, tenant: &Name) -> bool {
-        self.0.is_empty() || self.0.contains(tenant)
-    }
-}

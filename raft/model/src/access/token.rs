@@ -28,7 +28,11 @@ pub struct ApiToken {
 
 impl ApiToken {
     /// The maximum number of tokens in a cluster, including expired ones.
-    pub const MAX_COUNT: usize = 8192;
+    pub const MAX_COUNT: usize = Self::MAX_SHARED + Self::MAX_OF_TENANTS;
+    /// The maximum number of sessions and of tokens for all tenants, together.
+    pub const MAX_SHARED: usize = 8192;
+    /// The maximum number of tokens that are restricted to a tenant, not counting sessions.
+    pub const MAX_OF_TENANTS: usize = 2 * crate::tenant::MAX_TENANTS;
     /// The maximum number of tokens of one tenant, not counting sessions.
     pub const MAX_OF_TENANT: usize = 64;
     /// The start of `created_by` in a single sign-on session. No token name contains a colon, so a

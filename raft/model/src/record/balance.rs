@@ -37,7 +37,8 @@ pub struct SpendLimits {
 /// The totals of a tenant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Account {
-    /// The limits in the newest version of the configuration.
+    /// The limits that the document or the tenant's row sets. Of a stored account, only the currency
+    /// is current.
     pub limits: SpendLimits,
     /// The sum of all top-ups.
     pub topped_up: Money,

@@ -1,5 +1,7 @@
 //! The identity of trunks, and the trunks that administrators have disabled.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{Millis, Name};
@@ -12,11 +14,11 @@ pub struct TrunkIdentity {
     pub address: Name,
 }
 
-/// The trunks that are disabled.
+/// The trunks that are disabled. Every admission reads them, so a clone takes constant time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DisabledTrunks {
     /// Sorted by their unique names. At most [`crate::limits::MAX_DISABLED_TRUNKS`].
-    pub trunks: Vec<DisabledTrunk>,
+    pub trunks: Arc<Vec<DisabledTrunk>>,
 }
 
 /// A trunk that is disabled.
@@ -59,7 +61,8 @@ impl DisabledTrunks {
     /// Returns the state of a trunk, or `None` if it is enabled.
     #[must_use]
     pub fn get(&self, trunk: &str) -> Option<&DisabledTrunk> {
-        self.trunks.iter().find(|disabled| disabled.trunk.as_str() == trunk)
+        let place = self.trunks.binary_search_by(|disabled| disabled.trunk.as_str().cmp(trunk));
+        self.trunks.get(place.ok()?)
     }
 
     /// Returns the trunks to which no calls are routed.
@@ -70,9 +73,8 @@ impl DisabledTrunks {
     /// Returns since when no calls are routed to a trunk, or `None` if they are.
     #[must_use]
     pub fn since(&self, trunk: &str) -> Option<Millis> {
-        self.outbound()
-            .find(|disabled| disabled.trunk.as_str() == trunk)
-            .map(|disabled| disabled.since)
+        let disabled = self.get(trunk)?;
+        (disabled.direction != TrunkDirection::Inbound).then_some(disabled.since)
     }
 
     /// Returns whether the calls from a trunk are rejected.
@@ -85,8 +87,9 @@ impl DisabledTrunks {
     pub fn rename(&mut self, old: &Name, new: &Name) {
         let renamed =
             self.get(old).map(|disabled| DisabledTrunk { trunk: new.clone(), ..*disabled });
-        self.trunks.retain(|disabled| disabled.trunk != *old && disabled.trunk != *new);
-        self.trunks.extend(renamed);
-        self.trunks.sort_by(|a, b| a.trunk.cmp(&b.trunk));
+        let trunks = Arc::make_mut(&mut self.trunks);
+        trunks.retain(|disabled| disabled.trunk != *old && disabled.trunk != *new);
+        trunks.extend(renamed);
+        trunks.sort_by(|a, b| a.trunk.cmp(&b.trunk));
     }
 }

@@ -125,7 +125,8 @@ pub(crate) fn disabled_trunks() -> DisabledTrunks {
             trunk: "t1".into(),
             since: Millis(1000),
             direction: holdline_model::TrunkDirection::Both,
-        }],
+        }]
+        .into(),
     }
 }
 
@@ -619,7 +620,7 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
     table.set_customers(&customer::limits(), Millis(1000));
     table.suspend(&customer::user(), customer::suspension());
     table.tick(NodeId(2), Millis(1000));
-    table.accounts_mut().set_limits(&balance::limits(), 3);
+    table.accounts_mut().top_up(&"prepaid".into(), Money::ONE, Millis(1000), 3);
     table.lease(&LeaseTokens { class: "all".into(), ..lease_tokens(Millis(1001)) }).unwrap();
     let (_, command) = commands().swap_remove(0);
     let Command::Call(command) = command else { panic!("the first sample must be a call command") };
@@ -630,7 +631,7 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
         let admit = Admit { cseq, ..(*admit).clone() };
         table.admit(NodeId(2), Millis(1002), command.call, &admit);
     }
-    table.set_tenants(&access::tenants());
+    table.set_tenants(holdline_limit::DocumentTenants::of(&set_config()), 4);
     let name = |change: &TableChange| match change {
         TableChange::Settings(_) => "settings",
         TableChange::Levels(..) => "levels",

@@ -13,18 +13,20 @@
 //! | `0x07` | tenant | an account |
 //! | `0x08` | rule, 0, tenant, 0, user | a fraud counter |
 //! | `0x09` | address and port, as text | when a pair of media ports was last freed |
-//! | `0x20` | | the tenants that exist |
+//! | `0x20` | | the tenants and profiles of the document |
 //!
 //! The whole table is also held decoded in memory, because every admission reads it. The counts for
 //! concurrent call limits, and the media ports in use, are rebuilt from the call records when the
-//! table is loaded.
+//! table is loaded. The limits of rows and the index of API tokens are rebuilt from their own records.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use holdline_limit::{FraudKey, LimitRecord, LimitTable, TableChange};
+use holdline_model::access::ApiToken;
 use holdline_model::limit::Customer;
-use holdline_model::{Aor, GroupId, Keyspace, LocationRecord, StandaloneRecord};
+use holdline_model::tenant::{TenantIndex, TenantRecord};
+use holdline_model::{Aor, GroupId, Keyed, LocationRecord, StandaloneRecord};
 
 use crate::engine::{EngineBatch, KeyRange, Read, Table};
 use crate::key::{TableKey, group_range};
@@ -66,7 +68,7 @@ fn customer_key(Customer { tenant, user }: &Customer) -> Vec<u8> {
     format!("{tenant}\0{}", user.as_ref().map_or("", Aor::as_str)).into_bytes()
 }
 
-/// Loads the limits and counts the active calls, the subscriptions and the bindings.
+/// Loads the limits, the rows and the tokens, and counts the active calls, the subscriptions and the bindings.
 pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<LimitTable, StateError> {
     let (from, to) = group_range(group);
     let mut stored = Vec::new();
@@ -76,21 +78,34 @@ pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<LimitTable, Stat
     })?;
     let mut table = LimitTable::restore(stored)
         .map_err(|fault| StateError::Limits { cause: Box::new(fault) })?;
+    // Whether a call must end depends on the rows.
+    for_each(engine, group, |record: TenantRecord| table.restore_row(record))?;
+    for_each(engine, group, |index: TenantIndex| table.restore_revision(index.revision))?;
+    for_each(engine, group, |token: ApiToken| table.tokens_mut().add(&token))?;
     calls::scan(engine, &from, &to, |call| {
         table.restore_call(&call);
         ControlFlow::Continue(())
     })?;
-    let keyspace = |offset| meta::keyspace(group, Keyspace::Standalone as u8 + offset);
-    scan(engine, Table::Meta, &keyspace(0), &keyspace(1), |record: StandaloneRecord| {
-        table.users_mut().add(&record);
-        ControlFlow::Continue(())
-    })?;
+    for_each(engine, group, |record: StandaloneRecord| table.users_mut().add(&record))?;
     let range = KeyRange { from: &from, to: &to };
     scan_by(engine, Table::Locations, range, locations::decode, |location: LocationRecord| {
         table.users_mut().follow_bindings(None, &location);
         ControlFlow::Continue(())
     })?;
     Ok(table)
+}
+
+/// Visits all stored records of one type.
+fn for_each<R: Keyed>(
+    engine: &dyn Read,
+    group: GroupId,
+    mut visit: impl FnMut(R),
+) -> Result<(), StateError> {
+    let keyspace = |offset| meta::keyspace(group, R::KEYSPACE as u8 + offset);
+    scan(engine, Table::Meta, &keyspace(0), &keyspace(1), |record: R| {
+        visit(record);
+        ControlFlow::Continue(())
+    })
 }
 
 /// Adds the changed limit records to a batch.

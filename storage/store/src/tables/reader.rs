@@ -5,7 +5,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use holdline_codec::decode_prefix;
-use holdline_limit::LimitTable;
+use holdline_limit::{LimitTable, TokenIndex};
+use holdline_model::access::{ApiToken, Sha256Hash};
 use holdline_model::number::NumberTable;
 use holdline_model::privacy::CdrErasure;
 use holdline_model::tenant::{TenantIndex, TenantRecord};
@@ -238,6 +239,24 @@ impl StateReader {
     /// Returns the revision of the rows, and the unfinished imports.
     pub fn tenant_index(&self) -> Result<TenantIndex, StateError> {
         Ok(self.keyed(&[])?.unwrap_or_default())
+    }
+
+    /// Returns the tokens and sessions of a tenant, or those for all tenants, in name order.
+    pub fn tokens_of(&self, tenant: Option<&Name>) -> Result<Vec<ApiToken>, StateError> {
+        self.tokens(|index| index.of(tenant).collect())
+    }
+
+    /// Returns all single sign-on sessions.
+    pub fn sessions(&self) -> Result<Vec<ApiToken>, StateError> {
+        self.tokens(|index| index.sessions().collect())
+    }
+
+    fn tokens(
+        &self,
+        select: impl FnOnce(&TokenIndex) -> Vec<Sha256Hash>,
+    ) -> Result<Vec<ApiToken>, StateError> {
+        let digests = self.limits(|table| select(table.tokens()))?;
+        digests.iter().filter_map(|digest| self.keyed::<ApiToken>(digest).transpose()).collect()
     }
 
     /// Returns whether a number has been erased from an ended call. Its tombstone must

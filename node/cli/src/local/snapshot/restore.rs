@@ -9,6 +9,7 @@ use holdline_config::{
     ClusterKey, Config, Environment, SecretCipher, UndecryptableSecret, read_secret,
 };
 use holdline_model::access::AuthToken;
+use holdline_model::tenant::{TenantChunk, TenantEdit, TenantRecord};
 use holdline_model::{ClusterId, ConfigVersion, Format, GroupId};
 use holdline_raft::{Member, Restore, Restored};
 use holdline_server::Clock;
@@ -21,7 +22,7 @@ use super::{BackupCommandError, invalid, open};
 use crate::error::CliError;
 use crate::output::Console;
 
-/// How to decrypt the secrets in the backed-up configuration, and the auth tokens.
+/// How to decrypt the secrets in the backed-up configuration and rows, and the auth tokens.
 pub(super) enum SavedSecrets {
     SameKey,
     OldKey(SecretCipher),
@@ -38,18 +39,19 @@ impl SavedSecrets {
         Ok(Self::OldKey(SecretCipher::new(&key.map_err(BackupCommandError::Unsuitable)?)))
     }
 
+    /// Encrypts the secrets in the text of a configuration version or a row with the new key.
     fn reencrypt(
         &self,
-        saved: &ConfigVersion,
+        saved: &mut String,
         cipher: &SecretCipher,
-    ) -> Result<ConfigVersion, BackupCommandError> {
+    ) -> Result<(), BackupCommandError> {
         let opened = match self {
-            Self::SameKey => cipher.decrypt(&saved.text),
-            Self::OldKey(old) => old.decrypt(&saved.text),
-            Self::Lost => Ok(cipher.replace(&saved.text)),
+            Self::SameKey => cipher.decrypt(saved),
+            Self::OldKey(old) => old.decrypt(saved),
+            Self::Lost => Ok(cipher.replace(saved)),
         };
-        let text = opened.map_err(|cause| needs_old_key(&cause))?;
-        Ok(ConfigVersion { text: cipher.encrypt(&text), ..saved.clone() })
+        *saved = cipher.encrypt(&opened.map_err(|cause| needs_old_key(&cause))?);
+        Ok(())
     }
 
     /// Returns `None` if the secrets are lost. The tenant then gets a new token when it needs one.
@@ -146,16 +148,27 @@ fn install(
         .cloned()
         .map(|member| (member.id, Member { rpc: member.rpc, pop: member.pop, role: member.role }))
         .collect();
-    let (saved, tokens) = {
+    let (saved, tokens, rows, chunks) = {
         let state = StateStore::open(Arc::clone(&engine), GROUP, &snapshots);
         let state = state.map_err(|error| failed(&error))?;
-        (state.reader().configs(), state.reader().scan_keyed::<AuthToken>(&[], usize::MAX))
+        let reader = state.reader();
+        let tokens = reader.scan_keyed::<AuthToken>(&[], usize::MAX);
+        let rows = reader.scan_keyed::<TenantRecord>(&[], usize::MAX);
+        (reader.configs(), tokens, rows, reader.scan_keyed::<TenantChunk>(&[], usize::MAX))
     };
     let cipher = SecretCipher::new(&config.cluster.key);
-    let configs = saved
-        .iter()
-        .map(|version| secrets.reencrypt(version, &cipher))
-        .collect::<Result<_, _>>()?;
+    let mut configs: Vec<ConfigVersion> = saved.into_iter().map(Arc::unwrap_or_clone).collect();
+    let mut tenants = rows.map_err(|error| failed(&error))?;
+    let mut tenant_chunks = chunks.map_err(|error| failed(&error))?;
+    let staged = tenant_chunks.iter_mut().flat_map(|(_, chunk)| chunk.0.iter_mut());
+    let staged = staged.filter_map(|edit| match edit {
+        TenantEdit::Put(row) => Some(&mut row.text),
+        TenantEdit::Remove(_) => None,
+    });
+    (configs.iter_mut().map(|version| &mut version.text))
+        .chain(tenants.iter_mut().map(|(_, row)| &mut row.text))
+        .chain(staged)
+        .try_for_each(|text| secrets.reencrypt(text, &cipher))?;
     let tokens = tokens.map_err(|error| failed(&error))?.into_iter();
     let tokens = tokens.filter_map(|(_, token)| secrets.reencrypt_token(&token, &cipher));
     let auth_tokens = tokens.collect::<Result<_, _>>()?;
@@ -165,6 +178,8 @@ fn install(
     let restore = Restore {
         configs,
         auth_tokens,
+        tenants,
+        tenant_chunks,
         engine,
         snapshots: &snapshots,
         group: GROUP,

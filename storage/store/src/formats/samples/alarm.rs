@@ -55,7 +55,14 @@ pub(super) fn commands() -> [(&'static str, Command); 5] {
         ("acknowledge_alarm", AlarmCommand::Acknowledge { id: 3, note: note() }),
         ("silence_alarms", AlarmCommand::Silence(silence())),
         ("unsilence_alarms", AlarmCommand::Unsilence { id: 2, at }),
-        ("alarms_delivered", AlarmCommand::Delivered { receiver: "r".into(), scope: AlarmScope::Customers, up_to: 4 }),
+        (
+            "alarms_delivered",
+            AlarmCommand::Delivered {
+                receiver: "r".into(),
+                scope: AlarmScope::Customers,
+                up_to: 4,
+            },
+        ),
     ]
     .map(|(name, command)| (name, Command::Alarm(Box::new(command))))
 }

@@ -100,3 +100,28 @@ fn a_cached_record_follows_its_writes_and_forgets_a_dropped_batch() {
     }
     assert_eq!(offset(&store.batch()), 1);
 }
+
+#[test]
+fn rows_and_tokens_are_indexed_after_a_restart() {
+    use holdline_model::tenant::TenantIndex;
+
+    let engine = MemoryEngine::default();
+    let (store, _dir) = open(&engine);
+    let row = samples::tenant::record();
+    let token = ApiToken { tenant: Some(row.name.clone()), ..token() };
+    let mut batch = store.batch();
+    batch.put_keyed(row.name.as_bytes(), &row).unwrap();
+    batch.put_keyed(&[], &TenantIndex { revision: 9, ..TenantIndex::default() }).unwrap();
+    batch.put_keyed(&token.digest, &token).unwrap();
+    batch.commit(b"one").unwrap();
+
+    let (reopened, _other_dir) = open(&engine);
+    let reader = reopened.reader();
+    let loaded = |table: &holdline_limit::LimitTable| {
+        (table.tenant_revision(), table.plan().of_trunk("acme-pbx").cps)
+    };
+    assert_eq!(reader.limits(loaded).unwrap(), (9, Some(7)));
+    assert_eq!(reader.tenant(&row.name).unwrap().as_ref(), Some(&row));
+    assert_eq!(reader.tokens_of(Some(&row.name)).unwrap(), [token]);
+    assert!(reader.tokens_of(None).unwrap().is_empty());
+}
