@@ -117,7 +117,7 @@ groups:
           description: "Run `holdline stats --by trunk` to see the SIP status codes, then contact the carrier."
       # Each outage may be too short for the alarm trunk_down.
       - alert: HoldlineTrunkFlapping
-        expr: max by (cluster, trunk) (increase(holdline_trunk_outages_total[30m])) > 3
+        expr: max by (cluster, trunk) (increase(holdline_trunk_outages_total{trunk!="customers"}[30m])) > 3
         labels: {severity: warning}
         annotations:
           summary: "Trunk {{ $labels.trunk }} of cluster {{ $labels.cluster }} went down more than 3 times in 30 minutes."

@@ -12,6 +12,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_model::persistent::PersistentMap;
 use holdline_model::{Millis, Name};
 use parking_lot::Mutex;
 
@@ -67,49 +68,44 @@ pub struct TenantQuotas(Mutex<Tenants>);
 #[derive(Debug, Default)]
 struct Tenants {
     /// The rates that differ from the default.
-    rates: BTreeMap<Name, NonZeroU32>,
+    rates: PersistentMap<Name, NonZeroU32>,
     /// The tenants that have been active since [`TenantQuotas::limited`] last removed the idle ones.
     quotas: BTreeMap<Name, Arc<TenantQuota>>,
 }
 
-impl Tenants {
-    fn rate_of(&self, tenant: &Name) -> Option<NonZeroU32> {
-        let default = (tenant.as_str() != OPERATOR).then_some(DEFAULT_RATE);
-        self.rates.get(tenant).copied().or(default)
-    }
+fn rate_of(rates: &PersistentMap<Name, NonZeroU32>, tenant: &Name) -> Option<NonZeroU32> {
+    let default = (tenant.as_str() != OPERATOR).then_some(DEFAULT_RATE);
+    rates.get(tenant).copied().or(default)
 }
 
 impl TenantQuotas {
-    /// Replaces the rates of the tenants that have their own.
-    pub fn set_rates(&self, rates: BTreeMap<Name, NonZeroU32>) {
-        let mut tenants = self.0.lock();
-        tenants.rates = rates;
-        for (tenant, quota) in &tenants.quotas {
-            let rate = tenants.rate_of(tenant).unwrap_or(NonZeroU32::MAX);
-            let mut state = quota.0.lock();
-            // A debt is a time at the previous rate, and must not outlast a raised quota.
-            if std::mem::replace(&mut state.rate, rate) < rate {
-                state.due_ns = 0;
-            }
-        }
+    /// Replaces the rates of the tenants that have their own. A quota that is in use follows with the
+    /// next call of [`Self::of`] for its tenant, or of [`Self::limited`].
+    pub fn set_rates(&self, rates: PersistentMap<Name, NonZeroU32>) {
+        let _dropped_after_the_lock = std::mem::replace(&mut self.0.lock().rates, rates);
     }
 
     /// Returns the quota of a tenant, or `None` if it is not metered.
     #[must_use]
     pub fn of(&self, tenant: &Name) -> Option<Arc<TenantQuota>> {
         let mut tenants = self.0.lock();
-        let rate = tenants.rate_of(tenant)?;
+        let rate = rate_of(&tenants.rates, tenant)?;
         let new = || Arc::new(TenantQuota(Mutex::new(QuotaState::new(rate))));
-        Some(Arc::clone(tenants.quotas.entry(tenant.clone()).or_insert_with(new)))
+        let quota = tenants.quotas.entry(tenant.clone()).or_insert_with(new);
+        quota.0.lock().set_rate(rate);
+        Some(Arc::clone(quota))
     }
 
     /// Returns the tenants that were limited in the last minute, and forgets the idle ones.
     #[must_use]
     pub fn limited(&self, now: Millis) -> Vec<Name> {
         let mut limited = Vec::new();
-        self.0.lock().quotas.retain(|tenant, quota| {
+        let mut tenants = self.0.lock();
+        let Tenants { rates, quotas } = &mut *tenants;
+        quotas.retain(|tenant, quota| {
             let is_shared = Arc::strong_count(quota) > 1;
             let mut state = quota.0.lock();
+            state.set_rate(rate_of(rates, tenant).unwrap_or(NonZeroU32::MAX));
             let usage = state.usage(now);
             limited.extend(usage.is_limited.then(|| tenant.clone()));
             is_shared || usage.is_limited || state.debt_ns(now) > 0 || state.commits != [0; 2]
@@ -162,6 +158,13 @@ impl QuotaState {
             bytes: 0,
             limited_until,
             changed_at: None,
+        }
+    }
+
+    fn set_rate(&mut self, rate: NonZeroU32) {
+        // A debt is a time at the previous rate, and must not outlast a raised quota.
+        if std::mem::replace(&mut self.rate, rate) < rate {
+            self.due_ns = 0;
         }
     }
 
@@ -307,7 +310,8 @@ mod tests {
         let later = NOW.plus_ms(60_000);
         assert_eq!(quota.wait(later, WorkKind::New), None);
         quota.charge(later, 1_000_000);
-        quotas.set_rates([("acme".into(), NonZeroU32::new(1_000).unwrap())].into());
+        quotas.set_rates([("acme".into(), NonZeroU32::new(1_000).unwrap())].into_iter().collect());
+        let quota = quotas.of(&"acme".into()).unwrap();
         assert_eq!(exhaust(&quota, later, WorkKind::New), 10_000);
     }
 
@@ -315,7 +319,7 @@ mod tests {
     fn the_default_tenant_is_metered_only_if_it_has_a_rate() {
         let quotas = TenantQuotas::default();
         assert!(quotas.of(&"default".into()).is_none());
-        quotas.set_rates([("default".into(), NonZeroU32::MIN)].into());
+        quotas.set_rates([("default".into(), NonZeroU32::MIN)].into_iter().collect());
         assert!(quotas.of(&"default".into()).is_some());
     }
 

@@ -28,13 +28,14 @@ pub struct Trunks {
 }
 
 impl Trunks {
-    /// Returns the status of each trunk of the document, in its order.
+    /// Returns the status of each trunk of the document, in configuration order.
     pub fn status(&self) -> Vec<TrunkStatus> {
         let config = Arc::clone(&self.config.borrow());
         self.status_of(&config.shared.trunks)
     }
 
-    /// Returns the status of these trunks, which may be those of rows.
+    /// Returns the status of these trunks, which may be those of rows. The time that it takes does not
+    /// depend on how many others there are.
     pub fn status_of<'a>(
         &self,
         trunks: impl IntoIterator<Item = &'a TrunkConfig>,
@@ -42,6 +43,8 @@ impl Trunks {
         let Replica { state, clock, .. } = &self.replica;
         let view = Arc::clone(&self.view.borrow());
         let disabled = state.disabled_trunks();
+        let config = Arc::clone(&self.config.borrow());
+        let probed = config.probed_rows();
         let stored = holdline_switch::registrations::stored(state).unwrap_or_default();
         let registrations = |account: &TrunkAccount| {
             let ours = stored.iter().filter(|record| record.id.account == account.id);
@@ -52,22 +55,38 @@ impl Trunks {
             }
             views
         };
-        let status = trunks.into_iter().map(|trunk| TrunkStatus {
-            name: trunk.name.clone(),
-            tenant: trunk.tenant.clone(),
-            role: trunk.role,
-            address: trunk.next().0.to_string(),
-            resolves_to: self.resolves_to(trunk),
-            is_probed: trunk.probe,
-            health: view.trunks.get(&trunk.name).cloned().map(|mut health| {
-                if let TrunkState::Down { until: Some(until) } = &mut health.state {
-                    *until = clock.read().offset.to_utc(*until);
-                }
-                health
-            }),
-            disabled: disabled.get(&trunk.name).map(|record| record.direction),
-            disabled_since: disabled.since(&trunk.name),
-            registrations: trunk.policy.account.as_ref().map(registrations).unwrap_or_default(),
+        let status = trunks.into_iter().map(|trunk| {
+            let is_row = config
+                .tenants
+                .row(&trunk.tenant)
+                .is_some_and(|row| row.resources.trunks.iter().any(|own| own.name == trunk.name));
+            let is_probed = if is_row { probed.contains(&trunk.name) } else { trunk.probe };
+            let health = match is_row {
+                true => Some(view.health(&trunk.name)),
+                false => view.trunks.get(&trunk.name).cloned(),
+            };
+            TrunkStatus {
+                name: trunk.name.clone(),
+                tenant: trunk.tenant.clone(),
+                role: trunk.role,
+                address: trunk.next().0.to_string(),
+                resolves_to: self.resolves_to(trunk),
+                is_probed,
+                health: health.map(|mut health| {
+                    // The monitor does not count the calls of every customer.
+                    if is_row {
+                        let calls = state.limits(|table| table.calls_of_trunk(&trunk.name));
+                        health.calls = calls.map_or(0, u64::from);
+                    }
+                    if let TrunkState::Down { until: Some(until) } = &mut health.state {
+                        *until = clock.read().offset.to_utc(*until);
+                    }
+                    health
+                }),
+                disabled: disabled.get(&trunk.name).map(|record| record.direction),
+                disabled_since: disabled.since(&trunk.name),
+                registrations: trunk.policy.account.as_ref().map(registrations).unwrap_or_default(),
+            }
         });
         status.collect()
     }
@@ -89,10 +108,7 @@ impl Trunks {
     /// Serves [`AwaitTrunk`]. Shards read the view before each batch of messages.
     pub(crate) async fn await_state(&self, trunk: &Name, enabled: bool) -> Result<(), String> {
         let mut view = self.view.clone();
-        let is_done = |view: &Arc<TrunksView>| {
-            let health = view.trunks.get(trunk);
-            health.is_some_and(|health| (health.state != TrunkState::Disabled) == enabled)
-        };
+        let is_done = |view: &Arc<TrunksView>| view.disabled.contains(trunk) != enabled;
         let is_done = matches!(timeout(QUERY_TIMEOUT, view.wait_for(is_done)).await, Ok(Ok(_)));
         is_done
             .then_some(())

@@ -52,6 +52,6 @@ pub use sips::{is_sips, secured};
 pub use stir::{Signed, StirKeys, TrunkStir, VerifyPolicy, VerifyTimes};
 pub use trunks::{
     BreakerOptions, CallOutcome, ClusterReports, InvalidReport, InviteOutcome, ProbeId,
-    ProbeOptions, Reachability, TrunkEvent, TrunkHealth, TrunkInput, TrunkOptions, TrunkOutput,
-    TrunkReport, TrunkState, TrunkTrials, Trunks, TrunksView, WatchedTrunk,
+    ProbeOptions, Reachability, Tracking, TrunkEvent, TrunkHealth, TrunkInput, TrunkOptions,
+    TrunkOutput, TrunkReport, TrunkState, TrunkTrials, Trunks, TrunksView, WatchedTrunk,
 };

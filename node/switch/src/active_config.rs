@@ -5,28 +5,37 @@
 //! newer one wrote it, is logged and not activated. A resource that needs something which this node
 //! lacks is unusable here until that appears, and the rest of the version is active.
 //!
+//! A change of a tenant's row publishes a new [`ActiveConfig`] with the same version. A watcher must
+//! therefore keep its state, and do no work that grows with the number of rows.
+//!
 //! Invariant: nodes that have applied the same entries use the same configuration, because shards
 //! wait for a new version to be activated ([`wait_for_version`]).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_config::{SharedConfig, TenantTable};
+use holdline_cluster::gossip;
+use holdline_config::{SharedConfig, TenantTable, TrunkConfig};
 use holdline_limit::TrunkNames;
 use holdline_model::{Cidr, Name, PeerCertificate, TrunkKey};
-use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};
+use holdline_routing::{Routing, Tracking, WatchedTrunk};
 use holdline_sip::locate::LocateRequest;
 use holdline_stir::Stir;
-use holdline_transport::{Ports, Tls, TlsPeer};
+use holdline_transport::{KnownPeers, Ports, Tls, TlsPeer};
 use tokio::sync::watch;
 use tracing::error;
 
+use crate::peer_index::{self, PeerIndex};
 use crate::protect::Protection;
 use crate::rate_cache::{DeckTables, RateCache};
 
-/// A parsed configuration version.
+/// The maximum number of trunks of rows that are probed. Those whose names sort last are left out.
+pub const MAX_PROBED_ROW_TRUNKS: usize = 256;
+
+/// A parsed configuration version with the rows of tenants. A clone shares both.
 #[derive(Clone, Debug)]
 pub struct ActiveConfig {
     /// 0 until the cluster is configured. All settings then have their defaults, and no calls are accepted.
@@ -43,12 +52,14 @@ pub struct ActiveConfig {
     pub is_settled: bool,
     /// The routing table of the document and of the effective rows.
     pub routing: Arc<Routing>,
+    /// The other lookups of the switch.
+    pub index: PeerIndex,
     /// The rate tables of its decks.
     pub tables: DeckTables,
     /// The source of the rate tables, shared by all versions.
     pub rates: Arc<RateCache>,
     /// Maps the names in call records to those of renamed trunks.
-    pub trunk_names: TrunkNames,
+    pub trunk_names: Arc<TrunkNames>,
     /// The client certificate and the CAs of each trunk that has its own.
     pub certificates: BTreeMap<Name, Tls>,
     /// The STIR/SHAKEN key and roots, and the cache of certificates.
@@ -141,45 +152,66 @@ impl ActiveConfig {
         self.version == 0 && self.newest > 0
     }
 
-    /// Returns the DNS query of each trunk whose address is a host name.
+    /// Returns the DNS query of each trunk of the document whose address is a host name.
     pub(crate) fn host_names(&self) -> BTreeMap<Name, LocateRequest> {
-        let trunks = self.shared.trunks.iter();
-        let named = trunks.filter_map(|trunk| match trunk.next().0 {
-            TrunkAddress::Name(query) => Some((trunk.name.clone(), query.clone())),
-            TrunkAddress::Socket(_) => None,
-        });
-        named.collect()
+        let named =
+            |trunk: &TrunkConfig| Some((trunk.name.clone(), peer_index::host_name(trunk)?.clone()));
+        self.shared.trunks.iter().filter_map(named).collect()
     }
 
-    /// Returns the trunks in the form that the trunk monitor needs.
+    /// Returns the trunks of rows that are probed.
+    pub fn probed_rows(&self) -> BTreeSet<&Name> {
+        self.index.probed.iter().take(MAX_PROBED_ROW_TRUNKS).collect()
+    }
+
+    /// Returns the number of trunks of rows that ask for probes beyond [`MAX_PROBED_ROW_TRUNKS`].
+    pub fn excess_probes(&self) -> usize {
+        self.index.probed.size().saturating_sub(MAX_PROBED_ROW_TRUNKS)
+    }
+
+    /// Returns the trunks whose health is always tracked: those of the document, and those of rows that
+    /// are probed or in a trunk group. The document's come first, so they always have a place in gossip.
     pub fn watched(&self) -> Vec<WatchedTrunk> {
         let mut unusable = self.unusable_trunks();
-        let trunks = self.shared.trunks.iter().map(|trunk| WatchedTrunk {
-            name: trunk.name.clone(),
-            address: trunk.next().0.clone(),
-            transport: trunk.next().1,
-            sources: trunk.sources.clone().unwrap_or_default(),
-            local: trunk.policy.local.clone(),
-            is_probed: trunk.probe,
+        let probed = self.probed_rows();
+        let members = self.shared.groups.iter().flat_map(|group| &group.members);
+        let mut of_rows = BTreeSet::from_iter(members.map(|member| &member.trunk));
+        of_rows.extend(probed.iter().copied());
+        for trunk in &self.shared.trunks {
+            of_rows.remove(&trunk.name);
+        }
+        let of_rows = of_rows.into_iter().filter_map(|name| self.tenants.trunk(name));
+        let of_rows = of_rows.map(|trunk| (trunk, probed.contains(&trunk.name)));
+        let trunks = self.shared.trunks.iter().map(|trunk| (trunk, trunk.probe)).chain(of_rows);
+        let trunks = trunks.enumerate().map(|(position, (trunk, is_probed))| WatchedTrunk {
+            is_probed,
             unusable: unusable.remove(&trunk.name),
+            tracking: match position < gossip::MAX_TRUNKS {
+                true => Tracking::Gossiped,
+                false => Tracking::Local,
+            },
+            ..while_failing(trunk)
         });
         trunks.collect()
     }
 
-    /// Applies this version to the parts of the node that do not watch it. Call this before
-    /// publishing it, so that a new trunk is never treated as an unknown source.
-    pub fn install(&self, protection: &Protection, ports: &Ports) {
-        let sources = self.shared.sources();
-        protection.configure(&self.shared.protection, &sources);
-        let tenants = self.shared.tenants.iter();
-        let rates =
-            tenants.filter_map(|tenant| Some((tenant.name.clone(), tenant.commits_per_second?)));
-        protection.quotas.set_rates(rates.collect());
+    /// Like [`Self::install`], if only rows have changed.
+    pub fn install_rows(self: &Arc<Self>, protection: &Protection, ports: &Ports) {
+        protection.allow.store(Arc::new(self.index.sources.clone()));
+        protection.quotas.set_rates(self.index.rates.clone());
         protection.routing.store(Arc::clone(&self.routing));
         if let Some(streams) = ports.streams() {
-            streams.set_known(sources);
+            streams.set_peers(Arc::<Self>::clone(self));
+        }
+    }
+
+    /// Applies this version to the parts of the node that do not watch it. Call this before
+    /// publishing it, so that a new trunk is never treated as an unknown source.
+    pub fn install(self: &Arc<Self>, protection: &Protection, ports: &Ports) {
+        protection.configure(&self.shared.protection);
+        self.install_rows(protection, ports);
+        if let Some(streams) = ports.streams() {
             streams.set_trunks(self.tls_peers());
-            streams.set_domains(self.shared.registrar.domains.clone());
         }
         self.rates.release(self.version, &self.shared.decks);
         for problem in &self.problems {
@@ -194,15 +226,13 @@ impl ActiveConfig {
         holdline_metrics::deck_prefixes().set(prefixes as f64);
     }
 
-    /// Returns the TLS identity of each trunk, also under a former name that calls may still use.
+    /// Returns the TLS identity of each trunk of the document, also under a former name that calls may
+    /// still use.
     fn tls_peers(&self) -> BTreeMap<TrunkKey, TlsPeer> {
         let mut peers = BTreeMap::new();
         for trunk in &self.shared.trunks {
-            let peer = TlsPeer {
-                server: trunk.tls.server.clone(),
-                client: trunk.policy.proof.by_certificate.clone(),
-                tls: self.certificates.get(&trunk.name).cloned(),
-            };
+            let tls = self.certificates.get(&trunk.name).cloned();
+            let peer = TlsPeer { tls, ..peer_index::tls_peer(trunk) };
             peers.insert(TrunkKey::of(&trunk.name), peer);
         }
         for (former, current) in self.trunk_names.renamed() {
@@ -217,7 +247,43 @@ impl ActiveConfig {
     pub(crate) fn knows(&self, certificate: &PeerCertificate) -> bool {
         let mut policies =
             self.shared.trunks.iter().flat_map(|trunk| &trunk.policy.proof.by_certificate);
-        policies.any(|policy| policy.accepts(certificate))
+        self.index.knows(certificate) || policies.any(|policy| policy.accepts(certificate))
+    }
+}
+
+impl KnownPeers for ActiveConfig {
+    fn is_trusted(&self, address: IpAddr) -> bool {
+        self.index.sources.contains(address)
+    }
+
+    fn has_domain(&self, domain: &str) -> bool {
+        self.tenants.domain(domain).is_some()
+    }
+
+    fn tls_peer(&self, trunk: TrunkKey) -> Option<TlsPeer> {
+        self.tenants.trunk(self.index.trunk(trunk)?).map(peer_index::tls_peer)
+    }
+
+    fn is_pinned(&self, fingerprint: &[u8; 32]) -> bool {
+        self.index.is_pinned(fingerprint)
+    }
+
+    fn tls_changes(&self) -> u64 {
+        self.index.tls_changes
+    }
+}
+
+/// Describes a trunk whose health is tracked only while its calls fail.
+pub(crate) fn while_failing(trunk: &TrunkConfig) -> WatchedTrunk {
+    WatchedTrunk {
+        name: trunk.name.clone(),
+        address: trunk.next().0.clone(),
+        transport: trunk.next().1,
+        sources: trunk.sources.clone().unwrap_or_default(),
+        local: trunk.policy.local.clone(),
+        is_probed: false,
+        unusable: None,
+        tracking: Tracking::WhileFailing,
     }
 }
 

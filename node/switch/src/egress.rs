@@ -9,7 +9,7 @@ use holdline_cluster::forward::{Forwarder, MAX_HOPS};
 use holdline_leg::TrunkHosts;
 use holdline_model::{Flow, Millis, NodeId, Transport};
 use holdline_raft::RaftHandle;
-use holdline_routing::{Listeners, Trunk};
+use holdline_routing::{Listeners, Trunk, TrunkRole};
 use holdline_sip::message::Message;
 use holdline_transport::{Datagram, Ports, SendOutcome, StreamOutcome, Streams};
 use tokio::sync::watch;
@@ -185,8 +185,10 @@ impl Egress {
     fn is_trunk_at(&self, peer: SocketAddr) -> bool {
         let is_there =
             |trunk: &Trunk| trunk.servers(&self.names).iter().any(|server| server.address == peer);
-        let config = Arc::clone(&self.config.borrow());
-        config.routing.trunks().iter().any(is_there)
+        let routing = Arc::clone(&self.config.borrow().routing);
+        [TrunkRole::Carrier, TrunkRole::Customer]
+            .into_iter()
+            .any(|role| routing.trunks_listening_at(role, peer, &self.names).any(is_there))
     }
 
     /// Sends an in-dialog request whose target is unreachable over the only connection from that

@@ -23,6 +23,7 @@
 //! | [`applications`] | requests verbs from applications, with circuit breakers and fallbacks | none |
 //! | [`push`] | posts push notifications to the webhook | one |
 //! | [`active_config`], [`rate_cache`] | the parsed configuration and its rate tables | none |
+//! | [`peer_index`] | trusted sources, TLS identities and host names of trunks, indexed for any number of tenants | none |
 //! | [`auth_tokens`] | reads, creates and rotates the tenants' auth tokens | none |
 //! | [`traces`] | records call traces and sends them to collectors | several |
 //! | [`stats`] | aggregates CDRs into call statistics, and commits counts of rejected calls | two |
@@ -60,6 +61,7 @@ mod next_hop;
 mod owned_slots;
 pub mod ownership;
 mod parked_sends;
+pub mod peer_index;
 pub mod protect;
 pub mod pulse;
 pub mod push;

@@ -110,7 +110,8 @@ impl Registrant {
         let has_accounts =
             self.config.borrow().shared.trunks.iter().any(|trunk| trunk.policy.account.is_some());
         if !has_accounts && reported.is_empty() && stored(&state).is_none_or(|all| all.is_empty()) {
-            return;
+            // An old routing table would keep the memory of all its tenants.
+            return core.set_routing(Arc::clone(&self.config.borrow().routing));
         }
         let env = self.surroundings();
         let now = self.clock.now();

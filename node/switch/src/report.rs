@@ -5,15 +5,30 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use holdline_call::{DropReason, Event};
-use holdline_model::{Aor, CallId, Epoch, Name, Relocation, SlotId, WaitReport};
-use holdline_routing::{InviteOutcome, TrunkEvent, TrunkState, TrunksView};
+use holdline_model::{Aor, CallId, Epoch, Name, Relocation, SlotId, Target, WaitReport};
+use holdline_routing::{InviteOutcome, Routing, TrunkEvent, TrunkRole, TrunkState, TrunksView};
 use tracing::{debug, error, info, warn};
 
 use crate::protect::allowances;
 
+/// The value of the label `trunk` that stands for all trunks of customers.
+const CUSTOMERS: &str = "customers";
+
+/// Returns the value of the label `trunk`. Only carriers have their own, because they are few.
+fn trunk_label(routing: &Routing, trunk: &Name) -> String {
+    let is_carrier = routing.trunk(trunk).is_some_and(|trunk| trunk.role == TrunkRole::Carrier);
+    if is_carrier || trunk.as_str() == Target::USERS {
+        trunk.to_string()
+    } else {
+        CUSTOMERS.to_owned()
+    }
+}
+
 /// Counts and logs an engine event.
-pub(crate) fn event(event: &Event) {
+pub(crate) fn event(event: &Event, routing: &ArcSwap<Routing>) {
+    let label = |trunk: &Name| trunk_label(&routing.load(), trunk);
     match event {
         Event::Request { method } => {
             holdline_metrics::sip_requests_received_total(*method).increment(1);
@@ -41,12 +56,11 @@ pub(crate) fn event(event: &Event) {
             debug!(%call, resent, "recovered");
         }
         Event::Flagged { call, trunk, flag } => {
-            holdline_metrics::calls_flagged_total(trunk.to_string(), *flag).increment(1);
+            holdline_metrics::calls_flagged_total(label(trunk), *flag).increment(1);
             debug!(%call, %trunk, flag, "flagged");
         }
         Event::StirVerified { trunk, result } => {
-            holdline_metrics::stir_verifications_total(trunk.to_string(), result.as_str())
-                .increment(1);
+            holdline_metrics::stir_verifications_total(label(trunk), result.as_str()).increment(1);
         }
         Event::Signed { kind, has_key } => {
             let outcome = if *has_key { "signed" } else { "no_key" };
@@ -93,7 +107,7 @@ pub(crate) fn event(event: &Event) {
         }
         Event::Relocated { call, trunk, outcome } => {
             let outcome = outcome.as_str();
-            holdline_metrics::call_relocations_total(trunk.to_string(), outcome).increment(1);
+            holdline_metrics::call_relocations_total(label(trunk), outcome).increment(1);
             debug!(%call, %trunk, outcome, "relocation of a leg ended");
         }
         Event::Ordered { call, result, .. } => {
@@ -210,13 +224,13 @@ pub(crate) fn queue(WaitReport { reason, entered, left, overflowed, .. }: WaitRe
     }
 }
 
-/// Counts and logs an event of the trunk monitor. Trunk names are safe as labels, because they are
-/// few and are not personal data.
-pub(crate) fn trunk_event(event: &TrunkEvent) {
+/// Counts and logs an event of the trunk monitor.
+pub(crate) fn trunk_event(event: &TrunkEvent, routing: &Routing) {
+    let label = |trunk: &Name| trunk_label(routing, trunk);
     match event {
         TrunkEvent::Probed { trunk, is_alive } => {
             let outcome = if *is_alive { "ok" } else { "failed" };
-            holdline_metrics::trunk_probes_total(trunk.to_string(), outcome).increment(1);
+            holdline_metrics::trunk_probes_total(label(trunk), outcome).increment(1);
         }
         TrunkEvent::ReachabilityChanged { trunk, reachability } => {
             info!(
@@ -224,7 +238,7 @@ pub(crate) fn trunk_event(event: &TrunkEvent) {
                 "trunk reachability changed"
             );
         }
-        TrunkEvent::StateChanged { trunk, state } => state_changed(trunk, state),
+        TrunkEvent::StateChanged { trunk, state } => state_changed(trunk, label(trunk), state),
         TrunkEvent::Failed { trunk, result } => {
             let reason = match result {
                 InviteOutcome::TimedOut => "timeout",
@@ -235,15 +249,15 @@ pub(crate) fn trunk_event(event: &TrunkEvent) {
                 | InviteOutcome::First { .. }
                 | InviteOutcome::Progress => "status",
             };
-            holdline_metrics::trunk_failures_total(trunk.to_string(), reason).increment(1);
+            holdline_metrics::trunk_failures_total(label(trunk), reason).increment(1);
         }
     }
 }
 
-fn state_changed(trunk: &str, state: &TrunkState) {
+fn state_changed(trunk: &str, label: String, state: &TrunkState) {
     match state {
         TrunkState::Down { .. } => {
-            holdline_metrics::trunk_outages_total(trunk.to_owned()).increment(1);
+            holdline_metrics::trunk_outages_total(label).increment(1);
             warn!(event = "trunk.down", trunk, "trunk is down; see `holdline trunk show {trunk}`");
         }
         TrunkState::Disabled => {
@@ -258,7 +272,7 @@ fn state_changed(trunk: &str, state: &TrunkState) {
     }
 }
 
-/// Sets the gauges of all trunks. A trunk whose DNS lookup failed is reported as down.
+/// Sets the gauges of the trunks in `view`. A trunk whose DNS lookup failed is reported as down.
 pub(crate) fn trunks(view: &TrunksView, unresolved: &BTreeSet<Name>) {
     for (trunk, health) in &view.trunks {
         let is_down = unresolved.contains(trunk)

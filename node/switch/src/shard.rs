@@ -130,6 +130,7 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         awaited: 0,
         disabled: None,
         is_configured,
+        active: None,
         parts,
         decided_to: to,
         decided,
@@ -186,6 +187,8 @@ struct Shard {
     disabled: Option<holdline_model::DisabledTrunks>,
     /// Whether the engine has a version of the cluster configuration.
     is_configured: bool,
+    /// The configuration that the engine was last given, unless that was at its creation.
+    active: Option<Arc<ActiveConfig>>,
     parts: ShardParts,
     decided_to: mpsc::Sender<DecidedProposal>,
     decided: mpsc::Receiver<DecidedProposal>,
@@ -326,11 +329,17 @@ impl Shard {
             let config = Arc::clone(&self.parts.config.borrow_and_update());
             self.parts.engine.set_routing(Arc::clone(&config.routing));
             self.parts.engine.set_stir(config.stir.clone());
-            let now = self.parts.clock.now();
-            self.parts.engine.set_options(now, &config.shared.calls, &config.shared.registrar);
-            self.is_configured = config.version > 0;
+            let previous = self.active.replace(Arc::clone(&config));
+            let is_same_document = previous.is_some_and(|previous| {
+                previous.version == config.version && previous.problems == config.problems
+            });
+            if !is_same_document {
+                let now = self.parts.clock.now();
+                self.parts.engine.set_options(now, &config.shared.calls, &config.shared.registrar);
+                self.is_configured = config.version > 0;
+                self.disabled = None;
+            }
             self.parts.tap.set_config(config);
-            self.disabled = None;
         }
         let disabled = self.state.disabled_trunks();
         if self.disabled.as_ref() != Some(&disabled) {
@@ -783,7 +792,7 @@ impl Shard {
             _ => {}
         }
         self.parts.tap.event(now, &self.parts.engine, event);
-        report::event(event);
+        report::event(event, &self.parts.protection.routing);
     }
 
     fn send(&mut self, flow: Flow, bytes: Bytes) {

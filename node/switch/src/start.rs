@@ -188,8 +188,13 @@ impl Switch {
 
     /// Applies a configuration version to the components that do not watch it. See
     /// [`ActiveConfig::install`].
-    pub fn install(&self, active: &ActiveConfig) {
+    pub fn install(&self, active: &Arc<ActiveConfig>) {
         active.install(&self.protection, &self.egress.ports);
+    }
+
+    /// Like [`Self::install`], if only rows have changed.
+    pub fn install_rows(&self, active: &Arc<ActiveConfig>) {
+        active.install_rows(&self.protection, &self.egress.ports);
     }
 
     pub const fn ports(&self) -> &Ports {
@@ -302,7 +307,10 @@ impl Switch {
             egress: self.egress.clone(),
             clock: runtime.clock.clone(),
             locator: parts.locator.clone(),
+            named: BTreeMap::new(),
             unresolved: BTreeSet::new(),
+            carriers: TrunksView::default(),
+            excess_probes: 0,
             config: self.config.clone(),
         };
         runtime.tasks.spawn(trunks::run(monitor, runtime.halt.clone()));

@@ -2,6 +2,7 @@
 //! probes, gossip and the replicated state.
 //!
 //! Shards report call outcomes and receive a view of all trunks. Neither side waits for the other.
+//! The monitor knows only the trunks of [`ActiveConfig::watched`] and those whose calls fail.
 //!
 //! Invariant: no probe is sent without a valid lease.
 
@@ -14,14 +15,17 @@ use holdline_cluster::gossip::{ClusterView, Gossip};
 use holdline_model::{Name, NodeId};
 use holdline_raft::Lease;
 use holdline_routing::{
-    CallOutcome, ClusterReports, TrunkInput, TrunkOutput, TrunkReport, Trunks, TrunksView,
+    CallOutcome, ClusterReports, Tracking, TrunkAddress, TrunkInput, TrunkOutput, TrunkReport,
+    TrunkRole, Trunks, TrunksView,
 };
+use holdline_sip::locate::LocateRequest;
 use holdline_storage::StateReader;
 use holdline_transport::dns::Locator;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
+use tracing::warn;
 
-use crate::active_config::ActiveConfig;
+use crate::active_config::{ActiveConfig, MAX_PROBED_ROW_TRUNKS, while_failing};
 use crate::clock::Clock;
 use crate::egress::Egress;
 use crate::report;
@@ -70,8 +74,14 @@ pub(crate) struct TrunkMonitor {
     pub(crate) egress: Egress,
     pub(crate) clock: Clock,
     pub(crate) locator: Locator,
-    /// The trunks whose last DNS lookup failed.
+    /// The watched trunks that have a host name.
+    pub(crate) named: BTreeMap<Name, LocateRequest>,
+    /// Those whose last DNS lookup failed.
     pub(crate) unresolved: BTreeSet<Name>,
+    /// The health of the carriers, as the gauges show it.
+    pub(crate) carriers: TrunksView,
+    /// The last value of [`ActiveConfig::excess_probes`].
+    pub(crate) excess_probes: usize,
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
 }
 
@@ -99,6 +109,7 @@ pub(crate) async fn run(mut monitor: TrunkMonitor, stop: CancellationToken) {
         () = monitor.clock.wait_until_set() => {}
         () = stop.cancelled() => return,
     }
+    monitor.config.mark_changed();
     let mut batch = Vec::with_capacity(BATCH);
     let mut poll_at = monitor.clock.monotonic();
     loop {
@@ -110,12 +121,13 @@ pub(crate) async fn run(mut monitor: TrunkMonitor, stop: CancellationToken) {
             () = tokio::time::sleep(pause) => {}
         }
         for message in batch.drain(..) {
-            monitor.feed(match message {
-                ToTrunks::Outcome(outcome) => TrunkInput::Outcome(outcome),
+            let input = match message {
+                ToTrunks::Outcome(outcome) => monitor.outcome(outcome),
                 ToTrunks::ProbeResponse { number, status, from } => {
                     TrunkInput::ProbeResponse { number, status, from }
                 }
-            });
+            };
+            monitor.feed(input);
         }
         let now = monitor.clock.monotonic();
         if now >= poll_at {
@@ -133,12 +145,61 @@ impl TrunkMonitor {
         due.unwrap_or(POLL_INTERVAL).clamp(Duration::from_millis(1), POLL_INTERVAL)
     }
 
+    fn outcome(&self, outcome: CallOutcome) -> TrunkInput {
+        let trunk = || self.config.borrow().tenants.trunk(&outcome.trunk).map(while_failing);
+        match self.trunks.is_first_failure(&outcome).then(trunk).flatten() {
+            Some(trunk) => TrunkInput::FirstFailure(Box::new(trunk), outcome),
+            None => TrunkInput::Outcome(outcome),
+        }
+    }
+
+    fn follow_config(&mut self) {
+        let config = Arc::clone(&self.config.borrow_and_update());
+        let mut watched = config.watched();
+        let tracking =
+            BTreeMap::from_iter(watched.iter().map(|trunk| (&trunk.name, trunk.tracking)));
+        self.gossip.retain_trunks(|trunk| tracking.get(trunk) == Some(&Tracking::Gossiped));
+        let failing = self.trunks.failing().filter(|trunk| !tracking.contains_key(*trunk));
+        let failing = failing.filter_map(|trunk| config.tenants.trunk(trunk)).map(while_failing);
+        let failing = Vec::from_iter(failing);
+        let named = watched.iter().filter_map(|trunk| match &trunk.address {
+            TrunkAddress::Name(query) => Some((trunk.name.clone(), query.clone())),
+            TrunkAddress::Socket(_) => None,
+        });
+        self.named = named.collect();
+        watched.extend(failing);
+        self.feed(TrunkInput::Watch(config.shared.trunk_health.clone(), watched));
+        self.report_carriers(false);
+        let excess = config.excess_probes();
+        if std::mem::replace(&mut self.excess_probes, excess) < excess {
+            warn!(
+                event = "trunk.too_many_probed",
+                excess,
+                "the limit of {MAX_PROBED_ROW_TRUNKS} probed trunks of tenants outside the document \
+                 is exceeded, so those whose names sort last are not probed; set probe = false for some"
+            );
+        }
+    }
+
+    /// Sets the gauges of the carriers if their health has changed, or if `is_forced`.
+    fn report_carriers(&mut self, is_forced: bool) {
+        let document = Arc::clone(&self.config.borrow().shared);
+        let view = self.trunks.view();
+        let carriers = document.trunks.iter().filter(|trunk| trunk.role == TrunkRole::Carrier);
+        let health = carriers.filter_map(|trunk| view.trunks.get_key_value(&trunk.name));
+        let trunks = health.map(|(name, health)| (name.clone(), health.clone())).collect();
+        let carriers = TrunksView { trunks, ..TrunksView::default() };
+        if is_forced || carriers != self.carriers {
+            report::trunks(&carriers, &self.unresolved);
+            report::removed_trunks(&self.carriers, &carriers);
+            self.carriers = carriers;
+        }
+    }
+
     /// Polls the inputs that have no change notification.
     fn poll_sources(&mut self) {
         if self.config.has_changed().unwrap_or(false) {
-            let config = Arc::clone(&self.config.borrow_and_update());
-            let options = config.shared.trunk_health.clone();
-            self.feed(TrunkInput::Watch(options, config.watched()));
+            self.follow_config();
         }
         let addresses = self.addresses();
         self.feed(TrunkInput::Addresses(addresses));
@@ -149,19 +210,19 @@ impl TrunkMonitor {
         self.feed(TrunkInput::Disabled(
             disabled.outbound().map(|disabled| disabled.trunk.clone()).collect(),
         ));
-        let named = self.config.borrow().host_names();
-        let unresolved: BTreeSet<Name> = named
+        let unresolved: BTreeSet<Name> = self
+            .named
             .iter()
             .filter(|(_, query)| matches!(self.locator.last(query), Some(Err(_))))
             .map(|(trunk, _)| trunk.clone())
             .collect();
         if unresolved != self.unresolved {
             self.unresolved = unresolved;
-            report::trunks(&self.trunks.view(), &self.unresolved);
+            self.report_carriers(true);
         }
-        let places = named.into_iter().filter_map(|(trunk, query)| {
-            let location = self.locator.last(&query)?.ok()?;
-            Some((trunk, location.addresses().collect()))
+        let places = self.named.iter().filter_map(|(trunk, query)| {
+            let location = self.locator.last(query)?.ok()?;
+            Some((trunk.clone(), location.addresses().collect()))
         });
         let places = places.collect();
         self.feed(TrunkInput::Resolved(places));
@@ -169,7 +230,10 @@ impl TrunkMonitor {
         let config = Arc::clone(&self.config.borrow());
         for shard in &self.calls {
             for (trunk, count) in &*shard.borrow() {
-                *calls.entry(config.trunk_names.resolve(trunk).into()).or_default() += count;
+                let trunk = config.trunk_names.resolve(trunk);
+                if self.trunks.tracks(trunk) {
+                    *calls.entry(trunk.into()).or_default() += count;
+                }
             }
         }
         self.feed(TrunkInput::Calls(calls));
@@ -209,14 +273,15 @@ impl TrunkMonitor {
                     self.egress.send(flow, bytes, 0);
                 }
                 TrunkOutput::View(view) => {
-                    report::trunks(&view, &self.unresolved);
-                    let previous = self.publish.send_replace(Arc::clone(&view));
-                    report::removed_trunks(&previous, &view);
+                    self.publish.send_replace(view);
+                    self.report_carriers(false);
                 }
                 TrunkOutput::Report(trunk, report) => {
                     self.gossip.set_trunk(&trunk, report.to_string());
                 }
-                TrunkOutput::Event(event) => report::trunk_event(&event),
+                TrunkOutput::Event(event) => {
+                    report::trunk_event(&event, &self.config.borrow().routing)
+                }
             }
         }
     }

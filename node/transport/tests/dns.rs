@@ -162,3 +162,22 @@ async fn expired_records_are_served_for_a_limited_time_while_dns_is_down() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
+
+#[tokio::test]
+async fn a_host_of_a_row_bypasses_the_cache_and_is_found_by_its_current_address() {
+    let server = server(300).await;
+    let locator = locator(&server, CacheOptions::default());
+    let request = LocateRequest::name("pbx.test:5060", None).unwrap();
+    let [old, new] = ["192.0.2.1", "192.0.2.2"].map(|address| address.parse().unwrap());
+    for address in [old, new] {
+        server.host("pbx.test", &[address]);
+        let (outcome, ttl) = locator.find_uncached(&request).await;
+        assert!(ttl > Duration::ZERO && !locator.is_fresh(&request, Duration::ZERO));
+        assert!(locator.row_hosts().set(&request, &outcome));
+        assert_eq!(locator.last(&request), Some(outcome));
+        assert_eq!(locator.row_hosts().at(address), std::slice::from_ref(&request));
+    }
+    assert!(locator.row_hosts().at(old).is_empty());
+    locator.row_hosts().remove(&request);
+    assert!(locator.row_hosts().at(new).is_empty() && locator.last(&request).is_none());
+}

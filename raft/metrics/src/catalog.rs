@@ -83,16 +83,17 @@ declare_metrics! {
     }
 
     "Trunks" {
-        /// 1 for the current state of the trunk on this node, 0 for the other states. `state` is
+        /// 1 for the current state of a carrier on this node, 0 for the other states. `state` is
         /// `up` (receives calls), `recovering` (receives a few calls to test it), `down` (receives
         /// no calls because it is failing), `disabled` (by an operator) or `unusable` (the node
         /// lacks a file or listener for it).
         trunk_state(trunk, state): Gauge;
-        /// Times that this node marked the trunk as down.
+        /// Times that this node marked the trunk as down. In this and the other counters by `trunk`,
+        /// `customers` stands for all trunks that are not carriers.
         trunk_outages_total(trunk): Counter;
-        /// Calls to the trunk that are established or being set up. Cluster-wide.
+        /// Calls to a carrier that are established or being set up. Cluster-wide.
         trunk_active_calls(trunk): Gauge;
-        /// Moving average of the time from a request to the trunk's first response.
+        /// Moving average of the time from a request to a carrier's first response.
         trunk_latency_seconds(trunk): Gauge;
         /// OPTIONS pings from this node. `outcome` is `ok` or `failed`.
         trunk_probes_total(trunk, outcome): Counter;

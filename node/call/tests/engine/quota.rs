@@ -17,7 +17,7 @@ use super::{rejected_calls, was_rejected};
 /// Gives `acme` its rate, and returns the node's quotas.
 pub(super) fn meter(world: &mut World) -> Arc<TenantQuotas> {
     let quotas = Arc::new(TenantQuotas::default());
-    quotas.set_rates([("acme".into(), NonZeroU32::MIN)].into());
+    quotas.set_rates([("acme".into(), NonZeroU32::MIN)].into_iter().collect());
     extend(&mut world.engine, |engine| engine.with_quotas(Arc::clone(&quotas)));
     quotas
 }

@@ -101,6 +101,15 @@ impl Gossip {
         });
     }
 
+    /// Withdraws the reports on the trunks that `is_kept` rejects.
+    pub fn retain_trunks(&self, is_kept: impl Fn(&Name) -> bool) {
+        self.trunks.send_if_modified(|trunks| {
+            let before = trunks.len();
+            trunks.retain(|trunk, _| is_kept(trunk));
+            trunks.len() != before
+        });
+    }
+
     /// Returns the handle for publishing and receiving texts by topic.
     #[must_use]
     pub fn broadcast(&self) -> GossipBroadcast {
@@ -200,6 +209,9 @@ async fn run(
                 trunks_open = changed.is_ok();
                 let current = trunks.borrow_and_update().clone();
                 let mut chitchat = state.lock().await;
+                for trunk in local_trunks.keys().filter(|trunk| !current.contains_key(*trunk)) {
+                    chitchat.self_node_state().delete(&trunk_key(trunk));
+                }
                 let changes = current.iter().filter(|(trunk, report)| local_trunks.get(*trunk) != Some(*report));
                 for (trunk, report) in changes {
                     chitchat.self_node_state().set(trunk_key(trunk), report);

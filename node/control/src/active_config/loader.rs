@@ -1,23 +1,26 @@
 //! Turns the stored configuration into what this node can use of it.
 //!
 //! Invariant: loading never fails. Startup, a new version and the periodic check of the node's files all
-//! call [`ConfigLoader::load`], so a restart arrives at the same result as a running node.
+//! call [`ConfigLoader::load`], so a restart arrives at the same result as a running node. Only startup reads
+//! the rows here, so the others take time in proportion to the document.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 
-use holdline_config::{CallApiConfig, Config, SharedConfig};
+use holdline_config::{CallApiConfig, Config, SecretCipher, SharedConfig, TenantTable};
 use holdline_model::Name;
 use holdline_stir::Stir;
 use holdline_storage::StateReader;
 use holdline_switch::active_config::{ActiveConfig, CallApiOptions, NodeProblem, Resource};
+use holdline_switch::peer_index::PeerIndex;
 use holdline_switch::rate_cache::{DeckTables, RateCache, rated_routing};
 use holdline_transport::{Tls, TlsFiles, read_authorities};
 use tracing::{error, info, warn};
 
-use super::parse;
 use super::requirements::NodeSetup;
+use super::rows::{RowLoader, StaleRows};
+use super::{log_unreadable_rows, parse};
 
 /// Loads the configuration. All methods block.
 #[derive(Debug)]
@@ -26,10 +29,11 @@ pub struct ConfigLoader {
     has_dns: bool,
     state: StateReader,
     rates: Arc<RateCache>,
+    pub(super) rows: RowLoader,
     /// The newest version so far, whether or not it could be parsed.
     pub(super) seen: u64,
     /// The newest version that could be parsed, or 0 and the defaults.
-    parsed: (u64, SharedConfig),
+    parsed: (u64, Arc<SharedConfig>),
     certificates: BTreeMap<Name, TrunkCertificate>,
     stir: Stir,
 }
@@ -53,17 +57,33 @@ impl ConfigLoader {
             config: config.clone(),
             has_dns,
             rates: RateCache::new(state.clone()),
+            rows: RowLoader {
+                state: state.clone(),
+                cipher: SecretCipher::new(&config.cluster.key),
+            },
             state,
             seen: 0,
-            parsed: (0, defaults),
+            parsed: (0, Arc::new(defaults)),
             certificates: BTreeMap::new(),
             stir: Stir::default(),
         }
     }
 
-    /// Loads the newest version that this binary can parse, with the files as they are now.
-    /// Returns `previous` itself if nothing has changed.
+    /// Loads the newest version that this binary can parse, with the files as they are now. It has the
+    /// rows of `previous`, or else all that are stored. Returns `previous` itself if nothing has changed.
     pub fn load(&mut self, previous: Option<Arc<ActiveConfig>>) -> Arc<ActiveConfig> {
+        if let Some(previous) = previous {
+            return self.load_document(Some(&previous)).map_or(previous, Arc::new);
+        }
+        let mut active = self.load_document(None).expect("it differs from no configuration");
+        if let Err(error) = self.rows.refresh(&mut active, &StaleRows::Unknown) {
+            log_unreadable_rows(&error);
+        }
+        Arc::new(active)
+    }
+
+    /// Returns `None` if the result would equal `previous`.
+    fn load_document(&mut self, previous: Option<&ActiveConfig>) -> Option<ActiveConfig> {
         self.parse_newest();
         let version = self.parsed.0;
         let shared = &self.parsed.1;
@@ -87,34 +107,52 @@ impl ConfigLoader {
         });
         self.stir = setup.stir(shared, &self.stir, &mut problems);
         let tables = self.tables(&mut problems);
-        let call_api = call_api(&shared.call_api, previous.as_deref());
-        let is_same = |active: &Arc<ActiveConfig>| {
+        let call_api = call_api(&shared.call_api, previous);
+        let is_same = |active: &ActiveConfig| {
             (active.version, active.newest, &active.problems, &active.unreadable_certificates)
                 == (version, self.seen, &problems, &unreadable)
                 && active.stir.is_same(&self.stir)
                 && active.call_api == call_api
         };
-        if let Some(previous) = previous.filter(is_same) {
-            return previous;
+        if previous.is_some_and(is_same) {
+            return None;
         }
-        let routing = rated_routing(shared, &tables).with_version(version);
+        let mut routing = rated_routing(shared, &tables).with_version(version);
+        let (tenants, index) = if let Some(previous) = previous {
+            routing = routing.with_tenants_of(&previous.routing);
+            (previous.tenants.clone(), previous.index.clone())
+        } else {
+            let mut index = PeerIndex::default();
+            index.add_document(shared);
+            (TenantTable::new(Arc::clone(shared)), index)
+        };
         let certificates = self.certificates.iter();
         let certificates =
             certificates.map(|(trunk, certificate)| (trunk.clone(), certificate.tls.clone()));
-        Arc::new(ActiveConfig {
+        let trunk_names = self.state.limits(|table| table.trunks().clone()).unwrap_or_default();
+        let mut active = ActiveConfig {
             version,
             newest: self.seen,
-            shared: shared.clone(),
+            shared: Arc::clone(tenants.document()),
+            tenants,
+            revision: previous.map_or(0, |previous| previous.revision),
+            is_settled: previous.is_none_or(|previous| previous.is_settled),
+            index,
             routing: Arc::new(routing),
             tables,
             rates: Arc::clone(&self.rates),
-            trunk_names: self.state.limits(|table| table.trunks().clone()).unwrap_or_default(),
+            trunk_names: Arc::new(trunk_names),
             certificates: certificates.collect(),
             stir: Arc::new(self.stir.clone()),
             call_api,
             problems,
             unreadable_certificates: unreadable,
-        })
+        };
+        if !Arc::ptr_eq(&active.shared, shared) {
+            self.rows.set_document(&mut active, Arc::clone(shared));
+            active.is_settled = active.tenants.row_count() == 0;
+        }
+        Some(active)
     }
 
     fn parse_newest(&mut self) {
@@ -122,7 +160,7 @@ impl ConfigLoader {
         for stored in stored.iter().rev().take_while(|stored| stored.version > self.seen) {
             match parse(&self.config, &stored.text) {
                 Ok(shared) => {
-                    self.parsed = (stored.version, shared);
+                    self.parsed = (stored.version, Arc::new(shared));
                     break;
                 }
                 Err(cause) => error!(

@@ -2,7 +2,7 @@
 //!
 //! Activation and the validation of a change use the same checks. All of them block.
 
-use holdline_config::{Config, SharedConfig, TrunkConfig};
+use holdline_config::{Config, SharedConfig, TenantRow, TrunkConfig};
 use holdline_delivery::webhook_files;
 use holdline_model::{Name, NodeRole};
 use holdline_routing::{LocalAddress, TrunkAddress};
@@ -65,9 +65,7 @@ impl NodeSetup<'_> {
         for trunk in shared.trunks.iter().filter(|_| has_sip) {
             let files = trunk.tls.files(self.config.sip.tls.as_ref());
             let certificate = files.and_then(|files| load(&trunk.name, files).err());
-            let causes =
-                [self.listener(trunk), self.dns(trunk), self.verification(trunk), certificate];
-            for cause in causes.into_iter().flatten() {
+            for cause in self.unmet(trunk).chain(certificate) {
                 add(Resource::Trunk(trunk.name.clone()), cause);
             }
         }
@@ -98,6 +96,23 @@ impl NodeSetup<'_> {
             }
         }
         problems
+    }
+
+    /// Returns what this node lacks for the trunks of a row, as one sentence for each problem. It reads
+    /// no file.
+    pub(crate) fn row_problems(self, row: &TenantRow) -> Vec<String> {
+        let has_sip = self.config.node.role != NodeRole::Witness;
+        let trunks = row.resources.trunks.iter().filter(|_| has_sip);
+        let problems = trunks.flat_map(|trunk| {
+            let resource = move || Resource::Trunk(trunk.name.clone());
+            self.unmet(trunk).map(move |cause| NodeProblem { resource: resource(), cause })
+        });
+        problems.take(MAX_REPORTED).map(|problem| problem.to_string()).collect()
+    }
+
+    /// Returns the requirements of a trunk that this node does not meet, apart from files.
+    fn unmet(self, trunk: &TrunkConfig) -> impl Iterator<Item = String> + use<> {
+        [self.listener(trunk), self.dns(trunk), self.verification(trunk)].into_iter().flatten()
     }
 
     /// Loads the files of `[stir]`, and adds their problems. Calls then continue unsigned or

@@ -229,6 +229,11 @@ impl Registrations {
         Self { env, entries, trunks, rng: ChaCha20Rng::from_seed(seed), out }
     }
 
+    /// Replaces the routing table while there is nothing to reconcile.
+    pub fn set_routing(&mut self, routing: Arc<Routing>) {
+        self.env.routing = routing;
+    }
+
     /// Starts, moves and removes registrations as needed. `stored` are all replicated records, read
     /// after the slots of `env`.
     pub fn reconcile(&mut self, now: Millis, env: Surroundings, stored: Vec<TrunkRegistration>) {

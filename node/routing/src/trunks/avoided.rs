@@ -12,6 +12,8 @@ use super::{CallOutcome, InviteOutcome};
 pub(super) struct AvoidedAddresses {
     until: BTreeMap<SocketAddr, Millis>,
     is_changed: bool,
+    /// No address expires earlier.
+    check_at: Option<Millis>,
 }
 
 impl AvoidedAddresses {
@@ -27,6 +29,7 @@ impl AvoidedAddresses {
                 }
                 let known = self.until.insert(outcome.peer, now.plus_ms(AVOID_MS));
                 self.is_changed |= known.is_none();
+                self.check_at.get_or_insert(now.plus_ms(AVOID_MS));
             }
             InviteOutcome::Progress => {
                 self.is_changed |= self.until.remove(&outcome.peer).is_some()
@@ -42,13 +45,16 @@ impl AvoidedAddresses {
     /// Returns the avoided addresses if they have changed since the last call of this method.
     pub(super) fn at(&mut self, now: Millis) -> Option<BTreeSet<SocketAddr>> {
         let before = self.until.len();
-        self.until.retain(|_, until| now < *until);
+        if self.check_at.is_some_and(|at| at <= now) {
+            self.until.retain(|_, until| now < *until);
+            self.check_at = self.until.values().min().copied();
+        }
         let is_changed = std::mem::take(&mut self.is_changed) || self.until.len() != before;
         is_changed.then(|| self.until.keys().copied().collect())
     }
 
-    pub(super) fn next_timer(&self) -> Option<Millis> {
-        self.until.values().min().copied()
+    pub(super) const fn next_timer(&self) -> Option<Millis> {
+        self.check_at
     }
 }
 

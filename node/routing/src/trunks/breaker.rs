@@ -223,6 +223,11 @@ impl Breaker {
         }
     }
 
+    /// Returns whether no call has failed since the last success.
+    pub(super) const fn is_clear(&self) -> bool {
+        matches!(self.state, BreakerState::Closed { failures: 0, .. })
+    }
+
     /// Returns the end of the open period, if the breaker is open.
     pub(super) const fn open_until(&self) -> Option<Millis> {
         match &self.state {

@@ -13,7 +13,7 @@ use super::latency::Latency;
 use super::probe::{ProbeResult, TrunkProbe};
 use super::quality::Quality;
 use super::{
-    BreakerOptions, ClusterReports, Reachability, TrunkEvent, TrunkHealth, TrunkOptions,
+    BreakerOptions, ClusterReports, Reachability, Tracking, TrunkEvent, TrunkHealth, TrunkOptions,
     TrunkOutput, TrunkReport, TrunkState, WatchedTrunk,
 };
 use crate::TrunkAddress;
@@ -41,6 +41,10 @@ pub(super) struct TrunkEntry {
     reported: Option<TrunkReport>,
     /// Earliest time for the next report that changes only latency or call count.
     report_at: Millis,
+    /// The time under which the entry is listed in the tracker's timers.
+    pub(super) timer_at: Option<Millis>,
+    /// When the entry is removed, unless it is permanent.
+    pub(super) forget_at: Millis,
 }
 
 impl TrunkEntry {
@@ -66,10 +70,19 @@ impl TrunkEntry {
             latency_there: None,
             reported: None,
             report_at: Millis::default(),
+            timer_at: None,
+            forget_at: Millis::default(),
         }
     }
 
-    pub(super) fn next_timers(&self, options: &BreakerOptions) -> impl Iterator<Item = Millis> {
+    pub(super) fn is_permanent(&self) -> bool {
+        self.watched.tracking != Tracking::WhileFailing
+    }
+
+    pub(super) fn next_timers(
+        &self,
+        options: &BreakerOptions,
+    ) -> impl Iterator<Item = Millis> + use<> {
         [self.breaker.next_timer(options), self.probe.next_timer()].into_iter().flatten()
     }
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use holdline_sip::transaction::TimerConfig;
 
+use super::InviteOutcome;
+
 /// Timers and thresholds of [`super::Trunks`]. They apply to all trunks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrunkOptions {
@@ -47,6 +49,20 @@ pub struct BreakerOptions {
     pub trial_timeout: Duration,
     /// Status codes that count as failures, in addition to timeouts and transport errors.
     pub statuses: Vec<u16>,
+}
+
+impl BreakerOptions {
+    /// Returns whether the result of a call counts against its trunk.
+    pub(super) fn counts(&self, result: InviteOutcome) -> bool {
+        match result {
+            InviteOutcome::Failed { status, .. } => self.statuses.contains(&status),
+            InviteOutcome::TimedOut
+            | InviteOutcome::Slow
+            | InviteOutcome::Unreachable
+            | InviteOutcome::AddressFailed => true,
+            InviteOutcome::First { .. } | InviteOutcome::Progress => false,
+        }
+    }
 }
 
 impl Default for ProbeOptions {

@@ -80,6 +80,7 @@ impl World {
                 sources,
                 is_probed,
                 unusable: None,
+                tracking: Tracking::Gossiped,
             });
         }
         let policy = POLICIES[rng.random_range(0..POLICIES.len())];

@@ -35,6 +35,7 @@ impl Bench {
             sources: vec!["192.0.2.64/28".parse().unwrap()],
             is_probed,
             unusable: None,
+            tracking: Tracking::Gossiped,
         };
         let trunks = vec![watched("a", true), watched("b", false)];
         let mut bench = Self {
@@ -219,6 +220,7 @@ fn each_trunk_has_one_prober_and_only_a_lost_nodes_trunks_move() {
                 sources: Vec::new(),
                 is_probed: true,
                 unusable: None,
+                tracking: Tracking::Gossiped,
             };
             let mut trunks =
                 Trunks::new(NodeId(me), TrunkOptions::default(), vec![watched], [7; 32]);
@@ -400,6 +402,7 @@ fn a_probe_leaves_from_the_listener_for_its_transport_and_trunk() {
             local: TrunkLocal { addresses, advertise: advertise.map(Into::into) },
             is_probed: true,
             unusable: None,
+            tracking: Tracking::Gossiped,
         };
         let mut bench = Bench::new();
         bench.feed(TrunkInput::Listeners(listeners.clone()));
@@ -413,4 +416,94 @@ fn a_probe_leaves_from_the_listener_for_its_transport_and_trunk() {
         assert!(text.contains(&format!("Via: SIP/2.0/TLS {shown};")), "{text}");
         assert!(text.contains(&format!("Contact: <sip:{shown};transport=tls>")), "{text}");
     }
+}
+
+impl Bench {
+    /// Feeds the outcome of a call to a trunk that is not watched, as the trunk monitor does.
+    fn customer_outcome(&mut self, trunk: &str, result: InviteOutcome) {
+        let tried_at = self.now;
+        let outcome =
+            CallOutcome { trunk: trunk.into(), tried_at, peer: carrier(), customer: None, result };
+        self.feed(if self.trunks.is_first_failure(&outcome) {
+            TrunkInput::FirstFailure(Box::new(customer(trunk)), outcome)
+        } else {
+            TrunkInput::Outcome(outcome)
+        });
+    }
+}
+
+fn customer(name: &str) -> WatchedTrunk {
+    WatchedTrunk {
+        local: crate::TrunkLocal::default(),
+        name: name.into(),
+        address: carrier().into(),
+        transport: Transport::Udp,
+        sources: Vec::new(),
+        is_probed: false,
+        unusable: None,
+        tracking: Tracking::WhileFailing,
+    }
+}
+
+#[test]
+fn a_customer_has_state_only_from_a_failure_until_a_success_and_is_never_gossiped() {
+    let mut bench = Bench::new();
+    bench.customer_outcome("pbx", InviteOutcome::Progress);
+    bench.customer_outcome("pbx", InviteOutcome::Failed { status: 486, retry_after_s: None });
+    assert!(!bench.trunks.tracks("pbx"));
+    bench.customer_outcome("pbx", InviteOutcome::TimedOut);
+    assert_eq!(bench.health("pbx").state, TrunkState::Up);
+    bench.customer_outcome("pbx", InviteOutcome::TimedOut);
+    assert_eq!(bench.health("pbx").state.as_str(), "down");
+    bench.pass(12_000);
+    assert_eq!(bench.health("pbx").state.as_str(), "recovering");
+    bench.customer_outcome("pbx", InviteOutcome::Progress);
+    assert!(!bench.trunks.tracks("pbx") && !bench.view.trunks.contains_key("pbx"));
+    let recovered = TrunkEvent::StateChanged { trunk: "pbx".into(), state: TrunkState::Up };
+    assert_eq!(bench.events.last(), Some(&recovered));
+    assert!(bench.reports.iter().all(|(trunk, _)| trunk.as_str() != "pbx"));
+}
+
+#[test]
+fn a_failing_customer_is_forgotten_when_it_is_idle_changed_or_removed() {
+    let mut bench = Bench::new();
+    for trunk in ["idle", "changed", "removed"] {
+        bench.customer_outcome(trunk, InviteOutcome::TimedOut);
+        bench.customer_outcome(trunk, InviteOutcome::TimedOut);
+    }
+    let changed = WatchedTrunk { transport: Transport::Tcp, ..customer("changed") };
+    bench.feed(TrunkInput::Watch(TrunkOptions::default(), vec![customer("idle"), changed]));
+    assert_eq!(Vec::from_iter(bench.view.trunks.keys()), [&Name::from("idle")]);
+    assert_eq!(bench.health("idle").state.as_str(), "down");
+    bench.pass(MEMORY_MS);
+    assert!(bench.view.trunks.is_empty());
+    assert_eq!(bench.trunks.next_timer(), None);
+}
+
+#[test]
+fn the_least_recent_of_too_many_failing_customers_is_forgotten() {
+    let mut trunks = Trunks::new(ME, TrunkOptions::default(), Vec::new(), [5; 32]);
+    for number in 0..=Trunks::MAX_FAILING as u64 {
+        let trunk = customer(&number.to_string());
+        let outcome = CallOutcome {
+            trunk: trunk.name.clone(),
+            tried_at: Millis(0),
+            peer: carrier(),
+            customer: None,
+            result: InviteOutcome::TimedOut,
+        };
+        trunks.handle(Millis(number), TrunkInput::FirstFailure(Box::new(trunk), outcome));
+        while trunks.poll().is_some() {}
+    }
+    assert_eq!(trunks.view().trunks.len(), Trunks::MAX_FAILING);
+    assert!(!trunks.tracks("0") && trunks.tracks("1"));
+}
+
+#[test]
+fn a_trunk_without_state_can_be_disabled() {
+    let mut bench = Bench::new();
+    bench.feed(TrunkInput::Disabled(["pbx".into()].into()));
+    assert_eq!(bench.view.health("pbx").state, TrunkState::Disabled);
+    bench.feed(TrunkInput::Disabled(BTreeSet::new()));
+    assert_eq!(bench.view.health("pbx").state, TrunkState::Up);
 }

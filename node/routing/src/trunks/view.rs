@@ -16,10 +16,12 @@ pub struct TrunksView {
     pub trunks: BTreeMap<Name, TrunkHealth>,
     /// Addresses that failed recently. They are tried after a trunk's other addresses.
     pub avoid: BTreeSet<SocketAddr>,
+    /// The trunks that an administrator has disabled, whether or not their health is tracked.
+    pub disabled: BTreeSet<Name>,
 }
 
 /// The health of one trunk.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrunkHealth {
     /// Whether the trunk may receive calls.
     pub state: TrunkState,
@@ -57,6 +59,16 @@ pub enum TrunkState {
 }
 
 impl TrunksView {
+    /// Returns the health of a trunk. One that is not tracked is up or disabled, and has no statistics.
+    #[must_use]
+    pub fn health(&self, trunk: &str) -> TrunkHealth {
+        self.trunks.get(trunk).cloned().unwrap_or_else(|| {
+            let is_disabled = self.disabled.contains(trunk);
+            let state = if is_disabled { TrunkState::Disabled } else { TrunkState::Up };
+            TrunkHealth { state, ..TrunkHealth::default() }
+        })
+    }
+
     /// Records that an INVITE was sent to a trunk. For a recovering trunk this is a trial call.
     pub fn attempted(&self, trunk: &Name) {
         if let Some(TrunkState::Recovering(trials)) =

@@ -218,9 +218,12 @@ impl Supervisor {
     }
 
     fn follow_reserved(&mut self) {
-        let routing = Arc::clone(&self.trunks.config.borrow().routing);
+        let config = Arc::clone(&self.trunks.config.borrow());
         let nodes = self.state.nodes();
-        let current = reserved::reserved(&nodes, routing.trunks(), &self.trunks.names, &self.ports);
+        let trunks = config.routing.trunks();
+        let advertised = config.index.advertised();
+        let current =
+            reserved::reserved(&nodes, trunks, advertised, &self.trunks.names, &self.ports);
         self.workers.reserve(current);
         self.reserve_at = Instant::now() + RESERVE_INTERVAL;
     }

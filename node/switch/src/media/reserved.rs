@@ -1,23 +1,28 @@
 //! Lists the addresses that the relay must keep media away from.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use holdline_media::protocol::Reserved;
 use holdline_model::NodeRecord;
 use holdline_routing::{Names, Trunk, TrunkAddress, TrunkRole};
-use holdline_sip::message::Uri;
 
-/// Returns the sockets and hosts of all members, and the SIP sockets of all trunks. `ports` are
-/// those of the relay.
+use crate::peer_index::advertised_address;
+
+/// Returns the sockets and hosts of all members, and the SIP sockets of the document's `trunks`. `ports`
+/// are those of the relay, and `advertised` its addresses as the trunks of rows know them.
+///
+/// The sockets of those trunks are too many to list. The relay's other rules keep SIP away from them.
 pub(super) fn reserved(
     nodes: &[NodeRecord],
     trunks: &[Trunk],
+    advertised: impl IntoIterator<Item = IpAddr>,
     names: &dyn Names,
     ports: &RangeInclusive<u16>,
 ) -> Reserved {
     let mut sockets = BTreeSet::new();
-    let mut relays = BTreeSet::new();
+    let mut relays = BTreeSet::from_iter(advertised);
     for node in nodes.iter().filter(|node| node.removed.is_none()) {
         let listeners = node.listeners.iter();
         let listeners = listeners.flat_map(|listener| [Some(listener.addr), listener.advertised]);
@@ -38,8 +43,7 @@ pub(super) fn reserved(
             sockets.extend(trunk.servers(names).into_iter().map(|server| server.address));
         }
         sockets.extend(trunk.policy.source_ports.iter().copied());
-        let advertised = trunk.policy.local.advertise.as_ref().map(|host| format!("sip:{host}"));
-        relays.extend(advertised.and_then(|uri| Uri::parse(&uri).ok()?.host_ip()));
+        relays.extend(advertised_address(&trunk.policy.local));
     }
     Reserved {
         sockets: sockets.into_iter().collect(),
@@ -77,6 +81,6 @@ mod tests {
             hosts: Vec::new(),
             relays: vec![([203, 0, 113, 1].into(), 20_000..=20_099)],
         };
-        assert_eq!(reserved(&[], &[trunk], &NoNames, &(20_000..=20_099)), expected);
+        assert_eq!(reserved(&[], &[trunk], [], &NoNames, &(20_000..=20_099)), expected);
     }
 }

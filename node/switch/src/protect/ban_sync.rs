@@ -46,10 +46,10 @@ pub(crate) async fn run(
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut count = 0_u64;
     // A trusted source must never be banned, so the allow list is refreshed before every change.
-    let mut known = None;
+    let mut known: Option<Arc<CidrSet>> = None;
     let mut follow_config = |bans: &mut Bans| {
         let allow = protection.allow.load_full();
-        let is_new = known.as_ref() != Some(&allow);
+        let is_new = known.as_ref().is_none_or(|known| !Arc::ptr_eq(known, &allow));
         if is_new {
             bans.allow(CidrSet::clone(known.insert(allow)));
         }

@@ -50,7 +50,7 @@ use holdline_guard::{
     AdmissionGate, Bans, CidrSet, GateClosed, HashSeed, Meter, MeterRate, MinDelays, OfferedLoad,
     OverloadState, ShardDelay, SourceVerdict,
 };
-use holdline_model::{Cidr, IdentifierKey, Name, NodeId};
+use holdline_model::{IdentifierKey, Name, NodeId};
 use holdline_routing::Routing;
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
@@ -261,10 +261,8 @@ impl Protection {
         self.registered.get_or_init(|| Box::new(state.clone()));
     }
 
-    /// Applies new settings. `trusted` sources are never limited or banned. Limiters whose rates
-    /// change are reset.
-    pub(crate) fn configure(&self, config: &ProtectionConfig, trusted: &[Cidr]) {
-        self.allow.store(Arc::new(trusted.iter().copied().collect()));
+    /// Applies new settings, apart from the trusted sources. Limiters whose rates change are reset.
+    pub(crate) fn configure(&self, config: &ProtectionConfig) {
         let before = self.config.swap(Arc::new(config.clone()));
         if before.source_limit != config.source_limit {
             let source_limiters = config

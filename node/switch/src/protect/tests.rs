@@ -341,7 +341,7 @@ fn a_node_that_is_two_seconds_behind_admits_only_emergency_calls() {
     let enters = |is_emergency, delay_ms| admits(&protection, 1, is_emergency, delay_ms);
     assert!(enters(false, 2_000), "overload control is off");
     let overload = Some(holdline_guard::OverloadOptions::default());
-    protection.configure(&ProtectionConfig { overload, ..config() }, &[]);
+    protection.configure(&ProtectionConfig { overload, ..config() });
     assert!(enters(false, 1_999) && !enters(false, 2_000));
     assert!(enters(true, 2_000));
 }
@@ -350,7 +350,7 @@ fn a_node_that_is_two_seconds_behind_admits_only_emergency_calls() {
 fn a_slow_node_serves_a_light_load_late_instead_of_rejecting_it() {
     let (protection, _events) = protection();
     let overload = Some(holdline_guard::OverloadOptions::default());
-    protection.configure(&ProtectionConfig { overload, ..config() }, &[]);
+    protection.configure(&ProtectionConfig { overload, ..config() });
     protection.gate.set(Some(1));
     let passed = |calls: usize, delay_ms| {
         (0..calls).filter(|_| admits(&protection, 1, false, delay_ms)).count()

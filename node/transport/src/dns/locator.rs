@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::Resolver;
+use super::{HostTable, Resolver};
 
 /// Limits and timeouts of a [`Locator`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +56,8 @@ struct LocatorShared {
     options: LocatorOptions,
     /// Never held across an await.
     state: Mutex<LocatorState>,
+    document_hosts: HostTable,
+    row_hosts: HostTable,
     semaphore: Semaphore,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -128,6 +130,8 @@ impl Locator {
                 capabilities,
                 options,
                 state,
+                document_hosts: HostTable::default(),
+                row_hosts: HostTable::default(),
                 semaphore,
                 tasks,
                 stop,
@@ -136,10 +140,33 @@ impl Locator {
         }
     }
 
+    /// Returns the copies of the results for the document's trunks, which serve lookups by address.
+    #[must_use]
+    pub fn document_hosts(&self) -> &HostTable {
+        &self.inner.document_hosts
+    }
+
+    /// Returns the results for the trunks of rows, which are too many for the cache. See
+    /// [`Self::find_uncached`].
+    #[must_use]
+    pub fn row_hosts(&self) -> &HostTable {
+        &self.inner.row_hosts
+    }
+
     /// Returns the most recent result for a host, or `None` if there is none. The result may have
     /// expired; see [`Locator::is_fresh`]. Never waits.
     #[must_use]
     pub fn last(&self, request: &LocateRequest) -> Option<Result<Arc<Location>, LocateError>> {
+        let of_row = self.row_hosts().get(request);
+        if of_row.is_some() && self.document_hosts().get(request).is_none() {
+            return of_row;
+        }
+        self.cached(request)
+    }
+
+    /// Like [`Self::last`], but ignores [`Self::row_hosts`].
+    #[must_use]
+    pub fn cached(&self, request: &LocateRequest) -> Option<Result<Arc<Location>, LocateError>> {
         let now = self.inner.now();
         let mut state = self.inner.state.lock();
         let found = state.found.get_mut(request)?;
@@ -179,6 +206,25 @@ impl Locator {
     ) -> Result<Arc<Location>, LocateError> {
         let share = self.inner.state.lock().share_of(peer);
         self.find_within(request, Duration::ZERO, Some(&share)).await
+    }
+
+    /// Resolves a host without using the cache or the queue of other lookups. The caller must limit how
+    /// many of these run at once. Returns the result, and for how long it is valid.
+    pub async fn find_uncached(
+        &self,
+        request: &LocateRequest,
+    ) -> (Result<Arc<Location>, LocateError>, Duration) {
+        let shared = &self.inner;
+        let own = Self::build(
+            shared.resolver.clone(),
+            shared.capabilities.clone(),
+            shared.options.clone(),
+            shared.tasks.clone(),
+            shared.stop.clone(),
+        );
+        let outcome = own.find(request, Duration::ZERO).await;
+        let until = own.inner.state.lock().found.get(request).map(|found| found.until);
+        (outcome, Duration::from_millis(until.map_or(0, |until| until.since(own.inner.now()))))
     }
 
     async fn find_within(

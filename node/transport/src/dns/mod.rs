@@ -9,6 +9,7 @@
 //! - The number of pending queries and the size of the caches are bounded.
 
 mod hickory;
+mod host_table;
 mod locator;
 
 use std::fmt::Debug;
@@ -17,6 +18,7 @@ use async_trait::async_trait;
 use holdline_sip::locate::{DnsQuery, DnsReply};
 
 pub use hickory::{DnsError, DnsOptions, NameServers};
+pub use host_table::HostTable;
 pub use locator::{Locator, LocatorOptions};
 
 /// A DNS client. Tests substitute their own implementation.

@@ -20,15 +20,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use holdline_types::Cidr;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use table::QuotaTable;
+
+use crate::KnownPeers;
 
 pub use stream::QuotaStream;
 
@@ -57,7 +58,8 @@ pub struct ConnectionQuota {
 #[derive(Debug)]
 struct QuotaShared {
     options: QuotaOptions,
-    known: ArcSwap<Vec<Cidr>>,
+    known: Vec<Cidr>,
+    peers: RwLock<Option<Arc<dyn KnownPeers>>>,
     /// Never held across an await.
     table: Mutex<QuotaTable>,
 }
@@ -87,15 +89,21 @@ impl ConnectionQuota {
     pub fn new(options: QuotaOptions, known: Vec<Cidr>) -> Self {
         let shared = Arc::new(QuotaShared {
             options,
-            known: ArcSwap::from_pointee(known),
+            known,
+            peers: RwLock::default(),
             table: Mutex::default(),
         });
         Self { shared, trusts_known_addresses: true }
     }
 
-    /// Replaces the known addresses. Existing connections are not affected.
-    pub fn set_known(&self, known: Vec<Cidr>) {
-        self.shared.known.store(Arc::new(known));
+    /// Replaces the peers whose addresses are known too, and returns the previous ones. Existing
+    /// connections are not affected.
+    pub(crate) fn set_peers(&self, peers: Arc<dyn KnownPeers>) -> Option<Arc<dyn KnownPeers>> {
+        self.shared.peers.write().replace(peers)
+    }
+
+    pub(crate) fn peers(&self) -> Option<Arc<dyn KnownPeers>> {
+        self.shared.peers.read().clone()
     }
 
     /// Returns a handle to the same quota that never trusts a connection for its source address.
@@ -159,7 +167,8 @@ impl ConnectionQuota {
     /// Fails if the quota is exceeded. The rejection is counted.
     pub fn acquire(&self, peer: IpAddr) -> Result<Arc<ConnectionPermit>, QuotaExceeded> {
         let is_known = self.trusts_known_addresses
-            && self.shared.known.load().iter().any(|block| block.contains(peer));
+            && (self.shared.known.iter().any(|block| block.contains(peer))
+                || self.peers().is_some_and(|peers| peers.is_trusted(peer)));
         self.acquire_as(peer, is_known)
     }
 

@@ -138,9 +138,14 @@ where
     #[allow(clippy::result_large_err, reason = "the library defines the callback's signature")]
     let check = |request: &Request, mut response: Response| {
         let headers = request.headers();
-        let domains = inner.domains.read();
-        let allowed = inner.options.web_origins.as_deref().unwrap_or(&domains);
-        if !origin::may_connect(headers.get_all(ORIGIN).iter(), allowed, flow.peer.ip()) {
+        let is_allowed = |page: &str| match &inner.options.web_origins {
+            Some(allowed) => origin::is_listed(page, allowed),
+            None => inner
+                .quota
+                .peers()
+                .is_some_and(|peers| origin::is_in_domain(page, |domain| peers.has_domain(domain))),
+        };
+        if !origin::may_connect(headers.get_all(ORIGIN).iter(), is_allowed, flow.peer.ip()) {
             holdline_metrics::connections_rejected_total("sip", "origin").increment(1);
             let text = "this origin is not allowed; see sip.connections.web_origins\n";
             return Err(rejection(StatusCode::FORBIDDEN, text));

@@ -60,14 +60,13 @@ pub(super) fn start(
 /// Returns what to require of the server and what to present to it. The flow's trunk decides. Any
 /// other peer must have the name that the request is addressed to (RFC 5922 section 4).
 fn identity(inner: &StreamsShared, flow: Flow, host: Option<&str>) -> (CertificatePolicy, Tls) {
-    let trunks = inner.trunks.load();
-    let trunk = flow.trunk.and_then(|key| trunks.get(&key));
-    let mut policy = trunk.map(|trunk| trunk.server.clone()).unwrap_or_default();
+    let trunk = inner.tls_peer(flow);
+    let mut policy = trunk.as_ref().map(|trunk| trunk.server.clone()).unwrap_or_default();
     let host = host.filter(|host| host.parse::<std::net::IpAddr>().is_err());
     policy.name.get_or_insert_with(|| {
         host.map_or_else(|| flow.peer.ip().to_canonical().to_string(), str::to_owned)
     });
-    (policy, trunk.and_then(|trunk| trunk.tls.clone()).unwrap_or_else(|| inner.tls.clone()))
+    (policy, trunk.and_then(|trunk| trunk.tls).unwrap_or_else(|| inner.tls.clone()))
 }
 
 async fn serve(

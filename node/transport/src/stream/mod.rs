@@ -40,7 +40,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use holdline_sip::message::is_rejection;
-use holdline_types::{Cidr, Flow, PeerCertificate, Transport, TrunkKey};
+use holdline_types::{Flow, PeerCertificate, Transport, TrunkKey};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use rustls::pki_types::CertificateDer;
 use tokio::sync::mpsc;
@@ -52,7 +52,7 @@ use tracing::{debug, info};
 use connection::{Connection, ConnectionEnd};
 use table::{ConnectionHandle, ConnectionTable, ListenerHandle};
 
-use crate::{ConnectionPermit, ConnectionQuota, QuotaOptions};
+use crate::{ConnectionPermit, ConnectionQuota, KnownPeers, QuotaOptions};
 
 pub use certificate::CertificateInfo;
 pub use identity::TlsPeer;
@@ -103,8 +103,6 @@ pub struct Streams {
 struct StreamsShared {
     options: Arc<StreamOptions>,
     quota: ConnectionQuota,
-    /// The allowed WebSocket origins if the options list none.
-    domains: RwLock<Vec<String>>,
     tls: Tls,
     trunks: ArcSwap<identity::TlsPeers>,
     /// Never held across an await.
@@ -144,7 +142,6 @@ impl Streams {
         };
         let inner = StreamsShared {
             quota: ConnectionQuota::new(quota, options.known.clone()),
-            domains: RwLock::default(),
             options: Arc::new(options),
             tls,
             trunks: ArcSwap::default(),
@@ -158,24 +155,24 @@ impl Streams {
         (Self { inner: Arc::new(inner) }, events)
     }
 
-    /// Replaces [`StreamOptions::known`] for new connections.
-    pub fn set_known(&self, known: Vec<Cidr>) {
-        self.inner.quota.set_known(known);
+    /// Replaces the configured peers. A connection that we opened under another TLS identity is closed.
+    pub fn set_peers(&self, peers: Arc<dyn KnownPeers>) {
+        let old = self.inner.quota.set_peers(Arc::clone(&peers));
+        if let Some(old) = old.filter(|old| old.tls_changes() != peers.tls_changes()) {
+            self.inner.read().close_trunks(|key| {
+                peers.tls_peer(key).is_some_and(|trunk| old.tls_peer(key) != Some(trunk))
+            });
+        }
     }
 
-    /// Sets the TLS identity of each trunk. A connection that we opened under another is closed.
+    /// Sets the TLS identity of the trunks that may have their own certificate and CAs. A connection
+    /// that we opened under another is closed.
     pub fn set_trunks(&self, trunks: BTreeMap<TrunkKey, TlsPeer>) {
         let new = Arc::new(trunks);
         let old = self.inner.trunks.swap(Arc::clone(&new));
         self.inner
             .read()
             .close_trunks(|key| new.get(&key).is_some_and(|trunk| old.get(&key) != Some(trunk)));
-    }
-
-    /// Sets the domains whose web pages may open WebSockets. Ignored if
-    /// [`StreamOptions::web_origins`] is set.
-    pub fn set_domains(&self, domains: Vec<String>) {
-        *self.inner.domains.write() = domains;
     }
 
     /// Listens on `addr` and returns the bound address, which differs only if the port is 0. Does
@@ -266,8 +263,7 @@ impl Streams {
     #[must_use]
     pub fn only_one_from(&self, flow: Flow, via_port: Option<u16>) -> Option<Flow> {
         let found = self.inner.read().only_one_from(flow, via_port)?;
-        let trunks = self.inner.trunks.load();
-        let policy = flow.trunk.and_then(|key| trunks.get(&key)?.client.as_ref());
+        let policy = self.inner.tls_peer(flow).and_then(|trunk| trunk.client);
         let shown = self.certificate(&found);
         policy
             .is_none_or(|policy| shown.is_some_and(|certificate| policy.accepts(&certificate)))
@@ -330,6 +326,13 @@ impl StreamsShared {
         self.table.write()
     }
 
+    /// Returns the TLS identity of a flow's trunk.
+    fn tls_peer(&self, flow: Flow) -> Option<TlsPeer> {
+        let key = flow.trunk?;
+        let listed = self.trunks.load().get(&key).cloned();
+        listed.or_else(|| self.quota.peers()?.tls_peer(key))
+    }
+
     /// Records the certificate that a peer has presented. Returns whether a CA of the node or of a
     /// trunk has issued it, or a trunk has pinned it.
     fn certify(&self, connection: &Connection, chain: Option<&[CertificateDer<'_>]>) -> bool {
@@ -339,7 +342,8 @@ impl StreamsShared {
             return false;
         };
         let is_trusted = !shown.valid_under.is_empty()
-            || trunks.values().any(|trunk| trunk.server.fingerprints.contains(&shown.fingerprint));
+            || trunks.values().any(|trunk| trunk.server.fingerprints.contains(&shown.fingerprint))
+            || self.quota.peers().is_some_and(|peers| peers.is_pinned(&shown.fingerprint));
         if !is_trusted {
             debug!(flow = %connection.flow, names = ?shown.names, "untrusted client certificate");
         }

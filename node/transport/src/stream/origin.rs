@@ -10,12 +10,26 @@ use tokio_tungstenite::tungstenite::http::HeaderValue;
 /// from a loopback peer.
 pub(super) fn may_connect<'a>(
     origins: impl Iterator<Item = &'a HeaderValue>,
-    allowed: &[String],
+    is_allowed: impl Fn(&str) -> bool,
     peer: IpAddr,
 ) -> bool {
     let mut origins = origins.map(|origin| origin.to_str().unwrap_or_default());
     let is_here = |origin: &str| peer.to_canonical().is_loopback() && is_of_this_host(origin);
-    origins.all(|origin| is_here(origin) || allowed.iter().any(|allowed| covers(allowed, origin)))
+    origins.all(|origin| is_here(origin) || is_allowed(origin))
+}
+
+/// Returns whether an entry of `allowed` covers an origin.
+pub(super) fn is_listed(origin: &str, allowed: &[String]) -> bool {
+    allowed.iter().any(|allowed| covers(allowed, origin))
+}
+
+/// Returns whether `is_ours` accepts the host of an origin or one of its parent domains, in lower case.
+pub(super) fn is_in_domain(origin: &str, is_ours: impl Fn(&str) -> bool) -> bool {
+    let Some(host) = host_of(origin).map(str::to_ascii_lowercase) else { return false };
+    let mut domains = std::iter::successors(Some(host.as_str()), |domain| {
+        domain.split_once('.').map(|(_, parent)| parent)
+    });
+    domains.any(is_ours)
 }
 
 fn is_of_this_host(origin: &str) -> bool {
@@ -34,19 +48,22 @@ fn host_of(origin: &str) -> Option<&str> {
 }
 
 fn covers(allowed: &str, origin: &str) -> bool {
-    if allowed == "*" || allowed.eq_ignore_ascii_case(origin) {
-        return true;
-    }
-    let Some(host) = host_of(origin) else { return false };
-    let host = host.to_ascii_lowercase();
-    let allowed = allowed.to_ascii_lowercase();
-    let beneath = host.strip_suffix(&allowed);
-    beneath.is_some_and(|beneath| beneath.is_empty() || beneath.ends_with('.'))
+    allowed == "*"
+        || allowed.eq_ignore_ascii_case(origin)
+        || is_in_domain(origin, |domain| domain.eq_ignore_ascii_case(allowed))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn may_connect<'a>(
+        origins: impl Iterator<Item = &'a HeaderValue>,
+        allowed: &[String],
+        peer: IpAddr,
+    ) -> bool {
+        super::may_connect(origins, |origin| is_listed(origin, allowed), peer)
+    }
 
     #[test]
     fn origins_are_matched_against_the_allow_list() {

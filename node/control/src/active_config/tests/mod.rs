@@ -1,8 +1,11 @@
 //! Tests of validation and startup, with a real state store and real files.
 
+mod rows;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use holdline_apply::{LogPosition, apply};
 use holdline_call::CallEngine;
@@ -11,6 +14,7 @@ use holdline_model::{Command, GroupId, Millis, Name, NodeId, Reply, SetConfig};
 use holdline_routing::{TrunkInput, Trunks};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{MemoryEngine, SnapshotStore, StateStore};
+use holdline_switch::active_config::ActiveConfig;
 use holdline_switch::clock::Clock;
 use holdline_switch::protect::Protection;
 use holdline_transport::{Ports, SocketOptions, Sockets};
@@ -19,6 +23,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use toml::{Table, Value};
 
 use super::requirements::NodeSetup;
@@ -41,6 +46,7 @@ tls = { certificate = "node.pem", key = "node.key" }
 /// A document with one resource of every kind. `@` stands for the directory of the files.
 const FULL: &str = r#"
 tenant = [{ name = "default" }]
+profile = [{ name = "p" }]
 trunk = [
   { name = "a", address = "192.0.2.1", transport = "tls", tls_certificate = "@/a.pem", tls_key = "@/a.key" },
   { name = "b", address = "192.0.2.2", credentials = { username = "u", password = "p" } },
@@ -131,11 +137,14 @@ impl Node {
     }
 
     fn commit(&mut self, set: SetConfig) {
+        self.apply(&Command::SetConfig(Box::new(set)));
+    }
+
+    fn apply(&mut self, command: &Command) {
         self.index += 1;
         let mut batch = self.store.batch();
         let position = LogPosition { index: self.index, position: 0 };
-        let reply =
-            apply(&mut batch, position, &Command::SetConfig(Box::new(set)), &mut Vec::new());
+        let reply = apply(&mut batch, position, command, &mut Vec::new());
         assert_eq!(reply.unwrap(), Reply::At(self.index));
         batch.commit(b"applied").unwrap();
     }
