@@ -172,7 +172,7 @@ impl Consensus {
             let [range, tenant, target] = row.trim().split(',').collect::<Vec<_>>()[..] else {
                 panic!("{row} does not have three columns")
             };
-            let assignment = Some((tenant, NumberTarget::parse(target).expect("a target")));
+            let assignment = Some((tenant, NumberTarget::parse_list(target).expect("a target")));
             NumberEdit { range: range.parse().expect("a range"), assignment }
         });
         let id = PageId { change: 0, index: 0 };

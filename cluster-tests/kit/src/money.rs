@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdline_model::balance::{Account, SpendLimits, TopUp};
 use holdline_model::limit::LimitConfig;
 use holdline_model::{Command, ConfigVersion, Millis, Money, Reply, SetConfig, State as _};
-use holdline_routing::{RateDeck, Routing, SellTerms, UnpricedPolicy};
+use holdline_routing::{InboundDecks, RateDeck, Routing, SellTerms, UnpricedPolicy};
 
 use crate::consensus::Consensus;
 
@@ -17,14 +17,25 @@ pub const fn cents(cents: i128) -> Money {
     Money(cents * (Money::ONE.0 / 100))
 }
 
-/// Returns the routing with the sell deck for these tenants.
-#[must_use]
-pub fn priced(routing: &Routing, tenants: &[&str]) -> Arc<Routing> {
+fn deck() -> RateDeck {
     let table = holdline_deck::import(DECK, Default::default(), None, Millis(0)).unwrap().table;
     let name = "retail".into();
     let version = holdline_deck::rates_id(DECK);
-    let deck = RateDeck { name, version, table: table.into(), exchange_rate: None, currency: None };
-    let terms = SellTerms { deck: Some(deck), currency: None, unpriced: UnpricedPolicy::Pass };
+    RateDeck { name, version, table: table.into(), exchange_rate: None, currency: None }
+}
+
+/// Returns the routing with the deck as the tenant's inbound deck.
+#[must_use]
+pub fn priced_inbound(routing: &Routing, tenant: &str) -> Arc<Routing> {
+    let of_tenants = [(tenant.into(), deck())].into();
+    let decks = InboundDecks { of_tenants, ..InboundDecks::default() };
+    Arc::new(routing.clone().with_version(1).with_inbound_decks(decks))
+}
+
+/// Returns the routing with the sell deck for these tenants.
+#[must_use]
+pub fn priced(routing: &Routing, tenants: &[&str]) -> Arc<Routing> {
+    let terms = SellTerms { deck: Some(deck()), currency: None, unpriced: UnpricedPolicy::Pass };
     let terms = tenants.iter().map(|tenant| ((*tenant).to_owned(), terms.clone()));
     Arc::new(routing.clone().with_version(1).with_sell_terms(terms.collect()))
 }

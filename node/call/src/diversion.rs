@@ -6,6 +6,7 @@
 
 use holdline_leg::header_policy::{is_named, is_removed};
 use holdline_model::Target;
+use holdline_model::number::MAX_FORWARDS;
 use holdline_routing::{DiversionPolicy, Routing};
 use holdline_sip::message::{Address, HeaderName, ListItems, Message, Uri};
 
@@ -117,6 +118,17 @@ pub(crate) fn diverted_by(target: Option<&Target>, invite: &Message) -> Option<B
     let (diversions, history) = values(target, invite);
     let last = of_diversion(&diversions).pop().or_else(|| of_history(&history).pop());
     last.map(|hop| hop.uri.into())
+}
+
+/// Returns whether `number` must not forward a call again: it has been forwarded [`MAX_FORWARDS`] times,
+/// or twice by that number. Once proves no loop, because some carriers name the called number there.
+pub(crate) fn is_looping(invite: &Message, number: &str) -> bool {
+    let (diversions, history) = values(None, invite);
+    [of_diversion(&diversions), of_history(&history)].iter().any(|hops| {
+        let own = hops.iter().filter(|hop| Routing::number(&hop.uri) == number);
+        let total = hops.iter().map(|hop| hop.counter).fold(0, usize::saturating_add);
+        own.count() >= 2 || total >= MAX_FORWARDS
+    })
 }
 
 /// Returns the diversions that an INVITE claims, the latest first. Teams does not end its History-Info

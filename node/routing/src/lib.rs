@@ -38,7 +38,7 @@ pub use routing::{
     TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
 };
 pub use routing::{DiversionPolicy, ReferPolicy, TrunkRole};
-pub use routing::{Forward, is_extension, with_portability};
+pub use routing::{Forward, InboundDecks, is_extension, with_portability};
 pub use routing::{RateDeck, SaleRequest, SellDeck, SellPolicy, SellTerms, UnpricedPolicy};
 pub use routing::{Sources, TenantDomain, TenantRoutes};
 pub use rules::{

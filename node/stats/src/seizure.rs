@@ -61,7 +61,10 @@ impl Seizure {
     #[must_use]
     pub fn from_cdr(cdr: &Cdr) -> Vec<Self> {
         // Its INVITE is an attempt in another CDR.
-        if cdr.details.kind == Some(TransferKind::Surplus) {
+        if matches!(
+            cdr.details.kind,
+            Some(TransferKind::Surplus | TransferKind::Inbound | TransferKind::Caller)
+        ) {
             return Vec::new();
         }
         let decision = cdr.decision.as_ref();

@@ -8,7 +8,7 @@ use holdline_config::{DeckConfig, SharedConfig};
 use holdline_deck::{CorruptRates, Markup, RateTable, rates_id};
 use holdline_model::Name;
 use holdline_model::deck::{CHUNK_BYTES, MAX_STORED_RATES, RatesChunk, RatesId, StoredRates};
-use holdline_routing::{RateDeck, Routing, SellDeck, SellTerms};
+use holdline_routing::{InboundDecks, RateDeck, Routing, SellDeck, SellTerms};
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
 
@@ -132,8 +132,12 @@ pub fn rated_routing(shared: &SharedConfig, tables: &DeckTables) -> Routing {
         Some(RateDeck { name, version, table, exchange_rate, currency })
     };
     let mut by_trunk = BTreeMap::new();
+    let mut inbound = InboundDecks::default();
     for deck in &shared.decks {
         let Some(rates) = loaded(deck, shared.cost_currency(deck)) else { continue };
+        inbound
+            .of_carriers
+            .extend(deck.inbound_trunks.iter().map(|trunk| (trunk.clone(), rates.clone())));
         by_trunk.extend(deck.trunks.iter().map(|trunk| (trunk.clone(), rates.clone())));
     }
     let by_tenant = shared.tenants.iter().filter_map(|tenant| {
@@ -145,12 +149,18 @@ pub fn rated_routing(shared: &SharedConfig, tables: &DeckTables) -> Routing {
         let is_billed = sell_deck.is_some() || tenant.spend.is_limited();
         is_billed.then(|| (tenant.name.to_string(), SellTerms { deck, currency, unpriced }))
     });
+    inbound.of_tenants.extend(shared.tenants.iter().filter_map(|tenant| {
+        let name = tenant.rating.inbound_deck.as_ref()?;
+        let deck = shared.decks.iter().find(|deck| deck.name == *name)?;
+        Some((tenant.name.clone(), loaded(deck, shared.billed_in(&tenant.rating))?))
+    }));
     let by_name = shared.decks.iter().map(|deck| {
         let currency = deck.layout.currency;
         (deck.name.clone(), SellDeck { rates: loaded(deck, currency), currency })
     });
     // Parsing has built the routing table once, so this cannot fail.
-    let routing = shared.routing().unwrap_or_default().with_decks(by_trunk);
+    let routing =
+        shared.routing().unwrap_or_default().with_decks(by_trunk).with_inbound_decks(inbound);
     routing.with_sell_terms(by_tenant.collect()).with_sell_decks(by_name.collect())
 }
 

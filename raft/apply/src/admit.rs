@@ -5,8 +5,10 @@
 
 use holdline_limit::LimitState;
 use holdline_model::limit::{Demand, LimitVerdict};
+use holdline_model::number::MAX_NUMBER_TARGETS;
 use holdline_model::{
-    Admit, CallCommand, CallGrant, CallRecord, Dial, NodeId, Rejection, Reply, Step, Target, limits,
+    Admit, CallCommand, CallGrant, CallRecord, Dial, NodeId, Rejection, Reply, SideCharge, Step,
+    Target, limits,
 };
 
 use crate::events::Events;
@@ -155,6 +157,16 @@ fn out_of_bounds(admit: &Admit) -> Option<&'static str> {
     let terms = admit.terms.as_ref();
     if terms.is_some_and(|terms| terms.trunks.len() > limits::MAX_TARGETS + 1) {
         return Some("number of trunks");
+    }
+    if let Some(number) = terms.and_then(|terms| terms.number.as_deref()) {
+        if number.forwards.len() > MAX_NUMBER_TARGETS {
+            return Some("number of forwards");
+        }
+        let charges = &number.charges;
+        let is_distinct = charges.is_sorted_by(|one, next| one.party() > next.party());
+        if charges.len() > SideCharge::MAX || !is_distinct {
+            return Some("side charges");
+        }
     }
     is_too_long(&admit.demand).then_some("length of a number")
 }

@@ -1,5 +1,5 @@
-//! Builds the CDRs of a call: its own, one for each party that another party pays for, and one for
-//! each surplus answer.
+//! Builds the CDRs of a call: its own, one for each party that another party pays for, one for each
+//! side charge, and one for each surplus answer.
 //!
 //! Invariant: the cost covers the carrier's leg from its 2xx to its BYE, whatever the tenant pays.
 
@@ -11,7 +11,7 @@ use holdline_model::media::{CdrMedia, MediaState};
 use holdline_model::{
     Aor, CallChange, CallCommand, CallRecord, Cause, Cdr, CdrDetails, CdrId, CdrProgram,
     ChargedParty, Dismissal, Disposition, EndReason, Epoch, HangupBy, LegId, Millis, Money,
-    OwnerSpan, Rating, RouteDecision, ScriptChange, Side, SlotRecord, Surplus, Target,
+    OwnerSpan, Rating, RouteDecision, ScriptChange, Side, SideCharge, SlotRecord, Surplus, Target,
     TransferKind, TrunkAttempt, TrunkAttempts, limits,
 };
 
@@ -56,6 +56,9 @@ impl CallEnding {
             CallChange::End(end) => (end.by, end.cause.clone(), Disposition::Answered, end.q850),
             CallChange::Fail(fail) | CallChange::DialFailed(fail) => {
                 (fail.by, fail.cause.clone(), fail.disposition, fail.q850)
+            }
+            CallChange::Dial(dial) if dial.fallback().is_some() => {
+                (HangupBy::Switch, EndReason::Unreachable.cause(408), Disposition::Failed, None)
             }
             CallChange::Dial(dial) => {
                 let charge = dial.transfer.as_ref().and_then(|transfer| transfer.charge.as_ref());
@@ -341,6 +344,70 @@ pub(crate) fn of_parties<'a>(
     })
 }
 
+/// Writes the CDRs of the side charges of a call that ends. `own` is the call's, before any waiver.
+pub(crate) fn put_side_charges<S: LimitState>(
+    state: &mut S,
+    record: &CallRecord,
+    own: &Cdr,
+    ending: &CallEnding,
+) -> Result<(), S::Error> {
+    for (charge, cdr) in record.side_charges().iter().zip(of_side_charges(record, own, ending)) {
+        let cdr = waive_if_abandoned(state, cdr)?;
+        crate::events::add_price(state, &cdr)?;
+        put(state, cdr, record.reservation(charge.party()))?;
+    }
+    Ok(())
+}
+
+/// Builds the CDRs of the side charges from the call's `own`. Their IDs continue above those that
+/// [`of_parties`] can give.
+pub(crate) fn of_side_charges<'a>(
+    record: &'a CallRecord,
+    own: &'a Cdr,
+    ending: &'a CallEnding,
+) -> impl Iterator<Item = Cdr> {
+    let offsets = (0_u32..).step_by(limits::MAX_BATCH_COMMANDS).skip(1 + limits::MAX_TARGETS);
+    record.side_charges().iter().zip(offsets).map(move |(charge, offset)| {
+        let id = CdrId { position: own.id.position + offset, ..own.id };
+        Cdr { id, ..of_side_charge(record, own, charge, ending) }
+    })
+}
+
+/// Describes only the inbound leg. A caller must not learn where its call was forwarded to.
+fn of_side_charge(record: &CallRecord, own: &Cdr, charge: &SideCharge, ending: &CallEnding) -> Cdr {
+    let is_inbound = charge.kind == TransferKind::Inbound;
+    let decision = RouteDecision {
+        version: own.decision.as_ref().map_or(0, |decision| decision.version),
+        has_foreign_caller: is_inbound,
+        hides_caller: is_inbound && record.admission.presentation.is_withheld,
+        pricing: charge.pricing.clone(),
+        currency: charge.currency,
+        ..RouteDecision::default()
+    };
+    let until = own.utc_offset.to_utc(ending.end_of(LegId::Inbound));
+    let period = own.answered_at.filter(|_| charge.cost.is_some()).map(|at| at..until.max(at));
+    let paid_ms = own.answered_at.map_or(0, |_| own.duration_ms.max(1));
+    Cdr {
+        tenant: charge.tenant.clone(),
+        trunk_out: None,
+        to: format!("tel:{}", charge.number),
+        callee_call_id: String::new(),
+        attempts: TrunkAttempts::default(),
+        details: CdrDetails {
+            kind: Some(charge.kind),
+            user: own.details.user.clone(),
+            caller_address: own.details.caller_address,
+            q850: own.details.q850,
+            is_end_estimated: own.details.is_end_estimated,
+            silent_ms: own.details.silent_ms,
+            ..CdrDetails::default()
+        },
+        rating: Rating::new(Some(&decision), paid_ms, charge.cost.clone(), period),
+        decision: Some(decision),
+        ..own.clone()
+    }
+}
+
 /// Gives a party that rang together with others its own outcome, instead of that of the `Dial`.
 fn own_failure(cdr: &mut Cdr, record: &CallRecord, party: &ChargedParty, ending: &CallEnding) {
     let is_shared = record
@@ -416,7 +483,8 @@ fn of_party(
     let late_ms = u32::try_from(party.started_at.since(record.admission.at)).unwrap_or(u32::MAX);
     // A script or an API request may present a user, who has not placed the call.
     let is_programmed = charge.kind == TransferKind::Dial || charge.order.is_some();
-    let is_by_user = charge.trunk.as_str() == Target::USERS && !is_programmed;
+    let is_by_user =
+        charge.trunk.as_str() == Target::USERS && !is_programmed && charge.fallback.is_none();
     let attempts =
         record.attempts.iter().filter(|attempt| party.has(LegId::Outbound(attempt.target)));
     let attempts = attempts.map(|attempt| TrunkAttempt {

@@ -36,7 +36,9 @@ pub(crate) fn apply<S: LimitState>(
         let ran_out_at = state.limits(|table| table.accounts().ran_out_at(&record, ending.at))?;
         ending.at = ran_out_at.unwrap_or(ending.at);
     }
-    let cdr = cdr::waive_if_abandoned(state, cdr::compose(position, &record, slot, &ending))?;
+    let cdr = cdr::compose(position, &record, slot, &ending);
+    let unwaived = (!record.side_charges().is_empty()).then(|| cdr.clone());
+    let cdr = cdr::waive_if_abandoned(state, cdr)?;
     let id = cdr.id;
     let outcome = Outcome::of(&cdr);
     let charged = cdr::active_parties(&record);
@@ -54,6 +56,9 @@ pub(crate) fn apply<S: LimitState>(
         table.untrack_call(record.call);
     })?;
     cdr::put_charged(state, position, &record, slot, &charged, &ending)?;
+    if let Some(own) = &unwaived {
+        cdr::put_side_charges(state, &record, own, &ending)?;
+    }
     Events::new(position, actions).ended(state, &record, outcome, at)?;
     record.trim_funds();
     if mutant::is("no-tombstone") && record.answer.is_some() {

@@ -111,7 +111,10 @@ impl<'a> Events<'a> {
         at: Millis,
     ) -> Result<(), S::Error> {
         let mut parties = None;
-        if !record.charged().is_empty() || record.late.is_some() {
+        if !record.charged().is_empty()
+            || record.late.is_some()
+            || !record.side_charges().is_empty()
+        {
             let key = PartyPrices::key(record.call);
             if let Some(PartyPrices(prices)) = state.keyed(&key)? {
                 parties = prices.get(tenant_of(record)).copied();

@@ -8,7 +8,8 @@ use crate::cdr::{self, CallEnding};
 /// The most records that one purge of CDRs removes.
 pub(crate) const PER_PURGE: usize = 256;
 
-/// Writes one record for the call, and one for each answered party that another party pays for.
+/// Writes one record for the call, one for each answered party that another party pays for, and one
+/// for each side charge.
 pub(crate) fn put<S: State>(
     state: &mut S,
     position: LogPosition,
@@ -22,8 +23,9 @@ pub(crate) fn put<S: State>(
     let ending = &ending;
     let parties = record.charged().iter().filter(|party| party.is_active && party.answer.is_some());
     let own = cdr::compose(position, record, slot, ending);
+    let sides: Vec<_> = cdr::of_side_charges(record, &own, ending).collect();
     let all = [own].into_iter().chain(cdr::of_parties(position, record, slot, parties, ending));
-    for mut cdr in all {
+    for mut cdr in all.chain(sides) {
         cdr.normalize();
         cdr.bound();
         state.put_keyed(&InterimRecord::key(cdr.id), &InterimRecord(cdr))?;

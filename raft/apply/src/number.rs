@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use holdline_model::number::{
-    MAX_PAGES, MAX_STAGED_CHANGES, NumberCommand, NumberIndex, NumberPage, PageId, StagedNumbers,
+    MAX_PAGES, MAX_STAGED_CHANGES, NumberActivation, NumberCommand, NumberIndex, NumberPage,
+    PageId, PageRun, StagedNumbers,
 };
 use holdline_model::{Millis, Rejection, Reply, State};
 
@@ -17,7 +18,7 @@ pub(crate) fn apply<S: State>(
 ) -> Result<ApplyOutcome, S::Error> {
     let outcome = match command {
         NumberCommand::Stage { id, page, at } => stage(state, *id, page, *at)?,
-        NumberCommand::Activate(index) => activate(state, index)?,
+        NumberCommand::Activate(new) => activate(state, new)?,
         NumberCommand::Discard { change } => {
             let staged = take_staged(state, *change)?;
             Ok(remove_pages(state, staged)?)
@@ -56,25 +57,59 @@ fn stage<S: State>(
     state.put_keyed(&id.change.to_be_bytes(), &staged).map(Ok)
 }
 
-fn activate<S: State>(state: &mut S, new: &NumberIndex) -> Result<Result<(), Rejection>, S::Error> {
+fn activate<S: State>(
+    state: &mut S,
+    new: &NumberActivation,
+) -> Result<Result<(), Rejection>, S::Error> {
+    let NumberActivation { version, change, .. } = *new;
     let old: NumberIndex = state.keyed(&[])?.unwrap_or_default();
-    if old == *new {
+    if (old.version, old.change) == (version, change) {
         return Ok(Ok(()));
     }
-    if new.version != old.version + 1 {
+    if version != old.version + 1 {
         return Ok(Err(Rejection::NumbersChanged));
     }
-    if new.pages.len() > MAX_PAGES {
-        return Ok(Err(out_of_bounds("the size of the number table")));
-    }
-    let staged = state.keyed::<StagedNumbers>(&new.change.to_be_bytes())?;
-    let mut unused: BTreeSet<PageId> = old.pages.into_iter().chain(pages_of(staged)).collect();
-    if !new.pages.iter().all(|id| unused.remove(id)) {
+    let staged = state.keyed::<StagedNumbers>(&change.to_be_bytes())?;
+    let mut unused: BTreeSet<PageId> = pages_of(staged).collect();
+    let Some(pages) = next_pages(&old.pages, new, &mut unused) else {
         return Ok(Err(Rejection::NumbersNotStaged));
+    };
+    if pages.len() > MAX_PAGES {
+        let what = format!("the size of the number table (at most {MAX_PAGES} pages)");
+        return Ok(Err(Rejection::OutOfBounds { what }));
     }
-    state.delete_keyed::<StagedNumbers>(&new.change.to_be_bytes())?;
+    state.delete_keyed::<StagedNumbers>(&change.to_be_bytes())?;
     remove_pages(state, unused)?;
-    state.put_keyed(&[], new).map(Ok)
+    state.put_keyed(&[], &NumberIndex { version, change, pages }).map(Ok)
+}
+
+/// Returns the pages of the new index, or `None` if one is missing or repeated. `unused` starts as the
+/// staged pages, and ends as the staged and old pages that the new index does not have.
+fn next_pages(
+    old: &[PageId],
+    new: &NumberActivation,
+    unused: &mut BTreeSet<PageId>,
+) -> Option<Vec<PageId>> {
+    // The invariant of the index must hold even if a proposer reuses the ID of a change.
+    for active in old.iter().filter(|id| id.change == new.change) {
+        unused.remove(active);
+    }
+    let mut pages: Vec<PageId> = Vec::with_capacity(old.len());
+    let mut position = 0;
+    for run in &new.pages {
+        match run {
+            PageRun::Kept(kept) => {
+                unused.extend(old.get(position..kept.start)?);
+                pages.extend(old.get(kept.clone())?);
+                position = kept.end;
+            }
+            PageRun::Staged(index) => {
+                pages.push(unused.take(&PageId { change: new.change, index: *index })?);
+            }
+        }
+    }
+    unused.extend(old.get(position..)?);
+    Some(pages)
 }
 
 /// Removes the record of a staged change, and returns its pages.

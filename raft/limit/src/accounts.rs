@@ -174,13 +174,34 @@ impl Accounts {
     /// Returns the limit that does not cover the minimum charge of a new call.
     #[must_use]
     pub fn shortage(&self, tenant: &Name, rate: &Rate, utc: Millis) -> Option<LimitReason> {
+        self.shortage_besides(tenant, rate, Money::ZERO, utc)
+    }
+
+    fn shortage_besides(
+        &self,
+        tenant: &Name,
+        rate: &Rate,
+        besides: Money,
+        utc: Millis,
+    ) -> Option<LimitReason> {
         let (left, shortage) = self.get(tenant)?.available(utc)?;
-        (rate.charge(1) > left && !rate.is_free()).then_some(shortage)
+        (rate.charge(1) + besides > left && !rate.is_free()).then_some(shortage)
     }
 
     /// Returns the rejection of a new call or party whose tenant cannot pay the minimum charge.
     pub fn rejects(&mut self, tenant: &Name, rate: &Rate, utc: Millis) -> Option<LimitRejection> {
-        let shortage = self.shortage(tenant, rate, utc)?;
+        self.rejects_besides(tenant, rate, Money::ZERO, utc)
+    }
+
+    /// Like [`Self::rejects`], if the same call is about to reserve `besides` as well.
+    pub(crate) fn rejects_besides(
+        &mut self,
+        tenant: &Name,
+        rate: &Rate,
+        besides: Money,
+        utc: Millis,
+    ) -> Option<LimitRejection> {
+        let shortage = self.shortage_besides(tenant, rate, besides, utc)?;
         let day_end = self.day_end(tenant, utc);
         self.edit(tenant).reached = Some((shortage, day_end));
         let class = shortage.as_str().into();

@@ -20,7 +20,8 @@ pub(crate) struct Payer {
     pub(crate) rate: Option<Arc<Rate>>,
 }
 
-/// A forwarded call as its caller has dialed it. The caller pays nothing for it.
+/// A forwarded call as its caller has dialed it. What the caller pays for it is a side
+/// charge, which fraud rules do not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ForeignCall {
     pub(crate) customer: Customer,

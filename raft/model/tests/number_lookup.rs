@@ -16,7 +16,7 @@ fn a_lookup_among_a_million_numbers_takes_under_5_microseconds() {
         range: format!("+49{:09}{}", row * 97, if row.is_multiple_of(10) { "X" } else { "7" })
             .parse()
             .unwrap(),
-        assignment: Some(("acme", NumberTarget::User(format!("u{row}@example.com").into()))),
+        assignment: Some(("acme", vec![NumberTarget::User(format!("u{row}@example.com").into())])),
     };
     let edits: Vec<_> = (0..ENTRIES).map(edit).collect();
     let table = NumberTable::default().edited(&edits, |_| PageId { change: 0, index: 0 });
@@ -27,7 +27,7 @@ fn a_lookup_among_a_million_numbers_takes_under_5_microseconds() {
     let began = Instant::now();
     let found = dialed.iter().filter(|text| {
         let number: PhoneNumber = text.parse().unwrap();
-        black_box(table.resolve(number).unwrap()).is_some()
+        !black_box(table.resolve(number).unwrap()).is_empty()
     });
     assert_eq!(found.count(), dialed.len() / 2);
     let each = began.elapsed() / 1_000_000;

@@ -97,3 +97,28 @@ async fn changes_beside_an_import_are_all_kept() {
     }
     assert_eq!(exported(&cluster).await.len(), 20_008);
 }
+
+#[tokio::test]
+async fn a_tenant_gives_its_own_number_a_list_of_its_own_targets() {
+    let cluster = TestCluster::of(1);
+    import(&cluster, FILE).await;
+    let secret = cluster.grant("own", holdline_model::access::AccessRole::Admin, Some("acme"));
+    let put = |body: &str| format!("PUT /v1/numbers/+4930117?yes=true {body}");
+    for (line, is_accepted) in [
+        (put(r#"{"targets": ["user:alice@example.com", "+4915112345678"]}"#), true),
+        (put(r#"{"targets": ["user:alice@example.com", "trunk:carrier-a"]}"#), false),
+        (put(r#"{"targets": ["+4915112345678", "user:alice@example.com"]}"#), false),
+        (put(r#"{"targets": ["+4915112345678"], "tenant": "default"}"#), false),
+        (put(r#"{"targets": []}"#), false),
+        ("DELETE /v1/numbers/+4930117?yes=true".to_owned(), false),
+        ("PATCH /v1/numbers +4950100,acme,+4915112345678".to_owned(), false),
+    ] {
+        let response = send_as(&cluster, &secret, request(&line)).await;
+        assert_eq!(response.status == 200, is_accepted, "{line}: {}", response.body);
+    }
+    let page = get(&cluster, "/v1/numbers?tenant=acme&target=number:%2B4915112345678").await.json();
+    let targets = json!(["user:alice@example.com", "number:+4915112345678"]);
+    assert_eq!((&page["items"][0]["targets"], &page["items"][1]), (&targets, &Value::Null));
+    let again = import(&cluster, &exported(&cluster).await.join("\n")).await.json();
+    assert_eq!((&again["changed"], &again["unchanged"]), (&json!(0), &json!(101)));
+}

@@ -36,6 +36,7 @@ const EXPORTED_AT_ONCE: usize = 500;
 const DECK_PARAMETERS: &[&str] = &[
     "merge",
     "trunks",
+    "inbound_trunks",
     "exchange_rate",
     "columns",
     "currency",
@@ -320,8 +321,10 @@ fn keys(query: DeckQuery, rates: &ImportedRates) -> BTreeMap<String, Option<toml
     if query.merge == Some(true) {
         keys.remove("columns");
     }
-    let trunks = query.trunks.as_ref().map(|list| list.split_terminator(',').collect::<Vec<_>>());
-    keys.extend(trunks.map(|trunks| ("trunks".to_owned(), trunks.into())));
+    for (key, list) in [("trunks", &query.trunks), ("inbound_trunks", &query.inbound_trunks)] {
+        let trunks = list.as_ref().map(|list| list.split_terminator(',').collect::<Vec<_>>());
+        keys.extend(trunks.map(|trunks| (key.to_owned(), trunks.into())));
+    }
     keys.extend(query.exchange_rate.map(|rate| ("exchange_rate".to_owned(), rate.into())));
     keys.insert("rates".to_owned(), rates.id.to_string().into());
     keys.into_iter().map(|(key, value)| (key, Some(value))).collect()

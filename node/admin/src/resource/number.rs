@@ -4,7 +4,7 @@
 //! Invariant: a change takes effect in full or not at all. It is planned against one version of the
 //! table, staged through the Raft log in throttled pages, and activated by one entry.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +17,13 @@ use holdline_api::{
     NumberApi, NumberBody, NumberChangeQuery, NumberExportQuery, NumberQuery, NumberView,
     NumbersChangedView, PageView, Problem, Raw, Reply,
 };
+use holdline_config::ConfigSection;
 use holdline_control::staging::{commit_idempotent, stage_chunk};
 use holdline_control::{ClusterApiError, Control};
+use holdline_model::hash::mix;
 use holdline_model::number::{
-    InvalidNumber, NumberCommand, NumberEntry, NumberIndex, NumberPage, NumberRange, NumberTarget,
-    PageId, PhoneNumber,
+    InvalidNumber, NumberActivation, NumberCommand, NumberEntry, NumberPage, NumberRange,
+    NumberTable, NumberTarget, PageId, PhoneNumber,
 };
 use holdline_model::{Command, Name, Rejection};
 use holdline_replica::{Replica, ReplicaError};
@@ -38,7 +40,13 @@ use crate::file_import::FileImports;
 use crate::{Caller, params};
 
 /// The maximum number of attempts to commit a change that conflicts with concurrent ones.
-const MAX_ATTEMPTS: usize = 8;
+const MAX_ATTEMPTS: u64 = 32;
+
+/// An import repeats its whole plan and stages the pages that have changed, so it gives up sooner.
+const MAX_IMPORT_ATTEMPTS: u64 = 8;
+
+/// The longest pause before another attempt. It is random, so that nodes do not collide in step.
+const MAX_BACKOFF_MS: u64 = 20;
 
 pub(super) struct Numbers {
     replica: Replica,
@@ -65,10 +73,14 @@ impl NumberApi<Context> for Numbers {
         let page = move |state: &StateReader| -> Result<_, InvalidNumber> {
             let target = target.as_deref().map(NumberTarget::parse).transpose()?;
             let table = state.numbers();
-            let mut wanted = table
-                .entries_from(from)
+            let entries: Box<dyn Iterator<Item = NumberEntry<'_>>> = match &tenant {
+                Some(tenant) => {
+                    Box::new(table.of_tenant(tenant).skip_while(|entry| entry.range.last < from))
+                }
+                None => Box::new(table.entries_from(from)),
+            };
+            let mut wanted = entries
                 .take_while(|entry| within.is_none_or(|range| entry.range.first <= range.last))
-                .filter(|entry| belongs_to(entry, tenant.as_deref()))
                 .filter(|entry| target.as_ref().is_none_or(|target| routes_to(entry, target)));
             let items = wanted.by_ref().take(limit).map(NumberView::from).collect();
             let next = wanted.next().map(|entry| entry.range.first.to_string().replace('+', ""));
@@ -106,9 +118,12 @@ impl NumberApi<Context> for Numbers {
             async move {
                 // Calls share these threads.
                 tokio::task::yield_now().await;
-                let entries = table.pages()[position].1.entries_from(PhoneNumber::default());
-                let own = entries.filter(|entry| belongs_to(entry, tenant.as_deref()));
-                own.map(|entry| format!("{entry}\n")).collect::<String>()
+                let page = &table.pages()[position].1;
+                let line = |entry: NumberEntry<'_>| format!("{entry}\n");
+                match &tenant {
+                    Some(tenant) => page.of_tenant(tenant).map(line).collect::<String>(),
+                    None => page.entries_from(PhoneNumber::default()).map(line).collect(),
+                }
             }
         });
         let file = stream::iter([format!("{HEADER}\n")]).chain(rows);
@@ -134,13 +149,14 @@ impl NumberApi<Context> for Numbers {
         Context { caller, .. }: &Context,
         id: String,
         query: NumberChangeQuery,
-        NumberBody { target, tenant }: NumberBody,
+        NumberBody { targets, target, tenant }: NumberBody,
     ) -> Result<NumbersChangedView, Problem> {
         let range = range("id", &id)?;
         let tenant = caller.resolve_tenant(tenant.map(Name::from))?.unwrap_or_default().to_string();
-        let assigned = format!("{range}: {target}");
+        let targets = target.into_iter().chain(targets).collect::<Vec<_>>().join(" ");
+        let assigned = format!("{range}: {targets}");
         let view =
-            self.change(caller, NumberChange::Assign { range, tenant, target }, query).await?;
+            self.change(caller, NumberChange::Assign { range, tenant, targets }, query).await?;
         caller.audit((!query.dry_run).then_some(assigned));
         Ok(view)
     }
@@ -193,17 +209,12 @@ fn range(name: &str, text: &str) -> Result<NumberRange, Problem> {
     params::parse(name, text, "%2B4930555100 (encode + as %2B)")
 }
 
-/// `None` stands for any tenant.
-fn belongs_to(entry: &NumberEntry<'_>, tenant: Option<&str>) -> bool {
-    tenant.is_none_or(|tenant| tenant == entry.tenant)
-}
-
 /// A user also matches the entries that have it as a PBX.
 fn routes_to(entry: &NumberEntry<'_>, target: &NumberTarget<'_>) -> bool {
-    match target {
-        NumberTarget::User(name) => entry.target.user() == Some(&**name),
-        other => *other == entry.target,
-    }
+    entry.targets.iter().any(|listed| match target {
+        NumberTarget::User(name) => listed.user() == Some(&**name),
+        other => other == listed,
+    })
 }
 
 /// A change in progress. Dropping it discards the pages that it has staged and not activated.
@@ -247,13 +258,16 @@ impl NumberUpdate<'_> {
         let numbers = self.numbers;
         let is_import = matches!(*self.change, NumberChange::Import(_));
         let mut turn = None;
-        for attempt in 0..MAX_ATTEMPTS {
+        let attempts = if is_import { MAX_IMPORT_ATTEMPTS } else { MAX_ATTEMPTS };
+        for attempt in 0..attempts {
             // Small changes take turns, so that they do not conflict. An import lets them pass while
             // it stages its pages, and takes a turn only to repeat the few pages that they changed.
             if turn.is_none() && !query.dry_run && (!is_import || attempt > 0) {
                 turn = Some(numbers.changes.lock().await);
             }
-            let (NumberPlan { table, counts, effects }, staged) = self.plan(is_import).await?;
+            let present = numbers.replica.run(StateReader::numbers).await?;
+            let (NumberPlan { table, counts, effects }, staged) =
+                self.plan(Arc::clone(&present), is_import).await?;
             if !effects.is_empty() && !query.yes && !query.dry_run {
                 return Err(ClusterApiError::ConfirmationRequired { effects, version: None });
             }
@@ -261,11 +275,12 @@ impl NumberUpdate<'_> {
             let view = NumbersChangedView { added, changed, removed, unchanged, effects };
             let Some(table) = table.filter(|_| !query.dry_run) else { return Ok(view) };
             self.stage(staged).await?;
-            let pages = table.pages().iter().map(|(id, _)| *id).collect();
-            let index = NumberIndex { version: table.version(), change: self.id, pages };
-            let activate = Command::Numbers(Box::new(NumberCommand::Activate(index)));
+            let activation = NumberActivation::new(self.id, &present, &table);
+            let activate = Command::Numbers(Box::new(NumberCommand::Activate(activation)));
             match commit_idempotent(&numbers.replica, &activate).await {
                 Err(ReplicaError::Rejected(Rejection::NumbersChanged)) => {
+                    let pause_ms = mix(self.id ^ attempt) % MAX_BACKOFF_MS;
+                    tokio::time::sleep(Duration::from_millis(pause_ms)).await;
                     numbers.replica.linearize().await?;
                 }
                 outcome => {
@@ -278,8 +293,12 @@ impl NumberUpdate<'_> {
         Err(ReplicaError::from(Rejection::NumbersChanged).into())
     }
 
-    /// Plans the change against this node's table. Also returns all pages that it needs staged.
-    async fn plan(&self, is_import: bool) -> Result<(NumberPlan, StagedPages), ClusterApiError> {
+    /// Plans the change against a version of the table. Also returns all pages that it needs staged.
+    async fn plan(
+        &self,
+        table: Arc<NumberTable>,
+        is_import: bool,
+    ) -> Result<(NumberPlan, StagedPages), ClusterApiError> {
         let replica = &self.numbers.replica;
         let id = self.id;
         let change = Arc::clone(&self.change);
@@ -287,10 +306,8 @@ impl NumberUpdate<'_> {
         let mut staged = self.staged.clone();
         let author = self.tenant.clone();
         let plan = move |state: &StateReader| {
-            let table = state.numbers();
-            let tenants = config.shared.defined_names().tenants;
             let error = Mutex::default();
-            let context = Resources { config, state: state.clone(), author, tenants, error };
+            let context = Resources { config, state: state.clone(), author, error };
             let identify = |page: &_| PageId { change: id, index: staged.position(page) };
             let plan = change.plan(&table, &context, identify);
             context.error.into_inner().map_or(Ok(()), Err)?;
@@ -335,7 +352,6 @@ struct Resources {
     config: Arc<ActiveConfig>,
     state: StateReader,
     author: Option<Name>,
-    tenants: BTreeSet<Name>,
     /// A failed read, which must not be reported as a missing user.
     error: Mutex<Option<StateError>>,
 }
@@ -351,17 +367,21 @@ impl NumberContext for Resources {
         self.author.as_deref()
     }
 
-    fn tenant_of(&self, target: &NumberTarget<'_>) -> Option<Name> {
+    fn tenant_of(&self, target: &NumberTarget<'_>, likely: Option<&str>) -> Option<Name> {
         if let NumberTarget::Trunk(name) = target {
             let trunk = self.config.routing.trunk(&Name::from(&**name));
             return trunk.map(|trunk| trunk.tenant.clone());
         }
         if let NumberTarget::Application(name) = target {
-            let application = self.config.routing.application(&Name::from(&**name));
-            return application.map(|application| application.tenant.clone());
+            let tenants = &self.config.tenants;
+            let application = tenants.application(likely.unwrap_or_default(), name);
+            return application.map(|application| application.tenant.clone()).or_else(|| {
+                let mut owners = tenants.owners(ConfigSection::Application, name);
+                owners.pop().filter(|_| owners.is_empty())
+            });
         }
         let user = self.checked(self.state.user(&target.user()?.parse().ok()?))??;
-        Some(user.tenant).filter(|tenant| self.tenants.contains(tenant))
+        Some(user.tenant).filter(|tenant| self.has_tenant(tenant))
     }
 
     fn is_carrier(&self, target: &NumberTarget<'_>) -> bool {
@@ -369,6 +389,6 @@ impl NumberContext for Resources {
     }
 
     fn has_tenant(&self, tenant: &str) -> bool {
-        self.tenants.contains(&Name::from(tenant))
+        self.config.tenants.has(tenant)
     }
 }

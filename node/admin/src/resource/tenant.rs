@@ -430,7 +430,7 @@ fn detail(
         ..TenantDetailView::default()
     };
     let numbers = state.numbers();
-    for entry in numbers.entries().filter(|entry| entry.tenant == name.as_str()) {
+    for entry in numbers.of_tenant(&name) {
         detail.number_count += entry.range.count();
         if detail.numbers.len() < TenantDetailView::LISTED {
             detail.numbers.push(entry.range.to_string());

@@ -274,8 +274,11 @@ impl Users {
         let aor = user.clone();
         let first = self.replica.run(move |state| {
             let table = state.numbers();
-            let entry = table.entries().find(|entry| entry.target.user() == Some(aor.as_str()));
-            entry.map(|entry| entry.range)
+            let name = aor.as_str();
+            table
+                .with_target(name, |target| target.user() == Some(name))
+                .next()
+                .map(|entry| entry.range)
         });
         let Some(range) = first.await? else { return Ok(()) };
         Err(InUse::problem(

@@ -371,7 +371,8 @@ pub enum CdrDisposition {
     Canceled,
 }
 
-/// Whether a CDR is that of the call itself, of a further party, or of an answer that was not connected.
+/// Whether a CDR is that of the call itself, of a further party, of an answer that was not connected,
+/// of the owner of the dialed number (`inbound`), or of the caller of a forwarded number (`caller`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 #[serde(rename_all = "snake_case")]
 pub enum CdrKind {
@@ -380,6 +381,8 @@ pub enum CdrKind {
     Forward,
     Dial,
     Surplus,
+    Inbound,
+    Caller,
 }
 
 /// Whether a call has a price, and otherwise why not.
@@ -549,6 +552,8 @@ impl From<TransferKind> for CdrKind {
             TransferKind::Forward => Self::Forward,
             TransferKind::Dial => Self::Dial,
             TransferKind::Surplus => Self::Surplus,
+            TransferKind::Inbound => Self::Inbound,
+            TransferKind::Caller => Self::Caller,
         }
     }
 }

@@ -424,6 +424,8 @@ pub struct DeckQuery {
     /// Comma-separated trunks that the deck prices; a new deck defaults to the trunk with the same
     /// name
     pub trunks: Option<String>,
+    /// Comma-separated carriers that charge the deck's prices for the calls that they deliver
+    pub inbound_trunks: Option<String>,
     /// Factor that converts the deck's currency when trunks are compared for LCR
     pub exchange_rate: Option<String>,
     /// Column headings by field, as JSON: `{"rate":"Premium"}`

@@ -67,7 +67,7 @@ endpoints! {
         command: "number show",
     }
 
-    /// Assign a number or range, or change its target
+    /// Assign a number or range, or change its targets
     fn put_number(
         #[path(NUMBERS)] id: String,
         query: NumberChangeQuery,
@@ -78,8 +78,8 @@ endpoints! {
         scope: OwnTenant,
         audit: Change,
         body: RequestBody::json(
-            r#"{"target": "user:alice@example.com"}"#,
-            r#"send, for example, {"target": "trunk:office"}"#,
+            r#"{"targets": ["user:alice@example.com", "+4915112345678"]}"#,
+            r#"send, for example, {"targets": ["trunk:office"]}"#,
         ),
         responses: [status(200, "The changes")],
         problems: [InvalidNumbers, ConfirmationRequired, ChangeRejected],
@@ -108,17 +108,17 @@ pub struct NumberView {
     #[view(tenant, column = "Tenant")]
     #[schema(value_type = schema::Name)]
     pub tenant: Name,
-    /// Where calls go: `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN`, `trunk:NAME`, `application:NAME` or
-    /// `number:+NUMBER`.
-    #[view(tenant, column = "Target")]
-    pub target: String,
+    /// Where calls go, in the order in which they are tried: `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN`,
+    /// `trunk:NAME`, `application:NAME` or `number:+NUMBER`.
+    #[view(tenant, column = "Targets")]
+    pub targets: Vec<String>,
 }
 
 impl From<NumberEntry<'_>> for NumberView {
-    fn from(NumberEntry { range, tenant, target }: NumberEntry<'_>) -> Self {
+    fn from(NumberEntry { range, tenant, targets }: NumberEntry<'_>) -> Self {
         let number = range.to_string();
-        let target = target.to_string();
-        Self { number, count: range.count(), tenant: tenant.into(), target }
+        let targets = targets.iter().map(ToString::to_string).collect();
+        Self { number, count: range.count(), tenant: tenant.into(), targets }
     }
 }
 
@@ -126,10 +126,13 @@ impl From<NumberEntry<'_>> for NumberView {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NumberBody {
-    /// Where calls go: `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN`, `trunk:NAME`, `application:NAME` or
-    /// `number:+NUMBER`.
-    pub target: String,
-    /// The tenant that owns the numbers; defaults to the target's, or to their present owner.
+    /// Where calls go, in the order in which they are tried: `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN`,
+    /// `trunk:NAME`, `application:NAME` or `+NUMBER`.
+    #[serde(default)]
+    pub targets: Vec<String>,
+    /// Short for `targets` with one item. If both are given, this one is tried first.
+    pub target: Option<String>,
+    /// The tenant that owns the numbers; defaults to that of the targets, or to their present owner.
     pub tenant: Option<String>,
 }
 
@@ -139,7 +142,7 @@ pub struct NumbersChangedView {
     /// How many numbers are new.
     #[view(tenant)]
     pub added: u64,
-    /// How many numbers have a new target.
+    /// How many numbers have new targets.
     #[view(tenant)]
     pub changed: u64,
     /// How many numbers are removed.
@@ -174,7 +177,7 @@ pub struct NumberQuery {
     /// Only entries of this tenant
     #[view(tenant)]
     pub tenant: Option<String>,
-    /// Only entries with this target, such as `trunk:office`; `user:` also matches `pbx:`
+    /// Only entries that have this target, such as `trunk:office`; `user:` also matches `pbx:`
     #[view(tenant)]
     pub target: Option<String>,
     /// Maximum number of items

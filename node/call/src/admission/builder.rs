@@ -276,7 +276,8 @@ impl AdmissionBuilder<'_> {
     ) {
         let routing = &*self.env.routing;
         let calling_user = calling_user(self.env, self.registrar, caller, invite.from().uri);
-        let is_plain = screened.rejection.is_none() && calling_user.is_none();
+        let is_plain =
+            screened.rejection.is_none() && calling_user.is_none() && screened.forwards.is_empty();
         if routing.version() == 0 && !routing.has_rules() && is_plain {
             return;
         }
@@ -312,7 +313,24 @@ impl AdmissionBuilder<'_> {
             screened.routed(caller.origin(self.now, self.env, &calling, self.verification));
         let (pricing, unsold) = rating::price(routing, self.registrar, admit, &origin, self.steps);
         let currency = routing.currency_of(&admit.tenant);
-        let rejection = rejection.or(unsold);
+        let mut rejection = rejection.or(unsold);
+        let mut charges = Vec::new();
+        let is_connected = !admit.targets.is_empty() || admit.program.is_some();
+        if is_connected
+            && rejection.is_none()
+            && !(self.is_on_behalf || replaces || screened.is_emergency)
+        {
+            let received = invite.request_uri().unwrap_or_default();
+            let dialed = Routing::number(screened.uri.as_deref().unwrap_or(received));
+            let origin = caller.origin(self.now, self.env, &calling, self.verification);
+            match rating::side_charges(routing, admit, &dialed, &origin, self.steps) {
+                Ok(found) => charges = found,
+                Err(cause) => {
+                    admit.targets.clear();
+                    rejection = Some(cause);
+                }
+            }
+        }
         admit.program.take_if(|_| rejection.is_some());
         let decision = terms::decision(routing, route, admit, invite, caller, screened);
         admit.terms = Some(Arc::new(CallTerms {
@@ -321,6 +339,7 @@ impl AdmissionBuilder<'_> {
             max_duration: longest.into_iter().chain(self.env.options.max_call_duration).min(),
             rejection,
             calling_user,
+            number: terms::number(screened, charges),
             trunks: terms::trunks(routing, admit),
         }));
     }

@@ -23,7 +23,7 @@ use holdline_routing::{
 use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest, Uri};
 
 use super::messages::with_fields;
-use super::numbers::holder;
+use super::numbers::holders;
 use super::parties::Parties;
 use super::rewrite::{asserted_numbers, with_uri};
 use super::transfer::uri_of;
@@ -163,7 +163,9 @@ impl Router<'_> {
         let diverted = diversion::claimed(invite).into_iter().map(|hop| hop.uri);
         let asserted = asserted_numbers(invite).into_iter().map(|number| format!("tel:{number}"));
         let mut uris = diverted.chain(asserted);
-        uris.find_map(|uri| env.routing.user_with_number(tenant, &uri, &env.numbers))
+        uris.find_map(|uri| {
+            env.routing.users_with_number(tenant, &uri, &env.numbers).into_iter().next()
+        })
     }
 }
 
@@ -198,7 +200,7 @@ impl Sender<'_> {
         let has_name = |uri: Uri<'_>| uri.host_ip().is_some() && uri.user == Some(user.user());
         registrar.local_aor(from).as_ref() == Some(user)
             || (is_extension(user.user()) && Uri::parse(from).is_ok_and(has_name))
-            || holder(env, registrar, &self.caller.tenant, from).as_ref() == Some(user)
+            || holders(env, registrar, &self.caller.tenant, from).contains(user)
     }
 
     fn is_allowed(&self, received: &str) -> bool {
@@ -262,7 +264,8 @@ impl Sender<'_> {
         }
         let mut call = ScreenedCall::default();
         self.parties.env.routing.deliver(&hop.uri, &self.origin, &mut call, &mut Steps::default());
-        call.user().is_some_and(|user| user.is_pbx)
+        let mut reached = [&call].into_iter().chain(&call.fallbacks).filter_map(ScreenedCall::user);
+        reached.any(|user| user.is_pbx && self.caller.user.as_ref() == Some(&user.aor))
     }
 
     /// Returns a diversion with its number as after the inbound rules, if that number is the sender's.
@@ -273,7 +276,7 @@ impl Sender<'_> {
         let is_own = match &self.caller.user {
             Some(user) => {
                 let tenant = &self.caller.tenant;
-                env.routing.user_with_number(tenant, &hop.uri, &env.numbers).as_ref() == Some(user)
+                env.routing.users_with_number(tenant, &hop.uri, &env.numbers).contains(user)
                     || (received == user.user() && self.origin.owns(&number))
             }
             None => self.rules.caller_ids.is_some() || self.origin.owns(&number),

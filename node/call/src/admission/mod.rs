@@ -3,7 +3,7 @@
 //! [`Router`] finds the targets of a new call, of a redirect (`redirect`), and of a party that is dialed
 //! for another party (`on_behalf`) or for a tenant (`programmed`, `originate`). [`AdmissionBuilder`]
 //! turns them into what is committed. [`Parties`] decides which parties and caller IDs a tenant may name,
-//! and `forwarding` when a PBX may present another's.
+//! and `forwarding` when a PBX may present another's. `fallback` tries the targets of a number in turn.
 //!
 //! Invariant: a single configuration version makes all routing decisions, and the entry records
 //! them.
@@ -12,6 +12,7 @@ mod account;
 mod application;
 mod builder;
 mod emergency;
+mod fallback;
 mod forwarding;
 mod messages;
 mod numbers;
@@ -55,7 +56,7 @@ pub(crate) use emergency::is_emergency;
 use forwarding::Forwarding;
 pub(crate) use messages::{synthetic_invite, with_request_uri};
 use numbers::Callee;
-pub(crate) use numbers::{calling_user, holder};
+pub(crate) use numbers::{calling_user, holders};
 pub use originate::Originate;
 use parties::Parties;
 pub(crate) use programmed::PartyOrder;
@@ -291,22 +292,14 @@ impl<'r> Router<'r> {
             }
             self.accept_portability(now, &caller, &mut numbers, received);
         }
-        let dialled = numbers.screened.routed_uri(received);
         let mut targets = if numbers.screened.rejection.is_some() {
             Vec::new()
         } else if let Some(target) = &named.target {
             self.env.reached_from(request.flow, vec![target.clone()])
-        } else if numbers.screened.application().is_some() {
-            application::check(request.message.method())?;
-            Vec::new()
-        } else if named.trunk.is_some() || self.is_routed_emergency(now, &caller, &numbers, dialled)
-        {
+        } else if named.trunk.is_some() {
             self.by_trunks(now, request, &caller, &mut numbers)?
         } else {
-            match self.by_location(now, &request.message, &caller, &numbers, dialled)? {
-                Some(targets) => targets,
-                None => self.by_trunks(now, request, &caller, &mut numbers)?,
-            }
+            self.by_fallbacks(now, request, &caller, &mut numbers, received)?
         };
         if numbers.screened.rejection.is_none() {
             let leaves = || !self.stays_inside(&caller.tenant, &numbers.screened, &targets);
@@ -331,6 +324,32 @@ impl<'r> Router<'r> {
             is_on_behalf: false,
             numbers,
         })
+    }
+
+    /// Finds the targets of the one destination in `numbers`, for a call that arrived with `received`.
+    fn by_destination(
+        &mut self,
+        now: Millis,
+        request: &ReceivedRequest,
+        caller: &Caller,
+        numbers: &mut CallNumbers,
+        received: &str,
+    ) -> Result<Vec<Target>, Unroutable> {
+        if numbers.screened.rejection.is_some() {
+            return Ok(Vec::new());
+        }
+        if numbers.screened.application().is_some() {
+            application::check(request.message.method())?;
+            return Ok(Vec::new());
+        }
+        let dialled = numbers.screened.routed_uri(received);
+        if !self.is_routed_emergency(now, caller, numbers, dialled)
+            && let Some(targets) =
+                self.by_location(now, &request.message, caller, numbers, dialled)?
+        {
+            return Ok(targets);
+        }
+        self.by_trunks(now, request, caller, numbers)
     }
 
     /// Returns the devices of the user that `uri` leads to, or `None` if it is routed to trunks.

@@ -91,7 +91,9 @@ impl Router<'_> {
             let origin = self.origin(now, caller, calling);
             self.env.routing.deliver(&uri, &origin, screened, self.steps);
         }
-        if screened.forward.is_some() && self.is_orphaned(&uri) {
+        if (screened.forward.is_some() || !screened.fallbacks.is_empty()) && self.is_orphaned(&uri)
+        {
+            screened.fallbacks.clear();
             screened.forward = None;
             screened.route_by = None;
             screened.rejection = Some(EndReason::NumberUnassigned.cause(404));
@@ -186,22 +188,17 @@ pub(crate) fn calling_user(
 ) -> Option<Aor> {
     match &caller.user {
         Some(user) => (users.local_aor(from).as_ref() != Some(user)).then(|| user.clone()),
-        None => {
-            (caller.trunk.as_str() == USERS).then(|| holder(env, users, &caller.tenant, from))?
-        }
+        None => (caller.trunk.as_str() == USERS)
+            .then(|| holders(env, users, &caller.tenant, from).into_iter().next())?,
     }
 }
 
-/// Returns the user who receives the calls to the number in `from`, and may therefore call with it.
-/// Returns `None` if `from` is the name of a user.
-pub(crate) fn holder(
-    env: &Environment,
-    users: &Registrar,
-    tenant: &str,
-    from: &str,
-) -> Option<Aor> {
-    let holder = env.routing.user_with_number(tenant, from, &users.directory.numbers());
-    holder.filter(|_| users.tenant_of(from).is_none())
+/// Returns the users who receive the calls to the number in `from`, and may therefore call with it.
+/// There are none if `from` is the name of a user.
+pub(crate) fn holders(env: &Environment, users: &Registrar, tenant: &str, from: &str) -> Vec<Aor> {
+    let mut holders = env.routing.users_with_number(tenant, from, &users.directory.numbers());
+    holders.retain(|_| users.tenant_of(from).is_none());
+    holders
 }
 
 /// Returns the Diversion header for a call that the number table forwards to an outside number.

@@ -20,7 +20,7 @@ use holdline_routing::{RedirectPolicy, ReferPolicy, Routing, Trust, with_number}
 use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest};
 
 use super::messages::{contacts, synthetic_invite, with_from};
-use super::numbers::holder;
+use super::numbers::holders;
 use super::parties::shown;
 use super::rewrite::HeaderEdits;
 use super::screening::Departure;
@@ -76,7 +76,8 @@ impl Payer {
         let flow = record.dialog(leg).map_or(first, |dialog| dialog.flow);
         let flow = env.addresses.current(&env.listeners, flow);
         let user = record.user_of(leg);
-        let has_number = user.is_some() && holder(env, registrar, &tenant, uri) == user;
+        let has_number =
+            user.is_some_and(|user| holders(env, registrar, &tenant, uri).contains(&user));
         let calling = if has_number { uri.to_owned() } else { account.clone() };
         let call_id = match record.target(leg) {
             Some(target) => record.identifiers().call_id(target.party),
@@ -427,6 +428,7 @@ impl Router<'_> {
             to: admit.to,
             demand: admit.demand,
             order: None,
+            fallback: None,
         };
         let dial = Dial {
             side: Side::Callee,

@@ -256,9 +256,9 @@ impl Parties<'_> {
             Some(false) => false,
             Some(true) if is_extension(&number) || !is_number(uri) => true,
             Some(true) | None => {
-                let holder = || routing.user_with_number(tenant, uri, numbers);
+                let holders = || routing.users_with_number(tenant, uri, numbers);
                 is_number(uri) && routing.has_number(tenant, &number, numbers)
-                    || holder().is_some_and(|user| is_own(&format!("sip:{user}")) == Some(true))
+                    || holders().iter().any(|user| is_own(&format!("sip:{user}")) == Some(true))
             }
         }
     }

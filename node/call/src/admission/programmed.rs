@@ -166,7 +166,7 @@ impl Router<'_> {
 
     /// Returns the caller's INVITE as the party is to see it, and the header fields that each target
     /// adds to the stored one and removes from it.
-    fn stored_invite(
+    pub(super) fn stored_invite(
         &mut self,
         now: Millis,
         record: &CallRecord,

@@ -1,6 +1,6 @@
 //! Fixes the price of a new call, and rejects one that cannot be priced.
 
-use holdline_model::{Admit, Cause, Pricing, Target};
+use holdline_model::{Admit, Cause, Name, Pricing, SideCharge, Target, TransferKind};
 use holdline_registrar::{Registrar, USERS};
 use holdline_routing::{CallOrigin, Routing, SaleRequest, Steps};
 
@@ -38,4 +38,47 @@ pub(super) fn price(
         admit.targets.clear();
     }
     (pricing, rejection)
+}
+
+/// Returns who else pays for a call to `dialed`: the number's owner, and a caller whose call belongs to
+/// the tenant that forwards it. `origin` is the caller's.
+///
+/// # Errors
+/// The cause, if the deck of either rejects the call.
+pub(super) fn side_charges(
+    routing: &Routing,
+    admit: &Admit,
+    dialed: &str,
+    origin: &CallOrigin<'_>,
+    steps: &mut Steps,
+) -> Result<Vec<SideCharge>, Cause> {
+    let charge = |kind, tenant: &str, pricing: Pricing, cost| SideCharge {
+        kind,
+        tenant: Name::from(tenant),
+        number: dialed.to_owned(),
+        currency: routing.currency_of(tenant).or_else(|| pricing.rate()?.currency),
+        pricing,
+        cost,
+    };
+    let mut charges = Vec::new();
+    let is_from_carrier = routing.is_carrier(origin.trunk);
+    let owner = origin.owner_of(dialed).filter(|owner| is_from_carrier || *owner != origin.tenant);
+    let pricing = match owner {
+        Some(owner) => routing.sell_inbound(owner, dialed, origin, steps)?,
+        None => Pricing::NoDeck,
+    };
+    let cost = routing.inbound_cost(dialed, origin, steps);
+    if pricing.rate().is_some() || cost.is_some() {
+        charges.push(charge(TransferKind::Inbound, owner.unwrap_or(origin.tenant), pricing, cost));
+    }
+    if admit.demand.foreign_caller.is_some() && !is_from_carrier {
+        let request =
+            SaleRequest { number: dialed, origin, is_emergency: false, is_internal: &|| false };
+        let (pricing, rejection) = routing.sell(&request, steps);
+        rejection.map_or(Ok(()), Err)?;
+        if pricing.rate().is_some() {
+            charges.push(charge(TransferKind::Caller, origin.tenant, pricing, None));
+        }
+    }
+    Ok(charges)
 }

@@ -28,7 +28,7 @@ use holdline_leg::header_policy::{
 };
 use holdline_model::{
     Admission, Admit, CallId, CallRecord, Charge, Controller, Flow, LegId, Millis, Name, Phase,
-    Pricing, Target, limits,
+    Pricing, SideCharge, Target, TransferKind, limits,
 };
 use holdline_registrar::LocatedUri;
 use holdline_routing::{OurContact, Routing, Rules, TrunkChoice, TrunkRequest, is_number, secured};
@@ -401,7 +401,15 @@ impl Router<'_> {
             },
         )?;
         if let Some(terms) = &mut admit.terms {
-            std::sync::Arc::make_mut(terms).decision.is_redirected = true;
+            let terms = Arc::make_mut(terms);
+            terms.decision.is_redirected = true;
+            // The carrier charges for the number that it has delivered, wherever the call ends up.
+            let is_inbound = |charge: &SideCharge| charge.kind == TransferKind::Inbound;
+            if let Some(inbound) = record.side_charges().iter().find(|charge| is_inbound(charge)) {
+                let charges = &mut terms.number.get_or_insert_default().charges;
+                charges.retain(|charge| !is_inbound(charge));
+                charges.insert(0, inbound.clone());
+            }
         }
         Ok((admit, invite))
     }

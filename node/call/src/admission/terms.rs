@@ -1,6 +1,6 @@
 //! The terms of a call: the routing decision and the trunks' settings, which it keeps for its lifetime.
 
-use holdline_model::{Admit, RouteDecision, TrunkTerms};
+use holdline_model::{Admit, NumberTerms, RouteDecision, SideCharge, TrunkTerms};
 use holdline_routing::{Route, Routing, ScreenedCall, with_number};
 use holdline_sip::message::Message;
 
@@ -44,6 +44,17 @@ pub(super) fn decision(
         received_to: received_to.map(str::to_owned),
         ..RouteDecision::default()
     }
+}
+
+/// Returns the forwards and the side charges of a call, if it has any.
+pub(super) fn number(
+    screened: &ScreenedCall,
+    charges: Vec<SideCharge>,
+) -> Option<Box<NumberTerms>> {
+    (!screened.forwards.is_empty() || !charges.is_empty()).then(|| {
+        let is_forwarded = screened.payer().is_some();
+        Box::new(NumberTerms { forwards: screened.forwards.clone(), is_forwarded, charges })
+    })
 }
 
 /// Returns the settings of the inbound trunk and of the targets' trunks.

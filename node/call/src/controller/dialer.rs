@@ -25,6 +25,7 @@ use holdline_routing::{Routing, TrunkRole};
 use holdline_sdp::{SdpError, may_reoffer};
 use holdline_sip::message::{Message, Method};
 
+use super::fallback;
 use super::scope::{CallEvent, Scope, callee_dialog, is_bridging};
 use super::trunk_outcome::{self, TrunkReport};
 use super::waker::Waker;
@@ -284,7 +285,8 @@ impl Dialer {
             return;
         }
         // The last round waits for Timer B, because no other target could take the call.
-        let has_next = usize::from(record.round().end) < record.targets.len();
+        let has_next =
+            usize::from(record.round().end) < record.targets.len() || fallback::is_left(record);
         let leg = LegId::Outbound(attempt);
         let mut silent_at = None;
         let is_resumed = record.early_of(attempt).is_some() || cx.view(leg).is_cut();
@@ -519,10 +521,14 @@ impl Dialer {
         }
         let is_proceeding = cx.leg(LegId::Outbound(attempt)).leg.is_proceeding(RequestKind::Invite);
         let is_slow = is_proceeding == Some(true) && !cx.record.is_given_up();
-        if let Some(index) = round_after_slow(cx, attempt).filter(|_| is_slow) {
+        if is_slow && may_be_too_slow(cx, attempt) {
             if let Some(branch) = self.branch(attempt) {
                 branch.report.on_slow(cx, attempt);
             }
+            let Some(index) = round_after_slow(cx, attempt) else {
+                fallback::start(cx, &CallEvent::Silent(attempt), true);
+                return;
+            };
             let change = Attempt { cancels: true, ..Attempt::new(index) };
             return cx
                 .propose(CallChange::Attempt(Box::new(change)), Some(CallEvent::Silent(attempt)));
@@ -812,7 +818,7 @@ fn share_round(record: &CallRecord, one: LegId, other: LegId) -> bool {
 /// Returns when a trunk exceeds its limit on post-dial delay, if another target could take the call.
 /// A successor continues from the committed timings.
 fn progress_deadline(cx: &Scope<'_>, attempt: u16, resend_at: Option<Millis>) -> Option<Millis> {
-    round_after_slow(cx, attempt)?;
+    may_be_too_slow(cx, attempt).then_some(())?;
     let trunk = cx.env.routing.trunk(cx.record.trunk_of(LegId::Outbound(attempt))?);
     let own = trunk.and_then(|trunk| trunk.policy.progress_timeout);
     let limit =
@@ -828,14 +834,19 @@ fn progress_deadline(cx: &Scope<'_>, attempt: u16, resend_at: Option<Millis>) ->
     })
 }
 
-/// Returns the round to try if a trunk does not ring in time. A user's device has no such limit.
+/// Returns whether a target is given up if it does not ring in time. A user's device has no such limit.
+fn may_be_too_slow(cx: &Scope<'_>, attempt: u16) -> bool {
+    let record = cx.record;
+    record.trunk_of(LegId::Outbound(attempt)).is_some_and(|trunk| trunk.as_str() != Target::USERS)
+        && record.round().len() <= 1
+        && (round_after_slow(cx, attempt).is_some() || fallback::is_left(record))
+}
+
+/// Returns the round to try after a trunk that does not ring in time.
 fn round_after_slow(cx: &Scope<'_>, attempt: u16) -> Option<u16> {
     let record = cx.record;
     let end = cx.record.round().end;
     let slow = record.target(LegId::Outbound(attempt))?;
-    if slow.trunk.as_str() == Target::USERS || record.round().len() > 1 {
-        return None;
-    }
     let mut later = record.targets.iter().zip(0_u16..).skip(end.into());
     later.find(|(target, _)| !is_udp_fallback(slow, target)).map(|(_, index)| index)
 }
@@ -1011,15 +1022,22 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
     }
     let reached =
         [Some(&failure), record.best.as_deref()].map(|failure| device_reached(record, failure?));
+    // One device that is busy speaks for its user, although the others are out of service.
+    let is_unavailable = fallback::is_unavailable(cx, &failure)
+        && record.best.as_deref().is_none_or(|best| fallback::is_unavailable(cx, best));
     let best = earlier.cloned().unwrap_or(failure);
     let is_to_user = record
         .trunk_of(LegId::Outbound(attempt))
         .is_some_and(|trunk| trunk.as_str() == Target::USERS);
-    if let Some(index) =
-        next_round(cx, received, is_to_user, &reached).filter(|_| !record.is_given_up())
-    {
+    let is_open = |index: &u16| {
+        !record.is_given_up() && (is_unavailable || !leaves_user(record, attempt, *index))
+    };
+    if let Some(index) = next_round(cx, received, is_to_user, &reached).filter(is_open) {
         let change = Attempt { best: is_to_user.then(|| Box::new(best)), ..Attempt::new(index) };
         return cx.propose(CallChange::Attempt(Box::new(change)), trigger);
+    }
+    if is_unavailable && trigger.as_ref().is_some_and(|failed| fallback::start(cx, failed, false)) {
+        return;
     }
     // The 3xx that created this call, reduced to its untried contacts.
     let contacts = record
@@ -1037,6 +1055,16 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
         None => failed_with(cx, best),
     };
     fail(cx, outcome, trigger);
+}
+
+/// Returns whether going on to `next` leaves a user's devices for another target of the dialed number.
+fn leaves_user(record: &CallRecord, failed: u16, next: u16) -> bool {
+    let [failed, next] = [failed, next].map(|index| record.target(LegId::Outbound(index)));
+    failed.zip(next).is_some_and(|(failed, next)| {
+        failed.user.is_some()
+            && next.user != failed.user
+            && record.targets.first().is_some_and(|first| next.redirects <= first.redirects)
+    })
 }
 
 /// Continues without the result of a portability lookup. Whatever the redirect server has sent, it
@@ -1109,7 +1137,8 @@ fn next_round(
     let is_worth_trying = |target: &Target| {
         (allows_same_uri || target.trunk != failed.trunk || target.uri != failed.uri)
             && !(received.is_some() && is_udp_fallback(failed, target))
-            && device_of(target).is_none_or(|device| !reached.contains(&Some(device)))
+            && (target.user != failed.user
+                || device_of(target).is_none_or(|device| !reached.contains(&Some(device))))
     };
     let later = targets.iter().enumerate().skip(index).find(|(_, target)| is_worth_trying(target));
     u16::try_from(later?.0).ok()

@@ -14,6 +14,7 @@ use super::bridge::{self, Bridge};
 use super::budget::Budget;
 use super::copies;
 use super::dialer::{self, Dialer};
+use super::fallback;
 use super::hangup::{self, Hangup};
 use super::join::{self, Join};
 use super::liveness::{self, Liveness};
@@ -568,6 +569,10 @@ impl Handlers {
             }
             CallEvent::Fetched(number, result) => script::on_fetched(cx, number, result),
             CallEvent::Routed(step, party) => self.script.on_routed(cx, step, *party),
+            CallEvent::Forwarded(routed) => {
+                let (unreached, party) = *routed;
+                fallback::on_routed(cx, unreached, party);
+            }
             CallEvent::Notified(leg, cseq, status) => transfer::on_notified(cx, leg, cseq, status),
             CallEvent::Link(request) => self.transfers.on_link(cx, &self.bridge, request),
             CallEvent::MediaTimedOut
@@ -595,7 +600,18 @@ impl Handlers {
         let is_transfer = matches!(&change, CallChange::Dial(party) if party.transfer.is_some());
         let is_scripted = matches!(&change, CallChange::Dial(party) if party.is_scripted());
         let order = orders::transfer_order(&change);
-        match (dialer::skip_full_target(cx.record, change), rejected.trigger) {
+        let forward = if let CallChange::Dial(party) = &change { party.fallback() } else { None };
+        let cancels = matches!(&change, CallChange::Attempt(attempt) if attempt.cancels);
+        let next = dialer::skip_full_target(cx.record, change);
+        if let Some(trigger) = rejected.trigger.as_ref().filter(|_| next.is_none()) {
+            if let Some(forward) = forward {
+                return fallback::skip(cx, forward, cause, trigger.clone());
+            }
+            if !is_transfer && fallback::start(cx, trigger, cancels) {
+                return;
+            }
+        }
+        match (next, rejected.trigger) {
             (Some(change), trigger) => cx.propose(change, trigger),
             (None, _) if is_scripted => script::skip(cx, &cause),
             (None, _) if order.is_some() => self.orders.on_limited(cx, order, error, cause),

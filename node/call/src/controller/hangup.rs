@@ -66,8 +66,9 @@ impl Hangup {
 
     fn content(&self, cx: &Scope<'_>, to: LegId) -> Content<'_> {
         // A paying caller could craft a BYE that the carrier drops, and talk on after its CDR.
-        let is_paid =
-            cx.record.sell_rate().is_some() && cx.record.side_of(to) != Some(Side::Caller);
+        let is_paid = (cx.record.sell_rate().is_some()
+            && cx.record.side_of(to) != Some(Side::Caller))
+            || !cx.record.side_charges().is_empty();
         if is_paid || (cx.record.program.is_some() && to != LegId::Inbound) {
             return Content::Empty;
         }

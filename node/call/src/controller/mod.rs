@@ -7,6 +7,7 @@
 //! | handler | decides |
 //! |---|---|
 //! | `dialer` | which targets of a party are tried, and when dialing has failed |
+//! | `fallback` | when a call whose targets are unavailable is forwarded by its number |
 //! | `waker` | when a mobile app that was sent a push notification can be dialed |
 //! | `bridge` | what the inbound leg is sent while its callee is dialed |
 //! | `copies` | whether a copy of the INVITE at another address replaces the call |
@@ -33,6 +34,7 @@ mod budget;
 mod caller_wait;
 mod copies;
 mod dialer;
+mod fallback;
 mod flags;
 mod handlers;
 mod hangup;
@@ -75,6 +77,7 @@ use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall, Undeci
 
 use caller_wait::CallerWait;
 pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of};
+pub(crate) use fallback::Unreached;
 use handlers::{Commit, Handlers};
 pub(crate) use orders::{over_quota, too_many_orders};
 pub(crate) use scope::PendingOrder;

@@ -24,6 +24,7 @@ use holdline_registrar::Registrar;
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 
 use super::caller_wait::CallerWait;
+use super::fallback::Unreached;
 use super::metering::{self, CallMeter};
 use crate::environment::Environment;
 use crate::media::{self, Planner};
@@ -103,6 +104,8 @@ pub(crate) enum CallEvent {
     Fetched(u16, Result<Vec<Verb>, String>),
     /// The engine has routed the script's next party, when the call was at this step.
     Routed(Step, Box<Result<Dial, CallError>>),
+    /// The engine has routed a forward of the dialed number.
+    Forwarded(Box<(Unreached, Result<Dial, Cause>)>),
     /// Our NOTIFY with this CSeq number has this final status, or 408 after a timeout.
     Notified(LegId, u32, u16),
     /// Another call asks to replace one end of this one.
@@ -173,6 +176,8 @@ pub(crate) struct Outbox {
     pub(crate) referred: Option<Box<(CallId, LegId, ReceivedRequest)>>,
     /// A call whose script's next party the engine is to route.
     pub(crate) scripted: Option<CallId>,
+    /// A call for which the engine is to route a forward of its number.
+    pub(crate) unreached: Option<Box<(CallId, Unreached)>>,
     /// The timeouts and events of the call that is being handled.
     pub(super) timeouts: VecDeque<(LegId, LegEvent)>,
     pub(super) events: VecDeque<CallEvent>,
@@ -191,6 +196,7 @@ impl Default for Outbox {
             without_tcp: None,
             referred: None,
             scripted: None,
+            unreached: None,
             timeouts: VecDeque::new(),
             events: VecDeque::new(),
             // The limit applies per call, and only to events that are retransmitted.

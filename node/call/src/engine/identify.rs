@@ -21,7 +21,7 @@ use rand::Rng as _;
 use rand_chacha::ChaCha20Rng;
 
 use super::read_barrier::{AwaitingApply, ReadBarrier};
-use crate::admission::{Caller, holder, with_request_uri};
+use crate::admission::{Caller, holders, with_request_uri};
 use crate::controller::Outbox;
 use crate::environment::Environment;
 use crate::rejection::Rejection;
@@ -226,9 +226,9 @@ impl Authenticator<'_> {
 
     /// Returns whether a user may send a request whose From does not have its name.
     fn may_present(&self, user: &UserRecord, request: &Message) -> bool {
-        let holder = || holder(self.env, self.registrar, &user.tenant, request.from().uri);
+        let holders = || holders(self.env, self.registrar, &user.tenant, request.from().uri);
         *request.method() == Method::Invite
-            || (*request.method() == Method::Message && holder().as_ref() == Some(&user.aor))
+            || (*request.method() == Method::Message && holders().contains(&user.aor))
     }
 
     fn check_trunk(

@@ -6,15 +6,20 @@ use holdline_sip::message::{HeaderName, ReceivedRequest};
 
 use super::CallEngine;
 use crate::admission::PartyOrder;
-use crate::controller::{CallEvent, CallInput, Referred};
+use crate::controller::{CallEvent, CallInput, Referred, Unreached};
 use crate::replaces::{self, DialogName};
 
 impl CallEngine {
     /// Routes the parties that the call that was just handled has asked for.
     pub(super) fn route_requested_parties(&mut self, now: Millis) {
-        // Take both first, because routing one feeds its call, which leads back here.
+        // Take all first, because routing one feeds its call, which leads back here.
         let referred = self.out.referred.take();
         let scripted = self.out.scripted.take();
+        let unreached = self.out.unreached.take();
+        if let Some(unreached) = unreached {
+            let (id, unreached) = *unreached;
+            self.route_forward(now, id, unreached);
+        }
         if let Some(referred) = referred {
             let (id, leg, request) = *referred;
             self.route_refer(now, id, leg, request);
@@ -33,6 +38,19 @@ impl CallEngine {
         let party = self.router().referred(now, &record, other.as_ref(), leg, &request.message);
         let event = CallEvent::Referred(Box::new(Referred { leg, request, party }));
         self.feed(now, id, CallInput::Event(event));
+    }
+
+    /// Routes a forward of the number whose targets a call has found unavailable.
+    fn route_forward(&mut self, now: Millis, id: CallId, unreached: Unreached) {
+        let Some(record) = self.record(id).cloned() else { return };
+        let fallback = unreached.fallback;
+        let mut forwards = record.untried_forwards();
+        let Some((_, forward)) = forwards.find(|(index, _)| *index == fallback.index) else {
+            return;
+        };
+        let leg = LegId::Outbound(unreached.attempt);
+        let party = self.router().plan_forward(now, &record, leg, forward, fallback);
+        self.feed(now, id, CallInput::Event(CallEvent::Forwarded(Box::new((unreached, party)))));
     }
 
     /// Routes the party that a call's script is to dial next.

@@ -92,18 +92,21 @@ impl ModelNode {
         // Each node has another key, to show that a successor needs only the key in the call's record.
         let identifier_key = IdentifierKey::new([byte; 16]);
         let key = NonceKey::new(NONCE_KEY);
-        engine = if script.bindings.is_empty() {
+        engine = if script.bindings.is_empty() && script.targets.is_none() {
             engine.with_registrar(
                 RegistrarOptions::default(),
                 key,
                 Arc::new(NoUsers { identifier_key }),
             )
         } else {
-            let options =
-                RegistrarOptions { domains: vec![DOMAIN.to_owned()], ..Default::default() };
+            let domains = script.bindings.first().map(|_| DOMAIN.to_owned()).into_iter().collect();
+            let options = RegistrarOptions { domains, ..Default::default() };
             engine.with_registrar(options, key, state.directory(identifier_key))
         };
-        engine.handle(Millis(0), Input::Trunks(trunks_seen_by(id, routing)));
+        // A number skips a trunk that is down, so the outcome would depend on the node that admits the call.
+        if script.targets.is_none() {
+            engine.handle(Millis(0), Input::Trunks(trunks_seen_by(id, routing)));
+        }
         let counts = Counts::default();
         Self { id, engine, alive: true, suspended: false, fault: None, counts, spinning: (0, 0) }
     }
@@ -222,7 +225,7 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
             policy.inbound.default_caller_id = Some(application::CALLER_ID.into());
         }
         let policy = if script.signs && is_callee { super::stir::signing(policy) } else { policy };
-        let is_carrier = is_callee && is_priced;
+        let is_carrier = is_priced && is_callee == script.targets.is_none();
         let peer = source(role, index);
         let role = if is_carrier { TrunkRole::Carrier } else { TrunkRole::Customer };
         Trunk { policy, role, ..trunk(&name, peer) }
@@ -252,6 +255,9 @@ pub(crate) fn routing(script: &Script) -> Arc<Routing> {
         routing.expect("the test's routing is valid").with_applications(application::routes());
     let routing = routing.with_domain_media([(DOMAIN.to_owned(), of_users)].into());
     match script.limit {
+        super::limit::Limit::Prepaid(_) if script.targets.is_some() => {
+            holdline_kit::money::priced_inbound(&routing, "acme")
+        }
         super::limit::Limit::Prepaid(_) => holdline_kit::money::priced(&routing, &["acme"]),
         _ => Arc::new(routing),
     }

@@ -31,6 +31,9 @@ pub(crate) struct Script {
     pub(crate) bindings: Vec<u16>,
     /// Whether the first callee is a redirect server that looks up [`NUMBER`].
     pub(crate) looks_up: bool,
+    /// If set, [`NUMBER`] is in the number table with these targets. With [`Limit::Prepaid`], the caller
+    /// is a carrier, and the tenant pays for receiving the call.
+    pub(crate) targets: Option<&'static str>,
     /// Requests that the switch originates during the call.
     pub(crate) originates: Originates,
     pub(crate) injections: Vec<Injection>,
@@ -140,6 +143,7 @@ fn call(caller: CallerPlan, callees: &[CalleeScript]) -> Script {
         callees: callees.to_vec(),
         bindings: Vec::new(),
         looks_up: false,
+        targets: None,
         originates: Originates::Nothing,
         injections: Vec::new(),
         documents: Vec::new(),
@@ -218,6 +222,11 @@ fn ordered(injections: &[Injection], effect: orders::Effect, script: Script) -> 
 /// A call that is transferred or forwarded to the second callee.
 fn passed_on(script: Script) -> Script {
     Script { transfers: true, invites_all: true, ..script }
+}
+
+/// A call to a number that is forwarded to the second callee if the first is unavailable.
+fn falls_back(script: Script) -> Script {
+    Script { targets: Some("trunk:out-0 +1155"), ..passed_on(script) }
 }
 
 /// A transfer whose outcome the transferor must be notified of.
@@ -448,6 +457,11 @@ scripts! {
     },
     money_missing: Script { limit: Limit::Prepaid(0), ..plain(&[ANSWERS]) },
     money_runs_out: Script { limit: Limit::Prepaid(14), ..call(waits(), &[ANSWERS]) },
+    money_runs_out_inbound: Script {
+        limit: Limit::Prepaid(14),
+        targets: Some("trunk:out-0"),
+        ..call(waits(), &[ANSWERS])
+    },
     money_runs_out_forwarded: Script {
         limit: Limit::Prepaid(28),
         ..passed_on(call(waits(), &[FORWARDS, ANSWERS]))
@@ -628,6 +642,11 @@ scripts! {
     ))),
     transferee_hangs_up: passed_on(call(hangs_up(20_000), &[answers_and_sends(&[REFER]), RINGS])),
     forwarded: connects([0, 2], passed_on(plain(&[FORWARDS, ANSWERS]))),
+    number_falls_back: connects([0, 2], falls_back(plain(&[UNAVAILABLE, ANSWERS]))),
+    number_falls_back_slow: connects([0, 2], falls_back(plain(&[
+        CalleeScript { trying: true, ring: None, ..RINGS },
+        ANSWERS,
+    ]))),
     forwarded_cancel: passed_on(call(cancels(9_000), &[FORWARDS, RINGS])),
     hold_and_resume: connects([0, 1], ordered(
         &[orders::HOLD, orders::RESUME],

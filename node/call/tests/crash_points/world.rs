@@ -114,6 +114,9 @@ impl World {
             consensus.put_user(user.clone(), "acme", "unused");
             consensus.bind(user, addresses[0], &devices);
         }
+        if let Some(targets) = script.targets {
+            consensus.put_numbers(&format!("{NUMBER},acme,{targets}"));
+        }
         let routing = node::routing(script);
         let node = |id| ModelNode::new(NodeId(id), script, &routing, &consensus);
         let mut nodes: Vec<ModelNode> = (1..=3).map(node).collect();

@@ -18,6 +18,7 @@ mod drain;
 mod early_dialogs;
 mod emergency;
 mod failover;
+mod fallback;
 mod floods;
 mod forking;
 mod forwarding;

@@ -70,6 +70,9 @@ pub(crate) struct DeckFileArgs {
     /// the same name
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     trunk: Vec<String>,
+    /// Carriers that charge these prices for the calls that they deliver, comma-separated
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    inbound_trunk: Vec<String>,
     /// Value of one unit of the deck's currency in the currency of the decks it is compared with
     #[arg(long, value_name = "RATE")]
     exchange_rate: Option<Price>,
@@ -152,6 +155,7 @@ fn upload(
     let query = DeckQuery {
         merge: deck.merge.then_some(true),
         trunks: (!deck.trunk.is_empty()).then(|| deck.trunk.join(",")),
+        inbound_trunks: (!deck.inbound_trunk.is_empty()).then(|| deck.inbound_trunk.join(",")),
         exchange_rate: deck.exchange_rate.map(|rate| rate.to_string()),
         ..DeckQuery::default()
     };

@@ -18,14 +18,15 @@ use crate::target::ClusterTarget;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NumberCommand {
-    /// Assign a number or range, or change its target
+    /// Assign a number or range, or change its targets
     Add {
         /// Number in E.164 form, or a range: +4930555100..+4930555149 or +49305551XX
         number: NumberRange,
-        /// Where calls go: user:NAME@DOMAIN, pbx:NAME@DOMAIN (a user that receives the number in the
-        /// Request-URI), trunk:NAME, application:NAME or number:+NUMBER
-        target: String,
-        /// Tenant that owns the number. Defaults to the target's tenant
+        /// Where calls go, in the order in which they are tried: user:NAME@DOMAIN, pbx:NAME@DOMAIN (a user that receives the number in the
+        /// Request-URI), trunk:NAME, application:NAME or +NUMBER
+        #[arg(required = true, value_name = "TARGET")]
+        targets: Vec<String>,
+        /// Tenant that owns the number. Defaults to the tenant of the targets
         #[arg(long, value_name = "NAME")]
         tenant: Option<String>,
         #[command(flatten)]
@@ -68,9 +69,9 @@ pub(super) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     match command {
-        NumberCommand::Add { number, target, tenant, options } => {
+        NumberCommand::Add { number, targets, tenant, options } => {
             let number = number.to_string();
-            let body = NumberBody { target, tenant };
+            let body = NumberBody { targets, target: None, tenant };
             change(cluster, options, output, |query| api::put_number(&number, query, &body))
         }
         NumberCommand::Remove { number, options } => {

@@ -57,6 +57,8 @@ pub struct DeckConfig {
     pub name: Name,
     /// The trunks that the deck prices, sorted. A trunk has at most one deck.
     pub trunks: Vec<Name>,
+    /// The trunks whose inbound calls it prices. A trunk has at most one such deck.
+    pub inbound_trunks: Vec<Name>,
     /// `None` until a file is imported. Until then the deck has no effect. A markup has the rates
     /// and the currency of its base.
     pub rates: Option<RatesId>,
@@ -81,6 +83,8 @@ pub(super) fn read(
         name: ty::name(), required();
         /// The trunks whose calls the deck prices. A trunk can have only one deck.
         trunks: ty::list(ty::reference("trunk", trunk_names)), defaults_to("the trunk with the same name");
+        /// The carriers that charge these prices for the calls that they deliver, by the called number.
+        inbound_trunks: ty::list(ty::reference("trunk", trunk_names)), or_default();
         /// The ID of the imported rates. `holdline deck apply` sets it. If a new document omits it,
         /// the current rates are kept.
         rates: ty::verbatim("string", parse_rates);
@@ -115,17 +119,18 @@ pub(super) fn read(
     let percent = markup(table, "markup_percent", markup_percent);
     let per_minute = markup(table, "markup_per_minute", markup_per_minute);
     let markups = base.iter().map(|_| Markup { percent, per_minute }).collect();
-    for key in ["trunks", "rates", "exchange_rate"] {
+    for key in ["trunks", "inbound_trunks", "rates", "exchange_rate"] {
         table.at_most_one("base", key);
     }
     let name = name?;
-    let has_namesake = base.is_none() && trunk_names.contains(&name.as_str());
+    let has_namesake =
+        base.is_none() && inbound_trunks.is_empty() && trunk_names.contains(&name.as_str());
     let namesake = has_namesake.then(|| name.clone());
     let mut trunks = trunks.unwrap_or_else(|| namesake.into_iter().collect());
     trunks.sort();
     trunks.dedup();
     let layout = DeckLayout { columns, currency, dates, utc_offset, country_code };
-    Some(DeckConfig { name, trunks, rates, exchange_rate, layout, base, markups })
+    Some(DeckConfig { name, trunks, inbound_trunks, rates, exchange_rate, layout, base, markups })
 }
 
 fn markup(table: &Table<'_>, key: &str, amount: Option<Money>) -> Price {
@@ -200,7 +205,20 @@ pub(super) fn check_conflicts(root: &Table<'_>, decks: &[DeckConfig], groups: &[
 }
 
 impl DeckConfig {
+    /// Returns whether the deck has the costs of a trunk's calls, in either direction.
+    #[must_use]
+    pub const fn has_costs(&self) -> bool {
+        !self.trunks.is_empty() || !self.inbound_trunks.is_empty()
+    }
+
     fn conflict(&self, other: &Self, groups: &[TrunkGroup]) -> Option<InvalidValue> {
+        if let Some(trunk) =
+            self.inbound_trunks.iter().find(|trunk| other.inbound_trunks.contains(trunk))
+        {
+            let problem =
+                format!("trunk \"{trunk}\" already has the inbound deck \"{}\"", other.name);
+            return Some(invalid(problem, "remove it from the `inbound_trunks` of one deck"));
+        }
         if let Some(trunk) = self.trunks.iter().find(|trunk| other.trunks.contains(trunk)) {
             let problem = format!("trunk \"{trunk}\" already has the deck \"{}\"", other.name);
             return Some(invalid(problem, "remove it from the `trunks` of one deck"));

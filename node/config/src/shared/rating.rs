@@ -15,6 +15,8 @@ use crate::reader::{Table, keys, ty};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RatingConfig {
     pub sell_deck: Option<Name>,
+    /// The deck that prices the calls to the tenant's numbers.
+    pub inbound_deck: Option<Name>,
     /// The currency as configured. See [`SharedConfig::currency_of`].
     pub currency: Option<Currency>,
     pub unpriced: UnpricedPolicy,
@@ -25,6 +27,9 @@ pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> RatingConfig {
     keys! { table:
         /// The rate deck with the prices that the tenant pays. Without one, its CDRs have no price.
         sell_deck: ty::reference("deck", deck_names);
+        /// The rate deck with the prices of the calls to the tenant's numbers, by the called number.
+        /// A number without a rate is free.
+        inbound_deck: ty::reference("deck", deck_names);
         /// The currency in which the tenant is billed, such as `"EUR"`. A sell deck in another
         /// currency is then rejected.
         currency: ty::parsed::<Currency>("string"), defaults_to("that of the sell deck");
@@ -32,7 +37,7 @@ pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> RatingConfig {
         /// `pass` it. Either way its CDR is marked `unpriced`.
         unpriced: ty::choice(policies), or(UnpricedPolicy::Reject);
     }
-    RatingConfig { sell_deck, currency, unpriced }
+    RatingConfig { sell_deck, inbound_deck, currency, unpriced }
 }
 
 impl SharedConfig {

@@ -12,11 +12,12 @@ use crate::text::{quoted, with_options};
 pub(super) async fn layout(user: &ConsoleUser, number: &str) -> Result<Layout, Problem> {
     let known =
         if number.is_empty() { None } else { Some(user.read(api::show_number(number)).await?) };
-    let (target, tenant) = known.map(|entry| (entry.target, entry.tenant)).unwrap_or_default();
+    let (target, tenant) =
+        known.map(|entry| (entry.targets.join(" "), entry.tenant)).unwrap_or_default();
     let fields = vec![
         Field::subject("Number or range", number)
             .hint("Such as `+4930555100`, `+49305551XX` or `+4930555100..+4930555149`."),
-        Field::new("target", "Target").value(&target).required().hint(TARGETS),
+        Field::new("target", "Targets").value(&target).required().hint(TARGETS),
         Field::new("tenant", "Tenant").value(&tenant).placeholder("that of the target"),
     ];
     let title = if number.is_empty() { "Assign numbers".into() } else { format!("Edit {number}") };
@@ -32,9 +33,11 @@ pub(super) async fn submit(user: &ConsoleUser, draft: &Draft) -> Result<Outcome,
     } else {
         let target = draft.required("target")?;
         let tenant = draft.optional("tenant");
-        let command = format!("number add {} {}", quoted(number), quoted(target));
+        let targets: Vec<String> = target.split_whitespace().map(str::to_owned).collect();
+        let words: Vec<_> = targets.iter().map(|target| quoted(target).to_string()).collect();
+        let command = format!("number add {} {}", quoted(number), words.join(" "));
         let request =
-            api::put_number(number, &query, &NumberBody { target: target.into(), tenant });
+            api::put_number(number, &query, &NumberBody { targets, target: None, tenant });
         (request, with_options(&command, &[("tenant", draft.text("tenant"))]))
     };
     Ok(outcome(user.client.fetch(request).await?, command))
@@ -65,4 +68,4 @@ fn outcome(changed: NumbersChangedView, command: String) -> Outcome {
     Outcome { changes, effects: changed.effects, command, ..Outcome::default() }
 }
 
-const TARGETS: &str = "Where calls go: `trunk:NAME`, `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN`, `application:NAME` or `number:+NUMBER`.";
+const TARGETS: &str = "Where calls go, in order and separated by spaces: `trunk:NAME`, `user:NAME@DOMAIN`, `pbx:NAME@DOMAIN`, `application:NAME` or `+NUMBER`.";

@@ -21,7 +21,7 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     };
     let list = render(&user.read(api::list_numbers(&wanted)).await, |page| {
         let list = List::new(&page.items, user.now())
-            .cell("Target", |_, target| html! { code { (target) } })
+            .cell("Targets", |_, target| html! { code { (target) } })
             .actions(|entry| Form::Number.button(user, "Edit", &entry.number));
         html! {
             (list.render_or("None."))

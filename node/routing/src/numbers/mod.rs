@@ -25,11 +25,12 @@ pub const MAX_TENANT_SPLITS: usize = 10_000;
 pub enum NumberChange {
     /// Assigns the numbers in a file. Numbers that it does not list stay as they are.
     Import(String),
-    /// Assigns one number or range. An empty tenant stands for that of the target.
+    /// Assigns one number or range. An empty tenant stands for that of the targets, which are separated
+    /// by spaces.
     Assign {
         range: NumberRange,
         tenant: String,
-        target: String,
+        targets: String,
     },
     Remove(NumberRange),
 }
@@ -38,8 +39,9 @@ pub enum NumberChange {
 pub trait NumberContext {
     /// Returns the tenant that the author of the change is restricted to.
     fn author_tenant(&self) -> Option<&str>;
-    /// Returns the tenant of a user or trunk, if it exists.
-    fn tenant_of(&self, target: &NumberTarget<'_>) -> Option<Name>;
+    /// Returns the tenant of a user, trunk or application, if it exists. Several tenants may have an
+    /// application of one name, so that of `likely` takes precedence.
+    fn tenant_of(&self, target: &NumberTarget<'_>, likely: Option<&str>) -> Option<Name>;
     /// Returns whether a target is a carrier's trunk.
     fn is_carrier(&self, target: &NumberTarget<'_>) -> bool;
     /// Returns whether a tenant exists.
@@ -93,7 +95,7 @@ pub enum NumberCause {
     ForeignTarget(String, String),
     #[error("tenant {0:?} does not exist: correct the name, or add it with holdline tenant add")]
     UnknownTenant(String),
-    #[error("{0} needs a tenant, because its target is a number")]
+    #[error("{0} needs a tenant, because it is only forwarded")]
     NoTenant(NumberRange),
     #[error("{0} belongs to tenant {1:?}: to move it, remove it first")]
     OtherTenant(NumberRange, String),
@@ -107,7 +109,7 @@ pub enum NumberCause {
     #[error("the table would exceed its limit of {MAX_ENTRIES} entries: use ranges")]
     Full,
     #[error(
-        "your tenant has {MAX_TENANT_SPLITS} entries: have an operator for all tenants split ranges"
+        "your tenant has reached its limit of {MAX_TENANT_SPLITS} entries: have an operator for all tenants split ranges"
     )]
     TenantFull,
 }
@@ -117,7 +119,7 @@ struct Row<'a> {
     line: Option<usize>,
     range: NumberRange,
     tenant: &'a str,
-    target: NumberTarget<'a>,
+    targets: Vec<NumberTarget<'a>>,
 }
 
 impl NumberChange {
@@ -135,20 +137,21 @@ impl NumberChange {
         let whole = |cause| NumberError { line: None, cause };
         let rows = match self {
             Self::Import(file) => read(file)?,
-            Self::Assign { range, tenant, target } => {
-                let target =
-                    NumberTarget::parse(target).map_err(|error| whole(invalid(target, error)))?;
-                vec![Row { line: None, range: *range, tenant, target }]
+            Self::Assign { range, tenant, targets } => {
+                let targets = NumberTarget::parse_list(targets)
+                    .map_err(|error| whole(invalid(targets, error)))?;
+                vec![Row { line: None, range: *range, tenant, targets }]
             }
             Self::Remove(range) => return remove(table, *range, identify).map_err(whole),
         };
         let plan = assign(table, &rows, context, identify)?;
         let Some(next) = &plan.table else { return Ok(plan) };
-        let of =
-            |table: &NumberTable, own| table.entries().filter(|entry| entry.tenant == own).count();
         match context.author_tenant() {
             _ if next.count() > MAX_ENTRIES => Err(whole(NumberCause::Full)),
-            Some(own) if next.count() > table.count() && of(next, own) > MAX_TENANT_SPLITS => {
+            Some(own)
+                if next.count() > table.count()
+                    && next.of_tenant(own).count() > MAX_TENANT_SPLITS =>
+            {
                 Err(whole(NumberCause::TenantFull))
             }
             Some(_) | None => Ok(plan),
@@ -161,7 +164,7 @@ fn read(file: &str) -> Result<Vec<Row<'_>>, NumberError> {
     let mut rows = Vec::new();
     for (line, text) in (1..).zip(file.trim_start_matches('\u{feff}').lines()) {
         let error = |cause| NumberError { line: Some(line), cause };
-        // The target is last because only it can contain a comma.
+        // The targets are last because only they can contain a comma.
         let mut cells = text.splitn(3, ',').map(|cell| cell.trim().trim_matches('"'));
         let cells = [cells.next(), cells.next(), cells.next()];
         let is_blank = cells.iter().flatten().all(|cell| cell.is_empty());
@@ -173,15 +176,16 @@ fn read(file: &str) -> Result<Vec<Row<'_>>, NumberError> {
         if is_blank || is_header || text.starts_with('#') {
             continue;
         }
-        let [Some(range), Some(tenant), Some(target)] = cells else {
+        let [Some(range), Some(tenant), Some(targets)] = cells else {
             return Err(error(NumberCause::Columns));
         };
         let range = range.parse().map_err(|cause| error(invalid(range, cause)))?;
-        let target = NumberTarget::parse(target).map_err(|cause| error(invalid(target, cause)))?;
+        let targets =
+            NumberTarget::parse_list(targets).map_err(|cause| error(invalid(targets, cause)))?;
         if rows.len() == MAX_ENTRIES {
             return Err(error(NumberCause::Full));
         }
-        rows.push(Row { line: Some(line), range, tenant, target });
+        rows.push(Row { line: Some(line), range, tenant, targets });
     }
     rows.sort_unstable_by_key(|row| (row.range, row.line));
     for (a, b) in rows.iter().zip(rows.iter().skip(1)) {
@@ -210,16 +214,20 @@ fn assign(
     identify: impl FnMut(&Arc<NumberPage>) -> PageId,
 ) -> Result<NumberPlan, NumberError> {
     let at = |row: &Row<'_>, cause| NumberError { line: row.line, cause };
-    // Rows often share their target and tenant, so each pair is checked once.
+    // Rows often share their targets and tenant, so each pair is checked once.
     let mut checked = BTreeMap::new();
     let mut tenants = Vec::with_capacity(rows.len());
     for row in rows {
-        let tenant = match checked.get(&(row.tenant, &row.target)) {
+        let tenant = match checked.get(&(row.tenant, &row.targets)) {
             Some(tenant) => Name::clone(tenant),
             None => owner(table, row, context).map_err(|cause| at(row, cause))?,
         };
-        if !matches!(row.target, NumberTarget::Number(_)) {
-            checked.insert((row.tenant, &row.target), tenant.clone());
+        // For the other targets, the result depends on the present owner.
+        if !matches!(
+            row.targets.first(),
+            Some(NumberTarget::Number(_) | NumberTarget::Application(_))
+        ) {
+            checked.insert((row.tenant, &row.targets), tenant.clone());
         }
         tenants.push(tenant);
     }
@@ -236,9 +244,11 @@ fn assign(
             if old.tenant != tenant.as_str() {
                 return Err(at(row, NumberCause::OtherTenant(old.range, old.tenant.to_owned())));
             }
-            *(if old.target == row.target { &mut same } else { &mut other }) += old.range.count();
+            *(if old.targets == row.targets { &mut same } else { &mut other }) += old.range.count();
             if other > 0 && example.is_none() {
-                example = Some(format!("{} from {} to {}", old.range, old.target, row.target));
+                let from = NumberTarget::join(&old.targets);
+                let to = NumberTarget::join(&row.targets);
+                example = Some(format!("{} from {from} to {to}", old.range));
             }
         }
         let added = row.range.count() - same - other;
@@ -249,13 +259,13 @@ fn assign(
         counts.changed += other;
         counts.unchanged += same;
         if added + other > 0 {
-            let assignment = Some((tenant.as_str(), row.target.clone()));
+            let assignment = Some((tenant.as_str(), row.targets.clone()));
             edits.push(NumberEdit { range: row.range, assignment });
         }
     }
     let next = (!edits.is_empty()).then(|| table.edited(&edits, identify));
     let is_loop = |row: &&Row<'_>| {
-        matches!(row.target, NumberTarget::Number(_))
+        matches!(row.targets.first(), Some(NumberTarget::Number(_)))
             && next.as_ref().is_some_and(|next| next.resolve(row.range.first).is_err())
     };
     if let Some(row) = rows.iter().find(is_loop) {
@@ -271,7 +281,7 @@ fn assign(
 /// Returns the tenant that a row assigns its numbers to.
 fn owner(
     table: &NumberTable,
-    Row { range, tenant, target, .. }: &Row<'_>,
+    Row { range, tenant, targets, .. }: &Row<'_>,
     context: &dyn NumberContext,
 ) -> Result<Name, NumberCause> {
     let author = context.author_tenant();
@@ -279,9 +289,12 @@ fn owner(
     if author.zip(named).is_some_and(|(author, named)| author != named) {
         return Err(NumberCause::NotOwned(*range));
     }
-    if let NumberTarget::Number(_) = target {
-        let present = || table.within(*range).next().map(|entry| entry.tenant);
-        return match (author.or(named), present()) {
+    let present = table.within(*range).next().map(|entry| entry.tenant);
+    let mut required = named.map(Name::from);
+    let mut own =
+        targets.iter().filter(|target| !matches!(target, NumberTarget::Number(_))).peekable();
+    if own.peek().is_none() {
+        return match (author.or(named), present) {
             (Some(tenant), _) if author.is_some() || context.has_tenant(tenant) => {
                 Ok(tenant.into())
             }
@@ -289,20 +302,23 @@ fn owner(
             (None, present) => present.map(Name::from).ok_or(NumberCause::NoTenant(*range)),
         };
     }
-    // A tenant must not learn which users and trunks other tenants have.
-    let found =
-        context.tenant_of(target).filter(|tenant| author.is_none_or(|own| own == tenant.as_str()));
-    let is_carrier = context.is_carrier(target);
-    match (found.filter(|_| !is_carrier), named) {
-        (None, _) if is_carrier && author.is_none() => {
-            Err(NumberCause::CarrierTarget(target.to_string()))
-        }
-        (None, _) => Err(NumberCause::UnknownTarget(shortened(&target.to_string()))),
-        (Some(found), Some(named)) if found.as_str() != named => {
-            Err(NumberCause::ForeignTarget(target.to_string(), shortened(named)))
-        }
-        (Some(found), _) => Ok(found),
+    for target in own {
+        // A tenant must not learn which users and trunks other tenants have.
+        let found = context.tenant_of(target, author.or(named).or(present));
+        let found = found.filter(|tenant| author.is_none_or(|own| own == tenant.as_str()));
+        let is_carrier = context.is_carrier(target);
+        required = match (found.filter(|_| !is_carrier), required) {
+            (None, _) if is_carrier && author.is_none() => {
+                return Err(NumberCause::CarrierTarget(target.to_string()));
+            }
+            (None, _) => return Err(NumberCause::UnknownTarget(shortened(&target.to_string()))),
+            (Some(found), Some(required)) if found != required => {
+                return Err(NumberCause::ForeignTarget(target.to_string(), shortened(&required)));
+            }
+            (found, _) => found,
+        };
     }
+    required.ok_or(NumberCause::NoTenant(*range))
 }
 
 fn remove(
@@ -330,11 +346,10 @@ fn remove(
     if let Some(more @ 1..) = by_tenant.len().checked_sub(MAX_LISTED_TENANTS) {
         effects.push(format!("removes numbers from {more} more tenants"));
     }
-    let forwarded = next.entries().find(|entry| {
-        matches!(entry.target, NumberTarget::Number(to) if table.get(to).is_some() && next.get(to).is_none())
-    });
-    effects.extend(forwarded.map(|entry| {
-        format!("sends calls to {} out through a trunk, because it forwards there", entry.range)
+    let is_removed = |target: &NumberTarget<'_>| matches!(target, NumberTarget::Number(to) if table.get(*to).is_some() && next.get(*to).is_none());
+    let forwarded = next.with_target("number:", is_removed).next().map(|entry| entry.range);
+    effects.extend(forwarded.map(|range| {
+        format!("sends calls to {range} out through a trunk, because it forwards there")
     }));
     let counts = NumberCounts { removed, ..NumberCounts::default() };
     Ok(NumberPlan { table: Some(next), counts, effects })

@@ -14,7 +14,7 @@ impl NumberContext for Tenants {
         self.0
     }
 
-    fn tenant_of(&self, target: &NumberTarget<'_>) -> Option<Name> {
+    fn tenant_of(&self, target: &NumberTarget<'_>, _: Option<&str>) -> Option<Name> {
         let target = target.to_string();
         ["acme", "beta"]
             .into_iter()
@@ -70,6 +70,12 @@ fn a_bad_row_rejects_the_file_and_names_its_line() {
         ("+4960101,,trunk:gone", "line 3: trunk:gone does not exist"),
         ("+4960101,,trunk:upstream", "line 3: trunk:upstream is a carrier"),
         ("+4960101,beta,trunk:acme", "line 3: trunk:acme does not belong to tenant \"beta\""),
+        (
+            "+4960101,,trunk:acme trunk:beta",
+            "line 3: trunk:beta does not belong to tenant \"acme\"",
+        ),
+        ("+4960101,,trunk:acme trunk:upstream", "line 3: trunk:upstream is a carrier"),
+        ("+4960101,,+4970100 trunk:acme", "line 3: \"+4970100 trunk:acme\" is invalid: a call"),
         ("+4960101,acne,number:+4970100", "line 3: tenant \"acne\" does not exist"),
         ("+4960101,,number:+4970100", "line 3: +4960101 needs a tenant"),
         ("+49401XX,,trunk:acme", "line 3: +4940100 belongs to tenant \"beta\""),
@@ -102,7 +108,13 @@ fn a_tenant_reroutes_only_its_own_numbers_and_learns_nothing_of_others() {
     for row in ["+4940100,,trunk:acme", "+4990100,,trunk:acme", "+4930XXX,,trunk:acme"] {
         assert!(as_acme(&table(), row).unwrap_err().contains("not assigned to your tenant"));
     }
-    assert!(as_acme(&table(), "+4930110,,trunk:beta").unwrap_err().contains("does not exist"));
+    let listed = as_acme(&table(), "+4930110,,trunk:acme1 pbx:acme@h +4970100").unwrap();
+    assert!(rows(&listed.table.unwrap()).contains("acme,trunk:acme1 pbx:acme@h number:+4970100\n"));
+    assert!(
+        as_acme(&table(), "+4930110,,trunk:acme trunk:beta")
+            .unwrap_err()
+            .contains("does not exist")
+    );
 
     let large = plan(&table(), None, import("+4960XXXXX,,trunk:acme")).unwrap().table.unwrap();
     let mut splits = String::new();

@@ -7,7 +7,7 @@
 //! Invariant: a number reaches only a user, customer trunk or application of the tenant that owns
 //! it, and that tenant pays for forwarding it to a number outside the table.
 
-use holdline_model::number::{NumberEntry, NumberTable, NumberTarget, PhoneNumber};
+use holdline_model::number::{NumberTable, NumberTarget, PhoneNumber, ResolvedTarget};
 use holdline_model::{Aor, Cause, DialedNumber, EndReason, Name, Target};
 
 use super::emergency::is_sos;
@@ -74,7 +74,7 @@ impl ScreenedCall {
 
 impl Routing {
     /// Records in `call` where it goes if `uri`, as it is after the inbound rules, has one of our
-    /// numbers.
+    /// numbers. That is the number's first target, and the others become [`ScreenedCall::fallbacks`].
     pub fn deliver(
         &self,
         uri: &str,
@@ -85,23 +85,56 @@ impl Routing {
         if call.rejection.is_some() {
             return;
         }
-        let mut called = if is_sos(uri) { self.sos(origin).to_owned() } else { Self::number(uri) };
+        let called = if is_sos(uri) { self.sos(origin).to_owned() } else { Self::number(uri) };
         // Only an admin may redirect emergency calls, but an operator may change the table.
         let table = origin.numbers.filter(|_| !call.is_emergency);
-        if let Some((table, number)) = table.zip(called.parse().ok()) {
-            call.rejection = self.follow(table, uri, number, origin, call, steps).err();
-            if call.forward.is_some() {
-                called = Self::number(call.routed_uri(uri));
+        let Some((table, dialed)) = table.zip(called.parse::<PhoneNumber>().ok()) else {
+            return self.deliver_by_route(&called, origin, call, steps);
+        };
+        let Ok(resolved) = table.resolve(dialed) else {
+            call.rejection = Some(EndReason::NumberLoop.cause(482));
+            return;
+        };
+        let mut all = Vec::with_capacity(resolved.len());
+        for target in &resolved {
+            let mut one = call.clone();
+            one.rejection = self.follow(uri, dialed, target, origin, &mut one, steps).err();
+            if let Some(cause) = one.rejection.as_ref().filter(|_| resolved.len() > 1) {
+                steps.record(|| format!("{} is skipped: {}", target.target, cause.text));
             }
+            if one.payer().is_some() {
+                let outside = Self::number(one.routed_uri(uri));
+                self.deliver_by_route(&outside, origin, &mut one, steps);
+            }
+            all.push(one);
         }
+        if all.iter().any(|one| one.rejection.is_none()) {
+            all.retain(|one| one.rejection.is_none());
+        }
+        let mut all = all.into_iter();
+        let Some(first) = all.next() else {
+            return self.deliver_by_route(&called, origin, call, steps);
+        };
+        let fallbacks = all.filter(|one| one.rejection.is_none()).collect();
+        *call = ScreenedCall { fallbacks, ..first };
+    }
+
+    /// Records the user or application that a route gives the number `called` to, if any.
+    fn deliver_by_route(
+        &self,
+        called: &str,
+        origin: &CallOrigin<'_>,
+        call: &mut ScreenedCall,
+        steps: &mut Steps,
+    ) {
         if call.rejection.is_some() || call.route_by.is_some() {
             return;
         }
         let origin = call.routed(*origin);
         let routes = self
-            .routes_of(&called)
+            .routes_of(called)
             .filter(|resolved| resolved.route.application.is_none() || !call.is_emergency);
-        let route = self.first_open(routes, &called, &origin).map(|resolved| &resolved.route);
+        let route = self.first_open(routes, called, &origin).map(|resolved| &resolved.route);
         let is_public =
             call.is_emergency || route.is_some_and(|route| self.is_public(route, &origin));
         if let Some((route, name)) =
@@ -119,25 +152,25 @@ impl Routing {
         }
     }
 
-    /// Follows a number through the table.
+    /// Sends a call for the number `dialed` to one of its targets.
     fn follow(
         &self,
-        table: &NumberTable,
         uri: &str,
         dialed: PhoneNumber,
+        resolved: &ResolvedTarget<'_>,
         origin: &CallOrigin<'_>,
         call: &mut ScreenedCall,
         steps: &mut Steps,
     ) -> Result<(), Cause> {
-        let found = table.resolve(dialed).map_err(|_| EndReason::NumberLoop.cause(482))?;
-        let Some((number, NumberEntry { tenant, target, .. })) = found else { return Ok(()) };
+        let ResolvedTarget { number, tenant, ref target } = *resolved;
+        call.entry = Some((number, tenant.into()));
         if number != dialed {
             steps.record(|| format!("number table: {dialed} is forwarded to {number}"));
             call.forward = Some(Forward { uri: forwarded(uri, number), off_net: None });
         }
         steps.record(|| format!("number table: {number} of tenant {tenant} routes to {target}"));
         let unassigned = || EndReason::NumberUnassigned.cause(404);
-        match &target {
+        match target {
             NumberTarget::User(name) | NumberTarget::Pbx(name) => {
                 let aor = name.parse().map_err(|_| unassigned())?;
                 let owner = Some(tenant.into());
@@ -179,22 +212,28 @@ impl Routing {
         barring.map_or(Ok(()), |barring| Err(barring.cause()))
     }
 
-    /// Returns the user who receives the calls to the number in `from`, and may therefore call with
+    /// Returns the users who receive the calls to the number in `from`, and may therefore call with
     /// it. The number is in the format of `tenant`. A route for every number grants none.
     #[must_use]
-    pub fn user_with_number(&self, tenant: &str, from: &str, table: &NumberTable) -> Option<Aor> {
-        let received = is_number(from).then(|| Self::number(from))?;
+    pub fn users_with_number(&self, tenant: &str, from: &str, table: &NumberTable) -> Vec<Aor> {
+        if !is_number(from) {
+            return Vec::new();
+        }
+        let received = Self::number(from);
         let number = self.inbound_rules(Target::USERS, tenant).translated_caller(&received);
-        if let Some((_, entry)) =
-            number.parse().map_or(Ok(None), |number| table.resolve(number)).ok()?
+        if let Some(listed) =
+            number.parse::<PhoneNumber>().ok().filter(|listed| table.get(*listed).is_some())
         {
-            let user = entry.target.user().filter(|_| entry.tenant == tenant);
-            return user.filter(|_| table.owns(tenant, &number))?.parse().ok();
+            let resolved = table.resolve(listed).unwrap_or_default();
+            let own = resolved.iter().filter(|found| found.tenant == tenant);
+            let users = own.filter_map(|found| found.target.user()?.parse::<Aor>().ok());
+            return users.filter(|_| table.owns(tenant, &number)).collect();
         }
         let mut routes = self.routes_of(&number).map(|resolved| &resolved.route).peekable();
         let longest = routes.peek().map(|route| route.prefix.as_str());
-        let longest = longest.filter(|prefix| !prefix.trim_start_matches('+').is_empty())?;
-        routes.take_while(|route| route.prefix == longest).find_map(|route| route.user.clone())
+        let longest = longest.filter(|prefix| !prefix.trim_start_matches('+').is_empty());
+        let mut closest = routes.take_while(|route| Some(route.prefix.as_str()) == longest);
+        closest.find_map(|route| route.user.clone()).into_iter().collect()
     }
 
     /// Returns the Request-URI with the number from To, if `trunk` has the called number there.

@@ -4,7 +4,8 @@
 
 use std::borrow::Cow;
 
-use holdline_model::{Cause, DialedNumber, EndReason};
+use holdline_model::number::PhoneNumber;
+use holdline_model::{Cause, DialedNumber, EndReason, Name, NumberForward};
 
 use super::emergency::SHORT_CODE_DIGITS;
 use super::{Dialled, Forward, Routing, with_number};
@@ -43,6 +44,12 @@ pub struct ScreenedCall {
     pub forward: Option<Forward>,
     /// What routes the call, if not the called number.
     pub route_by: Option<RouteBy>,
+    /// The number of the table that has the call's destination as a target, and its owner.
+    pub entry: Option<(PhoneNumber, Name)>,
+    /// The call as it would go to each further target of that number, in order.
+    pub fallbacks: Vec<Self>,
+    /// The fallbacks that the engine dials as parties if the call's own targets are unavailable.
+    pub forwards: Vec<NumberForward>,
 }
 
 impl Routing {

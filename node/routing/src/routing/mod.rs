@@ -22,6 +22,7 @@ mod group;
 mod hosts;
 mod identity;
 mod inbound;
+mod inbound_rating;
 mod index;
 mod keys;
 mod media;
@@ -65,6 +66,7 @@ pub use group::{GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
 pub use holdline_model::{Cidr, DialogKeepalive, InvalidCidr, Trust};
 pub use identity::Sources;
 pub use inbound::{InboundCall, ScreenedCall, is_extension};
+pub use inbound_rating::InboundDecks;
 pub use policy::{
     DiversionPolicy, PeerSecret, RedirectPolicy, ReferPolicy, TrunkAuth, TrunkCredentials,
     TrunkPolicy, TrunkSecret,
@@ -121,6 +123,7 @@ pub struct Routing {
     sell_terms: Arc<BTreeMap<String, SellTerms>>,
     /// The decks that rows may name, by deck name.
     sell_decks: Arc<BTreeMap<Name, SellDeck>>,
+    inbound_decks: Arc<InboundDecks>,
     /// The media settings of local users, by domain.
     domain_media: Arc<BTreeMap<String, Arc<MediaPolicy>>>,
     /// The media settings of a trunk or domain that is not configured.

@@ -27,6 +27,8 @@ pub struct SellTerms {
 pub struct SellPolicy {
     /// The name of a deck in [`Routing::with_sell_decks`]. Calls are rejected if there is no such deck.
     pub deck: Option<Name>,
+    /// The name of the deck there that prices the calls to the tenant's numbers.
+    pub inbound_deck: Option<Name>,
     /// The currency in which the tenant is billed. `None` stands for that of the deck.
     pub currency: Option<Currency>,
     pub unpriced: UnpricedPolicy,

@@ -117,6 +117,15 @@ impl Selector {
             || self.excluded.contains(trunk)
     }
 
+    /// Returns true if the trunk is down, and not due for a trial call.
+    pub fn is_down(&self, trunk: &Name) -> bool {
+        match self.view.trunks.get(trunk).map(|health| &health.state) {
+            Some(TrunkState::Down { .. }) => true,
+            Some(TrunkState::Recovering(trials)) => !trials.has_any(),
+            None | Some(TrunkState::Up | TrunkState::Disabled | TrunkState::Unusable(_)) => false,
+        }
+    }
+
     /// Resets the load-balancing state. Call this when the routes change.
     pub fn forget_turns(&mut self) {
         self.turns.clear();

@@ -89,6 +89,16 @@ impl<'a> CallOrigin<'a> {
         }
     }
 
+    /// Returns the tenant that owns a number, unless routes give it to several.
+    #[must_use]
+    pub fn owner_of(&self, number: &str) -> Option<&'a str> {
+        if let Some(entry) = self.numbers.and_then(|table| table.get(number.parse().ok()?)) {
+            return Some(entry.tenant);
+        }
+        let (first, others) = self.routed?.owners_of(number)?.split_first()?;
+        others.iter().all(|other| other == first).then_some(first.as_str())
+    }
+
     /// Returns whether a text is a full number in E.164 that neither the number table nor a route gives
     /// to any customer. In another format, it could be one of theirs.
     #[must_use]

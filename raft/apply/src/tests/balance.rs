@@ -384,3 +384,36 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_side_charge_is_reserved_with_the_call_and_charged_once() {
+    use holdline_model::{EndReason, NumberTerms, SideCharge, TransferKind};
+    let rated = |call| {
+        let mut admit = admission(call, PER_MINUTE);
+        let terms = Arc::make_mut(admit.terms.as_mut().unwrap());
+        let charges = vec![SideCharge {
+            kind: TransferKind::Inbound,
+            tenant: "acme".into(),
+            number: "+4930555100".to_owned(),
+            pricing: terms.decision.pricing.clone(),
+            currency: None,
+            cost: None,
+        }];
+        terms.number = Some(Box::new(NumberTerms { charges, ..NumberTerms::default() }));
+        CallChange::Admit(admit)
+    };
+    let mut cluster = prepaid(119);
+    assert_eq!(shortage(cluster.step(1, 1_000, rated(1))), Some((LimitReason::Balance, 402)));
+    cluster.top_up("second", 1);
+    cluster.step(2, 1_000, rated(2));
+    assert_eq!(cluster.account().reserved, cents(120));
+    cluster.step(2, 2_000, answer());
+    let end = holdline_model::End::new(HangupBy::Caller, EndReason::CallerHangup.cause(200));
+    let end = call_command(id(2), 1, 3, 9_000, CallChange::End(end));
+    cluster.run(&end);
+    cluster.run(&end);
+    let billed: Vec<_> =
+        cluster.state.cdrs.iter().map(|cdr| (cdr.details.kind, cdr.rating.price)).collect();
+    assert_eq!(billed, [None, Some(TransferKind::Inbound)].map(|kind| (kind, Some(cents(60)))));
+    assert_eq!((cluster.account().balance(), cluster.account().reserved), (cents(0), cents(0)));
+}

@@ -226,6 +226,7 @@ fn transfer() -> CallChange {
         decision: Some(decision(60)),
         max_duration: None,
         order: None,
+        fallback: None,
     };
     let refer = Some(Refer { cseq: 2, is_subscribed: false });
     dial.transfer = Some(Transfer { leg: CALLEE, refer, charge: Some(charge) }.into());

@@ -147,6 +147,7 @@ fn forwarded_by(payer: &str) -> Cluster {
         decision,
         max_duration: None,
         order: None,
+        fallback: None,
     };
     let forward = Dial {
         side: Side::Callee,

@@ -91,6 +91,7 @@ pub(super) fn scripted(side: Side, targets: Vec<Target>) -> CallChange {
     let charge = Charge {
         kind: TransferKind::Dial,
         order: None,
+        fallback: None,
         tenant: "acme".into(),
         trunk: Target::USERS.into(),
         source: flow("127.0.0.32:5060").peer,

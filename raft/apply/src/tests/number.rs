@@ -13,14 +13,15 @@ impl Cluster {
     }
 
     fn stage_page(&mut self, id: PageId) -> Result<(), Rejection> {
-        let assignment = Some(("acme", NumberTarget::Trunk("a".into())));
+        let assignment = Some(("acme", vec![NumberTarget::Trunk("a".into())]));
         let edit = NumberEdit { range: "+4930555".parse().unwrap(), assignment };
         let page = (*NumberTable::default().edited(&[edit], |_| id).pages()[0].1).clone();
         self.numbers(NumberCommand::Stage { id, page, at: Millis(0) })
     }
 
     fn activate(&mut self, version: u64, change: u64, pages: &[PageId]) -> Result<(), Rejection> {
-        self.numbers(NumberCommand::Activate(NumberIndex { version, change, pages: pages.into() }))
+        let pages = pages.iter().map(|id| PageRun::Staged(id.index)).collect();
+        self.numbers(NumberCommand::Activate(NumberActivation { version, change, pages }))
     }
 
     fn stored_pages(&self) -> Vec<Vec<u8>> {
@@ -37,7 +38,7 @@ fn only_a_completely_staged_change_to_the_current_version_is_activated() {
         assert_eq!(cluster.stage_page(page), Ok(()));
     }
     assert_eq!(cluster.activate(1, 1, &[id(1, 0), id(1, 1)]), missing);
-    assert_eq!(cluster.activate(1, 1, &[id(1, 0), id(2, 0)]), missing, "another change's page");
+    assert_eq!(cluster.activate(1, 1, &[id(1, 0), id(1, 0)]), missing, "a page twice");
     assert_eq!(cluster.state.keyed::<NumberIndex>(&[]).unwrap(), None);
     assert_eq!(cluster.activate(1, 1, &[id(1, 0)]), Ok(()));
     assert_eq!(cluster.activate(1, 1, &[id(1, 0)]), Ok(()), "a retry");
@@ -72,4 +73,24 @@ fn malformed_pages_and_too_many_unfinished_changes_are_rejected() {
     assert!(cluster.numbers(empty).is_err());
     let staged = (0..99).filter(|change| cluster.stage_page(id(*change, 0)).is_ok());
     assert_eq!(staged.count(), MAX_STAGED_CHANGES);
+}
+
+#[test]
+fn an_activation_keeps_the_pages_that_it_names_by_position() {
+    let mut cluster = Cluster::new();
+    let first = [id(1, 0), id(1, 1), id(1, 2)];
+    for page in first.into_iter().chain([id(2, 0)]) {
+        cluster.stage_page(page).unwrap();
+    }
+    cluster.activate(1, 1, &first).unwrap();
+    let mut activate = |last| {
+        let pages = vec![PageRun::Kept(0..1), PageRun::Staged(0), PageRun::Kept(last)];
+        cluster.numbers(NumberCommand::Activate(NumberActivation { version: 2, change: 2, pages }))
+    };
+    assert_eq!(activate(0..1), Err(Rejection::NumbersNotStaged));
+    assert_eq!(activate(2..4), Err(Rejection::NumbersNotStaged));
+    assert_eq!(activate(2..3), Ok(()));
+    let index = cluster.state.keyed::<NumberIndex>(&[]).unwrap().unwrap();
+    assert_eq!(index.pages, [id(1, 0), id(2, 0), id(1, 2)]);
+    assert_eq!(cluster.stored_pages(), [id(1, 0), id(1, 2), id(2, 0)].map(PageId::key));
 }

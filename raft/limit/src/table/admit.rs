@@ -8,7 +8,7 @@ use holdline_model::limit::{
     Operation, Tokens,
 };
 use holdline_model::{
-    Admit, CallId, CallRecord, Charge, LegId, Millis, Name, NodeId, Rate, Target,
+    Admit, CallId, CallRecord, Charge, LegId, Millis, Money, Name, NodeId, Rate, Target,
 };
 
 use super::LimitTable;
@@ -147,7 +147,10 @@ impl LimitTable {
     /// Decides whether to admit a new call, and takes its tokens if so. A rejection is remembered,
     /// so the same INVITE is rejected again no matter which node proposes it.
     pub fn admit(&mut self, node: NodeId, at: Millis, call: CallId, admit: &Admit) -> LimitVerdict {
-        if self.is_unrestricted(&admit.tenant, &admit.demand) && self.rejections.is_empty() {
+        if self.is_unrestricted(&admit.tenant, &admit.demand)
+            && admit.side_charges().is_empty()
+            && self.rejections.is_empty()
+        {
             return LimitVerdict::Admitted(LimitPermit::default());
         }
         self.advance(node, at);
@@ -287,6 +290,20 @@ impl LimitTable {
         self.accounts.rejects(payer.tenant, rate.filter(|_| !payer.demand.is_emergency)?, utc)
     }
 
+    /// Checks that each side charge's tenant can pay its minimum, on top of what else it pays for the
+    /// call.
+    fn check_side_charges(&mut self, admit: &Admit, utc: Millis) -> Result<(), LimitRejection> {
+        for charge in admit.side_charges() {
+            let Some(rate) = charge.pricing.rate() else { continue };
+            let own = admit.sell_rate().filter(|_| admit.tenant == charge.tenant);
+            let besides = own.map_or(Money::ZERO, |own| own.charge(1));
+            self.accounts
+                .rejects_besides(&charge.tenant, rate, besides, utc)
+                .map_or(Ok(()), Err)?;
+        }
+        Ok(())
+    }
+
     fn check_admission(
         &mut self,
         at: Millis,
@@ -298,6 +315,7 @@ impl LimitTable {
         let request = AdmissionRequest::new(admit);
         let utc = admit.utc_offset.to_utc(at);
         self.unaffordable(request, admit.sell_rate(), utc).map_or(Ok(()), Err)?;
+        self.check_side_charges(admit, utc)?;
         let first = self.first_available_target(call, request, admit)?;
         let mut tokens = self.check_rate_limits(request.requests())?;
         tokens.permit.first = first;

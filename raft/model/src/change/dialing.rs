@@ -91,7 +91,15 @@ impl CallRecord {
         }
         self.answer_by = change.answer_by;
         if let Some(forwarder) = change.forwarder() {
-            self.legs.retain(|leg| leg.id != forwarder);
+            let fallback = change.fallback();
+            if !fallback.is_some_and(|fallback| fallback.cancels) {
+                self.legs.retain(|leg| leg.id != forwarder);
+            }
+            // The owner pays for the forward that answers, and not also for the one that has failed.
+            let number = self.terms().and_then(|terms| terms.number.as_deref());
+            if number.is_some_and(|number| number.is_forwarded) && fallback.is_some() {
+                self.dismiss_callee(at, None);
+            }
             self.cancel_pending();
             self.best = None;
         } else if self.phase != Phase::Inviting {

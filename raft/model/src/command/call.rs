@@ -318,6 +318,12 @@ impl Admit {
         self.terms.as_ref()?.decision.pricing.rate()
     }
 
+    /// Returns [`crate::NumberTerms::charges`].
+    #[must_use]
+    pub fn side_charges(&self) -> &[crate::SideCharge] {
+        self.terms.as_deref().map_or(&[], crate::CallTerms::side_charges)
+    }
+
     /// Distinguishes this INVITE and its retransmissions from other copies of the same request.
     #[must_use]
     pub fn copy_id(&self) -> u64 {

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::{MAX_NUMBER_TARGETS, MAX_TARGETS_BYTES};
 use crate::{Aor, DialedNumber};
 
 /// A number in E.164 form. Numbers sort by length and then by value, so the numbers of a range are
@@ -37,14 +38,14 @@ pub enum NumberTarget<'a> {
     Number(PhoneNumber),
 }
 
-/// A number or range with its owner and its target.
+/// A number or range with its owner and its targets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NumberEntry<'a> {
     pub range: NumberRange,
     /// The tenant that owns them.
     pub tenant: &'a str,
-    /// Where calls to them go.
-    pub target: NumberTarget<'a>,
+    /// Where calls to them go, in the order in which they are tried. There is at least one.
+    pub targets: Vec<NumberTarget<'a>>,
 }
 
 /// The text is not a valid number, range or target.
@@ -57,10 +58,26 @@ pub enum InvalidNumber {
     #[error("a range needs two numbers of one length, the lower first: +4930555100..+4930555149")]
     Range,
     /// The target has an unknown kind or a malformed name.
-    #[error(
-        "expected user:NAME@DOMAIN, pbx:NAME@DOMAIN, trunk:NAME, application:NAME or number:+NUMBER"
-    )]
+    #[error("expected user:NAME@DOMAIN, pbx:NAME@DOMAIN, trunk:NAME, application:NAME or +NUMBER")]
     Target,
+    /// The list of targets exceeds a limit.
+    #[error(
+        "it exceeds the limit of {MAX_NUMBER_TARGETS} targets or {MAX_TARGETS_BYTES} bytes for one number: remove some"
+    )]
+    TooManyTargets,
+    /// A target is in the list twice.
+    #[error("a target is listed twice: list each once")]
+    RepeatedTarget,
+    /// A user or trunk follows a number.
+    #[error(
+        "a call that has been forwarded does not come back: list users and trunks before numbers"
+    )]
+    TargetOrder,
+    /// An application is one of several targets.
+    #[error(
+        "an application must be the only target: let it dial the others, or give it a fallback URL"
+    )]
+    SharedApplication,
 }
 
 impl FromStr for PhoneNumber {
@@ -159,6 +176,43 @@ impl<'a> NumberTarget<'a> {
         }
     }
 
+    /// Parses targets that are separated by spaces, such as `trunk:office +4915112345678`.
+    ///
+    /// # Errors
+    /// A target is malformed, or they cannot be tried in this order.
+    pub fn parse_list(text: &'a str) -> Result<Vec<Self>, InvalidNumber> {
+        let count = text.split_whitespace().count();
+        if count > MAX_NUMBER_TARGETS {
+            return Err(InvalidNumber::TooManyTargets);
+        }
+        // An import holds a million lists, so none has spare capacity.
+        let mut targets = Vec::with_capacity(count);
+        for word in text.split_whitespace() {
+            let target = Self::parse(word)?;
+            if targets.contains(&target) {
+                return Err(InvalidNumber::RepeatedTarget);
+            }
+            targets.push(target);
+        }
+        if targets.is_empty() {
+            Err(InvalidNumber::Target)
+        } else if Self::join(&targets).len() > MAX_TARGETS_BYTES {
+            Err(InvalidNumber::TooManyTargets)
+        } else if count > 1 && targets.iter().any(|target| matches!(target, Self::Application(_))) {
+            Err(InvalidNumber::SharedApplication)
+        } else if !targets.is_sorted_by_key(|target| matches!(target, Self::Number(_))) {
+            Err(InvalidNumber::TargetOrder)
+        } else {
+            Ok(targets)
+        }
+    }
+
+    /// Returns the text that [`Self::parse_list`] reads.
+    #[must_use]
+    pub fn join(targets: &[Self]) -> String {
+        targets.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+    }
+
     /// Splits a target without validating its name.
     pub(super) fn of(text: &'a str) -> Result<Self, InvalidNumber> {
         match text.split_once(':').filter(|(_, name)| !name.is_empty()) {
@@ -167,6 +221,7 @@ impl<'a> NumberTarget<'a> {
             Some(("trunk", name)) => Ok(Self::Trunk(name.into())),
             Some(("application", name)) => Ok(Self::Application(name.into())),
             Some(("number", number)) => number.parse().map(Self::Number),
+            None if text.starts_with('+') => text.parse().map(Self::Number),
             Some(_) | None => Err(InvalidNumber::Target),
         }
     }
@@ -196,6 +251,6 @@ impl fmt::Display for NumberTarget<'_> {
 /// The entry as a row of a number file.
 impl fmt::Display for NumberEntry<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{},{},{}", self.range, self.tenant, self.target)
+        write!(f, "{},{},{}", self.range, self.tenant, NumberTarget::join(&self.targets))
     }
 }

@@ -4,6 +4,9 @@
 //! its new pages, which has no effect, and then replaces the index in one entry. Numbers are never
 //! used as keys, because keys are not encrypted at rest.
 //!
+//! A change to one number stages a page or two, and its entry names only those. What grows with the
+//! table is a copy of the index, which has one ID for about 500 numbers.
+//!
 //! Invariant: every page of the index is stored, and no two entries overlap. The proposer
 //! establishes the latter against one version of the index, and the change applies only to that
 //! version.
@@ -11,12 +14,14 @@
 mod entry;
 mod table;
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{Keyed, Keyspace, Millis};
 
 pub use entry::{InvalidNumber, NumberEntry, NumberRange, NumberTarget, PhoneNumber};
-pub use table::{ForwardingLoop, NumberEdit, NumberPage, NumberTable};
+pub use table::{ForwardingLoop, NumberEdit, NumberPage, NumberTable, ResolvedTarget};
 
 /// Identifies a page by the change that staged it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -36,6 +41,26 @@ pub struct NumberIndex {
     pub change: u64,
     /// The pages, in ascending order of their numbers.
     pub pages: Vec<PageId>,
+}
+
+/// The next [`NumberIndex`], in terms of the present one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NumberActivation {
+    /// The new version.
+    pub version: u64,
+    /// The change that has staged the new pages.
+    pub change: u64,
+    /// The pages, in ascending order of their numbers.
+    pub pages: Vec<PageRun>,
+}
+
+/// Consecutive pages of a new version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PageRun {
+    /// The pages at these positions of the present index.
+    Kept(Range<usize>),
+    /// The staged page with this [`PageId::index`].
+    Staged(u32),
 }
 
 /// A change that has staged pages and is not yet active, stored under its ID.
@@ -62,7 +87,7 @@ pub enum NumberCommand {
         at: Millis,
     },
     /// Replaces the index if it is the one before this version, and removes the unused pages.
-    Activate(NumberIndex),
+    Activate(NumberActivation),
     /// Removes the staged pages of a change.
     Discard {
         /// The ID of the change.
@@ -75,6 +100,29 @@ impl PageId {
     #[must_use]
     pub fn key(self) -> Vec<u8> {
         [&self.change.to_be_bytes()[..], &self.index.to_be_bytes()].concat()
+    }
+}
+
+impl NumberActivation {
+    /// Describes `next`, which the change with this ID has derived from `present`.
+    #[must_use]
+    pub fn new(change: u64, present: &NumberTable, next: &NumberTable) -> Self {
+        let mut kept = present.pages().iter().map(|(id, _)| id);
+        let mut position = 0;
+        let mut pages = Vec::new();
+        for (id, _) in next.pages() {
+            if id.change == change {
+                pages.push(PageRun::Staged(id.index));
+                continue;
+            }
+            position += kept.position(|old| old == id).unwrap_or_default();
+            match pages.last_mut() {
+                Some(PageRun::Kept(run)) if run.end == position => run.end += 1,
+                Some(_) | None => pages.push(PageRun::Kept(position..position + 1)),
+            }
+            position += 1;
+        }
+        Self { version: next.version(), change, pages }
     }
 }
 
@@ -109,6 +157,12 @@ pub const MAX_STAGED_CHANGES: usize = 64;
 
 /// The maximum number of times that a call is forwarded from one number of the table to another.
 pub const MAX_FORWARDS: usize = 5;
+
+/// The maximum number of targets of one entry, and of the targets that a call to a number tries.
+pub const MAX_NUMBER_TARGETS: usize = 8;
+
+/// The maximum length of the targets of one entry, as a file has them.
+pub const MAX_TARGETS_BYTES: usize = 512;
 
 #[cfg(test)]
 mod tests;

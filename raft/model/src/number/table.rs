@@ -6,16 +6,22 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{MAX_FORWARDS, NumberEntry, NumberRange, NumberTarget, PageId, PhoneNumber};
-use crate::hash::mix;
+use super::{
+    MAX_FORWARDS, MAX_NUMBER_TARGETS, MAX_TARGETS_BYTES, NumberEntry, NumberRange, NumberTarget,
+    PageId, PhoneNumber,
+};
+use crate::hash::{fnv1a, mix};
 use crate::{deck, limits};
 
 /// Consecutive entries, stored under [`PageId::key`].
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NumberPage {
     rows: Vec<Row>,
-    /// The distinct tenants and targets of the rows. One string keeps a page at two allocations.
+    /// The distinct tenants and targets of the rows. One string keeps a page at three allocations.
     text: String,
+    /// The hash of each row's tenant with the row's position, sorted. Each page has an index of its
+    /// own, so that activating an import builds none.
+    by_tenant: Vec<(u32, u16)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,7 +29,7 @@ struct Row {
     range: NumberRange,
     /// The start and end of the tenant in [`NumberPage::text`].
     tenant: [u16; 2],
-    target: [u16; 2],
+    targets: [u16; 2],
 }
 
 /// One version of the number table. It is immutable.
@@ -39,8 +45,19 @@ pub struct NumberTable {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NumberEdit<'a> {
     pub range: NumberRange,
-    /// Their new tenant and target, or `None` to remove them.
-    pub assignment: Option<(&'a str, NumberTarget<'a>)>,
+    /// Their new tenant and targets, or `None` to remove them.
+    pub assignment: Option<(&'a str, Vec<NumberTarget<'a>>)>,
+}
+
+/// A destination of the calls to a number, after the forwards within the table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResolvedTarget<'a> {
+    /// The last number that is in the table.
+    pub number: PhoneNumber,
+    /// The owner of that number.
+    pub tenant: &'a str,
+    /// One of its targets. If this is a number, the call leaves the table.
+    pub target: NumberTarget<'a>,
 }
 
 /// A call would be forwarded more than [`MAX_FORWARDS`] times.
@@ -56,6 +73,7 @@ impl NumberPage {
             && self.bytes() <= PAGE_BYTES + MAX_ROW_BYTES
             && self.rows.iter().all(is_valid)
             && self.rows.is_sorted_by(|a, b| a.range.last < b.range.first)
+            && self.by_tenant == self.tenant_index()
     }
 
     /// Returns the lowest number.
@@ -65,13 +83,34 @@ impl NumberPage {
     }
 
     fn bytes(&self) -> usize {
-        self.rows.len() * size_of::<Row>() + self.text.len()
+        self.rows.len() * ROW_BYTES + self.text.len()
+    }
+
+    fn span(&self, [from, to]: [u16; 2]) -> Option<&str> {
+        self.text.get(from.into()..to.into())
     }
 
     fn entry(&self, row: &Row) -> Option<NumberEntry<'_>> {
-        let text = |[from, to]: [u16; 2]| self.text.get(from.into()..to.into());
-        let target = NumberTarget::of(text(row.target)?).ok()?;
-        Some(NumberEntry { range: row.range, tenant: text(row.tenant)?, target })
+        let targets = self.span(row.targets)?.split(' ').map(|text| NumberTarget::of(text).ok());
+        let targets = targets.collect::<Option<_>>()?;
+        Some(NumberEntry { range: row.range, tenant: self.span(row.tenant)?, targets })
+    }
+
+    fn tenant_index(&self) -> Vec<(u32, u16)> {
+        let hashes =
+            self.rows.iter().map(|row| tenant_hash(self.span(row.tenant).unwrap_or_default()));
+        let mut index: Vec<_> = hashes.zip(0..=u16::MAX).collect();
+        index.sort_unstable();
+        index
+    }
+
+    /// Returns the entries of a tenant in order.
+    pub fn of_tenant(&self, tenant: &str) -> impl Iterator<Item = NumberEntry<'_>> {
+        let hash = tenant_hash(tenant);
+        let start = self.by_tenant.partition_point(|(other, _)| *other < hash);
+        let found = self.by_tenant.iter().skip(start).take_while(move |(other, _)| *other == hash);
+        let rows = found.filter_map(|(_, position)| self.rows.get(usize::from(*position)));
+        rows.filter_map(|row| self.entry(row)).filter(move |entry| entry.tenant == tenant)
     }
 
     /// Returns the entries in order, starting with the one that has `from` or the next number.
@@ -99,6 +138,23 @@ impl NumberTable {
     #[must_use]
     pub fn pages(&self) -> &[(PageId, Arc<NumberPage>)] {
         &self.pages
+    }
+
+    /// Returns the entries of a tenant in order. It takes one search for each page.
+    pub fn of_tenant(&self, tenant: &str) -> impl Iterator<Item = NumberEntry<'_>> {
+        self.pages.iter().flat_map(move |(_, page)| page.of_tenant(tenant))
+    }
+
+    /// Returns the entries that have a target for which `is_wanted` holds, in order. Only the pages
+    /// whose text contains `hint` are read, so it must be part of every such target.
+    pub fn with_target(
+        &self,
+        hint: &str,
+        is_wanted: impl Fn(&NumberTarget<'_>) -> bool,
+    ) -> impl Iterator<Item = NumberEntry<'_>> {
+        let pages = self.pages.iter().filter(move |(_, page)| page.text.contains(hint));
+        let entries = pages.flat_map(|(_, page)| page.entries_from(PhoneNumber(0)));
+        entries.filter(move |entry| entry.targets.iter().any(&is_wanted))
     }
 
     /// Returns the number of entries. A range counts as one.
@@ -141,24 +197,40 @@ impl NumberTable {
             .is_some_and(|assignment| assignment.tenant == tenant)
     }
 
-    /// Follows a number to the last one that is in the table, and returns that with its entry. If
-    /// the entry's target is a number, the call leaves the table. Returns `None` if `number` is not
-    /// in the table.
+    /// Returns where the calls to a number go, in order. A target that is a number of the table is
+    /// replaced by that number's targets, unless the call has passed it already. The result is empty if
+    /// `number` is not in the table, and has at most [`MAX_NUMBER_TARGETS`].
     ///
     /// # Errors
-    /// The chain is too long, or has no end.
-    pub fn resolve(
-        &self,
-        mut number: PhoneNumber,
-    ) -> Result<Option<(PhoneNumber, NumberEntry<'_>)>, ForwardingLoop> {
-        let mut last = None;
-        for _ in 0..=MAX_FORWARDS {
-            let Some(entry) = self.get(number) else { return Ok(last) };
-            let NumberTarget::Number(next) = entry.target else { return Ok(Some((number, entry))) };
-            last = Some((number, entry));
-            number = next;
+    /// Every chain of forwards is too long, or has no end.
+    pub fn resolve(&self, number: PhoneNumber) -> Result<Vec<ResolvedTarget<'_>>, ForwardingLoop> {
+        let mut found = Vec::new();
+        let Some(entry) = self.get(number) else { return Ok(found) };
+        self.expand(number, entry, MAX_FORWARDS, &mut Vec::new(), &mut found);
+        found.truncate(MAX_NUMBER_TARGETS);
+        if found.is_empty() { Err(ForwardingLoop) } else { Ok(found) }
+    }
+
+    fn expand<'a>(
+        &'a self,
+        number: PhoneNumber,
+        NumberEntry { tenant, targets, .. }: NumberEntry<'a>,
+        forwards_left: usize,
+        visited: &mut Vec<PhoneNumber>,
+        found: &mut Vec<ResolvedTarget<'a>>,
+    ) {
+        visited.push(number);
+        for target in targets {
+            let next = if let NumberTarget::Number(next) = target { Some(next) } else { None };
+            if next.is_some() && forwards_left == 0 {
+                continue;
+            }
+            match next.and_then(|next| Some((next, self.get(next)?))) {
+                None => found.push(ResolvedTarget { number, tenant, target }),
+                Some((next, _)) if visited.contains(&next) || visited.len() >= MAX_VISITED => {}
+                Some((next, entry)) => self.expand(next, entry, forwards_left - 1, visited, found),
+            }
         }
-        Err(ForwardingLoop)
     }
 
     /// Returns the next version. `edits` must be ascending and must not overlap. They replace the
@@ -213,36 +285,36 @@ impl PageWriter<'_> {
             && edit.range.last < number
         {
             self.edits = rest;
-            if let Some((tenant, target)) = &edit.assignment {
-                self.write(edit.range, tenant, target);
+            if let Some((tenant, targets)) = &edit.assignment {
+                self.write(edit.range, tenant, targets);
             }
         }
     }
 
     /// Writes the parts of an entry that no edit covers.
-    fn write_unedited(&mut self, NumberEntry { range, tenant, target }: &NumberEntry<'_>) {
+    fn write_unedited(&mut self, NumberEntry { range, tenant, targets }: &NumberEntry<'_>) {
         let mut rest = *range;
         while rest.first <= rest.last {
             self.write_edits_before(rest.first);
             let Some(covered) = self.edits.first().and_then(|edit| edit.range.intersection(rest))
             else {
-                return self.write(rest, tenant, target);
+                return self.write(rest, tenant, targets);
             };
             if rest.first < covered.first {
                 let last = PhoneNumber(covered.first.0 - 1);
-                self.write(NumberRange { last, ..rest }, tenant, target);
+                self.write(NumberRange { last, ..rest }, tenant, targets);
             }
             rest.first = PhoneNumber(covered.last.0 + 1);
         }
     }
 
-    fn write(&mut self, range: NumberRange, tenant: &str, target: &NumberTarget<'_>) {
+    fn write(&mut self, range: NumberRange, tenant: &str, targets: &[NumberTarget<'_>]) {
         if self.ends_before(range.first) {
             self.end_page();
         }
         let tenant = self.span(tenant);
-        let target = self.span(&target.to_string());
-        self.page.rows.push(Row { range, tenant, target });
+        let targets = self.span(&NumberTarget::join(targets));
+        self.page.rows.push(Row { range, tenant, targets });
     }
 
     fn span(&mut self, text: &str) -> [u16; 2] {
@@ -266,6 +338,7 @@ impl PageWriter<'_> {
 
     fn end_page(&mut self) {
         if !self.page.rows.is_empty() {
+            self.page.by_tenant = self.page.tenant_index();
             // A clone has no spare capacity.
             self.pages.push((None, Arc::new(self.page.clone())));
             (self.page, self.spans) = Default::default();
@@ -285,8 +358,17 @@ impl fmt::Debug for NumberTable {
     }
 }
 
+fn tenant_hash(tenant: &str) -> u32 {
+    u32::try_from(mix(fnv1a(tenant.as_bytes())) >> 32).unwrap_or_default()
+}
+
 /// The size at which a page ends. It is small because commands for calls queue behind it.
 const PAGE_BYTES: usize = deck::CHUNK_BYTES;
-const MAX_ROW_BYTES: usize = size_of::<Row>() + limits::MAX_NAME_BYTES + limits::MAX_AOR_BYTES + 8;
+const ROW_BYTES: usize = size_of::<Row>() + size_of::<(u32, u16)>();
+const MAX_ROW_BYTES: usize = ROW_BYTES + limits::MAX_NAME_BYTES + MAX_TARGETS_BYTES;
 const MIN_ROWS: usize = 64;
-const USUAL_ROWS: u64 = 2_048;
+/// Most pages end by their content before they are full. An edit to a full one spills into the next.
+const USUAL_ROWS: u64 = 512;
+
+/// The maximum number of entries that are read for one call.
+const MAX_VISITED: usize = 2 * MAX_NUMBER_TARGETS;

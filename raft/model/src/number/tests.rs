@@ -11,7 +11,7 @@ fn range(first: u64, last: u64) -> NumberRange {
 
 fn assign(range: NumberRange, trunk: u64) -> NumberEdit<'static> {
     let target = NumberTarget::Trunk(format!("t{trunk}").into());
-    NumberEdit { range, assignment: Some(("acme", target)) }
+    NumberEdit { range, assignment: Some(("acme", vec![target])) }
 }
 
 /// Returns the next version, and how many of its pages are new.
@@ -75,7 +75,7 @@ fn random_edits_give_the_same_result_as_a_map() {
         for number in 0..SPACE {
             let found = table
                 .get(PhoneNumber(BASE + number))
-                .map(|assignment| (assignment.tenant, assignment.target));
+                .map(|assignment| (assignment.tenant, assignment.targets));
             assert_eq!(found, map.get(&number).cloned().flatten(), "round {round}: {number}");
         }
         assert!(table.entries().is_sorted_by(|a, b| a.range.last < b.range.first));
@@ -100,7 +100,7 @@ fn single_edits_write_few_pages_and_do_not_fragment_the_table() {
 fn forwarding_ends_at_the_last_entry_or_at_its_limit() {
     let forward = |from, to| NumberEdit {
         range: range(from, from),
-        assignment: Some(("acme", NumberTarget::Number(PhoneNumber(BASE + to)))),
+        assignment: Some(("acme", vec![NumberTarget::Number(PhoneNumber(BASE + to))])),
     };
     let mut edits: Vec<_> = (0..6).map(|number| forward(number, number + 1)).collect();
     edits.extend([assign(range(6, 6), 1), forward(7, 99), forward(8, 8)]);
@@ -108,10 +108,63 @@ fn forwarding_ends_at_the_last_entry_or_at_its_limit() {
     let end = |from| {
         table
             .resolve(PhoneNumber(BASE + from))
-            .map(|found| found.map(|resolved| resolved.0.0 - BASE))
+            .map(|found| found.first().map(|resolved| resolved.number.0 - BASE))
     };
     let looped = Err(ForwardingLoop);
     assert_eq!([0, 1, 7, 8, 9].map(end), [looped, Ok(Some(6)), Ok(Some(7)), looped, Ok(None)]);
     assert!(table.owns("acme", "+4930000006"));
     assert!(!table.owns("other", "+4930000006") && !table.owns("acme", "+4930000009"));
+}
+
+#[test]
+fn a_list_of_targets_is_ordered_and_bounded() {
+    let list = |text: &str| NumberTarget::parse_list(text).map(|all| NumberTarget::join(&all));
+    assert_eq!(list(" trunk:a  pbx:b@H +4917012").unwrap(), "trunk:a pbx:b@h number:+4917012");
+    let many: Vec<_> = (0..=MAX_NUMBER_TARGETS).map(|index| format!("trunk:t{index}")).collect();
+    let long = format!("trunk:{}", "a".repeat(MAX_TARGETS_BYTES));
+    for (text, error) in [
+        (" ", InvalidNumber::Target),
+        ("trunk:a trunk:a", InvalidNumber::RepeatedTarget),
+        ("+4917012 trunk:a", InvalidNumber::TargetOrder),
+        ("trunk:a application:b", InvalidNumber::SharedApplication),
+        (many.join(" ").as_str(), InvalidNumber::TooManyTargets),
+        (long.as_str(), InvalidNumber::TooManyTargets),
+    ] {
+        assert_eq!(list(text), Err(error), "{text}");
+    }
+}
+
+#[test]
+fn two_numbers_may_back_each_other_up() {
+    let listed = |number, targets| NumberEdit {
+        range: range(number, number),
+        assignment: Some(("acme", NumberTarget::parse_list(targets).unwrap())),
+    };
+    let edits = [listed(0, "trunk:a +4930000001 +4917012"), listed(1, "trunk:b +4930000000")];
+    let table = edit(&NumberTable::default(), &edits).0;
+    let found = table.resolve(PhoneNumber(BASE)).unwrap();
+    let found: Vec<_> = found.into_iter().map(|resolved| resolved.target).collect();
+    assert_eq!(NumberTarget::join(&found), "trunk:a trunk:b number:+4917012");
+}
+
+#[test]
+fn a_change_among_many_tenants_names_few_pages_and_updates_the_index_of_tenants() {
+    let tenants: Vec<_> = (0..5_000).map(|index| format!("tenant-{index}")).collect();
+    let owned = |number: u64, tenant: usize| NumberEdit {
+        range: range(number, number),
+        assignment: Some((tenants[tenant].as_str(), vec![NumberTarget::Trunk("a".into())])),
+    };
+    let all: Vec<_> =
+        (0..50_000).zip((0..5_000).cycle()).map(|(row, tenant)| owned(2 * row, tenant)).collect();
+    let table = edit(&NumberTable::default(), &all).0;
+    let next = edit(&table, &[owned(50_001, 7)]).0;
+    assert_eq!([&table, &next].map(|table| table.of_tenant("tenant-7").count()), [10, 11]);
+    assert!(
+        next.of_tenant("tenant-7").eq(next.entries().filter(|entry| entry.tenant == "tenant-7"))
+    );
+    assert_eq!(next.of_tenant("tenant").count(), 0);
+    let runs = NumberActivation::new(table.version(), &table, &next).pages;
+    assert!(table.pages().len() > 50 && runs.len() <= 8, "{runs:?}");
+    let length = |run: &PageRun| if let PageRun::Kept(kept) = run { kept.len() } else { 1 };
+    assert_eq!(runs.iter().map(length).sum::<usize>(), next.pages().len());
 }

@@ -129,7 +129,7 @@ pub struct Reservation {
 /// A tenant that pays for a call, or for a party to which it was transferred or forwarded.
 #[derive(Clone, Copy, Debug)]
 pub struct Payer<'a> {
-    /// The first target of the charged party, or `None` for the call itself.
+    /// The first target of the charged party, [`crate::SideCharge::party`], or `None` for the call itself.
     pub party: Option<u16>,
     /// The tenant that pays.
     pub tenant: &'a Name,
@@ -278,7 +278,16 @@ impl CallRecord {
                 final_ms,
             })
         });
-        own.into_iter().chain(parties).filter(|payer| !payer.rate.is_free())
+        let sides = self.side_charges().iter().filter_map(move |charge| {
+            Some(Payer {
+                party: charge.party(),
+                tenant: &charge.tenant,
+                rate: charge.pricing.rate().filter(|_| self.phase != Phase::Finished)?,
+                answered_at: self.answer.as_ref().map(|answer| answer.at),
+                final_ms: None,
+            })
+        });
+        own.into_iter().chain(parties).chain(sides).filter(|payer| !payer.rate.is_free())
     }
 
     /// Returns the money that is reserved for the call's CDRs.

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::Millis;
 use crate::record::{
-    CallRecord, Controller, EarlyState, LegId, LegRecord, LegState, Phase, Side, Target, Transfer,
-    TransferKind,
+    CallRecord, Controller, EarlyState, Fallback, LegId, LegRecord, LegState, Phase, Side, Target,
+    Transfer, TransferKind,
 };
 
 /// A party that the switch dials by itself, and connects to the opposite end of the call.
@@ -40,6 +40,12 @@ impl Dial {
             .as_ref()
             .filter(|transfer| transfer.is(TransferKind::Forward))
             .map(|transfer| transfer.leg)
+    }
+
+    /// Returns which forward of the dialed number this party is, if it is one.
+    #[must_use]
+    pub fn fallback(&self) -> Option<Fallback> {
+        self.transfer.as_ref()?.charge.as_ref()?.fallback
     }
 
     /// Returns whether the call's script dials this party. Until an inbound call is answered, the

@@ -128,7 +128,7 @@ end_reasons! {
     Redirected = "redirected", "redirected to <number>";
     /// One contact of a redirect failed. The call continues to the next contact with its own CDR.
     NextContact = "next_contact", "redirected elsewhere after <status>";
-    /// The callee forwarded the call, but not to a destination that it may call, or one of its limits was reached (status 480).
+    /// The callee or the number table forwarded the call, but not to a destination that its tenant may call, or one of its limits was reached (status 480).
     NotForwarded = "not_forwarded", "redirect not followed";
     /// A party to which the call was transferred or forwarded has transferred it in turn (status 200).
     Transferred = "transferred", "transferred";

@@ -20,6 +20,7 @@ mod location;
 pub mod media;
 pub mod negotiation;
 mod node;
+mod number;
 mod orders;
 mod outage;
 pub mod program;
@@ -64,6 +65,7 @@ pub use location::{
     SleepingDevice,
 };
 pub use node::{AddressScope, Listener, NodeRecord, NodeRole, Removal};
+pub use number::{Fallback, NumberForward, NumberTerms, SideCharge};
 pub(crate) use orders::MAX_ORDER_IDS;
 pub use orders::{Orders, PendingDigit};
 pub use outage::{Outage, ServiceHistory};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Aor, Attestation, Cause, Currency, Name, Pricing, Verification};
+use crate::{Aor, Attestation, Cause, Currency, Name, NumberTerms, Pricing, Verification};
 
 /// The settings that the configuration determined for a call, apart from its targets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +23,8 @@ pub struct CallTerms {
     pub trunks: Vec<TrunkTerms>,
     /// The user who placed the call, if From does not have the user's name.
     pub calling_user: Option<Aor>,
+    /// Set if the dialed number has forwards to fall back on, or further tenants pay for the call.
+    pub number: Option<Box<NumberTerms>>,
 }
 
 /// How a call was routed, with the inputs needed to repeat the routing.

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::limit::Demand;
 use crate::record::{
-    Admission, CallRecord, Controller, Dialog, LegId, LegRecord, LegState, LocalRequest, Phase,
-    RouteDecision, Side, Target,
+    Admission, CallRecord, Controller, Dialog, Fallback, LegId, LegRecord, LegState, LocalRequest,
+    Phase, RouteDecision, Side, Target,
 };
 use crate::{Epoch, Millis, Name};
 
@@ -49,12 +49,17 @@ pub struct Refer {
 pub enum TransferKind {
     /// By REFER, or by an API request.
     Transfer,
-    /// By a 3xx.
+    /// By a 3xx, or by the number table.
     Forward,
     /// By a `Dial` of its script.
     Dial,
     /// By a 2xx that was not connected. Only a CDR has this kind, and no [`Charge`].
     Surplus,
+    /// The call as its dialed number's owner receives it. Only a [`crate::SideCharge`] has this kind.
+    Inbound,
+    /// The call as its caller has dialed it, if it belongs to the tenant that forwards it. Only a
+    /// [`crate::SideCharge`] has this kind.
+    Caller,
 }
 
 impl TransferKind {
@@ -66,6 +71,8 @@ impl TransferKind {
             Self::Forward => "forward",
             Self::Dial => "dial",
             Self::Surplus => "surplus",
+            Self::Inbound => "inbound",
+            Self::Caller => "caller",
         }
     }
 }
@@ -95,6 +102,8 @@ pub struct Charge {
     pub max_duration: Option<Duration>,
     /// The ID of the API's order, if that has asked for the party.
     pub order: Option<u64>,
+    /// Set if the number table has asked for the party.
+    pub fallback: Option<Fallback>,
 }
 
 /// A party that was dialed at another party's expense.

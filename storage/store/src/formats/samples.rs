@@ -922,6 +922,22 @@ pub(crate) fn terms() -> CallTerms {
         max_duration: Some(seconds(60)),
         interim_interval: Some(seconds(30)),
         calling_user: "a@h".parse().ok(),
+        number: Some(Box::new(holdline_model::NumberTerms {
+            forwards: vec![holdline_model::NumberForward {
+                number: "+4930555100".parse().unwrap(),
+                tenant: "acme".into(),
+                to: "+4917012".parse().unwrap(),
+            }],
+            is_forwarded: true,
+            charges: vec![holdline_model::SideCharge {
+                kind: holdline_model::TransferKind::Inbound,
+                tenant: "acme".into(),
+                number: "+4930555100".into(),
+                pricing: holdline_model::Pricing::Rated(rate()),
+                currency: "EUR".parse().ok(),
+                cost: Some(rate()),
+            }],
+        })),
         rejection: Some(EndReason::Barred.cause_with(403, "b")),
         trunks: vec![TrunkTerms {
             is_carrier: true,

@@ -1,17 +1,18 @@
-//! Samples of the commands for the number table, which contain its index and a page.
+//! Samples of the commands for the number table, which contain a page.
 
 use holdline_model::number::*;
 use holdline_model::{Command, Millis};
 
 pub(super) fn commands() -> [(&'static str, Command); 3] {
     let id = PageId { change: 7, index: 2 };
-    let assignment = Some(("acme", NumberTarget::Pbx("a@h".into())));
+    let assignment = Some(("acme", NumberTarget::parse_list("pbx:a@h +4917012").unwrap()));
     let edit = NumberEdit { range: "+4930555XX".parse().unwrap(), assignment };
     let page = (*NumberTable::default().edited(&[edit], |_| id).pages()[0].1).clone();
-    let index = NumberIndex { version: 3, change: 7, pages: vec![id] };
+    let pages = vec![PageRun::Kept(0..4), PageRun::Staged(2)];
+    let activation = NumberActivation { version: 3, change: 7, pages };
     [
         ("stage_numbers", NumberCommand::Stage { id, page, at: Millis(5) }),
-        ("activate_numbers", NumberCommand::Activate(index)),
+        ("activate_numbers", NumberCommand::Activate(activation)),
         ("discard_numbers", NumberCommand::Discard { change: 7 }),
     ]
     .map(|(name, command)| (name, Command::Numbers(Box::new(command))))

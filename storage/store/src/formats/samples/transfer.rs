@@ -32,6 +32,7 @@ fn charge() -> Charge {
         decision: Some(terms().decision),
         max_duration: terms().max_duration,
         order: Some(7),
+        fallback: Some(holdline_model::Fallback { index: 1, cancels: true }),
     }
 }
 
