@@ -203,7 +203,7 @@ async fn a_tenants_admin_reaches_only_its_own_applications_and_webhooks() {
         ("GET /v1/applications/shared".into(), 404),
         ("DELETE /v1/applications/shared".into(), 404),
         ("GET /v1/applications/ivr@rival".into(), 403),
-        ("GET /v1/applications/ivr@nobody".into(), 403),
+        ("GET /v1/applications/ivr@unknown".into(), 403),
         ("GET /v1/applications?tenant=rival".into(), 403),
         ("DELETE /v1/applications/ivr@rival".into(), 403),
         (r#"PATCH /v1/applications/ivr {"tenant": "rival"}"#.into(), 403),
