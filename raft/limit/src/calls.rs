@@ -183,6 +183,16 @@ impl ActiveCalls {
         self.of_trunks.get(trunk).copied().unwrap_or(0)
     }
 
+    /// Returns the tenants that have calls, with their counts.
+    pub(crate) fn tenants(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.of_tenants.iter().map(|(tenant, calls)| (&**tenant, *calls))
+    }
+
+    /// Returns the trunks that have calls, with their counts.
+    pub(crate) fn trunks(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.of_trunks.iter().map(|(trunk, calls)| (&**trunk, *calls))
+    }
+
     pub(crate) fn watched(&self) -> impl Iterator<Item = &FraudKey> {
         self.watched.keys()
     }

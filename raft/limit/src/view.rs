@@ -129,6 +129,22 @@ impl LimitTable {
         }
     }
 
+    /// Returns the tenants that use all their channels, with their calls and their channels.
+    pub fn full_tenants(&self) -> impl Iterator<Item = (&str, u32, u32)> {
+        self.calls().tenants().filter_map(|(tenant, calls)| {
+            let channels = self.plan().of_tenant(tenant).channels?;
+            (calls >= channels).then_some((tenant, calls, channels))
+        })
+    }
+
+    /// Like [`Self::full_tenants`], for trunks.
+    pub fn full_trunks(&self) -> impl Iterator<Item = (&str, u32, u32)> {
+        self.calls().trunks().filter_map(|(trunk, calls)| {
+            let channels = self.plan().of_trunk(trunk).channels?;
+            (calls >= channels).then_some((trunk, calls, channels))
+        })
+    }
+
     fn concurrent_views(&self) -> Vec<ConcurrentView> {
         let concurrent = self.plan().concurrent.iter().enumerate();
         let view = concurrent.map(|(at, concurrent)| {

@@ -215,3 +215,16 @@ async fn a_change_of_role_needs_confirmation_and_no_tenant_sees_a_carrier() {
     assert_eq!(listed["items"][0]["role"], "customer");
     assert_eq!(send_as(&cluster, &secret, request("GET /v1/trunks/a")).await.status, 404);
 }
+
+#[tokio::test]
+async fn the_limits_name_the_tenant_that_has_reached_one() {
+    let cluster = TestCluster::of(1);
+    accepted(&cluster, r#"PATCH /v1/tenants/default {"channels": 1}"#).await;
+    let lines = r#"{"calls": 9, "match": {"tenant": ["default"]}}"#;
+    accepted(&cluster, &format!("PUT /v1/limits/concurrent/lines {lines}")).await;
+    cluster.call("49691", 200);
+    let limits = accepted(&cluster, "GET /v1/limits").await;
+    let full = json!([{"kind": "tenant", "name": "default", "calls": 1, "channels": 1}]);
+    assert_eq!(limits["full"], full);
+    assert_eq!(limits["concurrent"][0]["applies_to"], json!(["tenant default"]));
+}

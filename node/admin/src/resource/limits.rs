@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use holdline_api::kind::InvalidLimits;
 use holdline_api::{
-    ConfigChangedView, ConfigQuery, LimitConcurrentView, LimitsApi, LimitsView, Problem, Reply,
-    ResetQuery, time,
+    ConfigChangedView, ConfigQuery, LimitConcurrentView, LimitDimension, LimitFullView, LimitsApi,
+    LimitsView, Problem, Reply, ResetQuery, time,
 };
 use holdline_config::NewConfig;
 use holdline_control::{Configuration, Control};
+use holdline_limit::LimitTable;
 use holdline_model::{Command, Name, Rejection, ResetLimits};
 use holdline_replica::{Replica, ReplicaError};
 use serde_json::Value;
@@ -30,16 +31,19 @@ impl Limits {
 
 impl LimitsApi<Context> for Limits {
     async fn get_limits(&self, _: &Context) -> Result<LimitsView, Problem> {
-        let read = self
-            .replica
-            .read(|state| state.limits(|table| (Arc::clone(table.settings()), table.view())));
-        let (settings, usage) = read.await?;
+        let usage = |table: &LimitTable| {
+            let mut full = at_limit(LimitDimension::Tenant, table.full_tenants());
+            full.extend(at_limit(LimitDimension::Trunk, table.full_trunks()));
+            (Arc::clone(table.settings()), table.view(), full)
+        };
+        let (settings, usage, full) = self.replica.read(move |state| state.limits(usage)).await?;
         let concurrent = |limit| LimitConcurrentView::new(limit, &settings.config);
         Ok(LimitsView {
             set_at: (settings.version > 0).then(|| time::format(settings.set_at)),
             classes: usage.classes.iter().map(Into::into).collect(),
             per_key: usage.per_key.iter().map(Into::into).collect(),
             concurrent: usage.concurrent.iter().map(concurrent).collect(),
+            full,
             active_calls: usage.active_calls,
             config: settings.config.clone(),
         })
@@ -74,6 +78,16 @@ impl LimitsApi<Context> for Limits {
         tracing::info!(event = "limits.reset", "limit buckets refilled by an administrator");
         self.get_limits(context).await
     }
+}
+
+fn at_limit<'a>(
+    kind: LimitDimension,
+    full: impl Iterator<Item = (&'a str, u32, u32)>,
+) -> Vec<LimitFullView> {
+    let listed = full.take(LimitFullView::LISTED);
+    listed
+        .map(|(name, calls, channels)| LimitFullView { kind, name: name.into(), calls, channels })
+        .collect()
 }
 
 fn to_problem(error: ReplicaError) -> Problem {

@@ -83,6 +83,8 @@ pub struct LimitsView {
     pub classes: Vec<LimitClassView>,
     pub per_key: Vec<LimitPerKeyView>,
     pub concurrent: Vec<LimitConcurrentView>,
+    /// The tenants, and then the trunks, that use all their channels: at most 100 of each.
+    pub full: Vec<LimitFullView>,
     pub active_calls: u64,
     /// The limits, in the form that `PUT /v1/limits` accepts (docs/how-to/set-limits.md).
     #[schema(value_type = Object)]
@@ -190,6 +192,29 @@ pub struct LimitCountView {
     pub value: String,
     /// The number of active calls.
     pub calls: u32,
+}
+
+/// A tenant or trunk that uses all its channels, so that its further calls are rejected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+pub struct LimitFullView {
+    /// `tenant` or `trunk`.
+    #[view(column = "At its limit")]
+    pub kind: LimitDimension,
+    /// The name of the tenant or trunk.
+    #[view(column = "Name")]
+    #[schema(value_type = schema::Name)]
+    pub name: Name,
+    /// Its active calls.
+    #[view(column = "Calls")]
+    pub calls: u32,
+    /// Its limit on concurrent calls.
+    #[view(column = "Channels")]
+    pub channels: u32,
+}
+
+impl LimitFullView {
+    /// The maximum number of tenants, and of trunks, that are listed.
+    pub const LISTED: usize = 100;
 }
 
 impl LimitClassView {

@@ -82,5 +82,8 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     if !limits.concurrent.is_empty() {
         output.table(&limits.concurrent)?;
     }
+    if !limits.full.is_empty() {
+        output.table(&limits.full)?;
+    }
     Ok(())
 }

@@ -86,6 +86,12 @@ fn currently_limited(user: &ConsoleUser, limits: &LimitsView) -> Markup {
             refill: None,
         }));
     }
+    rows.extend(limits.full.iter().map(|full| Limited {
+        key: format!("{} {}", full.kind, full.name),
+        state: bad("full"),
+        limit: format!("{} channels", full.channels),
+        refill: None,
+    }));
     List::new(&rows, user.now())
         .actions(|row| html! { @if let Some(name) = row.refill { (refill(user, name)) } })
         .render_or("None.")
