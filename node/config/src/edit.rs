@@ -11,9 +11,13 @@ use crate::error::nearest;
 use crate::load::CLUSTER_KEYS;
 use crate::reader::ConfigKey;
 use crate::shared::route::ANY;
+use crate::shared::row::OWNED_SECTIONS;
 
 /// The maximum number of nested tables that a dotted key creates.
 const MAX_DEPTH: u8 = 4;
+
+/// A name comes from a request, and the cost of comparing it grows with its length.
+pub(crate) const MAX_COMPARED_CHARS: usize = 256;
 
 /// A change to one resource.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,6 +38,7 @@ pub enum ConfigSection {
     Barring,
     FraudRule,
     Tenant,
+    Profile,
     Domain,
     Deck,
     Sink,
@@ -70,6 +75,18 @@ pub enum EditError {
     /// Other resources refer to the resource that is to be removed.
     #[error("{} \"{name}\" is still used by {}", .section, .by.join(", "))]
     Needed { section: &'static str, name: String, by: Vec<String> },
+    /// The edit would take a resource out of the row of `tenant`.
+    #[error(
+        "{section} \"{name}\" in the row of tenant \"{tenant}\" cannot have another tenant: remove it \
+         with `holdline {section} remove {name}`, and add it to the other tenant"
+    )]
+    Moved { section: &'static str, name: String, tenant: String },
+    /// Several rows have a resource of this name. `names` are the first of their qualified names.
+    #[error(
+        "several tenants have the {section} \"{name}\": name one, such as {}",
+        .names.join(" or ")
+    )]
+    Ambiguous { section: &'static str, name: String, names: Vec<String> },
     /// The text is not TOML. The message omits the line because it may contain a secret.
     #[error("{}", .0.message())]
     Malformed(#[from] toml_edit::TomlError),
@@ -79,7 +96,9 @@ pub enum EditError {
 }
 
 impl ConfigSection {
-    const fn header(self) -> &'static str {
+    /// Returns the name of the section in the document, such as `trunk`.
+    #[must_use]
+    pub const fn header(self) -> &'static str {
         match self {
             Self::Trunk => "trunk",
             Self::TrunkGroup => "trunk_group",
@@ -88,12 +107,25 @@ impl ConfigSection {
             Self::Barring => "barring",
             Self::FraudRule => "fraud_rule",
             Self::Tenant => "tenant",
+            Self::Profile => "profile",
             Self::Domain => "domain",
             Self::Deck => "deck",
             Self::Sink => "sink",
             Self::Webhook => "webhook",
             Self::ConcurrentLimit => "limits.concurrent",
         }
+    }
+
+    /// Returns whether each row has its own names for resources of this kind.
+    #[must_use]
+    pub const fn is_scoped(self) -> bool {
+        matches!(self, Self::Application | Self::Webhook | Self::Barring)
+    }
+
+    /// Returns the key that names the tenant, if a row can have resources of this kind besides the tenant.
+    pub(crate) fn owner_key(self) -> Option<&'static str> {
+        let mut sections = OWNED_SECTIONS.into_iter();
+        sections.find(|(header, _)| *header == self.header()).map(|(_, key)| key)
     }
 
     /// Returns the keys by which other resources refer to a resource of this kind.
@@ -103,7 +135,8 @@ impl ConfigSection {
             Self::TrunkGroup => &["group"],
             Self::Application => &["application"],
             Self::Tenant => &["tenant", "tenants", "match.tenant"],
-            Self::Deck => &["base"],
+            Self::Profile => &["profile"],
+            Self::Deck => &["sell_deck", "base"],
             Self::Route
             | Self::FraudRule
             | Self::Barring
@@ -151,8 +184,7 @@ impl ConfigSection {
     }
 
     fn unknown(self, text: &str, name: &str) -> EditError {
-        // The name comes from a request, and the cost of comparing it grows with its length.
-        let name: String = name.chars().take(256).collect();
+        let name: String = name.chars().take(MAX_COMPARED_CHARS).collect();
         let resources = self.list(text);
         let intended =
             nearest(&name, resources.iter().map(|(known, _)| known.as_str())).map(str::to_owned);
@@ -166,7 +198,9 @@ impl ConfigSection {
     pub fn read_value(self, key: &str, text: &str) -> Value {
         let as_toml = |text: &str| text.parse::<Value>().ok();
         let key = ConfigKey::find(self.keys(), key);
-        if let Some(value) = as_toml(text).filter(|_| text.starts_with(['"', '\'', '[', '{'])) {
+        if let Some(value) =
+            text.starts_with(['"', '\'', '[', '{']).then(|| as_toml(text)).flatten()
+        {
             let is_one_item = value.is_table() && key.is_some_and(|key| key.is_list);
             return if is_one_item { Value::Array(vec![value]) } else { value };
         }
@@ -234,6 +268,35 @@ impl ConfigEdit {
         Ok(document.to_string())
     }
 
+    fn assignments(&self) -> Option<&Assignments> {
+        match &self.change {
+            ResourceChange::Add(keys) | ResourceChange::Put(keys) | ResourceChange::Set(keys) => {
+                Some(keys)
+            }
+            ResourceChange::Remove => None,
+        }
+    }
+
+    /// Returns the one tenant that the edit gives the resource to.
+    pub(crate) fn assigned_tenant(&self) -> Option<&str> {
+        match self.assignments()?.get(self.section.owner_key()?)?.as_ref()? {
+            Value::Array(names) if names.len() == 1 => names.first()?.as_str(),
+            name => name.as_str(),
+        }
+    }
+
+    /// Returns whether the edit sets a key that a row cannot have.
+    pub(crate) fn needs_document(&self) -> bool {
+        self.assignments().into_iter().flatten().any(|(key, new)| match (key.as_str(), new) {
+            (_, None) => false,
+            ("role", Some(role)) => role.as_str() == Some("carrier"),
+            ("register", Some(registers)) => registers.as_bool() == Some(true),
+            (key, Some(_)) => {
+                ConfigKey::find(self.section.keys(), key).is_some_and(ConfigKey::names_a_file)
+            }
+        })
+    }
+
     fn is_target(&self, table: &Table) -> bool {
         identity(|key| table.get(key)?.as_str()) == self.name
     }
@@ -262,7 +325,13 @@ impl ConfigEdit {
     fn referrers(&self, text: &str) -> Vec<String> {
         let refers = |keys: &diff::Keys| {
             let mut values = self.section.referring_keys().iter().filter_map(|key| keys.get(*key));
+            // A profile's barrings have conditions too.
+            let barrings = keys.get("barring").and_then(Value::as_array).into_iter().flatten();
+            let mut conditions = barrings.flat_map(|barring| {
+                self.section.referring_keys().iter().filter_map(move |key| barring.get(*key))
+            });
             values.any(|value| mentions(value, &self.name))
+                || conditions.any(|value| mentions(value, &self.name))
         };
         // The CDRs of a tenant outlast it, and so may the filter of a sink.
         let is_optional =
@@ -345,8 +414,13 @@ fn set_key(
         if new.is_some() && !table.get(outer).is_some_and(Item::is_table_like) {
             table.insert(outer, value(InlineTable::new()));
         }
-        let subtable = table.get_mut(outer).and_then(Item::as_table_like_mut);
-        return subtable.map_or(Ok(()), |subtable| set_key(subtable, inner, new, depth - 1));
+        if let Some(subtable) = table.get_mut(outer).and_then(Item::as_table_like_mut) {
+            set_key(subtable, inner, new, depth - 1)?;
+            if subtable.is_empty() {
+                table.remove(outer);
+            }
+        }
+        return Ok(());
     }
     let Some(new) = new else {
         table.remove(key);

@@ -4,10 +4,19 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use holdline_model::limits::MAX_CONFIG_BYTES;
 use holdline_routing::RuleError;
 
 /// The page that error messages refer to.
 pub(crate) const REFERENCE: &str = "docs/reference/configuration.md";
+
+/// What to do when the document is too small for the customers.
+pub(crate) const USE_ROWS: &str =
+    "keep customers as rows instead (see docs/how-to/use-profiles.md)";
+
+/// Added to the errors about unknown names that are found without the cluster.
+pub(crate) const ROWS_ARE_UNKNOWN: &str = "only the cluster knows the tenants that are rows, and \
+    their trunks: if this is one, check the file with `holdline config plan`";
 
 /// The reason why a configuration was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -19,6 +28,14 @@ pub enum ConfigError {
         .path.display()
     )]
     TooLarge { path: PathBuf, limit: usize },
+    #[error(
+        "{}: the configuration document has {bytes} bytes and is larger than the limit of {MAX_CONFIG_BYTES} bytes; {USE_ROWS}",
+        .path.display()
+    )]
+    DocumentTooLarge { path: PathBuf, bytes: usize },
+    /// The document or a row contradicts other rows.
+    #[error("{0}")]
+    Conflict(String),
     /// There is neither a node file nor a setting in the environment.
     #[error(
         "the node has no settings; pass --config FILE, or set HOLDLINE_NODE_DATA_DIR and the other \
@@ -81,6 +98,24 @@ impl fmt::Display for LocatedError {
 pub struct InvalidValue {
     problem: String,
     fix: String,
+}
+
+impl InvalidValue {
+    /// Adds that `what` comes from a profile.
+    pub(crate) fn inherited(self, what: &str, profile: &str) -> Self {
+        let problem = format!("{} ({what} comes from profile {profile:?})", self.problem);
+        Self { problem, ..self }
+    }
+
+    pub(crate) fn has_problem_of(&self, other: &Self) -> bool {
+        self.problem == other.problem
+    }
+
+    /// Returns whether the message has `key` among its words.
+    pub(crate) fn mentions(&self, key: &str) -> bool {
+        let is_separator = |character: char| !character.is_alphanumeric() && character != '_';
+        self.to_string().split(is_separator).any(|word| word == key)
+    }
 }
 
 impl From<RuleError> for InvalidValue {

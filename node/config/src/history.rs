@@ -15,15 +15,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use holdline_model::limit::{LimitConfig, LimitRequest, Operation};
-use holdline_model::{ConfigVersion, Millis, SetConfig, TrunkIdentity};
+use holdline_model::{ConfigVersion, Millis, Name, SetConfig, TrunkIdentity};
 use holdline_storage::StateReader;
 
 use crate::cipher::{SecretCipher, UndecryptableSecret};
-use crate::edit::{self, ConfigEdit, EditError};
+use crate::edit::{self, ConfigEdit, ConfigSection, EditError};
 use crate::error::ConfigError;
+use crate::load::NAME;
 use crate::node_file::Config;
+use crate::reader::Elsewhere;
+use crate::references::NameKind;
 use crate::shared::SharedConfig;
 use crate::shared::limits::Quotas;
+use crate::tenant_table::TenantTable;
 use crate::{diff, load, secret};
 
 /// The stored versions of the cluster configuration.
@@ -33,6 +37,9 @@ pub struct ConfigHistory {
     pub versions: Vec<Arc<ConfigVersion>>,
     /// Encrypts and decrypts the secrets in these versions.
     pub cipher: SecretCipher,
+    /// The rows, whose trunks the document may refer to. Without them, a new version can refer only to
+    /// those that the active one does.
+    pub tenants: Option<TenantTable>,
 }
 
 /// A requested change of the cluster configuration.
@@ -100,7 +107,8 @@ impl ConfigHistory {
     /// Reads the history from the local replica. If that is stale, apply rejects the planned command.
     #[must_use]
     pub fn read(config: &Config, state: &StateReader) -> Self {
-        Self { versions: state.configs(), cipher: SecretCipher::new(&config.cluster.key) }
+        let cipher = SecretCipher::new(&config.cluster.key);
+        Self { versions: state.configs(), cipher, tenants: None }
     }
 
     /// Returns the active version, or 0 if the cluster has no configuration yet.
@@ -154,14 +162,23 @@ impl ConfigHistory {
         let path = Path::new(NAME);
         let stored = self.text(self.current())?;
         let before = self.cipher.decrypt(stored)?;
-        let text = self.new_text(to, &before)?;
-        let (shared, warnings) = SharedConfig::from_toml(&text, path)?;
+        let active = self.versions.last().and_then(|_| SharedConfig::from_stored(&before).ok());
+        let referenced = active.as_ref().map(trunks_of_rows).unwrap_or_default();
+        let rows = |kind: &str, name: &str| {
+            (kind == "trunk" && referenced.contains(name)) || self.is_in_rows(kind, name)
+        };
+        let text = self.new_text(to, &before, &rows)?;
+        let (shared, warnings) = SharedConfig::parse(&text, path, Some(&rows))?;
+        if let Some(tenants) = &self.tenants
+            && let Some(conflict) = tenants.conflict_under(Arc::new(shared.clone()))
+        {
+            return Err(ConfigError::Conflict(conflict).into());
+        }
         let removals = diff::removals(&before, &text);
         let sections = diff::changed_sections(&before, &text);
         let text = self.cipher.encrypt(&text);
+        load::check_size(&text, path)?;
         let changes = diff::between(stored, &text);
-        let active = self.versions.last().and_then(|_| SharedConfig::from_toml(&before, path).ok());
-        let active = active.map(|(active, _)| active);
         let Quotas { limits, cdr_keep_ms } = shared.quotas.clone();
         let version = self.current() + 1;
         let author = String::new();
@@ -171,6 +188,8 @@ impl ConfigHistory {
             name: trunk.name.clone(),
             address: trunk.address.to_string().to_ascii_lowercase().into(),
         });
+        let profiles =
+            shared.profiles.iter().map(|(name, profile)| (name.clone(), profile.terms.clone()));
         let command = SetConfig {
             config,
             limits,
@@ -181,23 +200,44 @@ impl ConfigHistory {
             cdr_keep_ms,
             sinks: shared.sinks.iter().map(|sink| (sink.name.clone(), sink.start)).collect(),
             webhooks: shared.webhooks.iter().map(|webhook| webhook.filter.clone()).collect(),
+            profiles: profiles.collect(),
+            deck_currencies: shared.deck_currencies(),
+            tenant_revision: None,
             if_unconfirmed: false,
             at,
         };
         Ok(ConfigPlan { command, shared, changes, warnings, removals, sections, active })
     }
 
+    /// Returns whether a stored row has a trunk or a domain, or is billed by a `sell_deck`.
+    fn is_in_rows(&self, kind: &str, name: &str) -> bool {
+        let Some(tenants) = &self.tenants else { return false };
+        match kind {
+            "trunk" => !tenants.stored_with(ConfigSection::Trunk, name).is_empty(),
+            "domain" => !tenants.stored_with(ConfigSection::Domain, name).is_empty(),
+            // It is checked only for a deck that nothing in the document uses.
+            "sell_deck" => (tenants.rows(None).filter_map(|row| row.tenant()))
+                .any(|tenant| tenant.rating.decks().any(|deck| deck.as_str() == name)),
+            _ => false,
+        }
+    }
+
     /// Returns the new document. Both it and `before` have their secrets in plaintext.
-    fn new_text(&self, to: &NewConfig, before: &str) -> Result<String, PlanError> {
+    fn new_text(
+        &self,
+        to: &NewConfig,
+        before: &str,
+        rows: Elsewhere<'_>,
+    ) -> Result<String, PlanError> {
         match to {
             // An edit that created version 1 would prevent `cluster.initial_config` from being applied.
             _ if to.is_partial() && self.versions.is_empty() => Err(PlanError::NotConfigured),
             NewConfig::Text(text) => {
                 load::reject_empty(text, Path::new(NAME))?;
-                let text = restore_secrets(text, before)?;
+                let text = restore_secrets(text, before, rows)?;
                 Ok(edit::keep_rates(text, before)?)
             }
-            NewConfig::Edited(edit) => Ok(restore_secrets(&edit.apply(before)?, before)?),
+            NewConfig::Edited(edit) => Ok(restore_secrets(&edit.apply(before)?, before, rows)?),
             NewConfig::Sections(sections) => Ok(edit::replace_sections(before, sections)?),
             NewConfig::Version(0) => Err(PlanError::UnknownVersion(0)),
             NewConfig::Version(version) => Ok(self.cipher.decrypt(self.text(*version)?)?),
@@ -243,22 +283,27 @@ impl ConfigPlan {
     }
 }
 
+/// Returns the trunks that a document names but does not define.
+fn trunks_of_rows(document: &SharedConfig) -> BTreeSet<Name> {
+    let unknown = document.unknown_names(&document.defined_names()).into_iter();
+    let trunks = unknown.filter(|reference| reference.kind == NameKind::Trunk);
+    trunks.map(|reference| reference.name).collect()
+}
+
 /// Fills in the secrets that `text` leaves unchanged. If one does not exist, the error includes all
 /// other errors of the document.
-fn restore_secrets(text: &str, before: &str) -> Result<String, ConfigError> {
+fn restore_secrets(text: &str, before: &str, rows: Elsewhere<'_>) -> Result<String, ConfigError> {
     let (text, mut errors) = secret::restore_secrets(text, before, Path::new(NAME));
     if errors.is_empty() {
         return Ok(text);
     }
-    if let Err(ConfigError::Invalid(more)) = SharedConfig::from_toml(&text, Path::new(NAME)) {
+    if let Err(ConfigError::Invalid(more)) = SharedConfig::parse(&text, Path::new(NAME), Some(rows))
+    {
         errors.extend(more);
         errors.sort_by_key(|error| error.line);
     }
     Err(ConfigError::Invalid(errors))
 }
-
-/// The file name that error messages use for the document.
-const NAME: &str = "configuration";
 
 /// An API rate below this (one request per second) counts as a lockout.
 const MIN_API_REQUESTS_PER_HOUR: u64 = 3_600;

@@ -3,6 +3,8 @@
 //! - [`Config`] holds the settings of one node, from its node file and its [`Environment`].
 //! - [`SharedConfig`] is the cluster configuration: a replicated, versioned document.
 //!   [`ConfigHistory`] plans changes to it.
+//! - A [`TenantRow`] is a tenant that is stored outside that document, with the same keys. [`rows`]
+//!   edits and imports their texts, and a [`TenantTable`] holds them together with the document.
 //!
 //! Each key is declared once, with its type, default and description, in the function that reads
 //! its section (see the `reader` module). `docs/reference/configuration.md` is generated from these
@@ -22,10 +24,14 @@ mod load;
 mod node_file;
 mod reader;
 mod references;
+pub mod rows;
 mod secret;
 mod shared;
+mod tenant_row;
+mod tenant_table;
 #[cfg(test)]
 mod tests;
+mod validate;
 
 pub use cipher::{SecretCipher, UndecryptableSecret};
 pub use cluster_key::ClusterKey;
@@ -33,7 +39,7 @@ pub use edit::{ConfigEdit, ConfigSection, EditError, ResourceChange};
 pub use environment::Environment;
 pub use error::{ConfigError, InvalidValue, LocatedError};
 pub use history::{ConfigHistory, ConfigPlan, NewConfig, PlanError};
-pub use load::{is_node_file, read_cluster_file, validate_cluster_text};
+pub use load::is_node_file;
 pub use node_file::admin::{AdminConfig, AdminEndpoint, AdminToken};
 pub use node_file::cluster::{ClusterConfig, ConfiguredMember, DEFAULT_POP, NameHash, name_hash};
 pub use node_file::dns::DnsConfig;
@@ -51,15 +57,20 @@ pub use shared::alarms::{AlarmReceiver, AlarmsConfig, ReceiverFormat, Webhook};
 pub use shared::application::CallApiConfig;
 pub use shared::deck::DeckConfig;
 pub use shared::limits::{Quotas, format_retention};
+pub use shared::profile::ProfileConfig;
 pub use shared::protection::{EmergencyRates, ProtectionConfig};
 pub use shared::push::PushWebhook;
 pub use shared::rating::RatingConfig;
+pub use shared::row::Resources;
 pub use shared::sink::{
     Destination, KafkaSink, Login, PostgresSink, S3Sink, SaslMechanism, SinkConfig,
 };
 pub use shared::tenant::{DomainConfig, TenantConfig};
 pub use shared::trunk::{TrunkConfig, TrunkTls};
 pub use shared::webhook::WebhookConfig;
+pub use tenant_row::{ParsedRow, TenantRow};
+pub use tenant_table::TenantTable;
+pub use validate::{read_cluster_file, validate_cluster_text};
 
 /// The example node file that `holdline config example` prints.
 pub const EXAMPLE: &str = include_str!("../../../deploy/node.toml");

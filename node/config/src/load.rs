@@ -11,10 +11,12 @@ use toml::de::DeTable;
 use crate::environment::Environment;
 use crate::error::ConfigError;
 use crate::node_file::{self, Config};
-use crate::reader::{ConfigKey, Reader, Schema, describe, place};
-use crate::references::NameKind;
+use crate::reader::{ConfigKey, Elsewhere, Reader, Schema, describe, place};
 use crate::secret;
 use crate::shared::{self, SharedConfig};
+
+/// The file name that error messages use for a version of the cluster configuration.
+pub(crate) const NAME: &str = "configuration";
 
 /// Limits how much is read if the path points to the wrong file.
 const MAX_FILE_BYTES: usize = 4 << 20;
@@ -77,69 +79,41 @@ impl SharedConfig {
     /// # Errors
     /// The text is too large or invalid. All errors are reported at once.
     pub fn from_toml(text: &str, path: &Path) -> Result<(Self, Vec<String>), ConfigError> {
-        if text.len() > MAX_CONFIG_BYTES {
-            return Err(ConfigError::TooLarge { path: path.to_owned(), limit: MAX_CONFIG_BYTES });
-        }
+        Self::parse(text, path, None)
+    }
+
+    /// Parses a stored version, whose secrets have been decrypted. A trunk that it names but does not
+    /// define is taken to be that of a row.
+    ///
+    /// # Errors
+    /// See [`SharedConfig::from_toml`].
+    pub fn from_stored(text: &str) -> Result<Self, ConfigError> {
+        let is_of_row = |kind: &str, _: &str| kind == "trunk";
+        Ok(Self::parse(text, Path::new(NAME), Some(&is_of_row))?.0)
+    }
+
+    /// `rows` knows the resources of the rows, if the cluster is at hand.
+    pub(crate) fn parse(
+        text: &str,
+        path: &Path,
+        rows: Option<Elsewhere<'_>>,
+    ) -> Result<(Self, Vec<String>), ConfigError> {
+        check_size(text, path)?;
         let schema =
             Schema { keys: &CLUSTER_KEYS, other_keys: &NODE_KEYS, other_name: "the node file" };
-        Reader::new(text, path, schema).read(shared::read)
+        let mut reader = Reader::new(text, path, schema);
+        if let Some(rows) = rows {
+            reader = reader.with_elsewhere(rows);
+        }
+        reader.read_merged(shared::profile::merge_own, shared::read)
     }
 }
 
-/// Reads and validates the initial configuration of a cluster. Returns its text and its warnings.
-///
-/// # Errors
-/// The file is unreadable or invalid.
-pub fn read_cluster_file(path: &Path) -> Result<(String, Vec<String>), ConfigError> {
-    let (text, warning) = read_file(path)?;
-    // A new cluster has no secrets to keep, and no removed tenants.
-    let (_, placeholders) = secret::restore_secrets(&text, "", path);
-    if !placeholders.is_empty() {
-        return Err(ConfigError::Invalid(placeholders));
+pub(crate) fn check_size(text: &str, path: &Path) -> Result<(), ConfigError> {
+    match text.len() > MAX_CONFIG_BYTES {
+        true => Err(ConfigError::DocumentTooLarge { path: path.to_owned(), bytes: text.len() }),
+        false => Ok(()),
     }
-    let (_, mut warnings) = validate(&text, path, &[])?;
-    warnings.extend(warning);
-    Ok((text, warnings))
-}
-
-/// Validates a new version of the cluster configuration as far as that is possible without the
-/// cluster, and returns it with its warnings.
-///
-/// # Errors
-/// The text is empty or invalid.
-pub fn validate_cluster_text(
-    text: &str,
-    path: &Path,
-) -> Result<(SharedConfig, Vec<String>), ConfigError> {
-    let dummies = secret::with_dummy_secrets(text);
-    let (shared, mut warnings) = validate(&dummies, path, &[NameKind::CdrTenant])?;
-    if dummies != text {
-        warnings.push(format!(
-            "{} keeps a secret of the running cluster, so this file cannot be the first configuration of a new one",
-            secret::UNCHANGED
-        ));
-    }
-    Ok((shared, warnings))
-}
-
-/// Unknown names of the `tolerated` kinds are only warnings. Only the cluster knows its PoPs.
-fn validate(
-    text: &str,
-    path: &Path,
-    tolerated: &[NameKind],
-) -> Result<(SharedConfig, Vec<String>), ConfigError> {
-    reject_empty(text, path)?;
-    let (shared, mut warnings) = SharedConfig::from_toml(text, path)?;
-    let defined = shared.defined_names();
-    let unknown = shared.unknown_names(&defined);
-    let (warned, rejected): (Vec<_>, Vec<_>) = (unknown.iter())
-        .filter(|reference| reference.kind != NameKind::Pop)
-        .partition(|reference| tolerated.contains(&reference.kind));
-    if !rejected.is_empty() {
-        return Err(ConfigError::UnknownNames(defined.describe(rejected)));
-    }
-    warnings.extend(defined.describe(warned));
-    Ok((shared, warnings))
 }
 
 /// Rejects a document that has only whitespace and comments.
@@ -173,7 +147,7 @@ pub(crate) fn parse_node_file(
 }
 
 /// Returns the text of a file, and a warning if it contains secrets and is world-readable.
-fn read_file(path: &Path) -> Result<(String, Option<String>), ConfigError> {
+pub(crate) fn read_file(path: &Path) -> Result<(String, Option<String>), ConfigError> {
     let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
     let file = std::fs::File::open(path).map_err(unreadable)?;
     let mode = file.metadata().map_err(unreadable)?.permissions().mode();

@@ -8,18 +8,21 @@
 //! serde is not used for tables because it stops at the first error. This reader records an error,
 //! continues with the key's default, and reports all errors at once.
 
+mod inherit;
 mod overrides;
 pub(crate) mod ty;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Display};
 use std::ops::Range;
 use std::path::Path;
 
+use serde::Deserialize as _;
 use toml::Spanned;
-use toml::de::{DeTable, DeValue};
+use toml::de::{DeTable, DeValue, ValueDeserializer};
 
+use self::inherit::INHERITED;
 use self::overrides::PlacedOverride;
 pub(crate) use self::overrides::{Override, place};
 use crate::error::{
@@ -27,7 +30,7 @@ use crate::error::{
 };
 
 /// The maximum number of errors reported for one document.
-const MAX_ERRORS: usize = 50;
+pub(crate) const MAX_ERRORS: usize = 50;
 
 /// A key that differs by more edits is suggested, but may mean something else and take other values.
 const MAX_TYPO_EDITS: usize = 2;
@@ -90,6 +93,36 @@ impl ConfigKey {
         }
         Some(found)
     }
+
+    /// Returns whether the value is the path of a file on the nodes.
+    pub(crate) fn names_a_file(&self) -> bool {
+        self.type_name.contains("path")
+    }
+
+    /// Returns a value of the key's type as TOML, with `…` in place of free text.
+    fn example(&self) -> String {
+        let type_name = &self.type_name;
+        let item = if !self.keys.is_empty() {
+            let keys = self.keys.iter().take(2);
+            let keys: Vec<_> =
+                keys.map(|key| format!("{} = {}", key.name, key.example())).collect();
+            format!("{{ {} }}", keys.join(", "))
+        } else if type_name.contains("boolean") {
+            "true".to_owned()
+        } else if self.is_literal {
+            let is_number = |word: &&str| word.parse::<u64>().is_ok_and(|number| number > 0);
+            type_name
+                .split(' ')
+                .take_while(|word| *word != "to")
+                .find(is_number)
+                .unwrap_or("1")
+                .to_owned()
+        } else {
+            let choice = type_name.split('`').nth(1).unwrap_or("…");
+            format!("\"{}\"", choice.trim_matches('"'))
+        };
+        if self.is_list { format!("[{item}]") } else { item }
+    }
 }
 
 /// The type of a key: how its value is parsed and how it is documented.
@@ -127,12 +160,19 @@ pub(crate) fn describe<T>(read: impl Fn(&Table<'_>) -> Option<T>) -> Vec<ConfigK
     table.declared.unwrap_or_default().into_inner()
 }
 
+/// Returns whether a resource exists outside the text that is read, given its kind and its name.
+pub(crate) type Elsewhere<'a> = &'a dyn Fn(&str, &str) -> bool;
+
 /// A document being read, and the errors and warnings found so far.
 pub(crate) struct Reader<'a> {
     text: &'a str,
     path: &'a Path,
     schema: Schema<'a>,
     overrides: &'a [PlacedOverride],
+    /// `None` if the text is validated without the cluster.
+    elsewhere: Option<Elsewhere<'a>>,
+    /// The names of the profiles, by the offsets of the values that are inherited from them.
+    profiles: RefCell<BTreeMap<usize, String>>,
     errors: RefCell<Vec<LocatedError>>,
     /// Counts suppressed errors too.
     error_count: Cell<usize>,
@@ -151,6 +191,8 @@ impl<'a> Reader<'a> {
             path,
             schema,
             overrides: &[],
+            elsewhere: None,
+            profiles: RefCell::default(),
             errors: RefCell::default(),
             error_count: Cell::new(0),
             warnings: RefCell::default(),
@@ -164,10 +206,24 @@ impl<'a> Reader<'a> {
         Self { overrides, ..self }
     }
 
+    /// Lets the text refer to resources that it does not define.
+    pub(crate) fn with_elsewhere(self, elsewhere: Elsewhere<'a>) -> Self {
+        Self { elsewhere: Some(elsewhere), ..self }
+    }
+
     /// Parses the document and passes its top-level table to `read`. Returns the result and the
     /// warnings.
     pub(crate) fn read<T>(
+        self,
+        read: impl FnOnce(&Table<'_>) -> Option<T>,
+    ) -> Result<(T, Vec<String>), ConfigError> {
+        self.read_merged(|_, _| (), read)
+    }
+
+    /// Like [`Reader::read`], but first lets `merge` add values to the parsed document.
+    pub(crate) fn read_merged<T>(
         mut self,
+        merge: impl FnOnce(&Self, &mut DeTable<'a>),
         read: impl FnOnce(&Table<'_>) -> Option<T>,
     ) -> Result<(T, Vec<String>), ConfigError> {
         let (mut root, syntax_errors) = DeTable::parse_recoverable(self.text);
@@ -183,6 +239,7 @@ impl<'a> Reader<'a> {
                 self.error("", placed.offsets.start, error);
             }
         }
+        merge(&self, root.get_mut());
         // After a broken table header, the keys below it would be attributed to the wrong table.
         let mut lines = self.malformed_lines.iter().filter_map(|line| self.text.get(line.clone()));
         let value = if lines.any(|line| line.trim_start().starts_with('[')) {
@@ -205,6 +262,12 @@ impl<'a> Reader<'a> {
         if errors.len() >= MAX_ERRORS || self.is_malformed(offset) {
             return;
         }
+        let (offset, error) = match self.profile_at(offset) {
+            // The profile itself has this error, and each of its tenants would repeat it.
+            Some(_) if errors.iter().any(|known| known.error.has_problem_of(&error)) => return,
+            Some(profile) => (offset - INHERITED, error.inherited("the value", &profile)),
+            None => (offset, error),
+        };
         let before = self.text.get(..offset).unwrap_or(self.text);
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
@@ -220,6 +283,10 @@ impl<'a> Reader<'a> {
         let mut errors = self.errors.into_inner();
         errors.sort_by_key(|error| error.line);
         errors
+    }
+
+    fn is_elsewhere(&self, kind: &str, name: &str) -> bool {
+        self.elsewhere.is_some_and(|exists| exists(kind, name))
     }
 
     fn is_malformed(&self, offset: usize) -> bool {
@@ -250,8 +317,8 @@ pub(crate) struct Value<'a> {
     /// The dotted path of its key, without list indexes.
     path: String,
     raw: &'a Spanned<DeValue<'a>>,
-    /// The keys that the value accepts if it is a table.
-    keys: &'a [ConfigKey],
+    /// Its declaration. `None` for a table that is missing and read as an empty one.
+    key: Option<&'a ConfigKey>,
     /// The byte offset of the enclosing list, which identifies the list.
     list: usize,
 }
@@ -272,7 +339,9 @@ impl Value<'_> {
             DeValue::Array(_) => "a list",
             DeValue::Table(_) => "a table",
         };
-        see_reference(format!("expected {expected}, found {found}"))
+        let problem = format!("expected {expected}, found {found}");
+        let Some(key) = self.key else { return see_reference(problem) };
+        invalid(problem, format!("write it as {} = {} (see {REFERENCE})", key.name, key.example()))
     }
 
     fn as_str(&self) -> Result<&str, InvalidValue> {
@@ -289,6 +358,8 @@ pub(crate) struct Table<'a> {
     list: usize,
     entries: Vec<(&'a ConfigKey, &'a Spanned<DeValue<'a>>)>,
     errors_before: usize,
+    /// If the table holds defaults for other tables, the keys that it cannot have.
+    withheld: &'static [&'static str],
     /// Collects the declared keys while [`describe`] runs.
     declared: Option<RefCell<Vec<ConfigKey>>>,
 }
@@ -297,15 +368,29 @@ impl<'a> Table<'a> {
     fn empty(reader: &'a Reader<'a>, path: String, offset: usize, keys: &'a [ConfigKey]) -> Self {
         let entries = Vec::new();
         let errors_before = reader.error_count.get();
-        Self { reader, path, offset, keys, list: 0, entries, errors_before, declared: None }
+        let withheld = &[];
+        Self {
+            reader,
+            path,
+            offset,
+            keys,
+            list: 0,
+            entries,
+            errors_before,
+            withheld,
+            declared: None,
+        }
     }
 
     /// Adds the entries of a parsed table and reports its unknown keys.
     fn with(mut self, table: &'a DeTable<'a>) -> Self {
         for (name, value) in table {
             let offset = name.span().start;
-            let name = name.get_ref().as_ref();
+            let name: &str = name.get_ref().as_ref();
             self.reader.name_syntax_error(offset, || self.path_of(name));
+            if self.withheld.contains(&name) {
+                continue;
+            }
             let key = self.keys.iter().find(|key| key.name == name).or_else(|| {
                 // Reading a misspelled key as the intended one validates its value too, and avoids
                 // a second error about a missing key.
@@ -346,13 +431,52 @@ impl<'a> Table<'a> {
         description: &'static str,
     ) -> Entry<'_, T> {
         // Keys that are Rust keywords are declared as raw identifiers.
-        Entry { table: self, name: name.trim_start_matches("r#"), ty, description }
+        Entry { table: self, name: name.strip_prefix("r#").unwrap_or(name), ty, description }
     }
 
     /// Returns whether the document sets a key, even if the value is invalid. `key` is a path as
     /// in [`Table::error`].
     pub(crate) fn has(&self, key: &str) -> bool {
-        self.values_along(key).count() == key.split('.').count()
+        if key.bytes().any(|byte| byte == b'.') {
+            return self.values_along(key).count() == key.split('.').count();
+        }
+        self.value(key).is_some()
+    }
+
+    /// Returns whether the table sets a key itself, as opposed to inheriting it from a profile.
+    pub(crate) fn is_own(&self, key: &str) -> bool {
+        self.value(key).is_some_and(|value| value.span().start < INHERITED)
+    }
+
+    /// Returns whether a key is set to `true`.
+    pub(crate) fn is_true(&self, key: &str) -> bool {
+        self.value(key).and_then(|value| value.get_ref().as_bool()) == Some(true)
+    }
+
+    /// Returns whether the table holds defaults for other tables, which may add the keys that it lacks.
+    pub(crate) const fn is_partial(&self) -> bool {
+        !self.withheld.is_empty()
+    }
+
+    /// Returns whether a resource exists outside the text that is read.
+    pub(crate) fn is_elsewhere(&self, kind: &str, name: &str) -> bool {
+        self.reader.is_elsewhere(kind, name)
+    }
+
+    /// Returns the keys that are set and name a file.
+    pub(crate) fn file_keys(&self) -> Vec<&'static str> {
+        self.entries.iter().filter(|(key, _)| key.names_a_file()).map(|(key, _)| key.name).collect()
+    }
+
+    /// Returns the table as a TOML document, without the `skipped` keys.
+    pub(crate) fn to_toml(&self, skipped: &[&str]) -> String {
+        let kept = self.entries.iter().filter(|(key, _)| !skipped.contains(&key.name));
+        let table = kept.filter_map(|&(key, value)| {
+            let value = toml::Value::deserialize(ValueDeserializer::from(value.clone()));
+            // Only a number that is out of range fails, and reading the key has reported that.
+            Some((key.name.to_owned(), value.ok()?))
+        });
+        toml::to_string(&table.collect::<toml::Table>()).unwrap_or_default()
     }
 
     /// Returns whether the table has had no error so far. A check that involves several keys uses
@@ -375,7 +499,16 @@ impl<'a> Table<'a> {
     pub(crate) fn error(&self, key: &str, error: impl Into<InvalidValue>) {
         let offset = self.values_along(key).last().map_or(self.offset, |value| value.span().start);
         let names: Vec<_> = key.split('.').filter(|name| name.parse::<usize>().is_err()).collect();
-        self.reader.error(&self.path_of(&names.join(".")), offset, error.into());
+        let mut error: InvalidValue = error.into();
+        // The key at fault may conflict with an inherited one, which the text does not show.
+        for (other, value) in self.entries.iter().filter(|_| offset < INHERITED) {
+            if let Some(profile) = self.reader.profile_at(value.span().start)
+                && error.mentions(other.name)
+            {
+                error = error.inherited(other.name, &profile);
+            }
+        }
+        self.reader.error(&self.path_of(&names.join(".")), offset, error);
     }
 
     /// Returns the value of a result, or reports its error at `key`.
@@ -385,7 +518,11 @@ impl<'a> Table<'a> {
 
     /// Records a warning about a setting that is valid but probably a mistake.
     pub(crate) fn warn(&self, warning: String) {
-        self.reader.warnings.borrow_mut().push(warning);
+        let mut warnings = self.reader.warnings.borrow_mut();
+        // Each table that inherits a value would repeat the warning about it.
+        if !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
     }
 
     /// Returns whether `value` is new for `key` among the tables of the enclosing list.
@@ -442,15 +579,18 @@ impl<'a> Table<'a> {
 
     fn path_of(&self, key: &str) -> String {
         let separator = if self.path.is_empty() || key.is_empty() { "" } else { "." };
-        format!("{}{separator}{key}", self.path)
+        [self.path.as_str(), separator, key].concat()
+    }
+
+    fn value(&self, name: &str) -> Option<&'a Spanned<DeValue<'a>>> {
+        self.entries.iter().find(|(key, _)| key.name == name).map(|(_, value)| *value)
     }
 
     /// Follows a dotted path as far as it exists and yields the value of each step.
     fn values_along(&self, key: &str) -> impl Iterator<Item = &'a Spanned<DeValue<'a>>> {
         let mut names = key.split('.');
-        let first =
-            names.next().and_then(|name| self.entries.iter().find(|(key, _)| key.name == name));
-        std::iter::successors(first.map(|(_, value)| *value), move |value| {
+        let first = names.next().and_then(|name| self.value(name));
+        std::iter::successors(first, move |value| {
             let value: &'a DeValue<'a> = value.get_ref();
             let name = names.next()?;
             name.parse::<usize>().map_or_else(|_| value.get(name), |index| value.get(index))
@@ -493,7 +633,7 @@ impl<T: Type> Entry<'_, T> {
 
     /// Reads a key and reports an error if it is missing.
     pub(crate) fn required(self) -> Option<T::Output> {
-        if !self.table.has(self.name) {
+        if !self.table.has(self.name) && !self.table.withheld.contains(&self.name) {
             self.table.error("", missing(self.name));
         }
         self.defaults_to("required")
@@ -522,7 +662,7 @@ impl<T: Type> Entry<'_, T> {
         self.read(|| "none".to_owned());
         let raw = Spanned::new(offset..offset, DeValue::Table(DeTable::new()));
         let path = self.table.path_of(self.name);
-        self.ty.read(&Value { reader, path, raw: &raw, keys: &[], list: 0 })
+        self.ty.read(&Value { reader, path, raw: &raw, key: None, list: 0 })
     }
 
     /// Overwrites `field` if the key is set. The current value of `field` is the default.
@@ -542,7 +682,7 @@ impl<T: Type> Entry<'_, T> {
         }
         let &(key, raw) = table.entries.iter().find(|(key, _)| key.name == name)?;
         let path = table.path_of(name);
-        self.ty.read(&Value { reader: table.reader, path, raw, keys: &key.keys, list: 0 })
+        self.ty.read(&Value { reader: table.reader, path, raw, key: Some(key), list: 0 })
     }
 }
 

@@ -11,10 +11,13 @@ use holdline_call::USERS;
 use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::limit::Operation;
 use holdline_model::{CdrFilter, Name};
+use holdline_routing::Route;
 
+use crate::edit::ConfigSection;
 use crate::error::{nearest, suggest};
 use crate::shared::SharedConfig;
 use crate::shared::route::ANY;
+use crate::tenant_table::TenantTable;
 
 /// Returns the tenants that must exist for the filter of a sink or consumer to be valid.
 #[must_use]
@@ -35,20 +38,34 @@ pub enum NameKind {
     Operation,
 }
 
+impl NameKind {
+    /// Returns the section in which a row can define such a name.
+    const fn section(self) -> Option<ConfigSection> {
+        match self {
+            Self::Trunk => Some(ConfigSection::Trunk),
+            Self::Tenant | Self::CdrTenant => Some(ConfigSection::Tenant),
+            Self::Pop | Self::Operation => None,
+        }
+    }
+}
+
 /// A name, and the resource that uses it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reference {
     pub kind: NameKind,
     pub name: Name,
     /// The resource, such as `limit "lines"`.
-    owner: String,
+    pub owner: String,
 }
 
 /// The names that a configuration can refer to.
 #[derive(Clone, Debug)]
 pub struct DefinedNames {
+    /// The tenants of the document.
     pub tenants: BTreeSet<Name>,
     pub pops: BTreeSet<Name>,
+    /// The rows. `tenants` decides which of them are overridden, whatever document this table has.
+    pub rows: Option<TenantTable>,
     trunks: BTreeSet<Name>,
     operations: BTreeSet<Name>,
 }
@@ -63,11 +80,28 @@ impl DefinedNames {
         }
     }
 
+    /// Returns whether the document or an effective row defines a name.
+    #[must_use]
+    pub fn has(&self, kind: NameKind, name: &str) -> bool {
+        let in_rows = self.rows.as_ref().zip(kind.section());
+        self.of(kind).contains(name)
+            || in_rows.is_some_and(|(rows, section)| {
+                rows.stored_with(section, name).iter().any(|row| !self.tenants.contains(&row.name))
+            })
+    }
+
+    /// Returns the names that an unknown name is compared with. Their number does not grow with the rows.
+    fn candidates(&self, kind: NameKind, name: &str) -> Vec<&str> {
+        let in_rows = self.rows.as_ref().zip(kind.section());
+        let near = in_rows.map(|(rows, section)| rows.neighbors(section, name));
+        self.of(kind).iter().map(Name::as_str).chain(near.unwrap_or_default()).collect()
+    }
+
     /// Returns how to get a tenant that does not exist, with the most similar name.
     #[must_use]
     pub fn missing_tenant(&self, tenant: &str) -> String {
         let create = format!("create it first with holdline tenant add {tenant}, or a [[tenant]]");
-        match nearest(tenant, self.tenants.iter().map(Name::as_str)) {
+        match nearest(tenant, self.candidates(NameKind::Tenant, tenant).into_iter()) {
             Some(similar) => format!("did you mean {similar:?}? Otherwise, {create}"),
             None => create,
         }
@@ -76,7 +110,7 @@ impl DefinedNames {
     /// Describes the first references, one per line, each with the most similar name.
     pub fn describe<'a>(&self, unknown: impl IntoIterator<Item = &'a Reference>) -> Vec<String> {
         let line = |Reference { kind, name, owner }: &Reference| {
-            let similar_or = |fix| suggest(name, self.of(*kind).iter().map(Name::as_str), fix);
+            let similar_or = |fix| suggest(name, self.candidates(*kind, name).into_iter(), fix);
             let (noun, fix) = match kind {
                 NameKind::Trunk => ("trunk", similar_or("add the trunk first")),
                 NameKind::Tenant | NameKind::CdrTenant => ("tenant", self.missing_tenant(name)),
@@ -93,6 +127,27 @@ impl DefinedNames {
     }
 }
 
+impl TenantTable {
+    /// Returns the names that the document and the rows define.
+    #[must_use]
+    pub fn defined_names(&self) -> DefinedNames {
+        DefinedNames { rows: Some(self.clone()), ..self.document().defined_names() }
+    }
+
+    /// If `domain` is not configured, returns the most similar one or how to add it.
+    #[must_use]
+    pub fn missing_domain(&self, domain: &str) -> Option<String> {
+        if self.domain(domain).is_some() {
+            return None;
+        }
+        let add = format!("add it first with holdline domain add {domain}");
+        match self.similar(ConfigSection::Domain, domain) {
+            Some(similar) => Some(format!("did you mean {similar:?}? Otherwise, {add}")),
+            None => Some(add),
+        }
+    }
+}
+
 impl SharedConfig {
     /// Returns the names that the document itself defines. It defines no PoPs.
     #[must_use]
@@ -101,6 +156,7 @@ impl SharedConfig {
         DefinedNames {
             tenants: tenants.cloned().chain(["default".into()]).collect(),
             pops: BTreeSet::new(),
+            rows: None,
             trunks: self
                 .trunks
                 .iter()
@@ -118,27 +174,20 @@ impl SharedConfig {
         nearest(tenant, defined.iter().map(Name::as_str)).map(Name::from)
     }
 
-    /// If `domain` is not configured, returns the most similar one or how to add it.
-    #[must_use]
-    pub fn missing_domain(&self, domain: &str) -> Option<String> {
-        let names = self.domains.iter().map(|known| known.name.as_str());
-        if names.clone().any(|name| name == domain) {
-            return None;
-        }
-        let add = format!("add it first with holdline domain add {domain}");
-        match nearest(domain, names) {
-            Some(similar) => Some(format!("did you mean {similar:?}? Otherwise, {add}")),
-            None => Some(add),
-        }
-    }
-
     /// Returns the references to names that are not in `defined`.
     #[must_use]
     pub fn unknown_names(&self, defined: &DefinedNames) -> BTreeSet<Reference> {
-        let mut unknown = BTreeSet::new();
-        let mut check = |owner: &str, kind, names: &[Name]| {
-            let names = names.iter().filter(|name| !defined.of(kind).contains(*name));
-            unknown.extend(names.map(|name| Reference {
+        let mut references = self.references();
+        references.retain(|reference| !defined.has(reference.kind, &reference.name));
+        references
+    }
+
+    /// Returns the tenants, trunks and PoPs that the document names, with the resources that name them.
+    #[must_use]
+    pub fn references(&self) -> BTreeSet<Reference> {
+        let mut references = BTreeSet::new();
+        let mut check = |owner: &str, kind: NameKind, names: &[Name]| {
+            references.extend(names.iter().map(|name| Reference {
                 kind,
                 name: name.clone(),
                 owner: owner.into(),
@@ -170,15 +219,32 @@ impl SharedConfig {
                 check(&owner, NameKind::Operation, &[operation.as_str().into()]);
             }
         }
-        let routes = self.routes.iter().map(|route| {
-            let id = if route.id().is_empty() { ANY } else { route.id() };
-            (format!("route \"{id}\""), &route.when)
-        });
+        for group in &self.groups {
+            let owner = format!("trunk group \"{}\"", group.name);
+            for member in &group.members {
+                check(&owner, NameKind::Trunk, from_ref(&member.trunk));
+            }
+        }
+        for deck in &self.decks {
+            check(&format!("deck \"{}\"", deck.name), NameKind::Trunk, &deck.trunks);
+        }
+        for route in &self.routes {
+            check(&title(route), NameKind::Trunk, &route.trunks);
+            check(&title(route), NameKind::Trunk, route.portability_lookup.as_slice());
+        }
+        let routes = self.routes.iter().map(|route| (title(route), &route.when));
         let barrings = self
             .barrings
             .iter()
             .map(|barring| (format!("barring \"{}\"", barring.name), &barring.when));
-        for (owner, when) in routes.chain(barrings) {
+        let of_profiles = self.profiles.iter().flat_map(|(name, profile)| {
+            profile
+                .barrings
+                .iter()
+                .map(move |barring| (format!("profile \"{name}\""), &barring.when))
+        });
+        for (owner, when) in routes.chain(barrings).chain(of_profiles) {
+            check(&owner, NameKind::Trunk, &when.trunks);
             check(&owner, NameKind::Tenant, &when.tenants);
             check(&owner, NameKind::Pop, &when.pops);
         }
@@ -199,8 +265,12 @@ impl SharedConfig {
         }
         check("[trace]", NameKind::Trunk, &self.trace.trunks);
         check("[trace]", NameKind::Tenant, &self.trace.tenants);
-        unknown
+        references
     }
+}
+
+fn title(route: &Route) -> String {
+    format!("route \"{}\"", if route.id().is_empty() { ANY } else { route.id() })
 }
 
 /// Bounds the length of a message, and the search for similar names.

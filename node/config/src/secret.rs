@@ -162,6 +162,10 @@ struct Secret {
 
 /// Returns the secrets in document order. Lines with syntax errors are skipped.
 fn find_secrets(text: &str) -> Vec<Secret> {
+    // Most rows have no secret, and need not be parsed for one. An escape sequence can spell any key.
+    if !SECRET_KEYS.iter().chain(&["cluster", "\\"]).any(|word| text.contains(*word)) {
+        return Vec::new();
+    }
     let (table, _) = DeTable::parse_recoverable(text);
     let mut found = Vec::new();
     for (key, value) in table.get_ref() {

@@ -12,12 +12,14 @@ pub(crate) mod deck;
 mod fraud;
 pub(crate) mod limits;
 mod media;
+pub(crate) mod profile;
 pub(crate) mod protection;
 pub(crate) mod push;
 pub(crate) mod rating;
 mod registrar;
 mod role;
 pub(crate) mod route;
+pub(crate) mod row;
 mod rules;
 pub(crate) mod sink;
 mod spend;
@@ -32,7 +34,6 @@ mod trunk_health;
 pub(crate) mod webhook;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,8 +42,8 @@ use holdline_model::limit::CustomerLimits;
 use holdline_model::limits::MAX_FRAUD_RULES;
 use holdline_model::{Cidr, Name};
 use holdline_routing::{
-    ApplicationRoute, Barring, NumberEdit, Route, Routing, RoutingError, Trunk, TrunkAddress,
-    TrunkGroup, TrunkOptions,
+    ApplicationRoute, Barring, NumberEdit, Route, Routing, RoutingError, TrunkAddress, TrunkGroup,
+    TrunkOptions,
 };
 use holdline_stir::StirOptions;
 use holdline_trace::TraceOptions;
@@ -50,10 +51,11 @@ use holdline_trace::TraceOptions;
 use self::alarms::AlarmsConfig;
 use self::deck::DeckConfig;
 use self::limits::Quotas;
+use self::profile::{MAX_PROFILES, ProfileConfig};
 use self::protection::ProtectionConfig;
 use self::tenant::{DomainConfig, TenantConfig};
 use self::trunk::TrunkConfig;
-use crate::error::see_reference;
+use crate::error::{USE_ROWS, see_reference};
 use crate::reader::{Table, keys, ty};
 
 /// Trunk state is gossiped, so the number of trunks is bounded.
@@ -65,7 +67,7 @@ const MAX_BARRINGS: usize = 1024;
 /// The outcome of a trial call is known at timer B or shortly after.
 const HALF_OPEN_MARGIN: Duration = Duration::from_secs(3);
 
-/// A validated cluster configuration. Names are unique and all references resolve.
+/// A validated cluster configuration. Names are unique, and references resolve to it or to rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedConfig {
     pub trunks: Vec<TrunkConfig>,
@@ -76,6 +78,8 @@ pub struct SharedConfig {
     pub barrings: Vec<Barring>,
     /// `[probe]` and `[circuit_breaker]`.
     pub trunk_health: TrunkOptions,
+    pub profiles: BTreeMap<Name, ProfileConfig>,
+    /// The tenants of the document, with their profiles merged, as are their trunks and domains.
     pub tenants: Vec<TenantConfig>,
     pub domains: Vec<DomainConfig>,
     /// `[sip]`. [`crate::Config::call_options`] adds the node's own PoP and capacity.
@@ -94,20 +98,28 @@ pub struct SharedConfig {
     pub decks: Vec<DeckConfig>,
     pub sinks: Vec<sink::SinkConfig>,
     pub webhooks: Vec<webhook::WebhookConfig>,
+    /// What the currency of a row is checked against.
+    costs: Vec<rating::CostReach>,
 }
 
+#[expect(clippy::too_many_lines, reason = "most of it is the list of keys")]
 pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     let trunk_names = root.names("trunk");
     let group_names = root.names("trunk_group");
     let deck_names = root.names("deck");
     let applications = root.names("application");
+    let profile_names = root.names("profile");
     let origins = [&trunk_names[..], &[USERS][..]].concat();
     keys! { root:
-        /// A customer that owns trunks, users and numbers. A tenant exists only while it has this
-        /// table, except for `default`, which always exists.
-        tenant: ty::tables(|table| tenant::read(table, &deck_names)), or_default();
+        /// Settings that many tenants share. A tenant inherits each key that it does not set itself,
+        /// also within nested tables. A list is inherited only as a whole. See
+        /// `docs/how-to/use-profiles.md`.
+        profile: ty::list(ty::table(|table| profile::read(table, &deck_names, &origins)).without("tenant", &["profile"])).limit(MAX_PROFILES, "let tenants share a profile and override single keys"), or_default();
+        /// A customer that owns trunks, users and numbers. A tenant is either this table or a row,
+        /// which has the same keys and which this table overrides. `default` always exists.
+        tenant: ty::tables(|table| tenant::read(table, &deck_names, &profile_names)), or_default();
         /// A SIP peer, such as a carrier or a PBX.
-        trunk: ty::tables(|table| trunk::read(table, &applications)).length(0..=MAX_TRUNKS), or_default();
+        trunk: ty::tables(|table| trunk::read(table, &applications)).limit(MAX_TRUNKS, USE_ROWS), or_default();
         /// A set of trunks that serve the same destinations, with load balancing or least-cost
         /// routing (LCR) and failover.
         trunk_group: ty::tables(|table| trunk_group::read(table, &trunk_names, &trunk)), or_default();
@@ -122,7 +134,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         call_api: ty::table(application::read_call_api), or_default();
         /// Rejects calls to or from certain numbers. Set at least one of `prefixes`, `callees` and
         /// `callers`. The first matching barring applies. Emergency calls are never barred.
-        barring: ty::tables(|table| barring::read(table, &origins)).length(0..=MAX_BARRINGS), or_default();
+        barring: ty::tables(|table| barring::read(table, &origins)).limit(MAX_BARRINGS, "move the barrings of customers to their profiles or rows"), or_default();
         /// A carrier's rate deck, or a sell deck for tenants. `holdline deck apply` imports the rates,
         /// which are stored separately.
         deck: ty::tables(|table| deck::read(table, &trunk_names, &deck_names)), or_default();
@@ -170,7 +182,12 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         trace: ty::table(|table| trace::read(table, &origins)), or_default();
     }
     let trunk = trunk::with_distinct_sources(root, trunk);
-    stir::check(root, &stir, trunk.iter().map(|trunk| &trunk.policy.stir));
+    let defaults = profile.iter().map(|(_, profile)| profile.trunk.as_ref());
+    let defaults: Vec<_> =
+        defaults.map(|trunk| trunk.map(|trunk| trunk.policy.stir).unwrap_or_default()).collect();
+    stir::check(root, &stir, defaults.iter(), |index| format!("profile.{index}.trunk"));
+    let signing = trunk.iter().map(|trunk| &trunk.policy.stir);
+    stir::check(root, &stir, signing, |index| format!("trunk.{index}"));
     trunk_account::check_unique(root, &trunk);
     let deck = deck::with_bases(root, &deck);
     role::check(root, &trunk, &trunk_group, &route, &deck);
@@ -182,7 +199,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         Duration::from_millis(calls.timers.transaction_timeout_ms()) + HALF_OPEN_MARGIN;
     // Many phones share an edge proxy's address, so it must not be limited as a single source.
     protection.allow.extend(&registrar.edge_proxies);
-    let config = SharedConfig {
+    let mut config = SharedConfig {
         customers: fraud::limits(
             &tenant,
             &trunk,
@@ -198,6 +215,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         call_api,
         barrings: barring,
         trunk_health: TrunkOptions { probe, breaker, timers: calls.timers },
+        profiles: profile.into_iter().collect(),
         tenants: tenant,
         registrar: RegistrarOptions {
             domains: domain.iter().map(|domain| domain.name.clone()).collect(),
@@ -218,8 +236,10 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         decks: deck,
         sinks: sink,
         webhooks: webhook,
+        costs: Vec::new(),
     };
     if root.is_valid() {
+        config.costs = config.cost_reaches();
         root.check("route", config.routing().map_err(see_reference))?;
         route::warn_of_shadowed(root, &config.routes);
         config.check_rating(root);
@@ -239,32 +259,17 @@ impl SharedConfig {
             .filter(|tenant| tenant.inbound.verifies_forwarding)
             .map(|tenant| &tenant.name)
             .collect();
-        let trunks = self.trunks.iter().zip(0_u32..).map(|(trunk, index)| {
-            let TrunkConfig {
-                name,
-                tenant,
-                role,
-                address,
-                transport,
-                proxy,
-                mut policy,
-                sources,
-                ..
-            } = trunk.clone();
-            policy.inbound.verifies_forwarding |= verifying.contains(&tenant);
-            let sources = match sources {
-                // For `Routing`, an empty list means the trunk's own address. A trunk that sends no
-                // calls therefore gets a unique source in 0.0.0.0/8, from which no packet can come
-                // (RFC 1122 section 3.2.1.3).
-                Some(sources) if sources.is_empty() => {
-                    vec![Cidr::host(IpAddr::V4(Ipv4Addr::from_bits(index & 0x00ff_ffff)))]
-                }
-                sources => sources.unwrap_or_default(),
-            };
-            Trunk { name, tenant, role, address, transport, proxy, sources, policy }
-        });
+        let trunks =
+            self.trunks.iter().map(|trunk| trunk.routed(verifying.contains(&trunk.tenant)));
+        let groups = self.groups.clone();
+        // Reading has checked the names, so any other trunk is that of a row.
         let routing =
-            Routing::with_groups(trunks.collect(), self.groups.clone(), self.routes.clone())?;
+            Routing::with_row_trunks(trunks.collect(), groups, self.routes.clone(), &|_| true)?;
+        let barrings =
+            self.profiles.iter().map(|(name, profile)| (name.clone(), profile.barrings.clone()));
+        let profiles = (self.tenants.iter())
+            .filter_map(|tenant| Some((tenant.name.clone(), tenant.profile.clone()?)));
+        let routing = routing.with_profile_barrings(barrings.collect(), profiles.collect());
         let user_rules =
             self.tenants.iter().map(|tenant| (tenant.name.clone(), tenant.inbound.clone()));
         let routing = routing.with_emergency_numbers(self.quotas.limits.emergency.clone());
@@ -278,6 +283,11 @@ impl SharedConfig {
         let routing = routing.with_domain_tenants(owners.collect());
         let routing = routing.with_applications(self.applications.clone());
         Ok(routing.with_barrings(self.barrings.clone()).with_user_rules(user_rules))
+    }
+
+    /// Returns whether the document itself defines a trunk.
+    pub(crate) fn has_trunk(&self, name: &str) -> bool {
+        self.trunks.iter().any(|trunk| trunk.name.as_str() == name)
     }
 
     /// Returns the addresses that are exempt from per-source limits and bans: those of the trunks
@@ -327,7 +337,9 @@ impl SharedConfig {
             root.warn("there is no [[route]]: every call will be rejected with 404".to_owned());
         }
         for user in self.routes.iter().filter_map(|route| route.user.as_ref()) {
-            if !self.domains.iter().any(|domain| domain.name == user.domain()) {
+            if !self.domains.iter().any(|domain| domain.name == user.domain())
+                && !root.is_elsewhere("domain", user.domain())
+            {
                 root.warn(format!("a route names user {user}, whose domain has no [[domain]]"));
             }
         }

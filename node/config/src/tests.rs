@@ -8,6 +8,7 @@ mod media;
 mod node_file;
 mod rating;
 mod reference;
+mod rows;
 mod rules;
 
 use std::fmt::Write as _;

@@ -91,6 +91,7 @@ proptest! {
             (ConfigSection::TrunkGroup, "carriers"),
             (ConfigSection::Route, "any"),
             (ConfigSection::Tenant, "acme"),
+            (ConfigSection::Profile, "office-de"),
             (ConfigSection::Domain, "example.com"),
             (ConfigSection::ConcurrentLimit, "lines"),
         ]),

@@ -32,6 +32,7 @@ pub(super) fn history(text: &str) -> ConfigHistory {
     let mut history = ConfigHistory {
         versions: Vec::new(),
         cipher: SecretCipher::new(&ClusterKey::first([1; 32])),
+        tenants: None,
     };
     apply(&mut history, &NewConfig::Text(text.to_owned())).unwrap();
     history

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use toml::de::{DeValue, ValueDeserializer};
 
 use super::{ConfigKey, Table, Type, Value, describe};
-use crate::error::{InvalidValue, invalid, is_not, see_reference, suggest};
+use crate::error::{InvalidValue, ROWS_ARE_UNKNOWN, invalid, is_not, see_reference, suggest};
 
 pub(crate) const DAY_MS: u64 = 86_400_000;
 
@@ -138,14 +138,21 @@ pub(crate) fn parse_name(text: &str) -> Result<Name, InvalidValue> {
     is_valid.then(|| text.into()).ok_or_else(|| is_not(text, "a valid name", fix))
 }
 
-/// A reference to one of the `names` that are defined by `[[section]]`.
+/// A reference to one of the `names` that are defined by `[[section]]`, or to a resource elsewhere.
 pub(crate) fn reference(section: &str, names: &[&str]) -> impl Type<Output = Name> {
-    text("name", move |text| {
-        if names.contains(&text) {
-            return Ok(text.into());
+    scalar("name", false, move |value| {
+        let text = value.as_str()?;
+        if names.contains(&text) || value.reader.is_elsewhere(section, text) {
+            return Ok(Name::from(text));
         }
         let add = match section {
             "deck" => "import it first with `holdline deck apply NAME FILE`".to_owned(),
+            "profile" => {
+                format!("add it first with `holdline profile add {text}`, or a [[profile]]")
+            }
+            "trunk" if value.reader.elsewhere.is_none() => {
+                format!("add a [[trunk]] with this name; {ROWS_ARE_UNKNOWN}")
+            }
             _ => format!("add a [[{section}]] with this name"),
         };
         let problem = format!("there is no {} {text:?}", section.replace('_', " "));
@@ -365,11 +372,18 @@ pub(crate) struct List<T> {
     item: T,
     length: RangeInclusive<usize>,
     allows_single: bool,
+    /// What to do about too many items, if the maximum is a size limit of the product.
+    advice: Option<&'static str>,
 }
 
 impl<T> List<T> {
     pub(crate) fn length(self, length: RangeInclusive<usize>) -> Self {
         Self { length, ..self }
+    }
+
+    /// Limits the length. The error for a longer list ends with `advice`.
+    pub(crate) fn limit(self, max: usize, advice: &'static str) -> Self {
+        Self { length: 0..=max, advice: Some(advice), ..self }
     }
 
     pub(crate) fn non_empty(self) -> Self {
@@ -401,13 +415,21 @@ impl<T: Type> Type for List<T> {
         };
         if !self.length.contains(&items.len()) {
             let problem = format!("the list has {} entries", items.len());
-            value.report::<()>(Err(invalid(problem, format!("specify {}", self.bounds()))));
+            value.report::<()>(Err(match self.advice {
+                Some(advice) => {
+                    invalid(format!("{problem}, but the limit is {}", self.length.end()), advice)
+                }
+                None => invalid(problem, format!("specify {}", self.bounds())),
+            }));
         }
-        let Value { reader, keys, .. } = value;
+        let Value { reader, key, .. } = *value;
         let list = value.raw.span().start;
         let values =
-            items.iter().map(|raw| Value { reader, path: value.path.clone(), raw, keys, list });
-        Some(values.filter_map(|value| self.item.read(&value)).collect())
+            items.iter().map(|raw| Value { reader, path: value.path.clone(), raw, key, list });
+        // `collect` would allocate at least four items, in each of many rows.
+        let mut output = Vec::with_capacity(items.len());
+        output.extend(values.filter_map(|value| self.item.read(&value)));
+        Some(output)
     }
 
     fn describe(&self) -> ConfigKey {
@@ -421,11 +443,23 @@ impl<T: Type> Type for List<T> {
 }
 
 pub(crate) const fn list<T: Type>(item: T) -> List<T> {
-    List { item, length: 0..=usize::MAX, allows_single: false }
+    List { item, length: 0..=usize::MAX, allows_single: false, advice: None }
 }
 
 /// A table that a function reads. The function returns `None` only after it has reported an error.
-pub(crate) struct Section<F>(F);
+pub(crate) struct Section<F> {
+    read: F,
+    /// The kind of table that the withheld keys belong in.
+    noun: &'static str,
+    withheld: &'static [&'static str],
+}
+
+impl<F> Section<F> {
+    /// Makes this a table of defaults for tables of the kind `noun`, which alone may have `keys`.
+    pub(crate) fn without(self, noun: &'static str, keys: &'static [&'static str]) -> Self {
+        Self { noun, withheld: keys, ..self }
+    }
+}
 
 impl<T: Debug, F: Fn(&Table<'_>) -> Option<T>> Type for Section<F> {
     type Output = T;
@@ -433,23 +467,32 @@ impl<T: Debug, F: Fn(&Table<'_>) -> Option<T>> Type for Section<F> {
     fn read(&self, value: &Value<'_>) -> Option<T> {
         let entries = value.raw.get_ref().as_table();
         let entries = value.report(entries.ok_or_else(|| value.mismatch("a table")))?;
-        let table =
-            Table::empty(value.reader, value.path.clone(), value.raw.span().start, value.keys);
-        self.0(&Table { list: value.list, ..table }.with(entries))
+        let keys = value.key.map(|key| key.keys.as_slice()).unwrap_or_default();
+        let table = Table::empty(value.reader, value.path.clone(), value.raw.span().start, keys);
+        for (key, _) in self.withheld.iter().filter_map(|key| entries.get_key_value(*key)) {
+            let name: &str = key.get_ref();
+            let noun = self.noun;
+            let problem = format!("a profile cannot set {name:?}, which belongs to one {noun}");
+            let error = invalid(problem, format!("set it on each {noun}"));
+            value.reader.error(&table.path_of(name), key.span().start, error);
+        }
+        (self.read)(&Table { list: value.list, withheld: self.withheld, ..table }.with(entries))
     }
 
     fn describe(&self) -> ConfigKey {
-        ConfigKey { type_name: "table".to_owned(), keys: describe(&self.0), ..ConfigKey::default() }
+        let mut keys = describe(&self.read);
+        keys.retain(|key| !self.withheld.contains(&key.name));
+        ConfigKey { type_name: "table".to_owned(), keys, ..ConfigKey::default() }
     }
 }
 
 pub(crate) const fn table<T, F: Fn(&Table<'_>) -> Option<T>>(read: F) -> Section<F> {
-    Section(read)
+    Section { read, noun: "", withheld: &[] }
 }
 
 /// A list of tables, usually written as `[[name]]`.
 pub(crate) const fn tables<T: Debug, F: Fn(&Table<'_>) -> Option<T>>(read: F) -> List<Section<F>> {
-    list(Section(read))
+    list(table(read))
 }
 
 /// A table, or a word that stands for the value `meaning`.

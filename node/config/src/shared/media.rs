@@ -1,6 +1,6 @@
 //! The media keys that `[[trunk]]` and `[[domain]]` share.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use holdline_model::media::{DtmfMode, Latching, MediaMode, MediaPolicy, SrtpKeying, SrtpMode};
 
@@ -29,6 +29,9 @@ const LATCHING: [(&str, Latching); 4] = [
     ("nat", Latching::Nat),
     ("roaming", Latching::Roaming),
 ];
+
+/// The trunks and domains without media keys share one policy.
+static DEFAULT_POLICY: LazyLock<Arc<MediaPolicy>> = LazyLock::new(Arc::default);
 
 pub(super) fn read(table: &Table<'_>) -> Arc<MediaPolicy> {
     let mut policy = MediaPolicy::default();
@@ -67,7 +70,7 @@ pub(super) fn read(table: &Table<'_>) -> Arc<MediaPolicy> {
     policy.codecs = codecs.unwrap_or_default();
     check_codecs(table, &policy.codecs);
     check_conflicts(table, &policy);
-    Arc::new(policy)
+    if policy == **DEFAULT_POLICY { Arc::clone(&DEFAULT_POLICY) } else { Arc::new(policy) }
 }
 
 /// Returns the encoding name in upper case. Accepts the usual other names of G.711 and G.729.

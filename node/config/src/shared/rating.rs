@@ -8,6 +8,8 @@ use holdline_routing::{Route, UnpricedPolicy};
 
 use super::SharedConfig;
 use super::deck::DeckConfig;
+use super::row::Resources;
+use super::tenant::TenantConfig;
 use crate::error::{InvalidValue, invalid};
 use crate::reader::{Table, keys, ty};
 
@@ -20,6 +22,24 @@ pub struct RatingConfig {
     /// The currency as configured. See [`SharedConfig::currency_of`].
     pub currency: Option<Currency>,
     pub unpriced: UnpricedPolicy,
+}
+
+impl RatingConfig {
+    /// Returns the decks with the prices that the tenant pays.
+    pub fn decks(&self) -> impl Iterator<Item = &Name> {
+        self.sell_deck.iter()
+    }
+}
+
+/// The callers that can reach the trunks of a carrier's deck, and the currency that they must have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct CostReach {
+    deck: Name,
+    currency: Currency,
+    /// `None` stands for all tenants.
+    tenants: Option<BTreeSet<Name>>,
+    /// The inbound trunks that a route admits, whatever their tenant.
+    trunks: BTreeSet<Name>,
 }
 
 pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> RatingConfig {
@@ -76,9 +96,23 @@ impl SharedConfig {
         self.buyers(deck).into_keys().next().or(shared)
     }
 
-    /// Returns the currencies of the tenants whose calls may reach a deck's trunks, each with one
-    /// such tenant.
-    fn buyers(&self, deck: &DeckConfig) -> BTreeMap<Currency, &Name> {
+    /// Returns the currencies of the tenants whose calls may reach a deck's trunks, each with the title
+    /// of one such tenant. Where all tenants may, a profile stands for its rows.
+    fn buyers(&self, deck: &DeckConfig) -> BTreeMap<Currency, String> {
+        let tenants = self.callers(&self.routes_to(deck));
+        let may_call = |name: &Name| tenants.as_ref().is_none_or(|tenants| tenants.contains(name));
+        let profiles = self.profiles.values().filter(|_| tenants.is_none());
+        let profiles = profiles.map(|profile| ("profile", &profile.tenant));
+        let listed = self.tenants.iter().filter(|tenant| may_call(&tenant.name));
+        let buyers = profiles.chain(listed.map(|tenant| ("tenant", tenant)));
+        let buyers = buyers.filter_map(|(kind, tenant)| {
+            Some((self.billed_in(&tenant.rating)?, format!("{kind} \"{}\"", tenant.name)))
+        });
+        buyers.collect()
+    }
+
+    /// Returns the routes that lead to a deck's trunks.
+    fn routes_to(&self, deck: &DeckConfig) -> Vec<&Route> {
         let has_trunk = |name: &Name| deck.trunks.contains(name);
         let groups = self
             .groups
@@ -89,12 +123,75 @@ impl SharedConfig {
             route.trunks.iter().any(has_trunk)
                 || route.group.as_ref().is_some_and(|group| groups.contains(group))
         });
-        // `None` stands for a route that every tenant may use.
-        let tenants: Option<Vec<_>> = routes.map(|route| self.tenants_of(route)).collect();
-        let tenants: Option<BTreeSet<_>> = tenants.map(|all| all.into_iter().flatten().collect());
-        let may_call = |name: &Name| tenants.as_ref().is_none_or(|tenants| tenants.contains(name));
-        let buyers = self.tenants.iter().filter(|tenant| may_call(&tenant.name));
-        buyers.filter_map(|tenant| Some((self.billed_in(&tenant.rating)?, &tenant.name))).collect()
+        routes.collect()
+    }
+
+    /// Returns the tenants that may use one of the routes, or `None` if every tenant may.
+    fn callers(&self, routes: &[&Route]) -> Option<BTreeSet<Name>> {
+        let tenants: Option<Vec<_>> = routes.iter().map(|route| self.tenants_of(route)).collect();
+        Some(tenants?.into_iter().flatten().cloned().collect())
+    }
+
+    pub(super) fn cost_reaches(&self) -> Vec<CostReach> {
+        let reaches = self.decks.iter().filter(|deck| !deck.trunks.is_empty()).filter_map(|deck| {
+            let routes = self.routes_to(deck);
+            let by_trunk = routes.iter().filter(|route| route.when.tenants.is_empty());
+            Some(CostReach {
+                deck: deck.name.clone(),
+                currency: self.cost_currency(deck)?,
+                tenants: self.callers(&routes),
+                trunks: by_trunk.flat_map(|route| route.when.trunks.iter().cloned()).collect(),
+            })
+        });
+        reaches.collect()
+    }
+
+    /// Reports if the CDRs of a row would have mixed currencies.
+    pub(crate) fn check_row_rating(&self, root: &Table<'_>, row: &Resources) {
+        let Some(tenant) = row.tenants.first() else { return };
+        let name = &tenant.name;
+        let has_currency = tenant.rating.currency.is_some();
+        let key = if has_currency { "tenant.0.currency" } else { "tenant.0.sell_deck" };
+        if let Some(error) = self.sell_conflict("tenant", tenant) {
+            return root.error(key, error);
+        }
+        let Some(own) = self.billed_in(&tenant.rating) else { return };
+        let reaches = |cost: &&CostReach| {
+            cost.tenants.as_ref().is_none_or(|tenants| tenants.contains(name))
+                || row.trunks.iter().any(|trunk| cost.trunks.contains(&trunk.name))
+        };
+        let mut foreign = self.costs.iter().filter(|cost| cost.currency != own);
+        if let Some(CostReach { deck, currency, .. }) = foreign.find(reaches) {
+            let problem = format!(
+                "mixed currencies: tenant \"{name}\" is billed in {own}, but deck \"{deck}\" gives the costs of its calls in {currency}"
+            );
+            let fix = "use one currency, set the deck's exchange_rate, or give the tenant separate trunks and routes";
+            root.error(key, invalid(problem, fix));
+        }
+    }
+
+    /// Returns whether the decks of `new` may give a row another currency, or make it invalid.
+    pub(crate) fn rates_differently(&self, new: &Self, tenant: &TenantConfig) -> bool {
+        let terms = |document: &Self, name: &Name| {
+            let deck = document.decks.iter().find(|deck| deck.name == *name)?;
+            Some((deck.layout.currency, deck.exchange_rate))
+        };
+        let currency = self.billed_in(&tenant.rating);
+        tenant.rating.decks().any(|name| terms(self, name) != terms(new, name))
+            || currency != new.billed_in(&tenant.rating)
+            || (currency.is_some() && self.costs != new.costs)
+    }
+
+    /// Returns the currency of each deck that has one.
+    pub(crate) fn deck_currencies(&self) -> BTreeMap<Name, Currency> {
+        let decks = self.decks.iter();
+        decks.filter_map(|deck| Some((deck.name.clone(), deck.layout.currency?))).collect()
+    }
+
+    /// `kind` is `tenant` or `profile`.
+    fn sell_conflict(&self, kind: &str, tenant: &TenantConfig) -> Option<InvalidValue> {
+        let title = || format!("{kind} \"{}\"", tenant.name);
+        sell_conflict(title, &tenant.rating, self.sell_deck(&tenant.rating)?)
     }
 
     /// Returns the tenants to which a route is restricted, if it is.
@@ -112,10 +209,17 @@ impl SharedConfig {
     /// Reports mixed currencies, and warns of decks that price nothing.
     pub(super) fn check_rating(&self, root: &Table<'_>) {
         let mut sold = BTreeSet::new();
+        for (index, name) in root.names("profile").into_iter().enumerate() {
+            let Some(profile) = self.profiles.get(name) else { continue };
+            sold.extend(profile.tenant.rating.decks());
+            if let Some(error) = self.sell_conflict("profile", &profile.tenant) {
+                root.error(&format!("profile.{index}"), error);
+            }
+        }
         for (index, tenant) in self.tenants.iter().enumerate() {
             let Some(deck) = self.sell_deck(&tenant.rating) else { continue };
             sold.insert(&deck.name);
-            if let Some(error) = sell_conflict(&tenant.name, &tenant.rating, deck) {
+            if let Some(error) = self.sell_conflict("tenant", tenant) {
                 root.error(&format!("tenant.{index}"), error);
             } else if deck.rates.is_none() {
                 root.warn(format!(
@@ -126,7 +230,10 @@ impl SharedConfig {
         }
         sold.extend(self.decks.iter().filter_map(|deck| deck.base.as_ref()));
         for (index, deck) in self.decks.iter().enumerate() {
-            if deck.trunks.is_empty() && !sold.contains(&deck.name) {
+            if deck.trunks.is_empty()
+                && !sold.contains(&deck.name)
+                && !root.is_elsewhere("sell_deck", &deck.name)
+            {
                 root.warn(format!(
                     "deck \"{}\" prices nothing yet: set its `trunks` (--trunk), or make it a tenant's `sell_deck`",
                     deck.name
@@ -148,7 +255,7 @@ impl SharedConfig {
         if let Some((other, second)) = buyers.next() {
             return Some(invalid(
                 format!(
-                    "mixed currencies: deck \"{name}\" prices the calls of tenant \"{tenant}\" ({currency}) and of tenant \"{second}\" ({other})"
+                    "mixed currencies: deck \"{name}\" prices the calls of {tenant} ({currency}) and of {second} ({other})"
                 ),
                 "use one currency, or give the tenants separate trunks and routes",
             ));
@@ -156,7 +263,7 @@ impl SharedConfig {
         match (own?, deck.exchange_rate) {
             (own, None) if own != currency => Some(invalid(
                 format!(
-                    "mixed currencies: deck \"{name}\" is in {own}, but tenant \"{tenant}\" is billed in {currency}"
+                    "mixed currencies: deck \"{name}\" is in {own}, but {tenant} is billed in {currency}"
                 ),
                 format!(
                     "set the deck's exchange_rate (--exchange-rate) to the value of one {own} in {currency}"
@@ -164,7 +271,7 @@ impl SharedConfig {
             )),
             (own, Some(rate)) if own == currency && rate != Price::ONE => Some(invalid(
                 format!(
-                    "deck \"{name}\" has an exchange rate, but is already in {own}, the currency of tenant \"{tenant}\""
+                    "deck \"{name}\" has an exchange rate, but is already in {own}, the currency of {tenant}"
                 ),
                 format!("remove its exchange_rate, and convert the other decks to {own}"),
             )),
@@ -173,7 +280,11 @@ impl SharedConfig {
     }
 }
 
-fn sell_conflict(tenant: &Name, rating: &RatingConfig, deck: &DeckConfig) -> Option<InvalidValue> {
+fn sell_conflict(
+    title: impl Fn() -> String,
+    rating: &RatingConfig,
+    deck: &DeckConfig,
+) -> Option<InvalidValue> {
     let name = &deck.name;
     if deck.exchange_rate.is_some() {
         return Some(invalid(
@@ -184,7 +295,8 @@ fn sell_conflict(tenant: &Name, rating: &RatingConfig, deck: &DeckConfig) -> Opt
     let (own, decks) = rating.currency.zip(deck.layout.currency).filter(|(a, b)| a != b)?;
     Some(invalid(
         format!(
-            "mixed currencies: tenant \"{tenant}\" is billed in {own}, but its sell deck \"{name}\" is in {decks}"
+            "mixed currencies: {} is billed in {own}, but its sell deck \"{name}\" is in {decks}",
+            title()
         ),
         format!("use a deck in {own}, or change the tenant's currency"),
     ))

@@ -1,5 +1,8 @@
 //! Number and header manipulation rules, and the conditions of routes and barrings.
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
 use holdline_call::is_editable;
 use holdline_model::StirResult;
 use holdline_routing::{
@@ -14,6 +17,9 @@ use crate::reader::{Table, Type, keys, ty};
 /// Each list of rules is evaluated for every call.
 const MAX_RULES: usize = 32;
 const MAX_VALUE_BYTES: usize = 256;
+
+/// The number of compiled patterns that are kept. When it is reached, all are forgotten.
+const MAX_COMPILED: usize = 256;
 
 const FORMATS: [(&str, NumberFormat); 4] = [
     ("e164", NumberFormat::E164),
@@ -129,9 +135,7 @@ fn read_number_rule(table: &Table<'_>) -> Option<NumberRule> {
             prepend: prepend.unwrap_or_default(),
         }),
         (false, Some(pattern), Some(replace), None, None) if !has_prefixes => {
-            Replacement::new(&pattern, &replace)
-                .map(NumberEdit::Replace)
-                .map_err(InvalidValue::from)
+            compile(pattern, replace).map(NumberEdit::Replace).map_err(InvalidValue::from)
         }
         (false, None, None, Some(format), Some(code)) => {
             let mut country = Country::new(code);
@@ -146,6 +150,22 @@ fn read_number_rule(table: &Table<'_>) -> Option<NumberRule> {
         )),
     };
     Some(NumberRule { prefix, edit: table.check("", edit)? })
+}
+
+/// Every row of a profile has its patterns, and compiling one costs more than reading the whole row.
+fn compile(pattern: String, replace: String) -> Result<Replacement, RuleError> {
+    static COMPILED: Mutex<BTreeMap<(String, String), Replacement>> = Mutex::new(BTreeMap::new());
+    let key = (pattern, replace);
+    let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(known) = compiled.get(&key) {
+        return Ok(known.clone());
+    }
+    let replacement = Replacement::new(&key.0, &key.1)?;
+    if compiled.len() >= MAX_COMPILED {
+        compiled.clear();
+    }
+    compiled.insert(key, replacement.clone());
+    Ok(replacement)
 }
 
 fn read_header_rule(table: &Table<'_>) -> Option<HeaderAction> {

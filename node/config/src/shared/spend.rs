@@ -37,15 +37,16 @@ pub(super) fn read(table: &Table<'_>, tenant: &str) -> SpendLimits {
         low_balance: ty::money();
     }
     let credit = credit_limit.or(prepaid.then_some(Money::ZERO));
-    if low_balance.is_some() && credit.is_none() {
+    if low_balance.is_some() && credit.is_none() && !table.is_partial() {
         let problem = "the tenant has no limit on its balance";
         table.error("low_balance", invalid(problem, "set `prepaid = true` or `credit_limit`"));
     }
     if let Some(limit) = credit_limit.filter(|limit| prepaid && *limit > Money::ZERO) {
-        let warning = format!("tenant `{tenant}` is prepaid but has a `credit_limit` of {limit}");
+        let kind = if table.is_partial() { "profile" } else { "tenant" };
+        let warning = format!("{kind} `{tenant}` is prepaid but has a `credit_limit` of {limit}");
         table.warn(format!("{warning}, and may spend that much without paying: remove one key"));
     }
-    if credit.or(daily_limit).is_some() && !table.has("sell_deck") {
+    if credit.or(daily_limit).is_some() && !table.has("sell_deck") && !table.is_partial() {
         let warning = format!("tenant `{tenant}` has a spend limit but no `sell_deck`");
         table.warn(format!(
             "{warning}, so its calls are unpriced, and rejected unless `unpriced = \"pass\"`"

@@ -81,23 +81,25 @@ pub(super) fn read_trunk(table: &Table<'_>) -> Option<TrunkStir> {
     Some(TrunkStir { sign, verify, attestation })
 }
 
-/// Reports the trunks that sign without a key, or verify without roots.
+/// Reports the trunks that sign without a key, or verify without roots. `path` returns the key path of
+/// the trunk at an index.
 pub(super) fn check<'a>(
     root: &Table<'_>,
     options: &StirOptions,
     trunks: impl Iterator<Item = &'a TrunkStir>,
+    path: impl Fn(usize) -> String,
 ) {
     for (index, trunk) in trunks.enumerate() {
         if trunk.sign && options.signing.is_none() {
             let fix = "set key, certificate and certificate_url in [stir]";
             root.error(
-                &format!("trunk.{index}.stir.sign"),
+                &format!("{}.stir.sign", path(index)),
                 invalid("there is no signing key", fix),
             );
         }
         if trunk.verify != VerifyPolicy::Off && options.verifying.is_none() {
             let error = invalid("there are no trusted roots", "set roots in [stir]");
-            root.error(&format!("trunk.{index}.stir.verify"), error);
+            root.error(&format!("{}.stir.verify", path(index)), error);
         }
     }
 }

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use holdline_model::limit::Capacity;
 use holdline_model::media::MediaPolicy;
+use holdline_model::tenant::TenantLimits;
 use holdline_model::{Aor, Name};
-use holdline_routing::{RuleStage, Rules};
+use holdline_routing::{RuleStage, Rules, SellPolicy};
 use holdline_sip::digest::Algorithms;
 
-use super::rules;
 use super::trunk_auth::algorithm_list;
+use super::{row, rules};
 use crate::error::{InvalidValue, is_not};
 use crate::reader::{Table, keys, ty};
 
@@ -19,6 +20,8 @@ use crate::reader::{Table, keys, ty};
 pub struct TenantConfig {
     pub name: Name,
     pub description: String,
+    /// The profile, whose keys are merged into the other fields.
+    pub profile: Option<Name>,
     pub rating: super::rating::RatingConfig,
     /// The rules for calls from the tenant's users. Its trunks have their own, and inherit only
     /// `verifies_forwarding`.
@@ -31,6 +34,43 @@ pub struct TenantConfig {
     /// Overrides the default quota of metered commits on each node.
     pub commits_per_second: Option<NonZeroU32>,
     pub spend: holdline_model::balance::SpendLimits,
+    /// The number of applications up to which the tenant's own admin may add more.
+    pub max_applications: usize,
+    /// The same for webhooks.
+    pub max_webhooks: usize,
+}
+
+impl TenantConfig {
+    /// Returns how the tenant's calls are priced.
+    #[must_use]
+    pub fn sell_policy(&self) -> SellPolicy {
+        SellPolicy {
+            deck: self.rating.sell_deck.clone(),
+            currency: self.rating.currency,
+            unpriced: self.rating.unpriced,
+            is_limited: self.spend.is_limited(),
+        }
+    }
+
+    /// Returns the limits that the tenant's `table` sets itself.
+    pub(super) fn own_limits(&self, table: &Table<'_>) -> TenantLimits {
+        let is_own = |key: &str| table.is_own(key);
+        TenantLimits {
+            capacity: Capacity {
+                cps: self.capacity.cps.filter(|_| is_own("cps")),
+                channels: self.capacity.channels.filter(|_| is_own("channels")),
+            },
+            api_requests_per_second: (self.api_requests_per_second)
+                .filter(|_| is_own("api_requests_per_second")),
+            api_burst: self.api_burst.filter(|_| is_own("api_burst")),
+            prepaid: is_own("prepaid").then(|| table.is_true("prepaid")),
+            credit_limit: self.spend.credit.filter(|_| is_own("credit_limit")),
+            daily_limit: self.spend.daily.filter(|_| is_own("daily_limit")),
+            low_balance: self.spend.low_balance.filter(|_| is_own("low_balance")),
+            sell_deck: self.rating.sell_deck.clone().filter(|_| is_own("sell_deck")),
+            currency: self.rating.currency.filter(|_| is_own("currency")),
+        }
+    }
 }
 
 /// A `[[domain]]` table.
@@ -46,12 +86,28 @@ pub struct DomainConfig {
     pub media: Arc<MediaPolicy>,
 }
 
-pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> Option<TenantConfig> {
+pub(super) fn read(
+    table: &Table<'_>,
+    deck_names: &[&str],
+    profile_names: &[&str],
+) -> Option<TenantConfig> {
     keys! { table:
         /// The tenant's name, as it appears in CDRs and limits.
         name: ty::name(), required();
         /// Free text for operators.
         description: ty::string(), or_default();
+        /// The profile from which the tenant, its customer trunks and its domains inherit the keys
+        /// that they do not set. Its barrings apply to the tenant's calls.
+        profile: ty::reference("profile", profile_names);
+    }
+    table.unique("name", name.as_ref());
+    let settings = read_settings(table, name.clone().unwrap_or_default(), deck_names);
+    Some(TenantConfig { name: name?, description, profile, ..settings })
+}
+
+/// Reads the keys that tenants and profiles share.
+pub(super) fn read_settings(table: &Table<'_>, name: Name, deck_names: &[&str]) -> TenantConfig {
+    keys! { table:
         /// Rules for calls from the tenant's registered users, applied before routing.
         inbound: rules::ty(RuleStage::Inbound), or_default();
         /// The sustained rate of the tenant's requests to the call API, across the cluster.
@@ -61,14 +117,19 @@ pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> Option<TenantConfi
         /// The metered commits per second that the tenant may cause on each node. Ordinary calls to and
         /// from carriers are not metered. See `docs/concepts/limits.md`.
         commits_per_second: ty::int(1..=1_000_000), defaults_to("500; no limit for the tenant `default`");
+        /// The number of applications up to which the tenant's own admin may add more. It does not
+        /// limit the platform's operators.
+        max_applications: ty::int::<usize>(0..=row::MAX_APPLICATIONS as u64), or(4);
+        /// The number of webhooks up to which the tenant's own admin may add more.
+        max_webhooks: ty::int::<usize>(0..=row::MAX_WEBHOOKS as u64), or(2);
     }
-    table.unique("name", name.as_ref());
     let capacity = super::fraud::read_of_tenant(table);
-    let spend = super::spend::read(table, name.as_deref().unwrap_or_default());
+    let spend = super::spend::read(table, &name);
     let rating = super::rating::read(table, deck_names);
-    Some(TenantConfig {
-        name: name?,
-        description,
+    TenantConfig {
+        name,
+        description: String::new(),
+        profile: None,
         rating,
         inbound,
         capacity,
@@ -76,7 +137,9 @@ pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> Option<TenantConfi
         api_burst,
         commits_per_second,
         spend,
-    })
+        max_applications,
+        max_webhooks,
+    }
 }
 
 pub(super) fn read_domain(table: &Table<'_>) -> Option<DomainConfig> {
@@ -90,7 +153,8 @@ pub(super) fn read_domain(table: &Table<'_>) -> Option<DomainConfig> {
     }
     table.unique("name", name.as_ref());
     let media = super::media::read(table);
-    Some(DomainConfig { name: name?, tenant, algorithms: algorithms.map(Algorithms), media })
+    let name = name.or_else(|| table.is_partial().then(String::new))?;
+    Some(DomainConfig { name, tenant, algorithms: algorithms.map(Algorithms), media })
 }
 
 fn parse_domain(text: &str) -> Result<String, InvalidValue> {

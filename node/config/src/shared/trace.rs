@@ -42,7 +42,8 @@ pub(super) fn read(table: &Table<'_>, origins: &[&str]) -> Option<TraceOptions> 
         /// A HEP3 collector, such as HOMER, that receives a copy of the traced messages.
         hep: ty::tables(read_collector).length(0..=8), or_default();
     }
-    for name in options.trunks.iter().filter(|name| !origins.contains(&name.as_str())) {
+    let exists = |name: &str| origins.contains(&name) || table.is_elsewhere("trunk", name);
+    for name in options.trunks.iter().filter(|name| !exists(name.as_str())) {
         table.warn(format!("trace.trunks lists \"{name}\", but there is no such trunk"));
     }
     options.bodies = match bodies {

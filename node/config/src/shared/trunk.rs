@@ -1,7 +1,7 @@
 //! `[[trunk]]`: a SIP peer.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use holdline_model::limit::Capacity;
 use holdline_model::{CertificatePolicy, Name, Transport};
 use holdline_routing::{
     Cidr, DialogKeepalive, DiversionPolicy, LocalAddress, RedirectPolicy, ReferPolicy, RuleStage,
-    TrunkAddress, TrunkAuth, TrunkLocal, TrunkPolicy, TrunkProxy, TrunkRole, Trust,
+    Trunk, TrunkAddress, TrunkAuth, TrunkLocal, TrunkPolicy, TrunkProxy, TrunkRole, Trust,
 };
 use holdline_sip::locate::LocateRequest;
 use holdline_transport::{ClientCertificates, TlsFiles};
@@ -87,6 +87,20 @@ impl TrunkConfig {
             Some(proxy) => (&proxy.address, proxy.transport),
             None => (&self.address, self.transport),
         }
+    }
+
+    /// Returns the trunk for the routing table. `verifies_forwarding` is the setting of its tenant.
+    pub(crate) fn routed(&self, verifies_forwarding: bool) -> Trunk {
+        let Self { name, tenant, role, address, transport, proxy, mut policy, sources, .. } =
+            self.clone();
+        policy.inbound.verifies_forwarding |= verifies_forwarding;
+        let sources = match sources {
+            // For `Routing`, an empty list means the trunk's own address. A trunk that sends no calls
+            // therefore gets a source from which no packet can come (RFC 1122 section 3.2.1.3).
+            Some(sources) if sources.is_empty() => vec![Cidr::host(Ipv4Addr::UNSPECIFIED.into())],
+            sources => sources.unwrap_or_default(),
+        };
+        Trunk { name, tenant, role, address, transport, proxy, sources, policy }
     }
 }
 
@@ -235,8 +249,11 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
     table.requires("tls_key", "tls_certificate");
     table.requires("registration", "register");
     let mut proof = trunk_auth::combine(table, auth.as_deref(), peer_credentials);
-    let name = name?;
-    let address = address?;
+    // The defaults in a profile are validated as a trunk with a placeholder for its identity.
+    let is_partial = table.is_partial();
+    let name = name.or_else(|| is_partial.then(|| "profile.trunk".into()))?;
+    let nowhere = TrunkAddress::Socket(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), 0));
+    let address = address.or(is_partial.then_some(nowhere))?;
     let next_hop = proxy.as_ref().unwrap_or(&address);
     let account = registration.filter(|_| register);
     let account =
@@ -264,7 +281,8 @@ pub(super) fn read(table: &Table<'_>, applications: &[&str]) -> Option<TrunkConf
         let wildcards = tls_wildcards == Some(true);
         proof.by_certificate = Some(CertificatePolicy { name, wildcards, ..server.clone() });
     }
-    let implied_role = if table.has("tenant") { TrunkRole::Customer } else { TrunkRole::Carrier };
+    let is_owned = table.has("tenant") || is_partial;
+    let implied_role = if is_owned { TrunkRole::Customer } else { TrunkRole::Carrier };
     let role = role.unwrap_or(implied_role);
     if role == TrunkRole::Carrier && inbound.verifies_forwarding {
         table.warn(format!(

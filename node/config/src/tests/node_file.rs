@@ -108,7 +108,7 @@ fn an_error_has_the_position_the_key_the_problem_and_a_fix() {
         (
             "id = 1\n",
             "id = \"one\"\n",
-            "2:6: node.id: expected an integer, found a string; see docs/reference/configuration.md",
+            "2:6: node.id: expected an integer, found a string; write it as id = 1 (see docs/reference/configuration.md)",
         ),
         (
             "id = 1\n",

@@ -90,7 +90,10 @@ fn sections<'a>(
     keys: &'a [ConfigKey],
     written: &mut Vec<(String, &'a [ConfigKey])>,
 ) {
-    for table in keys.iter().filter(|key| !key.keys.is_empty()) {
+    let mut tables: Vec<&ConfigKey> = keys.iter().filter(|key| !key.keys.is_empty()).collect();
+    // A profile is read first, but is described by the tables that inherit from it.
+    tables.sort_by_key(|table| table.name == "profile");
+    for table in tables {
         let path = format!("{parent}{}", table.name);
         let header = if table.is_list { format!("`[[{path}]]`") } else { format!("`[{path}]`") };
         let level = if parent.is_empty() { "###" } else { "####" };
@@ -102,20 +105,53 @@ fn sections<'a>(
             writeln!(page, "\nIt takes the same keys as {same}.").unwrap();
             continue;
         }
-        written.push((header, &table.keys));
-        page.push_str("\n| Key | Type | Default | Unit | Description |\n|---|---|---|---|---|\n");
-        for key in &table.keys {
-            let ConfigKey { name, type_name, default, description, .. } = key;
-            assert!(description.ends_with('.'), "{path}.{name} needs a description");
-            let description = match key.keys.is_empty() {
-                true => description.replace('|', "\\|"),
-                false => format!("See `{path}.{name}` below."),
-            };
-            let unit = unit(key);
-            writeln!(page, "| `{name}` | {type_name} | {default} | {unit} | {description} |")
-                .unwrap();
+        let heir = match path.as_str() {
+            "profile" => Some("tenant"),
+            other => other.strip_prefix("profile."),
+        };
+        if let Some(heir) = heir {
+            inherited_keys(page, table, heir);
+            let own = table.keys.iter().filter(|key| is_own(key, heir));
+            key_table(page, &path, own);
+            for nested in table.keys.iter().filter(|key| is_own(key, heir)) {
+                sections(page, &format!("{path}."), std::slice::from_ref(nested), written);
+            }
+            continue;
         }
+        written.push((header, &table.keys));
+        key_table(page, &path, table.keys.iter());
         sections(page, &format!("{path}."), &table.keys, written);
+    }
+}
+
+/// Returns whether a key of a profile is not one of the section `heir`.
+fn is_own(key: &ConfigKey, heir: &str) -> bool {
+    !ConfigKey::find(&CLUSTER_KEYS, heir).unwrap().keys.contains(key)
+}
+
+/// Refers to the section `heir` for the keys that a table of a profile shares with it.
+fn inherited_keys(page: &mut String, table: &ConfigKey, heir: &str) {
+    let all = &ConfigKey::find(&CLUSTER_KEYS, heir).unwrap().keys;
+    let withheld = all.iter().filter(|key| !table.keys.contains(key));
+    let names: Vec<_> = withheld.map(|key| format!("`{}`", key.name)).collect();
+    writeln!(page, "\nIt takes the keys of `[[{heir}]]`, except its {}.", names.join(", "))
+        .unwrap();
+}
+
+fn key_table<'a>(page: &mut String, path: &str, keys: impl Iterator<Item = &'a ConfigKey>) {
+    let keys: Vec<_> = keys.collect();
+    if !keys.is_empty() {
+        page.push_str("\n| Key | Type | Default | Unit | Description |\n|---|---|---|---|---|\n");
+    }
+    for key in keys {
+        let ConfigKey { name, type_name, default, description, .. } = key;
+        assert!(description.ends_with('.'), "{path}.{name} needs a description");
+        let description = match key.keys.is_empty() {
+            true => description.replace('|', "\\|"),
+            false => format!("See `{path}.{name}` below."),
+        };
+        let unit = unit(key);
+        writeln!(page, "| `{name}` | {type_name} | {default} | {unit} | {description} |").unwrap();
     }
 }
 

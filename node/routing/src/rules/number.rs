@@ -3,6 +3,7 @@
 //! The work is bounded: patterns never backtrack, and a rule reads at most [`MAX_NUMBER_BYTES`].
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use regex::bytes::{Regex, RegexBuilder};
 
@@ -59,7 +60,8 @@ pub struct Country {
 /// A regular expression and its replacement.
 #[derive(Clone, Debug)]
 pub struct Replacement {
-    pattern: Regex,
+    /// The tenants of a profile share it. A clone of a `Regex` would allocate caches of its own.
+    pattern: Arc<Regex>,
     /// The replacement, with group references in the `${1}` form.
     with: String,
 }
@@ -186,7 +188,7 @@ impl Replacement {
                 "use digits, letters, + * #, and $1 to $9 for the pattern's groups",
             )
         })?;
-        Ok(Self { pattern: compile(&format!("^(?:{pattern})$"))?, with })
+        Ok(Self { pattern: Arc::new(compile(&format!("^(?:{pattern})$"))?), with })
     }
 
     fn apply(&self, number: &str) -> Option<String> {
