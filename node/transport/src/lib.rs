@@ -17,7 +17,6 @@ mod file;
 mod host_routes;
 mod icmp;
 mod kernel_queue;
-mod known_peers;
 mod options;
 mod ports;
 mod quota;
@@ -32,14 +31,13 @@ mod wire;
 pub use datagram::Datagram;
 pub use file::open_regular;
 pub use kernel_queue::KernelQueues;
-pub use known_peers::KnownPeers;
 pub use options::SocketOptions;
 pub use ports::{ListenerTransports, Ports};
-pub use quota::{ConnectionPermit, ConnectionQuota, QuotaOptions, QuotaStream};
+pub use quota::{ConnectionPermit, ConnectionQuota, QuotaOptions, QuotaStream, TrustedSources};
 pub use sockets::{BindError, SendOutcome, Sockets};
 pub use stream::{
-    CertificateInfo, ClientCertificates, IsRevoked, Packet, StreamEvents, StreamOptions,
-    StreamOutcome, Streams, Tls, TlsError, TlsFiles, TlsIdentity, TlsPeer, UnsentMessage,
-    read_authorities,
+    CertificateInfo, ClientCertificates, IsRevoked, KnownPeers, Packet, StreamEvents,
+    StreamOptions, StreamOutcome, Streams, Tls, TlsError, TlsFiles, TlsIdentity, TlsPeer,
+    UnsentMessage, read_authorities,
 };
 pub use wire::Wire;

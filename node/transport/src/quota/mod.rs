@@ -29,9 +29,13 @@ use tracing::warn;
 
 use table::QuotaTable;
 
-use crate::KnownPeers;
-
 pub use stream::QuotaStream;
+
+/// Addresses that change with the configuration.
+pub trait TrustedSources: std::fmt::Debug + Send + Sync {
+    /// Returns whether connections from this address are trusted immediately.
+    fn is_trusted(&self, address: IpAddr) -> bool;
+}
 
 /// The connection limits of one port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +63,7 @@ pub struct ConnectionQuota {
 struct QuotaShared {
     options: QuotaOptions,
     known: Vec<Cidr>,
-    peers: RwLock<Option<Arc<dyn KnownPeers>>>,
+    trusted: RwLock<Option<Arc<dyn TrustedSources>>>,
     /// Never held across an await.
     table: Mutex<QuotaTable>,
 }
@@ -90,20 +94,15 @@ impl ConnectionQuota {
         let shared = Arc::new(QuotaShared {
             options,
             known,
-            peers: RwLock::default(),
+            trusted: RwLock::default(),
             table: Mutex::default(),
         });
         Self { shared, trusts_known_addresses: true }
     }
 
-    /// Replaces the peers whose addresses are known too, and returns the previous ones. Existing
-    /// connections are not affected.
-    pub(crate) fn set_peers(&self, peers: Arc<dyn KnownPeers>) -> Option<Arc<dyn KnownPeers>> {
-        self.shared.peers.write().replace(peers)
-    }
-
-    pub(crate) fn peers(&self) -> Option<Arc<dyn KnownPeers>> {
-        self.shared.peers.read().clone()
+    /// Replaces the further addresses that count as known. Existing connections are not affected.
+    pub(crate) fn set_trusted(&self, trusted: Arc<dyn TrustedSources>) {
+        *self.shared.trusted.write() = Some(trusted);
     }
 
     /// Returns a handle to the same quota that never trusts a connection for its source address.
@@ -168,7 +167,12 @@ impl ConnectionQuota {
     pub fn acquire(&self, peer: IpAddr) -> Result<Arc<ConnectionPermit>, QuotaExceeded> {
         let is_known = self.trusts_known_addresses
             && (self.shared.known.iter().any(|block| block.contains(peer))
-                || self.peers().is_some_and(|peers| peers.is_trusted(peer)));
+                || self
+                    .shared
+                    .trusted
+                    .read()
+                    .as_ref()
+                    .is_some_and(|sources| sources.is_trusted(peer)));
         self.acquire_as(peer, is_known)
     }
 

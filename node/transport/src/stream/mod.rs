@@ -9,6 +9,7 @@
 //! | `tls`, `chains`, `certificate` | loading, reloading and parsing certificates |
 //! | `revocation`, `pinned` | client certificate verification |
 //! | `identity` | verification of SIP peers' certificates |
+//! | `known_peers` | lookups in the configuration |
 //! | `origin` | the WebSocket origin check |
 //!
 //! A connection is identified by its [`Flow`]: the transport, the local listener address, the peer
@@ -24,6 +25,7 @@ mod chains;
 mod connection;
 mod dial;
 mod identity;
+mod known_peers;
 mod options;
 mod origin;
 mod pinned;
@@ -52,10 +54,11 @@ use tracing::{debug, info};
 use connection::{Connection, ConnectionEnd};
 use table::{ConnectionHandle, ConnectionTable, ListenerHandle};
 
-use crate::{ConnectionPermit, ConnectionQuota, KnownPeers, QuotaOptions};
+use crate::{ConnectionPermit, ConnectionQuota, QuotaOptions};
 
 pub use certificate::CertificateInfo;
 pub use identity::TlsPeer;
+pub use known_peers::KnownPeers;
 pub use options::StreamOptions;
 pub use revocation::IsRevoked;
 pub use tls::{ClientCertificates, Tls, TlsError, TlsFiles, TlsIdentity, read_authorities};
@@ -103,6 +106,7 @@ pub struct Streams {
 struct StreamsShared {
     options: Arc<StreamOptions>,
     quota: ConnectionQuota,
+    peers: RwLock<Option<Arc<dyn KnownPeers>>>,
     tls: Tls,
     trunks: ArcSwap<identity::TlsPeers>,
     /// Never held across an await.
@@ -142,6 +146,7 @@ impl Streams {
         };
         let inner = StreamsShared {
             quota: ConnectionQuota::new(quota, options.known.clone()),
+            peers: RwLock::default(),
             options: Arc::new(options),
             tls,
             trunks: ArcSwap::default(),
@@ -157,7 +162,8 @@ impl Streams {
 
     /// Replaces the configured peers. A connection that we opened under another TLS identity is closed.
     pub fn set_peers(&self, peers: Arc<dyn KnownPeers>) {
-        let old = self.inner.quota.set_peers(Arc::clone(&peers));
+        self.inner.quota.set_trusted(Arc::<dyn KnownPeers>::clone(&peers));
+        let old = self.inner.peers.write().replace(Arc::clone(&peers));
         if let Some(old) = old.filter(|old| old.tls_changes() != peers.tls_changes()) {
             self.inner.read().close_trunks(|key| {
                 peers.tls_peer(key).is_some_and(|trunk| old.tls_peer(key) != Some(trunk))
@@ -326,11 +332,15 @@ impl StreamsShared {
         self.table.write()
     }
 
+    fn peers(&self) -> Option<Arc<dyn KnownPeers>> {
+        self.peers.read().clone()
+    }
+
     /// Returns the TLS identity of a flow's trunk.
     fn tls_peer(&self, flow: Flow) -> Option<TlsPeer> {
         let key = flow.trunk?;
         let listed = self.trunks.load().get(&key).cloned();
-        listed.or_else(|| self.quota.peers()?.tls_peer(key))
+        listed.or_else(|| self.peers()?.tls_peer(key))
     }
 
     /// Records the certificate that a peer has presented. Returns whether a CA of the node or of a
@@ -343,7 +353,7 @@ impl StreamsShared {
         };
         let is_trusted = !shown.valid_under.is_empty()
             || trunks.values().any(|trunk| trunk.server.fingerprints.contains(&shown.fingerprint))
-            || self.quota.peers().is_some_and(|peers| peers.is_pinned(&shown.fingerprint));
+            || self.peers().is_some_and(|peers| peers.is_pinned(&shown.fingerprint));
         if !is_trusted {
             debug!(flow = %connection.flow, names = ?shown.names, "untrusted client certificate");
         }

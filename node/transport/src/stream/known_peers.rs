@@ -1,18 +1,13 @@
 //! What the transport needs to know about the configured peers. There may be one for each customer,
 //! so it looks them up and keeps no copy.
 
-use std::fmt;
-use std::net::IpAddr;
-
 use holdline_types::TrunkKey;
 
-use crate::TlsPeer;
+use super::TlsPeer;
+use crate::TrustedSources;
 
 /// An immutable view of the configuration. No method may depend on the number of customers.
-pub trait KnownPeers: fmt::Debug + Send + Sync {
-    /// Returns whether connections from this address are trusted immediately.
-    fn is_trusted(&self, address: IpAddr) -> bool;
-
+pub trait KnownPeers: TrustedSources {
     /// Returns whether this lower-case domain is served. Its web pages may open WebSockets, unless
     /// [`crate::StreamOptions::web_origins`] is set.
     fn has_domain(&self, domain: &str) -> bool;
