@@ -24,7 +24,7 @@ use holdline_model::{Cidr, Name, PeerCertificate, TrunkKey};
 use holdline_routing::{Routing, Tracking, WatchedTrunk};
 use holdline_sip::locate::LocateRequest;
 use holdline_stir::Stir;
-use holdline_transport::{KnownPeers, Ports, Tls, TlsPeer};
+use holdline_transport::{KnownPeers, Ports, Tls, TlsPeer, TrustedSources};
 use tokio::sync::watch;
 use tracing::error;
 
@@ -251,11 +251,13 @@ impl ActiveConfig {
     }
 }
 
-impl KnownPeers for ActiveConfig {
+impl TrustedSources for ActiveConfig {
     fn is_trusted(&self, address: IpAddr) -> bool {
         self.index.sources.contains(address)
     }
+}
 
+impl KnownPeers for ActiveConfig {
     fn has_domain(&self, domain: &str) -> bool {
         self.tenants.domain(domain).is_some()
     }

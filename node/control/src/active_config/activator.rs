@@ -38,7 +38,7 @@ struct Activator {
     is_paused: bool,
     remerge: Option<Remerge>,
     merging: Option<Job<MergedRows>>,
-    /// Replaced configurations that are still in use. Whoever drops one last frees its tables, and that
+    /// Replaced configurations that are still in use. The last holder of one frees its tables, and
     /// must not be a shard.
     retired: Vec<Arc<ActiveConfig>>,
 }

@@ -73,21 +73,22 @@ impl RowLoader {
     /// Brings the rows of `active` up to date.
     ///
     /// The state is at least as new as the entry that named a row, so a row may be loaded early, while
-    /// another still has one of its names. It is therefore loaded again when its own entry is reached.
+    /// another still has one of its names. The indexes keep that name when the other row gives it up.
     pub(super) fn refresh(
         &self,
         active: &mut ActiveConfig,
         stale: &StaleRows,
     ) -> Result<(), StateError> {
         let StaleRows::Named { names, revision } = stale else { return self.compare_all(active) };
-        let mut rows = Vec::new();
         for name in names {
             match self.state.tenant(name)? {
-                Some(record) => rows.push(TenantRow::load(&record, &self.cipher, &active.shared)),
+                Some(record) => {
+                    let row = TenantRow::load(&record, &self.cipher, &active.shared);
+                    put(active, Arc::new(row));
+                }
                 None => remove(active, name),
             }
         }
-        put_all(active, rows);
         active.revision = active.revision.max(*revision);
         Ok(())
     }
@@ -111,15 +112,14 @@ impl RowLoader {
             for (_, record) in page {
                 removed.remove(&record.name);
                 let known = active.tenants.stored(&record.name);
-                let is_same = known.is_some_and(|row| row.version == record.version);
-                if !is_same || record.version > active.revision {
+                if known.is_none_or(|row| row.version != record.version) {
                     changed.push(record);
                 }
             }
         }
         removed.iter().for_each(|name| remove(active, name));
         let rows = self.load_in_parallel(&changed, &active.shared);
-        put_all(active, rows);
+        rows.into_iter().for_each(|row| put(active, Arc::new(row)));
         active.revision = revision;
         Ok(())
     }
@@ -206,18 +206,6 @@ impl MergedRows {
         active.is_settled = self.rest.is_none();
         self.rest
     }
-}
-
-/// Puts rows that may have exchanged trunks or domains.
-fn put_all(active: &mut ActiveConfig, rows: Vec<TenantRow>) {
-    let rows = Vec::from_iter(rows.into_iter().map(Arc::new));
-    let mut contested = Vec::new();
-    for row in rows {
-        contested.extend(active.tenants.conflict(&row).map(|_| Arc::clone(&row)));
-        put(active, row);
-    }
-    // Replacing the row that had a name before may have removed it from the indexes.
-    contested.into_iter().for_each(|row| put(active, row));
 }
 
 fn put(active: &mut ActiveConfig, row: Arc<TenantRow>) {

@@ -141,7 +141,6 @@ where
         let is_allowed = |page: &str| match &inner.options.web_origins {
             Some(allowed) => origin::is_listed(page, allowed),
             None => inner
-                .quota
                 .peers()
                 .is_some_and(|peers| origin::is_in_domain(page, |domain| peers.has_domain(domain))),
         };

@@ -14,7 +14,7 @@ pub struct StreamOptions {
     /// The time after which an unauthenticated connection is closed. A connection is
     /// unauthenticated if its source is not in `known` and it has been sent nothing but rejections.
     pub unauthenticated_timeout: Duration,
-    /// Source addresses that are trusted immediately, besides those of [`crate::KnownPeers`].
+    /// Source addresses that are trusted immediately, besides those of [`crate::TrustedSources`].
     pub known: Vec<Cidr>,
     /// The web pages that may open WebSockets. Each entry is an origin
     /// (`https://phone.example.com`), a domain including its subdomains (`example.com`), or `*`.

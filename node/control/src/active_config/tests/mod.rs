@@ -45,7 +45,6 @@ tls = { certificate = "node.pem", key = "node.key" }
 
 /// A document with one resource of every kind. `@` stands for the directory of the files.
 const FULL: &str = r#"
-profile = [{ name = "p" }]
 tenant = [{ name = "default" }]
 profile = [{ name = "p" }]
 trunk = [

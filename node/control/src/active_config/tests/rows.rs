@@ -11,7 +11,7 @@ use holdline_model::tenant::{
 };
 use holdline_routing::NoNames;
 use holdline_switch::active_config::MAX_PROBED_ROW_TRUNKS;
-use holdline_transport::KnownPeers;
+use holdline_transport::{KnownPeers as _, TrustedSources as _};
 
 use super::super::rows::{Remerge, StaleRows};
 use super::*;
