@@ -13,17 +13,17 @@ use super::Reader;
 pub(super) const INHERITED: usize = usize::MAX / 2;
 
 impl Reader<'_> {
-    /// Gives `heir` each key of `defaults` that it lacks, except those in `skipped`. Nested tables are
+    /// Gives `target` each key of `defaults` that it lacks, except those in `skipped`. Nested tables are
     /// merged in the same way, and lists are not.
     pub(crate) fn inherit<'t>(
         &self,
-        heir: &mut Spanned<DeValue<'t>>,
+        target: &mut Spanned<DeValue<'t>>,
         profile: &str,
         defaults: &DeTable<'t>,
         skipped: &[&str],
     ) {
-        let offset = INHERITED + heir.span().start;
-        if let DeValue::Table(table) = heir.get_mut() {
+        let offset = INHERITED + target.span().start;
+        if let DeValue::Table(table) = target.get_mut() {
             fill(table, defaults, skipped, offset);
             self.profiles.borrow_mut().insert(offset, profile.to_owned());
         }

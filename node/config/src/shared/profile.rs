@@ -135,16 +135,16 @@ pub(crate) fn merge<'t>(
         }
     }
     for section in ["trunk", "domain"] {
-        for heir in tables_mut(root, section) {
-            let customer = match text(heir, "role") {
-                Some("customer") => text(heir, "tenant").or(Some("default")),
+        for target in tables_mut(root, section) {
+            let customer = match text(target, "role") {
+                Some("customer") => text(target, "tenant").or(Some("default")),
                 Some(_) => None,
-                None => text(heir, "tenant"),
+                None => text(target, "tenant"),
             };
             if let Some((profile, keys)) = customer.and_then(|name| by_tenant.get(name))
                 && let Some(keys) = keys.get(section).and_then(|keys| keys.get_ref().as_table())
             {
-                reader.inherit(heir, profile, keys, &[]);
+                reader.inherit(target, profile, keys, &[]);
             }
         }
     }

@@ -105,15 +105,15 @@ fn sections<'a>(
             writeln!(page, "\nIt takes the same keys as {same}.").unwrap();
             continue;
         }
-        let heir = match path.as_str() {
+        let section = match path.as_str() {
             "profile" => Some("tenant"),
             other => other.strip_prefix("profile."),
         };
-        if let Some(heir) = heir {
-            inherited_keys(page, table, heir);
-            let own = table.keys.iter().filter(|key| is_own(key, heir));
+        if let Some(section) = section {
+            inherited_keys(page, table, section);
+            let own = table.keys.iter().filter(|key| is_own(key, section));
             key_table(page, &path, own);
-            for nested in table.keys.iter().filter(|key| is_own(key, heir)) {
+            for nested in table.keys.iter().filter(|key| is_own(key, section)) {
                 sections(page, &format!("{path}."), std::slice::from_ref(nested), written);
             }
             continue;
@@ -124,17 +124,17 @@ fn sections<'a>(
     }
 }
 
-/// Returns whether a key of a profile is not one of the section `heir`.
-fn is_own(key: &ConfigKey, heir: &str) -> bool {
-    !ConfigKey::find(&CLUSTER_KEYS, heir).unwrap().keys.contains(key)
+/// Returns whether a key of a profile is not one of the section `section`.
+fn is_own(key: &ConfigKey, section: &str) -> bool {
+    !ConfigKey::find(&CLUSTER_KEYS, section).unwrap().keys.contains(key)
 }
 
-/// Refers to the section `heir` for the keys that a table of a profile shares with it.
-fn inherited_keys(page: &mut String, table: &ConfigKey, heir: &str) {
-    let all = &ConfigKey::find(&CLUSTER_KEYS, heir).unwrap().keys;
+/// Refers to the section `section` for the keys that a table of a profile shares with it.
+fn inherited_keys(page: &mut String, table: &ConfigKey, section: &str) {
+    let all = &ConfigKey::find(&CLUSTER_KEYS, section).unwrap().keys;
     let withheld = all.iter().filter(|key| !table.keys.contains(key));
     let names: Vec<_> = withheld.map(|key| format!("`{}`", key.name)).collect();
-    writeln!(page, "\nIt takes the keys of `[[{heir}]]`, except its {}.", names.join(", "))
+    writeln!(page, "\nIt takes the keys of `[[{section}]]`, except its {}.", names.join(", "))
         .unwrap();
 }
 

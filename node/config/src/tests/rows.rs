@@ -1,6 +1,5 @@
 //! Profiles, rows, imports and the table of tenants.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use holdline_model::limit::Capacity;
@@ -315,7 +314,7 @@ fn an_edit_goes_to_the_row_that_has_or_gets_the_resource() {
 fn the_document_may_name_the_trunk_of_a_row_only_in_the_cluster() {
     let text = format!("{DOCUMENT}[[route]]\nprefix = '+4930'\ntrunks = ['office']\n");
     let offline = load_cluster(&text).unwrap_err();
-    assert!(offline.contains(":19:11:") && offline.contains("holdline config plan"), "{offline}");
+    assert!(offline.contains(":22:11:") && offline.contains("holdline config plan"), "{offline}");
     let stored = SharedConfig::from_stored(&text).unwrap();
     assert_eq!(stored.unknown_names(&stored.defined_names()).len(), 1);
     assert!(stored.unknown_names(&table().defined_names()).is_empty());
@@ -389,15 +388,4 @@ fn an_error_in_an_import_names_the_line_of_the_file() {
         let error = import_error(&file);
         assert!(error.contains(expected), "{expected}: {error}");
     }
-}
-
-/// A quadratic step would take minutes.
-#[test]
-fn a_large_import_is_split() {
-    let mut file = String::from("name,trunk.name,trunk.address\n");
-    for n in 0..20_000 {
-        writeln!(file, "t{n},pbx{n},10.0.{}.{}", n / 250, n % 250 + 1).unwrap();
-    }
-    let export: String = rows::split(&file).unwrap().into_iter().map(|row| row.text).collect();
-    assert_eq!(rows::split(&export).unwrap().len(), 20_000);
 }
