@@ -136,7 +136,7 @@ impl ConfigSection {
             Self::Application => &["application"],
             Self::Tenant => &["tenant", "tenants", "match.tenant"],
             Self::Profile => &["profile"],
-            Self::Deck => &["sell_deck", "base"],
+            Self::Deck => &["sell_deck", "inbound_deck", "base"],
             Self::Route
             | Self::FraudRule
             | Self::Barring

@@ -226,7 +226,9 @@ impl SharedConfig {
             }
         }
         for deck in &self.decks {
-            check(&format!("deck \"{}\"", deck.name), NameKind::Trunk, &deck.trunks);
+            let owner = format!("deck \"{}\"", deck.name);
+            check(&owner, NameKind::Trunk, &deck.trunks);
+            check(&owner, NameKind::Trunk, &deck.inbound_trunks);
         }
         for route in &self.routes {
             check(&title(route), NameKind::Trunk, &route.trunks);

@@ -27,7 +27,7 @@ pub struct RatingConfig {
 impl RatingConfig {
     /// Returns the decks with the prices that the tenant pays.
     pub fn decks(&self) -> impl Iterator<Item = &Name> {
-        self.sell_deck.iter()
+        self.sell_deck.iter().chain(&self.inbound_deck)
     }
 }
 

@@ -46,6 +46,7 @@ impl TenantConfig {
     pub fn sell_policy(&self) -> SellPolicy {
         SellPolicy {
             deck: self.rating.sell_deck.clone(),
+            inbound_deck: self.rating.inbound_deck.clone(),
             currency: self.rating.currency,
             unpriced: self.rating.unpriced,
             is_limited: self.spend.is_limited(),
