@@ -131,7 +131,14 @@ impl ConfigSection {
     /// Returns the keys by which other resources refer to a resource of this kind.
     const fn referring_keys(self) -> &'static [&'static str] {
         match self {
-            Self::Trunk => &["trunks", "members", "from_trunks", "match.trunk", "match.trunk_out"],
+            Self::Trunk => &[
+                "trunks",
+                "inbound_trunks",
+                "members",
+                "from_trunks",
+                "match.trunk",
+                "match.trunk_out",
+            ],
             Self::TrunkGroup => &["group"],
             Self::Application => &["application"],
             Self::Tenant => &["tenant", "tenants", "match.tenant"],

@@ -131,7 +131,7 @@ impl Keyed for RatesChunk {
 }
 
 /// The maximum size of a chunk. It is small because commands for calls queue behind it.
-pub const CHUNK_BYTES: usize = 32 << 10;
+pub const CHUNK_BYTES: usize = crate::limits::STAGED_BYTES;
 
 /// The maximum number of chunks of all stored rates together (1 GiB).
 pub const MAX_CHUNKS: usize = 32 << 10;
@@ -144,4 +144,4 @@ pub const KEPT_RATES: usize = 3;
 
 /// Rates that no configuration version refers to are dropped after this many milliseconds without a
 /// change.
-pub const ABANDONED_MS: u64 = 10 * 60_000;
+pub const ABANDONED_MS: u64 = crate::limits::STAGED_ABANDONED_MS;

@@ -19,7 +19,7 @@ use holdline_api::{
 };
 use holdline_config::ConfigSection;
 use holdline_control::staging::{commit_idempotent, stage_chunk};
-use holdline_control::{ClusterApiError, Control};
+use holdline_control::{ClusterApiError, Control, Tenants};
 use holdline_model::hash::mix;
 use holdline_model::number::{
     InvalidNumber, NumberActivation, NumberCommand, NumberEntry, NumberPage, NumberRange,
@@ -33,7 +33,6 @@ use holdline_routing::numbers::{
 use holdline_storage::{StateError, StateReader};
 use holdline_switch::active_config::ActiveConfig;
 use parking_lot::Mutex;
-use tokio::sync::watch;
 
 use crate::dispatch::Context;
 use crate::file_import::FileImports;
@@ -50,7 +49,7 @@ const MAX_BACKOFF_MS: u64 = 20;
 
 pub(super) struct Numbers {
     replica: Replica,
-    config: watch::Receiver<Arc<ActiveConfig>>,
+    tenants: Arc<Tenants>,
     /// Held by the change whose turn it is on this node.
     changes: Arc<tokio::sync::Mutex<()>>,
     imports: FileImports,
@@ -176,7 +175,7 @@ impl Numbers {
     pub(super) fn new(control: &Control, imports: FileImports) -> Self {
         Self {
             replica: control.replica.clone(),
-            config: control.switch.config.clone(),
+            tenants: Arc::clone(&control.tenants),
             changes: Arc::clone(&control.number_changes),
             imports,
         }
@@ -302,7 +301,7 @@ impl NumberUpdate<'_> {
         let replica = &self.numbers.replica;
         let id = self.id;
         let change = Arc::clone(&self.change);
-        let config = Arc::clone(&self.numbers.config.borrow());
+        let config = self.numbers.tenants.active().await;
         let mut staged = self.staged.clone();
         let author = self.tenant.clone();
         let plan = move |state: &StateReader| {

@@ -18,15 +18,16 @@ use holdline_leg::{CancelReason, RequestKind, digest};
 use holdline_model::media::CallMedia;
 use holdline_model::{
     Accepted, AnswerId, Attempt, BranchFailed, BranchFailure, CallChange, CallRecord, Cancel,
-    CancelCause, Cause, Dial, Disposition, Early, EndReason, Fail, HangupBy, LegId, LegRecord,
-    LegState, Millis, Phase, Script, Surplus, Target, TransferKind, Transport, limits, mutant,
+    CancelCause, Cause, Dial, Disposition, Early, EndReason, Fail, Fallback, HangupBy, LegId,
+    LegRecord, LegState, Millis, Phase, Script, Surplus, Target, TransferKind, Transport, limits,
+    mutant,
 };
 use holdline_routing::{Routing, TrunkRole};
 use holdline_sdp::{SdpError, may_reoffer};
 use holdline_sip::message::{Message, Method};
 
 use super::fallback;
-use super::scope::{CallEvent, Scope, callee_dialog, is_bridging};
+use super::scope::{CallEvent, Scope, Unreached, callee_dialog, is_bridging};
 use super::trunk_outcome::{self, TrunkReport};
 use super::waker::Waker;
 use crate::media::reason_phrase;
@@ -938,6 +939,41 @@ pub(super) fn not_forwarded(cx: &mut Scope<'_>, cause: Cause, trigger: CallEvent
     branch_failed(cx, failure, trigger);
 }
 
+/// Proposes dialing the forward that the engine has routed. If the call has changed since it asked,
+/// the failure is handled again.
+pub(super) fn on_forward_routed(
+    cx: &mut Scope<'_>,
+    unreached: Unreached,
+    party: Result<Dial, Cause>,
+) {
+    let Unreached { step, fallback, trigger, .. } = unreached;
+    match party {
+        _ if cx.record.step != step => cx.push(trigger),
+        Ok(party) => dial(cx, party, Some(trigger)),
+        Err(cause) => skip_forward(cx, fallback, cause, trigger),
+    }
+}
+
+/// Goes on to the forward after one that routing or a limit has rejected. The caller does not learn
+/// why, because the cause concerns the number's owner.
+pub(super) fn skip_forward(
+    cx: &mut Scope<'_>,
+    fallback: Fallback,
+    cause: Cause,
+    trigger: CallEvent,
+) {
+    let outcome = TransferOutcome::Rejected(cause);
+    cx.out.event(Event::Transfer { call: cx.record.call, kind: TransferKind::Forward, outcome });
+    let next = Fallback { index: fallback.index.saturating_add(1), ..fallback };
+    // A target that is only slow keeps its chance.
+    if fallback::request(cx, &trigger, next) || fallback.cancels {
+        return;
+    }
+    let attempt = fallback::failed_target(&trigger).unwrap_or(cx.record.attempt);
+    let failure = Fail::new(attempt, HangupBy::Switch, EndReason::NotForwarded.cause(480));
+    fail(cx, failure, Some(trigger));
+}
+
 /// Returns what to propose after a limit has rejected a change for its first target: the same for the
 /// targets after it, if there are any.
 pub(super) fn skip_full_target(record: &CallRecord, rejected: CallChange) -> Option<CallChange> {
@@ -1023,20 +1059,22 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
     let reached =
         [Some(&failure), record.best.as_deref()].map(|failure| device_reached(record, failure?));
     // One device that is busy speaks for its user, although the others are out of service.
-    let is_unavailable = fallback::is_unavailable(cx, &failure)
-        && record.best.as_deref().is_none_or(|best| fallback::is_unavailable(cx, best));
+    let is_out_of_service = is_unavailable(cx, &failure)
+        && record.best.as_deref().is_none_or(|best| is_unavailable(cx, best));
     let best = earlier.cloned().unwrap_or(failure);
     let is_to_user = record
         .trunk_of(LegId::Outbound(attempt))
         .is_some_and(|trunk| trunk.as_str() == Target::USERS);
     let is_open = |index: &u16| {
-        !record.is_given_up() && (is_unavailable || !leaves_user(record, attempt, *index))
+        !record.is_given_up() && (is_out_of_service || !leaves_user(record, attempt, *index))
     };
     if let Some(index) = next_round(cx, received, is_to_user, &reached).filter(is_open) {
         let change = Attempt { best: is_to_user.then(|| Box::new(best)), ..Attempt::new(index) };
         return cx.propose(CallChange::Attempt(Box::new(change)), trigger);
     }
-    if is_unavailable && trigger.as_ref().is_some_and(|failed| fallback::start(cx, failed, false)) {
+    if is_out_of_service
+        && trigger.as_ref().is_some_and(|failed| fallback::start(cx, failed, false))
+    {
         return;
     }
     // The 3xx that created this call, reduced to its untried contacts.
@@ -1055,6 +1093,19 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
         None => failed_with(cx, best),
     };
     fail(cx, outcome, trigger);
+}
+
+/// Returns whether a failure shows that its target is out of service, and not that the callee is busy
+/// or declines.
+fn is_unavailable(cx: &Scope<'_>, failure: &BranchFailure) -> bool {
+    let response = Message::parse(failure.response.clone()).ok();
+    let trunk = cx.record.trunk_of(LegId::Outbound(failure.attempt));
+    match response.and_then(|response| response.status()) {
+        None | Some(401 | 407 | FLOW_FAILED) => true,
+        Some(status) => {
+            trunk.is_some_and(|trunk| cx.env.failover_statuses(trunk).contains(&status))
+        }
+    }
 }
 
 /// Returns whether going on to `next` leaves a user's devices for another target of the dialed number.

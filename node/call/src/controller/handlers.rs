@@ -571,7 +571,7 @@ impl Handlers {
             CallEvent::Routed(step, party) => self.script.on_routed(cx, step, *party),
             CallEvent::Forwarded(routed) => {
                 let (unreached, party) = *routed;
-                fallback::on_routed(cx, unreached, party);
+                dialer::on_forward_routed(cx, unreached, party);
             }
             CallEvent::Notified(leg, cseq, status) => transfer::on_notified(cx, leg, cseq, status),
             CallEvent::Link(request) => self.transfers.on_link(cx, &self.bridge, request),
@@ -605,7 +605,7 @@ impl Handlers {
         let next = dialer::skip_full_target(cx.record, change);
         if let Some(trigger) = rejected.trigger.as_ref().filter(|_| next.is_none()) {
             if let Some(forward) = forward {
-                return fallback::skip(cx, forward, cause, trigger.clone());
+                return dialer::skip_forward(cx, forward, cause, trigger.clone());
             }
             if !is_transfer && fallback::start(cx, trigger, cancels) {
                 return;

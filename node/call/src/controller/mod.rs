@@ -77,12 +77,11 @@ use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall, Undeci
 
 use caller_wait::CallerWait;
 pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of};
-pub(crate) use fallback::Unreached;
 use handlers::{Commit, Handlers};
 pub(crate) use orders::{over_quota, too_many_orders};
 pub(crate) use scope::PendingOrder;
 use scope::{Agenda, CallLeg, Scope};
-pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred};
+pub(crate) use scope::{CallEvent, Ctx, NO_DIALOG, Outbox, Referred, Unreached};
 pub(crate) use standalone::{DIALOG_INFO, Standalone, StandaloneInput, event_package, token_and};
 
 /// The maximum exponent of the backoff between retries of a proposal. Backing off avoids adding

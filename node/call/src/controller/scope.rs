@@ -17,14 +17,13 @@ use holdline_model::media::{CallMedia, Digit};
 use holdline_model::program::{CallError, Order, Verb};
 use holdline_model::{
     Aor, CallChange, CallCommand, CallId, CallRecord, Cause, CdrId, Controller, Dial, Dialog,
-    EndReason, Epoch, Flow, LegId, LocalRequest, Millis, Name, NewTarget, Phase, Side, Step,
-    Target, TrunkAttempt, WaitQueue, limits,
+    EndReason, Epoch, Fallback, Flow, LegId, LocalRequest, Millis, Name, NewTarget, Phase, Side,
+    Step, Target, TrunkAttempt, WaitQueue, limits,
 };
 use holdline_registrar::Registrar;
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
 
 use super::caller_wait::CallerWait;
-use super::fallback::Unreached;
 use super::metering::{self, CallMeter};
 use crate::environment::Environment;
 use crate::media::{self, Planner};
@@ -65,6 +64,18 @@ pub(crate) struct Referred {
     pub(crate) leg: LegId,
     pub(crate) request: ReceivedRequest,
     pub(crate) party: Result<Dial, Cause>,
+}
+
+/// A call's request to route one of its number's forwards.
+#[derive(Clone, Debug)]
+pub(crate) struct Unreached {
+    /// The step of the call when it asked.
+    pub(super) step: Step,
+    /// The last target, which has failed.
+    pub(crate) attempt: u16,
+    pub(crate) fallback: Fallback,
+    /// Its failure response or its silence.
+    pub(super) trigger: CallEvent,
 }
 
 /// An order of the API whose outcome has not been reported.

@@ -88,9 +88,8 @@ impl SharedConfig {
             return deck.layout.currency;
         }
         let others = self.decks.iter().filter(|other| other.exchange_rate.is_none());
-        let others = others
-            .filter(|other| !other.trunks.is_empty())
-            .filter_map(|other| other.layout.currency);
+        let others =
+            others.filter(|other| other.has_costs()).filter_map(|other| other.layout.currency);
         let others: BTreeSet<_> = others.collect();
         let shared = others.first().copied().filter(|_| others.len() == 1);
         self.buyers(deck).into_keys().next().or(shared)
@@ -99,7 +98,7 @@ impl SharedConfig {
     /// Returns the currencies of the tenants whose calls may reach a deck's trunks, each with the title
     /// of one such tenant. Where all tenants may, a profile stands for its rows.
     fn buyers(&self, deck: &DeckConfig) -> BTreeMap<Currency, String> {
-        let tenants = self.callers(&self.routes_to(deck));
+        let tenants = self.callers(deck, &self.routes_to(deck));
         let may_call = |name: &Name| tenants.as_ref().is_none_or(|tenants| tenants.contains(name));
         let profiles = self.profiles.values().filter(|_| tenants.is_none());
         let profiles = profiles.map(|profile| ("profile", &profile.tenant));
@@ -126,20 +125,24 @@ impl SharedConfig {
         routes.collect()
     }
 
-    /// Returns the tenants that may use one of the routes, or `None` if every tenant may.
-    fn callers(&self, routes: &[&Route]) -> Option<BTreeSet<Name>> {
+    /// Returns the tenants that may use one of the routes to a deck's trunks, or `None` if every tenant
+    /// may. A carrier can deliver a call to any tenant.
+    fn callers(&self, deck: &DeckConfig, routes: &[&Route]) -> Option<BTreeSet<Name>> {
+        if !deck.inbound_trunks.is_empty() {
+            return None;
+        }
         let tenants: Option<Vec<_>> = routes.iter().map(|route| self.tenants_of(route)).collect();
         Some(tenants?.into_iter().flatten().cloned().collect())
     }
 
     pub(super) fn cost_reaches(&self) -> Vec<CostReach> {
-        let reaches = self.decks.iter().filter(|deck| !deck.trunks.is_empty()).filter_map(|deck| {
+        let reaches = self.decks.iter().filter(|deck| deck.has_costs()).filter_map(|deck| {
             let routes = self.routes_to(deck);
             let by_trunk = routes.iter().filter(|route| route.when.tenants.is_empty());
             Some(CostReach {
                 deck: deck.name.clone(),
                 currency: self.cost_currency(deck)?,
-                tenants: self.callers(&routes),
+                tenants: self.callers(deck, &routes),
                 trunks: by_trunk.flat_map(|route| route.when.trunks.iter().cloned()).collect(),
             })
         });
@@ -154,6 +157,9 @@ impl SharedConfig {
         let key = if has_currency { "tenant.0.currency" } else { "tenant.0.sell_deck" };
         if let Some(error) = self.sell_conflict("tenant", tenant) {
             return root.error(key, error);
+        }
+        if let Some(error) = self.inbound_conflict("tenant", tenant) {
+            return root.error("tenant.0.inbound_deck", error);
         }
         let Some(own) = self.billed_in(&tenant.rating) else { return };
         let reaches = |cost: &&CostReach| {
@@ -194,6 +200,36 @@ impl SharedConfig {
         sell_conflict(title, &tenant.rating, self.sell_deck(&tenant.rating)?)
     }
 
+    /// Checks that a tenant's inbound deck has its prices in the tenant's currency. The account takes
+    /// its currency from `currency` or the sell deck, so one of them must state it.
+    fn inbound_conflict(&self, kind: &str, tenant: &TenantConfig) -> Option<InvalidValue> {
+        let name = tenant.rating.inbound_deck.as_ref()?;
+        let deck = self.decks.iter().find(|deck| deck.name == *name)?;
+        if deck.exchange_rate.is_some() {
+            return Some(invalid(
+                format!(
+                    "inbound deck \"{name}\" has an exchange rate, but prices are never converted"
+                ),
+                "remove the deck's exchange_rate, or import a deck in the tenant's currency",
+            ));
+        }
+        let decks = deck.layout.currency?;
+        let title = format!("{kind} \"{}\"", tenant.name);
+        match self.billed_in(&tenant.rating) {
+            Some(own) if own == decks => None,
+            Some(own) => Some(invalid(
+                format!(
+                    "mixed currencies: {title} is billed in {own}, but its inbound deck \"{name}\" is in {decks}"
+                ),
+                format!("use a deck in {own}, or change the tenant's currency"),
+            )),
+            None => Some(invalid(
+                format!("{title} has no currency, but its inbound deck \"{name}\" is in {decks}"),
+                format!("set currency = \"{decks}\""),
+            )),
+        }
+    }
+
     /// Returns the tenants to which a route is restricted, if it is.
     fn tenants_of<'a>(&'a self, route: &'a Route) -> Option<Vec<&'a Name>> {
         let tenants = &route.when.tenants;
@@ -212,13 +248,19 @@ impl SharedConfig {
         for (index, name) in root.names("profile").into_iter().enumerate() {
             let Some(profile) = self.profiles.get(name) else { continue };
             sold.extend(profile.tenant.rating.decks());
-            if let Some(error) = self.sell_conflict("profile", &profile.tenant) {
+            let conflict = self.sell_conflict("profile", &profile.tenant);
+            if let Some(error) =
+                conflict.or_else(|| self.inbound_conflict("profile", &profile.tenant))
+            {
                 root.error(&format!("profile.{index}"), error);
             }
         }
         for (index, tenant) in self.tenants.iter().enumerate() {
+            sold.extend(tenant.rating.decks());
+            if let Some(error) = self.inbound_conflict("tenant", tenant) {
+                root.error(&format!("tenant.{index}"), error);
+            }
             let Some(deck) = self.sell_deck(&tenant.rating) else { continue };
-            sold.insert(&deck.name);
             if let Some(error) = self.sell_conflict("tenant", tenant) {
                 root.error(&format!("tenant.{index}"), error);
             } else if deck.rates.is_none() {
@@ -230,7 +272,7 @@ impl SharedConfig {
         }
         sold.extend(self.decks.iter().filter_map(|deck| deck.base.as_ref()));
         for (index, deck) in self.decks.iter().enumerate() {
-            if deck.trunks.is_empty()
+            if !deck.has_costs()
                 && !sold.contains(&deck.name)
                 && !root.is_elsewhere("sell_deck", &deck.name)
             {
@@ -247,7 +289,7 @@ impl SharedConfig {
     fn cost_conflict(&self, deck: &DeckConfig) -> Option<InvalidValue> {
         let name = &deck.name;
         let own = deck.layout.currency;
-        if deck.trunks.is_empty() {
+        if !deck.has_costs() {
             return None;
         }
         let mut buyers = self.buyers(deck).into_iter();

@@ -53,3 +53,22 @@ fn currencies_may_differ_with_an_exchange_rate_or_separate_routes() {
     let (shared, _) = load_cluster(&(separate + DOLLARS)).unwrap();
     assert_eq!(shared.currency_of("us"), "USD".parse().ok());
 }
+
+#[test]
+fn inbound_decks_must_be_in_the_tenants_currency() {
+    let with_deck = |keys: &str| format!("{DOCUMENT}\n[[deck]]\nname = \"in\"\n{keys}\n");
+    let sold = |keys: &str| {
+        with_deck(keys).replace("name = \"acme\"", "name = \"acme\"\ninbound_deck = \"in\"")
+    };
+    let (shared, _) = load_cluster(&sold("currency = \"EUR\"")).unwrap();
+    let acme = shared.tenants.iter().find(|tenant| tenant.name.as_str() == "acme").unwrap();
+    assert_eq!(acme.sell_policy().inbound_deck.as_deref(), Some("in"));
+    let error = load_cluster(&sold("currency = \"USD\"")).unwrap_err();
+    assert!(error.contains("its inbound deck \"in\" is in USD"), "{error}");
+    let error =
+        load_cluster(&with_deck("currency = \"USD\"\ninbound_trunks = [\"carrier\"]")).unwrap_err();
+    assert!(
+        error.contains("deck \"in\" is in USD, but tenant \"acme\" is billed in EUR"),
+        "{error}"
+    );
+}

@@ -34,7 +34,7 @@ pub(super) async fn submit(user: &ConsoleUser, draft: &Draft) -> Result<Outcome,
         let target = draft.required("target")?;
         let tenant = draft.optional("tenant");
         let targets: Vec<String> = target.split_whitespace().map(str::to_owned).collect();
-        let words: Vec<_> = targets.iter().map(|target| quoted(target).to_string()).collect();
+        let words: Vec<_> = targets.iter().map(|target| quoted(target)).collect();
         let command = format!("number add {} {}", quoted(number), words.join(" "));
         let request =
             api::put_number(number, &query, &NumberBody { targets, target: None, tenant });

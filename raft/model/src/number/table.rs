@@ -11,7 +11,7 @@ use super::{
     PageId, PhoneNumber,
 };
 use crate::hash::{fnv1a, mix};
-use crate::{deck, limits};
+use crate::limits;
 
 /// Consecutive entries, stored under [`PageId::key`].
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -363,7 +363,7 @@ fn tenant_hash(tenant: &str) -> u32 {
 }
 
 /// The size at which a page ends. It is small because commands for calls queue behind it.
-const PAGE_BYTES: usize = deck::CHUNK_BYTES;
+const PAGE_BYTES: usize = limits::STAGED_BYTES;
 const ROW_BYTES: usize = size_of::<Row>() + size_of::<(u32, u16)>();
 const MAX_ROW_BYTES: usize = ROW_BYTES + limits::MAX_NAME_BYTES + MAX_TARGETS_BYTES;
 const MIN_ROWS: usize = 64;
