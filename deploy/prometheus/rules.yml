@@ -60,12 +60,19 @@ groups:
           summary: "Alarm {{ $labels.kind }} is active in cluster {{ $labels.cluster }}."
           description: "Run `holdline alarm list` for the cause and the next step."
       - alert: HoldlineTrunkDown
-        expr: max by (cluster, trunk) (holdline_trunk_state{state="down"}) == 1
+        expr: max by (cluster, trunk) (holdline_trunk_state{state="down",trunk!="customers"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Trunk {{ $labels.trunk }} is down on at least one node of cluster {{ $labels.cluster }}."
           description: "Run `holdline trunk show {{ $labels.trunk }}` for the reason, then contact the trunk's operator."
+      # The other alerts of customers are for the support desk, and should not page.
+      - alert: HoldlineFraudSuspected
+        expr: max by (cluster, kind) (holdline_alerts_open{kind=~"fraud_suspected|password_guessing"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Customers of cluster {{ $labels.cluster }} have the alert {{ $labels.kind }}."
+          description: "Run `holdline alert list --kind {{ $labels.kind }}` and `holdline fraud status`."
       - alert: HoldlineNotificationsStuck
         expr: min by (cluster) (holdline_alarm_events_pending) > 0
         for: 10m
@@ -79,9 +86,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lost a call because of an internal error."
           description: "This is a bug. Please report it, and attach the node's log."
-      # A series starts at its first failure, which increase() does not see. Phones are often unreachable, and are left out.
+      # A series starts at its first failure, which increase() does not see. Phones and PBXs are often unreachable, and are left out.
       - alert: HoldlineCallsNotMoved
-        expr: sum by (cluster, trunk) ((holdline_call_relocations_total{outcome!="moved",trunk!="users"} unless holdline_call_relocations_total offset 15m) or increase(holdline_call_relocations_total{outcome!="moved",trunk!="users"}[15m])) > 0
+        expr: sum by (cluster, trunk) ((holdline_call_relocations_total{outcome!="moved",trunk!~"users|customers"} unless holdline_call_relocations_total offset 15m) or increase(holdline_call_relocations_total{outcome!="moved",trunk!~"users|customers"}[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "Calls on trunk {{ $labels.trunk }} of cluster {{ $labels.cluster }} could not be moved away from a lost address."
@@ -109,7 +116,7 @@ groups:
           summary: "{{ $labels.instance }} is stalled more than 25% of the time, or at its CPU limit more than 50% of the time."
           description: "Remove the node's CPU limit, and check its host for steal time and swapping. See docs/how-to/monitor.md."
       - alert: HoldlineTrunkFailing
-        expr: name:holdline_ner:ratio_rate5m{dimension="trunk"} < 0.5 and name:holdline_attempts:rate5m > 0.1
+        expr: name:holdline_ner:ratio_rate5m{dimension="trunk",name!="customers"} < 0.5 and name:holdline_attempts:rate5m > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:

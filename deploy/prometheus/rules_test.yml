@@ -84,6 +84,12 @@ tests:
         values: 0x20 1x30
       - series: 'holdline_alarms_active{job="holdline",cluster="c",instance="2",kind="clock_skew",severity="warning"}'
         values: 0x20 1x30
+      - series: 'holdline_alerts_open{job="holdline",cluster="c",instance="1",kind="balance_low"}'
+        values: 5000x50
+      - series: 'holdline_alerts_open{job="holdline",cluster="c",instance="1",kind="fraud_suspected"}'
+        values: 0x20 1x30
+      - series: 'holdline_trunk_outages_total{job="holdline",cluster="c",instance="1",trunk="customers"}'
+        values: 0+9x50
       - series: 'holdline_trunk_state{job="holdline",cluster="c",instance="1",trunk="a",state="up"}'
         values: 1x20 0x30
       - series: 'holdline_trunk_state{job="holdline",cluster="c",instance="1",trunk="a",state="down"}'
@@ -148,6 +154,7 @@ tests:
         eval_time: 45m
         exp_samples:
           - {labels: '{alertname="HoldlineAlarm"}', value: 1}
+          - {labels: '{alertname="HoldlineFraudSuspected"}', value: 1}
           - {labels: '{alertname="HoldlineTrunkDown"}', value: 1}
           - {labels: '{alertname="HoldlineNotificationsStuck"}', value: 1}
           - {labels: '{alertname="HoldlinePathBroken"}', value: 1}

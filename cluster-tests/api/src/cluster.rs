@@ -10,7 +10,7 @@ use holdline_control::ConfigChange;
 use holdline_control::health::AlarmKind;
 use holdline_guard::BanScope;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken};
-use holdline_model::alarm::{AlarmCommand, AlarmReview, Silence};
+use holdline_model::alarm::{AlarmCommand, AlarmReview, AlarmTable, Silence};
 use holdline_model::{
     CallId, CallRecord, Cdr, CdrCursor, CdrRetention, Command, Phase, StandaloneChange,
     StandaloneCommand, StandaloneRecord, State as _, Subscription, SubscriptionBounds,
@@ -250,6 +250,29 @@ impl TestCluster {
         ] {
             self.block_on(self.control.replica.committed(&Command::Alarm(Box::new(command))))
                 .unwrap();
+        }
+    }
+
+    /// Commits two open alerts of the tenant `acme`, one of `globex`, and one that has ended.
+    pub fn raise_alerts(&self) {
+        let alert = |kind: AlarmKind, tenant: &str| kind.alert(&tenant.into(), "cause", "step");
+        let ended = alert(AlarmKind::TenantSuspended, "acme");
+        let end = vec![ended.key.clone()];
+        let begin = vec![
+            alert(AlarmKind::BalanceLow, "acme"),
+            alert(AlarmKind::FraudSuspected, "acme"),
+            alert(AlarmKind::BalanceLow, "globex"),
+            ended,
+        ];
+        let replica = &self.control.replica;
+        let revision = self.block_on(replica.singleton::<AlarmTable>()).unwrap().revision;
+        let at = replica.clock.utc();
+        for review in [
+            AlarmReview { at, revision, begin, ..AlarmReview::default() },
+            AlarmReview { at, revision: revision + 1, end, ..AlarmReview::default() },
+        ] {
+            let command = Command::Alarm(Box::new(AlarmCommand::Review(review)));
+            self.block_on(replica.committed(&command)).unwrap();
         }
     }
 

@@ -165,6 +165,10 @@ impl AlarmLedger {
         let mut newest = 0;
         for post in &self.posts {
             let body = json(&post.body);
+            // The alerts of customers are a sequence of their own.
+            if body["data"]["tenant"].is_string() {
+                continue;
+            }
             let event = body["type"]
                 .as_str()
                 .and_then(|step| event(step, &body["data"]))

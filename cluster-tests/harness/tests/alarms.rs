@@ -320,14 +320,21 @@ async fn rejected_calls_count_in_the_statistics_of_every_node_and_raise_an_alarm
         );
         let metrics = admin.metrics().await.unwrap();
         let exported = metrics.sum("holdline_stats_rejected_calls_total", &["reason=\"limited\""]);
-        let attempts = metrics.sum("holdline_stats_attempts_total", &["dimension=\"tenant\""]);
+        let attempts = metrics.sum("holdline_stats_attempts_total", &["dimension=\"pop\""]);
         assert_eq!((exported, attempts), (rejected as f64, 53.0), "node {id}");
     }
     let shown = cli(&cluster, "stats");
     assert!(shown.contains("sipp-caller    limited"), "{shown}");
     let tenant = crate::stats::complete(&cluster.admin(1), None).await.rejections.remove(0).tenant;
     let subject = format!("{tenant}/sipp-caller");
-    let alarm = raised(&cluster, "calls_rejected", &subject).await;
-    assert!(alarm.cause.contains("with 503 (limited)"), "{}", alarm.cause);
+    until("the alert", async || {
+        let request = api::list_alerts(&Default::default());
+        let alerts = cluster.admin(1).fetch(request).await.unwrap().items;
+        alerts
+            .into_iter()
+            .find(|alert| alert.subject == subject && alert.cause.contains("503 (limited)"))
+    })
+    .await;
+    assert!(!cli(&cluster, "alarm list").contains("calls_rejected"));
     cluster.pass().unwrap();
 }

@@ -172,9 +172,9 @@ async fn a_broken_application_shows_in_the_trace_and_raises_an_alarm() {
         rows.any(|row| row.text.contains("Say is not supported"))
     })
     .await;
-    until("the alarm", async || {
-        let alarms = admin.fetch(api::list_alarms()).await.unwrap().items;
-        alarms.iter().any(|alarm| alarm.kind == "application_failing" && alarm.subject == "broken")
+    until("the alert", async || {
+        let alerts = admin.fetch(api::list_alerts(&Default::default())).await.unwrap().items;
+        alerts.iter().any(|alert| alert.kind == "application_failing" && alert.subject == "broken")
     })
     .await;
     stage.cluster.pass().unwrap();

@@ -56,9 +56,13 @@ async fn calls_through_all_nodes_end_when_the_money_does() {
     assert!(cdrs.iter().all(|cdr| cdr.end_reason == EndReason::BalanceExhausted), "{cdrs:?}");
     assert_eq!(assert_reconciles(&stage.cluster, "0.42").await, Money::ZERO);
     assert_eq!(call(&mut stage, 3, Some("112")).await, 200);
-    until("the alarm", async || cli(&stage.cluster, "alarm list").contains("balance_low")).await;
-    let metrics = stage.cluster.admin(3).metrics().await.unwrap();
-    assert!(metrics.sum("holdline_tenant_calls_exhausted_total", &[]) > 0.0);
+    until("the alert", async || cli(&stage.cluster, "alert list").contains("balance_low")).await;
+    assert!(!cli(&stage.cluster, "alarm list").contains("balance"));
+    until("the metric", async || {
+        let metrics = stage.cluster.admin(3).metrics().await.unwrap();
+        metrics.sum("holdline_alerts_open", &["kind=\"balance_low\""]) > 0.0
+    })
+    .await;
 
     cli(&stage.cluster, "tenant set caller credit_limit=1000");
     let calls = stage.bring_up(1, 3).await.unwrap();

@@ -539,7 +539,7 @@ async fn a_slip_in_a_script_destroys_nothing() {
         ("config apply part.toml --confirm 5m", "resets [protection]"),
         ("deck apply callee two.csv", "removes 98 of 100 prefixes"),
         ("config rollback 2", "removes 100 of 100 prefixes"),
-        ("domain remove users.test", "its 1 users can no longer register"),
+        ("domain remove users.test", "its 1 user can no longer register"),
         ("cdr retention set 60s --confirm 5m", "from 90d to 1min: about 2 CDRs"),
         ("cdr purge --before 2126-01-01 --force", "deletes 2 CDRs"),
         ("cdr consumer remove billing", "removes consumer"),

@@ -42,7 +42,7 @@ async fn check_repeated_test_call(cluster: &Cluster) {
     let wanted = ["selected a (configuration", "200 OK (BYE)", "the test call was hung up"];
     let trace = wait_output(cluster, &format!("call trace {call}"), &wanted).await;
     // A test call has one party, which is dialed once although the request was repeated.
-    assert_eq!(trace.matches("Admit committed").count(), 1, "{trace}");
+    assert_eq!(trace.matches("admission committed").count(), 1, "{trace}");
     assert!(trace.contains("INVITE") && trace.contains("ACK"), "{trace}");
 }
 

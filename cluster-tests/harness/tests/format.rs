@@ -224,7 +224,7 @@ async fn the_upgrade_command_restarts_no_fixed_address_that_a_call_still_uses() 
     let args = ["upgrade", &new, "--timeout", "8s", "--exec", "exit 9"];
     let output = stage.cluster.operator(&args).output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
-    for words in ["timed out", "still use node", "(rejected)", "it is back in service"] {
+    for words in ["timed out", "is still used by", "(rejected)", "it is back in service"] {
         assert!(errors.contains(words), "{words}: {output:?}");
     }
     stage.cluster.wait_healthy(LIMIT).await.unwrap();

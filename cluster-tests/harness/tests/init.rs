@@ -134,7 +134,7 @@ async fn three_hosts_form_a_cluster_and_the_first_is_rebuilt() {
     let summary = succeed(hosts.init(1, "--cluster lab --pop fra"));
     assert!(summary.contains("th dport 7060 accept") && summary.contains("member join-token"));
     let first = hosts.start(1).await;
-    assert!(hosts.print(1, "selftest").ends_with("1 of 1 calls passed"));
+    assert!(hosts.print(1, "selftest").ends_with("1 of 1 call passed"));
 
     succeed(hosts.init(2, &hosts.print(1, "member join-token")));
     let _second = hosts.start(2).await;

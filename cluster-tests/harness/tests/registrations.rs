@@ -299,7 +299,7 @@ async fn an_erased_number_is_gone_from_every_node_including_one_that_was_down() 
     let unconfirmed = cluster.unconfirmed(&["privacy", "erase", &users[0]]).output().unwrap();
     assert!(!unconfirmed.status.success());
     let erased = holdline(cluster, &["privacy", "erase", &users[0]]);
-    assert!(stdout(&erased).contains("from 1 CDRs, 0 interim records, 1 bindings"), "{erased:?}");
+    assert!(stdout(&erased).contains("from 1 CDR, 0 interim records, 1 binding"), "{erased:?}");
     assert!(
         String::from_utf8_lossy(&erased.stderr).contains(&format!("node {owner} did not respond"))
     );

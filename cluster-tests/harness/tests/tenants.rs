@@ -34,8 +34,8 @@ pub(crate) async fn call(stage: &mut Stage, node: u64, number: Option<&str>) -> 
     stage.caller.ledger().call(&number).unwrap().final_status().unwrap()
 }
 
-async fn wait_alarm(cluster: &Cluster, kind: &str) {
-    until(kind, async || cli(cluster, "alarm list").contains(kind)).await;
+async fn wait_alert(cluster: &Cluster, kind: &str) {
+    until(kind, async || cli(cluster, "alert list").contains(kind)).await;
 }
 
 fn options() -> ClusterOptions {
@@ -69,7 +69,7 @@ async fn a_suspension_ends_the_calls_although_the_node_that_took_it_dies() {
     assert_eq!(call(&mut stage, 2, None).await, 200);
     assert_eq!(call(&mut stage, 3, None).await, 403);
     assert!(cli(&stage.cluster, "fraud status").contains("fraud rule any: 2 concurrent calls"));
-    wait_alarm(&stage.cluster, "fraud_suspected").await;
+    wait_alert(&stage.cluster, "fraud_suspected").await;
 
     cli(&stage.cluster, "fraud remove any");
     cli(&stage.cluster, "tenant resume caller");
@@ -98,7 +98,7 @@ async fn guesses_from_many_addresses_share_one_limit_that_survives_a_takeover() 
         let node = cluster.sip(u64::from(host % 3) + 1);
         assert_eq!(attacker.register(node, 600).await.unwrap().status, 401);
     }
-    wait_alarm(&cluster, "password_guessing").await;
+    wait_alert(&cluster, "password_guessing").await;
 
     // The owner of the user's slot has seen all the guesses, and its successor none.
     let mut counts = Vec::new();

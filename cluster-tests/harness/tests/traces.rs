@@ -310,7 +310,7 @@ async fn follow_streams_a_call_and_trace_settings_apply_immediately() {
     shown.read_to_string(&mut text).unwrap();
     assert!(follow.wait().unwrap().success());
     assert_contains(&text, &["waiting", "m=audio", " BYE ", "Answered: the caller hung up."]);
-    assert!(text.matches("Admit committed").count() == 1, "{text}");
+    assert!(text.matches("admission committed").count() == 1, "{text}");
     let of_callee = stage.callee.ledger().call(&numbers[0]).unwrap().call_id.clone();
     assert_eq!(ladder(&stage.cluster, &of_callee)["call"]["to"], numbers[0]);
 
@@ -487,7 +487,7 @@ async fn tshark_and_sngrep_read_the_pcapng_and_sngrep_collects_the_same_by_hep()
     assert!(checks.iter().all(|line| line == "1\t1\t"), "{checks:?}");
     assert_contains(
         &dissected(&file("ours.pcapng"), "frame.comment").concat(),
-        &["Admit committed", "hung up"],
+        &["admission committed", "hung up"],
     );
     run_ok(
         Command::new("sngrep")

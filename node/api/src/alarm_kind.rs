@@ -351,7 +351,6 @@ impl AlarmKind {
     /// Builds an alert about a tenant as a whole. The tenant may read `cause`, but not `next_step`.
     #[must_use]
     pub fn alert(self, tenant: &Name, cause: &str, next_step: &str) -> Finding {
-        debug_assert!(self.concern() != Concern::Platform, "{self:?} raises no alerts");
         self.finding(tenant, cause, next_step).of_tenant(Some(tenant))
     }
 

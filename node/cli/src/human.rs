@@ -61,23 +61,15 @@ pub(super) fn random_key() -> String {
     format!("{:x}-{:x}", now().0, getrandom::u64().unwrap_or_default())
 }
 
-/// Formats a number of calls: `1 active call`, `2 active calls`.
-pub(super) fn active_calls(count: impl ToString) -> String {
-    let count = count.to_string();
-    format!("{count} active {}", if count == "1" { "call" } else { "calls" })
+/// Describes how many nodes can fail.
+pub(super) fn tolerance(health: &holdline_api::ClusterHealthView) -> String {
+    match health.standalone {
+        true => "single node".to_owned(),
+        false => format!("failure tolerance {}", health.failure_tolerance),
+    }
 }
 
 /// Formats a value, or `-` for `None`.
 pub(super) fn dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_call_is_singular() {
-        assert_eq!([1_u64, 2].map(active_calls), ["1 active call", "2 active calls"]);
-    }
 }

@@ -363,10 +363,10 @@ fn destructive_actions_need_confirmation_with_and_without_a_terminal() {
     }
     assert_eq!((cluster.config().0, cluster.raft.status().members.len()), (1, 3));
     let first = ["cdr", "purge", "--before", "2026-11-23T00:01:30Z", "--yes"];
-    assert_eq!(with_input(&first, "").out, "1 CDRs purged\n");
+    assert_eq!(with_input(&first, "").out, "1 CDR purged\n");
     assert!(with_input(&purge, "y\n").out.ends_with("2 CDRs purged\n"));
     let removed = with_input(&["route", "remove", "any"], "y\n").out;
-    assert!(removed.contains("confirmed: removes 1 of 1 routes: \"any\"\nversion 2 "), "{removed}");
+    assert!(removed.contains("confirmed: removes 1 of 1 route: \"any\"\nversion 2 "), "{removed}");
 }
 
 #[test]

@@ -133,7 +133,8 @@ pub(crate) fn removals(old: &str, new: &str) -> Vec<String> {
         let gone: Vec<&str> = gone.map(String::as_str).collect();
         let listed = gone.chunks(MAX_LISTED).next()?.join(", ").replace(char::is_control, " ");
         let more = if gone.len() > MAX_LISTED { ", …" } else { "" };
-        Some(format!("removes {} of {} {}: {listed}{more}", gone.len(), names.len(), plural(kind)))
+        let all = holdline_model::counted(names.len(), &noun(kind));
+        Some(format!("removes {} of {all}: {listed}{more}", gone.len()))
     };
     old.iter().filter_map(line).collect()
 }
@@ -141,13 +142,13 @@ pub(crate) fn removals(old: &str, new: &str) -> Vec<String> {
 /// The number of removed resources that are named in one line.
 const MAX_LISTED: usize = 5;
 
-fn plural(kind: &str) -> String {
+fn noun(kind: &str) -> String {
     match kind {
-        "limits.class" => "limit classes".to_owned(),
-        "limits.per_key" => "per-key limits".to_owned(),
-        "limits.concurrent" => "concurrent call limits".to_owned(),
-        "alarms.receiver" => "alarm receivers".to_owned(),
-        other => format!("{}s", other.replace(['_', '.'], " ")),
+        "limits.class" => "limit class".to_owned(),
+        "limits.per_key" => "per-key limit".to_owned(),
+        "limits.concurrent" => "concurrent call limit".to_owned(),
+        "alarms.receiver" => "alarm receiver".to_owned(),
+        other => other.replace(['_', '.'], " "),
     }
 }
 

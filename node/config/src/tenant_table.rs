@@ -11,7 +11,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use holdline_model::Name;
-use holdline_model::persistent::OrderedMap;
+use holdline_model::persistent::{OrderedMap, OrderedSet};
 use holdline_model::tenant::{qualified, unqualified};
 use holdline_routing::ApplicationRoute;
 
@@ -50,6 +50,8 @@ pub struct TenantTable {
     indexes: [Index; INDEXED.len()],
     /// The number of stored rows of each profile that has any.
     profiles: OrderedMap<Name, usize>,
+    /// The stored rows that have an error.
+    unusable: OrderedSet<Name>,
 }
 
 /// The positions of resources in the lists of the document.
@@ -98,6 +100,7 @@ impl TenantTable {
             document,
             indexes: Default::default(),
             profiles: OrderedMap::default(),
+            unusable: OrderedSet::default(),
         }
     }
 
@@ -115,6 +118,9 @@ impl TenantTable {
     /// Adds or replaces a row.
     pub fn put(&mut self, row: Arc<TenantRow>) {
         self.remove(&row.name);
+        if row.error.is_some() {
+            self.unusable.insert_mut(row.name.clone());
+        }
         for (section, index) in INDEXED.into_iter().zip(&mut self.indexes) {
             for name in names_in(&row, section) {
                 let others = index.get(&name).map(Vec::as_slice).unwrap_or_default();
@@ -131,6 +137,7 @@ impl TenantTable {
     /// Removes a row, if it exists.
     pub fn remove(&mut self, tenant: &str) {
         let Some(row) = self.stored(tenant).cloned() else { return };
+        self.unusable.remove_mut(&row.name);
         for (section, index) in INDEXED.into_iter().zip(&mut self.indexes) {
             for name in names_in(&row, section) {
                 let owners = index.get(&name).into_iter().flatten();
@@ -202,6 +209,11 @@ impl TenantTable {
     #[must_use]
     pub fn row(&self, tenant: &str) -> Option<&Arc<TenantRow>> {
         self.effective(ConfigSection::Tenant, tenant).next()
+    }
+
+    /// Returns the effective rows that have an error, without visiting the others.
+    pub fn unusable(&self) -> impl Iterator<Item = &Arc<TenantRow>> {
+        self.unusable.iter().filter_map(|tenant| self.row(tenant))
     }
 
     /// Returns a row even if it is overridden.

@@ -2,7 +2,9 @@
 
 use axum::body::Body;
 use holdline_api as api;
-use holdline_api::{ConfirmQuery, Problem, Raw, Request, ResetQuery, SilenceQuery, TokenQuery};
+use holdline_api::{
+    ConfirmQuery, Problem, Raw, Request, ResetQuery, SilenceQuery, TokenQuery, counted,
+};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -126,9 +128,10 @@ impl ConsoleAction {
             Self::Refill(class) => ("Refill", format!("the buckets of {class}")),
             Self::LiftBan(block) => ("Lift", format!("the ban on {block}")),
             Self::Acknowledge(id) => ("Acknowledge", format!("alarm {id}")),
-            Self::Silence { kind, subject, hours } => {
-                ("Silence", format!("{kind} for {subject} for {hours} hours"))
-            }
+            Self::Silence { kind, subject, hours } => (
+                "Silence",
+                format!("{kind} for {subject} for {hours}", hours = counted(hours, "hour")),
+            ),
             Self::Unsilence(id) => ("End", format!("silence {id}")),
             Self::ResumeTenant(name) => ("Resume", format!("tenant {name}")),
             Self::ResumeUser(aor) => ("Resume", format!("user {aor}")),

@@ -80,7 +80,7 @@ pub(crate) fn amount(money: Money, currency: Option<Currency>) -> String {
 
 /// Formats a count with its noun: `1 slot`, `2 slots`.
 pub(crate) fn counted(number: usize, noun: &str) -> String {
-    format!("{} {noun}{}", grouped(number as u64), if number == 1 { "" } else { "s" })
+    holdline_api::counted(grouped(number as u64), noun)
 }
 
 /// Capitalizes the first letter.

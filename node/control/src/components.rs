@@ -24,7 +24,7 @@ use crate::health_monitor::HealthMonitor;
 use crate::join_tokens::JoinTokens;
 use crate::key_rotation::KeyRotation;
 use crate::membership::Membership;
-use crate::monitor::{ClusterMonitor, Listeners, NodeMonitor};
+use crate::monitor::{ClusterMonitor, Listeners, LoadHistory, NodeMonitor};
 use crate::peers::Peers;
 use crate::trunks::Trunks;
 
@@ -46,6 +46,7 @@ pub struct Control {
     pub alarm_report: watch::Sender<Option<NodeReport>>,
     pub node: Arc<NodeMonitor>,
     pub cluster: Arc<ClusterMonitor>,
+    pub load: Arc<LoadHistory>,
     pub listeners: Arc<Listeners>,
     pub trunks: Arc<Trunks>,
     pub health: Arc<HealthMonitor>,

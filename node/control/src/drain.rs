@@ -89,7 +89,7 @@ pub struct CallsAtAddress {
 impl fmt::Display for CallsAtAddress {
     /// Writes the number of calls, and their first few legs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.count, if self.count == 1 { "call" } else { "calls" })?;
+        f.write_str(&holdline_model::counted(self.count, "call"))?;
         for (place, leg) in self.legs.iter().take(MAX_SHOWN_LEGS).enumerate() {
             let separator = if place == 0 { ':' } else { ',' };
             write!(f, "{separator} {leg}")?;

@@ -14,6 +14,8 @@ use holdline_switch::pulse::Pulse;
 use holdline_trust::Revocations;
 use tokio::sync::watch;
 
+use crate::monitor::LoadHistory;
+
 /// Beats for as long as Raft's main loop responds.
 pub(crate) async fn raft_pulse(raft: RaftHandle, pulse: Pulse) {
     loop {
@@ -48,13 +50,18 @@ pub(crate) async fn forwarding_peers(
 }
 
 /// Publishes this node's load by gossip.
-pub(crate) async fn load(gossip: Arc<Gossip>, raft: RaftHandle, switch: Switch) {
+pub(crate) async fn load(
+    gossip: Arc<Gossip>,
+    raft: RaftHandle,
+    switch: Switch,
+    history: Arc<LoadHistory>,
+) {
     loop {
         let calls = switch.active_calls() as u64;
         holdline_metrics::calls_active().set(calls as f64);
         gossip.set_load(NodeLoad {
             calls,
-            cpu_percent: None,
+            cpu_percent: history.own_cpu_percent(),
             safe: raft.lease().is_safe(),
             full: switch.fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Protect),
             settled: raft.state().is_settled() && !switch.stats.is_behind(),

@@ -16,6 +16,7 @@
 //! | [`HealthMonitor`] | collects the nodes' reports, and serves the health verdict |
 //! | [`JoinTokens`] | issues join tokens, and exchanges them for the cluster key |
 //! | [`KeyRotation`] | rotates the cluster key |
+//! | [`LoadHistory`] | keeps the recent load of all nodes |
 //! | [`Membership`] | founds the cluster, and changes and drains its members |
 //! | [`Peers`] | sends queries to several nodes |
 //! | [`Trunks`] | reports, enables and disables trunks |
@@ -89,7 +90,7 @@ pub use join_tokens::{JoinTokens, KeyGrant, KeyRequest, is_join_token};
 pub use key_rotation::KeyRotation;
 pub use leader::cdrs::purge_cdrs;
 pub use membership::Membership;
-pub use monitor::{ClusterMonitor, Listeners, NodeMonitor};
+pub use monitor::{ClusterMonitor, Listeners, LoadHistory, NodeMonitor};
 pub use peers::Peers;
 pub use plan::{ConfigChange, ConfigOutcome};
 pub use queries::{Checkup, DiagnosticsError, TestCallOrder};

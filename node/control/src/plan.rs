@@ -23,7 +23,7 @@ use holdline_model::deck::RatesId;
 use holdline_model::limit::Customer;
 use holdline_model::limits::RETENTION_GRACE_MS;
 use holdline_model::number::{NumberEntry, NumberTable, NumberTarget};
-use holdline_model::{CdrCutoff, Millis, Money, Name, NodeId, SetConfig, UserCount};
+use holdline_model::{CdrCutoff, Millis, Money, Name, NodeId, SetConfig, UserCount, counted};
 use holdline_routing::TrunkRole;
 use holdline_storage::{CdrQuery, StateReader};
 use holdline_switch::rate_cache::RateCache;
@@ -361,10 +361,6 @@ fn foreign_caller_ids(config: &SharedConfig, numbers: &NumberTable) -> Vec<Strin
     foreign.collect()
 }
 
-fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
 /// Describes the trunks whose role changes. Adding or removing `tenant` can do that unnoticed.
 fn changed_roles(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
     let changed = new.trunks.iter().filter_map(|trunk| {
@@ -463,9 +459,13 @@ fn changed_domains(
         (count > 0).then(|| match owner {
             Some(tenant) => format!(
                 "gives domain \"{name}\" to tenant \"{tenant}\", whose prices and limits do not \
-                 apply to the {count} users that stay in other tenants"
+                 apply to the {} in other tenants",
+                counted(count, "user")
             ),
-            None => format!("removes domain \"{name}\": its {count} users can no longer register"),
+            None => format!(
+                "removes domain \"{name}\": its {} can no longer register",
+                counted(count, "user")
+            ),
         })
     };
     Ok(changed.into_iter().filter_map(describe).collect())
@@ -521,7 +521,7 @@ fn removed_tenants(
         }
         let count = tokens.iter().filter(|(_, token)| token.tenant.as_ref() == Some(name)).count();
         if count > 0 {
-            let revoked = counted(count as u64, "token");
+            let revoked = counted(count, "token");
             effects.push(format!(
                 "revokes {revoked} of tenant \"{name}\", which a rollback does not restore"
             ));
@@ -587,8 +587,9 @@ fn orphaned_numbers(old: &SharedConfig, new: &SharedConfig, numbers: &NumberTabl
     let of_targets = targets.iter().filter_map(|(kind, name, tenant)| {
         let count = by_target.get(&(*kind, name.as_str().into(), tenant.as_str()))?;
         Some(format!(
-            "takes {kind} \"{name}\" from tenant \"{tenant}\": calls to its {count} numbers fail \
-             until they are rerouted"
+            "takes {kind} \"{name}\" from tenant \"{tenant}\": calls to its {} fail \
+             until they are rerouted",
+            counted(count, "number")
         ))
     });
     of_targets.collect()
@@ -636,8 +637,9 @@ fn restricted_trunks(
                 None if is_routed(old, trunk) => {
                     let count = context.rates(rates)?.priced_prefixes(now);
                     effects.push(format!(
-                        "restricts trunk \"{trunk}\", which a route uses, to the {count} prefixes \
-                         of deck \"{name}\""
+                        "restricts trunk \"{trunk}\", which a route uses, to the {} \
+                         of deck \"{name}\"",
+                        counted(count, "prefix")
                     ));
                 }
                 None => {}
@@ -801,8 +803,9 @@ fn shorter_retention(
     let count = context.cdrs_older_than(age_ms, MAX_COUNTED_CDRS)?;
     let about = if count < MAX_COUNTED_CDRS { "about" } else { "at least" };
     Ok(Some(format!(
-        "shortens the CDR retention from {old} to {new}: {about} {count} CDRs will be older than \
-         that after a grace period of 24 hours, and are then deleted permanently"
+        "shortens the CDR retention from {old} to {new}: {about} {} will be older than \
+         that after a grace period of 24 hours, and are then deleted permanently",
+        counted(count, "CDR")
     )))
 }
 

@@ -15,6 +15,7 @@ use holdline_trust::KeyringStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::active_config::requirements::Validation;
+use crate::health::alerts::AlertReport;
 use crate::health::{HealthVerdict, NodeReport};
 
 /// Declares each query as a tuple struct. Its name identifies it on the wire.
@@ -42,6 +43,8 @@ queries! {
     ValidateConfig(String) -> Validation;
     /// Returns the node's alarm report, with its readiness at this moment.
     GetAlarmReport() -> NodeReport;
+    /// Returns the problems of customers that the node sees, if its report is current.
+    GetAlertReport() -> Option<AlertReport>;
     /// Returns the health verdict, if the node is the leader.
     GetHealth() -> Option<HealthVerdict>;
     /// Erases a number from the node's top lists and traces. Returns the number of traces, or `None`

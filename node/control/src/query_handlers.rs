@@ -9,8 +9,9 @@ use holdline_switch::runtime::NodeRuntime;
 
 use crate::components::Control;
 use crate::queries::{
-    AwaitConfig, AwaitTrunk, EraseTraces, GetAlarmReport, GetHealth, GetQuotaUsage, GetSinkStates,
-    GetSupportReport, ReadTraces, RunCheckup, ServeCall, SyncKeys, TestCall, ValidateConfig,
+    AwaitConfig, AwaitTrunk, EraseTraces, GetAlarmReport, GetAlertReport, GetHealth, GetQuotaUsage,
+    GetSinkStates, GetSupportReport, ReadTraces, RunCheckup, ServeCall, SyncKeys, TestCall,
+    ValidateConfig,
 };
 
 /// Registers the handler of each query. They serve until the node halts.
@@ -36,6 +37,11 @@ pub(crate) fn serve(
     forwarder.serve(control, |control, _, GetAlarmReport()| async move {
         let report = control.alarm_report.borrow().clone().unwrap_or_default();
         Ok(report.with_readiness(&control.node.status()))
+    });
+    forwarder.serve(control, |control, _, GetAlertReport()| async move {
+        let alerts =
+            control.alarm_report.borrow().as_ref().map(|report| Arc::clone(&report.alerts));
+        Ok(alerts.map(Arc::unwrap_or_clone))
     });
     forwarder.serve(health, |health, _, GetHealth()| async move { Ok(health.as_leader().await) });
     forwarder.serve(&outbox, |outbox, _, GetSinkStates()| async move {

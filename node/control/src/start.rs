@@ -31,7 +31,7 @@ use crate::key_rotation::KeyRotation;
 use crate::leader::cdrs::{self, CdrMaintenance};
 use crate::leader::{self, LeaderLoop, formats};
 use crate::membership::Membership;
-use crate::monitor::{ClusterMonitor, Listeners, MemberChanges, NodeMonitor};
+use crate::monitor::{ClusterMonitor, Listeners, LoadHistory, MemberChanges, NodeMonitor};
 use crate::peers::Peers;
 use crate::raft_timing::RaftTiming;
 use crate::trunks::Trunks;
@@ -71,7 +71,6 @@ pub fn start(
     let raft = &replica.raft;
     let NodeRuntime { clock, tasks, .. } = runtime;
     runtime.spawn(active_config::run(tasks.clone(), raft.clone(), switch.clone(), loader, active));
-    runtime.spawn(followers::load(Arc::clone(gossip), raft.clone(), switch.clone()));
     runtime.spawn(followers::revocations(parts.revocations.clone(), raft.state(), clock.clone()));
     runtime.spawn(followers::raft_pulse(raft.clone(), switch.pulses.add("Raft")));
     let forwarder = parts.forwarder.clone();
@@ -87,6 +86,8 @@ pub fn start(
     runtime.spawn(crate::takeover_events::run(me, raft.clone(), clock.clone(), tasks.clone()));
     let rejected_moves = start_leader_tasks(runtime, parts);
     let control = Arc::new(components(runtime, parts, rejected_moves)?);
+    let load = Arc::clone(&control.load);
+    runtime.spawn(followers::load(Arc::clone(gossip), raft.clone(), switch.clone(), load));
     query_handlers::serve(runtime, &parts.forwarder, &control, parts.outbox.clone());
     let configuration = Arc::clone(&control.configuration);
     runtime.spawn(initial_config::run(runtime.clone(), replica.clone(), configuration));
@@ -148,6 +149,7 @@ fn components(
         stopping: parts.stopping.clone(),
         number_changes: Arc::default(),
         alarm_report: watch::Sender::default(),
+        load: Arc::new(LoadHistory::new(replica.clock.clone(), parts.gossip.view())),
         node: Arc::new(node_monitor(runtime, parts, Arc::clone(&listeners))),
         health: Arc::new(health_monitor(parts, Arc::clone(&cluster))),
         configuration: Arc::new(configuration(runtime, parts, peers.clone(), decks.clone())),
@@ -248,6 +250,7 @@ fn health_monitor(parts: &ControlParts, cluster: Arc<ClusterMonitor>) -> HealthM
         outbox: parts.outbox.clone(),
         cursors: Cursors::new(parts.replica.clone()),
         queues: Queues::new(parts.replica.clone()),
+        customers: parking_lot::Mutex::default(),
     }
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use holdline_api::{ListenerView, TrunkServerView, TrunkView, time};
 use holdline_model::{
-    CdrRange, ClusterId, Format, Listener, LostCdrs, Millis, Name, NodeAddress, NodeId, NodeRecord,
-    NodeRole, Roster,
+    CdrRange, ClusterId, Format, Listener, LostCdrs, MemberState, Millis, Name, NodeAddress,
+    NodeId, NodeRecord, NodeRole, Roster,
 };
 use holdline_raft::{CdrCopies, FoundingProblem, Impairment};
 use holdline_routing::{TrunkHealth, TrunkState};
@@ -143,6 +143,15 @@ impl ClusterStatus {
     pub fn with_down(mut self, down: &[NodeId]) -> Self {
         self.members.iter_mut().for_each(|member| member.alive = !down.contains(&member.node));
         self
+    }
+
+    /// Returns whether the cluster is one node that never had another member. It is not expected
+    /// to survive a failure.
+    #[must_use]
+    pub fn is_standalone(&self) -> bool {
+        let [only] = self.members.as_slice() else { return false };
+        let mut known = self.roster.entries.iter();
+        known.all(|entry| entry.node == only.node || entry.state == MemberState::Expected)
     }
 
     /// Returns the longest known round trip between two voters.

@@ -1,5 +1,6 @@
 //! The state of the trunks as this node sees it, and how an operator disables one on all nodes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdline_api::TrunkRegistrationView;
@@ -32,6 +33,17 @@ impl Trunks {
     pub fn status(&self) -> Vec<TrunkStatus> {
         let config = Arc::clone(&self.config.borrow());
         self.status_of(&config.shared.trunks)
+    }
+
+    /// Returns the status of the document's trunks, and of those of rows whose health is tracked
+    /// because they are probed or failing.
+    pub(crate) fn tracked(&self) -> Vec<TrunkStatus> {
+        let config = Arc::clone(&self.config.borrow());
+        let view = Arc::clone(&self.view.borrow());
+        let document = &config.shared.trunks;
+        let listed: BTreeSet<&Name> = document.iter().map(|trunk| &trunk.name).collect();
+        let of_rows = view.trunks.keys().filter(|name| !listed.contains(name));
+        self.status_of(document.iter().chain(of_rows.filter_map(|name| config.tenants.trunk(name))))
     }
 
     /// Returns the status of these trunks, which may be those of rows. The time that it takes does not

@@ -98,6 +98,18 @@ pub enum FeedKind {
     Callbacks,
 }
 
+impl FeedKind {
+    /// Returns the name used in logs.
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Receiver => "receiver",
+            Self::Sink => "sink",
+            Self::Webhook => "webhook",
+            Self::Callbacks => "callbacks",
+        }
+    }
+}
+
 /// The deliveries of this node. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Outbox {
@@ -229,21 +241,21 @@ pub(crate) async fn deliver(
         let report = |mut error: String| {
             error.truncate(error.floor_char_boundary(MAX_ERROR_BYTES));
             if !was_failing {
-                warn!(event = "outbox.delivery_failed", ?kind, %name, error, "cannot deliver; retrying");
+                warn!(event = "outbox.delivery_failed", kind = kind.as_str(), %name, error, "cannot deliver; retrying");
             }
             state.send_replace(DeliveryState::Failing(error));
         };
         match round(&mut feed, &fence).await {
             Ok(pause) => {
                 if was_failing {
-                    info!(event = "outbox.delivery_resumed", ?kind, %name, "delivery works again");
+                    info!(event = "outbox.delivery_resumed", kind = kind.as_str(), %name, "delivery works again");
                 }
                 breaker.record_success();
                 state.send_replace(DeliveryState::Working);
                 feed.idle(pause).await;
             }
             Err(Failure::Cluster(error)) => {
-                debug!(?kind, %name, %error, "delivery waits for the cluster");
+                debug!(kind = kind.as_str(), %name, %error, "delivery waits for the cluster");
                 sleep(feed.period()).await;
             }
             Err(Failure::Stalled(error, pause)) => {

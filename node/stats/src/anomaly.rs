@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Dimension::{Destination, Tenant, Trunk};
 use crate::{
-    CallStats, Coverage, OTHER, Ratio, Resolution, RollupStore, StatsQuery, StatsReader, StatsRow,
+    CallStats, Coverage, Ratio, Resolution, RollupStore, StatsQuery, StatsReader, StatsRow,
     Subject, Tally,
 };
 
@@ -87,17 +87,20 @@ impl<S: RollupStore> StatsReader<'_, S> {
         let mut evaluated = 0;
         let mut defect = None;
         let reported: Vec<_> = known.iter().map(|anomaly| &anomaly.subject).collect();
+        // Busier trunks of customers must not keep a carrier from being evaluated.
+        let carriers = self.rollups.carriers.0.iter();
+        let carriers: Vec<_> =
+            carriers.map(|name| Subject::default().with(Trunk, Some(name.clone()))).collect();
+        let wanted: Vec<_> = reported.iter().copied().chain(&carriers).collect();
         for by in [vec![Destination], vec![Trunk], vec![Destination, Trunk]] {
             if self.is_behind || (query.filter.has(Tenant) && by.contains(&Trunk)) {
                 continue;
             }
             query.by = by;
-            let mut set = self.sums(&query, &reported)?;
+            let mut set = self.sums(&query, &wanted)?;
             defect = set.defect.max(defect);
             set.rows.retain(|subject, row| {
-                let is_mixed = query.by.iter().any(|dimension| {
-                    subject.value(*dimension).is_some_and(|name| name.as_str() == OTHER)
-                });
+                let is_mixed = query.by.iter().any(|dimension| subject.is_merged(*dimension));
                 let is_known = reported.contains(&subject);
                 !is_mixed && (is_known || row.stats.tally.attempts() >= MIN_BEFORE + MIN_AFTER)
             });

@@ -8,10 +8,13 @@
 //! Invariants:
 //! - The statistics depend only on the CDRs and their order, not on when a node checkpoints or
 //!   crashes.
-//! - Memory use is bounded, regardless of the dialed numbers and the number of CDRs.
+//! - Memory use is bounded, regardless of the dialed numbers and the number of CDRs. A customer
+//!   costs a few entries for each hour and day in which it has calls, and nothing otherwise.
+//! - Test calls count nowhere, except for their cost.
 #![warn(clippy::wildcard_enum_match_arm, clippy::iter_over_hash_type)]
 
 mod anomaly;
+mod carriers;
 mod counts;
 mod destination;
 mod load;
@@ -30,6 +33,7 @@ mod tests;
 mod totals;
 
 pub use anomaly::{Anomaly, AnomalyMetric, Comparison};
+pub use carriers::Carriers;
 pub use destination::destination;
 pub use holdline_model::Resolution;
 pub use holdline_model::rejected::OTHER;

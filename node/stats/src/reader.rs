@@ -16,8 +16,8 @@ use crate::query::MAX_POINTS;
 use crate::rollup::RollupDefect;
 use crate::rollups::{RollupKey, recent};
 use crate::{
-    CallStats, Coverage, Dimension, Peak, RejectedCalls, Resolution, Rollup, RollupStore, Rollups,
-    Seizure, StatsQuery, StatsQueryError, StatsReport, StatsRow, Subject,
+    CallStats, Carriers, Coverage, Dimension, Peak, RejectedCalls, Resolution, Rollup, RollupStore,
+    Rollups, Seizure, StatsQuery, StatsQueryError, StatsReport, StatsRow, Subject, Tally,
 };
 
 /// A consistent view of ended and active calls.
@@ -39,6 +39,9 @@ pub(crate) struct RowSet<'a> {
     period: Range<Millis>,
     pub(crate) rows: BTreeMap<Subject, StatsRow>,
     omitted: usize,
+    /// Whether a minute was too full to count every customer that the query may be about.
+    lacks_tenants: bool,
+    lacks_customer_loads: bool,
     pub(crate) defect: Option<RollupDefect>,
     /// The rejected calls by tenant, inbound trunk, reason and status.
     rejections: BTreeMap<(Name, Name, Name, u16), u64>,
@@ -64,8 +67,25 @@ impl<S: RollupStore> StatsReader<'_, S> {
             return Ok(Err(StatsQueryError::TooFine));
         }
         let set = self.sums(query, &[])?;
+        if set.lacks_tenants && query.step.is_none() {
+            // Hours and days count every tenant.
+            let from = Some(Resolution::Hour.floor(period.start));
+            let hourly = StatsQuery { from, step: Some(Resolution::Hour), ..query.clone() };
+            return self.report_of(self.sums(&hourly, &[])?, query);
+        }
+        self.report_of(set, query)
+    }
+
+    /// Completes the rows of `set`. They have a series only if `wanted` asks for one.
+    fn report_of(
+        &self,
+        set: RowSet<'_>,
+        wanted: &StatsQuery,
+    ) -> Result<Result<StatsReport, StatsQueryError>, S::Error> {
+        let query = set.query;
+        let period = set.period.clone();
         let points =
-            set.rows.len() * query.step.map_or(0, |step| step.within(period.clone()).count());
+            set.rows.len() * wanted.step.map_or(0, |step| step.within(period.clone()).count());
         if points > MAX_POINTS {
             return Ok(Err(StatsQueryError::TooManyPoints(points)));
         }
@@ -74,13 +94,13 @@ impl<S: RollupStore> StatsReader<'_, S> {
         let coverage = self.coverage(period.start, defect);
         let omitted = set.omitted;
         let mut rejections = set.rejections();
-        let mut rows = self.finished(set)?;
+        let mut rows = self.finished(set, wanted.step.is_some())?;
         if !query.by.is_empty() {
             let all = StatsQuery { by: Vec::new(), ..query.clone() };
             let set = self.sums(&all, &[])?;
             // Rows by outbound trunk have no rejected calls, but their total does.
             rejections = set.rejections();
-            rows.extend(self.finished(set)?);
+            rows.extend(self.finished(set, wanted.step.is_some())?);
         }
         rejections.truncate(query.limit);
         let total = StatsRow { subject: query.filter.clone(), ..rows.pop().unwrap_or_default() };
@@ -107,17 +127,23 @@ impl<S: RollupStore> StatsReader<'_, S> {
         let period = query.period(self.now);
         let rows = BTreeMap::new();
         let rejections = BTreeMap::new();
-        let mut set =
-            RowSet { query, period: period.clone(), rows, omitted: 0, defect: None, rejections };
+        let mut set = RowSet {
+            query,
+            period: period.clone(),
+            rows,
+            omitted: 0,
+            lacks_tenants: false,
+            lacks_customer_loads: false,
+            defect: None,
+            rejections,
+        };
         set.rows.extend(query.by.is_empty().then(<(Subject, StatsRow)>::default));
         for key in set.keys() {
-            let rollup = self.rollups.read(key)?;
-            set.defect = set.defect.max(rollup.defect);
-            for (subject, tally) in &rollup.tallies {
+            self.visit(key, &mut set, |set, subject, tally| {
                 if let Some(row) = set.row(subject) {
                     row.stats.tally.merge(tally);
                 }
-            }
+            })?;
             // Rejected calls reached no outbound trunk.
             if !query.names(Dimension::Trunk) {
                 for (group, count) in self.rollups.store.rejected(key.0, key.1)?.0 {
@@ -143,11 +169,11 @@ impl<S: RollupStore> StatsReader<'_, S> {
         let Some(step) = set.query.step.filter(|_| !set.rows.is_empty()) else { return Ok(()) };
         for at in step.within(set.period.clone()) {
             set.rows.values_mut().for_each(|row| row.series.push((at, CallStats::default())));
-            for (subject, tally) in &self.rollups.read((step, at))?.tallies {
+            self.visit((step, at), set, |set, subject, tally| {
                 if let Some(point) = set.point(subject, at) {
                     point.tally.merge(tally);
                 }
-            }
+            })?;
             for (group, count) in self.rollups.store.rejected(step, at)?.0 {
                 if let Some(point) = set.point(&Seizure::of_rejected(&group).subject, at) {
                     point.tally.add_rejected(&group, count);
@@ -162,17 +188,59 @@ impl<S: RollupStore> StatsReader<'_, S> {
         Ok(())
     }
 
-    fn finished(&self, mut set: RowSet<'_>) -> Result<Vec<StatsRow>, S::Error> {
-        self.add_series(&mut set)?;
+    /// Passes the tallies of a rollup to `add`, and notes its defects. A query about customers gets the
+    /// tallies of the spills instead of their sums.
+    fn visit<'q>(
+        &self,
+        key: RollupKey,
+        set: &mut RowSet<'q>,
+        mut add: impl FnMut(&mut RowSet<'q>, &Subject, &Tally),
+    ) -> Result<(), S::Error> {
+        let query = set.query;
+        let rollup = self.rollups.read(key)?;
+        set.lacks_customer_loads |= rollup.lacks_customer_loads;
+        let is_about_customers =
+            query.names(Dimension::Tenant) || self.rollups.carriers.has_customer(&query.filter);
+        let reads_spills = rollup.has_spilled && is_about_customers;
+        // The loads of destinations have no tally that would show their overflow.
+        let is_relevant = |defect: &RollupDefect| {
+            *defect == RollupDefect::Unreadable || query.names(Dimension::Destination)
+        };
+        set.defect = set.defect.max(rollup.defect.filter(is_relevant));
+        for (subject, tally) in &rollup.tallies {
+            if !(reads_spills && subject.is_merged(Dimension::Tenant)) {
+                set.note_merged(subject);
+                add(set, subject, tally);
+            }
+        }
+        let tenant = query.filter.value(Dimension::Tenant);
+        for spill in reads_spills.then(|| self.rollups.spills(key, tenant)).into_iter().flatten() {
+            let spill = spill?;
+            set.defect = set.defect.max(spill.defect);
+            set.lacks_tenants |= spill.lacks_tenants;
+            for (subject, tally) in &spill.tallies {
+                set.note_merged(subject);
+                add(set, subject, tally);
+            }
+        }
+        Ok(())
+    }
+
+    fn finished(&self, mut set: RowSet<'_>, has_series: bool) -> Result<Vec<StatsRow>, S::Error> {
+        if has_series {
+            self.add_series(&mut set)?;
+        }
         if set.query.load_of(&Subject::default()).is_some() {
             // Hour and day rollups do not include the peaks of minutes that have not been written
             // yet.
-            let minutes = self.rollups.cached.keys().filter(|key| key.0 == Minute);
+            let minutes =
+                self.rollups.cached.keys().filter(|key| **key == (Minute, Minute.floor(key.1)));
             let minutes = minutes.filter(|key| set.period.contains(&key.1)).copied();
             for key in minutes.chain(set.keys()).collect::<BTreeSet<_>>() {
                 set.add_peaks(key.1, self.rollups.read(key)?.as_ref());
             }
             self.add_live_load(&mut set)?;
+            set.forget_partial_loads(&self.rollups.carriers);
         }
         Ok(busiest_first(set.rows))
     }
@@ -242,16 +310,37 @@ impl RowSet<'_> {
         Some(self.rows.entry(subject).or_insert_with_key(new))
     }
 
+    /// Notes an overflow if the query needs a value that this subject has lost.
+    fn note_merged(&mut self, subject: &Subject) {
+        let query = self.query;
+        let is_needed = |dimension| query.names(dimension) && subject.is_merged(dimension);
+        let may_match = |dimension| {
+            subject.is_merged(dimension) || subject.matches(&query.filter.only(&[dimension]))
+        };
+        if self.defect.is_none()
+            && subject.has(Dimension::Trunk) == query.names(Dimension::Trunk)
+            && Dimension::ALL.into_iter().any(is_needed)
+            && Dimension::ALL.into_iter().all(may_match)
+        {
+            self.defect = Some(RollupDefect::Overflowed);
+        }
+    }
+
+    /// Removes the peaks of customers if some of their load is missing, because they would be too low.
+    fn forget_partial_loads(&mut self, carriers: &Carriers) {
+        let is_filtered = carriers.has_customer(&self.query.filter);
+        for row in self.rows.values_mut() {
+            if self.lacks_customer_loads && (is_filtered || carriers.has_customer(&row.subject)) {
+                row.current_cps = None;
+                row.stats.peak = None;
+                row.series.iter_mut().for_each(|(_, point)| point.peak = None);
+            }
+        }
+    }
+
     fn add_rejected(&mut self, group: RejectedGroup, count: u64) {
         let subject = Seizure::of_rejected(&group).subject;
-        let is_merged =
-            |dimension| subject.value(dimension).is_some_and(|name| name.as_str() == crate::OTHER);
-        if Dimension::ALL
-            .into_iter()
-            .any(|dimension| self.query.names(dimension) && is_merged(dimension))
-        {
-            self.defect.get_or_insert(RollupDefect::Overflowed);
-        }
+        self.note_merged(&subject);
         let Some(row) = self.row(&subject) else { return };
         row.stats.tally.add_rejected(&group, count);
         let mut key = (group.tenant, group.trunk, group.reason, group.status);
@@ -336,6 +425,6 @@ fn busiest_first(rows: BTreeMap<Subject, StatsRow>) -> Vec<StatsRow> {
 
 /// Maximum number of distinct rows before the busiest are selected. Further subjects are grouped
 /// under [`crate::OTHER`].
-const MAX_ROWS: usize = 32_768;
+const MAX_ROWS: usize = 65_536;
 
 const CPS_OVER_S: u64 = 10;

@@ -14,9 +14,22 @@ pub struct RejectedShare {
     pub share: Ratio,
     /// The tenant, the trunk and the most frequent reason.
     pub mostly: RejectedCalls,
+    /// The number of tenants that had any calls in that time.
+    pub active_tenants: usize,
 }
 
 impl<S: RollupStore> StatsReader<'_, S> {
+    /// Returns the number of tenants that had calls in the last five minutes.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be read.
+    pub fn active_tenants(&self) -> Result<usize, S::Error> {
+        let last_ms = WINDOW_MINUTES * Resolution::Minute.ms();
+        let query =
+            StatsQuery { last_ms, by: vec![Tenant], limit: usize::MAX, ..StatsQuery::default() };
+        Ok(self.sums(&query, &[])?.rows.len())
+    }
+
     /// Returns the trunks that had calls rejected in this minute or the last, most calls first.
     ///
     /// # Errors
@@ -30,6 +43,7 @@ impl<S: RollupStore> StatsReader<'_, S> {
             ..StatsQuery::default()
         };
         let mut set = self.sums(&query, &[])?;
+        let active_tenants = self.active_tenants()?;
         set.rows.retain(|_, row| row.stats.tally.rejected > 0);
         self.add_series(&mut set)?;
         let mut shares = BTreeMap::new();
@@ -45,7 +59,11 @@ impl<S: RollupStore> StatsReader<'_, S> {
                 let tally = &row.stats.tally;
                 let count = calls.count;
                 let share = Ratio { part: 0, whole: tally.attempts() + tally.pending };
-                let known = shares.entry(subject).or_insert(RejectedShare { share, mostly: calls });
+                let known = shares.entry(subject).or_insert(RejectedShare {
+                    share,
+                    mostly: calls,
+                    active_tenants,
+                });
                 known.share.part += count;
                 known.share.whole = known.share.whole.max(known.share.part);
             }
@@ -62,8 +80,9 @@ impl fmt::Display for RejectedShare {
         let RejectedCalls { tenant, trunk_in, reason, status, count } = &self.mostly;
         write!(
             f,
-            "{part} of {whole} calls of tenant {tenant} from {trunk_in} were rejected in the last \
-             {WINDOW_MINUTES} minutes, {count} of them with {status} ({reason})"
+            "{part} of {} of tenant {tenant} from {trunk_in} were rejected in the last \
+             {WINDOW_MINUTES} minutes, {count} of them with {status} ({reason})",
+            holdline_model::counted(whole, "call")
         )
     }
 }

@@ -1,6 +1,10 @@
 //! A rollup aggregates the seizures that started in one minute, hour or day (UTC), and sums the
 //! CDRs of the calls that ended in it.
 //!
+//! A rollup is bounded. Once it is half full, it counts further customers under [`OTHER`], and they
+//! *spill*: separate rollups, each for a shard of the tenants, count them by name. Only queries about
+//! customers read those.
+//!
 //! The order of the fields is part of the on-disk format.
 
 use std::collections::BTreeMap;
@@ -10,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::load::MinuteLoad;
 use crate::totals::StoredTotals;
-use crate::{Dimension, OTHER, Peak, Seizure, Subject, Tally};
+use crate::{Carriers, Dimension, OTHER, Peak, Seizure, Subject, Tally};
 
 /// The seizures of a minute, an hour or a day.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,12 +29,18 @@ pub struct Rollup {
     pub(crate) peaks: BTreeMap<Subject, Peak>,
     pub(crate) totals: StoredTotals,
     pub(crate) defect: Option<RollupDefect>,
+    /// Whether some tallies or totals have spilled.
+    pub(crate) has_spilled: bool,
+    /// Whether the load of some customers is missing.
+    pub(crate) lacks_customer_loads: bool,
+    /// The spill of a minute only: whether it was full, and so lacks some tenants.
+    pub(crate) lacks_tenants: bool,
 }
 
 /// The way in which a rollup is incomplete, least severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum RollupDefect {
-    /// The rollup was full, so some subjects were merged or lack their load.
+    /// The rollup was full, so some subjects were merged, or some destinations lack their load.
     Overflowed,
     /// The stored rollup could not be decoded, so counting restarted from zero.
     Unreadable,
@@ -50,67 +60,115 @@ impl Rollup {
         is_new
     }
 
-    /// Adds a seizure. As the rollup fills, new subjects have more of their values replaced by
-    /// [`OTHER`]. Totals by the remaining dimensions stay exact.
-    pub(crate) fn count(&mut self, seizure: &Seizure) {
+    /// Adds a seizure. As the rollup fills, a new subject has its customer and then its destination
+    /// replaced by [`OTHER`]. Totals by the remaining dimensions stay exact.
+    pub(crate) fn count(&mut self, seizure: &Seizure, carriers: &Carriers) {
         if let Some(tally) = self.tallies.get_mut(&seizure.subject) {
             return tally.add(seizure);
         }
         let mut subject = seizure.subject.clone();
-        for (dimension, capacity) in TALLY_LIMITS {
-            if self.tallies.len() >= capacity
-                && subject.has(dimension)
-                && !self.tallies.contains_key(&subject)
-            {
-                subject = subject.with(dimension, Some(OTHER.into()));
-                self.defect.get_or_insert(RollupDefect::Overflowed);
-            }
+        if self.tallies.len() >= MAX_DETAILED {
+            subject = carriers.without_customers(&subject);
+            self.has_spilled = true;
+            subject = self.fitted(subject, MAX_TALLIES, Dimension::Destination);
         }
         self.tallies.entry(subject).or_default().add(seizure);
     }
 
-    pub(crate) fn load(&mut self, minute: Millis, subject: &Subject, seizure: &Seizure) {
-        let add = |load: &mut MinuteLoad| load.add(minute, seizure.started_at, seizure.ended_at);
-        if !change(&mut self.loads, MAX_LOADS, subject, add) {
-            self.defect.get_or_insert(RollupDefect::Overflowed);
+    /// Returns whether a seizure that has been counted belongs in the spill. The result never changes,
+    /// so it is the same when a CDR is counted again after a crash.
+    pub(crate) fn spills(&self, seizure: &Seizure) -> bool {
+        self.has_spilled && !self.tallies.contains_key(&seizure.subject)
+    }
+
+    /// Adds a seizure to a spill. As it fills, it keeps only the totals of each tenant and of its own
+    /// trunks. That of a minute finally keeps no further tenant.
+    pub(crate) fn count_spilled(
+        &mut self,
+        seizure: &Seizure,
+        carriers: &Carriers,
+        is_minute: bool,
+    ) {
+        let mut subject = self.fitted(seizure.subject.clone(), MAX_SPILLED, Dimension::Destination);
+        if subject.value(Dimension::Trunk).is_some_and(|trunk| carriers.0.contains(trunk)) {
+            subject = self.fitted(subject, MAX_SPILLED, Dimension::Tenant);
+        }
+        if is_minute
+            && self.tallies.len() >= 2 * MAX_SPILLED
+            && !self.tallies.contains_key(&subject)
+        {
+            subject = carriers.without_customers(&subject);
+            self.lacks_tenants = true;
+        }
+        self.tallies.entry(subject).or_default().add(seizure);
+    }
+
+    /// Replaces one value of a new subject by [`OTHER`], if there are already `capacity` tallies.
+    fn fitted(&self, subject: Subject, capacity: usize, dimension: Dimension) -> Subject {
+        match self.tallies.len() < capacity || self.tallies.contains_key(&subject) {
+            true => subject,
+            false => subject.with(dimension, Some(OTHER.into())),
         }
     }
 
-    pub(crate) fn raise(&mut self, subject: &Subject, peak: Peak) {
-        if !change(&mut self.peaks, MAX_PEAKS, subject, |highest| highest.raise(peak)) {
+    pub(crate) fn load(
+        &mut self,
+        minute: Millis,
+        subject: &Subject,
+        seizure: &Seizure,
+        carriers: &Carriers,
+    ) {
+        let add = |load: &mut MinuteLoad| load.add(minute, seizure.started_at, seizure.ended_at);
+        if !change(&mut self.loads, MAX_LOADS, subject, carriers, add) {
+            self.lacks_load(subject);
+        }
+    }
+
+    pub(crate) fn raise(&mut self, subject: &Subject, peak: Peak, carriers: &Carriers) {
+        if !change(&mut self.peaks, MAX_PEAKS, subject, carriers, |highest| highest.raise(peak)) {
+            self.lacks_load(subject);
+        }
+    }
+
+    fn lacks_load(&mut self, subject: &Subject) {
+        if subject.has(Dimension::Destination) {
             self.defect.get_or_insert(RollupDefect::Overflowed);
+        } else {
+            self.lacks_customer_loads = true;
         }
     }
 }
 
-/// Applies `change` to the subject's entry, or returns false if the map is full. Callers control
-/// the destinations, so these may fill only three quarters of it.
+/// Applies `change` to the subject's entry, or returns false if the map is full. Customers may fill
+/// half of it, and destinations the rest. Carriers, PoPs and the total always have an entry.
 fn change<T: Default>(
     all: &mut BTreeMap<Subject, T>,
     capacity: usize,
     subject: &Subject,
+    carriers: &Carriers,
     change: impl FnOnce(&mut T),
 ) -> bool {
-    let capacity = if subject.has(Dimension::Destination) { capacity / 4 * 3 } else { capacity };
     if let Some(known) = all.get_mut(subject) {
         change(known);
-    } else if all.len() < capacity {
-        change(all.entry(subject.clone()).or_default());
-    } else {
-        return false;
+        return true;
     }
-    true
+    let is_full = match subject.has(Dimension::Destination) {
+        true => all.len() >= capacity,
+        false => all.len() >= capacity / 2 && carriers.has_customer(subject),
+    };
+    if !is_full {
+        change(all.entry(subject.clone()).or_default());
+    }
+    !is_full
 }
 
-/// For each dimension, the number of tallies at which a new subject's value is replaced by
-/// [`OTHER`].
-const TALLY_LIMITS: [(Dimension, usize); 5] = [
-    (Dimension::Destination, 2_048),
-    (Dimension::TrunkIn, 3_072),
-    (Dimension::Tenant, 3_584),
-    (Dimension::Pop, 3_840),
-    (Dimension::Trunk, 4_094),
-];
+/// The number of tallies at which new customers spill.
+const MAX_DETAILED: usize = 2_048;
+/// The number of tallies at which new destinations are merged. Beyond it, there are at most two for
+/// each carrier and PoP.
+const MAX_TALLIES: usize = 3_584;
+/// The number of tallies of a spill at which it keeps less detail.
+const MAX_SPILLED: usize = 512;
 
 const MAX_LOADS: usize = 1_024;
 const MAX_PEAKS: usize = 4_096;

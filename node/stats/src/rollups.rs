@@ -4,24 +4,29 @@ use std::borrow::Cow;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdline_model::{Cdr, CdrId, Millis};
+use holdline_model::hash::fnv1a;
+use holdline_model::{Cdr, CdrId, Millis, Name};
 
 use crate::Resolution::{self, Day, Hour, Minute};
 use crate::rollup::RollupDefect;
-use crate::{Dimension, FoldProgress, Rollup, RollupStore, Seizure, Subject};
+use crate::{Carriers, Dimension, FoldProgress, Rollup, RollupStore, Seizure, Subject};
 
 /// All rollups of a node. Methods fail only if the store fails, and a failed call may be retried.
 #[derive(Debug)]
 pub struct Rollups<S> {
     pub(crate) store: S,
     progress: FoldProgress,
+    pub(crate) carriers: Carriers,
     pub(crate) cached: BTreeMap<RollupKey, Rollup>,
+    /// The number of spills that the last eviction has left in `cached`.
+    cached_spills: usize,
     unwritten: BTreeSet<RollupKey>,
     /// The checkpoint in progress. It completes when the rollups in `due` are written.
     saving: Option<FoldProgress>,
     due: BTreeSet<RollupKey>,
 }
 
+/// The resolution and the start. The spills of a rollup are stored at the milliseconds after its start.
 pub(crate) type RollupKey = (Resolution, Millis);
 
 impl<S: RollupStore> Rollups<S> {
@@ -36,11 +41,18 @@ impl<S: RollupStore> Rollups<S> {
         Ok(Self {
             store,
             progress,
+            carriers: Carriers::default(),
             cached,
+            cached_spills: 0,
             unwritten: BTreeSet::new(),
             saving: None,
             due: BTreeSet::new(),
         })
+    }
+
+    /// Sets the trunks that a full rollup still counts by name.
+    pub fn set_carriers(&mut self, carriers: Carriers) {
+        self.carriers = carriers;
     }
 
     /// Returns the current position, which may be ahead of the last checkpoint.
@@ -51,7 +63,7 @@ impl<S: RollupStore> Rollups<S> {
 
     /// Counts the next CDR in log order and returns its seizures.
     pub fn fold(&mut self, now: Millis, cdr: &Cdr) -> Result<Vec<Seizure>, S::Error> {
-        if self.cached.len() > MAX_CACHED {
+        if self.cached.len() > MAX_CACHED + self.cached_spills {
             self.evict(now)?;
         }
         let seizures = Seizure::from_cdr(cdr);
@@ -70,19 +82,40 @@ impl<S: RollupStore> Rollups<S> {
                 subject.counts_in().map(|(dimension, _)| (subject.only(&[dimension]), seizure)),
             );
         }
-        for (resolution, at) in keys {
-            let rollup = self.changed((resolution, at))?;
-            if !rollup.admits(cdr.id) {
-                continue;
-            }
-            if resolution.floor(cdr.ended_at) == at {
-                rollup.totals.add(resolution, cdr);
-            }
+        keys.sort_unstable();
+        keys.dedup();
+        for key in keys {
+            let (resolution, at) = key;
+            let has_ended = resolution.floor(cdr.ended_at) == at;
             let started =
                 seizures.iter().filter(|seizure| resolution.floor(seizure.started_at) == at);
-            started.for_each(|seizure| rollup.count(seizure));
-            if resolution == Minute {
-                loads.iter().for_each(|(subject, seizure)| rollup.load(at, subject, seizure));
+            let (rollup, carriers) = self.changed(key)?;
+            if rollup.admits(cdr.id) {
+                if has_ended {
+                    rollup.has_spilled |= rollup.totals.add(resolution, cdr, carriers);
+                }
+                started.clone().for_each(|seizure| rollup.count(seizure, carriers));
+                for (subject, seizure) in loads.iter().filter(|_| resolution == Minute) {
+                    rollup.load(at, subject, seizure, carriers);
+                }
+            }
+            let spilled: Vec<_> = started.filter(|seizure| rollup.spills(seizure)).collect();
+            // A minute has no spilled totals: its CDRs are few enough to be read instead.
+            let spills_totals = has_ended
+                && resolution != Minute
+                && rollup.has_spilled
+                && rollup.totals.spills(cdr);
+            if spilled.is_empty() && !spills_totals {
+                continue;
+            }
+            let (spill, carriers) = self.changed(spill_key(key, &cdr.tenant))?;
+            if spill.admits(cdr.id) {
+                for seizure in spilled {
+                    spill.count_spilled(seizure, carriers, resolution == Minute);
+                }
+                if spills_totals {
+                    spill.totals.add_spilled(cdr);
+                }
             }
         }
         self.progress.cursor = Some(cdr.id);
@@ -149,11 +182,23 @@ impl<S: RollupStore> Rollups<S> {
         })
     }
 
+    /// Returns the spills of a rollup: that of one tenant, or all.
+    pub(crate) fn spills(
+        &self,
+        key: RollupKey,
+        tenant: Option<&Name>,
+    ) -> impl Iterator<Item = Result<Cow<'_, Rollup>, S::Error>> {
+        let own = tenant.map(|tenant| spill_key(key, tenant));
+        let all = (1..=shards(key.0)).map(move |shard| (key.0, key.1.plus_ms(shard)));
+        all.filter(move |spill| own.is_none_or(|own| own == *spill)).map(|spill| self.read(spill))
+    }
+
     /// Evicts the cached rollups that the next CDRs are unlikely to touch.
     fn evict(&mut self, now: Millis) -> Result<(), S::Error> {
         let last = self.progress.ended_at.unwrap_or_default();
         let is_cold = |(resolution, at): &RollupKey| {
-            !(resolution.floor(recent(last))..=last.plus_ms(Minute.ms())).contains(at)
+            let start = resolution.floor(*at);
+            !(resolution.floor(recent(last))..=last.plus_ms(Minute.ms())).contains(&start)
         };
         while let Some(key) = self.cached.keys().copied().find(is_cold) {
             if self.unwritten.contains(&key) {
@@ -161,6 +206,7 @@ impl<S: RollupStore> Rollups<S> {
             }
             self.cached.remove(&key);
         }
+        self.cached_spills = self.cached.keys().filter(|key| key.0.floor(key.1) != key.1).count();
         Ok(())
     }
 
@@ -174,10 +220,13 @@ impl<S: RollupStore> Rollups<S> {
         let peaks: Vec<_> =
             rollup.loads.iter().map(|(subject, load)| (subject.clone(), load.peak())).collect();
         let defect = rollup.defect.filter(|defect| *defect == RollupDefect::Overflowed);
-        for resolution in [Hour, Day].into_iter().filter(|_| key.0 == Minute) {
-            let longer = self.changed((resolution, resolution.floor(key.1)))?;
+        let lacks_customer_loads = rollup.lacks_customer_loads;
+        let is_minute = key == (Minute, Minute.floor(key.1));
+        for resolution in [Hour, Day].into_iter().filter(|_| is_minute) {
+            let (longer, carriers) = self.changed((resolution, resolution.floor(key.1)))?;
             longer.defect = longer.defect.max(defect);
-            peaks.iter().for_each(|(subject, peak)| longer.raise(subject, *peak));
+            longer.lacks_customer_loads |= lacks_customer_loads;
+            peaks.iter().for_each(|(subject, peak)| longer.raise(subject, *peak, carriers));
             if self.due.contains(&key) {
                 self.due.insert((resolution, resolution.floor(key.1)));
             }
@@ -187,7 +236,7 @@ impl<S: RollupStore> Rollups<S> {
         Ok(())
     }
 
-    fn changed(&mut self, key: RollupKey) -> Result<&mut Rollup, S::Error> {
+    fn changed(&mut self, key: RollupKey) -> Result<(&mut Rollup, &Carriers), S::Error> {
         let rollup = match self.cached.entry(key) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
@@ -195,8 +244,20 @@ impl<S: RollupStore> Rollups<S> {
             }
         };
         self.unwritten.insert(key);
-        Ok(rollup)
+        Ok((rollup, &self.carriers))
     }
+}
+
+/// Returns the number of spills of a rollup. A query about one tenant reads only one of them.
+const fn shards(resolution: Resolution) -> u64 {
+    match resolution {
+        Minute => 1,
+        Hour | Day => 64,
+    }
+}
+
+fn spill_key(key: RollupKey, tenant: &Name) -> RollupKey {
+    (key.0, key.1.plus_ms(1 + fnv1a(tenant.as_bytes()) % shards(key.0)))
 }
 
 /// Returns the start of the first minute within [`RECENT_MS`] of `now`.
@@ -208,5 +269,5 @@ pub(crate) const fn recent(now: Millis) -> Millis {
 /// concurrent calls.
 pub const RECENT_MS: u64 = 2 * 3_600_000;
 
-/// Above this number of cached rollups, those that are not recent are evicted.
+/// Above this number of cached rollups, not counting spills, those that are not recent are evicted.
 const MAX_CACHED: usize = 144;

@@ -2,6 +2,7 @@
 //! were tried.
 
 use holdline_limit::ActiveCall;
+use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::media::MediaQuality;
 use holdline_model::rejected::RejectedGroup;
 use holdline_model::{Cdr, HangupBy, Millis, Name, StirResult, TransferKind, TrunkAttempt};
@@ -61,10 +62,11 @@ impl Seizure {
     #[must_use]
     pub fn from_cdr(cdr: &Cdr) -> Vec<Self> {
         // Its INVITE is an attempt in another CDR.
-        if matches!(
+        let is_secondary = matches!(
             cdr.details.kind,
             Some(TransferKind::Surplus | TransferKind::Inbound | TransferKind::Caller)
-        ) {
+        );
+        if is_secondary || cdr.tenant.as_str() == SELFTEST_TENANT {
             return Vec::new();
         }
         let decision = cdr.decision.as_ref();
@@ -102,6 +104,9 @@ impl Seizure {
     /// Returns the seizures of a call that is established or being set up.
     #[must_use]
     pub fn of_live(up: &ActiveCall) -> Vec<Self> {
+        if up.tenant.as_str() == SELFTEST_TENANT {
+            return Vec::new();
+        }
         let to = destination(&up.called, up.route.as_deref());
         let attempts = &*up.attempts;
         let call = Self {

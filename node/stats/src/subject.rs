@@ -52,6 +52,11 @@ impl Subject {
         self.value(dimension).is_some()
     }
 
+    /// Returns whether a full rollup has replaced the value of a dimension.
+    pub(crate) fn is_merged(&self, dimension: Dimension) -> bool {
+        self.value(dimension).is_some_and(|value| value.as_str() == crate::OTHER)
+    }
+
     pub(crate) fn only(&self, dimensions: &[Dimension]) -> Self {
         dimensions.iter().fold(Self::default(), |only, dimension| {
             only.with(*dimension, self.value(*dimension).cloned())

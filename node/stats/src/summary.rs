@@ -90,6 +90,10 @@ impl<S: RollupStore> StatsReader<'_, S> {
             true => split(period.clone(), &query, self.now),
             false => (Vec::new(), vec![period.clone()]),
         };
+        let tenant = query.filter.value(CdrDimension::Tenant).cloned();
+        let is_about_customers = query.names(CdrDimension::Tenant)
+            || query.names(CdrDimension::TrunkIn)
+            || query.filter.names_customer(CdrDimension::Trunk, &self.rollups.carriers);
         let sums = BTreeMap::new();
         let coverage = Coverage::Complete;
         let mut summary = Summary { query, period: period.clone(), gaps, coverage, sums };
@@ -97,8 +101,22 @@ impl<S: RollupStore> StatsReader<'_, S> {
         for key in &keys {
             let rollup = self.rollups.read(*key)?;
             defect = defect.max(rollup.defect.filter(|defect| *defect == RollupDefect::Unreadable));
-            for (group, totals) in &rollup.totals.0 {
-                if let Err(error) = summary.add(key.1, group, totals) {
+            let has_spilled =
+                is_about_customers && rollup.totals.0.keys().any(CdrGroup::is_spilled);
+            if has_spilled && key.0 == Resolution::Minute {
+                summary.add_gap(key.1..key.1.plus_ms(key.0.ms()));
+                continue;
+            }
+            let own =
+                rollup.totals.0.iter().filter(|(group, _)| !(has_spilled && group.is_spilled()));
+            if let Err(error) = summary.add_all(key.1, own) {
+                return Ok(Err(error));
+            }
+            let spills = has_spilled.then(|| self.rollups.spills(*key, tenant.as_ref()));
+            for spill in spills.into_iter().flatten() {
+                let spill = spill?;
+                defect = defect.max(spill.defect);
+                if let Err(error) = summary.add_all(key.1, spill.totals.0.iter()) {
                     return Ok(Err(error));
                 }
             }
@@ -165,6 +183,24 @@ impl Summary {
         let user = cdr.details.user.as_ref().filter(|_| is_own).map(|user| user.as_str().into());
         let group = CdrGroup::of_cdr(cdr).with(CdrDimension::Prefix, prefix);
         self.add(cdr.ended_at, &group.with(CdrDimension::User, user), &CdrTotals::of_cdr(cdr))
+    }
+
+    /// Adds a part of the period to the gaps, which stay ordered and as few as possible.
+    fn add_gap(&mut self, gap: Range<Millis>) {
+        let index = self.gaps.partition_point(|known| known.start < gap.start);
+        let before = index.checked_sub(1).and_then(|index| self.gaps.get_mut(index));
+        match before.filter(|before| before.end == gap.start) {
+            Some(before) => before.end = gap.end,
+            None => self.gaps.insert(index, gap),
+        }
+    }
+
+    fn add_all<'a>(
+        &mut self,
+        at: Millis,
+        mut sums: impl Iterator<Item = (&'a CdrGroup, &'a CdrTotals)>,
+    ) -> Result<(), SummaryError> {
+        sums.try_for_each(|(group, totals)| self.add(at, group, totals))
     }
 
     fn add(&mut self, at: Millis, group: &CdrGroup, more: &CdrTotals) -> Result<(), SummaryError> {
@@ -285,7 +321,8 @@ const fn ceil(resolution: Resolution, at: Millis) -> Millis {
     resolution.floor(at.plus_ms(resolution.ms() - 1))
 }
 
-const MAX_ROWS: usize = 50_000;
+/// Enough for one row for each tenant.
+const MAX_ROWS: usize = holdline_model::tenant::MAX_TENANTS;
 
 /// The maximum number of CDRs that are read for the gaps of one summary.
 pub const MAX_SCANNED_CDRS: usize = 1_000_000;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::rejected::RejectedGroup;
 use holdline_model::{Cdr, Currency, HangupBy, Money, Name, Pricing, TransferKind};
 use serde::{Deserialize, Serialize};
 
-use crate::{OTHER, Ratio, Resolution, destination};
+use crate::{Carriers, Dimension, OTHER, Ratio, Resolution, destination};
 
 /// An attribute by which CDRs are summed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +59,22 @@ impl CdrGroup {
         self.values[dimension as usize].as_ref()
     }
 
+    /// Returns whether this is a sum of CDRs that have spilled.
+    pub(crate) fn is_spilled(&self) -> bool {
+        self.value(CdrDimension::Tenant).is_some_and(|tenant| tenant.as_str() == OTHER)
+    }
+
+    /// Returns whether the value of a dimension stands for one customer.
+    pub(crate) fn names_customer(&self, dimension: CdrDimension, carriers: &Carriers) -> bool {
+        self.value(dimension).is_some_and(|value| match dimension {
+            CdrDimension::Tenant => true,
+            CdrDimension::TrunkIn | CdrDimension::Trunk => {
+                carriers.is_customer(Dimension::Trunk, value)
+            }
+            CdrDimension::Destination | CdrDimension::Prefix | CdrDimension::User => false,
+        })
+    }
+
     /// Returns the group of a CDR in the dimensions that rollups store.
     pub(crate) fn of_cdr(cdr: &Cdr) -> Self {
         let route = cdr.decision.as_ref().and_then(|decision| decision.route.as_deref());
@@ -78,7 +95,7 @@ impl CdrGroup {
 /// The sums of a group of CDRs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrTotals {
-    /// The number of CDRs. A surplus answer adds only its amounts.
+    /// The number of CDRs. A surplus answer adds only its amounts, and so does a test call.
     pub calls: u64,
     pub answered: u64,
     pub duration_ms: u64,
@@ -101,6 +118,9 @@ pub struct CdrTotals {
 impl CdrTotals {
     pub(crate) fn of_cdr(cdr: &Cdr) -> Self {
         let rating = &cdr.rating;
+        if cdr.tenant.as_str() == SELFTEST_TENANT {
+            return Self { cost: rating.cost.unwrap_or_default(), ..Self::default() };
+        }
         let is_answered = cdr.answered_at.is_some();
         Self {
             calls: (cdr.details.kind != Some(TransferKind::Surplus)).into(),
@@ -159,21 +179,52 @@ impl CdrTotals {
 pub(crate) struct StoredTotals(pub(crate) BTreeMap<CdrGroup, CdrTotals>);
 
 impl StoredTotals {
-    /// Adds a CDR. As the rollup fills, a new group has its destination and then its trunks replaced
-    /// by [`OTHER`]. Tenants and currencies are never replaced: the configuration bounds them.
-    pub(crate) fn add(&mut self, resolution: Resolution, cdr: &Cdr) {
+    /// Adds a CDR. As the rollup fills, a new group has its customer and then its destination replaced
+    /// by [`OTHER`]. Carriers and currencies are never replaced. Returns whether the CDR spills.
+    pub(crate) fn add(&mut self, resolution: Resolution, cdr: &Cdr, carriers: &Carriers) -> bool {
         let mut group = CdrGroup::of_cdr(cdr);
         let capacity = MAX_GROUPS[resolution as usize];
+        let spills = self.is_full(&group, capacity / 2);
+        if spills {
+            for dimension in [CdrDimension::Tenant, CdrDimension::TrunkIn, CdrDimension::Trunk] {
+                if group.names_customer(dimension, carriers) {
+                    group = group.with(dimension, Some(OTHER.into()));
+                }
+            }
+            if self.is_full(&group, capacity) {
+                group = group.with(CdrDimension::Destination, Some(OTHER.into()));
+            }
+        }
+        self.0.entry(group).or_default().merge(&CdrTotals::of_cdr(cdr));
+        spills
+    }
+
+    /// Returns whether a CDR that has been added belongs in the spill.
+    pub(crate) fn spills(&self, cdr: &Cdr) -> bool {
+        !self.0.contains_key(&CdrGroup::of_cdr(cdr))
+    }
+
+    /// Adds a CDR to a spill. As it fills, a new group has its destination and then its trunks replaced
+    /// by [`OTHER`]. The totals of each tenant stay exact.
+    pub(crate) fn add_spilled(&mut self, cdr: &Cdr) {
+        let mut group = CdrGroup::of_cdr(cdr);
         for (dimension, quarters) in
-            [(CdrDimension::Destination, 2), (CdrDimension::TrunkIn, 3), (CdrDimension::Trunk, 4)]
+            [(CdrDimension::Destination, 2), (CdrDimension::Trunk, 3), (CdrDimension::TrunkIn, 4)]
         {
-            if self.0.len() >= capacity / 4 * quarters && !self.0.contains_key(&group) {
+            if self.is_full(&group, MAX_SPILLED_GROUPS / 4 * quarters) {
                 group = group.with(dimension, Some(OTHER.into()));
             }
         }
         self.0.entry(group).or_default().merge(&CdrTotals::of_cdr(cdr));
     }
+
+    fn is_full(&self, group: &CdrGroup, capacity: usize) -> bool {
+        self.0.len() >= capacity && !self.0.contains_key(group)
+    }
 }
 
-/// The number of groups per minute, hour and day, beyond one for each tenant and currency.
-const MAX_GROUPS: [usize; 3] = [4_096, 16_384, 65_536];
+/// The number of groups per minute, hour and day, beyond one for each pair of carriers and currency.
+const MAX_GROUPS: [usize; 3] = [4_096, 8_192, 16_384];
+
+/// The number of groups of a spill, beyond one for each tenant and currency.
+const MAX_SPILLED_GROUPS: usize = 1_024;

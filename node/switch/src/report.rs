@@ -14,7 +14,7 @@ use tracing::{debug, error, info, warn};
 use crate::protect::allowances;
 
 /// The value of the label `trunk` that stands for all trunks of customers.
-const CUSTOMERS: &str = "customers";
+pub(crate) const CUSTOMERS: &str = "customers";
 
 /// Returns the value of the label `trunk`. Only carriers have their own, because they are few.
 fn trunk_label(routing: &Routing, trunk: &Name) -> String {

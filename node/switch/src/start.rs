@@ -138,7 +138,7 @@ impl Switch {
             shards,
             protection,
             traces: Traces::start(runtime, parts.raft.state(), parts.config.clone(), fill.clone()),
-            stats: StatsService::start(runtime, parts.raft.state()),
+            stats: StatsService::start(runtime, parts.raft.state(), parts.config.clone()),
             rejected: RejectedCalls::start(runtime, parts.raft.clone(), &parts.announcement),
             locator: parts.locator.clone(),
             names_looked_up: Arc::default(),

@@ -13,9 +13,10 @@ pub(crate) const METRICS: [ProcessMetric; 5] = [
     (metric("process_resident_memory_bytes", MetricKind::Gauge, "Resident memory size."), || {
         resident(&fs::read_to_string("/proc/self/status").ok()?)
     }),
-    (metric("process_cpu_seconds_total", MetricKind::Counter, "User and system CPU time."), || {
-        cpu(&fs::read_to_string("/proc/self/stat").ok()?)
-    }),
+    (
+        metric("process_cpu_seconds_total", MetricKind::Counter, "User and system CPU time."),
+        cpu_seconds,
+    ),
     (metric("process_open_fds", MetricKind::Gauge, "Open file descriptors."), || {
         fs::read_dir("/proc/self/fd").ok()?.count().try_into().ok().map(float)
     }),
@@ -48,6 +49,12 @@ pub fn render() -> String {
         Some(format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n\n"))
     });
     samples.collect()
+}
+
+/// Returns the user and system CPU time of the process.
+#[must_use]
+pub fn cpu_seconds() -> Option<f64> {
+    cpu(&fs::read_to_string("/proc/self/stat").ok()?)
 }
 
 /// Parses `VmRSS` from `/proc/PID/status` and returns it in bytes.

@@ -16,6 +16,7 @@
 //! - A reservation grows only by money that is available.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use holdline_model::balance::{
     Account, PAYMENT_REQUIRED, Payer, RENEW_AHEAD_MS, Reservation, SpendLimits,
@@ -50,6 +51,8 @@ pub struct Accounts {
     stored: BTreeSet<Name>,
     /// The accounts whose [`Account::revoked_at`] is set.
     revoked: BTreeSet<Name>,
+    /// The accounts that are low, or whose [`Account::reached`] is set.
+    short: BTreeSet<Name>,
     /// The accounts that have changed since they were last persisted.
     pub(crate) dirty: BTreeSet<Name>,
     /// The billing days: a copy of those in the settings, which are persisted.
@@ -66,6 +69,23 @@ impl Accounts {
     /// Returns all accounts, ordered by tenant.
     pub fn all(&self) -> impl Iterator<Item = (&Name, &Account)> {
         self.by_tenant.iter()
+    }
+
+    /// Returns the accounts after `after` that are low or have reached a limit, without visiting the
+    /// others.
+    pub fn short_of_money(&self, after: Option<&Name>) -> impl Iterator<Item = (&Name, &Account)> {
+        let from = after.cloned().map_or(Bound::Unbounded, Bound::Excluded);
+        let short = self.short.range::<Name, _>((from, Bound::Unbounded));
+        short.filter_map(|tenant| self.by_tenant.get_key_value(tenant))
+    }
+
+    /// Updates [`Self::short`]. Call it after changing an account's balance, limits or `reached`.
+    fn index(&mut self, tenant: &Name) {
+        if self.get(tenant).is_some_and(|account| account.is_low() || account.reached.is_some()) {
+            self.short.insert(tenant.clone());
+        } else {
+            self.short.remove(tenant);
+        }
     }
 
     /// Returns [`Account::revoked_at`] for each tenant whose calls may have to renew at once.
@@ -87,7 +107,8 @@ impl Accounts {
     pub(crate) fn restore(&mut self, tenant: Name, account: Account) {
         self.stored.insert(tenant.clone());
         self.revoked.extend((account.revoked_at > 0).then(|| tenant.clone()));
-        self.by_tenant.insert(tenant, account);
+        self.by_tenant.insert(tenant.clone(), account);
+        self.index(&tenant);
     }
 
     fn edit(&mut self, tenant: &Name) -> &mut Account {
@@ -118,11 +139,13 @@ impl Accounts {
     pub(crate) fn derive_limits(&mut self, tenant: &Name, limits: SpendLimits) {
         if limits == SpendLimits::default() && !self.stored.contains(tenant) {
             self.by_tenant.remove(tenant);
+            self.short.remove(tenant);
             return;
         }
         let account = self.by_tenant.entry(tenant.clone()).or_default();
         let kept = account.limits.currency.filter(|_| self.stored.contains(tenant));
         account.limits = SpendLimits { currency: limits.currency.or(kept), ..limits };
+        self.index(tenant);
     }
 
     /// Follows a change to the limits of a tenant. Returns whether one of them is now lower.
@@ -136,6 +159,7 @@ impl Accounts {
         let has_new_currency = new.currency != old.currency && self.stored.contains(tenant);
         if has_new_currency || account.reached.is_some() {
             self.edit(tenant).reached = None;
+            self.index(tenant);
         }
         if !new.is_limited() && self.revoked.contains(tenant) {
             self.set_revoked_at(tenant, 0);
@@ -168,6 +192,7 @@ impl Accounts {
         {
             self.set_revoked_at(tenant, index);
         }
+        self.index(tenant);
         self.edit(tenant)
     }
 
@@ -204,6 +229,7 @@ impl Accounts {
         let shortage = self.shortage_besides(tenant, rate, besides, utc)?;
         let day_end = self.day_end(tenant, utc);
         self.edit(tenant).reached = Some((shortage, day_end));
+        self.index(tenant);
         let class = shortage.as_str().into();
         Some(LimitRejection { class, shortage, status: PAYMENT_REQUIRED, retry_after_ms: 0 })
     }
@@ -228,6 +254,7 @@ impl Accounts {
                 let day_end = self.day_end(payer.tenant, utc);
                 let account = self.edit(payer.tenant);
                 reservations.extend(reserve(account, &payer, held, at, utc, day_end));
+                self.index(payer.tenant);
             }
         }
         if renews || (record.funds.is_none() && !reservations.is_empty()) {
@@ -305,6 +332,7 @@ impl Accounts {
         account.charged += price;
         account.overrun += cdr.rating.overrun;
         account.spend = (day_end, account.spent_on(utc) + price);
+        self.index(&cdr.tenant);
     }
 
     fn day_end(&self, tenant: &Name, utc: Millis) -> Millis {
@@ -386,4 +414,29 @@ fn affordable_ms(rate: &Rate, budget: Money, most_ms: u64) -> u64 {
         }
     }
     affordable_s * 1_000
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_accounts_that_are_short_of_money_follow_limits_and_top_ups() {
+        let short = |accounts: &Accounts, after: Option<&Name>| -> Vec<String> {
+            accounts.short_of_money(after).map(|(tenant, _)| tenant.to_string()).collect()
+        };
+        let tenants = ["a", "b", "c"].map(Name::from);
+        let credit = Some(Money::ZERO);
+        let limits = SpendLimits { credit, low_balance: Some(Money(5)), ..SpendLimits::default() };
+        let mut accounts = Accounts::default();
+        for tenant in &tenants {
+            accounts.set_limits(tenant, limits);
+        }
+        accounts.top_up(&tenants[1], Money(5), Millis(0), 1);
+        assert_eq!(short(&accounts, None), ["a", "c"]);
+        assert_eq!(short(&accounts, Some(&tenants[0])), ["c"]);
+        accounts.set_limits(&tenants[0], SpendLimits::default());
+        accounts.top_up(&tenants[1], Money(-1), Millis(0), 2);
+        assert_eq!(short(&accounts, None), ["b", "c"]);
+    }
 }

@@ -67,15 +67,16 @@ declare_metrics! {
     }
 
     "Call statistics" {
-        /// Call attempts, counted when the call ends. `dimension` is `trunk`, `trunk_in`, `tenant`,
-        /// `destination` or `pop`, and `name` is its value (at most 1,024 per dimension). `outcome`
+        /// Call attempts, counted when the call ends. `dimension` is `trunk`, `trunk_in`, `destination`
+        /// or `pop`, and `name` is its value (at most 1,024 per dimension). The trunks of all
+        /// customers have the name `customers`. `outcome`
         /// is `answered`, `reached` (not answered, but not a network failure) or `failed`. `status`
         /// is the final SIP status code, or its class for uncommon codes. Cluster-wide.
         stats_attempts_total(dimension, name, outcome, status): Counter;
         /// Calls that Holdline rejected before it dialed anybody, such as for `limited`, `no_route`,
         /// `barred` or `overload`. Each also counts in `holdline_stats_attempts_total`.
         /// Retransmissions and digest challenges do not count. Cluster-wide.
-        stats_rejected_calls_total(tenant, trunk_in, reason): Counter;
+        stats_rejected_calls_total(trunk_in, reason): Counter;
         /// Total duration of answered calls, counted when each call ends. Cluster-wide.
         stats_talk_seconds_total(dimension, name): Counter;
         /// Post-dial delay (PDD), for the dimensions `trunk` and `pop`. Cluster-wide.
@@ -201,18 +202,6 @@ declare_metrics! {
         /// Out-of-dialog SIP requests other than INVITE, and API requests, that a rate limit
         /// rejected.
         limit_requests_rejected_total(operation, status): Counter;
-    }
-
-    "Spend limits" {
-        /// A tenant's top-ups minus its charges, in its currency. All nodes report the same value,
-        /// here and in the following metrics, so aggregate them with `max`.
-        tenant_balance(tenant): Gauge;
-        /// What a tenant's calls can still reserve, or `+Inf` if it has no spend limit.
-        tenant_available(tenant): Gauge;
-        /// The price of a tenant's calls that ended on the current billing day.
-        tenant_spent_today(tenant): Gauge;
-        /// Answered calls that were ended because their tenant reached a spend limit.
-        tenant_calls_exhausted_total(tenant): Counter;
     }
 
     "Flood and overload protection" {
@@ -429,7 +418,9 @@ declare_metrics! {
         failure_tolerance(): Gauge;
         /// Active alarms that are not silenced. Cluster-wide.
         alarms_active(kind, severity): Gauge;
-        /// Alarms that the leader cannot raise because the maximum number of active alarms is
+        /// Open alerts of customers, including silenced ones. Cluster-wide.
+        alerts_open(kind): Gauge;
+        /// Alarms and alerts that the leader cannot raise because their maximum number is
         /// reached. Reported by the leader.
         alarms_suppressed(): Gauge;
         /// Notifications that this node sent to a receiver. `outcome` is `delivered`, `failed`
@@ -437,7 +428,7 @@ declare_metrics! {
         alarm_notifications_total(receiver, outcome): Counter;
         /// Alarm events that have not been delivered to a receiver yet. Cluster-wide.
         alarm_events_pending(): Gauge;
-        /// Alarm events that were removed from the history before they were delivered.
+        /// Events of alarms and alerts that left the history before they were delivered.
         /// Cluster-wide.
         alarm_events_dropped_total(): Counter;
     }

@@ -16,8 +16,8 @@
 //! rule or a guide uses it. A bounded queue that has no counter of its own counts its overflows in
 //! [`queue_overflows_total`].
 //!
-//! Label values must come from a small set: constants, or names from the configuration. Never use
-//! phone numbers, addresses or Call-IDs.
+//! Label values must come from a small set: constants, or names of the platform's resources. Never use
+//! tenants, their trunks, phone numbers, addresses or Call-IDs.
 
 mod catalog;
 

@@ -28,7 +28,10 @@ mod tests {
 
     #[test]
     fn the_noun_agrees_with_the_number() {
-        assert_eq!([0, 1, 2].map(|count| counted(count, "voter")), ["0 voters", "1 voter", "2 voters"]);
+        assert_eq!(
+            [0, 1, 2].map(|count| counted(count, "voter")),
+            ["0 voters", "1 voter", "2 voters"]
+        );
         assert_eq!(
             ["log entry", "key", "prefix", "address", "CDR"].map(plural),
             ["log entries", "keys", "prefixes", "addresses", "CDRs"]

@@ -43,3 +43,33 @@ async fn the_history_is_paged() {
         first["items"][0]["id"] == 1 && second["items"][0]["id"] == 2 && second["next"].is_null()
     );
 }
+
+#[tokio::test]
+async fn alerts_are_paged_and_filtered_and_a_tenant_sees_only_its_own_without_fraud() {
+    let cluster = TestCluster::of(1);
+    cluster.raise_alerts();
+    let listed = |page: &serde_json::Value| -> Vec<String> {
+        let text = |alert: &serde_json::Value| format!("{} {}", alert["tenant"], alert["kind"]);
+        page["items"].as_array().unwrap().iter().map(|alert| text(alert).replace('"', "")).collect()
+    };
+    let first = get(&cluster, "/v1/alerts?kind=balance_low&limit=1").await.json();
+    assert_eq!(listed(&first), ["acme balance_low"]);
+    let path = format!("/v1/alerts?kind=balance_low&cursor={}", first["next"].as_str().unwrap());
+    assert_eq!(listed(&get(&cluster, &path).await.json()), ["globex balance_low"]);
+    let of_acme = get(&cluster, "/v1/alerts?tenant=acme").await.json();
+    assert_eq!(listed(&of_acme), ["acme balance_low", "acme fraud_suspected"]);
+    assert_eq!(
+        listed(&get(&cluster, "/v1/alerts/history").await.json()),
+        ["acme tenant_suspended"]
+    );
+    assert!(listed(&get(&cluster, "/v1/alarms/history").await.json()).is_empty());
+
+    let secret = cluster.grant("own", holdline_api::AccessRole::Viewer, Some("acme"));
+    let own = send_as(&cluster, &secret, request("GET /v1/alerts?limit=1")).await.json();
+    assert_eq!(listed(&own), ["acme balance_low"]);
+    assert!(own["next"].is_null() && own["items"][0]["next_step"] == "", "{own}");
+    assert_eq!(
+        send_as(&cluster, &secret, request("GET /v1/alerts?tenant=globex")).await.status,
+        403
+    );
+}

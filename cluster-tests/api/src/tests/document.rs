@@ -92,6 +92,7 @@ pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
     let cluster = Setup { nodes, config, ..Setup::default() }.start();
     assert_eq!(put(&cluster, "/v1/tenants/globex", "{}").await.status, 200);
     cluster.raise_alarms();
+    cluster.raise_alerts();
     webhooks::add_dead_letter(&cluster, &QueueId::Webhook("crm".into()), None);
     let forward = r#"{"tenant": "acme", "target": "number:+4915112345678"}"#;
     assert_eq!(put(&cluster, "/v1/numbers/+4930555100", forward).await.status, 200);

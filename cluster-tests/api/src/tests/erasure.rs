@@ -72,7 +72,10 @@ async fn use_markers(cluster: &TestCluster) -> Vec<CallId> {
     let review = AlarmReview {
         revision: replica.singleton::<AlarmTable>().await.unwrap().revision,
         at: replica.clock.utc(),
-        begin: vec![AlarmKind::FraudSuspected.finding("acme", &cause, "check")],
+        begin: vec![
+            AlarmKind::FraudSuspected.alert(&"acme".into(), &cause, "check"),
+            AlarmKind::PasswordGuessing.finding("cluster", &cause, "check"),
+        ],
         ..AlarmReview::default()
     };
     let raise = Command::Alarm(Box::new(AlarmCommand::Review(review)));
@@ -123,8 +126,14 @@ async fn an_erased_number_is_in_no_response_no_table_and_no_trace() {
     let cluster = Setup { nodes: 2, config: Some(config + &more), ..Setup::default() }.start();
     let calls = use_markers(&cluster).await;
     let uris = reads(&calls);
-    for path in ["calls?state=any", "events?follow=false&after=oldest", "alarms", "traces", "cdrs"]
-    {
+    for path in [
+        "calls?state=any",
+        "events?follow=false&after=oldest",
+        "alarms",
+        "alerts",
+        "traces",
+        "cdrs",
+    ] {
         let uri = format!("/v1/{path}");
         eventually(async || read(&cluster, &uri).await, |before| before.body.contains(STEM)).await;
     }

@@ -76,7 +76,7 @@ async fn a_user_or_trunk_that_numbers_route_to_is_not_removed_by_accident() {
     }
     for line in ["DELETE /v1/trunks/office", r#"PATCH /v1/trunks/office {"tenant": "acme"}"#] {
         let detail = run(&cluster, line).await.problem().detail;
-        assert!(detail.contains("calls to its 1 numbers fail"), "{line}: {detail}");
+        assert!(detail.contains("calls to its 1 number fail"), "{line}: {detail}");
     }
 }
 

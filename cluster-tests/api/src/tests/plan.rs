@@ -70,7 +70,7 @@ async fn a_destructive_effect_needs_confirmation_whichever_request_causes_it() {
     let shorter = "shortens the CDR retention from 400d to 30d: about 3 CDRs";
     for (line, effect) in [
         (document("[[tenant]]\nname = 'new'"), "removes 2 of 2 trunks: \"a\", \"carrier-a\""),
-        (document(&original), "removes 1 of 1 concurrent call limits"),
+        (document(&original), "removes 1 of 1 concurrent call limit"),
         (document(&original), "removes 2 of 2 emergency numbers"),
         (document(&original), "resets [retention] to its defaults"),
         (document(&format!("{original}[retention]\ncdrs = '30d'")), shorter),
@@ -88,8 +88,8 @@ async fn a_destructive_effect_needs_confirmation_whichever_request_causes_it() {
         ("DELETE /v1/decks/carrier-a".into(), "removes 100 of 100 prefixes"),
         (r#"PUT /v1/limits {"class": []}"#.into(), "1 of 1 concurrent call limits: \"all\""),
         (r#"PUT /v1/limits {"emergency": ["110", "112", "+*"]}"#.into(), "that start with + from"),
-        ("DELETE /v1/routes/any".into(), "removes 1 of 1 routes"),
-        ("DELETE /v1/domains/example.com".into(), "its 1 users can no longer register"),
+        ("DELETE /v1/routes/any".into(), "removes 1 of 1 route"),
+        ("DELETE /v1/domains/example.com".into(), "its 1 user can no longer register"),
         ("DELETE /v1/tenants/acme".into(), "revokes 1 token of tenant \"acme\""),
     ] {
         let cluster = configured().await;
@@ -187,7 +187,7 @@ async fn a_change_to_one_key_that_removes_something_else_needs_confirmation() {
     accepted(&cluster, "PUT /v1/tenants/globex {}").await;
     for (line, effect) in [
         (r#"PATCH /v1/routes/110 {"emergency": false}"#, "1 of 1 emergency numbers: \"110\""),
-        (r#"PATCH /v1/domains/example.com {"tenant": "globex"}"#, "the 1 users that stay in other"),
+        (r#"PATCH /v1/domains/example.com {"tenant": "globex"}"#, "the 1 user in other"),
     ] {
         let response = run(&cluster, line).await;
         assert_eq!(response.status, 409, "{line}: {}", response.body);

@@ -47,7 +47,7 @@ async fn a_sink_keeps_its_cursor_when_it_is_changed_or_removed_and_added_again()
     let changed = shown_with(&cluster, "/filter/answered_only", json!(true)).await;
     assert_eq!(changed.json()["cursor"], "1.1");
 
-    confirm(&cluster, "DELETE", "", "removes 1 of 1 sinks").await;
+    confirm(&cluster, "DELETE", "", "removes 1 of 1 sink").await;
     eventually(async || get(&cluster, PATH).await, |sink| sink.status == 404).await;
     assert_eq!(get(&cluster, "/v1/cdrs/consumers/billing").await.json()["cursor"], "1.0");
 

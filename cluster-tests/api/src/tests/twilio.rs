@@ -248,7 +248,7 @@ async fn the_customer_listener_serves_only_the_call_api_and_only_to_tenants() {
         exchange(for_customers(&cluster), request).await
     };
     let served = ["/v1/calls", "/v1/events", "/v1/dead-letters", "/v1/whoami", "/livez", "/readyz"];
-    let own = ["/v1/cdrs", "/v1/cdrs/export", "/v1/traces/{id}"];
+    let own = ["/v1/alerts", "/v1/cdrs", "/v1/cdrs/export", "/v1/traces/{id}"];
     for path in document::paths() {
         let is_served = served.iter().any(|prefix| path.starts_with(prefix))
             || ["/v1/applications", "/v1/webhooks"].iter().any(|prefix| path.starts_with(prefix))

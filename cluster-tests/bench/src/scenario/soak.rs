@@ -116,7 +116,9 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
     recorder.record(&parameters, &sample);
     recorder.expect_none(&parameters, failed, "calls failed");
     ensure!(received >= 0.99 * sent, "only {received} of {sent} packets arrived");
-    ensure!(total(&metrics, "holdline_tenant_balance") < 0.0, "no call was charged");
+    let query = holdline_api::SummaryParams::default();
+    let totals = admin.fetch(holdline_api::summarize_cdrs(&query)).await?.totals;
+    ensure!(totals.iter().any(|row| row.price > holdline_api::Money::ZERO), "no call was charged");
     // A restart would reset the relay's usage.
     ensure!(total(&metrics, "holdline_media_relay_restarts_total") == 0.0, "a relay restarted");
     rig.system.stop()

@@ -301,7 +301,7 @@ pub fn unsettled(health: &ClusterHealthView) -> Option<&Reason> {
         "version_mismatch",
         "trunk_",
         "anomaly",
-        "application_failing",
+        "customers_failing",
         "calls_rejected",
         "flood",
         "overload",
@@ -312,7 +312,7 @@ pub fn unsettled(health: &ClusterHealthView) -> Option<&Reason> {
         "disk_space_low",
     ];
     health.reasons.iter().find(|reason| {
-        // A single node never has any failure tolerance.
+        // A cluster that was reduced to one node never has any failure tolerance.
         let is_inherent = health.members.len() == 1 && reason.code == "quorum_at_risk";
         let is_unrelated = UNRELATED.iter().any(|prefix| reason.code.starts_with(prefix));
         !(reason.resolved || is_inherent || is_unrelated)

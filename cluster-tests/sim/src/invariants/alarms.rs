@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use holdline_config::AlarmReceiver;
 use holdline_delivery::receivers::Notification;
 use holdline_model::Millis;
-use holdline_model::alarm::{AlarmEvent, AlarmTable};
+use holdline_model::alarm::{AlarmEvent, AlarmScope, AlarmTable};
 use holdline_server::AlarmSender;
 use parking_lot::Mutex;
 
@@ -20,8 +20,8 @@ use crate::invariants::checker::Checker;
 #[derive(Debug)]
 pub struct Pager {
     checker: Checker,
-    /// The number of posts, and the sequence number of the newest accepted event.
-    received: Mutex<(u64, u64)>,
+    /// For each [`AlarmScope`], the number of posts and the sequence number of the newest accepted event.
+    received: Mutex<[(u64, u64); 2]>,
 }
 
 impl Pager {
@@ -52,7 +52,8 @@ impl Pager {
             return Ok(None);
         };
         let table: AlarmTable = state.keyed(&[])?.unwrap_or_default();
-        let (_, taken) = *self.received.lock();
+        let taken = self.received.lock().map(|(_, taken)| taken);
+        let events = AlarmScope::BOTH.map(|scope| table.log(scope).last_event);
         // These alarms may outlast healing: it does not reset clocks, rejected calls count for two
         // minutes, and only a call shows that a user agent is reachable again.
         let keys = table.active.iter().map(|alarm| &alarm.finding.key);
@@ -62,11 +63,8 @@ impl Pager {
         });
         let lasting: Vec<_> = keys.collect();
         let is_right = matches!(lasting[..], [one] if config.text.contains(&format!("{:?}\naddress", one.subject)));
-        Ok((!is_right || taken != table.last_event).then(|| {
-            format!(
-                "alarms: {taken} of {} events delivered; still active: {lasting:?}",
-                table.last_event
-            )
+        Ok((!is_right || taken != events).then(|| {
+            format!("alarms: {taken:?} of {events:?} events delivered; still active: {lasting:?}")
         }))
     }
 
@@ -74,15 +72,19 @@ impl Pager {
     fn receive(&self, to: &AlarmReceiver, notification: &Notification) -> bool {
         let id = &notification.id;
         let seq: u64 = id.rsplit('_').next().and_then(|digits| digits.parse().ok()).unwrap_or(0);
-        let event = self.checker.state().keyed::<AlarmEvent>(&seq.to_be_bytes()).ok().flatten();
+        let scope =
+            if id.starts_with("alert_") { AlarmScope::Customers } else { AlarmScope::Platform };
+        let event = self.checker.state().keyed::<AlarmEvent>(&scope.event_key(seq)).ok().flatten();
         if event.is_none_or(|event| Notification::of("sim", to.format, &event) != *notification) {
             self.checker.report(format!("alarms: uncommitted notification: {notification:?}"));
         }
-        let (posts, taken) = &mut *self.received.lock();
+        let mut received = self.received.lock();
+        let (posts, taken) = &mut received[scope as usize];
         // Events from before the receiver was configured are not delivered to it.
         let table =
             self.checker.state().keyed::<AlarmTable>(&[]).ok().flatten().unwrap_or_default();
-        let added_after = table.receivers.get(&to.name).map_or(0, |receiver| receiver.added_after);
+        let added_after =
+            table.log(scope).receivers.get(&to.name).map_or(0, |receiver| receiver.added_after);
         if seq > added_after.max(*taken) + 1 {
             self.checker.report(format!(
                 "alarms: {id} is out of order: the last accepted event is {taken}"

@@ -12,7 +12,8 @@ use holdline_api::{
 use holdline_control::health::{NodeReport, Observation, RESTORE_QUORUM};
 use holdline_control::{ClusterMonitor, Control};
 use holdline_model::alarm::{
-    Alarm, AlarmCommand, AlarmEvent, AlarmMatcher, AlarmScope, AlarmStep, AlarmTable, OperatorNote, Silence,
+    Alarm, AlarmCommand, AlarmEvent, AlarmMatcher, AlarmScope, AlarmStep, AlarmTable, OperatorNote,
+    Silence,
 };
 use holdline_model::{Command, Name};
 use holdline_replica::{Replica, ReplicaError};
@@ -83,7 +84,8 @@ impl AlarmApi<Context> for Alarms {
             is_restricted: caller.tenant.is_some(),
         };
         let cursor = query.cursor;
-        let (alerts, next) = self.replica.read(move |state| filter.page(state, cursor, limit)).await?;
+        let (alerts, next) =
+            self.replica.read(move |state| filter.page(state, cursor, limit)).await?;
         let table = self.replica.singleton::<AlarmTable>().await?;
         let view = |alert: &Alarm| AlertView::new(alert, table.silenced_until(&alert.finding.key));
         Ok(PageView { items: alerts.iter().map(view).collect(), next })
@@ -176,7 +178,8 @@ impl Alarms {
         // page of the platform's.
         let enough = 3 * (limit + 1) + 2 * AlarmTable::MAX_ACTIVE;
         let key = scope.event_key(before);
-        let newest = self.replica.read(move |state| state.scan_keyed_back::<AlarmEvent>(&key, enough));
+        let newest =
+            self.replica.read(move |state| state.scan_keyed_back::<AlarmEvent>(&key, enough));
         let mut events: Vec<_> = newest.await?.into_iter().map(|(_, event)| event).collect();
         events.retain(|event| event.scope() == scope);
         let unread = events.last().filter(|_| events.len() == enough).map(|oldest| oldest.seq);

@@ -20,7 +20,7 @@ use holdline_model::alarm::{Alarm, AlarmEvent, AlarmTable};
 use holdline_model::delivery::Delivery;
 use holdline_model::event::Event;
 use holdline_model::privacy::{CdrErasure, PersonalNumber, StoredCopy};
-use holdline_model::{Aor, CallId, Cdr, CdrId, InterimRecord, Keyed, LocationRecord};
+use holdline_model::{Aor, CallId, Cdr, CdrId, InterimRecord, Keyed, LocationRecord, counted};
 use holdline_replica::{Replica, ReplicaError};
 use holdline_storage::{CdrQuery, StateError};
 use holdline_trace::{TraceRequest, TraceSearch};
@@ -87,8 +87,14 @@ enum KeyedTable {
 }
 
 impl KeyedTable {
-    const ALL: [Self; 6] =
-        [Self::Responses, Self::Alarms, Self::Alerts, Self::AlarmHistory, Self::Deliveries, Self::Events];
+    const ALL: [Self; 6] = [
+        Self::Responses,
+        Self::Alarms,
+        Self::Alerts,
+        Self::AlarmHistory,
+        Self::Deliveries,
+        Self::Events,
+    ];
 
     const fn as_str(self) -> &'static str {
         match self {
@@ -154,12 +160,12 @@ impl PrivacyApi<Context> for Privacy {
         let found = self.find(&number, cursor).await?;
         if !query.yes {
             let effect = format!(
-                "permanently erases the number from {}{} CDRs, {} interim records, {} events and {} registrations, and deletes its traces",
+                "permanently erases the number from {}{}, {}, {} and {}, and deletes its traces",
                 if found.next.is_some() { "at least " } else { "" },
-                found.cdrs.len(),
-                found.interim.len(),
-                found.events.len(),
-                found.registrations.len(),
+                counted(found.cdrs.len(), "CDR"),
+                counted(found.interim.len(), "interim record"),
+                counted(found.events.len(), "event"),
+                counted(found.registrations.len(), "registration"),
             );
             return Err(ClusterApiError::unconfirmed(effect).into());
         }

@@ -14,6 +14,7 @@ use holdline_config::{NewConfig, format_retention};
 use holdline_control::{ClusterApiError, Configuration, Control};
 use holdline_model::{
     CdrCommand, CdrCutoff, CdrId, CdrRange, CdrRetention, Command, LostCdrs, Millis, Rejection,
+    counted,
 };
 use holdline_replica::{Replica, ReplicaError};
 use serde_json::Value;
@@ -77,7 +78,7 @@ impl RetentionApi<Context> for Retention {
         if query.yes && !query.dry_run {
             let purged = holdline_control::purge_cdrs(&self.replica, cutoff, query.force).await;
             let purged = purged.map_err(to_problem)?;
-            caller.audit([format!("purged {purged} CDRs")]);
+            caller.audit([format!("purged {purged}", purged = counted(purged, "CDR"))]);
             tracing::info!(
                 event = "cdr.purge_requested",
                 purged,
@@ -91,8 +92,10 @@ impl RetentionApi<Context> for Retention {
             return Ok(PurgedView { purged });
         }
         let before = time::format(before);
-        let mut effect =
-            format!("permanently deletes {purged} CDRs of calls that ended before {before}");
+        let mut effect = format!(
+            "permanently deletes {purged} of calls that ended before {before}",
+            purged = counted(purged, "CDR")
+        );
         let unread = purged.saturating_sub(self.purgeable(cutoff, false).await?);
         let retention = self.replica.state.cdr_retention();
         if let Some(cursor) = retention.slowest().filter(|_| unread > 0) {

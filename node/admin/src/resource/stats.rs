@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use holdline_api::kind::BadRequest;
 use holdline_api::{
-    CompareParams, Problem, StatsApi, StatsComparisonView, StatsParams, StatsStep, StatsView,
+    CompareParams, NodeLoadParams, NodeLoadView, Problem, StatsApi, StatsComparisonView,
+    StatsParams, StatsStep, StatsView,
 };
-use holdline_control::Control;
+use holdline_control::{Control, LoadHistory};
 use holdline_model::Name;
 use holdline_replica::ReplicaError;
 use holdline_stats::{Dimension, RECENT_MS, Resolution, StatsQuery, Subject};
@@ -17,6 +18,7 @@ use crate::{Caller, params};
 
 pub(super) struct Statistics {
     stats: Arc<StatsService>,
+    load: Arc<LoadHistory>,
 }
 
 impl StatsApi<Context> for Statistics {
@@ -31,6 +33,15 @@ impl StatsApi<Context> for Statistics {
             Ok(report) => Ok(StatsView::from(&view.stats(report))),
             Err(error) => Err(BadRequest::problem(error.to_string(), error.next_step())),
         }
+    }
+
+    async fn show_node_load(
+        &self,
+        _: &Context,
+        query: NodeLoadParams,
+    ) -> Result<NodeLoadView, Problem> {
+        let last_ms = params::duration_ms("since", query.since.as_deref().unwrap_or("1h"))?;
+        Ok(self.load.since(last_ms))
     }
 
     async fn compare_stats(
@@ -50,7 +61,7 @@ impl StatsApi<Context> for Statistics {
 
 impl Statistics {
     pub(super) fn new(control: &Control) -> Self {
-        Self { stats: Arc::clone(&control.switch.stats) }
+        Self { stats: Arc::clone(&control.switch.stats), load: Arc::clone(&control.load) }
     }
 }
 

@@ -483,7 +483,7 @@ fn other_limits(table: &TenantTable, tenant: &Name) -> Vec<String> {
     let concurrent = limits.concurrent.iter().filter(|limit| applies(&limit.matches));
     let concurrent = concurrent.map(|limit| {
         let by = limit.by.map(|by| format!(" per {}", by.as_str())).unwrap_or_default();
-        format!("{}: {} concurrent calls{by}", limit.name, limit.calls)
+        format!("{}: {}{by}", limit.name, holdline_model::counted(limit.calls, "concurrent call"))
     });
     let rules = config.customers.fraud.iter().filter(|rule| includes(&rule.tenants));
     let rules = rules.map(|rule| format!("fraud rule {}", rule.name));

@@ -13,7 +13,7 @@ use holdline_api::{
 use holdline_control::{ClusterApiError, Control};
 use holdline_model::{
     Aor, Command, Ha1, LocationRecord, Millis, Name, PutUser, Rejection, RemoveBindings,
-    RemoveUser, UserCount, UserRecord,
+    RemoveUser, UserCount, UserRecord, counted,
 };
 use holdline_replica::{Page, Replica, ReplicaError};
 use holdline_sip::digest::{ha1, qualified_logins};
@@ -92,7 +92,10 @@ impl UserApi<Context> for Users {
         self.check_unused(&aor).await?;
         if !query.yes {
             let count = self.registration(aor.clone()).await?.bindings.len();
-            let effect = format!("removes user \"{aor}\" and its {count} registrations");
+            let effect = format!(
+                "removes user \"{aor}\" and its {count}",
+                count = counted(count, "registration")
+            );
             return Err(ClusterApiError::unconfirmed(effect).into());
         }
         let command = Command::RemoveUser(RemoveUser { aor, at: self.replica.clock.now() });
@@ -143,7 +146,7 @@ impl UserApi<Context> for Users {
     ) -> Result<(), Problem> {
         let user = self.find(caller, aor).await?;
         let removed = self.remove_bindings(user.aor, query.key).await?;
-        caller.audit([format!("removed {removed} bindings")]);
+        caller.audit([format!("removed {removed}", removed = counted(removed, "binding"))]);
         tracing::info!(event = "bindings.removed", removed, "bindings removed by an administrator");
         if removed == 0 {
             return Err(ClusterApiError::NoSuchBinding.into());

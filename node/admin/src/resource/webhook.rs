@@ -16,6 +16,7 @@ use holdline_config::ConfigSection;
 use holdline_control::{ClusterApiError, Control, Tenants};
 use holdline_delivery::Queues;
 use holdline_model::Name;
+use holdline_model::counted;
 use holdline_model::delivery::{DeliveryChange, List, Queue, QueueId};
 use holdline_model::tenant::{qualified, unqualified};
 use holdline_replica::Replica;
@@ -200,8 +201,10 @@ impl Webhooks {
         queues.retain(|queue| id.as_ref().is_none_or(|id| id.queue == queue.id));
         let total: u64 = queues.iter().map(|queue| u64::from(queue.dead.len)).sum();
         if settlement == Settlement::Delete && !query.yes && total > 0 {
-            let what = id
-                .map_or_else(|| format!("{total} dead letters"), |id| format!("dead letter {id}"));
+            let what = id.map_or_else(
+                || format!("{total}", total = counted(total, "dead letter")),
+                |id| format!("dead letter {id}"),
+            );
             let effect = format!("deletes {what}, which can then no longer be replayed");
             return Err(ClusterApiError::unconfirmed(effect).into());
         }
@@ -228,8 +231,10 @@ impl Webhooks {
             return Err(NotFound::problem("no matching dead letter was found", next_step));
         }
         caller.audit([match settlement {
-            Settlement::Replay => format!("replayed {count} dead letters"),
-            Settlement::Delete => format!("deleted {count} dead letters"),
+            Settlement::Replay => {
+                format!("replayed {count}", count = counted(count, "dead letter"))
+            }
+            Settlement::Delete => format!("deleted {count}", count = counted(count, "dead letter")),
         }]);
         Ok(DeadLettersChangedView { count, remaining })
     }

@@ -2,6 +2,7 @@
 //! that it reaches neither the audit log nor a proxy's access log.
 
 use holdline_derive::endpoints;
+use holdline_model::counted;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -107,12 +108,17 @@ pub struct ErasureView {
 }
 
 impl ErasureView {
-    /// Returns the counts, such as `3 CDRs, 0 interim records, 1 bindings, 0 events and 2 traces`.
+    /// Returns the counts, such as `3 CDRs, 0 interim records, 1 binding, 0 events and 2 traces`.
     #[must_use]
     pub fn summary(&self) -> String {
         let Self { cdrs, interim_records, bindings, events, traces, .. } = self;
         format!(
-            "{cdrs} CDRs, {interim_records} interim records, {bindings} bindings, {events} events and {traces} traces"
+            "{cdrs}, {interim_records}, {bindings}, {events} and {traces}",
+            cdrs = counted(cdrs, "CDR"),
+            interim_records = counted(interim_records, "interim record"),
+            bindings = counted(bindings, "binding"),
+            events = counted(events, "event"),
+            traces = counted(traces, "trace")
         )
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdline_derive::{View, endpoints};
-use holdline_model::{CdrId, CdrRetention, ClockReading, LostCdrs, Millis, duration};
+use holdline_model::{CdrId, CdrRetention, ClockReading, LostCdrs, Millis, counted, duration};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
@@ -272,7 +272,9 @@ impl CdrRetentionView {
     fn purged_so_far(&self) -> String {
         match self.purged {
             0 => "none".to_owned(),
-            count => format!("{count} CDRs, all before {}", self.purged_before),
+            count => {
+                format!("{count}, all before {}", self.purged_before, count = counted(count, "CDR"))
+            }
         }
     }
 

@@ -212,7 +212,8 @@ pub struct CallStatsView {
     /// The lost share of the RTP packets of that audio, 0 to 100.
     #[view(tenant, detail = "Loss")]
     pub loss_percent: Option<f64>,
-    /// The peak CPS; `null` if `by` and the filters together use more than one dimension.
+    /// The peak CPS; `null` if `by` and the filters together use more than one dimension, and for a
+    /// customer if hundreds had calls in one minute.
     #[view(tenant, detail = "CPS peak")]
     pub cps_peak: Option<u32>,
     /// The peak of concurrent calls, sampled every second; `null` when `cps_peak` is.
@@ -496,7 +497,7 @@ pub(super) fn incomplete(coverage: Coverage) -> Option<String> {
         }
         Coverage::Overflowed => {
             "there were too many combinations of trunk, tenant and destination, so some \
-             calls are counted under (other): use a shorter period or step"
+             calls are counted under (other): select one tenant or trunk, or use a step of an hour"
                 .to_owned()
         }
     })

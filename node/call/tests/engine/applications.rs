@@ -152,7 +152,7 @@ fn nothing_is_fetched_or_dialed_before_its_commit() {
     let fetch = fetch(&mut world);
     assert_eq!((fetch.number, fetch.status), (1, CallStatus::Ringing));
     reply(&mut world, &fetch, Ok(vec![Verb::Dial(dial(&[BOB]))]));
-    for change in ["Script", "Dial"] {
+    for change in ["script step", "new party"] {
         world.expect([]);
         assert_eq!(world.held[0].change.name(), change);
         world.commit_held();

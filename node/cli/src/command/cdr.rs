@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    CdrsQuery, Grid, InterimQuery, LossQuery, LostCdrsView, PurgeQuery, PurgedView,
+    CdrsQuery, Grid, InterimQuery, LossQuery, LostCdrsView, PurgeQuery, PurgedView, counted,
 };
 
 use super::cdr_consumer::{self, ConsumerCommand};
@@ -186,7 +186,7 @@ fn purge(
         return Ok(());
     };
     let verb = if dry_run { "would be purged" } else { "purged" };
-    Ok(output.line(&format!("{purged} CDRs {verb}"))?)
+    Ok(output.line(&format!("{purged} {verb}", purged = counted(purged, "CDR")))?)
 }
 
 fn accept_loss(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {

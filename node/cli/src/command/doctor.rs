@@ -35,8 +35,7 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
             count => counted(count, "problem"),
         };
         let members = counted(members, "node");
-        output
-            .line(&format!("{responded} of {members} checked {CHECKED}: {summary} found"))?;
+        output.line(&format!("{responded} of {members} checked {CHECKED}: {summary} found"))?;
     }
     Ok(if items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }

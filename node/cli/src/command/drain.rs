@@ -2,6 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::NodeView;
+use holdline_api::counted;
 
 use crate::error::CliError;
 use crate::output::Console;
@@ -71,14 +72,16 @@ pub(super) fn pending(node: &NodeView, draining: bool) -> Option<String> {
     let NodeView { id, slots_owned: owned, calls_at_address: calls, .. } = *node;
     let has_moved = if draining { owned == 0 } else { owned >= node.slots_preferred };
     if !has_moved {
-        return Some(format!("node {id} owns {owned} slots"));
+        return Some(format!("node {id} owns {owned}", owned = counted(owned, "slot")));
     }
     let mut named: Vec<_> =
         node.legs_at_address.iter().take(MAX_NAMED).map(ToString::to_string).collect();
     if node.legs_at_address.len() > MAX_NAMED {
         named.push("and more".to_owned());
     }
-    (calls > 0).then(|| format!("{calls} calls still use node {id}: {}", named.join(", ")))
+    (calls > 0).then(|| {
+        format!("node {id} is still used by {}: {}", counted(calls, "call"), named.join(", "))
+    })
 }
 
 fn summary(node: &NodeView, draining: bool, wait: WaitArgs) -> String {
@@ -94,7 +97,9 @@ fn summary(node: &NodeView, draining: bool, wait: WaitArgs) -> String {
         let slots = node.slots_owned;
         let calls = node.calls;
         format!(
-            "draining node {id}: moving {slots} slots with {calls} calls; follow with: holdline status --watch"
+            "draining node {id}: moving {slots} with {calls}; follow with: holdline status --watch",
+            slots = counted(slots, "slot"),
+            calls = counted(calls, "call")
         )
     } else {
         format!(

@@ -9,7 +9,6 @@ use holdline_api::ResetQuery;
 use super::config::{self, ApplyArgs};
 use super::resource::{self, ResourceCommand};
 use crate::error::CliError;
-use crate::human;
 use crate::local::limit_file;
 use crate::local::limit_simulate::{self, SimulateArgs};
 use crate::output::Console;
@@ -74,7 +73,7 @@ pub(crate) fn run(
 
 fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     let Some(limits) = target.fetch(api::get_limits(), output)? else { return Ok(()) };
-    output.line(&human::active_calls(limits.active_calls))?;
+    output.line(&holdline_api::counted(limits.active_calls, "active call"))?;
     output.table(&limits.classes)?;
     if !limits.per_key.is_empty() {
         output.table(&limits.per_key)?;

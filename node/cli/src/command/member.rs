@@ -4,7 +4,7 @@ use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
     ExpectQuery, JoinTokenQuery, MemberRole, NodeAddress, ReplaceQuery, SuccessorQuery,
-    ToCell as _, ToleranceView, TransferQuery,
+    ToCell as _, ToleranceView, TransferQuery, counted,
 };
 
 use crate::error::CliError;
@@ -162,7 +162,10 @@ pub(crate) fn leader(
 
 fn votes(votes: &ToleranceView) -> String {
     let ToleranceView { voters, alive, quorum, failure_tolerance } = votes;
-    format!("{voters} voters, {alive} up, quorum {quorum}, failure tolerance {failure_tolerance}")
+    format!(
+        "{voters}, {alive} up, quorum {quorum}, failure tolerance {failure_tolerance}",
+        voters = counted(voters, "voter")
+    )
 }
 
 fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {

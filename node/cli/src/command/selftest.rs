@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::{Client, ClusterHealthView, TestCallBody, TestCallView};
+use holdline_api::{Client, ClusterHealthView, TestCallBody, TestCallView, counted};
 use serde_json::json;
 
 use crate::error::{CliError, UNHEALTHY};
@@ -59,7 +59,7 @@ pub(crate) fn run(
     output.line(&match target.output {
         OutputFormat::Json => json!({ "items": items }).to_string(),
         OutputFormat::Table => {
-            format!("{} of {} calls passed", items.len() - failed, items.len())
+            format!("{} of {} passed", items.len() - failed, counted(items.len(), "call"))
         }
     })?;
     for node in idle {

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use holdline_api as api;
 use holdline_api::{
     Cell, ClientError, CompareParams, Grid, Request, StatsComparisonView, StatsParams,
-    StatsRowView, StatsStep, StatsView, Table as _, ToCell as _,
+    StatsRowView, StatsStep, StatsView, Table as _, ToCell as _, counted,
 };
 
 use super::options::PeriodArgs;
@@ -121,7 +121,10 @@ impl StatsArgs {
             output.note("no calls match; check the period and the spelling of the filters");
         }
         if stats.omitted > 0 {
-            output.line(&format!("{} more rows; raise --limit to show them", stats.omitted))?;
+            output.line(&format!(
+                "{}; raise --limit to show them",
+                counted(stats.omitted, "more row")
+            ))?;
         }
         if !stats.rejections.is_empty() {
             output.line("")?;
@@ -191,7 +194,9 @@ fn describe(found: &StatsComparisonView) -> Vec<String> {
     lines.extend(found.anomalies.is_empty().then(|| match found.evaluated {
         0 => format!("too few calls since {from} UTC to compare; use a longer --since"),
         evaluated => {
-            format!("no anomalies since {from} UTC ({evaluated} trunks and destinations evaluated)")
+            format!(
+                "no anomalies since {from} UTC (trunks and destinations evaluated: {evaluated})"
+            )
         }
     }));
     lines.extend(found.incomplete.iter().map(|why| format!("incomplete: {why}")));

@@ -73,7 +73,11 @@ fn show(
     output.status(&format!("cluster {} is ", health.cluster), health.status, "")?;
     let leader = human::dash(health.leader);
     let calls = counted(health.calls, "active call");
-    output.line(&format!("leader {leader}, term {}, {calls}, {}", health.term, tolerance(health)))?;
+    output.line(&format!(
+        "leader {leader}, term {}, {calls}, {}",
+        health.term,
+        human::tolerance(health)
+    ))?;
     if let Some(id) = &health.cluster_id {
         output.line(&format!("cluster ID {id}"))?;
     }
@@ -103,17 +107,10 @@ fn show(
     Ok(())
 }
 
-/// Describes how many nodes can fail.
-pub(crate) fn tolerance(health: &ClusterHealthView) -> String {
-    match health.standalone {
-        true => "single node".to_owned(),
-        false => format!("failure tolerance {}", health.failure_tolerance),
-    }
-}
-
 /// Returns a line that counts the customers' alerts, if there are any.
 fn alerts_line(health: &ClusterHealthView) -> Option<String> {
-    let kinds: Vec<_> = health.alerts.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+    let kinds: Vec<_> =
+        health.alerts.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
     let all = counted(health.alerts.values().sum::<usize>(), "customer alert");
     (!kinds.is_empty()).then(|| format!("{all} ({}); see holdline alert list", kinds.join(", ")))
 }

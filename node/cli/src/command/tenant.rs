@@ -341,7 +341,7 @@ fn placement(tenant: &TenantView) -> String {
 fn usage(calls: u32, channels: Option<u32>, cps: Option<u32>) -> String {
     let calls = match channels {
         Some(channels) => format!("{calls} of {channels} channels"),
-        None => format!("{}, no channel limit", human::active_calls(calls)),
+        None => format!("{}, no channel limit", holdline_api::counted(calls, "active call")),
     };
     let cps = cps.map_or_else(|| "no CPS limit".to_owned(), |cps| format!("at most {cps} CPS"));
     format!("{calls}, {cps}")

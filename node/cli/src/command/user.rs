@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{Aor, MIN_PASSWORD, UserBody, YesQuery};
+use holdline_api::{Aor, MIN_PASSWORD, UserBody, YesQuery, counted};
 
 use super::tenant;
 use crate::error::CliError;
@@ -231,11 +231,12 @@ fn import(
             let line = lines[aor];
             let total = users.len();
             output.note(&format!(
-                "the import stopped at line {line} ({aor}), after saving {saved} of {total} users"
+                "the import stopped at line {line} ({aor}), after saving {saved} of {total}",
+                total = counted(total, "user")
             ));
         })?;
     }
-    output.line(&format!("{} users imported", users.len()))?;
+    output.line(&format!("{} imported", counted(users.len(), "user")))?;
     Ok(())
 }
 

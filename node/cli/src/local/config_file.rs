@@ -3,6 +3,7 @@
 use std::io::Read as _;
 use std::path::Path;
 
+use holdline_api::counted;
 use holdline_config::{
     CLUSTER_EXAMPLE, Config, EXAMPLE, Environment, is_node_file, read_cluster_file,
     validate_cluster_text,
@@ -47,8 +48,10 @@ pub(crate) fn validate(file: Option<&Path>, output: &mut Console) -> Result<(), 
         let trunks = shared.trunks.len();
         let routes = shared.routes.len();
         output.line(&format!(
-            "{name}: valid cluster configuration with {trunks} trunks and {routes} routes; \
-             apply it with: holdline config apply {name}"
+            "{name}: valid cluster configuration with {trunks} and {routes}; \
+             apply it with: holdline config apply {name}",
+            trunks = counted(trunks, "trunk"),
+            routes = counted(routes, "route")
         ))?;
         return Ok(());
     }

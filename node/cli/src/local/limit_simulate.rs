@@ -6,7 +6,7 @@ use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use clap::ArgGroup;
-use holdline_api::{Cell, Grid, Millis, Name, ToCell as _, time};
+use holdline_api::{Cell, Grid, Millis, Name, ToCell as _, counted, time};
 use holdline_model::limit::{Dimension, LimitConfig, Match};
 
 use super::limit_file;
@@ -91,9 +91,10 @@ fn show(
 ) -> Result<(), CliError> {
     let SimulationOutcome { offered, admitted, rejected, span_ms, .. } = outcome;
     output.line(&format!(
-        "{offered} requests in {}: {admitted} admitted, {rejected} rejected ({})",
+        "{offered} in {}: {admitted} admitted, {rejected} rejected ({})",
         human::duration(*span_ms),
         percent(*rejected, *offered),
+        offered = counted(offered, "request")
     ))?;
     for note in notes {
         output.line(&format!("note: {note}"))?;

@@ -78,10 +78,10 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
     let word = health.status.as_str();
     let leader = human::dash(health.leader);
     let first = format!(
-        "cluster {} is {word}: leader {leader}, {}, failure tolerance {}",
+        "cluster {} is {word}: leader {leader}, {}, {}",
         health.cluster,
-        human::active_calls(health.calls),
-        health.failure_tolerance
+        holdline_api::counted(health.calls, "active call"),
+        human::tolerance(health)
     );
     let mut lines = vec![line(&first).fg(colour(health.status)).bold()];
     lines

@@ -44,7 +44,7 @@ fn every_command_shown_in_the_console_parses() {
         plan
     };
     let rollback = plan("config/rollback rollback_to=1");
-    assert!(rollback.contains("removes 1 of 1 limit classes"), "{rollback}");
+    assert!(rollback.contains("removes 1 of 1 limit class"), "{rollback}");
     assert!(rollback.contains("version=2&amp;yes=true"), "{rollback}");
     let mut html = rollback + &FORMS.map(plan).concat();
     let mut read = |page: &str| {

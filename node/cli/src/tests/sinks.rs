@@ -18,7 +18,7 @@ fn a_sink_is_added_changed_moved_and_removed() {
     has(&sink(&["replay", "erp"]), &["cursor 1.1"]);
     has(&sink(&["discard", "erp", "--yes"]), &["cursor 1.1"]);
     let (_, error) = holdline(&["sink", "remove", "erp", "--url", &cluster.url]).error();
-    has(&error, &["removes 1 of 1 sinks"]);
+    has(&error, &["removes 1 of 1 sink"]);
     sink(&["remove", "erp", "--yes"]);
     has(&sink(&["list"]), &["no sinks"]);
 }

@@ -16,8 +16,9 @@ fn status_shows_health_and_nodes() {
          cluster ID {id}\n\nNODE  POP  STATE   SLOTS  PREFERRED  CALLS  LAG  VERSION  SIP\n"
     );
     assert!(text.starts_with(&head), "{text}");
-    let loss = "\nIf a PoP is lost now:\n  fra  OUTAGE: every node is in this PoP\n";
-    assert!(text.ends_with(loss) && shown(&cluster, &["doctor"]).contains(&loss[1..]), "{text}");
+    for text in [&text, &shown(&cluster, &["doctor"])] {
+        assert!(!text.contains("OUTAGE") && !text.contains("is lost"), "{text}");
+    }
     let zone = shown(&cluster, &["pop", "dns", "sip.example.com"]);
     has(&zone, &[&cluster.fill_in("_sip._udp.fra.sip.example.com. 300 IN SRV 10 10 PORT ip-")]);
     has(&zone, &[&cluster.fill_in("fra.sip.example.com. 300 IN A NET.13")]);
@@ -26,6 +27,17 @@ fn status_shows_health_and_nodes() {
         let end = cluster.fill_in(&format!("{} NET.1{node}:PORT", env!("CARGO_PKG_VERSION")));
         has(&text, &[&format!("{node} fra {state} 2 2 0 "), &end]);
     }
+}
+
+#[test]
+fn a_single_node_is_green_and_counts_the_alerts_of_customers() {
+    let cluster = TestCluster::of(1);
+    cluster.wait_until_green();
+    cluster.raise_alerts();
+    let text = shown(&cluster, &["status"]);
+    has(&text, &["cluster test is green", "0 active calls, single node", "3 customer alerts ("]);
+    has(&shown(&cluster, &["alert", "list", "--tenant", "acme"]), &["acme balance_low"]);
+    assert!(shown(&cluster, &["doctor"]).contains("1 of 1 node checked"));
 }
 
 #[test]

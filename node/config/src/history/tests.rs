@@ -174,10 +174,8 @@ fn replacing_sections_keeps_the_rest_and_a_document_without_them_resets_them() {
     for to in [NewConfig::Text(TEXT.to_owned()), NewConfig::Version(1)] {
         let plan = history.plan(&to, Millis(1)).unwrap();
         assert_eq!(plan.shared.quotas, defaults);
-        let expected = [
-            "resets [retention] to its defaults",
-            "removes 1 of 1 concurrent call limits: \"new\"",
-        ];
+        let expected =
+            ["resets [retention] to its defaults", "removes 1 of 1 concurrent call limit: \"new\""];
         assert_eq!(plan.removals, expected);
         assert!(plan.sections.iter().eq(["limits", "retention"]), "{:?}", plan.sections);
     }

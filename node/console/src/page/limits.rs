@@ -82,7 +82,11 @@ fn currently_limited(user: &ConsoleUser, limits: &LimitsView) -> Markup {
         rows.extend(full.map(|count| Limited {
             key: limit.subject(count),
             state: bad("full"),
-            limit: format!("{}: {} concurrent calls", limit.name, limit.calls),
+            limit: format!(
+                "{}: {}",
+                limit.name,
+                holdline_api::counted(limit.calls, "concurrent call")
+            ),
             refill: None,
         }));
     }

@@ -44,8 +44,9 @@ fn verdict(health: &ClusterHealthView) -> Markup {
         h2 aria-live="polite" { (words) }
         p.muted {
             "Cluster " b title=[health.cluster_id.as_ref().map(|id| format!("Cluster ID {id}"))] { (health.cluster) } ": " (health.members.iter().filter(|node| node.alive).count())
-            " of " (counted(health.members.len(), "node")) " up, failure tolerance "
-            (health.failure_tolerance) ". "
+            " of " (counted(health.members.len(), "node")) " up"
+            @if !health.standalone { ", failure tolerance " (health.failure_tolerance) }
+            ". "
             @if raised > 0 { a href="#/alarms" { (counted(raised, "alarm")) } }
         }
         @for reason in reasons.iter().take(FINDINGS) { (notice(tone(reason.status), &reason.detail, &reason.next_step)) }

@@ -10,6 +10,7 @@ use holdline_config::AlarmsConfig;
 use holdline_model::Millis;
 use holdline_model::alarm::{AlarmKey, AlarmReview, AlarmTable};
 
+use crate::health::alerts::OpenAlerts;
 use crate::health::{AlarmKind, Observation};
 
 /// Tracks how long the observations have differed from the committed alarms.
@@ -25,14 +26,16 @@ pub(crate) struct Hysteresis {
 
 impl Hysteresis {
     /// Records an observation and returns the changes to propose, if any. It keeps returning them
-    /// until they appear in `table`.
+    /// until they appear in `table` and `alerts`. Earlier findings are raised first.
     pub(crate) fn review(
         &mut self,
         now: Millis,
         observation: &Observation,
         table: &AlarmTable,
+        alerts: &OpenAlerts,
         config: &AlarmsConfig,
     ) -> Option<AlarmReview> {
+        let active = |key: &AlarmKey| alerts.get(key).or_else(|| table.find(key));
         let before = std::mem::replace(self, Self { observed_at: now, ..Self::default() });
         let step_ms = now.since(before.observed_at).min(MAX_STEP_MS);
         let receivers = config.receivers.iter().map(|receiver| receiver.name.clone()).collect();
@@ -40,7 +43,7 @@ impl Hysteresis {
             AlarmReview { revision: table.revision, at: now, receivers, ..AlarmReview::default() };
         // The timers are leaky buckets, so that a flapping condition eventually raises one alarm. A
         // timer pauses while its condition is unknown.
-        for (key, ms) in before.present_ms.iter().filter(|(key, _)| table.find(key).is_none()) {
+        for (key, ms) in before.present_ms.iter().filter(|(key, _)| active(key).is_none()) {
             let leak_ms =
                 if observation.is_unknown(key) { 0 } else { step_ms.div_ceil(LEAK_SLOWER) };
             let left_ms = raise_after_ms(key, config).min(*ms).checked_sub(leak_ms);
@@ -49,19 +52,29 @@ impl Hysteresis {
         let mut found = BTreeSet::new();
         for finding in &observation.found {
             let key = &finding.key;
-            if !found.insert(key) || table.find(key).is_some() {
+            if !found.insert(key) {
+                continue;
+            }
+            if let Some(alarm) = active(key) {
+                // Apply announces the platform's alarms by itself when their silence ends.
+                let is_owed = key.tenant.is_some()
+                    && !alarm.is_announced
+                    && table.silenced_until(key).is_none();
+                if is_owed && review.begin.len() < MAX_CHANGES {
+                    review.begin.push(finding.clone());
+                }
                 continue;
             }
             let present_ms = before.present_ms.get(key).map_or(0, |ms| ms + step_ms);
             self.present_ms.insert(key.clone(), present_ms);
-            if !table.has_room(&key.kind) {
+            if !table.has_room(key) {
                 self.suppressed += 1;
             } else if present_ms >= raise_after_ms(key, config) && review.begin.len() < MAX_CHANGES
             {
                 review.begin.push(finding.clone());
             }
         }
-        for alarm in &table.active {
+        for alarm in table.active.iter().chain(alerts.values()) {
             let key = &alarm.finding.key;
             if found.contains(key) || observation.is_unknown(key) {
                 continue;

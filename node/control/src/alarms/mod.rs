@@ -1,9 +1,11 @@
-//! Raises and clears alarms. `node/delivery` then notifies the receivers.
+//! Raises and clears alarms and alerts. `node/delivery` then notifies the receivers.
 //!
 //! - `reporter` runs on every node. It checks local conditions and exports the alarm metrics.
+//! - `customers` adds the problems of single customers to that report.
 //! - `reviewer` runs on the leader. It collects the reports, and commits the changes that
 //!   `hysteresis` derives from each [`crate::health::Observation`].
 
+mod customers;
 mod hysteresis;
 mod reporter;
 mod reviewer;
@@ -21,7 +23,7 @@ use self::reviewer::Reviewer;
 use crate::components::Control;
 
 /// Starts the tasks. `certificates` lists the certificates in use other than those for SIP. With
-/// `watches_stalls`, the node reports its stalls and CPU throttling.
+/// `watches_stalls`, the node reports its stalls, its CPU throttling and its CPU usage.
 pub fn start(
     runtime: &NodeRuntime,
     control: &Control,
@@ -45,5 +47,6 @@ pub fn start(
         health: Arc::clone(&control.health),
     };
     runtime.spawn(reviewer.run());
+    runtime.spawn(Arc::clone(&control.load).run(watches_stalls));
     runtime.spawn(Arc::clone(&control.health).export_metrics());
 }

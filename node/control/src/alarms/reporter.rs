@@ -1,15 +1,15 @@
-//! Keeps this node's alarm report up to date, and exports the active alarms and the balances as metrics.
+//! Keeps this node's alarm report up to date, and exports the active alarms and the open alerts as metrics.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use holdline_api::Concern;
 use holdline_guard::OverloadState;
-use holdline_model::alarm::{AlarmTable, Finding};
-use holdline_model::balance::Account;
-use holdline_model::{Millis, Money};
+use holdline_model::alarm::AlarmTable;
 use holdline_replica::Replica;
+use holdline_routing::TrunkRole;
 use holdline_switch::Switch;
 use holdline_switch::active_config::{NodeProblem, Resource};
 use holdline_switch::protect::disk::DiskFill;
@@ -17,9 +17,9 @@ use holdline_telemetry::cgroup;
 use holdline_transport::Tls;
 use tokio::sync::watch;
 
+use super::customers::{self, Owners};
 use crate::health::stalls::{self, Throttling};
-use crate::health::{AlarmKind, NodeReport, NodeVitals, StallVitals, fraud};
-use crate::health_monitor::accounts;
+use crate::health::{AlarmKind, NodeReport, NodeVitals, StallVitals};
 use crate::monitor::{ClusterMonitor, Listeners, NodeMonitor};
 use crate::trunks::Trunks;
 
@@ -74,21 +74,15 @@ impl Reporter {
     async fn report(&self, vitals: &NodeVitals) -> Option<NodeReport> {
         let table = self.replica.singleton::<AlarmTable>().await.ok()?;
         export_metrics(&table);
-        for (tenant, account) in accounts(&self.replica).await.ok()? {
-            export_account(&tenant, &account, self.replica.clock.utc());
-        }
-        let now = self.replica.clock.now();
-        let fraud =
-            self.replica.read(move |state| state.limits(|limits| fraud::findings(limits, now)));
-        let fraud = fraud.await.ok()?;
-        let trunks = self.trunks.status();
+        let active = Arc::clone(&self.switch.config.borrow());
         let cluster = self.cluster.status_without_calls();
-        let report = NodeReport::new(&cluster, &self.node.status(), vitals, &trunks, &table);
-        let limited = self.switch.protection.quotas.limited(now);
-        // Customers cause these alarms, so they must not crowd out the others.
-        let limited = limited.iter().take(AlarmTable::MAX_ACTIVE / 8);
-        let quotas = limited.map(|tenant| over_quota(tenant)).collect();
-        Some(report.with_findings(fraud).with_findings(quotas))
+        let (of_customers, carriers): (Vec<_>, Vec<_>) =
+            self.trunks.tracked().into_iter().partition(|trunk| trunk.role == TrunkRole::Customer);
+        let report = NodeReport::new(&cluster, &self.node.status(), vitals, &carriers, &table);
+        let me = cluster.members.iter().find(|member| member.node == self.replica.node);
+        let pop = me.map(|me| me.pop.clone()).unwrap_or_default();
+        let now = self.replica.clock.now();
+        Some(report.with_alerts(customers::report(&self.switch, &active, &of_customers, &pop, now)))
     }
 
     fn vitals(&self, dropped_per_s: u64, stalls: Option<StallVitals>) -> NodeVitals {
@@ -103,6 +97,10 @@ impl Reporter {
         let active = Arc::clone(&switch.config.borrow());
         let disabled = state.disabled_trunks();
         let active_version = active.version;
+        let owners = Owners(&active);
+        let of_platform =
+            active.problems.iter().filter(|problem| owners.of_problem(problem).is_none());
+        let of_platform: Vec<_> = of_platform.cloned().collect();
         let describe = |problems: &[NodeProblem]| {
             let is_disabled = |problem: &&NodeProblem| match &problem.resource {
                 Resource::Trunk(name) => disabled.since(name).is_some(),
@@ -135,17 +133,18 @@ impl Reporter {
             clock_ahead_ms: clock.host_ahead_ms(),
             dropped_per_s,
             stalls,
-            unusable_resources: describe(&active.problems),
+            unusable_resources: describe(&of_platform),
             unreadable_certificates: describe(&active.unreadable_certificates),
             anomalies: switch.stats.anomalies().map(|all| {
                 all.iter()
+                    .filter(|anomaly| owners.of_anomaly(anomaly).is_none())
                     .map(|anomaly| (anomaly.subject.to_string(), anomaly.to_string()))
                     .collect()
             }),
-            rejected: switch
-                .stats
-                .rejected_shares()
-                .map(|all| over_thresholds(all, &active.shared.alarms)),
+            rejected: switch.stats.rejected_shares().map(|mut all| {
+                all.retain(|rejected| owners.is_platform(rejected));
+                customers::over_thresholds(all, &active.shared.alarms)
+            }),
             addresses_missing_for: switch
                 .progress
                 .borrow()
@@ -154,56 +153,33 @@ impl Reporter {
             is_media_overloaded: switch.media.is_overloaded(),
             lacks_media_ports: switch.media.is_exhausted(clock.monotonic()),
             push_failure: switch.push.failure(),
-            failing_applications: switch.applications.failing(),
             is_overloaded: switch.protection.overload().0 != OverloadState::Open,
             is_config_behind: state.config().is_some_and(|newest| newest.version > active_version),
         }
     }
 }
 
-fn over_quota(tenant: &str) -> Finding {
-    let cause =
-        format!("tenant \"{tenant}\" is over its quota, so its work is rejected or delayed");
-    let next_step = format!("run `holdline tenant show {tenant}`");
-    AlarmKind::TenantOverQuota.finding(tenant, &cause, &next_step)
-}
-
-fn over_thresholds(
-    all: Vec<holdline_stats::RejectedShare>,
-    config: &holdline_config::AlarmsConfig,
-) -> Vec<holdline_stats::RejectedShare> {
-    let over = all.into_iter().filter(|rejected| {
-        let holdline_stats::Ratio { part, whole } = rejected.share;
-        (1..=part).contains(&config.rejected_calls) && part * 100 >= whole * config.rejected_percent
-    });
-    // Customers cause these alarms, so they must not crowd out the others.
-    over.take(AlarmTable::MAX_ACTIVE / 8).collect()
-}
-
 fn export_metrics(table: &AlarmTable) {
     for kind in AlarmKind::ALL {
-        let severity = kind.severity().as_str();
-        let kind = kind.as_str();
-        let keys = table.active.iter().map(|alarm| &alarm.finding.key);
-        let firing = keys.filter(|key| key.kind == kind && table.silenced_until(key).is_none());
-        holdline_metrics::alarms_active(kind, severity).set(firing.count() as f64);
+        let name = kind.as_str();
+        if kind.concern() != Concern::Tenant {
+            let keys = table.active.iter().map(|alarm| &alarm.finding.key);
+            let firing = keys.filter(|key| key.kind == name && table.silenced_until(key).is_none());
+            holdline_metrics::alarms_active(name, kind.severity().as_str())
+                .set(firing.count() as f64);
+        }
+        if kind.concern() != Concern::Platform {
+            let open = table.open_alerts.get(name).copied().unwrap_or(0);
+            holdline_metrics::alerts_open(name).set(open as f64);
+        }
     }
-    let cursors = table.receivers.values();
-    let pending: u64 =
-        cursors.clone().map(|cursor| table.last_event.saturating_sub(cursor.delivered)).sum();
+    // A receiver may take long over thousands of alerts, which is not a fault.
+    let cursors = table.platform.receivers.values();
+    let pending: u64 = cursors.clone().map(|cursor| table.platform.pending(cursor)).sum();
     holdline_metrics::alarm_events_pending().set(pending as f64);
+    let cursors = cursors.chain(table.customers.receivers.values());
     holdline_metrics::alarm_events_dropped_total()
         .absolute(cursors.map(|cursor| cursor.dropped).sum());
-}
-
-fn export_account(tenant: &str, account: &Account, utc: Millis) {
-    let tenant = || tenant.to_owned();
-    let units = |amount: Money| amount.0 as f64 / Money::ONE.0 as f64;
-    let available = account.available(utc).map_or(f64::INFINITY, |(left, _)| units(left));
-    holdline_metrics::tenant_balance(tenant()).set(units(account.balance()));
-    holdline_metrics::tenant_available(tenant()).set(available);
-    holdline_metrics::tenant_spent_today(tenant()).set(units(account.spent_on(utc)));
-    holdline_metrics::tenant_calls_exhausted_total(tenant()).absolute(account.calls_exhausted);
 }
 
 /// If building a report takes longer than this, the previous one is withdrawn.

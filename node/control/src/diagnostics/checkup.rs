@@ -16,6 +16,7 @@ use holdline_config::{Config, VirtualIpConfig};
 use holdline_model::media::{MediaPolicy, SrtpKeying, SrtpMode};
 use holdline_model::{Listener, NodeRecord, Transport};
 use holdline_replica::Replica;
+use holdline_routing::TrunkRole;
 use holdline_sip::message::{Builder, HeaderName, Method};
 use holdline_switch::SharedTable;
 use holdline_switch::active_config::ActiveConfig;
@@ -80,7 +81,9 @@ impl HostChecks {
                 &self.foreign_addresses(),
             ));
             let trunks = self.trunks.status();
-            let enabled = trunks.iter().filter(|status| status.disabled_since.is_none());
+            // The way to one customer's PBX says nothing about this host.
+            let carriers = trunks.iter().filter(|status| status.role == TrunkRole::Carrier);
+            let enabled = carriers.filter(|status| status.disabled_since.is_none());
             findings.extend(
                 enabled.filter_map(|status| trunk(status, routing.trunk(&status.name)?.transport)),
             );

@@ -1,33 +1,31 @@
-//! The alarms about the money of tenants.
-//!
-//! A prepaid tenant that runs out of money is routine, and must not turn the cluster yellow. Only a
-//! tenant with `low_balance` therefore raises an alarm for its balance.
+//! The alerts about the money of tenants.
 
 use holdline_model::alarm::Finding;
 use holdline_model::balance::Account;
 use holdline_model::limit::LimitReason;
 use holdline_model::{Millis, Name};
 
-use super::AlarmKind::{BalanceLow, DailyLimitReached};
+use super::AlarmKind::{BalanceExhausted, BalanceLow, DailyLimitReached};
 
 /// Returns the findings about one account at the date `utc`.
 pub(crate) fn of_account(tenant: &Name, account: &Account, utc: Millis) -> Vec<Finding> {
     let limits = account.limits;
     let mut found = Vec::new();
-    if let Some((threshold, credit)) = limits.low_balance.zip(limits.credit)
-        && (account.balance() + credit < threshold
-            || account.reached_limit(utc) == Some(LimitReason::Balance))
-    {
+    let top_up = || format!("run `holdline tenant top-up {tenant} AMOUNT`");
+    if let Some(threshold) = limits.low_balance.filter(|_| account.is_low()) {
         let cause = format!("tenant \"{tenant}\" has less than {threshold} left for new calls");
-        let next_step = format!("run `holdline tenant top-up {tenant} AMOUNT`");
-        found.push(BalanceLow.finding(tenant, &cause, &next_step));
+        found.push(BalanceLow.alert(tenant, &cause, &top_up()));
+    }
+    if account.reached_limit(utc) == Some(LimitReason::Balance) {
+        let cause = format!("the balance of tenant \"{tenant}\" no longer covers its calls");
+        found.push(BalanceExhausted.alert(tenant, &cause, &top_up()));
     }
     if let Some(daily) = limits.daily
         && account.reached_limit(utc) == Some(LimitReason::DailyLimit)
     {
         let cause = format!("tenant \"{tenant}\" has reached its daily limit of {daily}");
         let next_step = format!("check `holdline cdr list --tenant {tenant}` for fraud");
-        found.push(DailyLimitReached.finding(tenant, &cause, &next_step));
+        found.push(DailyLimitReached.alert(tenant, &cause, &next_step));
     }
     found
 }
@@ -45,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn a_low_balance_raises_an_alarm_only_if_the_tenant_has_a_threshold() {
+    fn a_low_balance_raises_an_alert_only_if_the_tenant_has_a_threshold() {
         let limits = SpendLimits { credit: Some(Money(10)), ..SpendLimits::default() };
         let mut account = Account { limits, charged: Money(8), ..Account::default() };
         assert!(kinds(&account, 5).is_empty());
@@ -53,10 +51,12 @@ mod tests {
         assert!(kinds(&account, 5).is_empty());
         account.charged = Money(9);
         assert_eq!(kinds(&account, 5), ["balance_low"]);
+        account.reached = Some((LimitReason::Balance, Millis(0)));
+        assert_eq!(kinds(&account, 5), ["balance_low", "balance_exhausted"]);
     }
 
     #[test]
-    fn the_alarm_about_the_daily_limit_clears_at_midnight() {
+    fn the_alert_about_the_daily_limit_clears_at_midnight() {
         let limits = SpendLimits { daily: Some(Money(10)), ..SpendLimits::default() };
         let reached = Some((LimitReason::DailyLimit, Millis(6 * 86_400_000)));
         let spend = (Millis(6 * 86_400_000), Money(10));

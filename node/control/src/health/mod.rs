@@ -4,7 +4,10 @@
 //! `verdict`, which adds the nodes' reports and the active alarms and is what operators see.
 //!
 //! Invariant: no alarm depends on the verdict, so an alarm cannot keep itself active.
+//!
+//! Invariant: nothing that is about one customer is a reason. `alerts` has those problems.
 
+pub(crate) mod alerts;
 mod balance;
 pub mod cdr_copies;
 pub(crate) mod fraud;
@@ -21,6 +24,7 @@ mod verdict;
 pub(crate) use balance::of_account;
 pub use holdline_api::AlarmKind;
 pub use observation::{NodeReport, NodeVitals, Observation};
+pub(crate) use observation::{of_anomaly, of_registration, of_rejected, of_trunk};
 pub(crate) use retention::of_retention;
 pub use stalls::StallVitals;
 pub(crate) use verdict::{unconfirmed, verdict};
@@ -28,7 +32,7 @@ pub(crate) use verdict::{unconfirmed, verdict};
 use std::collections::BTreeMap;
 
 use holdline_api::{HealthStatus, Reason, alarm_subject};
-use holdline_model::NodeId;
+use holdline_model::{NodeId, counted};
 use holdline_raft::FoundingProblem;
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +56,8 @@ pub struct HealthVerdict {
     pub down: Vec<NodeId>,
     /// How many more nodes can fail without losing the quorum or the last copy of any CDRs.
     pub failure_tolerance: usize,
+    /// The number of customers' open alerts of each kind. They do not affect the status.
+    pub alerts: BTreeMap<String, usize>,
 }
 
 impl HealthVerdict {
@@ -93,7 +99,7 @@ pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
         reasons.push(reason(HealthStatus::Yellow, "quorum_in_one_pop", detail, next_step));
     }
     reasons.extend(cdr_copies::reasons(cluster));
-    if serving && failure_tolerance == 0 && voters_alive >= quorum {
+    if serving && failure_tolerance == 0 && voters_alive >= quorum && !cluster.is_standalone() {
         let is_joining = cluster.members.iter().any(|member| member.alive && !member.voter);
         let next_step = if is_joining {
             "wait until the learner has caught up and is promoted (see holdline member list)"
@@ -110,7 +116,17 @@ pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
     let down =
         cluster.members.iter().filter(|member| !member.alive).map(|member| member.node).collect();
     let advisories = Vec::new();
-    HealthVerdict { status, reasons, advisories, quorum, voters_alive, down, failure_tolerance }
+    let alerts = BTreeMap::new();
+    HealthVerdict {
+        status,
+        reasons,
+        advisories,
+        quorum,
+        voters_alive,
+        down,
+        failure_tolerance,
+        alerts,
+    }
 }
 
 /// Returns the size of a quorum among `voters`.
@@ -134,7 +150,10 @@ fn check_quorum(cluster: &ClusterStatus, alive: usize, quorum: usize, reasons: &
         let node = cluster.served_by;
         let term = cluster.term;
         let detail = if alive < quorum {
-            format!("no quorum: node {node} reaches {alive} of the {quorum} voters needed")
+            format!(
+                "no quorum: node {node} reaches {alive} of the {} needed",
+                counted(quorum, "voter")
+            )
         } else {
             format!("no quorum: node {node} is not in contact with a leader in term {term}")
         };
@@ -163,7 +182,7 @@ fn slots(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
         reasons.push(reason(
             HealthStatus::Red,
             "takeover_stalled",
-            format!("{orphans} slots have not been taken over from a failed node"),
+            format!("no node has taken over {} from a failed node", counted(orphans, "slot")),
             "the leader normally moves them within a second; if it does not, check the quorum",
         ));
     }
@@ -181,9 +200,9 @@ fn slots(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
             HealthStatus::Red,
             "slots_orphaned",
             format!(
-                "{} of {} slots are owned by nodes that are not members",
+                "nodes that are not members own {} of {}",
                 cluster.slots - owned,
-                cluster.slots
+                counted(cluster.slots, "slot")
             ),
             "find their owners with GET /v1/slots, and bring those nodes back",
         ));
@@ -195,7 +214,7 @@ fn slots(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
         reasons.push(reason(
             HealthStatus::Yellow,
             "failback_pending",
-            format!("failback pending for {away} slots"),
+            format!("failback pending for {}", counted(away, "slot")),
             "they move back once their preferred owner has been up for cluster.failback_delay_ms",
         ));
     }
@@ -294,7 +313,7 @@ fn draining(member: &MemberStatus) -> Reason {
     let detail = match (member.slots_owned, calls.count) {
         (0, 0) => format!("node {node} is drained"),
         (0, _) => format!("node {node} is draining, and is still used by {calls}"),
-        (slots, _) => format!("node {node} is draining, and still owns {slots} slots"),
+        (slots, _) => format!("node {node} is draining, and still owns {}", counted(slots, "slot")),
     };
     let next_step = if calls.count > 0 {
         format!("before you stop it, wait for these calls with holdline node drain {node} --wait")
@@ -372,6 +391,22 @@ mod tests {
             }),
             (HealthStatus::Yellow, codes(&["node_down", "quorum_at_risk"]), 0)
         );
+    }
+
+    #[test]
+    fn a_single_node_is_green_only_if_it_has_always_been_alone() {
+        let mut cluster = samples::single_node();
+        assert_eq!(evaluate(&cluster).status, HealthStatus::Green);
+        cluster.roster.entries.push(holdline_model::RosterEntry {
+            node: NodeId(2),
+            state: holdline_model::MemberState::Removed,
+            rpc: cluster.members[0].rpc.clone(),
+            pop: "fra".into(),
+            role: cluster.members[0].role,
+            manual_promotion: false,
+            at: samples::START,
+        });
+        assert_eq!(evaluate(&cluster).reasons[0].code, "quorum_at_risk");
     }
 
     #[test]

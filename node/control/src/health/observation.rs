@@ -4,17 +4,19 @@
 //! conditions that only it can see.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_api::{Reason, alarm_subject, time};
 use holdline_model::alarm::{AlarmKey, AlarmMatcher, AlarmTable, Finding};
-use holdline_model::{Millis, Name, NodeId};
+use holdline_model::{Millis, Name, NodeId, counted};
 use holdline_routing::{Reachability, TrunkHealth, TrunkState};
 use serde::{Deserialize, Serialize};
 
 use super::AlarmKind::{
     self, Anomaly, ConfigMismatch, GossipUnreachable, RpcUnreachable, TrunkDown,
 };
+use super::alerts::AlertReport;
 use crate::health::{self, StallVitals, readiness};
 use crate::status::{ClusterStatus, LocalStatus, NOT_RESOLVED_YET, TrunkStatus};
 
@@ -29,6 +31,8 @@ pub struct Observation {
     /// Conditions that cannot be checked, or whose value is between the raise and clear thresholds.
     /// `found` takes precedence.
     pub unknown: Vec<AlarmMatcher>,
+    /// Single alerts whose condition is unknown. They can be too many for `unknown`.
+    pub undecided: BTreeSet<AlarmKey>,
 }
 
 /// A node's measurements of itself that the status API does not provide.
@@ -60,8 +64,6 @@ pub struct NodeVitals {
     pub lacks_media_ports: bool,
     /// Why the push webhook keeps failing, if it does.
     pub push_failure: Option<String>,
-    /// The configured applications that keep failing, each with its last outcome.
-    pub failing_applications: BTreeMap<Name, &'static str>,
     /// True if the active configuration is older than the latest one that the node has applied.
     pub is_config_behind: bool,
     /// The resources that the node cannot use, each with the cause.
@@ -94,9 +96,18 @@ pub struct NodeReport {
     failed_checks: Vec<(String, String)>,
     /// Whether the node is a voter that holds the whole log.
     is_caught_up: bool,
+    /// The problems of customers. They have a query of their own, so that the verdict never waits for
+    /// them.
+    #[serde(skip)]
+    pub(crate) alerts: Arc<AlertReport>,
 }
 
 impl Observation {
+    /// Returns an observation that neither raises nor clears anything.
+    pub(crate) fn all_unknown() -> Self {
+        Self { unknown: vec![AlarmMatcher::default()], ..Self::default() }
+    }
+
     /// Combines one node's view of the cluster with the reports that it received.
     #[must_use]
     pub fn of_cluster(
@@ -104,7 +115,7 @@ impl Observation {
         reports: &BTreeMap<NodeId, NodeReport>,
         table: &AlarmTable,
     ) -> Self {
-        let mut all = Self { found: of_health(facts).collect(), unknown: Vec::new() };
+        let mut all = Self { found: of_health(facts).collect(), ..Self::default() };
         for member in &facts.members {
             let subject = alarm_subject(Some(member.node));
             if member.log_lag.is_none_or(|lag| lag > health::MAX_LOG_LAG / 2) {
@@ -133,7 +144,7 @@ impl Observation {
             // dead node is irrelevant.
             if member.alive {
                 all.unknown.extend(BETWEEN_NODES.map(|kind| kind.matcher(None)));
-                let kinds = [TrunkDown, Anomaly, AlarmKind::ApplicationFailing];
+                let kinds = [TrunkDown, Anomaly, AlarmKind::CustomersFailing];
                 all.unknown.extend(kinds.map(|kind| kind.matcher(None)));
             }
         }
@@ -167,12 +178,13 @@ impl Observation {
     /// kinds from a newer version.
     pub(crate) fn is_unknown(&self, key: &AlarmKey) -> bool {
         AlarmKind::from_name(&key.kind).is_none()
+            || self.undecided.contains(key)
             || self.unknown.iter().any(|matcher| matcher.matches(key))
     }
 }
 
 impl NodeReport {
-    /// Builds the local node's report.
+    /// Builds the local node's report. `vitals` and `trunks` must hold nothing of a single customer.
     #[must_use]
     pub fn new(
         facts: &ClusterStatus,
@@ -187,9 +199,6 @@ impl NodeReport {
             Self { is_complete: true, own: of_node(local, vitals), pop, ..Self::default() };
         report.lease_ms = Some(Millis::from(facts.times.configured_lease).0);
         report.own.found.extend(of_resources(local.node, vitals));
-        // Customers cause these alarms, so they must not crowd out the others.
-        let failing = vitals.failing_applications.iter().take(AlarmTable::MAX_ACTIVE / 8);
-        report.own.found.extend(failing.map(|(name, outcome)| of_application(name, outcome)));
         let is_own =
             |finding: &Finding| BETWEEN_NODES.iter().any(|kind| kind.as_str() == finding.key.kind);
         report.own.found.extend(of_health(facts).filter(is_own));
@@ -203,9 +212,7 @@ impl NodeReport {
         report.has_stats = vitals.anomalies.is_some() && vitals.rejected.is_some();
         report.own.found.extend(vitals.rejected.iter().flatten().map(of_rejected));
         for (subject, cause) in vitals.anomalies.iter().flatten().take(AlarmTable::MAX_ACTIVE) {
-            let next_step =
-                "run `holdline stats compare`, then route around the trunk or contact the carrier";
-            report.own.found.push(Anomaly.finding(subject, cause, next_step));
+            report.own.found.push(of_anomaly(subject, cause));
         }
         for (name, cause) in trunks_down(table) {
             let trunk = trunks.iter().find(|trunk| trunk.name.as_str() == name);
@@ -236,10 +243,10 @@ impl NodeReport {
         report.with_readiness(local)
     }
 
-    /// Adds findings that the node has derived from the replicated state.
+    /// Adds the problems of customers.
     #[must_use]
-    pub(crate) fn with_findings(mut self, found: Vec<Finding>) -> Self {
-        self.own.found.extend(found);
+    pub(crate) fn with_alerts(mut self, alerts: AlertReport) -> Self {
+        self.alerts = Arc::new(alerts);
         self
     }
 
@@ -402,12 +409,10 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
     observation
 }
 
-fn of_application(name: &Name, outcome: &str) -> Finding {
-    AlarmKind::ApplicationFailing.finding(
-        name,
-        &format!("requests to application \"{name}\" keep failing: {}", outcome.replace('_', " ")),
-        "find a call in the `application.failed` log events, and run `holdline call trace` for it",
-    )
+pub(crate) fn of_anomaly(subject: &str, cause: &str) -> Finding {
+    let next_step =
+        "run `holdline stats compare`, then route around the trunk or contact its operator";
+    Anomaly.finding(subject, cause, next_step)
 }
 
 /// Returns one finding per kind. It names the first resource, and counts the other problems.
@@ -424,7 +429,7 @@ fn of_resources(node: NodeId, vitals: &NodeVitals) -> impl Iterator<Item = Findi
         let (first, others) = problems.split_first()?;
         let more = match others.len() {
             0 => String::new(),
-            count => format!(" ({count} more problems are in the node's log)"),
+            count => format!(" (the node's log has {})", counted(count, "more problem")),
         };
         let cause = format!("node {node} {verb} {first}{more}");
         Some(kind.finding(
@@ -435,7 +440,7 @@ fn of_resources(node: NodeId, vitals: &NodeVitals) -> impl Iterator<Item = Findi
     })
 }
 
-fn of_trunk(trunk: &TrunkStatus, pop: &str) -> Option<Finding> {
+pub(crate) fn of_trunk(trunk: &TrunkStatus, pop: &str) -> Option<Finding> {
     let name = &trunk.name;
     let health = trunk.health.as_ref()?;
     let why = match (&health.state, &trunk.resolves_to, health.reachability) {
@@ -452,7 +457,7 @@ fn of_trunk(trunk: &TrunkStatus, pop: &str) -> Option<Finding> {
     Some(TrunkDown.finding(name, &cause, &next_step))
 }
 
-fn of_rejected(rejected: &holdline_stats::RejectedShare) -> Finding {
+pub(crate) fn of_rejected(rejected: &holdline_stats::RejectedShare) -> Finding {
     let tenant = &rejected.mostly.tenant;
     let trunk = &rejected.mostly.trunk_in;
     let next_step = format!("run `holdline stats --tenant {tenant}` to see all reasons");
@@ -463,7 +468,7 @@ fn of_rejected(rejected: &holdline_stats::RejectedShare) -> Finding {
     )
 }
 
-fn of_registration(trunk: &TrunkStatus) -> Option<Finding> {
+pub(crate) fn of_registration(trunk: &TrunkStatus) -> Option<Finding> {
     let mut all = trunk.registrations.iter().filter(|_| trunk.disabled_since.is_none());
     let (failed, why) =
         all.find_map(|registration| Some((registration, registration.failure.as_ref()?)))?;

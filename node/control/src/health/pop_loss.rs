@@ -7,15 +7,18 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use holdline_api::{PopLossOutcome, PopLossView};
-use holdline_model::{NodeRecord, NodeRole};
+use holdline_model::{NodeRecord, NodeRole, counted};
 
 use super::quorum_of;
 use crate::status::{ClusterStatus, MemberStatus};
 
-/// Returns the effect of losing each PoP, ordered by name.
+/// Returns the effect of losing each PoP, ordered by name. A single site has nothing to predict.
 #[must_use]
 pub fn predict(cluster: &ClusterStatus) -> Vec<PopLossView> {
     let pops: BTreeSet<&str> = cluster.members.iter().map(|member| &*member.pop).collect();
+    if pops.len() == 1 {
+        return Vec::new();
+    }
     pops.into_iter().map(|pop| of_pop(pop, &cluster.members)).collect()
 }
 
@@ -30,15 +33,14 @@ fn of_pop(pop: &str, members: &[MemberStatus]) -> PopLossView {
     let mut loss = PopLossView { pop: pop.into(), voters_left: left.len(), ..Default::default() };
     let quorum = quorum_of(voters);
     let count = left.len();
-    let outage = if elsewhere.is_empty() {
-        Some("every node is in this PoP".to_owned())
-    } else if count < quorum {
-        Some(format!("{count} of {voters} voters would be left, and a quorum needs {quorum}"))
+    let outage = if count < quorum {
+        let voters = counted(voters, "voter");
+        Some(format!("{count} of {voters} would be left, and a quorum needs {quorum}"))
     } else {
         successors.is_empty().then(|| "no node that can take calls would be left".to_owned())
     };
     if let Some(why) = outage {
-        let notes = if elsewhere.is_empty() { Vec::new() } else { vec![OUTAGE.to_owned()] };
+        let notes = vec![OUTAGE.to_owned()];
         let summary = format!("OUTAGE: {why}");
         return PopLossView { outcome: PopLossOutcome::Outage, summary, notes, ..loss };
     }
@@ -69,7 +71,8 @@ fn of_pop(pop: &str, members: &[MemberStatus]) -> PopLossView {
 fn describe(mut loss: PopLossView, voters: usize) -> PopLossView {
     let is_down = loss.outcome == PopLossOutcome::AlreadyDown;
     let state = if is_down { "already down; service continues" } else { "service continues" };
-    let mut parts = vec![format!("{state} with {} of {voters} voters", loss.voters_left)];
+    let mut parts =
+        vec![format!("{state} with {} of {}", loss.voters_left, counted(voters, "voter"))];
     let moving = hosts(&loss.moving_addresses);
     let lost = hosts(&loss.lost_addresses);
     if !moving.is_empty() && !is_down {
@@ -95,10 +98,6 @@ fn describe(mut loss: PopLossView, voters: usize) -> PopLossView {
 fn hosts(addresses: &[SocketAddr]) -> String {
     let ips: BTreeSet<_> = addresses.iter().map(SocketAddr::ip).collect();
     ips.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-}
-
-fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 const OUTAGE: &str = "In an outage, audio continues, but no call can be set up or hung up.";
@@ -134,8 +133,8 @@ mod tests {
     fn the_outcome_follows_from_the_votes_the_roles_and_the_address_scope() {
         use PopLossOutcome::{AddressesMove, DialogsMove, NoCalls, Outage};
         for (pops, scope, expected) in [
-            ("aaa", Cluster, &[Outage][..]),
-            ("aab", Pop, &[Outage, DialogsMove]),
+            ("aab", Pop, &[Outage, DialogsMove][..]),
+            ("aaa", Cluster, &[]),
             ("aabb", Cluster, &[Outage, Outage]),
             ("abc", Node, &[DialogsMove; 3]),
             ("abc", Cluster, &[AddressesMove; 3]),

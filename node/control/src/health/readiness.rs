@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use holdline_model::counted;
 use parking_lot::Mutex;
 
 use crate::status::LocalStatus;
@@ -117,7 +118,7 @@ pub fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
         }),
         check("log", !status.log_writable, &|| "the last write to the Raft log failed".to_owned()),
         check("slots", status.slots_recovering > 0, &|| {
-            format!("the calls of {} slots are being recovered", status.slots_recovering)
+            format!("the calls of {} are being recovered", counted(status.slots_recovering, "slot"))
         }),
         check("sip", status.lease_held && !status.sip_open, &|| {
             "the node is not yet serving its slots and their SIP addresses".to_owned()
@@ -130,12 +131,12 @@ pub fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
             "the host names of the trunks have not been looked up yet".to_owned()
         }),
         check("virtual_ips", status.addresses_missing > 0, &|| {
-            format!("{} virtual IPs could not be bound", status.addresses_missing)
+            format!("{} could not be bound", counted(status.addresses_missing, "virtual IP"))
         }),
         check("virtual_ip_conflict", status.addresses_elsewhere > 0, &|| {
             format!(
-                "{} virtual IPs are also in use on another host (see the node's log): remove them there",
-                status.addresses_elsewhere
+                "another host also uses {} of this node (see the node's log): change that host",
+                counted(status.addresses_elsewhere, "virtual IP")
             )
         }),
         check("draining", status.draining, &|| "the node is drained".to_owned()),

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use holdline_apply::testing::MapState;
 use holdline_apply::{LogPosition, apply};
-use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
+use holdline_model::alarm::{Alarm, AlarmCommand, AlarmEvent, AlarmScope, AlarmTable};
 use holdline_model::{
     ClusterId, Command, Format, Incarnation, Listener, Millis, Name, NodeId, NodeRecord, NodeRole,
     Reply, Roster, State as _, Transport,
 };
 
+use crate::health::alerts::OpenAlerts;
 use crate::status::{
     ClusterStatus, LocalStatus, MemberStatus, RoundTrip, TimerTuning, TrunkStatus,
 };
@@ -33,10 +34,20 @@ impl AlarmState {
         self.0.borrow_mut().keyed(&[]).unwrap().unwrap_or_default()
     }
 
-    /// Returns the events after sequence number `after`.
+    pub(crate) fn alerts(&self) -> OpenAlerts {
+        let all = self.0.borrow_mut().scan_keyed::<Alarm>(&[], usize::MAX).unwrap();
+        all.into_iter().map(|(_, alert)| (alert.finding.key.clone(), alert)).collect()
+    }
+
+    /// Returns the platform's events after sequence number `after`.
     pub(crate) fn events(&self, after: u64) -> Vec<AlarmEvent> {
-        let all = self.0.borrow_mut().scan_keyed(&(after + 1).to_be_bytes(), usize::MAX);
-        all.unwrap().into_iter().map(|(_, event)| event).collect()
+        self.events_of(AlarmScope::Platform, after)
+    }
+
+    pub(crate) fn events_of(&self, scope: AlarmScope, after: u64) -> Vec<AlarmEvent> {
+        let from = scope.event_key(after + 1);
+        let all = self.0.borrow_mut().scan_keyed::<AlarmEvent>(&from, usize::MAX).unwrap();
+        all.into_iter().map(|(_, event)| event).filter(|event| event.scope() == scope).collect()
     }
 }
 
@@ -110,6 +121,20 @@ pub(crate) fn cluster_status() -> ClusterStatus {
         },
         changes: Vec::new(),
     }
+}
+
+/// Returns the status of a healthy cluster that was founded with one member.
+pub(crate) fn single_node() -> ClusterStatus {
+    let members = vec![member(1)];
+    let cdr_copies = holdline_raft::CdrCopies {
+        ranges: vec![holdline_raft::RangeCopies {
+            range: holdline_model::CdrRange::ALL,
+            holders: [NodeId(1)].into(),
+            missing: [].into(),
+            unknown: [].into(),
+        }],
+    };
+    ClusterStatus { slots: 2, members, cdr_copies, round_trips: Vec::new(), ..cluster_status() }
 }
 
 /// Returns a healthy cluster with one voter per letter, in the PoP of that name. A capital letter is

@@ -25,6 +25,7 @@ pub(crate) fn verdict(
     table: &AlarmTable,
 ) -> HealthVerdict {
     let mut verdict = evaluate(cluster);
+    verdict.alerts = table.open_alerts.clone();
     let reasons = &mut verdict.reasons;
     let advisories = &mut verdict.advisories;
     advisories.extend(lease_mismatch(reports));
@@ -65,7 +66,7 @@ pub(crate) fn verdict(
         !reasons.is_empty()
     };
     verdict.failure_tolerance = verdict.failure_tolerance.min(spare);
-    if verdict.failure_tolerance == 0 && !is_explained {
+    if verdict.failure_tolerance == 0 && !is_explained && !cluster.is_standalone() {
         let detail = "failure tolerance is 0: a member is not known to be up to date".to_owned();
         reasons.push(reason(Yellow, "quorum_at_risk", detail, "wait a few seconds"));
     }
@@ -239,8 +240,7 @@ mod tests {
     #[test]
     fn no_active_alarm_except_an_advisory_is_green_even_if_acknowledged_and_silenced() {
         assert_eq!(Scene::new().summary(), "green 1");
-        let advisories = [AlarmKind::NodeStalling, AlarmKind::TenantOverQuota];
-        for kind in AlarmKind::ALL.iter().filter(|kind| !advisories.contains(kind)) {
+        for kind in AlarmKind::ALL.iter().filter(|kind| **kind != AlarmKind::NodeStalling) {
             let scene = Scene::new();
             scene.raise(*kind, "node-2");
             let matcher = kind.matcher(None);
@@ -253,6 +253,23 @@ mod tests {
             assert_ne!(verdict.status, Green, "{kind:?}");
             assert_eq!(verdict.reasons[0].alarm, Some(1), "{kind:?}");
         }
+    }
+
+    #[test]
+    fn alerts_are_counted_and_leave_the_cluster_green() {
+        let scene = Scene::new();
+        let kinds = [AlarmKind::TrunkDown, AlarmKind::BalanceLow];
+        let begin = kinds.map(|kind| kind.alert(&"acme".into(), "cause", "step")).into();
+        scene.alarms.apply(AlarmCommand::Review(AlarmReview { begin, ..AlarmReview::default() }));
+        assert_eq!(scene.summary(), "green 1");
+        assert_eq!(scene.verdict().alerts.into_values().collect::<Vec<_>>(), [1, 1]);
+    }
+
+    #[test]
+    fn a_node_that_has_always_been_alone_is_green() {
+        let mut scene = Scene { cluster: samples::single_node(), ..Scene::new() };
+        scene.nodes.retain(|node, _| *node == NodeId(1));
+        assert_eq!(scene.summary(), "green 0");
     }
 
     #[test]
@@ -299,7 +316,7 @@ mod tests {
             scene.raise(kind, "acme");
             scene.verdict().reasons[0].blocks_restart
         };
-        assert!(!blocks(AlarmKind::DailyLimitReached));
+        assert!(!blocks(AlarmKind::TrunkDown));
         assert!(!blocks(AlarmKind::PasswordGuessing));
         assert!(blocks(AlarmKind::CdrCopiesLow));
 

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use holdline_config::SharedConfig;
+use holdline_delivery::receivers::feed_name;
 use holdline_delivery::{Cursors, DeliveryState, FeedKind, Outbox, Queues};
-use holdline_model::delivery::QueueId;
+use holdline_model::alarm::{AlarmScope, Finding};
+use holdline_model::delivery::{Queue, QueueId};
 use holdline_model::{CdrRetention, CursorKind, Millis};
 
 use crate::health::AlarmKind::{
@@ -21,7 +23,10 @@ pub(super) fn observe_feeds(outbox: &Outbox, config: &SharedConfig, seen: &mut O
     let sinks = config.sinks.iter();
     let sinks = sinks.map(|sink| (FeedKind::Sink, SinkFailing, "CDRs to sink", &sink.name));
     for (feed, alarm, what, name) in receivers.chain(sinks) {
-        match outbox.states(feed).remove(name) {
+        let mut states = outbox.states(feed);
+        let of_alerts = states.remove(&feed_name(name, AlarmScope::Customers));
+        let of_alerts = of_alerts.filter(|state| matches!(state, DeliveryState::Failing(_)));
+        match of_alerts.or_else(|| states.remove(name)) {
             Some(DeliveryState::Working) => {}
             Some(DeliveryState::Failing(error)) => seen.found.push(alarm.finding(
                 name,
@@ -83,40 +88,60 @@ pub(super) async fn observe_cursors(
     }
 }
 
-/// Adds the findings about configured webhooks. A tenant's broken callback URL is not a problem of
-/// the cluster.
+/// Adds the findings about the webhooks that belong to no tenant.
 pub(super) async fn observe_webhooks(
     queues: &Queues,
     config: &SharedConfig,
     now: Millis,
     seen: &mut Observation,
 ) {
-    for webhook in &config.webhooks {
+    for webhook in config.webhooks.iter().filter(|webhook| webhook.filter.tenant.is_none()) {
         let name = &webhook.filter.name;
-        let Ok(queue) = queues.get(&QueueId::Webhook(name.clone())).await else {
-            let kinds = [WebhookFailing, WebhookDeadLetters, WebhookEventsLost];
-            seen.unknown.extend(kinds.map(|kind| kind.matcher(Some(name))));
-            continue;
-        };
-        let Some(queue) = queue else { continue };
-        if queues.lag(&queue) > Queues::MAX_LAG {
-            let cause = queue.error.as_deref().unwrap_or("it responds too slowly");
-            seen.found.push(WebhookFailing.finding(
-                name,
-                &format!("cannot deliver events to webhook {name}: {cause}"),
-                "check its URL and key, and that every node can reach it; delivery is retried",
-            ));
-        }
-        let replay = format!("fix the endpoint, then run `holdline webhook replay {name}`");
-        if queue.dead.len > 0 {
-            let cause = format!("webhook {name} has events that are no longer retried");
-            seen.found.push(WebhookDeadLetters.finding(name, &cause, &replay));
-        }
-        if queue.lost_at.is_some_and(|at| now - at < REPORT_LOSS_FOR) {
-            let cause = format!("events for webhook {name} were removed without being delivered");
-            seen.found.push(WebhookEventsLost.finding(name, &cause, &replay));
+        match queues.get(&QueueId::Webhook(name.clone())).await {
+            Ok(queue) => seen.found.extend(queue.iter().flat_map(|queue| of_queue(queue, now))),
+            Err(_) => {
+                let kinds = [WebhookFailing, WebhookDeadLetters, WebhookEventsLost];
+                seen.unknown.extend(kinds.map(|kind| kind.matcher(Some(name))));
+            }
         }
     }
+}
+
+/// Returns the findings about the queue of a webhook, or of a tenant's status callbacks.
+pub(super) fn of_queue(queue: &Queue, now: Millis) -> Vec<Finding> {
+    let name = queue.id.name();
+    let subject = || match &queue.id {
+        QueueId::Webhook(_) => name.to_string(),
+        QueueId::Callbacks(_) => format!("{name}/callbacks"),
+    };
+    let what = || match &queue.id {
+        QueueId::Webhook(_) => format!("webhook {name}"),
+        QueueId::Callbacks(_) => format!("the status callback of tenant {name}"),
+    };
+    let replay = || match &queue.id {
+        QueueId::Webhook(_) => {
+            format!("fix the endpoint, then run `holdline webhook replay {name}`")
+        }
+        QueueId::Callbacks(_) => "fix the endpoint, then use `holdline webhook replay`".to_owned(),
+    };
+    let mut found = Vec::new();
+    if queue.pending.oldest.is_some_and(|since| now - since > Queues::MAX_LAG) {
+        let cause = queue.error.as_deref().unwrap_or("it responds too slowly");
+        found.push(WebhookFailing.finding(
+            &subject(),
+            &format!("cannot deliver events to {}: {cause}", what()),
+            "check its URL and key, and that every node can reach it; delivery is retried",
+        ));
+    }
+    if queue.dead.len > 0 {
+        let cause = format!("{} has events that are no longer retried", what());
+        found.push(WebhookDeadLetters.finding(&subject(), &cause, &replay()));
+    }
+    if queue.lost_at.is_some_and(|at| now - at < REPORT_LOSS_FOR) {
+        let cause = format!("events for {} were removed without being delivered", what());
+        found.push(WebhookEventsLost.finding(&subject(), &cause, &replay()));
+    }
+    found
 }
 
 const REPORT_LOSS_FOR: Duration = Duration::from_secs(3_600);

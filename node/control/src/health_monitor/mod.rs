@@ -1,6 +1,7 @@
 //! Serves the health verdict. The leader computes it for each request from reports that it collects
 //! at that moment, and the other nodes pass the request on.
 
+mod customers;
 mod delivery;
 
 use std::collections::BTreeMap;
@@ -9,17 +10,17 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use holdline_api::HealthStatus;
-use holdline_cluster::forward::Forwarder;
+use holdline_cluster::forward::{Forwarder, Query};
 use holdline_delivery::{Cursors, Outbox, Queues};
+use holdline_model::NodeId;
 use holdline_model::alarm::{AlarmTable, Finding};
-use holdline_model::balance::Account;
-use holdline_model::{Name, NodeId};
 use holdline_replica::{Replica, ReplicaError};
-use holdline_storage::StateReader;
 use holdline_switch::active_config::ActiveConfig;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use self::customers::CustomerWatch;
 use crate::health::{self, HealthVerdict, NodeReport, Observation};
 use crate::monitor::ClusterMonitor;
 use crate::queries::{GetAlarmReport, GetHealth};
@@ -35,6 +36,7 @@ pub struct HealthMonitor {
     pub(crate) outbox: Outbox,
     pub(crate) cursors: Cursors,
     pub(crate) queues: Queues,
+    pub(crate) customers: Mutex<CustomerWatch>,
 }
 
 impl HealthMonitor {
@@ -97,9 +99,7 @@ impl HealthMonitor {
         let retention = state.cdr_retention();
         delivery::observe_cursors(&self.cursors, config, &retention, clock.now(), &mut seen).await;
         delivery::observe_webhooks(&self.queues, config, clock.now(), &mut seen).await;
-        for (tenant, account) in accounts(&self.replica).await.unwrap_or_default() {
-            seen.found.extend(health::of_account(&tenant, &account, clock.utc()));
-        }
+        seen.found.extend(self.customers.lock().of_platform.iter().cloned());
         seen
     }
 
@@ -116,9 +116,17 @@ impl HealthMonitor {
     /// Collects the members' reports. It waits up to `within` for a member that is alive, and only
     /// briefly for the others.
     async fn reports(&self, within: Duration) -> BTreeMap<NodeId, NodeReport> {
+        self.query_members(&GetAlarmReport(), within).await
+    }
+
+    async fn query_members<Q: Query>(
+        &self,
+        query: &Q,
+        within: Duration,
+    ) -> BTreeMap<NodeId, Q::Response> {
         let members = self.replica.raft.status().members.into_keys();
         let deadline = |node| timeout(within, self.seems_down(node)).map(drop);
-        self.forwarder.query_all(members, &GetAlarmReport(), deadline).await.by_node
+        self.forwarder.query_all(members, query, deadline).await.by_node
     }
 
     async fn seems_down(&self, node: NodeId) {
@@ -150,17 +158,6 @@ impl HealthMonitor {
 fn export(status: HealthStatus, failure_tolerance: usize) {
     holdline_metrics::health_status().set(f64::from(status as u8));
     holdline_metrics::failure_tolerance().set(failure_tolerance as f64);
-}
-
-/// Returns the account of every tenant that has one.
-pub(crate) async fn accounts(replica: &Replica) -> Result<Vec<(Name, Account)>, ReplicaError> {
-    let all = |state: &StateReader| {
-        state.limits(|table| {
-            let accounts = table.accounts().all();
-            accounts.map(|(tenant, account)| (tenant.clone(), account.clone())).collect()
-        })
-    };
-    replica.read(all).await
 }
 
 /// The conditions of a node that responds more slowly are unknown.

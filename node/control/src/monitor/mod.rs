@@ -3,11 +3,13 @@
 
 mod cluster;
 mod listeners;
+mod load;
 mod member_changes;
 mod node;
 mod presence;
 
 pub use cluster::ClusterMonitor;
 pub use listeners::Listeners;
+pub use load::LoadHistory;
 pub(crate) use member_changes::MemberChanges;
 pub use node::NodeMonitor;

@@ -93,7 +93,8 @@ impl Feed for ReceiverFeed {
     }
 
     async fn commit(&mut self, up_to: u64) -> Result<(), Failure> {
-        let advance = AlarmCommand::Delivered { receiver: self.to.name.clone(), scope: self.scope, up_to };
+        let advance =
+            AlarmCommand::Delivered { receiver: self.to.name.clone(), scope: self.scope, up_to };
         self.replica.committed(&Command::Alarm(Box::new(advance))).await?;
         Ok(())
     }
@@ -121,7 +122,8 @@ impl ReceiverFeed {
             AlarmScope::Platform => (table.active.clone(), None),
             AlarmScope::Customers => {
                 let from = self.refresh_from.clone();
-                let read = self.replica.read(move |state| state.scan_keyed::<Alarm>(&from, PAGE + 1));
+                let read =
+                    self.replica.read(move |state| state.scan_keyed::<Alarm>(&from, PAGE + 1));
                 let mut page = read.await?;
                 let rest = page.get(PAGE).map(|(key, _)| key.clone());
                 page.truncate(PAGE);
@@ -129,7 +131,10 @@ impl ReceiverFeed {
             }
         };
         let now = self.replica.clock.utc();
-        Ok(Some(Pending::Refresh(Notification::refresh(&self.cluster, &self.to, &active, now), rest)))
+        Ok(Some(Pending::Refresh(
+            Notification::refresh(&self.cluster, &self.to, &active, now),
+            rest,
+        )))
     }
 
     /// Sends a batch and returns the last event that needs no further attempt.

@@ -8,7 +8,7 @@ use holdline_model::number::{
     InvalidNumber, MAX_ENTRIES, MAX_FORWARDS, NumberEdit, NumberPage, NumberRange, NumberTable,
     NumberTarget, PageId,
 };
-use holdline_model::{Name, limits};
+use holdline_model::{Name, counted, limits};
 
 /// The first line of an exported file. It is optional in an imported one.
 pub const HEADER: &str = "number,tenant,target";
@@ -340,11 +340,11 @@ fn remove(
     }
     let describe = |(tenant, count): (&&str, &u64)| match count {
         1 if range.count() == 1 => format!("removes {range} from tenant \"{tenant}\""),
-        _ => format!("removes {count} numbers of {range} from tenant \"{tenant}\""),
+        _ => format!("removes {} of {range} from tenant \"{tenant}\"", counted(count, "number")),
     };
     let mut effects: Vec<_> = by_tenant.iter().take(MAX_LISTED_TENANTS).map(describe).collect();
     if let Some(more @ 1..) = by_tenant.len().checked_sub(MAX_LISTED_TENANTS) {
-        effects.push(format!("removes numbers from {more} more tenants"));
+        effects.push(format!("removes numbers from {more}", more = counted(more, "more tenant")));
     }
     let is_removed = |target: &NumberTarget<'_>| matches!(target, NumberTarget::Number(to) if table.get(*to).is_some() && next.get(*to).is_none());
     let forwarded = next.with_target("number:", is_removed).next().map(|entry| entry.range);

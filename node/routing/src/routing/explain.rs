@@ -114,7 +114,8 @@ impl Selector {
                 Policy::Weighted | Policy::Hash(_) => {
                     Some(format!(", share {} %", member.weight * 100 / weights))
                 }
-                Policy::LeastCalls => health.map(|health| format!(", {} calls", health.calls)),
+                Policy::LeastCalls => health
+                    .map(|health| format!(", {}", holdline_model::counted(health.calls, "call"))),
                 Policy::LowestLatency => {
                     health.and_then(|health| health.latency_ms).map(|ms| format!(", {ms} ms"))
                 }

@@ -83,21 +83,65 @@ fn crashes_do_not_change_the_rollups_and_expired_minutes_are_removed() {
     assert!(rollups.store.rollups.keys().next().unwrap().1 >= START.plus_ms(6 * HOUR));
 }
 
-#[test]
-fn a_rollup_stays_bounded_with_exact_totals_under_high_cardinality() {
+/// One call of each of 5,000 tenants within one minute, over carrier `a`. The last uses `b`.
+pub(super) fn crowd() -> Vec<Cdr> {
     let mut draw = rng(1);
-    let calls = (0..5_000).map(|n| Cdr {
+    log((0..5_000).map(|n| Cdr {
         tenant: format!("t{n}").into(),
-        ..call(n, &format!("+{}", draw(1_000_000)), &[("a", 503)])
-    });
-    let node = Node::at(HOUR, &log(calls));
-    assert!(
-        node.rollups
-            .cached
-            .values()
-            .all(|rollup| rollup.tallies.len() <= 4_096 && rollup.loads.len() <= 1_024)
-    );
+        trunk_in: format!("pbx{n}").into(),
+        ..call(n, &format!("+{}", draw(1_000_000)), &[(if n < 4_999 { "a" } else { "b" }, 503)])
+    }))
+}
+
+#[test]
+fn thousands_of_customers_neither_fill_a_rollup_nor_crowd_out_a_carrier() {
+    let node = Node::at(HOUR, &crowd());
+    let mut cached = node.rollups.cached.values();
+    assert!(cached.all(|rollup| rollup.tallies.len() <= 4_096 && rollup.loads.len() <= 1_030));
     let report = node.report(&by(&[Dimension::Trunk]));
-    assert_eq!(report.coverage, Coverage::Overflowed);
-    assert_eq!([&report.total, &report.rows[0]].map(|row| row.stats.tally.attempts()), [5_000; 2]);
+    assert_eq!(report.coverage, Coverage::Complete);
+    let rows = report.rows.iter().chain([&report.total]);
+    let rows: Vec<_> =
+        rows.map(|row| (row.stats.tally.attempts(), row.stats.peak.is_some())).collect();
+    assert_eq!(rows, [(4_999, true), (1, true), (5_000, true)]);
+    assert_eq!(node.report(&by(&[Dimension::TrunkIn])).coverage, Coverage::Overflowed);
+}
+
+#[test]
+fn every_customer_has_its_statistics_however_many_are_active() {
+    let node = Node::at(10 * MINUTE, &crowd());
+    for n in [0, 1_500, 4_999] {
+        for (dimension, name) in [(Dimension::Tenant, "t"), (Dimension::TrunkIn, "pbx")] {
+            let filter = Subject::default().with(dimension, Some(format!("{name}{n}").into()));
+            let report = node.report(&StatsQuery { filter, ..by(&[]) });
+            let found = (report.total.stats.tally.attempts(), report.coverage);
+            assert_eq!(found, (1, Coverage::Complete), "{name}{n}");
+        }
+    }
+    assert_eq!(node.report(&by(&[Dimension::Tenant])).omitted, 4_000);
+}
+
+#[test]
+fn a_spill_counts_each_cdr_once_after_a_crash_within_a_checkpoint() {
+    let log = crowd();
+    let mut node = Node::at(10 * MINUTE, &log);
+    assert!(node.rollups.begin_checkpoint());
+    node.rollups.save_some(node.now, 12_000).unwrap();
+    assert!(node.rollups.is_saving());
+    let carriers = node.rollups.carriers.clone();
+    node.rollups = Rollups::open(node.rollups.store.clone()).unwrap();
+    node.rollups.set_carriers(carriers);
+    node.advance_to(10 * MINUTE, &log);
+    let rows = node.report(&StatsQuery { limit: usize::MAX, ..by(&[Dimension::Tenant]) }).rows;
+    assert!(rows.len() == 5_000 && rows.iter().all(|row| row.stats.tally.attempts() == 1));
+}
+
+#[test]
+fn a_test_call_counts_nowhere() {
+    let tenant = holdline_model::access::SELFTEST_TENANT.into();
+    let node = Node::at(HOUR, &log([Cdr { tenant, ..call(0, "+331", &[("a", 503)]) }]));
+    let report = node.report(&by(&[Dimension::Trunk]));
+    assert_eq!((report.rows.len(), report.total.stats.tally.attempts()), (0, 0));
+    let query = SummaryQuery { from: Some(START), ..SummaryQuery::default() };
+    assert_eq!(node.reader().summary(query).unwrap().unwrap().totals()[0].totals.calls, 0);
 }

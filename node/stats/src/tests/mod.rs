@@ -85,7 +85,8 @@ struct Node {
 
 impl Node {
     fn at(after_ms: u64, log: &[Cdr]) -> Self {
-        let rollups = Rollups::open(MemoryRollups::default()).unwrap();
+        let mut rollups = Rollups::open(MemoryRollups::default()).unwrap();
+        rollups.set_carriers(Carriers(["a", "b", "c"].map(holdline_model::Name::from).into()));
         let mut node = Self { rollups, live: Vec::new(), now: START };
         node.advance_to(after_ms, log);
         node

@@ -152,17 +152,27 @@ fn missing_acks_are_counted_per_user_without_storing_the_user() {
 }
 
 #[test]
-fn a_full_rollup_keeps_the_totals_of_tenants_exact_and_reports_merged_destinations() {
+fn a_full_rollup_keeps_the_totals_of_tenants_and_destinations_exact() {
     let calls = (0..3_000_u64).map(|n| {
         let cdr = rated(call(0, &format!("+{}1", 210 + n % 50), &[("a", 200)]), "EUR", n, 0);
         Cdr { trunk_in: format!("pbx-{}", n / 50).into(), ..cdr }
     });
     let log = log(calls);
     let node = Node::at(10 * MINUTE, &log);
-    for (by, coverage) in [(Tenant, Coverage::Complete), (Destination, Coverage::Overflowed)] {
+    for by in [Tenant, Destination] {
         let query = SummaryQuery { step: Some(Resolution::Minute), ..since_start(&[by]) };
         let summary = summarize(&node, &log, query);
-        assert_eq!(summary.coverage, coverage);
+        assert_eq!(summary.coverage, Coverage::Complete);
         assert_eq!(summary.totals()[0].totals.price, Money((0..3_000).sum()));
     }
+}
+
+#[test]
+fn the_totals_of_every_tenant_are_exact_however_many_are_active() {
+    let log: Vec<_> = folding::crowd().into_iter().map(|cdr| rated(cdr, "EUR", 7, 0)).collect();
+    let node = Node::at(HOUR, &log);
+    let summary = summarize(&node, &log, since_start(&[Tenant]));
+    assert!(summary.gaps.is_empty() && summary.coverage == Coverage::Complete);
+    let rows = summary.rows();
+    assert!(rows.len() == 5_000 && rows.iter().all(|row| row.totals.price == Money(7)));
 }

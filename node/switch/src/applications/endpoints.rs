@@ -10,7 +10,7 @@ use holdline_model::{Millis, Name};
 
 use super::Failure;
 
-/// The number of consecutive outages that open a breaker, and of failures that raise the alarm.
+/// The number of consecutive outages that open a breaker, and of failures that raise the alert.
 pub(super) const MIN_FAILURES: u32 = 5;
 /// The time from an outage to the next trial, and between trials.
 pub(super) const TRIAL_INTERVAL_MS: u64 = 5_000;
@@ -45,6 +45,17 @@ pub(super) struct Endpoints {
     requests: Usage,
     /// The endpoints whose last request has failed, by tenant and address.
     tenants: BTreeMap<Name, BTreeMap<String, Breaker>>,
+    /// When each recently active tenant last completed a request.
+    requested_at: BTreeMap<Name, Millis>,
+}
+
+/// The named applications that have an endpoint that keeps failing.
+#[derive(Debug)]
+pub struct FailingApplications {
+    /// The last outcome, by tenant and application.
+    pub outcomes: BTreeMap<(Name, Name), &'static str>,
+    /// The number of tenants that have recently sent any requests.
+    pub active_tenants: usize,
 }
 
 #[derive(Debug, Default)]
@@ -86,6 +97,7 @@ impl Endpoints {
         failure: Option<&Failure>,
     ) -> bool {
         self.requests.remove(&to.holder());
+        self.requested_at.insert(to.tenant.clone(), now);
         let failing = self.tenants.entry(to.tenant.clone()).or_default();
         let before = failing.remove(to.address).unwrap_or_default();
         let Some(failure) = failure else { return before.failures >= MIN_FAILURES };
@@ -106,17 +118,22 @@ impl Endpoints {
         false
     }
 
-    /// Forgets old failures. Returns the named applications with an endpoint that keeps failing,
-    /// each with its last outcome.
-    pub(super) fn failing(&mut self, now: Millis) -> BTreeMap<Name, &'static str> {
+    /// Forgets old failures. Returns the applications that keep failing.
+    pub(super) fn failing(&mut self, now: Millis) -> FailingApplications {
+        self.requested_at.retain(|_, at| now.since(*at) < MEMORY_MS);
         self.tenants.retain(|_, failing| {
             failing.retain(|_, endpoint| now.since(endpoint.failed_at) < MEMORY_MS);
             !failing.is_empty()
         });
-        let all = self.tenants.values().flat_map(BTreeMap::values);
-        let failing = all.filter(|endpoint| endpoint.failures >= MIN_FAILURES);
-        failing
-            .filter_map(|endpoint| Some((endpoint.application.clone()?, endpoint.outcome)))
-            .collect()
+        let outcomes = self.tenants.iter().flat_map(|(tenant, endpoints)| {
+            let failing = endpoints.values().filter(|endpoint| endpoint.failures >= MIN_FAILURES);
+            failing.filter_map(move |endpoint| {
+                Some(((tenant.clone(), endpoint.application.clone()?), endpoint.outcome))
+            })
+        });
+        FailingApplications {
+            outcomes: outcomes.collect(),
+            active_tenants: self.requested_at.len(),
+        }
     }
 }

@@ -10,7 +10,6 @@ mod endpoints;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdline_http::{Client, Connections, Request};
@@ -21,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
+pub use self::endpoints::FailingApplications;
 use self::endpoints::{EndpointUse, Endpoints};
 use crate::active_config::ActiveConfig;
 use crate::auth_tokens::AuthTokens;
@@ -78,10 +78,12 @@ impl Applications {
         Self { config, tokens, fetcher: Fetcher::new(clock) }
     }
 
-    /// Returns the configured applications that keep failing, each with its last outcome.
-    pub fn failing(&self) -> BTreeMap<Name, &'static str> {
+    /// Returns the configured applications that keep failing.
+    pub fn failing(&self) -> FailingApplications {
         let mut failing = self.fetcher.endpoints.lock().failing(self.fetcher.clock.now());
-        failing.retain(|name, _| self.config.borrow().routing.application_named(name).is_some());
+        failing
+            .outcomes
+            .retain(|(_, name), _| self.config.borrow().routing.application_named(name).is_some());
         failing
     }
 

@@ -51,7 +51,7 @@ fn fetch(dialect: Dialect, url: &str, fallback: Option<&str>) -> Fetch {
         from: "+1".to_owned(),
         to: "+2".to_owned(),
         status: CallStatus::Ringing,
-        metadata: BTreeMap::new(),
+        metadata: std::collections::BTreeMap::new(),
         dialed: None,
     }
 }
@@ -128,7 +128,8 @@ async fn an_open_breaker_goes_straight_to_the_fallback() {
     }
     assert_eq!(requests.try_iter().count(), MIN_FAILURES as usize);
     let failing = fetcher.endpoints.lock().failing(fetcher.clock.now());
-    assert_eq!(failing, [("ivr".into(), "error_status")].into());
+    assert_eq!(failing.outcomes, [((fetch.tenant.clone(), "ivr".into()), "error_status")].into());
+    assert_eq!(failing.active_tenants, 1);
 }
 
 fn endpoint<'a>(tenant: &'a Name, address: &'a str) -> EndpointUse<'a> {
@@ -156,7 +157,7 @@ fn an_open_breaker_allows_one_trial_at_a_time_and_affects_no_other_tenant() {
     assert_eq!(endpoints.begin(due, &to), Err(Failure::BreakerOpen));
     assert!(endpoints.end(due, &to, None));
     assert_eq!(endpoints.begin(due, &to), Ok(()));
-    assert!(endpoints.failing(due).is_empty());
+    assert!(endpoints.failing(due).outcomes.is_empty());
 }
 
 #[test]
@@ -165,7 +166,10 @@ fn client_errors_raise_the_alarm_for_a_while_but_open_no_breaker() {
     let acme = "acme".into();
     fail(endpoints, 0, &endpoint(&acme, "a"), 404);
     assert_eq!(endpoints.begin(Millis(0), &endpoint(&acme, "a")), Ok(()));
-    assert_eq!([MEMORY_MS - 1, MEMORY_MS].map(|ms| endpoints.failing(Millis(ms)).len()), [1, 0]);
+    assert_eq!(
+        [MEMORY_MS - 1, MEMORY_MS].map(|ms| endpoints.failing(Millis(ms)).outcomes.len()),
+        [1, 0]
+    );
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use holdline_model::rejected::RejectedCounts;
 use holdline_model::{CdrId, Millis};
 use holdline_stats::{
-    Anomaly, FoldProgress, Resolution, Rollup, RollupStore, Rollups, Seizure, StatsReader,
+    Anomaly, Carriers, FoldProgress, Resolution, Rollup, RollupStore, Rollups, Seizure, StatsReader,
 };
 use holdline_storage::{RollupTable, StateError, StateReader};
 
@@ -60,6 +60,11 @@ impl CdrFold {
             now: self.read_at,
             is_behind: self.is_behind,
         }
+    }
+
+    pub(super) fn set_carriers(&mut self, carriers: Carriers) {
+        self.meters.carriers = carriers.clone();
+        self.rollups.set_carriers(carriers);
     }
 
     pub(super) const fn is_saving(&self) -> bool {

@@ -1,11 +1,13 @@
 //! Exports the call statistics as metrics. Every call in the cluster is counted when it ends.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use holdline_metrics::{Counter, Histogram};
 use holdline_model::rejected::{RejectedCounts, RejectedGroup};
 use holdline_model::{Millis, Name};
-use holdline_stats::{Dimension, OTHER, Seizure, SeizureOutcome};
+use holdline_stats::{Carriers, Dimension, OTHER, Seizure, SeizureOutcome};
+
+use crate::report::CUSTOMERS;
 
 /// The metric series of each dimension. Peers control status codes and destinations, so the number
 /// of series is limited.
@@ -14,8 +16,7 @@ pub(super) struct StatsMeters {
     series: BTreeMap<Dimension, BTreeMap<Name, NamedSeries>>,
     /// The rejected calls of the recent minutes as they were last read. `None` until the first read.
     rejected: Option<BTreeMap<Millis, RejectedCounts>>,
-    /// The tenants and trunks that have series of rejected calls.
-    callers: BTreeSet<(Name, Name)>,
+    pub(super) carriers: Carriers,
 }
 
 type NamedSeries = BTreeMap<SeriesKey, SeriesMeters>;
@@ -59,16 +60,17 @@ impl StatsMeters {
     }
 
     fn add_rejected(&mut self, group: &RejectedGroup, count: u64) {
-        let mut caller = (group.tenant.clone(), group.trunk.clone());
-        if self.callers.len() >= MAX_NAMES && !self.callers.contains(&caller) {
-            caller = (OTHER.into(), OTHER.into());
-        }
-        let [tenant, trunk, reason] = [&caller.0, &caller.1, &group.reason].map(Name::to_string);
-        holdline_metrics::stats_rejected_calls_total(tenant, trunk, reason).increment(count);
-        self.callers.insert(caller);
+        let trunk = self.label(Dimension::TrunkIn, &group.trunk).to_string();
+        holdline_metrics::stats_rejected_calls_total(trunk, group.reason.to_string())
+            .increment(count);
         if !group.has_cdr {
             self.add(&Seizure::of_rejected(group), count);
         }
+    }
+
+    /// Returns the value of a label. All trunks of customers share one.
+    fn label(&self, by: Dimension, name: &Name) -> Name {
+        if self.carriers.is_customer(by, name) { CUSTOMERS.into() } else { name.clone() }
     }
 
     /// Counts `count` attempts like this one. More than one only if they have no duration or delay.
@@ -76,9 +78,13 @@ impl StatsMeters {
         let Some((status, outcome)) = seizure.status.zip(seizure.outcome()) else { return };
         let status = if STATUSES.contains(&status) { status } else { status / 100 };
         for (by, name) in seizure.subject.counts_in() {
+            if by == Dimension::Tenant {
+                continue;
+            }
+            let name = self.label(by, name);
             let known = self.series.entry(by).or_default();
-            let has_capacity = known.len() < MAX_NAMES || known.contains_key(name);
-            let name = if has_capacity { name.clone() } else { OTHER.into() };
+            let has_capacity = known.len() < MAX_NAMES || known.contains_key(&name);
+            let name = if has_capacity { name } else { OTHER.into() };
             let series = known.entry(name.clone()).or_default().entry((status, outcome));
             let meters = series.or_insert_with(|| SeriesMeters::new(by, &name, status, outcome));
             meters.attempts.increment(count);

@@ -14,11 +14,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdline_raft::{low_priority, offload};
-use holdline_stats::{Anomaly, Coverage, RECENT_MS, RejectedShare, StatsReader};
+use holdline_routing::TrunkRole;
+use holdline_stats::{Anomaly, Carriers, Coverage, RECENT_MS, RejectedShare, StatsReader};
 use holdline_storage::{StateError, StateReader};
 use tokio::sync::{Mutex, watch};
 use tokio_util::task::TaskTracker;
 
+use crate::active_config::ActiveConfig;
 use crate::clock::Clock;
 use crate::runtime::NodeRuntime;
 use fold::{CdrFold, DiskRollups};
@@ -36,6 +38,7 @@ pub enum StatsError {
 #[derive(Debug)]
 pub struct StatsService {
     state: StateReader,
+    config: watch::Receiver<Arc<ActiveConfig>>,
     clock: Clock,
     tasks: TaskTracker,
     /// `None` until the rollups have been loaded from disk.
@@ -44,23 +47,30 @@ pub struct StatsService {
     query_lock: Mutex<()>,
     anomalies: watch::Sender<Option<Vec<Anomaly>>>,
     rejected: watch::Sender<Option<Vec<RejectedShare>>>,
+    active_tenants: watch::Sender<Option<usize>>,
     is_behind: AtomicBool,
 }
 
 impl StatsService {
     /// Starts the task that aggregates CDRs.
-    pub(crate) fn start(runtime: &NodeRuntime, state: StateReader) -> Arc<Self> {
+    pub(crate) fn start(
+        runtime: &NodeRuntime,
+        state: StateReader,
+        config: watch::Receiver<Arc<ActiveConfig>>,
+    ) -> Arc<Self> {
         let clock = runtime.clock.clone();
         let tasks = runtime.tasks.clone();
-        let (fold, query_lock, anomalies, rejected, is_behind) = Default::default();
+        let (fold, query_lock, anomalies, rejected, active_tenants, is_behind) = Default::default();
         let service = Arc::new(Self {
             state,
+            config,
             clock,
             tasks,
             fold,
             query_lock,
             anomalies,
             rejected,
+            active_tenants,
             is_behind,
         });
         runtime.spawn(Arc::clone(&service).run());
@@ -76,6 +86,11 @@ impl StatsService {
     /// Returns the inbound trunks whose calls are being rejected, or `None` if that is not known.
     pub fn rejected_shares(&self) -> Option<Vec<RejectedShare>> {
         self.rejected.borrow().clone()
+    }
+
+    /// Returns how many tenants had calls in the five minutes before the last evaluation of anomalies.
+    pub fn active_tenants(&self) -> Option<usize> {
+        self.active_tenants.borrow().filter(|_| !self.is_behind())
     }
 
     /// Returns whether the node is catching up with a backlog of CDRs.
@@ -146,14 +161,16 @@ impl StatsService {
         let state = self.state.clone();
         let compared = self.advance(true, move |fold| {
             let stored = fold::read_anomalies(&state)?;
-            Ok((fold.reader().compare(RECENT_MS, None, &stored)?, stored))
+            let reader = fold.reader();
+            Ok((reader.compare(RECENT_MS, None, &stored)?, reader.active_tenants()?, stored))
         });
-        let (found, stored) = compared.await?;
+        let (found, active_tenants, stored) = compared.await?;
         if matches!(found.coverage, Coverage::CatchingUp(_)) {
             return Ok(());
         }
         let state = self.state.clone();
         let found = found.anomalies;
+        self.active_tenants.send_replace(Some(active_tenants));
         self.anomalies.send_replace(Some(found.clone()));
         if found != stored {
             flatten(offload(&self.tasks, move || fold::write_anomalies(&state, &found)).await)?;
@@ -175,8 +192,11 @@ impl StatsService {
             Ok((guard, batch))
         });
         let (mut guard, batch) = flatten(fetched.await)?;
+        let document = Arc::clone(&self.config.borrow().shared);
         let counted = low_priority(&self.tasks, move || {
             let fold = guard.as_mut().expect("the rollups were opened under the same lock");
+            let carriers = document.trunks.iter().filter(|trunk| trunk.role == TrunkRole::Carrier);
+            fold.set_carriers(Carriers(carriers.map(|trunk| trunk.name.clone()).collect()));
             batch.map_or(Ok(()), |batch| fold.count(batch))?;
             let output = read(fold)?;
             Ok((guard, output))

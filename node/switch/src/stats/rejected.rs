@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use holdline_call::RejectedCall;
 use holdline_guard::{Meter, MeterRate};
+use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::limits::TOMBSTONE_MS;
 use holdline_model::rejected::{CountRejected, RejectedCounts, RejectedGroup};
 use holdline_model::{Command, Millis, Name, NodeUp, Resolution};
@@ -51,6 +52,9 @@ impl RejectedCalls {
 
     pub(crate) fn count(&self, call: &RejectedCall) {
         let RejectedCall { tenant, trunk, called, route, reason, status, has_cdr, attempt } = call;
+        if tenant.as_str() == SELFTEST_TENANT {
+            return;
+        }
         let group = RejectedGroup {
             tenant: tenant.clone(),
             trunk: trunk.clone(),

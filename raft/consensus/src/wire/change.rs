@@ -94,16 +94,19 @@ pub enum ChangeError {
     CatchingUp { node: NodeId, entries: u64 },
     /// There would be no quorum during or after the change.
     #[error(
-        "the change would lose the quorum: it leaves {} voters, {} alive and {} needed \
+        "the change would lose the quorum: it leaves {}, {} alive and {} needed \
          (currently {} of {} are alive, and the failure tolerance is {})",
-        after.voters, after.alive, after.needed, before.alive, before.voters,
+        holdline_model::counted(after.voters, "voter"), after.alive, after.needed, before.alive, before.voters,
         before.failure_tolerance().unwrap_or(0)
     )]
     LosesQuorum { before: Tolerance, after: Tolerance },
     #[error("the cluster already has the maximum of {limit} members")]
     TooMany { limit: u32 },
     /// The node's slots were not moved in time.
-    #[error("node {node} still owns {slots} slots that no other node has taken over")]
+    #[error(
+        "node {node} still owns {} that no other node has taken over",
+        holdline_model::counted(slots, "slot")
+    )]
     SlotsStay { node: NodeId, slots: u32 },
     /// Apply rejected the command.
     #[error("{0}")]

@@ -72,10 +72,10 @@ pub enum JoinRejection {
     Full { limit: u32 },
     /// The member lost its data, and demoting it would lose the quorum.
     #[error(
-        "this node has no data, and there is no quorum without its vote ({} voters, {} alive, {} \
+        "this node has no data, and there is no quorum without its vote ({}, {} alive, {} \
          needed): mount its volume or start the other nodes; if a majority has lost its data, see \
          docs/how-to/recover-from-data-loss.md",
-        after.voters, after.alive, after.needed
+        holdline_model::counted(after.voters, "voter"), after.alive, after.needed
     )]
     Needed {
         /// The quorum after the demotion.

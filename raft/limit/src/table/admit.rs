@@ -134,8 +134,9 @@ impl LimitPlan {
             }))
             .chain(concurrent.map(|concurrent| {
                 format!(
-                    "concurrent call limit \"{}\" ({} calls)",
-                    concurrent.name, concurrent.calls
+                    "concurrent call limit \"{}\" ({})",
+                    concurrent.name,
+                    holdline_model::counted(concurrent.calls, "call")
                 )
             }))
             .chain(own)

@@ -111,7 +111,7 @@ pub enum Rejection {
         proposed: Step,
     },
     /// The change is not allowed in the call's current phase.
-    #[error("this change is not allowed while call {call} is in phase {phase:?}")]
+    #[error("this change is not allowed while call {call} is {}", phase.describe())]
     WrongPhase {
         /// The call in the command.
         call: CallId,
@@ -173,7 +173,7 @@ pub enum Rejection {
         proposed: u32,
     },
     /// The address of record would have too many bindings.
-    #[error("the address of record has reached its limit of {limit} bindings")]
+    #[error("the address of record has reached its limit of {}", crate::counted(limit, "binding"))]
     TooManyBindings {
         /// The maximum number of bindings.
         limit: u16,
@@ -234,7 +234,7 @@ pub enum Rejection {
         node: NodeId,
     },
     /// The node still owns slots.
-    #[error("node {node} still owns {slots} slots")]
+    #[error("node {node} still owns {}", crate::counted(slots, "slot"))]
     StillOwner {
         /// The node in the command.
         node: NodeId,

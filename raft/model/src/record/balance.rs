@@ -158,6 +158,13 @@ impl SpendLimits {
 }
 
 impl Account {
+    /// Returns whether the balance plus the credit limit is below [`SpendLimits::low_balance`].
+    #[must_use]
+    pub fn is_low(&self) -> bool {
+        let limits = self.limits.low_balance.zip(self.limits.credit);
+        limits.is_some_and(|(threshold, credit)| self.balance() + credit < threshold)
+    }
+
     /// Returns the top-ups minus the charges.
     #[must_use]
     pub fn balance(&self) -> Money {

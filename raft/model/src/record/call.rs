@@ -297,6 +297,19 @@ pub enum Phase {
     Finished,
 }
 
+impl Phase {
+    /// Returns the words that follow "the call is" in a message.
+    #[must_use]
+    pub const fn describe(self) -> &'static str {
+        match self {
+            Self::Inviting => "not answered yet",
+            Self::Answered => "waiting for its ACK",
+            Self::Confirmed => "established",
+            Self::Finished => "over",
+        }
+    }
+}
+
 /// The data of a call that is fixed at admission.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Admission {

@@ -6,7 +6,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
 use holdline_api as api;
-use holdline_api::{AuditEntryView, AuditLogView, Client};
+use holdline_api::{AuditEntryView, AuditLogView, Client, counted};
 use serde_json::json;
 
 use super::audit::{AuditFilter, page};
@@ -151,12 +151,18 @@ impl ChainCheck<'_> {
                 &json!({"copy": self.copy, "entries": entries, "heads": heads}).to_string(),
             )?);
         }
-        output
-            .line(&format!("{}: {entries} entries verified, none altered or missing", self.copy))?;
+        output.line(&format!(
+            "{}: {entries} verified, none altered or missing",
+            self.copy,
+            entries = counted(entries, "entry")
+        ))?;
         for (name, VerifiedPart { first, last, count }) in &self.chains {
             output.line(&format!(
-                "  {name:<24}  head {}  {count} entries, {} to {}",
-                last.hash, first.seq, last.seq
+                "  {name:<24}  head {}  {count}, {} to {}",
+                last.hash,
+                first.seq,
+                last.seq,
+                count = counted(count, "entry")
             ))?;
         }
         Ok(())

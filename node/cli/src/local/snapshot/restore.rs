@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use holdline_api::counted;
 use holdline_api::time;
 use holdline_config::{
     ClusterKey, Config, Environment, SecretCipher, UndecryptableSecret, read_secret,
@@ -112,11 +113,14 @@ pub(super) fn run(
     let records: u64 = contents.tables.iter().map(|(_, count)| count).sum();
     let Restored { calls_ended, slots_reassigned, .. } = restored;
     output.line(&format!(
-        "restored {} from the backup of cluster {} taken at {}: {records} records, \
-         {calls_ended} calls ended, {slots_reassigned} slots reassigned",
+        "restored {} from the backup of cluster {} taken at {}: {records}, \
+         {calls_ended} ended, {slots_reassigned} reassigned",
         config.node.data_dir.display(),
         header.metadata.cluster,
         time::format(header.metadata.at.utc()),
+        records = counted(records, "record"),
+        calls_ended = counted(calls_ended, "call"),
+        slots_reassigned = counted(slots_reassigned, "slot")
     ))?;
     output.line(
         "Purging of expired CDRs is paused. Once the cluster is verified, run \

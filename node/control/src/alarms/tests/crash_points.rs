@@ -36,11 +36,17 @@ impl SweptCluster {
         let table = state.table();
         let receiver = &config.receivers[0];
         let mut steps = Vec::new();
-        let cursor = table.receivers.get(&receiver.name).map_or(0, |cursor| cursor.delivered);
-        let events = NotificationBatch::new("c", receiver, &table, &state.events(cursor)).events;
+        let cursor =
+            table.platform.receivers.get(&receiver.name).map_or(0, |cursor| cursor.delivered);
+        let events =
+            NotificationBatch::new("c", receiver, &table.platform, &state.events(cursor)).events;
         if let Some(&(up_to, _)) = events.last() {
             steps.extend(events.into_iter().filter_map(|event| event.1).map(LeaderStep::Post));
-            let note = AlarmCommand::Delivered { receiver: receiver.name.clone(), up_to };
+            let note = AlarmCommand::Delivered {
+                receiver: receiver.name.clone(),
+                scope: AlarmScope::Platform,
+                up_to,
+            };
             let at = if self.bug == Some(KnownBug::CommitsCursorBeforePosting) {
                 0
             } else {
@@ -49,8 +55,8 @@ impl SweptCluster {
             steps.insert(at, LeaderStep::Propose(note));
         }
         let seen = failing(TrunkDown, if is_down { "a" } else { "" });
-        if let Some(review) = hysteresis.review(*now, &seen, &table, config) {
-            if self.bug == Some(KnownBug::PostsBeforeCommit) && table.last_event == 0 {
+        if let Some(review) = hysteresis.review(*now, &seen, &table, &state.alerts(), config) {
+            if self.bug == Some(KnownBug::PostsBeforeCommit) && table.platform.last_event == 0 {
                 let guess = AlarmState::default();
                 guess.apply(AlarmCommand::Review(AlarmReview { revision: 0, ..review.clone() }));
                 let early = guess

@@ -5,6 +5,7 @@ mod observation;
 
 use std::path::Path;
 
+use holdline_api::Concern;
 use holdline_config::{AlarmsConfig, SharedConfig};
 use holdline_delivery::receivers::{Notification, NotificationBatch};
 use holdline_model::alarm::*;
@@ -24,7 +25,7 @@ fn config(text: &str) -> AlarmsConfig {
 
 fn failing(kind: AlarmKind, subjects: &str) -> Observation {
     let found = subjects.split_whitespace().map(|subject| kind.finding(subject, "cause", "step"));
-    Observation { found: found.collect(), unknown: Vec::new() }
+    Observation { found: found.collect(), ..Observation::default() }
 }
 
 /// A leader that never fails.
@@ -45,8 +46,9 @@ impl SteadyLeader {
     fn observe_for(&mut self, seconds: u64, seen: &Observation) -> usize {
         let wrote = (0..seconds).filter_map(|_| {
             self.now = self.now.plus_ms(1_000);
-            let review =
-                self.hysteresis.review(self.now, seen, &self.state.table(), &self.config)?;
+            let table = self.state.table();
+            let alerts = self.state.alerts();
+            let review = self.hysteresis.review(self.now, seen, &table, &alerts, &self.config)?;
             Some(self.state.apply(AlarmCommand::Review(review)).entry().unwrap().unwrap())
         });
         wrote.count()
@@ -54,9 +56,14 @@ impl SteadyLeader {
 
     /// Returns the events that the receiver has yet to get.
     fn pending(&self) -> Vec<String> {
-        let events = self.state.events(0);
+        self.pending_of(AlarmScope::Platform)
+    }
+
+    fn pending_of(&self, scope: AlarmScope) -> Vec<String> {
+        let events = self.state.events_of(scope, 0);
+        let table = self.state.table();
         let batch =
-            NotificationBatch::new("c", &self.config.receivers[0], &self.state.table(), &events);
+            NotificationBatch::new("c", &self.config.receivers[0], table.log(scope), &events);
         let pending =
             events.iter().zip(batch.events).filter(|(_, (_, notification))| notification.is_some());
         pending
@@ -90,7 +97,7 @@ fn blips_and_steady_states_write_nothing_and_flapping_raises_one_alarm() {
 fn an_unknown_condition_or_a_long_pause_neither_raises_nor_clears() {
     let mut leader = SteadyLeader::default();
     let down = failing(TrunkDown, "a");
-    let unknown = Observation { found: Vec::new(), unknown: vec![TrunkDown.matcher(None)] };
+    let unknown = Observation { unknown: vec![TrunkDown.matcher(None)], ..Observation::default() };
     assert_eq!(leader.observe_for(10, &down) + leader.observe_for(100, &unknown), 0);
     assert_eq!(leader.observe_for(1, &down), 1);
     leader.hysteresis = Hysteresis::default();
@@ -126,8 +133,8 @@ fn a_new_receiver_gets_the_active_alarms_of_sufficient_severity() {
         config(&format!("{HOOK}min_severity = \"critical\"\nformat = \"alertmanager\""));
     assert_eq!(leader.observe_for(9, &seen), 1);
     assert_eq!(leader.pending(), ["Began lasts"]);
-    let refresh =
-        Notification::refresh("c", &leader.config.receivers[0], &leader.state.table(), Millis(0));
+    let active = leader.state.table().active;
+    let refresh = Notification::refresh("c", &leader.config.receivers[0], &active, Millis(0));
     let body = refresh.unwrap().body;
     assert!(
         body.contains("lasts") && !body.contains("mild") && body.contains("1970-01-02"),
@@ -149,7 +156,7 @@ fn an_alarm_storm_hides_no_other_kind_and_all_tables_are_bounded() {
     for revision in 3..44 {
         leader.state.apply(AlarmCommand::Review(AlarmReview { revision, ..again.clone() }));
     }
-    let dropped = leader.state.table().receivers[&"hook".into()].dropped;
+    let dropped = leader.state.table().platform.receivers["hook"].dropped;
     assert_eq!((leader.state.events(0).len(), dropped), (4_096, 4_151 - 4_096));
     for n in (0..=100).chain([0]) {
         let silence =
@@ -157,6 +164,46 @@ fn an_alarm_storm_hides_no_other_kind_and_all_tables_are_bounded() {
         let reply = leader.state.apply(AlarmCommand::Silence(silence));
         assert_eq!(matches!(reply, Reply::Rejected(_)), n == 100);
     }
+}
+
+fn alerting(kind: AlarmKind, tenants: impl Iterator<Item = String>) -> Observation {
+    let found = tenants.map(|tenant| kind.alert(&tenant.into(), "cause", "step"));
+    Observation { found: found.collect(), ..Observation::default() }
+}
+
+#[test]
+fn thousands_of_alerts_neither_displace_nor_delay_an_alarm() {
+    let mut leader = SteadyLeader::notifying();
+    let mut seen = failing(TrunkDown, "carrier");
+    seen.found.extend(alerting(TrunkDown, (0..5_000).map(|n| format!("t{n}"))).found);
+    leader.observe_for(11, &seen);
+    assert_eq!(leader.pending(), ["Began carrier"]);
+    let table = leader.state.table();
+    let receivers = ["hook".into()].into();
+    let begin = seen.found.clone();
+    let rest = AlarmReview { revision: table.revision, begin, receivers, ..AlarmReview::default() };
+    leader.state.apply(AlarmCommand::Review(rest));
+    assert_eq!(leader.observe_for(2, &seen), 0);
+    let table = leader.state.table();
+    assert_eq!((table.active.len(), table.open_alerts["trunk_down"]), (1, 5_000));
+    assert_eq!((table.platform.last_event, table.customers.last_event), (1, 5_000));
+    assert_eq!(leader.pending(), ["Began carrier"]);
+}
+
+#[test]
+fn an_alert_is_notified_when_its_silence_ends_and_again_when_it_clears() {
+    let mut leader = SteadyLeader::notifying();
+    let silence =
+        Silence { matcher: BalanceLow.matcher(None), until: Millis(50_000), ..Silence::default() };
+    leader.state.apply(AlarmCommand::Silence(silence));
+    let low = alerting(BalanceLow, ["acme".to_owned()].into_iter());
+    leader.observe_for(49, &low);
+    assert_eq!(leader.state.alerts().len(), 1);
+    assert!(leader.pending_of(AlarmScope::Customers).is_empty());
+    leader.observe_for(9, &low);
+    leader.observe_for(31, &Observation::default());
+    assert_eq!(leader.pending_of(AlarmScope::Customers), ["Began acme", "Ended acme"]);
+    assert!(leader.state.table().open_alerts.is_empty() && leader.pending().is_empty());
 }
 
 #[test]
@@ -168,17 +215,26 @@ fn the_alarms_reference_is_current() {
         let remedy = kind.remedy();
         assert!(condition.ends_with('.') && remedy.ends_with('.'), "{name} lacks a description");
         let severity = kind.severity().as_str();
-        page += &format!("| `{name}` | {severity} | {condition} | {remedy} |\n");
+        let raises = match kind.concern() {
+            Concern::Platform => format!("{severity} alarm"),
+            Concern::Tenant => "alert".to_owned(),
+            Concern::Owner => format!("{severity} alarm, or alert"),
+        };
+        page += &format!("| `{name}` | {raises} | {condition} | {remedy} |\n");
     }
     page += &format!(
         "\n## Limits\n\n| Item | Maximum | When the maximum is reached |\n|---|---|---|\n\
          | Active alarms | {} per kind, {} in total | Further alarms are not raised yet. See `holdline_alarms_suppressed`. |\n\
-         | History | {} events | The oldest events are removed, even if undelivered. See `holdline_alarm_events_dropped_total`. |\n\
+         | Open alerts | {} per kind; of a kind that the nodes detect, such as `trunk_down`, {} per node | Further alerts are not raised yet. |\n\
+         | History | {} events of alarms, and {} of alerts | The oldest events are removed, even if undelivered. See `holdline_alarm_events_dropped_total`. |\n\
          | Silences | {} | New silences are rejected. |\n\
          | Receivers | {} | The configuration is rejected. |\n",
         AlarmTable::MAX_OF_KIND,
         AlarmTable::MAX_ACTIVE,
-        AlarmTable::MAX_EVENTS,
+        AlarmTable::MAX_ALERTS_OF_KIND,
+        crate::health::alerts::AlertReport::MAX_OF_KIND,
+        AlarmScope::Platform.max_events(),
+        AlarmScope::Customers.max_events(),
         AlarmTable::MAX_SILENCES,
         AlarmTable::MAX_RECEIVERS,
     );
@@ -210,8 +266,12 @@ the node returns or is removed. Without a quorum, no alarm is raised or cleared 
 investigate today. While any alarm is active, the cluster's [health](../how-to/monitor.md#read-the-health) is not green.
 The exception is an *advisory*: a warning that a fault is becoming likely, which leaves the health unchanged.
 
+A problem of one customer is an [*alert*](../how-to/monitor.md#watch-the-alerts-of-customers) of its tenant instead.
+Alerts are raised, cleared and silenced like alarms, but never affect the health. `holdline alert list` shows them. A kind
+that is marked \"or alert\" raises one if its trunk, webhook or user belongs to a tenant.
+
 ## Kinds
 
-| Kind | Severity | Condition | What to do |
+| Kind | Raises | Condition | What to do |
 |---|---|---|---|
 ";

@@ -55,10 +55,6 @@ fn each_condition_is_found_with_its_subject() {
         ),
         (|cluster, _, _| cluster.slots += 1, "slots_orphaned cluster"),
         (|_, local, _| local.disk_protected = true, "disk_full node-1"),
-        (
-            |_, _, vitals| vitals.failing_applications = [("ivr".into(), "timeout")].into(),
-            "application_failing ivr",
-        ),
         (|_, _, vitals| vitals.push_failure = Some(String::new()), "push_failing node-1"),
         (|_, _, vitals| vitals.media_failure = Some(""), "media_relay_failing node-1"),
         (|_, _, vitals| vitals.is_media_overloaded = true, "media_overload node-1"),
@@ -100,7 +96,7 @@ fn each_condition_is_found_with_its_subject() {
 fn a_missing_report_or_a_value_near_its_threshold_is_unknown() {
     let seen = observed(|_, _, vitals| (vitals.clock_ahead_ms, vitals.dropped_per_s) = (900, 50));
     let is_unknown = |kind: &str, subject: &str| {
-        seen.is_unknown(&AlarmKey { kind: kind.into(), subject: subject.into() })
+        seen.is_unknown(&AlarmKey { tenant: None, kind: kind.into(), subject: subject.into() })
     };
     assert!(
         seen.found.is_empty()
