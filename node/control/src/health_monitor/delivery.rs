@@ -122,7 +122,9 @@ pub(super) fn of_queue(queue: &Queue, now: Millis) -> Vec<Finding> {
         QueueId::Webhook(_) => {
             format!("fix the endpoint, then run `holdline webhook replay {name}`")
         }
-        QueueId::Callbacks(_) => "fix the endpoint, then use `holdline webhook replay`".to_owned(),
+        QueueId::Callbacks(_) => {
+            format!("fix the endpoint, then run `holdline webhook replay --tenant {name}`")
+        }
     };
     let mut found = Vec::new();
     if queue.pending.oldest.is_some_and(|since| now - since > Queues::MAX_LAG) {
