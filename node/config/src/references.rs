@@ -167,13 +167,6 @@ impl SharedConfig {
         }
     }
 
-    /// Returns the tenant whose name `tenant` resembles.
-    #[must_use]
-    pub fn similar_tenant(&self, tenant: &Name) -> Option<Name> {
-        let defined = self.defined_names().tenants;
-        nearest(tenant, defined.iter().map(Name::as_str)).map(Name::from)
-    }
-
     /// Returns the references to names that are not in `defined`.
     #[must_use]
     pub fn unknown_names(&self, defined: &DefinedNames) -> BTreeSet<Reference> {

@@ -26,6 +26,7 @@ use crate::key_rotation::KeyRotation;
 use crate::membership::Membership;
 use crate::monitor::{ClusterMonitor, Listeners, LoadHistory, NodeMonitor};
 use crate::peers::Peers;
+use crate::tenants::Tenants;
 use crate::trunks::Trunks;
 
 /// The components of the control plane, and the handles below them that the admin API uses. Each
@@ -51,6 +52,7 @@ pub struct Control {
     pub trunks: Arc<Trunks>,
     pub health: Arc<HealthMonitor>,
     pub configuration: Arc<Configuration>,
+    pub tenants: Arc<Tenants>,
     pub decks: Decks,
     pub membership: Membership,
     pub calls: Arc<Calls>,

@@ -78,6 +78,22 @@ pub enum ClusterApiError {
         /// The changes made since `expected`.
         since: Vec<String>,
     },
+    /// The row has changed since the client read it. Version 0 stands for a row that does not exist.
+    #[error(
+        "tenant \"{tenant}\" is at version {current}, but this change was made for version {expected}"
+    )]
+    TenantChanged { tenant: Name, expected: u64, current: u64 },
+    /// A tenant's own admin has tried to change something other than applications and webhooks.
+    #[error("only the platform's operator may change the section `{section}` of a tenant")]
+    ReservedForOperator { section: String },
+    /// The row depends on a version of the document that awaits confirmation.
+    #[error(
+        "version {version} of the configuration awaits confirmation, and could not be rolled back after this change: {cause}"
+    )]
+    PreventsRollback { version: u64, cause: String },
+    /// A committed import of tenants has not reached the table completely.
+    #[error("an import of tenants is being stored, and other changes must wait for it")]
+    ImportRunning,
     /// The change to the number table is invalid.
     #[error("{0}")]
     Numbers(#[from] holdline_routing::numbers::NumberError),

@@ -19,6 +19,7 @@
 //! | [`LoadHistory`] | keeps the recent load of all nodes |
 //! | [`Membership`] | founds the cluster, and changes and drains its members |
 //! | [`Peers`] | sends queries to several nodes |
+//! | [`Tenants`] | plans and commits changes to the rows of tenants |
 //! | [`Trunks`] | reports, enables and disables trunks |
 //!
 //! | other module | purpose |
@@ -74,6 +75,7 @@ mod start;
 mod status;
 mod suspended_calls;
 mod takeover_events;
+mod tenants;
 mod trunks;
 
 pub use access::AccessStore;
@@ -98,4 +100,5 @@ pub use start::{ControlParts, start};
 pub use status::{
     ClusterStatus, ListenerStatus, LocalStatus, MemberStatus, NodeCertificate, TrunkStatus,
 };
+pub use tenants::{NewRows, TenantChange, Tenants};
 pub use trunks::Trunks;

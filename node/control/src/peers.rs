@@ -70,6 +70,15 @@ impl Peers {
 
     /// Sends a query to all members, with a short deadline for those that seem to be down.
     pub(crate) async fn query_members<Q: Query>(&self, query: &Q) -> Responses<Q::Response> {
+        self.query_within(query, SUSPECT_TIMEOUT).await
+    }
+
+    /// Returns the members that do not confirm a frequent change. One that is down hardly delays it.
+    pub(crate) async fn await_members<Q: Query>(&self, query: &Q) -> Vec<NodeId> {
+        self.query_within(query, BRIEF_TIMEOUT).await.missing
+    }
+
+    async fn query_within<Q: Query>(&self, query: &Q, if_down: Duration) -> Responses<Q::Response> {
         let status = self.cluster.status_without_calls();
         let me = status.served_by;
         let mut up = status.members;
@@ -78,7 +87,7 @@ impl Peers {
         up.retain(|member| member.alive || member.impairment.is_some() || member.node == me);
         let deadline = |node| {
             let is_up = up.iter().any(|member| member.node == node);
-            sleep(if is_up { QUERY_TIMEOUT } else { SUSPECT_TIMEOUT })
+            sleep(if is_up { QUERY_TIMEOUT } else { if_down })
         };
         self.forwarder.query_all(members, query, deadline).await
     }
@@ -97,6 +106,9 @@ pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The deadline for a member that this node does not know to be alive. It is not skipped, because
 /// gossip reports a member that has just started only after a few rounds.
 const SUSPECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Like [`SUSPECT_TIMEOUT`], for a query that follows every sign-up.
+const BRIEF_TIMEOUT: Duration = Duration::from_millis(50);
 
 const LEADER_WITHIN: Duration = Duration::from_millis(1_500);
 

@@ -61,9 +61,20 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::Config(_)
             | ClusterApiError::ConfirmationRequired { .. }
             | ClusterApiError::AwaitingConfirmation { .. }
+            | ClusterApiError::PreventsRollback { .. }
             | ClusterApiError::RolledBack(_)
             | ClusterApiError::SectionForbidden { .. }
             | ClusterApiError::ConfigChanged { .. } => of_config(&error, detail),
+            ClusterApiError::TenantChanged { .. } => ConfigChanged::problem(
+                detail,
+                "read the tenant again (holdline tenant show), and repeat the change for it",
+            ),
+            ClusterApiError::ReservedForOperator { .. } => {
+                Forbidden::problem(detail, "ask the operator to make this change")
+            }
+            ClusterApiError::ImportRunning => {
+                Unavailable::problem(detail, "nothing was changed; retry in a few seconds")
+            }
             ClusterApiError::Numbers(NumberError { cause: NumberCause::NotFound(_), .. }) => {
                 NotFound::problem(detail, "list the numbers to see which exist")
             }
@@ -99,11 +110,13 @@ fn of_config(error: &ClusterApiError, detail: String) -> Problem {
             );
             Problem { version: *version, ..ConfirmationRequired::problem(detail, next_step) }
         }
-        ClusterApiError::AwaitingConfirmation { .. } => AwaitingConfirmation::problem(
-            detail,
-            "run `holdline config confirm` or `holdline config rollback`, or wait for its \
+        ClusterApiError::AwaitingConfirmation { .. } | ClusterApiError::PreventsRollback { .. } => {
+            AwaitingConfirmation::problem(
+                detail,
+                "run `holdline config confirm` or `holdline config rollback`, or wait for its \
              automatic rollback (see `holdline config history`)",
-        ),
+            )
+        }
         ClusterApiError::Config(PlanError::Unusable(_)) => InvalidConfig::problem(
             detail,
             "nothing was changed; prepare these nodes first, or correct the configuration",

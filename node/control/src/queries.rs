@@ -37,6 +37,8 @@ queries! {
     ServeCall(CallRequest) -> Result<CallId, CallError>;
     /// Succeeds once the node has activated this configuration version.
     AwaitConfig(u64) -> ();
+    /// Succeeds once the node has activated this revision of the tenants' rows.
+    AwaitTenants(u64) -> ();
     /// Succeeds once the node routes calls with this trunk enabled (true) or disabled (false).
     AwaitTrunk(Name, bool) -> ();
     /// Validates the stored form of a configuration against the node.

@@ -9,9 +9,9 @@ use holdline_switch::runtime::NodeRuntime;
 
 use crate::components::Control;
 use crate::queries::{
-    AwaitConfig, AwaitTrunk, EraseTraces, GetAlarmReport, GetAlertReport, GetHealth, GetQuotaUsage,
-    GetSinkStates, GetSupportReport, ReadTraces, RunCheckup, ServeCall, SyncKeys, TestCall,
-    ValidateConfig,
+    AwaitConfig, AwaitTenants, AwaitTrunk, EraseTraces, GetAlarmReport, GetAlertReport, GetHealth,
+    GetQuotaUsage, GetSinkStates, GetSupportReport, ReadTraces, RunCheckup, ServeCall, SyncKeys,
+    TestCall, ValidateConfig,
 };
 
 /// Registers the handler of each query. They serve until the node halts.
@@ -30,6 +30,9 @@ pub(crate) fn serve(
     });
     forwarder.serve(configuration, |configuration, _, ValidateConfig(text)| async move {
         configuration.validator.validate_here(text).await
+    });
+    forwarder.serve(&control.tenants, |tenants, _, AwaitTenants(revision)| async move {
+        tenants.await_revision(revision).await
     });
     forwarder.serve(trunks, |trunks, _, AwaitTrunk(trunk, enabled)| async move {
         trunks.await_state(&trunk, enabled).await

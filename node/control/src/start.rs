@@ -34,6 +34,7 @@ use crate::membership::Membership;
 use crate::monitor::{ClusterMonitor, Listeners, LoadHistory, MemberChanges, NodeMonitor};
 use crate::peers::Peers;
 use crate::raft_timing::RaftTiming;
+use crate::tenants::Tenants;
 use crate::trunks::Trunks;
 use crate::{followers, initial_config, query_handlers, round_trips};
 
@@ -104,6 +105,7 @@ fn start_leader_tasks(
     let leader_loop = LeaderLoop {
         me: config.node.id,
         config: Arc::clone(config),
+        active: parts.switch.config.clone(),
         plan: PlanOptions { failback_delay: config.cluster.failback_delay },
         raft: parts.replica.raft.clone(),
         state: parts.replica.state.clone(),
@@ -137,6 +139,7 @@ fn components(
     let listeners = Arc::new(listeners(parts));
     let trunks = Arc::new(trunks(parts, peers.clone()));
     let decks = Decks { replica: replica.clone(), config: switch.config.clone() };
+    let tenants = Arc::new(tenants(runtime, parts, peers.clone()));
     let access = AccessStore { replica: replica.clone() };
     let audit = AuditTrail::start(runtime, &replica.raft)?;
     let keys = KeyRotation::start(runtime, parts.keyring.clone(), &replica.raft, forwarder);
@@ -152,7 +155,7 @@ fn components(
         load: Arc::new(LoadHistory::new(replica.clock.clone(), parts.gossip.view())),
         node: Arc::new(node_monitor(runtime, parts, Arc::clone(&listeners))),
         health: Arc::new(health_monitor(parts, Arc::clone(&cluster))),
-        configuration: Arc::new(configuration(runtime, parts, peers.clone(), decks.clone())),
+        configuration: Arc::new(configuration(runtime, parts, Arc::clone(&tenants), decks.clone())),
         membership: Membership { replica: replica.clone(), changes },
         calls: Arc::new(Calls {
             replica: replica.clone(),
@@ -175,6 +178,7 @@ fn components(
         cluster,
         listeners,
         trunks,
+        tenants,
         decks,
         peers,
         access,
@@ -254,14 +258,25 @@ fn health_monitor(parts: &ControlParts, cluster: Arc<ClusterMonitor>) -> HealthM
     }
 }
 
+fn tenants(runtime: &NodeRuntime, parts: &ControlParts, peers: Peers) -> Tenants {
+    Tenants {
+        replica: parts.replica.clone(),
+        node_file: Arc::clone(&runtime.config),
+        config: parts.switch.config.clone(),
+        peers,
+        has_dns: parts.switch.locator.has_dns(),
+        committing: tokio::sync::Mutex::default(),
+    }
+}
+
 fn configuration(
     runtime: &NodeRuntime,
     parts: &ControlParts,
-    peers: Peers,
+    tenants: Arc<Tenants>,
     decks: Decks,
 ) -> Configuration {
     let validator = Validator {
-        peers,
+        peers: tenants.peers.clone(),
         node_file: Arc::clone(&runtime.config),
         config: parts.switch.config.clone(),
         has_dns: parts.switch.locator.has_dns(),
@@ -273,6 +288,7 @@ fn configuration(
         config: parts.switch.config.clone(),
         forwarder: parts.forwarder.clone(),
         validator,
+        tenants,
         decks,
     }
 }

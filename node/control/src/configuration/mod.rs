@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use holdline_api::{ConfigView, time};
 use holdline_cluster::forward::Forwarder;
-use holdline_config::{Config, ConfigHistory, PlanError, hide_secrets};
+use holdline_config::{Config, ConfigHistory, ConfigPlan, PlanError, hide_secrets};
 use holdline_model::access::AccessRole;
 use holdline_model::deck::RatesId;
 use holdline_model::{
@@ -18,13 +18,14 @@ use holdline_model::{
 use holdline_replica::{Replica, ReplicaError};
 use holdline_switch::active_config::{ActiveConfig, wait_for_version};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use self::validation::Validator;
 use crate::decks::Decks;
 use crate::error::ClusterApiError;
 use crate::plan::{ConfigChange, ConfigOutcome, PlanContext, check_confirmation};
 use crate::queries::AwaitConfig;
+use crate::tenants::{RETRY_FOR, Tenants};
 
 /// The versions of the cluster configuration.
 #[derive(Debug)]
@@ -34,6 +35,7 @@ pub struct Configuration {
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     pub(crate) forwarder: Forwarder,
     pub(crate) validator: Validator,
+    pub(crate) tenants: Arc<Tenants>,
     pub(crate) decks: Decks,
 }
 
@@ -89,13 +91,14 @@ impl Configuration {
             return Err(ReplicaError::NoQuorum.into());
         }
         for _ in 0..MAX_ATTEMPTS {
-            let history = self.history();
+            let context = self.tenants.context().await;
+            let history = context.history();
             // A partial edit can be reapplied on top of a concurrent change. A whole document would
             // undo that change, so it requires the current version.
             if !change.to.is_partial() {
                 change.expected.get_or_insert_with(|| history.current());
             }
-            if let Some(mut outcome) = self.try_change(change.clone(), history).await? {
+            if let Some(mut outcome) = self.try_change(change.clone(), history, context).await? {
                 outcome.confirm_by =
                     outcome.confirm_by.map(|by| self.replica.clock.read().offset.to_utc(by));
                 return Ok(outcome);
@@ -122,40 +125,61 @@ impl Configuration {
         &self,
         change: ConfigChange,
         history: ConfigHistory,
+        context: PlanContext,
     ) -> Result<Option<ConfigOutcome>, ClusterApiError> {
-        let at = self.replica.clock.now();
         let dry_run = change.dry_run;
-        let context = PlanContext {
-            config: Arc::clone(&self.node_file),
-            state: self.replica.state.clone(),
-            rates: Arc::clone(&self.config.borrow().rates),
-            now: at,
-            utc: self.replica.clock.utc(),
-        };
         let current = history.current();
         let kept: Vec<_> =
             history.versions.last().iter().flat_map(|last| RatesId::named_in(&last.text)).collect();
         let planned = self.replica.run(move |_| {
-            change.plan(&history, &context, at).map(|(outcome, plan)| (outcome, Box::new(plan)))
+            change.plan(&history, &context).map(|(outcome, plan)| (outcome, Box::new(plan)))
         });
         let (mut outcome, plan) = planned.await??;
         self.validator.validate_on_nodes(&plan, &mut outcome).await?;
         if dry_run {
             let routing = self.decks.planned_routing(plan.shared.clone()).await?;
             let active = Arc::clone(&self.config.borrow().routing);
+            let routing = routing.with_tenants_of(&active);
             replay::count_rerouted(&self.replica, active, routing, &mut outcome).await;
         }
         if outcome.version > current {
             let named = plan.shared.decks.iter().filter_map(|deck| deck.rates);
             let new: Vec<_> = named.filter(|id| !kept.contains(id)).collect();
             self.decks.pin(new, outcome.version).await?;
-            let Some(index) = self.commit(plan.command).await? else { return Ok(None) };
+            let Some(index) = self.commit_with_rows(plan).await? else { return Ok(None) };
             outcome.index = Some(index);
         }
         if !dry_run {
             outcome.nodes_behind = self.nodes_behind(outcome.version).await;
         }
         Ok(Some(outcome))
+    }
+
+    /// Commits a plan, and checks it again whenever rows have changed since. Returns `None` if another
+    /// version was committed first.
+    async fn commit_with_rows(
+        &self,
+        mut plan: Box<ConfigPlan>,
+    ) -> Result<Option<u64>, ClusterApiError> {
+        // A revert does not depend on the rows, and must not wait for them.
+        if plan.command.tenant_revision.is_none() {
+            return Ok(self.commit(plan.command).await?);
+        }
+        let _turn = self.tenants.turn().await?;
+        let deadline = Instant::now() + RETRY_FOR;
+        loop {
+            let context = self.tenants.context().await;
+            if plan.command.tenant_revision != Some(context.active.revision) {
+                plan =
+                    self.replica.run(move |_| context.recheck(&mut plan).map(|()| plan)).await??;
+            }
+            match self.commit(plan.command.clone()).await {
+                Err(ReplicaError::Rejected(Rejection::TenantsChanged)) => {
+                    self.tenants.catch_up(deadline).await?;
+                }
+                decided => return Ok(decided?),
+            }
+        }
     }
 
     async fn commit(&self, mut set: SetConfig) -> Result<Option<u64>, ReplicaError> {
@@ -183,9 +207,11 @@ impl Configuration {
         self.forwarder.query_all(members, &query, |_| sleep(ACTIVATION_TIMEOUT)).await.missing
     }
 
-    /// Serves [`AwaitConfig`].
+    /// Serves [`AwaitConfig`]. A changed profile is active once the rows have been merged with it.
     pub(crate) async fn await_version(&self, version: u64) -> Result<(), String> {
-        let is_active = wait_for_version(&self.config, version, ACTIVATION_TIMEOUT).await;
+        let mut config = self.config.clone();
+        let settled = config.wait_for(|active| active.version >= version && active.is_settled);
+        let is_active = matches!(timeout(ACTIVATION_TIMEOUT, settled).await, Ok(Ok(_)));
         is_active.then_some(()).ok_or_else(|| format!("version {version} is not active yet"))
     }
 }

@@ -3,9 +3,7 @@
 
 use std::sync::Arc;
 
-use holdline_config::ConfigHistory;
 use holdline_model::Command;
-use holdline_switch::rate_cache::RateCache;
 use tracing::{error, warn};
 
 use super::LeaderLoop;
@@ -22,13 +20,9 @@ impl LeaderLoop {
             event = "config.rolled_back",
             version, "the configuration was not confirmed in time; rolling it back"
         );
-        let history = ConfigHistory::read(&self.config, &self.state);
-        let config = Arc::clone(&self.config);
-        let state = self.state.clone();
-        let rates = RateCache::new(state.clone());
-        let utc = self.clock.utc();
-        let context = PlanContext { config, rates, state, now, utc };
-        let plan = move || ConfigChange::overdue_revert(&history, &context, now);
+        let active = Arc::clone(&self.active.borrow());
+        let context = PlanContext::new(&self.config, &self.state, &self.clock, active);
+        let plan = move || ConfigChange::overdue_revert(&context);
         match holdline_raft::offload(&self.tasks, plan).await {
             Ok(Ok(Some(mut set))) => {
                 set.config.at = self.clock.utc();

@@ -16,6 +16,7 @@
 //! | `config` | rolls back a configuration that was not confirmed |
 //! | `decks` | deletes unused rate tables |
 //! | `numbers` | discards abandoned changes to the number table |
+//! | `tenants` | finishes or discards imports of tenants |
 //! | `streams` | expires the interests and events of streams |
 //! | `cdrs` | purges expired CDRs, and indexes the local ones |
 
@@ -29,6 +30,7 @@ mod members;
 mod numbers;
 mod rejected_moves;
 mod streams;
+mod tenants;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,6 +45,7 @@ use holdline_model::{
 };
 use holdline_raft::{Fence, Liveness, NodeContact, ProposeError, RaftHandle, RaftStatus};
 use holdline_storage::StateReader;
+use holdline_switch::active_config::ActiveConfig;
 use holdline_switch::clock::Clock;
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
@@ -57,6 +60,7 @@ pub(crate) struct LeaderLoop {
     pub(crate) me: NodeId,
     /// The node file.
     pub(crate) config: Arc<Config>,
+    pub(crate) active: watch::Receiver<Arc<ActiveConfig>>,
     pub(crate) plan: PlanOptions,
     pub(crate) raft: RaftHandle,
     pub(crate) state: StateReader,
@@ -73,7 +77,11 @@ struct UpSince(BTreeMap<NodeId, (holdline_model::Incarnation, Instant)>);
 /// Runs the loop. `rejection` receives the reason why slot moves keep being rejected.
 pub(crate) async fn run(leader_loop: LeaderLoop, rejection: watch::Sender<Option<String>>) {
     // Each chore waits for a commit, which takes long between sites. None may delay a takeover.
-    tokio::join!(manage_slots(&leader_loop, rejection), do_chores(&leader_loop));
+    tokio::join!(
+        manage_slots(&leader_loop, rejection),
+        do_chores(&leader_loop),
+        leader_loop.finish_imports()
+    );
 }
 
 async fn manage_slots(leader_loop: &LeaderLoop, rejection: watch::Sender<Option<String>>) {

@@ -7,85 +7,89 @@
 //! Invariant: apart from a revert, a plan with destructive effects yields a new version only if the
 //! caller has confirmed them.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod rows;
+mod tenant_effects;
+
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_api::{ReroutedView, Right};
 use holdline_config::{
-    Config, ConfigError, ConfigHistory, ConfigPlan, NameKind, NewConfig, PlanError, SharedConfig,
+    Config, ConfigError, ConfigHistory, ConfigPlan, NameKind, NewConfig, PlanError, SecretCipher,
+    SharedConfig,
 };
 use holdline_deck::RateTable;
-use holdline_model::access::{AccessRole, ApiToken, AuthToken};
-use holdline_model::balance::SpendLimits;
+use holdline_model::access::{AccessRole, ApiToken};
 use holdline_model::deck::RatesId;
-use holdline_model::limit::Customer;
 use holdline_model::limits::RETENTION_GRACE_MS;
-use holdline_model::number::{NumberEntry, NumberTable, NumberTarget};
-use holdline_model::{CdrCutoff, Millis, Money, Name, NodeId, SetConfig, UserCount, counted};
-use holdline_routing::TrunkRole;
-use holdline_storage::{CdrQuery, StateReader};
-use holdline_switch::rate_cache::RateCache;
+use holdline_model::{CdrCutoff, Millis, Name, NodeId, SetConfig};
+use holdline_storage::StateReader;
+use holdline_switch::active_config::ActiveConfig;
+use holdline_switch::clock::Clock;
 
+pub(crate) use self::rows::{Tables, conflict};
+pub(crate) use self::tenant_effects::{Scope, bounded};
 use crate::error::ClusterApiError;
 
 /// The state outside the document that a plan is checked against. The methods may block.
 pub(crate) struct PlanContext {
     pub(crate) config: Arc<Config>,
     pub(crate) state: StateReader,
-    pub(crate) rates: Arc<RateCache>,
+    /// This node's view of the document and the rows.
+    pub(crate) active: Arc<ActiveConfig>,
     /// The cluster clock, from which the age of a CDR is measured.
-    pub(crate) now: Millis,
-    pub(crate) utc: Millis,
+    now: Millis,
+    utc: Millis,
 }
 
 impl PlanContext {
+    pub(crate) fn new(
+        config: &Arc<Config>,
+        state: &StateReader,
+        clock: &Clock,
+        active: Arc<ActiveConfig>,
+    ) -> Self {
+        let config = Arc::clone(config);
+        Self { config, state: state.clone(), active, now: clock.now(), utc: clock.utc() }
+    }
+
+    /// Returns the retained versions of the document.
+    pub(crate) fn history(&self) -> ConfigHistory {
+        let tenants = Some(self.active.tenants.clone());
+        ConfigHistory { tenants, ..ConfigHistory::read(&self.config, &self.state) }
+    }
+
+    /// Checks a new version against the rows, and returns both under it, with the names of the rows
+    /// whose meaning may differ. The rows up to the revision `checked` are known to be valid.
+    fn with_rows(
+        &self,
+        plan: &mut ConfigPlan,
+        checked: Option<u64>,
+    ) -> Result<(Tables, Vec<Name>), ClusterApiError> {
+        let cipher = SecretCipher::new(&self.config.cluster.key);
+        let document = Arc::new(plan.shared.clone());
+        let (tables, touched) = Tables::of(&self.active).merged(document, &cipher, checked)?;
+        check_names(plan, &tables, self)?;
+        plan.command.tenant_revision = Some(self.active.revision);
+        Ok((tables, touched))
+    }
+
+    /// Checks a plan against the rows that have changed since it was made.
+    pub(crate) fn recheck(&self, plan: &mut ConfigPlan) -> Result<(), ClusterApiError> {
+        self.with_rows(plan, plan.command.tenant_revision).map(drop)
+    }
+
     /// Returns the PoPs of all nodes.
     fn pops(&self) -> BTreeSet<Name> {
         let configured = self.config.cluster.members.iter().map(|member| member.pop.clone());
         self.state.nodes().into_iter().map(|node| node.pop).chain(configured).collect()
     }
 
-    /// Counts the users of each domain by tenant. It reads all users.
-    fn users_by_domain(&self) -> Result<BTreeMap<(Name, Name), u64>, ClusterApiError> {
-        let mut counts = BTreeMap::new();
-        let mut after = None;
-        loop {
-            let page = self.state.users(after.as_ref(), USERS_PER_READ)?;
-            for user in page.users {
-                *counts.entry((Name::from(user.aor.domain()), user.tenant)).or_default() += 1;
-            }
-            after = page.next;
-            if after.is_none() {
-                return Ok(counts);
-            }
-        }
-    }
-
-    /// Describes what is stored under the name of a tenant, and outlasts it. `numbers` is the count of
-    /// its numbers.
-    fn holdings(&self, tenant: &Name, numbers: u64) -> Result<Vec<String>, ClusterApiError> {
-        let UserCount(users) = self.state.keyed(tenant.as_bytes())?.unwrap_or_default();
-        let account = self.state.limits(|table| table.accounts().get(tenant).cloned())?;
-        let balance = account.map_or(Money::ZERO, |account| account.balance());
-        let held = [
-            (users > 0).then(|| counted(users, "user")),
-            (numbers > 0).then(|| counted(numbers, "number")),
-            (balance != Money::ZERO).then(|| format!("a balance of {balance}")),
-        ];
-        Ok(held.into_iter().flatten().collect())
-    }
-
-    /// Returns whether this node has a CDR of a tenant.
-    fn has_cdrs(&self, tenant: &Name) -> bool {
-        let query = CdrQuery { tenant: Some(tenant.clone()), limit: 1, ..CdrQuery::default() };
-        self.state.cdrs(&query).is_ok_and(|page| !page.cdrs.is_empty())
-    }
-
     /// Returns a rate table.
     fn rates(&self, id: RatesId) -> Result<Arc<RateTable>, ClusterApiError> {
-        Ok(self.rates.table(id)?)
+        Ok(self.active.rates.table(id)?)
     }
 
     /// Counts the CDRs that are older than `age_ms`, up to `limit`.
@@ -157,15 +161,15 @@ impl ConfigChange {
         }
     }
 
-    /// Returns the command that reverts the active version, if it was not confirmed by `now`.
+    /// Returns the command that reverts the active version, if it was not confirmed in time.
     ///
     /// # Errors
     /// The previous version cannot be decrypted or parsed.
     pub(crate) fn overdue_revert(
-        history: &ConfigHistory,
         context: &PlanContext,
-        now: Millis,
     ) -> Result<Option<SetConfig>, ClusterApiError> {
+        let history = context.history();
+        let now = context.now;
         let overdue =
             history.unconfirmed().filter(|config| config.confirm_by.is_some_and(|by| now >= by));
         let Some(version) = overdue.map(|config| config.version) else { return Ok(None) };
@@ -174,7 +178,7 @@ impl ConfigChange {
             comment: format!("version {version} was not confirmed"),
             ..Self::new(NewConfig::Version(version - 1))
         };
-        Ok(Some(change.plan(history, context, now)?.1.command))
+        Ok(Some(change.plan(&history, context)?.1.command))
     }
 
     /// Plans the change. If the outcome has a new version, the caller must commit the plan's
@@ -187,8 +191,8 @@ impl ConfigChange {
         self,
         history: &ConfigHistory,
         context: &PlanContext,
-        at: Millis,
     ) -> Result<(ConfigOutcome, ConfigPlan), ClusterApiError> {
+        let at = context.now;
         let current = history.current();
         self.expected.map_or(Ok(()), |expected| check_version(history, expected))?;
         let mut plan = history.plan(&self.to, at)?;
@@ -246,27 +250,20 @@ impl ConfigChange {
         context: &PlanContext,
     ) -> Result<Vec<String>, ClusterApiError> {
         let mut effects = plan.removals.clone();
-        check_names(plan, context)?;
+        let (tables, touched) = context.with_rows(plan, None)?;
+        let old = Scope::of_rows(&context.active.tenants, &touched).with_document();
+        let new = Scope::of_rows(&tables.tenants, &touched).with_document();
+        plan.warnings.extend(new.warnings(&old, context));
         if let Some(active) = &plan.active {
-            effects.extend(changed_domains(active, &plan.shared, context)?);
-            effects.extend(removed_tenants(active, &plan.shared, context)?);
-            effects.extend(reused_tenants(active, &plan.shared, context)?);
-            effects.extend(orphaned_numbers(active, &plan.shared, &context.state.numbers()));
+            effects.extend(new.effects(&old, context)?);
             effects.extend(removed_prefixes(active, &plan.shared, context)?);
-            effects.extend(changed_roles(active, &plan.shared));
-            effects.extend(unrated_trunks(active, &plan.shared));
             effects.extend(restricted_trunks(active, &plan.shared, context)?);
-            effects.extend(repriced_tenants(active, &plan.shared, context)?);
-            effects.extend(lifted_limits(active, &plan.shared));
             effects.extend(narrowed_sinks(active, &plan.shared));
             effects.extend(shorter_trace_retention(active, &plan.shared));
         }
         if history.current() > 0 {
             effects.extend(shorter_retention(plan, context)?);
         }
-        let similar = similar_tenants(plan);
-        plan.warnings.extend(similar);
-        plan.warnings.extend(foreign_caller_ids(&plan.shared, &context.state.numbers()));
         effects.extend(new_emergency_wildcards(plan));
         let lockouts = self.source.map(|source| plan.lockouts(source, &context.config.node.pop));
         let lockouts = lockouts.into_iter().flatten().map(|how| format!("locks you out: {how}"));
@@ -320,82 +317,14 @@ fn check_version(history: &ConfigHistory, expected: u64) -> Result<(), ClusterAp
     Err(ClusterApiError::ConfigChanged { expected, current, since })
 }
 
-fn check_rights(role: AccessRole, sections: &BTreeSet<String>) -> Result<(), ClusterApiError> {
+pub(crate) fn check_rights(
+    role: AccessRole,
+    sections: &BTreeSet<String>,
+) -> Result<(), ClusterApiError> {
     match sections.iter().find(|section| !Right::of_section(section).allows(role, None)) {
         Some(section) => Err(ClusterApiError::SectionForbidden { section: section.clone(), role }),
         None => Ok(()),
     }
-}
-
-/// Describes the new tenants whose names resemble an existing one. `tenant set` creates a tenant, so
-/// a misspelled name would leave the intended one unchanged.
-fn similar_tenants(plan: &ConfigPlan) -> Vec<String> {
-    let Some(active) = &plan.active else { return Vec::new() };
-    let known = active.defined_names().tenants;
-    let added =
-        plan.shared.tenants.iter().map(|tenant| &tenant.name).filter(|name| !known.contains(*name));
-    let describe = |name: &Name| {
-        let similar = active.similar_tenant(name)?;
-        Some(format!("this creates tenant \"{name}\"; did you mean \"{similar}\"?"))
-    };
-    added.take(MAX_SPELL_CHECKS).filter_map(describe).collect()
-}
-
-/// Describes the default caller IDs of customers that the number table gives to another tenant.
-fn foreign_caller_ids(config: &SharedConfig, numbers: &NumberTable) -> Vec<String> {
-    let customers = config.trunks.iter().filter(|trunk| trunk.role == TrunkRole::Customer);
-    let trunks =
-        customers.map(|trunk| ("trunk", &trunk.name, &trunk.tenant, &trunk.policy.inbound));
-    let tenants =
-        config.tenants.iter().map(|tenant| ("tenant", &tenant.name, &tenant.name, &tenant.inbound));
-    let foreign = trunks.chain(tenants).filter_map(|(kind, name, tenant, rules)| {
-        let number = rules.default_caller_id.as_deref()?;
-        let owner = numbers.get(number.parse().ok()?)?.tenant;
-        (owner != tenant.as_str()).then(|| {
-            format!(
-                "{kind} \"{name}\" presents {number} as its `inbound.default_caller_id`, but that \
-                 number belongs to tenant \"{owner}\""
-            )
-        })
-    });
-    foreign.collect()
-}
-
-/// Describes the trunks whose role changes. Adding or removing `tenant` can do that unnoticed.
-fn changed_roles(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
-    let changed = new.trunks.iter().filter_map(|trunk| {
-        let name = &trunk.name;
-        let was = old.trunks.iter().find(|previous| previous.name == *name)?.role;
-        let effect = match trunk.role {
-            TrunkRole::Customer => "it can call through the carriers of its routes",
-            TrunkRole::Carrier => "it reaches only our own numbers, and none of them reaches it",
-        };
-        let role = trunk.role.as_str();
-        (was != trunk.role).then(|| format!("makes trunk \"{name}\" a {role}: {effect}"))
-    });
-    changed.collect()
-}
-
-/// Describes the trunks that move from a tenant with a sell deck to one without.
-fn unrated_trunks(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
-    let is_rated = |config: &SharedConfig, tenant: &Name| {
-        config
-            .tenants
-            .iter()
-            .any(|candidate| candidate.name == *tenant && candidate.rating.sell_deck.is_some())
-    };
-    let moved = new.trunks.iter().filter_map(|trunk| {
-        let name = &trunk.name;
-        let to = &trunk.tenant;
-        let from = &old.trunks.iter().find(|previous| previous.name == *name)?.tenant;
-        (from != to && is_rated(old, from) && !is_rated(new, to)).then(|| {
-            format!(
-                "moves trunk \"{name}\" from tenant \"{from}\" to \"{to}\", which has no sell \
-                 deck: its calls are no longer priced or bound by spend limits"
-            )
-        })
-    });
-    moved.collect()
 }
 
 /// Describes the wildcards that the plan adds to the emergency numbers of an active version.
@@ -413,9 +342,13 @@ fn new_emergency_wildcards(plan: &ConfigPlan) -> Vec<String> {
 }
 
 /// Rejects references to names that do not exist.
-fn check_names(plan: &mut ConfigPlan, context: &PlanContext) -> Result<(), ClusterApiError> {
+fn check_names(
+    plan: &mut ConfigPlan,
+    tables: &Tables,
+    context: &PlanContext,
+) -> Result<(), ClusterApiError> {
     let old = plan.active.as_ref();
-    let mut defined = plan.shared.defined_names();
+    let mut defined = tables.tenants.defined_names();
     defined.pops = context.pops();
     let was_unknown = old.map(|old| old.unknown_names(&defined)).unwrap_or_default();
     let unknown = plan.shared.unknown_names(&defined);
@@ -432,167 +365,6 @@ fn check_names(plan: &mut ConfigPlan, context: &PlanContext) -> Result<(), Clust
     }
     plan.warnings.extend(defined.describe(warned));
     Ok(())
-}
-
-/// Describes the users whose domain is removed, or goes to another tenant without them.
-fn changed_domains(
-    old: &SharedConfig,
-    new: &SharedConfig,
-    context: &PlanContext,
-) -> Result<Vec<String>, ClusterApiError> {
-    let owners: BTreeMap<_, _> =
-        new.domains.iter().map(|domain| (&domain.name, &domain.tenant)).collect();
-    let changed = old.domains.iter().filter(|was| owners.get(&was.name) != Some(&&was.tenant));
-    let changed: Vec<_> = changed.map(|domain| &domain.name).collect();
-    if changed.is_empty() {
-        return Ok(Vec::new());
-    }
-    let users = context.users_by_domain()?;
-    let describe = |name: &String| {
-        let owner = match owners.get(name).copied() {
-            // A domain without a tenant is shared.
-            Some(tenant) => Some(tenant.as_ref()?),
-            None => None,
-        };
-        let left = users.iter().filter(|(key, _)| key.0.as_str() == name && Some(&key.1) != owner);
-        let count: u64 = left.map(|(_, count)| count).sum();
-        (count > 0).then(|| match owner {
-            Some(tenant) => format!(
-                "gives domain \"{name}\" to tenant \"{tenant}\", whose prices and limits do not \
-                 apply to the {} in other tenants",
-                counted(count, "user")
-            ),
-            None => format!(
-                "removes domain \"{name}\": its {} can no longer register",
-                counted(count, "user")
-            ),
-        })
-    };
-    Ok(changed.into_iter().filter_map(describe).collect())
-}
-
-/// Returns the tenants that only the first configuration has, each with the count of its numbers.
-fn tenants_only_in(
-    first: &SharedConfig,
-    second: &SharedConfig,
-    context: &PlanContext,
-) -> BTreeMap<Name, u64> {
-    let names = &first.defined_names().tenants - &second.defined_names().tenants;
-    if names.is_empty() {
-        return BTreeMap::new();
-    }
-    let numbers = context.state.numbers();
-    let mut counts = BTreeMap::<_, u64>::new();
-    for entry in numbers.entries() {
-        *counts.entry(entry.tenant).or_default() += entry.range.count();
-    }
-    let count = |name: &Name| counts.get(name.as_str()).copied().unwrap_or(0);
-    names.iter().map(|name| (name.clone(), count(name))).collect()
-}
-
-/// Describes what stops working with the tenants that are removed.
-fn removed_tenants(
-    old: &SharedConfig,
-    new: &SharedConfig,
-    context: &PlanContext,
-) -> Result<Vec<String>, ClusterApiError> {
-    let mut effects = Vec::new();
-    let has_default = |config: &SharedConfig| {
-        config.tenants.iter().any(|tenant| tenant.name.as_str() == "default")
-    };
-    if has_default(old) && !has_default(new) {
-        let effect = "resets tenant \"default\", which always exists: its calls continue without its prices and limits";
-        effects.push(effect.to_owned());
-    }
-    let removed = tenants_only_in(old, new, context);
-    if removed.is_empty() {
-        return Ok(effects);
-    }
-    let tokens = context.state.scan_keyed::<ApiToken>(&[], ApiToken::MAX_COUNT)?;
-    for (name, numbers) in &removed {
-        let calls = context.state.limits(|table| table.calls_of_tenant(name))?;
-        if calls > 0 {
-            effects.push(format!("ends the active calls of tenant \"{name}\""));
-        }
-        let held = context.holdings(name, *numbers)?;
-        if !held.is_empty() {
-            let held = held.join(", ");
-            effects.push(format!("disables what tenant \"{name}\" still has: {held}"));
-        }
-        let count = tokens.iter().filter(|(_, token)| token.tenant.as_ref() == Some(name)).count();
-        if count > 0 {
-            let revoked = counted(count, "token");
-            effects.push(format!(
-                "revokes {revoked} of tenant \"{name}\", which a rollback does not restore"
-            ));
-        }
-        if context.state.keyed::<AuthToken>(name.as_bytes())?.is_some() {
-            effects.push(format!(
-                "deletes the auth token of tenant \"{name}\", which a rollback does not restore"
-            ));
-        }
-    }
-    Ok(effects)
-}
-
-/// Describes what the tenants that are added take over from removed ones with the same names.
-fn reused_tenants(
-    old: &SharedConfig,
-    new: &SharedConfig,
-    context: &PlanContext,
-) -> Result<Vec<String>, ClusterApiError> {
-    let mut effects = Vec::new();
-    for (name, numbers) in tenants_only_in(new, old, context) {
-        let mut held = context.holdings(&name, numbers)?;
-        held.extend(context.has_cdrs(&name).then(|| "CDRs".to_owned()));
-        let customer = Customer::of_tenant(&name);
-        let is_suspended = context.state.limits(|table| {
-            table.suspension(&customer).is_some() || table.suspended_users(&name) > 0
-        })?;
-        held.extend(is_suspended.then(|| "a suspension".to_owned()));
-        if !held.is_empty() {
-            let held = held.join(", ");
-            effects.push(format!(
-                "gives tenant \"{name}\" what a removed tenant of that name has left: {held}"
-            ));
-        }
-    }
-    Ok(effects)
-}
-
-/// Describes the numbers whose trunk or application is removed. A renamed one counts, because numbers
-/// refer to its name.
-fn orphaned_numbers(old: &SharedConfig, new: &SharedConfig, numbers: &NumberTable) -> Vec<String> {
-    let targets = |config: &SharedConfig| -> BTreeSet<_> {
-        let trunks =
-            config.trunks.iter().map(|trunk| ("trunk", trunk.name.clone(), trunk.tenant.clone()));
-        let applications = config.applications.iter();
-        let applications = applications
-            .map(|(name, application)| ("application", name.clone(), application.tenant.clone()));
-        trunks.chain(applications).collect()
-    };
-    let targets = &targets(old) - &targets(new);
-    if targets.is_empty() {
-        return Vec::new();
-    }
-    let mut by_target = BTreeMap::<_, u64>::new();
-    for NumberEntry { range, tenant, target } in numbers.entries() {
-        let key = match target {
-            NumberTarget::Trunk(name) => ("trunk", name, tenant),
-            NumberTarget::Application(name) => ("application", name, tenant),
-            NumberTarget::User(_) | NumberTarget::Pbx(_) | NumberTarget::Number(_) => continue,
-        };
-        *by_target.entry(key).or_default() += range.count();
-    }
-    let of_targets = targets.iter().filter_map(|(kind, name, tenant)| {
-        let count = by_target.get(&(*kind, name.as_str().into(), tenant.as_str()))?;
-        Some(format!(
-            "takes {kind} \"{name}\" from tenant \"{tenant}\": calls to its {} fail \
-             until they are rerouted",
-            counted(count, "number")
-        ))
-    });
-    of_targets.collect()
 }
 
 /// Describes the decks that lose more prefixes than a carrier's routine update removes.
@@ -647,70 +419,6 @@ fn restricted_trunks(
         }
     }
     Ok(effects)
-}
-
-/// Describes the tenants that lose their sell deck or many of its prefixes, or change currency.
-fn repriced_tenants(
-    old: &SharedConfig,
-    new: &SharedConfig,
-    context: &PlanContext,
-) -> Result<Vec<String>, ClusterApiError> {
-    let mut effects = Vec::new();
-    let ratings: BTreeMap<_, _> =
-        new.tenants.iter().map(|tenant| (&tenant.name, &tenant.rating)).collect();
-    for tenant in &old.tenants {
-        let name = &tenant.name;
-        let rating = ratings.get(&tenant.name).copied();
-        let (Some(was), Some(rating)) = (old.sell_deck(&tenant.rating), rating) else { continue };
-        let Some(is) = new.sell_deck(rating) else {
-            effects.push(format!(
-                "removes the sell deck of tenant \"{name}\": its calls have no price"
-            ));
-            continue;
-        };
-        if was.name != is.name
-            && let Some(lost) = lost_prefixes(was.rates, is.rates, context)?
-        {
-            let deck = &is.name;
-            effects
-                .push(format!("switches tenant \"{name}\" to deck \"{deck}\", which lacks {lost}"));
-        }
-        let currencies = old.billed_in(&tenant.rating).zip(new.billed_in(rating));
-        effects.extend(currencies.filter(|(was, is)| was != is).map(|(was, is)| {
-            format!("bills tenant \"{name}\" in {is} instead of {was}, and converts no amounts")
-        }));
-    }
-    Ok(effects)
-}
-
-/// Describes the tenants and trunks that stay, but lose a limit on their calls or spending.
-fn lifted_limits(old: &SharedConfig, new: &SharedConfig) -> Vec<String> {
-    const LIMITS: [&str; 4] = ["CPS", "concurrent call", "credit", "daily spend"];
-    let [old, new] = [old, new].map(|config| {
-        let tenants = config
-            .tenants
-            .iter()
-            .map(|tenant| (("tenant", &tenant.name), tenant.capacity, tenant.spend));
-        let trunks = config.trunks.iter();
-        let trunks =
-            trunks.map(|trunk| (("trunk", &trunk.name), trunk.capacity, SpendLimits::default()));
-        let are_set = tenants.chain(trunks).map(|(owner, calls, spend)| {
-            let cps = calls.cps.is_some();
-            let channels = calls.channels.is_some();
-            (owner, [cps, channels, spend.credit.is_some(), spend.daily.is_some()])
-        });
-        are_set.collect::<BTreeMap<_, _>>()
-    });
-    let mut effects = Vec::new();
-    for ((kind, name), before) in old {
-        let Some(&after) = new.get(&(kind, name)) else { continue };
-        for ((limit, was_set), is_set) in LIMITS.into_iter().zip(before).zip(after) {
-            if was_set && !is_set {
-                effects.push(format!("removes the {limit} limit of {kind} \"{name}\""));
-            }
-        }
-    }
-    effects
 }
 
 /// Describes the sinks whose new filter may reject a CDR that the old one accepts. The cursor then
@@ -818,8 +526,3 @@ const EXPIRES_SOON: Duration = Duration::from_secs(24 * 3_600);
 
 /// Counting reads each CDR, so it stops here to keep a plan fast.
 const MAX_COUNTED_CDRS: usize = 250_000;
-
-/// Each check compares a name with those of all tenants.
-const MAX_SPELL_CHECKS: usize = 8;
-
-const USERS_PER_READ: usize = 1_000;

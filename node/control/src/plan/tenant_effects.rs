@@ -1,0 +1,456 @@
+//! What a change does to tenants and their resources. The same guards apply whether the document, a
+//! profile or a row is changed, because they compare the merged settings before and after.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdline_config::{ConfigSection, DomainConfig, TenantConfig, TenantTable, TrunkConfig};
+use holdline_model::access::{ApiToken, AuthToken};
+use holdline_model::balance::SpendLimits;
+use holdline_model::limit::{Capacity, Customer};
+use holdline_model::number::{NumberTable, NumberTarget};
+use holdline_model::{Money, Name, UserCount, counted};
+use holdline_routing::{ApplicationRoute, TrunkRole};
+use holdline_storage::CdrQuery;
+
+use super::{PlanContext, lost_prefixes};
+use crate::error::ClusterApiError;
+
+/// The tenants and resources that a change may affect, as they are before or after it.
+pub(crate) struct Scope<'a> {
+    table: &'a TenantTable,
+    names: BTreeSet<&'a Name>,
+    trunks: BTreeMap<&'a Name, &'a TrunkConfig>,
+    domains: BTreeMap<&'a str, &'a DomainConfig>,
+    /// The name and the tenant of each application.
+    applications: BTreeSet<(&'a Name, &'a Name)>,
+}
+
+impl<'a> Scope<'a> {
+    /// Selects the effective rows among `tenants`.
+    pub(crate) fn of_rows(table: &'a TenantTable, tenants: &[Name]) -> Self {
+        let mut scope = Self {
+            table,
+            names: BTreeSet::new(),
+            trunks: BTreeMap::new(),
+            domains: BTreeMap::new(),
+            applications: BTreeSet::new(),
+        };
+        for row in tenants.iter().filter_map(|tenant| table.row(tenant)) {
+            let resources = &row.resources;
+            scope.names.insert(&row.name);
+            scope.add(&resources.trunks, &resources.domains, &resources.applications);
+        }
+        scope
+    }
+
+    /// Adds everything in the document.
+    pub(super) fn with_document(mut self) -> Self {
+        let document = self.table.document();
+        self.names.extend(document.tenants.iter().map(|tenant| &tenant.name));
+        self.add(&document.trunks, &document.domains, &document.applications);
+        self
+    }
+
+    fn add(
+        &mut self,
+        trunks: &'a [TrunkConfig],
+        domains: &'a [DomainConfig],
+        applications: &'a BTreeMap<Name, ApplicationRoute>,
+    ) {
+        self.trunks.extend(trunks.iter().map(|trunk| (&trunk.name, trunk)));
+        self.domains.extend(domains.iter().map(|domain| (domain.name.as_str(), domain)));
+        self.applications.extend(applications.iter().map(|(name, route)| (name, &route.tenant)));
+    }
+
+    fn tenants(&self) -> impl Iterator<Item = &TenantConfig> {
+        self.names.iter().filter_map(|name| self.table.tenant(name))
+    }
+
+    /// Returns the tenants that do not exist in the other scope's table.
+    fn only_here(&self, other: &Self) -> Vec<&'a Name> {
+        self.names.iter().copied().filter(|name| !other.table.has(name)).collect()
+    }
+
+    /// Returns whether a tenant or a trunk of this scope is gone in `new`.
+    pub(crate) fn loses_names(&self, new: &Self) -> bool {
+        self.names.iter().any(|name| !new.names.contains(name))
+            || self.trunks.keys().any(|name| !new.trunks.contains_key(name))
+    }
+
+    /// Describes the destructive effects of the change from `old` to this scope.
+    pub(crate) fn effects(
+        &self,
+        old: &Self,
+        context: &PlanContext,
+    ) -> Result<Vec<String>, ClusterApiError> {
+        let kinds = [
+            overridden_rows(old, self),
+            changed_domains(old, self, context)?,
+            removed_tenants(old, self, context)?,
+            reused_tenants(old, self, context)?,
+            orphaned_numbers(old, self, &context.state.numbers()),
+            changed_roles(old, self),
+            unrated_trunks(old, self),
+            repriced_tenants(old, self, context)?,
+            lifted_limits(old, self),
+        ];
+        Ok(kinds.into_iter().flat_map(bounded).collect())
+    }
+
+    /// Describes what is valid but probably unintended in the change from `old` to this scope.
+    pub(crate) fn warnings(&self, old: &Self, context: &PlanContext) -> Vec<String> {
+        let mut warnings = similar_tenants(old, self);
+        warnings.extend(bounded(foreign_caller_ids(self, &context.state.numbers())));
+        warnings
+    }
+}
+
+/// Shortens a list of similar lines, of which there may be one for each tenant.
+pub(crate) fn bounded(mut lines: Vec<String>) -> Vec<String> {
+    if lines.len() > MAX_LINES + 1 {
+        let more = lines.len() - MAX_LINES;
+        lines.truncate(MAX_LINES);
+        lines.push(format!("and {more} more of this kind"));
+    }
+    lines
+}
+
+impl PlanContext {
+    /// Counts the users of each domain by tenant. It reads all users.
+    fn users_by_domain(&self) -> Result<BTreeMap<(Name, Name), u64>, ClusterApiError> {
+        let mut counts = BTreeMap::new();
+        let mut after = None;
+        loop {
+            let page = self.state.users(after.as_ref(), USERS_PER_READ)?;
+            for user in page.users {
+                *counts.entry((Name::from(user.aor.domain()), user.tenant)).or_default() += 1;
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(counts);
+            }
+        }
+    }
+
+    /// Describes what is stored under the name of a tenant, and outlasts it.
+    fn holdings(&self, tenant: &Name) -> Result<Vec<String>, ClusterApiError> {
+        let UserCount(users) = self.state.keyed(tenant.as_bytes())?.unwrap_or_default();
+        let account = self.state.limits(|table| table.accounts().get(tenant).cloned())?;
+        let balance = account.map_or(Money::ZERO, |account| account.balance());
+        let table = self.state.numbers();
+        let numbers: u64 = table.of_tenant(tenant).map(|entry| entry.range.count()).sum();
+        let held = [
+            (users > 0).then(|| counted(users, "user")),
+            (numbers > 0).then(|| counted(numbers, "number")),
+            (balance != Money::ZERO).then(|| format!("a balance of {balance}")),
+        ];
+        Ok(held.into_iter().flatten().collect())
+    }
+
+    /// Returns whether this node has a CDR of a tenant.
+    fn has_cdrs(&self, tenant: &Name) -> bool {
+        let query = CdrQuery { tenant: Some(tenant.clone()), limit: 1, ..CdrQuery::default() };
+        self.state.cdrs(&query).is_ok_and(|page| !page.cdrs.is_empty())
+    }
+}
+
+/// Describes the tenants that move between a row and the document.
+fn overridden_rows(old: &Scope<'_>, new: &Scope<'_>) -> Vec<String> {
+    let moved = new.names.iter().filter(|name| old.table.stored(name).is_some());
+    let describe = |name: &&Name| {
+        let by_document = [old, new].map(|scope| scope.table.is_in_document(name));
+        match by_document {
+            [false, true] => Some(format!(
+                "overrides the row of tenant \"{name}\": only its tables in the document apply"
+            )),
+            [true, false] => Some(format!(
+                "keeps tenant \"{name}\" as a row: only what is stored in that row applies"
+            )),
+            [true, true] | [false, false] => None,
+        }
+    };
+    moved.filter_map(describe).collect()
+}
+
+/// Describes the new tenants whose names resemble an existing one. `tenant set` creates a tenant, so
+/// a misspelled name would leave the intended one unchanged.
+fn similar_tenants(old: &Scope<'_>, new: &Scope<'_>) -> Vec<String> {
+    let is_numbering = |character: char| character.is_ascii_digit();
+    let describe = |name: &Name| {
+        let similar = old.table.similar(ConfigSection::Tenant, name)?;
+        // Customer numbers resemble each other on purpose.
+        (similar.replace(is_numbering, "") != name.replace(is_numbering, ""))
+            .then(|| format!("this creates tenant \"{name}\"; did you mean \"{similar}\"?"))
+    };
+    new.only_here(old).into_iter().take(MAX_SPELL_CHECKS).filter_map(describe).collect()
+}
+
+/// Describes the default caller IDs of customers that the number table gives to another tenant.
+fn foreign_caller_ids(scope: &Scope<'_>, numbers: &NumberTable) -> Vec<String> {
+    let customers = scope.trunks.values().filter(|trunk| trunk.role == TrunkRole::Customer);
+    let trunks =
+        customers.map(|trunk| ("trunk", &trunk.name, &trunk.tenant, &trunk.policy.inbound));
+    let tenants =
+        scope.tenants().map(|tenant| ("tenant", &tenant.name, &tenant.name, &tenant.inbound));
+    let foreign = trunks.chain(tenants).filter_map(|(kind, name, tenant, rules)| {
+        let number = rules.default_caller_id.as_deref()?;
+        let owner = numbers.get(number.parse().ok()?)?.tenant;
+        (owner != tenant.as_str()).then(|| {
+            format!(
+                "{kind} \"{name}\" presents {number} as its `inbound.default_caller_id`, but that \
+                 number belongs to tenant \"{owner}\""
+            )
+        })
+    });
+    foreign.collect()
+}
+
+/// Describes the trunks whose role changes. Adding or removing `tenant` can do that unnoticed.
+fn changed_roles(old: &Scope<'_>, new: &Scope<'_>) -> Vec<String> {
+    let changed = new.trunks.iter().filter_map(|(name, trunk)| {
+        let was = old.table.trunk(name)?.role;
+        let effect = match trunk.role {
+            TrunkRole::Customer => "it can call through the carriers of its routes",
+            TrunkRole::Carrier => "it reaches only our own numbers, and none of them reaches it",
+        };
+        let role = trunk.role.as_str();
+        (was != trunk.role).then(|| format!("makes trunk \"{name}\" a {role}: {effect}"))
+    });
+    changed.collect()
+}
+
+/// Describes the trunks that move from a tenant with a sell deck to one without.
+fn unrated_trunks(old: &Scope<'_>, new: &Scope<'_>) -> Vec<String> {
+    let is_rated = |scope: &Scope<'_>, tenant: &Name| {
+        scope.table.tenant(tenant).is_some_and(|tenant| tenant.rating.sell_deck.is_some())
+    };
+    let moved = new.trunks.iter().filter_map(|(name, trunk)| {
+        let to = &trunk.tenant;
+        let from = &old.table.trunk(name)?.tenant;
+        (from != to && is_rated(old, from) && !is_rated(new, to)).then(|| {
+            format!(
+                "moves trunk \"{name}\" from tenant \"{from}\" to \"{to}\", which has no sell \
+                 deck: its calls are no longer priced or bound by spend limits"
+            )
+        })
+    });
+    moved.collect()
+}
+
+/// Describes the users whose domain is removed, or goes to another tenant without them.
+fn changed_domains(
+    old: &Scope<'_>,
+    new: &Scope<'_>,
+    context: &PlanContext,
+) -> Result<Vec<String>, ClusterApiError> {
+    let owner_of = |name: &str| new.table.domain(name).map(|domain| domain.tenant.clone());
+    let changed =
+        old.domains.values().filter(|was| owner_of(&was.name).as_ref() != Some(&was.tenant));
+    let changed: Vec<&str> = changed.map(|domain| domain.name.as_str()).collect();
+    if changed.is_empty() {
+        return Ok(Vec::new());
+    }
+    let users = context.users_by_domain()?;
+    let describe = |name: &str| {
+        let owner = match owner_of(name) {
+            // A domain without a tenant is shared.
+            Some(tenant) => Some(tenant?),
+            None => None,
+        };
+        let of_domain = users.range((Name::from(name), Name::default())..);
+        let of_domain = of_domain.take_while(|(key, _)| key.0.as_str() == name);
+        let left = of_domain.filter(|(key, _)| Some(&key.1) != owner.as_ref());
+        let count: u64 = left.map(|(_, count)| count).sum();
+        let users = counted(count, "user");
+        (count > 0).then(|| match owner {
+            Some(tenant) => format!(
+                "gives domain \"{name}\" to tenant \"{tenant}\", whose prices and limits do not \
+                 apply to the {users} of other tenants"
+            ),
+            None => format!("removes domain \"{name}\": its {users} can no longer register"),
+        })
+    };
+    Ok(changed.into_iter().filter_map(describe).collect())
+}
+
+/// Describes what stops working with the tenants that are removed.
+fn removed_tenants(
+    old: &Scope<'_>,
+    new: &Scope<'_>,
+    context: &PlanContext,
+) -> Result<Vec<String>, ClusterApiError> {
+    let mut effects = Vec::new();
+    if old.table.tenant("default").is_some() && new.table.tenant("default").is_none() {
+        let effect = "resets tenant \"default\", which always exists: its calls continue without its prices and limits";
+        effects.push(effect.to_owned());
+    }
+    let removed = old.only_here(new);
+    if removed.is_empty() {
+        return Ok(effects);
+    }
+    let mut tokens = BTreeMap::<Name, u64>::new();
+    for (_, token) in context.state.scan_keyed::<ApiToken>(&[], ApiToken::MAX_COUNT)? {
+        if let Some(tenant) = token.tenant {
+            *tokens.entry(tenant).or_default() += 1;
+        }
+    }
+    for name in removed {
+        let calls = context.state.limits(|table| table.calls_of_tenant(name))?;
+        if calls > 0 {
+            effects.push(format!("ends the active calls of tenant \"{name}\""));
+        }
+        let held = context.holdings(name)?;
+        if !held.is_empty() {
+            let held = held.join(", ");
+            effects.push(format!("disables what tenant \"{name}\" still has: {held}"));
+        }
+        if let Some(count) = tokens.get(name) {
+            let revoked = counted(count, "token");
+            effects.push(format!(
+                "revokes {revoked} of tenant \"{name}\", which a rollback does not restore"
+            ));
+        }
+        if context.state.keyed::<AuthToken>(name.as_bytes())?.is_some() {
+            effects.push(format!(
+                "deletes the auth token of tenant \"{name}\", which a rollback does not restore"
+            ));
+        }
+    }
+    Ok(effects)
+}
+
+/// Describes what the tenants that are added take over from removed ones with the same names.
+fn reused_tenants(
+    old: &Scope<'_>,
+    new: &Scope<'_>,
+    context: &PlanContext,
+) -> Result<Vec<String>, ClusterApiError> {
+    let mut effects = Vec::new();
+    for name in new.only_here(old) {
+        let mut held = context.holdings(name)?;
+        held.extend(context.has_cdrs(name).then(|| "CDRs".to_owned()));
+        let customer = Customer::of_tenant(name);
+        let is_suspended = context.state.limits(|table| {
+            table.suspension(&customer).is_some() || table.suspended_users(name) > 0
+        })?;
+        held.extend(is_suspended.then(|| "a suspension".to_owned()));
+        if !held.is_empty() {
+            let held = held.join(", ");
+            effects.push(format!(
+                "gives tenant \"{name}\" what a removed tenant of that name has left: {held}"
+            ));
+        }
+    }
+    Ok(effects)
+}
+
+/// Describes the numbers that lose a trunk or an application. A renamed one counts, because numbers
+/// refer to its name.
+fn orphaned_numbers(old: &Scope<'_>, new: &Scope<'_>, numbers: &NumberTable) -> Vec<String> {
+    let trunks = old
+        .trunks
+        .values()
+        .filter(|was| new.table.trunk(&was.name).is_none_or(|trunk| trunk.tenant != was.tenant));
+    let trunks = trunks.map(|trunk| {
+        ("trunk", &trunk.name, &trunk.tenant, NumberTarget::Trunk(trunk.name.as_str().into()))
+    });
+    let applications = old.applications.iter().copied().filter(|(name, tenant)| {
+        new.table.application(tenant, name).is_none_or(|route| route.tenant != **tenant)
+    });
+    let applications = applications.map(|(name, tenant)| {
+        ("application", name, tenant, NumberTarget::Application(name.as_str().into()))
+    });
+    let lost = trunks.chain(applications).filter_map(|(kind, name, tenant, target)| {
+        let entries = numbers.of_tenant(tenant).filter(|entry| entry.targets.contains(&target));
+        let count: u64 = entries.map(|entry| entry.range.count()).sum();
+        (count > 0).then(|| {
+            format!(
+                "takes {kind} \"{name}\" from tenant \"{tenant}\": calls to its {} fail unless \
+                 they have another target",
+                counted(count, "number")
+            )
+        })
+    });
+    lost.collect()
+}
+
+/// Describes the tenants that lose a deck or many prefixes of their sell deck, or change currency.
+fn repriced_tenants(
+    old: &Scope<'_>,
+    new: &Scope<'_>,
+    context: &PlanContext,
+) -> Result<Vec<String>, ClusterApiError> {
+    let mut effects = Vec::new();
+    let before = old.table.document();
+    let after = new.table.document();
+    // A profile switches thousands of tenants between the same two decks.
+    let mut compared = BTreeMap::new();
+    for tenant in old.tenants().filter(|tenant| new.table.has(&tenant.name)) {
+        let name = &tenant.name;
+        let Some(rating) = new.table.tenant(name).map(|tenant| &tenant.rating) else { continue };
+        if tenant.rating.inbound_deck.is_some() && rating.inbound_deck.is_none() {
+            effects.push(format!(
+                "removes the inbound deck of tenant \"{name}\": calls to its numbers are free"
+            ));
+        }
+        let currencies = before.billed_in(&tenant.rating).zip(after.billed_in(rating));
+        effects.extend(currencies.filter(|(was, is)| was != is).map(|(was, is)| {
+            format!("bills tenant \"{name}\" in {is} instead of {was}, and converts no amounts")
+        }));
+        let Some(was) = before.sell_deck(&tenant.rating) else { continue };
+        let Some(is) = after.sell_deck(rating) else {
+            effects.push(format!(
+                "removes the sell deck of tenant \"{name}\": its calls have no price"
+            ));
+            continue;
+        };
+        let deck = &is.name;
+        let switch = (&was.name, deck);
+        if was.name != *deck && !compared.contains_key(&switch) {
+            compared.insert(switch, lost_prefixes(was.rates, is.rates, context)?);
+        }
+        if let Some(Some(lost)) = compared.get(&switch) {
+            effects
+                .push(format!("switches tenant \"{name}\" to deck \"{deck}\", which lacks {lost}"));
+        }
+    }
+    Ok(effects)
+}
+
+/// Describes the tenants and trunks that stay, but lose a limit on their calls or spending.
+fn lifted_limits(old: &Scope<'_>, new: &Scope<'_>) -> Vec<String> {
+    const LIMITS: [&str; 4] = ["CPS", "concurrent call", "credit", "daily spend"];
+    let are_set = |calls: Capacity, spend: SpendLimits| {
+        [
+            calls.cps.is_some(),
+            calls.channels.is_some(),
+            spend.credit.is_some(),
+            spend.daily.is_some(),
+        ]
+    };
+    let of_tenant = |tenant: &TenantConfig| are_set(tenant.capacity, tenant.spend);
+    let of_trunk = |trunk: &TrunkConfig| are_set(trunk.capacity, SpendLimits::default());
+    let tenants = old.tenants().filter_map(|was| {
+        Some(("tenant", &was.name, of_tenant(was), of_tenant(new.table.tenant(&was.name)?)))
+    });
+    let trunks = old.trunks.values().filter_map(|was| {
+        Some(("trunk", &was.name, of_trunk(was), of_trunk(new.table.trunk(&was.name)?)))
+    });
+    let mut effects = Vec::new();
+    for (kind, name, before, after) in tenants.chain(trunks) {
+        for ((limit, was_set), is_set) in LIMITS.into_iter().zip(before).zip(after) {
+            if was_set && !is_set {
+                effects.push(format!("removes the {limit} limit of {kind} \"{name}\""));
+            }
+        }
+    }
+    effects
+}
+
+/// The number of lines that describe one kind of effect.
+const MAX_LINES: usize = 20;
+
+/// Each check compares a name with those of many tenants.
+const MAX_SPELL_CHECKS: usize = 8;
+
+const USERS_PER_READ: usize = 1_000;

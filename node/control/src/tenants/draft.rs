@@ -1,0 +1,448 @@
+//! Plans a change to rows in two steps. A [`Draft`] holds the parsed rows, which stay valid while the
+//! document and these rows are unchanged. Checking it against all other rows is cheaper, and is
+//! repeated whenever one of those has changed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use holdline_config::rows::{self, ImportedRow};
+use holdline_config::{
+    ConfigEdit, ConfigError, ConfigSection, EditError, ParsedRow, PlanError, SecretCipher,
+    SharedConfig, TenantRow,
+};
+use holdline_model::tenant::{
+    MAX_CHUNK_BYTES, MAX_EDITS, MAX_ROW_BYTES, TenantEdit, TenantRecord, TenantTerms,
+};
+use holdline_model::{Name, counted};
+use holdline_switch::active_config::ActiveConfig;
+
+use super::{NewRows, TenantChange};
+use crate::active_config::requirements::NodeSetup;
+use crate::error::ClusterApiError;
+use crate::plan::{ConfigOutcome, PlanContext, Scope, Tables, bounded, check_rights, conflict};
+
+/// An import is not read beyond this many invalid rows.
+const MAX_INVALID_ROWS: usize = 20;
+
+/// The number of rows of a bulk change whose differences are listed.
+const MAX_DESCRIBED_ROWS: usize = 20;
+
+/// The rows that a change writes or removes.
+#[derive(Debug)]
+pub(super) struct Draft {
+    /// The version of the document that the rows were parsed with.
+    config_version: u64,
+    is_bulk: bool,
+    edits: Vec<RowEdit>,
+    /// The number of rows of an import that are stored as they are.
+    unchanged: usize,
+    /// For a single row, its version before the change, or 0 if it does not exist.
+    version: u64,
+    /// The resources that the new texts lack.
+    removals: Vec<String>,
+    warnings: Vec<String>,
+}
+
+#[derive(Debug)]
+struct RowEdit {
+    name: Name,
+    old: Option<Arc<TenantRow>>,
+    /// `None` removes the row.
+    new: Option<(Arc<TenantRow>, TenantTerms)>,
+    /// The line of an import that defines the tenant.
+    line: Option<usize>,
+}
+
+impl RowEdit {
+    fn old_text(&self) -> &str {
+        self.old.as_ref().map_or("", |row| &row.text)
+    }
+
+    fn new_text(&self) -> &str {
+        self.new.as_ref().map_or("", |(row, _)| &row.text)
+    }
+
+    fn locate(&self, cause: &str) -> String {
+        self.line.map_or_else(|| cause.to_owned(), |line| format!("import:{line}: {cause}"))
+    }
+}
+
+/// Builds a [`Draft`]. Its methods block.
+pub(super) struct Drafter<'a> {
+    context: &'a PlanContext,
+    setup: NodeSetup<'a>,
+    cipher: SecretCipher,
+    draft: Draft,
+}
+
+impl<'a> Drafter<'a> {
+    pub(super) fn draft(
+        change: &TenantChange,
+        context: &'a PlanContext,
+        has_dns: bool,
+    ) -> Result<Draft, ClusterApiError> {
+        // The initial configuration could otherwise conflict with the rows, and stop the nodes.
+        if context.active.newest == 0 {
+            return Err(PlanError::NotConfigured.into());
+        }
+        let draft = Draft {
+            config_version: context.active.version,
+            is_bulk: change.is_bulk(),
+            edits: Vec::new(),
+            unchanged: 0,
+            version: 0,
+            removals: Vec::new(),
+            warnings: Vec::new(),
+        };
+        if draft.is_bulk {
+            check_rights(change.role, &[ConfigSection::Tenant.header().to_owned()].into())?;
+        }
+        let setup = NodeSetup { config: &context.config, has_dns };
+        let cipher = SecretCipher::new(&context.config.cluster.key);
+        let mut drafter = Self { context, setup, cipher, draft };
+        match &change.to {
+            NewRows::Edited { tenant, edit } => drafter.edit(change, tenant, edit)?,
+            NewRows::Imported { file, replace } => drafter.import(file, *replace)?,
+            NewRows::Removed(names) => names.iter().try_for_each(|name| drafter.remove(name))?,
+        }
+        Ok(drafter.draft)
+    }
+
+    fn stored(&self, tenant: &str) -> Option<&'a Arc<TenantRow>> {
+        self.context.active.tenants.stored(tenant)
+    }
+
+    fn plaintext(&self, tenant: &str) -> Result<String, PlanError> {
+        Ok(self.cipher.decrypt(self.stored(tenant).map_or("", |row| &row.text))?)
+    }
+
+    fn edit(
+        &mut self,
+        change: &TenantChange,
+        tenant: &Name,
+        edit: &ConfigEdit,
+    ) -> Result<(), ClusterApiError> {
+        let current = self.stored(tenant).map_or(0, |row| row.version);
+        self.draft.version = current;
+        if let Some(expected) = change.expected.filter(|expected| *expected != current) {
+            return Err(ClusterApiError::TenantChanged {
+                tenant: tenant.clone(),
+                expected,
+                current,
+            });
+        }
+        if self.context.active.tenants.is_in_document(tenant) {
+            return Err(managed_by_document(tenant));
+        }
+        // The tenant was removed after the edit had been directed to its row.
+        if current == 0 && edit.section != ConfigSection::Tenant {
+            return Err(unknown(tenant));
+        }
+        let before = self.plaintext(tenant)?;
+        let after = rows::edit(tenant, &before, edit)?;
+        let sections = rows::sections(&before, &after);
+        check_rights(change.role, &sections)?;
+        if after.trim().is_empty() {
+            return self.remove(tenant);
+        }
+        let parsed =
+            TenantRow::parse(&after, &self.context.active.shared).map_err(PlanError::from)?;
+        if change.is_self_service {
+            check_self_service(self.stored(tenant), &parsed.row, &sections)?;
+        }
+        self.put(parsed, None).map_err(|problems| PlanError::Unusable(problems).into())
+    }
+
+    fn remove(&mut self, tenant: &Name) -> Result<(), ClusterApiError> {
+        let Some(old) = self.stored(tenant) else {
+            let is_listed = self.context.active.tenants.is_in_document(tenant);
+            return Err(if is_listed { managed_by_document(tenant) } else { unknown(tenant) });
+        };
+        self.draft.removals.extend(rows::removals(&old.text, ""));
+        let old = Some(Arc::clone(old));
+        self.draft.edits.push(RowEdit { name: tenant.clone(), old, new: None, line: None });
+        Ok(())
+    }
+
+    fn import(&mut self, file: &str, replace: bool) -> Result<(), ClusterApiError> {
+        let history = self.context.history();
+        let document =
+            self.cipher.decrypt(history.text(history.current())?).map_err(PlanError::from)?;
+        let mut errors = Vec::new();
+        for row in rows::split(file).map_err(PlanError::from)? {
+            if let Err(error) = self.import_row(&row, &document, replace) {
+                errors.push(row.locate(error).to_string());
+            }
+            if errors.len() == MAX_INVALID_ROWS {
+                errors.push("the rest of the file was not checked".to_owned());
+                break;
+            }
+        }
+        if errors.is_empty() { Ok(()) } else { Err(conflict(errors.join("\n"))) }
+    }
+
+    /// `document` is the plaintext of the active version.
+    fn import_row(
+        &mut self,
+        imported: &ImportedRow,
+        document: &str,
+        replace: bool,
+    ) -> Result<(), ConfigError> {
+        let tenant = &imported.tenant;
+        let active = &self.context.active;
+        let old = self.stored(tenant);
+        let is_overridden = active.tenants.is_in_document(tenant);
+        let as_invalid = |error| match error {
+            PlanError::Invalid(error) => error,
+            other => ConfigError::Conflict(other.to_string()),
+        };
+        // A tenant that moves out of the document takes the secrets that an export of it omits.
+        let before = if old.is_none() && is_overridden {
+            document.to_owned()
+        } else {
+            self.plaintext(tenant).map_err(as_invalid)?
+        };
+        let text = rows::replace(&before, &imported.text).map_err(as_invalid)?;
+        let parsed = TenantRow::parse(&text, &active.shared).map_err(|error| {
+            // The lines of an error must be those of the file, and `replace` may have added some.
+            TenantRow::parse(&imported.text, &active.shared).err().unwrap_or(error)
+        })?;
+        if old.is_some()
+            && (before.trim() == text.trim() || rows::changes(&before, &text).is_empty())
+        {
+            self.draft.unchanged += 1;
+            return Ok(());
+        }
+        if old.is_some() && !replace {
+            return Err(ConfigError::Conflict(format!(
+                "tenant \"{tenant}\" already exists with other settings; pass --replace to replace it"
+            )));
+        }
+        if is_overridden {
+            self.draft.warnings.push(format!(
+                "the row of tenant \"{tenant}\" has no effect until you remove that tenant from the \
+                 configuration document"
+            ));
+        }
+        let stored = self.put(parsed, Some(imported.line));
+        stored.map_err(|problems| ConfigError::Conflict(problems.join("; ")))
+    }
+
+    /// Adds a row unless it is unchanged. Fails with what this node newly lacks for it.
+    fn put(&mut self, parsed: ParsedRow, line: Option<usize>) -> Result<(), Vec<String>> {
+        let ParsedRow { mut row, terms, warnings } = parsed;
+        let old = self.stored(&row.name).cloned();
+        let known = old.as_ref().map(|old| self.setup.row_problems(old)).unwrap_or_default();
+        let mut problems = self.setup.row_problems(&row);
+        problems.retain(|problem| !known.contains(problem));
+        if !problems.is_empty() {
+            let node = self.context.config.node.id;
+            let describe = |problem: &String| format!("node {node} could not use {problem}");
+            return Err(problems.iter().map(describe).collect());
+        }
+        self.draft.warnings.extend(warnings);
+        row.text = self.cipher.encrypt(&row.text).into();
+        if row.text.len() > MAX_ROW_BYTES {
+            return Err(vec![format!(
+                "with its secrets encrypted, the row is larger than the limit of {MAX_ROW_BYTES} bytes"
+            )]);
+        }
+        if let Some(old) = &old {
+            if old.text == row.text {
+                return Ok(());
+            }
+            self.draft.removals.extend(rows::removals(&old.text, &row.text));
+        }
+        let name = row.name.clone();
+        self.draft.edits.push(RowEdit { name, old, new: Some((Arc::new(row), terms)), line });
+        Ok(())
+    }
+}
+
+fn unknown(tenant: &Name) -> ClusterApiError {
+    PlanError::from(EditError::Unknown("tenant", tenant.to_string(), None)).into()
+}
+
+fn managed_by_document(tenant: &Name) -> ClusterApiError {
+    conflict(format!(
+        "tenant \"{tenant}\" is managed in the configuration document; change or remove it there"
+    ))
+}
+
+/// Checks a change that a tenant's own admin makes.
+fn check_self_service(
+    old: Option<&Arc<TenantRow>>,
+    new: &TenantRow,
+    sections: &BTreeSet<String>,
+) -> Result<(), ClusterApiError> {
+    if let Some(section) =
+        sections.iter().find(|name| !matches!(name.as_str(), "application" | "webhook"))
+    {
+        return Err(ClusterApiError::ReservedForOperator { section: section.clone() });
+    }
+    let counts = |row: &TenantRow| [row.resources.applications.len(), row.resources.webhooks.len()];
+    let before = old.map(|row| counts(row)).unwrap_or_default();
+    let limits = new.tenant().map(|tenant| [tenant.max_applications, tenant.max_webhooks]);
+    let kinds = ["application", "webhook"].into_iter().zip(limits.unwrap_or_default());
+    for ((kind, limit), (before, after)) in kinds.zip(before.into_iter().zip(counts(new))) {
+        if after > before && after > limit {
+            return Err(conflict(format!(
+                "tenant \"{}\" may have at most {} (max_{kind}s); remove one, or ask the operator \
+                 to raise the limit",
+                new.name,
+                counted(limit, kind)
+            )));
+        }
+    }
+    Ok(())
+}
+
+impl Draft {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.edits.is_empty()
+    }
+
+    /// Returns whether the document and the edited rows are still those that the draft was made from.
+    pub(super) fn is_current(&self, active: &ActiveConfig) -> bool {
+        let version = |row: Option<&Arc<TenantRow>>| row.map(|row| row.version);
+        active.version == self.config_version
+            && (self.edits.iter()).all(|edit| {
+                version(active.tenants.stored(&edit.name)) == version(edit.old.as_ref())
+            })
+    }
+
+    /// Returns whether `revision` has made the rows what the draft wants them to be.
+    pub(super) fn is_applied_in(&self, active: &ActiveConfig, revision: u64) -> bool {
+        self.edits.iter().all(|edit| match active.tenants.stored(&edit.name) {
+            Some(row) => row.version == revision && *row.text == *edit.new_text(),
+            None => edit.new.is_none(),
+        })
+    }
+
+    /// Checks the draft against the other rows, and returns what it would do. It blocks.
+    pub(super) fn plan(&self, context: &PlanContext) -> Result<ConfigOutcome, ClusterApiError> {
+        let tables = self.check(context)?;
+        let names = self.names();
+        let old = Scope::of_rows(&context.active.tenants, &names);
+        let new = Scope::of_rows(&tables.tenants, &names);
+        let mut effects = bounded(self.removals.clone());
+        effects.extend(new.effects(&old, context)?);
+        let mut warnings = bounded(self.warnings.clone());
+        warnings.extend(new.warnings(&old, context));
+        let version = if self.is_bulk { context.active.revision } else { self.version };
+        Ok(ConfigOutcome {
+            version,
+            changes: self.changes(),
+            effects,
+            warnings,
+            ..ConfigOutcome::default()
+        })
+    }
+
+    /// Returns the tables with the draft applied, unless it conflicts with another row or with the
+    /// document. A version that awaits confirmation must remain revertible, so its predecessor counts too.
+    pub(super) fn check(&self, context: &PlanContext) -> Result<Tables, ClusterApiError> {
+        let active = Tables::of(&context.active);
+        let tables = self.applied(&active, Arc::clone)?;
+        if context.state.config().is_none_or(|newest| newest.confirm_by.is_none()) {
+            return Ok(tables);
+        }
+        let history = context.history();
+        let Some(pending) = history.unconfirmed().map(|config| config.version) else {
+            return Ok(tables);
+        };
+        let text = history.cipher.decrypt(history.text(pending - 1)?).map_err(PlanError::from)?;
+        let document = Arc::new(SharedConfig::from_stored(&text).map_err(PlanError::from)?);
+        let reverted = active.under(Arc::clone(&document), &history.cipher)?;
+        match self.applied(&reverted, |row| Arc::new(row.reload(&history.cipher, &document))) {
+            Ok(_) => Ok(tables),
+            Err(cause) => Err(ClusterApiError::PreventsRollback {
+                version: pending,
+                cause: cause.to_string(),
+            }),
+        }
+    }
+
+    /// Makes the edits in order. An import reaches the table in chunks, so each row must fit before the
+    /// later ones are changed.
+    fn applied(
+        &self,
+        before: &Tables,
+        parse: impl Fn(&Arc<TenantRow>) -> Arc<TenantRow>,
+    ) -> Result<Tables, ClusterApiError> {
+        let mut tables = before.clone();
+        let mut problems = Vec::new();
+        for edit in &self.edits {
+            match &edit.new {
+                Some((row, _)) => {
+                    problems.extend(tables.put(parse(row)).err().map(|cause| edit.locate(&cause)));
+                }
+                None => tables.remove(&edit.name),
+            }
+        }
+        if !problems.is_empty() {
+            return Err(conflict(bounded(problems).join("\n")));
+        }
+        let names = self.names();
+        if Scope::of_rows(&before.tenants, &names)
+            .loses_names(&Scope::of_rows(&tables.tenants, &names))
+        {
+            tables.check_references(before).map_err(PlanError::from)?;
+        }
+        Ok(tables)
+    }
+
+    fn names(&self) -> Vec<Name> {
+        self.edits.iter().map(|edit| edit.name.clone()).collect()
+    }
+
+    fn changes(&self) -> Vec<String> {
+        let described = self.edits.iter().take(MAX_DESCRIBED_ROWS);
+        let lines = described.flat_map(|edit| rows::changes(edit.old_text(), edit.new_text()));
+        if !self.is_bulk || self.edits.is_empty() {
+            return lines.collect();
+        }
+        let added = self.edits.iter().filter(|edit| edit.old.is_none()).count();
+        let removed = self.edits.iter().filter(|edit| edit.new.is_none()).count();
+        let changed = self.edits.len() - added - removed;
+        let counts = [
+            (added, "added"),
+            (changed, "changed"),
+            (removed, "removed"),
+            (self.unchanged, "unchanged"),
+        ];
+        let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+        let summary: Vec<_> =
+            counts.map(|(count, verb)| format!("{} {verb}", counted(count, "tenant"))).collect();
+        let more = self.edits.len().saturating_sub(MAX_DESCRIBED_ROWS);
+        let more = (more > 0).then(|| format!("and {}", counted(more, "more tenant")));
+        std::iter::once(summary.join(", ")).chain(lines).chain(more).collect()
+    }
+
+    /// Returns the edits in batches that fit into one command.
+    pub(super) fn chunks(&self) -> Vec<Vec<TenantEdit>> {
+        let mut chunks: Vec<Vec<TenantEdit>> = Vec::new();
+        let mut bytes = 0;
+        for RowEdit { name, new, .. } in &self.edits {
+            let name = name.clone();
+            let edit = match new {
+                Some((row, terms)) => {
+                    let text = row.text.to_string();
+                    TenantEdit::Put(TenantRecord { name, version: 0, text, terms: terms.clone() })
+                }
+                None => TenantEdit::Remove(name),
+            };
+            bytes += edit.bytes();
+            match chunks.last_mut() {
+                Some(chunk) if chunk.len() < MAX_EDITS && bytes <= MAX_CHUNK_BYTES => {
+                    chunk.push(edit)
+                }
+                _ => {
+                    bytes = edit.bytes();
+                    chunks.push(vec![edit]);
+                }
+            }
+        }
+        chunks
+    }
+}
