@@ -72,13 +72,18 @@ pub(super) async fn check(
 pub(super) fn import_limit(request: &Request) -> Option<usize> {
     let path = request.uri().path();
     match request.method().as_str() {
-        "PUT" if path.starts_with("/v1/decks/") => Some(holdline_deck::MAX_FILE_BYTES),
+        "PUT" if is_deck(path) => Some(holdline_deck::MAX_FILE_BYTES),
         "PATCH" if path == "/v1/numbers" => Some(holdline_routing::numbers::MAX_FILE_BYTES),
         "PATCH" if path == holdline_api::import_tenants::PATH => {
             Some(holdline_api::MAX_TENANT_FILE_BYTES)
         }
         _ => None,
     }
+}
+
+/// Returns whether a path is that of a rate deck, to which its file is sent.
+pub(super) fn is_deck(path: &str) -> bool {
+    path.strip_prefix("/v1/decks/").is_some_and(|name| !name.contains('/'))
 }
 
 /// Returns whether the request may scan many records.

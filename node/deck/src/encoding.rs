@@ -2,13 +2,17 @@
 //!
 //! Numbers are LEB128. A string is its length followed by UTF-8. The fields are, in order: the
 //! version, the jurisdiction flag, the currency, the destination names, the tariffs and the rows.
-//! The last two are each preceded by their count.
+//! The last two are each preceded by their count. Only a table with origins or time bands has version
+//! 2, in which the time zone, the origins, the bands and the scope of each tariff follow.
 
 use holdline_types::{Millis, RatesId};
 use sha2::{Digest as _, Sha256};
 
+use crate::scope::{Origin, Scopes, TimeBand};
 use crate::table::RateRow;
-use crate::{Currency, DialPrefix, Price, RateStatus, RateTable, Tariff, yield_every, yielding};
+use crate::{
+    Currency, DialPrefix, Price, RateStatus, RateTable, Tariff, WeekTimes, yield_every, yielding,
+};
 
 /// The bytes are not a valid encoding of a rate table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,14 +35,14 @@ impl RateTable {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.rows.len() * 12);
-        put(&mut out, [VERSION, self.has_jurisdictions.into()]);
+        let version = if self.scopes.is_empty() { PLAIN } else { SCOPED };
+        put(&mut out, [version, self.has_jurisdictions.into()]);
         for text in [self.currency().map_or("", Currency::as_str), &self.destinations] {
-            put(&mut out, [text.len() as u64]);
-            out.extend(text.as_bytes());
+            put_text(&mut out, text);
         }
         put(&mut out, [self.tariffs.len() as u64]);
         for tariff in &self.tariffs {
-            let Tariff { rates, connect_fee, minimum_s, increment_s, from, until, status } =
+            let Tariff { rates, connect_fee, minimum_s, increment_s, from, until, status, .. } =
                 *tariff;
             put(&mut out, rates.map(|rate| rate.0));
             put(&mut out, [connect_fee.0, minimum_s.into(), increment_s.into()]);
@@ -47,6 +51,12 @@ impl RateTable {
         put(&mut out, [self.rows.len() as u64]);
         for row in yielding(&self.rows) {
             put(&mut out, [row.prefix.0.swap_bytes(), row.tariff.into(), row.destination.into()]);
+        }
+        if version == SCOPED {
+            put_scopes(&mut out, &self.scopes);
+            for tariff in &self.tariffs {
+                put(&mut out, [tariff.origin.into(), tariff.band.into()]);
+            }
         }
         out
     }
@@ -58,6 +68,36 @@ impl RateTable {
     pub fn decode(bytes: &[u8]) -> Result<Self, CorruptRates> {
         RatesDecoder(bytes).table().map(Self::linked).ok_or(CorruptRates)
     }
+}
+
+fn put_scopes(out: &mut Vec<u8>, scopes: &Scopes) {
+    put_text(out, &scopes.zone.to_string());
+    put(out, [scopes.origins.len() as u64]);
+    for origin in &scopes.origins {
+        let (kind, prefixes) = match origin {
+            Origin::Among(prefixes) => (0, prefixes.as_slice()),
+            Origin::Except(prefixes) => (1, prefixes.as_slice()),
+            Origin::Local => (2, &[][..]),
+            Origin::Unknown => (3, &[][..]),
+        };
+        put(out, [kind, prefixes.len() as u64]);
+        for prefix in prefixes {
+            put(out, [prefix.0.swap_bytes()]);
+        }
+    }
+    put(out, [scopes.bands.len() as u64]);
+    for band in &scopes.bands {
+        put_text(out, &band.name);
+        put(out, [band.times.periods().len() as u64]);
+        for (from, to) in band.times.periods() {
+            put(out, [u64::from(*from), u64::from(*to)]);
+        }
+    }
+}
+
+fn put_text(out: &mut Vec<u8>, text: &str) {
+    put(out, [text.len() as u64]);
+    out.extend(text.as_bytes());
 }
 
 fn put<const N: usize>(out: &mut Vec<u8>, numbers: [u64; N]) {
@@ -75,8 +115,8 @@ struct RatesDecoder<'a>(&'a [u8]);
 
 impl<'a> RatesDecoder<'a> {
     fn table(&mut self) -> Option<RateTable> {
-        self.number::<u64>().filter(|version| *version == VERSION)?;
-        let table = RateTable {
+        let version = self.number::<u64>().filter(|version| matches!(*version, PLAIN | SCOPED))?;
+        let mut table = RateTable {
             has_jurisdictions: self.number::<u8>()? != 0,
             currency: self.text()?.parse().ok(),
             destinations: self.text()?.to_owned(),
@@ -84,6 +124,17 @@ impl<'a> RatesDecoder<'a> {
             rows: self.list(Self::row)?,
             ..RateTable::default()
         };
+        if version == SCOPED {
+            let zone = self.text()?.parse().ok()?;
+            let origins = self.list(Self::origin)?;
+            let bands = self.list(Self::band)?;
+            for tariff in yielding(&mut table.tariffs) {
+                tariff.origin =
+                    self.number::<u16>().filter(|own| usize::from(*own) <= origins.len())?;
+                tariff.band = self.number::<u8>().filter(|own| usize::from(*own) <= bands.len())?;
+            }
+            table.scopes = Scopes { origins, bands, zone };
+        }
         let is_complete =
             self.0.is_empty() && yielding(&table.rows).all(|row| table.rate(row).is_some());
         (is_complete && table.rows.is_sorted_by_key(|row| row.prefix)).then_some(table)
@@ -99,7 +150,27 @@ impl<'a> RatesDecoder<'a> {
             from: Millis(self.number()?),
             until: Millis(self.number::<u64>()?.wrapping_sub(1)),
             status: *statuses.get(self.number::<usize>()?)?,
+            origin: 0,
+            band: 0,
         })
+    }
+
+    fn origin(&mut self) -> Option<Origin> {
+        let kind: u8 = self.number()?;
+        let prefixes = self.list(|bytes| Some(DialPrefix(bytes.number::<u64>()?.swap_bytes())))?;
+        match kind {
+            0 => Some(Origin::Among(prefixes)),
+            1 => Some(Origin::Except(prefixes)),
+            2 => Some(Origin::Local),
+            3 => Some(Origin::Unknown),
+            _ => None,
+        }
+    }
+
+    fn band(&mut self) -> Option<TimeBand> {
+        let name = self.text()?.to_owned();
+        let periods = self.list(|bytes| Some((bytes.number::<u16>()?, bytes.number::<u16>()?)))?;
+        Some(TimeBand { name, times: WeekTimes::new(periods) })
     }
 
     fn row(&mut self) -> Option<RateRow> {
@@ -137,4 +208,6 @@ impl<'a> RatesDecoder<'a> {
     }
 }
 
-const VERSION: u64 = 1;
+/// The versions of the encoding.
+const PLAIN: u64 = 1;
+const SCOPED: u64 = 2;

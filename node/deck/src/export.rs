@@ -13,8 +13,11 @@ impl RateTable {
     pub fn csv_header(&self) -> String {
         let rates =
             if self.has_jurisdictions { "interstate,intrastate,indeterminate" } else { "rate" };
+        let origin = if self.scopes.origins.is_empty() { "" } else { ",origin" };
+        let band = if self.scopes.bands.is_empty() { "" } else { ",time band,time zone" };
         format!(
-            "prefix,destination,{rates},connect fee,currency,minimum,increment,effective,expires,status\n"
+            "prefix,destination,{rates},connect fee,currency,minimum,increment,effective,expires,\
+             status{origin}{band}\n"
         )
     }
 
@@ -26,7 +29,7 @@ impl RateTable {
     }
 
     fn csv_row(&self, rate: &DeckRate<'_>) -> String {
-        let Tariff { rates, connect_fee, minimum_s, increment_s, from, until, status } =
+        let Tariff { rates, connect_fee, minimum_s, increment_s, from, until, status, .. } =
             *rate.tariff;
         let columns = if self.has_jurisdictions { rates.len() } else { 1 };
         let mut cells = vec![
@@ -46,13 +49,21 @@ impl RateTable {
         cells.extend([from, until].map(|at| date(at).unwrap_or_default()));
         cells.push(
             match status {
-                RateStatus::Priced => "\n",
-                RateStatus::Blocked => "blocked\n",
-                RateStatus::Deleted => "deleted\n",
+                RateStatus::Priced => "",
+                RateStatus::Blocked => "blocked",
+                RateStatus::Deleted => "deleted",
             }
             .to_owned(),
         );
-        cells.join(",")
+        let quoted =
+            |text: Option<String>| text.map(|text| format!("\"{text}\"")).unwrap_or_default();
+        if !self.scopes.origins.is_empty() {
+            cells.push(quoted(rate.origin()));
+        }
+        if !self.scopes.bands.is_empty() {
+            cells.extend([quoted(rate.time_band()), self.scopes.zone.to_string()]);
+        }
+        cells.join(",") + "\n"
     }
 }
 

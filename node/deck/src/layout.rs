@@ -8,6 +8,8 @@ use holdline_types::Currency;
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Serialize};
 
+use crate::{DeckZone, WeekTimes, ZoneOffset};
+
 /// How a carrier formats its rate decks. Anything that is not set is detected from each file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -19,11 +21,22 @@ pub struct DeckLayout {
     pub currency: Option<Currency>,
     /// Whether a date such as 2/1/2027 has the day or the month first.
     pub dates: Option<DateOrder>,
-    /// The time zone of times that have no explicit one. If it is not set or stated in the file,
-    /// UTC is used.
+    /// The offset of effective dates that have none. It defaults to `time_zone`.
     pub utc_offset: Option<ZoneOffset>,
     /// The country code to prepend to every prefix, for a deck with national prefixes.
     pub country_code: Option<u16>,
+    /// The time zone of the time bands and the effective dates. If it is not set or stated in the
+    /// file, `utc_offset` or UTC is used.
+    pub time_zone: Option<DeckZone>,
+    /// The peak hours. The rest of the week is off-peak.
+    pub peak: Option<WeekTimes>,
+    /// The times at which weekend prices apply.
+    pub weekend: Option<WeekTimes>,
+    /// The carrier's names for groups of origins, each with its callers' prefixes: `EEA, 44, 41`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub origins: BTreeMap<String, String>,
+    /// The sheet of a workbook that has the rates.
+    pub sheet: Option<String>,
 }
 
 /// The meaning of a column.
@@ -62,6 +75,35 @@ pub enum Column {
     Currency,
     /// The call direction. Rows marked `inbound` are skipped.
     Direction,
+    /// The price per minute for callers in the European Economic Area. A heading may also belong to
+    /// a time band, to `surcharge` or to `connect_fee`, and so may those of the next six columns.
+    Eea,
+    /// The price per minute for callers outside the EEA.
+    NonEea,
+    /// The price per minute for callers in the country of the called number.
+    Local,
+    /// The price per minute for calls without a valid caller ID.
+    NoCallerId,
+    /// The price per minute in the peak hours.
+    Peak,
+    /// The price per minute outside the peak hours.
+    OffPeak,
+    /// The price per minute on weekends.
+    Weekend,
+    /// An amount that is added to the price per minute, by default for callers outside the EEA.
+    Surcharge,
+    /// The callers to which the row applies: `EEA`, `non-EEA`, a group, or a list of prefixes.
+    Origin,
+    /// The times at which the row applies: `peak`, `off-peak`, `weekend`, or days and hours.
+    TimeBand,
+    /// The days of the week on which the row applies.
+    Days,
+    /// The time of day from which the row applies.
+    StartTime,
+    /// The time of day until which the row applies.
+    EndTime,
+    /// The time zone of the time bands, which must be the same in all rows.
+    TimeZone,
 }
 
 /// Columns of a file, each given by its heading or its number, counted from 1. An empty value means
@@ -85,19 +127,9 @@ pub enum DateOrder {
     MonthFirst,
 }
 
-/// The offset of a time zone from UTC.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct ZoneOffset {
-    pub(crate) minutes: i32,
-}
-
 /// An invalid value in a layout.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum LayoutError {
-    /// An invalid [`ZoneOffset`].
-    #[error("{0:?} is not a UTC offset: write it as +01:00")]
-    Offset(String),
     /// An unknown column name or date order. The message lists the valid ones.
     #[error(transparent)]
     Word(#[from] serde::de::value::Error),
@@ -113,6 +145,11 @@ impl DeckLayout {
             dates: self.dates.or(other.dates),
             utc_offset: self.utc_offset.or(other.utc_offset),
             country_code: self.country_code.or(other.country_code),
+            time_zone: self.time_zone.or(other.time_zone),
+            peak: self.peak.or(other.peak),
+            weekend: self.weekend.or(other.weekend),
+            origins: other.origins.into_iter().chain(self.origins).collect(),
+            sheet: self.sheet.or(other.sheet),
         }
     }
 }
@@ -147,34 +184,5 @@ impl FromStr for DateOrder {
 
     fn from_str(text: &str) -> Result<Self, LayoutError> {
         Self::deserialize(text.replace('-', "_").into_deserializer()).map_err(LayoutError::Word)
-    }
-}
-
-/// Parses `+01:00`, `-0500` or `+2`.
-impl FromStr for ZoneOffset {
-    type Err = LayoutError;
-
-    fn from_str(text: &str) -> Result<Self, LayoutError> {
-        let digits = text.replace(':', "");
-        let number = digits.parse::<i16>().ok().filter(|_| text.starts_with(['+', '-']));
-        let clock = number.map(|number| i32::from(number) * if digits.len() > 3 { 1 } else { 100 });
-        let clock = clock.filter(|clock| clock.abs() <= 1400 && clock.abs() % 100 < 60);
-        let offset = clock.map(|clock| Self { minutes: clock / 100 * 60 + clock % 100 });
-        offset.ok_or_else(|| LayoutError::Offset(text.to_owned()))
-    }
-}
-
-impl TryFrom<String> for ZoneOffset {
-    type Error = LayoutError;
-
-    fn try_from(text: String) -> Result<Self, LayoutError> {
-        text.parse()
-    }
-}
-
-impl From<ZoneOffset> for String {
-    fn from(ZoneOffset { minutes }: ZoneOffset) -> Self {
-        let sign = if minutes < 0 { '-' } else { '+' };
-        format!("{sign}{:02}:{:02}", minutes.abs() / 60, minutes.abs() % 60)
     }
 }

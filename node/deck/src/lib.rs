@@ -2,7 +2,7 @@
 //! the called E.164 number.
 //!
 //! This crate is PURE: it uses no clock, randomness or I/O. [`import`] converts a carrier's CSV
-//! file to an immutable [`RateTable`]. Nodes replicate the encoded table instead of the file, so
+//! or XLSX file to an immutable [`RateTable`]. Nodes replicate the encoded table instead of the file, so
 //! that different versions of the importer cannot interpret it differently.
 
 #![warn(
@@ -19,8 +19,11 @@ mod import;
 mod jurisdiction;
 mod layout;
 mod prefix;
+mod scope;
 mod table;
 mod tariff;
+mod week;
+mod zone;
 
 pub use encoding::{CorruptRates, rates_id};
 pub use holdline_types::{Currency, InvalidPrice, Price};
@@ -28,11 +31,13 @@ pub use import::{
     DeckImport, ImportError, ImportReport, Importer, MAX_FILE_BYTES, RowError, RowProblem, import,
 };
 pub use jurisdiction::Jurisdiction;
-pub use layout::{Column, DateOrder, DeckLayout, Headings, LayoutError, ZoneOffset};
+pub use layout::{Column, DateOrder, DeckLayout, Headings, LayoutError};
 pub use prefix::DialPrefix;
 
 pub use table::{DeckRate, MAX_RATES, RateChanges, RateTable};
 pub use tariff::{Markup, RateStatus, Tariff};
+pub use week::{InvalidTimes, WeekTimes};
+pub use zone::{DeckZone, InvalidZone, ZoneOffset};
 
 /// Yields the CPU at every `period`th step of a long loop, which should be about a millisecond of
 /// work. Linux lets even a low-priority thread finish its time slice, and a commit can wait for

@@ -1,16 +1,19 @@
 //! The rates of one deck, looked up by longest prefix and time.
 //!
-//! Rows are sorted by prefix, then by effective date. Each row links to the nearest preceding row
+//! Rows are sorted by prefix, scope and effective date. The rows of one prefix and scope, which is
+//! an origin and a time band, are a *series*. Each row links to the nearest preceding row
 //! whose prefix is a prefix of its own. A lookup finds the last row that sorts at or before the
 //! number and follows these links. That visits every matching row, longest prefix and latest date
 //! first.
 
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use holdline_types::Millis;
 
-use crate::{Currency, DialPrefix, Jurisdiction, Markup, RateStatus, Tariff, yielding};
+use crate::scope::{Caller, Origin, Scope, Scopes};
+use crate::{Currency, DialPrefix, Markup, RateStatus, Tariff, yielding};
 
 /// The rates of one deck.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -26,6 +29,7 @@ pub struct RateTable {
     /// [`STRIDE`]th row, and each further level has every [`STRIDE`]th entry of the previous one.
     pub(crate) index: Vec<Vec<DialPrefix>>,
     pub(crate) prefixes: usize,
+    pub(crate) scopes: Scopes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,9 +58,9 @@ pub struct DeckRate<'a> {
 
 struct PricedPrefix<'a> {
     prefix: DialPrefix,
-    latest: &'a Tariff,
+    rows: &'a [RateRow],
     is_priced_now: bool,
-    /// Whether its last rate is a price, and not an announced block or deletion.
+    /// Whether the last rate of a series is a price, and not an announced block or deletion.
     ends_priced: bool,
 }
 
@@ -69,22 +73,42 @@ pub struct RateChanges {
     /// Prefixes that the new deck omits, deletes or blocks, or whose rate has expired or is not
     /// effective yet.
     pub removed: usize,
-    /// Prefixes for which a one-minute call costs more.
+    /// Prefixes for which a one-minute call costs more, from some origin or at some time.
     pub increased: usize,
     /// Prefixes for which a one-minute call costs less.
     pub decreased: usize,
 }
 
 impl RateTable {
-    /// Returns the rate with the longest matching prefix that is effective at the time `at`.
+    /// Like [`Self::lookup_from`], for a call without a caller ID.
     #[must_use]
     pub fn lookup(&self, number: DialPrefix, at: Millis) -> Option<DeckRate<'_>> {
+        self.lookup_from("", number, at)
+    }
+
+    /// Returns the rate with the longest matching prefix that applies to `caller` at the time `at`.
+    /// Of the rates of that prefix, the one with the closest origin applies, and then the one with the
+    /// shortest time band. Without a valid caller ID, that of the most expensive origin applies.
+    #[must_use]
+    pub fn lookup_from(
+        &self,
+        caller: &str,
+        number: DialPrefix,
+        at: Millis,
+    ) -> Option<DeckRate<'_>> {
         let mut block = 0;
         for level in self.index.iter().rev() {
             block = last_in_block(level, block, |prefix| *prefix <= number)?;
         }
         let last = last_in_block(&self.rows, block, |row| row.prefix <= number)?;
         let mut row = self.rows.get(last)?;
+        if !self.scopes.is_empty() {
+            let rates = self.effective(row, number, at);
+            return match Caller::of(caller) {
+                Some(caller) => self.closest(rates, caller, number),
+                None => self.dearest(&rates.collect::<Vec<_>>()),
+            };
+        }
         let mut deleted = None;
         loop {
             if row.prefix.is_prefix_of(number) && deleted != Some(row.prefix) {
@@ -98,6 +122,91 @@ impl RateTable {
             }
             row = self.rows.get(row.parent as usize)?;
         }
+    }
+
+    /// Follows the links from `row`, and returns the rate of each series that applies to the number at
+    /// the time `at`, whatever its origin.
+    fn effective<'a>(
+        &'a self,
+        row: &'a RateRow,
+        number: DialPrefix,
+        at: Millis,
+    ) -> impl Iterator<Item = DeckRate<'a>> {
+        let minute = self.scopes.zone.minute_of_week(at);
+        let rows = std::iter::successors(Some(row), move |row| self.rows.get(row.parent as usize));
+        let rows = rows.filter(move |row| row.prefix.is_prefix_of(number));
+        let mut last = None;
+        rows.filter_map(move |row| self.rate(row)).filter(move |rate| {
+            let scope = rate.tariff.scope();
+            (rate.tariff.from..rate.tariff.until).contains(&at)
+                && last.replace((rate.prefix, scope)) != Some((rate.prefix, scope))
+                && rate.tariff.status != RateStatus::Deleted
+                && self.scopes.band(scope).is_none_or(|band| band.times.contains(minute))
+        })
+    }
+
+    fn closest<'a>(
+        &self,
+        rates: impl Iterator<Item = DeckRate<'a>>,
+        caller: Caller,
+        number: DialPrefix,
+    ) -> Option<DeckRate<'a>> {
+        let ranked = rates.filter_map(|rate| {
+            let scope = rate.tariff.scope();
+            let closeness = self.scopes.closeness(scope, caller, number)?;
+            Some(((closeness, Reverse(self.scopes.width(scope)), rate.tariff.rates), rate))
+        });
+        let mut ranked = ranked.peekable();
+        let longest = ranked.peek()?.1.prefix;
+        let own = ranked.take_while(|(_, rate)| rate.prefix == longest);
+        own.max_by_key(|(rank, _)| *rank).map(|(_, rate)| rate)
+    }
+
+    /// Returns the rate for an unknown caller: the deck's own if it has one, and otherwise the worst
+    /// that any caller gets. A block of single countries does not count.
+    fn dearest<'a>(&self, rates: &[DeckRate<'a>]) -> Option<DeckRate<'a>> {
+        let is_for_the_rest =
+            |rate: &DeckRate<'_>| self.scopes.is_for_the_rest(rate.tariff.scope());
+        let mut dearest = None;
+        for rates in rates.chunk_by(|a, b| a.prefix == b.prefix) {
+            for bands in rates.chunk_by(|a, b| a.tariff.origin == b.tariff.origin) {
+                let rate =
+                    *bands.iter().min_by_key(|rate| self.scopes.width(rate.tariff.scope()))?;
+                if self.scopes.origin(rate.tariff.scope()) == Some(&Origin::Unknown) {
+                    return Some(rate);
+                }
+                dearest = dearest.into_iter().chain([rate]).max_by_key(|rate: &DeckRate<'_>| {
+                    let is_blocked = rate.tariff.status == RateStatus::Blocked;
+                    (is_blocked && is_for_the_rest(rate), rate.tariff.minute())
+                });
+            }
+            if rates.iter().any(is_for_the_rest) {
+                break;
+            }
+        }
+        dearest
+    }
+
+    /// Returns the rate of a series at the time `at`, or else what [`Self::lookup`] finds.
+    pub(crate) fn lookup_series(
+        &self,
+        prefix: DialPrefix,
+        scope: Scope,
+        at: Millis,
+    ) -> Option<DeckRate<'_>> {
+        if self.scopes.is_empty() {
+            return self.lookup(prefix, at);
+        }
+        let series = self.series(prefix, scope);
+        let own = series.filter(|rate| (rate.tariff.from..rate.tariff.until).contains(&at)).last();
+        own.filter(|rate| rate.tariff.status != RateStatus::Deleted)
+            .or_else(|| self.lookup(prefix, at))
+    }
+
+    /// Returns whether a price can depend on the calling number.
+    #[must_use]
+    pub const fn depends_on_caller(&self) -> bool {
+        self.has_jurisdictions || !self.scopes.origins.is_empty()
     }
 
     /// Returns a copy with the markups added to every price, in order.
@@ -117,7 +226,7 @@ impl RateTable {
         self.currency.as_ref()
     }
 
-    /// Returns whether prices depend on the [`Jurisdiction`] of a call.
+    /// Returns whether prices depend on the [`crate::Jurisdiction`] of a call.
     #[must_use]
     pub const fn has_jurisdictions(&self) -> bool {
         self.has_jurisdictions
@@ -134,7 +243,11 @@ impl RateTable {
     pub fn memory_bytes(&self) -> usize {
         let lists = size_of_val(&*self.rows) + size_of_val(&*self.tariffs);
         let index: usize = self.index.iter().map(|level| size_of_val(&**level)).sum();
-        lists + index + self.destinations.len()
+        let origins = self.scopes.origins.iter().map(|origin| match origin {
+            Origin::Among(list) | Origin::Except(list) => size_of_val(&**list),
+            Origin::Local | Origin::Unknown => 0,
+        });
+        lists + index + self.destinations.len() + origins.sum::<usize>()
     }
 
     /// Returns the number of prefixes that have a price at the time `at` or later.
@@ -153,10 +266,6 @@ impl RateTable {
     /// Compares this table with one that replaces it at the time `at`.
     #[must_use]
     pub fn changes(&self, new: &Self, at: Millis) -> RateChanges {
-        let minute = |tariff: &Tariff| {
-            [Jurisdiction::Interstate, Jurisdiction::Intrastate, Jurisdiction::Indeterminate]
-                .map(|jurisdiction| tariff.price(jurisdiction, 60))
-        };
         let mut changes = RateChanges::default();
         let mut old = self.prices(at).peekable();
         for is in new.prices(at) {
@@ -171,38 +280,107 @@ impl RateTable {
                 changes.removed += 1;
                 continue;
             }
-            match minute(is.latest).cmp(&minute(was.latest)) {
-                Ordering::Greater => changes.increased += 1,
-                Ordering::Less => changes.decreased += 1,
-                Ordering::Equal => {}
+            // A series that the new deck lacks shows only from the other side.
+            let old_rows = if self.scopes.is_empty() { &[][..] } else { was.rows };
+            let back = self.compare(old_rows, new, is.rows, at).map(Ordering::reverse);
+            match new.compare(is.rows, self, was.rows, at).max(back) {
+                Some(Ordering::Greater) => changes.increased += 1,
+                Some(Ordering::Less) => changes.decreased += 1,
+                Some(Ordering::Equal) | None => {}
             }
         }
         changes.removed += old.count();
         changes
     }
 
-    /// Returns the prefixes that are priced at the time `at`, or by a last rate that has not expired.
-    fn prices(&self, at: Millis) -> impl Iterator<Item = PricedPrefix<'_>> {
-        let is_priced = |tariff: &&Tariff| tariff.status == RateStatus::Priced;
-        self.by_prefix().filter_map(move |rows| {
+    /// Compares each series of a prefix with the same one in another table, or else with the most
+    /// expensive there. Returns `Greater` if any costs more, and `None` if none differs.
+    fn compare(
+        &self,
+        rows: &[RateRow],
+        other: &Self,
+        others: &[RateRow],
+        at: Millis,
+    ) -> Option<Ordering> {
+        let orderings = self.latest(rows, at).filter_map(|own| {
+            let is_same =
+                |tariff: &&Tariff| self.scopes.is_same(own.scope(), &other.scopes, tariff.scope());
+            let same = other.latest(others, at).find(is_same).map(Tariff::minute);
+            Some(
+                own.minute()
+                    .cmp(&same.or_else(|| other.latest(others, at).map(Tariff::minute).max())?),
+            )
+        });
+        orderings.filter(|ordering| ordering.is_ne()).max()
+    }
+
+    /// Returns the last price of each series among the rows of a prefix.
+    fn latest<'a>(&'a self, rows: &'a [RateRow], at: Millis) -> impl Iterator<Item = &'a Tariff> {
+        self.outlook(rows, at).filter_map(|[now, last]| last.or(now))
+    }
+
+    /// Returns two tariffs for each series among the rows of a prefix, if they are prices: that at the
+    /// time `at`, and the last one that has not expired.
+    fn outlook<'a>(
+        &'a self,
+        rows: &'a [RateRow],
+        at: Millis,
+    ) -> impl Iterator<Item = [Option<&'a Tariff>; 2]> {
+        self.split(rows).map(move |rows| {
             let newest_first = rows.iter().rev().filter_map(|row| Some(self.rate(row)?.tariff));
             let mut unexpired = newest_first.filter(|tariff| at < tariff.until).peekable();
-            let last = unexpired.peek().copied().filter(is_priced);
-            let now = unexpired.find(|tariff| tariff.from <= at).filter(is_priced);
-            Some(PricedPrefix {
-                prefix: rows.first()?.prefix,
-                latest: last.or(now)?,
-                is_priced_now: now.is_some(),
-                ends_priced: last.is_some(),
-            })
+            let last = unexpired.peek().copied();
+            let now = unexpired.find(|tariff| tariff.from <= at);
+            [now, last].map(|tariff| tariff.filter(|tariff| tariff.status == RateStatus::Priced))
         })
+    }
+
+    /// Returns the prefixes that are priced at the time `at`, or by a last rate that has not expired.
+    fn prices(&self, at: Millis) -> impl Iterator<Item = PricedPrefix<'_>> {
+        self.by_prefix().filter_map(move |rows| {
+            let mut is_priced_now = false;
+            let mut ends_priced = false;
+            for [now, last] in self.outlook(rows, at) {
+                is_priced_now |= now.is_some();
+                ends_priced |= last.is_some();
+            }
+            let prefix = rows.first().filter(|_| is_priced_now || ends_priced)?.prefix;
+            Some(PricedPrefix { prefix, rows, is_priced_now, ends_priced })
+        })
+    }
+
+    /// Splits the rows of a prefix into its series.
+    pub(crate) fn split<'a>(&'a self, rows: &'a [RateRow]) -> impl Iterator<Item = &'a [RateRow]> {
+        rows.chunk_by(move |a, b| self.scope(a) == self.scope(b))
+    }
+
+    /// Returns each series with its prefix and scope.
+    pub(crate) fn by_series(&self) -> impl Iterator<Item = (DialPrefix, Scope, &[RateRow])> {
+        let series = self.by_prefix().flat_map(move |rows| self.split(rows));
+        series.filter_map(move |rows| rows.first().map(|row| (row.prefix, self.scope(row), rows)))
+    }
+
+    /// Returns the rates of one series, oldest first.
+    pub(crate) fn series(
+        &self,
+        prefix: DialPrefix,
+        scope: Scope,
+    ) -> impl Iterator<Item = DeckRate<'_>> {
+        let order =
+            move |row: &RateRow| row.prefix.cmp(&prefix).then_with(|| self.scope(row).cmp(&scope));
+        let rows = self.rows.iter().skip(self.rows.partition_point(|row| order(row).is_lt()));
+        rows.take_while(move |row| order(row).is_eq()).filter_map(move |row| self.rate(row))
+    }
+
+    pub(crate) fn scope(&self, row: &RateRow) -> Scope {
+        self.tariffs.get(row.tariff as usize).map(Tariff::scope).unwrap_or_default()
     }
 
     pub(crate) fn by_prefix(&self) -> impl Iterator<Item = &[RateRow]> {
         yielding(self.rows.chunk_by(|a, b| a.prefix == b.prefix))
     }
 
-    /// Returns the rates of exactly this prefix, oldest first.
+    /// Returns the rates of exactly this prefix, series by series.
     pub(crate) fn rates_of(&self, prefix: DialPrefix) -> impl Iterator<Item = DeckRate<'_>> {
         let rows = self.rows.iter().skip(self.rows.partition_point(|row| row.prefix < prefix));
         rows.take_while(move |row| row.prefix == prefix).filter_map(|row| self.rate(row))
@@ -211,6 +389,42 @@ impl RateTable {
     pub(crate) fn rate(&self, row: &RateRow) -> Option<DeckRate<'_>> {
         let tariff = self.tariffs.get(row.tariff as usize)?;
         Some(DeckRate { prefix: row.prefix, tariff, table: self, destination: row.destination })
+    }
+
+    /// Sorts the rows. The sort is stable, because the rates of a previous deck have no line to order
+    /// them.
+    pub(crate) fn sort(&mut self) {
+        let Self { rows, tariffs, .. } = self;
+        let start = |row: &RateRow| {
+            (tariffs.get(row.tariff as usize).map(|tariff| (tariff.scope(), tariff.from)), row.line)
+        };
+        rows.sort_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| start(a).cmp(&start(b))));
+    }
+
+    /// Removes the origins and time bands that no tariff uses, and numbers the others in their natural
+    /// order. The same rates then have the same encoding, whichever deck they have replaced.
+    pub(crate) fn compacted(mut self) -> Self {
+        if self.scopes.is_empty() {
+            return self;
+        }
+        let old = std::mem::take(&mut self.scopes);
+        let used: BTreeSet<Scope> = self.tariffs.iter().map(Tariff::scope).collect();
+        let origins: BTreeSet<_> = used.iter().filter_map(|scope| old.origin(*scope)).collect();
+        let bands: BTreeSet<_> = used.iter().filter_map(|scope| old.band(*scope)).collect();
+        self.scopes.origins = origins.into_iter().cloned().collect();
+        self.scopes.bands = bands.into_iter().cloned().collect();
+        if !self.scopes.bands.is_empty() {
+            self.scopes.zone = old.zone.clone();
+        }
+        let Scopes { origins, bands, .. } = &self.scopes;
+        for tariff in yielding(&mut self.tariffs) {
+            let origin = old.origin(tariff.scope()).and_then(|own| origins.binary_search(own).ok());
+            let band = old.band(tariff.scope()).and_then(|own| bands.binary_search(own).ok());
+            tariff.origin = origin.and_then(|index| u16::try_from(index + 1).ok()).unwrap_or(0);
+            tariff.band = band.and_then(|index| u8::try_from(index + 1).ok()).unwrap_or(0);
+        }
+        self.sort();
+        self.linked()
     }
 
     /// Computes the links and the index. The rows must be sorted.
@@ -238,6 +452,31 @@ impl<'a> DeckRate<'a> {
         let rest = self.table.destinations.get(self.destination as usize..);
         rest.and_then(|rest| rest.lines().next()).unwrap_or_default()
     }
+
+    /// Returns the callers to which the rate is restricted, such as `non-EEA`.
+    #[must_use]
+    pub fn origin(&self) -> Option<String> {
+        self.table.scopes.origin(self.tariff.scope()).map(ToString::to_string)
+    }
+
+    /// Returns the times to which the rate is restricted, such as `peak (mon-fri 08:00-18:00)`.
+    #[must_use]
+    pub fn time_band(&self) -> Option<String> {
+        self.table.scopes.band(self.tariff.scope()).map(ToString::to_string)
+    }
+
+    /// Describes both restrictions briefly, as in `for origin EEA in weekend (sat-sun) UTC`.
+    #[must_use]
+    pub fn restriction(&self) -> Option<String> {
+        let origin = self.origin().map(|origin| match origin.get(..MAX_SHOWN_ORIGIN_BYTES) {
+            Some(head) => {
+                format!("for origin {}, ...", head.rsplit_once(',').map_or(head, |both| both.0))
+            }
+            None => format!("for origin {origin}"),
+        });
+        let band = self.time_band().map(|band| format!("in {band} {}", self.table.scopes.zone));
+        origin.into_iter().chain(band).reduce(|origin, band| format!("{origin} {band}"))
+    }
 }
 
 impl fmt::Debug for RateTable {
@@ -254,7 +493,10 @@ fn last_in_block<T>(items: &[T], block: usize, is_before: impl Fn(&T) -> bool) -
     Some(block * STRIDE + before.checked_sub(1)?)
 }
 
-/// The maximum number of rates per deck. Each effective date of a prefix counts as one rate.
+/// The maximum number of rates per deck. Each effective date, origin and time band of a prefix counts
+/// as one rate.
 pub const MAX_RATES: usize = 4_000_000;
+
+const MAX_SHOWN_ORIGIN_BYTES: usize = 32;
 
 const STRIDE: usize = 16;

@@ -2,6 +2,7 @@
 
 use holdline_types::{Millis, RateTerms};
 
+use crate::scope::Scope;
 use crate::{Jurisdiction, Price};
 
 /// The prices and billing rules of a prefix during one period.
@@ -22,6 +23,9 @@ pub struct Tariff {
     pub until: Millis,
     /// Whether the carrier accepts calls to the prefix.
     pub status: RateStatus,
+    /// The parts of its [`Scope`]. As fields of their own, they fit into the padding.
+    pub(crate) origin: u16,
+    pub(crate) band: u8,
 }
 
 /// Whether a carrier accepts calls to a prefix.
@@ -38,6 +42,35 @@ pub enum RateStatus {
 impl Tariff {
     /// The `until` of a tariff that never expires.
     pub const NO_END: Millis = Millis(u64::MAX);
+
+    /// Removes a prefix for all callers and times.
+    pub(crate) const DELETION: Self = Self {
+        rates: [Price(0); 3],
+        connect_fee: Price(0),
+        minimum_s: 0,
+        increment_s: 0,
+        from: Millis(0),
+        until: Self::NO_END,
+        status: RateStatus::Deleted,
+        origin: 0,
+        band: 0,
+    };
+
+    /// Returns the callers and times to which the tariff applies.
+    pub(crate) const fn scope(&self) -> Scope {
+        Scope { origin: self.origin, band: self.band }
+    }
+
+    /// Returns the same tariff for other callers and times.
+    pub(crate) const fn within(self, scope: Scope) -> Self {
+        Self { origin: scope.origin, band: scope.band, ..self }
+    }
+
+    /// Returns the price of a one-minute call in each jurisdiction, by which tariffs are compared.
+    pub(crate) fn minute(&self) -> [Price; 3] {
+        [Jurisdiction::Interstate, Jurisdiction::Intrastate, Jurisdiction::Indeterminate]
+            .map(|jurisdiction| self.price(jurisdiction, 60))
+    }
 
     /// Returns whether two tariffs differ in nothing but their period.
     pub(crate) fn has_terms_of(&self, other: &Self) -> bool {

@@ -52,7 +52,7 @@ pub(super) fn check_content_type(request: &Request) -> Result<(), Problem> {
     let headers = request.headers();
     let path = request.uri().path();
     let is_tenants = path == holdline_api::import_tenants::PATH;
-    let is_file = is_tenants || path.starts_with("/v1/decks/") || path == "/v1/numbers";
+    let is_file = is_tenants || crate::guard::is_deck(path) || path == "/v1/numbers";
     let expected = match is_file {
         true => "text/csv",
         // A page can send a form, but cannot set the Authorization header that these paths require.

@@ -10,13 +10,15 @@ use axum::http::{Uri, header};
 use futures::{StreamExt as _, stream};
 use holdline_api::kind::{BadRequest, ConfigChanged, InvalidDeck, NotFound};
 use holdline_api::{
-    ConfigChangedView, ConfigQuery, DeckApi, DeckChangedView, DeckExportQuery, DeckQuery,
-    DeckRateView, DeckVersionView, DeckView, PageView, Problem, RateQuery, RatedCall, Raw, Reply,
-    parse_query, time,
+    ConfigChangedView, ConfigQuery, DeckApi, DeckChangedView, DeckExportQuery, DeckMarkupBody,
+    DeckQuery, DeckRateView, DeckVersionView, DeckView, PageView, Problem, RateQuery, RatedCall,
+    Raw, Reply, parse_query, time,
 };
 use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
 use holdline_control::{ActiveDeck, Configuration, Control, DeckUpload, Decks, ImportedRates};
-use holdline_deck::{DeckLayout, DialPrefix, Jurisdiction, MAX_FILE_BYTES, RateChanges, RateTable};
+use holdline_deck::{
+    DeckLayout, DialPrefix, Jurisdiction, MAX_FILE_BYTES, Markup, RateChanges, RateTable,
+};
 use holdline_model::Name;
 use holdline_model::deck::{KEPT_RATES, RatesId, StoredRates};
 use holdline_replica::{Replica, ReplicaError};
@@ -43,6 +45,11 @@ const DECK_PARAMETERS: &[&str] = &[
     "dates",
     "utc_offset",
     "country_code",
+    "time_zone",
+    "peak",
+    "weekend",
+    "origins",
+    "sheet",
 ];
 
 pub(super) struct RateDecks {
@@ -79,6 +86,12 @@ impl DeckApi<Context> for RateDecks {
         let (_turn, file) = self.imports.receive(file, MAX_FILE_BYTES).await?;
         let active = self.decks.active().await?;
         let known = find(active.decks, &name).ok();
+        if let Some(base) = known.as_ref().and_then(|deck| deck.config.base.as_ref()) {
+            let detail =
+                format!("deck \"{name}\" is a markup on \"{base}\", and has no rates of its own");
+            let next_step = "import the file into its base, or under another name";
+            return Err(BadRequest::problem(detail, next_step));
+        }
         let is_new = known.is_none() || request.only_adds();
         let is_merge = query.merge == Some(true);
         let base = known.as_ref().and_then(|deck| deck.config.rates);
@@ -87,8 +100,9 @@ impl DeckApi<Context> for RateDecks {
             let next_step = "check the name, or import a complete deck first";
             return Err(NotFound::problem(detail, next_step));
         }
-        let (saved, before) =
+        let (mut saved, before) =
             known.map(|deck| (deck.config.layout, deck.table)).unwrap_or_default();
+        saved.sheet.take_if(|_| is_merge);
         let upload =
             DeckUpload { file, layout: layout.or(saved), before, is_merge, now: active.now };
         let rates = self.decks.import(upload).await?.map_err(|error| {
@@ -112,6 +126,30 @@ impl DeckApi<Context> for RateDecks {
         Ok(Reply::new(DeckChangedView { file: rates.report.into(), config }).etag(version))
     }
 
+    async fn put_deck_markup(
+        &self,
+        context: &Context,
+        name: String,
+        query: ConfigQuery,
+        body: DeckMarkupBody,
+    ) -> Result<Reply<ConfigChangedView>, Problem> {
+        if find(self.decks.active().await?.decks, &name).is_ok_and(|deck| deck.config.has_costs()) {
+            let detail =
+                format!("deck \"{name}\" has the costs of a carrier, and cannot be a markup");
+            return Err(BadRequest::problem(detail, "give the sell deck another name"));
+        }
+        let keys = [
+            ("base", Some(body.base)),
+            ("markup_percent", body.percent.map(|percent| percent.to_string())),
+            ("markup_per_minute", body.per_minute.map(|amount| amount.to_string())),
+        ];
+        let keys = keys
+            .into_iter()
+            .filter_map(|(key, value)| Some((key.to_owned(), Some(toml::Value::String(value?)))));
+        let change = ResourceChange::Put(keys.collect());
+        ChangeRequest::new(&self.configuration, context, query).make(edit(name, change)).await
+    }
+
     async fn remove_deck(
         &self,
         context: &Context,
@@ -127,10 +165,17 @@ impl DeckApi<Context> for RateDecks {
         _: &Context,
         name: String,
     ) -> Result<PageView<DeckVersionView>, Problem> {
-        let deck = name.clone();
-        let items = self.replica.read(move |state| versions(state, &deck)).await?;
+        let decks = self.decks.active().await?.decks;
+        // A markup has the versions of the deck that is imported.
+        let base_of = |name: &String| {
+            let deck = decks.iter().find(|deck| deck.config.name.as_str() == name.as_str())?;
+            deck.config.base.as_ref().map(ToString::to_string)
+        };
+        let imported =
+            std::iter::successors(Some(name.clone()), base_of).last().unwrap_or_default();
+        let items = self.replica.read(move |state| versions(state, &imported)).await?;
         if items.is_empty() {
-            find(self.decks.active().await?.decks, &name)?;
+            find(decks, &name)?;
         }
         Ok(PageView { items, next: None })
     }
@@ -141,9 +186,13 @@ impl DeckApi<Context> for RateDecks {
         name: String,
         query: DeckExportQuery,
     ) -> Result<Reply<Raw>, Problem> {
+        let deck = find(self.decks.active().await?.decks, &name);
         let table = match &query.version {
-            Some(version) => self.stored(version).await?.1,
-            None => find(self.decks.active().await?.decks, &name)?.table,
+            Some(version) => {
+                let markups = deck.map(|deck| deck.config.markups).unwrap_or_default();
+                self.stored(version, markups).await?.1
+            }
+            None => deck?.table,
         };
         let head = stream::iter([table.csv_header()]);
         let parts = stream::unfold((table, 0), |(table, first)| async move {
@@ -163,23 +212,29 @@ impl DeckApi<Context> for RateDecks {
     ) -> Result<PageView<DeckRateView>, Problem> {
         // A + that was not percent-encoded arrives as a space.
         let number = query.callee.trim();
-        let from = query.caller.as_deref().unwrap_or_default().trim();
+        let caller = query.caller.as_deref().unwrap_or_default();
+        let plus = if caller.starts_with(' ') { "+" } else { "" };
+        let caller = [plus, caller.trim()].concat();
         let to = DialPrefix::of_number(number).ok_or_else(|| {
             let detail = format!("callee \"{}\" is not a number", shortened(number));
             BadRequest::problem(detail, "include the country code, as in callee=4915112345678")
         })?;
         let active = self.decks.active().await?;
         let call = RatedCall {
+            caller: &caller,
             to,
             at: query.at.map_or(Ok(active.now), |at| params::time("at", &at))?,
-            jurisdiction: Jurisdiction::of(from, number),
+            jurisdiction: Jurisdiction::of(&caller, number),
             seconds: query.duration_s.unwrap_or(60),
         };
         let rate = |deck: ActiveDeck| DeckRateView::new(deck.config.name, &deck.table, call);
         let items = match (query.version, query.deck) {
-            (Some(version), _) => {
-                let (deck, table) = self.stored(&version).await?;
-                vec![DeckRateView::new(deck, &table, call)]
+            (Some(version), name) => {
+                let named = name.and_then(|name| find(active.decks, &name).ok());
+                let markup = named.map(|deck| deck.config).filter(|deck| deck.base.is_some());
+                let (name, markups) = markup.map(|deck| (deck.name, deck.markups)).unzip();
+                let (deck, table) = self.stored(&version, markups.unwrap_or_default()).await?;
+                vec![DeckRateView::new(name.unwrap_or(deck), &table, call)]
             }
             (None, Some(name)) => vec![rate(find(active.decks, &name)?)],
             (None, None) => active.decks.into_iter().map(rate).collect(),
@@ -210,14 +265,18 @@ impl RateDecks {
         Ok(active.version)
     }
 
-    /// Returns the deck that first had a version of rates, and the rates.
-    async fn stored(&self, version: &str) -> Result<(Name, Arc<RateTable>), Problem> {
+    /// Returns the deck that first had a version of rates, and the rates with `markups` added.
+    async fn stored(
+        &self,
+        version: &str,
+        markups: Vec<Markup>,
+    ) -> Result<(Name, Arc<RateTable>), Problem> {
         let id: RatesId = parse("version", version, "0123456789abcdef0123456789abcdef")?;
         let cache = Arc::clone(&self.config.borrow().rates);
         let found = self.replica.read(move |state| {
             let stored = state.keyed::<StoredRates>(&id.0)?.filter(StoredRates::is_whole);
             let Some(stored) = stored else { return Ok(None) };
-            Ok::<_, ReplicaError>(Some((stored.deck, cache.table(id)?)))
+            Ok::<_, ReplicaError>(Some((stored.deck, cache.marked_up(id, &markups)?)))
         });
         found.await?.ok_or_else(|| {
             NotFound::problem(
@@ -244,6 +303,9 @@ fn view(ActiveDeck { config, table }: ActiveDeck) -> DeckView {
         currency: table.currency().copied(),
         exchange_rate: config.exchange_rate,
         rates: config.rates.map(|id| id.to_string()),
+        base: config.base,
+        markup_percent: config.markups.last().map(|markup| markup.percent),
+        markup_per_minute: config.markups.last().map(|markup| markup.per_minute),
         layout: config.layout,
     }
 }
@@ -302,6 +364,15 @@ fn layout(query: &DeckQuery) -> Result<DeckLayout, Problem> {
         let detail = format!("invalid columns: {error}");
         BadRequest::problem(detail, "use a JSON object such as {\"rate\":\"Premium\"}")
     })?;
+    let origins = query.origins.as_deref().unwrap_or("{}");
+    let origins = serde_json::from_str(origins).map_err(|error| {
+        let detail = format!("invalid origins: {error}");
+        BadRequest::problem(detail, "use a JSON object such as {\"Zone 1\":\"EEA, 44\"}")
+    })?;
+    let times = |name: &str, text: &Option<String>| {
+        text.as_ref().map(|text| parse(name, text, "mon-fri%2008:00-18:00")).transpose()
+    };
+    let zone = query.time_zone.as_ref();
     Ok(DeckLayout {
         columns,
         currency: currency.as_ref().map(|code| parse("currency", code, "EUR")).transpose()?,
@@ -311,6 +382,11 @@ fn layout(query: &DeckQuery) -> Result<DeckLayout, Problem> {
             .map(|offset| parse("utc_offset", offset, "%2B01:00"))
             .transpose()?,
         country_code: *country_code,
+        time_zone: zone.map(|zone| parse("time_zone", zone, "Europe/Berlin")).transpose()?,
+        peak: times("peak", &query.peak)?,
+        weekend: times("weekend", &query.weekend)?,
+        origins,
+        sheet: query.sheet.clone(),
     })
 }
 
@@ -320,6 +396,7 @@ fn keys(query: DeckQuery, rates: &ImportedRates) -> BTreeMap<String, Option<toml
     // A sheet of changes often has other columns than the carrier's complete deck.
     if query.merge == Some(true) {
         keys.remove("columns");
+        keys.remove("sheet");
     }
     for (key, list) in [("trunks", &query.trunks), ("inbound_trunks", &query.inbound_trunks)] {
         let trunks = list.as_ref().map(|list| list.split_terminator(',').collect::<Vec<_>>());

@@ -23,6 +23,9 @@ use crate::time::{self, Timestamp};
 const DECK_NAME: Segment =
     Segment { description: "The deck's name", example: "carrier-a", form: SegmentForm::Name };
 
+const SELL_DECK_NAME: Segment =
+    Segment { description: "The sell deck's name", example: "retail", form: SegmentForm::Name };
+
 endpoints! {
     handler: DeckApi,
     tag: "configuration",
@@ -57,9 +60,27 @@ endpoints! {
         audit: Change,
         parameters: [ConfigQuery, ConfigHeaders],
         body: RequestBody::csv("prefix,rate (EUR)\n49,0.0035\n")
-            .description("The carrier's file, unmodified (docs/how-to/import-a-rate-deck.md)"),
+            .description("The carrier's CSV or XLSX file, unmodified (docs/how-to/import-a-rate-deck.md)"),
         responses: [status(200, "How the file was interpreted, and the changes")],
         problems: [NotFound, ChangeRejected, InvalidDeck, AnyConfigChange],
+    }
+
+    /// Make a sell deck a markup on another deck, whose imports it follows
+    fn put_deck_markup(
+        #[path(SELL_DECK_NAME)] name: String,
+        query: ConfigQuery,
+        body: DeckMarkupBody,
+    ) -> Reply<ConfigChangedView> {
+        route: PUT "/v1/decks/{name}/markup",
+        roles: OPERATOR,
+        audit: Change,
+        parameters: [ConfigHeaders],
+        body: RequestBody::json(
+            r#"{"base": "carrier-a", "percent": "20"}"#,
+            r#"send, for example, {"base": "carrier-a", "percent": "20"}"#,
+        ),
+        responses: [status(200, "The changes")],
+        problems: [AnyConfigChange],
     }
 
     /// Remove a rate deck; its trunks become eligible for every number again
@@ -135,11 +156,36 @@ pub struct DeckView {
     /// The version of the current rates, as CDRs cite it; `null` until a file has been imported.
     #[view(column = "Version")]
     pub rates: Option<String>,
-    /// The layout stored for the next import: columns, currency, dates, utc_offset and
-    /// country_code.
+    /// The deck on which this one is a markup; `null` for an imported deck.
+    #[view(detail = "Markup", cell = Self::markup)]
+    #[schema(value_type = Option<schema::Name>)]
+    pub base: Option<Name>,
+    /// The percentage that is added to the prices of `base`.
+    #[schema(value_type = Option<schema::Money>)]
+    pub markup_percent: Option<Price>,
+    /// The amount that is then added to each price per minute.
+    #[schema(value_type = Option<schema::Money>)]
+    pub markup_per_minute: Option<Price>,
+    /// The layout stored for the next import: its columns, currency, time zone and other options.
     #[view(detail = "Layout", cell = Self::saved_layout)]
     #[schema(value_type = Object)]
     pub layout: holdline_deck::DeckLayout,
+}
+
+/// A markup on another deck.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DeckMarkupBody {
+    /// The deck whose prices are marked up.
+    pub base: String,
+    /// The percentage that is added to each price and connect fee, such as `"20"`.
+    #[serde(default)]
+    #[schema(value_type = Option<schema::Money>)]
+    pub percent: Option<Price>,
+    /// The amount that is then added to each price per minute, such as `"0.002"`.
+    #[serde(default)]
+    #[schema(value_type = Option<schema::Money>)]
+    pub per_minute: Option<Price>,
 }
 
 /// A version of a deck's rates, and when it was active.
@@ -198,6 +244,8 @@ pub struct DeckFileView {
     /// The fields whose column was specified, in this import or an earlier one. The others were
     /// detected.
     pub explicit_columns: Vec<String>,
+    /// The headings of the columns that were not read. `warnings` names them too.
+    pub ignored_columns: Vec<String>,
     /// Other settings that were detected.
     pub guesses: Vec<String>,
     /// Contents that are valid but may be mistakes.
@@ -228,6 +276,12 @@ pub struct DeckRateView {
     pub currency: Option<Currency>,
     /// The call's jurisdiction, if the deck distinguishes them.
     pub jurisdiction: Option<CallJurisdiction>,
+    /// The callers to which the rate is restricted, such as `non-EEA`; `null` if it is for all.
+    pub origin: Option<String>,
+    /// The times to which it is restricted, in the deck's time zone; `null` if it always applies.
+    pub time_band: Option<String>,
+    /// Both restrictions in words.
+    pub restriction: Option<String>,
     /// The price per minute for this call.
     #[view(column = "Per minute", cell = Self::per_minute)]
     #[schema(value_type = Option<schema::Money>)]
@@ -268,7 +322,9 @@ pub enum CallJurisdiction {
 
 /// A call to be priced.
 #[derive(Clone, Copy, Debug)]
-pub struct RatedCall {
+pub struct RatedCall<'a> {
+    /// The calling number, which may be empty.
+    pub caller: &'a str,
     /// The called number.
     pub to: DialPrefix,
     /// When the call starts.
@@ -286,6 +342,16 @@ impl DeckView {
 
     fn factor(&self) -> Option<Cell> {
         self.exchange_rate.map(exact)
+    }
+
+    fn markup(&self) -> Option<String> {
+        let percent = self.markup_percent?.to_string();
+        let percent = percent.trim_end_matches('0').trim_end_matches('.');
+        Some(format!(
+            "{} + {percent}% + {} per minute",
+            self.base.as_ref()?,
+            self.markup_per_minute?
+        ))
     }
 
     /// Returns the import options that are set, except for the currency, which has a column.
@@ -310,6 +376,7 @@ impl From<ImportReport> for DeckFileView {
             currency: report.layout.currency,
             columns: columns.map(|(column, headings)| (column.to_string(), headings)).collect(),
             explicit_columns: report.layout.columns.keys().map(ToString::to_string).collect(),
+            ignored_columns: report.ignored,
             guesses: report.guesses,
             warnings: report.warnings,
         }
@@ -319,10 +386,10 @@ impl From<ImportReport> for DeckFileView {
 impl DeckRateView {
     /// Looks up a call in a deck's rates.
     #[must_use]
-    pub fn new(deck: Name, table: &RateTable, call: RatedCall) -> Self {
-        let RatedCall { to, at, jurisdiction, seconds } = call;
+    pub fn new(deck: Name, table: &RateTable, call: RatedCall<'_>) -> Self {
+        let RatedCall { caller, to, at, jurisdiction, seconds } = call;
         let currency = table.currency().copied();
-        let Some(rate) = table.lookup(to, at) else {
+        let Some(rate) = table.lookup_from(caller, to, at) else {
             return Self { deck, currency, ..Self::default() };
         };
         let Tariff { from, until, status, .. } = *rate.tariff;
@@ -337,6 +404,9 @@ impl DeckRateView {
             expires_at: (until < Tariff::NO_END).then(|| time::format(until)),
             currency,
             jurisdiction: by_state.map(|_| jurisdiction.into()),
+            origin: rate.origin(),
+            time_band: rate.time_band(),
+            restriction: rate.restriction(),
             rate: priced.map(|tariff| tariff.rate(jurisdiction)),
             interstate: by_state.map(|tariff| tariff.rate(Jurisdiction::Interstate)),
             intrastate: by_state.map(|tariff| tariff.rate(Jurisdiction::Intrastate)),
@@ -353,13 +423,14 @@ impl DeckRateView {
     }
 
     fn per_minute(&self) -> Cell {
+        let calls = self.restriction.as_ref().map(|calls| format!(" {calls}")).unwrap_or_default();
         match (self.rate, self.jurisdiction, self.interstate.zip(self.intrastate)) {
-            (None, ..) if self.blocked => Cell::State(Tone::Bad, "blocked".to_owned()),
+            (None, ..) if self.blocked => Cell::State(Tone::Bad, format!("blocked{calls}")),
             (None, ..) => Cell::State(Tone::Plain, "no rate".to_owned()),
             (Some(rate), Some(kind), Some((inter, intra))) => {
-                Cell::Number(format!("{rate} {kind} (inter {inter}, intra {intra})"))
+                Cell::Number(format!("{rate} {kind} (inter {inter}, intra {intra}){calls}"))
             }
-            (Some(rate), ..) => exact(rate),
+            (Some(rate), ..) => Cell::Number(format!("{rate}{calls}")),
         }
     }
 
@@ -393,7 +464,7 @@ pub struct RateQuery {
     /// The called number, with its country code
     #[param(example = "4915112345678")]
     pub callee: String,
-    /// The calling number, which determines the jurisdiction
+    /// The calling number, which determines the jurisdiction and the origin
     pub caller: Option<String>,
     /// The call's start time; defaults to now
     pub at: Option<String>,
@@ -438,4 +509,14 @@ pub struct DeckQuery {
     pub utc_offset: Option<String>,
     /// Country code to prepend to every prefix
     pub country_code: Option<u16>,
+    /// Time zone of the time bands and effective dates, such as Europe/Berlin
+    pub time_zone: Option<String>,
+    /// Peak hours, such as `mon-fri 07:00-19:00`
+    pub peak: Option<String>,
+    /// Times at which weekend prices apply, such as `sat-sun`
+    pub weekend: Option<String>,
+    /// Groups of origins by name, as JSON: `{"Zone 1":"EEA, 44"}`
+    pub origins: Option<String>,
+    /// Sheet of an XLSX workbook that has the rates
+    pub sheet: Option<String>,
 }

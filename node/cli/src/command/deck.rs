@@ -7,7 +7,8 @@ use std::time::Duration;
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    ClientError, DeckFileView, DeckQuery, DialPrefix, Millis, Price, RateQuery, ToCell as _,
+    ClientError, DeckFileView, DeckMarkupBody, DeckQuery, DialPrefix, Millis, Price, RateQuery,
+    ToCell as _,
 };
 use serde_json::json;
 
@@ -20,21 +21,39 @@ use crate::target::ClusterTarget;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RateDeckCommand {
-    /// Validate a carrier's CSV file and show how its columns are interpreted
+    /// Validate a carrier's CSV or XLSX file and show how its columns are interpreted
     ///
     /// Needs no cluster. Exits with code 2 if the file is invalid.
     Validate {
-        /// CSV file, or - for standard input
+        /// CSV or XLSX file, or - for standard input
         file: PathBuf,
         #[command(flatten)]
         layout: LayoutArgs,
     },
-    /// Import a CSV file atomically: a complete deck, or with --merge a sheet of changes
+    /// Import a file atomically: a complete deck, or with --merge a sheet of changes
     ///
     /// Nothing changes before the file's effective dates. The layout options are saved and reused for the deck's next import.
     Apply {
         #[command(flatten)]
         deck: DeckFileArgs,
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+    /// Make a sell deck a markup on another deck
+    ///
+    /// Its prices follow every import of the base. Run the command again to change the markup.
+    Markup {
+        /// Name of the sell deck
+        name: String,
+        /// Deck whose prices are marked up
+        #[arg(long, value_name = "NAME")]
+        base: String,
+        /// Percentage to add to each price and connect fee
+        #[arg(long, value_name = "PERCENT")]
+        percent: Option<Price>,
+        /// Amount to add to each price per minute, after the percentage
+        #[arg(long, value_name = "AMOUNT")]
+        per_minute: Option<Price>,
         #[command(flatten)]
         options: ApplyArgs,
     },
@@ -61,7 +80,7 @@ pub(crate) enum RateDeckCommand {
 pub(crate) struct DeckFileArgs {
     /// Deck name
     name: String,
-    /// CSV file, or - for standard input
+    /// CSV or XLSX file, or - for standard input
     file: PathBuf,
     /// The file lists only changes: keep the prefixes that it omits
     #[arg(long)]
@@ -85,9 +104,10 @@ pub(crate) struct LookupArgs {
     /// Called number, including the country code
     #[arg(value_parser = number)]
     number: DialPrefix,
-    /// Calling number, which determines the jurisdiction
-    #[arg(long, value_name = "NUMBER", value_parser = number)]
-    caller: Option<DialPrefix>,
+    /// Calling number, which determines the jurisdiction and the origin. Without one, the most
+    /// expensive origin applies
+    #[arg(long, value_name = "NUMBER")]
+    caller: Option<String>,
     /// Start time of the call. Defaults to now
     #[arg(long, value_name = "TIME", value_parser = human::instant)]
     at: Option<Millis>,
@@ -103,7 +123,7 @@ pub(crate) struct LookupArgs {
 }
 
 fn number(text: &str) -> Result<DialPrefix, &'static str> {
-    DialPrefix::of_number(&text.replace([' ', '-', '.', '(', ')'], ""))
+    DialPrefix::of_number(&text.replace(SEPARATORS, ""))
         .ok_or("expected a phone number, such as +4915112345678")
 }
 
@@ -125,6 +145,11 @@ pub(super) fn run(
             }
         }
         RateDeckCommand::Apply { deck, options } => upload(target, deck, options, output)?,
+        RateDeckCommand::Markup { name, base, percent, per_minute, options } => {
+            let body =
+                DeckMarkupBody { base: base.clone(), percent: *percent, per_minute: *per_minute };
+            change(target, options, output, |query| api::put_deck_markup(name, query, &body))?;
+        }
         RateDeckCommand::Lookup(args) => lookup(target, args, output)?,
         RateDeckCommand::Export { name, version } => {
             let request =
@@ -181,7 +206,7 @@ fn upload(
 fn lookup(target: &ClusterTarget, args: &LookupArgs, output: &mut Console) -> Result<(), CliError> {
     let request = api::look_up_rates(&RateQuery {
         callee: args.number.to_string(),
-        caller: args.caller.map(|number| number.to_string()),
+        caller: args.caller.as_ref().map(|number| number.replace(SEPARATORS, "")),
         at: args.at.map(|at| at.to_string()),
         duration_s: Some(args.seconds),
         deck: args.deck.clone(),
@@ -229,6 +254,9 @@ pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, CliError> {
     };
     Err(CliError::File { path: path.to_owned(), error })
 }
+
+/// The characters that people write between the digits of a number.
+const SEPARATORS: [char; 5] = [' ', '-', '.', '(', ')'];
 
 /// Uploading a larger file takes several seconds, so a notice is printed first.
 const LARGE_BYTES: usize = 4 << 20;

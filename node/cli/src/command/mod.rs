@@ -468,6 +468,7 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Give a PBX a hundred numbers", "number add +49305552XX trunk:office"),
     ("Import a carrier's rates", "deck apply carrier-a rates.csv --currency EUR"),
     ("Import a sheet of changes", "deck apply carrier-a changes.csv --merge"),
+    ("Sell at a carrier's prices plus 20%", "deck markup retail --base carrier-a --percent 20"),
     ("Compare the price of a five-minute call", "deck lookup +4930123456 --duration 5m"),
     (
         "Limit each calling number to three concurrent calls",

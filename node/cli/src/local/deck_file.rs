@@ -6,7 +6,9 @@ use std::path::Path;
 
 use holdline_api::DeckFileView;
 pub(crate) use holdline_deck::MAX_FILE_BYTES;
-use holdline_deck::{Column, Currency, DateOrder, DeckLayout, Headings, ZoneOffset};
+use holdline_deck::{
+    Column, Currency, DateOrder, DeckLayout, DeckZone, Headings, WeekTimes, ZoneOffset,
+};
 use serde_json::{Value, json};
 
 use crate::error::{CliError, USAGE};
@@ -24,12 +26,28 @@ pub(crate) struct LayoutArgs {
     /// Order of day and month in dates such as 2/1/2027: day_first or month_first
     #[arg(long, value_name = "ORDER")]
     dates: Option<DateOrder>,
-    /// UTC offset of times that have no time zone, such as +01:00. Defaults to UTC
+    /// UTC offset of effective dates that have none, such as +01:00. Defaults to that of --time-zone
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     utc_offset: Option<ZoneOffset>,
     /// Country code to prepend to every prefix
     #[arg(long, value_name = "CODE")]
     country_code: Option<u16>,
+    /// Time zone of the time bands and effective dates, such as Europe/Berlin. Defaults to the one
+    /// that the file states, or UTC
+    #[arg(long, value_name = "NAME")]
+    time_zone: Option<DeckZone>,
+    /// Peak hours, such as "mon-fri 07:00-19:00". The rest of the week is off-peak
+    #[arg(long, value_name = "TIMES")]
+    peak: Option<WeekTimes>,
+    /// Times at which weekend prices apply. Defaults to sat-sun
+    #[arg(long, value_name = "TIMES")]
+    weekend: Option<WeekTimes>,
+    /// Define a group of origins that the file names, such as "Zone 1=EEA,44,41". Can be repeated
+    #[arg(long, value_name = "NAME=PREFIXES", value_parser = origin)]
+    origin: Vec<(String, String)>,
+    /// Sheet of an XLSX workbook. Defaults to the longest one that has rates
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
 }
 
 impl LayoutArgs {
@@ -56,6 +74,11 @@ impl LayoutArgs {
             dates: self.dates,
             utc_offset: self.utc_offset,
             country_code: self.country_code,
+            time_zone: self.time_zone.clone(),
+            peak: self.peak.clone(),
+            weekend: self.weekend.clone(),
+            origins: self.origin.iter().cloned().collect(),
+            sheet: self.sheet.clone(),
         }
     }
 }
@@ -64,6 +87,11 @@ fn column(text: &str) -> Result<(Column, String), String> {
     let (field, heading) =
         text.split_once('=').ok_or("expected FIELD=COLUMN, such as rate=Premium")?;
     Ok((field.parse::<Column>().map_err(|error| error.to_string())?, heading.to_owned()))
+}
+
+fn origin(text: &str) -> Result<(String, String), &'static str> {
+    let (name, prefixes) = text.split_once('=').ok_or("expected NAME=PREFIXES, such as UK=44")?;
+    Ok((name.trim().to_owned(), prefixes.to_owned()))
 }
 
 /// Returns how a file would be interpreted. `path` names it in errors.

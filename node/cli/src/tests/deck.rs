@@ -126,3 +126,27 @@ fn a_large_file_that_is_confirmed_in_advance_is_uploaded_once() {
     let large = audited_uploads(5 << 20);
     assert!(large > 0 && small == 2 * large, "{small} and {large} audit entries");
 }
+
+#[test]
+fn a_markup_follows_the_workbooks_that_are_imported_into_its_base() {
+    let cluster = TestCluster::of(1);
+    let workbook = sample("origins").replace(".csv", ".xlsx");
+    let imported = shown(&cluster, &["deck", "apply", "a", &workbook, "--yes"]);
+    has(&imported, &["XLSX, sheet \"Rates\""]);
+    let markup = ["deck", "markup", "retail", "--base=a", "--percent=25", "--per-minute=0.001"];
+    shown(&cluster, &markup);
+    let price = |caller| shown(&cluster, &["deck", "lookup", "+49151", "--deck=retail", caller]);
+    has(&price("--caller=+33123456789"), &["0.0235 for origin EEA"]);
+    has(&price("--caller=anonymous"), &["0.3760 for origin non-EEA"]);
+    let next = written("code,EUR\n4915,0.02\n");
+    let next = next.path().to_str().unwrap();
+    shown(&cluster, &["deck", "apply", "a", next, "--yes"]);
+    has(&price("--caller=anonymous"), &["0.0260 EUR"]);
+    has(&shown(&cluster, &["deck", "show", "retail"]), &["a + 25% + 0.0010 per minute"]);
+    assert_eq!(shown(&cluster, &["deck", "history", "retail"]).lines().count(), 3);
+    let error =
+        |words: &[&str]| holdline(&[words, &["--yes", "--url", &cluster.url]].concat()).error().1;
+    has(&error(&["deck", "remove", "a"]), &["retail"]);
+    has(&error(&["deck", "apply", "retail", next]), &["is a markup"]);
+    has(&error(&["deck", "markup", "a", "--base=retail"]), &["costs of a carrier"]);
+}

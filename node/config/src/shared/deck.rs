@@ -11,7 +11,7 @@ use holdline_routing::{Policy, TrunkGroup};
 use crate::error::{InvalidValue, invalid};
 use crate::reader::{Table, keys, ty};
 
-const COLUMNS: [(&str, Column, &str); 15] = [
+const COLUMNS: [(&str, Column, &str); 29] = [
     (
         "prefix",
         Column::Prefix,
@@ -43,6 +43,28 @@ const COLUMNS: [(&str, Column, &str); 15] = [
     ("status", Column::Status, "A status such as `blocked` or `deleted`."),
     ("currency", Column::Currency, "The currency of the prices."),
     ("direction", Column::Direction, "The call direction. Rows marked `inbound` are skipped."),
+    ("eea", Column::Eea, "The price per minute for callers in the European Economic Area (EEA)."),
+    ("non_eea", Column::NonEea, "The price per minute for callers outside the EEA."),
+    ("local", Column::Local, "The price per minute for callers in the called number's country."),
+    ("no_caller_id", Column::NoCallerId, "The price per minute without a valid caller ID."),
+    ("peak", Column::Peak, "The price per minute in the peak hours."),
+    ("off_peak", Column::OffPeak, "The price per minute outside the peak hours."),
+    ("weekend", Column::Weekend, "The price per minute on weekends."),
+    (
+        "surcharge",
+        Column::Surcharge,
+        "An amount that callers outside the EEA pay on top, per minute.",
+    ),
+    ("origin", Column::Origin, "The callers of a row: `EEA`, `non-EEA`, a group or prefixes."),
+    (
+        "time_band",
+        Column::TimeBand,
+        "The times of a row: `peak`, `off-peak`, `weekend`, or days and hours.",
+    ),
+    ("days", Column::Days, "The days of the week on which a row applies."),
+    ("start_time", Column::StartTime, "The time of day from which a row applies."),
+    ("end_time", Column::EndTime, "The time of day until which a row applies."),
+    ("time_zone", Column::TimeZone, "The time zone of the time bands, the same in all rows."),
 ];
 
 /// The largest percentage, and the largest amount per minute, of a markup.
@@ -102,8 +124,20 @@ pub(super) fn read(
         currency: ty::parsed("string"), defaults_to("detected");
         /// How to read a date such as 2/1/2027.
         dates: ty::choice(orders), defaults_to("detected");
-        /// The UTC offset of times that have none, such as `"+01:00"`.
-        utc_offset: ty::parsed("string"), defaults_to("UTC");
+        /// The UTC offset of effective dates that have none, such as `"+01:00"`.
+        utc_offset: ty::parsed("string"), defaults_to("that of `time_zone`");
+        /// The IANA time zone of the time bands and the effective dates, such as `Europe/Berlin`.
+        /// Like the other keys that describe the file, it takes effect with the next import.
+        time_zone: ty::parsed("string"), defaults_to("detected, or UTC");
+        /// The peak hours, such as `"mon-fri 07:00-19:00"`. The rest of the week is off-peak.
+        peak: ty::parsed("string"), defaults_to("detected, or mon-fri 08:00-18:00");
+        /// The times at which weekend prices apply, such as `"fri 18:00 - mon 08:00"`.
+        weekend: ty::parsed("string"), defaults_to("detected, or sat-sun");
+        /// The carrier's groups of origins, such as `{ "Zone 1" = "EEA, 44, 41" }`. A group named
+        /// `EEA` replaces the built-in list of countries.
+        origins: ty::parsed::<BTreeMap<String, String>>("table of string"), defaults_to("none");
+        /// The sheet of an XLSX workbook that has the rates.
+        sheet: ty::string::<String>(), defaults_to("detected");
         /// The country code to put before every prefix, for a deck with national prefixes.
         country_code: ty::int(1..=999);
         /// The columns of the carrier's files, if they are not detected correctly. Specify a heading,
@@ -129,7 +163,19 @@ pub(super) fn read(
     let mut trunks = trunks.unwrap_or_else(|| namesake.into_iter().collect());
     trunks.sort();
     trunks.dedup();
-    let layout = DeckLayout { columns, currency, dates, utc_offset, country_code };
+    let origins = origins.unwrap_or_default();
+    let layout = DeckLayout {
+        columns,
+        currency,
+        dates,
+        utc_offset,
+        country_code,
+        time_zone,
+        peak,
+        weekend,
+        origins,
+        sheet,
+    };
     Some(DeckConfig { name, trunks, inbound_trunks, rates, exchange_rate, layout, base, markups })
 }
 

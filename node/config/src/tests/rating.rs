@@ -72,3 +72,37 @@ fn inbound_decks_must_be_in_the_tenants_currency() {
         "{error}"
     );
 }
+
+#[test]
+fn a_markup_has_the_rates_and_the_currency_of_its_base() {
+    let rates = "0123456789abcdef0123456789abcdef";
+    let markup = "base = \"wholesale\"\nmarkup_per_minute = 0.001";
+    let document = DOCUMENT.replace("currency = \"EUR\"", markup)
+        + &format!("rates = \"{rates}\"\n")
+        + "[[deck]]\nname = 'wholesale'\nbase = 'carrier'\nmarkup_percent = 12.5\n";
+    let (shared, warnings) = load_cluster(&document).unwrap();
+    assert!(!warnings.iter().any(|warning| warning.contains("deck")), "{warnings:?}");
+    let retail = shared.decks.iter().find(|deck| deck.name.as_str() == "retail").unwrap();
+    let steps = retail.markups.iter().map(|step| format!("{} {}", step.percent, step.per_minute));
+    assert_eq!(steps.collect::<Vec<_>>(), ["12.5000 0.0000", "0.0000 0.0010"]);
+    assert_eq!(retail.rates, rates.parse().ok());
+    assert_eq!(shared.currency_of("acme"), "EUR".parse().ok());
+    for (old, new, expected) in [
+        ("'carrier'", "'retail'", "is a markup on itself"),
+        ("'carrier'", "'gone'", "there is no deck \"gone\""),
+        ("12.5", "12.5\ncurrency = 'USD'", "its base is in EUR"),
+        ("12.5", "12.5\ntrunks = ['carrier']", "cannot both be set"),
+        ("12.5", "1000000", "exceeds the maximum"),
+        ("base = 'carrier'", "", "requires \"base\""),
+    ] {
+        let error = load_cluster(&document.replace(old, new)).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn the_billing_time_zone_is_resolved_to_offsets() {
+    let with = |zone: &str| load_cluster(&format!("{DOCUMENT}[billing]\ntime_zone = '{zone}'\n"));
+    assert!(with("Europe/Berlin").unwrap().0.customers.calendar.offsets.len() > 100);
+    assert!(with("Europe/Berln").unwrap_err().contains("did you mean \"Europe/Berlin\"?"));
+}

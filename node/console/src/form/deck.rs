@@ -14,7 +14,7 @@ pub(super) async fn layout(user: &ConsoleUser, name: &str) -> Result<Layout, Pro
     let known = if name.is_empty() { None } else { Some(user.read(api::get_deck(name)).await?) };
     let trunks = known.iter().flat_map(|deck| &deck.trunks).map(Name::as_str);
     let trunks = trunks.collect::<Vec<_>>().join(", ");
-    let hint = "The carrier's CSV file as it is, or your own price list.";
+    let hint = "The carrier's CSV or XLSX file as it is, or your own price list.";
     let mut fields = vec![
         Field::subject("Name", name),
         Field::new("file", "File").input(Input::File).required().hint(hint),
@@ -38,6 +38,10 @@ pub(super) async fn layout(user: &ConsoleUser, name: &str) -> Result<Layout, Pro
             .hint("Headings by field, as JSON: `{\"rate\":\"Premium\"}`."),
         Field::new("dates", "Dates such as 2/1/2027").choice(&orders),
         Field::new("utc_offset", "UTC offset").hint("For times without a zone, such as `+01:00`."),
+        Field::new("time_zone", "Time zone")
+            .hint("Of peak hours and effective dates, such as `Europe/Berlin`."),
+        Field::new("peak", "Peak hours").hint("Such as `mon-fri 07:00-19:00`."),
+        Field::new("sheet", "Sheet").hint("Of a workbook, if the wrong one is detected."),
         Field::new("country_code", "Country code").hint("Is put before every prefix."),
         Field::new("exchange_rate", "Exchange rate")
             .hint("The value of one unit of the deck's currency."),
@@ -65,7 +69,17 @@ pub(super) async fn submit(
     let request = api::put_deck(name, &DeckQuery::default()).query(&query).query(&options);
     let DeckChangedView { file, config } = user.client.upload(request, file).await?;
     let merge = if draft.is_set("merge") { " --merge" } else { "" };
-    let flags = ["currency", "dates", "utc_offset", "country_code", "exchange_rate", "comment"];
+    let flags = [
+        "currency",
+        "dates",
+        "utc_offset",
+        "time_zone",
+        "peak",
+        "sheet",
+        "country_code",
+        "exchange_rate",
+        "comment",
+    ];
     let flags = flags.map(|name| (name.replace('_', "-"), draft.text(name)));
     let mut options = vec![("trunk", trunks.as_str())];
     options.extend(flags.iter().map(|(flag, value)| (flag.as_str(), *value)));
@@ -94,5 +108,15 @@ fn interpretation(file: &DeckFileView) -> Markup {
 }
 
 /// The fields that are query parameters of the same name.
-const SETTINGS: [&str; 7] =
-    ["merge", "currency", "columns", "dates", "utc_offset", "country_code", "exchange_rate"];
+const SETTINGS: [&str; 10] = [
+    "merge",
+    "currency",
+    "columns",
+    "dates",
+    "utc_offset",
+    "time_zone",
+    "peak",
+    "sheet",
+    "country_code",
+    "exchange_rate",
+];

@@ -109,7 +109,7 @@ impl Render for Field {
                 input id=(id) type="checkbox" name=(name) value="true" aria-describedby=[about];
             },
             Input::File => html! {
-                input id=(id) type="file" accept=".csv,.tsv,.txt" required aria-describedby=[about];
+                input id=(id) type="file" accept=".csv,.tsv,.txt,.xlsx" required aria-describedby=[about];
             },
         };
         html! { div.field.wide[matches!(input, Input::Lines(_) | Input::File)].tick[matches!(input, Input::Check)] {

@@ -1,17 +1,19 @@
 //! Collects rates in file order and builds a [`RateTable`] from them.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use holdline_types::Millis;
 
 use super::previous::Succession;
+use super::variants::Spread;
 use super::{ImportError, ImportReport, RowError, RowProblem, counted, shortened};
 use crate::table::RateRow;
-use crate::{DialPrefix, MAX_RATES, RateStatus, RateTable, Tariff};
+use crate::{DialPrefix, MAX_RATES, Price, RateStatus, RateTable, Tariff, WeekTimes};
 
 #[derive(Debug, Default)]
 pub(super) struct TableBuilder {
     pub(super) table: RateTable,
+    pub(super) spread: Spread,
     tariffs: HashMap<Tariff, u32>,
     destinations: HashMap<String, u32>,
     errors: Vec<RowError>,
@@ -54,21 +56,26 @@ impl TableBuilder {
     /// Sorts the rows and removes exact duplicates. Fails if any row is invalid or conflicts with
     /// another.
     pub(super) fn check(&mut self, report: &mut ImportReport) -> Result<(), ImportError> {
-        self.sort();
+        self.table.sort();
         let mut rows = std::mem::take(&mut self.table.rows);
         let mut rejected = BTreeSet::new();
         let before = rows.len();
         let mut dates = 1;
+        let mut rates = 1;
         rows.dedup_by(|row, kept| {
             let start = |row: &RateRow| self.table.rate(row).map(|rate| rate.tariff.from);
             let prefix = row.prefix;
             let first = kept.line;
-            let is_repeated = prefix == kept.prefix && start(row) == start(kept);
-            dates = if prefix == kept.prefix { dates + usize::from(!is_repeated) } else { 1 };
+            let is_series =
+                prefix == kept.prefix && self.table.scope(row) == self.table.scope(kept);
+            let is_repeated = is_series && start(row) == start(kept);
+            dates = if is_series { dates + usize::from(!is_repeated) } else { 1 };
+            rates = if prefix == kept.prefix { rates + usize::from(!is_repeated) } else { 1 };
             let problem = match is_repeated {
                 true => {
                     (row.tariff != kept.tariff).then_some(RowProblem::Duplicate { prefix, first })
                 }
+                false if rates > MAX_PER_PREFIX => Some(RowProblem::TooManyVariants),
                 false => (dates > MAX_DATES).then_some(RowProblem::TooManyDates),
             };
             if let Some(problem) = problem.filter(|_| rejected.insert(row.line)) {
@@ -84,7 +91,42 @@ impl TableBuilder {
             report.warnings.push(format!("{repeated} listed twice with the same price"));
         }
         self.table.rows = rows;
+        if self.spread != Spread::default() {
+            self.end_omitted()?;
+        }
         if before == 0 { Err(ImportError::Empty) } else { Ok(()) }
+    }
+
+    /// In a file with a price column for each case, a later row of a prefix supersedes all prices of
+    /// an earlier one, even those that it leaves empty.
+    fn end_omitted(&mut self) -> Result<(), ImportError> {
+        let table = &self.table;
+        let mut ends = Vec::new();
+        for rows in table.by_prefix() {
+            let dated = rows.iter().filter_map(|row| {
+                let tariff = table.rate(row)?.tariff;
+                Some(((self.spread.of_row(tariff.scope()), tariff.from), (tariff.until, *row)))
+            });
+            let periods: BTreeMap<_, _> = dated.collect();
+            for series in table.split(rows).filter(|_| periods.len() > 1) {
+                let own = || series.iter().filter_map(|row| Some(table.rate(row)?.tariff));
+                let Some(first) = own().next() else { continue };
+                let shared = self.spread.of_row(first.scope());
+                let later = periods.range((shared, first.from)..=(shared, Tariff::NO_END));
+                for (&(_, from), &(until, row)) in later {
+                    let end = Tariff { from, until, ..Tariff::DELETION }.within(first.scope());
+                    ends.extend(own().all(|tariff| tariff.from != from).then_some((row, end)));
+                }
+            }
+            if table.rows.len() + ends.len() > MAX_RATES {
+                return Err(ImportError::TooManyRates(rows.first().map_or(0, |row| row.line)));
+            }
+        }
+        for (row, end) in ends {
+            self.add(&[row.prefix], end, "", row.line);
+        }
+        self.table.sort();
+        Ok(())
     }
 
     /// Adds the rates of the previous deck that stay: all that a merged file does not change, or
@@ -98,7 +140,8 @@ impl TableBuilder {
         is_merge: bool,
         report: &mut ImportReport,
     ) -> Result<(), ImportError> {
-        let succession = Succession::new(old, &self.table, now, stated, is_merge);
+        let succession =
+            Succession::new(old, &self.table, now, stated, is_merge.then_some(self.spread));
         let start = succession.start();
         let kept = succession.kept();
         if let Some((old, new)) = old.currency.zip(self.table.currency).filter(|(a, b)| a != b) {
@@ -119,6 +162,7 @@ impl TableBuilder {
                 "a price only until the file takes effect (not listed in the file)",
             ),
             (kept.announced, "a later price that was announced before this change"),
+            (kept.unlisted, "a price for an origin or a time band that the file does not list"),
         ] {
             if count > 0 {
                 report
@@ -133,9 +177,13 @@ impl TableBuilder {
         for (prefix, tariff, name) in kept.rates {
             self.add(&[prefix], tariff, name, 0);
         }
-        self.sort();
+        self.table.sort();
         // Each import may add the maximum, so a deck may hold those of two.
-        match self.table.by_prefix().any(|rows| rows.len() > 2 * MAX_DATES) {
+        let is_excessive = |rows: &[RateRow]| {
+            rows.len() > 2 * MAX_PER_PREFIX
+                || self.table.split(rows).any(|series| series.len() > 2 * MAX_DATES)
+        };
+        match self.table.by_prefix().any(is_excessive) {
             true => Err(ImportError::TooManyKept),
             false => Ok(()),
         }
@@ -145,20 +193,36 @@ impl TableBuilder {
     pub(super) fn describe(&self, now: Millis, report: &mut ImportReport) {
         let mut idle = 0;
         let mut free = 0;
+        let mut partial = 0;
         for rows in self.table.by_prefix() {
-            let mut tariffs = rows.iter().filter_map(|row| Some(self.table.rate(row)?.tariff));
-            let expired = tariffs.clone().filter(|tariff| tariff.until <= now).count();
+            let tariffs = rows.iter().filter_map(|row| Some(self.table.rate(row)?.tariff));
             report.prefixes += 1;
             report.later += tariffs.clone().filter(|tariff| tariff.from > now).count();
-            match tariffs.rfind(|tariff| (tariff.from..tariff.until).contains(&now)) {
-                None => idle += usize::from(rows.len() == expired),
-                Some(tariff) => match tariff.status {
-                    RateStatus::Blocked => report.blocked += 1,
-                    RateStatus::Priced => {
-                        free += usize::from(tariff.rates.iter().any(|price| price.0 == 0))
+            idle += usize::from(tariffs.clone().all(|tariff| tariff.until <= now));
+            let current = || {
+                let effective = self.table.split(rows).filter_map(move |series| {
+                    let mut tariffs =
+                        series.iter().filter_map(|row| Some(self.table.rate(row)?.tariff));
+                    tariffs.rfind(|tariff| (tariff.from..tariff.until).contains(&now))
+                });
+                effective.filter(|tariff| tariff.status != RateStatus::Deleted)
+            };
+            if current().next().is_none() {
+                continue;
+            }
+            let priced = || current().filter(|tariff| tariff.status == RateStatus::Priced);
+            report.blocked += usize::from(priced().next().is_none());
+            free += usize::from(priced().any(|tariff| tariff.rates.contains(&Price(0))));
+            let scopes = &self.table.scopes;
+            if !scopes.is_empty() {
+                let open = current().filter(|tariff| scopes.is_for_the_rest(tariff.scope()));
+                let covered = open.fold(WeekTimes::default(), |times, tariff| {
+                    match scopes.band(tariff.scope()) {
+                        Some(band) => times.with(&band.times),
+                        None => WeekTimes::default().rest(),
                     }
-                    RateStatus::Deleted => {}
-                },
+                });
+                partial += usize::from(!covered.is_always());
             }
         }
         if let Some(row) = self.table.rows.first().filter(|row| row.prefix.len() == 0) {
@@ -167,7 +231,11 @@ impl TableBuilder {
                 row.line
             ));
         }
-        for (count, what) in [(idle, "only expired rates"), (free, "a rate of 0")] {
+        for (count, what) in [
+            (idle, "only expired rates"),
+            (free, "a rate of 0"),
+            (partial, "no rate for some callers or times, for which a shorter prefix applies"),
+        ] {
             if count > 0 {
                 report
                     .warnings
@@ -175,19 +243,14 @@ impl TableBuilder {
             }
         }
     }
-
-    fn sort(&mut self) {
-        let RateTable { rows, tariffs, .. } = &mut self.table;
-        let start =
-            |row: &RateRow| (tariffs.get(row.tariff as usize).map(|tariff| tariff.from), row.line);
-        // Stable, because the rates of the previous deck have no line to order them.
-        rows.sort_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| start(a).cmp(&start(b))));
-    }
 }
 
 /// The maximum number of effective dates per prefix in a file. A lookup may have to scan all of
 /// them.
 pub(super) const MAX_DATES: usize = 64;
+
+/// The maximum number of rates per prefix in a file, of all origins, time bands and dates.
+pub(super) const MAX_PER_PREFIX: usize = 1_000;
 
 /// The maximum number of invalid rows that are listed. Further ones are only counted.
 const MAX_ERRORS: usize = 1_000;

@@ -32,6 +32,14 @@ pub(super) fn price(cell: &str, mark: Option<char>) -> Result<Price, RowProblem>
     Ok(format!("{}.{fraction}", whole.replace(other, "")).parse()?)
 }
 
+pub(super) fn is_decimal(cell: &str) -> bool {
+    cell.contains(['.', ',']) && price(cell, None).is_ok()
+}
+
+pub(super) fn is_blank(cell: &str) -> bool {
+    matches!(cell, "" | "-" | "–" | "N/A" | "n/a" | "NA" | "NULL" | "null")
+}
+
 /// Returns whether the cell has text before or after its number.
 pub(super) fn has_unit(cell: &str) -> bool {
     let is_other = |c: char| !c.is_ascii_digit() && c != '.';

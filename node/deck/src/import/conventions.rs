@@ -7,13 +7,20 @@ use super::header::SheetHeader;
 use super::sheet::SheetReader;
 use super::vocabulary::{self, CellWords};
 use super::{ImportError, ImportReport, cells, codes, dates};
-use crate::{Column, Currency, DateOrder, DeckLayout, DialPrefix, ZoneOffset};
+use crate::{Column, Currency, DateOrder, DeckLayout, DeckZone, DialPrefix, ZoneOffset};
 
 /// The conventions by which the cells of a file are parsed.
 #[derive(Debug)]
 pub(super) struct Conventions {
     pub(super) dates: DateOrder,
-    pub(super) zone: ZoneOffset,
+    /// The time zone of the effective dates.
+    pub(super) date_zone: DeckZone,
+    /// The time zone of the time bands, if the layout or the file states one.
+    pub(super) zone: Option<DeckZone>,
+    /// The cell from which `zone` was read. All rows must have the same.
+    pub(super) first_zone: Option<String>,
+    /// Whether the destination names tell the origin, as in `Germany Mobile (non-EEA)`.
+    pub(super) names_have_origins: bool,
     /// The effective date stated above the header, which applies to rows without a date. Empty if
     /// none is stated.
     pub(super) effective: String,
@@ -47,12 +54,14 @@ struct SheetSurvey {
     hyphens_join: bool,
     /// The number of priced rows whose prefix starts with 1.
     ones: usize,
+    zone: Option<String>,
+    names_have_origins: bool,
 }
 
 impl Conventions {
     /// Returns the effective date that is stated above the header.
     pub(super) fn stated_date(&self) -> Option<Millis> {
-        dates::read(&self.effective, self.dates, self.zone, false)
+        dates::read(&self.effective, self.dates, &self.date_zone, false)
     }
 
     /// Detects the conventions. Adds each guess to the report, and stores a confirmed date order
@@ -62,7 +71,7 @@ impl Conventions {
         header: &SheetHeader,
         report: &mut ImportReport,
     ) -> Result<Self, ImportError> {
-        let rate = if header.has(Column::Rate) { Column::Rate } else { Column::Interstate };
+        let rate = header.main_price();
         let mut survey = SheetSurvey::of(text, header, rate);
         let effective = announced_date(header).unwrap_or_default();
         survey.date(&effective);
@@ -87,7 +96,20 @@ impl Conventions {
         let country = country.and_then(|code| DialPrefix::of_number(&code)).unwrap_or_default();
         let is_dollars = currency.as_ref().is_some_and(|currency| currency.as_str() == "USD");
         let dates = survey.date_order(is_american || is_dollars, report);
-        let zone = utc_offset.or_else(|| announced_zone(header, report)).unwrap_or_default();
+        let offset = utc_offset.map(DeckZone::from);
+        let given = report.layout.time_zone.clone().or_else(|| offset.clone());
+        let first_zone = survey.zone.take().filter(|_| given.is_none());
+        let zone = given.or_else(|| match &first_zone {
+            Some(cell) => cell.parse().ok(),
+            None => announced_zone(header, report),
+        });
+        let date_zone = offset.or_else(|| zone.clone()).unwrap_or_default();
+        let names_have_origins = survey.names_have_origins && !header.has(Column::Origin);
+        if names_have_origins {
+            report
+                .guesses
+                .push("destination names that mention the EEA give the origin".to_owned());
+        }
         let hyphens_join = survey.hyphens_join && country.len() == 0;
         if hyphens_join {
             report.guesses.push(
@@ -98,7 +120,10 @@ impl Conventions {
             is_american && country.len() > 0 && header.indexes(Column::Prefix).len() == 1;
         Ok(Self {
             dates,
+            date_zone,
             zone,
+            first_zone,
+            names_have_origins,
             effective,
             decimal_mark,
             currency,
@@ -110,16 +135,29 @@ impl Conventions {
     }
 }
 
-/// Finds a time zone such as `Effective date (GMT+1)` in or above the header.
-fn announced_zone(header: &SheetHeader, report: &mut ImportReport) -> Option<ZoneOffset> {
-    let mut texts =
-        header.headings.iter().cloned().chain(header.preamble.iter().map(|row| row.text()));
-    let zone: ZoneOffset = texts.find_map(|text| {
+/// Finds a time zone such as `Effective date (GMT+1)` or `All times are CET` in or above the header.
+fn announced_zone(header: &SheetHeader, report: &mut ImportReport) -> Option<DeckZone> {
+    let texts =
+        || header.headings.iter().cloned().chain(header.preamble.iter().map(|row| row.text()));
+    let offset = |text: String| -> Option<ZoneOffset> {
         let (_, rest) = text.split_once("GMT").or_else(|| text.split_once("UTC"))?;
         rest.trim().split([' ', ')', '.', ',']).next()?.parse().ok()
-    })?;
-    report.guesses.push(format!("times are in UTC{}", String::from(zone)));
-    Some(zone)
+    };
+    let named = |text: String, abbreviations: &[&str]| -> Option<DeckZone> {
+        let text = text.replace("UK time", "BST").replace("GMT/BST", "BST");
+        let words = text.split([' ', '(', ')', '.', ',', ';', ':']);
+        let words = words.flat_map(|word| word.split('/').next().into_iter().chain([word]));
+        let mut names = words.filter(|word| word.contains('/') || abbreviations.contains(word));
+        names.find_map(|name| name.parse().ok())
+    };
+    // In "CET (GMT+1)", only the name tells that there is daylight saving time.
+    let zone = (texts().find_map(|text| named(text, &["CET", "CEST", "MEZ", "EET", "BST"])))
+        .or_else(|| texts().find_map(offset).map(DeckZone::from));
+    report.guesses.extend(zone.as_ref().map(|zone| match zone.to_string() {
+        offset if offset.starts_with(['+', '-']) => format!("times are in UTC{offset}"),
+        name => format!("times are in {name}"),
+    }));
+    zone.or_else(|| texts().find_map(|text| named(text, &["UTC", "GMT"])))
 }
 
 /// Finds a line such as `Effective date: 1 Nov 2026` above the header.
@@ -183,6 +221,16 @@ impl SheetSurvey {
             let is_one = international(prefix).starts_with('1');
             survey.ones += usize::from(is_one && !price.is_empty());
             survey.hyphens_join |= codes::is_hyphenated(prefix);
+            let zone = header.cell(row, Column::TimeZone);
+            if survey.zone.is_none() && !cells::is_blank(zone) {
+                survey.zone = Some(zone.to_owned());
+            }
+            let name = header.cell(row, Column::Destination);
+            if !survey.names_have_origins && (name.contains("EEA") || name.contains("EU")) {
+                let words = CellWords::of(name);
+                survey.names_have_origins =
+                    words.origin() == Some(Column::NonEea) || words.has_pair("from", "eea");
+            }
             let mark = cells::decimal_mark(price);
             survey.commas += usize::from(mark == Some(','));
             survey.points += usize::from(mark == Some('.'));

@@ -5,32 +5,33 @@ use holdline_types::Millis;
 use time::{Date, Month, Time};
 
 use super::vocabulary::CellWords;
-use crate::{DateOrder, ZoneOffset};
+use crate::{DateOrder, DeckZone, ZoneOffset};
 
 /// Parses a date with an optional time. With `is_end`, a date without a time means the end of that
 /// day.
-pub(super) fn read(cell: &str, order: DateOrder, zone: ZoneOffset, is_end: bool) -> Option<Millis> {
+pub(super) fn read(cell: &str, order: DateOrder, zone: &DeckZone, is_end: bool) -> Option<Millis> {
     let cell = cell.to_lowercase();
     if let (10, Ok(unix)) = (cell.len(), cell.parse::<u64>()) {
         return Some(Millis(unix * 1_000));
     }
-    let (day, seconds, zone) = match cell.split_once(':') {
+    let (day, seconds, own) = match cell.split_once(':') {
         Some((head, _)) => {
             let day = head.trim_end_matches(|c: char| c.is_ascii_digit());
             let (seconds, own) = time_of_day(cell.get(day.len()..)?)?;
-            (day.strip_suffix('t').unwrap_or(day), seconds, own.unwrap_or(zone))
+            (day.strip_suffix('t').unwrap_or(day), seconds, own)
         }
-        None => (cell.as_str(), if is_end { 86_400 } else { 0 }, zone),
+        None => (cell.as_str(), if is_end { 86_400 } else { 0 }, None),
     };
     let midnight = date(day.trim(), order)?.midnight().assume_utc().unix_timestamp();
-    let unix = midnight + seconds - i64::from(zone.minutes) * 60;
+    let local = midnight + seconds;
+    let unix = own.map_or_else(|| zone.unix(local), |own| local - i64::from(own.minutes) * 60);
     Some(Millis(u64::try_from(unix).unwrap_or(0) * 1_000))
 }
 
 /// Parses a date twice: with the day first, and with the month first.
 pub(super) fn both_ways(cell: &str) -> [Option<Millis>; 2] {
     [DateOrder::DayFirst, DateOrder::MonthFirst]
-        .map(|order| read(cell, order, ZoneOffset::default(), false))
+        .map(|order| read(cell, order, &DeckZone::default(), false))
 }
 
 pub(super) fn is_date(cell: &str) -> bool {

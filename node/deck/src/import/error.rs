@@ -7,9 +7,41 @@ use crate::{Column, Currency, DialPrefix, InvalidPrice, MAX_RATES};
 /// Why a file was rejected. Nothing is imported from a rejected file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImportError {
-    /// The file is a workbook, an archive or a PDF.
-    #[error("the file is {0}, not text: extract it, or save it as CSV")]
+    /// The file is neither text nor an XLSX workbook.
+    #[error("cannot read the file, because it is {0}: extract it, or save it as XLSX or CSV")]
     NotText(&'static str),
+    /// A workbook exceeds a limit.
+    #[error("the workbook has more than {limit} {what}: save the sheet with the rates as CSV")]
+    WorkbookTooLarge {
+        /// What is counted.
+        what: &'static str,
+        /// The limit.
+        limit: usize,
+    },
+    /// The XML of a sheet is invalid.
+    #[error("sheet {sheet:?} is damaged at or after row {row}: open it, and save it again")]
+    DamagedSheet {
+        /// The name of the sheet.
+        sheet: String,
+        /// The last row that was read, counted from 1.
+        row: u32,
+    },
+    /// The layout names a sheet that the workbook does not have.
+    #[error("the workbook has no sheet {sheet:?}, only {sheets:?}: choose one with --sheet")]
+    UnknownSheet {
+        /// The sheet in the layout.
+        sheet: String,
+        /// The sheets in the workbook.
+        sheets: Vec<String>,
+    },
+    /// The sheet of a workbook was rejected.
+    #[error("sheet {sheet:?}: {}", in_rows(.error))]
+    Sheet {
+        /// The name of the sheet.
+        sheet: String,
+        /// Why. Its lines are the rows of the sheet.
+        error: Box<ImportError>,
+    },
     /// No heading matches a required column.
     #[error(
         "cannot find the {column} column among the headings {headings:?}: specify it with --column {column}=HEADING"
@@ -65,9 +97,7 @@ pub enum ImportError {
     #[error("the import was canceled")]
     Canceled,
     /// The file contains no rates.
-    #[error(
-        "the file contains no row with a prefix and a price: check that it is a rate deck in CSV format"
-    )]
+    #[error("the file contains no row with a prefix and a price: check that it is a rate deck")]
     Empty,
     /// The file exceeds [`MAX_RATES`] at this line.
     #[error(
@@ -76,7 +106,7 @@ pub enum ImportError {
     )]
     TooManyRates(u32),
     /// One or more rows are invalid.
-    #[error("{}", listed(.errors, *.count))]
+    #[error("{}", listed(.errors, *.count, "line"))]
     Rows {
         /// Up to 1,000 of them, ordered by line.
         errors: Vec<RowError>,
@@ -155,6 +185,32 @@ pub enum RowProblem {
     TooManyDates,
     #[error("the destination has no prefix: add one, or write * for the default rate")]
     NoPrefix,
+    #[error(
+        "not a known origin such as EEA, non-EEA or a list of prefixes: define it with --origin \
+         NAME=PREFIXES, or ignore the column with --column origin="
+    )]
+    Origin,
+    #[error(
+        "not a time band: write peak, off-peak, weekend, or days and hours such as mon-fri 08:00-18:00"
+    )]
+    TimeBand,
+    #[error("not a time zone, or not that of the first row: give the deck's with --time-zone")]
+    TimeZone,
+    #[error(
+        "together with its previous version, the deck has more than {} origins: import it under a new name, or split it",
+        super::scopes::MAX_ORIGINS
+    )]
+    TooManyOrigins,
+    #[error(
+        "together with its previous version, the deck has more than {} time bands: import it under a new name, or split it",
+        super::scopes::MAX_BANDS
+    )]
+    TooManyBands,
+    #[error(
+        "the prefix has more than {} rates: remove outdated rows, or join origins with the same price",
+        super::builder::MAX_PER_PREFIX
+    )]
+    TooManyVariants,
 }
 
 impl RowError {
@@ -173,9 +229,18 @@ fn named(prefix: DialPrefix) -> String {
     if prefix.len() == 0 { "the empty prefix".to_owned() } else { prefix.to_string() }
 }
 
-fn listed(errors: &[RowError], count: usize) -> String {
+fn in_rows(error: &ImportError) -> String {
+    if let ImportError::Rows { errors, count } = error {
+        return listed(errors, *count, "row");
+    }
+    error.to_string()
+}
+
+/// `noun` is the word for a line.
+fn listed(errors: &[RowError], count: usize, noun: &str) -> String {
     let head = format!("{} invalid", super::counted(count, "row is", "rows are"));
     let more = (count > errors.len()).then(|| format!("and {} more", count - errors.len()));
-    let lines = [head].into_iter().chain(errors.iter().map(RowError::to_string)).chain(more);
+    let rows = errors.iter().map(|error| error.to_string().replacen("line", noun, 1));
+    let lines = [head].into_iter().chain(rows).chain(more);
     lines.collect::<Vec<_>>().join("\n")
 }

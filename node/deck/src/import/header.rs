@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use holdline_types::international;
 
+use super::cells::is_decimal;
 use super::sheet::{SheetReader, SheetRow};
+use super::variants::{self, Amount, VariantCell};
 use super::vocabulary::{CellWords, HeadingKind, IRRELEVANT};
 use super::{ImportError, cells, codes, dates, shortened};
 use crate::{Column, DeckLayout};
@@ -23,6 +25,11 @@ pub(super) struct SheetHeader {
     /// The first cell of each column, indexed by the column's discriminant. A row takes dozens of
     /// lookups, for which `columns` is too slow.
     first_cells: Vec<Option<usize>>,
+    /// The price columns for single origins and time bands.
+    pub(super) variants: Vec<VariantCell>,
+    /// The unused cells that are empty in the first rows, and those that have prices there.
+    pub(super) empty: Vec<usize>,
+    pub(super) priced: Vec<usize>,
     /// The rows above the header.
     pub(super) preamble: Vec<SheetRow>,
 }
@@ -30,9 +37,13 @@ pub(super) struct SheetHeader {
 impl SheetHeader {
     /// Tries each of the first rows with each delimiter, and returns the candidate that maps the
     /// most columns.
-    pub(super) fn find(text: &str, layout: &DeckLayout) -> Result<Self, ImportError> {
+    pub(super) fn find(
+        text: &str,
+        layout: &DeckLayout,
+        delimiters: &[u8],
+    ) -> Result<Self, ImportError> {
         let text = text.get(..text.floor_char_boundary(SAMPLE_BYTES)).unwrap_or(text);
-        let found = DELIMITERS.iter().filter_map(|(mark, _)| Self::with(text, *mark, layout));
+        let found = delimiters.iter().filter_map(|mark| Self::with(text, *mark, layout));
         let header =
             found.min_by_key(|header| Reverse(header.score())).ok_or(ImportError::Empty)?;
         let headings = (0..header.headings.len()).map(|index| header.name(index)).collect();
@@ -84,12 +95,29 @@ impl SheetHeader {
         if !layout.columns.contains_key(&Column::Status) && header.missing_column().is_none() {
             header.find_statuses(rows.get(at + 1..)?);
         }
+        header.variants = variants::variant_cells(&header.columns);
+        for index in header.unused() {
+            let mut cells = rows.iter().skip(at + 1).map(|row| row.cell(index));
+            header.empty.extend(cells.clone().all(str::is_empty).then_some(index));
+            header.priced.extend(cells.any(is_decimal).then_some(index));
+        }
         let mut first_cells = Vec::new();
         for (column, indexes) in &header.columns {
             first_cells.resize(*column as usize, None);
             first_cells.push(indexes.first().copied());
         }
         Some(Self { first_cells, preamble: rows.get(..at)?.to_vec(), ..header })
+    }
+
+    pub(super) fn has_headings(&self) -> bool {
+        self.headings.iter().any(|heading| !heading.is_empty())
+    }
+
+    /// Returns the price column that tells the currency and the decimal separator.
+    pub(super) fn main_price(&self) -> Column {
+        let general = [Column::Rate, Column::Interstate].into_iter();
+        let mut all = general.chain(variants::ORIGINS).chain(variants::BANDS);
+        all.find(|column| self.has(*column)).unwrap_or(Column::Rate)
     }
 
     fn score(&self) -> (bool, bool, usize, usize) {
@@ -99,14 +127,17 @@ impl SheetHeader {
     }
 
     fn missing_column(&self) -> Option<Column> {
-        let has_rate = self.has(Column::Rate) || self.has(Column::Interstate);
+        let has_rate =
+            self.has(Column::Rate) || self.has(Column::Interstate) || has_prices(&self.columns);
         (!self.has(Column::Prefix))
             .then_some(Column::Prefix)
             .or((!has_rate).then_some(Column::Rate))
     }
 
     fn by_headings(&mut self, rows: &[SheetRow]) {
-        let kinds = self.headings.iter().enumerate().filter_map(|(index, heading)| {
+        let (restricted, taken) = variants::detect(&self.headings, rows);
+        let others = self.headings.iter().enumerate().filter(|(index, _)| !taken.contains(index));
+        let kinds = others.filter_map(|(index, heading)| {
             let (kind, rank) =
                 CellWords::of(&heading.replace(['$', '€', '£'], " usd ")).heading()?;
             Some((Reverse(rank), index, kind))
@@ -114,6 +145,11 @@ impl SheetHeader {
         let mut kinds: Vec<_> = kinds.collect();
         // Prefer a rate column that contains prices: "Rate Plan" does not.
         let is_priced = |at| rows.iter().any(|row| cells::price(row.cell(at), None).is_ok());
+        if has_prices(&restricted) {
+            kinds.retain(|(_, index, kind)| {
+                *kind != HeadingKind::Holds(Column::Rate) || is_priced(*index)
+            });
+        }
         kinds.sort_by_cached_key(|&(rank, index, kind)| {
             (kind == HeadingKind::Holds(Column::Rate) && !is_priced(index), rank, index)
         });
@@ -125,6 +161,9 @@ impl SheetHeader {
             if !self.has(column) || column == Column::Status {
                 self.columns.entry(column).or_default().push(*index);
             }
+        }
+        for (column, indexes) in restricted {
+            self.columns.entry(column).or_default().extend(indexes);
         }
         if let Some(effective) = self.columns.get_mut(&Column::Effective) {
             effective.extend(all(HeadingKind::Time).next());
@@ -241,7 +280,12 @@ impl SheetHeader {
 
     /// Returns the row's cell in `column`, or an empty string if the file has no such column.
     pub(super) fn cell<'a>(&self, row: &'a SheetRow, column: Column) -> &'a str {
-        self.first_cells.get(column as usize).copied().flatten().map_or("", |index| row.cell(index))
+        self.first(column).map_or("", |index| row.cell(index))
+    }
+
+    /// Returns the first cell of `column`.
+    pub(super) fn first(&self, column: Column) -> Option<usize> {
+        self.first_cells.get(column as usize).copied().flatten()
     }
 
     /// Returns the heading of `column`, or an empty string if the file has no such column.
@@ -259,8 +303,9 @@ impl SheetHeader {
     }
 }
 
-fn is_decimal(cell: &str) -> bool {
-    cell.contains(['.', ',']) && cells::price(cell, None).is_ok()
+/// Returns whether there is a price per minute for some origin or time band.
+fn has_prices(columns: &variants::Columns) -> bool {
+    variants::variant_cells(columns).iter().any(|cell| cell.amount == Amount::PerMinute)
 }
 
 pub(super) const DELIMITERS: [(u8, &str); 4] =
@@ -270,4 +315,4 @@ pub(super) const DELIMITERS: [(u8, &str); 4] =
 const SAMPLE_BYTES: usize = 256 << 10;
 const SAMPLE_ROWS: usize = 1_000;
 const MAX_PREAMBLE: usize = 100;
-const MAX_COLUMNS: usize = 256;
+pub(super) const MAX_COLUMNS: usize = 256;

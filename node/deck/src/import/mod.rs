@@ -1,4 +1,4 @@
-//! Imports a carrier's rate deck from CSV, as exported by a spreadsheet.
+//! Imports a carrier's rate deck from XLSX, or from CSV as exported by a spreadsheet.
 //!
 //! Invariant: every row below the header is imported, rejected with its line number, or reported as
 //! skipped. One rejected row rejects the whole file.
@@ -14,8 +14,11 @@ mod lists;
 mod outliers;
 mod previous;
 mod row;
+mod scopes;
 mod sheet;
+mod variants;
 mod vocabulary;
+mod workbook;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -29,6 +32,8 @@ use conventions::{Conventions, DEFAULT_STEPS};
 use header::{DELIMITERS, SheetHeader};
 use row::RowParser;
 use sheet::SheetReader;
+use variants::Spread;
+use workbook::Worksheet;
 
 /// The result of a successful import.
 #[derive(Clone, Debug)]
@@ -47,6 +52,8 @@ pub struct ImportReport {
     pub layout: DeckLayout,
     /// The headings that each column was read from.
     pub columns: Vec<(Column, Vec<String>)>,
+    /// The headings of the columns that were not read. A warning names them too.
+    pub ignored: Vec<String>,
     /// Other assumptions, one sentence each.
     pub guesses: Vec<String>,
     /// Findings that are valid but may be mistakes.
@@ -100,11 +107,48 @@ impl Importer<'_> {
     /// The file cannot be read as a rate deck, or has invalid rows. All invalid rows are reported
     /// together.
     pub fn import(&self, file: &[u8]) -> Result<DeckImport, ImportError> {
+        if workbook::is_archive(file) {
+            let sheet = workbook::read(file, &self.layout, &|| self.proceed())?;
+            return self.import_sheet(&sheet).map_err(|error| {
+                match error == ImportError::Canceled {
+                    true => error,
+                    false => {
+                        ImportError::Sheet { sheet: sheet.name.clone(), error: Box::new(error) }
+                    }
+                }
+            });
+        }
         let (text, encoding) = sheet::decode(file)?;
-        let header = SheetHeader::find(&text, &self.layout)?;
-        let mut report = ImportReport::new(self.layout.clone(), encoding, &header);
-        let conventions = Conventions::of(&text, &header, &mut report)?;
-        let mut builder = self.read_rows(&text, &header, &conventions, &mut report)?;
+        let header = SheetHeader::find(&text, &self.layout, &DELIMITERS.map(|(mark, _)| mark))?;
+        let delimiter = DELIMITERS.iter().find(|(mark, _)| *mark == header.delimiter);
+        let source = format!("{encoding}, separated by {}", delimiter.map_or("", |(_, name)| name));
+        self.import_text(&text, &header, ImportReport::new(self.layout.clone(), &source, &header))
+    }
+
+    fn import_sheet(&self, sheet: &Worksheet) -> Result<DeckImport, ImportError> {
+        let mut header = SheetHeader::find(&sheet.text, &self.layout, &[workbook::DELIMITER])?;
+        // Unlike in CSV, a cell beyond the header does not come from a stray delimiter.
+        header.headings.resize(sheet.width.max(header.headings.len()), String::new());
+        let source = format!("XLSX, sheet {:?}", sheet.name);
+        let mut report = ImportReport::new(self.layout.clone(), &source, &header);
+        if !sheet.others.is_empty() {
+            report.warnings.push(format!(
+                "only the sheet {:?} is imported, although {:?} also seem to have rates: choose one \
+                 with --sheet",
+                sheet.name, sheet.others
+            ));
+        }
+        self.import_text(&sheet.text, &header, report)
+    }
+
+    fn import_text(
+        &self,
+        text: &str,
+        header: &SheetHeader,
+        mut report: ImportReport,
+    ) -> Result<DeckImport, ImportError> {
+        let conventions = Conventions::of(text, header, &mut report)?;
+        let mut builder = self.read_rows(text, header, &conventions, &mut report)?;
         builder.check(&mut report)?;
         builder.describe(self.now, &mut report);
         self.proceed()?;
@@ -121,7 +165,7 @@ impl Importer<'_> {
             outliers::between(before, &table, self.now, &mut report);
         }
         self.proceed()?;
-        Ok(DeckImport { table, report })
+        Ok(DeckImport { table: table.compacted(), report })
     }
 
     fn proceed(&self) -> Result<(), ImportError> {
@@ -148,8 +192,10 @@ impl Importer<'_> {
                 format!("there is no increment column: calls are billed {minimum}/{increment}")
             }
         }));
-        let mut parser = RowParser::new(header, conventions, report);
+        let scopes = self.before.map(|old| old.scopes.clone()).unwrap_or_default();
+        let mut parser = RowParser::new(header, conventions, scopes, report);
         let mut builder = TableBuilder::default();
+        builder.spread = Spread::of(&header.variants);
         builder.table.currency = conventions.currency;
         builder.table.has_jurisdictions =
             header.has(Column::Interstate) || header.has(Column::Intrastate);
@@ -160,15 +206,18 @@ impl Importer<'_> {
         while let Some(row) = reader.next_after(header.line) {
             self.proceed()?;
             match parser.read(row) {
-                Ok(Some((prefixes, tariff))) => {
+                Ok(Some(prefixes)) => {
                     report.rows += 1;
                     let name = header.cell(row, Column::Destination);
-                    match self.before.filter(|_| self.is_merge) {
-                        None => builder.add(&prefixes, tariff, name, row.line),
-                        Some(old) => prefixes.into_iter().for_each(|prefix| {
-                            let (tariff, name) = omitted.fill(old, prefix, tariff, name, self.now);
-                            builder.add(&[prefix], tariff, name, row.line);
-                        }),
+                    for &tariff in &parser.tariffs {
+                        match self.before.filter(|_| self.is_merge) {
+                            None => builder.add(&prefixes, tariff, name, row.line),
+                            Some(old) => prefixes.iter().for_each(|&prefix| {
+                                let (tariff, name) =
+                                    omitted.fill(old, prefix, tariff, name, self.now);
+                                builder.add(&[prefix], tariff, name, row.line);
+                            }),
+                        }
                     }
                 }
                 Ok(None) => {
@@ -184,7 +233,8 @@ impl Importer<'_> {
                 }
                 Err(error) => builder.reject(error),
             }
-            if builder.table.rows.len() > MAX_RATES || parser.expanded > MAX_EXPANDED {
+            let expanded = parser.expanded + parser.scopes.expanded;
+            if builder.table.rows.len() > MAX_RATES || expanded > MAX_EXPANDED {
                 return Err(builder.errors().unwrap_or(ImportError::TooManyRates(row.line)));
             }
         }
@@ -193,6 +243,7 @@ impl Importer<'_> {
                 "{skipped} lines below the header were skipped because they are not rates"
             ));
         }
+        builder.table.scopes = parser.scopes.finish(report);
         Ok(builder)
     }
 }
@@ -213,7 +264,7 @@ impl Omitted {
         name: &'a str,
         now: Millis,
     ) -> (Tariff, &'a str) {
-        let superseded = old.lookup(prefix, tariff.from.max(now));
+        let superseded = old.lookup_series(prefix, tariff.scope(), tariff.from.max(now));
         let Some(rate) = superseded.filter(|_| tariff.status != RateStatus::Deleted) else {
             return (tariff, name);
         };
@@ -232,28 +283,38 @@ impl Omitted {
 }
 
 impl ImportReport {
-    fn new(layout: DeckLayout, encoding: &str, header: &SheetHeader) -> Self {
+    /// `source` describes the format of the file.
+    fn new(layout: DeckLayout, source: &str, header: &SheetHeader) -> Self {
         let names = |indexes: &Vec<usize>| indexes.iter().map(|at| header.name(*at)).collect();
         let columns = header.columns.iter().map(|(column, indexes)| (*column, names(indexes)));
         let mut report = Self { layout, columns: columns.collect(), ..Self::default() };
-        let delimiter = DELIMITERS.iter().find(|(mark, _)| *mark == header.delimiter);
-        let delimiter = delimiter.map_or("", |(_, name)| name);
-        report.guesses.push(match header.headings.iter().all(String::is_empty) {
-            true => format!("{encoding}, separated by {delimiter}, no header"),
-            false => {
-                format!("{encoding}, separated by {delimiter}, header on line {}", header.line)
-            }
+        report.guesses.push(match header.has_headings() {
+            true => format!("{source}, header on line {}", header.line),
+            false => format!("{source}, no header"),
         });
-        let unused: Vec<_> = names(&header.unused());
-        if !unused.is_empty() {
-            report.guesses.push(format!("ignored columns: {}", unused.join(", ")));
+        let mut unused = header.unused();
+        // A delimiter at the end of each line is not a column.
+        let is_unnamed = |index: &usize| header.headings.get(*index).is_none_or(String::is_empty);
+        unused.retain(|index| !(is_unnamed(index) && header.empty.contains(index)));
+        report.ignored = names(&unused);
+        let (priced, others): (Vec<usize>, Vec<usize>) =
+            unused.into_iter().partition(|index| header.priced.contains(index));
+        for name in priced.into_iter().map(|index| header.name(index)) {
+            report.warnings.push(format!(
+                "the column {name:?} is ignored, although it seems to have prices: if they apply, \
+                 map it with --column"
+            ));
+        }
+        if !others.is_empty() {
+            let others: Vec<String> = names(&others);
+            report.warnings.push(format!("ignored columns: {}", others.join(", ")));
         }
         let is_zone = |name: &&String| name.to_lowercase().replace([' ', '_'], "") == "timezone";
-        if let Some(zone) =
-            unused.iter().find(is_zone).filter(|_| report.layout.utc_offset.is_none())
-        {
+        let has_zone = report.layout.utc_offset.is_some() || report.layout.time_zone.is_some();
+        if let Some(zone) = report.ignored.iter().find(is_zone).filter(|_| !has_zone) {
             report.warnings.push(format!(
-                "the column {zone:?} is ignored: if the times are not in UTC, use --utc-offset"
+                "the column {zone:?} is ignored: if the times are not in UTC, use --time-zone or \
+                 --utc-offset"
             ));
         }
         report

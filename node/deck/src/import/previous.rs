@@ -9,15 +9,18 @@ use std::collections::BTreeSet;
 
 use holdline_types::Millis;
 
+use super::variants::Spread;
+use crate::scope::Scope;
 use crate::table::RateRow;
-use crate::{DeckRate, DialPrefix, Price, RateStatus, RateTable, Tariff};
+use crate::{DeckRate, DialPrefix, RateStatus, RateTable, Tariff};
 
 /// The previous deck and the sorted rates of the file that succeeds it.
 pub(super) struct Succession<'a, 'f> {
     old: &'a RateTable,
     file: &'f RateTable,
     now: Millis,
-    is_merge: bool,
+    /// The price columns of the file, if it is merged.
+    merged: Option<Spread>,
     /// The file's effective dates in the future, unless it changes a rate today.
     dates: BTreeSet<Millis>,
     /// The first of them on which the file brings something new: the date of the deck as a whole.
@@ -35,6 +38,14 @@ pub(super) struct Kept<'a> {
     pub(super) until_removed: usize,
     /// The prefixes of a merged file for which a later rate was already announced.
     pub(super) announced: usize,
+    /// The prefixes of a merged file that keep a price for other callers or times.
+    pub(super) unlisted: usize,
+}
+
+impl Kept<'_> {
+    const fn counts(&mut self) -> [&mut usize; 4] {
+        [&mut self.until_changed, &mut self.until_removed, &mut self.announced, &mut self.unlisted]
+    }
 }
 
 impl<'a, 'f> Succession<'a, 'f> {
@@ -44,15 +55,15 @@ impl<'a, 'f> Succession<'a, 'f> {
         file: &'f RateTable,
         now: Millis,
         stated: Option<Millis>,
-        is_merge: bool,
+        merged: Option<Spread>,
     ) -> Self {
+        let is_merge = merged.is_some();
         let mut dates: BTreeSet<_> =
             stated.into_iter().filter(|date| *date > now && !is_merge).collect();
         let mut news = dates.clone();
         let mut has_current = false;
-        for rows in file.by_prefix().filter(|_| !is_merge) {
-            let Some(prefix) = rows.first().map(|row| row.prefix) else { continue };
-            let known = || old.rates_of(prefix).map(|rate| rate.tariff);
+        for (prefix, scope, rows) in file.by_series().take_while(|_| !is_merge) {
+            let known = || old.series(prefix, scope).map(|rate| rate.tariff);
             if let Some(is) = current(tariffs(file, rows), now) {
                 has_current = true;
                 if !current(known(), now).is_some_and(|was| was.has_terms_of(is)) {
@@ -67,7 +78,7 @@ impl<'a, 'f> Succession<'a, 'f> {
             }
         }
         let start = if has_current { news.first() } else { dates.first() }.copied();
-        Self { old, file, now, is_merge, dates, start }
+        Self { old, file, now, merged, dates, start }
     }
 
     /// Returns the future date before which the file has no effect, if there is one.
@@ -78,8 +89,13 @@ impl<'a, 'f> Succession<'a, 'f> {
     pub(super) fn kept(&self) -> Kept<'a> {
         let mut kept = Kept::default();
         let old = self.old;
-        for rows in old.by_prefix() {
-            let Some(prefix) = rows.first().map(|row| row.prefix) else { continue };
+        // A prefix counts once, however many series it has.
+        let mut last = None;
+        let mut earlier = [0_usize; 4];
+        for (prefix, scope, rows) in old.by_series() {
+            if last.replace(prefix) != Some(prefix) {
+                earlier = kept.counts().map(|count| *count);
+            }
             let rates = rows.iter().filter_map(|row| old.rate(row));
             let mut rates: Vec<_> = rates.filter(|rate| rate.tariff.until > self.now).collect();
             // Rates that a permanent one has superseded would pile up with every import.
@@ -88,10 +104,14 @@ impl<'a, 'f> Succession<'a, 'f> {
             };
             rates.drain(..rates.iter().rposition(is_final).unwrap_or(0));
             let first = kept.rates.len();
-            if self.is_merge {
-                self.merge(prefix, &rates, &mut kept);
-            } else {
-                self.replace(prefix, &rates, &mut kept);
+            match self.merged {
+                Some(spread) => {
+                    self.merge(prefix, &self.successors(prefix, scope, spread), &rates, &mut kept)
+                }
+                None => self.replace(prefix, scope, &rates, &mut kept),
+            }
+            for (count, earlier) in kept.counts().into_iter().zip(earlier) {
+                *count = (*count).min(earlier + 1);
             }
             if let Some(own) = kept.rates.get_mut(first..) {
                 own.sort_by_key(|(_, tariff, _)| tariff.from);
@@ -100,9 +120,15 @@ impl<'a, 'f> Succession<'a, 'f> {
         kept
     }
 
-    /// Keeps the rates of a prefix until the file replaces or removes it.
-    fn replace(&self, prefix: DialPrefix, rates: &[DeckRate<'a>], kept: &mut Kept<'a>) {
-        let listed = self.first_date(prefix);
+    /// Keeps the rates of a series until the file replaces or removes it.
+    fn replace(
+        &self,
+        prefix: DialPrefix,
+        scope: Scope,
+        rates: &[DeckRate<'a>],
+        kept: &mut Kept<'a>,
+    ) {
+        let listed = self.first_date(self.file.series(prefix, scope));
         let Some(end) = listed.or_else(|| self.removal(prefix, rates)) else { return };
         let before = rates.iter().filter(|rate| rate.tariff.from < end && end > self.now);
         if before.clone().all(|rate| rate.tariff.status == RateStatus::Deleted) {
@@ -120,35 +146,60 @@ impl<'a, 'f> Succession<'a, 'f> {
         } else {
             kept.until_removed += 1;
             // The deletion lets a plan, and the next import, see that the prefix is to go.
-            kept.rates.push((prefix, Tariff { from: end, ..DELETION }, ""));
+            kept.rates.push((prefix, Tariff { from: end, ..Tariff::DELETION }.within(scope), ""));
         }
     }
 
-    /// Returns when a prefix that the file omits is removed: when the deck takes effect, but not
-    /// before the shorter prefix that takes over its calls does.
+    /// Returns when a series that the file omits is removed: when the deck takes effect, but not
+    /// before the other series or the shorter prefix that takes over its calls does.
     fn removal(&self, prefix: DialPrefix, rates: &[DeckRate<'_>]) -> Option<Millis> {
         let deletion = rates
             .last()
             .map(|rate| rate.tariff)
             .filter(|tariff| tariff.status == RateStatus::Deleted);
         let announced = deletion.map(|tariff| tariff.from).filter(|date| self.dates.contains(date));
-        let mut shorter = std::iter::successors(prefix.shorter(), |prefix| prefix.shorter());
-        self.start.or(announced).max(shorter.find_map(|prefix| self.first_date(prefix)))
+        let mut shorter = std::iter::successors(Some(prefix), |prefix| prefix.shorter());
+        self.start
+            .or(announced)
+            .max(shorter.find_map(|prefix| self.first_date(self.file.rates_of(prefix))))
     }
 
-    /// Returns the effective date of the file's first rate for a prefix that has not expired.
-    fn first_date(&self, prefix: DialPrefix) -> Option<Millis> {
-        self.file
-            .rates_of(prefix)
-            .find(|rate| rate.tariff.until > self.now)
-            .map(|rate| rate.tariff.from)
+    /// Returns the earliest effective date of those of the file's rates that have not expired.
+    fn first_date(&self, rates: impl Iterator<Item = DeckRate<'f>>) -> Option<Millis> {
+        rates.filter(|rate| rate.tariff.until > self.now).map(|rate| rate.tariff.from).min()
     }
 
-    /// Keeps the rates of a prefix outside the period that the file's rows for it cover.
-    fn merge(&self, prefix: DialPrefix, rates: &[DeckRate<'a>], kept: &mut Kept<'a>) {
-        let new: Vec<_> = self.file.rates_of(prefix).map(|rate| rate.tariff).collect();
+    /// Returns the tariffs of a merged file that supersede a series, oldest first. If the file does not
+    /// have the series, those are a row that leaves its price column empty, and a row that blocks or
+    /// deletes the whole prefix.
+    fn successors(&self, prefix: DialPrefix, scope: Scope, spread: Spread) -> Vec<&'f Tariff> {
+        let file = self.file;
+        let mut new: Vec<_> = file.series(prefix, scope).map(|rate| rate.tariff).collect();
+        if new.is_empty() && !file.scopes.is_empty() {
+            new.extend(file.rates_of(prefix).map(|rate| rate.tariff).filter(|tariff| {
+                let ends_all =
+                    tariff.scope() == Scope::default() && tariff.status != RateStatus::Priced;
+                ends_all || spread.of_row(tariff.scope()) == spread.of_row(scope)
+            }));
+            new.sort_by_key(|tariff| tariff.from);
+        }
+        new
+    }
+
+    /// Keeps the rates of a series outside the period that its successors `new` cover.
+    fn merge(
+        &self,
+        prefix: DialPrefix,
+        new: &[&Tariff],
+        rates: &[DeckRate<'a>],
+        kept: &mut Kept<'a>,
+    ) {
         let (Some(first), Some(last)) = (new.first(), new.iter().max_by_key(|tariff| tariff.until))
         else {
+            let is_listed = !rates.is_empty()
+                && !self.old.scopes.is_empty()
+                && self.file.rates_of(prefix).next().is_some();
+            kept.unlisted += usize::from(is_listed);
             return kept
                 .rates
                 .extend(rates.iter().map(|rate| (prefix, *rate.tariff, rate.destination())));
@@ -187,13 +238,3 @@ fn current<'a>(tariffs: impl Iterator<Item = &'a Tariff>, now: Millis) -> Option
     let effective = tariffs.filter(|tariff| (tariff.from..tariff.until).contains(&now));
     effective.last().filter(|tariff| tariff.status != RateStatus::Deleted)
 }
-
-const DELETION: Tariff = Tariff {
-    rates: [Price(0); 3],
-    connect_fee: Price(0),
-    minimum_s: 0,
-    increment_s: 0,
-    from: Millis(0),
-    until: Tariff::NO_END,
-    status: RateStatus::Deleted,
-};

@@ -1,26 +1,33 @@
-//! Parsing of one row into its prefixes and their tariff.
+//! Parsing of one row into its prefixes and their tariffs.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use holdline_types::Millis;
 
+use super::cells::is_blank;
 use super::conventions::{Conventions, DEFAULT_STEPS};
 use super::header::SheetHeader;
+use super::scopes::ScopeReader;
 use super::sheet::SheetRow;
+use super::variants::{self, Amount, Variant, VariantCell};
 use super::vocabulary::{
     self, BLOCKED, CENTS, CellWords, DEFAULT_DESTINATION, DELETED, ENABLED, TOTAL,
 };
 use super::{ImportReport, MAX_CACHED_CELLS, RowError, RowProblem, cells, codes, dates};
+use crate::scope::Scopes;
 use crate::{Column, DialPrefix, Price, RateStatus, Tariff};
 
 /// Parses the rows of one file.
 pub(super) struct RowParser<'a> {
     header: &'a SheetHeader,
     conventions: &'a Conventions,
-    /// For each price column, the fraction that converts its values to whole currency units per
+    /// For each cell with a price, the fraction that converts its values to whole currency units per
     /// minute.
-    scales: BTreeMap<Column, (u64, u64)>,
+    scales: BTreeMap<usize, (u64, u64)>,
+    pub(super) scopes: ScopeReader<'a>,
+    /// The tariffs of the last row: one for each origin and time band that it has a price for.
+    pub(super) tariffs: Vec<Tariff>,
     /// A cache of parsed cells, as is `statuses`. Even a million rows have only a few distinct
     /// dates and statuses.
     dates: BTreeMap<(Column, String), Option<Millis>>,
@@ -32,39 +39,49 @@ pub(super) struct RowParser<'a> {
 }
 
 impl<'a> RowParser<'a> {
+    /// `scopes` are those of the previous deck.
     pub(super) fn new(
         header: &'a SheetHeader,
         conventions: &'a Conventions,
+        scopes: Scopes,
         report: &mut ImportReport,
     ) -> Self {
         let in_cents =
             header.preamble.iter().any(|row| CellWords::of(&row.text()).announces_cents());
         let mut scales = BTreeMap::new();
-        for column in RATES.into_iter().chain([Column::ConnectFee]) {
-            let heading = header.heading(column).replace('¢', " cent ");
+        let general = RATES.into_iter().chain([Column::ConnectFee]).filter_map(|column| {
+            Some((header.first(column)?, (column.to_string(), column == Column::ConnectFee)))
+        });
+        let variants = header.variants.iter().map(|cell| {
+            (
+                cell.index,
+                (format!("{:?}", header.name(cell.index)), cell.amount == Amount::ConnectFee),
+            )
+        });
+        for (index, (column, is_fee)) in general.chain(variants).collect::<BTreeMap<_, _>>() {
+            let heading = header.name(index).replace('¢', " cent ");
             let words = CellWords::of(&heading.replace("(c/", " cent "));
             let mut scale = (1_u64, 1_u64);
-            let has_no_unit = header.has(column) && vocabulary::currency(&heading).is_none();
+            let has_no_unit = vocabulary::currency(&heading).is_none();
             if words.has(CENTS) || (in_cents && has_no_unit) {
                 report.guesses.push(format!("the {column} column is in cents"));
                 scale.1 = 100;
             }
-            if words.has("sec second sekunde")
-                && !words.has("60 min minute bill*")
-                && column != Column::ConnectFee
-            {
+            if words.has("sec second sekunde") && !words.has("60 min minute bill*") && !is_fee {
                 let mut numbers = heading.split(|c: char| !c.is_ascii_digit());
                 let seconds =
                     numbers.find_map(|number| number.parse::<u8>().ok()).unwrap_or(1).max(1);
                 report.guesses.push(format!("the {column} column is the price for {seconds} s"));
                 scale = (60, scale.1 * u64::from(seconds));
             }
-            scales.insert(column, scale);
+            scales.insert(index, scale);
         }
         Self {
             header,
             conventions,
             scales,
+            scopes: ScopeReader::new(header, conventions, scopes, report),
+            tariffs: Vec::new(),
             dates: BTreeMap::new(),
             statuses: BTreeMap::new(),
             section: RateStatus::Priced,
@@ -84,12 +101,9 @@ impl<'a> RowParser<'a> {
         }
     }
 
-    /// Parses a row. Returns `None` for a row that is not a rate, such as a note, a total or a
+    /// Parses a row into its prefixes and [`Self::tariffs`]. Returns `None` for a row that is not a rate, such as a note, a total or a
     /// repeated header.
-    pub(super) fn read(
-        &mut self,
-        row: &SheetRow,
-    ) -> Result<Option<(Vec<DialPrefix>, Tariff)>, RowError> {
+    pub(super) fn read(&mut self, row: &SheetRow) -> Result<Option<Vec<DialPrefix>>, RowError> {
         let whole = |problem| Err(RowError::new(row.line, &row.text(), problem));
         let width = self.header.headings.len();
         let is_row = |line: &str| line.split(char::from(self.header.delimiter)).count() >= width;
@@ -111,7 +125,9 @@ impl<'a> RowParser<'a> {
         if row.is_unterminated && row.record.len() < width {
             return whole(RowProblem::Truncated);
         }
-        Ok(Some((self.prefixes(row)?, self.tariff(row)?)))
+        let prefixes = self.prefixes(row)?;
+        self.read_tariffs(row)?;
+        Ok(Some(prefixes))
     }
 
     /// Returns whether to skip a row. A row with a prefix or a price is skipped only if it is a
@@ -129,7 +145,9 @@ impl<'a> RowParser<'a> {
         let first = row.filled().next().unwrap_or_default();
         let is_price = |column| cells::price(self.header.cell(row, column), None).is_ok();
         let is_total = || CellWords::of(first).has(TOTAL);
-        let has_price = || RATES.into_iter().any(is_price);
+        let is_variant = |cell: &VariantCell| cells::price(row.cell(cell.index), None).is_ok();
+        let has_price =
+            || RATES.into_iter().any(is_price) || self.header.variants.iter().any(is_variant);
         if self.header.indexes(Column::Prefix).iter().any(|index| is_coded(row.cell(*index))) {
             return row.filled().nth(2).is_none() && !has_price() && is_total();
         }
@@ -172,8 +190,48 @@ impl<'a> RowParser<'a> {
         Ok(all)
     }
 
-    fn tariff(&mut self, row: &SheetRow) -> Result<Tariff, RowError> {
-        let status = self.status(row).unwrap_or(self.section);
+    fn read_tariffs(&mut self, row: &SheetRow) -> Result<(), RowError> {
+        let mut status = self.status(row).unwrap_or(self.section);
+        let amounts = if status == RateStatus::Priced { self.amounts(row)? } else { Vec::new() };
+        let prices = || amounts.iter().filter(|(cell, _)| cell.amount == Amount::PerMinute);
+        let highest = prices().filter_map(|(_, price)| *price).max();
+        let has_general =
+            || RATES.into_iter().any(|column| !is_blank(self.header.cell(row, column)));
+        let has_general = amounts.is_empty() || has_general();
+        if !has_general && highest.is_none() && prices().next().is_some() {
+            status = RateStatus::Blocked;
+        }
+        let general = self.tariff(row, status, highest)?;
+        self.tariffs.clear();
+        if amounts.is_empty() || status != RateStatus::Priced {
+            let scope = self.scopes.scope(row, Variant::default())?;
+            self.tariffs.push(general.within(scope));
+            return Ok(());
+        }
+        for (variant, tariff) in varied(general, has_general, &amounts) {
+            let scope = self.scopes.scope(row, variant)?;
+            self.tariffs.push(tariff.within(scope));
+        }
+        Ok(())
+    }
+
+    /// Returns the amounts for single origins and time bands. `None` means that they are blocked.
+    fn amounts(&self, row: &SheetRow) -> Result<Vec<(VariantCell, Option<Price>)>, RowError> {
+        let filled = self.header.variants.iter().filter(|cell| !is_blank(row.cell(cell.index)));
+        let amount = |cell: &VariantCell| -> Result<_, RowError> {
+            let is_blocked = variants::is_blocked(row.cell(cell.index));
+            Ok((*cell, if is_blocked { None } else { self.price_at(row, cell.index)? }))
+        };
+        filled.map(amount).collect()
+    }
+
+    /// Returns the tariff for all callers and times. `highest` is the highest price for some of them.
+    fn tariff(
+        &mut self,
+        row: &SheetRow,
+        status: RateStatus,
+        highest: Option<Price>,
+    ) -> Result<Tariff, RowError> {
         let mut rates = [Price(0); 3];
         let mut connect_fee = None;
         let mut steps = (0, 0);
@@ -186,7 +244,7 @@ impl<'a> RowParser<'a> {
             let neither = neither?;
             // A jurisdiction without a price gets the flat rate, or else the highest price in the
             // row.
-            let fallback = flat.or(inter.max(intra).max(neither));
+            let fallback = flat.or(inter.max(intra).max(neither)).or(highest);
             let fallback = fallback
                 .ok_or_else(|| RowError::new(row.line, &row.text(), RowProblem::NoPrice))?;
             rates = [inter, intra, neither].map(|rate| rate.unwrap_or(fallback));
@@ -201,7 +259,17 @@ impl<'a> RowParser<'a> {
         }
         let connect_fee = connect_fee.unwrap_or_default();
         let (minimum_s, increment_s) = steps;
-        Ok(Tariff { rates, connect_fee, minimum_s, increment_s, from, until, status })
+        Ok(Tariff {
+            rates,
+            connect_fee,
+            minimum_s,
+            increment_s,
+            from,
+            until,
+            status,
+            origin: 0,
+            band: 0,
+        })
     }
 
     fn status(&mut self, row: &SheetRow) -> Option<RateStatus> {
@@ -227,14 +295,18 @@ impl<'a> RowParser<'a> {
     }
 
     fn price(&self, row: &SheetRow, column: Column) -> Result<Option<Price>, RowError> {
-        let cell = self.header.cell(row, column);
+        self.header.first(column).map_or(Ok(None), |index| self.price_at(row, index))
+    }
+
+    fn price_at(&self, row: &SheetRow, index: usize) -> Result<Option<Price>, RowError> {
+        let cell = row.cell(index);
         if is_blank(cell) {
             return Ok(None);
         }
         let price = cells::price(cell, Some(self.conventions.decimal_mark));
         let price = price.map_err(|problem| RowError::new(row.line, cell, problem))?;
         self.check_currency(row, cell)?;
-        let (times, over) = self.scales.get(&column).copied().unwrap_or((1, 1));
+        let (times, over) = self.scales.get(&index).copied().unwrap_or((1, 1));
         Ok(Some(price.scaled(times, over)))
     }
 
@@ -280,10 +352,59 @@ impl<'a> RowParser<'a> {
         if is_blank(cell) || UNDATED.iter().any(|word| cell.eq_ignore_ascii_case(word)) {
             return Ok(None);
         }
-        let read = || dates::read(cell, conventions.dates, conventions.zone, is_end);
+        let read = || dates::read(cell, conventions.dates, &conventions.date_zone, is_end);
         let date = cached(&mut self.dates, (column, cell.to_owned()), read);
         date.map(Some).ok_or_else(|| RowError::new(row.line, cell, RowProblem::Date))
     }
+}
+
+/// Returns the tariffs of a row with `amounts` for single origins and time bands. `general` applies
+/// to the other calls, if it has a price of its own or the amounts leave any.
+fn varied(
+    general: Tariff,
+    has_price: bool,
+    amounts: &[(VariantCell, Option<Price>)],
+) -> Vec<(Variant, Tariff)> {
+    let of = |kind: Amount| amounts.iter().filter(move |(cell, _)| cell.amount == kind);
+    let blocked = Tariff {
+        from: general.from,
+        until: general.until,
+        status: RateStatus::Blocked,
+        ..Tariff::DELETION
+    };
+    let own = of(Amount::PerMinute).map(|(cell, price)| {
+        let fee = of(Amount::ConnectFee).find(|(fee, _)| cell.variant.is_within(fee.variant));
+        let connect_fee = fee.and_then(|(_, fee)| *fee).unwrap_or(general.connect_fee);
+        let priced = price.map(|price| Tariff { rates: [price; 3], connect_fee, ..general });
+        (cell.variant, priced.unwrap_or(blocked))
+    });
+    let mut all: Vec<_> = own.collect();
+    let is_covered = |case: Variant| all.iter().any(|(variant, _)| case.is_within(*variant));
+    if has_price || !Variant::CASES.into_iter().all(is_covered) {
+        all.push((Variant::default(), general));
+    }
+    let prices = all.clone();
+    for (cell, surcharge) in of(Amount::Surcharge) {
+        let is_base = |(base, tariff): &&(Variant, Tariff)| {
+            matches!(base.origin, None | Some(Column::Eea))
+                && tariff.status == RateStatus::Priced
+                && base.band.zip(cell.variant.band).is_none_or(|(own, other)| own == other)
+        };
+        for (base, tariff) in prices.iter().filter(is_base) {
+            let variant = Variant {
+                origin: cell.variant.origin.or(base.origin),
+                band: cell.variant.band.or(base.band),
+            };
+            let raised = surcharge.map(|more| Tariff {
+                rates: tariff.rates.map(|rate| Price(rate.0.saturating_add(more.0))),
+                ..*tariff
+            });
+            if all.iter().all(|(known, _)| *known != variant) {
+                all.push((variant, raised.unwrap_or(blocked)));
+            }
+        }
+    }
+    all
 }
 
 fn cached<K: Ord, V: Copy>(known: &mut BTreeMap<K, V>, key: K, read: impl FnOnce() -> V) -> V {
@@ -291,10 +412,6 @@ fn cached<K: Ord, V: Copy>(known: &mut BTreeMap<K, V>, key: K, read: impl FnOnce
         known.clear();
     }
     *known.entry(key).or_insert_with(read)
-}
-
-fn is_blank(cell: &str) -> bool {
-    matches!(cell, "" | "-" | "–" | "N/A" | "n/a" | "NA" | "NULL" | "null")
 }
 
 const RATES: [Column; 4] =

@@ -9,8 +9,9 @@ use super::ImportError;
 /// Decodes a file. Returns its text and the name of the detected encoding.
 pub(super) fn decode(file: &[u8]) -> Result<(Cow<'_, str>, &'static str), ImportError> {
     let encoding = match file {
-        [b'P', b'K', 3, 4, ..] => return Err(ImportError::NotText("a workbook or a ZIP archive")),
-        [0xd0, 0xcf, 0x11, 0xe0, ..] => return Err(ImportError::NotText("a workbook")),
+        [0xd0, 0xcf, 0x11, 0xe0, ..] => {
+            return Err(ImportError::NotText("an XLS workbook, or a workbook with a password"));
+        }
         [0x1f, 0x8b, ..] => return Err(ImportError::NotText("a gzip archive")),
         [b'%', b'P', b'D', b'F', ..] => return Err(ImportError::NotText("a PDF")),
         [_, 0, _, 0, ..] => UTF_16LE,

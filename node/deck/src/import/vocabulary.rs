@@ -58,6 +58,43 @@ impl CellWords {
         Some(((*kind)?, rank * 3 + u8::from(is_better) - u8::from(is_lesser)))
     }
 
+    /// Returns whether two words follow each other.
+    pub(super) fn has_pair(&self, first: &str, second: &str) -> bool {
+        self.0.iter().zip(self.0.iter().skip(1)).any(|(a, b)| a == first && b == second)
+    }
+
+    /// Returns whether the first word is among the space-separated `words`.
+    pub(super) fn starts_with(&self, words: &str) -> bool {
+        self.0.first().is_some_and(|word| is_among(word, words))
+    }
+
+    /// Returns the column for the callers that the text names.
+    pub(super) fn origin(&self) -> Option<Column> {
+        if let Some(at) = self.0.iter().position(|word| is_among(word, EEA)) {
+            let is_negated = self.has("noneea noneu")
+                || self.0.iter().take(at).any(|word| is_among(word, NEGATIONS));
+            return Some(if is_negated { Column::NonEea } else { Column::Eea });
+        }
+        let is_unknown = self.has("anonymous invalid missing withheld nocli")
+            || (self.has("no without unknown") && self.has(ORIGIN));
+        let is_local = self.has("local national domestic");
+        is_unknown.then_some(Column::NoCallerId).or(is_local.then_some(Column::Local))
+    }
+
+    /// Returns the column for the time band that the text names.
+    pub(super) fn band(&self) -> Option<Column> {
+        let is_off_peak = self.has("offpeak evening* eve night* nebenzeit")
+            || self.has_pair("off", "peak")
+            || self.has_pair("non", "peak");
+        let is_peak =
+            self.has("peak daytime hauptzeit") || (self.has("day") && !self.has("all any per of"));
+        match (self.has("weekend* wkend wknd wochenende"), is_off_peak) {
+            (true, _) => Some(Column::Weekend),
+            (false, true) => Some(Column::OffPeak),
+            (false, false) => is_peak.then_some(Column::Peak),
+        }
+    }
+
     /// Interprets the text as the status of a prefix.
     pub(super) fn status(&self) -> Option<RateStatus> {
         if self.has("not no non nicht") {
@@ -146,7 +183,11 @@ pub(super) const TOTAL: &str = "total totals totale subtotal sum summe gesamt* a
 /// holds an identifier.
 pub(super) const IRRELEVANT: &str =
     "old prev* prior alt alter bisher* ancien anterior origin* ani iso lata ocn id";
-const PRICE: &str = "rate* *price cost* charge* fee tarif* *preis *gebühr prix precio prezzo preço tarief \
+pub(super) const EEA: &str = "eea eu eu27 ewr eer eee noneea noneu";
+pub(super) const NEGATIONS: &str = "non not nicht outside except excluding excl extra ex hors";
+/// The words for the calling side.
+pub(super) const ORIGIN: &str = "origin* cli ani caller source obr";
+pub(super) const PRICE: &str = "rate* *price cost* charge* fee tarif* *preis *gebühr prix precio prezzo preço tarief \
     pris cena цена тариф стоимость";
 const CODE: &str = "code* *prefix préfixe* präfix* prefijo* prefiss* prefiks *vorwahl indicatif* código* codigo* \
     dialcode* dialstring digits e164 164 npanxx* код* префикс*";

@@ -150,6 +150,19 @@ fn prices_far_out_of_line_are_flagged() {
 }
 
 #[test]
+fn an_absurd_price_is_flagged_in_the_smallest_deck() {
+    for (file, outliers) in [
+        ("code,rate\n49,0.01\n33,1.2\n", 1),
+        ("code,EUR\n49,35\n33,41\n", 2),
+        ("code,EUR,setup\n49,0.01,500\n", 1),
+        ("code,JPY\n49,35\n33,41\n", 0),
+        ("code,rate\n49,0.01\n33,0.2\n", 0),
+    ] {
+        assert_eq!(read(file).unwrap().report.outliers, outliers, "{file}");
+    }
+}
+
+#[test]
 fn an_export_imports_as_the_same_deck() {
     let future =
         over(&old(), "code,name,rate,date\n*,\"All, \"\"the\"\" rest\",0.5,2026-12-25\n", false)

@@ -17,7 +17,7 @@ fn the_same_rate_is_imported_from_every_known_format() {
         "Country Code,Prefix,Price,First Interval,Next Interval\nDE,4915.0,0.017999999999999999,30,6",
         "Country Code,Dial Code,Price,Min Duration,Increment\n49,4915,EUR 0.018,30,6",
         "CountryCode,CityCodes,RatePerMin,InitialIncrement,SubsequentIncrement\n49,14 15 16,1.8e-2,30,6",
-        "CC,Code,Off-Peak Rate,Peak Rate,Rounding\n49,\"14\n15–17\",\"0,01\",\"0,018\",30/6",
+        "CC,Code,Previous Rate,Peak Rate,Rounding\n49,\"14\n15–17\",\"0,01\",\"0,018\",30/6",
         "Tech Prefix,Rate Code,Code,Rate Difference,Rate,Billing\n9901,1001,4915,0.001,0.018,30/6",
         "Code,Rate (per second billing),Increment\n4915,0.018,30/6",
         "Code,Rate per 6 sec,Increment\n4915,0.0018,30/6",

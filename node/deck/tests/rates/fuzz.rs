@@ -23,7 +23,7 @@ fn edits() -> impl Strategy<Value = Vec<(Index, usize, Vec<u8>)>> {
 
 proptest! {
     #[test]
-    fn a_mutated_file_is_rejected_or_survives_an_encoding_round_trip(file in select(&[US, AZ, INVALID]), edits in edits()) {
+    fn a_mutated_file_is_rejected_or_survives_an_encoding_round_trip(file in select(&[US, AZ, INVALID, variants::BY_ROWS, variants::BY_COLUMNS]), edits in edits()) {
         if let Ok(DeckImport { table, .. }) = read(mutated(file.as_bytes(), edits)) {
             prop_assert_eq!(RateTable::decode(&table.encode()), Ok(table));
         }
@@ -35,6 +35,13 @@ proptest! {
             let rate = lookup(&table, "12052010123", TODAY);
             let _used = rate.map(|rate| (rate.destination(), rate.tariff.price(Interstate, u32::MAX)));
             prop_assert_eq!(table.changes(&table, at(TODAY)), RateChanges::default());
+        }
+    }
+
+    #[test]
+    fn mutated_origins_and_time_bands_are_rejected_or_usable(edits in edits()) {
+        if let Ok(table) = RateTable::decode(&mutated(&read(variants::BY_ROWS).unwrap().table.encode(), edits)) {
+            let _used = (lookup(&table, "4915112345", TODAY), table.csv_rows(0..99));
         }
     }
 

@@ -6,6 +6,8 @@
 mod changes;
 mod conventions;
 mod fuzz;
+mod variants;
+mod workbooks;
 
 use std::fmt::Write as _;
 

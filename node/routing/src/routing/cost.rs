@@ -1,5 +1,6 @@
 //! Least-cost routing (LCR): the price of a call on a trunk, and whether its rate deck allows it.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -39,21 +40,22 @@ impl Routing {
         number: &str,
         origin: &CallOrigin<'_>,
     ) -> Option<Arc<Rate>> {
-        let origin = self.as_shown_to(trunk, number, origin);
+        let caller = self.caller_shown_to(trunk, number, origin);
+        let origin = CallOrigin { caller: &caller, ..*origin };
         self.decks.get(trunk)?.priced(number, &origin).ok().map(Arc::new)
     }
 
-    /// Returns the origin of a call with the caller ID by which a trunk's carrier determines the
-    /// jurisdiction: the one that is left after the route and the trunk have screened it.
-    fn as_shown_to<'a>(
+    /// Returns the caller ID by which a trunk's carrier determines the jurisdiction and the origin:
+    /// the one that is left after the route and the trunk have screened it.
+    fn caller_shown_to<'a>(
         &'a self,
         trunk: &Name,
         number: &str,
         origin: &CallOrigin<'a>,
-    ) -> CallOrigin<'a> {
-        let matters = self.decks.get(trunk).is_some_and(|deck| deck.table.has_jurisdictions());
+    ) -> Cow<'a, str> {
+        let matters = self.decks.get(trunk).is_some_and(|deck| deck.table.depends_on_caller());
         if !(matters && self.has_rules()) {
-            return *origin;
+            return Cow::Borrowed(origin.caller);
         }
         let route = self.route(&format!("sip:{number}@invalid"), origin);
         let stages = [
@@ -63,7 +65,7 @@ impl Routing {
                 self.trunk(trunk).map_or(Rules::NONE, |trunk| &trunk.policy.outbound),
             ),
         ];
-        // A translation changes only the format of a number, so `caller` does not follow it.
+        // A translation usually changes only the format of a number, so `caller` does not follow it.
         let mut caller = origin.caller;
         let mut shown = origin.caller.to_owned();
         for (stage, rules) in stages {
@@ -73,7 +75,8 @@ impl Routing {
             }
             shown = next.into_owned();
         }
-        CallOrigin { caller, ..*origin }
+        // A number with a + has only one meaning, even if a translation has put it there.
+        if shown.starts_with('+') { Cow::Owned(shown) } else { Cow::Borrowed(caller) }
     }
 
     /// Returns the reason why a trunk's deck excludes a call to `number`, if it does.
@@ -83,7 +86,9 @@ impl Routing {
         number: &str,
         origin: &CallOrigin<'_>,
     ) -> Option<Exclusion> {
-        match self.decks.get(&trunk.name)?.rate(number, origin) {
+        let deck = self.decks.get(&trunk.name)?;
+        let caller = self.caller_shown_to(&trunk.name, number, origin);
+        match deck.rate(number, &CallOrigin { caller: &caller, ..*origin }) {
             None => Some(Exclusion::NoRate),
             Some(rate) => (rate.tariff.status != RateStatus::Priced).then_some(Exclusion::Blocked),
         }
@@ -101,7 +106,8 @@ impl Routing {
         let Some(deck) = self.decks.get(trunk) else {
             return member.cost.map(Price::from_millionths);
         };
-        let origin = &self.as_shown_to(trunk, number, origin);
+        let caller = self.caller_shown_to(trunk, number, origin);
+        let origin = &CallOrigin { caller: &caller, ..*origin };
         let rate =
             deck.rate(number, origin).filter(|rate| rate.tariff.status == RateStatus::Priced)?;
         let minute = rate.tariff.price(Jurisdiction::of(origin.caller, number), 60);
@@ -115,11 +121,9 @@ impl Routing {
         number: &str,
         origin: &CallOrigin<'_>,
     ) -> Option<String> {
-        Some(
-            self.decks
-                .get(&trunk.name)?
-                .describe(number, &self.as_shown_to(&trunk.name, number, origin)),
-        )
+        let deck = self.decks.get(&trunk.name)?;
+        let caller = self.caller_shown_to(&trunk.name, number, origin);
+        Some(deck.describe(number, &CallOrigin { caller: &caller, ..*origin }))
     }
 }
 
@@ -161,12 +165,13 @@ impl RateDeck {
         };
         let destination = Some(rate.destination()).filter(|name| !name.is_empty());
         let destination = destination.map(|name| format!(" ({name})")).unwrap_or_default();
-        format!("deck \"{}\" has +{}{destination} {terms}", self.name, rate.prefix)
+        let calls = rate.restriction().map(|calls| format!(", {calls}")).unwrap_or_default();
+        format!("deck \"{}\" has +{}{destination} {terms}{calls}", self.name, rate.prefix)
     }
 
     fn rate(&self, number: &str, origin: &CallOrigin<'_>) -> Option<DeckRate<'_>> {
         let digits = DialPrefix::of_number(number)?;
-        let rate = self.table.lookup(digits, origin.now)?;
+        let rate = self.table.lookup_from(origin.caller, digits, origin.now)?;
         // 11833 is not +1, and extension 882 is not +882: a short code needs a row of its own.
         let dialed = DialedNumber::new(number);
         let code = dialed.digits().unwrap_or_default();

@@ -416,3 +416,32 @@ fn a_carrier_prices_the_jurisdiction_of_the_caller_id_that_it_is_shown() {
         assert_eq!(rate.terms.per_minute.to_string(), want, "{caller}");
     }
 }
+
+#[test]
+fn a_carrier_prices_and_blocks_by_the_origin_of_the_caller_id_that_it_is_sent() {
+    let mut carrier = trunk("a", 1);
+    let callers = ["+4930123456", "+12125550100"];
+    carrier.policy.outbound.caller_ids = Some(callers.into_iter().collect());
+    carrier.policy.outbound.default_caller_id = Some("+4930123456".to_owned());
+    let file = b"code,EEA,non-EEA\n33,0.01,0.2\n34,0.01,blocked\n";
+    let table =
+        holdline_deck::import(file, Default::default(), None, Millis(0)).unwrap().table.into();
+    let name = "a".into();
+    let version = holdline_deck::rates_id(file);
+    let deck = crate::RateDeck { name, version, table, exchange_rate: None, currency: None };
+    let any = Route { trunks: vec!["a".into()], ..Route::default() };
+    let routing = Routing::new(vec![carrier], vec![any]).unwrap();
+    let routing = routing.with_decks([("a".into(), deck)].into());
+    for (caller, want, is_blocked) in [
+        ("+4930123456", "0.0100", false),
+        ("+12125550100", "0.2000", true),
+        ("+8613800138000", "0.0100", false),
+        ("anonymous", "0.2000", true),
+    ] {
+        let origin = CallOrigin { caller, ..CallOrigin::default() };
+        let rate = routing.cost_rate(&"a".into(), "+33123456789", &origin).unwrap();
+        assert_eq!(rate.terms.per_minute.to_string(), want, "{caller}");
+        let excluded = routing.unrated(&routing.trunks()[0], "+34123456789", &origin);
+        assert_eq!(excluded.is_some(), is_blocked, "{caller}");
+    }
+}

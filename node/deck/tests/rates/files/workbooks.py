@@ -1,0 +1,40 @@
+#!/usr/bin/env python3
+"""Writes the workbooks of the tests into the current directory. It needs openpyxl."""
+from datetime import date, datetime, time
+
+from openpyxl import Workbook
+
+
+def sheet(book, name, rows):
+    new = book.create_sheet(name)
+    for row in rows:
+        new.append(row)
+    return new
+
+
+book = Workbook()
+book.remove(book.active)
+sheet(book, "Cover", [["Example Carrier"], ["Terms apply."]])
+changes = sheet(book, "Changes", [["Code", "Rate"]] + [[code, 0.01] for code in range(30, 40)])
+changes["A1000000"], changes["B1000000"] = 49, "#REF!"
+sheet(book, "Rates", [
+    ["Price list"],
+    [],
+    [None, "Currency:", "EUR"],
+    [None, "Destination", "Codes", "EEA\nrate", "Non-EEA rate", "Increment", "Effective", "Expires"],
+    [None, 'Germany "Mobile"', "4915\n4916", 0.018, 0.1 + 0.2, "60/60", date(2026, 11, 1), None, "a note"],
+    [None, "Germany Test", 4915200000000, 1e-05, None, 1, date(2026, 11, 1)],
+    [None, "France", 33, 0.004, 0.004, "1/1", datetime(2027, 1, 4, 14, 30), date(2027, 1, 31)],
+])
+sheet(book, "Bands", [
+    ["Code", "From", "To", "Rate"],
+    [49, time(8), time(17, 59, 59), 0.02],
+    [49, time(18), time(8), 0.01],
+]).sheet_state = "hidden"
+book.save("origins.xlsx")
+
+book = Workbook()
+book.active.append(["Code", "Rate"])
+book.active.append([49, 0.01])
+book.active["B2"].number_format = "[" * 300
+book.save("hostile-styles.xlsx")
