@@ -13,7 +13,7 @@ use holdline_model::access::{
 use holdline_model::{ConfigVersion, Millis, Name, NodeId, Rejection, Reply, State, limits};
 
 use crate::customer::unknown_tenant;
-use crate::outcome::out_of_bounds;
+use crate::outcome::{out_of_bounds, over_limit};
 use crate::{ApplyOutcome, LogPosition, idempotency, privacy};
 
 pub(crate) fn apply<S: LimitState>(
@@ -90,7 +90,7 @@ fn put_token<S: LimitState>(
 ) -> Result<Result<(), Rejection>, S::Error> {
     let mut names = [&token.name, &token.created_by].into_iter().chain(&token.tenant);
     if names.any(|name| name.len() > limits::MAX_NAME_BYTES) {
-        return Ok(Err(out_of_bounds("a name in a token")));
+        return Ok(Err(over_limit(limits::MAX_NAME_BYTES, "bytes in a name")));
     }
     if let Some(tenant) = &token.tenant
         && let Some(rejection) = unknown_tenant(state, tenant)?

@@ -33,6 +33,9 @@ pub(crate) fn apply<S: LimitState>(
             proposed: command.step,
         }));
     }
+    if let Some(rejection) = admit.program.as_ref().and_then(|program| program.exceeded_limit()) {
+        return Ok(Err(rejection));
+    }
     if let Some(what) =
         out_of_bounds(admit).or_else(|| media::out_of_bounds(command.media.as_ref()?))
     {
@@ -137,8 +140,7 @@ pub(crate) fn dial_out_of_bounds(known: usize, dial: &Dial) -> Option<&'static s
 }
 
 fn out_of_bounds(admit: &Admit) -> Option<&'static str> {
-    let program = || admit.program.as_ref()?.out_of_bounds();
-    if let Some(what) = targets_out_of_bounds(0, &admit.targets).or_else(program) {
+    if let Some(what) = targets_out_of_bounds(0, &admit.targets) {
         return Some(what);
     }
     // An API call dials its callee, and an inbound one only what its script asks for.

@@ -13,6 +13,7 @@ use holdline_model::alarm::{
 use holdline_model::{Millis, Rejection, Reply, State};
 
 use crate::events::Events;
+use crate::outcome::over_limit;
 use crate::{Action, ApplyOutcome, LogPosition};
 
 pub(crate) fn apply<S: LimitState>(
@@ -22,8 +23,8 @@ pub(crate) fn apply<S: LimitState>(
     actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     let mut table: AlarmTable = state.keyed(&[])?.unwrap_or_default();
-    if let Some(what) = out_of_bounds(&table, command) {
-        return Ok(Err(Rejection::OutOfBounds { what: what.to_owned() }));
+    if let Some(rejection) = exceeded_limit(&table, command) {
+        return Ok(Err(rejection));
     }
     match command {
         AlarmCommand::Review(late) if late.revision != table.revision => {
@@ -208,7 +209,7 @@ fn replaced(table: &AlarmTable, silence: &Silence) -> Option<u64> {
     table.silences.iter().find(|(_, other)| other.matcher == silence.matcher).map(|(id, _)| *id)
 }
 
-fn out_of_bounds(table: &AlarmTable, command: &AlarmCommand) -> Option<&'static str> {
+fn exceeded_limit(table: &AlarmTable, command: &AlarmCommand) -> Option<Rejection> {
     let is_long = |text: &str| text.len() > AlarmTable::MAX_TEXT_BYTES;
     let of_note = |note: &OperatorNote| is_long(&note.by) || is_long(&note.comment);
     let of_finding = |Finding { key, cause, next_step, .. }: &Finding| {
@@ -216,13 +217,13 @@ fn out_of_bounds(table: &AlarmTable, command: &AlarmCommand) -> Option<&'static 
     };
     let has_long_text = match command {
         AlarmCommand::Review(review) if review.receivers.len() > AlarmTable::MAX_RECEIVERS => {
-            return Some("the number of receivers");
+            return Some(over_limit(AlarmTable::MAX_RECEIVERS, "alarm receivers"));
         }
         AlarmCommand::Silence(silence)
             if table.silences.len() >= AlarmTable::MAX_SILENCES
                 && replaced(table, silence).is_none() =>
         {
-            return Some("the number of silences");
+            return Some(over_limit(AlarmTable::MAX_SILENCES, "silences"));
         }
         AlarmCommand::Review(review) => review.begin.iter().any(of_finding),
         AlarmCommand::Acknowledge { note, .. } => of_note(note),
@@ -231,7 +232,7 @@ fn out_of_bounds(table: &AlarmTable, command: &AlarmCommand) -> Option<&'static 
         }
         AlarmCommand::Unsilence { .. } | AlarmCommand::Delivered { .. } => false,
     };
-    has_long_text.then_some("the length of a text")
+    has_long_text.then(|| over_limit(AlarmTable::MAX_TEXT_BYTES, "bytes in a text of an alarm"))
 }
 
 /// How far in the future a silence may have been set before it is dropped.

@@ -8,7 +8,7 @@ use holdline_model::balance::{Account, LedgerEntry, TopUp, TopUpNumber};
 use holdline_model::{Money, Rejection, Reply, State, limits};
 
 use crate::customer::unknown_tenant;
-use crate::outcome::out_of_bounds;
+use crate::outcome::{out_of_bounds, over_limit};
 use crate::{Action, ApplyOutcome, LogPosition};
 
 /// Replies with the log index at which the top-up with this key took effect.
@@ -19,10 +19,10 @@ pub(crate) fn top_up<S: LimitState>(
     actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     let TopUp { tenant, key, amount, note, actor, at } = top_up;
-    if [key, note, actor].iter().any(|text| text.len() > TopUp::MAX_TEXT_BYTES)
-        || tenant.len() > limits::MAX_NAME_BYTES
-        || *amount == Money::ZERO
-    {
+    if [key, note, actor].iter().any(|text| text.len() > TopUp::MAX_TEXT_BYTES) {
+        return Ok(Err(over_limit(TopUp::MAX_TEXT_BYTES, "bytes in the key or note of a top-up")));
+    }
+    if tenant.len() > limits::MAX_NAME_BYTES || *amount == Money::ZERO {
         return Ok(Err(out_of_bounds("a field of the top-up")));
     }
     if let Some(TopUpNumber(number)) = state.keyed(&TopUpNumber::key(top_up))?

@@ -273,7 +273,9 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
     match &command.change {
         CallChange::Dial(dial) => dial_out_of_bounds(usize::from(record.round().end), dial),
         CallChange::Script(script) => match &**script {
-            ScriptChange::Fetched(Ok(verbs)) => Verb::out_of_bounds(verbs),
+            ScriptChange::Fetched(Ok(verbs)) => {
+                Verb::exceeded_limit(verbs).map(|_| "size of the script")
+            }
             ScriptChange::Fetched(Err(cause))
             | ScriptChange::Skipped(cause)
             | ScriptChange::Dropped { cause, .. } => {

@@ -12,7 +12,7 @@ use holdline_model::{
     Reply, State, limits,
 };
 
-use crate::outcome::out_of_bounds;
+use crate::outcome::{out_of_bounds, over_limit};
 use crate::{ApplyOutcome, LogPosition};
 
 pub(crate) fn apply<S: State>(
@@ -92,7 +92,7 @@ fn lose(
     let retained = range.intersection(CdrRange::starting_at(retention.floor));
     let new = CdrRange::subtract(retained.as_slice(), retention.lost_ranges());
     if retention.lost.len() + new.len() > limits::MAX_LOST_CDR_RANGES {
-        return Err(out_of_bounds("number of lost ranges of CDRs"));
+        return Err(over_limit(limits::MAX_LOST_CDR_RANGES, "lost ranges of CDRs"));
     }
     retention.lost.extend(new.into_iter().map(|range| LostCdrs { range, at, accepted: false }));
     retention.lost.sort_by_key(|lost| lost.range.from);

@@ -21,7 +21,10 @@ pub(crate) fn form_cluster<S: State>(
         let same = formed.cluster == form.cluster;
         return Ok(if same { Ok(Reply::Done) } else { Err(Rejection::AlreadyFormed) });
     }
-    if form.slots == 0 || form.slots > limits::MAX_SLOTS {
+    if form.slots > limits::MAX_SLOTS {
+        return Ok(Err(over_limit(usize::from(limits::MAX_SLOTS), "slots")));
+    }
+    if form.slots == 0 {
         return Ok(Err(out_of_bounds("number of slots")));
     }
     if form.members.is_empty() {
@@ -79,7 +82,10 @@ pub(crate) fn set_trunk<S: State>(
     position: LogPosition,
     set: &SetTrunk,
 ) -> Result<ApplyOutcome, S::Error> {
-    if set.trunk.is_empty() || set.trunk.len() > limits::MAX_NAME_BYTES {
+    if set.trunk.len() > limits::MAX_NAME_BYTES {
+        return Ok(Err(over_limit(limits::MAX_NAME_BYTES, "bytes in a name")));
+    }
+    if set.trunk.is_empty() {
         return Ok(Err(out_of_bounds("length of the trunk's name")));
     }
     let mut disabled = state.disabled_trunks()?;

@@ -9,10 +9,11 @@
 //! Invariant: every profile that a row names exists.
 
 use holdline_limit::{DocumentTenants, LimitState};
+use holdline_model::delivery::MAX_WEBHOOKS;
 use holdline_model::tenant::TenantIndex;
 use holdline_model::{ConfigVersion, ConfirmConfig, Rejection, Reply, SetConfig, State, limits};
 
-use crate::outcome::out_of_bounds;
+use crate::outcome::{check_limit, out_of_bounds};
 use crate::{Action, ApplyOutcome, LogPosition};
 
 pub(crate) fn set<S: LimitState>(
@@ -29,17 +30,8 @@ pub(crate) fn set<S: LimitState>(
     if current.checked_add(1) != Some(proposed) || (set.if_unconfirmed && is_confirmed) {
         return Ok(Err(Rejection::ConfigVersion { proposed, current }));
     }
-    let notes = [&new.author, &new.comment];
-    for (what, is_too_long) in [
-        ("length of the configuration", new.text.len() > limits::MAX_CONFIG_BYTES),
-        (
-            "length of author or comment",
-            notes.iter().any(|note| note.len() > limits::MAX_CONFIG_NOTE_BYTES),
-        ),
-    ] {
-        if is_too_long {
-            return Ok(Err(out_of_bounds(what)));
-        }
+    if let Err(rejection) = check_sizes(set) {
+        return Ok(Err(rejection));
     }
     let rows: TenantIndex = state.keyed(&[])?.unwrap_or_default();
     if set.tenant_revision.is_some_and(|revision| !rows.is_at(revision)) {
@@ -50,12 +42,6 @@ pub(crate) fn set<S: LimitState>(
         state.limits(|table| table.check_tenants(&tenants, &rows.imported_profiles))?
     {
         return Ok(Err(rejection));
-    }
-    if set.customers.fraud.len() > limits::MAX_FRAUD_RULES {
-        return Ok(Err(out_of_bounds("number of fraud rules")));
-    }
-    if set.webhooks.len() > holdline_model::delivery::MAX_WEBHOOKS {
-        return Ok(Err(out_of_bounds("number of webhooks")));
     }
     if let Err(rejection) = set_limits_and_retention(state, position, set)? {
         return Ok(Err(rejection));
@@ -93,9 +79,6 @@ fn set_limits_and_retention<S: LimitState>(
     position: LogPosition,
     set: &SetConfig,
 ) -> Result<Result<(), Rejection>, S::Error> {
-    if set.sinks.len() > limits::MAX_SINKS {
-        return Ok(Err(out_of_bounds("number of sinks")));
-    }
     let keep_ms = set.cdr_keep_ms;
     if keep_ms != 0 && keep_ms < limits::MIN_CDR_KEEP_MS {
         return Ok(Err(out_of_bounds("CDR retention")));
@@ -130,4 +113,14 @@ pub(crate) fn confirm<S: State>(
             Ok(Err(Rejection::ConfigVersion { proposed, current }))
         }
     }
+}
+
+fn check_sizes(set: &SetConfig) -> Result<(), Rejection> {
+    let ConfigVersion { text, author, comment, .. } = &set.config;
+    check_limit(text.len(), limits::MAX_CONFIG_BYTES, "bytes in the configuration document")?;
+    let note = author.len().max(comment.len());
+    check_limit(note, limits::MAX_CONFIG_NOTE_BYTES, "bytes in the author or comment")?;
+    check_limit(set.customers.fraud.len(), limits::MAX_FRAUD_RULES, "fraud rules")?;
+    check_limit(set.webhooks.len(), MAX_WEBHOOKS, "webhooks in the configuration document")?;
+    check_limit(set.sinks.len(), limits::MAX_SINKS, "sinks")
 }

@@ -17,7 +17,7 @@ use holdline_model::{
 };
 
 use crate::LogPosition;
-use crate::outcome::out_of_bounds;
+use crate::outcome::{check_limit, out_of_bounds, over_limit};
 
 pub(crate) fn apply(
     retention: &mut CdrRetention,
@@ -192,11 +192,15 @@ fn create(
             Err(Rejection::CursorExists { name: name.clone() })
         };
     }
-    if name.is_empty() || name.len() > limits::MAX_NAME_BYTES || !filter.is_bounded() {
-        return Err(out_of_bounds("length of the consumer's name or filter"));
+    if name.is_empty() {
+        return Err(out_of_bounds("length of the consumer's name"));
+    }
+    check_limit(name.len(), limits::MAX_NAME_BYTES, "bytes in a name")?;
+    if !filter.is_bounded() {
+        return Err(over_limit(CdrFilter::MAX_VALUES, "values in a filter"));
     }
     if count(retention, CursorKind::Consumer) >= limits::MAX_CDR_CONSUMERS {
-        return Err(out_of_bounds("number of consumers"));
+        return Err(over_limit(limits::MAX_CDR_CONSUMERS, "CDR consumers"));
     }
     retention.cursors.push(CdrCursor { filter: filter.clone(), ..cursor });
     Ok(())

@@ -7,7 +7,7 @@ use holdline_model::limit::{
 };
 use holdline_model::{Name, Rejection, Reply, State, limits};
 
-use crate::outcome::out_of_bounds;
+use crate::outcome::{out_of_bounds, over_limit};
 use crate::{ApplyOutcome, LogPosition};
 
 pub(crate) fn apply<S: LimitState>(
@@ -18,13 +18,15 @@ pub(crate) fn apply<S: LimitState>(
     match command {
         CustomerCommand::Suspend(customer, suspension) => {
             if suspension.reason.len() > limits::MAX_SUSPENSION_REASON_BYTES {
-                return Ok(Err(out_of_bounds("length of the reason")));
+                let limit = limits::MAX_SUSPENSION_REASON_BYTES;
+                return Ok(Err(over_limit(limit, "bytes in the reason for a suspension")));
             }
             if let Some(rejection) = unknown_tenant(state, &customer.tenant)? {
                 return Ok(Err(rejection));
             }
             if !state.limits(|table| table.suspend(customer, suspension.clone()))? {
-                return Ok(Err(out_of_bounds("number of the tenant's suspended users")));
+                let limit = limits::MAX_SUSPENDED_USERS;
+                return Ok(Err(over_limit(limit, "suspended users per tenant")));
             }
         }
         CustomerCommand::Resume { customer, at } => {

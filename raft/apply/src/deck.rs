@@ -6,6 +6,7 @@ use holdline_model::deck::{
 };
 use holdline_model::{Rejection, Reply, State, limits};
 
+use crate::outcome::{out_of_bounds, over_limit};
 use crate::{Action, ApplyOutcome, LogPosition};
 
 pub(crate) fn apply<S: State>(
@@ -57,13 +58,15 @@ fn stage<S: State>(
     index: u16,
     chunk: &RatesChunk,
 ) -> Result<Result<(), Rejection>, S::Error> {
-    let out_of_bounds = |what: &str| Ok(Err(Rejection::OutOfBounds { what: what.to_owned() }));
     let known = state.keyed::<StoredRates>(&new.id.0)?;
     if known.is_none() {
         let all = state.scan_keyed::<StoredRates>(&[], MAX_STORED_RATES)?;
         let chunks: usize = all.iter().map(|(_, rates)| usize::from(rates.chunks)).sum();
-        if all.len() == MAX_STORED_RATES || chunks + usize::from(new.chunks) > MAX_CHUNKS {
-            return out_of_bounds("the total size of all rate decks");
+        if all.len() == MAX_STORED_RATES {
+            return Ok(Err(over_limit(MAX_STORED_RATES, "stored versions of rate decks")));
+        }
+        if chunks + usize::from(new.chunks) > MAX_CHUNKS {
+            return Ok(Err(over_limit(MAX_CHUNKS * CHUNK_BYTES, "bytes in all rate decks")));
         }
     }
     let mut rates = StoredRates { touched_at: new.touched_at, ..known.unwrap_or(new) };
@@ -71,7 +74,7 @@ fn stage<S: State>(
         || chunk.0.len() > CHUNK_BYTES
         || rates.deck.len() > limits::MAX_NAME_BYTES
     {
-        return out_of_bounds("a chunk of rates");
+        return Ok(Err(out_of_bounds("a chunk of rates")));
     }
     if index > rates.staged {
         return Ok(Err(Rejection::UnknownRates(rates.id)));

@@ -7,7 +7,7 @@ use holdline_model::{
     State, TransferReason, limits,
 };
 
-use crate::outcome::out_of_bounds;
+use crate::outcome::{out_of_bounds, over_limit};
 use crate::slots::{assert_slots, assign_owner};
 use crate::{Action, ApplyOutcome, LogPosition, outage};
 
@@ -20,7 +20,7 @@ pub(crate) fn admit_node<S: State>(
 ) -> Result<ApplyOutcome, S::Error> {
     let Some(mut cluster) = state.cluster()? else { return Ok(Err(Rejection::NotFormed)) };
     if admit.pop.as_str().len() > limits::MAX_NAME_BYTES {
-        return Ok(Err(out_of_bounds("length of the PoP name")));
+        return Ok(Err(over_limit(limits::MAX_NAME_BYTES, "bytes in the name of a PoP")));
     }
     let present = state.nodes()?.into_iter().filter(|record| record.removed.is_none());
     let present: Vec<_> = present.map(|record| (record.node, record.rpc)).collect();
@@ -40,7 +40,7 @@ pub(crate) fn admit_node<S: State>(
         at,
     };
     if !cluster.roster.put(entry) {
-        return Ok(Err(out_of_bounds("number of nodes")));
+        return Ok(Err(over_limit(limits::MAX_ROSTER, "joined and expected nodes")));
     }
     state.put_cluster(&cluster)?;
     Ok(Ok(Reply::Node(node)))
@@ -195,7 +195,7 @@ pub(crate) fn set_manual_promotion<S: State>(
         return Ok(Err(Rejection::NodeRemoved { node }));
     }
     if !cluster.roster.put(RosterEntry { manual_promotion, at, ..entry }) {
-        return Ok(Err(out_of_bounds("number of nodes")));
+        return Ok(Err(over_limit(limits::MAX_ROSTER, "joined and expected nodes")));
     }
     state.put_cluster(&cluster)?;
     Ok(Ok(Reply::At(position.index)))

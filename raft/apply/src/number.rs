@@ -8,7 +8,7 @@ use holdline_model::number::{
 };
 use holdline_model::{Millis, Rejection, Reply, State};
 
-use crate::outcome::out_of_bounds;
+use crate::outcome::{out_of_bounds, over_limit};
 use crate::{ApplyOutcome, LogPosition};
 
 pub(crate) fn apply<S: State>(
@@ -49,8 +49,11 @@ fn stage<S: State>(
         return Ok(Err(out_of_bounds("a page of numbers")));
     }
     let total: usize = all.iter().map(|(_, staged)| staged.pages as usize).sum();
-    if total >= MAX_PAGES || (staged == 0 && all.len() == MAX_STAGED_CHANGES) {
-        return Ok(Err(out_of_bounds("the size of the unfinished changes to numbers")));
+    if total >= MAX_PAGES {
+        return Ok(Err(over_limit(MAX_PAGES, "pages in unfinished changes to numbers")));
+    }
+    if staged == 0 && all.len() == MAX_STAGED_CHANGES {
+        return Ok(Err(over_limit(MAX_STAGED_CHANGES, "unfinished changes to numbers")));
     }
     state.put_keyed(&id.key(), page)?;
     let staged = StagedNumbers { change: id.change, pages: id.index + 1, touched_at: at };

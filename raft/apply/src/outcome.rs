@@ -87,7 +87,7 @@ pub enum Action {
 /// The reply to a command, or the reason why it had no effect.
 pub(crate) type ApplyOutcome = Result<Reply, Rejection>;
 
-/// Rejects a command in which `what` exceeds its bound.
+/// Rejects a malformed command. For a limit that a user can exceed, use [`over_limit`].
 pub(crate) fn out_of_bounds(what: &str) -> Rejection {
     Rejection::OutOfBounds { what: what.to_owned() }
 }

@@ -7,7 +7,7 @@ use holdline_model::event::{Event, EventId};
 use holdline_model::stream::{EventRing, RETENTION_MS, Scope, StreamInterests};
 use holdline_model::{ClockReading, Millis, Reply, State, limits};
 
-use crate::outcome::{out_of_bounds, over_limit};
+use crate::outcome::over_limit;
 use crate::{Action, ApplyOutcome};
 
 /// Adds or extends an interest. `now` is below the IDs of all later events.
@@ -20,7 +20,7 @@ pub(crate) fn listen<S: State>(
     let mut interests: StreamInterests = state.keyed(&[])?.unwrap_or_default();
     if !interests.until.contains_key(scope) {
         if scope.as_ref().is_some_and(|tenant| tenant.len() > limits::MAX_NAME_BYTES) {
-            return Ok(Err(out_of_bounds("length of the tenant's name")));
+            return Ok(Err(over_limit(limits::MAX_NAME_BYTES, "bytes in a name")));
         }
         if scope.is_some() && interests.tenants() >= StreamInterests::MAX_TENANTS {
             return Ok(Err(over_limit(StreamInterests::MAX_TENANTS, "tenants with event streams")));

@@ -179,8 +179,8 @@ pub(super) fn on_fetched(cx: &mut Scope<'_>, number: u16, result: Result<Vec<Ver
     if cx.record.cancel.is_some() {
         return;
     }
-    let checked = result.and_then(|verbs| match Verb::out_of_bounds(&verbs) {
-        Some(what) => Err(format!("the {what} is out of bounds")),
+    let checked = result.and_then(|verbs| match Verb::exceeded_limit(&verbs) {
+        Some(rejection) => Err(rejection.to_string()),
         None => Ok(verbs),
     });
     propose(cx, ScriptChange::Fetched(checked.map_err(|why| Script::failure_of(&why))), None);

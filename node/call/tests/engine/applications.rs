@@ -188,7 +188,7 @@ fn an_unanswered_call_ends_as_its_script_says() {
         (Ok(vec![Verb::Hangup, Verb::Dial(dial(&[BOB]))]), 480, "ended by the application"),
         (Ok(Vec::new()), 480, "ended by the application"),
         (Ok(vec![Verb::Dial(dial(&[NOWHERE]))]), 404, "not dialed: +9555: no route"),
-        (Ok(vec![Verb::Hangup; 33]), 502, "application failed: the number of verbs"),
+        (Ok(vec![Verb::Hangup; 33]), 502, "application failed: the limit of 32 verbs"),
         (failure, 502, "application failed: status 500"),
     ] {
         let mut world = world();

@@ -101,12 +101,12 @@ fn only_the_newest_version_can_be_confirmed() {
 #[test]
 fn the_size_and_number_of_versions_are_bounded() {
     let mut cluster = Cluster::new();
-    let out_of_bounds =
-        |reply: &Reply| matches!(reply, Reply::Rejected(Rejection::OutOfBounds { .. }));
+    let is_over_limit =
+        |reply: &Reply| matches!(reply, Reply::Rejected(Rejection::OverLimit { .. }));
     let text = "x".repeat(limits::MAX_CONFIG_BYTES + 1);
-    assert!(out_of_bounds(&set(&mut cluster, ConfigVersion { text, ..version(1) })));
+    assert!(is_over_limit(&set(&mut cluster, ConfigVersion { text, ..version(1) })));
     let comment = "x".repeat(limits::MAX_CONFIG_NOTE_BYTES + 1);
-    assert!(out_of_bounds(&set(&mut cluster, ConfigVersion { comment, ..version(1) })));
+    assert!(is_over_limit(&set(&mut cluster, ConfigVersion { comment, ..version(1) })));
     for number in 1..=limits::MAX_CONFIG_VERSIONS + 3 {
         assert!(matches!(set(&mut cluster, version(number)), Reply::At(_)));
     }

@@ -54,9 +54,8 @@ fn chunks_are_staged_in_order_and_only_complete_rates_are_pinned() {
     let once = cluster.state.clone();
     assert!(matches!(cluster.stage(1, 0, 2), Reply::At(_)));
     assert_eq!(cluster.pin(1), unknown);
-    for rejected in [cluster.stage(1, 2, 3), cluster.stage(2, 0, u16::MAX)] {
-        assert!(matches!(rejected, Reply::Rejected(Rejection::OutOfBounds { .. })));
-    }
+    assert!(matches!(cluster.stage(1, 2, 3), Reply::Rejected(Rejection::OutOfBounds { .. })));
+    assert!(matches!(cluster.stage(2, 0, u16::MAX), Reply::Rejected(Rejection::OverLimit { .. })));
     assert_eq!(cluster.state, once);
     cluster.stage(1, 1, 2);
     assert!(matches!(cluster.pin(1), Reply::At(_)));

@@ -40,7 +40,8 @@ fn the_names_and_number_of_disabled_trunks_are_bounded() {
     let out_of_bounds =
         |reply: &Reply| matches!(reply, Reply::Rejected(Rejection::OutOfBounds { .. }));
     assert!(out_of_bounds(&set(&mut cluster, "", false, 10)));
-    assert!(out_of_bounds(&set(&mut cluster, &"x".repeat(65), false, 10)));
+    let Reply::Rejected(long) = set(&mut cluster, &"x".repeat(65), false, 10) else { panic!() };
+    assert_eq!(long.to_string(), "the limit of 64 bytes in a name would be exceeded");
     for n in 0..limits::MAX_DISABLED_TRUNKS {
         assert!(matches!(set(&mut cluster, &n.to_string(), false, 10), Reply::At(_)));
     }

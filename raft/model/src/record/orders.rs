@@ -118,7 +118,7 @@ impl CallRecord {
             self.phase == Phase::Inviting && self.cancel.is_some() && !self.outlasts_dialing();
         Err(match order {
             _ if is_ending => "the call is being canceled: place a new call",
-            Order::Redirect { instructions, .. } if instructions.out_of_bounds().is_some() => {
+            Order::Redirect { instructions, .. } if instructions.exceeded_limit().is_some() => {
                 "the instructions are too large: shorten them"
             }
             Order::Redirect { .. } => return Ok(()),

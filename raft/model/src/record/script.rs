@@ -18,7 +18,7 @@ use crate::record::{
     CallRecord, CancelCause, Cause, Controller, Disposition, EndReason, HangupBy, LegId, Phase,
     Side,
 };
-use crate::{CallId, Millis, Name, limits};
+use crate::{CallId, Millis, Name, Rejection, limits};
 
 /// The status of a call whose application has failed.
 const BAD_GATEWAY: u16 = 502;
@@ -334,27 +334,27 @@ impl Script {
 }
 
 impl Verb {
-    /// Returns the part of a document that exceeds a limit.
+    /// Returns the limit that a document exceeds.
     #[must_use]
-    pub fn out_of_bounds(verbs: &[Self]) -> Option<&'static str> {
+    pub fn exceeded_limit(verbs: &[Self]) -> Option<Rejection> {
         let of_verb = |verb: &Self| match verb {
-            Self::Dial(dial) if !(1..=MAX_PARTIES).contains(&dial.parties.len()) => {
-                Some("number of parties")
+            Self::Dial(dial) if dial.parties.is_empty() => {
+                Some(Rejection::OutOfBounds { what: "the number of parties".to_owned() })
             }
-            Self::Dial(dial) => (dial.parties.iter())
-                .find_map(|party| too_long(&party.to_string()))
+            Self::Dial(dial) => exceeded(dial.parties.len(), MAX_PARTIES, "parties in one dial")
+                .or_else(|| dial.parties.iter().find_map(|party| too_long(&party.to_string())))
                 .or_else(|| too_long(dial.caller_id.as_ref()?))
                 .or_else(|| url_too_long(dial.action.as_ref()?)),
             Self::Redirect(endpoint) => url_too_long(endpoint),
             Self::Reject { .. } | Self::Hangup | Self::Pause(_) => None,
         };
-        let count = (verbs.len() > MAX_VERBS).then_some("number of verbs");
+        let count = exceeded(verbs.len(), MAX_VERBS, "verbs in one document");
         count.or_else(|| verbs.iter().find_map(of_verb))
     }
 }
 
 impl Application {
-    fn out_of_bounds(&self) -> Option<&'static str> {
+    fn exceeded_limit(&self) -> Option<Rejection> {
         url_too_long(&self.endpoint)
             .or_else(|| url_too_long(self.fallback.as_ref()?))
             .or_else(|| too_long(&self.fallback_to.as_ref()?.to_string()))
@@ -362,12 +362,12 @@ impl Application {
 }
 
 impl Instructions {
-    /// Returns the part that exceeds a limit.
+    /// Returns the limit that is exceeded.
     #[must_use]
-    pub fn out_of_bounds(&self) -> Option<&'static str> {
+    pub fn exceeded_limit(&self) -> Option<Rejection> {
         match self {
-            Self::Verbs(verbs) => Verb::out_of_bounds(verbs),
-            Self::Application(application) => application.out_of_bounds(),
+            Self::Verbs(verbs) => Verb::exceeded_limit(verbs),
+            Self::Application(application) => application.exceeded_limit(),
         }
     }
 }
@@ -416,25 +416,28 @@ impl Program {
         cause.filter(|cause| is_finished && cause.reason == EndReason::NotDialed)
     }
 
-    /// Returns the part that exceeds a limit.
+    /// Returns the limit that is exceeded.
     #[must_use]
-    pub fn out_of_bounds(&self) -> Option<&'static str> {
+    pub fn exceeded_limit(&self) -> Option<Rejection> {
         let metadata: usize =
             self.metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
-        (metadata > MAX_METADATA_BYTES)
-            .then_some("size of the metadata")
+        exceeded(metadata, MAX_METADATA_BYTES, "bytes of metadata")
             .or_else(|| url_too_long(&self.callback.as_ref()?.endpoint))
-            .or_else(|| self.script.application.as_ref()?.out_of_bounds())
-            .or_else(|| Verb::out_of_bounds(&self.script.verbs))
+            .or_else(|| self.script.application.as_ref()?.exceeded_limit())
+            .or_else(|| Verb::exceeded_limit(&self.script.verbs))
     }
 }
 
-fn too_long(party: &str) -> Option<&'static str> {
-    (party.len() > limits::MAX_AOR_BYTES + "user:".len()).then_some("length of a party")
+fn exceeded(count: usize, limit: usize, what: &str) -> Option<Rejection> {
+    (count > limit).then(|| Rejection::OverLimit { what: what.to_owned(), limit: limit as u64 })
 }
 
-fn url_too_long(endpoint: &Endpoint) -> Option<&'static str> {
-    (endpoint.url.len() > MAX_URL_BYTES).then_some("length of a URL")
+fn too_long(party: &str) -> Option<Rejection> {
+    exceeded(party.len(), limits::MAX_AOR_BYTES + "user:".len(), "bytes in a party")
+}
+
+fn url_too_long(endpoint: &Endpoint) -> Option<Rejection> {
+    exceeded(endpoint.url.len(), MAX_URL_BYTES, "bytes in a URL")
 }
 
 impl CallRecord {
