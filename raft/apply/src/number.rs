@@ -23,6 +23,7 @@ pub(crate) fn apply<S: State>(
             let staged = take_staged(state, *change)?;
             Ok(remove_pages(state, staged)?)
         }
+        NumberCommand::Claim { change, at } => claim(state, *change, *at)?,
     };
     Ok(outcome.map(|()| Reply::At(position.index)))
 }
@@ -34,10 +35,9 @@ fn stage<S: State>(
     at: Millis,
 ) -> Result<Result<(), Rejection>, S::Error> {
     let all = state.scan_keyed::<StagedNumbers>(&[], MAX_STAGED_CHANGES)?;
-    let staged = all
-        .iter()
-        .find(|(_, staged)| staged.change == id.change)
-        .map_or(0, |(_, staged)| staged.pages);
+    let own = all.iter().map(|(_, staged)| staged).find(|staged| staged.change == id.change);
+    let staged = own.map_or(0, |own| own.pages);
+    let is_claimed = own.is_some_and(|own| own.is_claimed);
     if id.index > staged {
         return Ok(Err(Rejection::NumbersNotStaged));
     }
@@ -56,8 +56,21 @@ fn stage<S: State>(
         return Ok(Err(over_limit(MAX_STAGED_CHANGES, "unfinished changes to numbers")));
     }
     state.put_keyed(&id.key(), page)?;
-    let staged = StagedNumbers { change: id.change, pages: id.index + 1, touched_at: at };
+    let staged =
+        StagedNumbers { change: id.change, pages: id.index + 1, touched_at: at, is_claimed };
     state.put_keyed(&id.change.to_be_bytes(), &staged).map(Ok)
+}
+
+fn claim<S: State>(
+    state: &mut S,
+    change: u64,
+    at: Millis,
+) -> Result<Result<(), Rejection>, S::Error> {
+    let key = change.to_be_bytes();
+    let Some(staged) = state.keyed::<StagedNumbers>(&key)? else {
+        return Ok(Err(Rejection::NumbersNotStaged));
+    };
+    state.put_keyed(&key, &StagedNumbers { touched_at: at, is_claimed: true, ..staged }).map(Ok)
 }
 
 fn activate<S: State>(

@@ -22,8 +22,8 @@ use holdline_control::staging::{commit_idempotent, stage_chunk};
 use holdline_control::{ClusterApiError, Control, Tenants};
 use holdline_model::hash::mix;
 use holdline_model::number::{
-    InvalidNumber, NumberActivation, NumberCommand, NumberEntry, NumberPage, NumberRange,
-    NumberTable, NumberTarget, PageId, PhoneNumber,
+    InvalidNumber, MAX_STAGED_CHANGES, NumberActivation, NumberCommand, NumberEntry, NumberPage,
+    NumberRange, NumberTable, NumberTarget, PageId, PhoneNumber, StagedNumbers,
 };
 use holdline_model::{Command, Name, Rejection};
 use holdline_replica::{Replica, ReplicaError};
@@ -47,10 +47,13 @@ const MAX_IMPORT_ATTEMPTS: u64 = 8;
 /// The longest pause before another attempt. It is random, so that nodes do not collide in step.
 const MAX_BACKOFF_MS: u64 = 20;
 
+/// How often a small change looks whether the import that it waits for has finished.
+const CLAIM_POLL: Duration = Duration::from_millis(50);
+
 pub(super) struct Numbers {
     replica: Replica,
     tenants: Arc<Tenants>,
-    /// Held by the change whose turn it is on this node.
+    /// Held by the small change whose turn it is on this node.
     changes: Arc<tokio::sync::Mutex<()>>,
     imports: FileImports,
 }
@@ -202,6 +205,20 @@ impl Numbers {
         }
         Ok(view)
     }
+
+    /// Waits until no import, on any node, has claimed the next version of the table.
+    async fn wait_for_imports(&self) -> Result<(), ReplicaError> {
+        loop {
+            let scan =
+                |state: &StateReader| state.scan_keyed::<StagedNumbers>(&[], MAX_STAGED_CHANGES);
+            let all = self.replica.read(scan).await?;
+            let now = self.replica.clock.now();
+            if !all.iter().any(|(_, staged)| staged.goes_first(now)) {
+                return Ok(());
+            }
+            tokio::time::sleep(CLAIM_POLL).await;
+        }
+    }
 }
 
 fn range(name: &str, text: &str) -> Result<NumberRange, Problem> {
@@ -256,13 +273,18 @@ impl NumberUpdate<'_> {
     ) -> Result<NumbersChangedView, ClusterApiError> {
         let numbers = self.numbers;
         let is_import = matches!(*self.change, NumberChange::Import(_));
-        let mut turn = None;
+        // Small changes take turns, so that they do not conflict. An import lets them pass while it
+        // stages its pages, and makes them wait only while it repeats those that they have changed.
+        let takes_turns = !is_import && !query.dry_run;
+        let _turn = if takes_turns { Some(numbers.changes.lock().await) } else { None };
         let attempts = if is_import { MAX_IMPORT_ATTEMPTS } else { MAX_ATTEMPTS };
         for attempt in 0..attempts {
-            // Small changes take turns, so that they do not conflict. An import lets them pass while
-            // it stages its pages, and takes a turn only to repeat the few pages that they changed.
-            if turn.is_none() && !query.dry_run && (!is_import || attempt > 0) {
-                turn = Some(numbers.changes.lock().await);
+            if takes_turns {
+                numbers.wait_for_imports().await?;
+            } else if attempt > 0 {
+                let claim =
+                    NumberCommand::Claim { change: self.id, at: numbers.replica.clock.now() };
+                commit_idempotent(&numbers.replica, &Command::Numbers(Box::new(claim))).await?;
             }
             let present = numbers.replica.run(StateReader::numbers).await?;
             let (NumberPlan { table, counts, effects }, staged) =

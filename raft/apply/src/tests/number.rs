@@ -94,3 +94,21 @@ fn an_activation_keeps_the_pages_that_it_names_by_position() {
     assert_eq!(index.pages, [id(1, 0), id(2, 0), id(1, 2)]);
     assert_eq!(cluster.stored_pages(), [id(1, 0), id(1, 2), id(2, 0)].map(PageId::key));
 }
+
+#[test]
+fn a_claim_outlasts_further_pages_and_ends_with_its_change_or_its_proposer() {
+    let mut cluster = Cluster::new();
+    let claim = || NumberCommand::Claim { change: 1, at: Millis(0) };
+    let is_waited_for = |cluster: &Cluster, now| {
+        let all = cluster.state.scan_keyed::<StagedNumbers>(&[], 9).unwrap();
+        all.iter().any(|(_, staged)| staged.goes_first(Millis(now)))
+    };
+    cluster.stage_page(id(1, 0)).unwrap();
+    assert!(!is_waited_for(&cluster, 0));
+    cluster.numbers(claim()).unwrap();
+    cluster.stage_page(id(1, 1)).unwrap();
+    assert!(is_waited_for(&cluster, 9_999) && !is_waited_for(&cluster, 10_000));
+    cluster.activate(1, 1, &[id(1, 1)]).unwrap();
+    assert_eq!(cluster.numbers(claim()), Err(Rejection::NumbersNotStaged), "a late copy");
+    assert!(!is_waited_for(&cluster, 0));
+}

@@ -70,8 +70,10 @@ pub struct StagedNumbers {
     pub change: u64,
     /// The number of pages staged so far.
     pub pages: u32,
-    /// The time at which the last page was staged.
+    /// The time of the last page or claim.
     pub touched_at: Millis,
+    /// Whether it has asked to go next, with [`NumberCommand::Claim`].
+    pub is_claimed: bool,
 }
 
 /// A change to the stored number table. Every variant is idempotent.
@@ -92,6 +94,14 @@ pub enum NumberCommand {
     Discard {
         /// The ID of the change.
         change: u64,
+    },
+    /// Asks the proposers of small changes to wait for a staged one. An import takes longer to plan
+    /// than they take to commit, so it could otherwise lose to them for ever.
+    Claim {
+        /// The ID of the change.
+        change: u64,
+        /// The proposer's time.
+        at: Millis,
     },
 }
 
@@ -132,6 +142,12 @@ impl StagedNumbers {
     pub fn is_abandoned(&self, now: Millis) -> bool {
         now.since(self.touched_at) >= crate::limits::STAGED_ABANDONED_MS
     }
+
+    /// Returns whether small changes are to wait for this one.
+    #[must_use]
+    pub fn goes_first(&self, now: Millis) -> bool {
+        self.is_claimed && now.since(self.touched_at) < CLAIM_MS
+    }
 }
 
 impl Keyed for NumberIndex {
@@ -157,6 +173,9 @@ pub const MAX_STAGED_CHANGES: usize = 64;
 
 /// The maximum number of times that a call is forwarded from one number of the table to another.
 pub const MAX_FORWARDS: usize = 5;
+
+/// How long a claim lasts without progress, which bounds the wait for a proposer that has died.
+const CLAIM_MS: u64 = 10_000;
 
 /// The maximum number of targets of one entry, and of the targets that a call to a number tries.
 pub const MAX_NUMBER_TARGETS: usize = 8;

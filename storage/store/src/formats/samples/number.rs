@@ -3,7 +3,7 @@
 use holdline_model::number::*;
 use holdline_model::{Command, Millis};
 
-pub(super) fn commands() -> [(&'static str, Command); 3] {
+pub(super) fn commands() -> [(&'static str, Command); 4] {
     let id = PageId { change: 7, index: 2 };
     let assignment = Some(("acme", NumberTarget::parse_list("pbx:a@h +4917012").unwrap()));
     let edit = NumberEdit { range: "+4930555XX".parse().unwrap(), assignment };
@@ -14,6 +14,7 @@ pub(super) fn commands() -> [(&'static str, Command); 3] {
         ("stage_numbers", NumberCommand::Stage { id, page, at: Millis(5) }),
         ("activate_numbers", NumberCommand::Activate(activation)),
         ("discard_numbers", NumberCommand::Discard { change: 7 }),
+        ("claim_numbers", NumberCommand::Claim { change: 7, at: Millis(5) }),
     ]
     .map(|(name, command)| (name, Command::Numbers(Box::new(command))))
 }
