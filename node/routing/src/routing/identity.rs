@@ -4,7 +4,7 @@
 //! it compares, and ranks them by [`Trunk::claims`].
 //!
 //! Invariant: a row's trunk never wins a tie against the document's, and one that is identified by DNS
-//! never wins against a configured address. A customer controls its host name.
+//! never wins against a configured address or network. A customer controls its host name.
 
 use std::net::SocketAddr;
 
@@ -121,7 +121,8 @@ impl Routing {
         let number = self.has_tech_prefixes().then(|| prefixed_number(uri)).flatten();
         let picks = self.tech_prefixes_of(number.as_deref().unwrap_or_default());
         let search = Search::new(sender, names);
-        best_of(self.candidates(&search, &picks, &|trunk| rank(trunk).is_some()), rank)
+        let found = self.candidates(&search, &picks, &|trunk| rank(trunk).is_some());
+        best_of(without_captors(found, sender, names), rank)
     }
 
     /// Returns the trunk that a sender would be if `credentials` for a request to `uri` are valid.
@@ -200,6 +201,7 @@ impl Routing {
         let claim = |trunk: &Trunk| trunk.claims(sender, names);
         let search = Search::new(sender, names);
         let found = self.candidates(&search, &self.kinds(), &|trunk| claim(trunk).is_some());
+        let found = without_captors(found, sender, names);
         let mut sample: Vec<&Trunk> = found.into_iter().map(Listed::trunk).collect();
         let best = sample.iter().filter_map(|trunk| claim(trunk)).max();
         sample.retain(|trunk| claim(trunk) == best);
@@ -319,6 +321,34 @@ fn best_of<R: Ord>(found: Vec<&Listed>, rank: impl Fn(&Trunk) -> Option<R>) -> O
         (rank(listed.trunk()), !listed.is_row(), !is_row_by_dns(listed), *listed)
     });
     best.map(Listed::trunk)
+}
+
+/// Removes the rows' trunks whose host name would take a sender out of another trunk's network, because
+/// it counts as a single address.
+fn without_captors<'a>(
+    mut found: Vec<&'a Listed>,
+    sender: &Sender,
+    names: &dyn Names,
+) -> Vec<&'a Listed> {
+    let is_captor = |listed: &Listed| {
+        is_row_by_dns(listed) && listed.trunk().policy.proof.by_certificate.is_none()
+    };
+    if !found.iter().copied().any(is_captor) {
+        return found;
+    }
+    let host = Cidr::host(sender.address.to_canonical());
+    let by_name = Some((false, (host.prefix(), false)));
+    let others = || found.iter().copied().filter(|listed| !is_captor(listed)).map(Listed::trunk);
+    let has_network = |trunk: &Trunk| {
+        trunk.policy.proof.by_source
+            && trunk.networks().any(|block| *block != host && block.contains(sender.address))
+    };
+    let is_captured =
+        others().any(has_network) && others().all(|trunk| trunk.claims(sender, names) < by_name);
+    if is_captured {
+        found.retain(|listed| !is_captor(listed));
+    }
+    found
 }
 
 /// Returns whether a trunk is a row's, and its sources are the addresses of its host name.

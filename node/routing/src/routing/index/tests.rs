@@ -172,8 +172,32 @@ impl Scan {
         ranked.max().map(|(.., name)| name)
     }
 
+    /// Returns the selected trunks that match a sender by their host name only, and yield to a network.
+    fn captors(&self, sender: &Sender, is_selected: impl Fn(&Trunk) -> bool) -> BTreeSet<&Name> {
+        let mut by_name = Vec::new();
+        let mut others = Vec::new();
+        for (position, trunk) in self.trunks.iter().enumerate() {
+            let Some(claim) = trunk.claims(sender, &Dns).filter(|_| is_selected(trunk)) else {
+                continue;
+            };
+            let is_named = !claim.0 && trunk.sources.is_empty() && trunk.host_name().is_some();
+            if is_named && position >= self.in_document {
+                by_name.push((claim, &trunk.name));
+            } else {
+                others.push((claim, trunk));
+            }
+        }
+        let mut networks = others.iter().flat_map(|(_, trunk)| trunk.networks());
+        let host = Cidr::host(sender.address.to_canonical());
+        let has_network = networks.any(|block| *block != host && block.contains(sender.address));
+        by_name.retain(|(own, _)| has_network && others.iter().all(|(other, _)| other < own));
+        by_name.into_iter().map(|(_, name)| name).collect()
+    }
+
     fn check_sources(&self, routing: &Routing, sender: &Sender, named: SocketAddr) {
-        let claim = |trunk: &Trunk| trunk.claims(sender, &Dns);
+        let captors = self.captors(sender, |_| true);
+        let claim =
+            |trunk: &Trunk| trunk.claims(sender, &Dns).filter(|_| !captors.contains(&trunk.name));
         let best = self.trunks.iter().filter_map(claim).max();
         let is_source = |trunk: &Trunk| best.is_some() && claim(trunk) == best;
         let all: Vec<&Trunk> = self.trunks.iter().filter(|trunk| is_source(trunk)).collect();
@@ -190,10 +214,14 @@ impl Scan {
     }
 
     fn check_request(&self, routing: &Routing, sender: &Sender, login: &str, uri: &str) {
+        let is_dialed = |trunk: &Trunk| {
+            trunk.policy.tech_prefix.is_empty() || trunk.without_tech_prefix(uri).is_some()
+        };
+        let captors = self.captors(sender, is_dialed);
         let by_source = self.best(|trunk| {
-            let length = trunk.policy.tech_prefix.len();
-            let is_dialed = length == 0 || trunk.without_tech_prefix(uri).is_some();
-            trunk.claims(sender, &Dns).filter(|_| is_dialed).map(|claim| (claim, length))
+            let claim = trunk.claims(sender, &Dns)?;
+            let is_candidate = is_dialed(trunk) && !captors.contains(&trunk.name);
+            is_candidate.then_some((claim, trunk.policy.tech_prefix.len()))
         });
         assert_eq!(name(routing.source_of(sender, &Dns, uri)), by_source, "{sender:?} {uri}");
         let by_login = self.best(|trunk| {
@@ -290,6 +318,20 @@ fn trunks_behind_one_address_differ_by_port_prefix_or_user_name() {
     assert_eq!(found(routing.source_of(&from(6_150), &NoNames, "sip:1@h")), "t00150");
     assert_eq!(found(routing.source_of(&from(999), &NoNames, "sip:151%231@h")), "t00151");
     assert_eq!(found(routing.with_login(["t00152"; 2], &from(999), &NoNames, "sip:1@h")), "t00152");
+}
+
+#[test]
+fn the_host_name_of_a_row_captures_no_address_in_the_network_of_another_trunk() {
+    let sender = Sender::from("10.0.0.1".parse::<IpAddr>().unwrap());
+    for (block, expected) in [("10.0.0.0/24", "t00000"), ("0.0.0.0/0", "t00001")] {
+        let mut carrier = customer(0, "192.0.2.9:5060".parse().unwrap());
+        carrier.role = TrunkRole::Carrier;
+        carrier.sources = vec![block.parse().unwrap()];
+        let mut routing = Routing::new(vec![carrier], Vec::new()).unwrap();
+        routing.put_tenant(row(&customer(1, "a.test".parse().unwrap())));
+        assert_eq!(routing.source_of(&sender, &Dns, "sip:1@h").unwrap().name.as_str(), expected);
+        assert!(routing.sources(&sender, &Dns).contains(expected));
+    }
 }
 
 /// Counts the lookups, of which there is one for each comparison with a trunk that has a host name.
