@@ -255,12 +255,7 @@ impl SharedConfig {
     /// # Errors
     /// Never fails for a configuration from [`SharedConfig::from_toml`], which builds it once.
     pub fn routing(&self) -> Result<Routing, RoutingError> {
-        let verifying: BTreeSet<&Name> = (self.tenants.iter())
-            .filter(|tenant| tenant.inbound.verifies_forwarding)
-            .map(|tenant| &tenant.name)
-            .collect();
-        let trunks =
-            self.trunks.iter().map(|trunk| trunk.routed(verifying.contains(&trunk.tenant)));
+        let trunks = self.trunks.iter().map(TrunkConfig::routed);
         let groups = self.groups.clone();
         // Reading has checked the names, so any other trunk is that of a row.
         let routing =

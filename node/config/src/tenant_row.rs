@@ -16,6 +16,7 @@ use crate::reader::{ConfigKey, Reader, Schema, describe};
 use crate::shared::SharedConfig;
 use crate::shared::row::{self, Resources};
 use crate::shared::tenant::TenantConfig;
+use crate::shared::trunk::TrunkConfig;
 
 /// The file name that error messages use for a row.
 pub(crate) const ROW: &str = "row";
@@ -170,10 +171,9 @@ impl TenantRow {
             algorithms: domain.algorithms.clone(),
             media: Arc::clone(&domain.media),
         });
-        let verifies_forwarding = tenant.inbound.verifies_forwarding;
         TenantRoutes {
             tenant: name,
-            trunks: trunks.iter().map(|trunk| trunk.routed(verifies_forwarding)).collect(),
+            trunks: trunks.iter().map(TrunkConfig::routed).collect(),
             barrings: barrings.clone(),
             applications: applications.clone(),
             user_rules: tenant.inbound.clone(),

@@ -247,7 +247,9 @@ impl Sender<'_> {
         if is_extension(&caller) {
             return diverted.map(|hop| Forwarding::new(caller, hop));
         }
-        if self.rules.verifies_forwarding || !self.origin.is_outside(&caller) {
+        let of_tenant = env.routing.tenant_rules(self.origin.tenant);
+        let must_verify = self.rules.verifies_forwarding || of_tenant.verifies_forwarding;
+        if must_verify || !self.origin.is_outside(&caller) {
             return None;
         }
         // An asserted identity does not state that the call is forwarded, so it only averts a rejection.

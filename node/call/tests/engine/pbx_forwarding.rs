@@ -75,7 +75,6 @@ fn world() -> World {
 
 fn verifying() -> World {
     world_with(|office, users| {
-        office.inbound.verifies_forwarding = true;
         users.verifies_forwarding = true;
     })
 }

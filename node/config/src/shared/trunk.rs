@@ -89,11 +89,10 @@ impl TrunkConfig {
         }
     }
 
-    /// Returns the trunk for the routing table. `verifies_forwarding` is the setting of its tenant.
-    pub(crate) fn routed(&self, verifies_forwarding: bool) -> Trunk {
-        let Self { name, tenant, role, address, transport, proxy, mut policy, sources, .. } =
+    /// Returns the trunk for the routing table.
+    pub(crate) fn routed(&self) -> Trunk {
+        let Self { name, tenant, role, address, transport, proxy, policy, sources, .. } =
             self.clone();
-        policy.inbound.verifies_forwarding |= verifies_forwarding;
         let sources = match sources {
             // For `Routing`, an empty list means the trunk's own address. A trunk that sends no calls
             // therefore gets a source from which no packet can come (RFC 1122 section 3.2.1.3).

@@ -306,15 +306,15 @@ fn a_setting_that_is_unlikely_to_do_what_was_meant_causes_a_warning() {
 }
 
 #[test]
-fn a_tenant_that_verifies_forwarding_does_so_on_its_trunks() {
+fn routing_knows_which_tenants_verify_forwarding() {
     let config = with(
         "[[tenant]]\nname = 'acme'\ninbound.verify_forwarding = true\n[[tenant]]\nname = 'beta'\n\
          [[trunk]]\nname = 'office'\ntenant = 'acme'\naddress = '10.0.0.1'\n\
          [[trunk]]\nname = 'rival'\ntenant = 'beta'\naddress = '10.0.0.2'\n",
     );
     let routing = config.unwrap().routing().unwrap();
-    assert!(routing.inbound_rules("office", "acme").verifies_forwarding);
-    assert!(!routing.inbound_rules("rival", "beta").verifies_forwarding);
+    assert!(routing.tenant_rules("acme").verifies_forwarding);
+    assert!(!routing.tenant_rules("beta").verifies_forwarding);
 }
 
 #[test]

@@ -59,11 +59,16 @@ impl Routing {
     pub fn inbound_rules(&self, trunk: &str, tenant: &str) -> &Rules {
         match self.named(trunk) {
             Some(trunk) => &trunk.policy.inbound,
-            None => {
-                let of_row = || self.rows.get(tenant)?.user_rules.as_deref();
-                self.user_rules.get(tenant).or_else(of_row).unwrap_or(Rules::NONE)
-            }
+            None => self.tenant_rules(tenant),
         }
+    }
+
+    /// Returns the inbound rules of a tenant's users. Their `verifies_forwarding` also holds for its
+    /// trunks.
+    #[must_use]
+    pub fn tenant_rules(&self, tenant: &str) -> &Rules {
+        let of_row = || self.rows.get(tenant)?.user_rules.as_deref();
+        self.user_rules.get(tenant).or_else(of_row).unwrap_or(Rules::NONE)
     }
 
     /// Applies the called-number rules to a URI. Returns `None` if the number is unchanged.
