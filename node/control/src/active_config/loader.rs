@@ -118,6 +118,11 @@ impl ConfigLoader {
             return None;
         }
         let mut routing = rated_routing(shared, &tables).with_version(version);
+        if version > 0 {
+            let defined = shared.tenants.iter().map(|tenant| tenant.name.clone());
+            let built_in = ["default", holdline_model::access::SELFTEST_TENANT].map(Name::from);
+            routing = routing.with_document_tenants(defined.chain(built_in).collect());
+        }
         let (tenants, index) = if let Some(previous) = previous {
             routing = routing.with_tenants_of(&previous.routing);
             (previous.tenants.clone(), previous.index.clone())
@@ -151,6 +156,9 @@ impl ConfigLoader {
         if !Arc::ptr_eq(&active.shared, shared) {
             self.rows.set_document(&mut active, Arc::clone(shared));
             active.is_settled = active.tenants.row_count() == 0;
+        }
+        if let Some(previous) = previous.filter(|_| !active.is_settled) {
+            Arc::make_mut(&mut active.routing).keep_decks_of(&previous.routing);
         }
         Some(active)
     }

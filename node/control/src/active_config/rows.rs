@@ -204,6 +204,9 @@ impl MergedRows {
             }
         }
         active.is_settled = self.rest.is_none();
+        if active.is_settled {
+            Arc::make_mut(&mut active.routing).forget_former_decks();
+        }
         self.rest
     }
 }

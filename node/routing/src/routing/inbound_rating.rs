@@ -67,7 +67,7 @@ impl Routing {
             return Some(Cow::Borrowed(deck));
         }
         let policy = &self.rows.get(tenant)?.sell;
-        let found = self.sell_decks.get(policy.inbound_deck.as_ref()?)?;
+        let found = self.sell_deck(policy.inbound_deck.as_ref()?)?;
         let currency = self.currency_of(tenant).or(policy.currency).or(found.currency);
         Some(Cow::Owned(RateDeck { currency, ..found.rates.clone()? }))
     }

@@ -123,6 +123,10 @@ pub struct Routing {
     sell_terms: Arc<BTreeMap<String, SellTerms>>,
     /// The decks that rows may name, by deck name.
     sell_decks: Arc<BTreeMap<Name, SellDeck>>,
+    /// The decks of earlier documents, which rows name until they have been merged again.
+    former_decks: Arc<BTreeMap<Name, SellDeck>>,
+    /// The tenants that need no row. `None` stands for all.
+    document_tenants: Option<Arc<BTreeSet<Name>>>,
     inbound_decks: Arc<InboundDecks>,
     /// The media settings of local users, by domain.
     domain_media: Arc<BTreeMap<String, Arc<MediaPolicy>>>,

@@ -3,7 +3,7 @@
 //! The sell rate is that of the called number, never of a routing number, which a caller can supply.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use holdline_model::{Cause, Currency, EndReason, Name, Pricing};
@@ -80,13 +80,43 @@ impl Routing {
         Self { sell_decks: Arc::new(sell_decks), ..self }
     }
 
+    /// Sets the tenants that need no row. The calls of any other are rejected as unpriced until its row
+    /// has been loaded, because its users, numbers and tokens are replicated without waiting for that.
+    #[must_use]
+    pub fn with_document_tenants(self, tenants: BTreeSet<Name>) -> Self {
+        Self { document_tenants: Some(Arc::new(tenants)), ..self }
+    }
+
+    /// Keeps the decks that only `earlier` has, for the rows that still have its profiles.
+    pub fn keep_decks_of(&mut self, earlier: &Self) {
+        let decks = earlier.former_decks.iter().chain(earlier.sell_decks.iter());
+        let removed = decks.filter(|(name, _)| !self.sell_decks.contains_key(*name));
+        let removed = removed.map(|(name, deck)| (name.clone(), deck.clone())).collect();
+        self.former_decks = Arc::new(removed);
+    }
+
+    /// Drops what [`Routing::keep_decks_of`] has kept.
+    pub fn forget_former_decks(&mut self) {
+        self.former_decks = Arc::default();
+    }
+
+    /// Returns the deck that a row means by a name.
+    pub(super) fn sell_deck(&self, name: &str) -> Option<&SellDeck> {
+        self.sell_decks.get(name).or_else(|| self.former_decks.get(name))
+    }
+
     /// Returns how a tenant's calls are priced, or `None` if they are not.
     pub(super) fn sell_terms_of(&self, tenant: &str) -> Option<Cow<'_, SellTerms>> {
         if let Some(terms) = self.sell_terms.get(tenant) {
             return Some(Cow::Borrowed(terms));
         }
-        let policy = &self.rows.get(tenant)?.sell;
-        let found = policy.deck.as_ref().and_then(|name| self.sell_decks.get(name));
+        let Some(row) = self.rows.get(tenant) else {
+            let is_missing = !self.document_tenants.as_ref()?.contains(tenant);
+            let terms = SellTerms { deck: None, currency: None, unpriced: UnpricedPolicy::Reject };
+            return is_missing.then_some(Cow::Owned(terms));
+        };
+        let policy = &row.sell;
+        let found = policy.deck.as_ref().and_then(|name| self.sell_deck(name));
         let currency = policy.currency.or_else(|| found?.currency);
         let deck = found.and_then(|found| Some(RateDeck { currency, ..found.rates.clone()? }));
         let is_missing = policy.deck.is_some() && found.is_none();

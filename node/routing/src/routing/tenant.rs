@@ -254,7 +254,7 @@ mod tests {
     use holdline_model::Transport;
 
     use super::*;
-    use crate::{CallOrigin, NoNames, Route, TrunkPolicy, TrunkRole};
+    use crate::{CallOrigin, NoNames, Route, SellDeck, TrunkPolicy, TrunkRole, UnpricedPolicy};
 
     fn trunk(name: &str, tenant: &str, address: &str) -> Trunk {
         Trunk {
@@ -342,6 +342,36 @@ mod tests {
         assert!(owns(&document.with_tenants_of(&routing)));
         routing.put_tenant(row("acme", "renamed", "10.0.0.1:5060"));
         assert!(!owns(&routing));
+    }
+
+    fn unpriced(routing: &Routing, tenant: &str) -> Option<UnpricedPolicy> {
+        routing.sell_terms_of(tenant).map(|terms| terms.unpriced)
+    }
+
+    #[test]
+    fn a_tenant_whose_row_is_not_loaded_yet_cannot_call_for_free() {
+        let mut routing = Routing::default().with_document_tenants(["default".into()].into());
+        assert_eq!(unpriced(&routing, "default"), None);
+        assert_eq!(unpriced(&routing, "acme"), Some(UnpricedPolicy::Reject));
+        routing.put_tenant(row("acme", "office", "10.0.0.1:5060"));
+        assert_eq!(unpriced(&routing, "acme"), None);
+    }
+
+    #[test]
+    fn a_removed_deck_serves_the_rows_until_they_are_merged_again() {
+        let decks = [("old".into(), SellDeck { rates: None, currency: None })];
+        let mut routing = Routing::default().with_sell_decks(decks.into());
+        let deck = Some("old".into());
+        let sell = SellPolicy { deck, unpriced: UnpricedPolicy::Pass, ..SellPolicy::default() };
+        routing.put_tenant(TenantRoutes { sell, ..row("acme", "office", "10.0.0.1:5060") });
+        for _version in 0..2 {
+            let mut next = Routing::default().with_tenants_of(&routing);
+            next.keep_decks_of(&routing);
+            routing = next;
+            assert_eq!(unpriced(&routing, "acme"), Some(UnpricedPolicy::Pass));
+        }
+        routing.forget_former_decks();
+        assert_eq!(unpriced(&routing, "acme"), Some(UnpricedPolicy::Reject));
     }
 
     #[test]
