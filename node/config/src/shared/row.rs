@@ -142,6 +142,11 @@ pub(crate) fn read(
         applications: application.into_iter().collect(),
         webhooks: webhook,
     };
+    // A list that was pushed to has room for four, and most rows have one of each.
+    resources.trunks.shrink_to_fit();
+    resources.domains.shrink_to_fit();
+    resources.barrings.shrink_to_fit();
+    resources.webhooks.shrink_to_fit();
     if let Some(profile) = terms.profile.as_ref().and_then(|name| document.profiles.get(name)) {
         for trunk in &mut resources.trunks {
             share(&mut trunk.policy.media, profile.trunk.as_ref().map(|trunk| &trunk.policy.media));
