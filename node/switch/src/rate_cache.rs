@@ -161,6 +161,9 @@ pub fn rated_routing(shared: &SharedConfig, tables: &DeckTables) -> Routing {
     // Parsing has built the routing table once, so this cannot fail.
     let routing =
         shared.routing().unwrap_or_default().with_decks(by_trunk).with_inbound_decks(inbound);
+    let defined = shared.tenants.iter().map(|tenant| tenant.name.clone());
+    let built_in = ["default", holdline_model::access::SELFTEST_TENANT].map(Name::from);
+    let routing = routing.with_document_tenants(defined.chain(built_in).collect());
     routing.with_sell_terms(by_tenant.collect()).with_sell_decks(by_name.collect())
 }
 

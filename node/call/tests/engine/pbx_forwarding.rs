@@ -74,9 +74,7 @@ fn world() -> World {
 }
 
 fn verifying() -> World {
-    world_with(|office, users| {
-        users.verifies_forwarding = true;
-    })
+    world_with(|_, tenant| tenant.verifies_forwarding = true)
 }
 
 fn is_invite(message: &Message) -> bool {

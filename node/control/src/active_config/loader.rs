@@ -118,11 +118,6 @@ impl ConfigLoader {
             return None;
         }
         let mut routing = rated_routing(shared, &tables).with_version(version);
-        if version > 0 {
-            let defined = shared.tenants.iter().map(|tenant| tenant.name.clone());
-            let built_in = ["default", holdline_model::access::SELFTEST_TENANT].map(Name::from);
-            routing = routing.with_document_tenants(defined.chain(built_in).collect());
-        }
         let (tenants, index) = if let Some(previous) = previous {
             routing = routing.with_tenants_of(&previous.routing);
             (previous.tenants.clone(), previous.index.clone())
