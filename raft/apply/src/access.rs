@@ -2,13 +2,15 @@
 //!
 //! Invariant: the entries of each audit chain are linked without a break from its anchor to its
 //! head.
+//!
+//! Invariant: exactly the stored audit entries have an [`AuditPosition`].
 
 use std::collections::BTreeSet;
 
 use holdline_limit::LimitState;
 use holdline_model::access::{
     AccessCommand, ApiToken, ApiTokenError, AuditChain, AuditEntry, AuditEvent, AuditLog,
-    AuditRetention, AuthToken, Sha256Hash,
+    AuditPosition, AuditRetention, AuthToken, Sha256Hash,
 };
 use holdline_model::{ConfigVersion, Millis, Name, NodeId, Rejection, Reply, State, limits};
 
@@ -214,6 +216,8 @@ fn append<S: State>(
     chain.bytes += event.bytes();
     state.put_keyed(chain.name.as_bytes(), &chain)?;
     let key = AuditEntry::key(&chain.name, seq);
+    let position = AuditPosition { kind: event.kind, seq, chain: chain.name };
+    state.put_keyed(&AuditPosition::key(event.kind, seq), &position)?;
     state.put_keyed(&key, &AuditEntry { seq, event, logged_at, previous, hash })
 }
 
@@ -236,6 +240,8 @@ fn purge<'a, S: State>(
             let mut found = found.filter(|(_, entry)| entry.event.chain() == *name);
             let Some((key, oldest)) = found.next() else { break };
             state.delete_keyed::<AuditEntry>(&key)?;
+            let position = AuditPosition::key(oldest.event.kind, oldest.seq);
+            state.delete_keyed::<AuditPosition>(&position)?;
             chain.evicted += u64::from(!chain.has_expired_entries(retention, now));
             chain.purged = oldest.seq;
             chain.anchor = oldest.hash;

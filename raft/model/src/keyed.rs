@@ -29,6 +29,8 @@ pub enum Keyspace {
     AuditEntries = 2,
     /// [`crate::access::AuditChain`], by name.
     AuditChains = 85,
+    /// [`crate::access::AuditPosition`], by kind and sequence number.
+    AuditPositions = 89,
     /// [`crate::access::AuthToken`], by tenant.
     AuthTokens = 90,
     /// [`crate::privacy::CdrErasure`], by the ID of the CDR.

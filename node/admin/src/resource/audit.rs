@@ -1,7 +1,7 @@
 //! The audit log and its retention.
 //!
-//! The log is stored as one hash chain per tenant, role and outcome. A list merges the chains that
-//! the caller may see.
+//! The log is stored as one hash chain per tenant, role and outcome. A list for one tenant merges its
+//! chains, and one for all tenants follows the [`AuditPosition`]s.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -13,7 +13,8 @@ use holdline_api::{
 };
 use holdline_control::{AccessStore, AuditTrail, ClusterApiError, Control};
 use holdline_model::access::{
-    AccessCommand, AuditChain, AuditEntry, AuditEvent, AuditLog, AuditRetention,
+    AccessCommand, AuditChain, AuditEntry, AuditEvent, AuditKind, AuditLog, AuditPosition,
+    AuditRetention,
 };
 use holdline_model::duration::format_approx_ms;
 use holdline_replica::{Replica, ReplicaError};
@@ -61,11 +62,17 @@ impl AuditApi<Context> for Audit {
         // proceeds anyway.
         let caught_up = async { self.trail.committed().await.and(self.replica.linearize().await) };
         let _best_effort = tokio::time::timeout(auth::CATCH_UP, caught_up).await;
-        let (log, mut chains) = self.log(tenant).await?;
-        chains.retain(|chain| {
-            tenant.is_none_or(|tenant| tenant == chain.tenant)
-                && query.kind.is_none_or(|kind| kind == chain.kind)
-        });
+        let kind = query.kind;
+        let (log, chains) = match tenant {
+            Some(tenant) => {
+                let (log, mut chains) = self.log(Some(tenant)).await?;
+                chains.retain(|chain| {
+                    tenant == chain.tenant && kind.is_none_or(|kind| kind == chain.kind)
+                });
+                (log, Some(chains))
+            }
+            None => (self.replica.singleton::<AuditLog>().await?, None),
+        };
         let mut items = Vec::new();
         for _ in 0..MAX_READS_PER_PAGE {
             let (order, bound) = match query.reverse {
@@ -73,8 +80,11 @@ impl AuditApi<Context> for Audit {
                 false => (ScanOrder::Forward, cursor.unwrap_or(0).saturating_add(1)),
             };
             let chains = chains.clone();
-            let mut entries =
-                self.replica.read(move |state| merge(state, &chains, bound, order)).await?;
+            let read = self.replica.read(move |state| match chains {
+                Some(chains) => merge(state, &chains, bound, order),
+                None => of_all_chains(state, kind, bound, order),
+            });
+            let mut entries = read.await?;
             // An entry appended meanwhile could be seen in one chain while an earlier one is missed in
             // another.
             entries.retain(|entry| entry.seq <= log.last);
@@ -154,6 +164,42 @@ impl Audit {
 
 fn describe(retention: AuditRetention) -> String {
     format!("{} and {} MiB", format_approx_ms(retention.keep_ms), retention.max_bytes >> 20)
+}
+
+/// Like [`merge`] for all chains, in a time that does not depend on their number.
+fn of_all_chains(
+    state: &StateReader,
+    only: Option<AuditKind>,
+    mut bound: u64,
+    order: ScanOrder,
+) -> Result<Vec<AuditEntry>, StateError> {
+    let mut entries = Vec::new();
+    // An entry may be purged after its position was read, and a short result would end the list.
+    while entries.len() < ENTRIES_PER_READ {
+        let wanted = ENTRIES_PER_READ - entries.len();
+        let mut positions = Vec::new();
+        for kind in AuditKind::ALL.into_iter().filter(|kind| only.is_none_or(|only| only == *kind))
+        {
+            let key = AuditPosition::key(kind, bound);
+            let found = match order {
+                ScanOrder::Forward => state.scan_keyed::<AuditPosition>(&key, wanted)?,
+                ScanOrder::Backward => state.scan_keyed_back::<AuditPosition>(&key, wanted)?,
+            };
+            let found = found.into_iter().map(|(_, position)| position);
+            positions.extend(found.filter(|position| position.kind == kind));
+        }
+        positions.sort_by_key(|position| position.seq.abs_diff(bound));
+        positions.truncate(wanted);
+        let Some(last) = positions.last() else { break };
+        bound = match order {
+            ScanOrder::Forward => last.seq + 1,
+            ScanOrder::Backward => last.seq,
+        };
+        for AuditPosition { seq, chain, .. } in positions {
+            entries.extend(state.keyed::<AuditEntry>(&AuditEntry::key(&chain, seq))?);
+        }
+    }
+    Ok(entries)
 }
 
 /// Merges the entries of `chains` by sequence number, and returns up to [`ENTRIES_PER_READ`]: forward

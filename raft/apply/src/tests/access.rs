@@ -1,6 +1,6 @@
 use holdline_model::access::{
     AccessCommand, AccessRole, ApiToken, ApiTokenError, AuditChain, AuditEntry, AuditEvent,
-    AuditKind, AuditRetention, AuthToken, DefinedTenants,
+    AuditKind, AuditPosition, AuditRetention, AuthToken, DefinedTenants,
 };
 use holdline_model::{Rejection, SetConfig, State as _};
 
@@ -39,6 +39,12 @@ impl Cluster {
     fn chain(&self, name: &str) -> Vec<u64> {
         let chain = self.state.keyed::<AuditChain>(name.as_bytes()).unwrap().unwrap();
         let mut entries = self.state.scan_keyed::<AuditEntry>(&[], usize::MAX).unwrap();
+        let positions = self.state.scan_keyed::<AuditPosition>(&[], usize::MAX).unwrap();
+        let mut keys: Vec<_> = (positions.iter())
+            .map(|(_, position)| AuditEntry::key(&position.chain, position.seq))
+            .collect();
+        keys.sort();
+        assert!(keys.iter().eq(entries.iter().map(|(key, _)| key)), "{positions:?}");
         entries.retain(|(_, entry)| entry.event.chain() == name);
         let head = entries
             .iter()

@@ -148,6 +148,28 @@ impl Keyed for AuditEntry {
     const KEYSPACE: Keyspace = Keyspace::AuditEntries;
 }
 
+/// Where an entry is stored. Each tenant has its own chains, so a list of all entries follows these
+/// records instead of merging the chains.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditPosition {
+    pub kind: AuditKind,
+    pub seq: u64,
+    /// See [`AuditEvent::chain`].
+    pub chain: String,
+}
+
+impl AuditPosition {
+    /// Returns the storage key of a position.
+    #[must_use]
+    pub fn key(kind: AuditKind, seq: u64) -> Vec<u8> {
+        AuditEntry::key(kind.as_str(), seq)
+    }
+}
+
+impl Keyed for AuditPosition {
+    const KEYSPACE: Keyspace = Keyspace::AuditPositions;
+}
+
 /// An audited request: who sent it, from where, when, and with what result. String fields that do
 /// not apply are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,7 +7,9 @@ mod quota;
 mod tenants;
 mod token;
 
-pub use audit::{AuditChain, AuditEntry, AuditEvent, AuditKind, AuditLog, AuditRetention};
+pub use audit::{
+    AuditChain, AuditEntry, AuditEvent, AuditKind, AuditLog, AuditPosition, AuditRetention,
+};
 pub use auth_token::AuthToken;
 pub use idempotency::{AttemptState, IdempotencyExpiry, IdempotencyRecord};
 pub use quota::{Holder, QuotaLimit, Usage};

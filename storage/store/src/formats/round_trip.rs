@@ -30,6 +30,7 @@ fn records_round_trip() {
     check(&samples::access::auth_token());
     check(&samples::access::audit_entry());
     check(&samples::access::audit_log());
+    check(&samples::access::audit_position());
     check(&samples::alarm::table());
     check(&samples::alarm::event());
     check(&samples::alarm::event().alarm);

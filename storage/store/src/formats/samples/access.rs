@@ -48,6 +48,10 @@ pub(crate) fn audit_entry() -> AuditEntry {
     }
 }
 
+pub(crate) fn audit_position() -> AuditPosition {
+    AuditPosition { kind: AuditKind::Read, seq: 6, chain: "b/billing/read".into() }
+}
+
 pub(crate) fn audit_log() -> AuditLog {
     AuditLog {
         last: 9,
