@@ -97,6 +97,8 @@ impl CdrGroup {
 pub struct CdrTotals {
     /// The number of CDRs. A surplus answer adds only its amounts, and so does a test call.
     pub calls: u64,
+    /// The CDRs of further payers of a call. They add only their amounts and their billed seconds.
+    pub side_charges: u64,
     pub answered: u64,
     pub duration_ms: u64,
     pub billed_seconds: u64,
@@ -121,19 +123,25 @@ impl CdrTotals {
         if cdr.tenant.as_str() == SELFTEST_TENANT {
             return Self { cost: rating.cost.unwrap_or_default(), ..Self::default() };
         }
+        let billed = Self {
+            billed_seconds: rating.billed_seconds.unwrap_or(0),
+            price: rating.price.unwrap_or_default(),
+            cost: rating.cost.unwrap_or_default(),
+            ..Self::default()
+        };
+        if matches!(cdr.details.kind, Some(TransferKind::Inbound | TransferKind::Caller)) {
+            return Self { side_charges: 1, ..billed };
+        }
         let is_answered = cdr.answered_at.is_some();
         Self {
             calls: (cdr.details.kind != Some(TransferKind::Surplus)).into(),
             answered: is_answered.into(),
             duration_ms: cdr.duration_ms,
-            billed_seconds: rating.billed_seconds.unwrap_or(0),
             unpriced: (is_answered && *cdr.pricing() == Pricing::Unpriced).into(),
             // A callee that hangs up at once leaves the caller no time for its ACK.
             ack_missing: (rating.is_ack_missing && cdr.hangup_by != HangupBy::Callee).into(),
-            price: rating.price.unwrap_or_default(),
-            cost: rating.cost.unwrap_or_default(),
             pdd: cdr.pdd_ms().map_or((0, 0), |ms| (1, ms)),
-            ..Self::default()
+            ..billed
         }
     }
 
@@ -145,6 +153,7 @@ impl CdrTotals {
     pub(crate) fn merge(&mut self, other: &Self) {
         for (sum, more) in [
             (&mut self.calls, other.calls),
+            (&mut self.side_charges, other.side_charges),
             (&mut self.answered, other.answered),
             (&mut self.duration_ms, other.duration_ms),
             (&mut self.billed_seconds, other.billed_seconds),

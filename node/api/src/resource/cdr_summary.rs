@@ -80,9 +80,13 @@ pub struct SummaryRowView {
     /// The calling user; also `null` for calls from a trunk.
     #[view(tenant, detail = "User")]
     pub user: Option<String>,
-    /// The number of CDRs.
+    /// The number of CDRs, without side charges and surplus answers.
     #[view(tenant)]
     pub calls: u64,
+    /// The CDRs of the kinds `inbound` and `caller`. They add only to `billed_seconds` and to the
+    /// amounts, because another CDR counts their call.
+    #[view(tenant, detail = "Side charges")]
+    pub side_charges: u64,
     /// The CDRs of answered calls.
     #[view(tenant, column = "Answered")]
     pub answered: u64,
@@ -161,6 +165,7 @@ impl SummaryRowView {
             prefix: text(CdrDimension::Prefix),
             user: text(CdrDimension::User),
             calls: totals.calls,
+            side_charges: totals.side_charges,
             answered: totals.answered,
             rejected: totals.rejected,
             attempts: totals.asr().whole,

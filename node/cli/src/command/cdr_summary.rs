@@ -68,6 +68,9 @@ impl SummaryArgs {
         output.line(&format!("calls that ended between {from} and {to} UTC{days}"))?;
         let mut columns: Vec<_> = self.by.iter().map(|dimension| column_of(dimension)).collect();
         columns.extend(["Attempts", "Answered", "Rejected", "ASR", "Minutes", "Billed seconds"]);
+        if summary.totals.iter().any(|total| total.side_charges > 0) {
+            columns.push("Side charges");
+        }
         let has_findings =
             summary.totals.iter().any(|total| total.unpriced + total.ack_missing > 0);
         if self.wide || has_findings {

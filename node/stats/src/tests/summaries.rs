@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdline_model::{Money, Rating, RouteDecision};
+use holdline_model::{Money, Rating, RouteDecision, TransferKind};
 
 use super::*;
 use crate::CdrDimension::{Destination, Tenant, Trunk, User};
@@ -175,4 +175,19 @@ fn the_totals_of_every_tenant_are_exact_however_many_are_active() {
     assert!(summary.gaps.is_empty() && summary.coverage == Coverage::Complete);
     let rows = summary.rows();
     assert!(rows.len() == 5_000 && rows.iter().all(|row| row.totals.price == Money(7)));
+}
+
+#[test]
+fn a_side_charge_adds_its_amounts_but_no_call() {
+    let kinds = [None, Some(TransferKind::Inbound), Some(TransferKind::Caller)];
+    let log = log(kinds.map(|kind| {
+        let mut cdr = rated(call(0, "+4930", &[("a", 200)]), "EUR", 7, 2);
+        cdr.details.kind = kind;
+        cdr
+    }));
+    let node = Node::at(HOUR, &log);
+    let totals = summarize(&node, &log, since_start(&[])).totals().remove(0).totals;
+    assert_eq!((totals.calls, totals.answered, totals.side_charges), (1, 1, 2));
+    assert_eq!((totals.duration_ms, totals.billed_seconds), (log[0].duration_ms, 180));
+    assert_eq!((totals.price, totals.cost), (Money(21), Money(6)));
 }
