@@ -277,11 +277,21 @@ impl SharedConfig {
                 && !root.is_elsewhere("sell_deck", &deck.name)
             {
                 root.warn(format!(
-                    "deck \"{}\" prices nothing yet: set its `trunks` (--trunk), or make it a tenant's `sell_deck`",
+                    "deck \"{}\" prices nothing yet: set its `trunks` (--trunk) or `inbound_trunks`, or make it a tenant's `sell_deck` or `inbound_deck`",
                     deck.name
                 ));
             } else if let Some(error) = self.cost_conflict(deck) {
                 root.error(&format!("deck.{index}"), error);
+            }
+            let profiles = self.profiles.values().map(|profile| &profile.tenant);
+            let mut tenants = self.tenants.iter().chain(profiles);
+            if deck.rates.is_none()
+                && tenants.any(|tenant| tenant.rating.inbound_deck.as_ref() == Some(&deck.name))
+            {
+                root.warn(format!(
+                    "inbound deck \"{0}\" has no rates, so the calls that it prices are free: run holdline deck apply {0} FILE",
+                    deck.name
+                ));
             }
         }
     }

@@ -53,6 +53,8 @@ pub(super) fn check(
         };
         let sign = if decks.iter().any(|deck| deck.trunks.contains(name)) {
             "a rate deck prices the calls to it"
+        } else if decks.iter().any(|deck| deck.inbound_trunks.contains(name)) {
+            "a rate deck has the costs of the calls from it"
         } else if defaults.iter().any(takes_all_calls) {
             "a route for every number leads other tenants to it"
         } else {
