@@ -298,6 +298,7 @@ fn view(ActiveDeck { config, table }: ActiveDeck) -> DeckView {
     DeckView {
         name: config.name,
         trunks: config.trunks,
+        inbound_trunks: config.inbound_trunks,
         prefixes: table.prefixes(),
         memory_bytes: table.memory_bytes(),
         currency: table.currency().copied(),

@@ -170,12 +170,13 @@ fn rejection_at_admission(
     state.limits(|table| unaffordable(table.accounts(), record))
 }
 
-/// Returns the rejection of a call whose tenant cannot pay its minimum charge now.
+/// Returns the rejection of a call of which a payer cannot pay its minimum charge now.
 fn unaffordable(accounts: &Accounts, record: &CallRecord) -> Option<Cause> {
-    let payer = record.payers().next()?;
     let admission = &record.admission;
     let utc = admission.utc_offset.to_utc(admission.at);
-    let shortage = accounts.shortage(payer.tenant, payer.rate, utc)?;
+    let (payer, shortage) = record
+        .payers()
+        .find_map(|payer| Some((payer, accounts.shortage(payer.tenant, payer.rate, utc)?)))?;
     let limit = shortage.as_str();
     let text = format!("the {limit} of tenant \"{}\" does not cover the call", payer.tenant).into();
     let reason = RejectReason::of_limit(shortage).end_reason();

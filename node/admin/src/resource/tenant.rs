@@ -388,6 +388,7 @@ fn outline(table: &TenantTable, name: Name) -> TenantView {
         has_overridden_row: row.is_none() && table.stored(&name).is_some(),
         error: row.and_then(|row| row.error.clone()),
         sell_deck: tenant.and_then(|tenant| tenant.rating.sell_deck.clone()),
+        inbound_deck: tenant.and_then(|tenant| tenant.rating.inbound_deck.clone()),
         cps,
         channels,
         trunks,

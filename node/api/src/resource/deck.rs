@@ -140,6 +140,10 @@ pub struct DeckView {
     #[view(column = "Trunks")]
     #[schema(value_type = Vec<schema::Name>)]
     pub trunks: Vec<Name>,
+    /// The carriers whose charges for delivering calls it has.
+    #[view(detail = "Inbound trunks")]
+    #[schema(value_type = Vec<schema::Name>)]
+    pub inbound_trunks: Vec<Name>,
     #[view(column = "Prefixes")]
     pub prefixes: usize,
     /// The memory that the rates use on each node.

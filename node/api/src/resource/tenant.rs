@@ -153,6 +153,10 @@ pub struct TenantView {
     #[view(tenant, detail = "Sell deck")]
     #[schema(value_type = Option<schema::Name>)]
     pub sell_deck: Option<Name>,
+    /// The deck that prices the calls to its numbers; `null` if there is none.
+    #[view(tenant, detail = "Inbound deck")]
+    #[schema(value_type = Option<schema::Name>)]
+    pub inbound_deck: Option<Name>,
     /// The keys that the tenant itself sets, in the form that PUT accepts. Empty for a token that
     /// may not read the configuration.
     #[view(tenant(only = VISIBLE_KEYS))]
@@ -162,11 +166,12 @@ pub struct TenantView {
 }
 
 /// The keys of its own configuration that a tenant sees.
-const VISIBLE_KEYS: [&str; 14] = [
+const VISIBLE_KEYS: [&str; 15] = [
     "name",
     "cps",
     "channels",
     "sell_deck",
+    "inbound_deck",
     "currency",
     "unpriced",
     "prepaid",

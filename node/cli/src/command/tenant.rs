@@ -290,6 +290,7 @@ fn summary(detail: &TenantDetailView) -> Vec<(&'static str, String)> {
     lines.extend(tenant.profile.as_ref().map(|profile| ("profile", profile.to_string())));
     lines.push(("usage", usage(tenant.calls, tenant.channels, tenant.cps)));
     lines.extend(tenant.sell_deck.as_ref().map(|deck| ("sell deck", deck.to_string())));
+    lines.extend(tenant.inbound_deck.as_ref().map(|deck| ("inbound deck", deck.to_string())));
     if let Some(account) = &tenant.balance {
         let optional = |label: &str, amount: Option<Money>| {
             amount.map(|amount| format!(", {label} {amount}")).unwrap_or_default()
