@@ -72,7 +72,7 @@ const CALL_API: [&str; 3] =
     [api::list_calls::PATH, api::stream_events::PATH, api::list_dead_letters::PATH];
 
 /// The other routes of the customer listener.
-const OWN_RECORDS: [&str; 11] = [
+const OWN_RECORDS: [&str; 14] = [
     api::whoami::PATH,
     api::list_alerts::PATH,
     api::list_cdrs::PATH,
@@ -80,6 +80,9 @@ const OWN_RECORDS: [&str; 11] = [
     api::get_balance::PATH,
     api::get_auth_token::PATH,
     api::show_trace::PATH,
+    api::list_numbers::PATH,
+    api::export_numbers::PATH,
+    api::show_number::PATH,
     "/v1/applications",
     "/v1/applications/{name}",
     api::list_webhooks::PATH,

@@ -251,7 +251,9 @@ async fn the_customer_listener_serves_only_the_call_api_and_only_to_tenants() {
     let own = ["/v1/alerts", "/v1/cdrs", "/v1/cdrs/export", "/v1/traces/{id}"];
     for path in document::paths() {
         let is_served = served.iter().any(|prefix| path.starts_with(prefix))
-            || ["/v1/applications", "/v1/webhooks"].iter().any(|prefix| path.starts_with(prefix))
+            || ["/v1/applications", "/v1/webhooks", "/v1/numbers"]
+                .iter()
+                .any(|prefix| path.starts_with(prefix))
             || own.contains(&path.as_str())
             || ["/balance", "/auth-token"].iter().any(|suffix| path.ends_with(suffix));
         let response = ask("wrong", &format!("GET {}", path.replace(['{', '}'], ""))).await;
@@ -261,6 +263,8 @@ async fn the_customer_listener_serves_only_the_call_api_and_only_to_tenants() {
         assert_eq!(ask(secret, "GET /v1/calls").await.status, expected, "{secret}");
     }
     assert_eq!(ask(&boss, "GET /v1/tenants/acme/auth-token").await.status, 200);
+    assert_eq!(ask(&boss, "GET /v1/numbers").await.status, 200);
+    assert_eq!(ask(&boss, "DELETE /v1/numbers/%2B4930555100").await.status, 403);
     assert_eq!(ask("", "GET /readyz").await.body, "");
 }
 
