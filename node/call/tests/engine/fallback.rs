@@ -7,12 +7,14 @@ use std::sync::Arc;
 use holdline_call::{Input, TestedCall};
 use holdline_kit::driver::*;
 use holdline_kit::money::cents;
+use holdline_model::limit::{Dimension, LimitConfig};
 use holdline_model::{Cdr, EndReason, Flow, Money, TransferKind};
 use holdline_routing::{
     Barring, Conditions, InboundDecks, Reachability, Routing, SellTerms, Trunk, TrunkHealth,
     TrunkState, TrunksView, UnpricedPolicy,
 };
 
+use super::limits::concurrent_limit;
 use super::rating::deck;
 use super::registrar_world::{self, addr, aor};
 
@@ -163,6 +165,19 @@ fn a_target_that_is_busy_or_declines_ends_the_search() {
             }
         }
     }
+}
+
+#[test]
+fn a_full_trunk_is_skipped_but_causes_no_forward() {
+    let world: &mut World = &mut listing(ALL);
+    let concurrent = vec![concurrent_limit(Dimension::TrunkOut, 1)];
+    world.state.limits.set(&LimitConfig { concurrent, ..LimitConfig::default() }, START).unwrap();
+    for (call, peer) in [("1", MAIN), ("2", BACKUP)] {
+        world.receive(caller(), invite_to(call, NUMBER, SDP));
+        invited(world, peer);
+    }
+    world.receive(caller(), invite_to("3", NUMBER, SDP));
+    assert_rejected(world, 503);
 }
 
 #[test]
