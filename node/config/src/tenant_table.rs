@@ -418,11 +418,21 @@ fn following(after: Option<&str>) -> (Bound<Name>, Bound<Name>) {
     (after.map_or(Bound::Unbounded, |name| Bound::Excluded(name.into())), Bound::Unbounded)
 }
 
-/// Returns the cluster-wide names of a row's resources of one kind.
+/// Returns the cluster-wide names of a row's resources of one kind. An unusable row keeps those in its
+/// text, so that no other row takes them, and an edit can find and repair them.
 fn names_in(row: &TenantRow, section: ConfigSection) -> Vec<Name> {
     let resources = &row.resources;
     match section {
         ConfigSection::Tenant => vec![row.name.clone()],
+        _ if row.error.is_some() => {
+            let listed = section.list(&row.text).into_iter();
+            let names = listed.map(|(name, _)| match section {
+                ConfigSection::Domain => name.to_ascii_lowercase().into(),
+                _ if section.is_scoped() => qualified(&name, &row.name),
+                _ => name.into(),
+            });
+            names.collect()
+        }
         ConfigSection::Trunk => resources.trunks.iter().map(|trunk| trunk.name.clone()).collect(),
         ConfigSection::Domain => {
             resources.domains.iter().map(|domain| domain.name.as_str().into()).collect()

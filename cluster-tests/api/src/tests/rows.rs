@@ -125,6 +125,51 @@ async fn the_document_overrides_a_row_until_it_drops_the_tenant() {
 }
 
 #[tokio::test]
+async fn a_tenant_moves_from_the_document_to_a_row_with_its_secrets_and_tokens() {
+    let cluster = TestCluster::of(1);
+    let rest = cluster.config().1 + "[[route]]\nprefix = '+4930'\ntrunks = ['pbx1']\n";
+    let tables = customers(1)
+        + "[[webhook]]\nname = 'crm'\ntenant = 'c1'\nurl = 'https://192.0.2.9/'\nsecret = '<unchanged>'\n";
+    cluster.configure(&(rest.clone() + &tables.replace("<unchanged>", SECRET)), "ops");
+    let boss = cluster.grant("boss", Admin, Some("c1"));
+    let imported = accepted(&cluster, &format!("PATCH /v1/tenants {tables}")).await;
+    assert!(imported["warnings"].to_string().contains("has no effect until"), "{imported}");
+
+    let body = json!({"text": rest, "confirm_within_s": 60});
+    let moved = accepted(&cluster, &format!("PUT /v1/config?yes=true&version=2 {body}")).await;
+    assert!(moved["effects"].to_string().contains("as a row"), "{moved}");
+    assert_eq!(accepted(&cluster, "GET /v1/trunks/pbx1").await["stored_in"], "row");
+    assert_eq!(send_as(&cluster, &boss, request("GET /v1/webhooks/crm")).await.status, 200);
+    let routed = run(&cluster, "DELETE /v1/trunks/pbx1?dry_run=true").await;
+    assert!(routed.status.is_client_error() && routed.body.contains("route"), "{}", routed.body);
+
+    plan::advance(&cluster, 61_000);
+    assert_eq!(accepted(&cluster, "GET /v1/tenants/c1").await["stored_in"], "document");
+    assert_eq!(send_as(&cluster, &boss, request("GET /v1/whoami")).await.status, 200);
+}
+
+#[tokio::test]
+async fn too_many_probes_are_rejected_in_rows_and_in_their_profile() {
+    let cluster = TestCluster::of(1);
+    accepted(&cluster, "PUT /v1/profiles/small {}").await;
+    let file = |probe: bool| {
+        let line = |number: u16| {
+            let [high, low] = number.to_be_bytes();
+            let probe = if probe { "true" } else { "" };
+            format!("c{number},small,pbx{number},198.18.{high}.{low},{probe}\n")
+        };
+        let lines: String = (1..=257).map(line).collect();
+        format!("PATCH /v1/tenants name,profile,trunk.name,trunk.address,trunk.probe\n{lines}")
+    };
+    let by_rows = run(&cluster, &file(true)).await;
+    accepted(&cluster, &file(false)).await;
+    let by_profile = run(&cluster, r#"PATCH /v1/profiles/small {"trunk": {"probe": true}}"#).await;
+    for response in [by_rows, by_profile] {
+        assert!(response.body.contains("probed trunks of rows is 256"), "{}", response.body);
+    }
+}
+
+#[tokio::test]
 async fn lists_are_paged_and_searched() {
     let cluster = TestCluster::of(1);
     accepted(&cluster, &format!("PATCH /v1/tenants {}", customers(3))).await;

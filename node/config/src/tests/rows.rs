@@ -277,6 +277,21 @@ fn the_document_overrides_a_row_until_it_drops_the_tenant() {
 }
 
 #[test]
+fn an_unusable_row_keeps_its_names_so_that_an_edit_can_repair_it() {
+    let mut table = table();
+    let text = ACME.replace("address =", "unknown = 1\naddress =").into();
+    let broken = TenantRow { text, ..parse(ACME).unwrap().row }.reload(&cipher(), table.document());
+    table.put(Arc::new(broken));
+    assert!(table.unusable().count() == 1 && table.trunk("office").is_none());
+    let placed = table.placement(&edit(ConfigSection::Trunk, "set office unknown="), None);
+    assert_eq!(placed.unwrap().as_deref(), Some("acme"));
+    let rival = parse(&ACME.replace("\"acme\"", "\"rival\"")).unwrap().row;
+    assert!(table.conflict(&rival).is_some());
+    table.remove("acme");
+    assert_eq!(table.conflict(&rival), None);
+}
+
+#[test]
 fn an_edit_goes_to_the_row_that_has_or_gets_the_resource() {
     use ConfigSection::{Application, Barring, Route, Tenant, Trunk};
     let table = table();

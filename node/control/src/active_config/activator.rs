@@ -205,6 +205,8 @@ impl Activator {
             Some(Ok(active)) if self.has_new_document(seen) => self.in_background(|| drop(active)),
             Some(Ok(active)) => {
                 self.taken = None;
+                // The limits include each row's rate of API requests.
+                self.switch.protection.follow_limits(&self.state);
                 self.publish_rows(active);
             }
             Some(Err(error)) => {

@@ -91,6 +91,11 @@ impl Configuration {
             return Err(ReplicaError::NoQuorum.into());
         }
         for _ in 0..MAX_ATTEMPTS {
+            // Effects are found by comparing with the active rows, so those must have the active
+            // profiles. A revert has no such check, and nothing else can follow an unconfirmed version.
+            if self.replica.state.config().is_some_and(|newest| newest.confirm_by.is_none()) {
+                self.await_settled().await;
+            }
             let context = self.tenants.context().await;
             let history = context.history();
             // A partial edit can be reapplied on top of a concurrent change. A whole document would
@@ -113,6 +118,15 @@ impl Configuration {
         self.replica.run(move |_| check_confirmation(&history, version, role)).await??;
         let at = self.replica.clock.now();
         Ok(self.replica.committed(&Command::ConfirmConfig(ConfirmConfig { version, at })).await?)
+    }
+
+    /// Waits until all rows have been merged with the profiles of the newest version. It gives up
+    /// silently, because the next change may be an urgent correction.
+    async fn await_settled(&self) {
+        let version = self.replica.state.config().map_or(0, |newest| newest.version);
+        let mut config = self.config.clone();
+        let settled = config.wait_for(|active| active.newest >= version && active.is_settled);
+        drop(timeout(SETTLE_TIMEOUT, settled).await);
     }
 
     fn history(&self) -> ConfigHistory {
@@ -218,6 +232,9 @@ impl Configuration {
 
 /// The maximum number of attempts to commit a change that conflicts with concurrent ones.
 const MAX_ATTEMPTS: usize = 8;
+
+/// How long a change waits for the rows to follow the previous one.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How long to wait for a node to activate a version.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(2);

@@ -71,6 +71,7 @@ impl PlanContext {
         let cipher = SecretCipher::new(&self.config.cluster.key);
         let document = Arc::new(plan.shared.clone());
         let (tables, touched) = Tables::of(&self.active).merged(document, &cipher, checked)?;
+        tables.check_probes(&self.active, &touched)?;
         check_names(plan, &tables, self)?;
         plan.command.tenant_revision = Some(self.active.revision);
         Ok((tables, touched))

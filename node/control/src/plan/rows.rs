@@ -1,5 +1,6 @@
 //! A trial copy of the document and the rows, on which a plan makes its changes to find conflicts.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdline_config::{
@@ -7,7 +8,7 @@ use holdline_config::{
 };
 use holdline_model::Name;
 use holdline_routing::Routing;
-use holdline_switch::active_config::ActiveConfig;
+use holdline_switch::active_config::{ActiveConfig, MAX_PROBED_ROW_TRUNKS};
 
 use super::bounded;
 use crate::error::ClusterApiError;
@@ -71,6 +72,28 @@ impl Tables {
             name: first.name.to_string(),
             by: users.map(|reference| reference.owner.clone()).collect(),
         })
+    }
+
+    /// Rejects probes beyond the limit. These tables differ from `active` in the rows of `touched`.
+    pub(crate) fn check_probes(
+        &self,
+        active: &ActiveConfig,
+        touched: &[Name],
+    ) -> Result<(), ClusterApiError> {
+        let touched = BTreeSet::from_iter(touched);
+        let [before, after] = [&active.tenants, &self.tenants].map(|table| {
+            let rows = touched.iter().filter_map(|tenant| table.row(tenant));
+            rows.flat_map(|row| &row.resources.trunks).filter(|trunk| trunk.probe).count()
+        });
+        let added = after.saturating_sub(before);
+        let total = active.probed_rows().len() + active.excess_probes() + added;
+        if added == 0 || total <= MAX_PROBED_ROW_TRUNKS {
+            return Ok(());
+        }
+        Err(conflict(format!(
+            "{total} trunks of rows would have probe = true, but the limit of probed trunks of rows \
+             is {MAX_PROBED_ROW_TRUNKS}; set probe = false for some, or in their profile"
+        )))
     }
 
     /// Returns the same rows under another document. Only those that it no longer overrides are parsed

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_config::{ConfigSection, DomainConfig, TenantConfig, TenantTable, TrunkConfig};
-use holdline_model::access::{ApiToken, AuthToken};
+use holdline_model::access::AuthToken;
 use holdline_model::balance::SpendLimits;
 use holdline_model::limit::{Capacity, Customer};
 use holdline_model::number::{NumberTable, NumberTarget};
@@ -71,9 +71,10 @@ impl<'a> Scope<'a> {
         self.names.iter().copied().filter(|name| !other.table.has(name)).collect()
     }
 
-    /// Returns whether a tenant or a trunk of this scope is gone in `new`.
+    /// Returns whether a tenant or a trunk of this scope may be gone in `new`. The trunks of an unusable
+    /// row are not in the scope.
     pub(crate) fn loses_names(&self, new: &Self) -> bool {
-        self.names.iter().any(|name| !new.names.contains(name))
+        self.names.iter().any(|name| !new.names.contains(name) || self.table.tenant(name).is_none())
             || self.trunks.keys().any(|name| !new.trunks.contains_key(name))
     }
 
@@ -265,7 +266,7 @@ fn changed_domains(
         (count > 0).then(|| match owner {
             Some(tenant) => format!(
                 "gives domain \"{name}\" to tenant \"{tenant}\", whose prices and limits do not \
-                 apply to the {users} of other tenants"
+                 apply to the {users} in other tenants"
             ),
             None => format!("removes domain \"{name}\": its {users} can no longer register"),
         })
@@ -284,17 +285,7 @@ fn removed_tenants(
         let effect = "resets tenant \"default\", which always exists: its calls continue without its prices and limits";
         effects.push(effect.to_owned());
     }
-    let removed = old.only_here(new);
-    if removed.is_empty() {
-        return Ok(effects);
-    }
-    let mut tokens = BTreeMap::<Name, u64>::new();
-    for (_, token) in context.state.scan_keyed::<ApiToken>(&[], ApiToken::MAX_COUNT)? {
-        if let Some(tenant) = token.tenant {
-            *tokens.entry(tenant).or_default() += 1;
-        }
-    }
-    for name in removed {
+    for name in old.only_here(new) {
         let calls = context.state.limits(|table| table.calls_of_tenant(name))?;
         if calls > 0 {
             effects.push(format!("ends the active calls of tenant \"{name}\""));
@@ -304,8 +295,9 @@ fn removed_tenants(
             let held = held.join(", ");
             effects.push(format!("disables what tenant \"{name}\" still has: {held}"));
         }
-        if let Some(count) = tokens.get(name) {
-            let revoked = counted(count, "token");
+        let tokens = context.state.tokens_of(Some(name))?.len();
+        if tokens > 0 {
+            let revoked = counted(tokens, "token");
             effects.push(format!(
                 "revokes {revoked} of tenant \"{name}\", which a rollback does not restore"
             ));

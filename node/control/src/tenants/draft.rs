@@ -344,6 +344,7 @@ impl Draft {
     pub(super) fn check(&self, context: &PlanContext) -> Result<Tables, ClusterApiError> {
         let active = Tables::of(&context.active);
         let tables = self.applied(&active, Arc::clone)?;
+        tables.check_probes(&context.active, &self.names())?;
         if context.state.config().is_none_or(|newest| newest.confirm_by.is_none()) {
             return Ok(tables);
         }
