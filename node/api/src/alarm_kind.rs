@@ -98,7 +98,7 @@ alarm_kinds! {
             it relays too many calls, add cores or nodes.";
     MediaPortsExhausted "media_ports_exhausted" Critical, blocks_restart = true:
         "In the last minute, a call was rejected or could not be moved because its address had no free \
-            media ports, or none within its tenant's quota."
+            media ports. A tenant that has only used up its share gets the alert `calls_rejected`."
         => "Widen `media.ports` in the node files, or add SIP addresses.";
     TrunkDown "trunk_down" Critical, blocks_restart = false:
         "A node has marked a trunk as down because OPTIONS pings fail, calls \

@@ -139,7 +139,12 @@ impl Switch {
             protection,
             traces: Traces::start(runtime, parts.raft.state(), parts.config.clone(), fill.clone()),
             stats: StatsService::start(runtime, parts.raft.state(), parts.config.clone()),
-            rejected: RejectedCalls::start(runtime, parts.raft.clone(), &parts.announcement),
+            rejected: RejectedCalls::start(
+                runtime,
+                parts.raft.clone(),
+                &parts.announcement,
+                parts.config.clone(),
+            ),
             locator: parts.locator.clone(),
             names_looked_up: Arc::default(),
             pulses: Pulses::default(),

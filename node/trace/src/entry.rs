@@ -32,7 +32,7 @@ pub enum TraceEvent {
     Routed(Box<RouteTaken>),
     /// A change to the call's record was committed.
     Committed {
-        /// The name of the change, such as `Answer`.
+        /// The name of the change, such as `answer`.
         change: Cow<'static, str>,
         /// Time from proposal to commit.
         took_us: u64,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use holdline_limit::{LimitState, PortRequest};
 use holdline_model::limit::{LimitReason, LimitRejection};
-use holdline_model::media::{CallMedia, UNASSIGNED_PORT};
+use holdline_model::media::{CallMedia, PORT_RANGE_LIMIT, PORT_SHARE_LIMIT, UNASSIGNED_PORT};
 use holdline_model::{CallChange, CallCommand, CallRecord, Phase};
 
 /// The tenant of the operator's own calls, which has no quota.
@@ -26,7 +26,7 @@ pub(crate) fn admit<S: LimitState>(
     record: &mut CallRecord,
     command: &CallCommand,
 ) -> Result<Option<LimitRejection>, S::Error> {
-    let Some(mut media) = assigned(state, record, command, true)? else {
+    let Some(mut media) = assigned(state, record, command, true, false)? else {
         record.media.clone_from(&command.media);
         return Ok(None);
     };
@@ -35,8 +35,10 @@ pub(crate) fn admit<S: LimitState>(
         record.media = Some(Arc::new(media));
         return Ok(None);
     }
+    let unlimited = assigned(state, record, command, true, true)?;
+    let is_exhausted = unlimited.is_some_and(|media| media.lacks_ports());
     Ok((!record.admission.demand.is_emergency).then(|| LimitRejection {
-        class: "media.ports".into(),
+        class: if is_exhausted { PORT_RANGE_LIMIT.into() } else { PORT_SHARE_LIMIT.into() },
         shortage: LimitReason::MediaPorts,
         status: 503,
         retry_after_ms: RETRY_AFTER_MS,
@@ -54,7 +56,7 @@ pub(crate) fn complete<'a, S: LimitState>(
     let Some(proposed) = command.media.as_deref() else { return Ok(Cow::Borrowed(command)) };
     let left = record.media.as_deref().filter(|before| before.anchor != proposed.anchor);
     let adds_streams = matches!(command.change, CallChange::Media) && left.is_none();
-    let Some(mut media) = assigned(state, record, command, adds_streams)? else {
+    let Some(mut media) = assigned(state, record, command, adds_streams, false)? else {
         return Ok(Cow::Borrowed(command));
     };
     if media.lacks_ports() {
@@ -81,6 +83,7 @@ fn assigned<S: LimitState>(
     record: &CallRecord,
     command: &CallCommand,
     is_new: bool,
+    ignores_quota: bool,
 ) -> Result<Option<CallMedia>, S::Error> {
     let wanted = command.media.as_deref().zip(command.ports.as_ref());
     let Some((proposed, range)) = wanted.filter(|_| record.phase != Phase::Finished) else {
@@ -93,6 +96,7 @@ fn assigned<S: LimitState>(
         range,
         may_use_reserve: is_emergency || !is_new,
         has_quota: proposed.tenant.as_str() != DEFAULT_TENANT
+            && !ignores_quota
             && !is_emergency
             && (is_new || !has_moved),
     };

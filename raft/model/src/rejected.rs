@@ -28,6 +28,19 @@ pub struct RejectedGroup {
     pub status: u16,
     /// Whether the calls also have CDRs, through which they already count as attempts.
     pub has_cdr: bool,
+    pub source: RejectedSource,
+}
+
+/// Whose calls were rejected. It decides which names a full [`RejectedCounts`] keeps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum RejectedSource {
+    /// They came from a customer's trunk or user.
+    #[default]
+    Customer,
+    /// They came from a carrier, for a customer.
+    Carrier,
+    /// They came from a carrier, and were not for any customer.
+    Platform,
 }
 
 /// The rejected calls of one minute, hour or day (UTC), stored under [`RejectedCounts::key`].
@@ -67,24 +80,34 @@ impl RejectedCounts {
 
     /// Adds calls. As the record fills, a new group has its destination, then its trunk and then its
     /// tenant replaced by [`OTHER`]. Callers choose only the destination, so one tenant cannot
-    /// displace another.
+    /// displace another. Carriers are few and keep their names, so customers cannot hide their faults.
     pub fn add(&mut self, mut group: RejectedGroup, count: u64) {
         let is_full =
             |group: &RejectedGroup, max| self.0.len() >= max && !self.0.contains_key(group);
         if is_full(&group, MAX_GROUPS / 4) {
             group.destination = OTHER.into();
         }
-        if is_full(&group, MAX_GROUPS / 4 * 3) {
+        if group.source == RejectedSource::Customer && is_full(&group, MAX_GROUPS / 4 * 3) {
             group.trunk = OTHER.into();
         }
-        if is_full(&group, MAX_GROUPS / 8 * 7) {
+        let is_platform = group.source == RejectedSource::Platform;
+        if !is_platform && is_full(&group, MAX_GROUPS / 8 * 7) {
             group.tenant = OTHER.into();
             group.pop = OTHER.into();
         }
         // Room is left for one group with and one without CDRs.
-        if is_full(&group, MAX_GROUPS - 2) {
-            group.reason = OTHER.into();
-            group.status = 500;
+        if is_full(&group, if is_platform { MAX_GROUPS - 2 } else { MAX_GROUPS - PLATFORM_GROUPS })
+        {
+            group = RejectedGroup {
+                tenant: OTHER.into(),
+                trunk: OTHER.into(),
+                pop: OTHER.into(),
+                destination: OTHER.into(),
+                reason: OTHER.into(),
+                status: 500,
+                has_cdr: group.has_cdr,
+                source: RejectedSource::Customer,
+            };
         }
         let sum = self.0.entry(group).or_default();
         *sum = sum.saturating_add(count);
@@ -104,6 +127,9 @@ pub const OTHER: &str = "(other)";
 
 /// The maximum number of groups in one [`RejectedCounts`].
 pub const MAX_GROUPS: usize = 2_048;
+
+/// The last groups, which are kept for [`RejectedSource::Platform`].
+const PLATFORM_GROUPS: usize = 64;
 
 /// The number of nodes whose last batch is remembered. The lowest IDs are the oldest, and go first.
 pub const MAX_COUNTING_NODES: usize = 256;

@@ -337,8 +337,10 @@ impl Call {
             Ok(Reply::Limited(LimitRejection { class, shortage, status, retry_after_ms })) => {
                 let reason = RejectReason::of_limit(shortage).end_reason();
                 let cause = Cause { reason, ..EndReason::LimitReached.cause_with(status, &class) };
+                let is_exhausted = shortage == LimitReason::MediaPorts
+                    && class.as_str() == holdline_model::media::PORT_RANGE_LIMIT;
                 ctx.out.event(Event::Limited { class, shortage, status });
-                if shortage == LimitReason::MediaPorts {
+                if is_exhausted {
                     ctx.out.event(Event::MediaPortsExhausted);
                 }
                 let error = ErrorResponse::Limited { status, retry_after_ms };
@@ -388,7 +390,10 @@ impl Call {
         }
         if command.ports.is_some() {
             let count = |media: Option<&CallMedia>| media.map(|media| media.sockets().count());
-            if count(grant.media.as_deref()) < count(command.media.as_deref()) {
+            // Other changes may have met only their tenant's quota. New calls find an empty range first.
+            let anchors = self.record.media.as_deref().zip(command.media.as_deref());
+            let is_move = anchors.is_some_and(|(before, after)| before.anchor != after.anchor);
+            if is_move && count(grant.media.as_deref()) < count(command.media.as_deref()) {
                 out.event(Event::MediaPortsExhausted);
             }
             command.media = grant.media;

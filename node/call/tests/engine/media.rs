@@ -199,7 +199,7 @@ fn a_further_stream_is_offered_only_after_its_ports_are_committed() {
     let ok = connect(&mut full);
     full.receive(caller(), request_from_caller("INVITE", 2, &ok, &video));
     full.expect(["488 INVITE > caller"]);
-    assert!(full.events.contains(&Event::MediaPortsExhausted));
+    assert!(!full.events.contains(&Event::MediaPortsExhausted), "a quota could be the cause");
 }
 
 #[test]

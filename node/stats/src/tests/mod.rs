@@ -116,7 +116,9 @@ impl Node {
     fn reject(&mut self, after_ms: u64, reason: &str, status: u16, has_cdr: bool, count: u64) {
         let [tenant, trunk, pop, destination, reason] =
             ["acme", "office", "fra", "+33", reason].map(Into::into);
-        let group = RejectedGroup { tenant, trunk, pop, destination, reason, status, has_cdr };
+        let source = holdline_model::rejected::RejectedSource::Customer;
+        let group =
+            RejectedGroup { tenant, trunk, pop, destination, reason, status, has_cdr, source };
         for resolution in Resolution::ALL {
             let key = (resolution, resolution.floor(START.plus_ms(after_ms)));
             self.rollups.store.rejected.entry(key).or_default().add(group.clone(), count);

@@ -11,12 +11,14 @@ use holdline_call::RejectedCall;
 use holdline_guard::{Meter, MeterRate};
 use holdline_model::access::SELFTEST_TENANT;
 use holdline_model::limits::TOMBSTONE_MS;
-use holdline_model::rejected::{CountRejected, RejectedCounts, RejectedGroup};
+use holdline_model::rejected::{CountRejected, RejectedCounts, RejectedGroup, RejectedSource};
 use holdline_model::{Command, Millis, Name, NodeUp, Resolution};
 use holdline_raft::RaftHandle;
+use holdline_routing::TrunkRole;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
+use crate::active_config::ActiveConfig;
 use crate::clock::Clock;
 use crate::runtime::NodeRuntime;
 
@@ -25,6 +27,7 @@ use crate::runtime::NodeRuntime;
 pub(crate) struct RejectedCalls {
     clock: Clock,
     pop: Name,
+    config: watch::Receiver<Arc<ActiveConfig>>,
     pending: Mutex<Uncommitted>,
     changed: Notify,
 }
@@ -41,11 +44,21 @@ struct Uncommitted {
 
 impl RejectedCalls {
     /// Starts the task that commits the counts of this run of the node.
-    pub(crate) fn start(runtime: &NodeRuntime, raft: RaftHandle, me: &NodeUp) -> Arc<Self> {
+    pub(crate) fn start(
+        runtime: &NodeRuntime,
+        raft: RaftHandle,
+        me: &NodeUp,
+        config: watch::Receiver<Arc<ActiveConfig>>,
+    ) -> Arc<Self> {
         let clock = runtime.clock.clone();
         let pop = me.pop.clone();
-        let calls =
-            Arc::new(Self { clock, pop, pending: Mutex::default(), changed: Notify::new() });
+        let calls = Arc::new(Self {
+            clock,
+            pop,
+            config,
+            pending: Mutex::default(),
+            changed: Notify::new(),
+        });
         runtime.spawn(Arc::clone(&calls).run(raft, me.clone()));
         calls
     }
@@ -55,6 +68,13 @@ impl RejectedCalls {
         if tenant.as_str() == SELFTEST_TENANT {
             return;
         }
+        let source = match self.config.borrow().routing.trunk(trunk) {
+            Some(from) if from.role == TrunkRole::Carrier && from.tenant == *tenant => {
+                RejectedSource::Platform
+            }
+            Some(from) if from.role == TrunkRole::Carrier => RejectedSource::Carrier,
+            _ => RejectedSource::Customer,
+        };
         let group = RejectedGroup {
             tenant: tenant.clone(),
             trunk: trunk.clone(),
@@ -63,6 +83,7 @@ impl RejectedCalls {
             reason: (*reason).into(),
             status: *status,
             has_cdr: *has_cdr,
+            source,
         };
         self.pending.lock().add(self.clock.elapsed_ms(), self.clock.utc(), *attempt, group);
         self.changed.notify_one();

@@ -186,8 +186,9 @@ impl OpenTrace {
     /// Buffers an entry. Half of the buffer is reserved for calls that are being set up, which is
     /// when most failures occur.
     pub(super) fn hold(&mut self, mut entry: TraceEntry, held_bytes: &mut usize) {
-        self.is_answered |=
-            matches!(&entry.event, TraceEvent::Committed { change, .. } if change == "Answer");
+        if let TraceEvent::Committed { change, .. } = &entry.event {
+            self.is_answered |= change == holdline_model::CallChange::ANSWER_NAME;
+        }
         let capacity =
             if self.is_active && !self.is_answered { HELD_BYTES } else { HELD_BYTES / 2 };
         if *held_bytes > capacity {

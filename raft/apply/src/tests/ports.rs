@@ -276,3 +276,15 @@ fn an_address_without_calls_is_forgotten_when_a_node_starts() {
     world.cluster.run(&node_up(NodeId(1), 2));
     assert_eq!(stored(&mut world), 2);
 }
+
+#[test]
+fn a_rejection_tells_the_share_of_a_tenant_from_an_exhausted_range() {
+    use holdline_model::media::{PORT_RANGE_LIMIT, PORT_SHARE_LIMIT};
+    let mut world = World::with_pairs(64);
+    for (tenant, limit) in [("acme", PORT_SHARE_LIMIT), ("default", PORT_RANGE_LIMIT)] {
+        world.fill(&at(1, tenant), false);
+        let command = world.admission(at(1, "acme"), false);
+        let reply = world.cluster.run(&command);
+        assert!(matches!(&reply, Reply::Limited(why) if why.class.as_str() == limit), "{reply:?}");
+    }
+}

@@ -68,3 +68,19 @@ fn a_tenant_that_dials_every_destination_displaces_no_other_and_no_call_is_lost(
     assert!(counts.0.len() <= MAX_GROUPS);
     assert_eq!(counts.0.values().sum::<u64>(), 20_001);
 }
+
+#[test]
+fn customers_cannot_displace_a_carrier() {
+    let mut counts = RejectedCounts::default();
+    let of_carrier = |tenant: &str, source| RejectedGroup {
+        trunk: "carrier".into(),
+        source,
+        ..group(tenant, OTHER)
+    };
+    (0..10_000).for_each(|n| counts.add(group(&format!("t{n}"), "+1"), 1));
+    counts.add(of_carrier("acme", RejectedSource::Carrier), 1);
+    assert!(counts.0.keys().any(|group| group.trunk.as_str() == "carrier"));
+    (0..10_000).for_each(|status| counts.add(RejectedGroup { status, ..group("t0", "+1") }, 1));
+    counts.add(of_carrier("default", RejectedSource::Platform), 1);
+    assert_eq!(counts.0.get(&of_carrier("default", RejectedSource::Platform)), Some(&1));
+}

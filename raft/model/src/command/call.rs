@@ -162,6 +162,9 @@ pub enum CallChange {
 }
 
 impl CallChange {
+    /// The [`Self::name`] of [`Self::Answer`].
+    pub const ANSWER_NAME: &str = "answer";
+
     /// Returns what the change records, in the words that an operator reads in a trace.
     #[must_use]
     pub const fn name(&self) -> &'static str {
@@ -171,7 +174,7 @@ impl CallChange {
             Self::Attempt { .. } => "next attempt",
             Self::Early { .. } => "provisional response",
             Self::Cancel { .. } => "cancellation",
-            Self::Answer { .. } => "answer",
+            Self::Answer { .. } => Self::ANSWER_NAME,
             Self::Accepted { .. } => "answer of the new party",
             Self::AckSeen { .. } => "ACK",
             Self::DialFailed { .. } => "failure of the new party",

@@ -21,6 +21,12 @@ pub const MAX_STREAMS: u8 = 4;
 /// The port with which a proposal asks apply for a free pair. No record contains it.
 pub const UNASSIGNED_PORT: u16 = 0;
 
+/// The name of the limit that rejects a call when its address has no ports for any new call.
+pub const PORT_RANGE_LIMIT: &str = "media.ports";
+
+/// The name of the limit that rejects a call when only its tenant's share of the ports is used up.
+pub const PORT_SHARE_LIMIT: &str = "media.tenant_share";
+
 /// The maximum number of [`CallMedia::digits`].
 pub const MAX_DIGITS: usize = 16;
 

@@ -6,8 +6,16 @@ use holdline_model::{Command, Incarnation, Millis, NodeId};
 pub(super) fn commands() -> [(&'static str, Command); 1] {
     let [tenant, trunk, pop, destination, reason] =
         ["acme", "pbx", "fra", "+49", "limited"].map(Into::into);
-    let group =
-        RejectedGroup { tenant, trunk, pop, destination, reason, status: 503, has_cdr: true };
+    let group = RejectedGroup {
+        tenant,
+        trunk,
+        pop,
+        destination,
+        reason,
+        status: 503,
+        has_cdr: true,
+        source: RejectedSource::Carrier,
+    };
     let node = NodeId(2);
     let incarnation = Incarnation(7);
     let at = Millis(5);
