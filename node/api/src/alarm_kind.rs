@@ -337,7 +337,6 @@ impl AlarmKind {
             | Self::ApplicationFailing => Concern::Tenant,
             Self::TrunkDown
             | Self::TrunkRegistrationFailed
-            | Self::ResourceUnusable
             | Self::Anomaly
             | Self::CallsRejected
             | Self::PasswordGuessing

@@ -86,7 +86,7 @@ async fn a_destructive_effect_needs_confirmation_whichever_request_causes_it() {
         (expired_deck(), "removes 98 of 100 prefixes from deck \"carrier-a\""),
         (deck(2).replace("carrier-a", "a"), "restricts trunk \"a\", which a route uses, to the 2"),
         ("DELETE /v1/decks/carrier-a".into(), "removes 100 of 100 prefixes"),
-        (r#"PUT /v1/limits {"class": []}"#.into(), "1 of 1 concurrent call limits: \"all\""),
+        (r#"PUT /v1/limits {"class": []}"#.into(), "1 of 1 concurrent call limit: \"all\""),
         (r#"PUT /v1/limits {"emergency": ["110", "112", "+*"]}"#.into(), "that start with + from"),
         ("DELETE /v1/routes/any".into(), "removes 1 of 1 route"),
         ("DELETE /v1/domains/example.com".into(), "its 1 user can no longer register"),
@@ -186,7 +186,7 @@ async fn a_change_to_one_key_that_removes_something_else_needs_confirmation() {
     accepted(&cluster, r#"PUT /v1/routes/110 {"trunks": ["a"], "emergency": true}"#).await;
     accepted(&cluster, "PUT /v1/tenants/globex {}").await;
     for (line, effect) in [
-        (r#"PATCH /v1/routes/110 {"emergency": false}"#, "1 of 1 emergency numbers: \"110\""),
+        (r#"PATCH /v1/routes/110 {"emergency": false}"#, "1 of 1 emergency number: \"110\""),
         (r#"PATCH /v1/domains/example.com {"tenant": "globex"}"#, "the 1 user in other"),
     ] {
         let response = run(&cluster, line).await;

@@ -11,7 +11,7 @@ use holdline_model::{Millis, Name, Target, counted};
 use holdline_routing::{TrunkRole, TrunkState};
 use holdline_stats::{Anomaly, Dimension, OTHER, Ratio, RejectedShare};
 use holdline_switch::Switch;
-use holdline_switch::active_config::{ActiveConfig, NodeProblem, Resource};
+use holdline_switch::active_config::ActiveConfig;
 
 use crate::health::alerts::AlertReport;
 use crate::health::{self, AlarmKind};
@@ -26,16 +26,15 @@ impl<'a> Owners<'a> {
         health::alerts::customer_of_trunk(&self.0.tenants, name)
     }
 
-    pub(super) fn of_problem(self, problem: &NodeProblem) -> Option<&'a Name> {
-        if let Resource::Webhook(name) = &problem.resource {
-            return self.0.tenants.webhook(name)?.filter.tenant.as_ref();
-        }
-        let Resource::Trunk(name) = &problem.resource else { return None };
-        self.of_trunk(name)
-    }
-
     pub(super) fn of_anomaly(self, anomaly: &Anomaly) -> Option<&'a Name> {
         self.of_trunk(anomaly.subject.value(Dimension::Trunk)?)
+    }
+
+    /// Returns whether an anomaly is about no trunk of a customer, not even a removed one.
+    pub(super) fn is_platform_anomaly(self, anomaly: &Anomaly) -> bool {
+        anomaly.subject.value(Dimension::Trunk).is_none_or(|name| {
+            name.as_str() == Target::USERS || health::alerts::is_carrier(&self.0.tenants, name)
+        })
     }
 
     /// Returns whether the calls came from a carrier, and were not for any customer.
@@ -60,18 +59,6 @@ pub(super) fn report(
     let mut report = AlertReport::new(pop.clone(), anomalies.is_some() && rejected.is_some());
     add_trunks(&mut report, trunks, switch.stats.active_tenants());
 
-    let is_enabled = |problem: &&NodeProblem| {
-        let Resource::Trunk(name) = &problem.resource else { return true };
-        !trunks.iter().any(|trunk| trunk.name == *name && trunk.disabled_since.is_some())
-    };
-    let unusable = active.problems.iter().filter(is_enabled).filter_map(|problem| {
-        // The cause names files and listeners of the node, which are not for the tenant.
-        let cause = "a node cannot use a trunk or webhook of this tenant";
-        let next_step = format!("fix this on the nodes, or change the resource: {problem}");
-        Some(AlarmKind::ResourceUnusable.alert(owners.of_problem(problem)?, cause, &next_step))
-    });
-    report.add(AlarmKind::ResourceUnusable, unusable.collect(), None);
-
     let anomalies = anomalies.iter().flatten().filter_map(|anomaly| {
         let tenant = owners.of_anomaly(anomaly)?;
         let found = health::of_anomaly(&anomaly.subject.to_string(), &anomaly.to_string());
@@ -79,10 +66,14 @@ pub(super) fn report(
     });
     report.add(AlarmKind::Anomaly, anomalies.collect(), None);
 
-    let rejected = over_thresholds(rejected.unwrap_or_default(), &active.shared.alarms);
-    let callers = rejected.first().map(|rejected| rejected.active_tenants);
-    let rejected = rejected.iter().filter_map(|rejected| of_rejected(owners, rejected));
-    report.add(AlarmKind::CallsRejected, rejected.collect(), callers);
+    let mut rejected = rejected.unwrap_or_default();
+    rejected.retain(|rejected| {
+        rejected.mostly.tenant.as_str() != OTHER && !owners.is_platform(rejected)
+    });
+    report.add_alarm(of_common_cause(&rejected, &active.shared.alarms));
+    let rejected = over_thresholds(rejected, &active.shared.alarms);
+    let rejected = rejected.iter().map(|rejected| of_rejected(owners, rejected));
+    report.add(AlarmKind::CallsRejected, rejected.collect(), None);
 
     let applications = switch.applications.failing();
     let failing = applications.outcomes.iter();
@@ -127,15 +118,28 @@ pub(super) fn over_thresholds(
     all
 }
 
-fn of_rejected(owners: Owners<'_>, rejected: &RejectedShare) -> Option<Finding> {
+/// Returns an alarm if most tenants have calls rejected for reasons that could be ours. The threshold of
+/// calls is also met by that many tenants, because each of thousands may place only one call.
+fn of_common_cause(all: &[RejectedShare], config: &AlarmsConfig) -> Option<Finding> {
+    let tenants = all.first().filter(|_| config.rejected_calls > 0)?.active_tenants;
+    let ours =
+        all.iter().filter(|rejected| !OWN_REASONS.contains(&rejected.mostly.reason.as_str()));
+    let alarm = |rejected_calls: u64, min_tenants: u64| {
+        let config = AlarmsConfig { rejected_calls, ..config.clone() };
+        let over = over_thresholds(ours.clone().cloned().collect(), &config);
+        let failing: BTreeSet<_> = over.iter().map(|rejected| &rejected.mostly.tenant).collect();
+        health::alerts::of_most(AlarmKind::CallsRejected, failing.len(), tenants)
+            .filter(|_| failing.len() as u64 >= min_tenants)
+    };
+    alarm(config.rejected_calls, 0).or_else(|| alarm(1, config.rejected_calls))
+}
+
+fn of_rejected(owners: Owners<'_>, rejected: &RejectedShare) -> Finding {
     let tenant = &rejected.mostly.tenant;
     let trunk = &rejected.mostly.trunk_in;
-    if tenant.as_str() == OTHER || owners.is_platform(rejected) {
-        return None;
-    }
     let found = health::of_rejected(rejected);
     if trunk.as_str() == Target::USERS || owners.of_trunk(trunk) == Some(tenant) {
-        return Some(found.of_tenant(Some(tenant)));
+        return found.of_tenant(Some(tenant));
     }
     // A tenant must not learn which carrier delivers its calls.
     let calls = counted(rejected.share.whole, "call");
@@ -143,7 +147,7 @@ fn of_rejected(owners: Owners<'_>, rejected: &RejectedShare) -> Option<Finding> 
         "{} of {calls} of tenant {tenant} were rejected in the last minutes, mostly with {} ({})",
         rejected.share.part, rejected.mostly.status, rejected.mostly.reason
     );
-    Some(AlarmKind::CallsRejected.alert(tenant, &cause, &found.next_step))
+    AlarmKind::CallsRejected.alert(tenant, &cause, &found.next_step)
 }
 
 fn of_application(tenant: &Name, name: &Name, outcome: &str) -> Finding {
@@ -164,4 +168,45 @@ fn over_quota(tenant: &Name) -> Finding {
         &cause,
         &format!("run `holdline tenant show {tenant}`"),
     )
+}
+
+/// The reasons for a rejection that lie with the customer, however many customers share them.
+const OWN_REASONS: [&str; 7] = [
+    "no_balance",
+    "daily_limit",
+    "suspended",
+    "trunk_disabled",
+    "over_quota",
+    "barred",
+    "caller_id_not_allowed",
+];
+
+#[cfg(test)]
+mod tests {
+    use holdline_stats::RejectedCalls;
+
+    use super::*;
+
+    /// Returns whether it is an alarm that each of `tenants` has had all its `calls` rejected.
+    fn is_alarm(tenants: usize, calls: u64, reason: &str) -> bool {
+        let share = |n| RejectedShare {
+            share: Ratio { part: calls, whole: calls },
+            mostly: RejectedCalls {
+                tenant: format!("t{n}").into(),
+                trunk_in: format!("pbx{n}").into(),
+                reason: reason.into(),
+                status: 404,
+                count: calls,
+            },
+            active_tenants: tenants,
+        };
+        let all: Vec<_> = (0..tenants).map(share).collect();
+        of_common_cause(&all, &AlarmsConfig::default()).is_some()
+    }
+
+    #[test]
+    fn rejections_of_most_tenants_are_an_alarm_unless_they_are_few_or_their_own_doing() {
+        assert!(is_alarm(5, 10, "no_route") && is_alarm(500, 1, "no_route"));
+        assert!(!is_alarm(5, 1, "no_route") && !is_alarm(500, 10, "no_balance"));
+    }
 }

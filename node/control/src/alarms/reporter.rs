@@ -98,9 +98,6 @@ impl Reporter {
         let disabled = state.disabled_trunks();
         let active_version = active.version;
         let owners = Owners(&active);
-        let of_platform =
-            active.problems.iter().filter(|problem| owners.of_problem(problem).is_none());
-        let of_platform: Vec<_> = of_platform.cloned().collect();
         let describe = |problems: &[NodeProblem]| {
             let is_disabled = |problem: &&NodeProblem| match &problem.resource {
                 Resource::Trunk(name) => disabled.since(name).is_some(),
@@ -133,11 +130,11 @@ impl Reporter {
             clock_ahead_ms: clock.host_ahead_ms(),
             dropped_per_s,
             stalls,
-            unusable_resources: describe(&of_platform),
+            unusable_resources: describe(&active.problems),
             unreadable_certificates: describe(&active.unreadable_certificates),
             anomalies: switch.stats.anomalies().map(|all| {
                 all.iter()
-                    .filter(|anomaly| owners.of_anomaly(anomaly).is_none())
+                    .filter(|anomaly| owners.is_platform_anomaly(anomaly))
                     .map(|anomaly| (anomaly.subject.to_string(), anomaly.to_string()))
                     .collect()
             }),

@@ -12,7 +12,7 @@ use holdline_routing::TrunkRole;
 use serde::{Deserialize, Serialize};
 
 use super::AlarmKind::{
-    self, Anomaly, ApplicationFailing, CallsRejected, ResourceUnusable, TenantOverQuota, TrunkDown,
+    self, Anomaly, ApplicationFailing, CallsRejected, TenantOverQuota, TrunkDown,
     TrunkRegistrationFailed,
 };
 use super::Observation;
@@ -54,6 +54,11 @@ impl AlertReport {
         self.found.extend(found);
     }
 
+    /// Adds a problem of the platform that those of the customers point to.
+    pub(crate) fn add_alarm(&mut self, alarm: Option<Finding>) {
+        self.found.extend(alarm);
+    }
+
     fn is_cut(&self, key: &AlarmKey) -> bool {
         self.cut_after.get(&key.kind).is_some_and(|last| key > last)
     }
@@ -64,6 +69,11 @@ impl AlertReport {
 pub(crate) fn customer_of_trunk<'a>(tenants: &'a TenantTable, trunk: &str) -> Option<&'a Name> {
     let trunk = tenants.trunk(trunk)?;
     (trunk.role == TrunkRole::Customer).then_some(&trunk.tenant)
+}
+
+/// Returns whether a trunk exists and is a carrier's.
+pub(crate) fn is_carrier(tenants: &TenantTable, trunk: &str) -> bool {
+    tenants.trunk(trunk).is_some_and(|trunk| trunk.role == TrunkRole::Carrier)
 }
 
 /// Adds the nodes' reports to an observation. `is_complete` means that every live node has sent one.
@@ -100,22 +110,28 @@ pub(crate) fn widespread(kind: AlarmKind, found: &[Finding], tenants: usize) -> 
     let name = kind.as_str();
     let of_kind = found.iter().filter(|finding| finding.key.kind == name);
     let failing: BTreeSet<_> = of_kind.filter_map(|finding| finding.key.tenant.as_ref()).collect();
-    let failing = failing.len();
+    of_most(kind, failing.len(), tenants)
+}
+
+/// Returns the alarm of [`widespread`], given the number of tenants that are failing.
+pub(crate) fn of_most(kind: AlarmKind, failing: usize, tenants: usize) -> Option<Finding> {
+    let name = kind.as_str();
     (failing >= MIN_WIDESPREAD && failing * 2 >= tenants).then(|| {
         let tenants = counted(tenants.max(failing), "tenant");
         AlarmKind::CustomersFailing.finding(
             name,
-            &format!("{failing} of {tenants} have the alert {name}, so the cause is probably ours"),
+            &format!(
+                "{failing} of {tenants} have the problem {name}, so the cause is probably ours"
+            ),
             &format!("run `holdline alert list --kind {name}`, and look for a common cause"),
         )
     })
 }
 
 /// The kinds of alert that the nodes report.
-const REPORTED: [AlarmKind; 7] = [
+const REPORTED: [AlarmKind; 6] = [
     TrunkDown,
     TrunkRegistrationFailed,
-    ResourceUnusable,
     Anomaly,
     CallsRejected,
     ApplicationFailing,

@@ -134,7 +134,12 @@ fn of_state(
     let mut found = state.limits(|limits| fraud::findings(limits, clock.now))?;
     let mut logins = BTreeMap::<Option<Name>, Vec<String>>::new();
     for login in state.limits(|limits| limits.throttled_logins(MAX_LOGINS))? {
-        logins.entry(tenant_of_login(state, tenants, &login)?).or_default().push(login);
+        let tenant = tenant_of_login(state, tenants, &login)?;
+        // A login that was removed, or whose name is truncated, is not the platform's.
+        let trunk = login.strip_prefix("trunk ").and_then(|rest| rest.split(' ').next());
+        if tenant.is_some() || trunk.is_some_and(|trunk| alerts::is_carrier(tenants, trunk)) {
+            logins.entry(tenant).or_default().push(login);
+        }
     }
     found.extend(fraud::of_logins(logins));
     let unusable: Vec<_> =
