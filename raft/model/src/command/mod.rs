@@ -7,6 +7,7 @@
 //! their records. All others are here.
 
 mod call;
+mod program_limits;
 mod reply;
 mod session;
 

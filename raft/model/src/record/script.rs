@@ -11,14 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::program::{
     Application, CallStatus, Destination, DialOutcome, DialVerb, Endpoint, FETCH_TIMEOUT, Fetch,
-    Instructions, MAX_FETCHES, MAX_METADATA_BYTES, MAX_PARTIES, MAX_STEPS, MAX_URL_BYTES,
-    MAX_VERBS, Origin, Program, Verb,
+    Instructions, MAX_FETCHES, MAX_STEPS, Origin, Program, Verb,
 };
 use crate::record::{
     CallRecord, CancelCause, Cause, Controller, Disposition, EndReason, HangupBy, LegId, Phase,
     Side,
 };
-use crate::{CallId, Millis, Name, Rejection, limits};
+use crate::{CallId, Millis, Name, limits};
 
 /// The status of a call whose application has failed.
 const BAD_GATEWAY: u16 = 502;
@@ -333,45 +332,6 @@ impl Script {
     }
 }
 
-impl Verb {
-    /// Returns the limit that a document exceeds.
-    #[must_use]
-    pub fn exceeded_limit(verbs: &[Self]) -> Option<Rejection> {
-        let of_verb = |verb: &Self| match verb {
-            Self::Dial(dial) if dial.parties.is_empty() => {
-                Some(Rejection::OutOfBounds { what: "the number of parties".to_owned() })
-            }
-            Self::Dial(dial) => exceeded(dial.parties.len(), MAX_PARTIES, "parties in one dial")
-                .or_else(|| dial.parties.iter().find_map(|party| too_long(&party.to_string())))
-                .or_else(|| too_long(dial.caller_id.as_ref()?))
-                .or_else(|| url_too_long(dial.action.as_ref()?)),
-            Self::Redirect(endpoint) => url_too_long(endpoint),
-            Self::Reject { .. } | Self::Hangup | Self::Pause(_) => None,
-        };
-        let count = exceeded(verbs.len(), MAX_VERBS, "verbs in one document");
-        count.or_else(|| verbs.iter().find_map(of_verb))
-    }
-}
-
-impl Application {
-    fn exceeded_limit(&self) -> Option<Rejection> {
-        url_too_long(&self.endpoint)
-            .or_else(|| url_too_long(self.fallback.as_ref()?))
-            .or_else(|| too_long(&self.fallback_to.as_ref()?.to_string()))
-    }
-}
-
-impl Instructions {
-    /// Returns the limit that is exceeded.
-    #[must_use]
-    pub fn exceeded_limit(&self) -> Option<Rejection> {
-        match self {
-            Self::Verbs(verbs) => Verb::exceeded_limit(verbs),
-            Self::Application(application) => application.exceeded_limit(),
-        }
-    }
-}
-
 impl Program {
     /// Returns the request whose response the script of `call` waits for.
     #[must_use]
@@ -415,29 +375,6 @@ impl Program {
         let cause = script.failure.as_ref().map(|failure| &failure.cause);
         cause.filter(|cause| is_finished && cause.reason == EndReason::NotDialed)
     }
-
-    /// Returns the limit that is exceeded.
-    #[must_use]
-    pub fn exceeded_limit(&self) -> Option<Rejection> {
-        let metadata: usize =
-            self.metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
-        exceeded(metadata, MAX_METADATA_BYTES, "bytes of metadata")
-            .or_else(|| url_too_long(&self.callback.as_ref()?.endpoint))
-            .or_else(|| self.script.application.as_ref()?.exceeded_limit())
-            .or_else(|| Verb::exceeded_limit(&self.script.verbs))
-    }
-}
-
-fn exceeded(count: usize, limit: usize, what: &str) -> Option<Rejection> {
-    (count > limit).then(|| Rejection::OverLimit { what: what.to_owned(), limit: limit as u64 })
-}
-
-fn too_long(party: &str) -> Option<Rejection> {
-    exceeded(party.len(), limits::MAX_AOR_BYTES + "user:".len(), "bytes in a party")
-}
-
-fn url_too_long(endpoint: &Endpoint) -> Option<Rejection> {
-    exceeded(endpoint.url.len(), MAX_URL_BYTES, "bytes in a URL")
 }
 
 impl CallRecord {
