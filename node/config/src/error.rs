@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use holdline_model::limits::MAX_CONFIG_BYTES;
 use holdline_routing::RuleError;
 
+use crate::tenant_row::ROW;
+
 /// The page that error messages refer to.
 pub(crate) const REFERENCE: &str = "docs/reference/configuration.md";
 
@@ -86,6 +88,7 @@ impl fmt::Display for LocatedError {
         match variable {
             Some(variable) => write!(f, "{variable}: ")?,
             None if path.as_os_str().is_empty() => write!(f, "environment: ")?,
+            None if path.as_os_str() == ROW => {}
             None => write!(f, "{}:{line}:{column}: ", path.display())?,
         }
         write!(f, "{key}{separator}{error}")

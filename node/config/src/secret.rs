@@ -115,6 +115,10 @@ pub(crate) fn restore_secrets(
     if !text.contains(UNCHANGED) {
         return (text.to_owned(), Vec::new());
     }
+    // `before` may be the whole document, for each row of an import.
+    if !text.contains(UNCHANGED) {
+        return (text.to_owned(), Vec::new());
+    }
     let current = find_secrets(before);
     let reader = Reader::new(text, file, Schema::default());
     let mut restored = text.to_owned();

@@ -18,8 +18,8 @@ use crate::shared::row::{self, Resources};
 use crate::shared::tenant::TenantConfig;
 use crate::shared::trunk::TrunkConfig;
 
-/// The file name that error messages use for a row.
-pub(crate) const ROW: &str = "row";
+/// Stands for the file name of a row. Nobody edits its text, so an error shows no position in it.
+pub(crate) const ROW: &str = "<row>";
 
 static ROW_KEYS: LazyLock<Vec<ConfigKey>> =
     LazyLock::new(|| describe(|root| row::read(root, None)));

@@ -167,18 +167,18 @@ fn a_profile_has_no_key_that_names_a_file() {
 }
 
 #[test]
-fn a_row_is_rejected_with_the_line_and_the_cause() {
+fn a_row_is_rejected_with_the_key_and_the_cause() {
     let in_trunk = |keys: &str| ACME.replace("address =", &format!("{keys}\naddress ="));
     let hook = "[[webhook]]\nname = 'w'\nurl = 'https://h/'\nsecret_file = '/etc/shadow'";
     let barrings: String =
         (0..33).map(|n| format!("[[barring]]\nname = 'b{n}'\nprefixes = ['1']\n")).collect();
     for (text, expected) in [
-        (in_trunk("tls_ca = '/ca.pem'"), "row:10:10: trunk.tls_ca: a row cannot name a file"),
+        (in_trunk("tls_ca = '/ca.pem'"), "trunk.tls_ca: a row cannot name a file"),
         (in_trunk("role = 'carrier'"), "cannot be a carrier"),
         (in_trunk("register = true"), "cannot register"),
         (in_trunk("probe = 'yes'"), "write it as probe = true"),
         (in_trunk("outbound.callee = ['e164']"), "callee = [{ prefix = \"…\", strip = 1 }]"),
-        (in_trunk("media = 'direct'"), "row:7:1: trunk.codecs: a list of codecs needs the relay"),
+        (in_trunk("media = 'direct'"), "trunk.codecs: a list of codecs needs the relay"),
         (in_trunk("media = 'direct'"), "(the value comes from profile \"small\")"),
         (ACME.replace("channels", "currency = 'USD'\nchannels"), "mixed currencies"),
         (ACME.replace("\"small\"", "\"smal\""), "did you mean \"small\"?"),
@@ -190,6 +190,14 @@ fn a_row_is_rejected_with_the_line_and_the_cause() {
         ("#".repeat(MAX_ROW_BYTES + 1), "the limit for a row is 65536"),
     ] {
         let error = parse(&text).unwrap_err();
+        assert!(error.contains(expected) && !error.contains("<row>"), "{expected}: {error}");
+    }
+    for (keys, expected) in
+        [("tls_ca = '/ca.pem'", "import:10:10: trunk.tls_ca"), ("media = 'direct'", "import:7:1: ")]
+    {
+        let row = rows::split(&in_trunk(keys)).unwrap().remove(0);
+        let error = TenantRow::parse(&row.text, &document(DOCUMENT)).unwrap_err();
+        let error = row.locate(error).to_string();
         assert!(error.contains(expected), "{expected}: {error}");
     }
 }
