@@ -58,6 +58,17 @@ pub enum ResourceChange {
     Remove,
 }
 
+impl ResourceChange {
+    /// Returns the keys that it sets or resets, unless it is a removal.
+    #[must_use]
+    pub const fn assignments(&self) -> Option<&Assignments> {
+        match self {
+            Self::Add(keys) | Self::Put(keys) | Self::Set(keys) => Some(keys),
+            Self::Remove => None,
+        }
+    }
+}
+
 /// Values by dotted key. `None` removes the key, which restores its default.
 type Assignments = BTreeMap<String, Option<Value>>;
 
@@ -275,18 +286,9 @@ impl ConfigEdit {
         Ok(document.to_string())
     }
 
-    fn assignments(&self) -> Option<&Assignments> {
-        match &self.change {
-            ResourceChange::Add(keys) | ResourceChange::Put(keys) | ResourceChange::Set(keys) => {
-                Some(keys)
-            }
-            ResourceChange::Remove => None,
-        }
-    }
-
     /// Returns the one tenant that the edit gives the resource to.
     pub(crate) fn assigned_tenant(&self) -> Option<&str> {
-        match self.assignments()?.get(self.section.owner_key()?)?.as_ref()? {
+        match self.change.assignments()?.get(self.section.owner_key()?)?.as_ref()? {
             Value::Array(names) if names.len() == 1 => names.first()?.as_str(),
             name => name.as_str(),
         }
@@ -294,12 +296,14 @@ impl ConfigEdit {
 
     /// Returns whether the edit sets a key that a row cannot have.
     pub(crate) fn needs_document(&self) -> bool {
-        self.assignments().into_iter().flatten().any(|(key, new)| match (key.as_str(), new) {
-            (_, None) => false,
-            ("role", Some(role)) => role.as_str() == Some("carrier"),
-            ("register", Some(registers)) => registers.as_bool() == Some(true),
-            (key, Some(_)) => {
-                ConfigKey::find(self.section.keys(), key).is_some_and(ConfigKey::names_a_file)
+        self.change.assignments().into_iter().flatten().any(|(key, new)| {
+            match (key.as_str(), new) {
+                (_, None) => false,
+                ("role", Some(role)) => role.as_str() == Some("carrier"),
+                ("register", Some(registers)) => registers.as_bool() == Some(true),
+                (key, Some(_)) => {
+                    ConfigKey::find(self.section.keys(), key).is_some_and(ConfigKey::names_a_file)
+                }
             }
         })
     }

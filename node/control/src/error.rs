@@ -86,6 +86,9 @@ pub enum ClusterApiError {
     /// A tenant's own admin has tried to change something other than applications and webhooks.
     #[error("only the platform's operator may change the section `{section}` of a tenant")]
     ReservedForOperator { section: String },
+    /// A tenant's own admin changes its row too often.
+    #[error("a tenant may request {burst} changes at once, and then {per_minute} per minute")]
+    TooManyChanges { burst: u64, per_minute: u64, wait_s: u32 },
     /// The row depends on a version of the document that awaits confirmation.
     #[error(
         "version {version} of the configuration awaits confirmation, and could not be rolled back after this change: {cause}"

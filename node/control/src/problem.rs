@@ -5,7 +5,7 @@ use holdline_api::kind::{
     AlreadyExists, AwaitingConfirmation, BadRequest, ChangeRejected, ConfigChanged,
     ConfirmationRequired, Forbidden, InUse, InitRejected, InvalidConfig, InvalidNumbers,
     KeyRotationFailed, MembershipChangeRejected, NotFound, OutcomeUnknown, TooManyBans,
-    TrustedPeer, Unavailable,
+    TooManyRequests, TrustedPeer, Unavailable,
 };
 use holdline_config::{EditError, PlanError};
 use holdline_guard::BanError;
@@ -72,6 +72,10 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::ReservedForOperator { .. } => {
                 Forbidden::problem(detail, "ask the operator to make this change")
             }
+            ClusterApiError::TooManyChanges { wait_s, .. } => Problem {
+                retry_after_s: wait_s,
+                ..TooManyRequests::problem(detail, format!("retry in {wait_s} s"))
+            },
             ClusterApiError::ImportRunning => {
                 Unavailable::problem(detail, "nothing was changed; retry in a few seconds")
             }

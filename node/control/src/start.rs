@@ -266,6 +266,7 @@ fn tenants(runtime: &NodeRuntime, parts: &ControlParts, peers: Peers) -> Tenants
         peers,
         has_dns: parts.switch.locator.has_dns(),
         committing: tokio::sync::Mutex::default(),
+        pace: parking_lot::Mutex::default(),
     }
 }
 

@@ -280,3 +280,45 @@ async fn a_tenants_admin_reaches_only_its_own_applications_and_webhooks() {
     let problem = send_as(&cluster, &managed, request(&line)).await.problem();
     assert!(problem.detail.contains("is managed in the cluster configuration"), "{problem:?}");
 }
+
+#[tokio::test]
+async fn a_tenants_admin_takes_nothing_from_the_operator_or_from_other_tenants() {
+    let cluster = TestCluster::of(1);
+    accepted(&cluster, "PUT /v1/tenants/globex {}").await;
+    let application = "[[application]]\nname = 'desk'\ntenant = 'globex'\nurl = 'https://h.test/'";
+    let document = json!({"text": format!("{}\n{application}", cluster.config().1)});
+    accepted(&cluster, &format!("PUT /v1/config {document}")).await;
+    let webhook = json!({"url": "https://10.0.0.1/", "secret": SECRET, "token": "ours"});
+    let added = accepted(&cluster, &format!("PUT /v1/webhooks/crm@globex {webhook}")).await;
+    assert!(added["warnings"].to_string().contains("requests will fail"), "{added}");
+    accepted(&cluster, r#"PUT /v1/barrings/suspect@globex {"prefixes": ["+881"]}"#).await;
+
+    let boss = cluster.grant("boss", Admin, Some("globex"));
+    let own = async |line: &str| send_as(&cluster, &boss, request(line)).await;
+    assert!(!own("GET /v1/audit").await.body.contains("suspect"));
+    let url = "https://globex.example.com/";
+    for (line, body, status) in [
+        ("PUT /v1/applications/desk", json!({ "url": url }), 403),
+        ("PATCH /v1/webhooks/crm", json!({ "url": url }), 403),
+        (
+            "PUT /v1/webhooks/crm",
+            json!({"url": url, "secret": SECRET, "token": "<unchanged>"}),
+            403,
+        ),
+        ("PATCH /v1/webhooks/crm", json!({"events": ["call.*"]}), 200),
+        ("PATCH /v1/webhooks/crm", json!({"url": url, "token": "theirs"}), 200),
+    ] {
+        let response = own(&format!("{line} {body}")).await;
+        assert_eq!(response.status, status, "{line} {body}: {}", response.body);
+    }
+    let long = json!({"url": format!("{url}{}", "a".repeat(33_000))});
+    assert!(own(&format!("PUT /v1/applications/long {long}")).await.status.is_client_error());
+
+    let change = r#"PATCH /v1/webhooks/crm?dry_run=true {"events": ["trunk.*"]}"#;
+    let mut rejections = 0;
+    for _ in 0..40 {
+        rejections += usize::from(own(change).await.body.contains("30 changes at once"));
+    }
+    assert!(rejections > 0);
+    accepted(&cluster, r#"PATCH /v1/tenants/globex {"channels": 1}"#).await;
+}

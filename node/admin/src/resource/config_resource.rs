@@ -14,7 +14,7 @@ use holdline_api::{
 };
 use holdline_config::{
     ConfigEdit, ConfigSection, EditError, NewConfig, PlanError, ResourceChange, TenantRow,
-    TenantTable, hide_secrets,
+    TenantTable, UNCHANGED, hide_secrets,
 };
 use holdline_control::{AuditTrail, ClusterApiError, Configuration, Control, Tenants};
 use holdline_model::Name;
@@ -157,6 +157,7 @@ impl ResourceApi<Context> for Resources {
         }
         if let Some(tenant) = &caller.tenant {
             check_self_service(&active, tenant, &edit.change)?;
+            check_takeover(&active.tenants, tenant, &edit)?;
         }
         let row = match scope {
             Some(tenant) => Some(tenant),
@@ -166,7 +167,9 @@ impl ResourceApi<Context> for Resources {
         let request = ChangeRequest::new(&self.configuration, context, query);
         let Some(tenant) = row else { return request.make(NewConfig::Edited(edit)).await };
         let notice = notice(&edit).filter(|_| !is_dry_run && caller.tenant.is_none());
-        let view = request.apply_to_row(&self.tenants, tenant.clone(), edit).await?;
+        let unreachable = forbidden_url(&active, &edit.change);
+        let mut view = request.apply_to_row(&self.tenants, tenant.clone(), edit).await?;
+        view.warnings.extend(unreachable.map(|cause| format!("requests will fail: {cause}")));
         if let Some(notice) = notice.filter(|_| !view.changes.is_empty()) {
             self.audit_for(&tenant, context, notice).await;
         }
@@ -230,10 +233,12 @@ impl Resources {
     }
 }
 
-/// Describes an operator's change to its tenant. A tenant that is removed has no reader.
+/// Describes an operator's change to its tenant. A tenant that is removed has no reader, and no
+/// tenant sees the names of barrings.
 fn notice(edit: &ConfigEdit) -> Option<String> {
     let resource = format!("{} \"{}\"", edit.section.header(), edit.name);
     match &edit.change {
+        _ if edit.section == ConfigSection::Barring => None,
         ResourceChange::Remove if edit.section == ConfigSection::Tenant => None,
         ResourceChange::Remove => Some(format!("an operator removed {resource}")),
         ResourceChange::Add(keys) | ResourceChange::Put(keys) | ResourceChange::Set(keys) => {
@@ -267,22 +272,55 @@ fn check_self_service(
     tenant: &Name,
     change: &ResourceChange,
 ) -> Result<(), Problem> {
-    let (ResourceChange::Add(keys) | ResourceChange::Put(keys) | ResourceChange::Set(keys)) =
-        change
-    else {
-        return Ok(());
-    };
-    for (key, value) in keys {
+    for (key, value) in change.assignments().into_iter().flatten() {
         let text = value.as_ref().and_then(toml::Value::as_str);
         let is_other_tenant = key == "tenant" && text != Some(tenant.as_str());
         if is_other_tenant || !SELF_SERVICE_KEYS.contains(&key.as_str()) {
             let detail = format!("a tenant's token cannot set the key \"{}\"", shortened(key));
             return Err(Forbidden::problem(detail, "omit it"));
         }
-        if key.ends_with("url") && text.is_some_and(|url| !is_allowed_url(active, url)) {
-            let detail = format!("invalid {key}: {ADDRESS_POLICY}");
-            return Err(InvalidConfig::problem(detail, "nothing was changed; use such a URL"));
+    }
+    match forbidden_url(active, change) {
+        Some(detail) => Err(InvalidConfig::problem(detail, "nothing was changed; use such a URL")),
+        None => Ok(()),
+    }
+}
+
+/// Describes a URL that the applications and webhooks of a row cannot reach.
+fn forbidden_url(active: &ActiveConfig, change: &ResourceChange) -> Option<String> {
+    let keys = change.assignments()?;
+    let key = ["url", "fallback_url"].into_iter().find(|key| {
+        let url = keys.get(*key).and_then(|url| url.as_ref()?.as_str());
+        url.is_some_and(|url| !is_allowed_url(active, url))
+    })?;
+    Some(format!("invalid {key}: {ADDRESS_POLICY}"))
+}
+
+/// Rejects a change by which a tenant's own admin would receive what is meant for the operator: the
+/// calls of an application in the document, or a webhook's token that it cannot read.
+fn check_takeover(table: &TenantTable, tenant: &Name, edit: &ConfigEdit) -> Result<(), Problem> {
+    let Some((keys, row)) = edit.change.assignments().zip(table.row(tenant)) else { return Ok(()) };
+    let name = edit.name.as_str();
+    let Ok(old) = keys_in(row, edit.section, name) else {
+        let listed = table.document().applications.get(name);
+        if edit.section == ConfigSection::Application
+            && listed.is_some_and(|route| route.tenant == *tenant)
+        {
+            let detail = format!("the operator manages the application \"{name}\"");
+            return Err(Forbidden::problem(detail, "choose another name"));
         }
+        return Ok(());
+    };
+    let keeps_token = match keys.get("token") {
+        Some(new) => {
+            new.as_ref().and_then(toml::Value::as_str).is_some_and(|new| new.contains(UNCHANGED))
+        }
+        None => matches!(edit.change, ResourceChange::Set(_)),
+    };
+    let moves = keys.get("url").is_some_and(|new| new.as_ref() != old.get("url"));
+    if moves && keeps_token && old.contains_key("token") {
+        let detail = "the stored token would be sent to another URL";
+        return Err(Forbidden::problem(detail, "set token together with url, or set it to null"));
     }
     Ok(())
 }

@@ -27,12 +27,16 @@ const MAX_INVALID_ROWS: usize = 20;
 /// The number of rows of a bulk change whose differences are listed.
 const MAX_DESCRIBED_ROWS: usize = 20;
 
+/// A tenant's own admin must leave room for the operator's changes, such as a lower limit.
+const MAX_SELF_SERVICE_BYTES: usize = MAX_ROW_BYTES / 2;
+
 /// The rows that a change writes or removes.
 #[derive(Debug)]
 pub(super) struct Draft {
     /// The version of the document that the rows were parsed with.
     config_version: u64,
     is_bulk: bool,
+    is_self_service: bool,
     edits: Vec<RowEdit>,
     /// The number of rows of an import that are stored as they are.
     unchanged: usize,
@@ -88,6 +92,7 @@ impl<'a> Drafter<'a> {
         let draft = Draft {
             config_version: context.active.version,
             is_bulk: change.is_bulk(),
+            is_self_service: change.is_self_service,
             edits: Vec::new(),
             unchanged: 0,
             version: 0,
@@ -138,6 +143,9 @@ impl<'a> Drafter<'a> {
         if current == 0 && edit.section != ConfigSection::Tenant {
             return Err(unknown(tenant));
         }
+        if change.is_self_service && self.stored(tenant).is_some_and(|row| row.error.is_some()) {
+            return Err(needs_operator());
+        }
         let before = self.plaintext(tenant)?;
         let after = rows::edit(tenant, &before, edit)?;
         let sections = rows::sections(&before, &after);
@@ -149,6 +157,13 @@ impl<'a> Drafter<'a> {
             TenantRow::parse(&after, &self.context.active.shared).map_err(PlanError::from)?;
         if change.is_self_service {
             check_self_service(self.stored(tenant), &parsed.row, &sections)?;
+            if after.len() > before.len().max(MAX_SELF_SERVICE_BYTES) {
+                return Err(conflict(format!(
+                    "the settings of tenant \"{tenant}\" would have {} bytes, but the limit for its \
+                     own changes is {MAX_SELF_SERVICE_BYTES}; use shorter values",
+                    after.len()
+                )));
+            }
         }
         self.put(parsed, None).map_err(|problems| PlanError::Unusable(problems).into())
     }
@@ -269,6 +284,13 @@ fn managed_by_document(tenant: &Name) -> ClusterApiError {
     ))
 }
 
+/// Replaces an error that may name profiles, decks or other tenants.
+fn needs_operator() -> ClusterApiError {
+    conflict(
+        "the tenant's settings conflict with the platform's; ask the operator to make this change",
+    )
+}
+
 /// Checks a change that a tenant's own admin makes.
 fn check_self_service(
     old: Option<&Arc<TenantRow>>,
@@ -342,6 +364,11 @@ impl Draft {
     /// Returns the tables with the draft applied, unless it conflicts with another row or with the
     /// document. A version that awaits confirmation must remain revertible, so its predecessor counts too.
     pub(super) fn check(&self, context: &PlanContext) -> Result<Tables, ClusterApiError> {
+        self.check_versions(context)
+            .map_err(|error| if self.is_self_service { needs_operator() } else { error })
+    }
+
+    fn check_versions(&self, context: &PlanContext) -> Result<Tables, ClusterApiError> {
         let active = Tables::of(&context.active);
         let tables = self.applied(&active, Arc::clone)?;
         tables.check_probes(&context.active, &self.names())?;

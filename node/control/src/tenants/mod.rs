@@ -5,6 +5,7 @@
 //! accepts it only if neither has moved.
 
 mod draft;
+mod pace;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +21,7 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::draft::{Draft, Drafter};
+use self::pace::Pace;
 use crate::error::ClusterApiError;
 use crate::peers::Peers;
 use crate::plan::{ConfigOutcome, PlanContext};
@@ -71,6 +73,7 @@ pub struct Tenants {
     /// Held from the last check of a change until its commit, so that this node's changes do not
     /// invalidate each other. Apply is what keeps them correct.
     pub(crate) committing: Mutex<()>,
+    pub(crate) pace: parking_lot::Mutex<Pace>,
 }
 
 /// How a draft reaches the table.
@@ -103,6 +106,11 @@ impl Tenants {
     /// The change is invalid, exceeds the author's rights, was made for another version, or is
     /// destructive and not confirmed. Nothing is changed then.
     pub async fn change(&self, change: TenantChange) -> Result<ConfigOutcome, ClusterApiError> {
+        if change.is_self_service
+            && let NewRows::Edited { tenant, .. } = &change.to
+        {
+            self.pace.lock().admit(tenant, self.replica.clock.now())?;
+        }
         let change = Arc::new(change);
         for _ in 0..MAX_ATTEMPTS {
             if let Some(outcome) = self.try_change(&change).await? {
