@@ -322,3 +322,17 @@ async fn a_tenants_admin_takes_nothing_from_the_operator_or_from_other_tenants()
     assert!(rejections > 0);
     accepted(&cluster, r#"PATCH /v1/tenants/globex {"channels": 1}"#).await;
 }
+
+#[tokio::test]
+async fn the_audit_log_names_every_tenant_of_a_bulk_change() {
+    let cluster = TestCluster::of(1);
+    let name = |number: u8| format!("{}-{number}", "customer".repeat(7));
+    let file: Vec<String> = std::iter::once("name".to_owned()).chain((1..=200).map(name)).collect();
+    accepted(&cluster, &format!("PATCH /v1/tenants {}", file.join("\n"))).await;
+    let removal = json!({"names": (170..=200).map(name).collect::<Vec<_>>()});
+    accepted(&cluster, &format!("POST /v1/tenant-removals?yes=true {removal}")).await;
+    let found = audit_entries(&cluster, &format!("kind=change&search={}", name(199))).await;
+    let actions: Vec<_> = found.iter().map(|entry| [&entry["actor"], &entry["action"]]).collect();
+    let expected = [["root", "PATCH /v1/tenants"], ["root", "POST /v1/tenant-removals?yes=true"]];
+    assert_eq!(json!(actions), json!(expected));
+}

@@ -131,8 +131,15 @@ impl Auditor {
                     Ok(()) => next.run(request).await,
                     Err(error) => unrecorded("changed", &error),
                 };
-                let details = bounded(&caller.take_changes());
-                self.record_result(event, response.status().as_u16(), details).await;
+                let changes = caller.take_changes();
+                let status = response.status().as_u16();
+                self.record_result(event.clone(), status, bounded(&changes.lines)).await;
+                // The log ignores an event whose request and status repeat an earlier one's.
+                for (lines, part) in changes.continued.iter().zip(1..) {
+                    let request = event.request.wrapping_add(part);
+                    let continued = AuditEvent { request, ..event.clone() };
+                    self.record_result(continued, status, bounded(lines)).await;
+                }
                 response
             }
         }

@@ -33,8 +33,20 @@ pub struct Caller {
     pub(crate) digest: Option<Sha256Hash>,
     /// The digest of the tenant's auth token, if that was presented instead.
     auth_token: Option<Sha256Hash>,
-    changes: Arc<Mutex<Vec<String>>>,
+    changes: Arc<Mutex<Changes>>,
 }
+
+/// What a request adds to the audit log.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    /// The details of its result. They are cut off if they do not fit.
+    pub(super) lines: Vec<String>,
+    /// The details of further entries.
+    pub(super) continued: Vec<Vec<String>>,
+}
+
+/// These take half of an entry at most.
+const LINES_PER_ENTRY: usize = 8;
 
 impl Caller {
     /// Returns the caller that presents the root token.
@@ -109,7 +121,16 @@ impl Caller {
 
     /// Adds descriptions of changes to the request's audit entry. They must not contain secrets.
     pub(crate) fn audit(&self, changes: impl IntoIterator<Item = String>) {
-        self.changes.lock().extend(changes);
+        self.changes.lock().lines.extend(changes);
+    }
+
+    /// Like [`Self::audit`], for a list of any length, which continues in further entries.
+    pub(crate) fn audit_all(&self, lines: impl IntoIterator<Item = String>) {
+        let lines = Vec::from_iter(lines);
+        let mut parts = lines.chunks(LINES_PER_ENTRY).map(<[String]>::to_vec);
+        let mut changes = self.changes.lock();
+        changes.lines.extend(parts.next().into_iter().flatten());
+        changes.continued.extend(parts);
     }
 
     /// Adds every field that differs between `before` and `after` to the audit entry. Pass `None`
@@ -127,7 +148,7 @@ impl Caller {
         }));
     }
 
-    pub(super) fn take_changes(&self) -> Vec<String> {
+    pub(super) fn take_changes(&self) -> Changes {
         std::mem::take(&mut self.changes.lock())
     }
 }

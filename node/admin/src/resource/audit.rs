@@ -54,7 +54,9 @@ impl AuditApi<Context> for Audit {
         let tenant = caller.resolve_tenant(query.tenant.as_deref().map(Into::into))?;
         let tenant = tenant.as_deref().map(|tenant| if tenant == "*" { "" } else { tenant });
         let is_wanted = |event: &AuditEvent| {
+            let mut texts = std::iter::once(&event.action).chain(&event.details);
             query.actor.as_ref().is_none_or(|actor| *actor == event.actor)
+                && query.search.as_deref().is_none_or(|part| texts.any(|text| text.contains(part)))
                 && from.is_none_or(|from| from <= event.at)
                 && to.is_none_or(|to| event.at < to)
         };

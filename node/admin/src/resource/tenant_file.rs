@@ -22,6 +22,9 @@ use crate::params::shortened;
 /// The number of rows that an export converts at a time.
 const ROWS_PER_PART: usize = 256;
 
+/// A line of an audit entry holds 1,024 bytes, and a name at most 64.
+const NAME_LINE_BYTES: usize = 900;
+
 pub(super) struct TenantFiles {
     replica: Replica,
     tenants: Arc<Tenants>,
@@ -83,18 +86,31 @@ impl TenantFiles {
         let role = caller.role;
         let change =
             TenantChange { to, expected: None, role, is_self_service: false, dry_run, yes };
-        let ConfigOutcome { changes, effects, warnings, nodes_behind, .. } =
+        let ConfigOutcome { changes, effects, warnings, tenants, nodes_behind, .. } =
             self.tenants.change(change).await?;
         if !dry_run {
             // The summary comes first, because a long entry is cut off.
             let (summary, rest) = changes.split_at(changes.len().min(1));
             caller.audit(summary.to_vec());
+            caller.audit_all(tenants.iter().flat_map(|(verb, names)| name_lines(verb, names)));
             caller.audit(effects.iter().map(|effect| format!("confirmed: {effect}")));
             caller.audit(rest.to_vec());
         }
         let nodes_behind = nodes_behind.into_iter().map(|node| node.0).collect();
         Ok(TenantsChangedView { changes, effects, warnings, nodes_behind })
     }
+}
+
+/// Lists tenants for the audit log, quoted as in the entry of a single change.
+fn name_lines(verb: &str, names: &[Name]) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for name in names {
+        match lines.last_mut().filter(|line| line.len() < NAME_LINE_BYTES) {
+            Some(line) => line.extend([", \"", name.as_str(), "\""]),
+            None => lines.push(format!("{verb}: tenant \"{name}\"")),
+        }
+    }
+    lines
 }
 
 fn text(file: Vec<u8>) -> Result<String, Problem> {

@@ -268,6 +268,9 @@ pub struct AuditQuery {
     /// Only entries of this tenant's tokens; `*` selects the tokens for all tenants
     #[view(tenant)]
     pub tenant: Option<String>,
+    /// Only entries whose action or details contain this text
+    #[view(tenant)]
+    pub search: Option<String>,
     /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
     #[view(tenant)]
     pub since: Option<String>,

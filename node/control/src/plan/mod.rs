@@ -135,6 +135,8 @@ pub struct ConfigOutcome {
     pub effects: Vec<String>,
     /// Settings that are valid but probably unintended.
     pub warnings: Vec<String>,
+    /// For a bulk change of rows, the names of all tenants by what becomes of them, such as `added`.
+    pub tenants: std::collections::BTreeMap<&'static str, Vec<holdline_model::Name>>,
     /// The deadline for confirming the version, if it needs confirmation.
     pub confirm_by: Option<Millis>,
     /// The log index of the change; `None` if nothing was committed.

@@ -2,7 +2,7 @@
 //! document and these rows are unchanged. Checking it against all other rows is cheaper, and is
 //! repeated whenever one of those has changed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use holdline_config::rows::{self, ImportedRow};
@@ -64,6 +64,14 @@ impl RowEdit {
 
     fn new_text(&self) -> &str {
         self.new.as_ref().map_or("", |(row, _)| &row.text)
+    }
+
+    const fn verb(&self) -> &'static str {
+        match (&self.old, &self.new) {
+            (None, _) => "added",
+            (Some(_), Some(_)) => "changed",
+            (Some(_), None) => "removed",
+        }
     }
 
     fn locate(&self, cause: &str) -> String {
@@ -352,9 +360,14 @@ impl Draft {
         let mut warnings = bounded(self.warnings.clone());
         warnings.extend(new.warnings(&old, context));
         let version = if self.is_bulk { context.active.revision } else { self.version };
+        let mut tenants = BTreeMap::<_, Vec<_>>::new();
+        for edit in self.edits.iter().filter(|_| self.is_bulk) {
+            tenants.entry(edit.verb()).or_default().push(edit.name.clone());
+        }
         Ok(ConfigOutcome {
             version,
-            changes: self.changes(),
+            changes: self.changes(&tenants),
+            tenants,
             effects,
             warnings,
             ..ConfigOutcome::default()
@@ -424,22 +437,14 @@ impl Draft {
         self.edits.iter().map(|edit| edit.name.clone()).collect()
     }
 
-    fn changes(&self) -> Vec<String> {
+    fn changes(&self, tenants: &BTreeMap<&'static str, Vec<Name>>) -> Vec<String> {
         let described = self.edits.iter().take(MAX_DESCRIBED_ROWS);
         let lines = described.flat_map(|edit| rows::changes(edit.old_text(), edit.new_text()));
         if !self.is_bulk || self.edits.is_empty() {
             return lines.collect();
         }
-        let added = self.edits.iter().filter(|edit| edit.old.is_none()).count();
-        let removed = self.edits.iter().filter(|edit| edit.new.is_none()).count();
-        let changed = self.edits.len() - added - removed;
-        let counts = [
-            (added, "added"),
-            (changed, "changed"),
-            (removed, "removed"),
-            (self.unchanged, "unchanged"),
-        ];
-        let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+        let counts = tenants.iter().map(|(verb, names)| (names.len(), *verb));
+        let counts = counts.chain((self.unchanged > 0).then_some((self.unchanged, "unchanged")));
         let summary: Vec<_> =
             counts.map(|(count, verb)| format!("{} {verb}", counted(count, "tenant"))).collect();
         let more = self.edits.len().saturating_sub(MAX_DESCRIBED_ROWS);

@@ -96,6 +96,9 @@ pub(crate) struct AuditFilter {
     /// Only actions of this tenant's tokens; `*` selects the tokens for all tenants
     #[arg(long, value_name = "NAME")]
     tenant: Option<String>,
+    /// Only entries whose action or details contain this text
+    #[arg(long, value_name = "TEXT")]
+    search: Option<String>,
     #[command(flatten)]
     period: PeriodArgs,
 }
@@ -105,7 +108,8 @@ impl AuditFilter {
         let (from, to) = self.period.query();
         let actor = self.actor.clone();
         let tenant = self.tenant.clone();
-        AuditQuery { kind: self.kind, actor, tenant, from, to, ..AuditQuery::default() }
+        let search = self.search.clone();
+        AuditQuery { kind: self.kind, actor, tenant, search, from, to, ..AuditQuery::default() }
     }
 }
 
