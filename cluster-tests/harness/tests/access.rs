@@ -174,6 +174,8 @@ async fn schemathesis_finds_no_5xx_and_no_data_leak_between_roles() {
     fs::write(cluster.dir().join("c.toml"), text + include_str!("schemathesis/canaries.toml"))
         .unwrap();
     root(cluster, "config apply c.toml");
+    root(cluster, "tenant add canary-tenant-row");
+    root(cluster, "application add ivr tenant=canary-tenant-row url=https://canary-tenant.test/");
     let user = json!({"password": "canary-secret", "tenant": "canary-tenant"});
     assert_eq!(
         cluster.admin(1).put("/v1/users/canary-person@users.test", &user).await.unwrap().status,
