@@ -29,7 +29,8 @@ pub(super) async fn check(
     next: Next,
 ) -> Response {
     let path = request.uri().path();
-    let limit = match ["/v1/limits", "/v1/config"].iter().any(|prefix| path.starts_with(prefix)) {
+    let large = ["/v1/limits", "/v1/config", holdline_api::remove_tenants::PATH];
+    let limit = match large.iter().any(|prefix| path.starts_with(prefix)) {
         true => limits.config_bytes,
         false => limits.body_bytes,
     };

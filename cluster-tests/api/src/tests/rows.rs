@@ -311,8 +311,16 @@ async fn a_tenants_admin_takes_nothing_from_the_operator_or_from_other_tenants()
         let response = own(&format!("{line} {body}")).await;
         assert_eq!(response.status, status, "{line} {body}: {}", response.body);
     }
-    let long = json!({"url": format!("{url}{}", "a".repeat(33_000))});
-    assert!(own(&format!("PUT /v1/applications/long {long}")).await.status.is_client_error());
+    let long = "a".repeat(12_000);
+    let token = json!({ "token": long });
+    for (line, body, is_too_large) in [
+        ("PUT /v1/webhooks/long", json!({"url": format!("{url}{long}"), "secret": SECRET}), false),
+        ("PATCH /v1/webhooks/long", token.clone(), false),
+        ("PATCH /v1/webhooks/crm", token, true),
+    ] {
+        let response = own(&format!("{line} {body}")).await.body;
+        assert_eq!(response.contains("its own changes is 32768"), is_too_large, "{line}");
+    }
 
     let change = r#"PATCH /v1/webhooks/crm?dry_run=true {"events": ["trunk.*"]}"#;
     let mut rejections = 0;

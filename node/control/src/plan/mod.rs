@@ -10,7 +10,7 @@
 mod rows;
 mod tenant_effects;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -136,7 +136,7 @@ pub struct ConfigOutcome {
     /// Settings that are valid but probably unintended.
     pub warnings: Vec<String>,
     /// For a bulk change of rows, the names of all tenants by what becomes of them, such as `added`.
-    pub tenants: std::collections::BTreeMap<&'static str, Vec<holdline_model::Name>>,
+    pub tenants: BTreeMap<&'static str, Vec<Name>>,
     /// The deadline for confirming the version, if it needs confirmation.
     pub confirm_by: Option<Millis>,
     /// The log index of the change; `None` if nothing was committed.
