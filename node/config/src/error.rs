@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use holdline_model::limits::MAX_CONFIG_BYTES;
 use holdline_routing::RuleError;
 
-use crate::tenant_row::ROW;
+/// Stands for the file name of a row. An edit does not show its text, so an error shows no position.
+pub(crate) const ROW: &str = "<row>";
 
 /// The page that error messages refer to.
 pub(crate) const REFERENCE: &str = "docs/reference/configuration.md";

@@ -13,11 +13,10 @@ use toml_edit::{Array, DocumentMut, Item, value};
 
 pub use self::import::{ImportedRow, split};
 use crate::edit::{ConfigEdit, ConfigSection, EditError, ResourceChange};
-use crate::error::ConfigError;
+use crate::error::{ConfigError, ROW};
 use crate::history::PlanError;
 use crate::shared::profile::{tables, text};
 use crate::shared::row::OWNED_SECTIONS;
-use crate::tenant_row::ROW;
 use crate::{diff, secret};
 
 /// Returns the row of `tenant` with an edit applied. Removing the tenant leaves an empty text.

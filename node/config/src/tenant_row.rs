@@ -10,16 +10,13 @@ use holdline_model::tenant::{MAX_ROW_BYTES, TenantRecord, TenantTerms};
 use holdline_routing::{TenantDomain, TenantRoutes};
 
 use crate::cipher::SecretCipher;
-use crate::error::{ConfigError, invalid};
+use crate::error::{ConfigError, ROW, invalid};
 use crate::load::CLUSTER_KEYS;
 use crate::reader::{ConfigKey, Reader, Schema, describe};
 use crate::shared::SharedConfig;
 use crate::shared::row::{self, Resources};
 use crate::shared::tenant::TenantConfig;
 use crate::shared::trunk::TrunkConfig;
-
-/// Stands for the file name of a row. Nobody edits its text, so an error shows no position in it.
-pub(crate) const ROW: &str = "<row>";
 
 static ROW_KEYS: LazyLock<Vec<ConfigKey>> =
     LazyLock::new(|| describe(|root| row::read(root, None)));
