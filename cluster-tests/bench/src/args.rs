@@ -28,13 +28,13 @@ pub(crate) struct Args {
     /// Systems to compare in `load` and `ramp` [default: all that are installed]
     #[arg(long, value_delimiter = ',')]
     pub(crate) systems: Vec<SystemKind>,
-    /// Interleaved repetitions [default: load and billing 5; transports, traces, events, media, workers, scale and store 3; sizing 2; join 1]
+    /// Interleaved repetitions [default: load and billing 5; transports, traces, events, media, workers, scale, customers and store 3; sizing 2; join 1]
     #[arg(long, value_parser = value_parser!(u32).range(1..=100))]
     pub(crate) runs: Option<u32>,
     /// Length of each run in seconds [default: 6 to 15, depending on the scenario; soak 3600]
     #[arg(long, value_parser = value_parser!(u32).range(3..=86_400))]
     pub(crate) seconds: Option<u32>,
-    /// Call rate in CPS [default: 300; join and soak 200]. `overload` starts at this rate [default: 200]
+    /// Call rate in CPS [default: 300; join, customers and soak 200]. `overload` starts at this rate [default: 200]
     #[arg(long, value_parser = value_parser!(u32).range(3..=20_000))]
     pub(crate) rate: Option<u32>,
     /// Rates in CPS for `ramp` [default: steps of 250] and `pops` [default: 50 to 1000]
@@ -65,6 +65,9 @@ pub(crate) struct Args {
     /// Numbers, and prefixes, in `scale` [default: 1000000]
     #[arg(long, value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub(crate) entries: Option<u32>,
+    /// Tenants in `customers` [default: 50000]
+    #[arg(long, value_parser = value_parser!(u32).range(51..=100_000))]
+    pub(crate) tenants: Option<u32>,
     /// Times that `takeover` kills a follower, and then the leader [default: 5], and that `gaps` kills a
     /// follower with each number of calls [default: 3]
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
@@ -109,6 +112,8 @@ pub(crate) enum Scenario {
     Active,
     /// CPU time, latency and memory with 3, 5 and 7 nodes, and with many numbers and prefixes
     Scale,
+    /// Calls, changes, imports, lists and recovery with many tenants, compared with 50
+    Customers,
     /// Latency and highest rate with a long round-trip time between the nodes
     Pops,
     /// Goodput at twice the highest rate

@@ -3,7 +3,7 @@
 //! It runs the selected [`scenario`]s, writes one JSON [`report`] and prints the same data as tables.
 //! The exit status is 1 if a scenario could not be completed or if Holdline lost calls that it should
 //! have served, because the measurements are then misleading. It is also 1 if resource usage keeps
-//! growing in `soak`, or if the media relay misses one of its limits.
+//! growing in `soak`, or if the media relay or `customers` misses one of its limits.
 
 mod args;
 mod kamailio;

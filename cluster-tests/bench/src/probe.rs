@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 use holdline_cluster_tests::cluster::{Cluster, SipTransport, Site};
 use holdline_cluster_tests::ua::{
-    Agent, CalleeScript, CallerPlan, Entry, Kind, Ledger, Order, UaMethod, UaRole, When,
+    Agent, CalleeScript, CallerPlan, Entry, Kind, Ledger, Order, Over, UaMethod, UaRole, When,
 };
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -43,6 +43,19 @@ pub(crate) struct ProbeResult {
 }
 
 impl ProbeResult {
+    /// Adds the times of a call from its caller's ledger, or counts it as failed.
+    pub(crate) fn add(&mut self, call: &Entry, delivered_once: bool) {
+        let completed = call.over && call.final_status() == Some(200);
+        self.ringing.extend(latency(call, 180, UaMethod::Invite));
+        match (latency(call, 200, UaMethod::Invite), latency(call, 200, UaMethod::Bye)) {
+            (Some(answer), Some(bye)) if completed && delivered_once => {
+                self.answer.push(answer);
+                self.bye.push(bye);
+            }
+            _ => self.failed += 1,
+        }
+    }
+
     pub(crate) fn add_latencies_to(&self, sample: &mut Sample) {
         sample.add_latency("invite_to_200", &self.answer);
         sample.add_latency("bye_to_200", &self.bye);
@@ -63,18 +76,9 @@ impl Probe {
         transport: SipTransport,
         seed: u64,
     ) -> Result<Self> {
-        let start = async |local: SocketAddr, seed: u64| {
-            let deadline = Instant::now() + BIND_TIMEOUT;
-            loop {
-                match Agent::start_over(cluster.over(transport)?, local, seed) {
-                    Ok(agent) => return anyhow::Ok(agent),
-                    Err(error) if Instant::now() >= deadline => return Err(error.into()),
-                    Err(_) => sleep(Duration::from_millis(20)).await,
-                }
-            }
-        };
-        let caller = start(cluster.site().caller(), 2 * seed).await?;
-        Self::new(caller, start(cluster.site().callee(), 2 * seed + 1).await?).await
+        let over = cluster.over(transport)?;
+        let caller = start_agent(&over, cluster.site().caller(), 2 * seed).await?;
+        Self::new(caller, start_agent(&over, cluster.site().callee(), 2 * seed + 1).await?).await
     }
 
     async fn new(caller: Agent, callee: Agent) -> Result<Self> {
@@ -106,16 +110,7 @@ impl Probe {
         let caller = self.caller.ledger();
         let callee = self.callee.ledger();
         for call in caller.entries().iter().filter(|call| call.role == UaRole::Caller) {
-            let completed = call.over && call.final_status() == Some(200);
-            let delivered_once = callee.calls(&call.number).count() == 1;
-            result.ringing.extend(latency(call, 180, UaMethod::Invite));
-            match (latency(call, 200, UaMethod::Invite), latency(call, 200, UaMethod::Bye)) {
-                (Some(answer), Some(bye)) if completed && delivered_once => {
-                    result.answer.push(answer);
-                    result.bye.push(bye);
-                }
-                _ => result.failed += 1,
-            }
+            result.add(call, callee.calls(&call.number).count() == 1);
         }
         Ok(result)
     }
@@ -125,6 +120,18 @@ impl Probe {
     pub(crate) async fn wait_ended(&self, timeout: Duration) {
         let ended = |ledger: &Ledger| ledger.entries().iter().all(|call| call.over);
         let _ = self.caller.wait(timeout, "all probe calls to end", ended).await;
+    }
+}
+
+/// Starts a user agent, once the previous run's has released the address.
+pub(crate) async fn start_agent(over: &Over, local: SocketAddr, seed: u64) -> Result<Agent> {
+    let deadline = Instant::now() + BIND_TIMEOUT;
+    loop {
+        match Agent::start_over(over.clone(), local, seed) {
+            Ok(agent) => return Ok(agent),
+            Err(error) if Instant::now() >= deadline => return Err(error.into()),
+            Err(_) => sleep(Duration::from_millis(20)).await,
+        }
     }
 }
 

@@ -56,6 +56,7 @@ mod registrations;
 mod restart;
 mod retention;
 mod routing;
+mod rows;
 mod sessions;
 mod sinks;
 mod sipp_calls;

@@ -29,7 +29,7 @@ fn write_numbers(cluster: &Cluster, entries: usize) -> String {
     path.display().to_string()
 }
 
-async fn written_bytes(cluster: &Cluster, id: u64) -> f64 {
+pub(crate) async fn written_bytes(cluster: &Cluster, id: u64) -> f64 {
     let metrics = cluster.admin(id).metrics().await.unwrap();
     metrics.sum("holdline_storage_written_bytes_total", &["store=\"state\""])
 }

@@ -35,6 +35,7 @@ pub mod net;
 pub mod os;
 pub mod relay;
 pub mod rng;
+mod rows;
 pub mod run;
 pub mod sites;
 pub mod trace;

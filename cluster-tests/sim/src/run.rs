@@ -18,6 +18,7 @@ use crate::invariants::{self, calls, convergence};
 use crate::net::Counts;
 use crate::os::{self, Reading};
 use crate::rng::SimRng;
+use crate::rows::SignUps;
 use crate::sites::{Layout, SiteFault, incident};
 use crate::trace::Trace;
 use crate::workload::{self, Workload};
@@ -154,6 +155,7 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
         incidents: Vec::new(),
         fresh: Vec::new(),
         administrator: Administrator::default(),
+        sign_ups: SignUps::default(),
         api_client: ApiClient::default(),
     };
     run.run_phases(plan)?;
@@ -177,6 +179,7 @@ struct Run {
     /// The numbers of the calls that were placed after healing.
     fresh: Vec<String>,
     administrator: Administrator,
+    sign_ups: SignUps,
     api_client: ApiClient,
 }
 
@@ -305,6 +308,7 @@ impl Run {
             if self.world.layout.sites == 1 {
                 crate::decks::apply(&self.world.hosts, now);
                 self.administrator.work(now, &self.world.hosts);
+                self.sign_ups.work(now, &self.world.hosts);
                 self.api_client.work(now, &self.world.hosts);
                 invariants::balance::pay(&self.world.hosts, now);
             } else if now.is_multiple_of(PROBE_MS) {
@@ -355,8 +359,17 @@ impl Run {
     }
 
     fn outcome(self, plan: &Plan) -> anyhow::Result<Outcome> {
-        let Self { world, workload, planned, incidents, fresh, administrator, api_client, .. } =
-            self;
+        let Self {
+            world,
+            workload,
+            planned,
+            incidents,
+            fresh,
+            administrator,
+            sign_ups,
+            api_client,
+            ..
+        } = self;
         let mut violations = world.checker.violations();
         let state = world.checker.state();
         let mut report = Report::default();
@@ -386,6 +399,7 @@ impl Run {
             }
             let is_calm = !plan.faults && plan.scenario.is_none() && plan.sites.is_none();
             violations.extend(api_client.violations(&history, is_calm));
+            violations.extend(sign_ups.violations(&world.hosts, is_calm)?);
             for started in world.hosts.iter().filter_map(crate::host::Host::started) {
                 violations.extend(administrator.violations(&started.raft.state(), is_calm)?);
             }

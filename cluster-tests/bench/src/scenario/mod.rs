@@ -6,6 +6,7 @@
 
 mod active;
 mod billing;
+mod customers;
 mod events;
 mod export;
 mod gaps;
@@ -39,6 +40,7 @@ impl Scenario {
             Self::Events => events::run(args, recorder).await,
             Self::Active => active::run(args, recorder).await,
             Self::Scale => scale::run(args, recorder).await,
+            Self::Customers => Box::pin(customers::run(args, recorder)).await,
             Self::Pops => pops::run(args, recorder).await,
             Self::Overload => overload::run(args, recorder).await,
             Self::Takeover => takeover::run(args, recorder).await,
@@ -65,6 +67,11 @@ impl<'a> Recorder<'a> {
         let scenario = format!("{scenario:?}").to_lowercase();
         eprintln!("{scenario}: starting");
         Self { scenario, report }
+    }
+
+    /// Announces a step that takes long.
+    fn progress(&self, step: &str) {
+        eprintln!("{}: {step}", self.scenario);
     }
 
     /// Records one run. `parameters` is a JSON object.

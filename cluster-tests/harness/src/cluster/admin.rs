@@ -130,6 +130,12 @@ impl Admin {
         self.exchange(head, body.to_string()).await
     }
 
+    /// Sends any PATCH request. Returns the response whatever its status.
+    pub async fn patch(&self, path: &str, body: &Value) -> Result<ApiResponse, ClientError> {
+        let head = http::Request::patch(path).header("content-type", "application/json");
+        self.exchange(head, body.to_string()).await
+    }
+
     /// Sends any POST request with an idempotency key. Returns the response whatever its status.
     pub async fn post_once(&self, path: &str, key: &str) -> Result<ApiResponse, ClientError> {
         self.exchange(http::Request::post(path).header("idempotency-key", key), String::new()).await

@@ -329,7 +329,9 @@ impl<T: Time> Call<T> {
     /// Returns the user part of our Contact.
     pub(super) fn user(&self) -> String {
         match &self.role {
-            Role::Caller(plan) => format!("caller-{}", plan.number),
+            Role::Caller(plan) => {
+                plan.caller_id.clone().unwrap_or_else(|| format!("caller-{}", plan.number))
+            }
             Role::Callee(_) => "callee".to_owned(),
         }
     }

@@ -34,6 +34,8 @@ pub struct CallerPlan {
     /// The called number. It must be unique in the run, because it identifies the call in both
     /// ledgers and the CDR.
     pub number: String,
+    /// The user part of From. By default it is made from `number`, and is not a telephone number.
+    pub caller_id: Option<String>,
     /// Where the INVITE goes.
     pub to: SocketAddr,
     /// When the caller sends BYE, measured from its ACK.
@@ -64,6 +66,7 @@ impl CallerPlan {
     pub fn hold(number: impl Into<String>, to: SocketAddr) -> Self {
         Self {
             number: number.into(),
+            caller_id: None,
             to,
             hang_up: When::OnTrigger,
             cancel: When::OnTrigger,
