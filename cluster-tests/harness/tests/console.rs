@@ -1,7 +1,8 @@
 //! Console tests that need no browser: single sign-on, and a thousand open consoles. The browser
-//! tests are in `pages` and `tasks`.
+//! tests are in `pages`, `tasks` and `desk`.
 
 mod browser;
+mod desk;
 mod pages;
 mod provider;
 mod tasks;

@@ -70,7 +70,7 @@ pub enum Work {
     Download,
 }
 
-/// A kind of resource in the configuration that the console has a form for.
+/// A kind of resource, in the configuration or in a row, that the console has a form for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EditableResource {
     Tenant,
@@ -79,6 +79,11 @@ pub enum EditableResource {
     Group,
     Domain,
     Sink,
+    Profile,
+    Barring,
+    FraudRule,
+    Application,
+    Webhook,
 }
 
 /// A configuration key. Its texts are Markdown.

@@ -304,4 +304,5 @@ cells!(number => Cell::Number(number.to_string()); for i64, NodeId);
 cells!(number => Cell::Decimal(*number); for f64);
 cells!(at => Cell::Time(at.clone()); for Timestamp);
 cells!(amount => Cell::Money(*amount, None); for Money);
-cells!(price => Cell::Money((*price).into(), None); for Price);
+// The console rounds a `Cell::Money`, and a rate must keep all its digits.
+cells!(price => Cell::Number(price.to_string()); for Price);

@@ -242,7 +242,7 @@ const clicks = {
       toast(`Done: ${command}`);
       delete form.dataset.edited;
       if (html) fill(plan, html), plan.focus();
-      else if (form.isConnected) location.hash = form.dataset.back;
+      else if (form.isConnected) location.hash = button.dataset.next ?? form.dataset.back;
     } catch (error) {
       rejection.textContent = explain(error, "Check whether the change took effect before you retry.");
       if (!rejection.isConnected) toast(rejection.textContent);

@@ -117,7 +117,8 @@ impl ApiClient {
         self.exchange(request.into_http().map_err(malformed)?.map(Body::from)).await
     }
 
-    /// Sends a request whose body is a CSV file, without holding the file in memory.
+    /// Sends a request whose body is a file, without holding the file in memory. The API detects
+    /// its format.
     pub(crate) async fn upload<T: DeserializeOwned>(
         &self,
         request: Request<T>,
@@ -150,6 +151,7 @@ const CACHED: &[(&str, Duration)] = &[
     (api::get_tenant::PATH, Duration::from_secs(4)),
     (api::show_stats::PATH, Duration::from_secs(3)),
     (api::summarize_cdrs::PATH, Duration::from_secs(5)),
+    (api::show_node_load::PATH, Duration::from_secs(5)),
     (api::list_pops::PATH, Duration::from_secs(5)),
     (api::compare_stats::PATH, Duration::from_secs(15)),
 ];

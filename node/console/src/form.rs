@@ -4,15 +4,19 @@
 //! 2. `plan` shows the [`Outcome`] that the entries would have, and changes nothing.
 //! 3. `apply` receives the same entries again, with what the plan gave to confirm it.
 //!
-//! Invariants: a plan of the configuration is applied only to the version that it was made for. No
-//! response repeats a password that the user entered.
+//! Invariants: a plan is applied only to the version of the configuration, or of the tenant's row,
+//! that it was made for. No response repeats a password that the user entered.
 
 mod access;
+mod ban;
 mod call;
 mod config;
+mod customer;
 mod deck;
 mod field;
+mod groups;
 mod number;
+mod resource;
 mod route_test;
 mod tenant;
 
@@ -23,14 +27,14 @@ use axum::extract::{Path, RawQuery};
 use axum::http::StatusCode;
 use axum::response::Html;
 use holdline_api as api;
-pub(crate) use holdline_api::console::{EditableResource as Resource, key_text};
 use holdline_api::{ConfigChangedView, ConfigQuery, Endpoint, Problem};
 use maud::{Markup, html};
 use sha2::{Digest as _, Sha256};
 
 use crate::client::ConsoleUser;
 use crate::problem::{malformed, problem};
-use crate::text::{given, visible, with_query};
+use crate::resource::{Kind, Resource};
+use crate::text::{given, tenant_url, visible, with_query};
 use crate::widget::{Tone, card, failure, notice, render};
 use field::Field;
 
@@ -39,6 +43,10 @@ pub(crate) enum Form {
     Config,
     Rollback,
     Resource(Resource),
+    Customer,
+    CustomerImport,
+    Carrier,
+    Ban,
     RouteTest,
     Transfer,
     Suspend,
@@ -56,9 +64,18 @@ const FORMS: &[(&str, Form)] = &[
     ("calls/transfer", Form::Transfer),
     ("config/edit", Form::Config),
     ("config/rollback", Form::Rollback),
+    ("tenants/add", Form::Customer),
+    ("tenants/import", Form::CustomerImport),
     ("tenants/edit", Form::Resource(Resource::Tenant)),
     ("tenants/suspend", Form::Suspend),
     ("tenants/top-up", Form::TopUp),
+    ("profiles/edit", Form::Resource(Resource::Profile)),
+    ("applications/edit", Form::Resource(Resource::Application)),
+    ("webhooks/edit", Form::Resource(Resource::Webhook)),
+    ("barrings/edit", Form::Resource(Resource::Barring)),
+    ("fraud/edit", Form::Resource(Resource::FraudRule)),
+    ("bans/add", Form::Ban),
+    ("trunks/carrier", Form::Carrier),
     ("trunks/edit", Form::Resource(Resource::Trunk)),
     ("routes/edit", Form::Resource(Resource::Route)),
     ("routes/group", Form::Resource(Resource::Group)),
@@ -73,17 +90,43 @@ const FORMS: &[(&str, Form)] = &[
     ("tokens/renew", Form::TokenRenewal),
 ];
 
+/// What a form is opened for.
+#[derive(Clone, Copy)]
+pub(crate) struct Subject<'a> {
+    /// Empty for a new resource.
+    pub(crate) name: &'a str,
+    /// The customer that a new resource is for, and to whose page the form returns. May be empty.
+    pub(crate) tenant: &'a str,
+}
+
 /// What a form's page shows.
 #[derive(Default)]
 struct Layout {
     title: String,
     fields: Vec<Field>,
-    /// Rarely needed fields, which are collapsed.
-    more: Vec<Field>,
+    /// They follow the fields.
+    sections: Vec<Section>,
     /// Whether the form also offers to remove its subject.
     can_remove: bool,
-    /// The page to return to; defaults to that of the navigation entry.
+    /// The page to return to; defaults to the customer's, and then to that of the navigation entry.
     back: Option<String>,
+}
+
+/// Fields under a title, which the user can expand and collapse.
+struct Section {
+    title: String,
+    fields: Vec<Field>,
+    is_open: bool,
+}
+
+impl Section {
+    fn open(title: &str, fields: Vec<Field>) -> Self {
+        Self { title: title.to_owned(), fields, is_open: true }
+    }
+
+    fn collapsed(title: &str, fields: Vec<Field>) -> Self {
+        Self { is_open: false, ..Self::open(title, fields) }
+    }
 }
 
 /// The entries of a submitted form.
@@ -103,6 +146,10 @@ struct Outcome {
     details: Markup,
     /// The equivalent CLI command.
     command: String,
+    /// The commands that follow it, if the form makes several changes.
+    further_commands: Vec<String>,
+    /// The page to show after the change, in place of the one that the form returns to.
+    next: Option<String>,
     /// The entries that `apply` receives in addition.
     confirmation: Vec<(&'static str, String)>,
     /// A new secret with its name. It is shown once, after the change.
@@ -128,9 +175,11 @@ pub(crate) async fn apply(
     body: Body,
 ) -> Result<Html<String>, Problem> {
     let form = Form::allowed(&user, &path)?;
-    let outcome = Box::pin(form.submit(&user, query, body, false)).await?;
+    let outcome = Box::pin(form.submit(&user, query, body, false)).await;
+    // A form that fails may have made the first of its changes.
     user.client.console.shared.forget().await;
-    let shown = html! { @if let Some((name, secret)) = outcome.secret {
+    let secret = outcome?.secret;
+    let shown = html! { @if let Some((name, secret)) = secret {
         (notice(Tone::Good, &format!("done. Copy the {name} now: it cannot be shown again."), ""))
         div.more { button #secret .secret type="button" data-click="copy" title="Copy" { (secret) } }
     } };
@@ -142,26 +191,37 @@ impl Form {
         FORMS.iter().find(|(known, _)| *known == path).map(|&(_, form)| form)
     }
 
-    /// Returns the URL of the form's page, or `None` if the user lacks the permission. `name` is
-    /// the form's subject, and is empty for a new one.
-    pub(crate) fn url(self, user: &ConsoleUser, name: &str) -> Option<String> {
-        let url = with_query(&format!("#/{}", self.path()), &[("name", name)]);
+    /// Returns the URL of the form's page, or `None` if the user lacks the permission. `name` and
+    /// `tenant` are those of its [`Subject`].
+    pub(crate) fn url(self, user: &ConsoleUser, name: &str, tenant: &str) -> Option<String> {
+        let url = with_query(&format!("#/{}", self.path()), &[("name", name), ("tenant", tenant)]);
         user.identity.may(&self.endpoint()).then_some(url)
     }
 
     /// Renders a button that opens the form, or nothing if the user lacks the permission.
     pub(crate) fn button(self, user: &ConsoleUser, label: &str, name: &str) -> Markup {
-        html! { @if let Some(url) = self.url(user, name) {
+        self.button_for(user, label, name, "")
+    }
+
+    /// Like [`Form::button`], for a form that is opened for one customer.
+    pub(crate) fn button_for(
+        self,
+        user: &ConsoleUser,
+        label: &str,
+        name: &str,
+        tenant: &str,
+    ) -> Markup {
+        html! { @if let Some(url) = self.url(user, name, tenant) {
             a.button href=(url) aria-label=[given(name).map(|name| format!("{label}: {name}"))] { (label) }
         } }
     }
 
-    pub(crate) async fn page(self, user: &ConsoleUser, name: &str) -> Markup {
+    pub(crate) async fn page(self, user: &ConsoleUser, subject: Subject<'_>) -> Markup {
         if let Err(problem) = Self::allowed(user, self.path()) {
             return failure(&problem);
         }
-        render(&self.layout(user, name).await, |layout| {
-            let content = self.content(layout);
+        render(&self.layout(user, subject).await, |layout| {
+            let content = self.content(layout, subject.tenant);
             // The script keeps an element with a known id, and with it the entries and the plan.
             let version = Sha256::digest(&content.0).into_iter().take(8);
             let version = version.fold(0_u64, |all, byte| (all << 8) | u64::from(byte));
@@ -169,9 +229,12 @@ impl Form {
         })
     }
 
-    fn content(self, layout: &Layout) -> Markup {
+    fn content(self, layout: &Layout, tenant: &str) -> Markup {
         let section = self.path().split('/').next().unwrap_or_default();
-        let back = layout.back.clone().unwrap_or_else(|| format!("#/{section}"));
+        let back = layout.back.clone().unwrap_or_else(|| match tenant {
+            "" => format!("#/{section}"),
+            _ => tenant_url(tenant),
+        });
         let is_test = self == Self::RouteTest;
         let (verb, result, hint) = match is_test {
             true => ("Test", "Result", "The test places no call."),
@@ -180,9 +243,9 @@ impl Form {
         let form = html! {
             form #draft data-submit="plan" data-form=(self.path()) data-back=(back) data-harmless[is_test] {
                 div.fields { @for field in &layout.fields { (field) } }
-                @if !layout.more.is_empty() { details {
-                    summary.more { "More settings" }
-                    div.fields { @for field in &layout.more { (field) } }
+                @for Section { title, fields, is_open } in &layout.sections { details open[*is_open] {
+                    summary.more { (title) }
+                    div.fields { @for field in fields { (field) } }
                 } }
                 div.more.actions {
                     button.primary { (verb) }
@@ -218,7 +281,10 @@ impl Form {
     fn endpoint(self) -> Endpoint {
         match self {
             Self::Config | Self::Rollback => api::set_config::ENDPOINT,
-            Self::Resource(resource) => config::endpoint(resource),
+            Self::Resource(resource) => Kind::of(resource).changing(),
+            Self::Customer | Self::CustomerImport => api::import_tenants::ENDPOINT,
+            Self::Carrier => Kind::of(Resource::Trunk).changing(),
+            Self::Ban => api::add_ban::ENDPOINT,
             Self::RouteTest => api::test_route::ENDPOINT,
             Self::Transfer => api::transfer_call::ENDPOINT,
             Self::Suspend => api::suspend_tenant::ENDPOINT,
@@ -232,16 +298,21 @@ impl Form {
         }
     }
 
-    async fn layout(self, user: &ConsoleUser, name: &str) -> Result<Layout, Problem> {
+    async fn layout(self, user: &ConsoleUser, subject: Subject<'_>) -> Result<Layout, Problem> {
+        let name = subject.name;
         match self {
             Self::Config => config::document_layout(user).await,
             Self::Rollback => Ok(config::rollback_layout(name)),
-            Self::Resource(resource) => config::resource_layout(user, resource, name).await,
+            Self::Resource(resource) => resource::layout(user, resource, subject).await,
+            Self::Customer => customer::layout(user).await,
+            Self::CustomerImport => Ok(customer::import_layout()),
+            Self::Carrier => Ok(resource::carrier_layout(user)),
+            Self::Ban => Ok(ban::layout()),
             Self::RouteTest => Ok(route_test::layout(name)),
             Self::Transfer => Ok(call::transfer_layout(name)),
             Self::Suspend => Ok(tenant::suspension_layout(name)),
             Self::TopUp => Ok(tenant::top_up_layout(name)),
-            Self::Number => number::layout(user, name).await,
+            Self::Number => number::layout(user, subject).await,
             Self::NumberImport => Ok(number::import_layout()),
             Self::Deck => deck::layout(user, name).await,
             Self::User => access::user_layout(user, name).await,
@@ -263,7 +334,7 @@ impl Form {
         };
         // A file is the body, and its form's entries are in the query. The file is streamed to the
         // API, which limits its size and the number of imports.
-        let has_file = matches!(self, Self::Deck | Self::NumberImport);
+        let has_file = matches!(self, Self::Deck | Self::NumberImport | Self::CustomerImport);
         let (unread, file) = if has_file { (Body::empty(), body) } else { (body, Body::empty()) };
         let (turn, entries) = user.form(unread).await?;
         let _turn = (!has_file).then_some(turn);
@@ -271,7 +342,11 @@ impl Form {
         let draft = &draft(if has_file { query.as_bytes() } else { &entries[..] })?;
         match self {
             Self::Config | Self::Rollback => config::submit_document(user, draft).await,
-            Self::Resource(resource) => config::submit_resource(user, resource, draft).await,
+            Self::Resource(resource) => resource::submit(user, resource, draft).await,
+            Self::Customer => customer::submit(user, draft).await,
+            Self::CustomerImport => customer::import(user, draft, file).await,
+            Self::Carrier => resource::submit(user, Resource::Trunk, draft).await,
+            Self::Ban => ban::submit(user, draft).await,
             Self::RouteTest => route_test::submit(user, draft).await,
             Self::Transfer => call::transfer(user, draft).await,
             Self::Suspend => tenant::suspend(user, draft).await,
@@ -296,6 +371,11 @@ impl Draft {
         given(self.text(name))
     }
 
+    /// Returns an entry without any whitespace, which a pasted telephone number may contain.
+    fn compact(&self, name: &str) -> Option<String> {
+        given(&self.text(name).split_whitespace().collect::<String>())
+    }
+
     fn is_set(&self, name: &str) -> bool {
         !self.text(name).is_empty()
     }
@@ -310,7 +390,7 @@ impl Draft {
         self.optional(name).map(|text| text.parse().map_err(wrong)).transpose()
     }
 
-    /// Returns the options of a change to the configuration.
+    /// Returns the options of a change to the configuration or to a tenant's row.
     fn config_query(&self) -> Result<ConfigQuery, Problem> {
         let version = self.number("version")?;
         if version.is_none() && !self.is_plan {
@@ -328,7 +408,8 @@ fn invalid(detail: impl std::fmt::Display) -> Problem {
 }
 
 impl Outcome {
-    /// Describes a change to the configuration.
+    /// Describes a change to the configuration or to a tenant's row. `version` is that of the one
+    /// that the API has chosen.
     fn of_config(changed: ConfigChangedView, command: String) -> Self {
         let ConfigChangedView { version, changes, effects, warnings, rerouted, .. } = changed;
         let details = html! { @if let Some(calls) = rerouted.filter(|replayed| replayed.calls > 0) { div.more {
@@ -336,7 +417,7 @@ impl Outcome {
             @for moved in &calls.moves { p { (moved.from) " → " (moved.to) ": " (moved.calls) } }
         } } };
         let confirmation = vec![("version", version.to_string())];
-        Self { changes, effects, warnings, details, command, confirmation, secret: None }
+        Self { changes, effects, warnings, details, command, confirmation, ..Self::default() }
     }
 
     fn plan(&self, form: Form) -> Markup {
@@ -353,11 +434,13 @@ impl Outcome {
             (self.details)
             div.more.actions {
                 @if has_effect {
-                    button.primary.danger[is_destructive] data-click="apply" data-confirm=(confirmation) {
+                    button.primary.danger[is_destructive] data-click="apply" data-confirm=(confirmation) data-next=[self.next.as_deref()] {
                         @if is_destructive { "Confirm and apply" } @else { "Apply" }
                     }
                 }
-                button.command data-click="copy" title="Copy" { "holdline " (self.command) }
+                @for command in std::iter::once(&self.command).chain(&self.further_commands) {
+                    button.command data-click="copy" title="Copy" { "holdline " (command) }
+                }
             }
             p #rejection .bad role="alert" {}
         }

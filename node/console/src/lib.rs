@@ -22,6 +22,7 @@ mod list;
 mod live;
 mod page;
 mod problem;
+mod resource;
 mod search;
 mod shell;
 mod state;

@@ -1,10 +1,11 @@
-//! Renders views as a table, with the columns that `node/api` declares for them.
+//! Renders views as a table, with the columns that `node/api` declares for them. A column named
+//! `Tenant` links to the pages of the customers.
 
 use holdline_api::{Cell, Grid, Millis, Table};
 use maud::{Markup, html};
 
-use crate::text::{amount, grouped};
-use crate::widget::{badge, timestamp};
+use crate::text::{grouped, tenant_url};
+use crate::widget::{badge, money, timestamp};
 
 /// A text that is longer than this many bytes is wrapped.
 const LONG_TEXT: usize = 40;
@@ -81,7 +82,7 @@ pub(crate) fn cell(cell: &Cell, now: Millis) -> Markup {
         Cell::Empty => html! { "–" },
         Cell::Count(count) => html! { (grouped(*count)) },
         Cell::Time(at) => timestamp(at, now),
-        Cell::Money(money, currency) => html! { (amount(*money, *currency)) },
+        Cell::Money(amount, currency) => money(*amount, *currency),
         Cell::State(tone, word) => badge(*tone, word),
         Cell::Percent(percent) => html! { (format!("{percent:.1} %")) },
         Cell::Text(_) | Cell::Number(_) | Cell::Decimal(_) | Cell::Duration(_) => {
@@ -91,10 +92,16 @@ pub(crate) fn cell(cell: &Cell, now: Millis) -> Markup {
 }
 
 fn rows(grid: &Grid, now: Millis) -> Vec<Row> {
-    let row = |cells: &Vec<Cell>| Row {
-        id: None,
-        cells: cells.iter().map(|value| cell(value, now)).collect(),
-        actions: None,
+    let content = |column: &str, value: &Cell| match value {
+        // Statistics have a row `(other)`, which is no tenant.
+        Cell::Text(name) if column == "Tenant" && !name.starts_with('(') => {
+            html! { a href=(tenant_url(name)) { (name) } }
+        }
+        _ => cell(value, now),
+    };
+    let row = |values: &Vec<Cell>| {
+        let cells = grid.columns.iter().zip(values).map(|(column, value)| content(column, value));
+        Row { id: None, cells: cells.collect(), actions: None }
     };
     grid.rows.iter().map(row).collect()
 }

@@ -122,7 +122,7 @@ fn dialogs() -> Markup {
                 @for section in SECTIONS {
                     dt { kbd { "g" } " " kbd { (section.key) } } dd { (section.title) }
                 }
-                dt { kbd { "/" } } dd { "Search calls" }
+                dt { kbd { "/" } } dd { "Search this page, or else calls" }
                 dt { kbd { "j" } " " kbd { "k" } } dd { "Next and previous row" }
                 dt { kbd { "p" } } dd { "Pause and resume" }
                 dt { kbd { "?" } } dd { "This list" }

@@ -66,10 +66,14 @@ pub(crate) fn grouped(number: u64) -> String {
     }
 }
 
-/// Formats an amount with its currency, rounded to four decimal places: `1,234.50 EUR`.
+/// Formats an amount with its currency: `1,234.50 EUR`. It is rounded to two decimal places, or to
+/// four if it is below 1, as the prices of most calls are.
 pub(crate) fn amount(money: Money, currency: Option<Currency>) -> String {
-    // A `Money` has twelve decimal places.
-    let units = money.scaled(1, 100_000_000).0;
+    // A `Money` has twelve decimal places, and `units` has four.
+    let units = match money.0.unsigned_abs() < Money::ONE.0.unsigned_abs() {
+        true => money.scaled(1, 100_000_000).0,
+        false => money.scaled(1, 10_000_000_000).0 * 100,
+    };
     let size = u64::try_from(units.unsigned_abs()).unwrap_or(u64::MAX);
     let fraction = format!("{:04}", size % 10_000);
     let fraction = fraction.trim_end_matches('0');
@@ -102,8 +106,8 @@ pub(crate) fn given(filter: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn an_amount_has_two_to_four_decimal_places() {
-        let shown = ["1234.5", "0.003350000001", "-7", "0"]
+    fn an_amount_has_two_decimal_places_or_up_to_four_if_it_is_small() {
+        let shown = ["1234.4951", "0.003350000001", "-7.004", "0"]
             .map(|text| super::amount(text.parse().unwrap(), "EUR".parse().ok()));
         assert_eq!(shown, ["1,234.50 EUR", "0.0034 EUR", "-7.00 EUR", "0.00 EUR"]);
     }

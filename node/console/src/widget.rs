@@ -2,10 +2,10 @@
 
 pub(crate) use holdline_api::Tone;
 use holdline_api::time::{self, Timestamp};
-use holdline_api::{Blame, Millis, Problem};
-use maud::{Markup, html};
+use holdline_api::{Blame, Cell, Currency, IdentityView, Millis, Money, Problem};
+use maud::{Markup, Render, html};
 
-use crate::text::sentence;
+use crate::text::{amount, grouped, sentence, with_query};
 
 /// Returns the tone of an ended call.
 pub(crate) const fn end_tone(blame: Blame, is_answered: bool) -> Tone {
@@ -78,8 +78,49 @@ pub(crate) fn timestamp(at: &Timestamp, now: Millis) -> Markup {
 }
 
 /// Renders a headline number inside `dl.tiles`.
-pub(crate) fn tile(name: &str, value: &str, note: &str) -> Markup {
+pub(crate) fn tile(name: &str, value: impl Render, note: impl Render) -> Markup {
     html! { div { dt { (name) } dd { b { (value) } span.muted { (note) } } } }
+}
+
+/// Renders an amount rounded for reading. Its tooltip is the exact value.
+pub(crate) fn money(value: Money, currency: Option<Currency>) -> Markup {
+    html! { span title=(Cell::Money(value, currency).to_string()) { (amount(value, currency)) } }
+}
+
+/// Renders a number of calls with its limit, if there is one.
+pub(crate) fn usage(calls: u32, channels: Option<u32>) -> Markup {
+    html! { (grouped(calls.into())) @if let Some(limit) = channels { span.muted { " of " (grouped(limit.into())) } } }
+}
+
+/// Renders the form whose fields become the query of a page.
+pub(crate) fn filter_form(page: &str, fields: &Markup) -> Markup {
+    html! { form.filter data-submit="filter" data-page=(page) data-keep { (fields) button.primary { "Show" } } }
+}
+
+/// Renders the filter `search`, which the shortcut `/` focuses.
+pub(crate) fn search_field(label: &str, value: &str) -> Markup {
+    html! { label.long { (label) input #search type="search" name="search" value=(value) autocomplete="off"; } }
+}
+
+/// Renders the filter `tenant`, unless the token has only one.
+pub(crate) fn tenant_field(identity: &IdentityView, value: &str) -> Markup {
+    html! { @if identity.tenant.is_none() { label { "Tenant" input name="tenant" value=(value); } } }
+}
+
+/// Renders the link to a list's next page, which gets the cursor as `parameter`.
+pub(crate) fn next_page(
+    page: &str,
+    filters: &[(&str, &str)],
+    parameter: &str,
+    next: Option<&str>,
+) -> Markup {
+    let url = with_query(&format!("#/{page}"), filters);
+    html! { @if let Some(cursor) = next { a.more href=(with_query(&url, &[(parameter, cursor)])) { "Next" } } }
+}
+
+/// Renders how many items a list without pages leaves out.
+pub(crate) fn omitted(count: usize) -> Markup {
+    html! { @if count > 0 { p.more.muted { "And " (grouped(count as u64)) " more. Use the filter to find them." } } }
 }
 
 /// Renders a drop-down list from pairs of value and label.

@@ -61,12 +61,12 @@ async fn each_role_sees_only_the_pages_and_actions_that_it_may_use() {
     let nav = html(&console, TOKEN, "home", "nav").await;
     let sections = attributes(&nav, "href").into_iter().zip(attributes(&nav, "data-key"));
     for (role, tenant, keys, may_act) in [
-        (Admin, None, "ocsaeditrmlnfxyu", true),
-        (Operator, None, "ocsaeditrmlnfx", true),
-        (Viewer, None, "osaetrmnfx", false),
+        (Admin, None, "ocsaevdipwqtrmlbzjnfxyu", true),
+        (Operator, None, "ocsaevdipwqtrmlbzjnfx", true),
+        (Viewer, None, "osaevpwqtrmznfx", false),
         (Billing, None, "csemx", false),
-        (Admin, Some("acme"), "csedityu", false),
-        (Viewer, Some("acme"), "set", false),
+        (Admin, Some("acme"), "csevdipwtyu", false),
+        (Viewer, Some("acme"), "sevpwt", false),
     ] {
         let token = cluster.grant(keys, role, tenant);
         assert_eq!(
@@ -119,6 +119,8 @@ async fn markup_from_the_network_the_configuration_and_the_url_is_escaped() {
         "calls?trunk=$",
         "tenants/top-up?name=$",
         "stats?trunk=$",
+        "tenants?search=$",
+        "applications/edit?tenant=$",
     ] {
         let main = html(&console, TOKEN, &page.replace('$', evil), "main").await;
         assert!(main.contains(r"&quot;&gt;&lt;script&gt;\u{202e}\u{1b}"), "{page}: {main}");
@@ -248,8 +250,12 @@ async fn text(response: Response) -> String {
 
 /// Plans a form. Returns the plan, and the request that applies it.
 async fn plan(console: &Router, form: &str, entries: &str) -> (String, String) {
+    plan_as(console, TOKEN, form, entries).await
+}
+
+async fn plan_as(console: &Router, token: &str, form: &str, entries: &str) -> (String, String) {
     let plan =
-        text(send(console, TOKEN, &format!("POST /console/plan/{form} {entries}")).await).await;
+        text(send(console, token, &format!("POST /console/plan/{form} {entries}")).await).await;
     let confirmation = attributes(&plan, "data-confirm").pop().expect(&plan).replace("&amp;", "&");
     (plan, format!("POST /console/apply/{form} {entries}&{confirmation}"))
 }
@@ -350,6 +356,148 @@ async fn an_emptied_device_limit_is_shown_in_the_plan_and_removed() {
         assert_eq!(send(&console, TOKEN, &apply).await.status(), 200);
         let user = get(&cluster, "/v1/users/bob@example.com").await.json();
         assert_eq!(user["max_bindings"].as_u64(), limit);
+    }
+}
+
+/// Plans a form, and applies it.
+async fn submit(console: &Router, token: &str, form: &str, entries: &str) {
+    let (_, apply) = plan_as(console, token, form, entries).await;
+    let applied = send(console, token, &apply).await;
+    assert_eq!(applied.status(), 200, "{apply}: {}", text(applied).await);
+}
+
+/// Imports the customers `c000`, `c001` and so on, each with a trunk.
+async fn import_customers(console: &Router, count: u8) {
+    let line = |n: u8| format!("c{n:03},Bakery {n},pbx{n:03},192.0.2.{}\n", n + 1);
+    let lines: String = (0..count).map(line).collect();
+    let file = format!("name,description,trunk.name,trunk.address\n{lines}");
+    let applied = send(console, TOKEN, &format!("POST /console/apply/tenants/import {file}")).await;
+    assert_eq!(applied.status(), 200, "{}", text(applied).await);
+}
+
+#[tokio::test]
+async fn lists_are_paged_and_no_form_names_all_customers() {
+    let cluster = TestCluster::of(1);
+    let console = console(&cluster);
+    import_customers(&console, 60).await;
+    for (first, row, expected) in [
+        ("tenants", "tenant-c", vec![49, 11]),
+        ("tenants?search=bakery", "tenant-c", vec![50, 10]),
+        ("tenants?search=192.0.2.60", "tenant-c", vec![1]),
+        ("trunks?search=pbx&role=customer", "trunk-pbx", vec![50, 10]),
+        ("tenants/show?name=c007", "trunk-pbx", vec![1]),
+    ] {
+        let mut counts = Vec::new();
+        let mut next = Some(first.to_owned());
+        while let Some(page) = next {
+            let main = html(&console, TOKEN, &page, "main").await;
+            assert!(!main.contains("data-status"), "{page}: {main}");
+            counts.push(attributes(&main, "id").iter().filter(|id| id.starts_with(row)).count());
+            let link = attributes(&main, "href").into_iter().find(|link| link.contains("cursor="));
+            next = link.map(|link| link[2..].replace("&amp;", "&"));
+        }
+        assert_eq!(counts, expected, "{first}");
+    }
+    let forms = "tenants/add tenants/edit trunks/carrier trunks/edit routes/edit routes/group \
+                 numbers/edit users/domain sinks/edit profiles/edit barrings/edit fraud/edit \
+                 applications/edit webhooks/edit";
+    for form in forms.split(' ') {
+        let main = html(&console, TOKEN, &format!("{form}?tenant=c007"), "main").await;
+        assert!(main.contains("id=\"draft\""), "{form}: {main}");
+        assert!(!main.contains("c008") && !main.contains("pbx008"), "{form}: {main}");
+        let unsorted = main.split_once("Other settings").map(|(_, rest)| attributes(rest, "name"));
+        assert_eq!(unsorted, None, "add these keys to node/console/src/form/groups.rs");
+        for label in main.split("<label for=").skip(1) {
+            let (_, words) = label.split_once('>').unwrap();
+            assert!(words.starts_with(char::is_uppercase), "{form}: {words}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn adding_a_customer_reports_a_failure_halfway_and_can_be_repeated() {
+    let cluster = TestCluster::of(1);
+    let console = console(&cluster);
+    submit(&console, TOKEN, "profiles/edit", "new=true&name=small&key.channels=7").await;
+    let entries = |number: &str| {
+        format!(
+            "name=globex&profile=small&address=192.0.2.9&forward=%2B49+151+1234&number={number}"
+        )
+    };
+    let (shown, apply) = plan(&console, "tenants/add", &entries("%2B4930100")).await;
+    assert!(shown.contains("trunk:globex-pbx, then +491511234"), "{shown}");
+    assert_eq!(get(&cluster, "/v1/tenants/globex").await.status, 404);
+
+    // Another customer gets the number between the plan and its application.
+    let taken = put(&cluster, "/v1/numbers/+4930100", r#"{"target": "trunk:carrier-a"}"#).await;
+    assert_eq!(taken.status, 200, "{}", taken.body);
+    let failure = text(send(&console, TOKEN, &apply).await).await;
+    assert!(failure.contains("globex has been added, but its number has not"), "{failure}");
+    let added = get(&cluster, "/v1/tenants/globex").await.json();
+    assert_eq!(added["channels"], 7, "{added}");
+
+    let (shown, apply) = plan(&console, "tenants/add", &entries("%2B4930101")).await;
+    assert!(shown.contains("has already been added"), "{shown}");
+    for _ in 0..2 {
+        assert_eq!(send(&console, TOKEN, &apply).await.status(), 200);
+    }
+    assert_eq!(get(&cluster, "/v1/tenants/globex").await.json()["version"], added["version"]);
+    let number = get(&cluster, "/v1/numbers/+4930101").await.json();
+    assert_eq!(number["targets"], json!(["trunk:globex-pbx", "number:+491511234"]));
+    for other in ["name=globex&profile=small&address=192.0.2.10", "name=acme"] {
+        let line = format!("POST /console/apply/tenants/add {other}");
+        assert_eq!(send(&console, TOKEN, &line).await.status(), 409, "{other}");
+    }
+    let form = html(&console, TOKEN, "tenants/edit?name=globex", "main").await;
+    assert!(form.contains("7 (from the profile)"), "{form}");
+}
+
+#[tokio::test]
+async fn a_plan_for_a_row_depends_on_that_row_alone() {
+    let cluster = TestCluster::of(1);
+    let console = console(&cluster);
+    import_customers(&console, 2).await;
+    let status = async |line: &str| send(&console, TOKEN, line).await.status();
+    let (_, change) = plan(&console, "tenants/edit", "name=c000&key.cps=1").await;
+    let (_, removal) = plan(&console, "trunks/edit", "name=pbx000&remove=true").await;
+    submit(&console, TOKEN, "tenants/edit", "name=c001&key.cps=2").await;
+    submit(&console, TOKEN, "trunks/edit", "name=a&key.cps=3").await;
+    assert_eq!(status(&change).await, 200);
+    assert_eq!(status(&removal).await, 409);
+    submit(&console, TOKEN, "trunks/edit", "name=pbx000&remove=true").await;
+    assert_eq!(get(&cluster, "/v1/trunks/pbx000").await.status, 404);
+}
+
+#[tokio::test]
+async fn a_tenants_admin_sees_only_its_own_page_and_manages_its_services() {
+    let cluster = TestCluster::of(1);
+    let console = console(&cluster);
+    import_customers(&console, 2).await;
+    submit(&console, TOKEN, "numbers/edit", "name=%2B4930100&target1=trunk:pbx000").await;
+    let own = cluster.grant("owner", Admin, Some("c000"));
+    let secret = "whsec_c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0";
+    let webhook = format!("new=true&name=crm&key.url=https://example.com/e&key.secret={secret}");
+    for (form, entries) in [
+        ("applications/edit", "new=true&name=ivr&key.url=https://example.com/calls"),
+        ("applications/edit", "name=ivr@c000&key.timeout_ms=900"),
+        ("webhooks/edit", webhook.as_str()),
+        ("numbers/edit", "name=%2B4930100&target1=application:ivr"),
+    ] {
+        submit(&console, &own, form, entries).await;
+    }
+    let home = html(&console, &own, "home", "main").await;
+    for part in ["Customer c000", "pbx000", "application:ivr", "name=crm%40c000"] {
+        assert!(home.contains(part), "{part}: {home}");
+    }
+    assert!(!home.contains("data-status") && !home.contains("Bakery"), "{home}");
+    let other = html(&console, &own, "tenants/show?name=c001", "main").await;
+    assert!(other.contains("data-status=\"404\"") && !other.contains("pbx001"), "{other}");
+    let form = html(&console, &own, "webhooks/edit?name=crm", "main").await;
+    assert!(form.contains("key.events") && !form.contains("key.tls_ca"), "{form}");
+    assert!(!form.contains(secret), "{form}");
+    for form in ["tenants/add", "tenants/edit", "trunks/edit", "barrings/edit", "profiles/edit"] {
+        let line = format!("POST /console/plan/{form} name=c000");
+        assert_eq!(send(&console, &own, &line).await.status(), 403, "{form}");
     }
 }
 

@@ -186,10 +186,12 @@ async fn traffic(stage: &mut Stage) -> Vec<String> {
 async fn look_around(tab: &mut Browser) {
     for (page, selector, text) in [
         ("Overview", ".tiles", "80.0 %"),
+        ("Nodes", "#load-1:has(rect)", "CPU usage"),
         ("Trunks", "#trunk-callee", "2×486"),
         ("Audit", "td", "POST /v1/nodes/3/drain"),
         ("Statistics", "td", "2×502"),
         ("Limits", "td", "no tokens"),
+        ("Bans", "tbody", "198.51.100.0/24"),
         ("Calls", "td", "486 busy"),
     ] {
         tab.click("nav a", page).await;

@@ -49,13 +49,10 @@ async fn a_customer_is_set_up_with_forms_and_its_calls_are_found_and_priced() {
     tab.wait_for("#charges", "0.0600 EUR").await;
     let page = tab.eval("document.getElementById('charges').innerText").await.to_string();
     assert!(!page.contains("Cost") && !page.contains("wholesale"), "{page}");
-    tab.click("nav a", "Tenants").await;
-    tab.click("tbody a", "caller").await;
+    tab.click("nav a", "Your service").await;
     tab.wait_for("#money", "49.82 EUR").await;
-    assert_eq!(
-        tab.eval("document.querySelectorAll('[href*=edit], [href*=top-up]').length").await,
-        0
-    );
+    let offered = "document.querySelectorAll('[href*=edit]:not([href*=numbers]), [href*=top-up]')";
+    assert_eq!(tab.eval(&format!("{offered}.length")).await, 0);
     tab.inspect("tenant-own").await;
 
     assert!(tab.errors.is_empty(), "{:#?}", tab.errors);
@@ -64,32 +61,32 @@ async fn a_customer_is_set_up_with_forms_and_its_calls_are_found_and_priced() {
 }
 
 /// Opens a form from a page of the navigation, and fills it in.
-async fn open(tab: &mut Browser, page: &str, button: &str, entries: &[(&str, &str)]) {
+pub(super) async fn open(tab: &mut Browser, page: &str, button: &str, entries: &[(&str, &str)]) {
     tab.click("nav a", page).await;
     tab.wait_for("h1", page).await;
     tab.click("a.button", button).await;
     fill(tab, entries).await;
 }
 
-async fn fill(tab: &mut Browser, entries: &[(&str, &str)]) {
+pub(super) async fn fill(tab: &mut Browser, entries: &[(&str, &str)]) {
     tab.wait_for("#draft", "").await;
     for (name, value) in entries {
         tab.set(&format!("#draft [name='{name}']"), value).await;
     }
 }
 
-async fn plan(tab: &mut Browser, expected: &str) {
+pub(super) async fn plan(tab: &mut Browser, expected: &str) {
     tab.click("#draft button.primary", "").await;
     tab.wait_for("#plan", expected).await;
 }
 
 /// Applies the plan, and waits for the page that follows.
-async fn apply(tab: &mut Browser, selector: &str, text: &str) {
+pub(super) async fn apply(tab: &mut Browser, selector: &str, text: &str) {
     tab.click("#plan [data-click=apply]", "").await;
     tab.wait_for(selector, text).await;
 }
 
-async fn upload(tab: &mut Browser, cluster: &Cluster, name: &str, text: &str) {
+pub(super) async fn upload(tab: &mut Browser, cluster: &Cluster, name: &str, text: &str) {
     let path = cluster.dir().join(name);
     std::fs::write(&path, text).unwrap();
     tab.attach("[type=file]", &path).await;
@@ -123,16 +120,16 @@ async fn upload_decks(tab: &mut Browser, cluster: &Cluster) {
 }
 
 async fn set_up_the_tenant(tab: &mut Browser, cluster: &Cluster) {
-    tab.click("nav a", "Tenants").await;
+    tab.click("nav a", "Customers").await;
     tab.click("#tenant-caller a", "Edit").await;
-    fill(tab, &[("key.sell_deck", "retial"), ("key.channels", "30"), ("key.prepaid", "true")])
+    fill(tab, &[("key.sell_deck", "retail"), ("key.channels", "3O"), ("key.prepaid", "true")])
         .await;
-    plan(tab, "retial").await;
+    plan(tab, "channels").await;
     assert_eq!(
         tab.eval("document.querySelector('[data-click=apply]')").await,
         serde_json::Value::Null
     );
-    fill(tab, &[("key.sell_deck", "retail")]).await;
+    fill(tab, &[("key.channels", "30")]).await;
     plan(tab, "tenant set caller channels=30 prepaid=true sell_deck=retail").await;
     tab.inspect("tenant-form").await;
     // An edit discards the plan.
@@ -161,7 +158,7 @@ async fn set_up_the_tenant(tab: &mut Browser, cluster: &Cluster) {
 async fn add_a_trunk_and_a_route(tab: &mut Browser, cluster: &Cluster) {
     open(tab, "Trunks", "Add a trunk", &[("name", "paris"), ("key.address", "127.0.9.9:5060")])
         .await;
-    tab.click("summary", "More settings").await;
+    tab.click("summary", "Login and registration").await;
     let login =
         [("key.credentials.username", "noc"), ("key.credentials.password", "open sesame 1234")];
     fill(tab, &login).await;
@@ -208,8 +205,8 @@ async fn add_a_user_and_numbers(tab: &mut Browser, cluster: &Cluster) {
     tab.wait_for("[id='user-bob@caller.test']", "caller").await;
     tab.inspect("users").await;
 
-    let entries = [("name", "+49305551XX"), ("target", "user:bob@caller.test")];
-    open(tab, "Numbers", "Assign numbers", &entries).await;
+    let entries = [("name", "+49305551XX"), ("target1", "user:bob@caller.test")];
+    open(tab, "Numbers", "Assign a number", &entries).await;
     plan(tab, "100 added").await;
     apply(tab, "tbody", "user:bob@caller.test").await;
     open(tab, "Numbers", "Import a file", &[]).await;
@@ -230,9 +227,15 @@ async fn place_calls(tab: &mut Browser, stage: &mut Stage) -> String {
         numbers
     };
     let up = stage.bring_up(3, 1).await.unwrap();
+    run(&stage.cluster, "tenant set caller channels=3");
+    tab.click("nav a", "Limits").await;
+    tab.click("#limited a", "caller").await;
+    tab.wait_for("#notices", "limit on concurrent calls is reached").await;
+    tab.wait_for("#concurrent rect", "").await;
+    run(&stage.cluster, "tenant set caller channels=30");
     let busy = fail(stage).await;
     stage.wait_over(&busy).await.unwrap();
-    tab.click("nav a", "Tenants").await;
+    tab.click("nav a", "Customers").await;
     tab.click("#tenant-caller a", "caller").await;
     tab.click("a.button", "Suspend").await;
     fill(tab, &[("reason", "unpaid invoice")]).await;
@@ -243,6 +246,8 @@ async fn place_calls(tab: &mut Browser, stage: &mut Stage) -> String {
     stage.wait_over(&up).await.unwrap();
     fail(stage).await;
     tab.wait_for("#money", "49.82 EUR").await;
+    tab.wait_for("#money [title='49.8200 EUR']", "").await;
+    tab.wait_for("#recent [id^=cdr]", "486 busy").await;
     tab.wait_for("#spend-EUR a", "").await;
     tab.inspect("tenant").await;
     tab.click("a.button", "Calls").await;

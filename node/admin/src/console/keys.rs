@@ -11,6 +11,11 @@ pub(super) const fn section(resource: EditableResource) -> ConfigSection {
         EditableResource::Group => ConfigSection::TrunkGroup,
         EditableResource::Domain => ConfigSection::Domain,
         EditableResource::Sink => ConfigSection::Sink,
+        EditableResource::Profile => ConfigSection::Profile,
+        EditableResource::Barring => ConfigSection::Barring,
+        EditableResource::FraudRule => ConfigSection::FraudRule,
+        EditableResource::Application => ConfigSection::Application,
+        EditableResource::Webhook => ConfigSection::Webhook,
     }
 }
 

@@ -9,7 +9,7 @@ use holdline_api::{
     LimitsView, Problem, Reply, ResetQuery, time,
 };
 use holdline_config::NewConfig;
-use holdline_control::{Configuration, Control};
+use holdline_control::{Configuration, Control, Tenants};
 use holdline_limit::LimitTable;
 use holdline_model::{Command, Name, Rejection, ResetLimits};
 use holdline_replica::{Replica, ReplicaError};
@@ -21,11 +21,16 @@ use crate::dispatch::Context;
 pub(super) struct Limits {
     replica: Replica,
     configuration: Arc<Configuration>,
+    tenants: Arc<Tenants>,
 }
 
 impl Limits {
     pub(super) fn new(control: &Control) -> Self {
-        Self { replica: control.replica.clone(), configuration: Arc::clone(&control.configuration) }
+        Self {
+            replica: control.replica.clone(),
+            configuration: Arc::clone(&control.configuration),
+            tenants: Arc::clone(&control.tenants),
+        }
     }
 }
 
@@ -36,7 +41,18 @@ impl LimitsApi<Context> for Limits {
             full.extend(at_limit(LimitDimension::Trunk, table.full_trunks()));
             (Arc::clone(table.settings()), table.view(), full)
         };
-        let (settings, usage, full) = self.replica.read(move |state| state.limits(usage)).await?;
+        let (settings, usage, mut full) =
+            self.replica.read(move |state| state.limits(usage)).await?;
+        let active = self.tenants.active().await;
+        for item in &mut full {
+            item.tenant = match item.kind {
+                LimitDimension::Tenant => Some(item.name.clone()),
+                _ => {
+                    let trunk = active.tenants.trunk(&item.name);
+                    trunk.and_then(|trunk| trunk.role.owner(&trunk.tenant)).cloned()
+                }
+            };
+        }
         let concurrent = |limit| LimitConcurrentView::new(limit, &settings.config);
         Ok(LimitsView {
             set_at: (settings.version > 0).then(|| time::format(settings.set_at)),
@@ -86,7 +102,13 @@ fn at_limit<'a>(
 ) -> Vec<LimitFullView> {
     let listed = full.take(LimitFullView::LISTED);
     listed
-        .map(|(name, calls, channels)| LimitFullView { kind, name: name.into(), calls, channels })
+        .map(|(name, calls, channels)| LimitFullView {
+            kind,
+            name: name.into(),
+            tenant: None,
+            calls,
+            channels,
+        })
         .collect()
 }
 

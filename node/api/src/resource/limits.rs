@@ -204,6 +204,9 @@ pub struct LimitFullView {
     #[view(column = "Name")]
     #[schema(value_type = schema::Name)]
     pub name: Name,
+    /// The customer whose calls are rejected; `null` for a carrier's trunk.
+    #[schema(value_type = Option<schema::Name>)]
+    pub tenant: Option<Name>,
     /// Its active calls.
     #[view(column = "Calls")]
     pub calls: u32,

@@ -4,7 +4,7 @@ use axum::body::Body;
 use holdline_derive::{TenantQuery, View, endpoints};
 use holdline_model::Name;
 use holdline_model::number::NumberEntry;
-pub use holdline_model::number::NumberRange;
+pub use holdline_model::number::{MAX_NUMBER_TARGETS, NumberRange};
 pub use holdline_routing::numbers::MAX_FILE_BYTES as MAX_NUMBER_FILE_BYTES;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};

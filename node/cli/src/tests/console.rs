@@ -6,15 +6,23 @@ use std::io::{BufRead as _, BufReader};
 use super::*;
 
 /// The path and the body of a plan for each kind of form.
-const FORMS: [&str; 14] = [
+const FORMS: [&str; 22] = [
     "calls/transfer name=003f0123456789abcdef&to=%2B4930555103&caller=true",
     "config/edit version=2&text=%5Bsip%5D&comment=-why&confirm_within_s=300",
     "trunks/edit new=true&name=b&key.address=127.0.0.9&comment=why",
+    "trunks/carrier new=true&name=c&key.address=127.0.0.10&key.probe=true",
+    "tenants/add name=globex&description=Globex&address=192.0.2.9&number=%2B493055520X",
+    "tenants/import?replace=true name,channels\ninitech,30\n",
+    "profiles/edit new=true&name=small&key.cps=2&key.trunk.channels=5",
+    "barrings/edit name=premium&key.status=603",
+    "fraud/edit new=true&name=satellite&key.prefixes=%2B881&key.max_concurrent=2",
+    "applications/edit new=true&name=ivr&key.url=https://example.com/calls",
+    "bans/add name=203.0.113.0/24&for=1d&all=true",
     "routes/group name=carriers&remove=true",
     "routes/test to=49&from=1&trunk=carrier-a&at=2026-11-23",
     "tenants/suspend name=acme&hang_up=true&reason=why",
     "tenants/top-up name=acme&amount=-5&key=k&note=why",
-    "numbers/edit name=%2B4930555100&target=trunk:carrier-a&tenant=default",
+    "numbers/edit name=%2B4930555100&target1=trunk:carrier-a&target2=%2B4915112345678&tenant=default",
     "numbers/import number,tenant,target\n+4930555100,default,trunk:carrier-a\n",
     "decks/upload?name=carrier-a&trunks=a&currency=EUR&dates=day_first&country_code=1 prefix,rate\n202,0.01\n",
     "users/edit name=alice@example.com&tenant=acme&max_bindings=2",
@@ -57,7 +65,8 @@ fn every_command_shown_in_the_console_parses() {
     let pages = "calls?number=49&status=5xx&tenant=t&trunk=a&address=::1&call_id=c&from=2026-11-23 \
                  calls?state=active&address=::1 calls?state=rejected numbers trunks limits config \
                  stats?trunk=a&tenant=acme tenants tenants/show?name=acme routes decks?number=49 \
-                 users tokens sinks alarms audit?actor=a";
+                 tenants?search=a&profile=p applications?search=a&tenant=acme webhooks profiles \
+                 barrings fraud bans alerts users tokens sinks alarms audit?actor=a";
     pages.split(' ').for_each(&mut read);
     read(&format!("calls/{}", cluster.call("49691", 200)));
     for line in ["node drain 2", "barring remove premium -y"] {

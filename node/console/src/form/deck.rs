@@ -6,7 +6,7 @@ use holdline_api::{DeckChangedView, DeckFileView, DeckQuery, Name, Problem};
 use maud::{Markup, html};
 
 use super::field::{Field, Input};
-use super::{Draft, Layout, Outcome};
+use super::{Draft, Layout, Outcome, Section};
 use crate::client::ConsoleUser;
 use crate::text::{dash, grouped, quoted, with_options};
 
@@ -17,7 +17,7 @@ pub(super) async fn layout(user: &ConsoleUser, name: &str) -> Result<Layout, Pro
     let hint = "The carrier's CSV or XLSX file as it is, or your own price list.";
     let mut fields = vec![
         Field::subject("Name", name),
-        Field::new("file", "File").input(Input::File).required().hint(hint),
+        Field::new("file", "File").input(Input::File(".csv,.tsv,.txt,.xlsx")).required().hint(hint),
     ];
     let modes = [("", "the whole deck"), ("true", "changes to merge")];
     let hint =
@@ -29,6 +29,8 @@ pub(super) async fn layout(user: &ConsoleUser, name: &str) -> Result<Layout, Pro
         Field::new("trunks", "Trunks").placeholder(&trunks).hint(
             "The carriers whose costs it has, separated by commas. Leave it empty for a sell deck.",
         ),
+        Field::new("inbound_trunks", "Inbound trunks")
+            .hint("The carriers that charge these prices for the calls that they deliver."),
         Field::new("currency", "Currency").hint("Such as `EUR`, if the file does not name it."),
         Field::comment(),
     ]);
@@ -48,7 +50,8 @@ pub(super) async fn layout(user: &ConsoleUser, name: &str) -> Result<Layout, Pro
     ];
     let title =
         if name.is_empty() { "Add a rate deck".into() } else { format!("Update deck {name}") };
-    Ok(Layout { title, fields, more, can_remove: known.is_some(), back: None })
+    let sections = vec![Section::collapsed("How to read the file", more)];
+    Ok(Layout { title, fields, sections, can_remove: known.is_some(), back: None })
 }
 
 pub(super) async fn submit(
@@ -63,7 +66,8 @@ pub(super) async fn submit(
         return Ok(Outcome::of_config(changed, format!("deck remove {}", quoted(name))));
     }
     let trunks = draft.text("trunks").replace(' ', "");
-    let mut query = vec![("trunks", trunks.as_str())];
+    let inbound = draft.compact("inbound_trunks").unwrap_or_default();
+    let mut query = vec![("trunks", trunks.as_str()), ("inbound_trunks", inbound.as_str())];
     query.extend(SETTINGS.map(|name| (name, draft.text(name))));
     query.retain(|(_, value)| !value.is_empty());
     let request = api::put_deck(name, &DeckQuery::default()).query(&query).query(&options);
@@ -81,7 +85,7 @@ pub(super) async fn submit(
         "comment",
     ];
     let flags = flags.map(|name| (name.replace('_', "-"), draft.text(name)));
-    let mut options = vec![("trunk", trunks.as_str())];
+    let mut options = vec![("trunk", trunks.as_str()), ("inbound-trunk", inbound.as_str())];
     options.extend(flags.iter().map(|(flag, value)| (flag.as_str(), *value)));
     let command = with_options(&format!("deck apply {} FILE{merge}", quoted(name)), &options);
     let mut outcome = Outcome::of_config(config, command);

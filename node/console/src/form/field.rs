@@ -22,13 +22,16 @@ pub(super) struct Field {
 pub(super) enum Input {
     #[default]
     Text,
+    /// A text, for which the browser suggests these values.
+    Suggest(Vec<String>),
     Password,
     /// Several lines of code, with the number of visible ones.
     Lines(u8),
     /// Pairs of value and label.
     Choice(Vec<(String, String)>),
     Check,
-    File,
+    /// A file, with the extensions that the browser offers.
+    File(&'static str),
     Hidden,
 }
 
@@ -51,7 +54,9 @@ impl Field {
     }
 
     pub(super) fn comment() -> Self {
-        Self::new("comment", "Comment").hint("Appears in the history of the configuration.")
+        Self::new("comment", "Comment").hint(
+            "Appears in the history of the configuration, or for a customer in the audit log.",
+        )
     }
 
     pub(super) fn input(self, input: Input) -> Self {
@@ -87,15 +92,21 @@ impl Render for Field {
         let required = *is_required;
         let about = (!hint.is_empty()).then(|| format!("hint-{name}"));
         let about = about.as_deref();
+        let list = matches!(input, Input::Suggest(_)).then(|| format!("list-{name}"));
+        let list = list.as_deref();
         let line = |kind: &str, completion: &str| {
             html! {
                 input id=(id) type=(kind) name=(name) value=(value) placeholder=(placeholder) required[required]
-                    aria-describedby=[about] autocomplete=(completion) autocapitalize="off" spellcheck="false";
+                    list=[list] aria-describedby=[about] autocomplete=(completion) autocapitalize="off" spellcheck="false";
             }
         };
         let control = match input {
             Input::Hidden => return html! { input type="hidden" name=(name) value=(value); },
             Input::Text => line("text", "off"),
+            Input::Suggest(values) => html! {
+                (line("text", "off"))
+                datalist id=[list] { @for suggested in values { option value=(suggested) {} } }
+            },
             Input::Password => line("password", "new-password"),
             // HTML drops the first line break in a textarea, so add one to preserve the text's own.
             Input::Lines(rows) => html! {
@@ -108,11 +119,11 @@ impl Render for Field {
             Input::Check => html! {
                 input id=(id) type="checkbox" name=(name) value="true" aria-describedby=[about];
             },
-            Input::File => html! {
-                input id=(id) type="file" accept=".csv,.tsv,.txt,.xlsx" required aria-describedby=[about];
+            Input::File(extensions) => html! {
+                input id=(id) type="file" accept=(extensions) required aria-describedby=[about];
             },
         };
-        html! { div.field.wide[matches!(input, Input::Lines(_) | Input::File)].tick[matches!(input, Input::Check)] {
+        html! { div.field.wide[matches!(input, Input::Lines(_) | Input::File(_))].tick[matches!(input, Input::Check)] {
             label for=(id) { (label) @if required { span.muted { " (required)" } } }
             (control)
             @if let Some(about) = about { small id=(about) { (prose(hint)) } }

@@ -5,7 +5,7 @@ use holdline_api::{Problem, RouteTestBody};
 use maud::html;
 
 use super::field::Field;
-use super::{Draft, Layout, Outcome};
+use super::{Draft, Layout, Outcome, Section};
 use crate::client::ConsoleUser;
 use crate::list::List;
 use crate::text::{quoted, with_options};
@@ -29,7 +29,8 @@ pub(super) fn layout(call: &str) -> Layout {
         Field::new("at", "Time").placeholder("now").hint("Such as `2026-12-24T18:00:00Z`."),
         Field::new("pop", "PoP").hint("Where the call arrives."),
     ];
-    Layout { title: "Test a route".into(), fields, more, ..Layout::default() }
+    let sections = vec![Section::collapsed("Time and place", more)];
+    Layout { title: "Test a route".into(), fields, sections, ..Layout::default() }
 }
 
 pub(super) async fn submit(user: &ConsoleUser, draft: &Draft) -> Result<Outcome, Problem> {

@@ -7,7 +7,7 @@ use super::access::random_text;
 use super::field::{Field, Input};
 use super::{Draft, Layout, Outcome, invalid};
 use crate::client::ConsoleUser;
-use crate::text::{counted, quoted, tenant_url, with_options};
+use crate::text::{self, counted, quoted, tenant_url, with_options};
 
 pub(super) fn suspension_layout(name: &str) -> Layout {
     let fields = vec![
@@ -15,7 +15,7 @@ pub(super) fn suspension_layout(name: &str) -> Layout {
         Field::new("reason", "Reason").hint("A note for operators. The tenant does not see it."),
         Field::new("hang_up", "Also hang up the active calls").input(Input::Check),
     ];
-    let title = format!("Suspend tenant {name}");
+    let title = format!("Suspend customer {name}");
     let back = Some(tenant_url(name));
     Layout { title, fields, back, ..Layout::default() }
 }
@@ -46,16 +46,16 @@ pub(super) async fn suspend(user: &ConsoleUser, draft: &Draft) -> Result<Outcome
 }
 
 pub(super) fn top_up_layout(name: &str) -> Layout {
-    let hint = "Such as an invoice number. A payment with the same key is added only once.";
+    let hint = "Such as an invoice number. A payment with the same reference is added only once.";
     let fields = vec![
         Field::hidden("name", name),
         Field::new("amount", "Amount")
             .required()
             .hint("Such as `50` or `12.50`; negative for a correction."),
-        Field::new("key", "Key").hint(hint),
+        Field::new("key", "Payment reference").hint(hint),
         Field::new("note", "Note").hint("For operators. The tenant does not see it."),
     ];
-    let title = format!("Top up tenant {name}");
+    let title = format!("Top up customer {name}");
     let back = Some(tenant_url(name));
     Layout { title, fields, back, ..Layout::default() }
 }
@@ -77,17 +77,19 @@ pub(super) async fn top_up(user: &ConsoleUser, draft: &Draft) -> Result<Outcome,
     let mut outcome = Outcome { command, ..Outcome::default() };
     let recent = user.client.fetch(api::list_top_ups(name, &PagingQuery::default())).await?.items;
     if let Some(made) = recent.iter().find(|top_up| top_up.key == key) {
-        outcome
-            .warnings
-            .push(format!("a top-up of {} with this key was made at {}", made.amount, made.at));
+        outcome.warnings.push(format!(
+            "a top-up of {} with this reference was made at {}",
+            made.amount, made.at
+        ));
         return Ok(outcome);
     }
     let account = user.client.fetch(api::get_balance(name)).await?;
-    let before = account.balance;
+    let before = text::amount(account.balance, None);
+    let after = text::amount(account.balance + amount, account.currency);
     let currency = account.currency.map(|code| format!(" {code}")).unwrap_or_default();
     outcome.changes = vec![
         format!("add {amount}{currency} to tenant {name}"),
-        format!("balance: {before} → {}{currency}", before + amount),
+        format!("balance: {before} → {after}"),
     ];
     outcome.effects.extend((amount < Money::ZERO).then(|| "lowers the balance".to_owned()));
     outcome.confirmation.push(("key", key));

@@ -99,7 +99,18 @@ fn results(user: &ConsoleUser, search: &CallSearch, found: &FoundCalls) -> Marku
         }
         (None, None) => "No calls match.",
     };
-    let list = List::new(&found.calls, user.now())
+    html! {
+        @for gap in &found.gaps { (notice(Tone::Warn, gap, "")) }
+        (table(user, &found.calls, if_empty))
+        @if let Some(next) = &found.next { a #older .more href={ "#/calls?" (next.query()) } { "Older" } }
+        @if let Some(since) = &found.traced_since { p #traced .more.muted {
+            "Rejected calls have no CDR. They are listed from the traces, which begin at " (timestamp(since, user.now())) "."
+        } }
+    }
+}
+
+pub(super) fn table(user: &ConsoleUser, calls: &[FoundCall], if_empty: &str) -> Markup {
+    let list = List::new(calls, user.now())
         .id(|call| call.key.clone())
         .cell("To", |call, _| called_number(user, call))
         .cell("From", |_, content| html! { span.number { (content) } })
@@ -113,14 +124,7 @@ fn results(user: &ConsoleUser, search: &CallSearch, found: &FoundCalls) -> Marku
         })
         .cell("Duration", |call, content| html! { @if call.duration_ms.is_some() { (content) } })
         .cell("Price", |call, content| html! { @if call.price.is_some() { (content) } });
-    html! {
-        @for gap in &found.gaps { (notice(Tone::Warn, gap, "")) }
-        div #list .calls { (list.render_or(if_empty)) }
-        @if let Some(next) = &found.next { a #older .more href={ "#/calls?" (next.query()) } { "Older" } }
-        @if let Some(since) = &found.traced_since { p #traced .more.muted {
-            "Rejected calls have no CDR. They are listed from the traces, which begin at " (timestamp(since, user.now())) "."
-        } }
-    }
+    html! { div #list .calls { (list.render_or(if_empty)) } }
 }
 
 fn called_number(user: &ConsoleUser, call: &FoundCall) -> Markup {

@@ -1,15 +1,17 @@
-//! The nodes page: PoPs, slot ownership, drains, round-trip times and recent slot moves.
+//! The nodes page: PoPs, slot ownership, drains, load, round-trip times and recent slot moves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::time::Timestamp;
+use holdline_api::time::{self, Timestamp};
 use holdline_api::{
-    Cell, ClusterHealthView, Grid, NodeView, OwnerReason, PopLossView, PopsView, SlotView, View,
+    Cell, ClusterHealthView, Grid, LoadPointView, Millis, NodeLoadParams, NodeLoadView, NodeView,
+    OwnerReason, PopLossView, PopsView, SlotView, View,
 };
 use maud::{Markup, html};
 
+use super::chart::{self, Bar};
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
 use crate::list::{self, List};
@@ -19,11 +21,15 @@ use crate::widget::{Tone, card, notice, render, timestamp};
 /// How many rows of slot moves are shown.
 const MAX_MOVES: usize = 8;
 
+/// The period of the graphs of load, which is the default of the API.
+const LOAD_MINUTES: u64 = 60;
+
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
-    let (health, pops, slots) = tokio::join!(
+    let (health, pops, slots, load) = tokio::join!(
         user.read(api::cluster_health()),
         user.read(api::list_pops()),
         user.read(api::list_slots()),
+        user.read(api::show_node_load(&NodeLoadParams::default())),
     );
     let all = slots.as_ref().map_or(&[][..], |page| &page.items);
     render(&health, |health| {
@@ -43,6 +49,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
                     span { i.slot.away {} "on another node" }
                 }
             }))
+            div #load .graphs { (render(&load, |load| load_graphs(load, user.now()))) }
             @if !health.pop_losses.is_empty() {
                 (card("If a PoP is lost now", "status", &losses(user, &health.pop_losses)))
             }
@@ -104,6 +111,38 @@ fn node(
             progress value=(moved) max=(moved + node.slots_owned) {}
         } }
     } }
+}
+
+/// Renders two graphs for each node. Those of calls share one scale, so that they can be compared.
+fn load_graphs(load: &NodeLoadView, now: Millis) -> Markup {
+    let points = load.nodes.iter().flat_map(|node| &node.series);
+    let most_calls = points.map(|point| point.calls as f64).fold(chart::FEW_CALLS, f64::max);
+    html! { @for node in &load.nodes {
+        @let cpu = minutes(&node.series, now, |point| point.cpu_percent.map(f64::from));
+        @let calls = minutes(&node.series, now, |point| Some(point.calls as f64));
+        div id={ "load-" (node.node) } { (card(&format!("Load of node {} in the last hour", node.node), "", &html! {
+            p.legend { "CPU usage" }
+            (chart::bars(&cpu, "%", 100.0))
+            p.legend { "Concurrent calls" }
+            (chart::bars(&calls, "calls", most_calls))
+        })) }
+    } }
+}
+
+/// Returns one bar for each minute of the period. Those in which the node was down have no value.
+fn minutes(
+    series: &[LoadPointView],
+    now: Millis,
+    value: impl Fn(&LoadPointView) -> Option<f64>,
+) -> Vec<Bar> {
+    let last = now.0 / 60_000;
+    let bar = |minute: u64| {
+        let at = time::format(Millis(minute * 60_000));
+        let point = series.iter().find(|point| point.at.get(..16) == at.get(..16));
+        let label = at.get(11..16).unwrap_or_default().to_owned();
+        Bar { label, value: point.and_then(&value), url: None }
+    };
+    (last.saturating_sub(LOAD_MINUTES - 1)..=last).map(bar).collect()
 }
 
 fn losses(user: &ConsoleUser, losses: &[PopLossView]) -> Markup {

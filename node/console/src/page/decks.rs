@@ -39,8 +39,12 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
 fn list(user: &ConsoleUser, decks: &[DeckView]) -> Markup {
     List::new(decks, user.now())
         .id(|deck| format!("deck-{}", deck.name))
+        .cell("Deck", |deck, name| {
+            html! { (name) @if let Some(base) = &deck.base { small { "a markup on " (base) } } }
+        })
         .cell("Version", |deck, _| match &deck.rates {
             Some(id) => html! { code title=(id) { (format!("{id:.12}")) } },
+            None if deck.base.is_some() => html! { "–" },
             None => badge(Tone::Warn, "no rates"),
         })
         .actions(|deck| Form::Deck.button(user, "Update", &deck.name))

@@ -8,8 +8,8 @@ use maud::{Markup, html};
 use crate::client::ConsoleUser;
 use crate::list;
 use crate::problem::malformed;
-use crate::text::{sentence, with_query};
-use crate::widget::{card, render};
+use crate::text::sentence;
+use crate::widget::{card, filter_form, next_page, render};
 
 #[derive(Clone, Copy)]
 pub(super) struct DeclaredList {
@@ -56,20 +56,24 @@ impl DeclaredList {
         let response = response.and_then(|json| (self.command.present)(json).map_err(malformed));
         let table = render(&response, |presentation| match presentation {
             Presentation::Details(grid) => list::grid(grid, user.now(), "None."),
-            Presentation::Page { grid, next } => html! {
-                (list::grid(grid, user.now(), "None."))
-                @if let Some(next) = next { a.more href=(self.next_url(&query, next)) { "Next" } }
-            },
+            Presentation::Page { grid, next } => {
+                let columns: Vec<_> = grid.columns.iter().map(String::as_str).collect();
+                let kept = query.iter().filter(|(name, _)| name != "cursor");
+                let kept: Vec<_> = kept.map(|(name, value)| (&**name, &**value)).collect();
+                html! {
+                    (list::grid(&grid.clone().without_empty(&columns), user.now(), "None."))
+                    (next_page(self.path, &kept, "cursor", next.as_deref()))
+                }
+            }
         });
         html! {
             @if !filters.is_empty() {
-                form.filter data-submit="filter" data-page=(self.path) data-keep {
+                (filter_form(self.path, &html! {
                     @for filter in &filters { label {
                         (sentence(&filter.name.replace('_', " ")))
                         input name=(filter.name) value=(value(&filter.name)) title=(filter.description);
                     } }
-                    button.primary { "Show" }
-                }
+                }))
             }
             (card(&self.title(), &format!("{} list", self.command.noun), &table))
         }
@@ -78,13 +82,7 @@ impl DeclaredList {
     fn is_filter(self, name: &str, identity: &IdentityView) -> bool {
         let is_for_tenants =
             self.operation.tenant_parameters.iter().any(|(known, _)| *known == name);
-        !["limit", "cursor"].contains(&name) && (identity.tenant.is_none() || is_for_tenants)
-    }
-
-    fn next_url(self, query: &[(String, String)], cursor: &str) -> String {
-        let filters = query.iter().filter(|(name, _)| name != "cursor");
-        let mut pairs: Vec<_> = filters.map(|(name, value)| (&**name, &**value)).collect();
-        pairs.push(("cursor", cursor));
-        with_query(&format!("#/{}", self.path), &pairs)
+        let is_useful = identity.tenant.is_none() || (is_for_tenants && name != "tenant");
+        !["limit", "cursor"].contains(&name) && is_useful
     }
 }

@@ -2,7 +2,7 @@
 //! concurrent call limits.
 
 use holdline_api as api;
-use holdline_api::{BanView, Cell, Grid, LimitsView, Name, View};
+use holdline_api::{Cell, Grid, LimitDimension, LimitsView, Name, View};
 use maud::{Markup, Render, html};
 
 use crate::action::ConsoleAction;
@@ -13,14 +13,14 @@ use crate::widget::{Tone, card, notice, render};
 
 const NONE: &str = "None configured.";
 
-/// The maximum number of bans shown.
-const BANS: usize = 100;
-
 /// A class or a key that has reached its limit.
 #[derive(View)]
 struct Limited<'a> {
     #[view(column = "Key")]
     key: String,
+    /// The customer whose calls are affected, if it is only one.
+    #[view(column = "Tenant")]
+    tenant: Option<String>,
     #[view(column = "State")]
     state: Cell,
     #[view(column = "Limit")]
@@ -30,23 +30,19 @@ struct Limited<'a> {
 }
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
-    let (limits, bans, protection) = tokio::join!(
-        user.read(api::get_limits()),
-        user.read(api::list_bans()),
-        user.read(api::show_protection()),
-    );
+    let (limits, protection) =
+        tokio::join!(user.read(api::get_limits()), user.read(api::show_protection()),);
     render(&limits, |limits| {
         html! {
             (render(&protection, |protection| html! { @if protection.overload.limited {
                 (notice(Tone::Bad, &format!("node {} is overloaded and is rejecting some new calls", protection.node), "holdline protection"))
             } }))
-            (card("Currently limited", "limit list", &currently_limited(user, limits)))
+            div #limited { (card("Currently limited", "limit list", &currently_limited(user, limits))) }
             (card("Classes", "", &classes(user, limits)))
             div.columns {
                 (card("Per-key limits", "", &buckets(user, limits)))
                 (card("Concurrent call limits", "limit list", &concurrent(user, limits)))
             }
-            (card("Bans", "ban list", &render(&bans, |page| banned(user, &page.items))))
         }
     })
 }
@@ -57,8 +53,10 @@ fn currently_limited(user: &ConsoleUser, limits: &LimitsView) -> Markup {
     let mut rows = Vec::new();
     for class in &limits.classes {
         if is_empty(&class.tokens) && (class.borrows || !is_empty(&class.size)) {
+            let rule = limits.config.class.iter().find(|rule| rule.name == class.name);
             rows.push(Limited {
                 key: format!("class {}", class.name),
+                tenant: rule.and_then(|rule| only(&rule.matches.tenant)),
                 state: match class.parent {
                     Some(_) => Cell::State(Tone::Warn, "borrowing".to_owned()),
                     None => bad("no tokens"),
@@ -69,18 +67,28 @@ fn currently_limited(user: &ConsoleUser, limits: &LimitsView) -> Markup {
         }
     }
     for limit in &limits.per_key {
+        let rule = limits.config.per_key.iter().find(|rule| rule.name == limit.name);
         let empty = limit.emptiest.iter().filter(|bucket| is_empty(&bucket.tokens));
         rows.extend(empty.map(|bucket| Limited {
             key: format!("{} {}", limit.by, bucket.value),
+            tenant: match limit.by {
+                LimitDimension::Tenant => Some(bucket.value.clone()),
+                _ => rule.and_then(|rule| only(&rule.matches.tenant)),
+            },
             state: bad("no tokens"),
             limit: format!("{}: {}", limit.name, limit.rate),
             refill: Some(&limit.name),
         }));
     }
     for limit in &limits.concurrent {
+        let rule = limits.config.concurrent.iter().find(|rule| rule.name == limit.name);
         let full = limit.fullest.iter().filter(|count| count.calls >= limit.calls);
         rows.extend(full.map(|count| Limited {
             key: limit.subject(count),
+            tenant: match limit.by {
+                Some(LimitDimension::Tenant) => Some(count.value.clone()),
+                _ => rule.and_then(|rule| only(&rule.matches.tenant)),
+            },
             state: bad("full"),
             limit: format!(
                 "{}: {}",
@@ -92,6 +100,7 @@ fn currently_limited(user: &ConsoleUser, limits: &LimitsView) -> Markup {
     }
     rows.extend(limits.full.iter().map(|full| Limited {
         key: format!("{} {}", full.kind, full.name),
+        tenant: full.tenant.as_ref().map(Name::to_string),
         state: bad("full"),
         limit: format!("{} channels", full.channels),
         refill: None,
@@ -117,20 +126,15 @@ fn buckets(user: &ConsoleUser, limits: &LimitsView) -> Markup {
 }
 
 fn concurrent(user: &ConsoleUser, limits: &LimitsView) -> Markup {
-    let columns = ["Concurrent limit", "Busiest key", "Active", "Max calls"];
+    let columns = ["Concurrent limit", "Applies to", "Busiest key", "Active", "Max calls"];
     List::with_columns(&limits.concurrent, Grid::new(&limits.concurrent).only(&columns), user.now())
         .cell("Active", |limit, calls| gauge(limit.most_calls(), limit.calls, calls))
         .render_or(NONE)
 }
 
-fn banned(user: &ConsoleUser, bans: &[BanView]) -> Markup {
-    let list = List::new(&bans[..bans.len().min(BANS)], user.now())
-        .id(|ban| format!("ban-{}", ban.cidr))
-        .actions(|ban| ConsoleAction::LiftBan(ban.cidr.to_string()).button(user));
-    html! {
-        (list.render_or("No active bans."))
-        @if bans.len() > BANS { p.more.muted { "And " (bans.len() - BANS) " more." } }
-    }
+/// Returns the tenant that a limit is restricted to, if it is only one.
+fn only(tenants: &[Name]) -> Option<String> {
+    if let [tenant] = tenants { Some(tenant.to_string()) } else { None }
 }
 
 fn refill(user: &ConsoleUser, limit: &Name) -> Markup {

@@ -22,7 +22,10 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
             (verdict(health))
             (render(&stats, |stats| html! {
                 (stats::tiles(stats, "in the last hour"))
-                (card("Calls per minute", "stats --since 1h", &chart::attempts(&stats.total.series)))
+                div.columns {
+                    (card("Calls per minute", "stats --since 1h", &chart::attempts(&stats.total.series)))
+                    div #concurrent { (card("Concurrent calls, peak per minute", "", &chart::concurrent_calls(&stats.total.series))) }
+                }
             }))
             div.columns {
                 (card("Nodes", "status", &cluster::summary(user, health)))

@@ -1,32 +1,26 @@
-//! The page of CDR sinks, consumers and webhooks, with how far each is behind.
+//! The page of CDR sinks and consumers, with how far each is behind.
 
 use holdline_api as api;
-use holdline_api::{CdrConsumerView, Grid, SinkView, WebhookView};
+use holdline_api::{CdrConsumerView, Grid, SinkView};
 use maud::{Markup, html};
 
 use crate::client::ConsoleUser;
-use crate::form::{Form, Resource};
+use crate::form::Form;
 use crate::list::List;
+use crate::resource::Resource;
 use crate::widget::{Tone, card, heading, notice, render};
 
 const EDIT: Form = Form::Resource(Resource::Sink);
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
-    let (sinks, consumers, webhooks) = tokio::join!(
-        user.read(api::list_sinks()),
-        user.read(api::list_cdr_consumers()),
-        user.part(api::list_webhooks(&api::ResourceQuery::default())),
-    );
+    let (sinks, consumers) =
+        tokio::join!(user.read(api::list_sinks()), user.read(api::list_cdr_consumers()),);
     let sinks = render(&sinks, |sinks| pushed(user, &sinks.items));
     let consumers = render(&consumers, |consumers| pulled(user, &consumers.items));
-    let webhooks = webhooks.map(|webhooks| render(&webhooks, |page| queues(user, &page.items)));
     html! {
         (heading("Sinks", &EDIT.button(user, "Add a sink", "")))
         (card("Sinks, to which the cluster pushes CDRs", "sink list", &sinks))
         (card("Consumers, which pull CDRs", "cdr consumer list", &consumers))
-        @if let Some(webhooks) = &webhooks {
-            (card("Webhooks and status callbacks, which get events", "webhook list", webhooks))
-        }
     }
 }
 
@@ -50,13 +44,4 @@ fn pulled(user: &ConsoleUser, consumers: &[CdrConsumerView]) -> Markup {
     List::new(consumers, user.now())
         .id(|consumer| format!("consumer-{}", consumer.name))
         .render_or("There are no consumers.")
-}
-
-fn queues(user: &ConsoleUser, webhooks: &[WebhookView]) -> Markup {
-    List::new(webhooks, user.now())
-        .id(|queue| format!("{}-{}", queue.kind, queue.name))
-        .cell("URL", |queue, url| {
-            html! { (url) @if let Some(error) = &queue.error { small.wrap { (error) } } }
-        })
-        .render_or("No webhooks are configured.")
 }

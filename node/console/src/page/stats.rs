@@ -60,6 +60,7 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
         (render(&total, |stats| html! {
             (tiles(stats, &format!("in the last {period}")))
             (card(&format!("Calls per {step}"), &over_time, &chart::attempts(&stats.total.series)))
+            div #concurrent { (card(&format!("Concurrent calls, peak per {step}"), "", &chart::concurrent_calls(&stats.total.series))) }
             (graphs)
             @if !stats.rejections.is_empty() { div #rejections { (card("Rejected calls", "", &rejections(user, stats))) } }
         }))

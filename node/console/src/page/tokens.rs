@@ -4,22 +4,30 @@ use holdline_api as api;
 use holdline_api::IdentityView;
 use maud::{Markup, html};
 
+use super::PageQuery;
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
 use crate::form::Form;
 use crate::list::List;
-use crate::widget::{card, heading, render};
+use crate::widget::{card, filter_form, heading, next_page, render, search_field, tenant_field};
 
-pub(super) async fn page(user: &ConsoleUser) -> Markup {
-    let list = render(&user.read(api::list_tokens(&api::ResourceQuery::longest())).await, |page| {
-        List::new(&page.items, user.now())
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+    let list = render(&user.read(api::list_tokens(&query.resources())).await, |page| {
+        let list = List::new(&page.items, user.now())
             .id(|token| format!("token-{}", qualified_name(&token.identity)))
-            .actions(|token| buttons(user, &token.identity))
-            .render_or("There are no tokens yet.")
+            .actions(|token| buttons(user, &token.identity));
+        html! {
+            (list.render_or("No tokens were found."))
+            (next_page("tokens", &query.filters(), "cursor", page.next.as_deref()))
+        }
     });
     html! {
         (heading("API tokens", &Form::Token.button(user, "Create a token", "")))
-        (card("All tokens", "token list", &list))
+        (filter_form("tokens", &html! {
+            (search_field("Name", &query.search))
+            (tenant_field(&user.identity, &query.tenant))
+        }))
+        (card("Tokens", "token list", &list))
     }
 }
 

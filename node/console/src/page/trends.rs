@@ -8,6 +8,7 @@ use holdline_api::{
 };
 use maud::{Markup, html};
 
+use super::chart::{self, Bar};
 use crate::client::ConsoleUser;
 use crate::list::List;
 use crate::search::CallSearch;
@@ -52,8 +53,8 @@ impl Trends<'_> {
         let all = self.intervals(summary);
         let step = self.step;
         let currencies: BTreeSet<_> = summary.rows.iter().filter_map(|row| row.currency).collect();
-        let asr = bars(&all, "%", Some(100.0), &|interval| interval.asr());
-        let pdd = bars(&all, "ms", None, &|interval| interval.pdd());
+        let asr = bars(&all, "%", 100.0, &|interval| interval.asr());
+        let pdd = bars(&all, "ms", 0.0, &|interval| interval.pdd());
         let options =
             [("by", step), ("since", self.since), ("tenant", self.tenant), ("trunk", self.trunk)];
         html! {
@@ -62,7 +63,7 @@ impl Trends<'_> {
                 div #asr { (card(&format!("ASR per {step}"), "", &asr)) }
                 div #pdd { (card(&format!("Average PDD per {step}"), "", &pdd)) }
                 @for currency in &currencies { div id={ "spend-" (currency) } {
-                    (card(&format!("Spend per {step}, in {currency}"), "", &bars(&all, currency.as_str(), None, &|interval| interval.spend(*currency))))
+                    (card(&format!("Spend per {step}, in {currency}"), "", &bars(&all, currency.as_str(), 0.0, &|interval| interval.spend(*currency))))
                 } }
                 @if currencies.is_empty() {
                     div #spend { (card(&format!("Spend per {step}"), "", &html! { p.empty { "No rated calls in this period." } })) }
@@ -145,28 +146,15 @@ impl Interval<'_> {
 fn bars(
     all: &[Interval<'_>],
     unit: &str,
-    top: Option<f64>,
+    least_top: f64,
     value: &dyn Fn(&Interval<'_>) -> Option<f64>,
 ) -> Markup {
-    let most = all.iter().filter_map(value).fold(0.0, f64::max);
-    let top = top.unwrap_or_else(|| round_up(most));
-    let marks = [all.first(), all.get(all.len() / 2), all.last()];
-    html! { div.chart.last {
-        div.scale aria-hidden="true" { @for mark in [top, top / 2.0, 0.0] { span { (short(mark)) " " (unit) } } }
-        svg viewBox={ "0 0 " (all.len().max(1) * 5) " 100" } preserveAspectRatio="none" role="img"
-            aria-label={ "At most " (short(most)) " " (unit) } {
-            @for (at, interval) in all.iter().enumerate() { @if let Some(value) = value(interval) {
-                // A value of zero stays visible, unlike a step without calls.
-                @let height = (value / top * 100.0).clamp(1.5, 100.0);
-                a href=(interval.calls_url) tabindex="-1" {
-                    title { (interval.label) ": " (short(value)) " " (unit) }
-                    rect.column x=(at * 5) width="5" height="100" {}
-                    rect.answered x=(at * 5) width="4" y=(short(100.0 - height)) height=(short(height)) {}
-                }
-            } }
-        }
-        div.axis { @for interval in marks.into_iter().flatten() { span { (interval.label) } } }
-    } }
+    let bar = |interval: &Interval<'_>| Bar {
+        label: interval.label.clone(),
+        value: value(interval),
+        url: Some(interval.calls_url.clone()),
+    };
+    chart::bars(&all.iter().map(bar).collect::<Vec<_>>(), unit, least_top)
 }
 
 #[derive(View)]
@@ -193,34 +181,4 @@ fn listed(all: &[Interval<'_>], now: Millis) -> Markup {
         .render_or("No calls in this period.")
 }
 
-/// Returns the next of 1, 2, 4, 6, 8, 10, 20 and so on, so that the scale's midpoint is round too.
-fn round_up(value: f64) -> f64 {
-    if value <= 0.0 {
-        return 1.0;
-    }
-    let unit = 10_f64.powf(value.log10().floor());
-    [1.0, 2.0, 4.0, 6.0, 8.0]
-        .into_iter()
-        .map(|factor| factor * unit)
-        .find(|top| *top >= value)
-        .unwrap_or(10.0 * unit)
-}
-
-/// Formats a number with one decimal place, or four if it is small, without trailing zeros.
-fn short(value: f64) -> String {
-    let places = if value < 10.0 { 4 } else { 1 };
-    format!("{value:.places$}").trim_end_matches('0').trim_end_matches('.').to_owned()
-}
-
 const MAX_BARS: u64 = 120;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_scale_ends_at_a_round_number() {
-        let tops = [0.0, 0.013, 1.0, 81.0, 230.0].map(|value| short(round_up(value)));
-        assert_eq!(tops, ["1", "0.02", "1", "100", "400"]);
-    }
-}

@@ -4,20 +4,25 @@ use std::cmp::Reverse;
 
 use holdline_api as api;
 use holdline_api::{
-    CallStatsView, CompareParams, Grid, Millis, StatsParams, StatsView, Table as _,
-    TrunkReachability, TrunkState, TrunkView, View,
+    CallStatsView, CompareParams, Grid, Millis, ResourceQuery, StatsParams, StatsView, Table as _,
+    TrunkQuery, TrunkReachability, TrunkRole, TrunkState, TrunkView, View,
 };
 use maud::{Markup, html};
 
+use super::PageQuery;
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
-use crate::form::{Form, Resource};
+use crate::form::Form;
 use crate::list::List;
-use crate::text::{given, with_query};
-use crate::widget::{Tone, card, failure, heading, notice, render};
+use crate::resource::Resource;
+use crate::text::{given, tenant_url, with_query};
+use crate::widget::{
+    Tone, card, failure, filter_form, heading, next_page, notice, render, search_field, select,
+    tenant_field,
+};
 
 const EDIT: Form = Form::Resource(Resource::Trunk);
-const NONE: &str = "No trunks are configured.";
+const NONE: &str = "No trunks were found.";
 
 /// The address, the pings and the registrations are shown in small print instead of columns.
 const COLUMNS: [&str; 4] = ["Trunk", "State", "Latency", "Calls"];
@@ -30,19 +35,39 @@ struct Row<'a> {
     stats: Option<&'a CallStatsView>,
 }
 
-pub(super) async fn page(user: &ConsoleUser) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let is_tenant = user.identity.tenant.is_some();
     let by = if is_tenant { "trunk_in" } else { "trunk" };
     let side = if is_tenant { "from" } else { "to" };
     let hour = StatsParams { by: given(by), limit: Some(1000), ..StatsParams::default() };
+    let ResourceQuery { search, tenant, limit, cursor } = query.resources();
+    let role = TrunkRole::ALL.into_iter().find(|role| role.as_str() == query.role);
+    let wanted = TrunkQuery { search, tenant, role, stored_in: None, limit, cursor };
     let (trunks, stats, compared) = tokio::join!(
-        user.read(api::list_trunks(&api::TrunkQuery::default())),
+        user.read(api::list_trunks(&wanted)),
         user.read(api::show_stats(&hour)),
         user.part(api::compare_stats(&CompareParams::default())),
     );
-    let list = render(&trunks, |page| list(user, &page.items, stats.as_ref().ok()));
+    let mut filters = query.filters().to_vec();
+    filters.push(("role", query.role.as_str()));
+    let list = render(&trunks, |page| {
+        html! {
+            (list(user, &page.items, stats.as_ref().ok()))
+            (next_page("trunks", &filters, "cursor", page.next.as_deref()))
+        }
+    });
+    let buttons = html! {
+        (Form::Carrier.button(user, "Add a carrier", ""))
+        (EDIT.button_for(user, "Add a trunk", "", query.tenant.trim()))
+    };
+    let roles = [("", "all"), ("carrier", "carriers"), ("customer", "customers")];
     html! {
-        (heading("Trunks", &EDIT.button(user, "Add a trunk", "")))
+        (heading("Trunks", &buttons))
+        (filter_form("trunks", &html! {
+            (search_field("Name or address", &query.search))
+            (tenant_field(&user.identity, &query.tenant))
+            @if !is_tenant { (select("Role", "role", &query.role, &roles)) }
+        }))
         @if let Err(problem) = &stats { (failure(problem)) }
         @if let Ok(StatsView { incomplete: Some(why), .. }) = &stats { (notice(Tone::Warn, why, "")) }
         @if let Some(compared) = &compared { (render(compared, |comparison| html! {
@@ -68,7 +93,7 @@ pub(super) fn summary(trunks: &[TrunkView]) -> Markup {
         .cell("State", |trunk, state| html! { (state) (causes(trunk)) });
     html! {
         (list.render_or(NONE))
-        @if first.len() < trunks.len() { a.more href="#/trunks" { "All " (trunks.len()) } }
+        @if first.len() < trunks.len() { a.more href="#/trunks" { "All trunks" } }
     }
 }
 
@@ -84,7 +109,10 @@ fn list(user: &ConsoleUser, trunks: &[TrunkView], stats: Option<&StatsView>) -> 
                 @if user.identity.tenant.is_some() { (name) }
                 @else { a href=(stats_url(row.trunk)) { (name) } }
                 small { (row.trunk.address) }
-                small { (row.trunk.role) }
+                small {
+                    (row.trunk.role)
+                    @if row.trunk.role == TrunkRole::Customer { " " a href=(tenant_url(&row.trunk.tenant)) { (row.trunk.tenant) } }
+                }
             }
         })
         .cell("State", |row, state| html! { (state) (causes(row.trunk)) })
@@ -100,7 +128,7 @@ fn stats_of<'a>(trunk: &TrunkView, stats: Option<&'a StatsView>) -> Option<&'a C
 }
 
 /// Renders what explains a trunk's state and its color.
-fn causes(trunk: &TrunkView) -> Markup {
+pub(super) fn causes(trunk: &TrunkView) -> Markup {
     html! {
         @if trunk.reachability != TrunkReachability::Reachable { small { (trunk.reachability) } }
         @if let Some(why) = trunk.unusable_cause.as_ref().or(trunk.lookup_error.as_ref()) {

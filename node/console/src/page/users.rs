@@ -1,23 +1,24 @@
 //! The page of SIP users and their domains.
 
 use holdline_api as api;
-use holdline_api::{FraudStatusView, ResourceView, UserQuery, View};
+use holdline_api::{FraudStatusView, UserQuery};
 use maud::{Markup, html};
 
-use super::PageQuery;
-use crate::action::ConsoleAction;
+use super::resources::ResourceList;
+use super::{PAGE_ROWS, PageQuery, fraud};
 use crate::client::ConsoleUser;
-use crate::form::{Form, Resource, key_text};
+use crate::form::Form;
 use crate::list::List;
-use crate::text::{given, with_query};
-use crate::widget::{card, heading, render};
-
-const DOMAIN: Form = Form::Resource(Resource::Domain);
+use crate::resource::{Kind, Resource};
+use crate::text::given;
+use crate::widget::{card, filter_form, heading, next_page, render, tenant_field};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
-    let paging = UserQuery { cursor: given(&query.cursor), ..UserQuery::default() };
+    let tenant = query.tenant.trim();
+    let wanted =
+        UserQuery { tenant: given(tenant), limit: Some(PAGE_ROWS), cursor: given(&query.cursor) };
     let users = match query.user.trim() {
-        "" => user.read(api::list_users(&paging)).await.map(|page| (page.items, page.next)),
+        "" => user.read(api::list_users(&wanted)).await.map(|page| (page.items, page.next)),
         aor => user.read(api::show_user(aor)).await.map(|found| (vec![found], None)),
     };
     let users = render(&users, |(users, next)| {
@@ -25,55 +26,36 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
             .id(|listed| format!("user-{}", listed.aor))
             .actions(|listed| Form::User.button(user, "Edit", listed.aor.as_str()));
         html! {
-            (list.render_or("There are no users yet."))
-            @if let Some(next) = next { a.more href=(with_query("#/users", &[("cursor", next)])) { "Next" } }
+            (list.render_or("No users were found. Add a domain before its users."))
+            (next_page("users", &query.filters(), "cursor", next.as_deref()))
         }
     });
-    let (domains, fraud) = tokio::join!(
-        user.part(api::DOMAINS.list(&api::ResourceQuery::default())),
-        user.part(api::get_fraud_status())
-    );
-    let buttons = html! { (Form::User.button(user, "Add a user", "")) (DOMAIN.button(user, "Add a domain", "")) };
+    let may_list_domains = user.identity.may(&Kind::of(Resource::Domain).listing());
+    let domains = match may_list_domains {
+        true => ResourceList::new(Resource::Domain, "users", query).second().card(user).await,
+        false => html! {},
+    };
+    let status = user.part(api::get_fraud_status()).await;
+    let buttons = html! {
+        (Form::User.button(user, "Add a user", ""))
+        (Form::Resource(Resource::Domain).button_for(user, "Add a domain", "", tenant))
+    };
     html! {
         (heading("Users", &buttons))
-        form.filter data-submit="filter" data-page="users" data-keep {
+        (filter_form("users", &html! {
             label { "User" input name="user" value=(query.user) placeholder="user@domain"; }
-            button.primary { "Show" }
-        }
-        @if let Some(fraud) = &fraud { (render(fraud, |status| suspended(user, status))) }
+            (tenant_field(&user.identity, tenant))
+        }))
+        @if let Some(status) = &status { (render(status, |status| suspended(user, status))) }
         (card("Users", "user list", &users))
-        @if let Some(domains) = &domains {
-            (card("Domains", "domain list", &render(domains, |page| listed_domains(user, &page.items))))
-        }
+        (domains)
     }
 }
 
-#[derive(View)]
-struct DomainRow<'a> {
-    #[view(column = "Domain")]
-    name: &'a str,
-    #[view(column = "Tenant")]
-    tenant: Option<String>,
-}
-
-fn listed_domains(user: &ConsoleUser, domains: &[ResourceView]) -> Markup {
-    let rows: Vec<_> = domains
-        .iter()
-        .map(|domain| DomainRow {
-            name: &domain.name,
-            tenant: domain.config.get("tenant").map(key_text),
-        })
-        .collect();
-    List::new(&rows, user.now())
-        .actions(|domain| DOMAIN.button(user, "Edit", domain.name))
-        .render_or("Add a domain before its users.")
-}
-
-fn suspended(user: &ConsoleUser, fraud: &FraudStatusView) -> Markup {
+fn suspended(user: &ConsoleUser, status: &FraudStatusView) -> Markup {
     let users: Vec<_> =
-        fraud.suspensions.iter().filter(|suspension| suspension.user.is_some()).collect();
-    let list = List::new(&users, user.now()).actions(|suspension| {
-        html! { @if let Some(aor) = &suspension.user { (ConsoleAction::ResumeUser(aor.to_string()).button(user)) } }
-    });
-    html! { @if !users.is_empty() { div #suspended { (card("Suspended users", "", &list.render_or(""))) } } }
+        status.suspensions.iter().filter(|suspension| suspension.user.is_some()).collect();
+    html! { @if !users.is_empty() { div #suspended {
+        (card("Suspended users", "", &fraud::suspensions(user, &users)))
+    } } }
 }
