@@ -75,7 +75,7 @@ impl Orders {
 
     fn propose(&mut self, cx: &mut Scope<'_>, pending: PendingOrder) -> Result<(), CallError> {
         let PendingOrder { id, order, party, .. } = pending;
-        cx.record.check_order(&order).map_err(|why| CallError::Conflict(why.to_owned()))?;
+        cx.record.check_order(&order).map_err(CallError::Conflict)?;
         let party = party.transpose()?;
         if let Some(at) = cx.over_quota_until(None) {
             return Err(over_quota(at - cx.now));

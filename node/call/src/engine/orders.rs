@@ -52,7 +52,7 @@ fn plan_transfer(
     let (Order::Transfer { tenant, side, to }, None) = (order, &record.end) else { return None };
     // The call checks all other states, which may change while the order waits.
     if let (None, Err(why)) = (&record.answer, record.check_order(order)) {
-        return Some(Err(CallError::Conflict(why.to_owned())));
+        return Some(Err(CallError::Conflict(why)));
     }
     let kind = TransferKind::Transfer;
     let timeout = router.env.options.answer_timeout;

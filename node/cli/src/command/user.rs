@@ -144,23 +144,23 @@ fn read_aor(text: &str) -> Result<Aor, CliError> {
 fn read_password(args: &PasswordArgs) -> Result<String, CliError> {
     let text = match &args.password_file {
         Some(file) => read_file(file)?,
-        None => {
-            let mut text = String::new();
-            std::io::stdin()
-                .take(MAX_FILE)
-                .read_to_string(&mut text)
-                .map_err(|error| CliError::File { path: "standard input".into(), error })?;
-            text
-        }
+        None => read_bounded(std::io::stdin())
+            .map_err(|error| CliError::File { path: "standard input".into(), error })?,
     };
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 fn read_file(path: &Path) -> Result<String, CliError> {
-    let unreadable = |error| CliError::File { path: path.to_owned(), error };
-    let file = std::fs::File::open(path).map_err(unreadable)?;
+    let text = std::fs::File::open(path).and_then(read_bounded);
+    text.map_err(|error| CliError::File { path: path.to_owned(), error })
+}
+
+fn read_bounded(source: impl Read) -> std::io::Result<String> {
     let mut text = String::new();
-    file.take(MAX_FILE).read_to_string(&mut text).map_err(unreadable)?;
+    if source.take(MAX_FILE + 1).read_to_string(&mut text)? as u64 > MAX_FILE {
+        let cause = format!("it exceeds the limit of {MAX_FILE} bytes; split it");
+        return Err(std::io::Error::other(cause));
+    }
     Ok(text)
 }
 

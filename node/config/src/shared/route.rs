@@ -123,7 +123,11 @@ fn parse_user(text: &str) -> Result<Aor, InvalidValue> {
 fn parse_prefix(text: &str) -> Result<String, InvalidValue> {
     let digits = text.strip_prefix('+').unwrap_or(text);
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '*' | '#' | '_');
-    if text.len() > MAX_PREFIX_BYTES || !digits.chars().all(is_allowed) {
+    if text.len() > MAX_PREFIX_BYTES {
+        let fix = format!("use at most {MAX_PREFIX_BYTES} characters");
+        return Err(is_not(text, "a number prefix", fix));
+    }
+    if !digits.chars().all(is_allowed) {
         let fix = "use digits with an optional leading +, or \"\" to match every number";
         return Err(is_not(text, "a number prefix", fix));
     }

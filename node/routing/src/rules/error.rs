@@ -1,5 +1,7 @@
 //! Errors in rules and conditions.
 
+use super::number::{MAX_AUTOMATON_BYTES, MAX_PATTERN_BYTES};
+
 /// An invalid value in a rule or condition.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
@@ -10,7 +12,10 @@ pub enum RuleError {
     #[error("'{pattern}' is not a valid pattern: {cause}")]
     Pattern { pattern: String, cause: String },
     /// The pattern or its automaton exceeds the size limit.
-    #[error("the pattern '{0}' is too complex")]
+    #[error(
+        "the pattern '{0}' is too complex: it may have {MAX_PATTERN_BYTES} bytes, and \
+         {MAX_AUTOMATON_BYTES} when it is compiled"
+    )]
     SlowPattern(String),
     /// The rule's keys cannot be combined. Carries a description of the valid combinations.
     #[error("these keys cannot be combined in one rule")]

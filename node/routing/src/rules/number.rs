@@ -220,8 +220,8 @@ fn braced(with: &str, groups: usize) -> Option<String> {
 }
 
 const MAX_NUMBER_BYTES: usize = 128;
-const MAX_PATTERN_BYTES: usize = 256;
-const MAX_AUTOMATON_BYTES: usize = 16 << 10;
+pub(super) const MAX_PATTERN_BYTES: usize = 256;
+pub(super) const MAX_AUTOMATON_BYTES: usize = 16 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -288,7 +288,7 @@ mod tests {
     #[test]
     fn a_pattern_that_is_too_complex_is_rejected() {
         let error = |pattern, with| Replacement::new(pattern, with).unwrap_err().to_string();
-        assert_eq!(error(r"(\d{99}){99}", "1"), r"the pattern '(\d{99}){99}' is too complex");
+        assert!(error(r"(\d{99}){99}", "1").contains("is too complex: it may have 256 bytes"));
         assert!(error(r"(\d+)\1", "1").ends_with("backreferences are not supported"));
         assert!(error("1)|(2", "1").contains("is not a valid pattern"));
         for with in ["$2", "$", "1@evil", "1\r\n"] {

@@ -112,16 +112,16 @@ impl CallRecord {
     ///
     /// # Errors
     /// Returns the cause and the next step.
-    pub fn check_order(&self, order: &Order) -> Result<(), &'static str> {
+    pub fn check_order(&self, order: &Order) -> Result<(), String> {
         let is_resuming = self.orders.as_ref().is_some_and(|orders| !orders.outdated.is_empty());
         let is_ending =
             self.phase == Phase::Inviting && self.cancel.is_some() && !self.outlasts_dialing();
-        Err(match order {
+        let cause = match order {
             _ if is_ending => "the call is being canceled: place a new call",
-            Order::Redirect { instructions, .. } if instructions.exceeded_limit().is_some() => {
-                "the instructions are too large: shorten them"
+            Order::Redirect { instructions, .. } => {
+                let Some(limit) = instructions.exceeded_limit() else { return Ok(()) };
+                return Err(format!("{limit}: shorten the instructions"));
             }
-            Order::Redirect { .. } => return Ok(()),
             Order::Transfer { tenant, side, .. }
                 if !self.admission.may_order_transfer(tenant, *side) =>
             {
@@ -143,25 +143,32 @@ impl CallRecord {
                 "the call has only one party: redirect it to a Dial instead"
             }
             Order::Transfer { .. } if self.spare_targets() == 0 => {
-                "the call has tried too many targets: place a new call"
+                let limit = limits::MAX_TARGETS;
+                return Err(format!(
+                    "the call has tried its limit of {limit} targets: place a new call"
+                ));
             }
             Order::Digits { .. } if self.is_held_by_order() => {
                 "the call is on hold: resume it before sending digits"
             }
             Order::Digits { side, digits } => return self.check_digits(*side, digits),
             Order::Hold | Order::Resume | Order::Transfer { .. } => return Ok(()),
-        })
+        };
+        Err(cause.to_owned())
     }
 
-    fn check_digits(&self, side: Side, digits: &str) -> Result<(), &'static str> {
+    fn check_digits(&self, side: Side, digits: &str) -> Result<(), String> {
         let Some(leg) = self.connected_end(side) else {
-            return Err("no party is connected at that side: choose the other side, or wait");
+            return Err("no party is connected at that side: choose the other side, or wait".into());
         };
         if digits.chars().any(|symbol| PendingDigit::new(leg.id, symbol).is_none()) {
-            return Err("a character is not a digit: use 0 to 9, *, #, A to D and w");
+            return Err("a character is not a digit: use 0 to 9, *, #, A to D and w".into());
         }
         if self.pending_digits().count() + digits.len() > MAX_PENDING_DIGITS {
-            return Err("too many digits wait to be sent: send fewer, or retry in a few seconds");
+            return Err(format!(
+                "too many digits wait to be sent (the limit is {MAX_PENDING_DIGITS}): send fewer, or \
+                 retry in a few seconds"
+            ));
         }
         Ok(())
     }
