@@ -84,7 +84,7 @@ pub(super) async fn pages(
     let tenant = last.tenant();
     // These pages must show the customer, or they might be fast because they have failed.
     pages.extend([
-        (format!("tenants/{tenant}"), last.trunk()),
+        (format!("tenants/show?name={tenant}"), last.trunk()),
         (format!("tenants?search={}", last.pbx().ip()), tenant.clone()),
         (format!("tenants?search={}", encoded(&last.number(0))), tenant.clone()),
         (format!("calls?tenant={tenant}"), String::new()),
