@@ -102,7 +102,6 @@ pub struct SharedConfig {
     costs: Vec<rating::CostReach>,
 }
 
-#[expect(clippy::too_many_lines, reason = "most of it is the list of keys")]
 pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     let trunk_names = root.names("trunk");
     let group_names = root.names("trunk_group");

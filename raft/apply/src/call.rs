@@ -274,7 +274,7 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
         CallChange::Dial(dial) => dial_out_of_bounds(usize::from(record.round().end), dial),
         CallChange::Script(script) => match &**script {
             ScriptChange::Fetched(Ok(verbs)) => {
-                Verb::exceeded_limit(verbs).map(|_| "size of the script")
+                Verb::exceeded_limit(verbs).and(Some("script size"))
             }
             ScriptChange::Fetched(Err(cause))
             | ScriptChange::Skipped(cause)

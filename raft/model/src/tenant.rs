@@ -125,6 +125,7 @@ pub struct ProfileTerms {
 
 /// A change to one row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "nearly all edits are of the large kind")]
 pub enum TenantEdit {
     /// Creates or replaces a row.
     Put(TenantRecord),

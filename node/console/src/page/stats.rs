@@ -104,17 +104,17 @@ pub(super) fn tiles(stats: &StatsView, period: &str) -> Markup {
     html! {
         @if let Some(why) = &stats.incomplete { (notice(Tone::Warn, why, "")) }
         dl.tiles {
-            (tile("Active calls", &grouped(total.active_calls), &peak(all.calls_peak)))
-            (tile("CPS", &dash(total.current_cps.map(|cps| format!("{cps:.1}"))), &peak(all.cps_peak)))
-            (tile("Attempts", &grouped(all.attempts), period))
-            (tile("ASR", &percent(all.asr_percent), &format!("NER {}", percent(all.ner_percent))))
-            (tile("ACD", &dash(all.acd_ms.map(duration)), &format!("{} minutes", grouped(all.duration_ms / 60_000))))
-            (tile("PDD, median", &delay(all.pdd_p50_ms), &format!("p95 {}", delay(all.pdd_p95_ms))))
-            @if let Some(mos) = all.mos { (tile("MOS", &format!("{mos:.1}"), &format!("{} packet loss", percent(all.loss_percent)))) }
+            (tile("Active calls", grouped(total.active_calls), peak(all.calls_peak)))
+            (tile("CPS", dash(total.current_cps.map(|cps| format!("{cps:.1}"))), peak(all.cps_peak)))
+            (tile("Attempts", grouped(all.attempts), period))
+            (tile("ASR", percent(all.asr_percent), format!("NER {}", percent(all.ner_percent))))
+            (tile("ACD", dash(all.acd_ms.map(duration)), format!("{} minutes", grouped(all.duration_ms / 60_000))))
+            (tile("PDD, median", delay(all.pdd_p50_ms), format!("p95 {}", delay(all.pdd_p95_ms))))
+            @if let Some(mos) = all.mos { (tile("MOS", format!("{mos:.1}"), format!("{} packet loss", percent(all.loss_percent)))) }
             @if !all.stir_results.is_empty() {
                 @let verified = all.stir_results.iter().map(|counted| counted.count).sum();
                 @let results: Vec<_> = all.stir_results.iter().map(|counted| format!("{} {}", counted.result, grouped(counted.count))).collect();
-                (tile("STIR/SHAKEN checks", &grouped(verified), &results.join(", ")))
+                (tile("STIR/SHAKEN checks", grouped(verified), results.join(", ")))
             }
         }
     }

@@ -24,7 +24,7 @@ use holdline_deck::RateTable;
 use holdline_model::access::{AccessRole, ApiToken};
 use holdline_model::deck::RatesId;
 use holdline_model::limits::RETENTION_GRACE_MS;
-use holdline_model::{CdrCutoff, Millis, Name, NodeId, SetConfig};
+use holdline_model::{CdrCutoff, Millis, Name, NodeId, SetConfig, counted};
 use holdline_storage::StateReader;
 use holdline_switch::active_config::ActiveConfig;
 use holdline_switch::clock::Clock;

@@ -40,7 +40,7 @@ pub enum ImportError {
         /// The name of the sheet.
         sheet: String,
         /// Why. Its lines are the rows of the sheet.
-        error: Box<ImportError>,
+        error: Box<Self>,
     },
     /// No heading matches a required column.
     #[error(

@@ -171,7 +171,7 @@ fn a_transfer_names_the_new_party_only_to_the_tenant_that_pays_for_it() {
         let mut earlier = record.clone();
         earlier.ends[1] = Some(CALLEE);
         let Command::Call(command) = call_command(CALL, 1, 4, 0, ack()) else { unreachable!() };
-        let before = Progress::before(&cluster.state, &earlier, &command).unwrap();
+        let before = Progress::before(&mut cluster.state, &earlier, &command).unwrap();
         let mut events = Events::new(LogPosition { index: 99, position: 0 }, &mut cluster.actions);
         events.changed(&mut cluster.state, before, &record, Millis(5_000)).unwrap();
         assert_eq!(cluster.events(None)[2].call().unwrap().party.as_deref(), party);
@@ -200,7 +200,7 @@ fn a_new_party_at_one_end_is_a_transfer() {
     cluster.changes([admit(), answer(), ack()]);
     let mut record = cluster.state.calls[&CALL].clone();
     let Command::Call(command) = call_command(CALL, 1, 4, 0, ack()) else { unreachable!() };
-    let before = Progress::before(&cluster.state, &record, &command).unwrap();
+    let before = Progress::before(&mut cluster.state, &record, &command).unwrap();
     record.ends[0] = Some(holdline_model::LegId::Outbound(1));
     let mut events = Events::new(LogPosition { index: 99, position: 0 }, &mut cluster.actions);
     events.changed(&mut cluster.state, before, &record, Millis(5_000)).unwrap();

@@ -66,7 +66,7 @@ impl Cluster {
         let mut cluster = Self::new();
         cluster.set_media(1, admit(), media(&[CALLER, CALLEE]));
         cluster.call(1, 2, 3_000, answer());
-        assert_eq!(std::mem::take(&mut cluster.actions), [Action::MediaChanged(CALL); 2]);
+        assert_eq!(std::mem::take(&mut cluster.actions), vec![Action::MediaChanged(CALL); 2]);
         cluster
     }
 
