@@ -72,7 +72,7 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::ReservedForOperator { .. } => {
                 Forbidden::problem(detail, "ask the operator to make this change")
             }
-            ClusterApiError::TooManyChanges { wait_s, .. } => Problem {
+            ClusterApiError::TooManyChanges { wait_s, .. } => Self {
                 retry_after_s: wait_s,
                 ..TooManyRequests::problem(detail, format!("retry in {wait_s} s"))
             },

@@ -256,6 +256,20 @@ fn is_awaited(record: &CallRecord, change: &ScriptChange) -> bool {
     }
 }
 
+fn script_out_of_bounds(script: &ScriptChange) -> Option<&'static str> {
+    match script {
+        ScriptChange::Fetched(Ok(verbs)) => {
+            Verb::exceeded_limit(verbs).map(|_| "size of the script")
+        }
+        ScriptChange::Fetched(Err(cause))
+        | ScriptChange::Skipped(cause)
+        | ScriptChange::Dropped { cause, .. } => {
+            (cause.text.len() > limits::MAX_CAUSE_BYTES).then_some("length of a cause")
+        }
+        ScriptChange::Resumed => None,
+    }
+}
+
 /// Returns the part of a command that exceeds a limit or refers to nothing.
 fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static str> {
     let size =
@@ -272,17 +286,7 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
     }
     match &command.change {
         CallChange::Dial(dial) => dial_out_of_bounds(usize::from(record.round().end), dial),
-        CallChange::Script(script) => match &**script {
-            ScriptChange::Fetched(Ok(verbs)) => {
-                Verb::exceeded_limit(verbs).and(Some("script size"))
-            }
-            ScriptChange::Fetched(Err(cause))
-            | ScriptChange::Skipped(cause)
-            | ScriptChange::Dropped { cause, .. } => {
-                (cause.text.len() > limits::MAX_CAUSE_BYTES).then_some("length of a cause")
-            }
-            ScriptChange::Resumed => None,
-        },
+        CallChange::Script(script) => script_out_of_bounds(script),
         CallChange::Link(link) => {
             size(&link.offer).or(index(record.spare_targets() > 0 && !link.target.parallel))
         }
