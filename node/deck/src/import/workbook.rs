@@ -33,6 +33,16 @@ struct Workbook<'a> {
     proceed: &'a dyn Fn() -> Result<(), ImportError>,
 }
 
+/// Counts the elements that the parser keeps in memory, in all parts, because an archive can give its
+/// parts any name.
+#[derive(Default)]
+struct HeldElements {
+    /// The last eight bytes.
+    recent: u64,
+    sheets: usize,
+    strings: usize,
+}
+
 pub(super) fn is_archive(file: &[u8]) -> bool {
     file.starts_with(b"PK\x03\x04")
 }
@@ -88,10 +98,13 @@ fn measure(file: &[u8], proceed: &dyn Fn() -> Result<(), ImportError>) -> Result
     }
     let mut unpacked = 0;
     let mut block = vec![0_u8; 256 << 10];
+    let mut held = HeldElements::default();
     for index in 0..archive.len() {
         let mut part = archive.by_index(index).map_err(|_| NOT_XLSX)?;
         let name = part.name().map(|name| name.to_ascii_lowercase()).map_err(|_| NOT_XLSX)?;
         let is_styles = name.ends_with("styles.xml");
+        let is_links = name.rsplit('.').next() == Some("rels");
+        let start = unpacked;
         let mut styles = Vec::new();
         while let length @ 1.. = part.read(&mut block).map_err(|_| NOT_XLSX)? {
             proceed()?;
@@ -99,6 +112,11 @@ fn measure(file: &[u8], proceed: &dyn Fn() -> Result<(), ImportError>) -> Result
             if unpacked > MAX_UNPACKED_BYTES {
                 return Err(too_large("MiB when it is unpacked", MAX_UNPACKED_BYTES >> 20));
             }
+            // The parser copies the target of a link for every sheet that uses it.
+            if is_links && unpacked - start > MAX_LINKS_BYTES {
+                return Err(too_large("MiB of links in one part", MAX_LINKS_BYTES >> 20));
+            }
+            held.count(block.get(..length).unwrap_or_default())?;
             if is_styles {
                 styles.extend(block.iter().take(length));
             }
@@ -134,6 +152,29 @@ fn check_styles(xml: &[u8]) -> Result<(), ImportError> {
         }
     }
     Ok(())
+}
+
+impl HeldElements {
+    fn count(&mut self, xml: &[u8]) -> Result<(), ImportError> {
+        for byte in xml {
+            if matches!(byte, ..=b' ' | b'/' | b'>') {
+                match self.recent.to_be_bytes() {
+                    [.., b'<' | b':', b's', b'h', b'e', b'e', b't'] => self.sheets += 1,
+                    [.., b'<' | b':', b's', b'i'] => self.strings += 1,
+                    _ => {}
+                }
+            }
+            self.recent = (self.recent << 8) | u64::from(*byte);
+        }
+        // An end tag with a namespace prefix is counted too.
+        if self.sheets > 2 * MAX_SHEETS {
+            return Err(too_large("sheets", MAX_SHEETS));
+        }
+        if self.strings > MAX_STRINGS {
+            return Err(too_large("different texts", MAX_STRINGS));
+        }
+        Ok(())
+    }
 }
 
 impl Workbook<'_> {
@@ -255,6 +296,8 @@ const JULIAN_1904: i64 = 2_416_481;
 const MAX_UNPACKED_BYTES: usize = 512 << 20;
 const MAX_CELLS: usize = 20_000_000;
 const MAX_SHEETS: usize = 32;
+const MAX_STRINGS: usize = 8_000_000;
+const MAX_LINKS_BYTES: usize = 4 << 20;
 const MAX_PARTS: usize = 4_096;
 const MAX_STYLES_BYTES: usize = 16 << 20;
 const MAX_STYLE_TAGS: usize = 200_000;

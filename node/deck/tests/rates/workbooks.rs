@@ -40,8 +40,16 @@ fn an_error_names_the_sheet_and_the_row() {
 
 #[test]
 fn a_hostile_or_damaged_workbook_is_rejected() {
-    let error = read(include_bytes!("files/hostile-styles.xlsx")).unwrap_err();
-    assert!(matches!(error, ImportError::WorkbookTooLarge { .. }), "{error}");
+    let hostile: [&[u8]; 4] = [
+        include_bytes!("files/hostile-styles.xlsx"),
+        include_bytes!("files/hostile-strings.xlsx"),
+        include_bytes!("files/hostile-sheets.xlsx"),
+        include_bytes!("files/hostile-links.xlsx"),
+    ];
+    for file in hostile {
+        let error = read(file).unwrap_err();
+        assert!(matches!(error, ImportError::WorkbookTooLarge { .. }), "{error}");
+    }
     for place in (4..ORIGINS.len()).step_by(61) {
         let mut damaged = ORIGINS.to_vec();
         damaged[place] ^= 0xff;

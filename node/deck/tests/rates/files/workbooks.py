@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Writes the workbooks of the tests into the current directory. It needs openpyxl."""
 from datetime import date, datetime, time
+from zipfile import ZIP_DEFLATED, ZipFile
 
 from openpyxl import Workbook
 
@@ -38,3 +39,11 @@ book.active.append(["Code", "Rate"])
 book.active.append([49, 0.01])
 book.active["B2"].number_format = "[" * 300
 book.save("hostile-styles.xlsx")
+
+for name, part, text in [
+    ("strings", "xl/sharedStrings.xml", "<sst>" + "<si/>" * 8_000_001 + "</sst>"),
+    ("sheets", "xl/any-name", '<sheet id="a"/>' * 1_000),
+    ("links", "xl/_rels/any-name.rels", '<Relationship Id="a" Target="' + "a" * (5 << 20) + '"/>'),
+]:
+    with ZipFile(f"hostile-{name}.xlsx", "w", ZIP_DEFLATED, compresslevel=9) as archive:
+        archive.writestr(part, text)
