@@ -4,9 +4,9 @@
 use holdline_kit::check::follows_from_lost_address;
 use holdline_kit::peer::{Anomaly, Kind, UaMethod, UaRole, Way};
 use holdline_model::limits::IN_SERVICE_MS;
-use holdline_model::{Disposition, HangupBy, Relocation};
+use holdline_model::{Disposition, EndReason, HangupBy, Relocation};
 
-use crate::history::{ACK, ANSWER, BYE, CANCEL, Call, Dialog, INVITE, bye_of, released};
+use crate::history::{ACK, ANSWER, BYE, Bill, CANCEL, Call, Dialog, INVITE, bye_of, released};
 use crate::incident::{Cause, Condition, DISCOVERY_MS, Event, IN_FLIGHT_MS, Incident, Incidents};
 use crate::report::{Allowance, Finding, Harm, Report};
 
@@ -49,6 +49,7 @@ pub(crate) fn check(call: &Call, incidents: &Incidents, report: &mut Report) {
         found.extend(case.harm(Harm::Failed, "it was not placed".to_owned(), None));
     }
     found.extend(case.surplus());
+    found.extend(call.side_charges.iter().find_map(|charge| case.side_charge(charge)));
     for dialog in call.dialogs() {
         found.extend(case.never_ended(dialog));
         found.extend(case.reinvites(dialog));
@@ -405,6 +406,24 @@ impl Case<'_> {
         let detail = format!("{} surplus CDRs for {answers} answers", surplus.len());
         self.harm(Harm::BilledTwice, detail, None)
             .filter(|_| surplus.len() > answers.saturating_sub(connected))
+    }
+
+    /// A call has at most one side charge of each kind, with the outcome and duration of its own CDR.
+    fn side_charge(&self, charge: &Bill) -> Option<Finding> {
+        let Call { bills, side_charges, .. } = self.call;
+        let count =
+            side_charges.iter().filter(|bill| bill.side_charge == charge.side_charge).count();
+        if count > 1 {
+            return self.harm(Harm::BilledTwice, format!("{count} side charges of one kind"), None);
+        }
+        // Each payer has its own waivers for abandoned calls.
+        let is_matching = |own: &Bill| {
+            own.call == charge.call
+                && own.disposition == charge.disposition
+                && (own.duration_ms == charge.duration_ms || own.end_reason == EndReason::Abandoned)
+        };
+        self.harm(Harm::WrongCdr, "a side charge differs from the call's CDR".to_owned(), None)
+            .filter(|_| !bills.iter().any(is_matching))
     }
 
     /// Returns the allowance for an error in the billed duration, if the call spanned an outage that

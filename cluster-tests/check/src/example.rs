@@ -41,6 +41,7 @@ pub fn bill(number: &str, duration_ms: u64) -> Bill {
         call: "a".to_owned(),
         is_own: true,
         is_surplus: false,
+        side_charge: None,
         callee_call_id: String::new(),
         disposition: Disposition::Answered,
         status: 200,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use holdline_kit::peer::{Entry, Kind, UaMethod, UaRole, Way};
-use holdline_model::{Disposition, EndReason, HangupBy, Relocation};
+use holdline_model::{Disposition, EndReason, HangupBy, Relocation, TransferKind};
 
 use crate::incident::{Event, Incidents};
 
@@ -37,6 +37,8 @@ pub struct Call {
     pub bills: Vec<Bill>,
     /// The CDRs of answers that were not connected. They are not among `bills`.
     pub surplus: Vec<Bill>,
+    /// The CDRs of further payers for the whole call. They are not among `bills` either.
+    pub side_charges: Vec<Bill>,
 }
 
 /// What the scenario ordered for a call, and what its parties can do.
@@ -70,6 +72,8 @@ pub struct Bill {
     pub is_own: bool,
     /// Whether it has only the charge for an answer that was not connected.
     pub is_surplus: bool,
+    /// Its kind, if it is a side charge.
+    pub side_charge: Option<TransferKind>,
     pub callee_call_id: String,
     pub disposition: Disposition,
     pub status: u16,
@@ -110,6 +114,7 @@ impl History {
             let call = history.call(&bill.number);
             match bill.is_surplus {
                 true => call.surplus.push(bill),
+                false if bill.side_charge.is_some() => call.side_charges.push(bill),
                 false => call.bills.push(bill),
             }
         }
@@ -227,7 +232,10 @@ impl fmt::Display for Call {
                 write!(f, " {at} {kind} {direction} {},", peer.ip())?;
             }
         }
-        self.bills.iter().try_for_each(|bill| write!(f, "\n      {bill:?}"))
+        self.bills
+            .iter()
+            .chain(&self.side_charges)
+            .try_for_each(|bill| write!(f, "\n      {bill:?}"))
     }
 }
 

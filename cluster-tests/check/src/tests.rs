@@ -1,7 +1,7 @@
 //! Each test changes one detail of a good call, and expects exactly the harms that follow.
 
 use holdline_kit::peer::{Anomaly, Kind, UaMethod, UaRole};
-use holdline_model::{Disposition, HangupBy, Relocation};
+use holdline_model::{Disposition, HangupBy, Relocation, TransferKind};
 
 use crate::api::{Progress, Request, problems};
 use crate::example::{address, bill, dialog};
@@ -275,6 +275,19 @@ fn an_admitted_call_has_one_cdr_with_its_outcome() {
     good().with(|call| call.surplus.push(bill("1", 0))).harms(&[H::BilledTwice]);
     let busy = run("0>INVITE, 5<486 INVITE", &[], Some(2_000));
     busy.with(|call| call.plan.status = Some(486)).harms(&[H::Overbilled]);
+}
+
+#[test]
+fn a_side_charge_appears_once_and_agrees_with_the_calls_cdr() {
+    use TransferKind::{Caller, Inbound};
+    let charged = |kinds: &[TransferKind], ms: u64| {
+        let charge = |kind| Bill { is_own: false, side_charge: Some(kind), ..bill("1", ms) };
+        let dialogs = [dialog("1", UaRole::Callee, CALLEE), dialog("1", UaRole::Caller, CALLER)];
+        Run(History::new(dialogs, kinds.iter().copied().map(charge).chain([bill("1", 20_000)])))
+    };
+    charged(&[Inbound, Caller], 20_000).harms(&[]);
+    charged(&[Inbound, Inbound], 20_000).harms(&[H::BilledTwice]);
+    charged(&[Inbound], 25_000).harms(&[H::WrongCdr]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdline_api::{CdrKind, CdrView};
 use holdline_check::{Bill, Call, Condition, Finding, History, Incident, Report};
-use holdline_model::{Disposition, HangupBy, Relocation};
+use holdline_model::{Disposition, HangupBy, Relocation, TransferKind};
 use tokio::time::Instant;
 
 use crate::ua::{Anomaly, Ledger};
@@ -113,6 +113,9 @@ pub fn bill(cdr: &CdrView) -> Bill {
         call: cdr.call.to_string(),
         is_own: cdr.kind == CdrKind::Call,
         is_surplus: cdr.kind == CdrKind::Surplus,
+        side_charge: (cdr.kind == CdrKind::Inbound)
+            .then_some(TransferKind::Inbound)
+            .or((cdr.kind == CdrKind::Caller).then_some(TransferKind::Caller)),
         callee_call_id: cdr.callee_call_id.clone(),
         disposition: named(&dispositions, cdr.disposition.as_str(), Disposition::as_str),
         status: cdr.status,
