@@ -27,7 +27,8 @@ fn deck() -> RateDeck {
 /// Returns the routing with the deck as the tenant's inbound deck.
 #[must_use]
 pub fn priced_inbound(routing: &Routing, tenant: &str) -> Arc<Routing> {
-    let of_tenants = [(tenant.into(), deck())].into();
+    let terms = SellTerms { deck: Some(deck()), currency: None, unpriced: UnpricedPolicy::Pass };
+    let of_tenants = [(tenant.into(), terms)].into();
     let decks = InboundDecks { of_tenants, ..InboundDecks::default() };
     Arc::new(routing.clone().with_version(1).with_inbound_decks(decks))
 }

@@ -123,7 +123,9 @@ impl CdrTotals {
         if cdr.tenant.as_str() == SELFTEST_TENANT {
             return Self { cost: rating.cost.unwrap_or_default(), ..Self::default() };
         }
+        let is_answered = cdr.answered_at.is_some();
         let billed = Self {
+            unpriced: (is_answered && *cdr.pricing() == Pricing::Unpriced).into(),
             billed_seconds: rating.billed_seconds.unwrap_or(0),
             price: rating.price.unwrap_or_default(),
             cost: rating.cost.unwrap_or_default(),
@@ -132,12 +134,10 @@ impl CdrTotals {
         if matches!(cdr.details.kind, Some(TransferKind::Inbound | TransferKind::Caller)) {
             return Self { side_charges: 1, ..billed };
         }
-        let is_answered = cdr.answered_at.is_some();
         Self {
             calls: (cdr.details.kind != Some(TransferKind::Surplus)).into(),
             answered: is_answered.into(),
             duration_ms: cdr.duration_ms,
-            unpriced: (is_answered && *cdr.pricing() == Pricing::Unpriced).into(),
             // A callee that hangs up at once leaves the caller no time for its ACK.
             ack_missing: (rating.is_ack_missing && cdr.hangup_by != HangupBy::Callee).into(),
             pdd: cdr.pdd_ms().map_or((0, 0), |ms| (1, ms)),

@@ -151,8 +151,10 @@ pub fn rated_routing(shared: &SharedConfig, tables: &DeckTables) -> Routing {
     });
     inbound.of_tenants.extend(shared.tenants.iter().filter_map(|tenant| {
         let name = tenant.rating.inbound_deck.as_ref()?;
-        let deck = shared.decks.iter().find(|deck| deck.name == *name)?;
-        Some((tenant.name.clone(), loaded(deck, shared.billed_in(&tenant.rating))?))
+        let currency = shared.billed_in(&tenant.rating);
+        let deck = shared.decks.iter().find(|deck| deck.name == *name);
+        let deck = deck.and_then(|deck| loaded(deck, currency));
+        Some((tenant.name.clone(), SellTerms { deck, currency, unpriced: tenant.rating.unpriced }))
     }));
     let by_name = shared.decks.iter().map(|deck| {
         let currency = deck.layout.currency;

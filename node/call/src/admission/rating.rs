@@ -60,6 +60,8 @@ pub(super) fn side_charges(
         pricing,
         cost,
     };
+    // The CDR of an unpriced charge shows the revenue that is lost.
+    let is_billed = |pricing: &Pricing| matches!(pricing, Pricing::Rated(_) | Pricing::Unpriced);
     let mut charges = Vec::new();
     let is_from_carrier = routing.is_carrier(origin.trunk);
     let owner = origin.owner_of(dialed).filter(|owner| is_from_carrier || *owner != origin.tenant);
@@ -68,7 +70,7 @@ pub(super) fn side_charges(
         None => Pricing::NoDeck,
     };
     let cost = routing.inbound_cost(dialed, origin, steps);
-    if pricing.rate().is_some() || cost.is_some() {
+    if is_billed(&pricing) || cost.is_some() {
         charges.push(charge(TransferKind::Inbound, owner.unwrap_or(origin.tenant), pricing, cost));
     }
     if admit.demand.foreign_caller.is_some() && !is_from_carrier {
@@ -76,7 +78,7 @@ pub(super) fn side_charges(
             SaleRequest { number: dialed, origin, is_emergency: false, is_internal: &|| false };
         let (pricing, rejection) = routing.sell(&request, steps);
         rejection.map_or(Ok(()), Err)?;
-        if pricing.rate().is_some() {
+        if is_billed(&pricing) {
             charges.push(charge(TransferKind::Caller, origin.tenant, pricing, None));
         }
     }

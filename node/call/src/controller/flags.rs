@@ -1,6 +1,6 @@
 //! Reports the calls whose CDR is flagged because a payer may be getting something for free.
 
-use holdline_model::{CallChange, EndReason, Pricing, RouteDecision};
+use holdline_model::{CallChange, CallTerms, EndReason, Pricing, RouteDecision};
 
 use super::scope::Scope;
 use crate::Event;
@@ -8,10 +8,14 @@ use crate::Event;
 /// Reports the flag that a committed change sets, if any.
 pub(super) fn report(cx: &mut Scope<'_>, change: &CallChange) {
     let is_unpriced = |decision: &RouteDecision| decision.pricing == Pricing::Unpriced;
+    let has_unpriced = |terms: &CallTerms| {
+        is_unpriced(&terms.decision)
+            || terms.side_charges().iter().any(|charge| charge.pricing == Pricing::Unpriced)
+    };
     let own = &cx.record.admission.trunk;
     let flagged = match change {
         CallChange::Admit(admit) => (admit.terms.as_ref())
-            .filter(|terms| is_unpriced(&terms.decision) && !admit.targets.is_empty())
+            .filter(|terms| has_unpriced(terms) && !admit.targets.is_empty())
             .map(|_| (own, "unpriced")),
         CallChange::Dial(dial) => {
             (dial.transfer.as_ref().and_then(|transfer| transfer.charge.as_ref()))

@@ -8,7 +8,7 @@ use holdline_call::{Input, TestedCall};
 use holdline_kit::driver::*;
 use holdline_kit::money::cents;
 use holdline_model::limit::{Dimension, LimitConfig};
-use holdline_model::{Cdr, EndReason, Flow, Money, TransferKind};
+use holdline_model::{Cdr, EndReason, Flow, Money, Pricing, TransferKind};
 use holdline_routing::{
     Barring, Conditions, InboundDecks, Reachability, Routing, SellTerms, Trunk, TrunkHealth,
     TrunkState, TrunksView, UnpricedPolicy,
@@ -54,7 +54,8 @@ fn routing_with(from: &str, is_inbound_rated: bool) -> Arc<Routing> {
     let terms = SellTerms { deck: Some(retail), currency, unpriced: UnpricedPolicy::Reject };
     let mut inbound = InboundDecks::default();
     if is_inbound_rated {
-        inbound.of_tenants.insert("acme".into(), deck("inbound", INBOUND));
+        let terms = SellTerms { deck: Some(deck("inbound", INBOUND)), ..terms.clone() };
+        inbound.of_tenants.insert("acme".into(), terms);
         inbound.of_carriers.insert(from.into(), deck("origination", COST));
     }
     let routing = Routing::new(trunks, routes()).unwrap().with_version(1);
@@ -279,6 +280,38 @@ fn an_inbound_call_has_its_price_and_the_carriers_cost_wherever_it_ends_up() {
         let ids: BTreeMap<_, _> = world.state.cdrs.iter().map(|cdr| (cdr.id, cdr)).collect();
         assert_eq!(ids.len(), world.state.cdrs.len());
     }
+}
+
+#[test]
+fn an_inbound_deck_without_rates_follows_the_unpriced_policy() {
+    let without_rates = |unpriced| {
+        let terms = SellTerms { deck: None, currency: None, unpriced };
+        let of_tenants = [("acme".into(), terms)].into();
+        let decks = InboundDecks { of_tenants, ..InboundDecks::default() };
+        let routing = Arc::unwrap_or_clone(routing_with("carrier-in", false));
+        world_with("trunk:main", Arc::new(routing.with_inbound_decks(decks)))
+    };
+    let world: &mut World = &mut without_rates(UnpricedPolicy::Reject);
+    dial(world, NUMBER);
+    assert_rejected(world, 403);
+
+    let world: &mut World = &mut without_rates(UnpricedPolicy::Pass);
+    dial(world, NUMBER);
+    talks(world, MAIN);
+    let cdr = world.state.cdrs.iter().find(|cdr| cdr.tenant.as_str() == "acme").unwrap();
+    assert_eq!(
+        (cdr.details.kind, cdr.pricing()),
+        (Some(TransferKind::Inbound), &Pricing::Unpriced)
+    );
+}
+
+#[test]
+fn a_number_whose_row_is_not_loaded_gets_no_free_calls() {
+    let routing = Arc::unwrap_or_clone(routing_with("carrier-in", false));
+    let routing = routing.with_document_tenants(["telco".into(), "default".into()].into());
+    let world: &mut World = &mut world_with("user:bob@example.com", Arc::new(routing));
+    dial(world, NUMBER);
+    assert_rejected(world, 403);
 }
 
 #[test]

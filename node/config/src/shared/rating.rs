@@ -54,7 +54,8 @@ pub(super) fn read(table: &Table<'_>, deck_names: &[&str]) -> RatingConfig {
         /// currency is then rejected.
         currency: ty::parsed::<Currency>("string"), defaults_to("that of the sell deck");
         /// What happens to a call for which the sell deck has no rate: `reject` it with 403, or
-        /// `pass` it. Either way its CDR is marked `unpriced`.
+        /// `pass` it. Either way its CDR is marked `unpriced`. It also applies to the calls to the
+        /// tenant's numbers while its inbound deck has no rates.
         unpriced: ty::choice(policies), or(UnpricedPolicy::Reject);
     }
     RatingConfig { sell_deck, inbound_deck, currency, unpriced }
@@ -289,7 +290,7 @@ impl SharedConfig {
                 && tenants.any(|tenant| tenant.rating.inbound_deck.as_ref() == Some(&deck.name))
             {
                 root.warn(format!(
-                    "inbound deck \"{0}\" has no rates, so the calls that it prices are free: run holdline deck apply {0} FILE",
+                    "inbound deck \"{0}\" has no rates, so the calls that it prices are unpriced, and rejected unless `unpriced = \"pass\"`: run holdline deck apply {0} FILE",
                     deck.name
                 ));
             }

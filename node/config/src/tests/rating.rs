@@ -61,7 +61,7 @@ fn inbound_decks_must_be_in_the_tenants_currency() {
         with_deck(keys).replace("name = \"acme\"", "name = \"acme\"\ninbound_deck = \"in\"")
     };
     let (shared, warnings) = load_cluster(&sold("currency = \"EUR\"")).unwrap();
-    assert!(format!("{warnings:?}").contains("so the calls that it prices are free"));
+    assert!(format!("{warnings:?}").contains("so the calls that it prices are unpriced"));
     let acme = shared.tenants.iter().find(|tenant| tenant.name.as_str() == "acme").unwrap();
     assert_eq!(acme.sell_policy().inbound_deck.as_deref(), Some("in"));
     let error = load_cluster(&sold("currency = \"USD\"")).unwrap_err();

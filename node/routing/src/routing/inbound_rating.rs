@@ -1,6 +1,7 @@
 //! What the owner of a number pays for a call to it, and what the carrier that delivers the call charges.
 //!
-//! Both rates are those of the dialed number. A number without a rate is free.
+//! Both rates are those of the dialed number. A number that its deck does not list is free, but a deck
+//! without rates leaves every call unpriced.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,14 +10,14 @@ use std::sync::Arc;
 use holdline_model::{Cause, EndReason, Name, Pricing, Rate};
 
 use super::outbound::Exclusion;
-use super::{RateDeck, Routing};
+use super::{RateDeck, Routing, SellTerms, UnpricedPolicy};
 use crate::{CallOrigin, Steps};
 
 /// The decks that the document has for inbound calls. A row names its own in its [`super::SellPolicy`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InboundDecks {
     /// The prices, by the name of the tenant.
-    pub of_tenants: BTreeMap<Name, RateDeck>,
+    pub of_tenants: BTreeMap<Name, SellTerms>,
     /// The costs, by the name of the carrier's trunk.
     pub of_carriers: BTreeMap<Name, RateDeck>,
 }
@@ -31,7 +32,7 @@ impl Routing {
     /// Returns how a call to `number` is priced for its `owner`.
     ///
     /// # Errors
-    /// The cause, if the owner's deck blocks the call.
+    /// The cause, if the owner's deck blocks the call, or has no rates and unpriced calls are rejected.
     pub fn sell_inbound(
         &self,
         owner: &str,
@@ -39,7 +40,14 @@ impl Routing {
         origin: &CallOrigin<'_>,
         steps: &mut Steps,
     ) -> Result<Pricing, Cause> {
-        let Some(deck) = self.inbound_deck_of(owner) else { return Ok(Pricing::NoDeck) };
+        let Some(terms) = self.inbound_terms_of(owner) else { return Ok(Pricing::NoDeck) };
+        let Some(deck) = &terms.deck else {
+            steps.record(|| format!("inbound price for tenant {owner}: no rates are loaded"));
+            return match terms.unpriced {
+                UnpricedPolicy::Reject => Err(EndReason::Unpriced.cause(403)),
+                UnpricedPolicy::Pass => Ok(Pricing::Unpriced),
+            };
+        };
         steps.record(|| {
             format!("inbound price for tenant {owner}: {}", deck.describe(number, origin))
         });
@@ -62,13 +70,14 @@ impl Routing {
         deck.priced(number, origin).ok().map(Arc::new)
     }
 
-    fn inbound_deck_of(&self, tenant: &str) -> Option<Cow<'_, RateDeck>> {
-        if let Some(deck) = self.inbound_decks.of_tenants.get(tenant) {
-            return Some(Cow::Borrowed(deck));
+    /// Returns how the calls to a tenant's numbers are priced, or `None` if they are not.
+    fn inbound_terms_of(&self, tenant: &str) -> Option<Cow<'_, SellTerms>> {
+        if let Some(terms) = self.inbound_decks.of_tenants.get(tenant) {
+            return Some(Cow::Borrowed(terms));
         }
-        let policy = &self.rows.get(tenant)?.sell;
-        let found = self.sell_deck(policy.inbound_deck.as_ref()?)?;
-        let currency = self.currency_of(tenant).or(policy.currency).or(found.currency);
-        Some(Cow::Owned(RateDeck { currency, ..found.rates.clone()? }))
+        let Some(row) = self.rows.get(tenant) else { return self.terms_without_row(tenant) };
+        let name = row.sell.inbound_deck.as_ref()?;
+        let currency = self.currency_of(tenant).or(row.sell.currency);
+        Some(Cow::Owned(self.terms_of_deck(name, currency, row.sell.unpriced)))
     }
 }

@@ -101,7 +101,7 @@ impl Routing {
     }
 
     /// Returns the deck that a row means by a name.
-    pub(super) fn sell_deck(&self, name: &str) -> Option<&SellDeck> {
+    fn sell_deck(&self, name: &str) -> Option<&SellDeck> {
         self.sell_decks.get(name).or_else(|| self.former_decks.get(name))
     }
 
@@ -110,19 +110,34 @@ impl Routing {
         if let Some(terms) = self.sell_terms.get(tenant) {
             return Some(Cow::Borrowed(terms));
         }
-        let Some(row) = self.rows.get(tenant) else {
-            let is_missing = !self.document_tenants.as_ref()?.contains(tenant);
-            let terms = SellTerms { deck: None, currency: None, unpriced: UnpricedPolicy::Reject };
-            return is_missing.then_some(Cow::Owned(terms));
+        let Some(row) = self.rows.get(tenant) else { return self.terms_without_row(tenant) };
+        let SellPolicy { currency, unpriced, is_limited, .. } = row.sell;
+        match &row.sell.deck {
+            Some(name) => Some(Cow::Owned(self.terms_of_deck(name, currency, unpriced))),
+            None => is_limited.then_some(Cow::Owned(SellTerms { deck: None, currency, unpriced })),
+        }
+    }
+
+    /// Returns terms that reject every priced call, if the tenant's row has yet to be loaded.
+    pub(super) fn terms_without_row(&self, tenant: &str) -> Option<Cow<'_, SellTerms>> {
+        let is_missing = !self.document_tenants.as_ref()?.contains(tenant);
+        let terms = SellTerms { deck: None, currency: None, unpriced: UnpricedPolicy::Reject };
+        is_missing.then_some(Cow::Owned(terms))
+    }
+
+    /// Returns the terms of a row that names a deck. They reject its calls if there is no such deck.
+    pub(super) fn terms_of_deck(
+        &self,
+        name: &str,
+        currency: Option<Currency>,
+        unpriced: UnpricedPolicy,
+    ) -> SellTerms {
+        let Some(found) = self.sell_deck(name) else {
+            return SellTerms { deck: None, currency, unpriced: UnpricedPolicy::Reject };
         };
-        let policy = &row.sell;
-        let found = policy.deck.as_ref().and_then(|name| self.sell_deck(name));
-        let currency = policy.currency.or_else(|| found?.currency);
-        let deck = found.and_then(|found| Some(RateDeck { currency, ..found.rates.clone()? }));
-        let is_missing = policy.deck.is_some() && found.is_none();
-        let unpriced = if is_missing { UnpricedPolicy::Reject } else { policy.unpriced };
-        let is_billed = policy.deck.is_some() || policy.is_limited;
-        is_billed.then_some(Cow::Owned(SellTerms { deck, currency, unpriced }))
+        let currency = currency.or(found.currency);
+        let deck = found.rates.clone().map(|rates| RateDeck { currency, ..rates });
+        SellTerms { deck, currency, unpriced }
     }
 
     /// Returns the currency in which a tenant with a sell deck is billed.
