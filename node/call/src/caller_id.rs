@@ -187,6 +187,7 @@ pub(crate) fn screen_in_dialog(
         tenant: &trunk.tenant,
         trunk: &trunk.name,
         caller: "",
+        presented: None,
         stir: StirResult::Unsigned,
         numbers: Some(&*env.numbers),
         routed: Some(env.routing.routed_numbers()),

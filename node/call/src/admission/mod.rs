@@ -89,6 +89,8 @@ pub(crate) struct Caller {
     pub(crate) user: Option<Aor>,
     /// Set if the caller presents another party, whose call it forwards by an INVITE of its own.
     forwarding: Option<Box<Forwarding>>,
+    /// The caller ID of the other party, if the caller pays for a call that is dialed on its behalf.
+    presented: Option<String>,
 }
 
 /// A new call whose caller is identified and authorized.
@@ -167,7 +169,7 @@ pub(crate) struct CallNumbers {
 impl Caller {
     /// Returns a caller that presents itself, and has not authenticated as a user.
     pub(crate) const fn new(tenant: Name, trunk: Name) -> Self {
-        Self { tenant, trunk, user: None, forwarding: None }
+        Self { tenant, trunk, user: None, forwarding: None, presented: None }
     }
 
     /// Returns a user who has authenticated.
@@ -195,12 +197,18 @@ impl Caller {
         caller: &'a str,
         verification: Option<&Verification>,
     ) -> CallOrigin<'a> {
+        let forwarded = self.forwarding.as_ref().map(|forwarding| forwarding.caller.as_str());
+        // An extension or a user's name is replaced before the call leaves its tenant.
+        let presented = (self.presented.as_deref().or(forwarded)).filter(|number| {
+            number.starts_with('+') || crate::caller_id::is_anonymous_number(number)
+        });
         CallOrigin {
             now: env.utc_offset.to_utc(now),
             pop: &env.options.pop,
             tenant: &self.tenant,
             trunk: &self.trunk,
             caller,
+            presented,
             numbers: Some(&*env.numbers),
             routed: Some(env.routing.routed_numbers()),
             route_by: None,

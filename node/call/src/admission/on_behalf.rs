@@ -356,8 +356,9 @@ impl Router<'_> {
     ) -> Result<(Dial, Charge), Cause> {
         let Order { kind, uri, named, invite, from, is_signed_by_caller } = order;
         let request = synthetic_invite(payer.flow, &payer.calling, uri, &[], None)?;
-        let call =
-            IdentifiedCall { request, slot: record.call.slot, caller: payer.caller.clone(), named };
+        let presented = with_from(invite, from).map(|message| Routing::number(message.from().uri));
+        let caller = Caller { presented, ..payer.caller.clone() };
+        let call = IdentifiedCall { request, slot: record.call.slot, caller, named };
         let mut destinations =
             self.as_payer(|router| router.route(now, &call)).map_err(Unroutable::cause)?;
         // From is not the payer's, so the payer's number must not replace it.

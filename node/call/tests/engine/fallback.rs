@@ -155,6 +155,28 @@ fn the_owner_pays_for_the_forward_only_if_it_is_used() {
 }
 
 #[test]
+fn a_forward_costs_the_presented_origin_and_sells_for_the_dearer_one() {
+    let retail = deck("retail", "prefix,EEA,non-EEA,increment\n1,0.60,1.20,1/1\n");
+    let cost = deck("carrier-a", "prefix,EEA,non-EEA,increment\n1,0.06,0.30,1/1\n");
+    let terms = SellTerms {
+        currency: retail.currency,
+        deck: Some(retail),
+        unpriced: UnpricedPolicy::Reject,
+    };
+    let routing = Arc::unwrap_or_clone(routing_with("carrier-in", false))
+        .with_decks([("carrier-a".into(), cost)].into())
+        .with_sell_terms([("acme".to_owned(), terms)].into());
+    for (from, expected) in [("+33155500", "[10, 1]"), ("+12125550100", "[20, 5]")] {
+        let world: &mut World = &mut world_with("trunk:main +15550100", Arc::new(routing.clone()));
+        let invite = invite_to("1", NUMBER, SDP).replace("sip:alice@", &format!("sip:{from}@"));
+        world.receive(caller(), invite);
+        fails(world, MAIN, 503);
+        talks(world, CARRIER);
+        assert_eq!(bills(world), [format!("forward acme {expected}")]);
+    }
+}
+
+#[test]
 fn a_target_that_is_busy_or_declines_ends_the_search() {
     for (first, peer) in [("trunk:main", MAIN), ("user:bob@example.com", PHONE)] {
         for rest in ["trunk:backup", "+15550100"] {

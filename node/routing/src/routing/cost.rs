@@ -41,7 +41,7 @@ impl Routing {
         origin: &CallOrigin<'_>,
     ) -> Option<Arc<Rate>> {
         let caller = self.caller_shown_to(trunk, number, origin);
-        let origin = CallOrigin { caller: &caller, ..*origin };
+        let origin = CallOrigin { caller: &caller, presented: None, ..*origin };
         self.decks.get(trunk)?.priced(number, &origin).ok().map(Arc::new)
     }
 
@@ -53,9 +53,13 @@ impl Routing {
         number: &str,
         origin: &CallOrigin<'a>,
     ) -> Cow<'a, str> {
-        let matters = self.decks.get(trunk).is_some_and(|deck| deck.table.depends_on_caller());
-        if !(matters && self.has_rules()) {
-            return Cow::Borrowed(origin.caller);
+        let deck = self.decks.get(trunk).filter(|deck| deck.table.depends_on_caller());
+        let Some(deck) = deck else { return Cow::Borrowed(origin.caller) };
+        // The jurisdiction of a forwarded call is that of the forwarding number.
+        let presented = origin.presented.filter(|_| !deck.table.has_jurisdictions());
+        let mut caller = presented.unwrap_or(origin.caller);
+        if !self.has_rules() {
+            return Cow::Borrowed(caller);
         }
         let route = self.route(&format!("sip:{number}@invalid"), origin);
         let stages = [
@@ -66,8 +70,7 @@ impl Routing {
             ),
         ];
         // A translation usually changes only the format of a number, so `caller` does not follow it.
-        let mut caller = origin.caller;
-        let mut shown = origin.caller.to_owned();
+        let mut shown = caller.to_owned();
         for (stage, rules) in stages {
             let Some(next) = rules.calling(stage, &shown, origin) else { break };
             if next != rules.translated_caller(&shown) {
@@ -88,7 +91,7 @@ impl Routing {
     ) -> Option<Exclusion> {
         let deck = self.decks.get(&trunk.name)?;
         let caller = self.caller_shown_to(&trunk.name, number, origin);
-        match deck.rate(number, &CallOrigin { caller: &caller, ..*origin }) {
+        match deck.rate(number, &CallOrigin { caller: &caller, presented: None, ..*origin }) {
             None => Some(Exclusion::NoRate),
             Some(rate) => (rate.tariff.status != RateStatus::Priced).then_some(Exclusion::Blocked),
         }
@@ -107,7 +110,7 @@ impl Routing {
             return member.cost.map(Price::from_millionths);
         };
         let caller = self.caller_shown_to(trunk, number, origin);
-        let origin = &CallOrigin { caller: &caller, ..*origin };
+        let origin = &CallOrigin { caller: &caller, presented: None, ..*origin };
         let rate =
             deck.rate(number, origin).filter(|rate| rate.tariff.status == RateStatus::Priced)?;
         let minute = rate.tariff.price(Jurisdiction::of(origin.caller, number), 60);
@@ -123,7 +126,7 @@ impl Routing {
     ) -> Option<String> {
         let deck = self.decks.get(&trunk.name)?;
         let caller = self.caller_shown_to(&trunk.name, number, origin);
-        Some(deck.describe(number, &CallOrigin { caller: &caller, ..*origin }))
+        Some(deck.describe(number, &CallOrigin { caller: &caller, presented: None, ..*origin }))
     }
 }
 
@@ -171,7 +174,15 @@ impl RateDeck {
 
     fn rate(&self, number: &str, origin: &CallOrigin<'_>) -> Option<DeckRate<'_>> {
         let digits = DialPrefix::of_number(number)?;
-        let rate = self.table.lookup_from(origin.caller, digits, origin.now)?;
+        let mut rate = self.table.lookup_from(origin.caller, digits, origin.now)?;
+        // The carrier charges for the caller ID that it is shown, but a PBX can claim to forward any.
+        if let Some(presented) = origin.presented {
+            let other = self.table.lookup_from(presented, digits, origin.now)?;
+            let jurisdiction = Jurisdiction::of(origin.caller, number);
+            rate = std::cmp::max_by_key(other, rate, |rate| {
+                (rate.tariff.status != RateStatus::Priced, rate.tariff.price(jurisdiction, 60))
+            });
+        }
         // 11833 is not +1, and extension 882 is not +882: a short code needs a row of its own.
         let dialed = DialedNumber::new(number);
         let code = dialed.digits().unwrap_or_default();

@@ -43,6 +43,7 @@ impl Routing {
             tenant: from.map_or(&cdr.tenant, |trunk| &trunk.tenant),
             trunk: &cdr.trunk_in,
             caller: &Self::number(caller),
+            presented: None,
             stir: cdr
                 .decision
                 .as_ref()

@@ -19,6 +19,8 @@ pub struct CallOrigin<'a> {
     pub trunk: &'a str,
     /// The calling number.
     pub caller: &'a str,
+    /// The caller ID that the callee is shown instead, if the call is forwarded or transferred.
+    pub presented: Option<&'a str>,
     /// The result of STIR/SHAKEN verification. A call that was not verified counts as unsigned.
     pub stir: StirResult,
     /// The number table. `None` stands for an empty one.
