@@ -8,7 +8,7 @@ use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdline_api::kind::{BodyTimeout, BodyTooLarge, Timeout};
-use holdline_api::{AuditRule, Problem, Right};
+use holdline_api::{AuditRule, Problem, Right, WIDE_CHANGE_TIMEOUT, may_affect_all_tenants};
 use holdline_model::access::Holder;
 use tokio::time::{Instant, timeout_at};
 
@@ -37,21 +37,26 @@ pub(super) async fn check(
     let import = import_limit(&request);
     let limit = import.unwrap_or(limit);
     let is_bulk = import.is_some() || path == holdline_api::remove_tenants::PATH;
-    let timeout = if is_bulk { IMPORT_TIMEOUT } else { limits.request_timeout };
+    let receiving = if is_bulk { IMPORT_TIMEOUT } else { limits.request_timeout };
+    let timeout = match may_affect_all_tenants(request.method(), path) {
+        true => receiving.max(WIDE_CHANGE_TIMEOUT),
+        false => receiving,
+    };
     if announced_too_large(&request, limit) {
         return too_large(limit).into_response();
     }
-    let deadline = Instant::now() + timeout;
+    let began = Instant::now();
     // A body that never arrives must not look like a change whose outcome is unknown.
     if import.is_none() && !request.body().is_end_stream() {
-        match timeout_at(deadline, to_bytes(std::mem::take(request.body_mut()), limit)).await {
+        let body = to_bytes(std::mem::take(request.body_mut()), limit);
+        match timeout_at(began + receiving, body).await {
             Ok(Ok(body)) => *request.body_mut() = Body::from(body),
             Ok(Err(_)) => return too_large(limit).into_response(),
             Err(_) => return body_timeout().into_response(),
         }
     }
     let querier = request.extensions().get::<Holder>().filter(|_| is_query(&request)).cloned();
-    let response = timeout_at(deadline, async {
+    let response = timeout_at(began + timeout, async {
         let _turn = match &querier {
             Some(holder) => Some(queries.wait(holder).await),
             None => None,

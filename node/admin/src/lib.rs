@@ -84,7 +84,7 @@ pub struct AdminLimits {
     pub requests: usize,
     /// How many of these requests may read records or statistics at a time. Further ones wait.
     pub queries: usize,
-    /// A request that takes longer gets 504.
+    /// A request that takes longer gets 504, unless it is an import or may affect all tenants.
     pub request_timeout: Duration,
     /// How long a client may take to send the request line and headers.
     pub head_timeout: Duration,

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use ureq::tls::TlsConfig;
 use ureq::{Agent, AsSendBody, Body, BodyReader};
 
-use crate::endpoint::{Raw, Request};
+use crate::endpoint::{Raw, Request, WIDE_CHANGE_TIMEOUT, may_affect_all_tenants};
 use crate::problem::Problem;
 
 /// A client of the admin API. It tries its URLs in order until a node responds.
@@ -24,7 +24,8 @@ pub struct Client {
     token: Arc<TokenSource>,
     headers: Vec<(&'static str, String)>,
     stale: bool,
-    timeout: Duration,
+    /// `None` allows a little more than a node does for the request.
+    timeout: Option<Duration>,
 }
 
 type TokenSource = dyn Fn(&str) -> Option<String> + Send + Sync;
@@ -106,13 +107,13 @@ impl Client {
             .proxy(None);
         let agent = config.build().into();
         let token = Arc::new(token);
-        Self { agent, urls, token, headers: Vec::new(), stale: false, timeout: REQUEST_TIMEOUT }
+        Self { agent, urls, token, headers: Vec::new(), stale: false, timeout: None }
     }
 
     /// Sets the time allowed for a request to one node, which includes reading the response.
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Self {
-        Self { timeout, ..self }
+        Self { timeout: Some(timeout), ..self }
     }
 
     /// Sets whether reads may return a node's local state, which needs no quorum.
@@ -245,7 +246,10 @@ impl Client {
         &self,
         request: http::Request<impl AsSendBody>,
     ) -> Result<http::Response<Body>, ureq::Error> {
-        let request = self.agent.configure_request(request).timeout_global(Some(self.timeout));
+        let is_wide = may_affect_all_tenants(request.method(), request.uri().path());
+        let default = if is_wide { WIDE_CHANGE_TIMEOUT + REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
+        let timeout = self.timeout.unwrap_or(default);
+        let request = self.agent.configure_request(request).timeout_global(Some(timeout));
         self.agent.run(request.build())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Display};
 use std::marker::PhantomData;
+use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::http::{self, Method, header};
@@ -18,6 +19,17 @@ pub struct Endpoint {
     pub path: &'static str,
     /// What the endpoint requires of its caller.
     pub right: Right,
+}
+
+/// How long a node works on a request for which [`may_affect_all_tenants`] holds.
+pub const WIDE_CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns whether a request changes the whole document, a profile or a deck. The node may then have
+/// to check the row of every tenant.
+#[must_use]
+pub fn may_affect_all_tenants(method: &Method, path: &str) -> bool {
+    let is_inherited = ["/v1/profiles/", "/v1/decks/"].iter().any(|start| path.starts_with(start));
+    !method.is_safe() && (is_inherited || path == "/v1/config")
 }
 
 /// The response type of an endpoint that does not respond with JSON.
@@ -127,6 +139,25 @@ mod tests {
             format!("{request:?}"),
             "POST /v1/bans/192.0.2.0%2F24%3F%23?duration_s=60&scope=new&a=%2B1+%26b%3D2"
         );
+    }
+
+    #[test]
+    fn only_changes_to_the_document_a_profile_or_a_deck_may_affect_all_tenants() {
+        let wide = crate::endpoints()
+            .filter(|endpoint| super::may_affect_all_tenants(&endpoint.method, endpoint.path));
+        let mut wide: Vec<_> =
+            wide.map(|endpoint| format!("{} {}", endpoint.method, endpoint.path)).collect();
+        wide.sort_unstable();
+        let expected = [
+            "DELETE /v1/decks/{name}",
+            "DELETE /v1/profiles/{name}",
+            "PATCH /v1/profiles/{name}",
+            "PUT /v1/config",
+            "PUT /v1/decks/{name}",
+            "PUT /v1/decks/{name}/markup",
+            "PUT /v1/profiles/{name}",
+        ];
+        assert_eq!(wide, expected);
     }
 
     #[test]

@@ -39,7 +39,7 @@ pub mod time;
 
 pub use alarm_kind::{AlarmKind, Concern};
 pub use client::{Client, ClientError, Response, ResponseStream};
-pub use endpoint::{Endpoint, Raw, Request, encoded};
+pub use endpoint::{Endpoint, Raw, Request, WIDE_CHANGE_TIMEOUT, encoded, may_affect_all_tenants};
 pub use holdline_derive::{TenantQuery, View};
 pub use holdline_model::access::{AccessRole, AuditKind};
 pub use holdline_model::{

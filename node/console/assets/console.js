@@ -4,6 +4,8 @@
 const SILENCE_MS = 5000; // A node sends an event or a heartbeat every second.
 const BUSY_MS = 10000;
 const UPLOAD_MS = 30 * 60000;
+// A node takes up to two minutes for a change that affects all tenants.
+const CHANGE_MS = 150000;
 const IDLE_MS = 15 * 60000; // Pages whose reads are audited pause after this much inactivity.
 
 const $ = (id) => document.getElementById(id);
@@ -224,7 +226,7 @@ const clicks = {
     const command = $("command").textContent;
     button.disabled = true;
     try {
-      await post("act", button.value);
+      await post("act", button.value, CHANGE_MS);
       $("confirmation").close();
       toast(`Done: ${command}`);
       resume();
@@ -298,7 +300,7 @@ const fields = (form, button) => new URLSearchParams([...new FormData(form, butt
 // Posts one step of a form. If the form has a file, that is the body, and the entries are in the URL.
 async function send(step, form, entries) {
   const [path, upload] = [`${step}/${form.dataset.form}`, form.querySelector("[type=file]")];
-  const sent = upload ? post(`${path}?${entries}`, new Blob([...upload.files]), UPLOAD_MS) : post(path, entries);
+  const sent = upload ? post(`${path}?${entries}`, new Blob([...upload.files]), UPLOAD_MS) : post(path, entries, CHANGE_MS);
   return (await sent).text();
 }
 

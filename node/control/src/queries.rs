@@ -35,8 +35,9 @@ macro_rules! queries {
 queries! {
     /// Places, changes or hangs up a call, if the node owns its slot.
     ServeCall(CallRequest) -> Result<CallId, CallError>;
-    /// Succeeds once the node has activated this configuration version.
-    AwaitConfig(u64) -> ();
+    /// Succeeds once the node has activated this configuration version. Returns whether its rows have
+    /// been merged with it too.
+    AwaitConfig(u64) -> bool;
     /// Succeeds once the node has activated this revision of the tenants' rows.
     AwaitTenants(u64) -> ();
     /// Succeeds once the node routes calls with this trunk enabled (true) or disabled (false).

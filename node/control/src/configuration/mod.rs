@@ -4,6 +4,7 @@
 mod replay;
 mod validation;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -145,10 +146,11 @@ impl Configuration {
         let current = history.current();
         let kept: Vec<_> =
             history.versions.last().iter().flat_map(|last| RatesId::named_in(&last.text)).collect();
-        let planned = self.replica.run(move |_| {
+        let is_heavy = change.is_heavy(&history, context.active.tenants.row_count());
+        let planned = self.tenants.run(is_heavy, move || {
             change.plan(&history, &context).map(|(outcome, plan)| (outcome, Box::new(plan)))
         });
-        let (mut outcome, plan) = planned.await??;
+        let (mut outcome, plan) = planned.await?;
         self.validator.validate_on_nodes(&plan, &mut outcome).await?;
         if dry_run {
             let routing = self.decks.planned_routing(plan.shared.clone()).await?;
@@ -164,7 +166,7 @@ impl Configuration {
             outcome.index = Some(index);
         }
         if !dry_run {
-            outcome.nodes_behind = self.nodes_behind(outcome.version).await;
+            self.await_members(&mut outcome).await;
         }
         Ok(Some(outcome))
     }
@@ -213,21 +215,40 @@ impl Configuration {
         }
     }
 
-    /// Waits for all members to activate a version, and returns those that did not confirm it in
-    /// time.
-    async fn nodes_behind(&self, version: u64) -> Vec<NodeId> {
+    /// Waits for all members to activate the outcome's version, and adds to it those that did not confirm
+    /// it in time, and those that are still merging rows.
+    async fn await_members(&self, outcome: &mut ConfigOutcome) {
         let members = self.replica.raft.status().members.into_keys();
-        let query = AwaitConfig(version);
-        self.forwarder.query_all(members, &query, |_| sleep(ACTIVATION_TIMEOUT)).await.missing
+        let query = AwaitConfig(outcome.version);
+        let responses =
+            self.forwarder.query_all(members, &query, |_| sleep(ACTIVATION_TIMEOUT)).await;
+        outcome.warnings.extend(still_merging(&responses.by_node));
+        outcome.nodes_behind = responses.missing;
     }
 
-    /// Serves [`AwaitConfig`]. A changed profile is active once the rows have been merged with it.
-    pub(crate) async fn await_version(&self, version: u64) -> Result<(), String> {
+    /// Serves [`AwaitConfig`].
+    pub(crate) async fn await_version(&self, version: u64) -> Result<bool, String> {
         let mut config = self.config.clone();
         let settled = config.wait_for(|active| active.version >= version && active.is_settled);
-        let is_active = matches!(timeout(ACTIVATION_TIMEOUT, settled).await, Ok(Ok(_)));
-        is_active.then_some(()).ok_or_else(|| format!("version {version} is not active yet"))
+        drop(timeout(MERGE_TIMEOUT, settled).await);
+        if !wait_for_version(&self.config, version, ACTIVATION_TIMEOUT).await {
+            return Err(format!("version {version} is not active yet"));
+        }
+        Ok(self.config.borrow().is_settled)
     }
+}
+
+/// Describes the nodes whose rows are not settled, if there are any.
+fn still_merging(is_settled: &BTreeMap<NodeId, bool>) -> Option<String> {
+    let merging = is_settled.iter().filter(|(_, is_settled)| !**is_settled);
+    let nodes: Vec<_> = merging.map(|(node, _)| format!("node {node}")).collect();
+    (!nodes.is_empty()).then(|| {
+        format!(
+            "the tenants are still being updated in the background on {}; this is normal with many \
+             tenants, and each keeps its previous settings until its turn",
+            nodes.join(", ")
+        )
+    })
 }
 
 /// The maximum number of attempts to commit a change that conflicts with concurrent ones.
@@ -236,5 +257,22 @@ const MAX_ATTEMPTS: usize = 8;
 /// How long a change waits for the rows to follow the previous one.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// How long a node waits for its rows to follow a version, before it reports that they do not yet.
+const MERGE_TIMEOUT: Duration = Duration::from_millis(1_500);
+
 /// How long to wait for a node to activate a version.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_nodes_that_still_merge_rows_are_mentioned() {
+        let mut is_settled = BTreeMap::from([(NodeId(1), true)]);
+        assert_eq!(still_merging(&is_settled), None);
+        is_settled.extend([(NodeId(2), false), (NodeId(3), false)]);
+        let note = still_merging(&is_settled).unwrap();
+        assert!(note.contains("on node 2, node 3; this is normal"), "{note}");
+    }
+}

@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use holdline_api::{ReroutedView, Right};
 use holdline_config::{
-    Config, ConfigError, ConfigHistory, ConfigPlan, NameKind, NewConfig, PlanError, SecretCipher,
-    SharedConfig,
+    Config, ConfigError, ConfigHistory, ConfigPlan, ConfigSection, NameKind, NewConfig, PlanError,
+    SecretCipher, SharedConfig,
 };
 use holdline_deck::RateTable;
 use holdline_model::access::{AccessRole, ApiToken};
@@ -184,6 +184,24 @@ impl ConfigChange {
         Ok(Some(change.plan(&history, context)?.1.command))
     }
 
+    fn is_revert(&self, history: &ConfigHistory) -> bool {
+        history.unconfirmed().is_some()
+            && self.to == NewConfig::Version(history.current() - 1)
+            && self.confirm_within.is_none()
+    }
+
+    /// Returns whether planning may parse so many rows that it would take the processor from calls. A
+    /// revert parses none, and must not wait.
+    pub(crate) fn is_heavy(&self, history: &ConfigHistory, rows: usize) -> bool {
+        let is_wide = match &self.to {
+            NewConfig::Edited(edit) => {
+                matches!(edit.section, ConfigSection::Profile | ConfigSection::Deck)
+            }
+            other => !other.is_partial(),
+        };
+        is_wide && rows > MAX_ROWS_AT_NORMAL_PRIORITY && !self.is_revert(history)
+    }
+
     /// Plans the change. If the outcome has a new version, the caller must commit the plan's
     /// command.
     ///
@@ -204,9 +222,7 @@ impl ConfigChange {
             return Err(PlanError::NotConfigured.into());
         }
         let unconfirmed = history.unconfirmed();
-        let is_revert = unconfirmed.is_some()
-            && self.to == NewConfig::Version(current - 1)
-            && self.confirm_within.is_none();
+        let is_revert = self.is_revert(history);
         // The text is compared, so that an edit to a comment also creates a version.
         let is_new = is_revert || plan.command.config.text != history.text(current)?;
         let mut effects = Vec::new();
@@ -523,6 +539,9 @@ fn shorter_retention(
 /// The share of a deck's prefixes that an update may remove without confirmation. Carriers retire a
 /// few with most updates, and a confirmation that every import needs protects nothing.
 const ROUTINE_REMOVAL_PERCENT: usize = 5;
+
+/// Parsing this many rows takes a fraction of a second.
+const MAX_ROWS_AT_NORMAL_PRIORITY: usize = 1_000;
 
 /// A rate that an update lets expire within this time counts as removed.
 const EXPIRES_SOON: Duration = Duration::from_secs(24 * 3_600);

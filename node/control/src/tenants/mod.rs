@@ -189,13 +189,13 @@ impl Tenants {
         Ok(Some(outcome))
     }
 
-    /// Runs blocking work. That of a bulk change leaves the processor to calls.
-    async fn run<T: Send + 'static>(
+    /// Runs blocking work. Heavy work leaves the processor to calls.
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
-        is_bulk: bool,
+        is_heavy: bool,
         work: impl FnOnce() -> Result<T, ClusterApiError> + Send + 'static,
     ) -> Result<T, ClusterApiError> {
-        if is_bulk {
+        if is_heavy {
             self.replica.run_low_priority(move |_| work()).await?
         } else {
             self.replica.run(move |_| work()).await?

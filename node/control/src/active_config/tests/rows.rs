@@ -146,6 +146,20 @@ async fn a_row_is_added_changed_and_removed_without_loading_the_document_again()
     running.assert_equals_restart();
 }
 
+#[test]
+fn a_wide_change_to_many_rows_is_heavy_unless_it_is_a_revert() {
+    let mut node = Node::new();
+    node.change(DOCUMENT).unwrap();
+    let mut pending = node.plan("").unwrap();
+    pending.config.confirm_by = Some(Millis(60_000));
+    node.commit(pending);
+    let history = ConfigHistory::read(&node.config, &node.store.reader());
+    let is_heavy = |to, rows| crate::ConfigChange::new(to).is_heavy(&history, rows);
+    assert!(is_heavy(NewConfig::Text(DOCUMENT.to_owned()), 50_000));
+    assert!(!is_heavy(NewConfig::Text(DOCUMENT.to_owned()), 10));
+    assert!(!is_heavy(NewConfig::Version(1), 50_000));
+}
+
 #[tokio::test]
 async fn the_document_overrides_a_row_at_once_and_gives_it_back() {
     let mut running = Running::new();
