@@ -29,7 +29,7 @@ use holdline_storage::StateReader;
 use holdline_switch::active_config::ActiveConfig;
 use holdline_switch::clock::Clock;
 
-pub(crate) use self::rows::{Tables, conflict};
+pub(crate) use self::rows::{Tables, changed_rows, conflict};
 pub(crate) use self::tenant_effects::{Scope, bounded};
 use crate::error::ClusterApiError;
 

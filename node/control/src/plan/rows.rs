@@ -17,7 +17,7 @@ use crate::error::ClusterApiError;
 const MAX_NAMED: usize = 5;
 
 /// Invariant: no two effective resources share a name, a source address or a login.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct Tables {
     pub(crate) tenants: TenantTable,
     routing: Routing,
@@ -26,6 +26,25 @@ pub(crate) struct Tables {
 /// Returns the error for a change that contradicts the rows or the document.
 pub(crate) fn conflict(cause: impl ToString) -> ClusterApiError {
     PlanError::from(ConfigError::Conflict(cause.to_string())).into()
+}
+
+/// Returns the tenants whose rows differ between two states of a node's table. It parses nothing.
+pub(crate) fn changed_rows(old: &TenantTable, new: &TenantTable) -> BTreeSet<Name> {
+    let mut changed = BTreeSet::new();
+    let mut earlier = old.rows(None).peekable();
+    for row in new.rows(None) {
+        if earlier.next_if(|was| Arc::ptr_eq(was, row)).is_some() {
+            continue;
+        }
+        while let Some(removed) = earlier.next_if(|was| was.name < row.name) {
+            changed.insert(removed.name.clone());
+        }
+        if earlier.next_if(|was| was.name == row.name).is_none_or(|was| !Arc::ptr_eq(was, row)) {
+            changed.insert(row.name.clone());
+        }
+    }
+    changed.extend(earlier.map(|removed| removed.name.clone()));
+    changed
 }
 
 impl Tables {
@@ -54,6 +73,19 @@ impl Tables {
     pub(crate) fn remove(&mut self, tenant: &str) {
         self.routing.remove_tenant(tenant);
         self.tenants.remove(tenant);
+    }
+
+    /// Makes the `changed` rows what they are in `source`, unless one of them then conflicts.
+    pub(crate) fn follow(
+        &mut self,
+        source: &TenantTable,
+        changed: &BTreeSet<Name>,
+        parse: impl Fn(&Arc<TenantRow>) -> Arc<TenantRow>,
+    ) -> Result<(), String> {
+        // One row may have taken a name or an address from another.
+        changed.iter().for_each(|tenant| self.remove(tenant));
+        let mut rows = changed.iter().filter_map(|tenant| source.stored(tenant));
+        rows.try_for_each(|row| self.put(parse(row)))
     }
 
     /// Rejects the removal of a tenant or trunk of `before` that the document refers to.

@@ -1,6 +1,7 @@
 //! Plans a change to rows in two steps. A [`Draft`] holds the parsed rows, which stay valid while the
 //! document and these rows are unchanged. Checking it against all other rows is cheaper, and is
-//! repeated whenever one of those has changed.
+//! repeated whenever one of those has changed. A large draft is then checked only against those, or a
+//! steady stream of sign-ups would never let it commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,18 +9,21 @@ use std::sync::Arc;
 use holdline_config::rows::{self, ImportedRow};
 use holdline_config::{
     ConfigEdit, ConfigError, ConfigSection, EditError, ParsedRow, PlanError, SecretCipher,
-    SharedConfig, TenantRow,
+    SharedConfig, TenantRow, TenantTable,
 };
 use holdline_model::tenant::{
     MAX_CHUNK_BYTES, MAX_EDITS, MAX_ROW_BYTES, TenantEdit, TenantRecord, TenantTerms,
 };
 use holdline_model::{Name, counted};
 use holdline_switch::active_config::ActiveConfig;
+use parking_lot::Mutex;
 
 use super::{NewRows, TenantChange};
 use crate::active_config::requirements::NodeSetup;
 use crate::error::ClusterApiError;
-use crate::plan::{ConfigOutcome, PlanContext, Scope, Tables, bounded, check_rights, conflict};
+use crate::plan::{
+    ConfigOutcome, PlanContext, Scope, Tables, bounded, changed_rows, check_rights, conflict,
+};
 
 /// An import is not read beyond this many invalid rows.
 const MAX_INVALID_ROWS: usize = 20;
@@ -45,6 +49,19 @@ pub(super) struct Draft {
     /// The resources that the new texts lack.
     removals: Vec<String>,
     warnings: Vec<String>,
+    /// The last successful check of a draft with more than [`MAX_EDITS`] rows.
+    checked: Mutex<Option<Checked>>,
+}
+
+/// The result of checking a draft against the other rows.
+#[derive(Debug)]
+struct Checked {
+    /// The rows that it was checked against.
+    before: TenantTable,
+    /// The same with the draft applied.
+    tables: Tables,
+    /// These tables after a revert, if a version awaits confirmation.
+    reverted: Option<Tables>,
 }
 
 #[derive(Debug)]
@@ -106,6 +123,7 @@ impl<'a> Drafter<'a> {
             version: 0,
             removals: Vec::new(),
             warnings: Vec::new(),
+            checked: Mutex::new(None),
         };
         if draft.is_bulk {
             check_rights(change.role, &[ConfigSection::Tenant.header().to_owned()].into())?;
@@ -333,7 +351,7 @@ impl Draft {
     }
 
     /// Returns whether the document and the edited rows are still those that the draft was made from.
-    pub(super) fn is_current(&self, active: &ActiveConfig) -> bool {
+    fn is_current(&self, active: &ActiveConfig) -> bool {
         let version = |row: Option<&Arc<TenantRow>>| row.map(|row| row.version);
         active.version == self.config_version
             && (self.edits.iter()).all(|edit| {
@@ -376,27 +394,67 @@ impl Draft {
 
     /// Returns the tables with the draft applied, unless it conflicts with another row or with the
     /// document. A version that awaits confirmation must remain revertible, so its predecessor counts too.
-    pub(super) fn check(&self, context: &PlanContext) -> Result<Tables, ClusterApiError> {
-        self.check_versions(context)
-            .map_err(|error| if self.is_self_service { needs_operator() } else { error })
+    fn check(&self, context: &PlanContext) -> Result<Tables, ClusterApiError> {
+        let checked = self
+            .check_versions(context)
+            .map_err(|error| if self.is_self_service { needs_operator() } else { error })?;
+        let tables = checked.tables.clone();
+        *self.checked.lock() = (self.edits.len() > MAX_EDITS).then_some(checked);
+        Ok(tables)
     }
 
-    fn check_versions(&self, context: &PlanContext) -> Result<Tables, ClusterApiError> {
+    /// Checks the draft again after the rows have changed. Returns false if it is out of date. It blocks.
+    pub(super) fn recheck(&self, context: &PlanContext) -> Result<bool, ClusterApiError> {
+        let checked = self.checked.lock().take();
+        if let Some(followed) = checked.and_then(|checked| self.follow(checked, context)) {
+            *self.checked.lock() = Some(followed);
+            return Ok(true);
+        }
+        Ok(self.is_current(&context.active) && self.check(context).map(|_| true)?)
+    }
+
+    /// Updates a check with the rows that have changed since. Returns `None` at any doubt; a full check
+    /// then decides, and words the error.
+    fn follow(&self, mut checked: Checked, context: &PlanContext) -> Option<Checked> {
+        let active = &context.active;
+        let changed = changed_rows(&checked.before, &active.tenants);
+        if active.version != self.config_version
+            || self.edits.iter().any(|edit| changed.contains(&edit.name))
+        {
+            return None;
+        }
+        checked.tables.follow(&active.tenants, &changed, Arc::clone).ok()?;
+        let rows = changed.iter().filter_map(|tenant| active.tenants.row(tenant));
+        if rows.flat_map(|row| &row.resources.trunks).any(|trunk| trunk.probe) {
+            checked.tables.check_probes(active, &self.names()).ok()?;
+        }
+        if let Some(reverted) = &mut checked.reverted {
+            let cipher = SecretCipher::new(&context.config.cluster.key);
+            let document = Arc::clone(reverted.tenants.document());
+            let reload = |row: &Arc<TenantRow>| Arc::new(row.reload(&cipher, &document));
+            reverted.follow(&active.tenants, &changed, reload).ok()?;
+        }
+        checked.before = active.tenants.clone();
+        Some(checked)
+    }
+
+    fn check_versions(&self, context: &PlanContext) -> Result<Checked, ClusterApiError> {
         let active = Tables::of(&context.active);
         let tables = self.applied(&active, Arc::clone)?;
         tables.check_probes(&context.active, &self.names())?;
+        let checked = Checked { before: context.active.tenants.clone(), tables, reverted: None };
         if context.state.config().is_none_or(|newest| newest.confirm_by.is_none()) {
-            return Ok(tables);
+            return Ok(checked);
         }
         let history = context.history();
         let Some(pending) = history.unconfirmed().map(|config| config.version) else {
-            return Ok(tables);
+            return Ok(checked);
         };
         let text = history.cipher.decrypt(history.text(pending - 1)?).map_err(PlanError::from)?;
         let document = Arc::new(SharedConfig::from_stored(&text).map_err(PlanError::from)?);
         let reverted = active.under(Arc::clone(&document), &history.cipher)?;
         match self.applied(&reverted, |row| Arc::new(row.reload(&history.cipher, &document))) {
-            Ok(_) => Ok(tables),
+            Ok(reverted) => Ok(Checked { reverted: Some(reverted), ..checked }),
             Err(cause) => Err(ClusterApiError::PreventsRollback {
                 version: pending,
                 cause: cause.to_string(),

@@ -160,27 +160,27 @@ impl Tenants {
         let has_dns = self.has_dns;
         let planned = self.run(change.is_bulk(), move || {
             let draft = Drafter::draft(&request, &context, has_dns)?;
-            Ok((draft.plan(&context)?, draft.chunks(), Arc::new(draft)))
+            let outcome = draft.plan(&context)?;
+            if request.dry_run || draft.is_empty() {
+                return Ok((outcome, None));
+            }
+            if !outcome.effects.is_empty() && !request.yes {
+                let version = (!request.is_bulk()).then_some(outcome.version);
+                let effects = outcome.effects;
+                return Err(ClusterApiError::ConfirmationRequired { effects, version });
+            }
+            Ok((outcome, Some((draft.chunks(), Arc::new(draft)))))
         });
-        let (mut outcome, chunks, draft) = planned.await?;
-        if change.dry_run || draft.is_empty() {
-            return Ok(Some(outcome));
-        }
-        if !outcome.effects.is_empty() && !change.yes {
-            let version = (!change.is_bulk()).then_some(outcome.version);
-            return Err(ClusterApiError::ConfirmationRequired {
-                effects: outcome.effects,
-                version,
-            });
-        }
+        let (mut outcome, to_commit) = planned.await?;
+        let Some((chunks, draft)) = to_commit else { return Ok(Some(outcome)) };
         let delivery = self.stage(chunks).await?;
         let committed = self.commit(&draft, &delivery, checked).await;
+        // Freeing the rows of an import takes long.
+        self.replica.run(move |_| drop(draft)).await?;
         let Ok(Some(revision)) = committed else {
             self.discard(&delivery).await;
             return committed.map(|_| None);
         };
-        // Freeing the rows of an import takes long.
-        self.replica.run(move |_| drop(draft)).await?;
         outcome.version = match delivery {
             Delivery::Direct(_) => revision,
             Delivery::Staged { .. } => self.finish_import().await?,
@@ -249,10 +249,7 @@ impl Tenants {
             if basis != checked {
                 let draft = Arc::clone(draft);
                 // Other changes wait meanwhile, so this has the normal priority.
-                let is_valid = self.run(false, move || {
-                    Ok(draft.is_current(&context.active) && draft.check(&context).map(|_| true)?)
-                });
-                if !is_valid.await? {
+                if !self.run(false, move || draft.recheck(&context)).await? {
                     return Ok(None);
                 }
                 checked = basis;

@@ -15,6 +15,7 @@ use holdline_transport::{KnownPeers as _, TrustedSources as _};
 
 use super::super::rows::{Remerge, StaleRows};
 use super::*;
+use crate::plan::{Tables, changed_rows};
 
 const DOCUMENT: &str = "[[profile]]\nname = 'basic'\n[profile.trunk]\nprobe = false\n";
 
@@ -144,6 +145,34 @@ async fn a_row_is_added_changed_and_removed_without_loading_the_document_again()
     assert_eq!((running.trunk_at(2), running.active.revision), (None, 3));
     assert!(Arc::ptr_eq(&before.shared, &running.active.shared));
     running.assert_equals_restart();
+}
+
+#[tokio::test]
+async fn checked_tables_follow_only_the_changed_rows_and_find_their_conflicts() {
+    let mut running = Running::new();
+    for (tenant, host) in [("a", 1), ("b", 2), ("c", 3), ("z", 4)] {
+        running.put(&row(tenant, tenant, host));
+    }
+    let mut tables = Tables::of(&running.active);
+    let imported = TenantRow::parse(&row("imported", "pbx", 9), &running.active.shared).unwrap();
+    tables.put(Arc::new(imported.row)).unwrap();
+
+    let before = running.active.tenants.clone();
+    let stale =
+        running.commit(vec![TenantEdit::Remove("b".into()), TenantEdit::Remove("z".into())]);
+    running.follow(&stale);
+    running.put(&row("a", "a", 2));
+    running.put(&row("d", "d", 1));
+    let changed = changed_rows(&before, &running.active.tenants);
+    assert_eq!(Vec::from_iter(changed.iter().map(Name::as_str)), ["a", "b", "d", "z"]);
+    tables.follow(&running.active.tenants, &changed, Arc::clone).unwrap();
+    let names = Vec::from_iter(tables.tenants.rows(None).map(|row| row.name.as_str()));
+    assert_eq!(names, ["a", "c", "d", "imported"]);
+
+    let before = running.active.tenants.clone();
+    running.put(&row("e", "e", 9));
+    let changed = changed_rows(&before, &running.active.tenants);
+    tables.follow(&running.active.tenants, &changed, Arc::clone).unwrap_err();
 }
 
 #[test]
