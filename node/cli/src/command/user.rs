@@ -7,10 +7,12 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Duration;
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{Aor, MIN_PASSWORD, UserBody, YesQuery, counted};
+use holdline_api::{Aor, Client, ClientError, MIN_PASSWORD, UserBody, YesQuery, counted};
 
 use super::tenant;
 use crate::error::CliError;
@@ -208,8 +210,10 @@ fn import(
     if replace && !target.yes {
         let mut existing = 0;
         let mut moved = 0;
-        for (aor, user) in &users {
-            match client.fetch(api::show_user(aor.as_str())) {
+        let show = |aor: &Aor, _: &UserBody| client.fetch(api::show_user(aor.as_str()));
+        let shown = users.chunks(CONCURRENT_REQUESTS).flat_map(|batch| concurrently(batch, show));
+        for ((_, user), old) in users.iter().zip(shown) {
+            match old {
                 Ok(old) => {
                     existing += 1;
                     moved +=
@@ -226,19 +230,70 @@ fn import(
             target.confirm(&question, output)?;
         }
     }
-    for (saved, (aor, user)) in users.iter().enumerate() {
-        client.send(api::put_user(aor.as_str(), user)).inspect_err(|_| {
-            let line = lines[aor];
-            let total = users.len();
-            output.note(&format!(
-                "the import stopped at line {line} ({aor}), after saving {saved} of {total}",
-                total = counted(total, "user")
-            ));
-        })?;
-    }
+    save(&client, &users, &lines, output)?;
     output.line(&format!("{} imported", counted(users.len(), "user")))?;
     Ok(())
 }
+
+/// Saves users in batches, and stops after the first batch with a failure. All users before the line
+/// that it then names have been saved.
+fn save(
+    client: &Client,
+    users: &[(Aor, UserBody)],
+    lines: &BTreeMap<Aor, usize>,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let put = |aor: &Aor, user: &UserBody| client.send(api::put_user(aor.as_str(), user));
+    let mut saved = 0;
+    for batch in users.chunks(CONCURRENT_REQUESTS) {
+        let results = concurrently(batch, put);
+        saved += results.iter().filter(|result| result.is_ok()).count();
+        for ((aor, _), result) in batch.iter().zip(results) {
+            result.inspect_err(|_| {
+                let line = lines[aor];
+                let total = counted(users.len(), "user");
+                output.note(&format!(
+                    "the import stopped at line {line} ({aor}), after saving {saved} of {total}, \
+                     including all before that line"
+                ));
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Sends one request for each user at the same time, and returns the results in order. A request that
+/// exceeds a quota is repeated.
+fn concurrently<T: Send>(
+    users: &[(Aor, UserBody)],
+    send: impl Fn(&Aor, &UserBody) -> Result<T, ClientError> + Sync,
+) -> Vec<Result<T, ClientError>> {
+    let send_patiently = |aor: &Aor, user: &UserBody| {
+        for _ in 0..MAX_RETRIES {
+            match send(aor, user) {
+                Err(error) if error.status() == Some(429) => crate::repeat::pause(RETRY_AFTER),
+                result => return result,
+            }
+        }
+        send(aor, user)
+    };
+    thread::scope(|scope| {
+        let threads: Vec<_> = users
+            .iter()
+            .map(|(aor, user)| scope.spawn(move || send_patiently(aor, user)))
+            .collect();
+        let joined = threads.into_iter().map(thread::ScopedJoinHandle::join);
+        joined
+            .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
+}
+
+/// An idle node lets any token have this many requests in progress.
+const CONCURRENT_REQUESTS: usize = 12;
+
+const MAX_RETRIES: usize = 10;
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Maximum number of bytes read from a password or import file.
 const MAX_FILE: u64 = 64 << 20;

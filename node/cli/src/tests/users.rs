@@ -18,7 +18,18 @@ fn an_import_that_stops_names_the_line_and_counts_the_saved_users() {
     let text = "# users\nb@example.com,*\nc@exmple.com,*\nd@example.com,*\n";
     let (ran, notes) = import(&cluster, text, &[]);
     has(&ran.error().1, &["domain \"exmple.com\" is not in the configuration"]);
-    has(&notes, &["line 3 (c@exmple.com)", "1 of 3 users"]);
+    has(&notes, &["line 3 (c@exmple.com)", "2 of 3 users"]);
+}
+
+#[test]
+fn an_import_saves_batches_of_users_and_starts_none_after_a_failure() {
+    let cluster = TestCluster::of(1);
+    let domain = |line| if line == 14 { "exmple.com" } else { "example.com" };
+    let lines: Vec<_> = (1..=30).map(|line| format!("u{line}@{},*", domain(line))).collect();
+    let (_, notes) = import(&cluster, &lines.join("\n"), &[]);
+    has(&notes, &["line 14 (u14@exmple.com)", "23 of 30 users"]);
+    let listed = shown(&cluster, &["user", "list"]);
+    assert!(listed.contains("u13@") && !listed.contains("u25@"), "{listed}");
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -25,8 +24,6 @@ use crate::system::{Ingress, System};
 
 /// Long enough to measure a request that misses its target by far.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// `user import` saves one user at a time, so the users are imported from this many files at once.
-const USER_FILES: usize = 12;
 const CONCURRENT_REGISTRATIONS: usize = 64;
 /// The phones that keep their sockets, and send the refreshes of all.
 const REFRESHING_PHONES: usize = 1_000;
@@ -63,15 +60,14 @@ impl Platform {
     pub(super) async fn import(&mut self, recorder: &mut Recorder<'_>) -> Result<Duration> {
         let tenants = self.tenants;
         let users: Vec<_> = Customer::with_users(tenants).collect();
-        let parts = users.chunks(users.len().div_ceil(USER_FILES));
         let mut total = Duration::ZERO;
-        for (noun, files) in [
-            ("tenant", vec![population::tenants_file(tenants)]),
-            ("number", vec![population::numbers_file(tenants)]),
-            ("user", parts.map(population::users_file).collect()),
+        for (noun, file) in [
+            ("tenant", population::tenants_file(tenants)),
+            ("number", population::numbers_file(tenants)),
+            ("user", population::users_file(&users)),
         ] {
             recorder.progress(&format!("importing the {noun}s of {tenants} customers"));
-            let time = import_files(self.system.cluster()?, noun, &files)?;
+            let time = import_file(self.system.cluster()?, noun, &file)?;
             let mut sample = Sample::default();
             sample.add(&format!("import_{noun}s"), "s", time.as_secs_f64());
             recorder.record(&json!({ "tenants": tenants }), &sample);
@@ -158,28 +154,19 @@ impl Platform {
     }
 }
 
-/// Runs `holdline NOUN import` for all files at once, at the nodes in turn, and returns the time.
-fn import_files(cluster: &Cluster, noun: &str, files: &[String]) -> Result<Duration> {
-    let nodes: Vec<u64> = cluster.running().collect();
-    let mut commands = Vec::new();
-    for ((number, text), id) in files.iter().enumerate().zip(nodes.iter().cycle()) {
-        let path = cluster.dir().join(format!("{noun}s-{number}.csv"));
-        fs::write(&path, text)?;
-        // A later writeback would delay the log's syncs.
-        fs::File::open(&path)?.sync_all()?;
-        let mut command = cluster.command();
-        command.args([noun, "import"]).arg(path).args(["--yes", "--url", cluster.admin(*id).url()]);
-        command.stdout(Stdio::null()).stderr(Stdio::piped());
-        commands.push(command);
-    }
+/// Runs `holdline NOUN import` at the first node, and returns the time.
+fn import_file(cluster: &Cluster, noun: &str, text: &str) -> Result<Duration> {
+    let id = cluster.running().next().context("no node is running")?;
+    let path = cluster.dir().join(format!("{noun}s.csv"));
+    fs::write(&path, text)?;
+    // A later writeback would delay the log's syncs.
+    fs::File::open(&path)?.sync_all()?;
+    let mut command = cluster.command();
+    command.args([noun, "import"]).arg(path).args(["--yes", "--url", cluster.admin(id).url()]);
     let start = Instant::now();
-    let children: Vec<_> = commands.iter_mut().map(|command| command.spawn()).collect();
-    let outputs: Vec<_> = children.into_iter().map(|child| child?.wait_with_output()).collect();
-    for output in outputs {
-        let output = output?;
-        let error = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "{noun} import: {error}");
-    }
+    let output = command.output()?;
+    let error = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{noun} import: {error}");
     Ok(start.elapsed())
 }
 
