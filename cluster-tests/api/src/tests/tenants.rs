@@ -157,6 +157,23 @@ async fn nothing_of_a_removed_tenant_works_and_its_name_is_not_reused_silently()
 }
 
 #[tokio::test]
+async fn removing_a_row_counts_the_users_of_its_domain() {
+    let cluster = TestCluster::of(1);
+    accepted(&cluster, "PUT /v1/tenants/globex {}").await;
+    accepted(&cluster, r#"PUT /v1/domains/globex.example {"tenant": "globex"}"#).await;
+    let removal = async || run(&cluster, "DELETE /v1/tenants/globex").await.problem();
+    let problem = removal().await;
+    assert!(problem.needs_confirmation() && !problem.detail.contains("register"), "{problem:?}");
+    let added =
+        run(&cluster, r#"PUT /v1/users/bob@globex.example {"password": "correct horse"}"#).await;
+    assert!(added.status.is_success(), "{}", added.body);
+    let problem = removal().await;
+    assert!(problem.detail.contains("its 1 user can no longer register"), "{problem:?}");
+    let shown = accepted(&cluster, "GET /v1/tenants/globex").await;
+    assert_eq!(shown["users"], json!(["bob@globex.example"]));
+}
+
+#[tokio::test]
 async fn reusing_the_name_of_a_suspended_tenant_needs_confirmation() {
     let cluster = TestCluster::of(1);
     accepted(&cluster, "PUT /v1/tenants/globex {}").await;

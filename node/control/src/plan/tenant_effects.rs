@@ -117,20 +117,32 @@ pub(crate) fn bounded(mut lines: Vec<String>) -> Vec<String> {
 }
 
 impl PlanContext {
-    /// Counts the users of each domain by tenant. It reads all users.
-    fn users_by_domain(&self) -> Result<BTreeMap<(Name, Name), u64>, ClusterApiError> {
+    /// Counts the users of each domain by tenant. It reads all users, or with `only` as many as it takes
+    /// to find those of these tenants.
+    fn users_by_domain(
+        &self,
+        only: Option<&BTreeSet<Name>>,
+    ) -> Result<BTreeMap<(Name, Name), u64>, ClusterApiError> {
+        let mut missing = if only.is_some() { 0 } else { u64::MAX };
+        for tenant in only.into_iter().flatten() {
+            missing += self.state.keyed::<UserCount>(tenant.as_bytes())?.unwrap_or_default().0;
+        }
         let mut counts = BTreeMap::new();
         let mut after = None;
-        loop {
+        while missing > 0 {
             let page = self.state.users(after.as_ref(), USERS_PER_READ)?;
             for user in page.users {
-                *counts.entry((Name::from(user.aor.domain()), user.tenant)).or_default() += 1;
+                if only.is_none_or(|tenants| tenants.contains(&user.tenant)) {
+                    *counts.entry((Name::from(user.aor.domain()), user.tenant)).or_default() += 1;
+                    missing = missing.saturating_sub(1);
+                }
             }
             after = page.next;
             if after.is_none() {
-                return Ok(counts);
+                break;
             }
         }
+        Ok(counts)
     }
 
     /// Describes what is stored under the name of a tenant, and outlasts it.
@@ -251,7 +263,15 @@ fn changed_domains(
     if changed.is_empty() {
         return Ok(Vec::new());
     }
-    let users = context.users_by_domain()?;
+    // The removal of a domain needs confirmation anyway, so for that of a row it is enough to count
+    // the row's own users.
+    let row_of = |name: &str| old.table.owners(ConfigSection::Domain, name).pop();
+    let rows: Option<BTreeSet<Name>> = changed
+        .iter()
+        .copied()
+        .map(|name| row_of(name).filter(|_| owner_of(name).is_none()))
+        .collect();
+    let users = context.users_by_domain(rows.as_ref())?;
     let describe = |name: &str| {
         let owner = match owner_of(name) {
             // A domain without a tenant is shared.
