@@ -184,6 +184,27 @@ async fn reusing_the_name_of_a_suspended_tenant_needs_confirmation() {
 }
 
 #[tokio::test]
+async fn reusing_the_name_of_a_tenant_with_queued_events_needs_confirmation() {
+    use holdline_model::State as _;
+    use holdline_model::delivery::{Extent, Queue, QueueId};
+
+    let cluster = TestCluster::of(1);
+    accepted(&cluster, "PUT /v1/tenants/initech {}").await;
+    accepted(&cluster, "POST /v1/tenants/initech/suspend").await;
+    assert_eq!(rows::confirmed(&cluster, TOKEN, "DELETE /v1/tenants/initech").await.status, 200);
+    for (tenant, id) in [
+        ("globex", QueueId::Callbacks("globex".into())),
+        ("initech", QueueId::Webhook("crm@initech".into())),
+    ] {
+        let dead = Extent { first: 0, next: 2, len: 2, oldest: None };
+        let queue = Queue { dead, ..Queue::new(id.clone(), 0) };
+        cluster.tamper(|batch| batch.put_keyed(&id.key(), &queue).unwrap());
+        let problem = run(&cluster, &format!("PUT /v1/tenants/{tenant} {{}}")).await.problem();
+        assert!(problem.detail.contains("2 undelivered events"), "{problem:?}");
+    }
+}
+
+#[tokio::test]
 async fn the_number_of_another_tenant_as_the_default_caller_id_causes_a_warning() {
     let cluster = TestCluster::of(1);
     let number = r#"{"tenant": "acme", "target": "number:+4915112345678"}"#;

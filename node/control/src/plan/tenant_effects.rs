@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdline_config::{ConfigSection, DomainConfig, TenantConfig, TenantTable, TrunkConfig};
 use holdline_model::access::AuthToken;
 use holdline_model::balance::SpendLimits;
+use holdline_model::delivery::{Queue, QueueId};
 use holdline_model::limit::{Capacity, Customer};
 use holdline_model::number::{NumberTable, NumberTarget};
 use holdline_model::{Money, Name, UserCount, counted};
@@ -160,11 +161,37 @@ impl PlanContext {
         Ok(held.into_iter().flatten().collect())
     }
 
+    /// Counts the events that wait for a tenant's callbacks, and for the webhooks that it has in `table`.
+    fn queued_for(&self, tenant: &Name, table: &TenantTable) -> Result<u64, ClusterApiError> {
+        let webhooks = table.row(tenant).into_iter().flat_map(|row| &row.resources.webhooks);
+        let webhooks = webhooks.map(|webhook| QueueId::Webhook(webhook.filter.name.clone()));
+        let mut count = 0;
+        for id in webhooks.chain([QueueId::Callbacks(tenant.clone())]) {
+            count += self.state.keyed::<Queue>(&id.key())?.as_ref().map_or(0, queued_events);
+        }
+        Ok(count)
+    }
+
+    /// Counts the events in the queues of each tenant. It reads all queues.
+    fn queued_by_tenant(&self) -> Result<BTreeMap<Name, u64>, ClusterApiError> {
+        let mut counts = BTreeMap::new();
+        for (_, queue) in self.state.scan_keyed::<Queue>(&[], usize::MAX)? {
+            if let Some(tenant) = queue.id.tenant() {
+                *counts.entry(Name::from(tenant)).or_default() += queued_events(&queue);
+            }
+        }
+        Ok(counts)
+    }
+
     /// Returns whether this node has a CDR of a tenant.
     fn has_cdrs(&self, tenant: &Name) -> bool {
         let query = CdrQuery { tenant: Some(tenant.clone()), limit: 1, ..CdrQuery::default() };
         self.state.cdrs(&query).is_ok_and(|page| !page.cdrs.is_empty())
     }
+}
+
+fn queued_events(queue: &Queue) -> u64 {
+    u64::from(queue.pending.len) + u64::from(queue.dead.len)
 }
 
 /// Describes the tenants that move between a row and the document.
@@ -338,6 +365,7 @@ fn reused_tenants(
     context: &PlanContext,
 ) -> Result<Vec<String>, ClusterApiError> {
     let mut effects = Vec::new();
+    let mut all_queued: Option<BTreeMap<Name, u64>> = None;
     for name in new.only_here(old) {
         let mut held = context.holdings(name)?;
         held.extend(context.has_cdrs(name).then(|| "CDRs".to_owned()));
@@ -346,6 +374,18 @@ fn reused_tenants(
             table.suspension(&customer).is_some() || table.suspended_users(name) > 0
         })?;
         held.extend(is_suspended.then(|| "a suspension".to_owned()));
+        // A webhook that is added later gets its old queue too. Finding those reads all queues, which an
+        // ordinary sign-up must not do.
+        if !held.is_empty() && all_queued.is_none() {
+            all_queued = Some(context.queued_by_tenant()?);
+        }
+        let queued = match &all_queued {
+            Some(counts) => counts.get(name).copied().unwrap_or(0),
+            None => context.queued_for(name, new.table)?,
+        };
+        held.extend((queued > 0).then(|| {
+            format!("{} for its webhooks or callbacks", counted(queued, "undelivered event"))
+        }));
         if !held.is_empty() {
             let held = held.join(", ");
             effects.push(format!(
