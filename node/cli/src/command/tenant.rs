@@ -77,6 +77,10 @@ pub(crate) enum TenantCommand {
         /// Tenant names. Several tenants are removed together, and must all be rows
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
+        /// Remove only the row. A tenant of that name in the configuration, which overrides the row,
+        /// stays
+        #[arg(long, conflicts_with_all = ["if_version", "comment", "confirm"])]
+        row: bool,
         #[command(flatten)]
         options: ApplyArgs,
     },
@@ -139,7 +143,9 @@ pub(crate) fn run(
         }
         TenantCommand::Add(args) => resource::add(target, resource::TENANTS, args, output),
         TenantCommand::Set(args) => resource::set(target, resource::TENANTS, args, output),
-        TenantCommand::Remove { names, options } => remove(target, names, options, output),
+        TenantCommand::Remove { names, row, options } => {
+            remove(target, names, *row, options, output)
+        }
         TenantCommand::Import { file, replace, dry_run } => {
             let query = TenantImportQuery { replace: *replace, dry_run: *dry_run, yes: false };
             import(target, file, query, output)
@@ -156,10 +162,11 @@ pub(crate) fn run(
 fn remove(
     target: &ClusterTarget,
     names: &[String],
+    only_rows: bool,
     options: &ApplyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    if let [name] = names {
+    if !only_rows && let [name] = names {
         return config::change(target, options, output, |query| api::TENANTS.remove(name, query));
     }
     if options.if_version.is_some() || options.confirm.is_some() || !options.comment.is_empty() {

@@ -24,3 +24,16 @@ fn tenants_are_added_exported_removed_and_imported() {
     run(&format!("tenant import {path}"));
     has(&run("tenant list --search INIT"), &["initech active small"]);
 }
+
+#[test]
+fn an_overridden_row_comes_back_with_a_notice_or_is_removed_alone() {
+    let cluster = TestCluster::of(1);
+    let run = |line: &str| shown(&cluster, &grammar::words(line));
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    file.write_all(b"[[tenant]]\nname = 'acme'\n").unwrap();
+    run(&format!("tenant import {}", file.path().display()));
+    has(&run("tenant show acme"), &["overrides its row"]);
+    has(&run("tenant remove acme --dry-run"), &["its overridden row takes effect"]);
+    has(&run("tenant remove acme --row --yes"), &["which stays in the document"]);
+    assert!(!run("tenant show acme").contains("overrides its row"));
+}

@@ -204,7 +204,8 @@ fn overridden_rows(old: &Scope<'_>, new: &Scope<'_>) -> Vec<String> {
                 "overrides the row of tenant \"{name}\": only its tables in the document apply"
             )),
             [true, false] => Some(format!(
-                "keeps tenant \"{name}\" as a row: only what is stored in that row applies"
+                "keeps tenant \"{name}\" as a row: its overridden row takes effect in place of its \
+                 tables in the document"
             )),
             [true, true] | [false, false] => None,
         }

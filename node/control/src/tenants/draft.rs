@@ -199,7 +199,13 @@ impl<'a> Drafter<'a> {
             let is_listed = self.context.active.tenants.is_in_document(tenant);
             return Err(if is_listed { managed_by_document(tenant) } else { unknown(tenant) });
         };
-        self.draft.removals.extend(rows::removals(&old.text, ""));
+        if self.context.active.tenants.is_in_document(tenant) {
+            self.draft.removals.push(format!(
+                "removes the overridden row of tenant \"{tenant}\", which stays in the document"
+            ));
+        } else {
+            self.draft.removals.extend(rows::removals(&old.text, ""));
+        }
         let old = Some(Arc::clone(old));
         self.draft.edits.push(RowEdit { name: tenant.clone(), old, new: None, line: None });
         Ok(())
