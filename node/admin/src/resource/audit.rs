@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use holdline_api::kind::BadRequest;
 use holdline_api::{
-    AuditApi, AuditEntryView, AuditLogView, AuditQuery, AuditRetentionQuery, PageView, Problem,
+    AuditApi, AuditChainQuery, AuditEntryView, AuditLogView, AuditQuery, AuditRetentionQuery,
+    PageView, Problem,
 };
 use holdline_control::{AccessStore, AuditTrail, ClusterApiError, Control};
 use holdline_model::access::{
@@ -67,7 +68,8 @@ impl AuditApi<Context> for Audit {
         let kind = query.kind;
         let (log, chains) = match tenant {
             Some(tenant) => {
-                let (log, mut chains) = self.log(Some(tenant)).await?;
+                let from = format!("{}/", if tenant.is_empty() { "*" } else { tenant });
+                let (log, mut chains) = self.log(from, MAX_CHAINS_OF_TENANT).await?;
                 chains.retain(|chain| {
                     tenant == chain.tenant && kind.is_none_or(|kind| kind == chain.kind)
                 });
@@ -105,9 +107,20 @@ impl AuditApi<Context> for Audit {
         Ok(PageView { items, next: cursor.map(|seq| seq.to_string()) })
     }
 
-    async fn get_audit_retention(&self, _: &Context) -> Result<AuditLogView, Problem> {
-        let (log, chains) = self.log(None).await?;
-        Ok(AuditLogView::new(&log, chains))
+    async fn get_audit_retention(
+        &self,
+        _: &Context,
+        query: AuditChainQuery,
+    ) -> Result<AuditLogView, Problem> {
+        let limit = params::limit(query.limit)?;
+        let prefix = query.tenant.map(|tenant| format!("{tenant}/")).unwrap_or_default();
+        let after = query.cursor.map(|name| format!("{name}\0")).unwrap_or_default();
+        let (log, mut chains) = self.log(after.max(prefix.clone()), limit + 1).await?;
+        chains.retain(|chain| chain.name.starts_with(&prefix));
+        let has_more = chains.len() > limit;
+        chains.truncate(limit);
+        let next = chains.last().filter(|_| has_more).map(|last| last.name.clone());
+        Ok(AuditLogView::new(&log, chains, next))
     }
 
     async fn set_audit_retention(
@@ -134,7 +147,7 @@ impl AuditApi<Context> for Audit {
         }
         self.access.change(AccessCommand::RetainAudit(new)).await?;
         context.caller.changed("retention", &old, &new);
-        self.get_audit_retention(context).await
+        self.get_audit_retention(context, AuditChainQuery::default()).await
     }
 }
 
@@ -147,14 +160,13 @@ impl Audit {
         }
     }
 
-    /// Returns the log's metadata and its chains. The chains are read last, so they contain every
-    /// entry up to [`AuditLog::last`]. With a tenant, they include at least that tenant's.
-    async fn log(&self, tenant: Option<&str>) -> Result<(AuditLog, Vec<AuditChain>), ReplicaError> {
-        let (from, limit) = match tenant {
-            Some("") => ("*/".to_owned(), MAX_CHAINS_OF_TENANT),
-            Some(tenant) => (format!("{tenant}/"), MAX_CHAINS_OF_TENANT),
-            None => (String::new(), usize::MAX),
-        };
+    /// Returns the log's metadata, and up to `limit` chains whose names are at least `from`. The chains
+    /// are read last, so they contain all their entries up to [`AuditLog::last`].
+    async fn log(
+        &self,
+        from: String,
+        limit: usize,
+    ) -> Result<(AuditLog, Vec<AuditChain>), ReplicaError> {
         let read = move |state: &StateReader| -> Result<_, StateError> {
             let log = state.keyed::<AuditLog>(&[])?.unwrap_or_default();
             let chains = state.scan_keyed::<AuditChain>(from.as_bytes(), limit)?;

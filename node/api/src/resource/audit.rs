@@ -30,11 +30,11 @@ endpoints! {
     }
 
     /// Show the audit log's retention and both ends of each hash chain
-    fn get_audit_retention() -> AuditLogView {
+    fn get_audit_retention(query: AuditChainQuery) -> AuditLogView {
         route: GET "/v1/audit/retention",
         roles: ADMIN,
         audit: Never,
-        responses: [status(200, "The retention")],
+        responses: [status(200, "The retention, and a page of the chains")],
     }
 
     /// Set the audit log's retention period and maximum size
@@ -196,8 +196,10 @@ pub struct AuditLogView {
     pub max_mib: u64,
     /// The sequence number of the newest entry.
     pub last_seq: u64,
-    /// One chain per tenant, role and outcome.
+    /// A page of the chains, in the order of their names. There is one per tenant, role and outcome.
     pub chains: Vec<AuditChainView>,
+    /// The cursor of the next page of chains; `null` at the end.
+    pub next: Option<String>,
 }
 
 /// A hash chain. Its entries are evicted only by newer entries of the same chain.
@@ -219,6 +221,8 @@ pub struct AuditChainView {
     /// The number of entries purged early because of the size limit.
     #[view(column = "Evicted")]
     pub evicted: u64,
+    /// The sequence number of the newest entry.
+    pub last_seq: u64,
     /// The sequence number of the last purged entry; 0 if there is none.
     pub last_purged_seq: u64,
     /// The hash of the last purged entry, which is the `previous` of the oldest retained one.
@@ -235,7 +239,7 @@ impl AuditChainView {
 
 impl AuditLogView {
     #[must_use]
-    pub fn new(log: &AuditLog, chains: Vec<AuditChain>) -> Self {
+    pub fn new(log: &AuditLog, chains: Vec<AuditChain>, next: Option<String>) -> Self {
         // A chain may have grown since the log's metadata was read.
         let last_seq = chains.iter().map(|chain| chain.last).fold(log.last, u64::max);
         let chains = chains.into_iter().map(|chain| AuditChainView {
@@ -244,13 +248,14 @@ impl AuditLogView {
             entries: chain.entries,
             bytes: chain.bytes,
             evicted: chain.evicted,
+            last_seq: chain.last,
             last_purged_seq: chain.purged,
             anchor: hex::encode(chain.anchor),
             head: hex::encode(chain.head),
         });
         let retention_s = log.retention.keep_ms / 1_000;
         let max_mib = log.retention.max_bytes >> 20;
-        Self { retention_s, max_mib, last_seq, chains: chains.collect() }
+        Self { retention_s, max_mib, last_seq, chains: chains.collect(), next }
     }
 }
 
@@ -290,6 +295,19 @@ pub struct AuditQuery {
     pub limit: Option<usize>,
     /// `next` from the previous page, or the `seq` of the last entry received
     #[view(tenant)]
+    pub cursor: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams, TenantQuery)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct AuditChainQuery {
+    /// Only the chains of this tenant; `*` selects those of the tokens for all tenants
+    pub tenant: Option<String>,
+    /// Maximum number of chains
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page
     pub cursor: Option<String>,
 }
 

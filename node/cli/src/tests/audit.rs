@@ -97,3 +97,15 @@ fn a_token_is_never_sent_to_another_host_in_plaintext() {
     let (code, error) = holdline(&["whoami", "--url", "http://node.invalid:8060"]).error();
     assert!(code == 2 && error.contains("use https://"), "{error}");
 }
+
+#[test]
+fn the_chains_are_shown_in_pages_and_by_tenant() {
+    let cluster = audited();
+    let show = |more: &[&str]| shown(&cluster, &[&["audit", "retention", "show"], more].concat());
+    let first = show(&["--limit", "1"]);
+    has(&first, &["retention:", "next page: --cursor */admin/change"]);
+    let rest = show(&["--cursor", "*/admin/change", "--tenant", "*"]);
+    has(&rest, &["*/admin/intent"]);
+    assert!(!rest.contains("*/admin/change") && !rest.contains("next page"), "{rest}");
+    assert!(!show(&["--tenant", "acme"]).contains("*/admin"));
+}

@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::{Subcommand, ValueEnum};
 use holdline_api as api;
 use holdline_api::{
-    AuditEntryView, AuditKind, AuditQuery, AuditRetentionQuery, Cell, Client, ClientError, Grid,
-    PageView,
+    AuditChainQuery, AuditEntryView, AuditKind, AuditQuery, AuditRetentionQuery, Cell, Client,
+    ClientError, Grid, PageView,
 };
 use serde_json::json;
 
@@ -47,7 +47,13 @@ pub(crate) enum AuditCommand {
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuditRetentionCommand {
     /// Show the retention period and the size of the audit log
-    Show,
+    Show {
+        /// Only the hash chains of this tenant
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
+        #[command(flatten)]
+        page: PageArgs,
+    },
     /// Set the retention period and size limit for the whole cluster
     Set {
         /// Retention period, such as 400d. At least 1d
@@ -206,7 +212,11 @@ fn retention(
 ) -> Result<(), CliError> {
     let client = target.client()?;
     let response = match *command {
-        AuditRetentionCommand::Show => client.send(api::get_audit_retention())?,
+        AuditRetentionCommand::Show { ref tenant, ref page } => {
+            let PageArgs { limit, cursor } = page.clone();
+            let query = AuditChainQuery { tenant: tenant.clone(), limit: Some(limit), cursor };
+            client.send(api::get_audit_retention(&query))?
+        }
         AuditRetentionCommand::Set { keep: retention_s, max_mib } => {
             target.send_confirmed(&client, output, |yes, _| {
                 api::set_audit_retention(&AuditRetentionQuery { retention_s, max_mib, yes })
@@ -216,5 +226,8 @@ fn retention(
     let Some(log) = target.view(&response, output)? else { return Ok(()) };
     let keep = human::long(log.retention_s);
     output.line(&format!("retention: {keep}, up to {} MiB per chain", log.max_mib))?;
-    Ok(output.table(&log.chains)?)
+    output.table(&log.chains)?;
+    // Only `show` takes a cursor.
+    let is_paged = matches!(command, AuditRetentionCommand::Show { .. });
+    Ok(output.next_page(log.next.as_deref().filter(|_| is_paged))?)
 }

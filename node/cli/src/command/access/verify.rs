@@ -6,7 +6,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
 use holdline_api as api;
-use holdline_api::{AuditEntryView, AuditLogView, Client, counted};
+use holdline_api::{AuditChainQuery, AuditEntryView, AuditLogView, Client, counted};
 use serde_json::json;
 
 use super::audit::{AuditFilter, page};
@@ -63,7 +63,7 @@ pub(super) fn run(
         return begin(path.display().to_string()).of_file(path)?.finish(target, output);
     }
     let client = target.client()?;
-    let log = client.fetch(api::get_audit_retention())?;
+    let log = all_chains(&client)?;
     // An error on one node must not prevent the others from being verified.
     let mut failed = None;
     for (url, node) in client.per_node() {
@@ -74,6 +74,22 @@ pub(super) fn run(
         }
     }
     failed.map_or(Ok(()), Err)
+}
+
+/// Returns the first page with the chains of all pages. Those of later pages may end after its
+/// `last_seq`.
+fn all_chains(client: &Client) -> Result<AuditLogView, CliError> {
+    let fetch = |cursor| {
+        let query = AuditChainQuery { tenant: None, limit: Some(1_000), cursor };
+        client.fetch(api::get_audit_retention(&query))
+    };
+    let mut log = fetch(None)?;
+    while let Some(cursor) = log.next.take() {
+        let more = fetch(Some(cursor))?;
+        log.chains.extend(more.chains);
+        log.next = more.next;
+    }
+    Ok(log)
 }
 
 impl ChainCheck<'_> {
@@ -90,18 +106,25 @@ impl ChainCheck<'_> {
 
     /// Verifies that a node's entries form unbroken chains from its anchors to the heads in `log`.
     fn of_node(mut self, node: &Client, log: &AuditLogView) -> Result<Self, CliError> {
+        let ends: BTreeMap<_, _> =
+            log.chains.iter().map(|chain| (chain.name.as_str(), chain.last_seq)).collect();
+        let last_seq = ends.values().copied().fold(log.last_seq, u64::max);
+        let is_covered = |entry: &AuditEntryView| {
+            let end = || ends.get(entry.chain()?.as_str()).copied();
+            entry.seq <= log.last_seq || end().is_some_and(|end| entry.seq <= end)
+        };
         let mut after = 0;
         loop {
             let page = page(node, &AuditFilter::default(), &mut after)?;
-            for entry in page.items.into_iter().filter(|entry| entry.seq <= log.last_seq) {
+            for entry in page.items.into_iter().filter(is_covered) {
                 self.push(entry)?;
             }
-            if page.next.is_none() || after >= log.last_seq {
+            if page.next.is_none() || after >= last_seq {
                 break;
             }
         }
         // Entries may have been purged while they were read, so fetch the anchors again.
-        let later = node.fetch(api::get_audit_retention())?;
+        let later = all_chains(node)?;
         let later: BTreeMap<_, _> = later.chains.iter().map(|chain| (&chain.name, chain)).collect();
         for chain in &log.chains {
             let missing = || self.broken(ChainError::Head(chain.name.clone()));
