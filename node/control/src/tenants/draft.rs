@@ -32,7 +32,8 @@ const MAX_INVALID_ROWS: usize = 20;
 const MAX_DESCRIBED_ROWS: usize = 20;
 
 /// A tenant's own admin must leave room for the operator's changes, such as a lower limit.
-const MAX_SELF_SERVICE_BYTES: usize = MAX_ROW_BYTES / 2;
+const MAX_SELF_SERVICE_BYTES: usize = 32 << 10;
+const _: () = assert!(MAX_SELF_SERVICE_BYTES < MAX_ROW_BYTES);
 
 /// The rows that a change writes or removes.
 #[derive(Debug)]
