@@ -175,11 +175,11 @@ async fn checked_tables_follow_only_the_changed_rows_and_find_their_conflicts() 
     tables.follow(&running.active.tenants, &changed, Arc::clone).unwrap_err();
 }
 
-#[test]
-fn a_wide_change_to_many_rows_is_heavy_unless_it_is_a_revert() {
+#[tokio::test]
+async fn a_wide_change_to_many_rows_is_heavy_unless_it_is_a_revert() {
     let mut node = Node::new();
     node.change(DOCUMENT).unwrap();
-    let mut pending = node.plan("").unwrap();
+    let mut pending = node.plan(&DOCUMENT.replace("false", "true")).unwrap();
     pending.config.confirm_by = Some(Millis(60_000));
     node.commit(pending);
     let history = ConfigHistory::read(&node.config, &node.store.reader());
