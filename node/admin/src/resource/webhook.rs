@@ -202,7 +202,7 @@ impl Webhooks {
         let total: u64 = queues.iter().map(|queue| u64::from(queue.dead.len)).sum();
         if settlement == Settlement::Delete && !query.yes && total > 0 {
             let what = id.map_or_else(
-                || format!("{total}", total = counted(total, "dead letter")),
+                || counted(total, "dead letter"),
                 |id| format!("dead letter {id}"),
             );
             let effect = format!("deletes {what}, which can then no longer be replayed");
