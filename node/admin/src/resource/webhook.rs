@@ -201,10 +201,8 @@ impl Webhooks {
         queues.retain(|queue| id.as_ref().is_none_or(|id| id.queue == queue.id));
         let total: u64 = queues.iter().map(|queue| u64::from(queue.dead.len)).sum();
         if settlement == Settlement::Delete && !query.yes && total > 0 {
-            let what = id.map_or_else(
-                || counted(total, "dead letter"),
-                |id| format!("dead letter {id}"),
-            );
+            let what =
+                id.map_or_else(|| counted(total, "dead letter"), |id| format!("dead letter {id}"));
             let effect = format!("deletes {what}, which can then no longer be replayed");
             return Err(ClusterApiError::unconfirmed(effect).into());
         }

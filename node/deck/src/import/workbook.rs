@@ -157,7 +157,7 @@ fn check_styles(xml: &[u8]) -> Result<(), ImportError> {
 impl HeldElements {
     fn count(&mut self, xml: &[u8]) -> Result<(), ImportError> {
         for byte in xml {
-            if matches!(byte, ..=b' ' | b'/' | b'>') {
+            if matches!(byte, 0..=b' ' | b'/' | b'>') {
                 match self.recent.to_be_bytes() {
                     [.., b'<' | b':', b's', b'h', b'e', b'e', b't'] => self.sheets += 1,
                     [.., b'<' | b':', b's', b'i'] => self.strings += 1,

@@ -234,7 +234,10 @@ async fn every_accepted_configuration_lets_a_node_start() {
     let mut accepted = 0;
     let mut degraded = 0;
     let file_keys: Vec<_> = keys.iter().filter(|path| names_a_file(path.last().unwrap())).collect();
-    for (seed, path) in (0..).zip(&keys) {
+    // Starting from every key takes five minutes, so only `make chaos` does.
+    let step = if std::env::var_os("HOLDLINE_FUZZ").is_some() { 1 } else { 8 };
+    let runs = keys.len() / step;
+    for (seed, path) in (0..).zip(&keys).step_by(step) {
         let mut rng = SplitMix64::seed_from_u64(seed);
         let mut node = Node::new();
         let mut document: Table = FULL.parse().unwrap();
@@ -273,10 +276,7 @@ async fn every_accepted_configuration_lets_a_node_start() {
             degraded += usize::from(!started.problems.is_empty());
         }
     }
-    assert!(
-        accepted > keys.len() && degraded > keys.len(),
-        "{accepted} accepted, {degraded} degraded"
-    );
+    assert!(accepted > runs && degraded > runs, "{accepted} accepted, {degraded} degraded");
 }
 
 #[tokio::test]
