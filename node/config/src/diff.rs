@@ -106,8 +106,8 @@ fn may_divert(route: &Value, number: &str) -> bool {
 }
 
 /// Describes what `new` removes from `old`: one line for each kind of resource, and one for each
-/// section that loses all its settings.
-pub(crate) fn removals(old: &str, new: &str) -> Vec<String> {
+/// section that loses all its settings. `with_totals` adds how many of each kind `old` has.
+pub(crate) fn removals(old: &str, new: &str, with_totals: bool) -> Vec<String> {
     let [old, new] = [old, new].map(|text| {
         let mut all = BTreeMap::<String, BTreeSet<String>>::new();
         for (title, keys) in resources(text) {
@@ -133,8 +133,12 @@ pub(crate) fn removals(old: &str, new: &str) -> Vec<String> {
         let gone: Vec<&str> = gone.map(String::as_str).collect();
         let listed = gone.chunks(MAX_LISTED).next()?.join(", ").replace(char::is_control, " ");
         let more = if gone.len() > MAX_LISTED { ", …" } else { "" };
-        let all = holdline_model::counted(names.len(), &noun(kind));
-        Some(format!("removes {} of {all}: {listed}{more}", gone.len()))
+        let counted = |count: usize| holdline_model::counted(count, &noun(kind));
+        let amount = match with_totals {
+            true => format!("{} of {}", gone.len(), counted(names.len())),
+            false => counted(gone.len()),
+        };
+        Some(format!("removes {amount}: {listed}{more}"))
     };
     old.iter().filter_map(line).collect()
 }

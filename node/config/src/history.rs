@@ -174,7 +174,7 @@ impl ConfigHistory {
         {
             return Err(ConfigError::Conflict(conflict).into());
         }
-        let removals = diff::removals(&before, &text);
+        let removals = diff::removals(&before, &text, true);
         let sections = diff::changed_sections(&before, &text);
         let text = self.cipher.encrypt(&text);
         load::check_size(&text, path)?;

@@ -106,7 +106,8 @@ pub fn changes(before: &str, after: &str) -> Vec<String> {
 /// Describes the resources that `after` lacks, one line for each kind.
 #[must_use]
 pub fn removals(before: &str, after: &str) -> Vec<String> {
-    diff::removals(before, after)
+    // The totals of a row would be mistaken for those of the cluster.
+    diff::removals(before, after, false)
 }
 
 /// Returns the sections that differ, such as `trunk`.

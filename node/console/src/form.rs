@@ -342,10 +342,10 @@ impl Form {
         let draft = &draft(if has_file { query.as_bytes() } else { &entries[..] })?;
         match self {
             Self::Config | Self::Rollback => config::submit_document(user, draft).await,
-            Self::Resource(resource) => resource::submit(user, resource, draft).await,
-            Self::Customer => customer::submit(user, draft).await,
+            Self::Resource(resource) => resource::submit(user, resource, draft).await.map_err(unlocated),
+            Self::Customer => customer::submit(user, draft).await.map_err(unlocated),
             Self::CustomerImport => customer::import(user, draft, file).await,
-            Self::Carrier => resource::submit(user, Resource::Trunk, draft).await,
+            Self::Carrier => resource::submit(user, Resource::Trunk, draft).await.map_err(unlocated),
             Self::Ban => ban::submit(user, draft).await,
             Self::RouteTest => route_test::submit(user, draft).await,
             Self::Transfer => call::transfer(user, draft).await,
@@ -401,6 +401,23 @@ impl Draft {
         let comment = self.optional("comment");
         Ok(ConfigQuery { version, dry_run, yes, comment, ..ConfigQuery::default() })
     }
+}
+
+/// Removes the line numbers from errors in a text that a form has generated, and that the user has
+/// never seen.
+fn unlocated(cause: Problem) -> Problem {
+    let message = |line: &str| {
+        let place = line.strip_prefix("import:").or_else(|| line.strip_prefix("configuration:"))?;
+        let rest = place.trim_start_matches(|next: char| next.is_ascii_digit() || next == ':');
+        Some(rest.trim_start().to_owned())
+    };
+    if cause.detail.lines().all(|line| message(line).is_none()) {
+        return cause;
+    }
+    let lines = cause.detail.lines().map(|line| message(line).unwrap_or_else(|| line.to_owned()));
+    let mut lines: Vec<_> = lines.collect();
+    lines.dedup();
+    Problem { detail: lines.join("\n"), next_step: "correct the form".to_owned(), ..cause }
 }
 
 fn invalid(detail: impl std::fmt::Display) -> Problem {

@@ -5,7 +5,7 @@ use holdline_api::{Cell, Grid, Millis, Table};
 use maud::{Markup, html};
 
 use crate::text::{grouped, tenant_url};
-use crate::widget::{badge, money, timestamp};
+use crate::widget::{badge, money, prose, timestamp};
 
 /// A text that is longer than this many bytes is wrapped.
 const LONG_TEXT: usize = 40;
@@ -97,6 +97,7 @@ fn rows(grid: &Grid, now: Millis) -> Vec<Row> {
         Cell::Text(name) if column == "Tenant" && !name.starts_with('(') => {
             html! { a href=(tenant_url(name)) { (name) } }
         }
+        Cell::Text(text) if column == "Next step" => prose(text),
         _ => cell(value, now),
     };
     let row = |values: &Vec<Cell>| {

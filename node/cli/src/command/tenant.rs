@@ -202,10 +202,11 @@ fn change_in_bulk(
     let Some(changed) = target.view(&response, output)? else { return Ok(()) };
     config::print_plan(&changed.warnings, &changed.changes, &changed.effects, is_dry_run, output)?;
     config::warn_of_nodes_behind(&changed.nodes_behind, output);
-    if is_dry_run {
-        output.line("dry run, nothing was changed")?;
-    }
-    Ok(())
+    Ok(output.line(match (changed.changes.is_empty(), is_dry_run) {
+        (true, _) => "no changes to any tenant",
+        (false, true) => "dry run, nothing was changed",
+        (false, false) => "the change is active",
+    })?)
 }
 
 /// Suspends a tenant or a user.

@@ -18,10 +18,11 @@ fn tenants_are_added_exported_removed_and_imported() {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(run("tenant export").as_bytes()).unwrap();
     let path = file.path().display();
-    run("tenant remove globex initech --yes");
+    has(&run("tenant remove globex initech --yes"), &["removes 1 tenant: \"globex\""]);
     has(&run(&format!("tenant import {path} --dry-run")), &["dry run, nothing was changed"]);
     assert!(!run("tenant list").contains("initech"));
-    run(&format!("tenant import {path}"));
+    has(&run(&format!("tenant import {path}")), &["the change is active"]);
+    has(&run(&format!("tenant import {path}")), &["no changes to any tenant"]);
     has(&run("tenant list --search INIT"), &["initech active small"]);
 }
 

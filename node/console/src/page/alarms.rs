@@ -9,7 +9,7 @@ use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
 use crate::list::List;
 use crate::text::{given, sentence};
-use crate::widget::{Tone, badge, card, notice, render, timestamp};
+use crate::widget::{Tone, badge, card, notice, prose, render, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let history = PagingQuery { limit: Some(25), cursor: given(&query.cursor) };
@@ -55,7 +55,7 @@ fn active(user: &ConsoleUser, alarm: &AlarmView) -> Markup {
         (badge(tone(alarm), alarm.severity.as_str()))
         div {
             h3 { (sentence(&alarm.cause)) }
-            p.next { (alarm.next_step) }
+            p.next { (prose(&alarm.next_step)) }
             small {
                 (alarm.kind) " · " (alarm.subject)
                 @if let Some(at) = &alarm.started_at { " · since " (timestamp(at, now)) }

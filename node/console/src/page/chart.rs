@@ -22,15 +22,19 @@ pub(super) fn bars(all: &[Bar], unit: &str, least_top: f64) -> Markup {
     let most = all.iter().filter_map(|bar| bar.value).fold(0.0, f64::max);
     let top = round_up(most.max(least_top));
     let marks = [all.first(), all.get(all.len() / 2), all.last()];
+    let measured = |value: f64| match (short(value).as_str(), unit) {
+        ("1", "calls") => "1 call".to_owned(),
+        (number, _) => format!("{number} {unit}"),
+    };
     html! { div.chart.last {
-        div.scale aria-hidden="true" { @for mark in [top, top / 2.0, 0.0] { span { (short(mark)) " " (unit) } } }
+        div.scale aria-hidden="true" { @for mark in [top, top / 2.0, 0.0] { span { (measured(mark)) } } }
         svg viewBox={ "0 0 " (all.len().max(1) * 5) " 100" } preserveAspectRatio="none" role="img"
-            aria-label={ "At most " (short(most)) " " (unit) } {
+            aria-label={ "At most " (measured(most)) } {
             @for (at, bar) in all.iter().enumerate() { @if let Some(value) = bar.value {
                 // A value of zero stays visible, unlike a step without one.
                 @let height = (value / top * 100.0).clamp(1.5, 100.0);
                 @let shape = html! {
-                    title { (bar.label) ": " (short(value)) " " (unit) }
+                    title { (bar.label) ": " (measured(value)) }
                     @if bar.url.is_some() { rect.column x=(at * 5) width="5" height="100" {} }
                     rect.answered x=(at * 5) width="4" y=(short(100.0 - height)) height=(short(height)) {}
                 };

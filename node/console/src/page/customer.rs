@@ -46,7 +46,7 @@ pub(super) async fn page(user: &ConsoleUser, name: &str) -> Markup {
             @if let Some(account) = &tenant.balance { div #money { (amounts(account)) } }
             dl #usage .tiles {
                 (tile("Active calls", grouped(tenant.calls.into()), tenant.channels.map_or("no limit".to_owned(), |limit| format!("limit {limit}"))))
-                (tile("Calls per second", dash(tenant.cps), if tenant.cps.is_some() { "at most" } else { "no limit" }))
+                (tile("CPS limit", dash(tenant.cps), if tenant.cps.is_some() { "new calls per second" } else { "no limit" }))
                 (tile("Users", grouped(detail.user_count), format!("{} suspended", tenant.suspended_users)))
                 (tile("Numbers", grouped(detail.number_count), ""))
             }
@@ -88,11 +88,15 @@ fn buttons(user: &ConsoleUser, tenant: &TenantView) -> Markup {
 /// Renders why the tenant's calls fail, or why a change to it has no effect.
 fn notices(tenant: &TenantView) -> Markup {
     let reached = tenant.balance.as_ref().and_then(|account| account.limit_reached);
+    let available = tenant.balance.as_ref().and_then(|account| account.available);
     html! {
         @if let Some(suspension) = &tenant.suspension { div #suspended {
             (notice(Tone::Bad, &format!("new calls are rejected. Suspended {}", suspension.summary()), ""))
         } }
         @if let Some(reached) = reached { (notice(Tone::Bad, &format!("calls are rejected: {}", reached.effect()), "")) }
+        @else if available == Some(Money::ZERO) {
+            (notice(Tone::Bad, "no money is available, so new calls that have a price are rejected", ""))
+        }
         @if tenant.channels.is_some_and(|limit| tenant.calls >= limit) {
             (notice(Tone::Bad, "new calls are rejected: the limit on concurrent calls is reached", ""))
         }
@@ -128,7 +132,7 @@ fn settings(detail: &TenantDetailView) -> Markup {
     let tenant = &detail.tenant;
     let keys = tenant.config.iter().filter(|(key, _)| !SHOWN_ELSEWHERE.contains(&key.as_str()));
     html! { dl.details {
-        @if let Some(profile) = &tenant.profile { dt { "Profile" } dd { (profile) } }
+        @if let Some(profile) = &tenant.profile { dt { "Profile" } dd { (profile) span.muted { " (provides what is not listed)" } } }
         dt { "Sell deck" } dd { (dash(tenant.sell_deck.as_ref())) }
         @if let Some(deck) = &tenant.inbound_deck { dt { (label("inbound_deck")) } dd { (deck) } }
         @for (key, value) in keys { dt { (label(key)) } dd { (key_text(value)) } }

@@ -131,6 +131,7 @@ fn stats_of<'a>(trunk: &TrunkView, stats: Option<&'a StatsView>) -> Option<&'a C
 pub(super) fn causes(trunk: &TrunkView) -> Markup {
     html! {
         @if trunk.reachability != TrunkReachability::Reachable { small { (trunk.reachability) } }
+        @else if !trunk.probed { small { "not monitored" } }
         @if let Some(why) = trunk.unusable_cause.as_ref().or(trunk.lookup_error.as_ref()) {
             small.wrap { (why) }
         }
