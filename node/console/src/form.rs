@@ -342,10 +342,14 @@ impl Form {
         let draft = &draft(if has_file { query.as_bytes() } else { &entries[..] })?;
         match self {
             Self::Config | Self::Rollback => config::submit_document(user, draft).await,
-            Self::Resource(resource) => resource::submit(user, resource, draft).await.map_err(unlocated),
+            Self::Resource(resource) => {
+                resource::submit(user, resource, draft).await.map_err(unlocated)
+            }
             Self::Customer => customer::submit(user, draft).await.map_err(unlocated),
             Self::CustomerImport => customer::import(user, draft, file).await,
-            Self::Carrier => resource::submit(user, Resource::Trunk, draft).await.map_err(unlocated),
+            Self::Carrier => {
+                resource::submit(user, Resource::Trunk, draft).await.map_err(unlocated)
+            }
             Self::Ban => ban::submit(user, draft).await,
             Self::RouteTest => route_test::submit(user, draft).await,
             Self::Transfer => call::transfer(user, draft).await,
