@@ -311,7 +311,8 @@ impl AdmissionBuilder<'_> {
         let calling = admit.demand.caller.clone();
         let origin =
             screened.routed(caller.origin(self.now, self.env, &calling, self.verification));
-        let (pricing, unsold) = rating::price(routing, self.registrar, admit, &origin, self.steps);
+        let (pricing, unsold) =
+            rating::price(routing, self.registrar, admit, &screened.forwards, &origin, self.steps);
         let currency = routing.currency_of(&admit.tenant);
         let mut rejection = rejection.or(unsold);
         let mut charges = Vec::new();

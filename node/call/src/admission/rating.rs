@@ -1,15 +1,18 @@
 //! Fixes the price of a new call, and rejects one that cannot be priced.
 
-use holdline_model::{Admit, Cause, Name, Pricing, SideCharge, Target, TransferKind};
+use holdline_model::{
+    Admit, Cause, Name, NumberForward, Pricing, SideCharge, Target, TransferKind,
+};
 use holdline_registrar::{Registrar, USERS};
 use holdline_routing::{CallOrigin, Routing, SaleRequest, Steps};
 
 /// Looks up what the tenant pays for an admission, which was routed by `origin`. If the call may not
-/// be sold, this removes its targets and returns the cause.
+/// be sold, this removes its targets and returns the cause. `forwards` follow if the targets fail.
 pub(super) fn price(
     routing: &Routing,
     registrar: &Registrar,
     admit: &mut Admit,
+    forwards: &[NumberForward],
     origin: &CallOrigin<'_>,
     steps: &mut Steps,
 ) -> (Pricing, Option<Cause>) {
@@ -28,7 +31,12 @@ pub(super) fn price(
     };
     let is_internal = || match &admit.program {
         Some(program) => program.tenant == admit.tenant,
-        None => !admit.targets.is_empty() && admit.targets.iter().all(is_own),
+        // By failing its own targets, a tenant could reach another's number for free.
+        None => {
+            !admit.targets.is_empty()
+                && admit.targets.iter().all(is_own)
+                && forwards.iter().all(|forward| forward.tenant == admit.tenant)
+        }
     };
     let request = SaleRequest { number, origin, is_emergency, is_internal: &is_internal };
     let (pricing, rejection) = routing.sell(&request, steps);

@@ -367,6 +367,17 @@ fn a_customer_pays_for_calling_a_forwarded_number_and_does_not_learn_its_destina
 }
 
 #[test]
+fn a_customer_pays_for_reaching_the_forward_of_another_through_its_own_number() {
+    let world: &mut World = &mut world_with("+15550100", routing_with("pbx", false));
+    let rows = format!("{NUMBER},acme,+15550100\n+4940555200,beta,trunk:pbx {NUMBER}");
+    world.state.put_numbers(&rows);
+    dial(world, "+4940555200");
+    fails(world, &caller().to_string(), 503);
+    talks(world, CARRIER);
+    assert_eq!(bills(world), ["call beta [10, 0]", "forward acme [10, 1]"]);
+}
+
+#[test]
 fn a_route_test_lists_the_targets_and_the_forward() {
     let mut world = listing(ALL);
     let now = world.now;
