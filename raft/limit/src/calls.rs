@@ -47,6 +47,8 @@ pub struct ActiveCall {
     /// Whether the call has a status callback.
     pub has_callback: bool,
     pub(crate) payer: Payer,
+    /// The tenants whose side charges have a rate.
+    pub(crate) side_payers: Box<[Name]>,
     pub(crate) answered_at: Option<Millis>,
     /// The time that is rated, in milliseconds, if that no longer grows.
     pub(crate) final_ms: Option<u64>,
@@ -75,6 +77,10 @@ impl ActiveCall {
             attempts: record.attempts.clone(),
             has_callback: record.program.as_ref().is_some_and(|program| program.callback.is_some()),
             payer: Payer::of_record(record),
+            side_payers: (record.side_charges().iter())
+                .filter(|charge| charge.pricing.rate().is_some())
+                .map(|charge| charge.tenant.clone())
+                .collect(),
             answered_at: record.answer.as_ref().map(|answer| answer.at),
             final_ms: record.dismissal().map(holdline_model::Dismissal::rated_ms),
         }
@@ -98,6 +104,7 @@ impl ActiveCall {
             started_at: party.started_at,
             attempts: TrunkAttempts::default(),
             payer: Payer::of_party(record, party),
+            side_payers: Box::default(),
             answered_at: party.answer.map(|(_, at)| at),
             final_ms: None,
         }

@@ -410,6 +410,30 @@ fn a_removed_tenant_pays_for_no_new_call_and_its_active_calls_end_with_their_pri
 }
 
 #[test]
+fn a_rated_inbound_call_ends_with_the_removal_of_its_payer_but_not_with_a_suspension() {
+    use holdline_model::{NumberTerms, SideCharge};
+    let mut world = World::new(|_| {});
+    world.define(&["acme", "other"]);
+    let inbound = world.established(|admit| {
+        of_other(admit);
+        let charges = vec![SideCharge {
+            kind: TransferKind::Inbound,
+            tenant: "acme".into(),
+            number: COSTLY.to_owned(),
+            pricing: decision(60).pricing,
+            currency: None,
+            cost: None,
+        }];
+        let number = Some(Box::new(NumberTerms { charges, ..NumberTerms::default() }));
+        admit.terms = Some(Arc::new(CallTerms { number, ..CallTerms::default() }));
+    });
+    world.suspend(acme(), true);
+    assert_eq!(world.to_end(), []);
+    world.define(&["other"]);
+    assert_eq!(world.to_end(), [inbound]);
+}
+
+#[test]
 fn the_suspension_of_a_user_affects_no_other_user() {
     let mut world = World::new(|_| {});
     let [alice, _] = ["alice", "bob"].map(|name| world.established(by(name)));

@@ -326,7 +326,9 @@ impl LimitTable {
             self.is_unknown(&customer.tenant)
                 || self.suspension(&customer).is_some_and(|suspension| suspension.hangs_up)
         };
-        call.parties().any(|(_, party)| party.payer.customers().any(hangs_up))
+        // A suspension spares the calls to a tenant, so that an emergency service can call back.
+        let has_lost_payer = call.side_payers.iter().any(|tenant| self.is_unknown(tenant));
+        (has_lost_payer || call.parties().any(|(_, party)| party.payer.customers().any(hangs_up)))
             && call.parties().all(|(_, party)| !party.payer.is_emergency)
     }
 

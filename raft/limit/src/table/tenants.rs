@@ -148,7 +148,10 @@ impl LimitTable {
             .filter(|(tenant, existed)| self.tenants().is_defined(tenant) != *existed)
             .map(|(tenant, _)| tenant.clone())
             .collect();
-        if created_or_removed.iter().any(|tenant| self.calls.of_tenant(tenant) > 0) {
+        // A new tenant can only save calls that are ending, so a sign-up reads no calls.
+        let has_removed =
+            created_or_removed.iter().any(|tenant| !self.tenants().is_defined(tenant));
+        if has_removed || (!created_or_removed.is_empty() && !self.ending.is_empty()) {
             self.find_ending();
         }
         self.follow_row_trunks();
