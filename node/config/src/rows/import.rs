@@ -217,6 +217,13 @@ impl Import {
             if record.iter().all(str::is_empty) {
                 continue;
             }
+            // The parser lets a quote that is not closed run over the following lines.
+            let is_row = |text: &str| text.split(char::from(delimiter)).count() >= record.len();
+            if record.iter().flat_map(|cell| cell.lines().skip(1)).any(is_row) {
+                let problem =
+                    "a quote is not closed, so the following lines became part of a value";
+                return self.error(line, invalid(problem, "close or remove it"));
+            }
             if columns.is_empty() {
                 match read_header(&record) {
                     Ok(header) => columns = header,

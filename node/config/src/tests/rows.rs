@@ -406,6 +406,7 @@ fn an_error_in_an_import_names_the_line_of_the_file() {
         ("name,cps\r\na,1\r\n\r\nb,many\r\n".to_owned(), "import:4:1: tenant.cps"),
         ("name,cps\na,1\na,2\n".to_owned(), "import:3:1: tenant \"a\" has another cps in line 2"),
         ("name,cps\na\n".to_owned(), "import:2:1: the line has 1 fields"),
+        ("name,description\na,\"x\nb,y\n".to_owned(), "import:2:1: a quote is not closed"),
         ("name,cps\n".to_owned(), "is empty"),
     ] {
         let error = import_error(&file);
