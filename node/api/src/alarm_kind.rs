@@ -316,6 +316,11 @@ impl AlarmKind {
         Self::ALL.iter().copied().find(|kind| kind.as_str() == name)
     }
 
+    /// Returns the kinds that an alert can have.
+    pub fn of_alerts() -> impl Iterator<Item = Self> {
+        Self::ALL.iter().copied().filter(|kind| kind.concern() != Concern::Platform)
+    }
+
     /// Returns whether the alarm only warns that a fault is becoming likely, and so leaves the health
     /// unchanged. The fault itself has an alarm of its own.
     #[must_use]

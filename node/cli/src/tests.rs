@@ -516,7 +516,8 @@ fn trunks_are_listed_shown_disabled_and_enabled() {
     });
     // The latency of trunk a is measured from the call, and may not be published yet.
     let before = cluster.fill_in(
-        "TRUNK ROLE ADDRESS STATE PROBE PROBED BY LATENCY CALLS a carrier NET.31:PORT up - - ",
+        "TRUNK ROLE ADDRESS STATE PROBE PROBED BY LATENCY CALLS a carrier NET.31:PORT \
+         up (not monitored) - - ",
     );
     let after = cluster.fill_in(" 1 carrier-a customer NET.32:PORT down unreachable 1 - 0");
     has(&list(), &[&before, &after]);

@@ -299,9 +299,14 @@ async fn a_name_that_does_not_exist_is_rejected_with_a_suggestion() {
     assert_eq!(run(&cluster, &with_query(&renamed, "yes=true&version=2")).await.status, 422);
     // The filter of a sink may keep a removed tenant, which then blocks no other change.
     accepted(&cluster, &document(&excluding("acme").replace("exclude_tenants", "tenants"))).await;
-    accepted(&cluster, "DELETE /v1/tenants/acme?yes=true&version=3").await;
+    let removed = accepted(&cluster, "DELETE /v1/tenants/acme?yes=true&version=3").await;
+    assert!(removed["warnings"].to_string().contains("acme"), "{removed}");
+    // Only a whole document repeats the warnings of the active version.
     let changed = accepted(&cluster, r#"PATCH /v1/trunks/a {"probe": true}"#).await;
-    assert!(changed["warnings"].to_string().contains("acme"), "{changed}");
+    assert_eq!(changed["warnings"].to_string(), "[]", "{changed}");
+    let whole = document(&format!("# A comment.\n{}", text(&cluster)));
+    let planned = accepted(&cluster, &with_query(&whole, "dry_run=true&version=5")).await;
+    assert!(planned["warnings"].to_string().contains("acme"), "{planned}");
 }
 
 #[tokio::test]

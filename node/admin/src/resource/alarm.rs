@@ -76,7 +76,7 @@ impl AlarmApi<Context> for Alarms {
         Context { caller, .. }: &Context,
         query: AlertQuery,
     ) -> Result<PageView<AlertView>, Problem> {
-        check_kind(query.kind.as_deref())?;
+        check_kind("alert", query.kind.as_deref(), AlarmKind::of_alerts())?;
         let limit = params::limit(query.limit)?;
         let filter = AlertFilter {
             tenant: caller.resolve_tenant(query.tenant.map(Name::from))?,
@@ -130,7 +130,7 @@ impl AlarmApi<Context> for Alarms {
         query: SilenceQuery,
     ) -> Result<SilenceView, Problem> {
         let lifetime_ms = params::lifetime_ms(query.duration_s)?;
-        check_kind(query.kind.as_deref())?;
+        check_kind("alarm", query.kind.as_deref(), AlarmKind::ALL.iter().copied())?;
         let matcher = AlarmMatcher { kind: query.kind, subject: line("subject", query.subject)? };
         let note = self.note(caller, query.comment)?;
         let silence = Silence { matcher, until: note.at.plus_ms(lifetime_ms), note };
@@ -257,13 +257,23 @@ impl AlertFilter {
     }
 }
 
-fn check_kind(word: Option<&str>) -> Result<(), Problem> {
-    let Some(word) = word.filter(|word| AlarmKind::from_name(word).is_none()) else {
-        return Ok(());
+/// Rejects a kind that is not among `kinds`, and suggests the one with the most words in common.
+fn check_kind(
+    noun: &str,
+    given: Option<&str>,
+    kinds: impl Iterator<Item = AlarmKind>,
+) -> Result<(), Problem> {
+    let known: Vec<&str> = kinds.map(AlarmKind::as_str).collect();
+    let Some(given) = given.filter(|given| !known.contains(given)) else { return Ok(()) };
+    let shared_words = |name: &str| name.split('_').filter(|word| given.contains(*word)).count();
+    let nearest = known.iter().copied().min_by_key(|name| Reverse(shared_words(name)));
+    let all = known.join(", ");
+    let next_step = match nearest.filter(|name| shared_words(name) > 0) {
+        Some(name) => format!("did you mean \"{name}\"? Otherwise, use one of {all}"),
+        None => format!("use one of {all}"),
     };
-    let known: Vec<_> = AlarmKind::ALL.iter().map(|kind| kind.as_str()).collect();
-    let detail = format!("unknown alarm kind {:?}", params::shortened(word));
-    Err(BadRequest::problem(detail, format!("use one of {}", known.join(", "))))
+    let detail = format!("unknown {noun} kind {:?}", params::shortened(given));
+    Err(BadRequest::problem(detail, next_step))
 }
 
 /// Validates text that will be shown in other operators' terminals.

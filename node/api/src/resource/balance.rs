@@ -201,13 +201,22 @@ impl BalanceView {
         }
     }
 
+    /// Returns the limit that stops the tenant's paid calls, even if it has not yet rejected one.
+    #[must_use]
+    pub fn blocking_limit(&self) -> Option<SpendLimit> {
+        // A tenant without a currency is not charged.
+        let is_spent = self.currency.is_some()
+            && self.credit_limit.is_some_and(|credit| self.balance + credit <= Money::ZERO);
+        self.limit_reached.or_else(|| is_spent.then_some(SpendLimit::Balance))
+    }
+
     fn balance_with_terms(&self) -> String {
         let terms = if self.prepaid { " (prepaid)" } else { "" };
         format!("{}{terms}", Cell::Money(self.balance, self.currency))
     }
 
     fn blocked(&self) -> Option<&'static str> {
-        self.limit_reached.map(SpendLimit::effect)
+        self.blocking_limit().map(SpendLimit::effect)
     }
 }
 

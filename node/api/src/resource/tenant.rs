@@ -188,7 +188,7 @@ impl TenantView {
     /// Returns the state, or the spend limit that stops the calls of an active tenant.
     #[must_use]
     pub fn health(&self) -> Cell {
-        let reached = self.balance.as_ref().and_then(|account| account.limit_reached);
+        let reached = self.balance.as_ref().and_then(BalanceView::blocking_limit);
         match (self.state, reached) {
             _ if self.error.is_some() => Cell::State(Tone::Bad, "unusable".to_owned()),
             (TenantState::Suspended, _) | (TenantState::Active, None) => self.state.to_cell(),
@@ -423,5 +423,18 @@ mod tests {
         assert_eq!(health(TenantState::Active, None), "active");
         assert_eq!(health(TenantState::Active, Some(SpendLimit::Balance)), "balance used up");
         assert_eq!(health(TenantState::Suspended, Some(SpendLimit::DailyLimit)), "suspended");
+    }
+
+    #[test]
+    fn a_prepaid_tenant_without_money_is_blocked_before_its_first_call() {
+        let health = |balance, credit_limit| {
+            let currency = "EUR".parse().ok();
+            let account = BalanceView { currency, balance, credit_limit, ..BalanceView::default() };
+            TenantView { balance: Some(account), ..TenantView::default() }.health().to_string()
+        };
+        assert_eq!(health(Money::ZERO, Some(Money::ZERO)), "balance used up");
+        assert_eq!(health(Money::ONE, Some(Money::ZERO)), "active");
+        assert_eq!(health(Money::ZERO, Some(Money::ONE)), "active");
+        assert_eq!(health(Money::ZERO, None), "active");
     }
 }

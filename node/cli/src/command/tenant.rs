@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    Cell, MAX_TENANT_FILE_BYTES, Money, Placement, Request, SuspendBody, SuspensionView,
-    TenantDetailView, TenantExportQuery, TenantImportQuery, TenantNamesBody, TenantRemovalQuery,
-    TenantView, TenantsChangedView, ToCell as _, TopUpBody, TopUpView,
+    Cell, ClientError, MAX_TENANT_FILE_BYTES, Money, Placement, Request, SuspendBody,
+    SuspensionView, TenantDetailView, TenantExportQuery, TenantImportQuery, TenantNamesBody,
+    TenantRemovalQuery, TenantView, TenantsChangedView, ToCell as _, TopUpBody, TopUpView,
 };
 
 use super::config::{self, ApplyArgs};
@@ -187,7 +187,21 @@ fn import(
     let file = deck::read(path, MAX_TENANT_FILE_BYTES)?;
     // The node recognizes the format by the content.
     let request = |yes| api::import_tenants(&TenantImportQuery { yes, ..query }).csv(file.clone());
-    change_in_bulk(target, query.dry_run, output, request)
+    let mut result = change_in_bulk(target, query.dry_run, output, request);
+    if let Err(CliError::Client(ClientError::Rejected(problem))) = &mut result {
+        problem.detail = with_file_name(&problem.detail, path);
+    }
+    result
+}
+
+/// Names the file in the positions of errors. The node does not know its name, and calls it `import`.
+fn with_file_name(errors: &str, path: &Path) -> String {
+    let name = if path == Path::new("-") { Path::new("standard input") } else { path };
+    let renamed = |line: &str| match line.strip_prefix("import:") {
+        Some(rest) => format!("{}:{rest}", name.display()),
+        None => line.to_owned(),
+    };
+    errors.lines().map(renamed).collect::<Vec<_>>().join("\n")
 }
 
 /// Sends a change to several tenants, has its destructive effects confirmed, and prints the outcome.
@@ -256,14 +270,19 @@ fn top_up(
         }
     })?;
     let Some(made) = target.view(&response, output)? else { return Ok(()) };
+    // The top-up has been made, so a failure to read the account must not fail the command.
+    let account = client.fetch(api::get_balance(name)).ok();
+    let currency = account.as_ref().and_then(|account| account.currency);
     let TopUpView { amount, balance, at, .. } = made;
+    let amount = Cell::Money(amount, currency);
+    let balance = Cell::Money(balance, currency);
     output.line(&match response.status.as_u16() {
         201 => format!("added {amount} to tenant {name} (key {key}); the balance is {balance}"),
         _ => {
             format!("top-up {key} of {amount} was made at {}; nothing was added", at.to_cell())
         }
     })?;
-    if client.fetch(api::get_balance(name)).is_ok_and(|account| account.credit_limit.is_none()) {
+    if account.is_some_and(|account| account.credit_limit.is_none()) {
         output.note(&format!(
             "the balance does not limit calls: run `holdline tenant set {name} prepaid=true`"
         ));

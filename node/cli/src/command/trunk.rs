@@ -3,7 +3,8 @@
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    DisableQuery, Grid, TrunkChangedView, TrunkDetailView, TrunkDirection, TrunkQuery, TrunkRole,
+    Cell, DisableQuery, Grid, TrunkChangedView, TrunkDetailView, TrunkDirection, TrunkQuery,
+    TrunkRole, TrunkState,
 };
 
 use super::options::PageArgs;
@@ -81,7 +82,17 @@ pub(crate) fn run(
 
 fn list(target: &ClusterTarget, query: &TrunkQuery, output: &mut Console) -> Result<(), CliError> {
     let Some(page) = target.fetch(api::list_trunks(query), output)? else { return Ok(()) };
-    output.grid(&Grid::new(&page.items).without_empty(&["Registration"]))?;
+    let mut grid = Grid::new(&page.items).without_empty(&["Registration"]);
+    let state = grid.position("State");
+    for (row, trunk) in grid.rows.iter_mut().zip(&page.items) {
+        if trunk.state == TrunkState::Up
+            && !trunk.probed
+            && let Some(Cell::State(_, words)) = row.get_mut(state)
+        {
+            words.push_str(" (not monitored)");
+        }
+    }
+    output.grid(&grid)?;
     for trunk in &page.items {
         let mut registrations = trunk.registrations.iter();
         if let Some(cause) = registrations.find_map(|registration| registration.failure.as_ref()) {

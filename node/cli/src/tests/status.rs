@@ -37,6 +37,10 @@ fn a_single_node_is_green_and_counts_the_alerts_of_customers() {
     let text = shown(&cluster, &["status"]);
     has(&text, &["cluster test is green", "0 active calls, single node", "3 customer alerts ("]);
     has(&shown(&cluster, &["alert", "list", "--tenant", "acme"]), &["acme balance_low"]);
+    let (_, error) =
+        holdline(&["alert", "list", "--kind", "low_balance", "--url", &cluster.url]).error();
+    has(&error, &["unknown alert kind", "did you mean \"balance_low\"?"]);
+    assert!(!error.contains("no_quorum"), "{error}");
     assert!(shown(&cluster, &["doctor"]).contains("1 of 1 node checked"));
 }
 

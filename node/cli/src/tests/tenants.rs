@@ -24,6 +24,11 @@ fn tenants_are_added_exported_removed_and_imported() {
     has(&run(&format!("tenant import {path}")), &["the change is active"]);
     has(&run(&format!("tenant import {path}")), &["no changes to any tenant"]);
     has(&run("tenant list --search INIT"), &["initech active small"]);
+
+    std::fs::write(file.path(), "name,chanels\n").unwrap();
+    let path = path.to_string();
+    let (_, error) = holdline(&["tenant", "import", &path, "--url", &cluster.url]).error();
+    has(&error, &[&format!("{path}:1:1: unknown column")]);
 }
 
 #[test]

@@ -2,14 +2,16 @@
 //! its own. It has the list's columns, and a filter for each query parameter.
 
 use holdline_api as api;
-use holdline_api::{AuditRule, Command, IdentityView, Operation, Presentation};
+use holdline_api::{
+    AlarmKind, AuditRule, Command, IdentityView, Operation, Presentation, QueryParameter,
+};
 use maud::{Markup, html};
 
 use crate::client::ConsoleUser;
 use crate::list;
 use crate::problem::malformed;
 use crate::text::sentence;
-use crate::widget::{card, filter_form, next_page, render};
+use crate::widget::{card, filter_form, next_page, render, select};
 
 #[derive(Clone, Copy)]
 pub(super) struct DeclaredList {
@@ -69,14 +71,22 @@ impl DeclaredList {
         html! {
             @if !filters.is_empty() {
                 (filter_form(self.path, &html! {
-                    @for filter in &filters { label {
-                        (sentence(&filter.name.replace('_', " ")))
-                        input name=(filter.name) value=(value(&filter.name)) title=(filter.description);
-                    } }
+                    @for filter in &filters { (self.field(filter, value(&filter.name))) }
                 }))
             }
             (card(&self.title(), &format!("{} list", self.command.noun), &table))
         }
+    }
+
+    fn field(self, filter: &QueryParameter, value: &str) -> Markup {
+        let label = sentence(&filter.name.replace('_', " "));
+        // The API's schema does not list the kinds, because new ones may be added.
+        if self.operation.endpoint.path == api::list_alerts::PATH && filter.name == "kind" {
+            let mut options = vec![("", "Any")];
+            options.extend(AlarmKind::of_alerts().map(|kind| (kind.as_str(), kind.as_str())));
+            return select(&label, &filter.name, value, &options);
+        }
+        html! { label { (label) input name=(filter.name) value=(value) title=(filter.description); } }
     }
 
     fn is_filter(self, name: &str, identity: &IdentityView) -> bool {

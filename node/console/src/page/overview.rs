@@ -43,6 +43,7 @@ fn verdict(health: &ClusterHealthView) -> Markup {
     };
     let reasons = &health.reasons;
     let raised = reasons.iter().filter(|reason| reason.alarm.is_some()).count();
+    let alerts: usize = health.alerts.values().sum();
     html! { section.verdict.(tone(health.status)) {
         h2 aria-live="polite" { (words) }
         p.muted {
@@ -50,7 +51,8 @@ fn verdict(health: &ClusterHealthView) -> Markup {
             " of " (counted(health.members.len(), "node")) " up"
             @if !health.standalone { ", failure tolerance " (health.failure_tolerance) }
             ". "
-            @if raised > 0 { a href="#/alarms" { (counted(raised, "alarm")) } }
+            @if raised > 0 { a href="#/alarms" { (counted(raised, "alarm")) } ". " }
+            @if alerts > 0 { a href="#/alerts" { (counted(alerts, "open customer alert")) } "." }
         }
         @for reason in reasons.iter().take(FINDINGS) { (notice(tone(reason.status), &reason.detail, &reason.next_step)) }
         @if reasons.len() > FINDINGS { p.muted { "And " (reasons.len() - FINDINGS) " more." } }

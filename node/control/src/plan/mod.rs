@@ -82,6 +82,17 @@ impl PlanContext {
         self.with_rows(plan, plan.command.tenant_revision).map(drop)
     }
 
+    /// Returns the warnings that the active version already has.
+    fn active_warnings(&self, history: &ConfigHistory) -> BTreeSet<String> {
+        let unchanged = history.plan(&NewConfig::Version(history.current()), self.now);
+        let Ok(ConfigPlan { shared, warnings, .. }) = unchanged else { return BTreeSet::new() };
+        let mut defined = self.active.tenants.defined_names();
+        defined.pops = self.pops();
+        let of_names = defined.describe(shared.unknown_names(&defined).iter());
+        let document = Scope::of_rows(&self.active.tenants, &[]).with_document();
+        warnings.into_iter().chain(of_names).chain(document.warnings(&document, self)).collect()
+    }
+
     /// Returns the PoPs of all nodes.
     fn pops(&self) -> BTreeSet<Name> {
         let configured = self.config.cluster.members.iter().map(|member| member.pop.clone());
@@ -133,7 +144,7 @@ pub struct ConfigOutcome {
     pub changes: Vec<String>,
     /// The destructive effects, which need confirmation.
     pub effects: Vec<String>,
-    /// Settings that are valid but probably unintended.
+    /// Settings that are valid but probably unintended. A partial change has only the new ones.
     pub warnings: Vec<String>,
     /// For a bulk change of rows, the names of all tenants by what becomes of them, such as `added`.
     pub tenants: BTreeMap<&'static str, Vec<Name>>,
@@ -249,7 +260,11 @@ impl ConfigChange {
         }
         plan.command.if_unconfirmed = is_revert;
         let changes = std::mem::take(&mut plan.changes);
-        let warnings = std::mem::take(&mut plan.warnings);
+        let mut warnings = std::mem::take(&mut plan.warnings);
+        if self.to.is_partial() && current > 0 && !warnings.is_empty() {
+            let known = context.active_warnings(history);
+            warnings.retain(|warning| !known.contains(warning));
+        }
         let outcome = ConfigOutcome {
             version,
             changes,

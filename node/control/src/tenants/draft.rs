@@ -180,8 +180,13 @@ impl<'a> Drafter<'a> {
         if after.trim().is_empty() {
             return self.remove(tenant);
         }
-        let parsed =
+        let mut parsed =
             TenantRow::parse(&after, &self.context.active.shared).map_err(PlanError::from)?;
+        if !parsed.warnings.is_empty()
+            && let Ok(old) = TenantRow::parse(&before, &self.context.active.shared)
+        {
+            parsed.warnings.retain(|warning| !old.warnings.contains(warning));
+        }
         if change.is_self_service {
             check_self_service(self.stored(tenant), &parsed.row, &sections)?;
             if after.len() > before.len().max(MAX_SELF_SERVICE_BYTES) {

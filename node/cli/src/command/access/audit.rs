@@ -19,6 +19,12 @@ use crate::human;
 use crate::output::Console;
 use crate::target::ClusterTarget;
 
+/// A search shortens the details of an entry that has more than this.
+const MAX_WHOLE_DETAILS_BYTES: usize = 500;
+
+/// The number of characters that are shown on each side of a match.
+const CONTEXT_CHARS: usize = 40;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuditCommand {
     /// List audit entries, newest first
@@ -130,7 +136,7 @@ pub(super) fn run(
             let cursor = page.cursor.clone();
             let query = AuditQuery { reverse: true, limit, cursor, ..filter.query() };
             let Some(page) = target.fetch(api::list_audit(&query), output)? else { return Ok(()) };
-            output.grid(&table(&page.items))?;
+            output.grid(&table(&page.items, filter.search.as_deref()))?;
             Ok(output.next_page(page.next.as_deref())?)
         }
         AuditCommand::Export(args) => export(&target.client()?, args, output),
@@ -142,20 +148,44 @@ pub(super) fn run(
 }
 
 /// Returns the entries, each with its details below its action.
-fn table(entries: &[AuditEntryView]) -> Grid {
+fn table(entries: &[AuditEntryView], search: Option<&str>) -> Grid {
     let entries = AuditEntryView::without_completed_intents(entries);
     let mut grid = Grid::new(&entries);
     let action = grid.position("Action");
     let blank = vec![Cell::Text(String::new()); grid.columns.len()];
     for (row, entry) in std::mem::take(&mut grid.rows).into_iter().zip(entries) {
         grid.rows.push(row);
-        for detail in &entry.details {
+        for detail in shown_details(&entry.details, search) {
             let mut line = blank.clone();
             line[action] = Cell::Text(format!("  {detail}"));
             grid.rows.push(line);
         }
     }
     grid
+}
+
+/// Returns an entry's details. If they are long, a search shows only the parts around its matches.
+fn shown_details(details: &[String], search: Option<&str>) -> Vec<String> {
+    let is_long = details.iter().map(String::len).sum::<usize>() > MAX_WHOLE_DETAILS_BYTES;
+    let Some(search) = search.filter(|_| is_long) else { return details.to_vec() };
+    let mut shown: Vec<_> = details.iter().filter_map(|line| excerpt(line, search)).collect();
+    if shown.is_empty() {
+        // Only the action matches.
+        return details.to_vec();
+    }
+    shown.push("(shortened; -o json shows the whole entry)".to_owned());
+    shown
+}
+
+/// Returns the part of a line around the first match, if there is one.
+fn excerpt(line: &str, search: &str) -> Option<String> {
+    let (before, after) = line.split_once(search)?;
+    let skipped = before.chars().count().saturating_sub(CONTEXT_CHARS);
+    let start = if skipped > 0 { "..." } else { "" };
+    let end = if after.chars().count() > CONTEXT_CHARS { "..." } else { "" };
+    let before: String = before.chars().skip(skipped).collect();
+    let after: String = after.chars().take(CONTEXT_CHARS).collect();
+    Some(format!("{start}{before}{search}{after}{end}"))
 }
 
 /// Fetches the page after sequence number `after`, and advances `after` past it.
@@ -230,4 +260,21 @@ fn retention(
     // Only `show` takes a cursor.
     let is_paged = matches!(command, AuditRetentionCommand::Show { .. });
     Ok(output.next_page(log.next.as_deref().filter(|_| is_paged))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::shown_details;
+
+    #[test]
+    fn a_search_shortens_only_long_details() {
+        let long = ["summary".to_owned(), format!("{0}bakery{0}", "é".repeat(300))];
+        let shown = shown_details(&long, Some("bakery"));
+        assert_eq!(shown.len(), 2);
+        assert_eq!(shown[0], format!("...{0}bakery{0}...", "é".repeat(40)));
+        assert_eq!(shown_details(&long, None), long);
+        assert_eq!(shown_details(&long, Some("PATCH")), long);
+        let short = ["summary".to_owned(), "bakery".to_owned()];
+        assert_eq!(shown_details(&short, Some("bakery")), short);
+    }
 }
