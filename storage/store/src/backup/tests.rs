@@ -159,14 +159,17 @@ fn a_wrong_or_missing_key_is_rejected() {
 #[test]
 fn corruption_and_truncation_are_detected_with_and_without_the_key() {
     let backup = encrypt(&populated().1, &key(1));
-    for length in (0..backup.len()).step_by(997).chain([backup.len() - 1]) {
+    // Each check reads the backup up to the damage, so the long frames are sampled less densely.
+    let near_ends = (0..1_000).chain(backup.len() - 200..backup.len()).step_by(37);
+    let places = near_ends.chain((0..backup.len()).step_by(9_973)).chain([backup.len() - 1]);
+    for length in places.clone() {
         let outcome = check(&backup[..length], None);
         assert!(
             matches!(outcome, Err(BackupError::Truncated { .. } | BackupError::NotABackup)),
             "{length}: {outcome:?}"
         );
     }
-    for at in (0..backup.len()).step_by(613) {
+    for at in places {
         let mut corrupt = backup.clone();
         corrupt[at] ^= 0x40;
         assert!(check(&corrupt, None).is_err(), "byte {at}");

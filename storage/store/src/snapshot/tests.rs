@@ -3,7 +3,7 @@
 use std::fs;
 use std::sync::Arc;
 
-use holdline_model::{ClusterId, GroupId, Millis, Phase, State as _};
+use holdline_model::{CallRecord, ClusterId, GroupId, Millis, Phase, State as _};
 use tempfile::TempDir;
 
 use crate::StateStore;
@@ -40,7 +40,9 @@ impl Fixture {
         batch.put_node(&node(salt)).unwrap();
         batch.put_slot(&slot(u16::try_from(salt).unwrap())).unwrap();
         for nonce in 0..calls {
-            batch.put_call(call(call_id(1, salt * 10_000 + nonce), Phase::Answered)).unwrap();
+            let sample = call(call_id(1, salt * 10_000 + nonce), Phase::Answered);
+            // No two calls may have the sample's media ports.
+            batch.put_call(CallRecord { media: None, ..sample }).unwrap();
         }
         batch.put_cdr(&cdr(salt, 0)).unwrap();
         batch.put_expiry(Millis(salt), call_id(1, salt)).unwrap();
