@@ -262,7 +262,7 @@ async fn the_limits_name_the_tenant_that_has_reached_one() {
     accepted(&cluster, &format!("PUT /v1/limits/concurrent/lines {lines}")).await;
     cluster.call("49691", 200);
     let limits = accepted(&cluster, "GET /v1/limits").await;
-    let full = json!([{"kind": "tenant", "name": "default", "calls": 1, "channels": 1}]);
+    let full = json!([{"kind": "tenant", "name": "default", "tenant": "default", "calls": 1, "channels": 1}]);
     assert_eq!(limits["full"], full);
     assert_eq!(limits["concurrent"][0]["applies_to"], json!(["tenant default"]));
 }

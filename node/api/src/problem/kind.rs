@@ -141,6 +141,7 @@ impl IntoResponses for AnyConfigChange {
         responses.extend(PreconditionFailed::responses());
         responses.extend(ConfirmationRequired::responses());
         responses.extend(AwaitingConfirmation::responses());
+        responses.extend(InUse::responses());
         responses.extend(InvalidConfig::responses());
         responses
     }

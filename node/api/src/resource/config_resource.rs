@@ -19,7 +19,7 @@ use crate::operation::{
 };
 use crate::page::PageView;
 use crate::problem::Problem;
-use crate::problem::kind::{AlreadyExists, AnyConfigChange, InUse, NotFound};
+use crate::problem::kind::{AlreadyExists, AnyConfigChange, NotFound};
 use crate::restrict::TenantQuery;
 use crate::rights::AuditRule::{Change, Never, Read};
 use crate::rights::TenantScope::{AllTenants, OwnTenant};
@@ -469,7 +469,7 @@ impl Template {
     const fn remove(&self, id: &'static str) -> Operation {
         let doc = "Remove the resource, unless it is still referenced";
         let mut remove = self.change(id, Method::DELETE, doc);
-        remove.problems = &[NotFound::responses, InUse::responses, AnyConfigChange::responses];
+        remove.problems = &[NotFound::responses, AnyConfigChange::responses];
         remove
     }
 

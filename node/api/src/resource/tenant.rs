@@ -66,7 +66,7 @@ endpoints! {
             r#"send, for example, {"names": ["acme", "globex"]}"#,
         ),
         responses: [status(200, "The changes")],
-        problems: [NotFound, InUse, AnyConfigChange],
+        problems: [NotFound, AnyConfigChange],
     }
 
     /// Show a tenant's trunks, users, numbers, limits, usage and spend

@@ -54,7 +54,7 @@ fn routing_with(from: &str, is_inbound_rated: bool) -> Arc<Routing> {
     let terms = SellTerms { deck: Some(retail), currency, unpriced: UnpricedPolicy::Reject };
     let mut inbound = InboundDecks::default();
     if is_inbound_rated {
-        let terms = SellTerms { deck: Some(deck("inbound", INBOUND)), ..terms.clone() };
+        let terms = SellTerms { deck: Some(deck("inbound", INBOUND)), ..terms };
         inbound.of_tenants.insert("acme".into(), terms);
         inbound.of_carriers.insert(from.into(), deck("origination", COST));
     }

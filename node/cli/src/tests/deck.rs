@@ -81,7 +81,9 @@ fn a_trunk_has_one_deck_and_mixed_currencies_need_an_exchange_rate() {
         assert!(error.contains(expected), "{error}");
     }
     apply("--exchange-rate=0.92").result.unwrap();
-    assert!(shown(&cluster, &["deck", "show", "a"]).contains("exchange rate  0.9200\n"));
+    let deck = shown(&cluster, &["deck", "show", "a"]);
+    let rate = deck.lines().find_map(|line| line.strip_prefix("exchange rate"));
+    assert_eq!(rate.map(str::trim), Some("0.9200"), "{deck}");
 }
 
 #[test]
