@@ -104,6 +104,14 @@ impl Accounts {
         self.get(tenant).is_some_and(|account| account.limits.is_limited())
     }
 
+    /// Returns the stored form of an account, which has only the currency of its limits. The others can
+    /// change without a write, so storing them would make the bytes depend on how entries are batched.
+    pub(crate) fn to_store(&self, tenant: &Name) -> Option<Account> {
+        let account = self.get(tenant)?;
+        let limits = SpendLimits { currency: account.limits.currency, ..SpendLimits::default() };
+        Some(Account { limits, ..account.clone() })
+    }
+
     pub(crate) fn restore(&mut self, tenant: Name, account: Account) {
         self.stored.insert(tenant.clone());
         self.revoked.extend((account.revoked_at > 0).then(|| tenant.clone()));
@@ -419,6 +427,20 @@ fn affordable_ms(rate: &Rate, budget: Money, most_ms: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_change_that_writes_no_account_leaves_its_stored_form_as_it_is() {
+        let tenant = Name::from("a");
+        let limits = |credit| SpendLimits { credit: Some(Money(credit)), ..SpendLimits::default() };
+        let mut accounts = Accounts::default();
+        accounts.set_limits(&tenant, limits(1));
+        accounts.top_up(&tenant, Money(5), Millis(0), 1);
+        let written = accounts.to_store(&tenant);
+        accounts.dirty.clear();
+        accounts.set_limits(&tenant, limits(2));
+        assert!(accounts.dirty.is_empty());
+        assert_eq!(accounts.to_store(&tenant), written);
+    }
 
     #[test]
     fn the_accounts_that_are_short_of_money_follow_limits_and_top_ups() {

@@ -47,7 +47,7 @@ impl LimitTable {
                 TableChange::Bucket(key.clone(), bucket, check_at_ms)
             }
             LimitRecord::Account(tenant) => {
-                TableChange::Account(tenant.clone(), Box::new(self.accounts.get(tenant)?.clone()))
+                TableChange::Account(tenant.clone(), Box::new(self.accounts.to_store(tenant)?))
             }
             LimitRecord::Lease(key) => {
                 TableChange::Lease(key.clone(), self.leases.get(key)?.clone())
