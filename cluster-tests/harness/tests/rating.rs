@@ -92,6 +92,8 @@ async fn a_fallback_is_charged_once_across_a_takeover(stage: &mut Stage) {
     timeout(LIMIT, pbx.recv(&mut [0; 64])).await.unwrap().unwrap();
     stage.kill(2).await.unwrap();
     Stage::all(&stage.caller, &dialed, LIMIT, "the mobile's answer", Entry::up).await.unwrap();
+    // A caller that hangs up at once after a failover counts as having abandoned the attempt.
+    tokio::time::sleep(Duration::from_millis(1_500)).await;
     stage.hang_up_callers(&dialed).await.unwrap();
 
     let mut cdrs = stage.cdrs_of(&dialed).await.unwrap();
@@ -99,7 +101,11 @@ async fn a_fallback_is_charged_once_across_a_takeover(stage: &mut Stage) {
     cdrs.sort_by_key(|cdr| cdr.price);
     let charges: Vec<_> = cdrs.iter().map(|cdr| (cdr.kind, cdr.price)).collect();
     let money = |text: &str| text.parse::<Money>().ok();
-    assert_eq!(charges, [(CdrKind::Inbound, money("0.04")), (CdrKind::Forward, money("0.30"))]);
+    assert_eq!(
+        charges,
+        [(CdrKind::Inbound, money("0.04")), (CdrKind::Forward, money("0.30"))],
+        "{cdrs:?}"
+    );
     assert_eq!(cdrs[0].call, cdrs[1].call);
     assert!(cdrs[0].owners.len() > 1, "{:?}", cdrs[0]);
     assert_eq!(stage.callee.ledger().calls(MOBILE).count(), 1);
