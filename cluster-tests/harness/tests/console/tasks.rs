@@ -103,8 +103,9 @@ async fn upload_decks(tab: &mut Browser, cluster: &Cluster) {
     apply(tab, "#deck-wholesale", "callee").await;
 
     open(tab, "Rate decks", "Add a deck", &[("name", "retail")]).await;
-    upload(tab, cluster, "sell.csv", &format!("{HEADER}1,0.05,60,60\n49,0.03,60,60\n")).await;
-    plan(tab, "2 added").await;
+    let rates = format!("{HEADER}1,0.05,60,60\n33,0.04,60,60\n49,0.03,60,60\n");
+    upload(tab, cluster, "sell.csv", &rates).await;
+    plan(tab, "3 added").await;
     apply(tab, "#deck-retail", "EUR").await;
     tab.click("#deck-retail a", "Update").await;
     fill(tab, &[("merge", "true")]).await;
