@@ -12,7 +12,6 @@ use std::thread;
 use holdline_config::{SecretCipher, SharedConfig, TenantRow};
 use holdline_model::Name;
 use holdline_model::tenant::TenantRecord;
-use holdline_routing::TenantRoutes;
 use holdline_storage::{StateError, StateReader};
 use holdline_switch::active_config::ActiveConfig;
 use tracing::error;
@@ -217,8 +216,7 @@ fn put(active: &mut ActiveConfig, row: Arc<TenantRow>) {
     active.tenants.put(row);
     let Some(row) = active.tenants.row(&name) else { return };
     active.index.replace_row(old.as_deref(), Some(row));
-    let routes =
-        if row.error.is_some() { TenantRoutes::unusable(name.clone()) } else { row.routes() };
+    let routes = row.routes();
     Arc::make_mut(&mut active.routing).put_tenant(routes);
     let is_logged = old.is_some_and(|old| old.version == row.version && old.error == row.error);
     if let Some(cause) = row.error.as_ref().filter(|_| !is_logged) {
