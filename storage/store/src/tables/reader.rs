@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use holdline_codec::decode_prefix;
 use holdline_limit::{LimitTable, TokenIndex};
 use holdline_model::access::{ApiToken, Sha256Hash};
@@ -96,6 +97,19 @@ impl StateReader {
             return Ok(unwritten.cloned());
         }
         read_written_call(&self.shared, call)
+    }
+
+    /// Returns a call as [`holdline_codec::encode`] encodes it.
+    #[must_use]
+    pub fn encoded_call(&self, call: CallId) -> Option<Bytes> {
+        calls::encode(&self.call(call).ok()??).ok().map(Bytes::from)
+    }
+
+    /// Returns the encoded calls of a slot, including tombstones, ordered by ID.
+    #[must_use]
+    pub fn encoded_calls_of_slot(&self, slot: SlotId) -> Vec<Bytes> {
+        let all = self.calls_of_slot(slot).unwrap_or_default();
+        all.iter().filter_map(|call| calls::encode(call).ok()).map(Bytes::from).collect()
     }
 
     /// Calls `visit` for each call in a slot, including tombstones, in ID order, until it breaks.
