@@ -7,7 +7,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use holdline_apply::testing::MapState;
-use holdline_apply::{Action, LogPosition, apply};
+use holdline_apply::{Action, LogPosition, apply, expire_tombstones};
 use holdline_call::{Directory, Input, Unreadable};
 use holdline_limit::{Tenants, UserIndex};
 use holdline_model::limit::{Borrow, ClassConfig, LimitAction, Match, Rate, Tokens};
@@ -94,6 +94,12 @@ impl Consensus {
         let Ok(reply) = apply(&mut self.tables, position, command, &mut self.actions);
         self.replicate();
         reply
+    }
+
+    /// Removes the tombstones that have expired by `now`, as an entry with that time does.
+    pub fn expire(&mut self, now: Millis) {
+        let Ok(_) = expire_tombstones(&mut self.tables, now);
+        self.replicate();
     }
 
     fn replicate(&self) {

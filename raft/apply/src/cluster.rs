@@ -1,14 +1,13 @@
 //! Commands that concern the cluster as a whole.
 
-use holdline_limit::LimitState;
 use holdline_model::{
     ClusterRecord, DisabledTrunk, Epoch, FormCluster, NodeId, Rejection, Reply, Roster, SetFormat,
-    SetTrunk, SlotId, SlotRecord, State, Sweep, TransferReason, limits,
+    SetTrunk, SlotId, SlotRecord, State, TransferReason, limits,
 };
 
 use crate::outcome::{out_of_bounds, over_limit};
 use crate::slots::{assert_slots, assign_owner};
-use crate::{Action, ApplyOutcome, LogPosition, proposal};
+use crate::{Action, ApplyOutcome, LogPosition};
 
 /// Creates the cluster record and assigns the slots to the initial members round-robin. A second
 /// such command changes nothing.
@@ -111,26 +110,4 @@ pub(crate) fn set_trunk<S: State>(
     }
     state.put_disabled_trunks(&disabled)?;
     Ok(Ok(Reply::At(position.index)))
-}
-
-/// Removes expired tombstones.
-pub(crate) fn sweep<S: LimitState>(state: &mut S, sweep: Sweep) -> Result<ApplyOutcome, S::Error> {
-    let mut swept = 0;
-    let mut last_ended = 0;
-    for (at, call) in state.expired(sweep.up_to, limits::SWEEP_LIMIT)? {
-        state.delete_expiry(at, call)?;
-        if let Some(mut record) = state.call(call)?
-            && let Some(ended) = record.end.as_ref().map(|end| end.cdr.index)
-        {
-            crate::late::expire(state, &mut record)?;
-            state.delete_call(call)?;
-            state.limits(|table| table.invites().remove(call))?;
-            last_ended = ended.max(last_ended);
-            swept += 1;
-        }
-    }
-    // Without its tombstone, a late copy of a call's admission would revive the call. The horizon
-    // is normally further already, but not after an outage or a forward step of the clock.
-    proposal::advance_horizon(state, last_ended)?;
-    Ok(Ok(Reply::Count(swept)))
 }

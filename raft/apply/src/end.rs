@@ -5,7 +5,7 @@ use holdline_limit::LimitState;
 use holdline_model::media::MediaState;
 use holdline_model::{
     CallChange, CallCommand, CallRecord, End, EndReason, HangupBy, Relocation, Reply, SlotRecord,
-    limits, mutant,
+    mutant,
 };
 
 use crate::cdr::{self, CallEnding};
@@ -43,7 +43,6 @@ pub(crate) fn apply<S: LimitState>(
     let outcome = Outcome::of(&cdr);
     let charged = cdr::active_parties(&record);
     let settlement = Settlement::before(&record, &command.change);
-    state.put_expiry(at.plus_ms(limits::TOMBSTONE_MS), record.call)?;
     record.change(&command.change, at, id);
     record.assert_consistent();
     let elsewhere = || mutant::node().is_some_and(|node| node != slot.owner.0);

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a tenant pays for a surplus answer only if its target was unsettled.
 
-use holdline_limit::LimitState;
+use holdline_limit::{LimitState, LimitTable};
 use holdline_model::balance::Reservation;
 use holdline_model::{CallChange, CallCommand, CallRecord, LegId, Name, Phase, SlotRecord};
 
@@ -57,14 +57,10 @@ impl Settlement {
 }
 
 /// Releases the money that an expired tombstone still holds.
-pub(crate) fn expire<S: LimitState>(
-    state: &mut S,
-    record: &mut CallRecord,
-) -> Result<(), S::Error> {
+pub(crate) fn expire(table: &mut LimitTable, record: &mut CallRecord) {
     let holds = record.holds();
-    if holds.is_empty() {
-        return Ok(());
+    if !holds.is_empty() {
+        record.settle_targets();
+        table.accounts_mut().release_holds(record, &holds);
     }
-    record.settle_targets();
-    state.limits(|table| table.accounts_mut().release_holds(record, &holds))
 }

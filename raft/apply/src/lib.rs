@@ -1,8 +1,8 @@
 //! The replicated state machine: `apply(state, position, command)`.
 //!
 //! This crate is pure and deterministic: the outcome depends only on the tables and the command.
-//! Time comes from the proposer's timestamp. There is no clock, randomness, hash iteration order or
-//! floating point. There is no SIP parser either, because an entry that crashed it would crash
+//! Time comes from the timestamps in the entry. There is no clock, randomness, hash iteration order
+//! or floating point. There is no SIP parser either, because an entry that crashed it would crash
 //! every replica on every restart.
 //!
 //! A table error is fatal to the node. Every other outcome is a [`Reply`], which is the same on
@@ -62,10 +62,11 @@ pub mod testing;
 mod tests;
 
 use holdline_limit::LimitState;
-use holdline_model::{Command, Reply};
+use holdline_model::{Command, Millis, Reply};
 
 use outcome::ApplyOutcome;
 pub use outcome::{Action, LogPosition};
+pub use proposal::expire_tombstones;
 
 /// Applies one command, and appends the resulting actions to `actions`.
 ///
@@ -83,7 +84,7 @@ pub fn apply<S: LimitState>(
         Command::NodeUp(command) => members::node_up(state, command, actions)?,
         Command::SetDraining(command) => members::set_draining(state, position, *command, actions)?,
         Command::FormCluster(command) => cluster::form_cluster(state, command, actions)?,
-        Command::Sweep(command) => cluster::sweep(state, *command)?,
+        Command::Noop => Ok(Reply::Done),
         Command::SetFailed(command) => members::set_failed(state, *command, actions)?,
         Command::InService(at) => outage::in_service(state, *at, actions)?,
         Command::PutUser(command) => registrar::put_user(state, position, command)?,
@@ -135,12 +136,15 @@ pub struct Proposal {
     pub seen: u64,
     /// The index to which the leader advances the horizon.
     pub horizon: u64,
+    /// The leader's cluster time when it appended the entry, or 0 if it did not know it.
+    pub now: Millis,
     /// The commands, each with an ID that all of its copies share.
     pub commands: Vec<(u64, Command)>,
 }
 
-/// Applies the entry at `index`. Returns a reply for each command, or `None` if the proposal has
-/// expired and no command was applied.
+/// Applies the entry at `index`, and then removes the tombstones that have expired by its time.
+/// Returns a reply for each command, or `None` if the proposal has expired and no command was
+/// applied.
 ///
 /// # Errors
 /// As for [`apply`].
@@ -151,9 +155,21 @@ pub fn apply_proposal<S: LimitState>(
     actions: &mut Vec<Action>,
 ) -> Result<Option<Vec<Reply>>, S::Error> {
     // An index from the future belongs to another history.
-    if !(proposal::advance_horizon(state, proposal.horizon)?..index).contains(&proposal.seen) {
-        return Ok(None);
-    }
+    let is_current =
+        (proposal::advance_horizon(state, proposal.horizon)?..index).contains(&proposal.seen);
+    let replies =
+        if is_current { Some(apply_commands(state, index, proposal, actions)?) } else { None };
+    // This comes last, because it may advance the horizon beyond this proposal.
+    expire_tombstones(state, proposal.now)?;
+    Ok(replies)
+}
+
+fn apply_commands<S: LimitState>(
+    state: &mut S,
+    index: u64,
+    proposal: &Proposal,
+    actions: &mut Vec<Action>,
+) -> Result<Vec<Reply>, S::Error> {
     let mut replies = Vec::with_capacity(proposal.commands.len());
     for (position, (id, command)) in (0_u32..).zip(&proposal.commands) {
         let position = LogPosition { index, position };
@@ -165,5 +181,5 @@ pub fn apply_proposal<S: LimitState>(
             })?
         });
     }
-    Ok(Some(replies))
+    Ok(replies)
 }

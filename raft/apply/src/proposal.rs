@@ -8,8 +8,11 @@
 //! Invariant: a tombstone or a remembered reply is removed only together with an advance of the
 //! horizon beyond the proposals that it deduplicates.
 
+use holdline_limit::LimitState;
 use holdline_model::proposal::{Horizon, RememberedReply};
-use holdline_model::{Reply, State};
+use holdline_model::{Millis, Reply, State, limits};
+
+use crate::late;
 
 /// Runs `apply` unless the command with this ID has a remembered reply.
 pub(crate) fn once<S: State>(
@@ -23,17 +26,38 @@ pub(crate) fn once<S: State>(
         return Ok(reply);
     }
     let remembered = RememberedReply(apply(state)?);
-    // A sweep in this entry may have advanced the horizon. A reply below it would never be removed.
-    if seen >= horizon(state)? {
-        state.put_keyed(&key, &remembered)?;
-    }
+    state.put_keyed(&key, &remembered)?;
     Ok(remembered.0)
+}
+
+/// Removes up to [`limits::MAX_EXPIRED_CALLS`] tombstones that have expired by `up_to`, and returns
+/// their number.
+///
+/// # Errors
+/// As for [`crate::apply`].
+pub fn expire_tombstones<S: LimitState>(state: &mut S, up_to: Millis) -> Result<usize, S::Error> {
+    let mut expired = state.expire_calls(up_to, limits::MAX_EXPIRED_CALLS)?;
+    let Some(last_ended) = expired.iter().map(|tombstone| tombstone.ended_at_index).max() else {
+        return Ok(0);
+    };
+    state.limits(|table| {
+        for tombstone in &mut expired {
+            if let Some(record) = &mut tombstone.holding {
+                late::expire(table, record);
+            }
+            table.invites().remove(tombstone.call);
+        }
+    })?;
+    // Without its tombstone, a late copy of a call's admission would revive the call. The horizon
+    // is normally further already, but not after an outage or a forward step of the clock.
+    advance_horizon(state, last_ended)?;
+    Ok(expired.len())
 }
 
 /// Advances the horizon to at least `to`, removes the replies to the proposals that thereby expire,
 /// and returns the horizon.
 pub(crate) fn advance_horizon<S: State>(state: &mut S, to: u64) -> Result<u64, S::Error> {
-    let before = horizon(state)?;
+    let before = state.cached::<Horizon>()?.0;
     if to <= before {
         return Ok(before);
     }
@@ -55,10 +79,6 @@ pub(crate) fn advance_horizon<S: State>(state: &mut S, to: u64) -> Result<u64, S
             return Ok(to);
         }
     }
-}
-
-fn horizon<S: State>(state: &S) -> Result<u64, S::Error> {
-    Ok(state.keyed::<Horizon>(&[])?.unwrap_or_default().0)
 }
 
 fn reply_key(seen: u64, id: u64) -> Vec<u8> {

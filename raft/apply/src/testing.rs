@@ -7,8 +7,8 @@ use std::sync::Arc;
 use holdline_limit::{LimitState, LimitTable};
 use holdline_model::{
     Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion,
-    DisabledTrunks, Format, Keyed, KeyedRecords, Keyspace, LocationRecord, Millis, NodeId,
-    NodeRecord, RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
+    DisabledTrunks, ExpiredCall, Format, Keyed, KeyedRecords, Keyspace, LocationRecord, Millis,
+    NodeId, NodeRecord, RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
 };
 
 /// All tables of a Raft group, as maps.
@@ -34,8 +34,6 @@ pub struct MapState {
     pub configs: BTreeMap<u64, Arc<ConfigVersion>>,
     /// The encoded [`Keyed`] records.
     pub keyed: BTreeMap<(Keyspace, Vec<u8>), Vec<u8>>,
-    /// The expiry index of tombstones.
-    pub expiry: BTreeSet<(Millis, CallId)>,
     /// The users, by address of record.
     pub users: BTreeMap<Aor, UserRecord>,
     /// The bindings, by address of record.
@@ -148,6 +146,22 @@ impl State for MapState {
         Ok(())
     }
 
+    fn expire_calls(
+        &mut self,
+        up_to: Millis,
+        limit: usize,
+    ) -> Result<Vec<ExpiredCall>, Infallible> {
+        let tombstones = self.calls.values().filter_map(|record| {
+            Some((record.expires_at()?, record.call, record.end.as_ref()?.cdr.index))
+        });
+        let due: BTreeSet<_> = tombstones.filter(|(at, ..)| *at <= up_to).collect();
+        let expired = due.into_iter().take(limit).map(|(_, call, ended_at_index)| {
+            let holding = self.calls.remove(&call).filter(|record| record.funds.is_some());
+            ExpiredCall { call, ended_at_index, holding: holding.map(Box::new) }
+        });
+        Ok(expired.collect())
+    }
+
     fn put_cdr(&mut self, cdr: &Cdr) -> Result<(), Infallible> {
         self.cdrs.push(cdr.clone());
         Ok(())
@@ -174,20 +188,6 @@ impl State for MapState {
     fn purge_cdrs(&mut self, before: CdrId) -> Result<(), Infallible> {
         self.cdrs.retain(|cdr| cdr.id >= before);
         Ok(())
-    }
-
-    fn put_expiry(&mut self, at: Millis, call: CallId) -> Result<(), Infallible> {
-        self.expiry.insert((at, call));
-        Ok(())
-    }
-
-    fn delete_expiry(&mut self, at: Millis, call: CallId) -> Result<(), Infallible> {
-        self.expiry.remove(&(at, call));
-        Ok(())
-    }
-
-    fn expired(&self, up_to: Millis, limit: usize) -> Result<Vec<(Millis, CallId)>, Infallible> {
-        Ok(self.expiry.iter().take_while(|(at, _)| *at <= up_to).take(limit).copied().collect())
     }
 
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Infallible> {

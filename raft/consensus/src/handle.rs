@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdline_model::{ClusterId, Command, Incarnation, Millis, NodeId, Reply, Sweep};
+use holdline_model::{ClusterId, Command, Incarnation, NodeId, Reply};
 use holdline_rpc::ClusterIdCell;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
@@ -436,8 +436,8 @@ impl RaftHandle {
         let tuning = self.shared.peers.tuning();
         // A restarted node accepts leadership only after its log has grown, because openraft learns
         // the durable position only from an append. A no-op entry is enough.
-        let nothing = Command::Sweep(Sweep { up_to: Millis(0) });
-        let _grown = tokio::time::timeout(tuning.election_max(), self.propose(&nothing)).await;
+        let _grown =
+            tokio::time::timeout(tuning.election_max(), self.propose(&Command::Noop)).await;
         let trigger = self.shared.raft.trigger();
         trigger.transfer_leader(node).await.map_err(|_| TransferError::Stopped)?;
         let after = tuning.election_max() * 5;

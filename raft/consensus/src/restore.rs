@@ -23,13 +23,13 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use holdline_apply::{LogPosition, apply};
+use holdline_apply::{LogPosition, apply, expire_tombstones};
 use holdline_model::access::AuthToken;
 use holdline_model::tenant::{TenantChunk, TenantRecord};
 use holdline_model::{
     CallChange, CallCommand, CallRecord, CdrRange, CdrRetention, ClockReading, ClusterId,
     ClusterRecord, Command, ConfigVersion, End, EndReason, Fail, GroupId, HangupBy, KeyedRecords,
-    LostCdrs, Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply, SlotRecord, State as _, Sweep,
+    LostCdrs, Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply, SlotRecord, State as _,
     TransferReason, limits,
 };
 use holdline_storage::{Engine, LogOptions, LogStore, SnapshotStore, StateBatch, StateStore};
@@ -234,11 +234,9 @@ impl Restore<'_> {
         loop {
             index += 1;
             let mut batch = store.batch();
-            let sweep = Command::Sweep(Sweep { up_to: Millis(u64::MAX) });
-            let position = LogPosition { index, position: 0 };
-            let swept = apply(&mut batch, position, &sweep, &mut Vec::new()).map_err(storage)?;
+            let expired = expire_tombstones(&mut batch, Millis(u64::MAX)).map_err(storage)?;
             commit(batch, &LogId::new(applied.leader_id, index))?;
-            if swept == Reply::Count(0) {
+            if expired == 0 {
                 return Ok((index, ended));
             }
         }

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use holdline_model::{Name, NodeAddress, NodeId, NodeRole, Reply};
+use holdline_model::{Millis, Name, NodeAddress, NodeId, NodeRole, Reply};
 use holdline_storage::SnapshotFile;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,9 @@ pub struct CommandBatch {
     pub seen: u64,
     /// The leader's horizon. The leader sets it when it appends the batch.
     pub horizon: u64,
+    /// The leader's cluster time when it appends the batch, or 0 if it does not know it. Apply
+    /// removes the tombstones that have expired by then.
+    pub now: Millis,
     /// The commands with their IDs, in the order in which they are applied.
     pub commands: Vec<(u64, Bytes)>,
 }

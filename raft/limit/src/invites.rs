@@ -9,7 +9,7 @@ use holdline_model::{CallId, CallRecord, SlotId};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InviteIndex {
     calls: BTreeSet<(u64, CallId)>,
-    /// Lets a sweep remove a tombstone without decoding it.
+    /// Lets a tombstone expire without decoding it.
     hashes: BTreeMap<CallId, u64>,
 }
 

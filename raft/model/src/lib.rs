@@ -59,5 +59,5 @@ pub use standalone::{
     StandaloneChange, StandaloneCommand, StandaloneRecord, Subscription, SubscriptionBounds,
     SubscriptionEnd, SubscriptionState, Watch, WatchedDialog, WatchedState,
 };
-pub use state::State;
+pub use state::{ExpiredCall, State};
 pub use wait::{WaitQueue, WaitReport};

@@ -11,7 +11,11 @@ pub const MAX_SLOTS: u16 = 4096;
 /// × T1, RFC 3261 Timers H and J).
 pub const TOMBSTONE_MS: u64 = 32_000;
 
-/// The maximum number of tombstones that one [`crate::Sweep`] removes.
+/// The maximum number of tombstones that one log entry removes. It is more than an entry can create,
+/// so expiry keeps up with any call rate.
+pub const MAX_EXPIRED_CALLS: usize = 2 * MAX_BATCH_COMMANDS;
+
+/// The maximum number of addresses of record, or of events, that one command expires.
 pub const SWEEP_LIMIT: usize = 4096;
 
 /// The interval of [`crate::Command::InService`] while there are active calls, in milliseconds.

@@ -9,6 +9,16 @@ use crate::{
     RegistrarTotals, SlotId, SlotRecord, UserRecord,
 };
 
+/// A tombstone that [`State::expire_calls`] has removed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpiredCall {
+    pub call: CallId,
+    /// The index of the log entry that ended the call.
+    pub ended_at_index: u64,
+    /// The record, if it has [`CallRecord::funds`]. Storage need not decode the others.
+    pub holding: Option<Box<CallRecord>>,
+}
+
 /// The tables of one Raft group.
 ///
 /// Every error is fatal to the node, because it means that the disk or the stored data is bad. An
@@ -74,6 +84,13 @@ pub trait State {
     fn put_call(&mut self, record: CallRecord) -> Result<(), Self::Error>;
     /// Removes a call.
     fn delete_call(&mut self, call: CallId) -> Result<(), Self::Error>;
+    /// Removes and returns up to `limit` tombstones that expire at or before `up_to`, ordered by
+    /// expiry and then by ID. A tombstone expires at [`CallRecord::expires_at`].
+    fn expire_calls(
+        &mut self,
+        up_to: Millis,
+        limit: usize,
+    ) -> Result<Vec<ExpiredCall>, Self::Error>;
 
     /// Adds a CDR.
     fn put_cdr(&mut self, cdr: &Cdr) -> Result<(), Self::Error>;
@@ -83,13 +100,6 @@ pub trait State {
     fn put_cdr_retention(&mut self, record: &CdrRetention) -> Result<(), Self::Error>;
     /// Removes all CDRs before this ID.
     fn purge_cdrs(&mut self, before: CdrId) -> Result<(), Self::Error>;
-
-    /// Adds an entry to the expiry index: the tombstone of `call` expires at `at`.
-    fn put_expiry(&mut self, at: Millis, call: CallId) -> Result<(), Self::Error>;
-    /// Removes an entry from the expiry index.
-    fn delete_expiry(&mut self, at: Millis, call: CallId) -> Result<(), Self::Error>;
-    /// Returns up to `limit` tombstones that expire at or before `up_to`, earliest first.
-    fn expired(&self, up_to: Millis, limit: usize) -> Result<Vec<(Millis, CallId)>, Self::Error>;
 
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Self::Error>;
     /// Writes a user.

@@ -80,7 +80,7 @@ pub(crate) fn run(point: &Point) -> Run {
     });
     violations.extend(media_violations(&world, &outcome));
     violations.extend(super::orders::violation(&world));
-    if !world.consensus.expiry.is_empty() || !world.consensus.calls.is_empty() {
+    if !world.consensus.calls.is_empty() {
         violations.push("calls remain in the replicated tables".to_owned());
     }
     Run {

@@ -16,7 +16,7 @@ use holdline_kit::peer::{Order, UaMessage, UaMethod, UaRole};
 use holdline_model::limits::LIMIT_TICK_MS;
 use holdline_model::{
     Aor, CallCommand, CallId, CallIdentifier, Cdr, Command, Flow, LimitTick, Millis, NodeId, Reply,
-    SlotId, Step, Sweep, TransferKind,
+    SlotId, Step, TransferKind,
 };
 use holdline_sip::message::Message;
 
@@ -36,7 +36,7 @@ const SLOTS: u16 = 6;
 pub(crate) const START: u64 = 1_000_000;
 /// Time after which a run is considered stuck.
 const HORIZON_MS: u64 = 300_000;
-const SWEEP_EVERY_MS: u64 = 5_000;
+const EXPIRE_EVERY_MS: u64 = 5_000;
 /// Delay from applying a proposal to delivering its result.
 const REPLY_MS: u64 = 1;
 /// A delay shorter than T1.
@@ -60,7 +60,7 @@ enum Due {
     Deposed(NodeId, SlotId),
     Lease(NodeId),
     Inject(Injection),
-    Sweep,
+    Expiry,
     LimitTick,
     InService,
     /// A node has been silent for so long that its address counts as lost.
@@ -148,14 +148,14 @@ impl World {
         }
     }
 
-    /// Runs until the call has ended and its state is swept, or until the run is stuck.
+    /// Runs until the call has ended and its tombstone has expired, or until the run is stuck.
     pub(crate) fn run(&mut self) {
         for id in (1..=3).map(NodeId) {
             for slot in self.consensus.slots_of(id) {
                 self.feed(id, self.consensus.gained(slot));
             }
         }
-        self.at(SWEEP_EVERY_MS, Due::Sweep);
+        self.at(EXPIRE_EVERY_MS, Due::Expiry);
         if self.point.script.limit != Limit::Free {
             self.at(LIMIT_TICK_MS, Due::LimitTick);
         }
@@ -222,7 +222,7 @@ impl World {
 
     fn is_over(&self) -> bool {
         let is_periodic = |due: &Due| {
-            matches!(due, Due::Sweep | Due::LimitTick | Due::InService | Due::Inject(_))
+            matches!(due, Due::Expiry | Due::LimitTick | Due::InService | Due::Inject(_))
         };
         (self.point.script.limit.may_reject()
             || !self.losses.is_empty()
@@ -318,9 +318,9 @@ impl World {
             Due::InService => self.in_service(),
             Due::Failed(node) => self.declare_failed(node),
             Due::Returns(node) => self.restore_address(node),
-            Due::Sweep => {
-                self.consensus.apply(&Command::Sweep(Sweep { up_to: Millis(self.now) }));
-                self.at(SWEEP_EVERY_MS, Due::Sweep);
+            Due::Expiry => {
+                self.consensus.expire(Millis(self.now));
+                self.at(EXPIRE_EVERY_MS, Due::Expiry);
             }
         }
     }

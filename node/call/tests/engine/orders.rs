@@ -839,7 +839,7 @@ fn the_minimum_is_held_until_a_canceled_target_fails_or_the_tombstone_expires() 
     assert_eq!(ledger(&world), [0, 0, 0].map(cents));
 
     let (mut world, _) = canceled_in_silence();
-    let sweep = holdline_model::Sweep { up_to: world.now.plus_ms(60_000) };
-    world.state.apply(&holdline_model::Command::Sweep(sweep));
+    let later = world.now.plus_ms(60_000);
+    world.state.expire(later);
     assert_eq!(ledger(&world), [0, 0, 0].map(cents));
 }

@@ -1,4 +1,4 @@
-//! The Raft leader's control loop. It forms the cluster, moves slots, sweeps tombstones, advances
+//! The Raft leader's control loop. It forms the cluster, moves slots, expires bindings, advances
 //! the clock of the rate limits, records that the cluster is in service, and upgrades the format.
 //!
 //! The task runs on every node and is idle unless the node leads. Every command states its
@@ -41,7 +41,7 @@ use holdline_cluster::ownership::{NodeState, PlanOptions, Presence, plan};
 use holdline_config::Config;
 use holdline_model::{
     Command, FormCluster, LimitTick, Millis, NodeId, NodeRecord, NodeRole, Rejection, Reply,
-    SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
+    SlotId, SlotMove, SlotRecord, SweepBindings, TransferSlots,
 };
 use holdline_raft::{Fence, Liveness, NodeContact, ProposeError, RaftHandle, RaftStatus};
 use holdline_storage::StateReader;
@@ -80,6 +80,7 @@ pub(crate) async fn run(leader_loop: LeaderLoop, rejection: watch::Sender<Option
     tokio::join!(
         manage_slots(&leader_loop, rejection),
         do_chores(&leader_loop),
+        expire(&leader_loop),
         leader_loop.finish_imports()
     );
 }
@@ -115,15 +116,15 @@ async fn manage_slots(leader_loop: &LeaderLoop, rejection: watch::Sender<Option<
         let rejection = leader_loop.move_slots(&mut up, &mut deferred).await;
         rejected_moves.follow(leader_loop.clock.monotonic(), rejection.as_ref());
         leader_loop.record_failures(&mut up, &mut dead_since).await;
-        if leader_loop.is_due(&mut reconciled_at, SWEEP_EVERY) {
+        if leader_loop.is_due(&mut reconciled_at, TICK_EVERY) {
             leader_loop.reconcile_members(&mut up, &mut deferred_promotion).await;
         }
     }
 }
 
 async fn do_chores(leader_loop: &LeaderLoop) {
-    let mut swept_at = leader_loop.clock.monotonic();
-    let mut collected_at = swept_at;
+    let mut ticked_at = leader_loop.clock.monotonic();
+    let mut collected_at = ticked_at;
     let mut in_service_at = None;
     let mut leadership = leader_loop.raft.leadership();
     while leadership.wait_for(|seen| seen.is_me).await.is_ok() {
@@ -134,14 +135,24 @@ async fn do_chores(leader_loop: &LeaderLoop) {
                 leader_loop.collect_numbers().await;
                 leader_loop.expire_events().await;
             }
-            if leader_loop.is_due(&mut swept_at, SWEEP_EVERY) {
-                leader_loop.sweep().await;
+            if leader_loop.is_due(&mut ticked_at, TICK_EVERY) {
                 leader_loop.tick().await;
                 leader_loop.upgrade_format().await;
                 leader_loop.roll_back_unconfirmed_config().await;
             }
         }
         tokio::time::sleep(CHORE_INTERVAL).await;
+    }
+}
+
+/// Removes expired bindings, and the expired tombstones of a cluster that has no other entries. A
+/// backlog takes many commits, which must not delay the chores.
+async fn expire(leader_loop: &LeaderLoop) {
+    let mut leadership = leader_loop.raft.leadership();
+    while leadership.wait_for(|seen| seen.is_me).await.is_ok() {
+        let started = leader_loop.clock.now();
+        while leader_loop.expire_some(started).await {}
+        tokio::time::sleep(TICK_EVERY).await;
     }
 }
 
@@ -310,15 +321,24 @@ impl LeaderLoop {
         Millis(self.clock.now().since(duration.into()))
     }
 
-    async fn sweep(&self) {
-        let now = self.clock.now();
-        if self.state.has_expired(now).unwrap_or(false) {
-            self.propose(Command::Sweep(Sweep { up_to: now }), "sweep tombstones").await;
+    /// Removes some of the bindings and tombstones that have expired by `up_to`. Returns whether
+    /// there may be more.
+    async fn expire_some(&self, up_to: Millis) -> bool {
+        if !self.raft.knows_time() {
+            return false;
         }
-        if self.state.has_ended_bindings(now).unwrap_or(false) {
-            let sweep = SweepBindings { up_to: now };
-            self.propose(Command::SweepBindings(sweep), "sweep bindings").await;
-        }
+        // The clock may have been set back since.
+        let up_to = up_to.min(self.clock.now());
+        let command = if self.state.has_ended_bindings(up_to).unwrap_or(false) {
+            Command::SweepBindings(SweepBindings { up_to })
+        } else if self.state.has_expired(up_to) {
+            Command::Noop
+        } else {
+            return false;
+        };
+        let outcome = self.raft.propose_fenced(&command, &[]).await;
+        let is_committed = outcome.is_ok();
+        Self::report(outcome, "remove expired records").is_none() && is_committed
     }
 
     /// Refills rate-limit buckets that are not full, even when no calls arrive.
@@ -402,8 +422,8 @@ const LOOP_INTERVAL: Duration = Duration::from_millis(20);
 /// The pause between checks for chores that are due.
 const CHORE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How often tombstones are swept and the clock of the rate limits is advanced.
-const SWEEP_EVERY: Duration = Duration::from_millis(holdline_model::limits::LIMIT_TICK_MS);
+/// How often expired records are removed and the clock of the rate limits is advanced.
+const TICK_EVERY: Duration = Duration::from_millis(holdline_model::limits::LIMIT_TICK_MS);
 
 /// How often the leader records that the cluster is in service.
 const IN_SERVICE_EVERY: Duration = Duration::from_millis(holdline_model::limits::IN_SERVICE_MS);

@@ -7,7 +7,7 @@ use holdline_model::event::Event;
 use holdline_model::stream::{RETENTION_MS, StreamCommand};
 use holdline_model::{
     CallCriteria, CallTerms, Cause, EndReason, Fail, HangupBy, Presentation, RouteDecision,
-    State as _, Sweep, Verification, limits,
+    State as _, Verification, limits,
 };
 
 use super::*;
@@ -27,7 +27,7 @@ fn failed_call(change: impl FnOnce(&mut Admit), cause: Cause) -> Cluster {
     assert_eq!(cluster.call(1, 1, 2_000, CallChange::Admit(admission)), Reply::Done);
     let fail = CallChange::Fail(Box::new(Fail::new(0, HangupBy::Callee, cause)));
     assert!(matches!(cluster.call(1, 2, 3_000, fail), Reply::Ended(_)));
-    cluster.run(&Command::Sweep(Sweep { up_to: Millis(3_000 + limits::TOMBSTONE_MS) }));
+    cluster.expire(3_000 + limits::TOMBSTONE_MS);
     assert_eq!(cluster.state.call(CALL).unwrap(), None);
     cluster
 }

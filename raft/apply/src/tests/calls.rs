@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use holdline_model::{
     Accepted, AckBody, Attempt, CallChange, CalleeAnswer, Cancel, CancelCause, Cause, CdrId,
-    Command, CseqShift, Dialog, Disposition, Early, End, EndReason, Fail, HangupBy, IdentifierKey,
-    LegId, LegState, Millis, Name, Phase, Rejection, Reply, Sweep, limits,
+    CseqShift, Dialog, Disposition, Early, End, EndReason, Fail, HangupBy, IdentifierKey, LegId,
+    LegState, Millis, Name, Phase, Rejection, Reply, limits,
 };
 
 use super::{CALL, Cluster, admit, flow};
@@ -261,10 +261,10 @@ fn tombstones_are_kept_for_32_seconds() {
     cluster.call(1, 1, 2_000, admit());
     cluster.call(1, 2, 3_000, fail(486, Disposition::Busy));
     let due = 3_000 + limits::TOMBSTONE_MS;
-    assert_eq!(cluster.run(&Command::Sweep(Sweep { up_to: Millis(due - 1) })), Reply::Count(0));
+    assert_eq!(cluster.expire(due - 1), 0);
     assert!(cluster.state.calls.contains_key(&CALL));
-    assert_eq!(cluster.run(&Command::Sweep(Sweep { up_to: Millis(due) })), Reply::Count(1));
-    assert!(cluster.state.calls.is_empty() && cluster.state.expiry.is_empty());
+    assert_eq!(cluster.expire(due), 1);
+    assert!(cluster.state.calls.is_empty());
     assert_eq!(cluster.state.cdrs.len(), 1);
 }
 

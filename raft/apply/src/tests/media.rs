@@ -144,7 +144,7 @@ fn a_retried_digit_is_sent_once() {
     let mut cluster = Cluster::with_relayed_call();
     let digit = Digit { to: CALLEE, event: 5, duration_ms: 100 };
     let commands = vec![(7, reports(4_000, Observed::Digit(digit)))];
-    let proposal = Proposal { seen: 0, horizon: 0, commands };
+    let proposal = Proposal { seen: 0, horizon: 0, now: Millis(0), commands };
     for index in [100, 101] {
         apply_proposal(&mut cluster.state, index, &proposal, &mut cluster.actions).unwrap();
     }

@@ -34,7 +34,7 @@ use holdline_model::{
 };
 
 use crate::testing::MapState;
-use crate::{Action, LogPosition, apply};
+use crate::{Action, LogPosition, apply, expire_tombstones};
 
 const CALL: CallId = CallId { slot: SlotId(0), nonce: 0xabc };
 
@@ -68,6 +68,11 @@ impl Cluster {
         self.index += 1;
         let position = LogPosition { index: self.index, position: 0 };
         apply(&mut self.state, position, command, &mut self.actions).expect("maps do not fail")
+    }
+
+    /// Removes the tombstones that have expired by `now`, and returns their number.
+    fn expire(&mut self, now: u64) -> usize {
+        expire_tombstones(&mut self.state, Millis(now)).expect("maps do not fail")
     }
 
     fn call(&mut self, epoch: u64, step: u32, at: u64, change: CallChange) -> Reply {

@@ -3,8 +3,8 @@
 use holdline_limit::LimitTable;
 use holdline_model::{
     AddressScope, CallChange, CallId, Command, HangupBy, Millis, NodeId, NodeRole, Outage,
-    Rejection, Reply, ServiceHistory, SetFailed, SlotId, SlotMove, State as _, Sweep,
-    TransferReason, TransferSlots,
+    Rejection, Reply, ServiceHistory, SetFailed, SlotId, SlotMove, State as _, TransferReason,
+    TransferSlots,
 };
 
 use super::calls::{answer, end};
@@ -178,7 +178,7 @@ fn a_takeover_does_not_mark_a_node_as_failed_and_a_restart_clears_the_mark() {
 }
 
 #[test]
-fn the_index_of_invites_is_rebuilt_from_the_records_and_emptied_by_the_sweep() {
+fn the_index_of_invites_is_rebuilt_from_the_records_and_emptied_when_they_expire() {
     let mut cluster = Cluster::with_call();
     cluster.call(1, 3, 5_000, end(HangupBy::Caller));
     let mut rebuilt = LimitTable::default();
@@ -189,7 +189,7 @@ fn the_index_of_invites_is_rebuilt_from_the_records_and_emptied_by_the_sweep() {
     let second = CallId { slot: SlotId(1), nonce: 1 };
     let copy = call_command(second, 1, 1, 6_000, CallChange::Admit(copy));
     assert_eq!(cluster.run(&copy), Reply::Rejected(Rejection::Merged { call: CALL }));
-    cluster.run(&Command::Sweep(Sweep { up_to: Millis(40_000) }));
+    cluster.expire(40_000);
     assert_eq!(cluster.state.limits.invites(), LimitTable::default().invites());
     assert_eq!(cluster.run(&copy), Reply::Done);
 }

@@ -123,7 +123,7 @@ impl Decider {
         let limit = limit.map_or(Duration::ZERO, |at| at.saturating_duration_since(now));
         let commands =
             batch.iter().map(|proposal| (proposal.id, proposal.command.clone())).collect();
-        let batch = CommandBatch { seen, horizon: 0, commands };
+        let batch = CommandBatch { seen, commands, ..CommandBatch::default() };
         let mut watch = self.leadership.clone();
         // Stop waiting for the old leader as soon as the term or the leader changes.
         let moved = watch.wait_for(|seen| seen.term != term || seen.leader != leader);

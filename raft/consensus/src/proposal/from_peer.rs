@@ -18,7 +18,11 @@ pub(crate) async fn write_forwarded(
     peers: &Peers,
     proposal: Proposal,
 ) -> ProposeResponse {
-    let batch = CommandBatch { seen: proposal.seen, horizon: 0, commands: proposal.commands };
+    let batch = CommandBatch {
+        seen: proposal.seen,
+        commands: proposal.commands,
+        ..CommandBatch::default()
+    };
     let fits = (1..=limits::MAX_BATCH_COMMANDS).contains(&batch.commands.len())
         && batch.bytes() <= limits::MAX_BATCH_BYTES;
     if !fits {

@@ -26,6 +26,7 @@ pub(super) async fn write(
         return CommitAttempt::Decided(replies);
     }
     batch.horizon = peers.horizon().get();
+    batch.now = peers.time().now().unwrap_or_default();
     let Ok(written) = timeout(limit, raft.client_write(batch)).await else {
         return CommitAttempt::Unknown;
     };

@@ -43,5 +43,5 @@ pub(super) fn proposal(index: u64, batch: &CommandBatch) -> io::Result<Proposal>
         command.map_err(|error| fail(Defect::Command { position, error }))
     });
     let commands = decoded.collect::<io::Result<_>>()?;
-    Ok(Proposal { seen: batch.seen, horizon: batch.horizon, commands })
+    Ok(Proposal { seen: batch.seen, horizon: batch.horizon, now: batch.now, commands })
 }

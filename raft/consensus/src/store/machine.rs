@@ -215,7 +215,7 @@ mod tests {
     use std::sync::mpsc::sync_channel;
     use std::time::Duration;
 
-    use holdline_model::{GroupId, Millis, NodeId, Sweep};
+    use holdline_model::{GroupId, NodeId};
     use holdline_storage::engine::{
         Durability, EngineBatch, EngineError, KeyRange, Read, ScanOrder, Visit,
     };
@@ -271,8 +271,8 @@ mod tests {
         let state = Arc::new(StateStore::open(engine, GroupId(0), &store).unwrap());
         let snapshots = Snapshots::new(store, GroupId(0), TaskTracker::new());
         let mut machine = StateMachine::new(Arc::clone(&state), snapshots, Publisher::default());
-        let sweep = holdline_codec::encode_command(&Command::Sweep(Sweep { up_to: Millis(0) }));
-        let commands = vec![(1, sweep.unwrap().into())];
+        let noop = holdline_codec::encode_command(&Command::Noop);
+        let commands = vec![(1, noop.unwrap().into())];
         let batch = CommandBatch { commands, ..CommandBatch::default() };
         let id = LogId::new(LeaderId { term: 1, node_id: NodeId(1) }, 1);
         let entry: EntryResponder<TypeConfig> =

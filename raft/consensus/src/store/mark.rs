@@ -30,7 +30,7 @@ pub fn applied_index(mark: &[u8]) -> io::Result<u64> {
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::NodeId;
+    use holdline_model::{Millis, NodeId};
     use openraft::EntryPayload;
     use openraft::entry::RaftEntry;
     use openraft::impls::leader_id_adv::LeaderId;
@@ -45,7 +45,7 @@ mod tests {
     #[test]
     fn log_entries_round_trip() {
         let commands = vec![(1, Bytes::from_static(b"ab")), (2, Bytes::from_static(b"c"))];
-        let batch = CommandBatch { seen: 290, horizon: 100, commands };
+        let batch = CommandBatch { seen: 290, horizon: 100, now: Millis(5_000), commands };
         let entry = LogEntry::new(log_id(), EntryPayload::Normal(batch));
         let bytes = to_bytes(&entry).unwrap();
         assert_eq!(from_bytes::<LogEntry>(&bytes).unwrap(), entry);

@@ -79,7 +79,8 @@ fn change(number: u64, step: u32, change: CallChange) -> Command {
         call,
         epoch,
         step,
-        at: Millis(1_000 + number),
+        // The nodes' clocks stand at 1,000,000, so no tombstone expires.
+        at: Millis(1_000_000 + number),
         waited_ms: 0,
         change,
         attempts: None,

@@ -85,6 +85,13 @@ impl ClusterTime {
         self.certainty() == TimeCertainty::Certain
     }
 
+    /// Returns the cluster time, or `None` if this node is not synchronised with it.
+    pub(crate) fn now(&self) -> Option<Millis> {
+        // Read first, so that a pause just before the reading is noticed.
+        let now = self.wall.timekeeper().read().now;
+        self.is_known().then_some(now)
+    }
+
     /// Forces a resynchronisation, because this node may have been paused without noticing.
     fn mark_suspect(&self) {
         let mut state = self.state.lock();

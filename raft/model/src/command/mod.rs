@@ -45,8 +45,8 @@ pub enum Command {
     /// Starts or ends the drain of a node.
     SetDraining(SetDraining),
     FormCluster(FormCluster),
-    /// Removes expired tombstones.
-    Sweep(Sweep),
+    /// Does nothing itself. Like any entry, the one that carries it removes expired tombstones.
+    Noop,
     /// Records that every slot had a live owner at this time. A gap between two such commands is
     /// an [`crate::Outage`].
     InService(crate::Millis),
@@ -186,13 +186,6 @@ pub struct SetFailed {
     pub failed: bool,
     /// When the node fell silent, on the cluster clock.
     pub since: Millis,
-}
-
-/// Removes expired tombstones, at most [`crate::limits::SWEEP_LIMIT`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sweep {
-    /// Tombstones that expire at or before this time are removed.
-    pub up_to: Millis,
 }
 
 /// Upgrades the cluster's format, once every member supports the new one. A format that is not

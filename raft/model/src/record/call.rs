@@ -88,6 +88,12 @@ pub struct CallRecord {
 }
 
 impl CallRecord {
+    /// Returns when the tombstone expires, or `None` if the call is active.
+    #[must_use]
+    pub fn expires_at(&self) -> Option<Millis> {
+        self.end.as_ref().map(|end| end.at.plus_ms(crate::limits::TOMBSTONE_MS))
+    }
+
     /// Returns a leg, unless it has been removed or was never added.
     #[must_use]
     pub fn leg(&self, id: LegId) -> Option<&LegRecord> {

@@ -700,7 +700,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ),
         ("set_draining", Command::SetDraining(SetDraining { node, draining: true, at })),
         ("form_cluster", Command::FormCluster(form)),
-        ("sweep", Command::Sweep(Sweep { up_to: at })),
+        ("noop", Command::Noop),
         ("in_service", Command::InService(at)),
         ("reset_limits", Command::ResetLimits(ResetLimits { class: Some("all".into()), at })),
         ("lease_tokens", Command::LeaseTokens(lease_tokens(at))),
