@@ -115,6 +115,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is stalled more than 25% of the time, or at its CPU limit more than 50% of the time."
           description: "Remove the node's CPU limit, and check its host for steal time and swapping. See docs/how-to/monitor.md."
+      - alert: HoldlineNearCeiling
+        expr: rate(holdline_task_cpu_seconds_total[5m]) > 0.6
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The serial task {{ $labels.task }} of {{ $labels.instance }} uses more than 60% of a core."
+          description: "More cores do not help. See docs/how-to/tune-a-node.md#see-how-near-the-ceiling-a-cluster-is."
       - alert: HoldlineTrunkFailing
         expr: name:holdline_ner:ratio_rate5m{dimension="trunk",name!="customers"} < 0.5 and name:holdline_attempts:rate5m > 0.1
         for: 10m

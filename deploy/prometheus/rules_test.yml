@@ -124,6 +124,8 @@ tests:
         values: 0+10x20 220+20x30
       - series: 'holdline_process_throttled_seconds_total{job="holdline",cluster="c",instance="2"}'
         values: 0+20x20 440+40x30
+      - series: 'holdline_task_cpu_seconds_total{job="holdline",cluster="c",instance="1",task="apply"}'
+        values: 0+30x20 645+45x30
       - series: 'holdline_trunk_outages_total{job="holdline",cluster="c",instance="1",trunk="a"}'
         values: 1x10 2x10 3+1x29
       - series: 'holdline_udp_receive_dropped_total{job="holdline",cluster="c",instance="1",reason="empty"}'
@@ -163,6 +165,7 @@ tests:
           - {labels: '{alertname="HoldlineLeaderFlapping"}', value: 1}
           - {labels: '{alertname="HoldlineCommitsSlow"}', value: 1}
           - {labels: '{alertname="HoldlineNodeStarved"}', value: 2}
+          - {labels: '{alertname="HoldlineNearCeiling"}', value: 1}
           - {labels: '{alertname="HoldlineTrunkFailing"}', value: 1}
           - {labels: '{alertname="HoldlineTrunkFlapping"}', value: 1}
           - {labels: '{alertname="HoldlineDatagramsDropped"}', value: 1}

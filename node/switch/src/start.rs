@@ -188,7 +188,8 @@ impl Switch {
             rejected: Arc::clone(&self.rejected),
             invites: RecentInvites::new(self.egress.uptime(), self.is_restart).into(),
         };
-        runtime.tasks.spawn(dispatcher::run(dispatcher, sources, runtime.halt.clone()));
+        let dispatching = dispatcher::run(dispatcher, sources, runtime.halt.clone());
+        runtime.tasks.spawn(holdline_metrics::DISPATCHER_CPU.measure(dispatching));
     }
 
     /// Applies a configuration version to the components that do not watch it. See

@@ -1,8 +1,9 @@
-//! The standard `process_*` metrics of the Prometheus client libraries, and CPU throttling.
+//! The standard `process_*` metrics of the Prometheus client libraries, CPU throttling, and the CPU
+//! time of the serial tasks.
 
 use std::fs;
 
-use holdline_metrics::{Metric, MetricKind};
+use holdline_metrics::{APPLY_CPU, DISPATCHER_CPU, Metric, MetricKind};
 
 use crate::cgroup;
 
@@ -34,6 +35,14 @@ pub(crate) const METRICS: [ProcessMetric; 5] = [
     ),
 ];
 
+pub(crate) const TASK_CPU: Metric = Metric {
+    name: "holdline_task_cpu_seconds_total",
+    kind: MetricKind::Counter,
+    labels: &["task"],
+    help: "CPU time of a serial task, estimated from a sample. `task` is `apply` or `dispatcher`. \
+           Neither can use more than one core, so a rate near 1 means that the node is at its ceiling.",
+};
+
 const fn metric(name: &'static str, kind: MetricKind, help: &'static str) -> Metric {
     Metric { name, kind, labels: &[], help }
 }
@@ -43,12 +52,17 @@ const fn metric(name: &'static str, kind: MetricKind, help: &'static str) -> Met
 /// They bypass the recorder because its counters are integers and CPU time is fractional.
 #[must_use]
 pub fn render() -> String {
-    let samples = METRICS.iter().filter_map(|(Metric { name, kind, help, .. }, read)| {
-        let kind = kind.as_str();
-        let value = read()?;
-        Some(format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n\n"))
+    let samples = METRICS.iter().filter_map(|(metric, read)| {
+        Some(format!("{}{} {}\n\n", header(metric), metric.name, read()?))
     });
-    samples.collect()
+    let tasks = [("apply", &APPLY_CPU), ("dispatcher", &DISPATCHER_CPU)].map(|(task, cpu)| {
+        format!("{}{{task=\"{task}\"}} {}\n", TASK_CPU.name, cpu.total().as_secs_f64())
+    });
+    samples.chain([header(&TASK_CPU)]).chain(tasks).collect()
+}
+
+fn header(Metric { name, kind, help, .. }: &Metric) -> String {
+    format!("# HELP {name} {help}\n# TYPE {name} {}\n", kind.as_str())
 }
 
 /// Returns the user and system CPU time of the process.
@@ -104,6 +118,7 @@ mod tests {
         for (metric, _) in METRICS {
             assert!(text.contains(&format!("\n{} ", metric.name)), "{} in {text}", metric.name);
         }
+        assert!(text.contains("\nholdline_task_cpu_seconds_total{task=\"dispatcher\"} 0\n"));
         assert!(text.contains("# TYPE process_cpu_seconds_total counter\n"));
     }
 }

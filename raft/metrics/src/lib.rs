@@ -20,11 +20,13 @@
 //! tenants, their trunks, phone numbers, addresses or Call-IDs.
 
 mod catalog;
+mod task_cpu;
 
 use metrics::{Key, Level, Metadata, with_recorder};
 
 pub use catalog::*;
 pub use metrics::{Counter, Gauge, Histogram};
+pub use task_cpu::{APPLY_CPU, DISPATCHER_CPU, TaskCpu};
 
 /// A group of related metrics, under one heading of the reference.
 #[derive(Clone, Copy, Debug)]

@@ -44,7 +44,12 @@ fn workspace() -> PathBuf {
 
 /// Returns the declared metrics and the `process_*` metrics.
 fn all_metrics() -> impl Iterator<Item = Metric> {
-    holdline_metrics::all().copied().chain(process::METRICS.map(|(metric, _)| metric))
+    holdline_metrics::all().copied().chain(process_metrics())
+}
+
+/// Returns the metrics that bypass the recorder.
+fn process_metrics() -> Vec<Metric> {
+    process::METRICS.iter().map(|(metric, _)| *metric).chain([process::TASK_CPU]).collect()
 }
 
 /// Returns the source files of the binary, without their tests.
@@ -83,7 +88,7 @@ fn assert_current(file: &str, page: &str) {
 
 #[test]
 fn the_metrics_reference_is_current() {
-    let process = process::METRICS.map(|(metric, _)| metric);
+    let process = process_metrics();
     let sections = SECTIONS.iter().map(|section| (section.title, section.metrics));
     let mut page = METRICS_INTRODUCTION.to_owned();
     for (title, metrics) in sections.chain([("Process", &process[..])]) {

@@ -146,18 +146,8 @@ const fn is_quick(command: &Command) -> bool {
     )
 }
 
-impl RaftStateMachine<TypeConfig> for StateMachine {
-    type SnapshotData = SnapshotData;
-    type SnapshotBuilder = SnapshotBuilder;
-
-    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        let applied = self.state.applied().map(|mark| from_bytes(&mark)).transpose()?;
-        let membership = self.state.membership().map_err(io::Error::other)?;
-        let membership = membership.map(|bytes| from_bytes(&bytes)).transpose()?;
-        Ok((applied, membership.unwrap_or_default()))
-    }
-
-    async fn apply<Strm>(&mut self, mut entries: Strm) -> io::Result<()>
+impl StateMachine {
+    async fn apply_entries<Strm>(&mut self, mut entries: Strm) -> io::Result<()>
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
@@ -179,6 +169,25 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         }
         self.seconds.record(clock::now() - started);
         Ok(())
+    }
+}
+
+impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = SnapshotData;
+    type SnapshotBuilder = SnapshotBuilder;
+
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
+        let applied = self.state.applied().map(|mark| from_bytes(&mark)).transpose()?;
+        let membership = self.state.membership().map_err(io::Error::other)?;
+        let membership = membership.map(|bytes| from_bytes(&bytes)).transpose()?;
+        Ok((applied, membership.unwrap_or_default()))
+    }
+
+    async fn apply<Strm>(&mut self, entries: Strm) -> io::Result<()>
+    where
+        Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
+    {
+        holdline_metrics::APPLY_CPU.measure(self.apply_entries(entries)).await
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
