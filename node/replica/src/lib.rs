@@ -103,18 +103,12 @@ impl Replica {
 
     /// Waits up to a second for this node to apply the entry at `index`.
     pub async fn wait_for_apply(&self, index: u64) {
-        for _ in 0..APPLY_POLLS {
-            if self.raft.applied_index().is_some_and(|applied| applied >= index) {
-                break;
-            }
-            tokio::time::sleep(APPLY_POLL_INTERVAL).await;
-        }
+        self.raft.wait_for_apply(index, APPLY_TIMEOUT).await;
     }
 }
 
 /// Longer than an election, and shorter than a client's timeout.
 const LINEARIZE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The maximum number of checks for whether a write has been applied.
-const APPLY_POLLS: u32 = 100;
-const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a write waits for this node to apply it.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);

@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use holdline_apply::Action;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
-use tokio::sync::{broadcast, watch};
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, broadcast, watch};
 
 /// A notification about applied entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,12 +32,13 @@ pub(crate) struct Publisher {
     /// [`Action::EventRecorded`], by its digest. Several occur per call, so they must not wake the
     /// subscribers of other effects.
     events: Arc<[watch::Sender<()>; 256]>,
+    advanced: Arc<Notify>,
 }
 
 impl Default for Publisher {
     fn default() -> Self {
         let events = Arc::new(std::array::from_fn(|_| watch::Sender::default()));
-        Self { effects: broadcast::Sender::new(MAX_LAG), events }
+        Self { effects: broadcast::Sender::new(MAX_LAG), events, advanced: Arc::default() }
     }
 }
 
@@ -48,6 +50,16 @@ impl Publisher {
         } else {
             let _no_subscribers = self.effects.send(effect);
         }
+    }
+
+    /// Signals that the applied index has grown.
+    pub(crate) fn advance(&self) {
+        self.advanced.notify_waiters();
+    }
+
+    /// Completes at the first [`Self::advance`] after this call.
+    pub(crate) fn advanced(&self) -> Notified<'_> {
+        self.advanced.notified()
     }
 
     pub(crate) fn subscribe(&self) -> Subscription {

@@ -17,7 +17,7 @@ use crate::leadership::{Leadership, Participation, RaftObserver, quorum_age};
 use crate::lease::{Contacts, Evidence, Exit, FailureDetector, Lease, Liveness, Stalls};
 use crate::network::peers::Peers;
 use crate::options::WallClock;
-use crate::proposal::{Proposals, ProposeError, ReplyTo, SubmitError};
+use crate::proposal::{EarlyCommits, Proposals, ProposeError, ReplyTo, SubmitError};
 use crate::reachability::Detours;
 use crate::round_trips::RoundTrips;
 use crate::status::RaftStatus;
@@ -42,6 +42,7 @@ pub(crate) struct RaftShared {
     /// Wakes `elections`.
     pub(crate) exit_received: Notify,
     pub(crate) proposals: Proposals,
+    pub(crate) early: Arc<EarlyCommits>,
     pub(crate) reader: StateReader,
     pub(crate) applied: Publisher,
     /// Held during a membership change.

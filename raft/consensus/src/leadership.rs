@@ -13,7 +13,7 @@ use openraft::{Instant as _, RaftMetrics, ServerState};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::types::{TypeConfig, Vote};
+use crate::types::{LogId, StoredMembership, TypeConfig, Vote};
 use crate::{RaftInstance, clock};
 
 /// This node's view of the leadership and membership.
@@ -89,6 +89,34 @@ impl RaftObserver {
         self.metrics.borrow_watched().local_committed.map(|id| id.index)
     }
 
+    /// Returns the number of committed entries that this node has yet to apply.
+    pub(crate) fn unapplied(&self) -> u64 {
+        self.committed().unwrap_or(0).saturating_sub(self.applied().unwrap_or(0))
+    }
+
+    /// Returns whether this node still leads in the term in which it has appended `entry`, and
+    /// commits that entry together with `follower` alone.
+    pub(crate) async fn is_quorum_with(&self, follower: NodeId, entry: LogId) -> bool {
+        let mut receiver = self.metrics.clone();
+        loop {
+            {
+                let metrics = receiver.borrow_and_update();
+                let is_same_term = metrics.vote.leader_id == entry.leader_id;
+                if !is_same_term || !leads(self.node, metrics.state, &metrics.vote) {
+                    return false;
+                }
+                // Older metrics may lack a membership that precedes the entry. Within its term, a
+                // leader's log only grows, so these do not.
+                if metrics.last_log_index >= Some(entry.index) {
+                    return are_two_of_three(&metrics.membership_config, follower, entry);
+                }
+            }
+            if receiver.changed().await.is_err() {
+                return false;
+            }
+        }
+    }
+
     /// Returns the index of the last entry purged from this node's log.
     pub(crate) fn purged(&self) -> Option<u64> {
         self.metrics.borrow_watched().purged.map(|id| id.index)
@@ -141,6 +169,15 @@ pub(crate) fn as_std(at: openraft_rt_tokio::TokioInstant) -> Option<Instant> {
 pub(crate) fn quorum_age(acked: Instant, now: Instant, limit: Duration) -> Option<Duration> {
     let age = now.saturating_duration_since(acked);
     (age < limit).then_some(age)
+}
+
+/// Returns whether `newest` is the membership of `entry`, is not joint, and has three voters, among
+/// them the entry's leader and `follower`.
+fn are_two_of_three(newest: &StoredMembership, follower: NodeId, entry: LogId) -> bool {
+    let [voters] = newest.membership().get_joint_config().as_slice() else { return false };
+    let leader = entry.leader_id.node_id;
+    let are_voters = leader != follower && voters.contains(&leader) && voters.contains(&follower);
+    *newest.log_id() < Some(entry) && voters.len() == 3 && are_voters
 }
 
 fn leads(node: NodeId, state: ServerState, vote: &Vote) -> bool {
@@ -248,5 +285,33 @@ impl Participation {
 
     pub(crate) fn suspend_admission(&self, is_closed: bool) {
         self.is_admission_suspended.store(is_closed, Ordering::Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::Membership;
+    use openraft::impls::leader_id_adv::LeaderId;
+
+    use super::*;
+
+    #[test]
+    fn two_nodes_commit_early_only_as_voters_of_a_settled_membership_of_three() {
+        let id = |index| LogId::new(LeaderId { term: 1, node_id: NodeId(1) }, index);
+        for (index, configs, expected) in [
+            (5, vec![vec![1, 2, 3]], true),
+            (7, vec![vec![1, 2, 3]], false),
+            (5, vec![vec![1, 2, 3], vec![1, 2, 4]], false),
+            (5, vec![vec![1, 2, 3, 4]], false),
+            (5, vec![vec![1, 3, 4]], false),
+            (5, vec![vec![2, 3, 4]], false),
+        ] {
+            let voters: Vec<BTreeSet<NodeId>> =
+                configs.iter().map(|ids| ids.iter().copied().map(NodeId).collect()).collect();
+            let membership = Membership::new_with_defaults(voters, (1..=4).map(NodeId));
+            let newest = StoredMembership::new(Some(id(index)), membership);
+            let is_quorum = are_two_of_three(&newest, NodeId(2), id(6));
+            assert_eq!(is_quorum, expected, "{configs:?} at {index}");
+        }
     }
 }

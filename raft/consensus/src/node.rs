@@ -28,10 +28,10 @@ use crate::network::paths::probe_paths;
 use crate::network::peers::Peers;
 use crate::options::{OptionsError, RaftOptions, RaftTuning};
 use crate::placement::{self, HandoverRule, ProposalOrigins};
-use crate::proposal::{ProposalCount, Proposals};
+use crate::proposal::{EarlyCommits, ProposalCount, Proposals};
 use crate::round_trips::{self, RoundTrips};
 use crate::server::RaftService;
-use crate::store::{LogStorage, PendingSyncs, Snapshots, StateMachine};
+use crate::store::{LogStorage, PendingSyncs, Snapshots, StateMachine, Waiters};
 use crate::sync_history::SyncHistory;
 use crate::types::TypeConfig;
 use crate::{RaftInstance, clock, connectivity, elections, read, resign};
@@ -127,8 +127,10 @@ impl RaftNode {
         let pending = PendingSyncs::default();
         let log = storage.log;
         let kept = Arc::clone(&state);
-        let written = LogStorage::new(log.clone(), kept, tasks.clone(), pending.clone());
-        let machine = StateMachine::new(state, snapshots.clone(), applied.clone());
+        let waiters = Waiters::new(options.node);
+        let written =
+            LogStorage::new(log.clone(), kept, tasks.clone(), pending.clone(), waiters.clone());
+        let machine = StateMachine::new(state, snapshots.clone(), applied.clone(), waiters.clone());
         let network = Network::new(peers.clone(), snapshots.clone());
         let raft = RaftInstance::build(options.node, config, network, written, machine)
             .await
@@ -138,7 +140,7 @@ impl RaftNode {
         raft.run();
         let parts =
             RaftParts { raft, peers, snapshots, reader, pending, log, founding, tasks, cancel };
-        let (handle, routes) = parts.assemble(&options, is_admitted, applied);
+        let (handle, routes) = parts.assemble(&options, is_admitted, applied, waiters);
         Ok(Self { handle, routes })
     }
 }
@@ -163,6 +165,7 @@ impl RaftParts {
         options: &RaftOptions,
         is_admitted: bool,
         applied: Publisher,
+        waiters: Waiters,
     ) -> (RaftHandle, Routes) {
         let Self { raft, peers, snapshots, reader, pending, log, founding, tasks, cancel } = self;
         let tuning = &options.tuning;
@@ -170,6 +173,8 @@ impl RaftParts {
         let (publish, leadership) = watch::channel(Leadership::default());
         let rules = LeaseTimes::of(tuning);
         let failure_detector = FailureDetector::new(rules, peers.max_lease().clone(), clock::now());
+        let early = EarlyCommits::new(&raft, waiters, pending.clone(), tuning.early_commit_wait);
+        let early = Arc::new(early);
         let lease = Lease::new(pending, rules.applies_within());
         let proposed = ProposalCount::default();
         let origins = ProposalOrigins::default();
@@ -199,8 +204,15 @@ impl RaftParts {
             leadership.clone(),
             cancel.clone(),
         ));
-        let proposals =
-            Proposals::start(&raft, &peers, &leadership, proposed.clone(), &tasks, &cancel);
+        let proposals = Proposals::start(
+            &raft,
+            &peers,
+            &leadership,
+            Arc::clone(&early),
+            proposed.clone(),
+            &tasks,
+            &cancel,
+        );
         let shared = RaftShared {
             cdr_survey: CdrSurvey::new(peers.clone(), observer.clone(), reader.clone()),
             raft,
@@ -211,6 +223,7 @@ impl RaftParts {
             failure_detector,
             exit_received: tokio::sync::Notify::new(),
             proposals,
+            early,
             reader,
             applied,
             changing: tokio::sync::Mutex::default(),

@@ -141,8 +141,11 @@ pub struct RaftTuning {
     /// How long entries are batched for a follower that the quorum does not need. Zero sends them
     /// immediately.
     pub non_quorum_delay: Duration,
+    /// How long a follower waits at least for its own sync and apply in an early commit, before it
+    /// proposes the batch again. A follower whose syncs take longer makes no early commits.
+    pub early_commit_wait: Duration,
     /// Whether leadership moves to a distant node that has proposed most commands for a while.
-    /// Calls on that node then wait for one round trip per commit instead of two.
+    /// Calls on that node then wait only for the round trip to the nearest quorum.
     pub leader_affinity: bool,
     /// The round-trip time from which a node counts as distant. Moving leadership to a nearer node
     /// gains little, and failover is slowest when the failed node is both the leader and the owner
@@ -170,6 +173,7 @@ impl Default for RaftTuning {
             snapshot_bytes_per_s: NonZeroU64::MIN.saturating_add((12 << 20) - 1),
             cdr_fetch_bytes_per_s: NonZeroU64::MIN.saturating_add((6 << 20) - 1),
             non_quorum_delay: Duration::from_millis(20),
+            early_commit_wait: Duration::from_millis(20),
             leader_affinity: true,
             leader_affinity_min_rtt: Duration::from_millis(5),
             leader_affinity_delay: Duration::from_secs(10),

@@ -1,8 +1,9 @@
 //! Leader placement: moves leadership to the node that proposes most commands.
 //!
-//! The leader commits its own commands in one round trip. A follower's commands take two: one to
-//! the leader, and one from the leader to a quorum. If calls arrive at one PoP and the PoPs are far
-//! apart, a leader elsewhere doubles the setup delay. Each node therefore reports its number of
+//! The leader commits its own commands in one round trip to the nearest quorum. A follower's
+//! commands take a round trip to the leader, which may be farther away. Unless they are committed
+//! early, which needs exactly three voters, the leader's round trip comes on top. A leader far from
+//! the calls can thus double the setup delay. Each node therefore reports its number of
 //! proposals and its round-trip time in its lease requests, and the leader transfers leadership to
 //! a distant node that has proposed most commands for a while.
 //!

@@ -2,24 +2,26 @@
 //!
 //! For a linearizable read, the node requests the commit index from the leader, which responds once
 //! a quorum has confirmed its leadership. The node waits until it has applied that index and then
-//! reads its own state, which now includes everything committed before the request.
+//! reads its own state, which now includes everything committed before the request. A follower may
+//! have committed an entry before the leader knows of it (`proposal::early`), so the index also
+//! covers every entry that the leader has reported as synced.
 //!
 //! Each node also requests the commit index twice a second, relying on the leader's lease instead
 //! of a quorum round. The age of its state is the time since the last such request whose index it
 //! has applied. On a partitioned node, the age keeps growing.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::raft::ReadPolicy;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::clock;
 use crate::handle::RaftHandle;
 use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
 use crate::wire::{ReadIndexRequest, ReadIndexResponse};
-use crate::{RaftInstance, clock};
 
 /// A linearizable read is not possible at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -49,7 +51,7 @@ impl RaftHandle {
             }
             sleep(PAUSE).await;
         };
-        if !self.applied_by(index, end).await {
+        if !self.wait_for_apply(index, end.saturating_duration_since(clock::now())).await {
             return Err(ReadError::Behind { index, within });
         }
         self.shared.fresh.at_least(started);
@@ -68,7 +70,7 @@ impl RaftHandle {
     async fn read_index(&self, within: Duration, on_lease: bool) -> Option<u64> {
         let leadership: Leadership = self.shared.leadership.borrow().clone();
         if leadership.is_me {
-            return timeout(within, here(&self.shared.raft, on_lease)).await.ok()?;
+            return timeout(within, here(self, on_lease)).await.ok()?;
         }
         let (leader, address) = leadership.leader?;
         let peers: &Peers = &self.shared.peers;
@@ -84,22 +86,29 @@ impl RaftHandle {
         }
     }
 
-    async fn applied_by(&self, index: u64, end: Instant) -> bool {
-        while self.applied_index().is_none_or(|applied| applied < index) {
-            if clock::now() >= end {
-                return false;
+    /// Waits until the entry at `index` is visible in this node's state. Returns false if that takes
+    /// longer than `within`. Cancel-safe.
+    pub async fn wait_for_apply(&self, index: u64, within: Duration) -> bool {
+        let applied = async {
+            loop {
+                let advanced = self.shared.applied.advanced();
+                if self.applied_index() >= Some(index) {
+                    return;
+                }
+                advanced.await;
             }
-            sleep(POLL_INTERVAL).await;
-        }
-        true
+        };
+        timeout(within, applied).await.is_ok()
     }
 }
 
 /// Returns the read index once this node has confirmed that it is the leader.
-pub(crate) async fn here(raft: &RaftInstance, on_lease: bool) -> Option<u64> {
+pub(crate) async fn here(handle: &RaftHandle, on_lease: bool) -> Option<u64> {
+    let reported = handle.shared.early.last_reported();
     let policy = if on_lease { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex };
-    let linearizer = raft.get_read_linearizer(policy).await.ok()?;
-    Some(linearizer.read_log_id().index())
+    let linearizer = handle.shared.raft.get_read_linearizer(policy).await.ok()?;
+    // Log IDs are ordered by term first, so a report from an earlier term does not count.
+    reported.max(Some(*linearizer.read_log_id().log_id())).map(|entry| entry.index)
 }
 
 /// Requests the read index twice a second, and records when the state was up to date.
@@ -111,7 +120,7 @@ pub(crate) async fn watch_freshness(
     loop {
         let started = clock::now();
         if let Some(index) = handle.read_index(INTERVAL, true).await
-            && handle.applied_by(index, started + INTERVAL).await
+            && handle.wait_for_apply(index, INTERVAL).await
         {
             handle.shared.fresh.at_least(started);
         }
@@ -125,9 +134,6 @@ pub(crate) async fn watch_freshness(
 
 /// The delay between attempts to get the read index.
 const PAUSE: Duration = Duration::from_millis(20);
-
-/// How often to check whether the index has been applied.
-const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The interval between staleness checks.
 const INTERVAL: Duration = Duration::from_millis(500);

@@ -33,7 +33,7 @@ use crate::wire::service::raft_server::{Raft, RaftServer};
 use crate::wire::{
     self, Append, AppendOutcome, CdrGaps, CdrRequest, CdrResponse, Envelope, LeaseRequest,
     LeaseResponse, MembershipRequest, MembershipResponse, Probe, ProbeResponse, Propose,
-    ProposeResponse, ReadIndexResponse, SnapshotFrame, SnapshotOffer, SnapshotResult,
+    ProposeResponse, ProposerWait, ReadIndexResponse, SnapshotFrame, SnapshotOffer, SnapshotResult,
     SnapshotWanted, TransferLeader, TransferLeaderResult, VoteResult,
 };
 use crate::{RaftInstance, cdr_gaps, clock, proposal, read};
@@ -107,6 +107,7 @@ impl RaftService {
         identity: Option<CertifiedNode>,
         proposal: Propose,
     ) -> Result<ProposeResponse, Status> {
+        let follower = proposal.from;
         let proposal = self.open(identity, proposal)?;
         if !self.observer.leads() {
             return Ok(ProposeResponse::NotLeader);
@@ -115,7 +116,14 @@ impl RaftService {
             holdline_metrics::queue_overflows_total("forwarded_proposals").increment(1);
             return Ok(ProposeResponse::Busy);
         };
-        Ok(proposal::write_forwarded(&self.raft, &self.peers, proposal).await)
+        let waits_for = proposal.waits_for;
+        let early = &self.handle.shared.early;
+        let response =
+            proposal::write_forwarded(&self.raft, &self.peers, early, follower, proposal).await;
+        if waits_for == ProposerWait::OwnApply {
+            self.peers.followers().flush(follower, self.observer.last_log().unwrap_or(0));
+        }
+        Ok(response)
     }
 
     fn lease(
@@ -153,11 +161,9 @@ impl RaftService {
         if !self.failure_detector.on_lease_request(from, request.applied, request.report, now) {
             return LeaseResponse::Rejected;
         }
-        self.origins.record_proposals(
-            from,
-            request.proposed,
-            Duration::from_micros(request.round_trip_us),
-        );
+        let round_trip = Duration::from_micros(request.round_trip_us);
+        self.origins.record_proposals(from, request.proposed, round_trip);
+        self.peers.followers().record_round_trip(from, round_trip);
         self.peers.followers().record_proposals(from, request.proposed);
         let tuning = self.peers.tuning();
         let votes = self.observer.leadership().voters.contains(&from);
@@ -355,8 +361,13 @@ impl Raft for RaftService {
         &self,
         request: Request<wire::ReadIndex>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
+        let follower = request.get_ref().from;
         let request = self.take(request)?;
-        let index = read::here(&self.raft, request.on_lease).await;
+        let index = read::here(&self.handle, request.on_lease).await;
+        // No client waits for a request on the lease, which only measures staleness.
+        if let Some(index) = index.filter(|_| !request.on_lease) {
+            self.peers.followers().flush(follower, index);
+        }
         Ok(Response::new(index.map_or(ReadIndexResponse::NotNow, ReadIndexResponse::At)))
     }
 

@@ -350,6 +350,9 @@ declare_metrics! {
         /// Commands that were not applied because they reached the leader more than 10 s late, or
         /// came from a node that far behind the log.
         proposals_expired_total(): Counter;
+        /// Batches of commands that this follower tried to commit without the leader's reply.
+        /// `outcome` is `applied`, or `late` if it had to propose the batch again.
+        early_commits_total(outcome): Counter;
         /// Time to apply one batch of log entries.
         apply_duration_seconds(): Histogram(COMMIT_BUCKETS);
         /// Commands applied.

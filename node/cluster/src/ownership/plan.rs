@@ -21,7 +21,7 @@
 //! 6. Its media relay is not overloaded.
 //! 7. It is in the preferred owner's PoP, close to its peers.
 //! 8. It is the leader, if the owner has failed and the addresses cannot follow. Moving a call takes
-//!    several commits, and each takes the leader one round trip instead of two.
+//!    several commits, and no node commits faster than the leader.
 //! 9. It owns the fewest slots.
 //! 10. It has the lowest ID.
 //!

@@ -27,7 +27,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<RaftTuning> {
         /// them immediately.
         non_quorum_delay_ms: ty::millis(0..=99) => raft.non_quorum_delay;
         /// Transfer leadership to a distant node that proposes most commands, which saves its calls
-        /// one round trip per commit.
+        /// up to one round trip per commit.
         leader_affinity: ty::boolean() => raft.leader_affinity;
     }
     if table.is_valid()

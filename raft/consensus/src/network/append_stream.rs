@@ -9,6 +9,8 @@
 //! A non-quorum follower (see `delayed_followers`) receives entries in batches: after each append,
 //! the stream waits for `non_quorum_delay` and then sends everything that has accumulated.
 //!
+//! Neither delay applies while the follower waits for a commit index that it has not been sent.
+//!
 //! The delay after a failed connection is applied here. openraft backs off only when
 //! the first append is pulled from it, and that happens only once a connection exists.
 //!
@@ -30,6 +32,7 @@ use openraft::errors::{RPCError, Timeout, Unreachable};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use openraft::{OptionalSend, RPCTypes};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::{Sleep, sleep, timeout};
 use tonic::{Status, Streaming};
 
@@ -147,6 +150,8 @@ struct OutgoingAppends<S> {
     ended: bool,
     /// The end of the delay that applies if the target is a non-quorum follower.
     delay_until: Option<Instant>,
+    /// The highest commit index that the follower has waited for.
+    awaited: watch::Receiver<u64>,
 }
 
 /// The inputs that decide whether appends to a follower are delayed.
@@ -169,8 +174,9 @@ where
     let target = link.target;
     let hold = peers.tuning().non_quorum_delay;
     let delay = AppendDelay { followers: peers.followers().clone(), target, hold };
+    let appends = OutgoingAppends::new(input, peers.followers().awaited(target));
     // Boxed because `unfold` moves its state for every append.
-    let start = Box::new((OutgoingAppends::new(input), peers, delay, pending));
+    let start = Box::new((appends, peers, delay, pending));
     stream::unfold(start, move |mut all| async move {
         let (state, peers, delay, pending) = &mut *all;
         state.wait_for_batch(delay).await;
@@ -189,11 +195,28 @@ where
 }
 
 impl<S> OutgoingAppends<S> {
-    const fn new(input: S) -> Self {
+    const fn new(input: S, awaited: watch::Receiver<u64>) -> Self {
         let held = None;
         let sent_commit = None;
         let due = None;
-        Self { input, held, sent_commit, due, had_entries: false, ended: false, delay_until: None }
+        Self {
+            input,
+            held,
+            sent_commit,
+            due,
+            had_entries: false,
+            ended: false,
+            delay_until: None,
+            awaited,
+        }
+    }
+
+    fn sent_index(&self) -> u64 {
+        self.sent_commit.map_or(0, |id| id.index)
+    }
+
+    fn is_awaited(&self) -> bool {
+        *self.awaited.borrow() > self.sent_index()
     }
 
     /// Lets entries accumulate while no quorum depends on this follower. They are then read from
@@ -201,13 +224,15 @@ impl<S> OutgoingAppends<S> {
     async fn wait_for_batch(&mut self, delay: &AppendDelay) {
         let Some(until) = self.delay_until.take() else { return };
         loop {
+            let changed = delay.followers.wait_for_change();
             let now = clock::now();
             let left = until.saturating_duration_since(now);
-            if left.is_zero() || !delay.followers.is_delayed(delay.target, now) {
+            if left.is_zero() || self.is_awaited() || !delay.followers.is_delayed(delay.target, now)
+            {
                 return;
             }
             // No event signals that a quorum follower is late, so poll for it.
-            let _ = timeout(left.min(POLL_INTERVAL), delay.followers.wait_for_change()).await;
+            let _ = timeout(left.min(POLL_INTERVAL), changed).await;
         }
     }
 }
@@ -225,12 +250,14 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
 
     async fn next_due(&mut self) -> Option<AppendRequest> {
         while !self.ended {
+            let sent = self.sent_index();
             let next = match self.due.as_mut().filter(|_| self.held.is_some()) {
                 None => self.input.next().await,
                 Some(due) => tokio::select! {
                     biased;
                     next = self.input.next() => next,
                     () = due => break,
+                    true = exceeds(&mut self.awaited, sent) => break,
                 },
             };
             let Some(mut request) = next else {
@@ -260,12 +287,20 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
         if !self.had_entries || is_last || request.leader_commit == self.sent_commit {
             return false;
         }
+        if self.is_awaited() {
+            return false;
+        }
         let due = self.due.get_or_insert_with(|| Box::pin(sleep(COMMIT_HOLD)));
         // An append with entries carries the index after half the delay, so that a separate append
         // is seldom needed.
         let early = if request.entries.is_empty() { Duration::ZERO } else { COMMIT_HOLD / 2 };
         tokio::time::Instant::now() + early < due.deadline()
     }
+}
+
+/// Waits until `awaited` is above `index`. Returns false if it can no longer change.
+async fn exceeds(awaited: &mut watch::Receiver<u64>, index: u64) -> bool {
+    awaited.wait_for(|awaited| *awaited > index).await.is_ok()
 }
 
 fn incoming(
@@ -303,6 +338,12 @@ async fn next_response(
         match waited {
             Ok(Ok(response)) => {
                 link.peers.followers().acknowledged(link.target, pending, clock::now());
+                #[cfg(test)]
+                if matches!(response, Some(Ok(_)))
+                    && link.peers.ignores_acks().load(std::sync::atomic::Ordering::Relaxed)
+                {
+                    continue;
+                }
                 return Ok(response.map(|outcome| outcome.map_err(Into::into)));
             }
             Ok(Err(status)) => return Err(failure(&status)),
@@ -388,7 +429,7 @@ mod tests {
         OutgoingAppends<mpsc::UnboundedReceiver<AppendRequest>>,
     ) {
         let (to, input) = mpsc::unbounded();
-        (to, OutgoingAppends::new(input))
+        (to, OutgoingAppends::new(input, watch::channel(0).1))
     }
 
     fn commit(request: &AppendRequest) -> u64 {
@@ -467,6 +508,27 @@ mod tests {
         assert!(futures::poll!(&mut wait_for_batch).is_pending());
         drop(open);
         wait_for_batch.await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_delayed_until_an_awaited_commit_index_is_sent() {
+        let (to, mut outgoing) = start();
+        let (delay, _open) = delay(Duration::ZERO);
+        outgoing.awaited = delay.followers.awaited(delay.target);
+        to.unbounded_send(request(1, 1)).unwrap();
+        to.unbounded_send(request(0, 2)).unwrap();
+        assert_eq!(commit(&outgoing.next().await.unwrap()), 1);
+        let began = tokio::time::Instant::now();
+        let flush = async { delay.followers.flush(delay.target, 3) };
+        let (held, ()) = futures::future::join(outgoing.next(), flush).await;
+        assert_eq!(commit(&held.unwrap()), 2);
+        outgoing.delay_until = Some(clock::now() + delay.hold);
+        outgoing.wait_for_batch(&delay).await;
+        to.unbounded_send(request(1, 3)).unwrap();
+        assert_eq!(commit(&outgoing.next().await.unwrap()), 3);
+        assert_eq!(began.elapsed(), Duration::ZERO);
+        to.unbounded_send(request(1, 4)).unwrap();
+        assert_eq!(commit(&outgoing.next().await.unwrap()), 3, "4 is not awaited");
     }
 
     #[tokio::test]

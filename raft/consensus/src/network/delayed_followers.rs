@@ -11,6 +11,8 @@
 //! - A much faster follower replaces a slower one, so commits wait for the nearest PoP.
 //! - Of two equally fast followers, the one that proposes far more commands is preferred, because
 //!   it wakes up for every entry anyway.
+//! - If the quorum is distant, a follower that proposes is not delayed, so that it can commit early.
+//! - A follower that waits to apply an entry gets it at once, with its commit index.
 //!
 //! Invariant: this module affects only when an append is sent, never its content or who counts
 //! towards a quorum. The delay is shorter than the minimum election timeout.
@@ -21,13 +23,16 @@ use std::time::{Duration, Instant};
 
 use holdline_model::NodeId;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, watch};
+
+use crate::options::RaftTuning;
 
 /// The leader's record of its followers' roles and latencies. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Followers {
     inner: Arc<Mutex<FollowersState>>,
-    /// Notified when the set of quorum followers changes.
+    /// Notified when the delay of a follower may have ended.
     roles_changed: Arc<Notify>,
 }
 
@@ -44,6 +49,12 @@ struct FollowersState {
     /// An exponentially decaying count of the commands that each follower has proposed.
     proposed: BTreeMap<NodeId, u64>,
     quorum: BTreeSet<NodeId>,
+    /// The minimum recent round-trip times. Unlike the latency, they do not grow with the load.
+    round_trips: BTreeMap<NodeId, Duration>,
+    /// Until when each follower is not delayed, because it commits early.
+    expedited: BTreeMap<NodeId, Instant>,
+    /// The highest commit index that each follower has waited for.
+    awaited: BTreeMap<NodeId, watch::Sender<u64>>,
 }
 
 /// The send times of unacknowledged appends, oldest first. Clones share state.
@@ -104,6 +115,45 @@ impl Followers {
         *known = (*known - known.div_ceil(8)).saturating_add(commands);
     }
 
+    pub(crate) fn record_round_trip(&self, follower: NodeId, round_trip: Duration) {
+        self.lock().round_trips.insert(follower, round_trip);
+    }
+
+    /// Returns whether an early commit would be faster for `follower`, and if so, ensures that it
+    /// gets the next entries at once. Near its quorum, the gain would not be worth the extra appends.
+    pub(crate) fn expedite(&self, follower: NodeId, tuning: &RaftTuning, now: Instant) -> bool {
+        let mut inner = self.lock();
+        let is_one_of_three = inner.voters.len() == 2 && inner.voters.contains(&follower);
+        let is_responsive = inner.streams.contains_key(&follower)
+            && inner.is_on_time(follower, tuning.early_commit_wait, now);
+        let is_distant = |node: &NodeId| inner.round_trips.get(node) >= Some(&DISTANT);
+        let is_worthwhile = inner.quorum.contains(&follower)
+            || tuning.non_quorum_delay.is_zero()
+            || inner.quorum.iter().any(is_distant);
+        if !(is_one_of_three && is_responsive && is_worthwhile) {
+            return false;
+        }
+        let before = inner.expedited.insert(follower, now + EXPEDITED_FOR);
+        drop(inner);
+        if before <= Some(now) {
+            self.roles_changed.notify_waiters();
+        }
+        true
+    }
+
+    /// Delays nothing for `follower` until it has been sent a commit index of at least `index`.
+    pub(crate) fn flush(&self, follower: NodeId, index: u64) {
+        if let Some(awaited) = self.lock().awaited.get(&follower) {
+            awaited.send_modify(|highest| *highest = index.max(*highest));
+        }
+        self.roles_changed.notify_waiters();
+    }
+
+    /// Returns the highest index passed to [`Self::flush`] for `follower`.
+    pub(super) fn awaited(&self, follower: NodeId) -> watch::Receiver<u64> {
+        self.lock().awaited.entry(follower).or_default().subscribe()
+    }
+
     /// Returns whether appends to `follower` may be delayed.
     pub(super) fn is_delayed(&self, follower: NodeId, now: Instant) -> bool {
         let inner = self.lock();
@@ -111,13 +161,16 @@ impl Followers {
         if !inner.voters.contains(&follower) {
             return true;
         }
+        if inner.expedited.get(&follower) > Some(&now) {
+            return false;
+        }
         let is_delayed = !inner.quorum.contains(&follower) && inner.quorum.len() >= needed;
-        is_delayed && inner.quorum.iter().all(|quorum| inner.is_on_time(*quorum, now))
+        is_delayed && inner.quorum.iter().all(|quorum| inner.is_on_time(*quorum, LATE, now))
     }
 
-    /// Waits until the set of quorum followers changes. Cancel-safe.
-    pub(super) async fn wait_for_change(&self) {
-        self.roles_changed.notified().await;
+    /// Completes when the delay of a follower may have ended after this call.
+    pub(super) fn wait_for_change(&self) -> Notified<'_> {
+        self.roles_changed.notified()
     }
 
     fn choose(&self, mut inner: MutexGuard<'_, FollowersState>) {
@@ -173,10 +226,10 @@ impl FollowersState {
         true
     }
 
-    fn is_on_time(&self, node: NodeId, now: Instant) -> bool {
+    fn is_on_time(&self, node: NodeId, at_least: Duration, now: Instant) -> bool {
         let usual = self.latency.get(&node).copied().unwrap_or_default();
         let oldest = self.streams.get(&node).and_then(PendingAppends::oldest);
-        oldest.is_none_or(|sent| now.saturating_duration_since(sent) < (usual * 4).max(LATE))
+        oldest.is_none_or(|sent| now.saturating_duration_since(sent) < (usual * 4).max(at_least))
     }
 }
 
@@ -221,6 +274,12 @@ impl Drop for OpenFollower {
 /// A quorum follower is late when a response takes four times its usual latency, and at least this
 /// long.
 const LATE: Duration = Duration::from_millis(10);
+
+/// A round trip of at least this length leads to another site.
+const DISTANT: Duration = Duration::from_millis(3);
+
+/// Ample time for the leader to append and send the entry of an early commit.
+const EXPEDITED_FOR: Duration = Duration::from_millis(100);
 
 /// Latency differences below this do not justify swapping roles.
 const MARGIN: Duration = Duration::from_millis(1);
@@ -355,6 +414,34 @@ mod tests {
             followers.acknowledged(all[1].id, &all[1].pending, now);
         }
         assert_eq!(delayed(&followers, &all, now), [3]);
+    }
+
+    #[test]
+    fn a_non_quorum_follower_commits_early_only_if_the_quorum_is_distant() {
+        let (followers, all) = led(3);
+        let tuning = RaftTuning::default();
+        let now = clock::now();
+        followers.record_round_trip(NodeId(2), MS);
+        assert!(followers.expedite(NodeId(2), &tuning, now));
+        assert!(!followers.expedite(NodeId(3), &tuning, now));
+        assert_eq!(delayed(&followers, &all, now), [3]);
+        followers.record_round_trip(NodeId(2), 20 * MS);
+        assert!(followers.expedite(NodeId(3), &tuning, now));
+        assert_eq!(delayed(&followers, &all, now), [0; 0]);
+        assert_eq!(delayed(&followers, &all, now + EXPEDITED_FOR), [3]);
+    }
+
+    #[test]
+    fn a_follower_that_is_late_or_not_replicated_to_does_not_commit_early() {
+        let (followers, mut all) = led(3);
+        let tuning = RaftTuning { non_quorum_delay: Duration::ZERO, ..RaftTuning::default() };
+        let now = clock::now();
+        all[0].pending.push(now, true);
+        assert!(followers.expedite(NodeId(2), &tuning, now));
+        assert!(!followers.expedite(NodeId(2), &tuning, now + tuning.early_commit_wait));
+        assert!(followers.expedite(NodeId(3), &tuning, now));
+        all[1].open = None;
+        assert!(!followers.expedite(NodeId(3), &tuning, now));
     }
 
     #[test]

@@ -90,6 +90,8 @@ struct PeersShared {
     #[cfg(test)]
     is_lossy: std::sync::atomic::AtomicBool,
     #[cfg(test)]
+    ignores_acks: std::sync::atomic::AtomicBool,
+    #[cfg(test)]
     entries_sent: std::sync::atomic::AtomicUsize,
 }
 
@@ -129,6 +131,8 @@ impl Peers {
             cut: Mutex::default(),
             #[cfg(test)]
             is_lossy: false.into(),
+            #[cfg(test)]
+            ignores_acks: false.into(),
             #[cfg(test)]
             entries_sent: 0.into(),
         };
@@ -257,6 +261,12 @@ impl Peers {
     #[cfg(test)]
     pub(crate) fn is_lossy(&self) -> &std::sync::atomic::AtomicBool {
         &self.shared.is_lossy
+    }
+
+    /// If a test sets this, openraft does not learn that followers have accepted its entries.
+    #[cfg(test)]
+    pub(crate) fn ignores_acks(&self) -> &std::sync::atomic::AtomicBool {
+        &self.shared.ignores_acks
     }
 
     /// Cuts or restores the link to `node`, in both directions.

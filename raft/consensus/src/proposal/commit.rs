@@ -1,5 +1,6 @@
 //! Commits one batch of proposals, retrying across leader changes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_model::{NodeAddress, NodeId, Reply};
@@ -11,9 +12,11 @@ use crate::RaftInstance;
 use crate::clock;
 use crate::leadership::{Leadership, RaftObserver};
 use crate::network::peers::Peers;
+use crate::proposal::early::EarlyCommits;
 use crate::proposal::queue::PendingProposal;
 use crate::proposal::{UnknownOutcome, local, to_leader};
 use crate::types::CommandBatch;
+use crate::wire::ProposerWait;
 
 /// Commits batches. Each batch uses its own clone.
 #[derive(Clone)]
@@ -22,6 +25,7 @@ pub(super) struct Decider {
     observer: RaftObserver,
     peers: Peers,
     leadership: watch::Receiver<Leadership>,
+    early: Arc<EarlyCommits>,
 }
 
 /// The leader that one attempt is sent to.
@@ -42,6 +46,8 @@ pub(super) enum CommitAttempt {
     NoLeader,
     /// The outcome is unknown. Retry after a pause or a leader change.
     Unknown,
+    /// The leader has synced the batch, but this node has not applied it in time. Retry at once.
+    Late,
     /// This node's Raft has stopped.
     Stopped,
 }
@@ -54,8 +60,9 @@ impl Decider {
         raft: RaftInstance,
         peers: Peers,
         leadership: watch::Receiver<Leadership>,
+        early: Arc<EarlyCommits>,
     ) -> Self {
-        Self { observer: RaftObserver::new(&raft), raft, peers, leadership }
+        Self { observer: RaftObserver::new(&raft), raft, peers, leadership, early }
     }
 
     /// Retries until every proposal in the batch has a reply or has timed out.
@@ -81,10 +88,12 @@ impl Decider {
             }
             let attempt = tokio::select! {
                 biased;
-                attempt = self.attempt(to, seen, &batch) => attempt,
+                attempt = self.attempt(to, seen, &batch, in_doubt) => attempt,
                 () = cancel.cancelled() => CommitAttempt::Stopped,
             };
-            in_doubt |= matches!(attempt, CommitAttempt::Decided(_) | CommitAttempt::Unknown);
+            let is_late = matches!(attempt, CommitAttempt::Late);
+            in_doubt |=
+                is_late || matches!(attempt, CommitAttempt::Decided(_) | CommitAttempt::Unknown);
             batch = match attempt {
                 CommitAttempt::Expired { .. } if in_doubt => {
                     give_up(batch, |_| Some(UnknownOutcome::Expired)).await
@@ -95,15 +104,17 @@ impl Decider {
                     batch
                 }
                 CommitAttempt::Decided(replies) => complete(batch, replies).await,
-                CommitAttempt::NoLeader | CommitAttempt::Unknown => batch,
+                CommitAttempt::NoLeader | CommitAttempt::Unknown | CommitAttempt::Late => batch,
                 CommitAttempt::Stopped => give_up(batch, |_| Some(UnknownOutcome::Stopped)).await,
             };
             batch = drop_overdue(batch).await;
             if batch.is_empty() {
                 return;
             }
-            // Retry as soon as leadership changes, or after the delay.
-            let _ = timeout(RETRY_PAUSE, self.leadership.changed()).await;
+            if !is_late {
+                // Retry as soon as leadership changes, or after the delay.
+                let _ = timeout(RETRY_PAUSE, self.leadership.changed()).await;
+            }
         }
     }
 
@@ -117,7 +128,13 @@ impl Decider {
         Destination { term, leader, is_me }: Destination,
         seen: u64,
         batch: &[PendingProposal],
+        in_doubt: bool,
     ) -> CommitAttempt {
+        let waits_for = match batch.iter().all(|pending| pending.is_traffic) {
+            true if in_doubt => ProposerWait::Replies,
+            true => ProposerWait::LeaderSync,
+            false => ProposerWait::OwnApply,
+        };
         let now = clock::now();
         let limit = batch.iter().map(|pending| pending.deadline).max();
         let limit = limit.map_or(Duration::ZERO, |at| at.saturating_duration_since(now));
@@ -134,7 +151,16 @@ impl Decider {
             match &leader {
                 _ if is_me => local::write(&self.raft, &self.peers, batch, limit).await,
                 Some((node, address)) => {
-                    to_leader::send(&self.peers, *node, address, limit, batch).await
+                    to_leader::send(
+                        &self.peers,
+                        &self.early,
+                        *node,
+                        address,
+                        limit,
+                        batch,
+                        waits_for,
+                    )
+                    .await
                 }
                 None => {
                     tokio::time::sleep(limit).await;

@@ -3,22 +3,26 @@
 
 use std::time::Duration;
 
-use holdline_model::limits;
+use holdline_model::{NodeId, limits};
+use tokio::time::timeout;
 
-use crate::RaftInstance;
 use crate::network::peers::Peers;
 use crate::proposal::commit::CommitAttempt;
+use crate::proposal::early::EarlyCommits;
 use crate::proposal::local;
 use crate::types::CommandBatch;
-use crate::wire::{Proposal, ProposeResponse};
+use crate::wire::{Proposal, ProposeResponse, ProposerWait};
+use crate::{RaftInstance, clock};
 
-/// Writes the batch and waits up to `propose_timeout` for its outcome.
+/// Writes the batch of `follower` and waits up to `propose_timeout` for its outcome.
 pub(crate) async fn write_forwarded(
     raft: &RaftInstance,
     peers: &Peers,
+    early: &EarlyCommits,
+    follower: NodeId,
     proposal: Proposal,
 ) -> ProposeResponse {
-    let batch = CommandBatch {
+    let mut batch = CommandBatch {
         seen: proposal.seen,
         commands: proposal.commands,
         ..CommandBatch::default()
@@ -29,11 +33,21 @@ pub(crate) async fn write_forwarded(
         return ProposeResponse::Decided(Vec::new());
     }
     let limit = Duration::from_millis(proposal.budget_ms).min(peers.tuning().propose_timeout);
+    if proposal.waits_for == ProposerWait::LeaderSync
+        && peers.followers().expedite(follower, peers.tuning(), clock::now())
+    {
+        if let Err(replies) = local::prepare(peers, &mut batch) {
+            return ProposeResponse::Decided(replies);
+        }
+        let response = timeout(limit, early.lead(follower, batch)).await;
+        return response.unwrap_or_else(|_| ProposeResponse::Decided(Vec::new()));
+    }
     match local::write(raft, peers, batch, limit).await {
         CommitAttempt::Decided(replies) => ProposeResponse::Decided(replies),
         CommitAttempt::Expired { index } => ProposeResponse::Expired { index },
-        CommitAttempt::NoLeader | CommitAttempt::Unknown | CommitAttempt::Stopped => {
-            ProposeResponse::Decided(Vec::new())
-        }
+        CommitAttempt::NoLeader
+        | CommitAttempt::Unknown
+        | CommitAttempt::Late
+        | CommitAttempt::Stopped => ProposeResponse::Decided(Vec::new()),
     }
 }

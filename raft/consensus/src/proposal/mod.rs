@@ -16,9 +16,11 @@
 //! A decision that rests on one leader's leases and fences is bound to that leader's term, and is
 //! never retried at another leader.
 //!
-//! On the leader, batches forwarded by followers bypass the queue (`from_peer`).
+//! On the leader, batches forwarded by followers bypass the queue (`from_peer`). With three voters, a
+//! follower need not wait for the leader to commit the commands of its calls (`early`).
 
 mod commit;
+mod early;
 mod from_peer;
 mod local;
 mod queue;
@@ -26,6 +28,7 @@ mod reply;
 mod to_leader;
 mod writer;
 
+pub(crate) use early::EarlyCommits;
 pub(crate) use from_peer::write_forwarded;
 pub(crate) use queue::{ProposalCount, Proposals};
 pub use reply::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};

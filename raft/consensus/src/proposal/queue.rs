@@ -15,8 +15,10 @@ use tokio_util::task::TaskTracker;
 use crate::leadership::Leadership;
 use crate::network::peers::Peers;
 use crate::proposal::commit::Decider;
+use crate::proposal::early::EarlyCommits;
 use crate::proposal::writer::{MAX_WRITES, ProposalWriter};
 use crate::proposal::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};
+use crate::store::is_quick;
 use crate::{RaftInstance, clock};
 
 /// Accepts proposals. Clones feed the same writer.
@@ -37,6 +39,8 @@ pub(super) struct PendingProposal {
     pub(super) id: u64,
     /// The encoded command.
     pub(super) command: Bytes,
+    /// Whether the command comes with the traffic, and may be committed early.
+    pub(super) is_traffic: bool,
     /// If set, the command is appended only by this node, while it leads in this term.
     pub(super) term: Option<u64>,
     pub(super) reply_to: ReplyTo,
@@ -51,6 +55,7 @@ impl Proposals {
         raft: &RaftInstance,
         peers: &Peers,
         leadership: &watch::Receiver<Leadership>,
+        early: Arc<EarlyCommits>,
         proposed: ProposalCount,
         tasks: &TaskTracker,
         cancel: &CancellationToken,
@@ -58,7 +63,7 @@ impl Proposals {
         let tuning = peers.tuning();
         let limit = tuning.propose_queue.get();
         let (queue, waiting) = mpsc::channel(limit);
-        let decider = Decider::new(raft.clone(), peers.clone(), leadership.clone());
+        let decider = Decider::new(raft.clone(), peers.clone(), leadership.clone(), early);
         let stop = cancel.clone();
         let write = move |batch| decider.clone().decide(batch, stop.clone());
         tasks.spawn(ProposalWriter::new(MAX_WRITES).run(waiting, write, cancel.clone()));
@@ -85,6 +90,7 @@ impl Proposals {
         self.push(PendingProposal {
             id: self.next_id.fetch_add(1, Ordering::Relaxed),
             command: encoded,
+            is_traffic: is_quick(command),
             term,
             reply_to,
             submitted,

@@ -130,7 +130,15 @@ mod tests {
                 let submitted = clock::now();
                 let term = None;
                 let deadline = submitted;
-                let proposal = PendingProposal { id, command, term, reply_to, submitted, deadline };
+                let proposal = PendingProposal {
+                    id,
+                    command,
+                    is_traffic: true,
+                    term,
+                    reply_to,
+                    submitted,
+                    deadline,
+                };
                 queue.try_send(proposal).unwrap();
             }
         };

@@ -23,6 +23,7 @@ use crate::options::MAX_APPEND_BYTES;
 use crate::store::PendingSyncs;
 use crate::store::mark::{from_bytes, to_bytes};
 use crate::store::newest::NewestEntries;
+use crate::store::waiters::{SyncNotice, Waiters};
 use crate::types::{LogEntry, LogId, TypeConfig, Vote};
 
 /// Writes the log.
@@ -34,6 +35,9 @@ pub(crate) struct LogStorage {
     /// `Some`, a purge task is running.
     purging: Arc<Mutex<Option<LogId>>>,
     pending: PendingSyncs,
+    waiters: Waiters,
+    /// The last saved vote. openraft saves votes and appends entries in the order it accepts them.
+    vote: Option<Vote>,
 }
 
 /// Reads the log. Each replication stream has its own reader.
@@ -54,12 +58,17 @@ impl LogStorage {
         state: Arc<StateStore>,
         tasks: TaskTracker,
         pending: PendingSyncs,
+        waiters: Waiters,
     ) -> Self {
+        // An unreadable vote fails `read_vote`, and with it the start.
+        let vote: Option<Vote> = log.vote().and_then(|bytes| from_bytes(&bytes).ok());
         Self {
             reader: LogReader { log, newest: NewestEntries::default(), tasks },
             state,
             purging: Arc::default(),
             pending,
+            waiters,
+            vote,
         }
     }
 
@@ -146,6 +155,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let bytes = to_bytes(vote)?;
+        self.vote = Some(*vote);
         self.durable(|log, on_durable| log.save_vote(bytes, on_durable)).await
     }
 
@@ -164,7 +174,9 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        let mut notices: Vec<SyncNotice> = Vec::new();
         let encode = |entry: LogEntry| {
+            notices.extend(self.waiters.appending(&entry, self.vote.as_ref()));
             let index = entry.index();
             let bytes = to_bytes(&entry)?;
             // Caching before the append is safe, because a failed append stops Raft.
@@ -172,9 +184,13 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
             Ok((index, bytes))
         };
         let entries = entries.into_iter().map(encode).collect::<io::Result<Vec<(u64, Bytes)>>>()?;
-        let on_durable = self
-            .pending
-            .register(move |outcome| callback.io_completed(outcome.map_err(io::Error::other)));
+        let on_durable = self.pending.register(move |outcome| {
+            let is_durable = outcome.is_ok();
+            callback.io_completed(outcome.map_err(io::Error::other));
+            if is_durable {
+                notices.into_iter().for_each(SyncNotice::send);
+            }
+        });
         self.reader.log.append(entries, on_durable).map_err(io::Error::other)
     }
 
@@ -325,6 +341,7 @@ mod tests {
             Arc::new(state),
             TaskTracker::new(),
             PendingSyncs::default(),
+            Waiters::new(NodeId(1)),
         );
         let busy = flushes.lock();
         for index in [3, 5] {

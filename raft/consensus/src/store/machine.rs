@@ -23,6 +23,7 @@ use holdline_storage::{StateBatch, StateStore};
 use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
+use tokio::sync::oneshot;
 
 use crate::applied::{AppliedEffect, Publisher};
 use crate::clock;
@@ -30,6 +31,7 @@ use crate::offload::in_place;
 use crate::store::decode;
 use crate::store::mark::{from_bytes, to_bytes};
 use crate::store::snapshot::{SnapshotBuilder, Snapshots};
+use crate::store::waiters::{AppliedBatch, Waiters};
 use crate::types::{
     CommandBatch, LogId, Replies, Snapshot, SnapshotData, SnapshotMeta, StoredMembership,
     TypeConfig,
@@ -41,6 +43,7 @@ pub(crate) struct StateMachine {
     state: Arc<StateStore>,
     snapshots: Snapshots,
     applied: Publisher,
+    waiters: Waiters,
     commands: Counter,
     seconds: Histogram,
 }
@@ -55,6 +58,7 @@ struct ApplyWork {
     /// Whether one of the commands is not known to be quick.
     may_be_slow: bool,
     replies: Vec<(ApplyResponder<TypeConfig>, Replies)>,
+    watched: Vec<(oneshot::Sender<AppliedBatch>, AppliedBatch)>,
     actions: Vec<Action>,
 }
 
@@ -62,10 +66,15 @@ struct ApplyWork {
 const BATCH_SIZE: usize = 1_024;
 
 impl StateMachine {
-    pub(crate) fn new(state: Arc<StateStore>, snapshots: Snapshots, applied: Publisher) -> Self {
+    pub(crate) fn new(
+        state: Arc<StateStore>,
+        snapshots: Snapshots,
+        applied: Publisher,
+        waiters: Waiters,
+    ) -> Self {
         let commands = holdline_metrics::applied_commands_total();
         let seconds = holdline_metrics::apply_duration_seconds();
-        Self { state, snapshots, applied, commands, seconds }
+        Self { state, snapshots, applied, waiters, commands, seconds }
     }
 
     fn begin(&self, last: LogId) -> ApplyWork {
@@ -77,6 +86,7 @@ impl StateMachine {
             commands: 0,
             may_be_slow: false,
             replies: Vec::new(),
+            watched: Vec::new(),
             actions: Vec::new(),
         }
     }
@@ -89,6 +99,10 @@ impl StateMachine {
         for (responder, replies) in work.replies {
             responder.send(replies);
         }
+        for (to, applied) in work.watched {
+            let _no_longer_watched = to.send(applied);
+        }
+        self.applied.advance();
         work.actions
             .into_iter()
             .for_each(|action| self.applied.publish(AppliedEffect::Action(action)));
@@ -101,12 +115,20 @@ impl ApplyWork {
         &mut self,
         entry: crate::types::LogEntry,
         responder: Option<ApplyResponder<TypeConfig>>,
+        waiters: &Waiters,
     ) -> io::Result<()> {
         self.last = entry.log_id();
         self.entries += 1;
         let replies = match entry.payload {
             EntryPayload::Blank => Replies::default(),
-            EntryPayload::Normal(batch) => self.apply(&batch)?,
+            EntryPayload::Normal(batch) => {
+                let replies = self.apply(&batch)?;
+                if let Some(to) = waiters.applying(&batch) {
+                    let index = self.last.index;
+                    self.watched.push((to, AppliedBatch { index, replies: replies.clone() }));
+                }
+                replies
+            }
             EntryPayload::Membership(membership) => {
                 let stored = StoredMembership::new(Some(self.last), membership);
                 self.batch.put_membership(&to_bytes(&stored)?);
@@ -135,7 +157,7 @@ impl ApplyWork {
 }
 
 /// Returns whether a command comes with the traffic, and changes only a few records.
-const fn is_quick(command: &Command) -> bool {
+pub(crate) const fn is_quick(command: &Command) -> bool {
     matches!(
         command,
         Command::Call(_)
@@ -155,7 +177,7 @@ impl StateMachine {
         let mut work: Option<ApplyWork> = None;
         while let Some((entry, responder)) = entries.try_next().await? {
             let current = work.get_or_insert_with(|| self.begin(entry.log_id()));
-            current.add(entry, responder)?;
+            current.add(entry, responder, &self.waiters)?;
             if current.entries + current.commands >= BATCH_SIZE
                 && let Some(full) = work.take()
             {
@@ -202,6 +224,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.snapshots.install(&self.state, snapshot).await?;
         let index = meta.last_log_id.map_or(0, |id| id.index);
         self.applied.publish(AppliedEffect::Replaced { index });
+        self.applied.advance();
         Ok(())
     }
 
@@ -279,7 +302,9 @@ mod tests {
         let engine = Arc::new(SlowToWrite(MemoryEngine::new()));
         let state = Arc::new(StateStore::open(engine, GroupId(0), &store).unwrap());
         let snapshots = Snapshots::new(store, GroupId(0), TaskTracker::new());
-        let mut machine = StateMachine::new(Arc::clone(&state), snapshots, Publisher::default());
+        let waiters = Waiters::new(NodeId(1));
+        let mut machine =
+            StateMachine::new(Arc::clone(&state), snapshots, Publisher::default(), waiters);
         let noop = holdline_codec::encode_command(&Command::Noop);
         let commands = vec![(1, noop.unwrap().into())];
         let batch = CommandBatch { commands, ..CommandBatch::default() };

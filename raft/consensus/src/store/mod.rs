@@ -5,6 +5,7 @@
 //! | `log` | stores entries, the vote and the commit index |
 //! | `newest` | caches the most recent entries |
 //! | `syncs` | detects a stalled disk |
+//! | `waiters` | notifies a proposer of the sync and the apply of its batch |
 //! | `machine` | applies entries to the state |
 //! | `decode` | decodes the commands of an entry |
 //! | `snapshot` | builds, receives and installs snapshots |
@@ -19,10 +20,12 @@ mod newest;
 mod replay;
 mod snapshot;
 mod syncs;
+mod waiters;
 
 pub(crate) use log::LogStorage;
-pub(crate) use machine::StateMachine;
+pub(crate) use machine::{StateMachine, is_quick};
 pub use mark::applied_index;
 pub use replay::{Replay, ReplayedEntry};
 pub(crate) use snapshot::{ArrivingSnapshot, SnapshotReception, Snapshots};
 pub(crate) use syncs::PendingSyncs;
+pub(crate) use waiters::{AppliedBatch, BatchWatch, Waiters};

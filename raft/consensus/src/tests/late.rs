@@ -3,9 +3,9 @@
 use holdline_model::Reply;
 
 use super::calls;
-use super::cluster::{Cluster, Kind, eventually, test_tuning};
-use crate::wire::{Proposal, ProposeResponse};
-use crate::{ProposeError, UnknownOutcome};
+use super::cluster::{Cluster, Kind, TIMEOUT, eventually, test_tuning};
+use crate::wire::{Proposal, ProposeResponse, ProposerWait};
+use crate::{ProposeError, RaftTuning, UnknownOutcome};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proposal_expires_by_age_and_a_new_leader_knows_it() {
@@ -22,7 +22,8 @@ async fn a_proposal_expires_by_age_and_a_new_leader_knows_it() {
     cluster.handle(leader).propose(&calls::admit(3)).await.unwrap();
     let peers = &cluster.handle(old).shared.peers;
     let commands = vec![(1, holdline_codec::encode_command(&calls::admit(2)).unwrap().into())];
-    let late = peers.envelope(leader, Proposal { budget_ms: 10_000, seen, commands });
+    let waits_for = ProposerWait::Replies;
+    let late = peers.envelope(leader, Proposal { budget_ms: 10_000, seen, commands, waits_for });
     let response = peers.propose(&cluster.members[&leader].rpc, late).await.unwrap();
     assert!(matches!(response, ProposeResponse::Expired { .. }), "{response:?}");
     assert!(cluster.handle(leader).state().call(calls::call(2)).unwrap().is_none());
@@ -30,13 +31,16 @@ async fn a_proposal_expires_by_age_and_a_new_leader_knows_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proposal_that_expires_at_its_first_attempt_is_renewed() {
-    let cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
+    // A follower that is late for an early commit could not know that its first attempt expired.
+    let tuning = RaftTuning { early_commit_wait: TIMEOUT, ..test_tuning() };
+    let cluster = Cluster::formed(Kind::Memory, 3, tuning).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     // No node has seen this index yet, as if the follower lagged far behind.
     let next = cluster.handle(leader).applied_index().unwrap() + 1;
     cluster.handle(leader).shared.peers.horizon().advance(next);
     assert_eq!(cluster.handle(follower).propose(&calls::admit(1)).await.unwrap(), Reply::Done);
+    cluster.has_call(leader, 1).await;
     assert_eq!(cluster.handle(leader).applied_index(), Some(next + 1));
 }
 

@@ -8,6 +8,7 @@ mod access;
 mod calls;
 mod cluster;
 mod connectivity;
+mod early;
 mod evidence;
 mod founding;
 mod late;

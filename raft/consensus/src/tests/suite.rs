@@ -12,7 +12,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 use tokio_util::task::TaskTracker;
 
-use crate::store::{LogStorage, PendingSyncs, Snapshots, StateMachine};
+use crate::store::{LogStorage, PendingSyncs, Snapshots, StateMachine, Waiters};
 use crate::types::TypeConfig;
 
 /// Creates an empty storage for each test of the suite.
@@ -34,8 +34,14 @@ where
         log.note_state_flushed(u64::MAX);
         let tasks = TaskTracker::new();
         let snapshots = Snapshots::new(snapshots, group, tasks.clone());
-        let machine = StateMachine::new(Arc::clone(&state), snapshots, Default::default());
-        Ok((directory, LogStorage::new(log, state, tasks, PendingSyncs::default()), machine))
+        let waiters = Waiters::new(holdline_model::NodeId(1));
+        let machine =
+            StateMachine::new(Arc::clone(&state), snapshots, Default::default(), waiters.clone());
+        Ok((
+            directory,
+            LogStorage::new(log, state, tasks, PendingSyncs::default(), waiters),
+            machine,
+        ))
     }
 }
 

@@ -16,7 +16,7 @@ use super::calls;
 use super::cluster::{Cluster, GROUP, Kind, TIMEOUT, test_tuning};
 use crate::store::mark::to_bytes;
 use crate::types::{LogEntry, LogId};
-use crate::wire::{Proposal, ProposeResponse};
+use crate::wire::{Proposal, ProposeResponse, ProposerWait};
 use crate::{CommandBatch, Replay};
 
 /// Starts with a format version that does not exist.
@@ -56,7 +56,9 @@ async fn the_leader_rejects_a_malformed_proposal_from_a_peer() {
     let follower = cluster.follower().await;
     let peers = &cluster.handle(follower).shared.peers;
     let commands = vec![(1, admit(1)), (2, Bytes::from_static(MALFORMED))];
-    let proposal = peers.envelope(leader, Proposal { budget_ms: 10_000, seen: 0, commands });
+    let waits_for = ProposerWait::LeaderSync;
+    let proposal =
+        peers.envelope(leader, Proposal { budget_ms: 10_000, seen: 0, commands, waits_for });
     let response = peers.propose(&cluster.members[&leader].rpc, proposal).await.unwrap();
     let ProposeResponse::Decided(replies) = response else { panic!("{response:?}") };
     let what = "the encoding of a command".to_owned();

@@ -138,6 +138,17 @@ pub(crate) struct Proposal {
     pub(crate) seen: u64,
     /// The encoded commands, with their IDs.
     pub(crate) commands: Vec<(u64, Bytes)>,
+    pub(crate) waits_for: ProposerWait,
+}
+
+/// What the sender of a [`Proposal`] waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ProposerWait {
+    /// The leader's sync, if the leader agrees to an early commit. Otherwise the replies.
+    LeaderSync,
+    Replies,
+    /// The replies, and then its own apply, as the API does to read its own writes.
+    OwnApply,
 }
 
 /// The leader's response to a [`Proposal`].
@@ -152,6 +163,8 @@ pub(crate) enum ProposeResponse {
     NotLeader,
     /// The leader is overloaded. Nothing was proposed.
     Busy,
+    /// The leader has synced the batch as this entry, and forms a quorum with the sender.
+    Synced(types::LogId),
 }
 
 /// A request to renew the sender's lease.
