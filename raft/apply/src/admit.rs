@@ -51,7 +51,9 @@ pub(crate) fn apply<S: LimitState>(
     }
     let mut record =
         CallRecord::admitted(command.call, command.step, command.epoch, command.at, admit);
-    if let Some(rejection) = merged::check(state, &record, admit, command.arrived(), actions)? {
+    let hash = record.admission.request_hash();
+    let arrived = command.arrived();
+    if let Some(rejection) = merged::check(state, &record, hash, admit, arrived, actions)? {
         return Ok(Err(rejection));
     }
     // A call that the switch originates only names a trunk. It does not come from there.
@@ -73,7 +75,7 @@ pub(crate) fn apply<S: LimitState>(
             record.set_permit(permit);
             table.accounts_mut().follow(&mut record, command.at, position.index, false);
             table.track_call(&record);
-            table.invites().insert(&record);
+            table.invites().insert(command.call, hash);
         }
         verdict
     })?;

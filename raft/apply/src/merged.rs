@@ -9,17 +9,18 @@ use holdline_model::{Admit, CallRecord, CancelCause, Millis, Rejection};
 use crate::Action;
 
 /// Returns the rejection of the admission that would create `record`, if an earlier copy of its
-/// INVITE stands in the way.
+/// INVITE stands in the way. `hash` is its [`holdline_model::Admission::request_hash`].
 pub(crate) fn check<S: LimitState>(
     state: &mut S,
     record: &CallRecord,
+    hash: u64,
     admit: &Admit,
     arrived: Millis,
     actions: &mut Vec<Action>,
 ) -> Result<Option<Rejection>, S::Error> {
     let admission = &record.admission;
     let mut pending = None;
-    for call in state.limits(|table| table.invites().find(admission.request_hash()))? {
+    for call in state.limits(|table| table.invites().find(hash))? {
         // Copies at one address reach one engine, which matches them to their transaction.
         let is_copy = |first: &CallRecord| {
             first.admission.flow.local != admission.flow.local

@@ -1,9 +1,9 @@
 //! Finds the calls that were admitted for the same INVITE. The index covers active calls and
-//! tombstones, takes about 60 bytes per call, and is rebuilt from the call records.
+//! tombstones, takes about 75 bytes per call, and is rebuilt from the call records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdline_model::{CallId, CallRecord, SlotId};
+use holdline_model::{CallId, SlotId};
 
 /// All stored calls, by [`holdline_model::Admission::request_hash`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,11 +14,10 @@ pub struct InviteIndex {
 }
 
 impl InviteIndex {
-    /// Adds a call.
-    pub fn insert(&mut self, record: &CallRecord) {
-        let hash = record.admission.request_hash();
-        self.calls.insert((hash, record.call));
-        self.hashes.insert(record.call, hash);
+    /// Adds a call with this hash.
+    pub fn insert(&mut self, call: CallId, hash: u64) {
+        self.calls.insert((hash, call));
+        self.hashes.insert(call, hash);
     }
 
     /// Removes a call whose record was deleted.

@@ -156,8 +156,9 @@ impl LimitTable {
         }
         self.advance(node, at);
         self.evict(EVICTION_CHECKS);
-        let transaction = InviteDigest::of(admit);
-        if let Some(rejection) = self.rejections.get(transaction) {
+        if !self.rejections.is_empty()
+            && let Some(rejection) = self.rejections.get(InviteDigest::of(admit))
+        {
             return LimitVerdict::Rejected(rejection.clone());
         }
         if admit.demand.bypasses_limits() {
@@ -168,7 +169,7 @@ impl LimitTable {
                 tokens.permit.late_ms = self.clock.late_ms(node, at);
                 LimitVerdict::Admitted(self.take(tokens))
             }
-            Err(rejection) => self.reject(transaction, rejection),
+            Err(rejection) => self.reject(InviteDigest::of(admit), rejection),
         }
     }
 

@@ -110,7 +110,7 @@ impl LimitTable {
 
     /// Indexes a stored call, and counts it unless it has ended.
     pub fn restore_call(&mut self, record: &CallRecord) {
-        self.invites.insert(record);
+        self.invites.insert(record.call, record.admission.request_hash());
         self.users.follow(record);
         self.follow_ports(record);
         if record.phase != Phase::Finished {
