@@ -104,13 +104,13 @@ impl Seizure {
     /// Returns the seizures of a call that is established or being set up.
     #[must_use]
     pub fn of_live(up: &ActiveCall) -> Vec<Self> {
-        if up.tenant.as_str() == SELFTEST_TENANT {
+        if up.tenant().as_str() == SELFTEST_TENANT {
             return Vec::new();
         }
         let to = destination(&up.called, up.route.as_deref());
         let attempts = &*up.attempts;
         let call = Self {
-            subject: subject(to, &up.trunk, &up.tenant, up.pop.clone()),
+            subject: subject(to, &up.trunk, up.tenant(), up.pop.clone()),
             started_at: up.started_at,
             status: attempts.iter().any(is_success).then_some(200),
             pdd_ms: attempts.iter().filter_map(progress_ms).min(),

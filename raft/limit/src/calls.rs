@@ -15,24 +15,20 @@ use crate::fraud::matching;
 use crate::payer::Payer;
 use crate::per_key::value_of;
 use crate::plan::{ConcurrentLimit, LimitPlan, TENANT_CHANNELS, TRUNK_CHANNELS, truncate};
+use crate::shared_names::SharedNames;
 use crate::{FraudKey, TrunkNames};
 
-/// The attributes of an active call that concurrent call limits and statistics use.
+/// The attributes of an active call that concurrent call limits and statistics use. Every node has
+/// one for each call of the cluster, so it is kept small.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActiveCall {
     /// The PoP that received the call.
     pub pop: Name,
-    /// The tenant that the call belongs to.
-    pub tenant: Name,
     /// The inbound trunk.
     pub trunk: Name,
     /// The outbound trunk of the current attempt.
     pub trunk_out: Option<Name>,
-    /// The trunks of further outbound legs, if the switch has dialed more than one party.
-    other_trunks: Box<[Name]>,
-    /// The parties that other parties pay for, by their first target. Each counts as a call.
-    charged: Box<[(u16, Self)]>,
-    /// Whether `trunk_out` is that of such a party.
+    /// Whether `trunk_out` is that of a party that another party pays for.
     is_callee_charged: bool,
     source: IpAddr,
     caller: Box<str>,
@@ -47,11 +43,20 @@ pub struct ActiveCall {
     /// Whether the call has a status callback.
     pub has_callback: bool,
     pub(crate) payer: Payer,
-    /// The tenants whose side charges have a rate.
-    pub(crate) side_payers: Box<[Name]>,
     pub(crate) answered_at: Option<Millis>,
-    /// The time that is rated, in milliseconds, if that no longer grows.
-    pub(crate) final_ms: Option<u64>,
+    /// `None` instead of the default.
+    extras: Option<Box<CallExtras>>,
+}
+
+/// The attributes that a call with one caller, one callee and one payer does not have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct CallExtras {
+    /// The trunks of further outbound legs, if the switch has dialed more than one party.
+    other_trunks: Box<[Name]>,
+    /// The parties that other parties pay for, by their first target. Each counts as a call.
+    charged: Box<[(u16, ActiveCall)]>,
+    side_payers: Box<[Name]>,
+    final_ms: Option<u64>,
 }
 
 impl ActiveCall {
@@ -59,15 +64,21 @@ impl ActiveCall {
     #[must_use]
     pub fn new(record: &CallRecord) -> Self {
         let admission = &record.admission;
-        Self {
-            pop: admission.demand.pop.clone(),
-            tenant: admission.tenant.clone(),
-            trunk: admission.trunk.clone(),
-            trunk_out: record.trunk(Side::Callee).cloned(),
+        let extras = CallExtras {
             other_trunks: other_trunks(record).cloned().collect(),
             charged: (record.charged().iter().filter(|party| party.is_active))
                 .map(|party| (party.tried.start, Self::of_party(record, party)))
                 .collect(),
+            side_payers: (record.side_charges().iter())
+                .filter(|charge| charge.pricing.rate().is_some())
+                .map(|charge| charge.tenant.clone())
+                .collect(),
+            final_ms: record.dismissal().map(holdline_model::Dismissal::rated_ms),
+        };
+        Self {
+            pop: admission.demand.pop.clone(),
+            trunk: admission.trunk.clone(),
+            trunk_out: record.trunk(Side::Callee).cloned(),
             is_callee_charged: own_callee(record).is_none(),
             source: admission.flow.peer.ip(),
             caller: truncate(&admission.demand.caller).into(),
@@ -77,12 +88,8 @@ impl ActiveCall {
             attempts: record.attempts.clone(),
             has_callback: record.program.as_ref().is_some_and(|program| program.callback.is_some()),
             payer: Payer::of_record(record),
-            side_payers: (record.side_charges().iter())
-                .filter(|charge| charge.pricing.rate().is_some())
-                .map(|charge| charge.tenant.clone())
-                .collect(),
             answered_at: record.answer.as_ref().map(|answer| answer.at),
-            final_ms: record.dismissal().map(holdline_model::Dismissal::rated_ms),
+            extras: (extras != CallExtras::default()).then(|| Box::new(extras)),
         }
     }
 
@@ -90,11 +97,8 @@ impl ActiveCall {
         let charge = &party.charge;
         Self {
             pop: charge.demand.pop.clone(),
-            tenant: charge.tenant.clone(),
             trunk: charge.trunk.clone(),
             trunk_out: record.trunk_of(party.leg()).cloned(),
-            other_trunks: Box::default(),
-            charged: Box::default(),
             is_callee_charged: false,
             has_callback: false,
             source: charge.source.ip(),
@@ -104,15 +108,46 @@ impl ActiveCall {
             started_at: party.started_at,
             attempts: TrunkAttempts::default(),
             payer: Payer::of_party(record, party),
-            side_payers: Box::default(),
             answered_at: party.answer.map(|(_, at)| at),
-            final_ms: None,
+            extras: None,
+        }
+    }
+
+    /// Returns the tenant that the call belongs to.
+    #[must_use]
+    pub const fn tenant(&self) -> &Name {
+        &self.payer.customer.tenant
+    }
+
+    /// Returns the tenants whose side charges have a rate.
+    pub(crate) fn side_payers(&self) -> impl Iterator<Item = &Name> {
+        self.extras.iter().flat_map(|extras| extras.side_payers.iter())
+    }
+
+    /// Returns the time that is rated, in milliseconds, if that no longer grows.
+    pub(crate) fn final_ms(&self) -> Option<u64> {
+        self.extras.as_ref()?.final_ms
+    }
+
+    fn other_trunks(&self) -> impl Iterator<Item = &Name> {
+        self.extras.iter().flat_map(|extras| extras.other_trunks.iter())
+    }
+
+    /// Replaces the names that many calls have in common with shared copies.
+    fn share_names(&mut self, names: &mut SharedNames) {
+        let always = [&mut self.pop, &mut self.trunk, &mut self.payer.customer.tenant];
+        for name in always.into_iter().chain(&mut self.trunk_out).chain(&mut self.route) {
+            *name = names.share(name);
+        }
+        if !self.attempts.is_empty() {
+            self.attempts = names.share_attempts(&self.attempts);
         }
     }
 
     /// Returns the call itself, and its charged parties with their first targets.
     pub(crate) fn parties(&self) -> impl Iterator<Item = (Option<u16>, &Self)> {
-        let charged = self.charged.iter().map(|(first, party)| (Some(*first), party));
+        let charged = self.extras.iter().flat_map(|extras| extras.charged.iter());
+        let charged = charged.map(|(first, party)| (Some(*first), party));
         [(None, self)].into_iter().chain(charged)
     }
 
@@ -122,7 +157,7 @@ impl ActiveCall {
 
     /// Returns the trunks of the outbound legs that no other party pays for.
     fn trunks_out(&self) -> impl Iterator<Item = &Name> {
-        self.trunk_out.iter().filter(|_| !self.is_callee_charged).chain(&self.other_trunks)
+        self.trunk_out.iter().filter(|_| !self.is_callee_charged).chain(self.other_trunks())
     }
 
     /// Returns the call as its payer's, and as that of its caller in another tenant.
@@ -130,7 +165,7 @@ impl ActiveCall {
         let request = LimitRequest {
             operation: Operation::Invite,
             pop: &self.pop,
-            tenant: &self.tenant,
+            tenant: self.tenant(),
             trunk: &self.trunk,
             source: self.source,
             caller: &self.caller,
@@ -161,7 +196,9 @@ fn other_trunks(record: &CallRecord) -> impl Iterator<Item = &Name> {
 /// The set of active calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ActiveCalls {
-    active: BTreeMap<CallId, ActiveCall>,
+    /// The calls are boxed, because a third of the room in the nodes of a map is unused.
+    active: BTreeMap<CallId, Box<ActiveCall>>,
+    names: SharedNames,
     /// Number of calls by limit index and key. Counts of zero are removed.
     counts: BTreeMap<(usize, Box<str>), u32>,
     /// Number of calls by paying or calling tenant, and of legs by trunk. Counts of zero are removed.
@@ -179,7 +216,7 @@ impl ActiveCalls {
     }
 
     pub(crate) fn get(&self, call: CallId) -> Option<&ActiveCall> {
-        self.active.get(&call)
+        self.active.get(&call).map(Box::as_ref)
     }
 
     pub(crate) fn of_tenant(&self, tenant: &str) -> u32 {
@@ -227,19 +264,22 @@ impl ActiveCalls {
     }
 
     /// Adds a call, or updates it after it has moved to another outbound trunk.
-    pub(crate) fn insert(&mut self, plan: &LimitPlan, call: CallId, tracked: ActiveCall) {
+    pub(crate) fn insert(&mut self, plan: &LimitPlan, call: CallId, mut tracked: ActiveCall) {
         self.remove(plan, call);
+        tracked.share_names(&mut self.names);
         self.count(plan, call, &tracked, true);
-        self.active.insert(call, tracked);
+        self.active.insert(call, Box::new(tracked));
     }
 
     pub(crate) fn update(&mut self, plan: &LimitPlan, record: &CallRecord) {
         let Some(tracked) = self.active.get_mut(&record.call) else { return };
         if record.transfers.is_none()
             && tracked.trunk_out.as_ref() == record.trunk(Side::Callee)
-            && tracked.other_trunks.iter().eq(other_trunks(record))
+            && tracked.other_trunks().eq(other_trunks(record))
         {
-            tracked.attempts.clone_from(&record.attempts);
+            if tracked.attempts != record.attempts {
+                tracked.attempts = self.names.share_attempts(&record.attempts);
+            }
             tracked.answered_at = record.answer.as_ref().map(|answer| answer.at);
         } else {
             self.insert(plan, record.call, ActiveCall::new(record));
@@ -250,7 +290,8 @@ impl ActiveCalls {
         &self,
         call: Option<CallId>,
     ) -> impl Iterator<Item = (&CallId, &ActiveCall)> {
-        self.active.range((call.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
+        let from = call.map_or(Bound::Unbounded, Bound::Excluded);
+        self.active.range((from, Bound::Unbounded)).map(|(id, tracked)| (id, &**tracked))
     }
 
     /// Removes a call that has ended. Unknown calls are ignored.
@@ -380,10 +421,8 @@ impl ActiveCalls {
 
     /// Returns the keys under which a limit counts an active call, each once.
     fn values_in(&self, concurrent: &ConcurrentLimit, call: &ActiveCall) -> BTreeSet<Box<str>> {
-        let trunk_out = call.trunk_out.as_ref().filter(|_| !call.is_callee_charged);
-        let trunks =
-            trunk_out.into_iter().chain(&call.other_trunks).map(|trunk| Some(trunk.as_str()));
-        let nowhere = (trunk_out.is_none() && call.other_trunks.is_empty()).then_some(None);
+        let trunks = call.trunks_out().map(|trunk| Some(trunk.as_str()));
+        let nowhere = call.trunks_out().next().is_none().then_some(None);
         let trunks = trunks.chain(nowhere);
         let values = trunks.flat_map(|trunk| {
             call.requests().filter_map(move |request| self.value_in(concurrent, &request, trunk))

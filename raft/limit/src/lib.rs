@@ -57,6 +57,7 @@ mod per_key;
 mod plan;
 mod ports;
 mod rejections;
+mod shared_names;
 mod state;
 mod table;
 mod tenants;

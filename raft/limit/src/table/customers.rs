@@ -327,7 +327,7 @@ impl LimitTable {
                 || self.suspension(&customer).is_some_and(|suspension| suspension.hangs_up)
         };
         // A suspension spares the calls to a tenant, so that an emergency service can call back.
-        let has_lost_payer = call.side_payers.iter().any(|tenant| self.is_unknown(tenant));
+        let has_lost_payer = call.side_payers().any(|tenant| self.is_unknown(tenant));
         (has_lost_payer || call.parties().any(|(_, party)| party.payer.customers().any(hangs_up)))
             && call.parties().all(|(_, party)| !party.payer.is_emergency)
     }
@@ -373,7 +373,7 @@ impl LimitTable {
         let is_reset =
             self.fraud.get(key).is_some_and(|counter| call.started_at < counter.resumed_at);
         let rate = call.payer.rate_of(&key.customer);
-        match (rate, call.final_ms.or(call.answered_at.map(|at| now.since(at)))) {
+        match (rate, call.final_ms().or(call.answered_at.map(|at| now.since(at)))) {
             (Some(rate), Some(ms)) if !is_reset => rate.charge(ms),
             _ => Money::ZERO,
         }

@@ -7,10 +7,27 @@ use holdline_model::limit::{
 use holdline_model::{CallRecord, Epoch, Millis, Step, TrunkIdentity, limits};
 
 use super::{World, class, concurrent, config, is_admitted, per_key, tenant};
-use crate::LimitTable;
+use crate::{ActiveCall, LimitTable};
 
 fn limited(by: Option<Dimension>, calls: u32) -> LimitConfig {
     LimitConfig { concurrent: vec![concurrent("up", by, calls)], ..LimitConfig::default() }
+}
+
+#[test]
+fn an_active_call_is_small_and_shares_its_names_with_the_others() {
+    let bytes = size_of::<ActiveCall>();
+    assert!(bytes <= 224, "{bytes}");
+    let mut world = World::new(&limited(None, 2));
+    for _ in 0..2 {
+        let (call, admit) = world.invite(&["out"]);
+        assert!(is_admitted(&world.admit(call, &admit)));
+    }
+    let addresses = |call: &ActiveCall| {
+        let trunk_out = call.trunk_out.as_ref().expect("a target");
+        [&call.pop, call.tenant(), &call.trunk, trunk_out].map(|name| name.as_str().as_ptr())
+    };
+    let calls: Vec<_> = world.table.calls_after(None).map(|(_, call)| addresses(call)).collect();
+    assert_eq!(calls[0], calls[1]);
 }
 
 #[test]
