@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use holdline_codec::encoded_len;
+use holdline_codec::{decode, encode, encoded_len};
 use holdline_model::event::Event;
 use holdline_model::stream::{RETENTION_MS, StreamCommand};
 use holdline_model::{
-    CallCriteria, CallTerms, Cause, EndReason, Fail, HangupBy, Presentation, RouteDecision,
-    State as _, Verification, limits,
+    CallCriteria, CallRecord, CallTerms, Cause, EndReason, Fail, HangupBy, Presentation,
+    RouteDecision, State as _, Verification, limits,
 };
 
+use super::calls::answer;
 use super::*;
 
 /// Returns a text of about the size of the largest header, with a NUL.
@@ -83,4 +84,24 @@ fn no_cdr_or_event_has_a_long_text_or_a_nul() {
     let stored = format!("{cdr:?} {events:?}");
     assert!(!stored.contains("\\0"), "{stored}");
     assert!(!stored.contains(&"x".repeat(limits::MAX_CAUSE_BYTES)), "{stored}");
+}
+
+#[test]
+fn an_established_call_stores_the_sdp_of_each_peer_once() {
+    let message = |fill: &str| Bytes::from(format!("SIP\r\n\r\nv=0\r\ns={}", fill.repeat(2_000)));
+    let CallChange::Admit(mut admission) = admit() else { panic!("not an admission") };
+    let CallChange::Answer(mut accepted) = answer() else { panic!("not an answer") };
+    admission.invite = message("a");
+    accepted.callee.response = message("b");
+    let mut cluster = Cluster::new();
+    cluster.call(1, 1, 2_000, CallChange::Admit(admission));
+    cluster.call(1, 2, 2_100, CallChange::Answer(accepted));
+    cluster.call(1, 3, 2_200, CallChange::AckSeen(Bytes::new()));
+    let mut record = cluster.state.calls[&CALL].clone();
+    record.legs[1].sdp.owns_origin = true;
+    let encoded = encode(&record).unwrap();
+    assert!((4_000..5_000).contains(&encoded.len()), "{}", encoded.len());
+    assert_eq!(decode::<CallRecord>(&encoded).unwrap(), record);
+    record.legs[1].sdp.local = Bytes::from_static(b"v=0");
+    assert_eq!(decode::<CallRecord>(&encode(&record).unwrap()).unwrap(), record);
 }

@@ -43,6 +43,7 @@ pub struct CallRecord {
     /// The data fixed at admission.
     pub admission: Admission,
     /// The legs, in the order in which they were added.
+    #[serde(with = "crate::record::mirrored_legs")]
     pub legs: Vec<LegRecord>,
     /// What the call does with its legs.
     pub controller: Controller,

@@ -18,6 +18,7 @@ mod late;
 mod leg;
 mod location;
 pub mod media;
+mod mirrored_legs;
 pub mod negotiation;
 mod node;
 mod number;
