@@ -327,7 +327,7 @@ impl LeaderLoop {
         if !self.raft.knows_time() {
             return false;
         }
-        // The clock may have been set back since.
+        // The clock may have stepped backward since.
         let up_to = up_to.min(self.clock.now());
         let command = if self.state.has_ended_bindings(up_to).unwrap_or(false) {
             Command::SweepBindings(SweepBindings { up_to })
