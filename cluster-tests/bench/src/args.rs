@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand, ValueEnum, value_parser};
@@ -9,6 +10,7 @@ use holdline_cluster_tests::cluster::ClusterOptions;
 
 use crate::rig::Load;
 use crate::system::SystemKind;
+use crate::traffic::Traffic;
 
 /// Measure Holdline, and Kamailio for comparison. Data is stored under $TMPDIR.
 #[derive(Debug, Parser)]
@@ -25,22 +27,25 @@ pub(crate) struct Args {
     /// File for the JSON report [default: target/bench/TIME.json]
     #[arg(long)]
     pub(crate) output: Option<PathBuf>,
-    /// Systems to compare in `load` and `ramp` [default: all that are installed]
-    #[arg(long, value_delimiter = ',')]
+    /// Systems to compare in `load` and `latency`
+    #[arg(long, value_delimiter = ',', default_values = ["holdline3", "kamailio1"])]
     pub(crate) systems: Vec<SystemKind>,
-    /// Interleaved repetitions [default: load and billing 5; transports, traces, events, media, workers, scale, customers and store 3; sizing 2; join 1]
+    /// Interleaved repetitions [default: billing 5; transports, traces, events, media, workers, scale, customers and store 3; sizing 2; load, latency, pops, active and join 1]
     #[arg(long, value_parser = value_parser!(u32).range(1..=100))]
     pub(crate) runs: Option<u32>,
-    /// Length of each run in seconds [default: 6 to 15, depending on the scenario; soak 3600]
+    /// Measured seconds of each run [default: 5 to 15, depending on the scenario; soak 3600]
     #[arg(long, value_parser = value_parser!(u32).range(3..=86_400))]
     pub(crate) seconds: Option<u32>,
-    /// Call rate in CPS [default: 300; join, customers and soak 200]. `overload` starts at this rate [default: 200]
+    /// Seconds of load before the measurement [default: load 45; latency 6; pops 3]
+    #[arg(long, value_parser = value_parser!(u32).range(1..=3_600))]
+    pub(crate) warm_up: Option<u32>,
+    /// Call rate in CPS [default: 300; latency 100; pops 50; join, customers and soak 200]. `overload` starts at this rate [default: 200]
     #[arg(long, value_parser = value_parser!(u32).range(3..=20_000))]
     pub(crate) rate: Option<u32>,
-    /// Rates in CPS for `ramp` [default: steps of 250] and `pops` [default: 50 to 1000]
+    /// Rates in CPS for `load` [default: 500]
     #[arg(long, value_delimiter = ',', value_parser = value_parser!(u32).range(3..=20_000))]
     pub(crate) rates: Vec<u32>,
-    /// Duration of each call in milliseconds
+    /// Duration of each call in milliseconds. Ignored by `load`, `latency` and `pops`
     #[arg(long, default_value_t = 1000)]
     pub(crate) hold_ms: u32,
     /// Rate in CPS of the additional calls that measure latency
@@ -50,13 +55,13 @@ pub(crate) struct Args {
     /// and `store`
     #[arg(long, value_name = "KEY=NUMBER", value_parser = parse_setting)]
     pub(crate) raft: Vec<(String, u64)>,
-    /// Active calls in `active` [default: 1000,10000,50000,100000] and `join` [default: 100000]
+    /// Active calls in `active` and `join` [default: 100000]
     #[arg(long, value_delimiter = ',')]
     pub(crate) active_calls: Vec<u32>,
     /// Export rates in MiB/s for `export` [default: 0,1,2,4,8]
     #[arg(long, value_delimiter = ',')]
     pub(crate) export_rates: Vec<u32>,
-    /// Round-trip times in milliseconds for `pops` [default: 20,60,110]
+    /// Round-trip times in milliseconds for `pops` [default: 60]
     #[arg(long, value_delimiter = ',')]
     pub(crate) round_trips: Vec<u32>,
     /// Stored CDRs in `join` [default: 1000000]
@@ -94,10 +99,10 @@ pub(crate) enum Internal {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
-    /// CPU time, latency, memory and I/O per call at a fixed rate, for each system
+    /// CPU time per call of each node and serial task, and the ceiling, compared with Kamailio
     Load,
-    /// The highest rate that each system sustains
-    Ramp,
+    /// Time from INVITE to 200 on a LAN, compared with Kamailio
+    Latency,
     /// CPU time and latency over UDP, TCP and TLS
     Transports,
     /// The cost of exporting CDRs under load
@@ -114,7 +119,7 @@ pub(crate) enum Scenario {
     Scale,
     /// Calls, changes, imports, lists and recovery with many tenants, compared with 50
     Customers,
-    /// Latency and highest rate with a long round-trip time between the nodes
+    /// Round trips from INVITE to 200 at each site, with a long distance between the nodes
     Pops,
     /// Goodput at twice the highest rate
     Overload,
@@ -188,6 +193,17 @@ impl Args {
         }
     }
 
+    /// Returns the traffic of the run with this number, given the scenario's default seconds of
+    /// warm-up and of measurement.
+    pub(crate) fn traffic(&self, cps: u32, warm_up: u32, window: u32, run: u32) -> Traffic {
+        Traffic {
+            cps,
+            warm_up: Duration::from_secs(self.value(self.warm_up, warm_up, 2).into()),
+            window: Duration::from_secs(self.value(self.seconds, window, 3).into()),
+            seed: run.into(),
+        }
+    }
+
     /// Returns the production defaults, with the `--raft` settings applied.
     pub(crate) fn cluster(&self) -> ClusterOptions {
         // One tenant stands for all customers of a benchmark.
@@ -207,8 +223,10 @@ mod tests {
 
     #[test]
     fn explicit_options_override_the_quick_defaults() {
-        let args = Args::parse_from(["bench", "--quick", "--only", "load,ramp", "--rates", "5,7"]);
-        assert_eq!(args.only, [Scenario::Load, Scenario::Ramp]);
+        let args =
+            Args::parse_from(["bench", "--quick", "--only", "load,latency", "--rates", "5,7"]);
+        assert_eq!(args.only, [Scenario::Load, Scenario::Latency]);
+        assert_eq!(args.systems, [SystemKind::Holdline3, SystemKind::Kamailio1]);
         assert_eq!(args.list(&args.rates, &[100], &[10]), [5, 7]);
         assert_eq!(args.list(&args.writers, &[100], &[10]), [10]);
     }

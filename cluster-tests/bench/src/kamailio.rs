@@ -98,8 +98,7 @@ impl Kamailio {
         command.arg("-L").arg(format!("{}/", modules.display()));
         command.arg("-l").arg(format!("udp:{}", sip(id)));
         command.arg("-P").arg(directory.join(format!("{id}.pid"))).arg("-Y").arg(directory);
-        command.args(["-A", &uri("UASADDR", self.site.sipp_callee())]);
-        command.args(["-A", &uri("PROBEADDR", self.site.callee())]);
+        command.args(["-A", &uri("UASADDR", self.site.callee())]);
         if nodes > 1 {
             command.args(["-A", "WITH_DMQ", "-A", &uri("DMQADDR", sip(id))]);
             command.args(["-A", &uri("DMQPEER", sip(id % nodes + 1))]);

@@ -3,9 +3,11 @@
 //! It runs the selected [`scenario`]s, writes one JSON [`report`] and prints the same data as tables.
 //! The exit status is 1 if a scenario could not be completed or if Holdline lost calls that it should
 //! have served, because the measurements are then misleading. It is also 1 if resource usage keeps
-//! growing in `soak`, or if the media relay or `customers` misses one of its limits.
+//! growing in `soak`, or if the media relay or `customers` misses one of its limits. A missed goal in the
+//! final table is only reported.
 
 mod args;
+mod counters;
 mod kamailio;
 mod machine;
 mod phones;
@@ -17,6 +19,7 @@ mod rtpengine;
 mod scenario;
 mod stats;
 mod system;
+mod traffic;
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;

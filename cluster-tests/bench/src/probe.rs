@@ -25,7 +25,7 @@ const BIND_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct Probe {
     pub(crate) caller: Agent,
-    callee: Agent,
+    pub(crate) callee: Agent,
 }
 
 /// The outcome of a probe's calls.
@@ -34,8 +34,6 @@ pub(crate) struct ProbeResult {
     pub(crate) calls: u64,
     /// Calls that were not answered, did not end, or reached the callee more than once.
     pub(crate) failed: u64,
-    /// Times from INVITE to 180.
-    pub(crate) ringing: Vec<Duration>,
     /// Times from INVITE to 200.
     pub(crate) answer: Vec<Duration>,
     /// Times from BYE to 200.
@@ -46,7 +44,6 @@ impl ProbeResult {
     /// Adds the times of a call from its caller's ledger, or counts it as failed.
     pub(crate) fn add(&mut self, call: &Entry, delivered_once: bool) {
         let completed = call.over && call.final_status() == Some(200);
-        self.ringing.extend(latency(call, 180, UaMethod::Invite));
         match (latency(call, 200, UaMethod::Invite), latency(call, 200, UaMethod::Bye)) {
             (Some(answer), Some(bye)) if completed && delivered_once => {
                 self.answer.push(answer);

@@ -1,6 +1,7 @@
 //! Resource usage as reported by the Linux kernel, and the output of system tools.
 
 use std::fs;
+use std::iter::Sum;
 use std::ops::Sub;
 use std::process::Command;
 use std::str::FromStr;
@@ -46,6 +47,21 @@ impl Sub for Usage {
             disk_bytes: self.disk_bytes - earlier.disk_bytes,
         }
     }
+}
+
+impl Sum for Usage {
+    fn sum<I: Iterator<Item = Self>>(usages: I) -> Self {
+        usages.fold(Self::default(), |sum, usage| Self {
+            user_s: sum.user_s + usage.user_s,
+            system_s: sum.system_s + usage.system_s,
+            disk_bytes: sum.disk_bytes + usage.disk_bytes,
+        })
+    }
+}
+
+/// Returns the resident set size of a process in MiB.
+pub(crate) fn resident_mib(pid: u32) -> Option<f64> {
+    Some(field(&format!("/proc/{pid}/status"), "VmRSS:")? / 1024.0)
 }
 
 /// Returns the proportional set size of `pids` in MiB, which counts shared memory only once.

@@ -25,6 +25,9 @@ pub(crate) struct Report {
     command: String,
     machine: Machine,
     results: Vec<Case>,
+    goals: Vec<Goal>,
+    /// Remarks on how to interpret the results.
+    pub(crate) notes: Vec<String>,
     /// Systems that were not measured, with the reason.
     pub(crate) skipped: Vec<String>,
     /// Runs that failed or lost calls.
@@ -47,6 +50,42 @@ struct Measurement {
     value: f64,
     /// One value per run, in the order of the runs.
     samples: Vec<f64>,
+}
+
+/// A row of the final table. Missing it is not an error, because speed depends on the machine.
+#[derive(Debug, Serialize)]
+struct Goal {
+    name: String,
+    target: Target,
+    /// One value for each run that could measure it.
+    samples: Vec<f64>,
+}
+
+/// The bound that the median of a [`Goal`] should keep.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Target {
+    AtMost(f64),
+    AtLeast(f64),
+}
+
+impl Goal {
+    fn row(&self) -> [String; 4] {
+        let target = match self.target {
+            Target::AtMost(limit) => format!("at most {}", number(limit)),
+            Target::AtLeast(limit) => format!("at least {}", number(limit)),
+        };
+        if self.samples.is_empty() {
+            return [self.name.clone(), target, "-".to_owned(), "not measured".to_owned()];
+        }
+        let median = stats::median(&self.samples);
+        let is_met = match self.target {
+            Target::AtMost(limit) => median <= limit,
+            Target::AtLeast(limit) => median >= limit,
+        };
+        let verdict = if is_met { "met" } else { "missed" };
+        [self.name.clone(), target, cell(&self.samples), verdict.to_owned()]
+    }
 }
 
 /// The values that one run measured, as `(name, unit, value)`.
@@ -92,6 +131,8 @@ impl Report {
             command: format!("make bench ARGS='{}'", args.join(" ")),
             machine: Machine::inspect(),
             results: Vec::new(),
+            goals: Vec::new(),
+            notes: Vec::new(),
             skipped: Vec::new(),
             errors: Vec::new(),
         }
@@ -113,6 +154,18 @@ impl Report {
                     known.value = stats::median(&known.samples);
                 }
                 None => measurements.push(Measurement { name, unit, value, samples: vec![value] }),
+            }
+        }
+    }
+
+    /// Records one run's result for a goal. Runs with the same name become samples of one row.
+    pub(crate) fn record_goal(&mut self, name: &str, target: Target, value: Option<f64>) {
+        let value = value.filter(|value| value.is_finite());
+        match self.goals.iter_mut().find(|goal| goal.name == name) {
+            Some(goal) => goal.samples.extend(value),
+            None => {
+                let samples = value.into_iter().collect();
+                self.goals.push(Goal { name: name.to_owned(), target, samples });
             }
         }
     }
@@ -146,7 +199,14 @@ impl Report {
             table.load_preset(presets::NOTHING).add_rows(grid(group));
             lines.push(format!("\n{}\n{}", group[0].scenario, table.trim_fmt()));
         }
+        if !self.goals.is_empty() {
+            let mut table = Table::new();
+            table.load_preset(presets::NOTHING).add_row(["", "goal", "result", ""]);
+            table.add_rows(self.goals.iter().map(Goal::row));
+            lines.push(format!("\ngoals\n{}", table.trim_fmt()));
+        }
         lines.push("\nRepeated runs are shown as: median (minimum..maximum)".to_owned());
+        lines.extend(self.notes.iter().map(|note| format!("Note: {note}")));
         lines.extend(self.skipped.iter().map(|reason| format!("Skipped: {reason}")));
         lines.extend(self.errors.iter().map(|error| format!("ERROR: {error}")));
         lines.join("\n")
@@ -169,7 +229,8 @@ fn grid(cases: &[&Case]) -> Vec<Vec<String>> {
         let label = format!("{name} [{unit}]");
         if rows.iter().all(|row| row[0] != label) {
             rows.push(row(label, cases, |case| {
-                case.measurements.iter().find(|other| other.name == *name).map(cell)
+                let measurement = case.measurements.iter().find(|other| other.name == *name)?;
+                Some(cell(&measurement.samples))
             }));
         }
     }
@@ -179,11 +240,11 @@ fn grid(cases: &[&Case]) -> Vec<Vec<String>> {
     (0..=cases.len()).map(|column| rows.iter().map(|row| row[column].clone()).collect()).collect()
 }
 
-fn cell(measurement: &Measurement) -> String {
-    let samples = measurement.samples.iter().copied();
-    let min = samples.clone().fold(f64::INFINITY, f64::min);
-    let max = samples.fold(f64::NEG_INFINITY, f64::max);
-    let median = number(measurement.value);
+/// Formats the median and the range of at least one sample.
+fn cell(samples: &[f64]) -> String {
+    let min = samples.iter().copied().fold(f64::INFINITY, f64::min);
+    let max = samples.iter().copied().fold(f64::NEG_INFINITY, f64::max);
+    let median = number(stats::median(samples));
     if min == max { median } else { format!("{median} ({}..{})", number(min), number(max)) }
 }
 
@@ -238,6 +299,24 @@ mod tests {
                 ["system", "a", "b"],
                 ["cpu [ms/call]", "1.50 (1..2)", "12.3"],
                 ["cdrs [CDRs]", "7", "-"]
+            ]
+        );
+    }
+
+    #[test]
+    fn a_goal_is_checked_against_the_median_of_its_runs() {
+        let mut report = report(&[]);
+        for value in [1.0, 9.0, 2.0] {
+            report.record_goal("delay", Target::AtMost(3.0), Some(value));
+            report.record_goal("rate", Target::AtLeast(3.0), Some(value));
+            report.record_goal("ratio", Target::AtMost(3.0), None);
+        }
+        assert_eq!(
+            report.goals.iter().map(Goal::row).collect::<Vec<_>>(),
+            [
+                ["delay", "at most 3", "2 (1..9)", "met"],
+                ["rate", "at least 3", "2 (1..9)", "missed"],
+                ["ratio", "at most 3", "-", "not measured"]
             ]
         );
     }

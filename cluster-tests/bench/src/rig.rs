@@ -1,22 +1,24 @@
 //! A system under test between SIPp callers and a SIPp callee, and the measurement of one run.
+//!
+//! A run is short, and its calls are answered at once, so it serves to compare variants. For absolute
+//! costs, see [`crate::traffic`].
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use holdline_cluster_tests::cluster::{ClusterOptions, Metrics};
+use holdline_cluster_tests::cluster::ClusterOptions;
 use holdline_cluster_tests::sipp::{Scenario, Sipp, SippPlan, SippReport};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
+use crate::counters::Counters;
 use crate::probe::{Probe, ProbeResult};
-use crate::procfs::{self, Usage};
+use crate::procfs::Usage;
 use crate::report::Sample;
-use crate::stats::{Histogram, total};
+use crate::stats::total;
 use crate::system::{System, SystemKind};
 
-/// The histogram of the time from submitting a proposal to receiving its reply.
-pub(crate) const COMMIT_DURATION: &str = "holdline_commit_duration_seconds";
-pub(crate) const ACTIVE_CALLS: &str = "holdline_calls_active";
+const ACTIVE_CALLS: &str = "holdline_calls_active";
 
 /// Length of the unmeasured load that fills caches and opens connections.
 pub(crate) const WARM_UP_SECONDS: u32 = 2;
@@ -57,11 +59,6 @@ pub(crate) struct Run {
     pub(crate) calls: u64,
     /// Calls that failed from the caller's point of view.
     pub(crate) failed: u64,
-    /// CDRs written during the run. Kamailio writes none.
-    pub(crate) cdrs: Option<u64>,
-    /// Whether at most 0.1 % of the calls failed, and SIPp reached at least 93 % of the rate.
-    pub(crate) sustained: bool,
-    pub(crate) probe: ProbeResult,
     /// The main measurements: calls, CPU time and latency.
     pub(crate) summary: Sample,
     /// The summary, followed by resource usage and Raft statistics.
@@ -75,16 +72,6 @@ pub(crate) struct Rig {
     callee: Sipp,
     /// The number of times that callers were started, which keeps file names and Call-IDs unique.
     runs: u32,
-}
-
-/// The counters of the kernel and of the nodes at one moment.
-struct Counters {
-    at: Instant,
-    servers: Usage,
-    machine_busy_s: f64,
-    loopback_bytes: f64,
-    rpc_bytes: Option<f64>,
-    metrics: Vec<Metrics>,
 }
 
 impl Rig {
@@ -118,8 +105,7 @@ impl Rig {
 
     /// Offers a load and measures it until its last call has ended.
     pub(crate) async fn run(&mut self, load: Load) -> Result<Run> {
-        let stored_before = self.system.stored_calls()?;
-        let before = self.counters().await?;
+        let before = Counters::read(&self.system).await?;
         let callee_before = Usage::of(&[self.callee.pid()]);
         let callers = self.start_callers(load)?;
         let sipp_pids: Vec<u32> =
@@ -138,19 +124,11 @@ impl Rig {
             let grace = Duration::from_millis(load.hold_ms.into()) + SIPP_GRACE;
             reports.push(caller.wait_or_end(grace).await?);
         }
-        let after = self.counters().await?;
+        let after = Counters::read(&self.system).await?;
         self.system.check_alive()?;
-        let mut run = Run::new(load, &reports, probe?, after.servers - before.servers);
-        run.add_details(&before, &after, sipp);
+        let mut run = Run::new(&reports, &probe?, after.servers_since(&before));
+        after.add_details(&before, run.calls as f64, sipp, &mut run.details);
         run.details.add("memory_per_node", "MiB", memory_mib);
-        if let Some((old, new)) = stored_before.zip(self.system.stored_calls()?) {
-            let stored = new - old;
-            let completed = run.calls - run.failed;
-            run.details.add("stored", "calls", stored as f64);
-            // Kamailio writes after it has responded, so the last rows may be pending.
-            let is_complete = stored >= completed * 99 / 100;
-            ensure!(is_complete || !run.sustained, "PostgreSQL has {stored} of {completed} calls");
-        }
         Ok(run)
     }
 
@@ -190,37 +168,14 @@ impl Rig {
             sleep(Duration::from_millis(200)).await;
         }
     }
-
-    /// Stops the callee and the system. Returns the number of calls, including those of the warm-up,
-    /// that failed or did not finish from the callee's point of view.
-    pub(crate) async fn finish(self) -> Result<u64> {
-        let callee = self.callee.end().await?;
-        self.system.stop()?;
-        Ok(callee.failed + callee.unfinished)
-    }
-
-    async fn counters(&self) -> Result<Counters> {
-        let metrics = self.system.metrics().await?;
-        let rpc_bytes =
-            if metrics.is_empty() { None } else { procfs::rpc_bytes(self.system.site()) };
-        Ok(Counters {
-            at: Instant::now(),
-            servers: self.system.usage(),
-            machine_busy_s: procfs::machine_busy_s(),
-            loopback_bytes: procfs::loopback_bytes(),
-            rpc_bytes,
-            metrics,
-        })
-    }
 }
 
 impl Run {
-    fn new(load: Load, callers: &[SippReport], probe: ProbeResult, servers: Usage) -> Self {
+    fn new(callers: &[SippReport], probe: &ProbeResult, servers: Usage) -> Self {
         let sum = |count: fn(&SippReport) -> u64| callers.iter().map(count).sum::<u64>();
         let failed = sum(|sipp| sipp.failed + sipp.unfinished) + probe.failed;
         let calls = sum(|sipp| sipp.failed + sipp.unfinished + sipp.successful) + probe.calls;
         let achieved: f64 = callers.iter().map(|sipp| sipp.placed_per_s).sum();
-        let sustained = failed * 1_000 <= calls && achieved >= 0.93 * f64::from(load.cps);
         if failed > 0 {
             let errors = callers.iter().flat_map(|sipp| sipp.errors.lines());
             errors.take(8).for_each(|line| eprintln!("SIPp: {line}"));
@@ -236,35 +191,6 @@ impl Run {
         details.add("cpu_system", "ms/call", servers.system_s * 1e3 / calls as f64);
         probe.add_latencies_to(&mut details);
         details.add("retransmissions", "messages", sum(|sipp| sipp.retransmissions) as f64);
-        Self { calls, failed, cdrs: None, sustained, probe, summary, details }
-    }
-
-    fn add_details(&mut self, before: &Counters, after: &Counters, sipp: Usage) {
-        let calls = self.calls as f64;
-        let sample = &mut self.details;
-        let old = &before.metrics;
-        let new = &after.metrics;
-        let commits = Histogram::between(COMMIT_DURATION, old, new);
-        let syncs = Histogram::between("holdline_log_sync_duration_seconds", old, new);
-        for (name, histogram) in [("commit", &commits), ("fsync", &syncs)] {
-            sample.add(&format!("{name}_p50"), "ms", histogram.quantile_ms(0.5));
-            sample.add(&format!("{name}_p99"), "ms", histogram.quantile_ms(0.99));
-        }
-        let applied = |nodes: &[Metrics]| total(nodes, "holdline_applied_commands_total");
-        sample.add("batching", "commands/fsync", (applied(new) - applied(old)) / syncs.count());
-
-        // Every node writes every CDR, but a follower may lag behind.
-        let cdrs = |node: &Metrics| node.sum("holdline_cdrs_written_total", &[]) as u64;
-        self.cdrs = new.iter().zip(old).map(|(new, old)| cdrs(new).saturating_sub(cdrs(old))).max();
-
-        let servers = after.servers - before.servers;
-        let rpc_bytes = after.rpc_bytes.zip(before.rpc_bytes).map(|(new, old)| new - old);
-        sample.add("disk_writes", "B/call", servers.disk_bytes / calls);
-        sample.add("loopback", "B/call", (after.loopback_bytes - before.loopback_bytes) / calls);
-        sample.add("between_nodes", "B/call", rpc_bytes.map(|bytes| bytes / calls));
-        sample.add("sipp_cpu", "ms/call", sipp.cpu_s() * 1e3 / calls);
-        // Well above 0.1 cores, the machine was too busy for the run to be trusted.
-        let other_s = after.machine_busy_s - before.machine_busy_s - servers.cpu_s() - sipp.cpu_s();
-        sample.add("other_cpu", "cores", other_s / (after.at - before.at).as_secs_f64());
+        Self { calls, failed, summary, details }
     }
 }

@@ -55,8 +55,7 @@ impl SystemKind {
 }
 
 /// The Holdline nodes at which calls arrive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ingress {
     /// One follower. This is the slowest case, because every proposal is forwarded to the leader.
     Follower,
@@ -167,6 +166,11 @@ impl System {
     /// Returns the cumulative usage of all server processes.
     pub(crate) fn usage(&self) -> Usage {
         Usage::of(&self.pids().concat())
+    }
+
+    /// Returns the cumulative usage of each node, and then of each database server.
+    pub(crate) fn usage_by_node(&self) -> Vec<Usage> {
+        self.pids().iter().map(|pids| Usage::of(pids)).collect()
     }
 
     /// Returns the memory of each node in MiB, in the order of the node IDs.

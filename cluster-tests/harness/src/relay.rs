@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -28,6 +28,7 @@ const TRIPS: usize = 20;
 #[derive(Debug)]
 pub struct Relay {
     stop: CancellationToken,
+    one_way: watch::Sender<Duration>,
 }
 
 #[derive(Debug)]
@@ -41,13 +42,19 @@ impl Relay {
     pub async fn start(ways: &[(SocketAddr, SocketAddr)], one_way: Duration) -> Result<Self> {
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();
+        let one_way = watch::Sender::new(one_way);
         for (front, node) in ways {
             let listener = TcpListener::bind(front).await.with_context(|| front.to_string())?;
-            let serve = accept(listener, *node, one_way);
+            let serve = accept(listener, *node, one_way.subscribe());
             let stop = stop.clone();
             tasks.spawn(async move { stop.run_until_cancelled(serve).await });
         }
-        Ok(Self { stop })
+        Ok(Self { stop, one_way })
+    }
+
+    /// Changes the delay, also of the connections that are open.
+    pub fn set_one_way(&self, one_way: Duration) {
+        self.one_way.send_replace(one_way);
     }
 
     /// Measures the median round trip through a relay with an echo server, since timers are not
@@ -89,7 +96,7 @@ impl Drop for Relay {
     }
 }
 
-async fn accept(listener: TcpListener, node: SocketAddr, one_way: Duration) {
+async fn accept(listener: TcpListener, node: SocketAddr, one_way: watch::Receiver<Duration>) {
     // Dropping the set with this task closes all connections.
     let mut connections = tokio::task::JoinSet::new();
     while let Ok((near, _)) = listener.accept().await {
@@ -101,19 +108,20 @@ async fn accept(listener: TcpListener, node: SocketAddr, one_way: Duration) {
         }
         let (near_in, near_out) = near.into_split();
         let (far_in, far_out) = far.into_split();
-        connections.spawn(pass(near_in, far_out, one_way));
-        connections.spawn(pass(far_in, near_out, one_way));
+        connections.spawn(pass(near_in, far_out, one_way.clone()));
+        connections.spawn(pass(far_in, near_out, one_way.clone()));
     }
 }
 
 /// Forwards one direction of a connection.
-async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, one_way: Duration) {
+async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, one_way: watch::Receiver<Duration>) {
     let (sender, mut chunks) = mpsc::channel::<Chunk>(IN_FLIGHT);
     let read = async move {
         let mut buffer = vec![0; CHUNK];
         while let Ok(length @ 1..) = from.read(&mut buffer).await {
             let bytes = buffer.get(..length).unwrap_or_default().to_vec();
-            if sender.send(Chunk { due: Instant::now() + one_way, bytes }).await.is_err() {
+            let due = Instant::now() + *one_way.borrow();
+            if sender.send(Chunk { due, bytes }).await.is_err() {
                 return;
             }
         }

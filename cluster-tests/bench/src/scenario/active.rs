@@ -4,6 +4,9 @@
 //! one, starting at the kill. A base load continues throughout, so that the successor's burst of
 //! messages can be compared with the normal message rate. The last sample calls end after the
 //! failback.
+//!
+//! The calls count as served once the successor reports them all as recovered, and no later BYE is
+//! dropped or held. The sample calls are spread over the same slots as SIPp's.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -19,16 +22,23 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::Recorder;
 use crate::args::Args;
 use crate::probe::Probe;
-use crate::report::Sample;
-use crate::rig::{ACTIVE_CALLS, Load, Rig};
+use crate::procfs;
+use crate::report::{Sample, Target};
+use crate::rig::{Load, Rig};
 use crate::stats::{ms, total};
 use crate::system::{System, SystemKind};
 
 const SLOTS_GAINED: &str = "holdline_slots_gained_total";
+const ALL_SERVED: &str = "kill_to_all_served";
 const SETUP_CPS: u32 = 800;
+/// The transactions of a call's set-up are kept for 32 s (RFC 6026), and only then is it idle.
+const IDLE_TIME: Duration = Duration::from_secs(33);
+/// A BYE whose response takes longer has waited for the recovery, and not only for its commit.
+const SLOW_RESPONSE: Duration = Duration::from_millis(250);
 /// Sample calls that are ended before the kill, to measure the normal message rate.
 const CALLS_BEFORE_KILL: u32 = 800;
-const CALLS_AFTER_KILL: u32 = 400;
+/// Their BYEs cover the first five seconds after the kill.
+const CALLS_AFTER_KILL: u32 = 1000;
 const CALLS_AFTER_FAILBACK: u32 = 100;
 const BYE_INTERVAL: Duration = Duration::from_millis(5);
 /// The resolution of all times that are derived from metrics.
@@ -39,36 +49,64 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
 const BURST_WINDOW: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {
-    let load = args.load(6, 4);
-    for calls in args.list(&args.active_calls, &[1000, 10_000, 50_000, 100_000], &[1000]) {
-        let mut rig = Rig::start(SystemKind::Holdline3, &options(args, calls), load).await?;
-        let empty_mib = rig.system.memory_mib().into_iter().reduce(f64::max);
-        let _caller = rig.hold_calls(calls, SETUP_CPS).await?;
-        let owner = rig.system.ingress_node()?;
-        let mut memory = rig.system.memory_mib();
-        let owner_mib = memory.remove(usize::try_from(owner - 1)?);
-        let idle_cores = rig.idle_cores().await;
-
-        let run = rig.run(load).await?;
-        let mut sample = run.summary;
-        sample.add("memory_empty", "MiB", empty_mib);
-        sample.add("memory_owner", "MiB", owner_mib);
-        sample.add("memory_replica", "MiB", memory.into_iter().reduce(f64::max));
-        sample.add("idle_cpu", "cores", idle_cores);
-        let probe = Probe::udp(rig.system.site(), 510).await?;
-        let kept = place(&probe.caller, rig.system.ingress[0], 18, CALLS_AFTER_FAILBACK).await?;
-        let lost = kill(&mut rig, &probe, owner, load, &mut sample).await?;
-        sample.add("restart", "ms", ms(restart(&mut rig.system, owner).await?));
-        rig.system.cluster()?.wait_healthy(RESTART_TIMEOUT).await?;
-        let lost_later = end_calls(&probe, &kept).await?;
-        rig.system.stop()?;
-        let parameters = load.parameters(json!({ "active_calls": calls }));
-        recorder.record(&parameters, &sample);
-        recorder.expect_none(&parameters, lost, "calls were lost in the takeover");
-        recorder.expect_none(&parameters, lost_later, "calls were lost after the failback");
-        recorder.expect_none(&parameters, run.failed, "new calls failed");
+    for _ in 0..args.value(args.runs, 1, 1) {
+        for calls in args.list(&args.active_calls, &[100_000], &[1000]) {
+            Box::pin(measure(args, calls, recorder)).await?;
+        }
     }
     Ok(())
+}
+
+async fn measure(args: &Args, calls: u32, recorder: &mut Recorder<'_>) -> Result<()> {
+    let load = args.load(6, 4);
+    let mut rig = Rig::start(SystemKind::Holdline3, &options(args, calls), load).await?;
+    let owner = rig.system.ingress_node()?;
+    let empty_mib = resident_mib(&mut rig.system, owner)?;
+    recorder.progress(&format!("setting up {calls} calls"));
+    let _caller = rig.hold_calls(calls, SETUP_CPS).await?;
+    if !args.quick {
+        sleep(IDLE_TIME).await;
+    }
+    let idle_cores = rig.idle_cores().await;
+    let owner_mib = resident_mib(&mut rig.system, owner)?;
+    let mut replica_mib = 0.0_f64;
+    for replica in (1..=3).filter(|id| *id != owner) {
+        replica_mib = replica_mib.max(resident_mib(&mut rig.system, replica)?);
+    }
+
+    let run = rig.run(load).await?;
+    let mut sample = run.summary;
+    let per_gib = |mib: f64| (mib > 0.0).then(|| f64::from(calls) * 1024.0 / mib);
+    let density = per_gib(owner_mib - empty_mib);
+    sample.add("memory_empty", "MiB", empty_mib);
+    sample.add("memory_owner", "MiB", owner_mib);
+    sample.add("memory_replica", "MiB", replica_mib);
+    sample.add("per_added_memory", "calls/GiB", density);
+    sample.add("per_total_memory", "calls/GiB", per_gib(owner_mib));
+    sample.add("idle_cpu", "cores", idle_cores);
+    let probe = Probe::udp(rig.system.site(), 510).await?;
+    let kept = place(&probe.caller, rig.system.ingress[0], 18, CALLS_AFTER_FAILBACK).await?;
+    let lost = kill(&mut rig, &probe, owner, calls, load, &mut sample).await?;
+    sample.add("restart", "ms", ms(restart(&mut rig.system, owner).await?));
+    rig.system.cluster()?.wait_healthy(RESTART_TIMEOUT).await?;
+    let lost_later = end_calls(&probe, &kept).await?;
+    rig.system.stop()?;
+
+    let parameters = load.parameters(json!({ "active_calls": calls }));
+    recorder.record(&parameters, &sample);
+    recorder.expect_none(&parameters, lost, "calls were lost in the takeover");
+    recorder.expect_none(&parameters, lost_later, "calls were lost after the failback");
+    recorder.expect_none(&parameters, run.failed, "new calls failed");
+    let name = format!("Established calls per GiB on the owner of {calls}");
+    recorder.goal(&name, Target::AtLeast(350_000.0), density);
+    let name = format!("Seconds from a kill until the last of {calls} calls is served");
+    recorder.goal(&name, Target::AtMost(1.0), sample.get(ALL_SERVED).map(|ms| ms / 1e3));
+    Ok(())
+}
+
+fn resident_mib(system: &mut System, node: u64) -> Result<f64> {
+    let pid = system.cluster()?.node(node)?.pid();
+    pid.and_then(procfs::resident_mib).with_context(|| format!("node {node} is not running"))
 }
 
 /// Returns cluster options whose concurrent call limit leaves ample capacity above `calls`.
@@ -78,11 +116,12 @@ pub(super) fn options(args: &Args, calls: u32) -> ClusterOptions {
     ClusterOptions { max_calls, overload: false, ..args.cluster() }
 }
 
-/// Kills the owner under load and measures the takeover. Returns the number of lost calls.
+/// Kills the owner of `held` calls under load, and measures the takeover. Returns the number of lost calls.
 async fn kill(
     rig: &mut Rig,
     probe: &Probe,
     owner: u64,
+    held: u32,
     load: Load,
     sample: &mut Sample,
 ) -> Result<u64> {
@@ -100,7 +139,6 @@ async fn kill(
     let _base_load = rig.start_callers(Load { seconds: 20, ..load })?;
     sleep(Duration::from_secs(2)).await;
     let metrics = rig.system.metrics().await?;
-    let active = total(&metrics, ACTIVE_CALLS);
     let before = Progress::of(&metrics);
     let of_owner = metrics.get(usize::try_from(owner - 1)?).context("the owner was not scraped")?;
     let slots = of_owner.sum("holdline_slots_owned", &[]);
@@ -119,18 +157,17 @@ async fn kill(
         let _ = probe.caller.wait(TAKEOVER_TIMEOUT, "the sample calls to end", ended).await;
         anyhow::Ok(())
     };
-    let ((), history) = tokio::try_join!(hanging_up, watch_recovery(&rig.system, active))?;
+    let ((), history) = tokio::try_join!(hanging_up, watch_recovery(&rig.system, held))?;
 
     let last = history.last().context("the surviving nodes were not scraped")?;
     let gained = total(&rig.system.metrics().await?, SLOTS_GAINED) - gained_before;
     ensure!(gained <= slots, "{gained} slots moved, but the killed node had only {slots}");
     let recovered = history.iter().find(|progress| progress.recovered >= last.recovered);
     sample.add("recovered", "calls", last.recovered);
-    sample.add(
-        "kill_to_all_recovered",
-        "ms",
-        recovered.map(|progress| ms(progress.at - killed_at)),
-    );
+    let recovered_at = recovered.map(|progress| progress.at);
+    sample.add("kill_to_all_recovered", "ms", recovered_at.map(|at| ms(at - killed_at)));
+    let served_at = recovered_at.max(last_unserved(&probe.caller, &late));
+    sample.add(ALL_SERVED, "ms", served_at.map(|at| ms(at - killed_at)));
     let lost = last.lost as u64 + add_bye_times(&probe.caller, &late, killed_at, sample);
     sample.add("lost", "calls", lost as f64);
     let bursts = history.iter().filter_map(|first| {
@@ -174,6 +211,21 @@ async fn end_calls(probe: &Probe, numbers: &[String]) -> Result<u64> {
     Ok(lost as u64)
 }
 
+/// Returns the last moment at which one of these calls is known not to have been served. That is
+/// when a BYE was sent that had to be retransmitted, or when a slow response arrived. The response to
+/// a retransmission would show the peer's timer instead.
+fn last_unserved(caller: &Agent, numbers: &[String]) -> Option<Instant> {
+    let ledger = caller.ledger();
+    let bye = Kind::Request(UaMethod::Bye);
+    let unserved = |call: &Entry| {
+        let received = call.received(Kind::Response(200, UaMethod::Bye))?;
+        let byes = call.events.iter().filter(|event| event.way == Way::Sent && event.kind == bye);
+        let mut sent = byes.map(|event| event.at).rev();
+        if received - sent.next()? > SLOW_RESPONSE { Some(received) } else { sent.next() }
+    };
+    numbers.iter().flat_map(|number| ledger.calls(number)).filter_map(unserved).max()
+}
+
 /// Adds the response times of the BYEs sent after the kill. Returns how many of these calls did
 /// not end correctly.
 fn add_bye_times(caller: &Agent, numbers: &[String], kill: Instant, sample: &mut Sample) -> u64 {
@@ -202,9 +254,9 @@ fn add_bye_times(caller: &Agent, numbers: &[String], kill: Instant, sample: &mut
     lost
 }
 
-/// Scrapes the surviving nodes until they have recovered 90 % of the `active` calls and the count
-/// has stopped growing. Calls that end during the takeover are never recovered.
-async fn watch_recovery(system: &System, active: f64) -> Result<Vec<Progress>> {
+/// Scrapes the surviving nodes until they have recovered at least the `held` calls, and the count
+/// has stopped growing.
+async fn watch_recovery(system: &System, held: u32) -> Result<Vec<Progress>> {
     let mut history = Vec::<Progress>::new();
     let start = Instant::now();
     let mut last_growth = start;
@@ -215,12 +267,12 @@ async fn watch_recovery(system: &System, active: f64) -> Result<Vec<Progress>> {
         }
         history.push(now);
         let settled = now.at - last_growth > Duration::from_secs(2);
-        if settled && now.recovered >= active * 0.9 {
+        if settled && now.recovered >= f64::from(held) {
             return Ok(history);
         }
         ensure!(
             start.elapsed() < TAKEOVER_TIMEOUT,
-            "the takeover of {active} calls has not settled after {} recoveries",
+            "the takeover of {held} calls has not settled after {} recoveries",
             now.recovered
         );
         sleep(SCRAPE_INTERVAL).await;

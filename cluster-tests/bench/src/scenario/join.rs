@@ -25,8 +25,9 @@ use tokio::time::{Instant, sleep};
 
 use super::{Recorder, active, traces};
 use crate::args::Args;
+use crate::counters::COMMIT_DURATION;
 use crate::report::Sample;
-use crate::rig::{COMMIT_DURATION, Load, Rig};
+use crate::rig::{Load, Rig};
 use crate::stats::Histogram;
 use crate::system::{Ingress, System};
 

@@ -26,13 +26,13 @@ use anyhow::Result;
 use serde_json::Value;
 
 use crate::args::{Args, Scenario};
-use crate::report::{Report, Sample};
+use crate::report::{Report, Sample, Target};
 
 impl Scenario {
     pub(crate) async fn run(self, args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {
         match self {
-            Self::Load => load::fixed_rate(args, recorder).await,
-            Self::Ramp => load::ramp(args, recorder).await,
+            Self::Load => load::cpu(args, recorder).await,
+            Self::Latency => load::latency(args, recorder).await,
             Self::Transports => transports::run(args, recorder).await,
             Self::Export => export::run(args, recorder).await,
             Self::Traces => traces::run(args, recorder).await,
@@ -78,6 +78,19 @@ impl<'a> Recorder<'a> {
     fn record(&mut self, parameters: &Value, sample: &Sample) {
         eprintln!("{} {parameters}: {}", self.scenario, sample.to_line());
         self.report.record(&self.scenario, parameters, sample);
+    }
+
+    /// Records one run's result for a row of the final table. `None` means that it was not measured.
+    fn goal(&mut self, name: &str, target: Target, value: Option<f64>) {
+        self.report.record_goal(name, target, value);
+    }
+
+    /// Records, once, what a reader must know to interpret the results.
+    fn note(&mut self, text: &str) {
+        let note = format!("{}: {text}", self.scenario);
+        if !self.report.notes.contains(&note) {
+            self.report.notes.push(note);
+        }
     }
 
     /// Records an error if `count` calls were affected by a problem that must not occur.
