@@ -411,7 +411,7 @@ fn mentions(value: &Value, name: &str) -> bool {
 }
 
 /// Returns the name by which a resource is addressed. `get` looks up one of its keys.
-fn identity<'a>(get: impl Fn(&str) -> Option<&'a str>) -> &'a str {
+pub(crate) fn identity<'a>(get: impl Fn(&str) -> Option<&'a str>) -> &'a str {
     get("name").or_else(|| get("prefix")).filter(|name| !name.is_empty()).unwrap_or(ANY)
 }
 

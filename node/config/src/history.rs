@@ -23,6 +23,7 @@ use crate::edit::{self, ConfigEdit, ConfigSection, EditError};
 use crate::error::ConfigError;
 use crate::load::NAME;
 use crate::node_file::Config;
+use crate::places::{Places, Position};
 use crate::reader::Elsewhere;
 use crate::references::NameKind;
 use crate::shared::SharedConfig;
@@ -101,6 +102,24 @@ impl NewConfig {
     pub const fn is_partial(&self) -> bool {
         matches!(self, Self::Edited(_) | Self::Sections(_))
     }
+
+    /// Moves the errors of the `completed` document to the lines of the text that was sent. Keeping
+    /// the rates of a deck adds lines.
+    fn locate(&self, mut error: ConfigError, completed: &str) -> ConfigError {
+        if let Self::Text(sent) = self
+            && let ConfigError::Invalid(errors) = &mut error
+            && sent.lines().count() != completed.lines().count()
+        {
+            let from = Places::new(completed);
+            let to = Places::new(sent);
+            for located in errors {
+                let found = Position { line: located.line, column: located.column };
+                let written = from.up_to(found).find_map(|place| to.position(place));
+                Position { line: located.line, column: located.column } = written.unwrap_or(found);
+            }
+        }
+        error
+    }
 }
 
 impl ConfigHistory {
@@ -168,7 +187,8 @@ impl ConfigHistory {
             (kind == "trunk" && referenced.contains(name)) || self.is_in_rows(kind, name)
         };
         let text = self.new_text(to, &before, &rows)?;
-        let (shared, warnings) = SharedConfig::parse(&text, path, Some(&rows))?;
+        let parsed = SharedConfig::parse(&text, path, Some(&rows));
+        let (shared, warnings) = parsed.map_err(|error| to.locate(error, &text))?;
         if let Some(tenants) = &self.tenants
             && let Some(conflict) = tenants.conflict_under(Arc::new(shared.clone()))
         {

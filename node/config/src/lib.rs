@@ -2,7 +2,8 @@
 //!
 //! - [`Config`] holds the settings of one node, from its node file and its [`Environment`].
 //! - [`SharedConfig`] is the cluster configuration: a replicated, versioned document.
-//!   [`ConfigHistory`] plans changes to it.
+//!   [`ConfigHistory`] plans changes to it, and [`MergedConfig`] builds it from a file that several
+//!   clusters share and the overlay of one.
 //! - A [`TenantRow`] is a tenant that is stored outside that document, with the same keys. [`rows`]
 //!   edits and imports their texts, and a [`TenantTable`] holds them together with the document.
 //!
@@ -22,6 +23,8 @@ pub mod files;
 mod history;
 mod load;
 mod node_file;
+mod overlay;
+mod places;
 mod reader;
 mod references;
 pub mod rows;
@@ -49,6 +52,7 @@ pub use node_file::sip::{SipConfig, sip_address};
 pub use node_file::storage::{StorageConfig, Watermarks};
 pub use node_file::virtual_ip::VirtualIpConfig;
 pub use node_file::{Config, NodeConfig};
+pub use overlay::{MergedConfig, SourceFile};
 pub use reader::ConfigKey;
 pub use references::{DefinedNames, NameKind, Reference, required_tenants};
 pub use secret::{UNCHANGED, hide_secrets, is_secret, read_secret};

@@ -94,6 +94,11 @@ impl ConfigKey {
         Some(found)
     }
 
+    /// Returns whether the value is a list of tables that have names.
+    pub(crate) fn lists_resources(&self) -> bool {
+        self.is_list && self.keys.iter().any(|key| key.name == "name")
+    }
+
     /// Returns whether the value is the path of a file on the nodes.
     pub(crate) fn names_a_file(&self) -> bool {
         self.type_name.contains("path")

@@ -6,6 +6,7 @@ mod environment;
 mod guides;
 mod media;
 mod node_file;
+mod overlay;
 mod rating;
 mod reference;
 mod rows;

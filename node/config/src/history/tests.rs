@@ -317,3 +317,11 @@ fn an_auth_token_survives_a_key_rotation_and_is_bound_to_its_tenant_and_cluster(
     stored.tenant = "other".into();
     assert!(rotated.decrypt_auth_token(&stored).is_err());
 }
+
+#[test]
+fn an_error_has_the_line_that_was_sent_although_a_deck_keeps_its_settings() {
+    let history = history("[[deck]]\nname = \"d\"\ncurrency = \"EUR\"\n");
+    let text = "[[deck]]\nname = \"d\"\n[probe]\nup_after = 0\n";
+    let error = history.plan(&NewConfig::Text(text.to_owned()), Millis(0)).unwrap_err().to_string();
+    assert!(error.starts_with("configuration:4:12: probe.up_after"), "{error}");
+}
