@@ -79,7 +79,17 @@ impl Contexts {
     }
 }
 
+#[cfg(test)]
+thread_local! {
+    /// The contexts file of a test, which must not change the environment of the others.
+    pub(crate) static TEST_FILE: std::cell::RefCell<Option<PathBuf>> = const { std::cell::RefCell::new(None) };
+}
+
 fn path() -> Option<PathBuf> {
+    #[cfg(test)]
+    if let Some(path) = TEST_FILE.with_borrow(Clone::clone) {
+        return Some(path);
+    }
     let set = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let config_home = || set("XDG_CONFIG_HOME").or_else(|| Some(set("HOME")?.join(".config")));
     set("HOLDLINE_CONTEXTS")

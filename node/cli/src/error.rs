@@ -195,7 +195,10 @@ pub(crate) const EXIT_CODES: [(u8, &str); 8] = [
     (USAGE, "The command line or an input file is invalid"),
     (UNREACHABLE, "No node is reachable"),
     (NOT_FOUND, "The requested resource does not exist"),
-    (UNHEALTHY, "`status` is red, or `doctor`, `selftest` or `stats compare` found a problem"),
+    (
+        UNHEALTHY,
+        "`status` is red, or `doctor`, `selftest`, `stats compare` or a rollout found a problem",
+    ),
     (CDRS_MISSING, "CDRs after the cursor were purged or lost, or a summary is incomplete"),
     (WAIT_TIMEOUT, "`--wait` timed out"),
 ];

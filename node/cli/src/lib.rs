@@ -5,6 +5,7 @@
 //! error. Each table row is one line, and `-o json` prints the API's response.
 //! `docs/reference/cli.md` lists all commands and exit codes.
 
+mod clusters;
 mod command;
 mod contexts;
 mod credentials;

@@ -87,6 +87,23 @@ impl ClusterTarget {
         self.output == OutputFormat::Json
     }
 
+    /// Returns an option that selects a cluster or credentials, unless it comes from the environment.
+    pub(crate) fn connection_option(&self) -> Option<&'static str> {
+        let trust = &self.trust;
+        let options = [
+            ("--url", "HOLDLINE_URL", !self.url.is_empty()),
+            ("--context", "HOLDLINE_CONTEXT", trust.context.is_some()),
+            ("--token-file", "HOLDLINE_TOKEN_FILE", self.token_file.is_some()),
+            ("--ca-file", "HOLDLINE_CA_FILE", trust.ca_file.is_some()),
+            ("--cluster-key-file", "HOLDLINE_CLUSTER_KEY_FILE", trust.cluster_key_file.is_some()),
+            ("--client-cert", "HOLDLINE_CLIENT_CERT", trust.client_cert.is_some()),
+            ("--client-key", "HOLDLINE_CLIENT_KEY", trust.client_key.is_some()),
+        ];
+        options.into_iter().find_map(|(option, variable, is_set)| {
+            (is_set && std::env::var_os(variable).is_none()).then_some(option)
+        })
+    }
+
     /// Returns a client for the selected cluster.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 
 mod audit;
 mod call_control;
+mod clusters;
 mod console;
 mod consumers;
 mod deck;

@@ -1,20 +1,25 @@
 //! `holdline config`: validates configuration files and manages the cluster configuration.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    ConfigBody, ConfigChangedView, ConfigDiffView, ConfigQuery, ConfigView, ConfirmQuery,
-    DiffQuery, Request, ToCell as _,
+    Client, ClientError, ConfigBody, ConfigChangedView, ConfigDiffView, ConfigQuery, ConfigView,
+    ConfirmQuery, DiffQuery, Request, ToCell as _,
 };
 
 use super::config_import;
+use super::rollout::{self, Change, RolloutArgs};
+use crate::clusters::ClustersArgs;
 use crate::error::CliError;
 use crate::human;
 use crate::local::config_file;
+use crate::local::overlays::{self, ConfigFiles, MergedConfig};
 use crate::output::Console;
 use crate::target::ClusterTarget;
 
@@ -43,18 +48,27 @@ pub(crate) enum ConfigCommand {
         version: Option<u64>,
     },
     /// Show what applying a file would change
+    ///
+    /// With --clusters, each cluster gets the file merged with its overlay: cluster.toml with
+    /// cluster.eu.toml for the context eu.
     Plan {
         /// Cluster configuration file, or - for standard input
         file: PathBuf,
+        #[command(flatten)]
+        selection: ClustersArgs,
     },
     /// Apply a file as the new cluster configuration
     ///
-    /// The change takes effect on all nodes, starting with the next call.
+    /// The change takes effect on all nodes, starting with the next call. With --clusters, each
+    /// cluster gets the file merged with its overlay, as in `config plan`. The clusters are changed
+    /// one after the other, until one fails or has a new problem.
     Apply {
         /// Cluster configuration file, or - for standard input
         file: PathBuf,
         #[command(flatten)]
         options: ApplyArgs,
+        #[command(flatten)]
+        rollout: RolloutArgs,
     },
     /// Import dispatcher and address lists from Kamailio or OpenSIPS
     ///
@@ -138,10 +152,14 @@ pub(crate) fn run(
         ConfigCommand::Show { version } => show(target, *version, output)?,
         ConfigCommand::History => history(target, output)?,
         ConfigCommand::Diff { from, to } => diff(target, *from, *to, output)?,
-        ConfigCommand::Plan { file } => {
-            apply(target, file, &ApplyArgs { dry_run: true, ..ApplyArgs::default() }, output)?
+        ConfigCommand::Plan { file, selection } => {
+            let options = ApplyArgs { dry_run: true, ..ApplyArgs::default() };
+            let rollout = RolloutArgs { selection: selection.clone(), observe: 0 };
+            apply_to_selected(target, file, &options, &rollout, output)?;
         }
-        ConfigCommand::Apply { file, options } => apply(target, file, options, output)?,
+        ConfigCommand::Apply { file, options, rollout } => {
+            apply_to_selected(target, file, options, rollout, output)?;
+        }
         ConfigCommand::Import(args) => config_import::run(target, args, output)?,
         ConfigCommand::Rollback { version, options } => {
             rollback(target, *version, options, output)?
@@ -213,6 +231,56 @@ fn diff(
     let request = api::diff_config(&DiffQuery { from, to });
     let Some(ConfigDiffView { changes }) = target.fetch(request, output)? else { return Ok(()) };
     Ok(changes.iter().try_for_each(|change| output.line(change))?)
+}
+
+/// The document of each cluster of a rollout.
+struct Documents<'a>(BTreeMap<&'a str, MergedConfig<'a>>);
+
+impl Change for Documents<'_> {
+    type View = ConfigChangedView;
+
+    fn send(
+        &self,
+        cluster: &str,
+        client: &Client,
+        query: &ConfigQuery,
+    ) -> Result<ConfigChangedView, ClientError> {
+        let merged = self.0.get(cluster).expect("every selected cluster has an overlay");
+        let body = ConfigBody { text: Some(merged.text.clone()), ..ConfigBody::default() };
+        client.fetch(api::set_config(query, &body)).map_err(|mut error| {
+            if let ClientError::Rejected(problem) = &mut error {
+                problem.detail = merged.trace_errors(&problem.detail);
+            }
+            error
+        })
+    }
+
+    fn outcome(view: &ConfigChangedView) -> &ConfigChangedView {
+        view
+    }
+
+    fn print_plan(view: &ConfigChangedView, output: &mut Console) -> Result<(), CliError> {
+        print_change(view.clone(), true, output)
+    }
+}
+
+fn apply_to_selected(
+    target: &ClusterTarget,
+    file: &Path,
+    options: &ApplyArgs,
+    args: &RolloutArgs,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    if !args.selection.is_set() {
+        overlays::reject_partial(file)?;
+        return apply(target, file, options, output);
+    }
+    let clusters = args.selection.select(target)?;
+    let files = ConfigFiles::read(file, &clusters)?;
+    overlays::check_unused(file, args.selection.is_all(), output)?;
+    let documents = Documents(files.merge()?);
+    let observe = Duration::from_secs(args.observe);
+    rollout::run(target, &clusters, &documents, &options.query(false, None), observe, output)
 }
 
 fn apply(

@@ -7,12 +7,13 @@ use std::time::Duration;
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    ClientError, DeckFileView, DeckMarkupBody, DeckQuery, DialPrefix, Millis, Price, RateQuery,
-    ToCell as _,
+    Client, ClientError, ConfigChangedView, ConfigQuery, DeckChangedView, DeckFileView,
+    DeckMarkupBody, DeckQuery, DialPrefix, Millis, Price, RateQuery, Request, ToCell as _,
 };
 use serde_json::json;
 
 use super::config::{ApplyArgs, change, print_change};
+use super::rollout::{self, Change, RolloutArgs};
 use crate::error::CliError;
 use crate::human;
 use crate::local::deck_file::{self, LayoutArgs, MAX_FILE_BYTES};
@@ -38,6 +39,8 @@ pub(crate) enum RateDeckCommand {
         deck: DeckFileArgs,
         #[command(flatten)]
         options: ApplyArgs,
+        #[command(flatten)]
+        rollout: RolloutArgs,
     },
     /// Make a sell deck a markup on another deck
     ///
@@ -144,7 +147,9 @@ pub(super) fn run(
                 false => show_file(&view, output)?,
             }
         }
-        RateDeckCommand::Apply { deck, options } => upload(target, deck, options, output)?,
+        RateDeckCommand::Apply { deck, options, rollout } => {
+            upload(target, deck, options, rollout, output)?
+        }
         RateDeckCommand::Markup { name, base, percent, per_minute, options } => {
             let body =
                 DeckMarkupBody { base: base.clone(), percent: *percent, per_minute: *per_minute };
@@ -163,10 +168,36 @@ pub(super) fn run(
     Ok(())
 }
 
+/// An import that is the same for every cluster of a rollout.
+struct Import(Request<DeckChangedView>);
+
+impl Change for Import {
+    type View = DeckChangedView;
+
+    fn send(
+        &self,
+        _cluster: &str,
+        client: &Client,
+        query: &ConfigQuery,
+    ) -> Result<DeckChangedView, ClientError> {
+        client.clone().with_timeout(UPLOAD_TIMEOUT).fetch(self.0.clone().query(query))
+    }
+
+    fn outcome(view: &DeckChangedView) -> &ConfigChangedView {
+        &view.config
+    }
+
+    fn print_plan(view: &DeckChangedView, output: &mut Console) -> Result<(), CliError> {
+        show_file(&view.file, output)?;
+        print_change(view.config.clone(), true, output)
+    }
+}
+
 fn upload(
     target: &ClusterTarget,
     deck: &DeckFileArgs,
     options: &ApplyArgs,
+    args: &RolloutArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
     let file = read(&deck.file, MAX_FILE_BYTES)?;
@@ -185,6 +216,12 @@ fn upload(
         ..DeckQuery::default()
     };
     let request = api::put_deck(&deck.name, &query).query(&deck.layout.query()).csv(file);
+    if args.selection.is_set() {
+        let clusters = args.selection.select(target)?;
+        let query = options.query(false, None);
+        let observe = Duration::from_secs(args.observe);
+        return rollout::run(target, &clusters, &Import(request), &query, observe, output);
+    }
     let client = target.client()?.with_timeout(UPLOAD_TIMEOUT);
     let request = |yes, version| request.clone().query(&options.query(yes, version));
     // A confirmation must name a version. Naming the active one in advance saves a second upload.

@@ -41,6 +41,7 @@ mod privacy;
 mod protection;
 mod registration;
 mod resource;
+mod rollout;
 mod route;
 mod selftest;
 mod settings;
@@ -60,6 +61,7 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches, Parser, Subcommand};
 
+use crate::clusters::ClustersArgs;
 use crate::error::CliError;
 use crate::local::{NodeRunner, ca, dev, init, node, snapshot};
 use crate::output::Console;
@@ -115,8 +117,14 @@ impl Subcommand for AnyCommand {
 pub(crate) enum CliCommand {
     /// Show cluster health
     ///
-    /// Exits with code 5 if the cluster is red. With --wait, first waits until it is green.
-    Status(WaitArgs),
+    /// Exits with code 5 if the cluster is red. With --wait, first waits until it is green. With
+    /// --clusters, prints one line per cluster, and exits with the highest of their codes.
+    Status {
+        #[command(flatten)]
+        wait: WaitArgs,
+        #[command(flatten)]
+        selection: ClustersArgs,
+    },
     /// Check whether the node on this host is ready
     ///
     /// Exits with code 0 if it is, and with code 1 otherwise. Use it as the health check of a
@@ -335,7 +343,9 @@ fn run_written(
 ) -> Result<ExitCode, CliError> {
     let done = match command {
         // These commands report their result in the exit code.
-        CliCommand::Status(wait) => return status::run(target, wait, output),
+        CliCommand::Status { wait, selection } => {
+            return status::run(target, &selection, wait, output);
+        }
         CliCommand::Doctor => return doctor::run(target, output),
         CliCommand::Selftest(args) => return selftest::run(target, &args, output),
         CliCommand::Cdr(command) => return cdr::run(target, &command, output),
@@ -401,6 +411,7 @@ fn run_written(
 /// They are pairs of a description and a command line, without the leading `holdline`.
 pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Wait up to five minutes for the cluster to become green", "status --wait=5m"),
+    ("Show the health of every cluster that you have logged in to", "status --clusters all"),
     ("Show which trunks failed calls in the last day", "stats --since 24h"),
     ("Show one trunk minute by minute", "stats --trunk carrier-a --step minute"),
     ("Show one month per tenant", "stats --by tenant --from 2026-12-01 --to 2027-01-01"),
@@ -443,6 +454,10 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     (
         "Preview the import of a Kamailio dispatcher list with round robin",
         "config import --dispatcher dispatcher.list --algorithm 4 --dry-run",
+    ),
+    (
+        "Apply a file and its overlays to one cluster after the other",
+        "config apply cluster.toml --clusters eu,us",
     ),
     ("Return to the previous version", "config rollback"),
     ("Add a carrier", "trunk add carrier-a address=198.51.100.10"),

@@ -4,27 +4,86 @@
 //! one that is cut off does not hide it.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::{Client, ClientError, ClusterHealthView, HealthStatus, Response, counted};
+use holdline_api::{Client, ClientError, ClusterHealthView, HealthStatus, Response, View, counted};
+use serde::Serialize;
+use serde_json::json;
 
+use crate::clusters::{Cluster, ClustersArgs, cause, in_parallel};
 use crate::error::{CliError, UNHEALTHY};
 use crate::human;
 use crate::output::Console;
 use crate::repeat::WaitArgs;
 use crate::target::ClusterTarget;
 
+/// With `--clusters`, the time allowed for each request, so that a lost region delays the others little.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A line of `status --clusters`.
+#[derive(Default, Serialize, View)]
+struct ClusterRow {
+    #[view(column = "Cluster")]
+    cluster: String,
+    /// The verdict, or `unknown` if no node has returned one.
+    #[view(column = "Status")]
+    status: String,
+    #[view(column = "Nodes", cell = Self::nodes_up)]
+    nodes: Option<usize>,
+    nodes_alive: Option<usize>,
+    #[view(column = "Calls")]
+    calls: Option<usize>,
+    #[view(column = "Config")]
+    config_version: Option<u64>,
+    #[view(column = "Alarms")]
+    alarms: Option<usize>,
+    /// The worst problem, or why there is no verdict.
+    #[view(column = "Problem")]
+    problem: Option<String>,
+    exit_code: u8,
+}
+
+impl ClusterRow {
+    fn fetch(target: &ClusterTarget, cluster: &Cluster, wait: WaitArgs) -> Result<Self, CliError> {
+        let client = cluster.client(target)?.with_timeout(CLUSTER_TIMEOUT);
+        let waited = wait.until(|| worst_problem(&client));
+        let (_, health, _) = best(&client)?;
+        // A stale read needs no quorum.
+        let configs = client.with_stale_reads(true).send_to_all(&api::get_config()).into_iter();
+        let versions =
+            configs.filter_map(|(_, response)| Some(response.ok()?.read().ok()?.version));
+        let verdict = if health.status == HealthStatus::Red { UNHEALTHY } else { 0 };
+        Ok(Self {
+            cluster: cluster.name.clone(),
+            status: health.status.as_str().to_owned(),
+            nodes: Some(health.members.len()),
+            nodes_alive: Some(health.members.iter().filter(|node| node.alive).count()),
+            calls: Some(health.calls),
+            config_version: versions.max(),
+            alarms: Some(health.reasons.iter().filter(|reason| reason.alarm.is_some()).count()),
+            problem: health.reasons.first().map(|reason| reason.detail.clone()),
+            exit_code: waited.err().map_or(verdict, |error| error.exit_code()),
+        })
+    }
+
+    fn nodes_up(&self) -> Option<String> {
+        Some(format!("{}/{}", self.nodes_alive?, self.nodes?))
+    }
+}
+
 pub(crate) fn run(
     target: &ClusterTarget,
+    selection: &ClustersArgs,
     wait: WaitArgs,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    wait.until(|| {
-        // Create a new client for each attempt, to discover local nodes that have just started and
-        // to read their new tokens.
-        let (_, health, _) = best(&target.client()?)?;
-        Ok(health.reasons.into_iter().next().map(|reason| reason.detail))
-    })?;
+    if selection.is_set() {
+        return of_clusters(target, &selection.select(target)?, wait, output);
+    }
+    // Create a new client for each attempt, to discover local nodes that have just started and to
+    // read their new tokens.
+    wait.until(|| worst_problem(&target.client()?))?;
     let (response, health, failures) = best(&target.client()?)?;
     if target.is_json() {
         output.line(&response.body)?;
@@ -36,6 +95,33 @@ pub(crate) fn run(
     } else {
         ExitCode::SUCCESS
     })
+}
+
+fn of_clusters(
+    target: &ClusterTarget,
+    clusters: &[Cluster],
+    wait: WaitArgs,
+    output: &mut Console,
+) -> Result<ExitCode, CliError> {
+    let rows = in_parallel(clusters, |cluster| {
+        ClusterRow::fetch(target, cluster, wait).unwrap_or_else(|error| ClusterRow {
+            cluster: cluster.name.clone(),
+            status: "unknown".to_owned(),
+            problem: Some(cause(&error)),
+            exit_code: error.exit_code(),
+            ..ClusterRow::default()
+        })
+    });
+    match target.is_json() {
+        true => output.line(&json!({ "items": rows }).to_string())?,
+        false => output.table(&rows)?,
+    }
+    Ok(ExitCode::from(rows.iter().map(|row| row.exit_code).max().unwrap_or(0)))
+}
+
+fn worst_problem(client: &Client) -> Result<Option<String>, CliError> {
+    let (_, health, _) = best(client)?;
+    Ok(health.reasons.into_iter().next().map(|reason| reason.detail))
 }
 
 /// Returns the best-informed response, and an error message for each node that did not respond.

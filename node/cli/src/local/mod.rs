@@ -17,6 +17,7 @@ pub(crate) mod limit_file;
 pub(crate) mod limit_simulate;
 pub(crate) mod media_relay;
 pub(crate) mod node;
+pub(crate) mod overlays;
 mod simulate;
 pub(crate) mod snapshot;
 

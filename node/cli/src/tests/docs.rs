@@ -117,8 +117,16 @@ fn documented_read_only_commands_run() {
             let is_read_only = matches!(words, ["status", ..] | [_, "list", ..]);
             // These need a CA directory, another cluster, or files on the reader's host.
             let needs_setup = |word: &&str| {
-                ["ca", "--url", "--context", "--token-file", "--ca-file", "--client-cert"]
-                    .contains(word)
+                [
+                    "ca",
+                    "--url",
+                    "--context",
+                    "--clusters",
+                    "--token-file",
+                    "--ca-file",
+                    "--client-cert",
+                ]
+                .contains(word)
             };
             if is_read_only && !words.iter().any(|word| needs_setup(word) || is_placeholder(word)) {
                 count += 1;
