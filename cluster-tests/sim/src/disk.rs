@@ -1,6 +1,7 @@
 //! A simulated disk: the memory engine, plus an observer of durable and applied entries.
 //!
-//! Only durable writes survive a crash. The run controls the sync latency.
+//! Only durable writes survive a crash. The run controls the sync latency. Like RocksDB, the disk
+//! may flush the state by itself after any write.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_storage::engine::{
     DiskFault, Durability, Engine, EngineBatch, EngineError, KeyRange, Op, Read, ScanOrder, Visit,
 };
-use holdline_storage::{MemoryEngine, Table};
+use holdline_storage::{MemoryEngine, StateReader, Table};
 use parking_lot::Mutex;
 
 use crate::net::HostId;
@@ -25,8 +26,15 @@ pub trait DiskObserver: Send + Sync {
     /// compaction from truncation.
     fn removed(&self, host: HostId, from: u64, to: u64, purged: bool);
 
-    /// Called when a node's state, with the given hash, reaches the applied mark `mark`.
-    fn applied(&self, host: HostId, mark: &[u8], hash: StateHash);
+    /// Called when a checkpoint or a snapshot brings a node's tables, with the given hash, to the
+    /// applied mark `mark`.
+    fn stored(&self, host: HostId, mark: &[u8], hash: StateHash);
+
+    /// Called when a node has opened its state.
+    fn opened(&self, host: HostId, state: StateReader);
+
+    /// Called when a node may have applied entries, which writes nothing to its disk.
+    fn observe(&self, host: HostId);
 }
 
 /// Hashes of the replicated state. Each is the sum of its records' hashes, so it can be updated
@@ -67,6 +75,16 @@ struct Shared {
     sync_ms: u64,
     /// Whether syncs are acknowledged without being performed.
     lies: bool,
+    interruption: Option<Interruption>,
+}
+
+/// When the power fails during a checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Interruption {
+    /// The checkpoint is written, and lost.
+    BeforeFlush,
+    /// The checkpoint is durable, but the node never learns that.
+    AfterFlush,
 }
 
 impl Disk {
@@ -88,7 +106,7 @@ impl Disk {
         };
         let without_cdrs = of(false);
         let cdrs = of(true);
-        let shared = Shared { without_cdrs, cdrs, buffered: Vec::new(), sync_ms, lies };
+        let shared = Shared { without_cdrs, cdrs, sync_ms, lies, ..Shared::default() };
         let observer = Arc::clone(&self.observer);
         Self { host: self.host, engine, observer, shared: Arc::new(Mutex::new(shared)) }
     }
@@ -99,7 +117,28 @@ impl Disk {
         Self::new(self.host, Arc::clone(&self.observer))
     }
 
-    /// Acknowledges syncs without performing them from now on, to test the `committed` invariant.
+    /// Shows the observer the state that the node has opened on this disk.
+    pub fn opened(&self, state: StateReader) {
+        self.observer.opened(self.host, state);
+    }
+
+    /// Lets the observer check what the node has applied. The caller must hold no lock of the state.
+    pub fn observe(&self) {
+        self.observer.observe(self.host);
+    }
+
+    /// Makes the disk fail during the next checkpoint.
+    pub fn interrupt_checkpoint(&self, when: Interruption) {
+        self.shared.lock().interruption = Some(when);
+    }
+
+    /// Returns whether [`Disk::interrupt_checkpoint`] still waits for a checkpoint.
+    #[must_use]
+    pub fn awaits_checkpoint(&self) -> bool {
+        self.shared.lock().interruption.is_some()
+    }
+
+    /// Acknowledges syncs and flushes without performing them from now on.
     pub fn lie(&self) {
         self.shared.lock().lies = true;
     }
@@ -150,6 +189,20 @@ impl Disk {
                 0_u64.wrapping_sub(sum(&self.engine, *table, range))
             }
         }
+    }
+
+    /// Flushes or fails after a write of the state.
+    fn after_write(&self, is_checkpoint: bool) -> Result<(), EngineError> {
+        let interruption = self.shared.lock().interruption.take_if(|_| is_checkpoint);
+        // `os` derives this number from the seed.
+        let is_full = getrandom::u64().is_ok_and(|number| number.is_multiple_of(FLUSH_ONE_IN));
+        if interruption.map_or(is_full, |when| when == Interruption::AfterFlush) {
+            self.flush_state()?;
+        }
+        if interruption.is_some() {
+            self.fail(DiskFault::Io);
+        }
+        Ok(())
     }
 
     fn report(&self, ops: &[Op]) {
@@ -215,10 +268,10 @@ impl Engine for Disk {
                 };
                 *hash = hash.wrapping_add(change);
             }
-            if let Some(mark) = mark {
-                self.observer.applied(self.host, &mark, self.state_hash());
+            if let Some(mark) = &mark {
+                self.observer.stored(self.host, mark, self.state_hash());
             }
-            return Ok(());
+            return self.after_write(mark.is_some());
         }
         let lies = self.shared.lock().lies;
         let durability = if lies { Durability::Buffered } else { durability };
@@ -238,6 +291,9 @@ impl Engine for Disk {
     }
 
     fn flush_state(&self) -> Result<(), EngineError> {
+        if self.shared.lock().lies {
+            return Ok(());
+        }
         self.engine.flush_state()?;
         let durable = std::mem::take(&mut self.shared.lock().buffered);
         self.report(&durable);
@@ -270,6 +326,9 @@ fn record(table: Table, key: &[u8], value: &[u8]) -> u64 {
 fn index(key: &[u8]) -> u64 {
     key.last_chunk::<8>().map_or(0, |index| u64::from_be_bytes(*index))
 }
+
+/// The disk flushes by itself after one in this many writes of the state.
+const FLUSH_ONE_IN: u64 = 8;
 
 const EVERYTHING: KeyRange<'_> = KeyRange { from: &[], to: &[0xff; 32] };
 

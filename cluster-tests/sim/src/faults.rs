@@ -185,7 +185,7 @@ fn one(rng: &mut SimRng, nodes: usize) -> Fault {
     }
 }
 
-/// A known bug in the nodes' environment, which a run must detect.
+/// A known bug in the nodes or their environment, which a run must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Mutant {
     /// Disks acknowledge syncs without performing them. Detected by `committed`.
@@ -207,6 +207,10 @@ pub enum Mutant {
     RelayIgnoresUpdates,
     /// The relays end no session.
     RelayIgnoresRemovals,
+    /// The leader reports an entry as synced when it has only queued it. Detected by `committed`.
+    CommitWithoutLeaderSync,
+    /// A checkpoint omits the changed calls. Detected by `committed`, after a restart.
+    CheckpointWithoutCalls,
 }
 
 impl Mutant {

@@ -66,8 +66,7 @@ impl Machine for SimMachine {
         let engine = Arc::new(self.disk.clone());
         let snapshots = SnapshotStore::open(&data_dir.snapshots_path())?;
         let state = StateStore::open(engine.clone(), group, &snapshots)?;
-        // The invariants inspect the state after every commit, so writes must not be deferred.
-        let state = state.unbuffered();
+        self.disk.opened(state.reader());
         let queued = Arc::new(Notify::new());
         let wake = Arc::clone(&queued);
         let options = LogOptions::default();
@@ -145,6 +144,8 @@ async fn sync(log: LogStore, disk: Disk, queued: Arc<Notify>) {
         if !takes.is_zero() {
             tokio::time::sleep(takes).await;
         }
+        // This sync must not count for the entries that were applied before it.
+        disk.observe();
         log.flush_queued();
     }
 }

@@ -1,6 +1,7 @@
 //! The phases of a run: form the cluster, place calls under faults, heal, place more calls, and
 //! check the result.
 
+mod durability;
 mod scenario;
 mod sites;
 
@@ -77,6 +78,12 @@ pub struct Outcome {
     pub leaders: usize,
     /// The number of green verdicts checked.
     pub green: usize,
+    /// How often a follower applied an entry before its leader knew that it was committed.
+    pub early_commits: usize,
+    /// The number of linearizable reads checked.
+    pub reads: usize,
+    /// The number of restarts that began at a checkpoint and had to replay entries.
+    pub replays: usize,
     /// How often a relay's session agreed with its peers. `None` unless calls were relayed.
     pub sessions: Option<usize>,
     /// The highest applied index.
@@ -116,7 +123,7 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
     let plan = &Plan { sites: sites.map(|(fault, _)| fault), ..*plan };
     let nodes = layout.nodes;
     let is_scope_wrong = plan.mutant == Some(Mutant::ForeignAddress);
-    let cluster = Cluster {
+    let mut cluster = Cluster {
         layout,
         scope: if is_scope_wrong { AddressScope::Cluster } else { layout.scope },
         slots: rng.pick(&[8, 16, 64]).unwrap_or(16),
@@ -125,6 +132,10 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
         failback_delay_ms: rng.between(300, 2_000),
         relays_media: plan.relays_media(),
     };
+    if plan.scenario == Some(Scenario::Blackouts) {
+        // Each snapshot begins with a checkpoint.
+        cluster.snapshot_threshold = 120;
+    }
     // In a quarter of the runs, clocks drift by up to 3 %, which is within the lease's safety
     // margin.
     let skew = if plan.faults && rng.chance(250) { 30_000 } else { 200 };
@@ -200,8 +211,10 @@ impl Run {
         self.until(FORMED_MS)?;
         if let Some(scenario) = plan.scenario {
             let condition = match scenario {
-                // `Stalls` records each of its faults.
-                Scenario::SlowEverywhere | Scenario::Stalls => Condition::Slow,
+                // The last two record each of their faults.
+                Scenario::SlowEverywhere | Scenario::Stalls | Scenario::Blackouts => {
+                    Condition::Slow
+                }
                 Scenario::EmptyMajority => Condition::NoQuorum,
                 _ => Condition::Impaired,
             };
@@ -415,6 +428,9 @@ impl Run {
             answered: answered.filter(|entry| entry.final_status() == Some(200)).count(),
             leaders: world.leaders.elections(),
             green: world.tolerance.checked,
+            early_commits: world.reads.early_commits,
+            reads: world.reads.checked(),
+            replays: world.checker.replays(),
             sessions,
             entries: world.checker.applied(),
             simulated_ms: world.now_ms(),
@@ -435,6 +451,8 @@ impl fmt::Display for Outcome {
         if let Some(sessions) = self.sessions {
             write!(f, ", relayed ({sessions} checks of a session)")?;
         }
+        let Self { early_commits, reads, replays, .. } = self;
+        write!(f, ", {early_commits} early commits, {reads} reads, {replays} replays")?;
         let (hash, lines) = self.trace;
         write!(
             f,

@@ -20,6 +20,7 @@ use crate::invariants::checker::{Checker, WireTap};
 use crate::invariants::leader::Leaders;
 use crate::invariants::media::{self, Relays};
 use crate::invariants::owner::{self, Acting};
+use crate::invariants::reads::Reads;
 use crate::invariants::tolerance::Tolerance;
 use crate::net::{HostId, Link, Net};
 use crate::rng::SimRng;
@@ -42,6 +43,7 @@ pub struct World {
     pub callees: [UserAgent; 2],
     pub leaders: Leaders,
     pub tolerance: Tolerance,
+    pub reads: Reads,
     /// `None` unless calls are relayed.
     pub relays: Option<Relays>,
     owners: Owners,
@@ -123,6 +125,7 @@ impl World {
             callees,
             leaders: Leaders::default(),
             tolerance: Tolerance::default(),
+            reads: Reads::default(),
             relays: relays_media.then(Relays::default),
             owners: Owners::default(),
             unready: Vec::new(),
@@ -134,7 +137,10 @@ impl World {
 
     /// Injects a known bug.
     pub fn inject_bug(&mut self, mutant: Option<Mutant>) {
+        let activate = |name: &str| holdline_model::mutant::activate(name.to_owned(), None);
         match mutant {
+            Some(Mutant::CommitWithoutLeaderSync) => activate("commit-without-leader-sync"),
+            Some(Mutant::CheckpointWithoutCalls) => activate("checkpoint-without-calls"),
             Some(Mutant::LyingDisks) => self.hosts.iter().for_each(|host| host.disk.lie()),
             Some(Mutant::SlowClock) => self.with(SLOW, |host| host.clocks.rate /= 2),
             Some(Mutant::SendBeforeCommit) => self.checker.hide_commits(),
@@ -196,13 +202,23 @@ impl World {
         for node in due {
             self.boot(node)?;
         }
+        let mut first_to_apply = None;
         for (node, host) in self.hosts.iter_mut().enumerate() {
+            let applied = self.checker.applied();
             if let Some(ended) = host.step(now) {
                 let how = ended.map_or_else(|error| error, |()| "graceful stop".to_owned());
                 self.net.note(format_args!("{} exited: {how}", host.id));
                 self.restart_at.entry(node).or_insert(now + RESTART_DELAY_MS);
             }
+            host.disk.observe();
+            if self.checker.applied() > applied {
+                first_to_apply = Some(node);
+            }
         }
+        if let Some(first) = first_to_apply.and_then(|node| self.hosts.get(node)) {
+            self.reads.applied_by(first, now, &self.hosts, &self.checker);
+        }
+        self.checker.compare_calls(now);
         self.check_invariants();
         if let Some(relays) = self.relays.as_mut().filter(|_| now.is_multiple_of(media::EVERY_MS)) {
             let [callee, backup] = &self.callees;
@@ -481,6 +497,12 @@ impl World {
                 let _over = started.control.calls.hang_up(call.call).await;
             }
         });
+    }
+}
+
+impl Drop for World {
+    fn drop(&mut self) {
+        self.checker.forget_nodes();
     }
 }
 

@@ -48,6 +48,25 @@ fn detects_disks_that_do_not_sync() {
     finds("3", "--calm", "lying-disks", "VIOLATION: committed: ");
 }
 
+/// Returns the first violation of a scenario with the mutant. Others may follow from it.
+fn first_violation(scenario: &str, mutant: &str) -> String {
+    let (_, text) = sim(&["--scenario", scenario, "--nodes", "3", "--mutant", mutant]);
+    let found = text.lines().find(|line| line.contains("VIOLATION: "));
+    found.unwrap_or_else(|| panic!("{mutant}: {text}")).to_owned()
+}
+
+#[test]
+fn detects_an_early_commit_that_the_leader_has_not_synced() {
+    let found = first_violation("early-commits", "commit-without-leader-sync");
+    assert!(found.contains("which is not durable on a quorum"), "{found}");
+}
+
+#[test]
+fn detects_a_checkpoint_without_calls() {
+    let found = first_violation("blackouts", "checkpoint-without-calls");
+    assert!(found.contains("committed: ") && found.contains(" diverged at entry "), "{found}");
+}
+
 #[test]
 fn detects_messages_sent_before_their_commit() {
     finds("3", "--calm", "send-before-commit", ": commit first: sent before committing ");

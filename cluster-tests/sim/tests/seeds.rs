@@ -11,6 +11,9 @@ fn four_seeds_violate_no_invariant() {
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     assert!(text.contains("sim: 4 seeds in "), "{text}");
     assert_eq!(text.matches(", relayed (").count(), 2, "{text}");
+    for count in ["early commits", "reads"] {
+        assert!(text.matches(&format!(", 0 {count}")).count() < 4, "no seed has {count}: {text}");
+    }
 }
 
 #[test]
@@ -60,6 +63,16 @@ fn a_late_proposal_revives_no_call() {
 #[test]
 fn an_empty_majority_starts_no_second_history() {
     play("empty-majority");
+}
+
+#[test]
+fn early_commits_survive_the_loss_of_their_leader_and_a_change_of_voters() {
+    play("early-commits");
+}
+
+#[test]
+fn a_blackout_between_or_during_checkpoints_loses_no_call_and_charges_nothing_twice() {
+    play("blackouts");
 }
 
 /// With this seed, a ping arrives just before failback, while the path to the slots' owner is down.

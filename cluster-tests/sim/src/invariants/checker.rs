@@ -1,6 +1,7 @@
 //! Passes each disk write and SIP datagram to the invariants as it happens, and collects
 //! violations.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use holdline_kit::check::{CommitFirst, at_first_address};
 use holdline_kit::peer::UaMessage;
 use holdline_model::Command;
+use holdline_raft::applied_index;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 
@@ -30,6 +32,45 @@ struct CheckerState {
     violations: Vec<String>,
     /// Whether commits are hidden from `commit_first`.
     commits_hidden: bool,
+    /// The state that each node opened last.
+    watched: BTreeMap<HostId, Watched>,
+    /// The number of restarts from a checkpoint that lacked entries which the node had applied.
+    replays: usize,
+}
+
+#[derive(Debug)]
+struct Watched {
+    state: StateReader,
+    /// The applied mark that was checked last.
+    mark: Option<Vec<u8>>,
+    /// When its calls are compared next.
+    compare_at_ms: u64,
+}
+
+impl CheckerState {
+    /// Checks the entries that a node has applied since the last call.
+    fn observe(&mut self, host: HostId) {
+        let Some(watched) = self.watched.get_mut(&host) else { return };
+        let Some(mark) = watched.state.applied() else { return };
+        if watched.mark.as_ref() != Some(&mark) {
+            watched.mark = Some(mark.clone());
+            self.applied(host, &mark);
+        }
+    }
+
+    fn applied(&mut self, host: HostId, mark: &[u8]) {
+        match self.committed.applied(host, mark) {
+            Ok(_) if self.commits_hidden => {}
+            Ok(accepted) => {
+                for (command, reply) in &accepted {
+                    if let Command::Call(command) = command {
+                        self.commit_first.commit(command, reply);
+                    }
+                }
+            }
+            Err(violation) => self.violations.push(violation),
+        }
+    }
 }
 
 impl Checker {
@@ -44,6 +85,8 @@ impl Checker {
             sequence: Sequence::default(),
             violations: Vec::new(),
             commits_hidden: false,
+            watched: BTreeMap::new(),
+            replays: 0,
         };
         Ok(Self(Arc::new(Mutex::new(state))))
     }
@@ -88,6 +131,45 @@ impl Checker {
     pub fn applied(&self) -> u64 {
         self.0.lock().committed.index()
     }
+
+    /// Returns the index of the last entry that is durable on a node.
+    #[must_use]
+    pub fn last_durable(&self, host: HostId) -> Option<u64> {
+        self.0.lock().committed.last_durable(host)
+    }
+
+    /// Returns the number of voters, or `None` during a membership change.
+    #[must_use]
+    pub fn voters(&self) -> Option<usize> {
+        match self.0.lock().committed.voters.as_slice() {
+            [voters] => Some(voters.len()),
+            _ => None,
+        }
+    }
+
+    /// Returns the number of restarts that began at a checkpoint and had to replay entries.
+    #[must_use]
+    pub fn replays(&self) -> usize {
+        self.0.lock().replays
+    }
+
+    /// Compares the calls in the memory of each node with the reference: as soon as it has caught up
+    /// after its start, and periodically from then on.
+    pub fn compare_calls(&self, now_ms: u64) {
+        let mut state = self.0.lock();
+        let CheckerState { committed, watched, violations, .. } = &mut *state;
+        for (host, node) in watched.iter_mut().filter(|(_, node)| node.compare_at_ms <= now_ms) {
+            if node.mark.is_some() && node.mark == committed.reader().applied() {
+                node.compare_at_ms = now_ms + COMPARE_EVERY_MS;
+                violations.extend(committed.compare_calls(*host, &node.state));
+            }
+        }
+    }
+
+    /// Drops the nodes' states, whose disks refer to this checker.
+    pub fn forget_nodes(&self) {
+        self.0.lock().watched.clear();
+    }
 }
 
 impl DiskObserver for Checker {
@@ -101,22 +183,29 @@ impl DiskObserver for Checker {
         state.violations.extend(violation);
     }
 
-    fn applied(&self, host: HostId, mark: &[u8], hash: StateHash) {
+    fn stored(&self, host: HostId, mark: &[u8], hash: StateHash) {
         let mut state = self.0.lock();
-        let CheckerState { committed, commit_first, violations, commits_hidden, .. } = &mut *state;
-        match committed.applied(host, mark, hash) {
-            Ok(_) if *commits_hidden => {}
-            Ok(accepted) => {
-                for (command, reply) in &accepted {
-                    if let Command::Call(command) = command {
-                        commit_first.commit(command, reply);
-                    }
-                }
-            }
-            Err(violation) => violations.push(violation),
-        }
+        state.applied(host, mark);
+        let violation = state.committed.compare_tables(host, mark, hash);
+        state.violations.extend(violation);
+    }
+
+    fn opened(&self, host: HostId, state: StateReader) {
+        let index = |state: &StateReader| applied_index(&state.applied()?).ok();
+        let checkpoint = index(&state);
+        let mut checker = self.0.lock();
+        let before = checker.watched.insert(host, Watched { state, mark: None, compare_at_ms: 0 });
+        let applied = before.and_then(|before| index(&before.state));
+        checker.replays += usize::from(checkpoint.is_some() && checkpoint < applied);
+    }
+
+    fn observe(&self, host: HostId) {
+        self.0.lock().observe(host);
     }
 }
+
+/// The interval at which the calls of a node are compared.
+const COMPARE_EVERY_MS: u64 = 500;
 
 /// Attaches the checker to the network.
 #[derive(Debug)]
@@ -143,6 +232,7 @@ impl Tap for WireTap {
     fn sent(&mut self, at_us: u64, host: HostId, from: SocketAddr, to: SocketAddr, bytes: &Bytes) {
         let foreign = self.out_of_scope(host, "sent from", from);
         let mut state = self.checker.0.lock();
+        state.observe(host);
         let found = match UaMessage::parse(bytes) {
             Ok(mut message) => {
                 if !self.layout.is_one_scope() {

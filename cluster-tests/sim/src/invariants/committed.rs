@@ -1,27 +1,31 @@
-//! Invariants: an applied entry is durable on a majority and is never truncated, and nodes with the
-//! same applied index have the same state.
+//! Invariants: when a node applies an entry, it is durable on a quorum, and it is never truncated.
+//! Nodes with the same applied index have the same state.
 //!
-//! The checker replays the log into a reference state, using the production state machine. A node's
-//! state hash after entry `i` must equal the reference hash after entry `i`, so a node that skips,
-//! repeats or reorders an entry is detected immediately.
+//! Only the disks count, and not what the leader knows, because an owner may apply an entry first.
+//!
+//! The checker replays the log into a reference state, using the production state machine. The hash
+//! of a node's checkpoint at entry `i` must equal the reference hash after entry `i`, so a node that
+//! skips, repeats or reorders an entry is detected. The calls in its memory are compared too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_model::{CallChange, Command, GroupId, Reply};
+use holdline_model::{CallChange, Command, GroupId, NodeId, Reply};
 use holdline_raft::{Replay, applied_index};
 use holdline_storage::{SnapshotStore, StateReader, StateStore};
 use tempfile::TempDir;
 
 use super::balance::Charges;
+use crate::config;
 use crate::disk::{Disk, DiskObserver, StateHash};
 use crate::net::HostId;
 
 /// The durable log entries of all nodes, and the reference state.
 #[derive(Debug)]
 pub struct Committed {
-    nodes: usize,
+    /// The voters of the last membership replayed. A joint membership has two sets.
+    pub voters: Vec<BTreeSet<NodeId>>,
     replay: Replay,
     disk: Disk,
     /// The index of the last entry replayed.
@@ -32,6 +36,8 @@ pub struct Committed {
     replayed: BTreeMap<u64, Bytes>,
     /// The reference state's hash after each entry.
     hashes: BTreeMap<u64, StateHash>,
+    /// The applied mark of each entry, which names its leader.
+    marks: BTreeMap<u64, Vec<u8>>,
     /// The number of admissions that reached the log after they had expired.
     pub expired_admissions: usize,
     /// The charges of the tenant that pays for its calls.
@@ -50,7 +56,9 @@ struct NoObserver;
 impl DiskObserver for NoObserver {
     fn durable(&self, _host: HostId, _index: u64, _entry: &Bytes) {}
     fn removed(&self, _host: HostId, _from: u64, _to: u64, _purged: bool) {}
-    fn applied(&self, _host: HostId, _mark: &[u8], _hash: StateHash) {}
+    fn stored(&self, _host: HostId, _mark: &[u8], _hash: StateHash) {}
+    fn opened(&self, _host: HostId, _state: StateReader) {}
+    fn observe(&self, _host: HostId) {}
 }
 
 impl Committed {
@@ -62,16 +70,18 @@ impl Committed {
         let dir = crate::os::unseeded(tempfile::tempdir)?;
         let snapshots = SnapshotStore::open(dir.path())?;
         let disk = Disk::new(HostId(usize::MAX), Arc::new(NoObserver));
+        // It never crashes, and a flush after each entry would copy its tables.
+        disk.lie();
         let state = StateStore::open(Arc::new(disk.clone()), GroupId(0), &snapshots)?;
-        let state = state.unbuffered();
         Ok(Self {
-            nodes,
+            voters: vec![(0..nodes).map(config::node_id).collect()],
             replay: Replay::new(state),
             disk,
             index: None,
             entries: BTreeMap::new(),
             replayed: BTreeMap::new(),
             hashes: BTreeMap::new(),
+            marks: BTreeMap::new(),
             expired_admissions: 0,
             charges: Charges::default(),
             _dir: dir,
@@ -95,6 +105,14 @@ impl Committed {
         self.entries.entry(index).or_default().entry(entry.clone()).or_default().insert(host);
     }
 
+    /// Returns the index of the last entry that is durable on a node.
+    #[must_use]
+    pub fn last_durable(&self, host: HostId) -> Option<u64> {
+        self.entries.iter().rev().find_map(|(index, versions)| {
+            versions.values().any(|hosts| hosts.contains(&host)).then_some(*index)
+        })
+    }
+
     /// Records that entries were removed from a node's log. Truncating an applied entry is a
     /// violation; truncating a conflicting entry or purging is not.
     pub fn removed(&mut self, host: HostId, from: u64, to: u64, purged: bool) -> Option<String> {
@@ -112,25 +130,18 @@ impl Committed {
         violation
     }
 
-    /// Checks a node's state at an applied mark. Returns the accepted commands that no node had
+    /// Checks the entries up to a node's applied mark. Returns the accepted commands that no node had
     /// applied before.
     ///
     /// # Errors
     /// Describes the violation.
-    pub fn applied(
-        &mut self,
-        host: HostId,
-        mark: &[u8],
-        hash: StateHash,
-    ) -> Result<Vec<(Command, Reply)>, String> {
+    pub fn applied(&mut self, host: HostId, mark: &[u8]) -> Result<Vec<(Command, Reply)>, String> {
         let index = applied_index(mark).map_err(|error| format!("committed: {host}: {error}"))?;
         let mut accepted = Vec::new();
         while self.index.is_none_or(|applied| applied < index) {
             let next = self.index.map_or(0, |applied| applied + 1);
-            let entry = self.majority(next).ok_or_else(|| {
-                format!(
-                    "committed: {host} applied entry {next}, which is not durable on a majority"
-                )
+            let entry = self.on_quorum(next).ok_or_else(|| {
+                format!("committed: {host} applied entry {next}, which is not durable on a quorum")
             })?;
             let replayed = self.replay.apply(&entry);
             let replayed = replayed.map_err(|error| format!("committed: entry {next}: {error}"))?;
@@ -141,25 +152,49 @@ impl Committed {
             accepted.extend(replayed.accepted().cloned());
             self.index = Some(replayed.index);
             self.hashes.insert(replayed.index, self.disk.state_hash());
+            self.marks.extend(self.reader().applied().map(|mark| (next, mark)));
             self.replayed.insert(next, entry);
-        }
-        match self.hashes.get(&index) {
-            Some(expected) if !expected.matches(hash) => {
-                Err(format!("committed: the state of {host} diverged at entry {index}"))
-            }
-            Some(_) => Ok(accepted),
-            None => {
-                Err(format!("committed: {host} applied entry {index}, which was never replayed"))
+            if let Some(voters) = replayed.voters {
+                self.voters = voters;
             }
         }
+        if self.marks.get(&index).is_none_or(|expected| expected != mark) {
+            return Err(format!("committed: {host} applied another entry {index} than the quorum"));
+        }
+        Ok(accepted)
     }
 
-    fn majority(&self, index: u64) -> Option<Bytes> {
-        let versions = self.entries.get(&index)?;
-        let held = |(entry, hosts): (&Bytes, &BTreeSet<HostId>)| {
-            (hosts.len() * 2 > self.nodes).then(|| entry.clone())
+    /// Compares a node's tables with the reference. Call [`Committed::applied`] first.
+    #[must_use]
+    pub fn compare_tables(&self, host: HostId, mark: &[u8], hash: StateHash) -> Option<String> {
+        let index = applied_index(mark).ok()?;
+        let is_equal = self.hashes.get(&index)?.matches(hash);
+        (!is_equal).then(|| format!("committed: the state of {host} diverged at entry {index}"))
+    }
+
+    /// Compares the calls of a node that has applied the last entry with the reference.
+    #[must_use]
+    pub fn compare_calls(&self, host: HostId, state: &StateReader) -> Option<String> {
+        let reference = self.reader();
+        let mut slots = reference.slots().into_iter().map(|record| record.slot);
+        let slot = slots.find(|slot| {
+            state.encoded_calls_of_slot(*slot) != reference.encoded_calls_of_slot(*slot)
+        })?;
+        let index = self.index();
+        Some(format!("committed: the calls of {host} in slot {slot} diverged at entry {index}"))
+    }
+
+    /// Returns the entry that a quorum stores at the next index. Either half of a joint membership
+    /// is enough, because the leader may already use the membership that follows it.
+    fn on_quorum(&self, index: u64) -> Option<Bytes> {
+        let is_quorum = |hosts: &BTreeSet<HostId>| {
+            self.voters.iter().any(|voters| {
+                let votes = hosts.iter().filter(|host| voters.contains(&config::node_id(host.0)));
+                votes.count() * 2 > voters.len()
+            })
         };
-        versions.iter().find_map(held)
+        let mut versions = self.entries.get(&index)?.iter();
+        versions.find_map(|(entry, hosts)| is_quorum(hosts).then(|| entry.clone()))
     }
 }
 
@@ -185,15 +220,19 @@ mod tests {
     }
 
     #[test]
-    fn detects_applying_an_entry_that_is_not_durable_on_a_majority() {
+    fn detects_applying_an_entry_that_is_not_durable_on_a_quorum() {
         let mut committed = committed();
-        committed.durable(HostId(0), 0, &entry(0));
-        assert!(
-            committed
-                .applied(HostId(0), &mark(0), StateHash::default())
-                .unwrap_err()
-                .contains("not durable on a majority")
-        );
+        committed.voters = vec![[0, 1].map(config::node_id).into()];
+        // The second of these is a learner.
+        for host in [HostId(0), HostId(2)] {
+            committed.durable(host, 0, &entry(0));
+            let error = committed.applied(HostId(0), &mark(0)).unwrap_err();
+            assert!(error.contains("not durable on a quorum"), "{error}");
+        }
+        committed.durable(HostId(1), 0, &entry(0));
+        assert!(committed.applied(HostId(0), &mark(0)).unwrap().is_empty());
+        let of_term_two = [Format::OLDEST.0, 2, 1, 0];
+        assert!(committed.applied(HostId(2), &of_term_two).unwrap_err().contains("another entry"));
     }
 
     #[test]
@@ -203,10 +242,10 @@ mod tests {
             committed.durable(*host, 0, &entry(0));
         }
         committed.durable(HostId(2), 0, &entry(1));
-        let error = committed.applied(HostId(0), &mark(0), StateHash::default()).unwrap_err();
+        assert!(committed.applied(HostId(0), &mark(0)).unwrap().is_empty());
+        let error = committed.compare_tables(HostId(0), &mark(0), StateHash::default()).unwrap();
         assert!(error.contains("diverged"), "{error}");
-        let hash = committed.hashes[&0];
-        assert!(committed.applied(HostId(1), &mark(0), hash).unwrap().is_empty());
+        assert_eq!(committed.compare_tables(HostId(1), &mark(0), committed.hashes[&0]), None);
         assert_eq!(committed.removed(HostId(2), 0, 1, false), None, "it was never committed");
         assert_eq!(committed.removed(HostId(1), 0, 1, true), None, "purging is allowed");
         assert!(committed.removed(HostId(0), 0, 1, false).is_some());

@@ -4,7 +4,8 @@
 //! |---|---|---|
 //! | `leader` | election safety | every step |
 //! | `owner` | one owner per slot and epoch, and one active owner per slot outside planned moves | every step |
-//! | `committed` | applied entries are durable on a majority; equal applied index, equal state | every write |
+//! | `committed` | applied entries are durable on a quorum; equal applied index, equal state | every step, sync, datagram and checkpoint |
+//! | `reads` | a linearizable read includes whatever any node had applied | after early commits, and once a second |
 //! | `CommitFirst` (kit) | no message precedes its commit; retransmissions are identical | every datagram |
 //! | `sequence` | CSeq and SDP versions never decrease | every datagram |
 //! | `scope` | no node binds or sends from a SIP address outside its scope | every datagram |
@@ -29,6 +30,7 @@ pub mod convergence;
 pub mod leader;
 pub mod media;
 pub mod owner;
+pub mod reads;
 pub mod sequence;
 pub mod sites;
 pub mod tolerance;

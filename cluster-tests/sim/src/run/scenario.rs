@@ -32,6 +32,11 @@ pub enum Scenario {
     EmptyMajority,
     /// One, two or all nodes stall or are cut off briefly, which must cause no takeover.
     Stalls,
+    /// The leader loses power before it syncs an entry of a distant owner, and the next one just
+    /// after an early commit. A voter is then demoted and promoted. It needs three nodes.
+    EarlyCommits,
+    /// All nodes lose power between two checkpoints, and during one.
+    Blackouts,
 }
 
 impl Run {
@@ -52,6 +57,8 @@ impl Run {
             }
             Scenario::LateDelivery => return self.deliver_late(follower),
             Scenario::Stalls => return self.stall(leader, follower),
+            Scenario::EarlyCommits => return self.commit_early(),
+            Scenario::Blackouts => return self.black_out(),
             Scenario::SlowEverywhere => return self.slow_down(),
             Scenario::EmptyMajority => return self.empty_majority(follower),
         };

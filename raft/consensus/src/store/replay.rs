@@ -1,9 +1,10 @@
 //! Applies log entries outside Raft, for checkers that inspect a log.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use holdline_apply::apply_proposal;
-use holdline_model::{Command, Reply};
+use holdline_model::{Command, NodeId, Reply};
 use holdline_storage::{StateReader, StateStore};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
@@ -26,6 +27,8 @@ pub struct ReplayedEntry {
     pub commands: Vec<(Command, Reply)>,
     /// The commands that had expired and were not applied.
     pub expired: Vec<Command>,
+    /// The voters of a membership entry. A joint membership has two sets.
+    pub voters: Option<Vec<BTreeSet<NodeId>>>,
 }
 
 impl Replay {
@@ -41,7 +44,7 @@ impl Replay {
         self.state.reader()
     }
 
-    /// Applies an encoded log entry in the same way as the state machine.
+    /// Applies an encoded log entry in the same way as the state machine, and writes a checkpoint.
     ///
     /// # Errors
     /// The entry cannot be decoded, or the state cannot be written.
@@ -51,6 +54,7 @@ impl Replay {
         let mut batch = self.state.batch();
         let mut commands = Vec::new();
         let mut expired = Vec::new();
+        let mut voters = None;
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(entries) => {
@@ -63,12 +67,14 @@ impl Replay {
                 }
             }
             EntryPayload::Membership(membership) => {
+                voters = Some(membership.get_joint_config().clone());
                 let stored = StoredMembership::new(Some(id), membership);
                 batch.put_membership(&to_bytes(&stored)?);
             }
         }
         batch.commit(&to_bytes(&id)?).map_err(io::Error::other)?;
-        Ok(ReplayedEntry { index: id.index, commands, expired })
+        self.state.flush().map_err(io::Error::other)?;
+        Ok(ReplayedEntry { index: id.index, commands, expired, voters })
     }
 }
 
