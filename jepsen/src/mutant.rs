@@ -26,8 +26,9 @@ const fn mutant(
     Mutant { name, about, run, checker }
 }
 
-/// All mutants.
-pub const ALL: [Mutant; 17] = [
+/// The mutants that real processes show reliably. `commit-without-leader-sync` harms a call only if
+/// the power fails during one particular sync, so the simulation detects that one.
+pub const ALL: [Mutant; 18] = [
     mutant(
         "ack-before-sync",
         "log entries are acknowledged before they are synced",
@@ -104,6 +105,13 @@ pub const ALL: [Mutant; 17] = [
         "snapshots omit tombstones",
         "--fault kill-long --rate 20",
         "converge",
+    ),
+    mutant(
+        "checkpoint-without-calls",
+        "a checkpoint omits the changed calls",
+        // The rate brings the first checkpoint before the last cut.
+        "--fault power-cut-all,power-cut-all,power-cut-all --rate 20",
+        "Dropped|Stranded|WrongCdr|call-leak|converge",
     ),
     mutant(
         "bucket-refilled-on-takeover",

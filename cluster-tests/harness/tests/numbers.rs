@@ -29,9 +29,10 @@ fn write_numbers(cluster: &Cluster, entries: usize) -> String {
     path.display().to_string()
 }
 
+/// Returns the bytes written to the log. The state is written only at checkpoints.
 pub(crate) async fn written_bytes(cluster: &Cluster, id: u64) -> f64 {
     let metrics = cluster.admin(id).metrics().await.unwrap();
-    metrics.sum("holdline_storage_written_bytes_total", &["store=\"state\""])
+    metrics.sum("holdline_storage_written_bytes_total", &["store=\"log\""])
 }
 
 #[tokio::test]

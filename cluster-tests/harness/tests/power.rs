@@ -1,13 +1,41 @@
-//! No acknowledged data is lost when all nodes are killed or lose power at once.
+//! No acknowledged data is lost when all nodes are killed or lose power at once. The nodes restart
+//! from a checkpoint and replay the rest, which must charge no call twice.
 
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Volume};
 use holdline_cluster_tests::report_skip;
 use holdline_cluster_tests::stage::Stage;
+use holdline_model::GroupId;
+use holdline_storage::{CdrQuery, RocksEngine, RocksOptions, SnapshotStore, StateStore};
+
+use crate::balance::{assert_reconciles, make_prepaid};
+use crate::configuration::cli;
 
 const LIMIT: Duration = Duration::from_secs(40);
 const VOLUME_BYTES: u64 = 256 << 20;
+const PAID: &str = "10000";
+/// A round is repeated if its strike happened to follow a checkpoint.
+const MAX_ROUNDS: usize = 5;
+
+/// Returns options with a checkpoint about once a round, because each snapshot begins with one.
+fn options() -> ClusterOptions {
+    let raft = vec![("snapshot_threshold".to_owned(), 150), ("trailing_logs".to_owned(), 100)];
+    ClusterOptions { raft, ..ClusterOptions::default() }
+}
+
+/// Returns whether a stopped node has a checkpoint with active calls and with some CDRs, but fewer
+/// than `cdrs`. It then has to replay the end of a call on top of an earlier charge.
+fn must_replay_charges(data_dir: &Path, cdrs: usize) -> bool {
+    let engine = RocksEngine::open(&data_dir.join("db"), &RocksOptions::default()).unwrap();
+    let snapshots = SnapshotStore::open(&data_dir.join("snapshots")).unwrap();
+    let state = StateStore::open(Arc::new(engine), GroupId(0), &snapshots).unwrap().reader();
+    let has_calls = state.count_calls().unwrap().values().any(|counts| counts.active() > 0);
+    let stored = state.cdrs(&CdrQuery { limit: 1_000, ..CdrQuery::default() });
+    has_calls && stored.is_ok_and(|page| (1..cdrs).contains(&page.cdrs.len()))
+}
 
 /// Places `count` half-second calls, one every 15 ms.
 async fn traffic(stage: &mut Stage, count: usize) -> Vec<String> {
@@ -16,17 +44,19 @@ async fn traffic(stage: &mut Stage, count: usize) -> Vec<String> {
 
 /// Stops all nodes at once with `strike` while calls are starting, active and ending, and then
 /// restarts them.
-async fn all_gone_at_once(
-    mut stage: Stage,
-    mut strike: impl FnMut(&mut Cluster),
-    rounds: usize,
-) -> Stage {
-    for _ in 0..rounds {
+async fn all_gone_at_once(mut stage: Stage, mut strike: impl FnMut(&mut Cluster)) -> Stage {
+    make_prepaid(&stage.cluster);
+    cli(&stage.cluster, &format!("tenant top-up caller {PAID}"));
+    let mut has_replayed = false;
+    for round in 1..=MAX_ROUNDS {
         let held = stage.bring_up(40, 2).await.unwrap();
         let over = traffic(&mut stage, 60).await;
         // Do not wait, so that the last calls are in different phases when the nodes stop.
         let before = stage.cdrs().await.unwrap();
         strike(&mut stage.cluster);
+        // Only this node's database is opened, so the others recover on their own.
+        let data_dir = &stage.cluster.node(1).unwrap().data_dir;
+        has_replayed |= must_replay_charges(data_dir, before.len());
         for id in 1..=3 {
             stage.cluster.restart(id).unwrap();
         }
@@ -43,19 +73,24 @@ async fn all_gone_at_once(
         stage.wait_over(&over).await.unwrap();
         stage.hang_up(&held).await.unwrap();
         stage.expect_unharmed([over, held].concat()).await.unwrap();
+        assert_reconciles(&stage.cluster, PAID).await;
+        if has_replayed && round >= 2 {
+            break;
+        }
     }
+    assert!(has_replayed, "no strike fell between a checkpoint and a later CDR");
     stage
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_nodes_killed_at_once_lose_nothing() {
-    let stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
+    let stage = Stage::open(&options(), 1).await.unwrap();
     let kill = |cluster: &mut Cluster| {
         for id in 1..=3 {
             cluster.kill(id).unwrap();
         }
     };
-    let stage = all_gone_at_once(stage, kill, 2).await;
+    let stage = all_gone_at_once(stage, kill).await;
     stage.cluster.pass().unwrap();
 }
 
@@ -66,7 +101,7 @@ async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
         return;
     }
     let site = holdline_cluster_tests::cluster::Site::claim(3).unwrap();
-    let mut stage = Stage::open_at(site, &ClusterOptions::default(), 1).unwrap();
+    let mut stage = Stage::open_at(site, &options(), 1).unwrap();
     let dir = stage.cluster.dir().to_owned();
     let mut volumes = Vec::new();
     for id in 1..=3 {
@@ -88,7 +123,7 @@ async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
             volume.mount().unwrap();
         }
     };
-    let mut stage = all_gone_at_once(stage, cut, 2).await;
+    let mut stage = all_gone_at_once(stage, cut).await;
     for id in 1..=3 {
         stage.cluster.kill(id).unwrap();
     }

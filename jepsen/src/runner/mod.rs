@@ -52,7 +52,7 @@ const WARM_UP: Duration = Duration::from_secs(3);
 /// The number of calls placed after the last fault is healed.
 const FRESH: usize = 12;
 /// Time limit for all nodes to report the same final state. It exceeds the lifetime of tombstones,
-/// because on a busy host a sweep falls between any two reads until they are gone.
+/// because on a busy host one expires between any two reads until they are gone.
 const SAME_LIMIT: Duration = Duration::from_secs(50);
 /// The interval between two kills while the API places calls.
 const KILLS_APART: Duration = Duration::from_secs(10);
