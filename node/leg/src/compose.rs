@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use holdline_model::negotiation::{Carrier, RequestId};
-use holdline_model::{AckBody, Dialog, Flow, LegId, Sdp, SessionTimer, Target};
+use holdline_model::{AckBody, CallIdentifier, Dialog, Flow, LegId, Sdp, SessionTimer, Target};
 use holdline_routing::{OurVia, is_sips};
 use holdline_sdp::describe;
 use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
@@ -99,7 +99,8 @@ impl LegView<'_> {
     pub fn invite(&self, content: &Message, is_parallel: bool) -> Option<Bytes> {
         let target = self.target?;
         let contact = self.contact_on(target.flow, is_sips(&target.uri));
-        let mut builder = self.initial(target, content.method(), None, next_max_forwards(content));
+        let mut builder =
+            self.initial(target, content.method(), None, initial_max_forwards(content));
         // A MESSAGE and its 2xx must not have a Contact (RFC 3428 sections 4 and 7).
         if *content.method() != Method::Message {
             builder = builder.header(HeaderName::Contact, with_features(contact, content));
@@ -503,6 +504,14 @@ fn is_replaced(body: &Body<'_>, name: &str) -> bool {
 /// Returns our Contact with the feature tags of the Contact that it replaces.
 fn with_features(contact: impl std::fmt::Display, content: &Message) -> String {
     format!("{contact}{}", header_policy::feature_tags(content))
+}
+
+/// Halves Max-Forwards for a request that this or another cluster has sent. Each pass through a cluster
+/// is a call with a CDR, so a loop between clusters must end after 8 passes and not after 70.
+fn initial_max_forwards(request: &Message) -> u32 {
+    let hops = next_max_forwards(request);
+    let is_from_cluster = CallIdentifier::from_tag(request.call_id().as_bytes()).is_some();
+    if is_from_cluster { hops.min(DEFAULT_MAX_FORWARDS).div_ceil(2) } else { hops }
 }
 
 fn next_max_forwards(request: &Message) -> u32 {

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use holdline_leg::reply::{self, ErrorResponse};
 use holdline_model::limit::Operation;
-use holdline_model::{CallId, CallIdentifier, IdentifierKind, LegId, Millis, Name, SlotId};
+use holdline_model::{
+    CallId, CallIdentifier, IdentifierKey, IdentifierKind, LegId, Millis, Name, SlotId,
+};
 use holdline_routing::Routing;
 use holdline_sip::message::{Message, Method, ReceivedRequest};
 
@@ -266,7 +268,7 @@ impl CallEngine {
         if message.max_forwards() == Some(0) {
             return Some(RejectReason::TooManyHops.with(ErrorResponse::TooManyHops));
         }
-        if is_loop(message) {
+        if is_loop(message, self.registrar.directory.identifier_key()) {
             return Some(RejectReason::Merged.with(ErrorResponse::Merged));
         }
         if reply::has_bad_extension(message) {
@@ -299,11 +301,12 @@ impl CallEngine {
 
 /// Returns whether an INVITE is our own, returning for the same number. It would loop until
 /// Max-Forwards runs out (RFC 3261 section 16.3, RFC 5393). For a different number it is a spiral
-/// and counts as a new call.
-pub(super) fn is_loop(invite: &Message) -> bool {
+/// and counts as a new call. So does another cluster's INVITE, whose Call-ID is not signed with `key`.
+pub(super) fn is_loop(invite: &Message, key: Option<IdentifierKey>) -> bool {
     let identifier = CallIdentifier::from_tag(invite.call_id().as_bytes());
-    let is_ours =
-        identifier.is_some_and(|identifier| identifier.kind == IdentifierKind::CalleeCallId);
+    let is_ours = identifier.zip(key).is_some_and(|(identifier, key)| {
+        identifier.kind == IdentifierKind::CalleeCallId && !key.is_forged(&identifier)
+    });
     let dialled = invite.request_uri().map(Routing::number);
     // The To header that we sent holds the originally dialed number.
     is_ours && dialled == Some(Routing::number(invite.to().uri))

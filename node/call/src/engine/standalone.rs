@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdline_leg::header_policy::{DIALOG_EVENT, MESSAGE_SUMMARY_EVENT};
 use holdline_leg::reply::{self, ErrorResponse};
 use holdline_model::limit::Operation;
-use holdline_model::{CallId, Epoch, Millis, SlotId, StandaloneRecord};
+use holdline_model::{CallId, Epoch, IdentifierKey, Millis, SlotId, StandaloneRecord};
 use holdline_registrar::hash_request;
 use holdline_sip::message::{HeaderName, Method, ReceivedRequest};
 
@@ -80,7 +80,12 @@ impl StandaloneTable {
     }
 
     /// Returns the rejection of a request that is unacceptable from any sender.
-    fn check(&self, options: &CallOptions, request: &ReceivedRequest) -> Option<Rejection> {
+    fn check(
+        &self,
+        options: &CallOptions,
+        key: Option<IdentifierKey>,
+        request: &ReceivedRequest,
+    ) -> Option<Rejection> {
         let message = &request.message;
         let (package, _) = token_and(message, HeaderName::Event, "");
         let is_one_of = |all: &[&str]| all.iter().any(|name| name.eq_ignore_ascii_case(package));
@@ -96,7 +101,7 @@ impl StandaloneTable {
             RejectReason::TooLong.with(ErrorResponse::TooLong)
         } else if message.max_forwards() == Some(0) {
             RejectReason::TooManyHops.with(ErrorResponse::TooManyHops)
-        } else if super::out_of_dialog::is_loop(message) {
+        } else if super::out_of_dialog::is_loop(message, key) {
             RejectReason::Merged.with(ErrorResponse::Merged)
         } else if reply::has_bad_extension(message) {
             RejectReason::BadExtension.with(ErrorResponse::BadExtension)
@@ -156,7 +161,8 @@ impl CallEngine {
         if self.standalone.contains(id) {
             return self.feed_standalone(now, id, StandaloneInput::Initial(request));
         }
-        if let Some(rejection) = self.standalone.check(&self.env.options, &request) {
+        let key = self.registrar.directory.identifier_key();
+        if let Some(rejection) = self.standalone.check(&self.env.options, key, &request) {
             return self.out.reject(&request, rejection);
         }
         if self.is_held_or_shed(now, &request) {

@@ -13,6 +13,7 @@ mod balance;
 mod bounds;
 mod cancel;
 mod carrier_registration;
+mod clusters;
 mod commit_before_send;
 mod drain;
 mod early_dialogs;

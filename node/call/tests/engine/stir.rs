@@ -35,7 +35,7 @@ const CALLERS_DATE: &str = "Thu, 01 Jan 1970 00:16:38 GMT";
 
 /// Each signature differs, as with ECDSA. A received one is valid if it is `good`.
 #[derive(Debug, Default)]
-struct Keys {
+pub(super) struct Keys {
     signatures: AtomicU8,
     fetched: Mutex<BTreeMap<String, Result<(), Cause>>>,
 }
@@ -103,7 +103,7 @@ fn verifying(policy: VerifyPolicy) -> (World, Arc<Keys>) {
     world(|trunks, _| trunks[0].policy.stir.verify = policy)
 }
 
-fn call(id: &str, from: &str, to: &str, fields: &str) -> String {
+pub(super) fn call(id: &str, from: &str, to: &str, fields: &str) -> String {
     invite_to(id, to, SDP)
         .replace("From: \"Alice\" <sip:alice@", &format!("From: <sip:{from}@"))
         .replace("X-Custom:", &format!("{fields}X-Custom:"))
@@ -142,7 +142,7 @@ fn decoded(identity: &str, part: usize) -> String {
 }
 
 /// Returns the claims of each PASSporT in an INVITE.
-fn claims(invite: &Message) -> Vec<Value> {
+pub(super) fn claims(invite: &Message) -> Vec<Value> {
     let all = values(invite, "Identity");
     all.iter().map(|identity| serde_json::from_str(&decoded(identity, 1)).unwrap()).collect()
 }
