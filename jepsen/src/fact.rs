@@ -260,7 +260,7 @@ pub enum Channel {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventFact {
     pub channel: Channel,
-    /// The `webhook-id`, or the `id` in the stream.
+    /// The `webhook-id` without its time, or the `id` in the stream.
     pub id: String,
     pub body: String,
     /// Whether the receiver responded with 2xx.

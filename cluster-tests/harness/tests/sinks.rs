@@ -213,7 +213,7 @@ async fn a_restored_cluster_adds_its_cdrs_to_those_that_postgres_has() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs confluent-kafka from PyPI; run by make chaos"]
-async fn kafka_gets_every_cdr_under_its_id_across_a_change_of_leader() {
+async fn kafka_gets_every_cdr_under_its_key_across_a_change_of_leader() {
     let mut stage = open().await;
     let python = std::env::var("KAFKA_PYTHON").expect("KAFKA_PYTHON has confluent-kafka");
     let mut command = Command::new(python);
@@ -235,7 +235,8 @@ async fn kafka_gets_every_cdr_under_its_id_across_a_change_of_leader() {
     stage.cluster.kill(leader).unwrap();
     all.extend(calls(&mut stage, 20, leader % 3 + 1).await);
     caught_up(&stage, "cdrs").await;
-    let line = |cdr: &CdrView| format!("{} {}", cdr.id, serde_json::to_string(cdr).unwrap());
+    let line =
+        |cdr: &CdrView| format!("{}-{} {}", cdr.id, cdr.call, serde_json::to_string(cdr).unwrap());
     let expected: BTreeSet<_> = all.iter().map(line).collect();
     until("all messages", async || BTreeSet::from_iter(printed("message ")) == expected).await;
     stage.cluster.pass().unwrap();

@@ -68,7 +68,10 @@ impl Receiver {
         let check = |(headers, body): &(HeaderMap, String)| {
             let event: Value = serde_json::from_str(body).unwrap();
             let seconds: u64 = headers["webhook-timestamp"].to_str().unwrap().parse().unwrap();
-            let id = event["id"].as_str().unwrap();
+            let id = headers["webhook-id"].to_str().unwrap();
+            // The time distinguishes it from another cluster's event with the same ID.
+            let (of_event, time) = id.rsplit_once('_').unwrap();
+            assert!(event["id"] == of_event && time.parse::<u64>().is_ok(), "{id}");
             let at = Millis(seconds * 1_000);
             for (name, value) in holdline_http::webhook_headers(id, body, at, Some(key), None) {
                 assert_eq!(headers[name], value);

@@ -99,5 +99,6 @@ async fn respond(
         "callback" => Channel::Callback,
         _ => return server.instruct(&path, id, body).await,
     };
+    let id = id.rsplit_once('_').map(|(event, _time)| event.to_owned()).unwrap_or_default();
     (server.receive(channel, id, body).await, String::new())
 }

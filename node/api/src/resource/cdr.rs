@@ -96,8 +96,8 @@ pub const RESTORED_HEADER: ResponseHeader = ResponseHeader {
 /// The call detail record (CDR) of one ended call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct CdrView {
-    /// The CDR's unique id: its position in the replicated log, identical on every node. A restore
-    /// starts a new generation of ids.
+    /// The CDR's id: its position in the replicated log, identical on every node. A restore starts a
+    /// new generation of ids. Among several clusters, it is unique together with `call`.
     #[view(tenant, column = "ID")]
     #[serde(with = "as_text")]
     #[schema(value_type = schema::CdrId)]

@@ -2,12 +2,13 @@
 
 use holdline_api::CdrView;
 use holdline_config::Destination;
-use holdline_model::{Cdr, CdrId, Name, PlannedBatch};
+use holdline_model::{CallId, Cdr, CdrId, Name, PlannedBatch};
 
 /// One CDR in the format of a sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) id: CdrId,
+    pub(super) call: CallId,
     pub(super) tenant: Name,
     /// A JSON object or a line of CSV, without a line ending.
     pub(super) text: String,
@@ -45,7 +46,13 @@ impl Record {
             Destination::S3(sink) if sink.is_csv => view.csv(),
             _ => serde_json::to_string(&view).expect("all map keys are strings"),
         };
-        Self { id: cdr.id, tenant: cdr.tenant.clone(), text }
+        Self { id: cdr.id, call: cdr.call, tenant: cdr.tenant.clone(), text }
+    }
+
+    /// Returns a key that no CDR of any other cluster has, because the ID of a call is random. Unlike
+    /// the cluster's ID, it stays the same when a restored cluster delivers the CDR again.
+    pub(super) fn key(&self) -> String {
+        format!("{}-{}", self.id, self.call)
     }
 }
 
@@ -53,5 +60,22 @@ impl Batch {
     pub(super) fn json_array(&self) -> String {
         let texts: Vec<_> = self.records.iter().map(|record| record.text.as_str()).collect();
         format!("[{}]", texts.join(","))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdline_model::SlotId;
+
+    use super::*;
+
+    #[test]
+    fn cdrs_of_two_clusters_at_the_same_log_position_have_different_keys() {
+        let keys = [1, 2].map(|nonce| {
+            let id = CdrId { index: 4711, position: 0 };
+            let call = CallId { slot: SlotId(3), nonce };
+            Record { id, call, tenant: "acme".into(), text: String::new() }.key()
+        });
+        assert_eq!(keys, ["4711.0-00030000000000000001", "4711.0-00030000000000000002"]);
     }
 }

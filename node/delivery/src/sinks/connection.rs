@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `postgres` | changes nothing: the rows and a copy of the cursor are one transaction |
 //! | `s3` | replaces its own object, whose name was committed before the first write |
-//! | `https`, `kafka` | arrives twice, and the receiver recognizes each CDR by its ID |
+//! | `https`, `kafka` | arrives twice, and the receiver recognizes each CDR by its ID and call |
 //!
 //! An error of the kind [`io::ErrorKind::InvalidInput`] means that the destination rejected the
 //! content of a batch. No error contains a secret.
@@ -51,7 +51,9 @@ impl Connection {
                 position = database.position();
                 Connector::Postgres(Box::new(database))
             }
-            Destination::S3(sink) => Connector::S3(Box::new(s3::S3::new(sink, roots)?)),
+            Destination::S3(sink) => {
+                Connector::S3(Box::new(s3::S3::new(sink, roots, claim.cluster_id)?))
+            }
             Destination::Https(webhook) => {
                 let [cluster, sink] = [claim.cluster_name.as_str(), config.name.as_str()]
                     .map(serde_json::Value::from);
@@ -77,7 +79,7 @@ impl Connection {
             (Connector::S3(bucket), _) => bucket.write(batch).await,
             (Connector::Kafka(topic), _) => in_time(Box::pin(topic.write(batch, now))).await,
             (Connector::Https { client, webhook, envelope }, Some((first, last))) => {
-                let id = format!("cdrs_{}_{}", first.id, last.id).replace('.', "-");
+                let id = format!("cdrs_{}_{}", first.key(), last.id).replace('.', "-");
                 let body = format!(r#"{envelope},"data":{}}}"#, batch.json_array());
                 let secret = webhook.secret.as_deref();
                 let authorization = webhook.authorization.as_deref();

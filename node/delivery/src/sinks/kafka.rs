@@ -1,4 +1,4 @@
-//! Kafka: one message for each CDR, keyed by its ID and acknowledged by all in-sync replicas.
+//! Kafka: one message for each CDR, keyed by its ID and call, and acknowledged by all in-sync replicas.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -69,7 +69,7 @@ impl Kafka {
         let timestamp = i64::try_from(now.0).ok().and_then(DateTime::from_timestamp_millis);
         let mut shares = vec![Vec::new(); self.0.len()];
         for record in &batch.records {
-            let key = record.id.to_string().into_bytes();
+            let key = record.key().into_bytes();
             // A repeat must reach the same partition, so that compaction removes it.
             let hash = key
                 .iter()

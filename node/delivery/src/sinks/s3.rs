@@ -1,4 +1,5 @@
-//! S3-compatible storage: one object for each batch, named by the batch's committed bounds.
+//! S3-compatible storage: one object for each batch, named by the cluster's ID and the batch's
+//! committed bounds.
 
 use std::io;
 use std::time::Duration;
@@ -14,28 +15,35 @@ use super::batch::Batch;
 #[derive(Debug)]
 pub(super) struct S3 {
     sink: S3Sink,
+    cluster_id: u64,
     bucket: Bucket,
     client: Client,
 }
 
 impl S3 {
-    pub(super) fn new(sink: &S3Sink, roots: Vec<Vec<u8>>) -> io::Result<Self> {
+    pub(super) fn new(sink: &S3Sink, roots: Vec<Vec<u8>>, cluster_id: u64) -> io::Result<Self> {
         let style = if sink.path_style { UrlStyle::Path } else { UrlStyle::VirtualHost };
         let endpoint = format!("{}/", sink.endpoint.trim_end_matches('/'));
         let endpoint = endpoint.parse().map_err(|_| io::Error::other("the URL is invalid"))?;
         let bucket = Bucket::new(endpoint, style, sink.bucket.clone(), sink.region.clone());
         let client = Client { roots, max_body_bytes: MAX_ERROR_BYTES, ..Client::new(TIMEOUT) };
-        Ok(Self { sink: sink.clone(), bucket: bucket.map_err(io::Error::other)?, client })
+        Ok(Self {
+            sink: sink.clone(),
+            cluster_id,
+            bucket: bucket.map_err(io::Error::other)?,
+            client,
+        })
     }
 
     pub(super) async fn write(&self, batch: &Batch) -> io::Result<()> {
-        let (header, media_type) = match self.sink.is_csv {
-            true => (CSV_HEADER, "text/csv"),
-            false => ("", "application/x-ndjson"),
+        let (header, media_type, extension) = match self.sink.is_csv {
+            true => (CSV_HEADER, "text/csv", "csv"),
+            false => ("", "application/x-ndjson", "jsonl"),
         };
         let lines = batch.records.iter().flat_map(|record| [record.text.as_str(), "\n"]);
         let body: String = std::iter::once(header).chain(lines).collect();
-        let name = object_name(&self.sink, batch.bounds);
+        let stem = object_stem(self.cluster_id, batch.bounds);
+        let name = format!("{}{stem}.{extension}", self.sink.prefix);
         let login = Credentials::new(self.sink.login.user.clone(), self.sink.login.secret.clone());
         let url = self.bucket.put_object(Some(&login), &name).sign(SIGNATURE_LIFETIME);
         let request = Request::put(url.as_str(), body).header("content-type", media_type);
@@ -51,11 +59,12 @@ impl S3 {
     }
 }
 
-/// The IDs are padded so that the names of one day sort in log order.
-fn object_name(sink: &S3Sink, PlannedBatch { first, last, date }: PlannedBatch) -> String {
+/// The IDs are padded so that a cluster's names of one day sort in log order. Clusters that share a
+/// prefix reach the same IDs, and must not replace each other's objects.
+fn object_stem(cluster_id: u64, PlannedBatch { first, last, date }: PlannedBatch) -> String {
     let day = time::format(date).get(..10).unwrap_or_default().replace('-', "/");
     let [first, last] = [first, last].map(|id| format!("{:015}.{:05}", id.index, id.position));
-    format!("{}{day}/{first}-{last}.{}", sink.prefix, if sink.is_csv { "csv" } else { "jsonl" })
+    format!("{day}/{cluster_id}-{first}-{last}")
 }
 
 /// The deadline for one upload, which may have tens of megabytes.
@@ -64,3 +73,20 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
 
 const MAX_ERROR_BYTES: u64 = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use holdline_model::{CdrId, Millis};
+
+    use super::*;
+
+    #[test]
+    fn an_object_is_named_after_its_cluster() {
+        let id = CdrId { index: 4711, position: 2 };
+        let batch = PlannedBatch { first: id, last: id, date: Millis(0) };
+        assert_eq!(
+            object_stem(77, batch),
+            "1970/01/01/77-000000000004711.00002-000000000004711.00002"
+        );
+    }
+}

@@ -212,7 +212,7 @@ fn webhook_request(webhook: &WebhookConfig, event: &Event, key: &[u8], now: Mill
     let target = &webhook.target;
     let body = json(event);
     let authorization = target.authorization.as_deref();
-    let headers = webhook_headers(&event.id.to_string(), &body, now, Some(key), authorization);
+    let headers = webhook_headers(&message_id(event), &body, now, Some(key), authorization);
     (headers.into_iter())
         .fold(Request::post(&target.url, body), |all, (name, value)| all.header(name, value))
 }
@@ -225,7 +225,7 @@ fn callback_request(
     token: &str,
     now: Millis,
 ) -> Request {
-    let id = event.id.to_string();
+    let id = message_id(event);
     if let (Dialect::Twilio, Some(call)) = (dialect, event.call()) {
         let fields = twilio_fields(tenant, call, event.at, *sequence);
         return http_request(twilio::signed(endpoint, fields, token, &id));
@@ -256,6 +256,12 @@ pub(super) fn twilio_fields(
         add("SipResponseCode", end.sip_status.to_string());
     }
     fields
+}
+
+/// Returns the ID by which a receiver recognizes a repeat. An event's ID is a log position, which
+/// another cluster with the same receiver reaches too, but not in the same millisecond.
+fn message_id(event: &Event) -> String {
+    format!("{}_{}", event.id, event.at)
 }
 
 fn json(event: &Event) -> String {
