@@ -46,6 +46,7 @@ mod node_requirements;
 mod node_tls;
 mod numbers;
 mod ownership;
+mod peering;
 mod pops;
 mod power;
 mod protection;
