@@ -19,6 +19,7 @@ pub(crate) const fn concerns_slots(action: &Action) -> bool {
         Action::CallsChanged(_)
         | Action::ConfigChanged(_)
         | Action::TenantsChanged { .. }
+        | Action::ImportCommitted
         | Action::RatesPinned
         | Action::EventRecorded(_)
         | Action::DeliveryQueued(_)

@@ -64,6 +64,8 @@ pub enum Action {
         /// The tenants that the entry names.
         names: Arc<[Name]>,
     },
+    /// An import of tenants has been committed, and the leader is to move it into the table.
+    ImportCommitted,
     /// The rates of a deck are about to become active.
     RatesPinned,
     /// This queue has new pending records.

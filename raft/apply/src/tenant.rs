@@ -145,6 +145,7 @@ impl<S: LimitState> RowWriter<'_, S> {
         Ok(checked.map(|profiles| {
             self.index.imported_profiles = profiles;
             self.set_import(StagedTenants { change, chunks, moved: Some(0), touched_at: at });
+            self.actions.push(Action::ImportCommitted);
         }))
     }
 

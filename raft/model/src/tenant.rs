@@ -237,6 +237,14 @@ pub struct StagedTenants {
     pub touched_at: Millis,
 }
 
+impl StagedTenants {
+    /// Returns whether the proposer has stopped without committing or discarding the import.
+    #[must_use]
+    pub fn is_abandoned(&self, now: Millis) -> bool {
+        self.moved.is_none() && now.since(self.touched_at) >= crate::limits::STAGED_ABANDONED_MS
+    }
+}
+
 /// A staged chunk of an import, stored under [`TenantChunk::key`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantChunk(pub Vec<TenantEdit>);

@@ -133,6 +133,7 @@ async fn do_chores(leader_loop: &LeaderLoop) {
             if leader_loop.is_due(&mut collected_at, COLLECT_EVERY) {
                 leader_loop.collect_rates().await;
                 leader_loop.collect_numbers().await;
+                leader_loop.collect_imports().await;
                 leader_loop.expire_events().await;
             }
             if leader_loop.is_due(&mut ticked_at, TICK_EVERY) {
