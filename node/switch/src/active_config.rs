@@ -308,7 +308,8 @@ pub async fn wait_for_revision(
     wait_until(active, within, |active| active.revision >= revision).await
 }
 
-async fn wait_until(
+/// Waits until this node's configuration meets a condition. Returns false on timeout.
+pub async fn wait_until(
     active: &watch::Receiver<Arc<ActiveConfig>>,
     within: Duration,
     is_reached: impl FnMut(&Arc<ActiveConfig>) -> bool,

@@ -19,6 +19,9 @@ pub use self::loader::ConfigLoader;
 /// How often certificate files are checked for changes.
 pub const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
+/// How long to wait for a node to activate a version of the document, or a revision of the rows.
+pub(crate) const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Decrypts the secrets in a stored configuration and parses it.
 fn parse(config: &Config, text: &str) -> Result<SharedConfig, PlanError> {
     let text = SecretCipher::new(&config.cluster.key).decrypt(text)?;

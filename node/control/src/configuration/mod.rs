@@ -17,11 +17,12 @@ use holdline_model::{
     Command, ConfigVersion, ConfirmConfig, NodeId, Rejection, SetConfig, UtcOffset,
 };
 use holdline_replica::{Replica, ReplicaError};
-use holdline_switch::active_config::{ActiveConfig, wait_for_version};
+use holdline_switch::active_config::{ActiveConfig, wait_for_version, wait_until};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 pub(crate) use self::validation::Validator;
+use crate::active_config::ACTIVATION_TIMEOUT;
 use crate::decks::Decks;
 use crate::error::ClusterApiError;
 use crate::plan::{ConfigChange, ConfigOutcome, PlanContext, check_confirmation};
@@ -93,9 +94,12 @@ impl Configuration {
         }
         for _ in 0..MAX_ATTEMPTS {
             // Effects are found by comparing with the active rows, so those must have the active
-            // profiles. A revert has no such check, and nothing else can follow an unconfirmed version.
-            if self.replica.state.config().is_some_and(|newest| newest.confirm_by.is_none()) {
-                self.await_settled().await;
+            // profiles. Otherwise the plan needs confirmation, which still allows an urgent correction.
+            // A revert has no such check, and nothing else can follow an unconfirmed version.
+            let confirmed =
+                self.replica.state.config().filter(|newest| newest.confirm_by.is_none());
+            if let Some(newest) = confirmed {
+                self.await_settled(newest.version, SETTLE_TIMEOUT).await;
             }
             let context = self.tenants.context().await;
             let history = context.history();
@@ -121,13 +125,10 @@ impl Configuration {
         Ok(self.replica.committed(&Command::ConfirmConfig(ConfirmConfig { version, at })).await?)
     }
 
-    /// Waits until all rows have been merged with the profiles of the newest version. It gives up
-    /// silently, because the next change may be an urgent correction.
-    async fn await_settled(&self) {
-        let version = self.replica.state.config().map_or(0, |newest| newest.version);
-        let mut config = self.config.clone();
-        let settled = config.wait_for(|active| active.newest >= version && active.is_settled);
-        drop(timeout(SETTLE_TIMEOUT, settled).await);
+    /// Waits until this node has seen `version` and has merged all rows, or until the time is up.
+    async fn await_settled(&self, version: u64, within: Duration) {
+        wait_until(&self.config, within, |active| active.newest >= version && active.is_settled)
+            .await;
     }
 
     fn history(&self) -> ConfigHistory {
@@ -228,9 +229,7 @@ impl Configuration {
 
     /// Serves [`AwaitConfig`].
     pub(crate) async fn await_version(&self, version: u64) -> Result<bool, String> {
-        let mut config = self.config.clone();
-        let settled = config.wait_for(|active| active.version >= version && active.is_settled);
-        drop(timeout(MERGE_TIMEOUT, settled).await);
+        self.await_settled(version, MERGE_TIMEOUT).await;
         if !wait_for_version(&self.config, version, ACTIVATION_TIMEOUT).await {
             return Err(format!("version {version} is not active yet"));
         }
@@ -259,9 +258,6 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How long a node waits for its rows to follow a version, before it reports that they do not yet.
 const MERGE_TIMEOUT: Duration = Duration::from_millis(1_500);
-
-/// How long to wait for a node to activate a version.
-const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {

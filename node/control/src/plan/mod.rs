@@ -288,6 +288,7 @@ impl ConfigChange {
         let old = Scope::of_rows(&context.active.tenants, &touched).with_document();
         let new = Scope::of_rows(&tables.tenants, &touched).with_document();
         plan.warnings.extend(new.warnings(&old, context));
+        effects.extend(unchecked_rows(&context.active, history.current(), &touched));
         if let Some(active) = &plan.active {
             effects.extend(new.effects(&old, context)?);
             effects.extend(removed_prefixes(active, &plan.shared, context)?);
@@ -399,6 +400,23 @@ fn check_names(
     }
     plan.warnings.extend(defined.describe(warned));
     Ok(())
+}
+
+/// Reports that the effects on the `touched` rows are unknown, because this node has not merged them
+/// with the `current` version yet. A limit that this version has added could be removed unnoticed.
+fn unchecked_rows(active: &ActiveConfig, current: u64, touched: &[Name]) -> Option<String> {
+    let is_unknown = match active.newest < current {
+        true => active.tenants.row_count() > 0,
+        false => {
+            !active.is_settled && touched.iter().any(|name| active.tenants.row(name).is_some())
+        }
+    };
+    is_unknown.then(|| {
+        format!(
+            "may remove limits or prices of tenants, which cannot be checked until they are all \
+             updated to version {current} (retry later to see the effects)"
+        )
+    })
 }
 
 /// Describes the decks that lose more prefixes than a carrier's routine update removes.

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::draft::{Draft, Drafter};
 use self::pace::Pace;
+use crate::active_config::ACTIVATION_TIMEOUT;
 use crate::error::ClusterApiError;
 use crate::peers::Peers;
 use crate::plan::{ConfigOutcome, PlanContext};
@@ -321,6 +322,3 @@ pub(crate) const RETRY_FOR: Duration = Duration::from_secs(4);
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
 
 const IMPORT_POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// How long to wait for this node to activate a change.
-const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(2);

@@ -15,7 +15,7 @@ use holdline_transport::{KnownPeers as _, TrustedSources as _};
 
 use super::super::rows::{Remerge, StaleRows};
 use super::*;
-use crate::plan::{Tables, changed_rows};
+use crate::plan::{ConfigChange, PlanContext, Tables, changed_rows};
 
 const DOCUMENT: &str = "[[profile]]\nname = 'basic'\n[profile.trunk]\nprobe = false\n";
 
@@ -104,6 +104,16 @@ impl Running {
         let trunk = self.active.routing.source(&address(host).into(), &NoNames);
         assert_eq!(self.active.is_trusted(address(host)), trunk.is_some());
         trunk.map(|trunk| trunk.name.as_str())
+    }
+
+    /// Returns the destructive effects of applying a document.
+    fn effects(&self, document: &str) -> String {
+        let config = Arc::new(Config::from_toml(NODE, &self.node.path("node.toml")).unwrap());
+        let active = Arc::new(self.active.clone());
+        let context = PlanContext::new(&config, &self.node.store.reader(), &Clock::start(), active);
+        let change = ConfigChange::new(NewConfig::Text(document.to_owned()));
+        let change = ConfigChange { dry_run: true, ..change };
+        change.plan(&context.history(), &context).unwrap().0.effects.join("; ")
     }
 
     fn assert_equals_restart(&self) {
@@ -231,6 +241,18 @@ async fn a_changed_profile_reaches_every_row_although_rows_and_versions_arrive_m
     assert_eq!(running.active.watched().len(), MAX_PROBED_ROW_TRUNKS);
     assert_eq!(running.active.excess_probes(), 300 - MAX_PROBED_ROW_TRUNKS);
     running.assert_equals_restart();
+}
+
+#[tokio::test]
+async fn a_change_to_rows_that_are_not_merged_yet_needs_confirmation() {
+    let mut running = Running::new();
+    running.put(&row("acme", "pbx", 1));
+    let limited = DOCUMENT.replace("'basic'\n", "'basic'\ncps = 5\n");
+    running.activate(&limited);
+    assert!(running.effects(DOCUMENT).starts_with("may remove limits"));
+    assert_eq!(running.effects(&format!("{limited}[probe]\nup_after = 3\n")), "");
+    running.settle();
+    assert_eq!(running.effects(DOCUMENT), "removes the CPS limit of tenant \"acme\"");
 }
 
 #[tokio::test]
