@@ -120,7 +120,6 @@ pub(crate) fn write_tables(engine: &MemoryEngine, change: impl FnOnce(&mut State
     const MARKER: &[u8] = b"not a log entry";
     let directory = tempfile::tempdir().unwrap();
     let (_, state) = open_state(engine, GroupId(0), directory.path());
-    let state = state.unbuffered();
     let mut batch = state.batch();
     change(&mut batch);
     batch.commit(MARKER).unwrap();
@@ -139,7 +138,8 @@ pub(crate) fn write_tables(engine: &MemoryEngine, change: impl FnOnce(&mut State
 fn open_state(engine: &MemoryEngine, group: GroupId, path: &Path) -> (SnapshotStore, StateStore) {
     let snapshots = SnapshotStore::open(path).unwrap();
     let state = StateStore::open(Arc::new(engine.clone()), group, &snapshots).unwrap();
-    (snapshots, state)
+    // The tests read and change the engine directly.
+    (snapshots, state.unbuffered())
 }
 
 /// The real machine, with the storage engine in memory and without DNS.

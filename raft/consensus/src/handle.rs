@@ -58,6 +58,7 @@ pub(crate) struct RaftShared {
     pub(crate) detours: watch::Sender<Detours>,
     pub(crate) cdr_survey: CdrSurvey,
     pub(crate) snapshots: crate::store::Snapshots,
+    pub(crate) checkpoints: crate::store::Checkpoints,
 }
 
 impl RaftShared {
@@ -397,6 +398,14 @@ impl RaftHandle {
 
     /// Waits until Raft stops after a fatal error. The node must then exit. Cancel-safe.
     pub async fn fatal(&self) -> RaftStopped {
+        tokio::select! {
+            biased;
+            error = self.shared.checkpoints.failed() => RaftStopped { cause: describe(error) },
+            stopped = self.stopped() => stopped,
+        }
+    }
+
+    async fn stopped(&self) -> RaftStopped {
         let mut observer = self.shared.observer.clone();
         loop {
             if let Some(cause) = observer.failure() {
@@ -453,7 +462,7 @@ impl RaftHandle {
 
     /// Stops Raft. A leader first transfers leadership to the voter with the least lag, so that the
     /// others need not wait for an election timeout. Pending proposals end with an unknown outcome.
-    /// The caller's cancellation token ends this crate's tasks.
+    /// It writes a last checkpoint. The caller's cancellation token ends this crate's tasks.
     pub async fn shutdown(&self) {
         let status = self.status();
         if let Some((next, _)) = status
@@ -471,6 +480,8 @@ impl RaftHandle {
         if let Err(error) = self.shared.raft.shutdown().await {
             tracing::warn!(event = "raft.stop_failed", %error, "Raft did not shut down cleanly");
         }
+        // If this fails, the next start replays more of the log.
+        self.shared.checkpoints.write().await;
     }
 }
 

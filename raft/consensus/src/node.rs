@@ -31,7 +31,7 @@ use crate::placement::{self, HandoverRule, ProposalOrigins};
 use crate::proposal::{EarlyCommits, ProposalCount, Proposals};
 use crate::round_trips::{self, RoundTrips};
 use crate::server::RaftService;
-use crate::store::{LogStorage, PendingSyncs, Snapshots, StateMachine, Waiters};
+use crate::store::{Checkpoints, LogStorage, PendingSyncs, Snapshots, StateMachine, Waiters};
 use crate::sync_history::SyncHistory;
 use crate::types::TypeConfig;
 use crate::{RaftInstance, clock, connectivity, elections, read, resign};
@@ -114,6 +114,7 @@ impl RaftNode {
         let is_empty = is_empty(&storage);
         let state = Arc::new(storage.state);
         let reader = state.reader();
+        let checkpoints = Checkpoints::new(Arc::clone(&state), &options.tuning, tasks.clone());
         let is_admitted = options.cluster.get().is_some();
         let in_state = reader.cluster().map(|record| record.cluster);
         let founding =
@@ -138,8 +139,18 @@ impl RaftNode {
         // Do not start elections before this node participates.
         raft.runtime_config().elect(false);
         raft.run();
-        let parts =
-            RaftParts { raft, peers, snapshots, reader, pending, log, founding, tasks, cancel };
+        let parts = RaftParts {
+            raft,
+            peers,
+            snapshots,
+            checkpoints,
+            reader,
+            pending,
+            log,
+            founding,
+            tasks,
+            cancel,
+        };
         let (handle, routes) = parts.assemble(&options, is_admitted, applied, waiters);
         Ok(Self { handle, routes })
     }
@@ -150,6 +161,7 @@ struct RaftParts {
     raft: RaftInstance,
     peers: Peers,
     snapshots: Snapshots,
+    checkpoints: Checkpoints,
     reader: holdline_storage::StateReader,
     pending: PendingSyncs,
     log: LogStore,
@@ -167,7 +179,7 @@ impl RaftParts {
         applied: Publisher,
         waiters: Waiters,
     ) -> (RaftHandle, Routes) {
-        let Self { raft, peers, snapshots, reader, pending, log, founding, tasks, cancel } = self;
+        let Self { raft, peers, reader, pending, log, founding, tasks, cancel, .. } = self;
         let tuning = &options.tuning;
         let observer = RaftObserver::new(&raft);
         let (publish, leadership) = watch::channel(Leadership::default());
@@ -235,7 +247,8 @@ impl RaftParts {
             fresh: Freshness::default(),
             round_trips: RoundTrips::default(),
             detours: watch::Sender::default(),
-            snapshots,
+            snapshots: self.snapshots,
+            checkpoints: self.checkpoints,
         };
         let handle = RaftHandle { shared: Arc::new(shared) };
         let server = RaftService::new(&handle, origins.clone(), tasks.clone());
@@ -272,8 +285,8 @@ fn leader_affinity(
     }
 }
 
-/// Starts the tasks that permit elections, measure round trips, count and fetch CDRs, detect
-/// impairments, make an impaired leader step down, and track the horizon and staleness.
+/// Starts the tasks that permit elections, measure round trips, write checkpoints, count and fetch
+/// CDRs, detect impairments, make an impaired leader step down, and track the horizon and staleness.
 fn start_monitors(
     handle: &RaftHandle,
     leadership: &watch::Receiver<Leadership>,
@@ -287,6 +300,7 @@ fn start_monitors(
         leadership.clone(),
         cancel.clone(),
     ));
+    tasks.spawn(cancel.clone().run_until_cancelled_owned(handle.shared.checkpoints.clone().run()));
     let shared = Arc::clone(&handle.shared);
     let survey = async move { shared.cdr_survey.watch().await };
     tasks.spawn(cancel.clone().run_until_cancelled_owned(survey));

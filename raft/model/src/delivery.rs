@@ -159,7 +159,6 @@ pub struct Queue {
 
 impl Keyed for Queue {
     const KEYSPACE: Keyspace = Keyspace::DeliveryQueues;
-    const IS_BUFFERED: bool = true;
 }
 
 impl Queue {
@@ -210,7 +209,6 @@ pub struct TenantShare(pub u32);
 
 impl Keyed for TenantShare {
     const KEYSPACE: Keyspace = Keyspace::DeliveryShares;
-    const IS_BUFFERED: bool = true;
 }
 
 /// One event for one destination.
@@ -229,7 +227,6 @@ pub struct Delivery {
 
 impl Keyed for Delivery {
     const KEYSPACE: Keyspace = Keyspace::Deliveries;
-    const IS_BUFFERED: bool = true;
 }
 
 /// Where and how a status callback is sent.

@@ -173,7 +173,6 @@ impl Event {
 
 impl Keyed for Event {
     const KEYSPACE: Keyspace = Keyspace::Events;
-    const IS_BUFFERED: bool = true;
 }
 
 /// The subject of an event.

@@ -13,9 +13,6 @@ use serde::de::DeserializeOwned;
 pub trait Keyed: Serialize + DeserializeOwned {
     /// The keyspace of this type. No two types may share one.
     const KEYSPACE: Keyspace;
-    /// Whether storage may buffer the writes, like those of calls. Set it for a type that is written
-    /// for many calls: any other write flushes the buffer.
-    const IS_BUFFERED: bool = false;
 }
 
 /// The key range of one record type. The numbers are part of the storage format.

@@ -131,7 +131,6 @@ impl EventRing {
 
 impl Keyed for EventRing {
     const KEYSPACE: Keyspace = Keyspace::EventRings;
-    const IS_BUFFERED: bool = true;
 }
 
 /// By tenant, the total price of the charged parties of an active call that have their CDRs.
@@ -148,5 +147,4 @@ impl PartyPrices {
 
 impl Keyed for PartyPrices {
     const KEYSPACE: Keyspace = Keyspace::PartyPrices;
-    const IS_BUFFERED: bool = true;
 }

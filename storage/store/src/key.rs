@@ -4,8 +4,8 @@ use std::ops::Deref;
 
 use holdline_model::GroupId;
 
-/// The length of the longest key: group, time, slot and nonce.
-const CAPACITY: usize = 2 + 8 + 2 + 8;
+/// The maximum length of a key.
+const CAPACITY: usize = 20;
 
 /// A key builder that dereferences to the key's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,18 +79,6 @@ pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
     }
     // The prefix consists only of 0xff bytes, so return a key that is longer than any `TableKey`.
     vec![0xff; CAPACITY + 1]
-}
-
-/// Splits a trailing u64 off a key.
-pub(crate) fn split_u64(key: &[u8]) -> Option<(&[u8], u64)> {
-    let (rest, last) = key.split_last_chunk::<8>()?;
-    Some((rest, u64::from_be_bytes(*last)))
-}
-
-/// Splits a trailing u16 off a key.
-pub(crate) fn split_u16(key: &[u8]) -> Option<(&[u8], u16)> {
-    let (rest, last) = key.split_last_chunk::<2>()?;
-    Some((rest, u16::from_be_bytes(*last)))
 }
 
 #[cfg(test)]

@@ -15,8 +15,8 @@
 //! | [`data_dir`] | the data directory's identity, lock and free space |
 //!
 //! Invariant: only [`Table::Log`] and [`Table::Vote`] use the write-ahead log. After a crash, the
-//! state tables are rebuilt by replaying the Raft log from the applied marker, which is flushed
-//! atomically with them. The log is therefore never purged beyond the flushed state.
+//! state is rebuilt by replaying the Raft log from the last checkpoint, which includes the applied
+//! marker. The log is therefore never purged beyond a flushed checkpoint.
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
 #![warn(clippy::iter_over_hash_type)]
 

@@ -19,7 +19,8 @@ pub struct StateStore {
 
 impl StateStore {
     /// Opens a group's state. First completes any interrupted snapshot installation from its file
-    /// in `snapshots`. Blocks on disk I/O.
+    /// in `snapshots`, and loads all calls. From now on, the state reaches `engine` only at
+    /// checkpoints, and dropping the store loses the commits since the last one. Blocks on disk I/O.
     ///
     /// # Errors
     /// [`StateError::HalfInstalled`] if that installation cannot be completed, or an engine or
@@ -33,12 +34,17 @@ impl StateStore {
         Ok(Self { shared: Arc::new(StateShared::load(engine, group)?) })
     }
 
-    /// Disables write buffering, for tests that inspect the engine. Call this before the first
-    /// commit.
+    /// Makes every write reach the engine at once, as a checkpoint that is not flushed. This is for
+    /// tests that inspect the engine.
     #[must_use]
     pub fn unbuffered(self) -> Self {
-        self.shared.disable_buffering();
+        self.shared.checkpoints.disable_buffering();
         self
+    }
+
+    /// Makes a checkpoint due after this many commands, if that is earlier than by default.
+    pub fn set_checkpoint_interval(&self, commands: u64) {
+        self.shared.checkpoints.set_interval(commands);
     }
 
     #[must_use]
@@ -66,30 +72,56 @@ impl StateStore {
 
     /// Returns the last written membership, if any.
     pub fn membership(&self) -> Result<Option<Vec<u8>>, StateError> {
-        Ok(self.shared.raw_engine().get(Table::Meta, &membership_key(self.shared.group))?)
+        Ok(self.shared.engine().get(Table::Meta, &membership_key(self.shared.group))?)
     }
 
-    /// Writes the buffered commits to the engine, which takes about a millisecond. Call this before
-    /// reading on a low-priority thread, so that apply does not have to wait for that thread to
-    /// write them.
+    /// Returns whether the changes since the last checkpoint call for a [`StateStore::flush`].
+    #[must_use]
+    pub fn is_checkpoint_due(&self) -> bool {
+        self.shared.checkpoints.is_due()
+    }
+
+    /// Returns whether the next commit will wait for a checkpoint.
+    #[must_use]
+    pub fn is_checkpoint_overdue(&self) -> bool {
+        self.shared.checkpoints.is_overdue()
+    }
+
+    /// Writes a checkpoint without making it durable. Blocks on disk I/O.
     pub fn write_out(&self) -> Result<(), StateError> {
-        self.shared.engine().map(drop)
+        self.shared.checkpoints.write_out()
     }
 
-    /// Makes all commits durable. Blocks on disk I/O. Afterwards the log may be purged up to the
+    /// Writes a checkpoint and makes it durable. Blocks on disk I/O, and excludes commits only for
+    /// a moment, so it must not run at a low priority. Afterwards the log may be purged up to the
     /// entry that was applied before the call ([`crate::LogStore::note_state_flushed`]).
+    ///
+    /// # Errors
+    /// After any error, all commits and checkpoints fail.
     pub fn flush(&self) -> Result<(), StateError> {
-        Ok(self.shared.engine()?.flush_state()?)
+        self.shared.checkpoints.flush()
     }
 
-    /// Builds a snapshot of the current state and removes older ones. It reads from a view, so
-    /// apply continues. Blocks on disk I/O.
+    /// Writes a checkpoint and builds a snapshot of it.
+    ///
+    /// # Errors
+    /// As for [`StateStore::build_snapshot_of_checkpoint`].
+    pub fn build_snapshot(&self, snapshots: &SnapshotStore) -> Result<SnapshotFile, SnapshotError> {
+        self.write_out().map_err(|cause| SnapshotError::Unwritten { cause: Box::new(cause) })?;
+        self.build_snapshot_of_checkpoint(snapshots)
+    }
+
+    /// Builds a snapshot of the last checkpoint and removes older ones. Blocks on disk I/O, but
+    /// never makes apply wait.
     ///
     /// # Errors
     /// [`SnapshotError::Superseded`] if a snapshot was installed concurrently (use that one
-    /// instead), [`SnapshotError::NoState`] before the first commit, or a disk error.
-    pub fn build_snapshot(&self, snapshots: &SnapshotStore) -> Result<SnapshotFile, SnapshotError> {
-        snapshots.build(self.shared.engine().map_err(unwritten)?, self.shared.group)
+    /// instead), [`SnapshotError::NoState`] before the first checkpoint, or a disk error.
+    pub fn build_snapshot_of_checkpoint(
+        &self,
+        snapshots: &SnapshotStore,
+    ) -> Result<SnapshotFile, SnapshotError> {
+        snapshots.build(self.shared.engine(), self.shared.group)
     }
 
     /// Durably replaces the state with a snapshot. After a crash, [`StateStore::open`] completes
@@ -105,15 +137,9 @@ impl StateStore {
         snapshots: &SnapshotStore,
         file: &SnapshotFile,
     ) -> Result<(), SnapshotError> {
-        // Write out the buffer first, because the old state remains if the snapshot is rejected.
-        // Apply is not running, so the buffer stays empty.
-        let engine = self.shared.engine().map_err(unwritten)?;
+        let engine = self.shared.engine();
         self.shared
             .replace(|| install::install(engine, self.shared.group, snapshots, file))
             .map_err(|cause| SnapshotError::Reload { cause: Box::new(cause) })?
     }
-}
-
-fn unwritten(cause: StateError) -> SnapshotError {
-    SnapshotError::Unwritten { cause: Box::new(cause) }
 }

@@ -80,6 +80,10 @@ fn apply(state: &StateStore, index: u64) {
     let mut batch = state.batch();
     batch.put_cdr(&cdr(index)).unwrap();
     batch.commit(&index.to_be_bytes()).unwrap();
+    // Only RocksDB's own flushes make these checkpoints durable.
+    if index.is_multiple_of(7) {
+        state.write_out().unwrap();
+    }
 }
 
 /// Runs the child: appends an entry, waits for the sync, prints the index and applies it, until

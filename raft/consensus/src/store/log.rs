@@ -117,7 +117,7 @@ impl LogReader {
         self.log.purge_to(log_id.index, to_bytes(&log_id)?).map_err(io::Error::other)
     }
 
-    /// Makes the applied state durable, and reports its index to the log store.
+    /// Writes a durable checkpoint, and reports its index to the log store.
     async fn flush_state(&self, state: &Arc<StateStore>) -> io::Result<()> {
         let state = Arc::clone(state);
         let flush = move || -> io::Result<Option<LogId>> {

@@ -1,8 +1,8 @@
 //! Applies committed entries to the state.
 //!
-//! The entries that openraft delivers together form one write batch, which also records the last
-//! applied log ID. Only after that write do proposers get their replies and subscribers
-//! their actions.
+//! The entries that openraft delivers together form one batch, which also records the last applied
+//! log ID. Only after its commit do proposers get their replies and subscribers their actions. The
+//! commit changes only memory, unless it has to wait for an overdue checkpoint.
 //!
 //! Apply shares its threads with the heartbeats and the lease. The frequent commands are quick, and a
 //! backlog of them yields after each batch. Any other command may touch thousands of records, so it
@@ -92,9 +92,11 @@ impl StateMachine {
     }
 
     /// Writes the batch, replies to the proposers, and publishes the actions.
-    fn finish(&self, work: ApplyWork) -> io::Result<()> {
+    fn finish(&self, mut work: ApplyWork) -> io::Result<()> {
         let mark = to_bytes(&work.last)?;
-        in_place(work.may_be_slow, || work.batch.commit(&mark)).map_err(io::Error::other)?;
+        work.batch.count_commands(work.entries + work.commands);
+        let may_be_slow = work.may_be_slow || self.state.is_checkpoint_overdue();
+        in_place(may_be_slow, || work.batch.commit(&mark)).map_err(io::Error::other)?;
         self.commands.increment(work.commands as u64);
         for (responder, replies) in work.replies {
             responder.send(replies);
@@ -300,7 +302,7 @@ mod tests {
         let directory = tempfile::TempDir::new().unwrap();
         let store = SnapshotStore::open(directory.path()).unwrap();
         let engine = Arc::new(SlowToWrite(MemoryEngine::new()));
-        let state = Arc::new(StateStore::open(engine, GroupId(0), &store).unwrap());
+        let state = Arc::new(StateStore::open(engine, GroupId(0), &store).unwrap().unbuffered());
         let snapshots = Snapshots::new(store, GroupId(0), TaskTracker::new());
         let waiters = Waiters::new(NodeId(1));
         let mut machine =

@@ -7,11 +7,13 @@
 //! | `syncs` | detects a stalled disk |
 //! | `waiters` | notifies a proposer of the sync and the apply of its batch |
 //! | `machine` | applies entries to the state |
+//! | `checkpoints` | writes the state to disk |
 //! | `decode` | decodes the commands of an entry |
 //! | `snapshot` | builds, receives and installs snapshots |
 //! | `replay` | applies entries outside Raft, for checkers |
 //! | `mark` | encodes openraft's values |
 
+mod checkpoints;
 mod decode;
 mod log;
 mod machine;
@@ -22,6 +24,7 @@ mod snapshot;
 mod syncs;
 mod waiters;
 
+pub(crate) use checkpoints::Checkpoints;
 pub(crate) use log::LogStorage;
 pub(crate) use machine::{StateMachine, is_quick};
 pub use mark::applied_index;

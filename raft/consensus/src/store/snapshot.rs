@@ -1,4 +1,4 @@
-//! Builds, receives and installs snapshots. A snapshot is built from a consistent view of the state
+//! Builds, receives and installs snapshots. A snapshot is built from a checkpoint of the state
 //! while apply continues, but installing one pauses apply.
 
 use std::io;
@@ -195,10 +195,13 @@ impl Snapshots {
                 snapshot: SnapshotData { file: None },
             });
         }
-        state.write_out().map_err(io::Error::other)?;
+        // A checkpoint briefly excludes apply, so it must not run at a low priority.
+        let current = Arc::clone(state);
+        self.blocking(move |_, _| current.write_out()).await?;
         let state = Arc::clone(state);
         let store = self.store.clone();
-        let built = low_priority(&self.tasks, move || state.build_snapshot(&store)).await?;
+        let built =
+            low_priority(&self.tasks, move || state.build_snapshot_of_checkpoint(&store)).await?;
         let file = built.map_err(io::Error::other)?;
         *self.newest.lock() = Some(file.clone());
         tracing::info!(

@@ -1,10 +1,12 @@
 //! Committed entries survive a restart, whether or not the state was flushed.
 
-use holdline_storage::StateReader;
+use std::sync::Arc;
+
 use holdline_storage::engine::DiskFault;
+use holdline_storage::{SnapshotStore, StateReader, StateStore};
 
 use super::calls;
-use super::cluster::{Cluster, Kind, eventually, test_tuning};
+use super::cluster::{Cluster, GROUP, Kind, eventually, test_tuning};
 
 fn has(state: &StateReader, number: u64) -> bool {
     state.call(calls::call(number)).unwrap().is_some()
@@ -43,7 +45,7 @@ async fn a_cluster_on_rocksdb_survives_a_restart() {
     the_whole_cluster_dies_and_comes_back(Kind::Rocks).await;
 }
 
-/// RocksDB flushes its state on a clean shutdown.
+/// A clean shutdown writes a checkpoint.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_on_rocksdb_survives_a_restart() {
     let mut cluster = Cluster::formed(Kind::Rocks, 1, test_tuning()).await;
@@ -54,6 +56,18 @@ async fn a_single_node_on_rocksdb_survives_a_restart() {
     cluster.has_call(node, 1).await;
     cluster.leader().await;
     cluster.handle(node).propose(&calls::admit(2)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clean_shutdown_leaves_nothing_to_replay() {
+    let mut cluster = Cluster::formed(Kind::Memory, 1, test_tuning()).await;
+    let node = cluster.leader().await;
+    cluster.handle(node).propose(&calls::admit(1)).await.unwrap();
+    cluster.stop(node).await;
+    let directory = tempfile::TempDir::new().unwrap();
+    let snapshots = SnapshotStore::open(directory.path()).unwrap();
+    let state = StateStore::open(Arc::new(cluster.copy_disk(node)), GROUP, &snapshots).unwrap();
+    assert!(has(&state.reader(), 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -78,7 +78,6 @@ impl IdempotencyRecord {
 
 impl Keyed for IdempotencyRecord {
     const KEYSPACE: Keyspace = Keyspace::IdempotencyKeys;
-    const IS_BUFFERED: bool = true;
 }
 
 impl RequestKey {
@@ -126,5 +125,4 @@ pub struct IdempotencyExpiry {
 
 impl Keyed for IdempotencyExpiry {
     const KEYSPACE: Keyspace = Keyspace::IdempotencyExpiry;
-    const IS_BUFFERED: bool = true;
 }

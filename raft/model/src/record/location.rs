@@ -138,7 +138,6 @@ impl BindingBytes {
 
 impl Keyed for BindingBytes {
     const KEYSPACE: Keyspace = Keyspace::BindingBytes;
-    const IS_BUFFERED: bool = true;
 }
 
 /// What a binding takes besides its texts, in bytes.

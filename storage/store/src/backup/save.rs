@@ -36,10 +36,11 @@ impl StateReader {
         on_gap: OnGap,
         out: &mut dyn Write,
     ) -> Result<u64, BackupError> {
-        let bytes = Table::STATE.map(|table| self.shared.raw_engine().estimated_bytes(table));
-        let metadata = BackupMetadata { estimated_bytes: bytes.iter().sum(), ..metadata };
+        let written = self.shared.checkpoints.write_out();
+        written.map_err(|cause| BackupError::State { cause: Box::new(cause) })?;
         let engine = self.shared.engine();
-        let engine = engine.map_err(|cause| BackupError::State { cause: Box::new(cause) })?;
+        let bytes = Table::STATE.map(|table| engine.estimated_bytes(table));
+        let metadata = BackupMetadata { estimated_bytes: bytes.iter().sum(), ..metadata };
         save(engine, self.shared.group, metadata, on_gap, out)
     }
 }

@@ -109,7 +109,7 @@ impl Op {
         }
     }
 
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Put(_, key, value) => key.len() + value.len(),
             Self::DeleteRange(_, from, to) => from.len() + to.len(),

@@ -32,13 +32,13 @@ use parking_lot::RwLock;
 use crate::encryption::{Coverage, KeyId, Keyring, NONCE, NotAuthentic, has_sdes_key};
 use crate::engine::batch::{EngineBatch, Op};
 use crate::engine::{
-    Durability, Engine, EngineError, IndexFloor, KeyRange, OnCorruption, Read, ScanOrder,
-    SortedEntries, StagedIndex, Table, Visit,
+    DeferredEngine, Durability, Engine, EngineError, IndexFloor, KeyRange, OnCorruption, Read,
+    ScanOrder, SortedEntries, StagedIndex, Table, Visit,
 };
 
 /// An engine that encrypts data before passing it to another engine.
 pub struct EncryptedEngine {
-    inner: Arc<dyn Engine>,
+    inner: Arc<DeferredEngine>,
     keys: Arc<Keyring>,
     watch: TamperWatch,
     /// Held shared by writers and exclusively by re-encryption, so that its read-modify-write
@@ -63,6 +63,7 @@ impl EncryptedEngine {
     /// Wraps an engine that is empty or was written with the same kind of keyring.
     #[must_use]
     pub fn new(inner: Arc<dyn Engine>, keys: Arc<Keyring>) -> Self {
+        let inner = Arc::new(DeferredEngine::new(inner));
         Self { inner, keys, watch: TamperWatch::default(), rewrite_lock: RwLock::new(()) }
     }
 
@@ -83,6 +84,17 @@ impl EncryptedEngine {
         at: &mut ReencryptionProgress,
         limit: usize,
     ) -> Result<(), EngineError> {
+        // Deferred writes have the current key. Rewriting the others in place leaves the last
+        // checkpoint what it is, so it need not wait for the next one.
+        self.inner.with_inner(|disk| self.reencrypt_on(disk, at, limit))
+    }
+
+    fn reencrypt_on(
+        &self,
+        disk: &dyn Engine,
+        at: &mut ReencryptionProgress,
+        limit: usize,
+    ) -> Result<(), EngineError> {
         let Some(table) = Table::ALL.get(at.table).copied() else {
             at.done = true;
             return Ok(());
@@ -93,7 +105,7 @@ impl EncryptedEngine {
         let mut last = None;
         let range = KeyRange { from: &at.from, to: &END };
         if self.keys.coverage.includes(table) {
-            self.inner.scan(table, range, ScanOrder::Forward, &mut |key, value| {
+            disk.scan(table, range, ScanOrder::Forward, &mut |key, value| {
                 if left == 0 {
                     return ControlFlow::Break(());
                 }
@@ -113,7 +125,7 @@ impl EncryptedEngine {
             at.reencrypted += 1;
         }
         let durability = if table.is_state() { Durability::State } else { Durability::Buffered };
-        self.inner.write(batch, durability)?;
+        disk.write(batch, durability)?;
         match last {
             Some(mut last) if left == 0 => {
                 last.push(0);
@@ -124,7 +136,7 @@ impl EncryptedEngine {
                 at.from = Vec::new();
                 if at.table == Table::ALL.len() {
                     // Without a flush, a crash could bring back values that need the old key.
-                    self.inner.flush_state()?;
+                    disk.flush_state()?;
                     at.done = true;
                 }
             }
@@ -194,6 +206,10 @@ impl Engine for EncryptedEngine {
 
     fn flush_state(&self) -> Result<(), EngineError> {
         self.inner.flush_state()
+    }
+
+    fn deferred(&self) -> Option<Arc<DeferredEngine>> {
+        Some(Arc::clone(&self.inner))
     }
 
     fn index_key(&self) -> [u8; 16] {
@@ -363,7 +379,6 @@ const fn plaintext_prefix(coverage: Coverage, table: Table) -> Option<usize> {
         | Table::Slots
         | Table::Calls
         | Table::Cdrs
-        | Table::Expiry
         | Table::CdrIndex => None,
     }
 }

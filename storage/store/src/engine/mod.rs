@@ -9,6 +9,7 @@
 //! writes are flushed atomically across tables.
 
 mod batch;
+mod deferred;
 mod encrypted;
 mod error;
 #[cfg(test)]
@@ -21,10 +22,12 @@ mod table;
 
 use std::fmt;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use holdline_model::GroupId;
 
 pub use batch::{EngineBatch, Op};
+pub use deferred::DeferredEngine;
 pub use encrypted::{EncryptedEngine, ReencryptionProgress};
 pub use error::{EngineCause, EngineError};
 pub use memory::{DiskFault, MemoryEngine};
@@ -80,11 +83,18 @@ pub trait Engine: Read + fmt::Debug + Send + Sync {
     fn write(&self, batch: EngineBatch, durability: Durability) -> Result<(), EngineError>;
 
     /// Returns a consistent view of all tables. Drop it promptly: it prevents overwritten data from
-    /// being reclaimed.
+    /// being reclaimed. It lacks the writes that a [`DeferredEngine`] holds, so it shows the last
+    /// checkpoint.
     fn view(&self) -> Box<dyn Read + '_>;
 
-    /// Atomically makes all state written so far durable, together with the log.
+    /// Atomically makes all state written so far durable, together with the log. Like a view, it
+    /// leaves out deferred writes.
     fn flush_state(&self) -> Result<(), EngineError>;
+
+    /// Returns the [`DeferredEngine`] below this one. A wrapper that changes keys must have one.
+    fn deferred(&self) -> Option<Arc<DeferredEngine>> {
+        None
+    }
 
     /// Returns the key for the hashes in [`Table::CdrIndex`]. It is all zeros without encryption at
     /// rest.

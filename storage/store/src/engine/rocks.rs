@@ -2,6 +2,9 @@
 //!
 //! - `atomic_flush` flushes all column families together, so the state that survives a crash is
 //!   consistent with its applied marker. The log and the vote also go through the write-ahead log.
+//! - With `unordered_write`, a batch leaves the writer queue before it is added to the memtables, so
+//!   the log does not wait for a checkpoint. A flush waits for such batches and never contains half
+//!   of one. A concurrent read may see half, which [`DeferredEngine`](super::DeferredEngine) hides.
 //! - Write-ahead log files are *not* recycled, because RocksDB would then reject writes that bypass
 //!   the write-ahead log.
 //! - Recovery stops at the first corrupt record (point-in-time mode), which is normally an unsynced
@@ -171,7 +174,7 @@ impl Engine for RocksEngine {
         self.db.write_opt(batch, &options).map_err(|cause| self.fail(cause))?;
         if durability == Durability::Synced && !mutant::is("ack-before-sync") {
             // `set_sync` would sync at the head of RocksDB's single writer queue, which would make
-            // apply's unsynced writes wait for the log.
+            // unsynced writes wait for the log.
             self.db.flush_wal(true).map_err(|cause| self.fail(cause))?;
         }
         Ok(())
@@ -336,6 +339,7 @@ fn database_options(options: &RocksOptions) -> Options {
     out.create_if_missing(true);
     out.create_missing_column_families(true);
     out.set_atomic_flush(true);
+    out.set_unordered_write(true);
     out.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     out.set_paranoid_checks(true);
     out.set_db_write_buffer_size(options.write_buffer_bytes);
@@ -363,17 +367,11 @@ fn table_options(table: Table, options: &RocksOptions, cache: &Cache) -> Options
         // These tables are written once, rarely read, and make up most of the data.
         blocks.set_block_size(32 << 10);
     }
-    if table == Table::Calls {
-        // Every admission looks up a call that does not exist yet.
+    if table == Table::Meta {
+        // Apply looks up many keyed records that do not exist.
         blocks.set_bloom_filter(10.0, false);
     }
     let mut out = Options::default();
-    if table == Table::Calls {
-        // Use a Bloom filter for the memtable too. A call takes a few KiB, so this ratio leaves
-        // enough bits per key.
-        out.set_memtable_whole_key_filtering(true);
-        out.set_memtable_prefix_bloom_ratio(0.005);
-    }
     out.set_block_based_table_factory(&blocks);
     out.set_write_buffer_size(options.table_write_buffer_bytes);
     out.set_max_write_buffer_number(4);
@@ -381,7 +379,7 @@ fn table_options(table: Table, options: &RocksOptions, cache: &Cache) -> Options
     let compression = if is_archival { DBCompressionType::Zstd } else { DBCompressionType::Lz4 };
     out.set_compression_type(compression);
     out.set_level_compaction_dynamic_level_bytes(true);
-    if table == Table::CdrIndex {
+    if matches!(table, Table::Calls | Table::CdrIndex) {
         // Every new file overlaps all older ones, so each compaction rewrites a whole level.
         out.set_level_zero_file_num_compaction_trigger(8);
     }

@@ -1,16 +1,17 @@
-//! A conformance suite that runs against both engines, and a differential test between them.
+//! A conformance suite that runs against all engines, and differential tests between them.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
 use std::path::Path;
+use std::sync::Arc;
 
 use proptest::prelude::*;
 use tempfile::TempDir;
 
 use crate::engine::{
-    Durability, Engine, EngineBatch, EngineError, KeyRange, MemoryEngine, Read, RocksEngine,
-    RocksOptions, ScanOrder, Table,
+    DeferredEngine, Durability, Engine, EngineBatch, EngineError, KeyRange, MemoryEngine, Read,
+    RocksEngine, RocksOptions, ScanOrder, Table,
 };
 
 /// An engine under test.
@@ -19,6 +20,8 @@ trait Subject: Sized {
     fn engine(&self) -> &dyn Engine;
     /// Returns the engine as it would be found after killing the process and restarting it.
     fn killed(self) -> Self;
+    /// Passes on any deferred writes, as views, flushes and ingestions require.
+    fn write_out(&self) {}
 }
 
 impl Subject for MemoryEngine {
@@ -32,6 +35,38 @@ impl Subject for MemoryEngine {
 
     fn killed(self) -> Self {
         self.crash()
+    }
+}
+
+struct Deferred {
+    engine: DeferredEngine,
+    disk: MemoryEngine,
+}
+
+impl Deferred {
+    fn open(disk: MemoryEngine) -> Self {
+        let engine = DeferredEngine::new(Arc::new(disk.clone()));
+        engine.set_deferring(true);
+        Self { engine, disk }
+    }
+}
+
+impl Subject for Deferred {
+    fn create() -> Self {
+        Self::open(MemoryEngine::new())
+    }
+
+    fn engine(&self) -> &dyn Engine {
+        &self.engine
+    }
+
+    fn killed(self) -> Self {
+        Self::open(self.disk.crash())
+    }
+
+    fn write_out(&self) {
+        self.engine.freeze();
+        self.engine.write_frozen().unwrap();
     }
 }
 
@@ -149,9 +184,11 @@ fn a_view_is_unaffected_by_later_writes<S: Subject>() {
     let subject = S::create();
     let engine = subject.engine();
     put(engine, Table::Calls, &[(1, 1)], Durability::State);
+    subject.write_out();
     let view = engine.view();
     put(engine, Table::Calls, &[(1, 2), (2, 2)], Durability::State);
     put(engine, Table::Meta, &[(1, 1)], Durability::State);
+    subject.write_out();
     assert_eq!(all(view.as_ref(), Table::Calls, ScanOrder::Forward), [(vec![1], vec![1])]);
     assert_eq!(view.get(Table::Calls, &[1]).unwrap(), Some(vec![1]));
     assert_eq!(view.get(Table::Meta, &[1]).unwrap(), None);
@@ -176,6 +213,7 @@ fn a_crash_preserves_flushed_state_and_synced_entries<S: Subject>() {
     let subject = S::create();
     put(subject.engine(), Table::Calls, &[(1, 1)], Durability::State);
     put(subject.engine(), Table::Meta, &[(0, 1)], Durability::State);
+    subject.write_out();
     subject.engine().flush_state().unwrap();
     put(subject.engine(), Table::Calls, &[(1, 2), (2, 2)], Durability::State);
     put(subject.engine(), Table::Meta, &[(0, 2)], Durability::State);
@@ -196,6 +234,7 @@ fn ingested_entries_override_earlier_writes<S: Subject>() {
     batch.delete_range(Table::CdrIndex, [0], [9]);
     engine.write(batch, Durability::State).unwrap();
     put(engine, Table::CdrIndex, &[(2, 0), (3, 3)], Durability::State);
+    subject.write_out();
     ingest(engine, &[1, 2, 4]).unwrap();
     ingest(engine, &[5]).unwrap();
     let expected: Pairs = (1..=5).map(|key| (vec![key], vec![key])).collect();
@@ -226,6 +265,9 @@ macro_rules! suite {
     ($($test:ident),* $(,)?) => {
         mod memory {
             $(#[test] fn $test() { super::$test::<super::MemoryEngine>(); })*
+        }
+        mod deferred {
+            $(#[test] fn $test() { super::$test::<super::Deferred>(); })*
         }
         mod rocks {
             $(#[test] fn $test() { super::$test::<super::Rocks>(); })*
@@ -337,6 +379,54 @@ proptest! {
                         all(rocks.engine(), table, direction)
                     );
                 }
+            }
+        }
+    }
+}
+
+proptest! {
+    #[test]
+    fn deferred_writes_read_as_if_they_were_written(
+        steps in proptest::collection::vec((step(), 0..21_u8, 0..21_u8, 1..9_usize), 1..40),
+    ) {
+        let direct = MemoryEngine::create();
+        let Deferred { engine, disk } = Deferred::create();
+        let calls = |engine: &dyn Read| all(engine, Table::Calls, ScanOrder::Forward);
+        let mut frozen: Option<Pairs> = None;
+        let mut written = Pairs::new();
+        for (step, from, to, limit) in steps {
+            match step {
+                Step::Write(writes) => {
+                    write(&direct, &writes);
+                    write(&engine, &writes);
+                }
+                // Each of these takes a checkpoint one step further.
+                Step::Flush | Step::Kill => match frozen.take() {
+                    Some(checkpoint) => {
+                        engine.write_frozen().unwrap();
+                        written = checkpoint;
+                    }
+                    None => {
+                        engine.freeze();
+                        frozen = Some(calls(&direct));
+                    }
+                },
+            }
+            assert_eq!(calls(&disk), written);
+            assert_eq!(calls(&engine), calls(&direct));
+            let get = |engine: &dyn Read| engine.get(Table::Calls, &[from]).unwrap();
+            assert_eq!(get(&engine), get(&direct));
+            for direction in [ScanOrder::Forward, ScanOrder::Backward] {
+                let mut expected = range(&direct, Table::Calls, &[from], &[to], direction);
+                expected.truncate(limit);
+                let mut found = Pairs::new();
+                let visit = &mut |key: &[u8], value: &[u8]| {
+                    found.push((key.to_vec(), value.to_vec()));
+                    if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                };
+                let keys = KeyRange { from: &[from], to: &[to] };
+                engine.scan(Table::Calls, keys, direction, visit).unwrap();
+                assert_eq!(found, expected);
             }
         }
     }

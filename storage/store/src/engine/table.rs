@@ -14,8 +14,6 @@ pub enum Table {
     Calls,
     /// Call detail records.
     Cdrs,
-    /// Tombstone expiry times.
-    Expiry,
     /// Users of local domains.
     Users,
     /// Registration bindings by address of record.
@@ -29,7 +27,7 @@ pub enum Table {
 }
 
 impl Table {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 12] = [
         Self::Log,
         Self::Vote,
         Self::Meta,
@@ -37,7 +35,6 @@ impl Table {
         Self::Slots,
         Self::Calls,
         Self::Cdrs,
-        Self::Expiry,
         Self::Users,
         Self::Locations,
         Self::BindingEnds,
@@ -47,12 +44,11 @@ impl Table {
 
     /// The replicated tables. [`Self::Meta`] comes last, so that the applied marker is written
     /// after the data that it covers. [`Self::CdrIndex`] is node-local and not included.
-    pub const STATE: [Self; 10] = [
+    pub const STATE: [Self; 9] = [
         Self::Nodes,
         Self::Slots,
         Self::Calls,
         Self::Cdrs,
-        Self::Expiry,
         Self::Users,
         Self::Locations,
         Self::BindingEnds,
@@ -71,7 +67,6 @@ impl Table {
             Self::Slots => "slots",
             Self::Calls => "calls",
             Self::Cdrs => "cdrs",
-            Self::Expiry => "expiry",
             Self::Users => "users",
             Self::Locations => "locations",
             Self::BindingEnds => "binding_ends",
@@ -114,7 +109,6 @@ mod tests {
             "slots",
             "calls",
             "cdrs",
-            "expiry",
             "users",
             "locations",
             "binding_ends",
@@ -125,6 +119,6 @@ mod tests {
             assert_eq!((table.ordinal(), table.as_str()), (ordinal, name));
             assert_eq!(Table::from_ordinal(ordinal), Some(table));
         }
-        assert_eq!(Table::from_ordinal(13), None);
+        assert_eq!(Table::from_ordinal(12), None);
     }
 }

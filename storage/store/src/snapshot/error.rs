@@ -53,7 +53,7 @@ pub enum SnapshotError {
         "the snapshot exceeds {limit} bytes, the most that the size limit and free disk space allow"
     )]
     TooLarge { limit: u64 },
-    #[error("cannot write buffered state changes")]
+    #[error("cannot write a checkpoint of the state")]
     Unwritten {
         #[source]
         cause: Box<crate::tables::StateError>,

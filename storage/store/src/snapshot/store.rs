@@ -116,7 +116,7 @@ impl SnapshotStore {
         &self.dir
     }
 
-    /// Builds a snapshot of a group from a consistent view and removes older ones. Blocks on disk
+    /// Builds a snapshot of a group's last checkpoint and removes older ones. Blocks on disk
     /// I/O.
     ///
     /// # Errors
@@ -144,9 +144,6 @@ impl SnapshotStore {
             }
             let mut failed = None;
             let range = KeyRange { from: &from, to: &to };
-            if mutant::is("snapshot-without-tombstones") && table == Table::Expiry {
-                continue;
-            }
             view.scan(table, range, ScanOrder::Forward, &mut |key, value| match push(
                 &mut writer,
                 table,

@@ -45,9 +45,9 @@ impl Fixture {
             batch.put_call(CallRecord { media: None, ..sample }).unwrap();
         }
         batch.put_cdr(&cdr(salt, 0)).unwrap();
-        batch.put_expiry(Millis(salt), call_id(1, salt)).unwrap();
         batch.put_membership(format!("members {salt}").as_bytes());
         batch.commit(format!("applied {salt}").as_bytes()).unwrap();
+        self.state.write_out().unwrap();
     }
 
     fn build(&self) -> SnapshotFile {
@@ -97,15 +97,16 @@ fn a_snapshot_is_built_sent_and_installed() {
     let sink = Fixture::new();
     source.fill(1, 1000);
     sink.fill(2, 10);
-    // Advance the sink's expiry floor past the source's entry. The installation must reset it.
-    let batch = sink.state.batch();
-    assert_eq!(batch.expired(Millis(9), 9).unwrap(), [(Millis(2), call_id(1, 2))]);
-    batch.commit(b"looked").unwrap();
+    // The installation must also replace what is only in memory.
+    let mut batch = sink.state.batch();
+    batch.put_call(call(call_id(1, 7), Phase::Finished)).unwrap();
+    batch.put_node(&node(7)).unwrap();
+    batch.commit(b"later").unwrap();
     let built = source.build();
     assert_eq!(built.header().cluster, Some(ClusterId(77)));
     assert_eq!(&*built.header().applied, b"applied 1");
     assert_eq!(&*built.header().membership, b"members 1");
-    assert_eq!(built.records(), 1000 + 6);
+    assert_eq!(built.records(), 1000 + 5);
     assert!(built.header().omitted_cdrs.to > cdr(1, 0).id);
     assert_eq!(built.bytes(), fs::metadata(built.path()).unwrap().len());
     let received = send(&built, &sink.snapshots, 10_000).unwrap();
@@ -118,7 +119,11 @@ fn a_snapshot_is_built_sent_and_installed() {
         None,
         "the cached call must be gone too"
     );
-    assert_eq!(sink.state.batch().expired(Millis(9), 9).unwrap(), [(Millis(1), call_id(1, 1))]);
+    assert!(!sink.state.reader().has_expired(Millis(u64::MAX)));
+    assert_eq!(
+        sink.state.reader().count_calls().unwrap(),
+        source.state.reader().count_calls().unwrap()
+    );
     // An installed snapshot is durable.
     assert_eq!(contents(&sink.engine.crash()), contents(&source.engine));
 }

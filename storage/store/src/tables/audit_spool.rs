@@ -29,7 +29,7 @@ impl AuditSpool {
         let from = spool_key(shared.group, 0);
         let to = spool_key(shared.group, u64::MAX);
         let mut waiting = VecDeque::new();
-        scan(shared.raw_engine(), Table::Vote, &from, &to, |numbered| {
+        scan(shared.engine(), Table::Vote, &from, &to, |numbered| {
             waiting.push_back(numbered);
             ControlFlow::Continue(())
         })?;
@@ -47,7 +47,7 @@ impl AuditSpool {
         let numbered = (self.waiting.back().map_or(0, |(last, _)| last + 1), event);
         let mut batch = EngineBatch::new();
         put(&mut batch, Table::Vote, spool_key(self.shared.group, numbered.0), &numbered)?;
-        self.shared.raw_engine().write(batch, Durability::Buffered)?;
+        self.shared.engine().write(batch, Durability::Buffered)?;
         self.waiting.push_back(numbered);
         Ok(())
     }
@@ -58,6 +58,6 @@ impl AuditSpool {
         for (number, _) in self.waiting.drain(..count.min(self.waiting.len())) {
             batch.delete(Table::Vote, spool_key(self.shared.group, number));
         }
-        Ok(self.shared.raw_engine().write(batch, Durability::Buffered)?)
+        Ok(self.shared.engine().write(batch, Durability::Buffered)?)
     }
 }

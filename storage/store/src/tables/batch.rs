@@ -1,11 +1,10 @@
 //! The tables as apply sees them: the committed state overlaid with the writes of one batch.
 //!
-//! A batch holds the writes of many commands. Records stay decoded until they are written, so a
-//! record that changes several times is encoded only once.
+//! A batch holds the writes of many commands. Its commit changes only memory (see `checkpoint`).
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
-use std::sync::{Arc, OnceLock};
+use std::mem;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_codec as codec;
@@ -13,20 +12,19 @@ use holdline_limit::{LimitState, LimitTable};
 use holdline_model::privacy::CdrErasure;
 use holdline_model::{
     Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion,
-    DisabledTrunks, Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord,
-    RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
+    DisabledTrunks, ExpiredCall, Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId,
+    NodeRecord, RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
 };
 use serde::Serialize;
 
-use crate::engine::{EngineBatch, KeyRange, ScanOrder, Table};
+use crate::engine::{EngineBatch, ScanOrder, Table};
 use crate::key::group_range;
+use crate::tables::call_table::{CallWrites, StoredCall};
 use crate::tables::keyed::KeyedWrites;
 use crate::tables::numbers::NumberWrites;
-use crate::tables::reader::read_written_call;
 use crate::tables::registrar::RegistrarWrites;
 use crate::tables::shared::StateShared;
-use crate::tables::unwritten::BatchWrites;
-use crate::tables::{StateError, cdr_erasures, cdrs, expiry, membership_key, meta, nodes, slots};
+use crate::tables::{StateError, calls, cdr_erasures, cdrs, membership_key, meta, nodes, slots};
 
 /// Uncommitted writes on top of the committed state. Dropping the batch without
 /// [`StateBatch::commit`] discards them.
@@ -38,8 +36,8 @@ pub struct StateBatch {
     membership: Option<Bytes>,
     nodes: BTreeMap<NodeId, NodeRecord>,
     slots: BTreeMap<SlotId, SlotRecord>,
-    /// Writes that may be buffered after the commit.
-    writes: BatchWrites,
+    calls: CallWrites,
+    cdrs: BTreeMap<CdrId, Bytes>,
     retention: Option<CdrRetention>,
     format: Option<Format>,
     /// Configuration versions that were written (`Some`) or deleted (`None`).
@@ -47,11 +45,10 @@ pub struct StateBatch {
     keyed: KeyedWrites,
     /// Stored CDRs before this ID are to be purged.
     purge: Option<CdrId>,
-    /// A lower bound for the stored expiry entries, found by the first scan.
-    first_expiry: OnceLock<(Millis, CallId)>,
     registrar: RegistrarWrites,
     /// True if this batch has accessed the limits and may have changed them.
     limits_touched: bool,
+    commands: u64,
 }
 
 impl StateBatch {
@@ -63,15 +60,16 @@ impl StateBatch {
             membership: None,
             nodes: BTreeMap::new(),
             slots: BTreeMap::new(),
-            writes: BatchWrites::default(),
+            calls: CallWrites::default(),
+            cdrs: BTreeMap::new(),
             retention: None,
             format: None,
             configs: BTreeMap::new(),
             keyed: KeyedWrites::default(),
             purge: None,
-            first_expiry: OnceLock::new(),
             registrar: RegistrarWrites::default(),
             limits_touched: false,
+            commands: 0,
         }
     }
 
@@ -80,55 +78,63 @@ impl StateBatch {
         self.membership = Some(Bytes::copy_from_slice(membership));
     }
 
+    /// Counts entries and commands that a restart would have to replay until the next checkpoint.
+    pub const fn count_commands(&mut self, commands: usize) {
+        self.commands += commands as u64;
+    }
+
     /// Atomically commits the batch together with the encoded applied marker. Readers see the
-    /// result when this returns, and it becomes durable with the next state flush.
+    /// result when this returns, and it becomes durable with the next checkpoint. Blocks on disk I/O
+    /// if that is overdue ([`crate::StateStore::is_checkpoint_overdue`]).
     ///
     /// # Errors
-    /// All errors are fatal. After [`StateError::Engine`] it is unknown whether the batch was
-    /// written.
+    /// All errors are fatal.
     pub fn commit(mut self, applied: &[u8]) -> Result<(), StateError> {
-        if self.limits_touched {
-            self.writes.limits =
-                self.shared.limits(LimitTable::take_changes)?.into_iter().collect();
+        let shared = Arc::clone(&self.shared);
+        shared.checkpoints.wait_for_capacity()?;
+        // The limit table is changed in place, so a checkpoint could not tell what is committed.
+        let limits =
+            if self.limits_touched { shared.limits(LimitTable::take_changes)? } else { Vec::new() };
+        if !self.cdrs.is_empty() {
+            holdline_metrics::cdrs_written_total().increment(self.cdrs.len() as u64);
         }
-        holdline_metrics::cdrs_written_total().increment(self.writes.cdrs.len() as u64);
-        self.move_floor();
-        self.writes.keyed = std::mem::take(&mut self.keyed.buffered);
-        let mut urgent = self.urgent()?;
-        let erasures = self.keyed.written::<CdrErasure>(self.shared.group)?;
+        let numbers = NumberWrites::of(&self.keyed, shared.group)?;
+        let erasures = self.keyed.written::<CdrErasure>(shared.group)?;
+        let mut batch = self.encode()?;
+        self.keyed.move_to(&mut batch);
+        let changes_cache = !batch.is_empty();
         // The lock keeps a gap from being filled between these changes and their write.
-        let mut held =
-            (self.purge.is_some() || !erasures.is_empty()).then(|| self.shared.holdings());
+        let mut held = (self.purge.is_some() || !erasures.is_empty()).then(|| shared.holdings());
         if let Some((before, held)) = self.purge.zip(held.as_mut()) {
-            held.purge(self.shared.group, before, &mut urgent)?;
+            held.purge(shared.group, before, &mut batch)?;
         }
         for erasure in erasures.into_iter().filter_map(|(_, erasure)| erasure) {
             if self.purge.is_none_or(|before| before <= erasure.id) {
-                erase(&self.shared, erasure, &mut self.writes, &mut urgent)?;
+                erase(&shared, erasure, &mut self.cdrs, &mut batch)?;
             }
         }
-        let is_urgent = !urgent.is_empty();
-        let mut unwritten = self.shared.unwritten();
-        unwritten.check()?;
-        if let Some(before) = self.purge {
-            unwritten.purge(before);
+        for (id, bytes) in mem::take(&mut self.cdrs) {
+            batch.put(Table::Cdrs, cdrs::key(shared.group, id), bytes);
         }
-        unwritten.add(std::mem::take(&mut self.writes), applied);
-        if is_urgent || unwritten.is_full() {
-            self.shared.write(&mut unwritten, urgent)?;
+        let mut pending = shared.checkpoints.commit(batch)?;
+        let mut table = shared.calls_mut();
+        for (call, stored) in mem::take(&mut self.calls).calls {
+            let bytes = stored.as_ref().map(|stored| stored.bytes.clone());
+            pending.set_call(call, bytes, table.set(call, stored));
         }
-        drop((unwritten, held));
+        pending.finish(limits, applied, self.commands);
+        drop((table, pending, held));
         self.limits_touched = false;
         let lost = self.retention.as_ref().map(|retention| retention.lost_ranges().collect());
-        if is_urgent {
-            self.cache()?;
+        if changes_cache {
+            self.cache(numbers)?;
         }
         // After the cache, so that a read that passes a lost range also finds the record of it.
         if let Some(lost) = lost {
-            self.shared.holdings().set_lost(lost);
+            shared.holdings().set_lost(lost);
         }
-        *self.shared.applied() = Some(applied.to_vec());
-        Ok(())
+        *shared.applied() = Some(applied.to_vec());
+        shared.checkpoints.write_out_if_unbuffered()
     }
 
     fn set_keyed<R: Keyed>(&mut self, key: &[u8], record: Option<&R>) -> Result<(), StateError> {
@@ -139,8 +145,7 @@ impl StateBatch {
     }
 
     /// Updates the record cache with the committed writes.
-    fn cache(&mut self) -> Result<(), StateError> {
-        let numbers = NumberWrites::of(&self.keyed, self.shared.group)?;
+    fn cache(&mut self, numbers: NumberWrites) -> Result<(), StateError> {
         let mut cache = self.shared.cache_mut();
         cache.totals = self.registrar.totals.unwrap_or(cache.totals);
         cache.format = self.format.unwrap_or(cache.format);
@@ -153,7 +158,7 @@ impl StateBatch {
         if self.cluster.is_some() {
             cache.cluster = self.cluster.take();
         }
-        for (version, written) in std::mem::take(&mut self.configs) {
+        for (version, written) in mem::take(&mut self.configs) {
             match written {
                 Some(config) => cache.configs.insert(version, config),
                 None => cache.configs.remove(&version),
@@ -164,31 +169,8 @@ impl StateBatch {
         cache.numbers.update(numbers)
     }
 
-    /// Updates the expiry floor. This must precede the write, so that a concurrent reader cannot
-    /// skip a new entry.
-    fn move_floor(&self) {
-        let added = self
-            .writes
-            .expiry
-            .iter()
-            .filter(|(_, present)| **present)
-            .map(|(entry, _)| *entry)
-            .min();
-        if self.first_expiry.get().is_none() && added.is_none() {
-            return;
-        }
-        let mut floor = self.shared.floor();
-        if let Some(first) = self.first_expiry.get() {
-            floor.raise(*first);
-        }
-        if let Some(added) = added {
-            floor.lower(added);
-        }
-    }
-
-    /// Encodes the writes that cannot be buffered, because readers get them from the cache or
-    /// directly from the engine.
-    fn urgent(&self) -> Result<EngineBatch, StateError> {
+    /// Encodes the writes, except those of calls, CDRs, limits and keyed records.
+    fn encode(&self) -> Result<EngineBatch, StateError> {
         let group = self.shared.group;
         let mut batch = EngineBatch::new();
         for (node, record) in &self.nodes {
@@ -221,7 +203,6 @@ impl StateBatch {
                 None => batch.delete(Table::Meta, key),
             }
         }
-        self.keyed.encode(&mut batch);
         if let Some(membership) = &self.membership {
             batch.put(Table::Meta, membership_key(group), membership.clone());
         }
@@ -328,31 +309,48 @@ impl State for StateBatch {
     }
 
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, StateError> {
-        if let Some(written) = self.writes.calls.get(&call) {
-            return Ok(written.as_deref().cloned());
+        if let Some(recent) = self.shared.recent().take(call) {
+            return Ok(Some(recent));
         }
-        if let Some(unwritten) = self.shared.unwritten().call(call) {
-            return Ok(unwritten.cloned());
-        }
-        match self.shared.recent().take(call) {
-            Some(recent) => Ok(Some(*recent)),
-            None => read_written_call(&self.shared, call),
-        }
+        let bytes = self.calls.get(&self.shared.calls(), call).map(|stored| stored.bytes.clone());
+        bytes.map(|bytes| calls::decode(&calls::key(self.shared.group, call), &bytes)).transpose()
     }
 
     fn put_call(&mut self, record: CallRecord) -> Result<(), StateError> {
-        self.writes.calls.insert(record.call, Some(Box::new(record)));
+        let bytes = Bytes::from(calls::encode(&record)?);
+        let call = record.call;
+        self.calls.set(call, Some(StoredCall::new(&record, bytes)));
+        self.shared.recent().written(call, Some(record));
         Ok(())
     }
 
     fn delete_call(&mut self, call: CallId) -> Result<(), StateError> {
-        self.writes.calls.insert(call, None);
+        self.calls.set(call, None);
+        self.shared.recent().written(call, None);
         Ok(())
+    }
+
+    fn expire_calls(
+        &mut self,
+        up_to: Millis,
+        limit: usize,
+    ) -> Result<Vec<ExpiredCall>, StateError> {
+        let table = self.shared.calls();
+        let mut expired = Vec::new();
+        while expired.len() < limit
+            && let Some((call, stored)) = self.calls.pop_expired(&table, up_to)
+            && let Some(tombstone) = stored.tombstone
+        {
+            let decode = || calls::decode(&calls::key(self.shared.group, call), &stored.bytes);
+            let holding = tombstone.has_funds.then(decode).transpose()?.map(Box::new);
+            expired.push(ExpiredCall { call, ended_at_index: tombstone.ended_at_index, holding });
+        }
+        Ok(expired)
     }
 
     fn put_cdr(&mut self, cdr: &Cdr) -> Result<(), StateError> {
         let bytes = cdrs::encode(cdr)?;
-        self.writes.cdrs.insert(cdr.id, bytes.into());
+        self.cdrs.insert(cdr.id, bytes.into());
         Ok(())
     }
 
@@ -376,30 +374,8 @@ impl State for StateBatch {
 
     fn purge_cdrs(&mut self, before: CdrId) -> Result<(), StateError> {
         self.purge = self.purge.max(Some(before));
-        self.writes.cdrs = self.writes.cdrs.split_off(&before);
+        self.cdrs = self.cdrs.split_off(&before);
         Ok(())
-    }
-
-    fn put_expiry(&mut self, at: Millis, call: CallId) -> Result<(), StateError> {
-        self.writes.expiry.insert((at, call), true);
-        Ok(())
-    }
-
-    fn delete_expiry(&mut self, at: Millis, call: CallId) -> Result<(), StateError> {
-        self.writes.expiry.insert((at, call), false);
-        Ok(())
-    }
-
-    fn expired(&self, up_to: Millis, limit: usize) -> Result<Vec<(Millis, CallId)>, StateError> {
-        let stored = self.stored_expiry(up_to, limit)?;
-        let added =
-            self.writes.expiry.iter().filter(|((at, _), present)| **present && *at <= up_to);
-        let mut entries: Vec<_> =
-            stored.into_iter().chain(added.map(|(entry, _)| *entry)).collect();
-        entries.sort_unstable();
-        entries.dedup();
-        entries.truncate(limit);
-        Ok(entries)
     }
 
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, StateError> {
@@ -470,64 +446,28 @@ impl Drop for StateBatch {
         if self.limits_touched {
             self.shared.forget_limits();
         }
+        if !self.calls.calls.is_empty() {
+            self.shared.recent().clear();
+        }
     }
 }
 
-impl StateBatch {
-    /// Returns the first `limit` stored expiry entries that this batch does not delete.
-    fn stored_expiry(
-        &self,
-        up_to: Millis,
-        limit: usize,
-    ) -> Result<Vec<(Millis, CallId)>, StateError> {
-        let from = self.shared.floor().key(self.shared.group);
-        let to = expiry::end(self.shared.group, up_to);
-        if *from >= *to {
-            return Ok(Vec::new());
-        }
-        let mut entries = Vec::new();
-        let mut malformed = None;
-        let mut first = None;
-        let range = KeyRange { from: &from, to: &to };
-        let engine = self.shared.engine()?;
-        engine.scan(Table::Expiry, range, ScanOrder::Forward, &mut |key, _| {
-            let Some(entry) = expiry::parse(key) else {
-                malformed = Some(key.to_vec());
-                return ControlFlow::Break(());
-            };
-            first.get_or_insert(entry);
-            if entries.len() == limit {
-                return ControlFlow::Break(());
-            }
-            if self.writes.expiry.get(&entry) != Some(&false) {
-                entries.push(entry);
-            }
-            ControlFlow::Continue(())
-        })?;
-        if malformed.is_none() {
-            self.first_expiry.get_or_init(|| first.unwrap_or_else(|| expiry::after(up_to)));
-        }
-        let table = Table::Expiry;
-        malformed.map_or(Ok(entries), |key| Err(StateError::MalformedKey { table, key }))
-    }
-}
-
-/// Adds the erased form of a CDR to `writes`, if this node has the CDR.
+/// Adds the erased form of a CDR to `written`, if this node has the CDR.
 fn erase(
     shared: &StateShared,
     erasure: CdrErasure,
-    writes: &mut BatchWrites,
-    urgent: &mut EngineBatch,
+    written: &mut BTreeMap<CdrId, Bytes>,
+    batch: &mut EngineBatch,
 ) -> Result<(), StateError> {
-    let engine = shared.engine()?;
+    let engine = shared.engine();
     let group = shared.group;
-    let stored = match writes.cdrs.get(&erasure.id) {
-        Some(written) => Some(written.to_vec()),
+    let stored = match written.get(&erasure.id) {
+        Some(bytes) => Some(bytes.to_vec()),
         None => engine.get(Table::Cdrs, &cdrs::key(group, erasure.id))?,
     };
     if let Some(stored) = stored {
-        let erased = cdr_erasures::rewrite(engine, group, erasure, &stored, urgent)?;
-        writes.cdrs.insert(erasure.id, erased.into());
+        let erased = cdr_erasures::rewrite(engine, group, erasure, &stored, batch)?;
+        written.insert(erasure.id, erased.into());
     }
     Ok(())
 }

@@ -1,8 +1,7 @@
 //! [`Keyed`] records, stored in table `meta` under the group, `0x09`, the keyspace number and their
 //! own key.
-//!
-//! Only the types with [`Keyed::IS_BUFFERED`] pass through the write buffer.
 
+use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
@@ -12,23 +11,15 @@ use crate::engine::{EngineBatch, KeyRange, ScanOrder, Table};
 use crate::tables::batch::encode;
 use crate::tables::cache::decode;
 use crate::tables::shared::StateShared;
-use crate::tables::unwritten::{KeyedChanges, write_keyed};
 use crate::tables::{StateError, meta};
 
 /// A batch's writes (`Some`) and deletions (`None`), by full key.
 #[derive(Debug, Default)]
-pub(super) struct KeyedWrites {
-    urgent: KeyedChanges,
-    pub(super) buffered: KeyedChanges,
-}
+pub(super) struct KeyedWrites(BTreeMap<Vec<u8>, Option<Bytes>>);
 
 impl KeyedWrites {
-    const fn of<R: Keyed>(&self) -> &KeyedChanges {
-        if R::IS_BUFFERED { &self.buffered } else { &self.urgent }
-    }
-
     pub(super) fn has<R: Keyed>(&self, group: GroupId, key: &[u8]) -> bool {
-        self.of::<R>().contains_key(&whole::<R>(group, key))
+        self.0.contains_key(&whole::<R>(group, key))
     }
 
     pub(super) fn set<R: Keyed>(
@@ -38,8 +29,7 @@ impl KeyedWrites {
         record: Option<&R>,
     ) -> Result<(), StateError> {
         let value = record.map(|record| encode(Table::Meta, record)).transpose()?;
-        let changes = if R::IS_BUFFERED { &mut self.buffered } else { &mut self.urgent };
-        changes.insert(whole::<R>(group, key), value.map(Bytes::from));
+        self.0.insert(whole::<R>(group, key), value.map(Bytes::from));
         Ok(())
     }
 
@@ -49,10 +39,9 @@ impl KeyedWrites {
         key: &[u8],
     ) -> Result<Option<R>, StateError> {
         let key = whole::<R>(shared.group, key);
-        let buffered = || R::IS_BUFFERED.then(|| shared.unwritten().keyed().get(&key).cloned())?;
-        let value = match self.of::<R>().get(&key).cloned().or_else(buffered) {
+        let value = match self.0.get(&key).cloned() {
             Some(written) => written,
-            None => shared.raw_engine().get(Table::Meta, &key)?.map(Bytes::from),
+            None => shared.engine().get(Table::Meta, &key)?.map(Bytes::from),
         };
         value.map(|value| decode(Table::Meta, &key, &value)).transpose()
     }
@@ -73,22 +62,16 @@ impl KeyedWrites {
             ScanOrder::Forward => (bound, meta::keyspace(group, R::KEYSPACE as u8 + 1).to_vec()),
             ScanOrder::Backward => (start, bound),
         };
-        let mut written = KeyedChanges::new();
-        let bounds = (Bound::Included(&from), Bound::Excluded(&to));
-        let copy = |(key, value): (&Vec<u8>, &Option<Bytes>)| (key.clone(), value.clone());
-        if R::IS_BUFFERED {
-            written.extend(shared.unwritten().keyed().range::<Vec<u8>, _>(bounds).map(copy));
-        }
-        written.extend(self.of::<R>().range::<Vec<u8>, _>(bounds).map(copy));
         let mut found = Vec::new();
         let range = KeyRange { from: &from, to: &to };
-        shared.raw_engine().scan(Table::Meta, range, order, &mut |key, value| {
-            if !written.contains_key(key) {
+        shared.engine().scan(Table::Meta, range, order, &mut |key, value| {
+            if !self.0.contains_key(key) {
                 found.push((key.to_vec(), Bytes::copy_from_slice(value)));
             }
             if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        found.extend(written.into_iter().filter_map(|(key, value)| Some((key, value?))));
+        let written = self.0.range::<Vec<u8>, _>((Bound::Included(&from), Bound::Excluded(&to)));
+        found.extend(written.filter_map(|(key, value)| Some((key.clone(), value.clone()?))));
         found.sort();
         if order == ScanOrder::Backward {
             found.reverse();
@@ -106,7 +89,7 @@ impl KeyedWrites {
         group: GroupId,
     ) -> Result<KeyedRecords<Option<R>>, StateError> {
         let start = meta::keyspace(group, R::KEYSPACE as u8);
-        let all = self.of::<R>().iter();
+        let all = self.0.iter();
         let own = all.filter_map(|(key, value)| Some((key.strip_prefix(&*start)?, value)));
         let decoded = own.map(|(key, value)| {
             let record = value.as_ref().map(|value| decode(Table::Meta, key, value));
@@ -115,9 +98,14 @@ impl KeyedWrites {
         decoded.collect()
     }
 
-    /// Adds the writes that are not buffered to a batch.
-    pub(super) fn encode(&self, batch: &mut EngineBatch) {
-        write_keyed(batch, &self.urgent);
+    /// Moves the writes to a batch.
+    pub(super) fn move_to(&mut self, batch: &mut EngineBatch) {
+        for (key, value) in std::mem::take(&mut self.0) {
+            match value {
+                Some(value) => batch.put(Table::Meta, key, value),
+                None => batch.delete(Table::Meta, key),
+            }
+        }
     }
 }
 

@@ -22,6 +22,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
 use holdline_limit::{FraudKey, LimitRecord, LimitTable, TableChange};
 use holdline_model::access::ApiToken;
 use holdline_model::limit::Customer;
@@ -32,6 +33,7 @@ use crate::engine::{EngineBatch, KeyRange, Read, Table};
 use crate::key::{TableKey, group_range};
 use crate::tables::batch::encode;
 use crate::tables::cache::{scan, scan_by};
+use crate::tables::call_table::{CallTable, StoredCall};
 use crate::tables::{StateError, calls, locations, meta};
 
 pub(super) fn key(group: GroupId, record: &LimitRecord) -> Vec<u8> {
@@ -69,7 +71,11 @@ fn customer_key(Customer { tenant, user }: &Customer) -> Vec<u8> {
 }
 
 /// Loads the limits, the rows and the tokens, and counts the active calls, the subscriptions and the bindings.
-pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<LimitTable, StateError> {
+/// Returns the calls too, so that they are read and decoded only once.
+pub(super) fn load(
+    engine: &dyn Read,
+    group: GroupId,
+) -> Result<(LimitTable, CallTable), StateError> {
     let (from, to) = group_range(group);
     let mut stored = Vec::new();
     scan(engine, Table::Limits, &from, &to, |change: TableChange| {
@@ -82,17 +88,22 @@ pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<LimitTable, Stat
     for_each(engine, group, |record: TenantRecord| table.restore_row(record))?;
     for_each(engine, group, |index: TenantIndex| table.restore_revision(index.revision))?;
     for_each(engine, group, |token: ApiToken| table.tokens_mut().add(&token))?;
-    calls::scan(engine, &from, &to, |call| {
+    let range = KeyRange { from: &from, to: &to };
+    let mut call_table = CallTable::default();
+    let decode = |key: &[u8], value: &[u8]| {
+        calls::decode(key, value).map(|call| (call, Bytes::copy_from_slice(value)))
+    };
+    scan_by(engine, Table::Calls, range, decode, |(call, bytes)| {
         table.restore_call(&call);
+        call_table.set(call.call, Some(StoredCall::new(&call, bytes)));
         ControlFlow::Continue(())
     })?;
     for_each(engine, group, |record: StandaloneRecord| table.users_mut().add(&record))?;
-    let range = KeyRange { from: &from, to: &to };
     scan_by(engine, Table::Locations, range, locations::decode, |location: LocationRecord| {
         table.users_mut().follow_bindings(None, &location);
         ControlFlow::Continue(())
     })?;
-    Ok(table)
+    Ok((table, call_table))
 }
 
 /// Visits all stored records of one type.

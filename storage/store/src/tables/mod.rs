@@ -6,19 +6,20 @@
 //!
 //! Commands are executed by `raft/apply`, which writes through a [`StateBatch`].
 //!
-//! Invariant: a batch and its applied marker are written atomically.
+//! Invariant: the disk holds the state at one applied marker (see `checkpoint`).
 
 mod audit_spool;
 mod batch;
 mod binding_ends;
 mod cache;
+mod call_table;
 pub(crate) mod calls;
 mod cdr_erasures;
 mod cdr_gaps;
 mod cdr_index;
 mod cdrs;
+mod checkpoint;
 mod error;
-mod expiry;
 mod keyed;
 mod limits;
 pub(crate) mod locations;
@@ -32,7 +33,6 @@ mod registrar;
 mod rollups;
 mod shared;
 mod slots;
-mod unwritten;
 mod users;
 
 pub use audit_spool::AuditSpool;

@@ -1,11 +1,10 @@
 //! Read access to the state outside apply, for takeovers, the API and health checks.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_codec::decode_prefix;
 use holdline_limit::{LimitTable, TokenIndex};
 use holdline_model::access::{ApiToken, Sha256Hash};
 use holdline_model::number::NumberTable;
@@ -20,7 +19,6 @@ use holdline_model::{
 use crate::engine::{KeyRange, ScanOrder, Table};
 use crate::key::group_range;
 use crate::tables::cache::scan_by;
-use crate::tables::calls::{self, CallHead};
 use crate::tables::cdr_gaps::{self, CdrBatch, CdrBatchError, CdrRange};
 use crate::tables::keyed::KeyedWrites;
 use crate::tables::query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
@@ -28,13 +26,17 @@ use crate::tables::registrar::{read_location, read_user};
 use crate::tables::shared::StateShared;
 use crate::tables::{
     AuditSpool, CallCounts, CdrReadError, IndexBacklog, IndexState, OldestCdrs, RollupTable,
-    StateBatch, StateError, cdr_index, cdrs, locations, users,
+    StateBatch, StateError, calls, cdr_index, cdrs, locations, users,
 };
+
+/// The number of calls that a reader copies at a time, while apply waits.
+const CALLS_PER_STEP: usize = 1_024;
 
 /// Reads the last committed state of one group. Cheap to clone.
 ///
-/// Each method sees a consistent state of one table. The cluster, nodes and slots are cached in
-/// memory. Methods that read calls or CDRs may block on disk I/O.
+/// Each method sees a consistent state of one table, except that a long list of calls is read in
+/// several steps. The cluster, nodes, slots and calls are in memory. Methods that read other tables
+/// may block on disk I/O.
 #[derive(Clone, Debug)]
 pub struct StateReader {
     pub(crate) shared: Arc<StateShared>,
@@ -91,35 +93,56 @@ impl StateReader {
         self.shared.limits(|table| look(table))
     }
 
-    /// Returns an active call, or a finished call that has not been swept yet.
+    /// Returns an active call, or a tombstone that has not expired.
     pub fn call(&self, call: CallId) -> Result<Option<CallRecord>, StateError> {
-        if let Some(unwritten) = self.shared.unwritten().call(call) {
-            return Ok(unwritten.cloned());
-        }
-        read_written_call(&self.shared, call)
+        self.encoded_call(call).map(|bytes| self.decode_call(call, &bytes)).transpose()
     }
 
-    /// Returns a call as [`holdline_codec::encode`] encodes it.
+    /// Returns a call as [`holdline_codec::encode`] encodes it. The bytes are shared, not copied.
     #[must_use]
     pub fn encoded_call(&self, call: CallId) -> Option<Bytes> {
-        calls::encode(&self.call(call).ok()??).ok().map(Bytes::from)
+        self.shared.calls().get(call).map(|stored| stored.bytes.clone())
     }
 
     /// Returns the encoded calls of a slot, including tombstones, ordered by ID.
     #[must_use]
     pub fn encoded_calls_of_slot(&self, slot: SlotId) -> Vec<Bytes> {
-        let all = self.calls_of_slot(slot).unwrap_or_default();
-        all.iter().filter_map(|call| calls::encode(call).ok()).map(Bytes::from).collect()
+        let start = Bound::Included(CallId { slot, nonce: 0 });
+        self.encoded_calls(start, Some(slot)).map(|(_, bytes)| bytes).collect()
     }
 
     /// Calls `visit` for each call in a slot, including tombstones, in ID order, until it breaks.
     pub fn for_each_call(
         &self,
         slot: SlotId,
-        visit: impl FnMut(CallRecord) -> ControlFlow<()>,
+        mut visit: impl FnMut(CallRecord) -> ControlFlow<()>,
     ) -> Result<(), StateError> {
-        let (from, to) = calls::slot_range(self.shared.group, slot);
-        calls::scan(self.shared.engine()?, &from, &to, visit)
+        let start = Bound::Included(CallId { slot, nonce: 0 });
+        for (call, bytes) in self.encoded_calls(start, Some(slot)) {
+            if visit(self.decode_call(call, &bytes)?).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Iterates over the calls from `start` on, and only over those of `slot` if given.
+    fn encoded_calls(
+        &self,
+        mut start: Bound<CallId>,
+        slot: Option<SlotId>,
+    ) -> impl Iterator<Item = (CallId, Bytes)> {
+        let step = move || {
+            let page = self.shared.calls().page(start, slot, CALLS_PER_STEP);
+            let (last, _) = page.last()?;
+            start = Bound::Excluded(*last);
+            Some(page)
+        };
+        std::iter::from_fn(step).flatten()
+    }
+
+    fn decode_call(&self, call: CallId, bytes: &[u8]) -> Result<CallRecord, StateError> {
+        calls::decode(&calls::key(self.shared.group, call), bytes)
     }
 
     /// Returns all calls in a slot, including tombstones, ordered by ID.
@@ -142,7 +165,7 @@ impl StateReader {
         let from = keyspace.u16(slot.0).to_vec();
         let to = crate::key::after_prefix(&from);
         let mut records = Vec::new();
-        super::cache::scan(self.shared.raw_engine(), Table::Meta, &from, &to, |record| {
+        super::cache::scan(self.shared.engine(), Table::Meta, &from, &to, |record| {
             records.push(record);
             ControlFlow::Continue(())
         })?;
@@ -151,17 +174,15 @@ impl StateReader {
 
     /// Returns up to `limit` calls after the ID `after`, including tombstones, ordered by ID.
     pub fn calls(&self, after: Option<CallId>, limit: usize) -> Result<CallPage, StateError> {
-        let (from, to) = group_range(self.shared.group);
-        let from = after.map_or(from, |call| successor(&calls::key(self.shared.group, call)));
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut page = CallPage::default();
-        calls::scan(self.shared.engine()?, &from, &to, |call| {
+        for (call, bytes) in self.encoded_calls(start, None) {
             if page.calls.len() == limit {
                 page.next = page.calls.last().map(|last| last.call).or(after);
-                return ControlFlow::Break(());
+                break;
             }
-            page.calls.push(call);
-            ControlFlow::Continue(())
-        })?;
+            page.calls.push(self.decode_call(call, &bytes)?);
+        }
         Ok(page)
     }
 
@@ -207,7 +228,7 @@ impl StateReader {
 
     /// Makes the fetched CDRs durable. Blocks on disk I/O.
     pub fn flush_cdrs(&self) -> Result<(), StateError> {
-        Ok(self.shared.raw_engine().flush_state()?)
+        self.shared.checkpoints.flush()
     }
 
     /// Returns the cluster's storage format.
@@ -348,15 +369,16 @@ impl StateReader {
     /// Reclaims the disk space of purged CDRs. Blocks on disk I/O, but does not block other reads
     /// or writes.
     pub fn compact_cdrs(&self) -> Result<(), StateError> {
+        self.shared.checkpoints.write_out_deleted_ranges(Table::Cdrs)?;
         let (from, _) = group_range(self.shared.group);
         let to = cdrs::key(self.shared.group, self.cdr_retention().floor);
-        Ok(self.shared.raw_engine().compact(Table::Cdrs, KeyRange { from: &from, to: &to })?)
+        Ok(self.shared.engine().compact(Table::Cdrs, KeyRange { from: &from, to: &to })?)
     }
 
     /// Reclaims the index entries of purged CDRs. They are spread over the whole index, so all of
     /// it is rewritten.
     pub fn compact_cdr_index(&self) -> Result<(), StateError> {
-        let engine = self.shared.raw_engine();
+        let engine = self.shared.engine();
         let group = self.shared.group;
         let (from, to) = group_range(group);
         engine.set_index_floor(group, cdr_index::floor(self.cdr_retention().floor));
@@ -366,7 +388,7 @@ impl StateReader {
     /// Returns the estimated size of the CDRs in bytes, excluding the index.
     #[must_use]
     pub fn estimated_cdr_bytes(&self) -> u64 {
-        self.shared.raw_engine().estimated_bytes(Table::Cdrs)
+        self.shared.engine().estimated_bytes(Table::Cdrs)
     }
 
     pub fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, StateError> {
@@ -378,7 +400,7 @@ impl StateReader {
         let (from, to) = group_range(self.shared.group);
         let from = after.map_or(from, |aor| successor(&users::key(self.shared.group, aor)));
         let mut page = UserPage::default();
-        let engine = self.shared.raw_engine();
+        let engine = self.shared.engine();
         let range = KeyRange { from: &from, to: &to };
         scan_by(engine, Table::Users, range, users::decode, |user| {
             if page.users.len() == limit {
@@ -402,7 +424,7 @@ impl StateReader {
         let (from, to) = group_range(self.shared.group);
         let from = after.map_or(from, |aor| successor(&locations::key(self.shared.group, aor)));
         let mut page = LocationPage::default();
-        let engine = self.shared.raw_engine();
+        let engine = self.shared.engine();
         let range = KeyRange { from: &from, to: &to };
         scan_by(engine, Table::Locations, range, locations::decode, |location: LocationRecord| {
             if page.locations.len() == limit {
@@ -426,42 +448,16 @@ impl StateReader {
         Ok(!StateBatch::new(Arc::clone(&self.shared)).ended_bindings(now, 1)?.is_empty())
     }
 
-    /// Returns true if any tombstone is due to be swept at `now`.
-    pub fn has_expired(&self, now: Millis) -> Result<bool, StateError> {
-        Ok(!StateBatch::new(Arc::clone(&self.shared)).expired(now, 1)?.is_empty())
+    /// Returns true if any tombstone has expired by `now`.
+    #[must_use]
+    pub fn has_expired(&self, now: Millis) -> bool {
+        self.shared.calls().has_expired(now)
     }
 
-    /// Counts the calls in each slot. This scans every call (about 50 ms per 100,000), so avoid
-    /// calling it for each request.
+    /// Returns the number of calls in each slot that has any.
     pub fn count_calls(&self) -> Result<BTreeMap<SlotId, CallCounts>, StateError> {
-        let (from, to) = group_range(self.shared.group);
-        let range = KeyRange { from: &from, to: &to };
-        let mut counts = BTreeMap::<SlotId, CallCounts>::new();
-        let mut failed = None;
-        let engine = self.shared.engine()?;
-        engine.scan(Table::Calls, range, ScanOrder::Forward, &mut |key, value| {
-            match decode_prefix::<CallHead>(value) {
-                Ok(head) => counts.entry(head.call.slot).or_default().add(head.phase),
-                Err(cause) => {
-                    failed =
-                        Some(StateError::Corrupt { table: Table::Calls, key: key.to_vec(), cause });
-                    return ControlFlow::Break(());
-                }
-            }
-            ControlFlow::Continue(())
-        })?;
-        failed.map_or(Ok(counts), Err)
+        Ok(self.shared.calls().counts())
     }
-}
-
-/// Reads a call from the engine, bypassing the write buffer.
-pub(super) fn read_written_call(
-    shared: &StateShared,
-    call: CallId,
-) -> Result<Option<CallRecord>, StateError> {
-    let key = calls::key(shared.group, call);
-    let bytes = shared.raw_engine().get(Table::Calls, &key)?;
-    bytes.map(|bytes| calls::decode(&key, &bytes)).transpose()
 }
 
 /// Returns the smallest key after `key`.

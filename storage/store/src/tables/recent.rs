@@ -1,10 +1,11 @@
-//! A cache of recently written calls. A call's commands arrive close together, and each starts by
+//! A cache of the decoded calls that are being set up. Their commands arrive close together, and each starts by
 //! reading the record that the previous one wrote.
 //!
 //! The cache has two generations. Writes go to the young one. When it is full, it replaces the old
 //! one. A lookup removes the record, because the caller is about to write it again.
 //!
-//! Invariant: each cached record equals the stored record as of the last written batch.
+//! Invariant: each cached record equals the one that apply last wrote. A batch that is dropped
+//! clears the cache.
 
 use std::collections::HashMap;
 use std::mem;
@@ -24,25 +25,26 @@ pub(super) struct RecentCalls {
 
 impl RecentCalls {
     /// Removes and returns a call's record, if it is cached.
-    pub(super) fn take(&mut self, call: CallId) -> Option<Box<CallRecord>> {
-        self.young.remove(&call).or_else(|| self.old.remove(&call))
+    pub(super) fn take(&mut self, call: CallId) -> Option<CallRecord> {
+        self.young.remove(&call).or_else(|| self.old.remove(&call)).map(|record| *record)
     }
 
-    /// Caches a written record, or evicts it if `record` is `None`. Finished calls are not cached,
-    /// because only the sweep reads them again.
-    pub(super) fn written(&mut self, call: CallId, record: Option<Box<CallRecord>>) {
+    /// Caches a written record, or evicts it if `record` is `None`. Established and finished calls
+    /// are not cached, because their next command is far off.
+    pub(super) fn written(&mut self, call: CallId, record: Option<CallRecord>) {
         self.old.remove(&call);
-        let Some(record) = record.filter(|record| record.phase != Phase::Finished) else {
+        let is_in_setup =
+            |record: &CallRecord| matches!(record.phase, Phase::Inviting | Phase::Answered);
+        let Some(record) = record.filter(is_in_setup) else {
             self.young.remove(&call);
             return;
         };
         if self.young.len() >= GENERATION {
             self.old = mem::take(&mut self.young);
         }
-        self.young.insert(call, record);
+        self.young.insert(call, Box::new(record));
     }
 
-    /// Empties the cache after the state has been replaced.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
@@ -53,8 +55,8 @@ mod tests {
     use super::*;
     use crate::formats::samples::{call, call_id};
 
-    fn record(nonce: u64, phase: Phase) -> Option<Box<CallRecord>> {
-        Some(Box::new(call(call_id(1, nonce), phase)))
+    fn record(nonce: u64, phase: Phase) -> Option<CallRecord> {
+        Some(call(call_id(1, nonce), phase))
     }
 
     #[test]
@@ -67,11 +69,11 @@ mod tests {
     }
 
     #[test]
-    fn a_finished_or_deleted_call_is_evicted() {
+    fn an_established_or_deleted_call_is_evicted() {
         let mut recent = RecentCalls::default();
         let id = call_id(1, 7);
         recent.written(id, record(7, Phase::Answered));
-        recent.written(id, record(7, Phase::Finished));
+        recent.written(id, record(7, Phase::Confirmed));
         assert_eq!(recent.take(id), None);
         recent.written(id, record(7, Phase::Answered));
         recent.written(id, None);
@@ -87,8 +89,8 @@ mod tests {
             recent.written(call_id(1, nonce), record(nonce, Phase::Inviting));
         }
         assert!(recent.old.contains_key(&id), "the record must have moved to the old generation");
-        recent.written(id, record(7, Phase::Confirmed));
-        assert_eq!(recent.take(id), record(7, Phase::Confirmed));
+        recent.written(id, record(7, Phase::Answered));
+        assert_eq!(recent.take(id), record(7, Phase::Answered));
         assert_eq!(recent.take(id), None);
     }
 

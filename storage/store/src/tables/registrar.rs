@@ -90,7 +90,7 @@ impl RegistrarWrites {
         let mut malformed = None;
         let range = KeyRange { from: &from, to: &to };
         let table = Table::BindingEnds;
-        shared.raw_engine().scan(table, range, ScanOrder::Forward, &mut |key, _| {
+        shared.engine().scan(table, range, ScanOrder::Forward, &mut |key, _| {
             let Some(entry) = binding_ends::parse(key) else {
                 malformed = Some(key.to_vec());
                 return ControlFlow::Break(());
@@ -118,7 +118,7 @@ impl RegistrarWrites {
 /// Reads a user as last committed.
 pub(super) fn read_user(shared: &StateShared, aor: &Aor) -> Result<Option<UserRecord>, StateError> {
     let key = users::key(shared.group, aor);
-    let bytes = shared.raw_engine().get(Table::Users, &key)?;
+    let bytes = shared.engine().get(Table::Users, &key)?;
     bytes.map(|bytes| users::decode(&key, &bytes)).transpose()
 }
 
@@ -128,6 +128,6 @@ pub(super) fn read_location(
     aor: &Aor,
 ) -> Result<Option<LocationRecord>, StateError> {
     let key = locations::key(shared.group, aor);
-    let bytes = shared.raw_engine().get(Table::Locations, &key)?;
+    let bytes = shared.engine().get(Table::Locations, &key)?;
     bytes.map(|bytes| locations::decode(&key, &bytes)).transpose()
 }

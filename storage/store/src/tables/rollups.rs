@@ -26,7 +26,7 @@ pub struct RollupTable {
 impl RollupTable {
     pub fn read<T: DeserializeOwned>(&self, tier: u8, at: Millis) -> Result<Option<T>, StateError> {
         let key = rollup_key(self.shared.group, tier, at.0);
-        let bytes = self.shared.raw_engine().get(Table::Vote, &key)?;
+        let bytes = self.shared.engine().get(Table::Vote, &key)?;
         bytes.map(|bytes| decode(Table::Vote, &key, &bytes)).transpose()
     }
 
@@ -35,7 +35,7 @@ impl RollupTable {
         let bytes = codec::encode(value).map_err(|cause| StateError::Encode { table, cause })?;
         let mut batch = EngineBatch::new();
         batch.put(table, rollup_key(self.shared.group, tier, at.0), bytes);
-        Ok(self.shared.raw_engine().write(batch, Durability::Buffered)?)
+        Ok(self.shared.engine().write(batch, Durability::Buffered)?)
     }
 
     /// Removes a tier's rollups before `at`.
@@ -43,6 +43,6 @@ impl RollupTable {
         let key = |at| rollup_key(self.shared.group, tier, at);
         let mut batch = EngineBatch::new();
         batch.delete_range(Table::Vote, key(0), key(at.0));
-        Ok(self.shared.raw_engine().write(batch, Durability::Buffered)?)
+        Ok(self.shared.engine().write(batch, Durability::Buffered)?)
     }
 }

@@ -1,14 +1,16 @@
 //! Tests of the tables. They run on the memory engine only, since the engine suite covers
 //! everything that they rely on.
 
+mod checkpoints;
 mod keyed;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use holdline_model::limits::TOMBSTONE_MS;
 use holdline_model::{
-    CallId, CdrId, ConfigVersion, DisabledTrunks, Epoch, GroupId, Millis, NodeId, Phase, SlotId,
-    SlotRecord, State,
+    CallId, CallRecord, CdrId, ConfigVersion, DisabledTrunks, Epoch, ExpiredCall, GroupId, Millis,
+    NodeId, Phase, SlotId, SlotRecord, State,
 };
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -22,8 +24,8 @@ use crate::formats::samples::{
 use crate::key::TableKey;
 use crate::snapshot::SnapshotStore;
 use crate::tables::{
-    CallCounts, CdrQuery, StateBatch, StateError, binding_ends, calls, cdrs, expiry, locations,
-    meta, nodes, slots, users,
+    CallCounts, CdrQuery, StateBatch, StateError, binding_ends, calls, cdrs, locations, meta,
+    nodes, slots, users,
 };
 
 const GROUP: GroupId = GroupId(0x0102);
@@ -51,110 +53,172 @@ fn put(store: &StateStore, id: CallId, phase: Phase, mark: &[u8]) -> Result<(), 
     batch.commit(mark)
 }
 
+/// Returns an active call. It has no media, because no two calls may have the sample's ports.
+fn active(id: CallId, phase: Phase) -> CallRecord {
+    CallRecord { end: None, media: None, ..call(id, phase) }
+}
+
+/// Returns the tombstone of a call that ended at `at`, in the entry with that index. It has funds if
+/// that is even.
+fn tombstone(id: CallId, at: u64) -> CallRecord {
+    let mut record = CallRecord { media: None, ..call(id, Phase::Finished) };
+    let end = record.end.as_mut().unwrap();
+    end.at = Millis(at);
+    end.cdr.index = at;
+    record.funds = record.funds.take().filter(|_| at.is_multiple_of(2));
+    record
+}
+
 #[test]
-fn commits_are_buffered_until_a_scan_or_an_unbuffered_write() {
+fn only_a_checkpoint_writes_to_the_engine() {
     let engine = MemoryEngine::new();
     let (store, _dir) = open(&engine);
     let reader = store.reader();
     let id = call_id(7, 1);
-    put(&store, id, Phase::Inviting, b"1").unwrap();
-    put(&store, id, Phase::Answered, b"2").unwrap();
-    assert_eq!(written(&engine, id), (None, None), "the commits must still be buffered");
-    assert_eq!(reader.call(id).unwrap().map(|call| call.phase), Some(Phase::Answered));
-    assert_eq!(reader.applied().as_deref(), Some(&b"2"[..]));
-    assert_eq!(written(&engine, id), (None, None), "a point read must not write out the buffer");
-    assert_eq!(reader.calls(None, 9).unwrap().calls, [call(id, Phase::Answered)]);
-    let newest = holdline_codec::encode(&call(id, Phase::Answered)).unwrap();
-    assert_eq!(written(&engine, id), (Some(newest), Some(b"2".to_vec())));
-    // An unbuffered write also writes out the buffer.
-    put(&store, id, Phase::Confirmed, b"3").unwrap();
+    put(&store, id, Phase::Answered, b"1").unwrap();
     let mut batch = store.batch();
     batch.put_slot(&slot(7)).unwrap();
-    batch.commit(b"4").unwrap();
-    let newest = holdline_codec::encode(&call(id, Phase::Confirmed)).unwrap();
-    assert_eq!(written(&engine, id), (Some(newest), Some(b"4".to_vec())));
+    batch.commit(b"2").unwrap();
+    let encoded = holdline_codec::encode(&call(id, Phase::Answered)).unwrap();
+    assert_eq!(reader.encoded_call(id).unwrap(), encoded);
+    let shared = reader.encoded_calls_of_slot(SlotId(7));
+    assert_eq!(shared[0].as_ptr(), reader.encoded_call(id).unwrap().as_ptr());
+    assert_eq!(written(&engine, id), (None, None));
+    assert_eq!(engine.get(Table::Slots, &slots::key(GROUP, SlotId(7))).unwrap(), None);
+    store.write_out().unwrap();
+    assert_eq!(written(&engine, id), (Some(encoded), Some(b"2".to_vec())));
 }
 
 /// An operation on calls.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 enum Step {
-    /// Reads the call, as apply does, and commits it with this phase.
     Change(u64, Phase),
+    End(u64, u64),
     Delete(u64),
-    /// Reads the call without committing.
-    Look(u64),
-    /// Lists all calls.
-    List,
+    /// Expires a limited number of the calls that had ended by a time.
+    Expire(u64, usize),
+    Commit,
+    Abandon,
+    Checkpoint,
+    Crash,
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let phases = [Phase::Inviting, Phase::Answered, Phase::Confirmed, Phase::Finished];
-    let change = (0..6_u64, select(phases.to_vec())).prop_map(|(id, to)| Step::Change(id, to));
+    let phases = vec![Phase::Inviting, Phase::Answered, Phase::Confirmed];
     prop_oneof![
-        12 => change,
-        3 => (0..6_u64).prop_map(Step::Delete),
-        1 => (0..6_u64).prop_map(Step::Look),
-        1 => Just(Step::List),
+        6 => (0..6_u64, select(phases)).prop_map(|(nonce, phase)| Step::Change(nonce, phase)),
+        6 => (0..6_u64, 0..5_u64).prop_map(|(nonce, at)| Step::End(nonce, at)),
+        1 => (0..6_u64).prop_map(Step::Delete),
+        3 => (0..5_u64, 0..4_usize).prop_map(|(at, limit)| Step::Expire(at, limit)),
+        6 => Just(Step::Commit),
+        1 => Just(Step::Abandon),
+        2 => Just(Step::Checkpoint),
+        1 => Just(Step::Crash),
     ]
 }
 
+type Calls = BTreeMap<CallId, CallRecord>;
+
+fn expire(calls: &mut Calls, up_to: Millis, limit: usize) -> Vec<ExpiredCall> {
+    let ended = calls.values().filter_map(|record| Some((record.expires_at()?, record.call)));
+    let mut due: Vec<_> = ended.filter(|(at, _)| *at <= up_to).collect();
+    due.sort_unstable();
+    let removed = due.iter().take(limit).map(|(_, call)| calls.remove(call).unwrap());
+    removed
+        .map(|record| ExpiredCall {
+            call: record.call,
+            ended_at_index: record.end.as_ref().unwrap().cdr.index,
+            holding: record.funds.is_some().then(|| Box::new(record.clone())),
+        })
+        .collect()
+}
+
+fn check_reader(store: &StateStore, calls: &Calls) {
+    let reader = store.reader();
+    assert!(reader.calls(None, 9).unwrap().calls.iter().eq(calls.values()));
+    let mut counts = BTreeMap::<SlotId, CallCounts>::new();
+    for record in calls.values() {
+        *counts.entry(record.call.slot).or_default().of(record.phase) += 1;
+    }
+    assert_eq!(reader.count_calls().unwrap(), counts);
+    let now = Millis(TOMBSTONE_MS + 2);
+    assert_eq!(reader.has_expired(now), !expire(&mut calls.clone(), now, 1).is_empty());
+}
+
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
     #[test]
-    fn reads_return_the_last_commit_from_buffer_cache_or_engine(
-        steps in proptest::collection::vec(step(), 1..120),
+    fn calls_match_a_model_through_batches_checkpoints_and_crashes(
+        steps in proptest::collection::vec(step(), 1..80),
     ) {
-        let (store, _dir) = open(&MemoryEngine::new());
-        let reader = store.reader();
-        let mut expected: BTreeMap<u64, Phase> = BTreeMap::new();
+        let id = |nonce: u64| call_id(u16::from(nonce > 2), nonce);
+        let mut engine = MemoryEngine::new();
+        let mut store = open(&engine).0;
+        let mut batch = store.batch();
+        let mut current = Calls::new();
+        let mut committed = Calls::new();
+        let mut durable = Calls::new();
         for step in steps {
-            let (Step::Change(nonce, _) | Step::Delete(nonce) | Step::Look(nonce)) = step else {
-                let all = reader.calls(None, 9).unwrap().calls;
-                let phases: Vec<_> = all.iter().map(|record| (record.call.nonce, record.phase)).collect();
-                prop_assert_eq!(phases, expected.clone().into_iter().collect::<Vec<_>>());
-                continue;
-            };
-            let id = call_id(7, nonce);
-            let mut batch = store.batch();
-            let known = batch.call(id).unwrap().map(|record| record.phase);
-            prop_assert_eq!(known, expected.get(&nonce).copied());
-            match step {
-                Step::Change(_, phase) => {
-                    batch.put_call(call(id, phase)).unwrap();
-                    batch.commit(b"changed").unwrap();
-                    expected.insert(nonce, phase);
-                }
-                Step::Delete(_) => {
-                    batch.delete_call(id).unwrap();
-                    batch.commit(b"deleted").unwrap();
-                    expected.remove(&nonce);
-                }
-                Step::Look(_) | Step::List => {}
+            if let Step::Change(nonce, _) | Step::End(nonce, _) | Step::Delete(nonce) = step {
+                assert_eq!(batch.call(id(nonce)).unwrap().as_ref(), current.get(&id(nonce)));
             }
-            let seen = reader.call(id).unwrap().map(|record| record.phase);
-            prop_assert_eq!(seen, expected.get(&nonce).copied());
+            match step {
+                Step::Change(nonce, phase) => {
+                    batch.put_call(active(id(nonce), phase)).unwrap();
+                    current.insert(id(nonce), active(id(nonce), phase));
+                }
+                Step::End(nonce, at) => {
+                    batch.put_call(tombstone(id(nonce), at)).unwrap();
+                    current.insert(id(nonce), tombstone(id(nonce), at));
+                }
+                Step::Delete(nonce) => {
+                    batch.delete_call(id(nonce)).unwrap();
+                    current.remove(&id(nonce));
+                }
+                Step::Expire(at, limit) => {
+                    let up_to = Millis(TOMBSTONE_MS + at);
+                    let expired = batch.expire_calls(up_to, limit).unwrap();
+                    assert_eq!(expired, expire(&mut current, up_to, limit));
+                }
+                Step::Commit => {
+                    batch.commit(b"mark").unwrap();
+                    batch = store.batch();
+                    committed.clone_from(&current);
+                }
+                Step::Abandon => {
+                    batch = store.batch();
+                    current.clone_from(&committed);
+                }
+                Step::Checkpoint => {
+                    store.flush().unwrap();
+                    durable.clone_from(&committed);
+                }
+                Step::Crash => {
+                    engine = engine.crash();
+                    store = open(&engine).0;
+                    batch = store.batch();
+                    committed.clone_from(&durable);
+                    current.clone_from(&durable);
+                }
+            }
+            check_reader(&store, &committed);
         }
     }
 }
 
 #[test]
-fn the_write_buffer_is_bounded() {
-    let engine = MemoryEngine::new();
-    let (store, _dir) = open(&engine);
-    let id = call_id(7, 1);
-    let mut commits = 0_u64;
-    while written(&engine, id).0.is_none() {
-        commits += 1;
-        put(&store, id, Phase::Inviting, &commits.to_be_bytes()).unwrap();
-        assert!(commits <= 128);
-    }
-    assert!(commits > 1);
-    assert_eq!(written(&engine, id).1, Some(commits.to_be_bytes().to_vec()));
+fn a_long_list_of_calls_is_read_completely() {
+    let (store, _dir) = open(&MemoryEngine::new());
     let mut batch = store.batch();
-    for nonce in 0..2_000 {
-        batch.put_call(call(call_id(3, nonce), Phase::Inviting)).unwrap();
+    for nonce in 0..1_100 {
+        batch.put_call(active(call_id(1, nonce), Phase::Confirmed)).unwrap();
     }
-    batch.commit(b"many").unwrap();
-    assert_eq!(written(&engine, id).1.as_deref(), Some(&b"many"[..]));
+    for slot in [0, 2] {
+        batch.put_call(active(call_id(slot, 5), Phase::Confirmed)).unwrap();
+    }
+    batch.commit(b"1").unwrap();
+    assert_eq!(store.reader().encoded_calls_of_slot(SlotId(1)).len(), 1_100);
 }
 
 #[test]
@@ -186,19 +250,6 @@ fn a_rejected_snapshot_preserves_buffered_commits() {
 }
 
 #[test]
-fn commits_fail_after_a_write_triggered_by_a_reader_has_failed() {
-    let engine = MemoryEngine::new();
-    let (store, _dir) = open(&engine);
-    let id = call_id(7, 1);
-    put(&store, id, Phase::Inviting, b"1").unwrap();
-    engine.inject(DiskFault::DiskFull);
-    assert!(matches!(store.reader().calls(None, 9), Err(StateError::Engine(_))));
-    // The failed write lost the previous commit, so this one must not reach the engine.
-    assert!(matches!(put(&store, id, Phase::Answered, b"2"), Err(StateError::Abandoned)));
-    assert_eq!(written(&engine, id), (None, None));
-}
-
-#[test]
 fn keys_are_pinned() {
     let id = call_id(7, 0xfeed);
     let hex = |key: TableKey| hex::encode(&key[..]);
@@ -212,11 +263,6 @@ fn keys_are_pinned() {
     assert_eq!(hex(calls::key(GROUP, id)), "01020007000000000000feed");
     let id_of_cdr = CdrId { index: 4711, position: 3 };
     assert_eq!(hex(cdrs::key(GROUP, id_of_cdr)), "0102000000000000126700000003");
-    let entry = expiry::key(GROUP, Millis(5), id);
-    assert_eq!(hex(entry), "010200000000000000050007000000000000feed");
-    assert_eq!(expiry::parse(&entry), Some((Millis(5), id)));
-    assert_eq!(expiry::parse(&entry[1..]), None);
-    assert_eq!(expiry::VALUE, [1]);
 }
 
 #[test]
@@ -261,6 +307,7 @@ fn configuration_versions_are_retained_until_deleted() {
         batch.commit(b"applied").unwrap();
     }
     assert_eq!(versions(&store), [6, 7]);
+    store.write_out().unwrap();
     let (reopened, _dir) = open(&engine);
     assert_eq!(versions(&reopened), [6, 7], "after a restart");
     assert_eq!(reopened.reader().config().unwrap().text, config_version().text);
@@ -292,6 +339,7 @@ fn a_batch_reads_its_own_writes_and_readers_only_committed_ones() {
     batch.commit(b"one").unwrap();
     assert_eq!(reader.cluster(), Some(cluster()));
     assert_eq!(reader.disabled_trunks(), disabled_trunks());
+    store.write_out().unwrap();
     let (reopened, _dir) = open(&engine);
     assert_eq!(reopened.reader().disabled_trunks(), disabled_trunks(), "after a restart");
     assert_eq!((reader.nodes(), reader.slots()), (vec![node(2)], vec![slot(7)]));
@@ -314,69 +362,6 @@ fn a_batch_reads_its_own_writes_and_readers_only_committed_ones() {
 }
 
 #[test]
-fn expiry_entries_merge_with_the_batch_in_time_order() {
-    let (store, _dir) = open(&MemoryEngine::new());
-    let first = call_id(1, 1);
-    let second = call_id(2, 2);
-    let third = call_id(3, 3);
-    let mut batch = store.batch();
-    for (at, call) in [(30, third), (10, first), (20, second), (40, first)] {
-        batch.put_expiry(Millis(at), call).unwrap();
-    }
-    batch.commit(b"1").unwrap();
-    let mut batch = store.batch();
-    let entry = |at: u64, call: CallId| (Millis(at), call);
-    let stored = [entry(10, first), entry(20, second), entry(30, third)];
-    assert_eq!(batch.expired(Millis(30), 10).unwrap(), stored);
-    assert_eq!(batch.expired(Millis(9), 10).unwrap(), []);
-    batch.delete_expiry(Millis(10), first).unwrap();
-    batch.put_expiry(Millis(15), third).unwrap();
-    batch.put_expiry(Millis(31), third).unwrap();
-    let merged = [entry(15, third), entry(20, second), entry(30, third)];
-    assert_eq!(batch.expired(Millis(30), 10).unwrap(), merged);
-    assert_eq!(batch.expired(Millis(30), 2).unwrap(), merged[..2]);
-    batch.commit(b"2").unwrap();
-    assert_eq!(store.batch().expired(Millis(30), 10).unwrap(), merged);
-}
-
-#[test]
-fn expiry_entries_are_found_regardless_of_earlier_scans() {
-    let engine = MemoryEngine::new();
-    let (store, _dir) = open(&engine);
-    let id = call_id(1, 1);
-    let add = |at: u64| {
-        let mut batch = store.batch();
-        batch.put_expiry(Millis(at), id).unwrap();
-        batch.commit(b"added").unwrap();
-    };
-    let sweep = |up_to: u64| {
-        let mut batch = store.batch();
-        let due = batch.expired(Millis(up_to), 2).unwrap();
-        for (at, call) in &due {
-            batch.delete_expiry(*at, *call).unwrap();
-        }
-        batch.commit(b"swept").unwrap();
-        due.iter().map(|(at, _)| at.0).collect::<Vec<_>>()
-    };
-    assert_eq!(sweep(100), [0; 0]);
-    // Add entries behind the previous scan, as a proposer with a slow clock would.
-    [40, 100, 101, 30, 7].into_iter().for_each(add);
-    assert!(store.reader().has_expired(Millis(7)).unwrap());
-    assert_eq!((sweep(50), sweep(50)), (vec![7, 30], vec![40]));
-    [50, 6].into_iter().for_each(add);
-    assert_eq!((sweep(100), sweep(100), sweep(100)), (vec![6, 50], vec![100], vec![]));
-    assert!(!store.reader().has_expired(Millis(100)).unwrap());
-    assert_eq!((sweep(u64::MAX), sweep(u64::MAX)), (vec![101], vec![]));
-    add(3);
-    // Scans that are never committed must not hide any entry.
-    assert_eq!(store.batch().expired(Millis(9), 0).unwrap(), []);
-    assert_eq!(store.batch().expired(Millis(9), 1).unwrap(), [(Millis(3), id)]);
-    assert_eq!((sweep(2), sweep(9)), (vec![], vec![3]));
-    store.write_out().unwrap();
-    assert_eq!(open(&engine).0.batch().expired(Millis(u64::MAX), 9).unwrap(), []);
-}
-
-#[test]
 fn a_crash_loses_records_and_the_applied_marker_together() {
     let engine = MemoryEngine::new();
     let (store, _dir) = open(&engine);
@@ -393,18 +378,6 @@ fn a_crash_loses_records_and_the_applied_marker_together() {
     assert_eq!(store.reader().slots(), [slot(7)]);
     assert_eq!(store.applied().as_deref(), Some(&b"1"[..]));
     assert_eq!(store.membership().unwrap(), None);
-}
-
-#[test]
-fn a_failed_write_is_invisible_to_readers() {
-    let engine = MemoryEngine::new();
-    let (store, _dir) = open(&engine);
-    let mut batch = store.batch();
-    batch.put_slot(&slot(7)).unwrap();
-    engine.inject(DiskFault::DiskFull);
-    assert!(matches!(batch.commit(b"1"), Err(StateError::Engine(_))));
-    assert_eq!(store.reader().slots(), []);
-    assert_eq!(store.applied(), None);
 }
 
 #[test]
@@ -489,12 +462,12 @@ fn groups_are_isolated() {
     batch.put_call(call(call_id(1, 1), Phase::Answered)).unwrap();
     batch.put_slot(&slot(1)).unwrap();
     batch.put_cdr(&cdr(1, 1)).unwrap();
-    batch.put_expiry(Millis(1), call_id(1, 1)).unwrap();
     batch.commit(b"other").unwrap();
+    other.write_out().unwrap();
     let reader = store.reader();
     assert_eq!(reader.calls(None, 10).unwrap().calls, []);
     assert_eq!(reader.cdrs(&CdrQuery::default()).unwrap().cdrs, []);
-    assert_eq!(store.batch().expired(Millis(u64::MAX), 10).unwrap(), []);
+    assert_eq!(open(&engine).0.reader().calls(None, 10).unwrap().calls, []);
     assert_eq!(open(&engine).0.reader().slots(), []);
     assert_eq!(open_group(&engine, GroupId(GROUP.0 + 1)).0.reader().slots(), [slot(1)]);
 }
@@ -510,7 +483,7 @@ fn a_call_is_identical_in_memory_and_on_disk() {
         batch.commit(b"1").unwrap();
         assert_eq!(store.batch().call(id).unwrap(), Some(call(id, phase)), "while buffered");
         store.write_out().unwrap();
-        // The first read may take the record from the cache. Later reads go to the engine.
+        // The first read may take the record from the cache. Later reads decode it.
         let abandoned = store.batch();
         assert_eq!(abandoned.call(id).unwrap(), Some(call(id, phase)));
         assert_eq!(abandoned.call(id).unwrap(), Some(call(id, phase)));
@@ -528,17 +501,16 @@ fn a_call_is_identical_in_memory_and_on_disk() {
 #[test]
 fn a_corrupt_record_is_reported_with_its_table_and_key() {
     let engine = MemoryEngine::new();
-    let (store, _dir) = open(&engine);
     let key = calls::key(GROUP, call_id(7, 1));
     let mut batch = EngineBatch::new();
     batch.put(Table::Calls, key, vec![1, 2, 3]);
     engine.write(batch, Durability::State).unwrap();
-    let error = store.reader().call(call_id(7, 1)).unwrap_err();
+    let dir = TempDir::new().unwrap();
+    let snapshots = SnapshotStore::open(dir.path()).unwrap();
+    let error = StateStore::open(Arc::new(engine), GROUP, &snapshots).unwrap_err();
     assert!(
         matches!(&error, StateError::Corrupt { table: Table::Calls, key: at, .. } if **at == *key)
     );
-    assert!(matches!(store.reader().calls(None, 9), Err(StateError::Corrupt { .. })));
-    assert!(matches!(store.reader().count_calls(), Err(StateError::Corrupt { .. })));
 }
 
 #[test]
@@ -549,6 +521,7 @@ fn the_sources_of_bindings_are_indexed_after_a_restart() {
     batch.put_location(location()).unwrap();
     batch.commit(b"one").unwrap();
     let source = location().bindings[0].flow.peer.ip();
+    store.write_out().unwrap();
     let reader = open(&engine).0.reader();
     let domain = reader.limits(|table| table.users().domain_at(source)).unwrap();
     assert_eq!(domain.as_deref(), Some(aor().domain()));

@@ -117,7 +117,6 @@ impl GapsNode {
     /// Fetches the next batch for the first gap from `other`.
     fn batch_from(&self, other: &Self, max_bytes: usize) -> Option<CdrBatch> {
         let gap = *self.reader().cdr_gaps().first()?;
-        other.state.write_out().unwrap();
         other.reader().cdr_batch(gap, max_bytes).unwrap()
     }
 
@@ -248,7 +247,6 @@ fn take(step: &Step, nodes: &mut [GapsNode], log: &mut Vec<Entry>) {
             }
         }
         Step::Index(node) => {
-            nodes[node].state.write_out().unwrap();
             nodes[node].reader().index_cdrs(4).unwrap();
         }
         Step::Flush(node) => nodes[node].state.flush().unwrap(),
@@ -297,7 +295,7 @@ fn filling_a_gap_is_safe_across_a_power_failure_at_any_write() {
     for cut in 0.. {
         let left = lacking.crash();
         let cutting = StateStore::open(power_cut(cut, &left.engine), GROUP, &left.snapshots);
-        let reader = cutting.unwrap().reader();
+        let reader = cutting.unwrap().unbuffered().reader();
         let mut failed = false;
         while let Some(gap) = reader.cdr_gaps().first().filter(|_| !failed) {
             let batch = full.reader().cdr_batch(*gap, 700).unwrap().unwrap();

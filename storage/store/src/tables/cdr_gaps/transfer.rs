@@ -85,9 +85,7 @@ pub(crate) fn read(
     wanted: CdrRange,
     max_bytes: usize,
 ) -> Result<Option<CdrBatch>, StateError> {
-    // Leave buffered CDRs for a later request. Writing them out here would make apply wait for this
-    // thread.
-    let engine = shared.raw_engine();
+    let engine = shared.engine();
     let group = shared.group;
     let held = shared.holdings().clone();
     let mut to = wanted.to.min(end(engine, group)?);
@@ -127,12 +125,13 @@ pub(crate) fn fill(shared: &StateShared, received: &CdrBatch) -> Result<(), CdrB
     let group = shared.group;
     // Exclude concurrent snapshot installations and purges.
     let _guard = shared.indexing();
+    shared.checkpoints.wait_for_capacity()?;
     let mut held = shared.holdings();
     let overlap = |gap: &CdrRange| Some((gap.intersection(received.range)?, gap.to));
     let Some((filled, gap_end)) = held.gaps.iter().find_map(overlap) else { return Ok(()) };
     let gaps = CdrRange::subtract(&held.gaps, [filled]);
     let mut batch = EngineBatch::with_capacity(received.records.len() + 1);
-    let engine = shared.raw_engine();
+    let engine = shared.engine();
     // The sender may not have applied these erasures yet.
     let erasures = cdr_erasures::within(engine, group, filled, usize::MAX)?;
     for (id, bytes) in received.records.iter().filter(|(id, _)| filled.contains(*id)) {
@@ -154,8 +153,11 @@ pub(crate) fn fill(shared: &StateShared, received: &CdrBatch) -> Result<(), CdrB
     if filled.to == gap_end {
         held.unflushed = Some(filled);
         drop(held);
-        engine.flush_state().map_err(StateError::from)?;
+        shared.checkpoints.flush()?;
         shared.holdings().unflushed = None;
+    } else {
+        drop(held);
+        shared.checkpoints.write_out_if_unbuffered()?;
     }
     Ok(())
 }

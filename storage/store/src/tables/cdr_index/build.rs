@@ -63,7 +63,7 @@ pub struct IndexBacklog {
 
 /// See [`crate::StateReader::sort_cdr_backlog`].
 pub(crate) fn sort_backlog(shared: &StateShared, limit: usize) -> Result<IndexBacklog, StateError> {
-    let engine = shared.raw_engine();
+    let engine = shared.engine();
     let guard = shared.indexing();
     let at = resume(shared)?;
     let held = shared.holdings().clone();
@@ -84,7 +84,10 @@ pub(crate) fn ingest(
     if shared.holdings().has_lost_since(&held, at.next) {
         return Ok(IndexState { indexed: 0, more: true });
     }
-    staged.map_or(Ok(()), |staged| shared.raw_engine().ingest_index(staged))?;
+    if let Some(staged) = staged {
+        shared.checkpoints.write_out_deleted_ranges(Table::CdrIndex)?;
+        shared.engine().ingest_index(staged)?;
+    }
     finish(shared, at, state, EngineBatch::new())
 }
 
@@ -99,9 +102,7 @@ struct IndexBatch {
 
 impl IndexBatch {
     fn read(shared: &StateShared, mut at: IndexProgress, limit: usize) -> Result<Self, StateError> {
-        // Leave buffered CDRs for the next step. Writing them out would make apply wait for this
-        // low-priority thread.
-        let engine = shared.raw_engine();
+        let engine = shared.engine();
         let group = shared.group;
         let hash = TermHasher::new(group, engine.index_key());
         let floor = shared.cache().retention.floor;
@@ -163,7 +164,7 @@ fn finish(
 
 /// Returns the indexing progress. Discards an index that was built with another key or layout.
 fn resume(shared: &StateShared) -> Result<IndexProgress, StateError> {
-    let engine = shared.raw_engine();
+    let engine = shared.engine();
     let fingerprint = TermHasher::new(shared.group, engine.index_key()).fingerprint();
     if let Some(at) = progress(engine, shared.group, fingerprint)? {
         return Ok(at);
@@ -198,7 +199,7 @@ pub(crate) fn oldest(
     limit: usize,
     over_gaps: bool,
 ) -> Result<OldestCdrs, StateError> {
-    let engine = shared.engine()?;
+    let engine = shared.engine();
     let group = shared.group;
     let floor = shared.cache().retention.floor;
     let to = if over_gaps { group_range(group).1 } else { first_missing(shared) };
@@ -220,7 +221,9 @@ impl IndexProgress {
         let table = Table::CdrIndex;
         let record = codec::encode(self).map_err(|cause| StateError::Encode { table, cause })?;
         batch.put(table, progress_key(shared.group), record);
-        Ok(shared.raw_engine().write(batch, Durability::State)?)
+        shared.checkpoints.wait_for_capacity()?;
+        shared.engine().write(batch, Durability::State)?;
+        shared.checkpoints.write_out_if_unbuffered()
     }
 
     /// Advances the progress past `cdr`. Returns the time bucket that it starts, if any.

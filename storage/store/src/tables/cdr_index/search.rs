@@ -44,7 +44,7 @@ fn read(
     begin: CdrId,
     gap: Option<CdrRange>,
 ) -> Result<CdrPage, CdrReadError> {
-    let engine = shared.engine()?;
+    let engine = shared.engine();
     let group = shared.group;
     let hash = TermHasher::new(group, engine.index_key());
     let last = query.after;
@@ -86,7 +86,7 @@ impl PageWalk<'_> {
         hash: &TermHasher,
         at: &IndexProgress,
     ) -> Result<(), StateError> {
-        let engine = shared.raw_engine();
+        let engine = shared.engine();
         let from = self.query.ended_from;
         let before_date = self.query.ended_before;
         let Some(ended) = at.dates.on_cluster_clock(from, before_date) else { return Ok(()) };
@@ -143,7 +143,7 @@ impl PageWalk<'_> {
         let (_, last) = group_range(shared.group);
         let to = end.map_or(last, |end| cdrs::key(shared.group, end).to_vec());
         let from = cdrs::key(shared.group, self.begin);
-        cdrs::scan(shared.raw_engine(), &from, &to, |cdr: Cdr| self.take(cdr))
+        cdrs::scan(shared.engine(), &from, &to, |cdr: Cdr| self.take(cdr))
     }
 
     /// Adds a CDR to the page if it matches. Breaks when the page or the scan limit is reached.
@@ -319,15 +319,10 @@ fn first_in(
     direction: ScanOrder,
 ) -> Result<Option<CdrId>, StateError> {
     let mut found = None;
-    shared.raw_engine().scan(
-        Table::CdrIndex,
-        KeyRange { from, to },
-        direction,
-        &mut |_, value| {
-            found = id_from(value);
-            ControlFlow::Break(())
-        },
-    )?;
+    shared.engine().scan(Table::CdrIndex, KeyRange { from, to }, direction, &mut |_, value| {
+        found = id_from(value);
+        ControlFlow::Break(())
+    })?;
     Ok(found)
 }
 

@@ -38,8 +38,6 @@ fn put(store: &StateStore, records: impl IntoIterator<Item = Cdr>) {
         batch.put_cdr(&record).unwrap();
     }
     batch.commit(b"mark").unwrap();
-    // Buffered CDRs are not indexed.
-    store.write_out().unwrap();
 }
 
 fn open(engine: &MemoryEngine) -> (StateStore, TempDir) {
@@ -162,9 +160,11 @@ fn backlog_ingestion_builds_the_same_index_even_if_a_crash_loses_its_progress() 
     let (store, _dir) = open(&memory);
     put(&store, records());
     store.reader().index_cdrs(300).unwrap();
+    store.write_out().unwrap();
 
     let dir = TempDir::new().unwrap();
     let (engine, store) = open_rocks(&dir);
+    let store = store.unbuffered();
     put(&store, records());
     let reader = store.reader();
     reader.index_cdrs(20).unwrap();
@@ -214,6 +214,7 @@ fn the_index_contains_no_plaintext() {
     let (store, _dir) = open(&engine);
     put(&store, (0..50).map(record));
     store.reader().index_cdrs(100).unwrap();
+    store.write_out().unwrap();
     let mut all = Vec::new();
     let range = KeyRange { from: &[], to: &[0xff] };
     let forward = ScanOrder::Forward;

@@ -16,6 +16,7 @@ fn a_scan_merges_the_batch_and_stays_within_its_keyspace() {
     [1, 3, 5, 255].iter().for_each(|key| batch.put_keyed(&[*key], &token()).unwrap());
     batch.put_keyed(&[], &AuditLog::default()).unwrap();
     batch.commit(b"one").unwrap();
+    store.write_out().unwrap();
     assert!(engine.get(Table::Meta, &[1, 2, 9, 0, 3]).unwrap().is_some(), "the key is pinned");
 
     let mut batch = store.batch();
@@ -54,6 +55,7 @@ fn subscriptions_are_read_by_slot_and_counted_after_a_restart() {
         batch.put_keyed(&StandaloneRecord::key(record.call.call), record).unwrap();
     }
     batch.commit(b"one").unwrap();
+    store.write_out().unwrap();
     let reader = open(&engine).0.reader();
     assert_eq!(reader.standalone_of_slot(holdline_model::SlotId(7)).unwrap(), records[1..3]);
     assert_eq!(reader.limits(|table| table.users().subscriptions()).unwrap(), 4);
@@ -71,6 +73,7 @@ fn a_buffered_record_is_read_and_scanned_before_it_reaches_the_engine() {
     [1, 2].into_iter().for_each(|key| batch.put_keyed(&[key], &ring(1)).unwrap());
     batch.put_keyed(&[], &AuditLog::default()).unwrap();
     batch.commit(b"flushed").unwrap();
+    store.flush().unwrap();
 
     let mut batch = store.batch();
     batch.delete_keyed::<EventRing>(&[1]).unwrap();
@@ -114,6 +117,7 @@ fn rows_and_tokens_are_indexed_after_a_restart() {
     batch.put_keyed(&[], &TenantIndex { revision: 9, ..TenantIndex::default() }).unwrap();
     batch.put_keyed(&token.digest, &token).unwrap();
     batch.commit(b"one").unwrap();
+    store.write_out().unwrap();
 
     let (reopened, _other_dir) = open(&engine);
     let reader = reopened.reader();
