@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 
-use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, InDialog, Last, Order, UaRole, When};
+use holdline_cluster_tests::ua::{
+    CalleeScript, CallerPlan, InDialog, Last, Order, PlannedRequest, UaMethod, UaRole, When,
+};
 
 use crate::rng::SimRng;
 
@@ -28,6 +30,19 @@ const MOVE_KINDS: [(&str, &str); 2] = [
 
 /// The prefix of the numbers whose callee ignores a re-INVITE.
 pub const IGNORES_MOVES: &str = "19";
+
+/// The prefixes of two calls on a LAN that become idle, which takes 3 s of silence. The caller of the
+/// first then sends a re-INVITE, and the second reaches the maximum duration. Both are free.
+const REINVITES: &str = "108";
+pub const EXPIRES: &str = "109";
+
+const LATE_REINVITE: PlannedRequest = PlannedRequest {
+    after_ms: 4_500,
+    method: UaMethod::Invite,
+    has_offer: true,
+    cancel: When::OnTrigger,
+    headers: &[],
+};
 
 /// The SRTP keys of the caller and of the callees, if calls are relayed.
 const CALLER_KEY: &str = "dGhlIG1hc3RlciBrZXkgb2YgZXZlcnkgY2FsbGVy";
@@ -94,7 +109,12 @@ impl Workload {
         let has_unmovable = self.has_sites && !self.is_relayed;
         let kinds = [&KINDS[..], if has_unmovable { &MOVE_KINDS } else { &[] }].concat();
         let kind = self.rng.pick(&kinds).map_or("10", |(prefix, _)| prefix);
-        self.call(kind)
+        // Only one call expires, and early, so that the run does not have to wait for it.
+        self.call(match self.placed {
+            0 if !self.has_sites => EXPIRES,
+            placed if !self.has_sites && placed % 12 == 1 => REINVITES,
+            _ => kind,
+        })
     }
 
     /// Returns a call that is answered immediately and hung up by the caller, with its number.
@@ -129,7 +149,11 @@ impl Workload {
         }
         match kind {
             "13" => plan.cancel = When::ms(self.rng.between(0, 1_500)),
-            "15" => plan.hang_up = When::OnTrigger,
+            REINVITES => {
+                plan.in_dialog = Some(InDialog { requests: &[LATE_REINVITE], ..InDialog::ACCEPTS });
+                plan.hang_up = When::ms(LATE_REINVITE.after_ms + talk / 2);
+            }
+            "15" | EXPIRES => plan.hang_up = When::OnTrigger,
             "17" => plan.late_offer = true,
             "18" => plan.in_dialog = Some(InDialog { status: 488, ..InDialog::ACCEPTS }),
             // The INVITE also reaches the next node. Between sites, that would excuse the call
@@ -156,6 +180,7 @@ pub fn scripts(rng: &mut SimRng, has_sites: bool, is_relayed: bool) -> [Vec<Orde
         CalleeScript { last: Last::Reject(503, When::AT_ONCE), ..CalleeScript::reject(503) };
     let all = [
         ("10", answer(0)),
+        (REINVITES, answer(0)),
         ("11", answer(rng.between(200, 1_500))),
         ("12", CalleeScript::reject(486)),
         ("13", CalleeScript::ring_only()),
@@ -167,9 +192,9 @@ pub fn scripts(rng: &mut SimRng, has_sites: bool, is_relayed: bool) -> [Vec<Orde
         (IGNORES_MOVES, hangs_up),
         ("20", fails_over),
     ];
-    let in_dialog = has_sites.then_some(InDialog::ACCEPTS);
     let sdes_key = is_relayed.then_some(CALLEE_KEY);
     let order = |(prefix, script): (&str, CalleeScript)| {
+        let in_dialog = (has_sites || prefix == REINVITES).then_some(InDialog::ACCEPTS);
         Order::Script(prefix.to_owned(), CalleeScript { in_dialog, sdes_key, ..script })
     };
     [all.map(order).into(), vec![order(("", answer(0)))]]

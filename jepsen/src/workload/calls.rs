@@ -71,11 +71,11 @@ const fn reinvite(after_ms: u64) -> PlannedRequest {
 }
 
 /// The re-INVITEs of a lasting call. They come early, because a party does not hang up before it
-/// has sent them all. The caller's is the last, so that its BYE crosses none.
+/// has sent them all. The caller's is the last, so that its BYE crosses none. It follows more than
+/// the 3 s of silence after which the switch keeps a call idle.
 const CALLER_REINVITES: InDialog =
-    InDialog { requests: &[reinvite(2_500), reinvite(5_500)], ..InDialog::ACCEPTS };
-const CALLEE_REINVITES: InDialog =
-    InDialog { requests: &[reinvite(1_000), reinvite(4_000)], ..InDialog::ACCEPTS };
+    InDialog { requests: &[reinvite(2_500), reinvite(6_500)], ..InDialog::ACCEPTS };
+const CALLEE_REINVITES: InDialog = InDialog { requests: &[reinvite(1_000)], ..InDialog::ACCEPTS };
 
 const fn answer_and_reinvite() -> CalleeScript {
     CalleeScript { in_dialog: Some(CALLEE_REINVITES), ..CalleeScript::answer_after_ms(300) }

@@ -54,7 +54,7 @@ fn plan(call: &Call, ring_timeout_ms: u64) -> Plan {
             .any(|bill| bill.end_reason.is_out_of_money() || bill.hangup_by == HangupBy::Admin);
     Plan {
         status: (!is_ordered).then(|| workload::status(&call.number)),
-        is_ended_by_switch: is_ordered,
+        is_ended_by_switch: is_ordered || call.number.starts_with(workload::EXPIRES),
         unmovable: workload::unmovable(&call.number),
         ring_timeout_ms: Some(ring_timeout_ms),
         ..Plan::default()
