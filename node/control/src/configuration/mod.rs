@@ -93,9 +93,8 @@ impl Configuration {
             return Err(ReplicaError::NoQuorum.into());
         }
         for _ in 0..MAX_ATTEMPTS {
-            // Effects are found by comparing with the active rows, so those must have the active
-            // profiles. Otherwise the plan needs confirmation, which still allows an urgent correction.
-            // A revert has no such check, and nothing else can follow an unconfirmed version.
+            // A plan is cheaper once the rows have the active profiles, but an urgent correction cannot
+            // wait for long. A revert reads no rows, and nothing else can follow an unconfirmed version.
             let confirmed =
                 self.replica.state.config().filter(|newest| newest.confirm_by.is_none());
             if let Some(newest) = confirmed {
@@ -103,6 +102,14 @@ impl Configuration {
             }
             let context = self.tenants.context().await;
             let history = context.history();
+            // The effects on rows are found by comparing with this node's document.
+            let is_behind = context.active.newest < history.current();
+            if is_behind
+                && context.active.tenants.row_count() > 0
+                && history.unconfirmed().is_none()
+            {
+                continue;
+            }
             // A partial edit can be reapplied on top of a concurrent change. A whole document would
             // undo that change, so it requires the current version.
             if !change.to.is_partial() {

@@ -18,7 +18,7 @@ use std::time::Duration;
 use holdline_api::{ReroutedView, Right};
 use holdline_config::{
     Config, ConfigError, ConfigHistory, ConfigPlan, ConfigSection, NameKind, NewConfig, PlanError,
-    SecretCipher, SharedConfig,
+    SecretCipher, SharedConfig, TenantTable,
 };
 use holdline_deck::RateTable;
 use holdline_model::access::{AccessRole, ApiToken};
@@ -59,6 +59,20 @@ impl PlanContext {
     pub(crate) fn history(&self) -> ConfigHistory {
         let tenants = Some(self.active.tenants.clone());
         ConfigHistory { tenants, ..ConfigHistory::read(&self.config, &self.state) }
+    }
+
+    /// Returns the rows, with those of `tenants` as the active document defines them. The background
+    /// merge may not have reached them, and a limit that it is about to add could be removed unnoticed.
+    pub(crate) fn merged_rows(&self, tenants: &[Name]) -> TenantTable {
+        let active = &self.active;
+        let mut table = active.tenants.clone();
+        if !active.is_settled {
+            let cipher = SecretCipher::new(&self.config.cluster.key);
+            for row in tenants.iter().filter_map(|tenant| active.tenants.row(tenant)) {
+                table.put(Arc::new(row.reload(&cipher, &active.shared)));
+            }
+        }
+        table
     }
 
     /// Checks a new version against the rows, and returns both under it, with the names of the rows
@@ -285,10 +299,10 @@ impl ConfigChange {
     ) -> Result<Vec<String>, ClusterApiError> {
         let mut effects = plan.removals.clone();
         let (tables, touched) = context.with_rows(plan, None)?;
-        let old = Scope::of_rows(&context.active.tenants, &touched).with_document();
+        let before = context.merged_rows(&touched);
+        let old = Scope::of_rows(&before, &touched).with_document();
         let new = Scope::of_rows(&tables.tenants, &touched).with_document();
         plan.warnings.extend(new.warnings(&old, context));
-        effects.extend(unchecked_rows(&context.active, history.current(), &touched));
         if let Some(active) = &plan.active {
             effects.extend(new.effects(&old, context)?);
             effects.extend(removed_prefixes(active, &plan.shared, context)?);
@@ -400,23 +414,6 @@ fn check_names(
     }
     plan.warnings.extend(defined.describe(warned));
     Ok(())
-}
-
-/// Reports that the effects on the `touched` rows are unknown, because this node has not merged them
-/// with the `current` version yet. A limit that this version has added could be removed unnoticed.
-fn unchecked_rows(active: &ActiveConfig, current: u64, touched: &[Name]) -> Option<String> {
-    let is_unknown = match active.newest < current {
-        true => active.tenants.row_count() > 0,
-        false => {
-            !active.is_settled && touched.iter().any(|name| active.tenants.row(name).is_some())
-        }
-    };
-    is_unknown.then(|| {
-        format!(
-            "may remove limits or prices of tenants, which cannot be checked until they are all \
-             updated to version {current} (retry later to see the effects)"
-        )
-    })
 }
 
 /// Describes the decks that lose more prefixes than a carrier's routine update removes.

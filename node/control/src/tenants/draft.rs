@@ -383,7 +383,8 @@ impl Draft {
     pub(super) fn plan(&self, context: &PlanContext) -> Result<ConfigOutcome, ClusterApiError> {
         let tables = self.check(context)?;
         let names = self.names();
-        let old = Scope::of_rows(&context.active.tenants, &names);
+        let before = context.merged_rows(&names);
+        let old = Scope::of_rows(&before, &names);
         let new = Scope::of_rows(&tables.tenants, &names);
         let mut effects = bounded(self.removals.clone());
         effects.extend(new.effects(&old, context)?);

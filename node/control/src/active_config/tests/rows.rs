@@ -244,15 +244,17 @@ async fn a_changed_profile_reaches_every_row_although_rows_and_versions_arrive_m
 }
 
 #[tokio::test]
-async fn a_change_to_rows_that_are_not_merged_yet_needs_confirmation() {
+async fn a_change_has_the_same_effects_on_rows_that_are_not_merged_yet() {
     let mut running = Running::new();
     running.put(&row("acme", "pbx", 1));
     let limited = DOCUMENT.replace("'basic'\n", "'basic'\ncps = 5\n");
     running.activate(&limited);
-    assert!(running.effects(DOCUMENT).starts_with("may remove limits"));
-    assert_eq!(running.effects(&format!("{limited}[probe]\nup_after = 3\n")), "");
-    running.settle();
-    assert_eq!(running.effects(DOCUMENT), "removes the CPS limit of tenant \"acme\"");
+    for is_settled in [false, true] {
+        assert_eq!(running.active.is_settled, is_settled);
+        assert_eq!(running.effects(DOCUMENT), "removes the CPS limit of tenant \"acme\"");
+        assert_eq!(running.effects(&limited.replace("cps = 5", "cps = 6")), "");
+        running.settle();
+    }
 }
 
 #[tokio::test]
