@@ -5,8 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use holdline_call::{CallEngine, CallOptions, RegistrarOptions};
-use holdline_model::IdentifierKey;
-use holdline_routing::{Conditions, DiversionPolicy, Route, Routing, Rules, Trunk, Trust};
+use holdline_model::{CertificatePolicy, IdentifierKey};
+use holdline_routing::{
+    Conditions, DiversionPolicy, Route, Routing, Rules, Trunk, TrunkAuth, Trust,
+};
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
 
@@ -107,7 +109,11 @@ impl Clusters {
 
     /// Sends an INVITE to cluster 0. Returns the only INVITE or final response that leaves the clusters.
     fn place(&mut self, source: SocketAddr, invite: String) -> (u8, Sent) {
-        self.0[0].receive(source, invite);
+        self.place_at(0, source, invite)
+    }
+
+    fn place_at(&mut self, cluster: usize, source: SocketAddr, invite: String) -> (u8, Sent) {
+        self.0[cluster].receive(source, invite);
         let mut outside = self.exchange();
         outside.retain(|(_, sent)| sent.message().status() != Some(100));
         assert_eq!(outside.len(), 1, "{outside:?}");
@@ -248,4 +254,46 @@ fn a_customers_call_fails_over_to_a_carrier() {
     home.respond(&crossing, 503, "");
     let invite = home.expect_sent("INVITE > target0").message();
     assert_eq!(attestations(&invite), ["A"]);
+}
+
+#[test]
+fn a_loop_through_two_pbxs_that_count_hops_ends_after_five_calls() {
+    let mut clusters = Clusters::new();
+    let mut hops = 70;
+    let mut outcomes = Vec::new();
+    for round in 0..5_usize {
+        let home = round % 2;
+        let invite = call(&round.to_string(), NUMBERS[home], NUMBERS[1 - home], "")
+            .replace("Max-Forwards: 70", &format!("Max-Forwards: {hops}"));
+        let (_, sent) = clusters.place_at(home, caller(), invite);
+        let message = sent.message();
+        outcomes.push(message.status().ok_or_else(|| message.max_forwards().unwrap()));
+        hops = message.max_forwards().unwrap_or(1) - 1;
+    }
+    assert_eq!(outcomes, [Err(34), Err(16), Err(7), Err(2), Ok(483)]);
+}
+
+#[test]
+fn neither_the_address_nor_a_call_id_of_another_cluster_replaces_its_certificate() {
+    let mut clusters = Clusters::with(|cluster, trunks, _| {
+        if cluster == 1 {
+            let by_certificate = Some(CertificatePolicy::named("sip.home.example"));
+            trunks[2].policy.proof =
+                TrunkAuth { by_source: false, by_certificate, by_digest: None };
+        }
+    });
+    let [home, far, _] = &mut clusters.0;
+    home.receive(caller(), call("1", NUMBERS[0], NUMBERS[1], ""));
+    let crossing = home.expect_sent(&format!("INVITE > {}", address(1)));
+    let call_id = crossing.message().call_id().to_owned();
+    far.receive(address(0), crossing.bytes);
+    assert_eq!(far.summaries(), [format!("403 INVITE > {}", address(0))]);
+
+    let posing = call("2", NUMBERS[1], "+13125550199", "").replace("call2@192.0.2.10", &call_id);
+    far.receive(caller(), posing);
+    let sent = far.expect_sent("INVITE > target0");
+    far.respond(&sent, 486, "");
+    let cdr = far.cdr();
+    assert_eq!([cdr.tenant.as_str(), cdr.trunk_in.as_str()], ["acme", "pbx"]);
+    assert_eq!(cdr.caller_call_id, call_id);
 }

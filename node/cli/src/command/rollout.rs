@@ -348,7 +348,7 @@ fn failure(exit_code: u8, error: String) -> CliError {
 }
 
 /// How long a cluster may take to activate a change on all nodes, and to lose a new problem.
-const RECOVERY: WaitArgs = WaitArgs::seconds(30);
+const RECOVERY: WaitArgs = WaitArgs::seconds(if cfg!(test) { 5 } else { 30 });
 
 #[cfg(test)]
 mod tests {

@@ -1,4 +1,4 @@
-//! Tests of `--clusters`, with a single-node cluster for each context.
+//! Tests of `--clusters`, with a cluster for each context.
 
 use std::fs;
 use std::io::{BufReader, Read};
@@ -49,6 +49,16 @@ impl Workstation {
         ran.out
     }
 
+    /// Rolls out to `eu` and `us`. Between the plan and the first change, a colleague runs a command.
+    fn apply_after(&self, cluster: &TestCluster, command: &'static [&'static str]) -> Ran {
+        let url = cluster.url.clone();
+        let colleague = move || {
+            holdline(&[command, &["--url", url.as_str()]].concat()).result.unwrap();
+        };
+        let input = Box::new(BufReader::new(SlowOperator(Some(Box::new(colleague)))));
+        self.run_with(&format!("{APPLY} eu,us"), |output| output.with_input(input))
+    }
+
     #[track_caller]
     fn fails(&self, line: &str, code: u8, parts: &[&str]) {
         let (found, error) = self.run(line).error();
@@ -66,11 +76,11 @@ const BARRING: &str = "[[barring]]\nname = \"premium\"\nprefixes = [\"+49137\"]\
 
 const APPLY: &str = "config apply DIR/cluster.toml --observe 0s --clusters";
 
-/// Returns the clusters `eu` and `us`, and files that add a barring to both.
-fn two_clusters() -> (TestCluster, TestCluster, Workstation) {
+/// Returns the clusters `eu` and `us`, and files that add a barring to both. `us` has one node.
+fn two_clusters(eu_nodes: u8) -> (TestCluster, TestCluster, Workstation) {
     let config = SHARED.replacen("[[trunk]]\nname = \"a\"\n", OVERLAY, 1);
     let setup = Setup { config: Some(config), ..Setup::default() };
-    let eu = setup.start();
+    let eu = Setup { nodes: eu_nodes, ..setup.clone() }.start();
     let us = setup.start();
     let contexts = [("eu", &*eu.url), ("us", &*us.url), ("twin", &*eu.url), ("gone", NOWHERE)];
     let operator = Workstation::new(&contexts);
@@ -102,7 +112,7 @@ fn slips_are_rejected_before_any_cluster_is_contacted() {
 
 #[test]
 fn nothing_is_changed_unless_every_cluster_accepts_the_plan() {
-    let (eu, us, operator) = two_clusters();
+    let (eu, us, operator) = two_clusters(1);
     let planned = operator.shown("config plan DIR/cluster.toml --clusters us,eu");
     assert!(planned.starts_with("us ("), "{planned}");
     assert_eq!(planned.matches("added: barring \"premium\"").count(), 2, "{planned}");
@@ -120,7 +130,7 @@ fn nothing_is_changed_unless_every_cluster_accepts_the_plan() {
 
 #[test]
 fn a_document_and_a_deck_reach_every_cluster_and_a_second_run_changes_nothing() {
-    let (eu, us, operator) = two_clusters();
+    let (eu, us, operator) = two_clusters(1);
     has(&operator.shown(&format!("{APPLY} eu,us")), &["eu changed 1 2 us changed 1 2"]);
     for cluster in [&eu, &us] {
         has(&cluster.config().1, &["premium", &cluster.fill_in("NET.31:PORT")]);
@@ -153,14 +163,9 @@ impl Read for SlowOperator {
 
 #[test]
 fn a_rollout_stops_at_the_first_failure_and_the_same_command_continues_it() {
-    let (eu, us, operator) = two_clusters();
+    let (eu, us, operator) = two_clusters(1);
     let apply_after_a_change_to = |cluster: &TestCluster| {
-        let url = cluster.url.clone();
-        let colleague = move || {
-            holdline(&["route", "set", "any", "priority=2", "--url", &url]).result.unwrap();
-        };
-        let input = Box::new(BufReader::new(SlowOperator(Some(Box::new(colleague)))));
-        operator.run_with(&format!("{APPLY} eu,us"), |output| output.with_input(input))
+        operator.apply_after(cluster, &["route", "set", "any", "priority=2"])
     };
     let ran = apply_after_a_change_to(&eu);
     has(&ran.out, &["eu unknown 1 - us not changed 1 1"]);
@@ -173,4 +178,18 @@ fn a_rollout_stops_at_the_first_failure_and_the_same_command_continues_it() {
 
     eu.wait_until_green();
     has(&operator.shown(&format!("{APPLY} eu,us")), &["eu up to date 3 3 us changed 2 3"]);
+}
+
+#[test]
+fn a_rollout_stops_at_a_cluster_with_a_new_problem_and_a_second_run_does_not_pass_it() {
+    let (eu, us, operator) = two_clusters(3);
+    let ran = operator.apply_after(&eu, &["node", "drain", "2"]);
+    has(&ran.out, &["eu changed 1 2 us not changed 1 1"]);
+    let (code, error) = ran.error();
+    has(&error, &["stopped at eu: it has a new problem: ", "rollback 1 --context eu"]);
+    assert_eq!(code, UNHEALTHY);
+
+    let parts = ["eu already has the change, and is not green", "with --clusters us"];
+    operator.fails(&format!("{APPLY} eu,us"), UNHEALTHY, &parts);
+    assert_eq!([eu.config().0, us.config().0], [2, 1]);
 }
