@@ -20,9 +20,9 @@ const PAID: &str = "10000";
 /// A round is repeated if its strike happened to follow a checkpoint.
 const MAX_ROUNDS: usize = 5;
 
-/// Returns options with a checkpoint about once a round, because each snapshot begins with one.
+/// Returns options with several checkpoints a round. Their interval follows that of the snapshots.
 fn options() -> ClusterOptions {
-    let raft = vec![("snapshot_threshold".to_owned(), 150), ("trailing_logs".to_owned(), 100)];
+    let raft = vec![("snapshot_threshold".to_owned(), 600), ("trailing_logs".to_owned(), 100)];
     ClusterOptions { raft, ..ClusterOptions::default() }
 }
 

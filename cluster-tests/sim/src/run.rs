@@ -133,7 +133,7 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
         relays_media: plan.relays_media(),
     };
     if plan.scenario == Some(Scenario::Blackouts) {
-        // Each snapshot begins with a checkpoint.
+        // The interval of the checkpoints follows that of the snapshots.
         cluster.snapshot_threshold = 120;
     }
     // In a quarter of the runs, clocks drift by up to 3 %, which is within the lease's safety
