@@ -153,7 +153,7 @@ impl Consensus {
     #[must_use]
     pub fn gained(&self, slot: SlotId) -> Input {
         let calls = self.calls.iter().filter(|(call, _)| call.slot == slot);
-        let calls = calls.map(|(_, record)| record.clone()).collect();
+        let calls = calls.map(|(_, record)| record.into()).collect();
         let record = &self.slots[&slot];
         let reason = record.history.last().map_or(TransferReason::Formed, |span| span.reason);
         Input::Gained { slot, epoch: record.epoch, reason, calls }

@@ -2,9 +2,10 @@
 //! fair share of memory per trunk and per tenant.
 //!
 //! Memory is estimated from the messages that a call stores. Each exists about three times: in the
-//! record, in a transaction and as sent. The accounting is local to the node and not replicated.
+//! record, in a transaction and as sent. An idle call has only its encoded record, and is charged more
+//! again when it wakes. The accounting is local to the node and not replicated.
 //!
-//! Invariant: a call's capacity is released whenever its state machine is dropped.
+//! Invariant: a call's capacity is released whenever the call is dropped.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -13,6 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use holdline_model::limits::is_within_share;
 use holdline_model::{Admission, CallRecord, LegRecord, Name, Phase};
+use holdline_registrar::Registrar;
 use parking_lot::Mutex;
 
 use crate::pacer::TrunkPacer;
@@ -42,6 +44,8 @@ impl Default for CapacityOptions {
 pub struct CallCapacity {
     options: CapacityOptions,
     bytes: AtomicUsize,
+    /// The part of `bytes` that idle calls take.
+    idle_bytes: AtomicUsize,
     /// Usage per originator. Originators without calls have no entry.
     originators: Mutex<BTreeMap<Originator, Usage>>,
     pub(crate) relocations: TrunkPacer,
@@ -59,6 +63,16 @@ pub(crate) enum Originator {
     Tenant(Name),
 }
 
+impl Originator {
+    /// Returns the user or trunk that a call from `trunk` with this caller is charged to.
+    pub(crate) fn of(users: &Registrar, trunk: &Name, from: &str) -> Self {
+        match users.placed_by(trunk, from) {
+            Some(user) => Self::User(user.as_str().into()),
+            None => Self::Trunk(trunk.clone()),
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Usage {
     calls: usize,
@@ -73,6 +87,7 @@ pub(crate) struct CapacityGuard {
     /// The quota of the originator's tenant, if it is metered.
     tenant: Option<Arc<TenantQuota>>,
     used: Usage,
+    is_idle: bool,
 }
 
 impl CallCapacity {
@@ -149,7 +164,8 @@ impl CallCapacity {
         originator: Originator,
         tenant: Option<Arc<TenantQuota>>,
     ) -> CapacityGuard {
-        CapacityGuard { capacity: Arc::clone(self), originator, tenant, used: Usage::default() }
+        let capacity = Arc::clone(self);
+        CapacityGuard { capacity, originator, tenant, used: Usage::default(), is_idle: false }
     }
 }
 
@@ -158,7 +174,37 @@ impl CapacityGuard {
     /// bytes.
     pub(crate) fn follow(&mut self, record: &CallRecord, passing: usize) {
         let calls = usize::from(record.phase != Phase::Finished);
-        self.set(Usage { calls, bytes: bytes_of(record) + COPIES * passing });
+        self.set(Usage { calls, bytes: MACHINE_BYTES + bytes_of(record) + COPIES * passing });
+    }
+
+    /// Updates the charge for an idle call, whose record and residue take `encoded` bytes.
+    pub(crate) fn set_idle(&mut self, encoded: usize) {
+        self.set(Usage { calls: 1, bytes: IDLE_BYTES + encoded });
+        self.capacity.idle_bytes.fetch_add(self.used.bytes, Ordering::Relaxed);
+        self.is_idle = true;
+    }
+
+    /// Returns whether a peer may start a transaction in this idle call.
+    ///
+    /// A customer could fill the memory with idle calls, and then keep them all awake. That is stopped
+    /// a quarter above the limit, which admissions alone never reach. It spares small customers, and
+    /// a node that a takeover has overfilled with idle calls.
+    pub(crate) fn may_wake(&self) -> bool {
+        let capacity = &*self.capacity;
+        let limit = capacity.options.bytes.get();
+        let all = capacity.bytes();
+        let awake = all.saturating_sub(capacity.idle_bytes.load(Ordering::Relaxed));
+        if all < limit.saturating_add(limit / 4) || awake < limit / 4 {
+            return true;
+        }
+        let own = capacity.originators.lock().get(&self.originator).map_or(0, |used| used.bytes);
+        let [_, of_tenant] = self.tenant.as_ref().map_or([0; 2], |tenant| tenant.held());
+        own.max(of_tenant) < limit / 16
+    }
+
+    /// Returns the quota of the originator's tenant.
+    pub(crate) fn tenant(&self) -> Option<Arc<TenantQuota>> {
+        self.tenant.clone()
     }
 
     /// Updates the charge for a record that is not a call.
@@ -168,6 +214,9 @@ impl CapacityGuard {
 
     fn set(&mut self, used: Usage) {
         let before = std::mem::replace(&mut self.used, used);
+        if std::mem::take(&mut self.is_idle) {
+            self.capacity.idle_bytes.fetch_sub(before.bytes, Ordering::Relaxed);
+        }
         if before == used {
             return;
         }
@@ -229,14 +278,21 @@ fn text_bytes(record: &CallRecord) -> usize {
     own.chain(of_dialogs).chain(of_targets).map(String::len).sum()
 }
 
-/// The approximate memory of a call without its messages.
+/// The approximate memory of a call that is not idle, beyond [`bytes_of`]: its state machine, the
+/// state's copy of its record, and its entries in the tables of limits and traces.
+const MACHINE_BYTES: usize = 4_096;
+
+/// The approximate memory of an idle call's entries in the tables of calls, limits and traces.
+const IDLE_BYTES: usize = 1_536;
+
+/// The approximate memory of a record without its messages.
 const CALL_BYTES: usize = 2_048;
 
 /// The part of [`CALL_BYTES`] that covers [`text_bytes`].
 const USUAL_TEXT_BYTES: usize = 1_024;
 
 /// More than the average call of an ordinary tenant takes.
-const LARGE_CALL_BYTES: usize = 8 << 10;
+const LARGE_CALL_BYTES: usize = 12 << 10;
 
 /// The approximate number of copies of each stored message.
 const COPIES: usize = 3;
@@ -261,10 +317,36 @@ mod tests {
         }
         assert_eq!(guards.len(), 201);
         assert!(capacity.has_share(&other) && !capacity.is_outgrown_by(&greedy));
-        guards.iter_mut().for_each(|guard| guard.set(Usage { calls: 1, bytes: 9_000 }));
+        guards.iter_mut().for_each(|guard| guard.set(Usage { calls: 1, bytes: 13_000 }));
         assert!(capacity.is_outgrown_by(&greedy) && !capacity.is_outgrown_by(&other));
         drop(guards);
         assert_eq!(greedy.held(), [0, 0]);
+    }
+
+    #[test]
+    fn waking_calls_stops_only_for_a_large_sender_and_only_if_it_fills_the_memory() {
+        let bytes = NonZeroUsize::new(1_000_000).unwrap();
+        let capacity =
+            Arc::new(CallCapacity::new(CapacityOptions { bytes, ..CapacityOptions::default() }));
+        let idle = |trunk: &str| {
+            let mut guard = capacity.guard(Originator::Trunk(trunk.into()), None);
+            guard.set_idle(3_000 - IDLE_BYTES);
+            guard
+        };
+        let small = idle("small");
+        // A takeover admits any number of calls.
+        let mut large: Vec<_> = (0..500).map(|_| idle("large")).collect();
+        let mut woken = 0;
+        for guard in &mut large {
+            if guard.may_wake() {
+                guard.set(Usage { calls: 1, bytes: 10_000 });
+                woken += 1;
+            }
+        }
+        assert_eq!(woken, 25);
+        assert!(small.may_wake());
+        drop((small, large));
+        assert_eq!((capacity.bytes(), capacity.idle_bytes.load(Ordering::Relaxed)), (0, 0));
     }
 
     #[test]

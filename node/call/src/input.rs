@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use holdline_model::{
-    CallId, CallRecord, Epoch, Flow, Millis, Outage, Reply, SlotId, Step, TransferReason,
-};
+use holdline_model::{CallId, Epoch, Flow, Millis, Outage, Reply, SlotId, Step, TransferReason};
 use holdline_sip::message::{Message, ParseError};
 
 use holdline_routing::{Addresses, TrunksView};
+
+use crate::{GainedCall, Undecided};
 
 /// One input of a [`crate::CallEngine`].
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ pub enum Input {
         /// Why the slot has changed its owner.
         reason: TransferReason,
         /// All calls committed in the slot when ownership began, including tombstones.
-        calls: Vec<CallRecord>,
+        calls: Vec<GainedCall>,
     },
     /// The requests outside a call that were committed in a slot. Follows its [`Input::Gained`].
     Standalone { slot: SlotId, records: Vec<holdline_model::StandaloneRecord> },
@@ -104,8 +104,3 @@ pub enum Input {
     /// the next [`Input::Tick`], which lets the node deliver those messages first.
     Suspended(bool),
 }
-
-/// The outcome of a proposal is unknown: it may or may not have been committed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-#[error("the outcome of the proposal is not known")]
-pub struct Undecided;

@@ -28,8 +28,10 @@ mod diversion;
 mod engine;
 mod environment;
 mod event;
+mod gained;
 mod input;
 mod link;
+mod listing;
 mod loopback;
 mod media;
 mod negotiate;
@@ -52,14 +54,15 @@ pub use event::{
     Authentication, DropReason, Event, Registration, RejectReason, RejectedCall, TransferOutcome,
     Unconfirmed,
 };
+pub use gained::GainedCall;
 pub use holdline_leg::header_policy::is_editable;
 pub use holdline_registrar::{
     Directory, LoginCounts, NoUsers, RegistrarOptions, USERS, Unreadable,
 };
 pub use holdline_registrar::{KeepaliveOptions, Keepalives, NatKeepalive, PushOptions};
 pub use holdline_routing::Addresses;
-pub use input::{Input, Undecided};
+pub use input::Input;
 pub use loopback::is_loopback_request;
 pub use options::{CallOptions, InvalidOptions};
-pub use output::{CallPush, Output, Query};
+pub use output::{CallPush, Output, Query, Undecided};
 pub use quota::{QuotaUsage, TenantQuota, TenantQuotas, WorkKind};

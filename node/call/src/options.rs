@@ -74,7 +74,7 @@ impl Default for CallOptions {
         Self {
             pop: Name::default(),
             large_over_tcp: true,
-            max_calls: NonZeroUsize::new(100_000).unwrap_or(NonZeroUsize::MAX),
+            max_calls: NonZeroUsize::new(250_000).unwrap_or(NonZeroUsize::MAX),
             max_user_message_bytes: 16_384,
             max_tombstones: NonZeroUsize::new(100_000).unwrap_or(NonZeroUsize::MAX),
             max_waiting: NonZeroUsize::new(16).unwrap_or(NonZeroUsize::MIN),

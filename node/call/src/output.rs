@@ -67,3 +67,8 @@ pub enum Query {
     /// Fetch the certificate at this URL, so that [`holdline_routing::StirKeys`] can verify with it.
     Certificate(String),
 }
+
+/// The outcome of a proposal is unknown: it may or may not have been committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[error("the outcome of the proposal is not known")]
+pub struct Undecided;

@@ -1,6 +1,8 @@
 //! The generic cell rate algorithm (GCRA, ITU-T I.371): a rate limiter with one integer of state
 //! per key, and no division or floating point on the hot path.
 
+use serde::{Deserialize, Serialize};
+
 /// A rate and a burst size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MeterRate {
@@ -34,7 +36,7 @@ impl MeterRate {
 }
 
 /// The theoretical arrival time of the next event. The default value is idle.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Meter {
     due_ns: u64,
 }

@@ -8,6 +8,7 @@ use holdline_model::{AckBody, CallIdentifier, Dialog, Flow, LegId, Sdp, SessionT
 use holdline_routing::{OurVia, is_sips};
 use holdline_sdp::describe;
 use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
+use serde::{Deserialize, Serialize};
 
 use crate::guarded_body::{Body, SDP, guarded};
 use crate::header_policy::{self, MessageKind, TimerRewrite, copy_headers, with_allow};
@@ -65,7 +66,7 @@ pub struct InviteResponse<'a> {
 }
 
 /// The Reason headers of a CANCEL (RFC 3326) and its extension headers, by name.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct CancelReason(Vec<(String, Vec<u8>)>);
 
 impl CancelReason {

@@ -13,6 +13,7 @@ use holdline_sip::message::{Message, Method, ReceivedRequest};
 use holdline_sip::transaction::{
     InviteClient, InviteClientInput, NonInviteClientInput, ResponseClass, TimerConfig,
 };
+use serde::{Deserialize, Serialize};
 
 use crate::compose::{CancelReason, Content, InviteResponse, Request};
 use crate::dialog::{address, tag_of};
@@ -28,19 +29,24 @@ const BLIND_ACK_T1S: [u64; 3] = [4, 16, 48];
 
 /// The unreplicated state of a leg. `T` is the controller's note on a received request.
 ///
-/// A transaction exists only while it has work, so the legs of an idle call have none.
-#[derive(Debug)]
+/// A transaction exists only while it has work, so the legs of an idle call have none. Only such a
+/// leg can be encoded.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(bound = "")]
 pub struct Leg<T> {
     pub id: LegId,
     pub peer: Peer,
+    #[serde(with = "crate::absent")]
     clients: Vec<ClientTransaction>,
+    #[serde(with = "crate::absent")]
     servers: Vec<ServerTransaction<T>>,
     /// ACKs that a previous owner may not have sent, each with the time to send it.
+    #[serde(with = "crate::absent")]
     acks: Vec<(Millis, Flow, Bytes)>,
 }
 
 /// What this owner has seen of a leg's peer.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Peer {
     /// The peer has requested privacy (RFC 3323).
     pub is_withheld: bool,

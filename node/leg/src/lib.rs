@@ -17,6 +17,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
+pub mod absent;
 mod compose;
 pub mod dialog;
 pub mod digest;

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use holdline_model::media::MediaState;
 use holdline_model::number::NumberTable;
 use holdline_model::{
@@ -44,6 +45,11 @@ pub trait Directory: fmt::Debug + Send + Sync {
     /// # Errors
     /// Fails if the state cannot be read.
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable>;
+
+    /// Returns the bytes in which the state keeps a call, so that its owner needs no copy of them.
+    fn encoded_call(&self, _call: CallId) -> Option<Bytes> {
+        None
+    }
 
     /// Returns the active calls in which a user may have a leg, in any slot.
     ///

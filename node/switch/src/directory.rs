@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use holdline_call::{Directory, LoginCounts, Unreadable};
 use holdline_model::media::MediaState;
 use holdline_model::number::NumberTable;
@@ -44,6 +45,10 @@ impl Directory for StateDirectory {
 
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable> {
         self.state.call(call).map_err(|error| unreadable(&error))
+    }
+
+    fn encoded_call(&self, call: CallId) -> Option<Bytes> {
+        self.state.encoded_call(call)
     }
 
     fn calls_of(&self, user: &Aor) -> Result<Vec<CallRecord>, Unreadable> {

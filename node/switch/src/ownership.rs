@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::stream::{self, StreamExt};
-use holdline_call::{Addresses, Input};
+use holdline_call::{Addresses, GainedCall, Input};
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::ClusterView;
 use holdline_cluster::ownership::SlotTable;
@@ -29,6 +29,7 @@ use holdline_model::{
 use holdline_raft::{Action, AppliedEffect, Impairment, Lease, RaftHandle, Subscription};
 use holdline_routing::Listeners;
 use holdline_storage::StateReader;
+use holdline_trace::RecoveredCall;
 use holdline_transport::virtual_ip::VirtualIps;
 use holdline_transport::{ListenerTransports, Ports};
 use tokio::sync::{mpsc, watch};
@@ -284,13 +285,13 @@ impl SlotReconciler {
         self.take_addresses().await;
         // Report the addresses now, because loading the calls can take long.
         self.follow_lease();
-        // Load as many slots at once as there are shards. Each load occupies a core, and the slots
-        // that are already loaded have messages to process.
+        // Each load occupies a core, and the slots that are already loaded have messages to process.
+        // A load takes longer than its shard needs for the result, so there is one more than shards.
         let reads: Vec<_> = gains
             .iter()
             .map(|(slot, epoch, reason)| self.read(*slot, *epoch, *reason, seen))
             .collect();
-        let mut reads = stream::iter(reads).buffered(self.shards.len().max(1));
+        let mut reads = stream::iter(reads).buffered(self.shards.len() + 1);
         while let Some(read) = reads.next().await {
             if let Some((slot, gain)) = read {
                 self.send_to_shard(slot, gain).await;
@@ -396,14 +397,15 @@ impl SlotReconciler {
         seen: Instant,
     ) -> Option<(SlotId, ToShard)> {
         let state = self.state.clone();
-        let read = move || {
-            state.calls_of_slot(slot).and_then(|calls| Ok((calls, state.standalone_of_slot(slot)?)))
+        let is_traced = self.config.borrow().shared.trace.enabled;
+        let read = move || -> Result<ToShard, String> {
+            let (calls, traced) = load_calls(&state, slot, is_traced)?;
+            let standalone = state.standalone_of_slot(slot).map_err(|error| error.to_string())?;
+            Ok(ToShard::Gained { slot, epoch, reason, calls, traced, standalone, seen })
         };
         let read = holdline_raft::offload(&self.tasks, read).await;
         match read {
-            Ok(Ok((calls, standalone))) => {
-                Some((slot, ToShard::Gained { slot, epoch, reason, calls, standalone, seen }))
-            }
+            Ok(Ok(gained)) => Some((slot, gained)),
             Ok(Err(error)) => {
                 error!(event = "slot.read_failed", %slot, %error, "cannot read the slot's calls");
                 // This fails only if the node is already stopping.
@@ -500,6 +502,27 @@ impl SlotReconciler {
             progress.recovering = recovering;
         });
     }
+}
+
+/// Decodes each call of a slot once, for the engine and for the traces.
+fn load_calls(
+    state: &StateReader,
+    slot: SlotId,
+    is_traced: bool,
+) -> Result<(Vec<GainedCall>, Vec<RecoveredCall>), String> {
+    let encoded = state.encoded_calls_of_slot(slot);
+    let mut calls = Vec::with_capacity(encoded.len());
+    let mut traced = Vec::with_capacity(if is_traced { encoded.len() } else { 0 });
+    for bytes in encoded {
+        let call = GainedCall::decode(bytes, |record| {
+            // A new trace would bring back a number that has been erased.
+            if is_traced && matches!(state.is_erased(record), Ok(false)) {
+                traced.push(RecoveredCall::from(record));
+            }
+        });
+        calls.push(call.map_err(|error| error.to_string())?);
+    }
+    Ok((calls, traced))
 }
 
 /// Notifies calls of copies of their INVITEs, of media timeouts and of digits. Only the shard that

@@ -27,8 +27,8 @@ use holdline_call::{Authentication, CallEngine, Event, Input, Originate, Output,
 use holdline_guard::ShardDelay;
 use holdline_model::program::{CallError, Fetch, NewCall};
 use holdline_model::{
-    CallChange, CallCommand, CallId, CallRecord, Command, EndReason, Epoch, Flow, Millis, Name,
-    NodeId, Reply, SlotId, Step, Transport, mutant,
+    CallChange, CallCommand, CallId, Command, EndReason, Epoch, Flow, Millis, Name, NodeId, Reply,
+    SlotId, Step, Transport, mutant,
 };
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
 use holdline_routing::{Listeners, TrunksView};
@@ -79,7 +79,9 @@ pub enum ToShard {
         slot: SlotId,
         epoch: Epoch,
         reason: holdline_model::TransferReason,
-        calls: Vec<CallRecord>,
+        calls: Vec<holdline_call::GainedCall>,
+        /// The same calls, as far as they are traced.
+        traced: Vec<holdline_trace::RecoveredCall>,
         standalone: Vec<holdline_model::StandaloneRecord>,
         /// When this node saw the change of owner.
         seen: Instant,
@@ -418,8 +420,7 @@ impl Shard {
         match held_inputs::slot_of(&input) {
             Some(slot) if self.served_epoch(slot).is_none() || self.held.queue.contains(&slot) => {
                 let engine = &self.parts.engine;
-                let may_exist =
-                    |call| engine.epoch(slot).is_none() || engine.record(call).is_some();
+                let may_exist = |call| engine.epoch(slot).is_none() || engine.has_record(call);
                 self.held.push(self.parts.egress.uptime(), slot, input, may_exist);
             }
             Some(_) | None => self.handle(input),
@@ -480,9 +481,10 @@ impl Shard {
                 self.feed(now, Input::InviteCopied { call, copy, arrived, is_served });
             }
             ToShard::Listeners(listeners) => self.parts.engine.set_listeners(listeners),
-            ToShard::Gained { slot, epoch, reason, calls, standalone, seen } => {
-                debug_assert!(calls.iter().all(|record| record.call.slot == slot), "slot {slot}");
+            ToShard::Gained { slot, epoch, reason, calls, traced, standalone, seen } => {
+                debug_assert!(calls.iter().all(|call| call.call().slot == slot), "slot {slot}");
                 let count = calls.len();
+                self.parts.tap.gained(now, slot, epoch, traced);
                 self.feed(now, Input::Gained { slot, epoch, reason, calls });
                 self.feed(now, Input::Standalone { slot, records: standalone });
                 let took = self.parts.clock.monotonic().saturating_duration_since(seen);
@@ -516,7 +518,7 @@ impl Shard {
                 self.parts.engine.order(now, call, id, *order);
             }
             CallRequest::HangUp(call) => {
-                if self.parts.engine.record(call).is_some() {
+                if self.parts.engine.has_record(call) {
                     self.feed(now, Input::HangUp { call });
                 }
                 _ = reply.send(Ok(call));

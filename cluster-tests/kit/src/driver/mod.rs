@@ -281,7 +281,7 @@ impl World {
                 && self.is_checked
             {
                 assert_eq!(
-                    Some(record),
+                    Some(&*record),
                     self.state.calls.get(&call),
                     "the engine's record must match the replicated one"
                 );

@@ -16,6 +16,7 @@ use holdline_model::{
     ReliableProvisional, Relocation, Step, limits, mutant,
 };
 use holdline_sip::message::{HeaderName, Message, Method, ParseError, ReceivedRequest};
+use serde::{Deserialize, Serialize};
 
 use super::dialer::is_superseded;
 use super::scope::{CallEvent, Scope, caller_tag, is_bridging};
@@ -24,7 +25,7 @@ use crate::{DropReason, session_timer};
 const CALLER: LegId = LegId::Inbound;
 
 /// The unreplicated state of the caller's INVITE.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Bridge {
     /// The INVITE has no SDP.
     has_no_offer: bool,
@@ -38,6 +39,7 @@ pub(super) struct Bridge {
     is_resumed: bool,
     /// The latest provisional response without SDP, with its target index. Its early dialog is
     /// committed when a request must be relayed in it.
+    #[serde(with = "holdline_leg::absent")]
     ringing: Option<Box<(u16, Message)>>,
     /// When to relay the provisional responses that a previous owner committed.
     early_again_at: Option<Millis>,

@@ -5,17 +5,21 @@
 
 use holdline_model::balance::{PAYMENT_REQUIRED, Reservation};
 use holdline_model::limit::LimitReason;
-use holdline_model::{CallChange, CallRecord, EndReason, HangupBy, Millis, Phase, Side, limits};
+use holdline_model::{
+    CallChange, CallRecord, EndReason, HangupBy, Millis, Name, Phase, Side, limits,
+};
+use serde::{Deserialize, Serialize};
 
 use super::hangup;
 use super::liveness::Liveness;
 use super::scope::Scope;
+use crate::environment::Environment;
 
 /// How long a call that ran out of money during an outage waits for a response to its probes.
 const VERIFY_MS: u64 = 4_000;
 
 /// The unreplicated state of a call's spending.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Budget {
     /// When to end the call even if neither peer has responded.
     verify_by: Option<Millis>,
@@ -68,10 +72,25 @@ impl Budget {
 /// Returns whether a tenant that pays for the call has lost money or gained a limit since the call's
 /// reservations were checked.
 fn is_revoked(cx: &Scope<'_>) -> bool {
-    let record = cx.record;
-    let revocations = &cx.env.revocations;
-    let checked_at = record.funds.as_ref().map_or(0, |funds| funds.checked_at);
-    let mut payers = record.payers().filter(|payer| payer.answered_at.is_some());
-    !revocations.is_empty()
-        && payers.any(|payer| revocations.get(payer.tenant).is_some_and(|at| *at >= checked_at))
+    is_any_revoked(cx.env, payers(cx.record), checked_at(cx.record))
+}
+
+/// Like [`is_revoked`], given the [`payers`] and the [`checked_at`] of a record.
+pub(super) fn is_any_revoked<'a>(
+    env: &Environment,
+    mut payers: impl Iterator<Item = &'a Name>,
+    checked_at: u64,
+) -> bool {
+    !env.revocations.is_empty()
+        && payers.any(|payer| env.revocations.get(payer).is_some_and(|at| *at >= checked_at))
+}
+
+/// Returns the tenants that pay for the time of a call.
+pub(super) fn payers(record: &CallRecord) -> impl Iterator<Item = &Name> {
+    record.payers().filter(|payer| payer.answered_at.is_some()).map(|payer| payer.tenant)
+}
+
+/// Returns the log index at which the reservations of a call were last checked.
+pub(super) fn checked_at(record: &CallRecord) -> u64 {
+    record.funds.as_ref().map_or(0, |funds| funds.checked_at)
 }

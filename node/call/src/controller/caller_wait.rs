@@ -6,6 +6,7 @@
 //! rejects or ignores the answer. A caller cannot cause that fault, so it cannot make free calls.
 
 use holdline_model::{CallRecord, Millis, Step};
+use serde::{Deserialize, Serialize};
 
 use crate::environment::Environment;
 
@@ -27,7 +28,7 @@ const ADMISSION_MS: u64 = 1_000;
 const MIN_FAULT_LEAD_MS: u64 = 3_000;
 
 /// How long the caller has waited for its first response. It is not replicated.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct CallerWait {
     /// When the INVITE arrived.
     pub(super) since: Millis,

@@ -25,6 +25,7 @@ use holdline_model::{
 use holdline_routing::{Routing, TrunkRole};
 use holdline_sdp::{SdpError, may_reoffer};
 use holdline_sip::message::{Message, Method};
+use serde::{Deserialize, Serialize};
 
 use super::fallback;
 use super::scope::{CallEvent, Scope, Unreached, callee_dialog, is_bridging};
@@ -74,13 +75,16 @@ pub(crate) enum Redirected {
 }
 
 /// The unreplicated state of dialing.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Dialer {
     /// The parsed [`CallRecord::invite`], while it may be sent to a target.
+    #[serde(with = "holdline_leg::absent")]
     invite: Option<Box<Message>>,
     /// The targets that are being tried or canceled.
+    #[serde(with = "holdline_leg::absent")]
     branches: Vec<Branch>,
     /// The first provisional response of each target, if it needed no immediate commit.
+    #[serde(with = "holdline_leg::absent")]
     ringing: Vec<Early>,
     /// When to send the first INVITE, if a limit delays it.
     release_at: Option<Millis>,
@@ -88,6 +92,7 @@ pub(super) struct Dialer {
     over_at: Option<Millis>,
     /// The Reason of the caller's CANCEL. It is not replicated: a new owner omits it.
     reason: CancelReason,
+    #[serde(with = "holdline_leg::absent")]
     redirected: Option<(LegId, Box<Redirected>)>,
     pub(super) waker: Waker,
 }

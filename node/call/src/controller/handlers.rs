@@ -9,6 +9,7 @@ use holdline_model::{
     ScriptChange, Side, Step, TransferKind, mutant,
 };
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
+use serde::{Deserialize, Serialize};
 
 use super::bridge::{self, Bridge};
 use super::budget::Budget;
@@ -29,16 +30,17 @@ use super::scope::{CallEvent, CallLeg, NO_DIALOG, OVERLAPPING, Proposal, Scope, 
 use super::script::{self, Interpreter};
 use super::transfer::{self, Transfers};
 use super::vacancy;
+use crate::environment::Environment;
 use crate::{DropReason, Event, Query, RejectReason, TransferOutcome, Unconfirmed};
 
 /// The unreplicated state of a call's controller.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Handlers {
     pub(super) dialer: Dialer,
     pub(super) bridge: Bridge,
     pub(super) liveness: Liveness,
     join: Join,
-    relocator: Relocator,
+    pub(super) relocator: Relocator,
     relay: Relay,
     reinvites: Reinvites,
     hangup: Hangup,
@@ -153,6 +155,22 @@ impl Handlers {
         }
     }
 
+    /// Returns the handlers of a call that has had a previous owner.
+    pub(super) fn inherited(record: &CallRecord) -> Self {
+        // The record shows that the call has moved before, but not in which phase.
+        let has_moved_in_setup = matches!(record.phase, Phase::Inviting | Phase::Answered)
+            || record.epoch != record.admit_epoch;
+        let inherited_offers =
+            record.legs.iter().filter_map(|leg| Some((leg.id, offer_cseq(leg)?))).collect();
+        Self { has_moved_in_setup, inherited_offers, ..Self::default() }
+    }
+
+    /// Notes the time of a takeover, and whether a leg was at a dead address then.
+    pub(super) fn taken_over(&mut self, env: &Environment, now: Millis, has_dead_leg: bool) {
+        self.relay.taken_over(now);
+        self.dead_addresses = dead_addresses(env, has_dead_leg);
+    }
+
     /// Continues where a previous owner stopped.
     pub(super) fn recover(
         &mut self,
@@ -160,13 +178,8 @@ impl Handlers {
         resend_at: Millis,
     ) -> Result<(), ParseError> {
         let record = cx.record;
-        // The record shows that the call has moved before, but not in which phase.
-        self.has_moved_in_setup = matches!(record.phase, Phase::Inviting | Phase::Answered)
-            || record.epoch != record.admit_epoch;
-        self.relay.taken_over(cx);
-        self.dead_addresses = dead_addresses(cx);
-        self.inherited_offers =
-            record.legs.iter().filter_map(|leg| Some((leg.id, offer_cseq(leg)?))).collect();
+        *self = Self::inherited(record);
+        self.taken_over(cx.env, cx.now, has_dead_leg(cx));
         if !record.invite.is_empty() {
             let message = Message::parse(record.invite.clone())?;
             if record.pending().next().is_some() {
@@ -228,8 +241,8 @@ impl Handlers {
         if self.relay.since_takeover(now).is_none_or(|ms| ms >= timeout_ms) {
             return;
         }
-        let dead = dead_addresses(cx);
-        if std::mem::replace(&mut self.dead_addresses, dead) >= dead || !has_dead_leg(cx) {
+        let dead = dead_addresses(cx.env, has_dead_leg(cx));
+        if std::mem::replace(&mut self.dead_addresses, dead) >= dead {
             return;
         }
         for &(id, cseq) in &self.inherited_offers {
@@ -1196,9 +1209,11 @@ fn offer_cseq(leg: &LegRecord) -> Option<u32> {
     leg.session.as_ref()?.offer_cseq
 }
 
-fn dead_addresses(cx: &Scope<'_>) -> u8 {
-    let addresses = &cx.env.addresses;
-    let dead = addresses.lost.iter().filter(|address| addresses.is_dead(**address));
+/// The count is 0 for a call without a dead leg, because an idle one does not see the addresses of
+/// other calls change.
+fn dead_addresses(env: &Environment, has_dead_leg: bool) -> u8 {
+    let addresses = &env.addresses;
+    let dead = addresses.lost.iter().filter(|address| has_dead_leg && addresses.is_dead(**address));
     u8::try_from(dead.count()).unwrap_or(u8::MAX)
 }
 

@@ -9,6 +9,7 @@ use holdline_model::{
     Millis, Phase, Side,
 };
 use holdline_sip::message::{Message, Method, ReceivedRequest};
+use serde::{Deserialize, Serialize};
 
 use super::dialer::{self, is_superseded};
 use super::liveness::Liveness;
@@ -19,8 +20,8 @@ const MAX_RELAYED_BYE_BYTES: usize = 4 << 10;
 
 /// The BYE or CANCEL that ends the call, whose Reason and other content are relayed. It is not
 /// replicated: a new owner sends the same transactions without that content.
-#[derive(Debug, Default)]
-pub(super) struct Hangup(Option<Box<Message>>);
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Hangup(#[serde(with = "holdline_leg::absent")] Option<Box<Message>>);
 
 impl Hangup {
     pub(super) fn request(&self) -> Option<&Message> {

@@ -33,6 +33,7 @@ use holdline_model::{
 };
 use holdline_sdp::is_mismatched;
 use holdline_sip::message::{Message, Method};
+use serde::{Deserialize, Serialize};
 
 use super::scope::{CallEvent, Scope};
 use super::{dialer, relocation};
@@ -40,7 +41,7 @@ use crate::media::has_ports;
 use crate::session_timer;
 
 /// The unreplicated state of our own re-INVITEs.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Join {
     /// No re-INVITE is sent before this time, because the last one crossed the peer's.
     retry_at: Option<Millis>,
@@ -167,7 +168,7 @@ pub(super) fn session_interval(cx: &Scope<'_>) -> Option<u32> {
 }
 
 /// Returns a leg that needs our re-INVITE, and the leg whose peer's SDP it lacks.
-fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
+pub(super) fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
     let end = |side: Side| record.leg(record.end_leg(side)?);
     if let (Controller::Join(side), Some(joining)) = (&record.controller, record.joining()) {
         return Some((end(side.other())?, joining));

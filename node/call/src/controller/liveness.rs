@@ -24,12 +24,14 @@ use holdline_leg::reply::status_of;
 use holdline_leg::{Content, Request, RequestKind};
 use holdline_model::hash::mix;
 use holdline_model::{
-    CallChange, CallRecord, LegId, LocalRequest, Millis, Phase, Relocation, Side,
+    CallChange, CallRecord, LegId, LocalRequest, Millis, Name, Phase, Relocation, Side,
 };
 use holdline_sip::message::{HeaderName, Message, Method};
+use serde::{Deserialize, Serialize};
 
 use super::scope::{CallEvent, Scope};
 use super::{join, relocation};
+use crate::environment::Environment;
 use crate::media::lacks_relay;
 use crate::session_timer;
 
@@ -45,7 +47,7 @@ const UNMOVED_INTERVAL: Duration = Duration::from_secs(30);
 const STRANDED_INTERVAL: Duration = Duration::from_millis(2_500);
 
 /// The probing state of both ends.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Liveness {
     watches: [Option<Box<Watch>>; 2],
     /// The end of the outage after which the probes are verifying that the call is still up.
@@ -65,7 +67,7 @@ struct Schedule {
 }
 
 /// The probing state of one side.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 struct Watch {
     /// When the next probe is due.
     probe_at: Option<Millis>,
@@ -87,7 +89,7 @@ struct Watch {
 }
 
 /// What is known about a side since the last outage.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 enum Verification {
     /// The side has responded, or there was no outage.
     #[default]
@@ -103,12 +105,7 @@ fn schedule(cx: &Scope<'_>, side: Side) -> Option<Schedule> {
     let record = cx.record;
     let alive = record.trunk(side).and_then(|trunk| cx.env.routing.terms_in(record, trunk)?.alive);
     let expires = session_timer::is_ours(record).then_some(cx.env.options.session_expires);
-    // Refresh at half the session interval (RFC 4028 section 7.4).
-    let usual = alive
-        .map(|keepalive| keepalive.interval)
-        .into_iter()
-        .chain(expires.map(|expires| expires / 2))
-        .min();
+    let usual = usual_interval(alive.map(|keepalive| keepalive.interval), expires);
     let interval = usual.into_iter().chain(unmoved_interval(cx, side)).min()?;
     // The other peer refreshes at the interval of its move, which this one has not accepted.
     let is_rejected = |leg| record.relocation_of(leg) == Relocation::Rejected;
@@ -121,6 +118,47 @@ fn schedule(cx: &Scope<'_>, side: Side) -> Option<Schedule> {
     let failures = alive.map_or(1, |keepalive| keepalive.failures.get());
     let failures = if is_excused { failures.max(MIN_SILENT_ROUNDS) } else { failures };
     Some(Schedule { interval, failures, refresh_s, is_excused })
+}
+
+/// Returns the shorter of a trunk's keepalive interval and half the session interval, at which the
+/// session is refreshed (RFC 4028 section 7.4).
+fn usual_interval(keepalive: Option<Duration>, expires: Option<Duration>) -> Option<Duration> {
+    keepalive.into_iter().chain(expires.map(|expires| expires / 2)).min()
+}
+
+/// Returns when a successor sends its first probe. It spreads the probes over one interval, and waits
+/// 64 × T1 first: a request that the previous owner relayed may still be retransmitted with its old
+/// CSeq number.
+fn first_after_takeover(env: &Environment, now: Millis, nonce: u64, interval_ms: u64) -> Millis {
+    now.plus_ms(env.options.timers.transaction_timeout_ms() + mix(nonce) % interval_ms)
+}
+
+/// What [`schedule`] needs from the record of a call whose legs are not moving.
+#[derive(Clone, Debug)]
+pub(super) struct ProbeTerms {
+    keepalives: [Keepalive; 2],
+    is_refresher: bool,
+}
+
+#[derive(Clone, Debug)]
+enum Keepalive {
+    Recorded(Option<Duration>),
+    /// The record has no terms for this trunk, so its configuration applies.
+    OfTrunk(Name),
+}
+
+impl ProbeTerms {
+    pub(super) fn of(record: &CallRecord) -> Self {
+        let keepalives = Side::BOTH.map(|side| {
+            let Some(name) = record.trunk(side) else { return Keepalive::Recorded(None) };
+            let mut recorded = record.terms().into_iter().flat_map(|terms| &terms.trunks);
+            match recorded.find(|trunk| trunk.name == *name) {
+                Some(trunk) => Keepalive::Recorded(trunk.alive.map(|alive| alive.interval)),
+                None => Keepalive::OfTrunk(name.clone()),
+            }
+        });
+        Self { keepalives, is_refresher: session_timer::is_ours(record) }
+    }
 }
 
 /// Returns the interval at which a side is probed because its call could not be moved.
@@ -136,18 +174,39 @@ impl Liveness {
         for side in Side::BOTH.into_iter().filter(|_| cx.record.phase == Phase::Confirmed) {
             let Some(schedule) = schedule(cx, side) else { continue };
             let interval_ms = Millis::from(schedule.interval).0.max(1);
-            // After a takeover, spread the probes over one interval. Wait 64 × T1 first: a request
-            // that the previous owner relayed may still be retransmitted with its old CSeq number.
-            let timeout_ms = cx.env.options.timers.transaction_timeout_ms();
-            let wait_ms = if is_recovered {
-                timeout_ms + mix(cx.record.call.nonce) % interval_ms
+            let probe_at = Some(if is_recovered {
+                first_after_takeover(cx.env, cx.now, cx.record.call.nonce, interval_ms)
             } else {
-                interval_ms
-            };
-            let probe_at = Some(cx.now.plus_ms(wait_ms));
+                cx.now.plus_ms(interval_ms)
+            });
             side.of_mut(&mut self.watches)
                 .get_or_insert_with(|| Box::new(Watch { probe_at, ..Watch::default() }));
         }
+    }
+
+    /// Like [`Self::start`], for a call that is taken over without its record. Returns when its first
+    /// probe is due.
+    pub(super) fn start_idle(
+        &mut self,
+        env: &Environment,
+        now: Millis,
+        nonce: u64,
+        terms: &ProbeTerms,
+    ) -> Option<Millis> {
+        let expires = terms.is_refresher.then_some(env.options.session_expires);
+        self.watches = terms.keepalives.each_ref().map(|keepalive| {
+            let interval = match keepalive {
+                Keepalive::Recorded(interval) => *interval,
+                Keepalive::OfTrunk(name) => {
+                    let alive = env.routing.trunk(name).and_then(|trunk| trunk.terms().alive);
+                    alive.map(|alive| alive.interval)
+                }
+            };
+            let interval_ms = Millis::from(usual_interval(interval, expires)?).0.max(1);
+            let probe_at = Some(first_after_takeover(env, now, nonce, interval_ms));
+            Some(Box::new(Watch { probe_at, ..Watch::default() }))
+        });
+        self.watches.iter().flatten().filter_map(|watch| watch.probe_at).min()
     }
 
     /// Schedules the probes that a step of a move has interrupted or made necessary.
@@ -169,11 +228,17 @@ impl Liveness {
     /// Probes both sides at `at`, because a BYE may have been missed in an outage that ended at
     /// `until`.
     pub(super) fn verify(&mut self, cx: &mut Scope<'_>, until: Millis, at: Millis) {
+        // An outstanding probe may be about to time out because we could not receive.
+        Side::BOTH.into_iter().for_each(|side| self.abandon_probe(cx, side));
+        self.verify_idle(until, at);
+    }
+
+    /// Like [`Self::verify`], for a call that has no outstanding probe.
+    pub(super) fn verify_idle(&mut self, until: Millis, at: Millis) {
         self.verifying = Some(until);
         for side in Side::BOTH {
-            // An outstanding probe may be about to time out because we could not receive.
-            self.abandon_probe(cx, side);
             let watch = side.of_mut(&mut self.watches).get_or_insert_default();
+            watch.cseq = None;
             watch.probe_at = Some(at);
             watch.verification = Verification::Probing;
             watch.silent_rounds = 0;

@@ -11,10 +11,11 @@
 
 use std::sync::Arc;
 
-use holdline_model::{CallChange, CallRecord, LegId, Millis};
+use holdline_model::{CallChange, CallRecord, LegId, Millis, Name, Target};
 use holdline_registrar::Registrar;
+use serde::{Deserialize, Serialize};
 
-use crate::capacity::bytes_of;
+use crate::capacity::{CapacityGuard, Originator, bytes_of};
 use crate::environment::Environment;
 use crate::quota::{BYTES_PER_COMMIT, TenantQuota, WorkKind};
 
@@ -29,9 +30,10 @@ const ALLOWANCE_INTERVAL_MS: u64 = 10_000;
 const COMMITS_PER_FAILURE: usize = 2;
 
 /// The unreplicated state of a call's metering.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct CallMeter {
-    /// The quota of the caller's tenant, if it has one.
+    /// The quota of the caller's tenant, if it has one. An idle call keeps it with its capacity.
+    #[serde(skip)]
     pub(super) caller: Option<Arc<TenantQuota>>,
     /// The leg whose peer has last changed the call, or `None` if its script or an order has.
     pub(super) actor: Option<LegId>,
@@ -39,17 +41,41 @@ pub(super) struct CallMeter {
     has_carrier: bool,
 }
 
-impl CallMeter {
-    pub(super) fn new(env: &Environment, record: &CallRecord) -> Self {
+/// The sender to which a call's commits and memory are charged.
+#[derive(Clone, Debug)]
+pub(super) enum CallSource {
+    /// A call that the switch originates only names a trunk. It does not come from there.
+    Api { tenant: Name, client: Name },
+    /// `uri` is empty unless the caller is a user.
+    Peer { tenant: Name, trunk: Name, uri: String },
+}
+
+impl CallSource {
+    pub(super) fn of(record: &CallRecord) -> Self {
         let admission = &record.admission;
-        // A call that the switch originates only names a trunk. It does not come from there.
-        let caller = match record.is_placed() {
-            true => env.quotas.of(&admission.tenant),
-            false => env.quota_of(admission.calling_tenant(), &admission.trunk),
-        };
-        Self { caller, ..Self::default() }
+        if let Some(program) = record.program.as_ref().filter(|_| record.is_placed()) {
+            return Self::Api { tenant: admission.tenant.clone(), client: program.tenant.clone() };
+        }
+        let trunk = admission.trunk.clone();
+        let is_user = trunk.as_str() == Target::USERS;
+        let uri = if is_user { record.caller_uri().into_owned() } else { String::new() };
+        Self::Peer { tenant: admission.calling_tenant().clone(), trunk, uri }
     }
 
+    /// Returns the guard for the call's capacity, which also has the quota of its tenant.
+    pub(super) fn guard(&self, env: &Environment, users: &Registrar) -> CapacityGuard {
+        match self {
+            Self::Api { tenant, client } => {
+                env.capacity.guard(Originator::Tenant(client.clone()), env.quotas.of(tenant))
+            }
+            Self::Peer { tenant, trunk, uri } => {
+                env.capacity.guard(Originator::of(users, trunk, uri), env.quota_of(tenant, trunk))
+            }
+        }
+    }
+}
+
+impl CallMeter {
     /// Charges the proposal of the record's next step.
     pub(super) fn charge(
         &mut self,

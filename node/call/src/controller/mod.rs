@@ -24,6 +24,9 @@
 //! | `metering` | which tenant a commit counts toward, and whether its quota allows a change |
 //! | `hangup` | how the call ends |
 //!
+//! An established call that has nothing to do is kept as an [`IdleCall`]. All state of the handlers
+//! therefore derives its encoding.
+//!
 //! Invariant: at most one proposal is in flight.
 //!
 //! Invariant: every message sent is a function of the committed record and of the message that
@@ -38,6 +41,7 @@ mod fallback;
 mod flags;
 mod handlers;
 mod hangup;
+mod idle;
 mod join;
 mod liveness;
 mod matching;
@@ -58,8 +62,6 @@ mod trunk_outcome;
 mod vacancy;
 mod waker;
 
-use std::sync::Arc;
-
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{Leg, LegView, RequestKind, Served};
 use holdline_model::limit::{LimitReason, LimitRejection};
@@ -71,13 +73,15 @@ use holdline_model::{
 };
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 
-use crate::capacity::{CallCapacity, CapacityGuard, Originator};
+use crate::capacity::CapacityGuard;
 use crate::rejection::Rejection as Rejected;
 use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall, Undecided};
 
 use caller_wait::CallerWait;
 pub(crate) use dialer::{Redirected, is_redirection, is_superseded, rejection_of};
 use handlers::{Commit, Handlers};
+pub(crate) use idle::{IdleCall, SettledCall, has_nothing_to_resend};
+use metering::CallSource;
 pub(crate) use orders::{over_quota, too_many_orders};
 pub(crate) use scope::PendingOrder;
 use scope::{Agenda, CallLeg, Scope};
@@ -141,7 +145,7 @@ pub(crate) struct Call {
     legs: Vec<CallLeg>,
     agenda: Agenda,
     handlers: Handlers,
-    /// The call's share of the node's capacity. `None` until the call is in the call table.
+    /// The call's share of the node's capacity. `None` once an [`IdleCall`] has taken it over.
     capacity: Option<CapacityGuard>,
 }
 
@@ -185,8 +189,7 @@ impl Call {
         epoch: Epoch,
         resend_at: Millis,
     ) -> Result<Self, ParseError> {
-        let legs = record.legs.iter().map(|leg| Leg::new(LegView::of(&record, leg.id), true));
-        let legs = legs.collect();
+        let legs = inherited_legs(&record);
         let mut this = Self::new(ctx, record, epoch, legs);
         let (mut cx, handlers) = this.split(ctx);
         handlers.recover(&mut cx, resend_at)?;
@@ -195,8 +198,11 @@ impl Call {
     }
 
     fn new(ctx: &Ctx<'_>, record: CallRecord, epoch: Epoch, legs: Vec<CallLeg>) -> Self {
-        let agenda = Agenda::new(ctx.env, epoch, &record);
-        Self { record, legs, agenda, handlers: Handlers::default(), capacity: None }
+        let capacity = CallSource::of(&record).guard(ctx.env, ctx.users);
+        let mut agenda = Agenda::of(&record);
+        agenda.epoch = epoch;
+        agenda.meter.caller = capacity.tenant();
+        Self { record, legs, agenda, handlers: Handlers::default(), capacity: Some(capacity) }
     }
 
     fn split<'a>(&'a mut self, ctx: &'a mut Ctx<'_>) -> (Scope<'a>, &'a mut Handlers) {
@@ -212,11 +218,11 @@ impl Call {
         self.agenda.caller_wait.note_fault(served_until);
     }
 
-    /// Charges the call's memory to `originator` and to the caller's tenant, until it is dropped.
-    pub(crate) fn hold_capacity(&mut self, capacity: &Arc<CallCapacity>, originator: Originator) {
-        let mut guard = capacity.guard(originator, self.agenda.meter.caller.clone());
-        guard.follow(&self.record, 0);
-        self.capacity = Some(guard);
+    /// Charges the call's memory to its originator and to the caller's tenant, until it is dropped.
+    pub(crate) fn charge_capacity(&mut self) {
+        if let Some(capacity) = &mut self.capacity {
+            capacity.follow(&self.record, self.legs.iter().map(Leg::stored_bytes).sum());
+        }
     }
 
     /// Returns the record as last committed.
@@ -267,9 +273,7 @@ impl Call {
             cx.agenda.has_ignored_bye = true;
         }
         self.legs.retain(|leg| !leg.is_idle() || self.record.leg(leg.id).is_some());
-        if let Some(capacity) = &mut self.capacity {
-            capacity.follow(&self.record, self.legs.iter().map(Leg::stored_bytes).sum());
-        }
+        self.charge_capacity();
         let is_over = is_tick && self.forget_at().is_some_and(|at| at <= ctx.now);
         if is_over { CallFate::Forget } else { CallFate::Keep }
     }
@@ -463,6 +467,11 @@ impl Call {
         bridge::send_failure(&mut self.split(ctx).0, None);
         CallFate::Keep
     }
+}
+
+/// Returns the legs of a call that has had a previous owner.
+fn inherited_legs(record: &CallRecord) -> Vec<CallLeg> {
+    record.legs.iter().map(|leg| Leg::new(LegView::of(record, leg.id), true)).collect()
 }
 
 /// Converts the response that an INVITE would have had to the error of an API request.

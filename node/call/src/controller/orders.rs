@@ -17,6 +17,7 @@ use holdline_model::program::{CallError, Order};
 use holdline_model::{CallChange, Cause, EndReason, LegId, Millis, Ordered, Phase, TransferKind};
 use holdline_sdp::receives_events;
 use holdline_sip::message::Method;
+use serde::{Deserialize, Serialize};
 
 use super::bridge::Bridge;
 use super::scope::{CallEvent, CallLeg, PendingOrder, Scope};
@@ -30,7 +31,7 @@ const RATE: MeterRate = MeterRate::new(2, 30);
 const NO_CSEQ: u32 = u32::MAX;
 
 /// The unreplicated state of a call's orders.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Orders {
     /// The ID of the order that was last proposed, until its outcome is reported.
     proposed: Option<u64>,

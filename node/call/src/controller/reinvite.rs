@@ -22,6 +22,7 @@ use holdline_model::{
     Reinvited, Reinviting, Sdp,
 };
 use holdline_sip::message::{Message, ParseError, ReceivedRequest};
+use serde::{Deserialize, Serialize};
 
 use super::bridge::Bridge;
 use super::join::finish_offer;
@@ -38,10 +39,11 @@ pub(super) const GLARE: Rejection = RejectReason::Glare.with(ErrorResponse::Pend
 const ORPHAN_T1S: u64 = 16;
 
 /// The unreplicated state of relayed re-INVITEs.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Reinvites {
     /// The legs whose ACK has arrived and awaits a lazy commit.
     acked: Vec<LegId>,
+    #[serde(with = "holdline_leg::absent")]
     held: Option<Box<Held>>,
 }
 

@@ -23,6 +23,7 @@ use holdline_model::{
 };
 use holdline_routing::{TrunkRole, Trust};
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
+use serde::{Deserialize, Serialize};
 
 use super::bridge::is_in_early_dialog;
 use super::join::finish_offer;
@@ -46,17 +47,18 @@ const INFORMING: [&str; 7] =
     ["refer", "dialog", "conference", "kpml", "message-summary", "presence", "telephone-event"];
 
 /// The unreplicated state of relaying.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Relay {
     /// The sender, CSeq number and response of recently rejected requests, newest first.
+    #[serde(with = "holdline_leg::absent")]
     rejected: Vec<(LegId, u32, ErrorResponse)>,
     /// When this owner took the call over.
     taken_over_at: Option<Millis>,
 }
 
 impl Relay {
-    pub(super) const fn taken_over(&mut self, cx: &Scope<'_>) {
-        self.taken_over_at = Some(cx.now);
+    pub(super) const fn taken_over(&mut self, now: Millis) {
+        self.taken_over_at = Some(now);
     }
 
     /// Returns how long ago this owner took the call over, in milliseconds.

@@ -19,6 +19,7 @@ use holdline_model::{
 };
 use holdline_sdp::have_all_arrived;
 use holdline_sip::message::{Message, Method, Uri};
+use serde::{Deserialize, Serialize};
 
 use super::bridge::Bridge;
 use super::relocation::{
@@ -65,7 +66,7 @@ const ANSWER_GRACE_MS: u64 = 200;
 const MAX_FLOWS_TRIED: u8 = 4;
 
 /// The unreplicated state of a call that uses a lost address.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Relocator {
     /// The moves of both ends. They exist only while one of them has to move or is unreachable.
     moves: Option<Box<[Move; 2]>>,
@@ -75,14 +76,14 @@ pub(super) struct Relocator {
 }
 
 /// The time for which a call keeps its former relay, although all peers have accepted the new one.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 struct Tail {
     since: Millis,
     /// When to check whether a peer still needs it.
     check_at: Millis,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 struct Move {
     /// This leg's turn among those of its trunk.
     turn: Option<Millis>,
@@ -110,6 +111,11 @@ struct Move {
 }
 
 impl Relocator {
+    /// Returns whether a leg has yet to leave a lost address, or is unreachable.
+    pub(super) const fn has_moves(&self) -> bool {
+        self.moves.is_some()
+    }
+
     pub(super) fn next_deadline(&self) -> Option<Millis> {
         let moves = self.moves.iter().flat_map(|moves| moves.iter());
         let tail = self.tail.as_ref().map(|tail| tail.check_at);

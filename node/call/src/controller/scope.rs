@@ -22,6 +22,7 @@ use holdline_model::{
 };
 use holdline_registrar::Registrar;
 use holdline_sip::message::{Message, Method, ReceivedRequest, Uri};
+use serde::{Deserialize, Serialize};
 
 use super::caller_wait::CallerWait;
 use super::metering::{self, CallMeter};
@@ -337,10 +338,11 @@ pub(crate) struct Ctx<'a> {
 }
 
 /// What a call is waiting for, and what it has yet to commit.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Agenda {
     /// The epoch in which we own the slot.
     pub(super) epoch: Epoch,
+    #[serde(with = "holdline_leg::absent")]
     pub(super) proposal: Option<Box<Proposal>>,
     /// When to stop waiting for the result of a query.
     pub(super) query_until: Option<Millis>,
@@ -377,10 +379,10 @@ pub(super) struct Proposal {
 }
 
 impl Agenda {
-    pub(super) fn new(env: &Environment, epoch: Epoch, record: &CallRecord) -> Self {
+    /// Returns the agenda of a call before it has an epoch and a quota.
+    pub(super) fn of(record: &CallRecord) -> Self {
         let attempts = if record.is_dialing() { record.attempts.to_vec() } else { Vec::new() };
-        let meter = CallMeter::new(env, record);
-        Self { epoch, attempts, meter, caller_wait: CallerWait::of(record), ..Self::default() }
+        Self { attempts, caller_wait: CallerWait::of(record), ..Self::default() }
     }
 
     pub(super) const fn is_blocked(&self) -> bool {

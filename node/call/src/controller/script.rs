@@ -16,6 +16,7 @@ use holdline_model::{
     LegId, Millis, Phase, Script, ScriptChange, ScriptEnd, ScriptStep, Side, Step,
 };
 use holdline_sip::message::{Message, Method, ReceivedRequest};
+use serde::{Deserialize, Serialize};
 
 use super::bridge::Bridge;
 use super::liveness::Liveness;
@@ -30,7 +31,7 @@ const FETCH_MARGIN: Duration = Duration::from_secs(2);
 const TEMPORARILY_UNAVAILABLE: u16 = 480;
 
 /// The unreplicated state of a script.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Interpreter {
     /// The number of the request that this owner has sent, and when it is given up.
     fetching: Option<(u16, Millis)>,

@@ -25,6 +25,7 @@ use holdline_model::{
 };
 use holdline_routing::ReferPolicy;
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest, reason_phrase};
+use serde::{Deserialize, Serialize};
 
 use super::bridge::Bridge;
 use super::liveness::Liveness;
@@ -44,9 +45,10 @@ const FORBIDDEN: Rejection = RejectReason::Transfer.with(ErrorResponse::Forbidde
 const PENDING: Rejection = RejectReason::Overlapping.with(ErrorResponse::Pending);
 
 /// The unreplicated state of transfers.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Transfers {
     /// The INVITE of a link whose outcome is not yet known.
+    #[serde(with = "holdline_leg::absent")]
     link: Option<Box<(LegId, ReceivedRequest)>>,
     /// No NOTIFY is sent before this time, unless the REFER is retransmitted.
     notify_at: Option<Millis>,

@@ -8,6 +8,7 @@
 
 use holdline_model::{CallChange, CallRecord, LegId, Millis, Target, Woken};
 use holdline_routing::secured;
+use serde::{Deserialize, Serialize};
 
 use super::scope::{CallEvent, Scope};
 use crate::{CallPush, Event, Output};
@@ -16,8 +17,8 @@ use crate::{CallPush, Event, Output};
 const POLL_MS: u64 = 100;
 
 /// The targets that have been sent a notification.
-#[derive(Debug, Default)]
-pub(super) struct Waker(Vec<Wait>);
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Waker(#[serde(with = "holdline_leg::absent")] Vec<Wait>);
 
 #[derive(Debug)]
 struct Wait {

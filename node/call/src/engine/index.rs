@@ -9,14 +9,10 @@
 //! that the outcome does not depend on which engine owns them.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 
-use holdline_model::{Admission, CallId, CallRecord, Flow};
-use holdline_sip::message::Message;
+use holdline_model::CallId;
 
-use crate::controller::is_superseded;
-
-type InviteKey = (SocketAddr, Box<str>);
+use crate::listing::InviteKey;
 
 /// One entry per call.
 #[derive(Clone, Debug, Default)]
@@ -25,36 +21,24 @@ pub(crate) struct CallIndex {
 }
 
 impl CallIndex {
-    pub(crate) fn insert(&mut self, record: &CallRecord) {
-        let entry = self.calls.entry(key_of(&record.admission));
-        if is_superseded(record) {
+    pub(crate) fn insert(&mut self, key: InviteKey, call: CallId, is_superseded: bool) {
+        let entry = self.calls.entry(key);
+        if is_superseded {
             // A successor call shares this key and takes precedence.
-            entry.or_insert(record.call);
+            entry.or_insert(call);
         } else {
-            entry.insert_entry(record.call);
+            entry.insert_entry(call);
         }
     }
 
     /// Removes a call's entry, unless another call has taken its place.
-    pub(crate) fn remove(&mut self, record: &CallRecord) {
-        let key = key_of(&record.admission);
-        if self.calls.get(&key) == Some(&record.call) {
+    pub(crate) fn remove(&mut self, key: InviteKey, call: CallId) {
+        if self.find(key) == Some(call) {
             self.calls.remove(&key);
         }
     }
 
-    /// Returns the call whose INVITE a request retransmits, cancels or acknowledges.
-    pub(crate) fn find(&self, flow: Flow, request: &Message) -> Option<CallId> {
-        let tag = request.from().tag.unwrap_or_default();
-        self.calls.get(&(flow.local, key(request.call_id(), tag, request.cseq().number))).copied()
+    pub(crate) fn find(&self, key: InviteKey) -> Option<CallId> {
+        self.calls.get(&key).copied()
     }
-}
-
-fn key_of(admission: &Admission) -> InviteKey {
-    (admission.flow.local, key(&admission.call_id, &admission.from_tag, admission.cseq))
-}
-
-/// Call-IDs and tags cannot contain spaces, so the key is unambiguous.
-fn key(call_id: &str, tag: &str, cseq: u32) -> Box<str> {
-    format!("{call_id} {tag} {cseq}").into()
 }

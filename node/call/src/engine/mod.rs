@@ -32,6 +32,7 @@ mod timers;
 mod trunk_calls;
 mod verification;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +41,6 @@ use holdline_guard::{Meter, MeterRate};
 use holdline_leg::reply::{self, ErrorResponse, label, status_of};
 use holdline_leg::{LegOutput as _, RequestKind};
 use holdline_model::hash::mix;
-use holdline_model::program::Origin;
 use holdline_model::{
     Admit, CallId, CallIdentifier, CallRecord, Epoch, Flow, IdentifierKind, LegId, Millis, Name,
     Rejection, Reply, SlotId, Step, UtcOffset, Verification, WaitQueue, WaitReport,
@@ -53,14 +53,13 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha20Rng;
 
 use crate::admission::{IdentifiedCall, Router, Unroutable};
-use crate::capacity::Originator;
 use crate::controller::{
     Call, CallEvent, CallInput, Ctx, NO_DIALOG, Outbox, StandaloneInput, is_redirection, sender,
 };
 use crate::environment::Environment;
 use crate::{
-    Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, Input, Output, Query,
-    RejectReason, TenantQuotas, Undecided, link, loopback,
+    Allowance, CallCapacity, CallOptions, DropReason, EmergencyRate, Event, GainedCall, Input,
+    Output, Query, RejectReason, TenantQuotas, Undecided, link, loopback,
 };
 
 use call_table::CallTable;
@@ -412,16 +411,29 @@ impl CallEngine {
         self.env.sources(flow).only().map(|trunk| &trunk.name)
     }
 
-    /// Returns the committed record of a call that this engine owns.
+    /// Returns the committed record of a call that this engine owns. That of an idle call is decoded.
     #[must_use]
-    pub fn record(&self, call: CallId) -> Option<&CallRecord> {
-        self.calls.get(call).filter(|call| call.is_admitted()).map(|call| call.record())
+    pub fn record(&self, call: CallId) -> Option<Cow<'_, CallRecord>> {
+        self.calls.record(call)
+    }
+
+    /// Returns whether [`CallEngine::record`] has a call, without decoding it.
+    #[must_use]
+    pub fn has_record(&self, call: CallId) -> bool {
+        self.calls.awake(call).map_or_else(|| self.calls.contains(call), Call::is_admitted)
     }
 
     /// Returns the flow on which the caller of a call expects the response to its INVITE.
     #[must_use]
     pub fn caller_flow(&self, call: CallId) -> Option<Flow> {
-        self.calls.get(call).map(Call::caller_flow)
+        let of_idle = || Some(self.calls.idle(call)?.peek().caller_flow());
+        self.calls.awake(call).map(Call::caller_flow).or_else(of_idle)
+    }
+
+    /// Counts the active calls that have no state machine. This visits every call.
+    #[must_use]
+    pub fn idle_calls(&self) -> usize {
+        self.calls.count_idle()
     }
 
     /// Returns the number of active calls, including those being set up.
@@ -494,6 +506,14 @@ impl CallEngine {
     /// Runs the state machines of all calls in a slot.
     fn run_slot(&mut self, now: Millis, slot: SlotId) {
         for call in self.calls.of_slot(slot) {
+            self.resume(now, call);
+        }
+    }
+
+    /// Runs the state machine of a call, unless it is idle and need not run yet.
+    fn resume(&mut self, now: Millis, call: CallId) {
+        let (calls, ctx) = self.split(now);
+        if calls.schedule_resume(&ctx, call) {
             self.feed(now, call, CallInput::Resume);
         }
     }
@@ -512,7 +532,7 @@ impl CallEngine {
         slot: SlotId,
         epoch: Epoch,
         reason: holdline_model::TransferReason,
-        calls: Vec<CallRecord>,
+        calls: Vec<GainedCall>,
     ) {
         match self.slots.get(&slot) {
             Some(known) if *known > epoch => {
@@ -557,7 +577,7 @@ impl CallEngine {
             return self.feed_standalone(now, call, StandaloneInput::Decided(step, outcome));
         }
         if let Ok(Reply::Rejected(Rejection::Merged { .. })) = &outcome
-            && let Some(invite) = self.calls.get(call).and_then(Call::invite)
+            && let Some(invite) = self.calls.awake(call).and_then(Call::invite)
         {
             self.rejected.insert(now, &invite.message, Rejected::Merged);
         }
@@ -588,10 +608,13 @@ impl CallEngine {
         self.tick_registrar(now);
         self.tick_held(now);
         self.tick_unverified(now);
-        for call in self.calls.take_due(now) {
-            self.feed(now, call, CallInput::Tick);
+        for call in self.calls.due(now) {
+            let (calls, ctx) = self.split(now);
+            if calls.on_timer(&ctx, call) {
+                self.feed(now, call, CallInput::Tick);
+            }
         }
-        for id in self.standalone.take_due(now) {
+        for id in self.standalone.due(now) {
             self.feed_standalone(now, id, StandaloneInput::Tick);
         }
     }
@@ -626,7 +649,7 @@ impl CallEngine {
                 self.out.response(flow, label(method), 200, bytes);
             }
         } else if *method == Method::Cancel
-            && (tag.is_none() || self.transaction_of(&request).is_some())
+            && (tag.is_none() || self.transaction_of(now, &request).is_some())
         {
             self.cancel(now, request);
         } else if tag.is_none() {
@@ -655,8 +678,11 @@ impl CallEngine {
                 StandaloneInput::Response(leg, kind, flow, message),
             );
         }
+        if branch.is_some_and(|branch| !self.wake_for(now, branch.0.call, &message)) {
+            return self.dropped(DropReason::QueueFull);
+        }
         let found = branch.and_then(|branch| {
-            Some((self.calls.get(branch.0.call).filter(|call| call.is_admitted())?, branch))
+            Some((self.calls.awake(branch.0.call).filter(|call| call.is_admitted())?, branch))
         });
         let Some((call, (branch, leg, kind))) = found else {
             return self.dropped(DropReason::StrayResponse);
@@ -673,7 +699,7 @@ impl CallEngine {
         let redirected =
             record.and_then(|record| self.router().redirected(now, &record, leg, &message));
         let Some(message) =
-            self.calls.get(id).and_then(|call| call.filter(&self.env, leg, message))
+            self.calls.awake(id).and_then(|call| call.filter(&self.env, leg, message))
         else {
             return self.dropped(DropReason::StrayResponse);
         };
@@ -708,7 +734,10 @@ impl CallEngine {
         if let Some(id) = tag.map(|tag| tag.call).filter(|id| self.standalone.contains(*id)) {
             return self.feed_standalone(now, id, StandaloneInput::Request(request));
         }
-        let known = tag.and_then(|tag| Some((self.calls.get(tag.call)?, tag)));
+        if tag.is_some_and(|tag| !self.wake_for(now, tag.call, &request.message)) {
+            return self.dropped(DropReason::QueueFull);
+        }
+        let known = tag.and_then(|tag| Some((self.calls.awake(tag.call)?, tag)));
         if known.is_some_and(|(call, tag)| !call.record().identifiers().has(&tag)) {
             return self.dropped(DropReason::Forged);
         }
@@ -843,7 +872,7 @@ impl CallEngine {
             return self.dropped(DropReason::NotOwner);
         };
         let call = Call::admit(&mut self.split(now).1, id, epoch, admit, invite, is_successor);
-        call.into_iter().for_each(|call| self.insert(call));
+        call.into_iter().for_each(|call| self.insert(now, call));
     }
 
     /// Generates an unused call ID in a slot that this engine owns. The epoch is mixed in so that
@@ -864,7 +893,7 @@ impl CallEngine {
         while let Some(ended) = self.calls.superseded.pop() {
             // The ID derives from the first call's, so that no owner starts a second successor.
             let id = CallId { nonce: mix(ended.nonce.wrapping_add(1)), ..ended };
-            let Some(call) = self.calls.get(ended).filter(|_| !self.calls.contains(id)) else {
+            let Some(call) = self.calls.awake(ended).filter(|_| !self.calls.contains(id)) else {
                 continue;
             };
             let record = call.record().clone();
@@ -879,20 +908,31 @@ impl CallEngine {
 
     /// Returns the record of a call in any slot.
     fn find_call(&self, call: CallId) -> Option<CallRecord> {
-        self.record(call).cloned().or_else(|| self.registrar.directory.call(call).ok()?)
+        self.record(call)
+            .map(Cow::into_owned)
+            .or_else(|| self.registrar.directory.call(call).ok()?)
     }
 
     /// Adds a call to the call table.
-    fn insert(&mut self, mut call: Call) {
-        let admission = &call.record().admission;
-        let originator = match call.record().program.as_deref() {
-            Some(program) if program.origin == Origin::Api => {
-                Originator::Tenant(program.tenant.clone())
-            }
-            Some(_) | None => self.originator(&admission.trunk, &call.record().caller_uri()),
-        };
-        call.hold_capacity(&self.env.capacity, originator);
-        self.calls.insert(call);
+    fn insert(&mut self, now: Millis, call: Call) {
+        let (calls, ctx) = self.split(now);
+        calls.insert(&ctx, call);
+    }
+
+    fn wake(&mut self, now: Millis, id: CallId) {
+        let (calls, ctx) = self.split(now);
+        calls.wake(&ctx, id);
+    }
+
+    /// Wakes a call for an in-dialog message. Returns `false` if the memory does not allow that, which
+    /// never stops a BYE.
+    fn wake_for(&mut self, now: Millis, id: CallId, message: &Message) -> bool {
+        let Some(idle) = self.calls.idle(id) else { return true };
+        let may_wake = *message.method() == Method::Bye || idle.may_wake();
+        if may_wake {
+            self.wake(now, id);
+        }
+        may_wake
     }
 
     fn split(&mut self, now: Millis) -> (&mut CallTable, Ctx<'_>) {

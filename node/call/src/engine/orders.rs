@@ -1,5 +1,7 @@
 //! Passes the API's orders to their calls.
 
+use std::borrow::Cow;
+
 use holdline_model::program::{CallError, Order};
 use holdline_model::{CallId, CallRecord, Dial, Millis, TransferKind};
 
@@ -38,7 +40,7 @@ impl CallEngine {
             return Err(CallError::NotFound);
         }
         // Another node may have applied the admission before this one has learned of its commit.
-        self.record(call).cloned().ok_or(CallError::Unavailable)
+        self.record(call).map(Cow::into_owned).ok_or(CallError::Unavailable)
     }
 }
 

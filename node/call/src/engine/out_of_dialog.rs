@@ -88,7 +88,7 @@ impl CallEngine {
 
     /// Handles the CANCEL of an initial INVITE, matched by the INVITE's branch.
     pub(crate) fn cancel(&mut self, now: Millis, request: ReceivedRequest) {
-        match self.transaction_of(&request) {
+        match self.transaction_of(now, &request) {
             Some(id) => _ = self.feed(now, id, CallInput::Request(LegId::Inbound, request)),
             None if self.is_waiting(&request.message) => self.dropped(DropReason::Waiting),
             None => self.reject(&request, ErrorResponse::NoDialog, RejectReason::NoDialog),
@@ -100,15 +100,20 @@ impl CallEngine {
         self.read_barrier.holds(request) || self.unverified.holds(request)
     }
 
-    /// Returns the call whose INVITE transaction a request matches (section 17.2.3).
-    pub(super) fn transaction_of(&self, request: &ReceivedRequest) -> Option<CallId> {
+    /// Returns the call whose INVITE transaction a request matches (section 17.2.3), and wakes it.
+    pub(super) fn transaction_of(
+        &mut self,
+        now: Millis,
+        request: &ReceivedRequest,
+    ) -> Option<CallId> {
         let id = self.calls.find(request.flow, &request.message)?;
-        self.calls.get(id)?.is_of_invite(&self.env, request).then_some(id)
+        self.wake(now, id);
+        self.calls.awake(id)?.is_of_invite(&self.env, request).then_some(id)
     }
 
     fn ack_without_tag(&mut self, now: Millis, request: ReceivedRequest) {
-        let found = self.transaction_of(&request);
-        match found.filter(|id| self.calls.get(*id).is_some_and(|call| call.is_finished())) {
+        let found = self.transaction_of(now, &request);
+        match found.filter(|id| self.calls.awake(*id).is_some_and(|call| call.is_finished())) {
             Some(id) => _ = self.feed(now, id, CallInput::Request(LegId::Inbound, request)),
             None => self.dropped(DropReason::StrayAck),
         }
@@ -178,9 +183,10 @@ impl CallEngine {
     /// Handles an initial INVITE or its retransmission.
     fn invite(&mut self, now: Millis, request: ReceivedRequest, slot: SlotId, is_current: bool) {
         if let Some(id) = self.calls.find(request.flow, &request.message) {
-            if self.transaction_of(&request).is_some() {
+            if self.transaction_of(now, &request).is_some() {
                 self.feed(now, id, CallInput::InviteRetransmitted(request));
-            } else if self.calls.get(id).is_some_and(|call| call.is_restart(&self.env, &request)) {
+            } else if self.calls.awake(id).is_some_and(|call| call.is_restart(&self.env, &request))
+            {
                 self.feed(now, id, CallInput::InviteRestarted(request));
             } else {
                 // A merged request (section 8.2.2.2).
@@ -243,18 +249,11 @@ impl CallEngine {
         let from = invite.from().uri;
         let user = calling_user(&self.env, &self.registrar, caller, from);
         let user = user.map(|aor| format!("sip:{aor}"));
-        let originator = self.originator(&caller.trunk, user.as_deref().unwrap_or(from));
+        let originator =
+            Originator::of(&self.registrar, &caller.trunk, user.as_deref().unwrap_or(from));
         self.env.capacity.has_capacity(&originator)
             || is_emergency(&self.env, now, caller, invite)
                 && self.env.capacity.has_reserve(&originator)
-    }
-
-    /// Returns the user or trunk that a call's capacity is charged to.
-    pub(crate) fn originator(&self, trunk: &Name, from: &str) -> Originator {
-        match self.registrar.placed_by(trunk, from) {
-            Some(user) => Originator::User(user.as_str().into()),
-            None => Originator::Trunk(trunk.clone()),
-        }
     }
 
     /// Validates a new INVITE and returns the rejection, if any.

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::{CallRecord, Millis, Outage, SlotId, TransferReason, limits};
+use holdline_model::{Millis, Outage, SlotId, TransferReason, limits};
 
 /// The total time without a lease after which calls are probed: a quarter of Timer F.
 const MAX_LEASE_GAPS_MS: u64 = 8_000;
@@ -25,9 +25,9 @@ impl Outages {
     }
 
     /// Returns the end of the latest outage during which a call may have ended.
-    pub(super) fn latest_end(&self, record: &CallRecord) -> Option<Millis> {
+    pub(super) fn latest_end(&self, is_affected: impl Fn(&Outage) -> bool) -> Option<Millis> {
         let outages = self.recorded.iter().chain(&self.lease_gaps.outage);
-        outages.filter(|outage| outage.affects(record)).map(|outage| outage.until).max()
+        outages.filter(|outage| is_affected(outage)).map(|outage| outage.until).max()
     }
 
     /// Returns until when a call's previous owner is known to have worked, or `None` if it has handed
@@ -35,12 +35,13 @@ impl Outages {
     pub(super) fn served_until(
         &self,
         now: Millis,
-        record: &CallRecord,
+        slot: SlotId,
+        admitted_at: Millis,
         reason: TransferReason,
     ) -> Option<Millis> {
         let is_covered = |outage: &&Outage| {
-            outage.until >= record.admission.at
-                && outage.slots.as_ref().is_none_or(|slots| slots.contains(&record.call.slot))
+            outage.until >= admitted_at
+                && outage.slots.as_ref().is_none_or(|slots| slots.contains(&slot))
         };
         let recorded = self.recorded.iter().filter(is_covered).map(|outage| outage.since).min();
         let is_planned = matches!(reason, TransferReason::Drain | TransferReason::Failback);

@@ -1,6 +1,8 @@
 //! Routes the parties that a call asks for. Only the engine has a router, so the call leaves a request
 //! in the outbox, and gets the result as an event.
 
+use std::borrow::Cow;
+
 use holdline_model::{CallId, LegId, Millis, TransferKind};
 use holdline_sip::message::{HeaderName, ReceivedRequest};
 
@@ -31,7 +33,7 @@ impl CallEngine {
 
     /// Routes the target of a REFER that a call is to carry out.
     fn route_refer(&mut self, now: Millis, id: CallId, leg: LegId, request: ReceivedRequest) {
-        let Some(record) = self.record(id).cloned() else { return };
+        let Some(record) = self.record(id).map(Cow::into_owned) else { return };
         let named = request.message.header(HeaderName::ReferTo).and_then(replaces::replaces_in);
         let other =
             named.and_then(|value| self.find_call(DialogName::of_replaces(&value)?.call()?));
@@ -42,7 +44,7 @@ impl CallEngine {
 
     /// Routes a forward of the number whose targets a call has found unavailable.
     fn route_forward(&mut self, now: Millis, id: CallId, unreached: Unreached) {
-        let Some(record) = self.record(id).cloned() else { return };
+        let Some(record) = self.record(id).map(Cow::into_owned) else { return };
         let fallback = unreached.fallback;
         let mut forwards = record.untried_forwards();
         let Some((_, forward)) = forwards.find(|(index, _)| *index == fallback.index) else {
@@ -55,7 +57,7 @@ impl CallEngine {
 
     /// Routes the party that a call's script is to dial next.
     fn route_scripted(&mut self, now: Millis, id: CallId) {
-        let Some(record) = self.record(id).cloned() else { return };
+        let Some(record) = self.record(id).map(Cow::into_owned) else { return };
         let Some(program) = record.program.as_deref() else { return };
         let Some((to, dial)) = program.script.next_party() else { return };
         let order = PartyOrder {

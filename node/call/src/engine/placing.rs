@@ -23,7 +23,7 @@ pub(super) struct PlacedKeys {
 impl PlacedKeys {
     /// Forgets the keys of the calls that have been admitted or rejected.
     fn forget_decided(&mut self, calls: &CallTable) {
-        self.keys.retain(|(_, id)| calls.get(*id).is_some_and(|call| !call.is_admitted()));
+        self.keys.retain(|(_, id)| calls.awake(*id).is_some_and(|call| !call.is_admitted()));
     }
 
     /// Returns the call that a request repeats, if any. Fails if another request has used its key.

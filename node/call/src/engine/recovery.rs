@@ -1,5 +1,6 @@
 //! Takeover: rebuilds calls from their records and retransmits messages that were committed but
-//! possibly not sent. Retransmissions are paced to avoid a burst.
+//! possibly not sent. Retransmissions are paced to avoid a burst. An established call that
+//! has nothing to do starts as an idle call.
 //!
 //! Each slot retransmits at half its recent message rate, estimated from its tombstones, so that
 //! new calls and retransmissions together stay below twice the usual rate. Slots are paced
@@ -13,13 +14,12 @@
 use std::cmp::Reverse;
 
 use holdline_model::hash::mix;
-use holdline_model::{
-    CallId, CallRecord, Epoch, LegState, Millis, Phase, SlotId, TransferReason, limits,
-};
+use holdline_model::{CallId, CallRecord, Epoch, Millis, Phase, SlotId, TransferReason, limits};
 
 use super::CallEngine;
-use crate::controller::{Call, CallInput};
-use crate::{DropReason, Event};
+use crate::controller::{Call, CallInput, SettledCall, has_nothing_to_resend};
+use crate::gained::Gained;
+use crate::{DropReason, Event, GainedCall};
 
 /// Assigns retransmission times to the calls of one slot.
 #[derive(Clone, Debug)]
@@ -114,9 +114,19 @@ impl CallEngine {
         }
         let mut pacer = ResendPacer::new(now, slot, EndedCalls::default());
         for id in self.calls.of_slot(slot) {
-            let Some(record) = self.record(id) else { continue };
-            let Some(until) = self.outages.latest_end(record) else { continue };
-            self.feed(now, id, CallInput::Verify { outage_until: until, at: pacer.next() });
+            let until = match self.calls.idle(id) {
+                Some(idle) => self.outages.latest_end(idle.is_affected(slot)),
+                None => self
+                    .record(id)
+                    .and_then(|record| self.outages.latest_end(|outage| outage.affects(&record))),
+            };
+            let Some(outage_until) = until else { continue };
+            let at = pacer.next();
+            if self.calls.verify_idle(id, outage_until, at) {
+                self.resume(now, id);
+            } else {
+                self.feed(now, id, CallInput::Verify { outage_until, at });
+            }
         }
     }
 
@@ -127,10 +137,20 @@ impl CallEngine {
         slot: SlotId,
         epoch: Epoch,
         reason: TransferReason,
-        mut records: Vec<CallRecord>,
+        calls: Vec<GainedCall>,
     ) {
-        records.retain(|record| !self.calls.contains(record.call) && !is_swept(record, now));
-        records.sort_by_key(turn);
+        let mut records = Vec::new();
+        for call in calls {
+            if self.calls.contains(call.call()) {
+                continue;
+            }
+            match call.0 {
+                Gained::Settled(settled) => self.recover_settled(now, epoch, reason, *settled),
+                Gained::Busy(record) if is_swept(&record, now) => {}
+                Gained::Busy(record) => records.push(*record),
+            }
+        }
+        records.sort_by_cached_key(turn);
         let ended = EndedCalls::of(&records);
         let pacer = |from| ResendPacer::new(from, slot, ended);
         let mut first = pacer(now);
@@ -144,17 +164,32 @@ impl CallEngine {
                     first.next()
                 }
             };
-            let served_until = self.outages.served_until(now, &record, reason);
+            let served_until = self.outages.served_until(now, slot, record.admission.at, reason);
             match Call::recover(&mut self.split(now).1, record, epoch, resend_at) {
                 Ok(mut call) => {
                     served_until.into_iter().for_each(|at| call.note_fault(at));
                     let resent = call.has_resends();
-                    self.insert(call);
+                    self.insert(now, call);
                     self.event(Event::Recovered { call: id, resent });
                 }
                 Err(_) => self.dropped(DropReason::BadRecord),
             }
         }
+    }
+
+    fn recover_settled(
+        &mut self,
+        now: Millis,
+        epoch: Epoch,
+        reason: TransferReason,
+        settled: SettledCall,
+    ) {
+        let id = settled.call;
+        let served_until = self.outages.served_until(now, id.slot, settled.admitted_at, reason);
+        let (calls, ctx) = self.split(now);
+        let (idle, listing, deadline) = settled.recover(&ctx, epoch, served_until);
+        calls.insert_idle(id, idle, listing, deadline);
+        self.event(Event::Recovered { call: id, resent: false });
     }
 }
 
@@ -163,21 +198,6 @@ impl CallEngine {
 fn turn(record: &CallRecord) -> (Option<Reverse<Millis>>, u64, CallId) {
     let ended = record.end.as_ref().map(|end| Reverse(end.at));
     (ended, mix(record.call.nonce), record.call)
-}
-
-/// Returns whether a confirmed call has nothing to retransmit: no leg that joins or leaves, no
-/// late-offer ACK and no incomplete re-INVITE.
-fn has_nothing_to_resend(record: &CallRecord) -> bool {
-    let is_notifying = record.referral().is_some_and(|referral| referral.notice.is_some());
-    !is_notifying
-        && record.legs.iter().all(|leg| {
-            let is_settled =
-                leg.reinvite().is_none_or(|reinvite| reinvite.acked && reinvite.ack.is_empty());
-            leg.state == LegState::Connected
-                && is_settled
-                && leg.ack.is_none()
-                && leg.offer().is_none()
-        })
 }
 
 /// Returns whether a tombstone is more than [`YOUNG_MS`] older than the newest.

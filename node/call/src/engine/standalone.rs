@@ -13,7 +13,7 @@ use holdline_sip::message::{HeaderName, Method, ReceivedRequest};
 use super::CallEngine;
 use super::identify::{Identified, without_tech_prefix};
 use super::read_barrier::AwaitingApply;
-use super::timers::Timers;
+use super::timers::{Timer, Timers};
 use crate::admission::{IdentifiedCall, NamedDialogs, Unroutable};
 use crate::controller::{CallFate, Ctx, NO_DIALOG, Standalone, StandaloneInput, token_and};
 use crate::rejection::Rejection;
@@ -28,7 +28,7 @@ const CHECK_INTERVAL_MS: u64 = 2;
 /// The requests outside a call in the slots that this engine owns.
 #[derive(Debug, Default)]
 pub(crate) struct StandaloneTable {
-    all: BTreeMap<CallId, Box<Standalone>>,
+    all: BTreeMap<CallId, (Box<Standalone>, Timer)>,
     /// The subscriptions that the switch serves, by the digest of the watched user.
     watchers: BTreeSet<(u64, CallId)>,
     timers: Timers,
@@ -59,8 +59,9 @@ impl StandaloneTable {
         let id = standalone.record().call.call;
         self.watchers.extend(standalone.record().watch().map(|watch| (watch.user.digest(), id)));
         standalone.check_by(check_at);
-        self.timers.set(id, standalone.next_timer());
-        self.all.insert(id, Box::new(standalone));
+        let mut timer = self.all.remove(&id).map(|(_, timer)| timer).unwrap_or_default();
+        self.timers.set(id, &mut timer, standalone.next_timer());
+        self.all.insert(id, (Box::new(standalone), timer));
     }
 
     /// Schedules a check of the subscriptions to a user, or of all.
@@ -71,10 +72,10 @@ impl StandaloneTable {
             .range(from..)
             .take_while(|watcher| user.is_none_or(|user| watcher.0 == user));
         for ((_, id), index) in watchers.zip(0..) {
-            if let Some(standalone) = self.all.get_mut(id) {
+            if let Some((standalone, timer)) = self.all.get_mut(id) {
                 // At most 16 per millisecond.
                 standalone.check_by(now.plus_ms(index / 16));
-                self.timers.set(*id, standalone.next_timer());
+                self.timers.set(*id, timer, standalone.next_timer());
             }
         }
     }
@@ -113,23 +114,22 @@ impl StandaloneTable {
     }
 
     fn feed(&mut self, ctx: &mut Ctx<'_>, id: CallId, input: StandaloneInput) {
-        let Some(standalone) = self.all.get_mut(&id) else { return };
+        let Some((standalone, timer)) = self.all.get_mut(&id) else { return };
         match standalone.handle(ctx, input) {
-            CallFate::Keep => self.timers.set(id, standalone.next_timer()),
+            CallFate::Keep => self.timers.set(id, timer, standalone.next_timer()),
             CallFate::Forget => self.forget(id),
         }
     }
 
-    /// Removes the due timers and returns their records.
-    pub(crate) fn take_due(&mut self, now: Millis) -> Vec<CallId> {
-        std::iter::from_fn(|| self.timers.pop_due(now)).collect()
+    /// Returns the records whose timer is due.
+    pub(crate) fn due(&self, now: Millis) -> Vec<CallId> {
+        self.timers.due(now)
     }
 
     fn forget(&mut self, id: CallId) {
-        self.timers.set(id, None);
-        if let Some(watch) =
-            self.all.remove(&id).as_ref().and_then(|standalone| standalone.record().watch())
-        {
+        let Some((standalone, mut timer)) = self.all.remove(&id) else { return };
+        self.timers.set(id, &mut timer, None);
+        if let Some(watch) = standalone.record().watch() {
             self.watchers.remove(&(watch.user.digest(), id));
         }
     }

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use holdline_model::{CallRecord, LegId, Name, Phase, Side};
+use holdline_model::{CallRecord, LegId, Name};
+
+use crate::listing::counted_leg;
 
 /// Active calls per trunk.
 ///
@@ -15,28 +17,15 @@ pub(crate) struct TrunkCalls {
     has_changed: bool,
 }
 
-/// The leg under which a call is counted, or `None` if it has ended or has no callee yet.
-type CountedAt = Option<LegId>;
-
 impl TrunkCalls {
-    pub(crate) fn position(record: &CallRecord) -> CountedAt {
-        record.end_leg(Side::Callee).filter(|_| record.phase != Phase::Finished)
-    }
-
-    pub(crate) fn add(&mut self, record: &CallRecord) {
-        self.count(record, Self::position(record), 1);
-    }
-
-    pub(crate) fn remove(&mut self, record: &CallRecord) {
-        self.count(record, Self::position(record), -1);
-    }
-
-    /// Updates the counts if a call has changed its target or ended since `before`.
-    pub(crate) fn moved(&mut self, before: CountedAt, record: &CallRecord) {
-        let after = Self::position(record);
+    /// Updates the counts if a call has changed its target or ended since its [`counted_leg`] was
+    /// `before`.
+    pub(crate) fn moved(&mut self, before: Option<LegId>, record: &CallRecord) {
+        let after = counted_leg(record);
         if before != after {
-            self.count(record, before, -1);
-            self.count(record, after, 1);
+            let trunk = |leg: Option<LegId>| Some(&record.target(leg?)?.trunk);
+            self.count(trunk(before), -1);
+            self.count(trunk(after), 1);
         }
     }
 
@@ -45,15 +34,13 @@ impl TrunkCalls {
         std::mem::take(&mut self.has_changed).then_some(&self.counts)
     }
 
-    fn count(&mut self, record: &CallRecord, at: CountedAt, by: i64) {
-        let Some(target) = at.and_then(|leg| record.target(leg)) else {
-            return;
-        };
+    pub(crate) fn count(&mut self, trunk: Option<&Name>, by: i64) {
+        let Some(trunk) = trunk else { return };
         self.has_changed = true;
-        let count = self.counts.entry(target.trunk.clone()).or_default();
+        let count = self.counts.entry(trunk.clone()).or_default();
         *count = count.saturating_add_signed(by);
         if *count == 0 {
-            self.counts.remove(&target.trunk);
+            self.counts.remove(trunk);
         }
     }
 }

@@ -71,6 +71,8 @@ impl From<Input> for Stimulus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) inputs: usize,
+    /// Those of `inputs` that found an idle call.
+    pub(crate) idle_inputs: usize,
     pub(crate) decisions: usize,
     pub(crate) sends: usize,
 }

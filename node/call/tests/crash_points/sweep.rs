@@ -43,6 +43,16 @@ fn replay() {
     assert_eq!(lines(&run(&point)), lines(&run(&again)));
 }
 
+#[test]
+fn the_owner_and_its_successor_have_idle_calls() {
+    let point = Point::new(script("max_duration"), Flavor::Rfc);
+    let baseline = run(&point);
+    assert!(baseline.counts.idle_inputs > 0);
+    let faults = (1..=baseline.counts.inputs).map(Fault::BeforeInput);
+    let mut runs = faults.map(|fault| run(&Point { faults: vec![fault], ..point.clone() }));
+    assert!(runs.any(|run| run.counts.idle_inputs > 0 && run.second_counts.idle_inputs > 0));
+}
+
 /// Runs the script with every possible single fault.
 pub(crate) fn every_point(script: &'static Script) {
     let mut found = SweepResults::default();

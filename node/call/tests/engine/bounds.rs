@@ -64,22 +64,3 @@ fn forks_over_the_limit_are_ignored_unless_they_are_billed() {
     assert_eq!(world.summaries(), Vec::<String>::new());
     assert!(world.events.contains(&Event::Dropped { reason: DropReason::TooManyForks }));
 }
-
-/// The measured heap includes the unused capacity of the engine's tables.
-#[test]
-fn a_confirmed_call_uses_about_4_kib() {
-    const CALLS: i64 = 100;
-    let mut world = World::new();
-    for id in 0..CALLS {
-        world.receive(caller(), invite(&id.to_string()));
-        let invite = world.expect_sent("INVITE > target0").message();
-        world.receive(target(0), response(&invite, 200, SDP));
-        let ok = world.expect_sent("200 INVITE > caller").message();
-        world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
-    }
-    world.pass(40_000);
-    // The replicated state goes first, so that the engine holds the last reference to shared data.
-    drop(world.state);
-    let freed = -allocation_counter::measure(|| drop(world.engine)).bytes_current;
-    assert!((512..4_600).contains(&(freed / CALLS)), "{} bytes per call", freed / CALLS);
-}

@@ -26,6 +26,7 @@ mod forwarding;
 mod guessing;
 mod hangup;
 mod identify;
+mod idle;
 mod keepalive;
 mod large;
 mod lazy_commit;

@@ -479,7 +479,7 @@ fn a_call_is_billed_if_no_fault_can_have_kept_its_100_from_the_caller() {
         world.respond(&sent, 100, "");
         world.pass(after_ms);
         if let Some(reason) = reason {
-            let calls = vec![world.record().clone()];
+            let calls = vec![world.record().into()];
             world.input(Input::Lost { slot: SLOT });
             world.input(Input::Gained { slot: SLOT, epoch: world.epoch, reason, calls });
         } else {

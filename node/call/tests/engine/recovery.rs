@@ -1,8 +1,8 @@
-use holdline_model::{CallRecord, Epoch, Phase};
+use holdline_model::{Epoch, Phase};
 use holdline_sip::message::Message;
 
 use super::driver::*;
-use holdline_call::{DropReason, Event, Input};
+use holdline_call::{DropReason, Event, GainedCall, Input};
 
 #[test]
 fn a_new_owner_retransmits_identical_bytes() {
@@ -276,7 +276,7 @@ fn a_decision_for_a_lost_call_is_dropped_as_stray() {
 fn gaining_a_slot_with_the_same_or_an_older_epoch_keeps_current_state() {
     let mut world = World::new();
     let invite = world.ringing();
-    let calls: Vec<CallRecord> = world.state.calls.values().cloned().collect();
+    let calls: Vec<GainedCall> = world.state.calls.values().map(Into::into).collect();
     world.receive(target(0), response(&invite, 200, SDP));
     world.sent();
     let epoch = world.epoch;
@@ -304,7 +304,7 @@ fn gaining_a_slot_with_a_newer_epoch_replaces_current_state() {
     world.inviting();
     world.decide = Decide::Withhold;
     world.receive(caller(), cancel("1"));
-    let calls: Vec<CallRecord> = world.state.calls.values().cloned().collect();
+    let calls: Vec<GainedCall> = world.state.calls.values().map(Into::into).collect();
     let epoch = world.epoch.next();
     world.held.clear();
     world.input(Input::Gained {

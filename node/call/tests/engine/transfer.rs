@@ -142,8 +142,13 @@ fn the_replaced_call_may_be_owned_by_another_node() {
     let (_, to_carol) = call(&mut world, "2", "+44", 1);
     let mut calls = world.state.calls.values();
     let record = calls.find(|record| record.admission.call_id == to_carol.call_id()).unwrap();
-    let own =
-        world.state.calls.values().filter(|other| other.call != record.call).cloned().collect();
+    let own = world
+        .state
+        .calls
+        .values()
+        .filter(|other| other.call != record.call)
+        .map(Into::into)
+        .collect();
     world.input(Input::Lost { slot: SLOT });
     world.input(Input::Gained {
         slot: SLOT,

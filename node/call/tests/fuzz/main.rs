@@ -37,6 +37,18 @@ fn random_input_keeps_the_engine_bounded_and_leaves_no_state() {
 }
 
 #[test]
+fn random_input_reaches_idle_calls() {
+    let has_idle_call = |seed: u64| {
+        let mut world = World::new(seed);
+        (0..STEPS).any(|_| {
+            world.step();
+            world.idle_calls() > 0
+        })
+    };
+    assert!((0..20).filter(|seed| has_idle_call(*seed)).count() >= 5);
+}
+
+#[test]
 fn a_call_flood_stops_at_the_call_limit() {
     let mut world = World::new(first_seed());
     let mut rng = FuzzRng::new(1);

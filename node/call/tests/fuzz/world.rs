@@ -145,11 +145,34 @@ impl World {
         self.receive(peer(0), text.into_bytes());
     }
 
+    /// Sets up a call, so that later steps find established and idle calls.
+    fn establish(&mut self, rng: &mut FuzzRng) {
+        self.invite(rng);
+        let Some((to, invite)) = self.last_of_invite(None) else { return };
+        let answer = Builder::response_to(&invite, 200, "").to_tag("far");
+        self.receive(to, answer.header_named("Contact", "<sip:b@10.2.0.2>").finish().to_vec());
+        let Some((to, ok)) = self.last_of_invite(Some(200)) else { return };
+        self.receive(to, driver::request_from_caller("ACK", 1, &ok, "").into_bytes());
+    }
+
+    /// Returns the last message that the engine sent if it is an INVITE, or this response to one.
+    fn last_of_invite(&self, status: Option<u16>) -> Option<(SocketAddr, Message)> {
+        let (to, bytes) = self.sent.last()?;
+        let message = Message::parse(bytes.clone()).ok()?;
+        let is_it = message.method().as_str() == "INVITE" && message.status() == status;
+        is_it.then_some((*to, message))
+    }
+
+    pub(crate) fn idle_calls(&self) -> usize {
+        self.driver.engine.idle_calls()
+    }
+
     /// Performs one random step.
     pub(crate) fn step(&mut self) {
         let mut rng = self.rng.clone();
-        match rng.below(12) {
+        match rng.below(13) {
             0 | 1 => self.invite(&mut rng),
+            12 => self.establish(&mut rng),
             2 => {
                 let made = grammar::message(&mut rng).text;
                 self.receive(peer(rng.below(4)), made.into_bytes());

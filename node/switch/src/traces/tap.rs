@@ -13,13 +13,13 @@ use holdline_model::limit::LimitRejection;
 use holdline_model::media::MediaState;
 use holdline_model::program::{CallError, Fetch, NewCall, Order};
 use holdline_model::{
-    Aor, CallChange, CallCommand, CallId, CallIdentifier, CallRecord, Cause, EndReason, Epoch,
-    Flow, IdentifierKind, Millis, Name, Relocation, Reply, SlotId,
+    Aor, CallChange, CallCommand, CallId, CallIdentifier, Cause, EndReason, Epoch, Flow,
+    IdentifierKind, Millis, Name, Relocation, Reply, SlotId,
 };
 use holdline_sip::message::{Message, Method};
 use holdline_trace::{
-    AdmittedCall, CallEnding, Handover, LegQuality, Observation, TraceEvent, UnplacedCall,
-    count_dropped,
+    AdmittedCall, CallEnding, Handover, LegQuality, Observation, RecoveredCall, TraceEvent,
+    UnplacedCall, count_dropped,
 };
 
 use super::Traces;
@@ -95,7 +95,6 @@ impl TraceTap {
                 self.observe(now, || Observation::Received(*flow, message.bytes().clone()));
                 self.has_message = true;
             }
-            Input::Gained { slot, epoch, calls, .. } => self.gained(now, *slot, *epoch, calls),
             Input::Lost { slot } => self.observe(now, || Observation::Lost(*slot)),
             Input::Unsent { message } => {
                 self.unsent(now, message.top_via().branch, "cannot connect to the peer");
@@ -160,7 +159,7 @@ impl TraceTap {
         let call = (ends && self.config.shared.trace.enabled).then_some(command.call)?;
         let record = engine.record(call).filter(|record| record.media.is_some())?;
         let learned = self.traces.state.keyed::<MediaState>(&MediaState::key(call)).ok()??;
-        Some(LegQuality::all(record, &learned))
+        Some(LegQuality::all(&record, &learned))
     }
 
     pub(crate) fn decided(
@@ -252,10 +251,8 @@ impl TraceTap {
                 self.observe(now, || Observation::Ignored(reason.as_str()));
             }
             Event::Admitted { call, .. } => {
-                let Some(permit) = engine.record(*call).map(|record| &record.admission.permit)
-                else {
-                    return;
-                };
+                let Some(record) = engine.record(*call) else { return };
+                let permit = &record.admission.permit;
                 let hold_ms = permit.hold_ms;
                 let is_marked = !permit.marks.is_empty();
                 self.note(
@@ -265,7 +262,9 @@ impl TraceTap {
                 );
             }
             Event::Attempted { call, .. } => {
-                let Some(event) = engine.record(*call).map(TraceEvent::attempted) else { return };
+                let Some(event) = engine.record(*call).as_deref().map(TraceEvent::attempted) else {
+                    return;
+                };
                 // The engine emits this event for each target of a parallel attempt.
                 if !matches!(self.batch.last(), Some((_, Observation::Call(_, last))) if *last == event)
                 {
@@ -279,7 +278,7 @@ impl TraceTap {
 
     fn call_ended(&mut self, now: Millis, engine: &CallEngine, call: CallId) {
         let Some(record) = engine.record(call) else { return };
-        let Some(mut ending) = CallEnding::of(record) else { return };
+        let Some(mut ending) = CallEnding::of(&record) else { return };
         if self.suspended.take() == Some(call) {
             ending.cause = EndReason::Suspended.cause(ending.cause.status);
         }
@@ -326,7 +325,8 @@ impl TraceTap {
                 self.note(now, *call, event(cause.text.to_string()));
             }
             Event::Transfer { call, outcome: TransferOutcome::Failed, .. } => {
-                let party = engine.record(*call).and_then(|record| record.charged().last());
+                let record = engine.record(*call);
+                let party = record.as_deref().and_then(|record| record.charged().last());
                 let is_ordered = party.is_some_and(|party| party.charge.order.is_some());
                 let event = if is_ordered { TraceEvent::Application } else { TraceEvent::Remark };
                 let text = "the transfer failed: the new party was not connected";
@@ -391,15 +391,19 @@ impl TraceTap {
         self.traces.offer(&mut self.batch);
     }
 
-    fn gained(&mut self, now: Millis, slot: SlotId, epoch: Epoch, calls: &[CallRecord]) {
+    /// Observes the calls of a slot before the engine takes them over.
+    pub(crate) fn gained(
+        &mut self,
+        now: Millis,
+        slot: SlotId,
+        epoch: Epoch,
+        calls: Vec<RecoveredCall>,
+    ) {
         let history = self.traces.state.slot(slot).map(|slot| slot.history).unwrap_or_default();
         let mut owners = history.iter().rev().skip_while(|span| span.epoch > epoch);
         let Some(ours) = owners.next() else { return };
         let handover = Handover { from: owners.next().unwrap_or(ours).node, reason: ours.reason };
-        let state = self.traces.state.clone();
-        // A new trace would bring back a number that has been erased.
-        let calls = calls.iter().filter(|call| matches!(state.is_erased(call), Ok(false)));
-        self.observe(now, || Observation::Gained(slot, handover, calls.map(Into::into).collect()));
+        self.observe(now, || Observation::Gained(slot, handover, calls));
     }
 
     fn unsent(&mut self, now: Millis, branch: Option<&str>, reason: &str) {

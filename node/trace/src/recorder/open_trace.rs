@@ -93,6 +93,8 @@ impl OpenTrace {
         summary.is_failure = false;
         summary.rejection = None;
         summary.calls.retain(|call| *call != admitted.call);
+        // Nearly all traces have one call, and stay open for as long as it lasts.
+        summary.calls.reserve_exact(1);
         summary.calls.push(admitted.call);
         (summary.calls.len() > MAX_CALLS).then(|| summary.calls.remove(0))
     }
@@ -154,6 +156,9 @@ impl OpenTrace {
             count_dropped("unknown_source", usize::from(is_known));
             unwanted
         };
+        if self.decision == TraceDecision::Kept {
+            self.targets = Vec::new();
+        }
         true
     }
 

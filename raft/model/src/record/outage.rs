@@ -40,11 +40,20 @@ impl Outage {
         let Some(answer) = record.answer.as_ref().filter(|_| record.end.is_none()) else {
             return false;
         };
-        let is_cut = |leg: &LegRecord| {
-            leg.local_addresses().any(|address| self.addresses.contains(&address))
-        };
-        let is_covered = self.slots.as_ref().is_none_or(|slots| slots.contains(&record.call.slot))
-            || record.legs.iter().any(is_cut);
-        is_covered && answer.verified_at < self.until
+        let addresses = record.legs.iter().flat_map(LegRecord::local_addresses);
+        self.covers(record.call.slot, addresses, answer.verified_at)
+    }
+
+    /// Like [`Self::affects`], for an active call whose legs have these local addresses.
+    #[must_use]
+    pub fn covers(
+        &self,
+        slot: SlotId,
+        mut addresses: impl Iterator<Item = SocketAddr>,
+        verified_at: Millis,
+    ) -> bool {
+        let is_covered = self.slots.as_ref().is_none_or(|slots| slots.contains(&slot))
+            || addresses.any(|address| self.addresses.contains(&address));
+        is_covered && verified_at < self.until
     }
 }

@@ -23,6 +23,7 @@ impl World {
     pub(super) fn stimulate(&mut self, id: NodeId, input: impl Into<Stimulus>) {
         let Some(node) = self.node(id).filter(|node| node.alive) else { return };
         node.counts.inputs += 1;
+        node.counts.idle_inputs += usize::from(node.engine.idle_calls() > 0);
         match node.fault {
             Some(Fault::BeforeInput(k)) if k == node.counts.inputs => self.kill(id),
             Some(Fault::Handover(k)) if k == node.counts.inputs => {
@@ -84,7 +85,8 @@ impl World {
             match (&mut gained, self.point.mutant) {
                 (Input::Gained { calls, .. }, Mutant::ForgetsCalls) => calls.clear(),
                 (Input::Gained { calls, .. }, Mutant::DropsTombstones) => {
-                    calls.retain(|call| call.phase != Phase::Finished);
+                    calls
+                        .retain(|call| self.consensus.calls[&call.call()].phase != Phase::Finished);
                 }
                 _ => {}
             }
