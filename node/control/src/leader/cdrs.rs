@@ -134,8 +134,14 @@ impl CdrMaintenance {
 
     /// Reclaims the disk space of purged CDRs, and of their index if that is worthwhile. Takes and
     /// returns the peak size of the CDRs since the index was last compacted. Returns `None` if
-    /// there is not enough free space to compact the index.
+    /// there is not enough free space to compact the index, or if the node is stopping.
     async fn compact(&self, peak_bytes: u64) -> Option<u64> {
+        // Compaction sees only checkpoints, and apply would wait for one at a low priority.
+        let state = self.state.clone();
+        if let Err(error) = offload(&self.tasks, move || state.flush_cdrs()).await.ok()? {
+            error!(event = "cdr.compaction_failed", %error, "cannot write a checkpoint");
+            return None;
+        }
         self.run_compaction(StateReader::compact_cdrs).await;
         let bytes = self.state.estimated_cdr_bytes();
         match index_compaction_space(peak_bytes, bytes) {

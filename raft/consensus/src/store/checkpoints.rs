@@ -54,6 +54,12 @@ impl Checkpoints {
         }
     }
 
+    /// Makes a checkpoint due after every commit.
+    #[cfg(test)]
+    pub(crate) fn make_due(&self) {
+        self.state.set_checkpoint_interval(1);
+    }
+
     /// Waits until a checkpoint has failed, after which the state accepts no commit. Cancel-safe.
     pub(crate) async fn failed(&self) -> &io::Error {
         self.failure.wait().await

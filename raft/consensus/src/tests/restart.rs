@@ -84,3 +84,17 @@ async fn a_disk_failure_stops_raft_with_the_cause() {
     // The other nodes keep committing.
     cluster.handle(leader).propose(&calls::admit(2)).await.unwrap();
 }
+
+/// Nothing is proposed, so no append and no commit would notice the failure.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_background_checkpoint_stops_an_idle_node_with_the_cause() {
+    let cluster = Cluster::formed(Kind::Memory, 1, test_tuning()).await;
+    let node = cluster.leader().await;
+    let handle = cluster.handle(node);
+    let checkpoints = &handle.shared.checkpoints;
+    cluster.fail_disk(node, DiskFault::Io);
+    checkpoints.make_due();
+    tokio::time::timeout(super::cluster::TIMEOUT, checkpoints.failed()).await.unwrap();
+    let stopped = tokio::time::timeout(super::cluster::TIMEOUT, handle.fatal()).await.unwrap();
+    assert!(stopped.cause.contains("(memory)"), "{stopped}");
+}

@@ -99,7 +99,7 @@ impl EncryptedEngine {
             at.done = true;
             return Ok(());
         };
-        let _guard = self.rewrite_lock.write();
+        let guard = self.rewrite_lock.write();
         let mut old = Vec::new();
         let mut left = limit;
         let mut last = None;
@@ -126,6 +126,8 @@ impl EncryptedEngine {
         }
         let durability = if table.is_state() { Durability::State } else { Durability::Buffered };
         disk.write(batch, durability)?;
+        // The log and apply must not wait for the flush.
+        drop(guard);
         match last {
             Some(mut last) if left == 0 => {
                 last.push(0);

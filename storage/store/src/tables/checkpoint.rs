@@ -54,6 +54,8 @@ pub(crate) struct Checkpointer {
 #[derive(Debug)]
 pub(super) struct Pending {
     changes: Changes,
+    /// The marker of the last commit, unless the engine has it.
+    applied: Option<Bytes>,
     /// The commits and commands that a restart would replay.
     commands: u64,
     due_commands: u64,
@@ -62,14 +64,14 @@ pub(super) struct Pending {
     has_failed: bool,
 }
 
-/// The committed changes that the engine does not have.
+/// The committed changes that the engine does not have. Writing them locks their tables for long,
+/// so they must be tables that apply neither reads nor writes.
 #[derive(Debug, Default)]
 struct Changes {
     calls: BTreeMap<CallId, ChangedCall>,
     /// The size of the records in `calls`.
     call_bytes: usize,
     limits: BTreeMap<LimitRecord, Option<TableChange>>,
-    applied: Option<Bytes>,
 }
 
 #[derive(Debug)]
@@ -94,6 +96,7 @@ impl Checkpointer {
         deferred.set_deferring(true);
         let pending = Mutex::new(Pending {
             changes: Changes::default(),
+            applied: None,
             commands: 0,
             due_commands: DUE_COMMANDS,
             is_unbuffered: false,
@@ -159,8 +162,8 @@ impl Checkpointer {
         if is_unbuffered { self.write_out() } else { Ok(()) }
     }
 
-    /// Writes a checkpoint if the deletion of a range of `table` is deferred. Compaction and
-    /// ingestion need this, because they work directly on the disk.
+    /// Writes a checkpoint if the deletion of a range of `table` is deferred. Ingestion needs
+    /// this, because it works directly on the disk.
     pub(super) fn write_out_deleted_ranges(&self, table: Table) -> Result<(), StateError> {
         if self.deferred.has_deleted_range(table) { self.write_out() } else { Ok(()) }
     }
@@ -211,7 +214,11 @@ impl Checkpointer {
             self.defer(changes.encode(self.group)?)?;
         }
         let mut pending = self.pending.lock();
-        self.defer(pending.take()?.encode(self.group)?)?;
+        let mut batch = pending.take()?.encode(self.group)?;
+        if let Some(applied) = pending.applied.take() {
+            batch.put(Table::Meta, applied_key(self.group), applied);
+        }
+        self.defer(batch)?;
         self.deferred.freeze();
         Ok(pending.commands)
     }
@@ -247,7 +254,7 @@ impl Pending {
         commands: u64,
     ) {
         self.changes.limits.extend(limits);
-        self.changes.applied = Some(Bytes::copy_from_slice(applied));
+        self.applied = Some(Bytes::copy_from_slice(applied));
         self.commands += commands + 1;
     }
 
@@ -273,9 +280,6 @@ impl Changes {
             }
         }
         limits::write(&mut batch, group, &self.limits)?;
-        if let Some(applied) = self.applied {
-            batch.put(Table::Meta, applied_key(group), applied);
-        }
         Ok(batch)
     }
 }

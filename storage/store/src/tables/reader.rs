@@ -226,7 +226,8 @@ impl StateReader {
         cdr_gaps::fill(&self.shared, batch)
     }
 
-    /// Makes the fetched CDRs durable. Blocks on disk I/O.
+    /// Makes the fetches and purges of CDRs durable, like [`crate::StateStore::flush`]. It must not
+    /// run at a low priority.
     pub fn flush_cdrs(&self) -> Result<(), StateError> {
         self.shared.checkpoints.flush()
     }
@@ -366,10 +367,9 @@ impl StateReader {
         cdr_index::ingest(&self.shared, backlog)
     }
 
-    /// Reclaims the disk space of purged CDRs. Blocks on disk I/O, but does not block other reads
-    /// or writes.
+    /// Reclaims the disk space of the CDRs that were purged before the last checkpoint. Blocks on
+    /// disk I/O, but does not block other reads or writes.
     pub fn compact_cdrs(&self) -> Result<(), StateError> {
-        self.shared.checkpoints.write_out_deleted_ranges(Table::Cdrs)?;
         let (from, _) = group_range(self.shared.group);
         let to = cdrs::key(self.shared.group, self.cdr_retention().floor);
         Ok(self.shared.engine().compact(Table::Cdrs, KeyRange { from: &from, to: &to })?)

@@ -10,7 +10,10 @@ use holdline_model::{Money, Name};
 use super::*;
 use crate::encryption::{EncryptionKey, Keyring};
 use crate::engine::hooked::{Hooked, Moment, power_cut};
-use crate::engine::{EncryptedEngine, KeyRange, ReencryptionProgress, ScanOrder};
+use crate::engine::{
+    DeferredEngine, Durability, EncryptedEngine, EngineBatch, EngineError, KeyRange, Op,
+    ReencryptionProgress, ScanOrder, Visit,
+};
 use crate::tables::checkpoint::MAX_COMMANDS;
 
 const ENTRIES: u64 = 12;
@@ -113,6 +116,58 @@ fn a_commit_does_not_wait_for_the_write_of_a_checkpoint_and_is_not_part_of_it() 
     assert_eq!(records(&disk), records_at(1));
     store.flush().unwrap();
     assert_eq!(records(&disk), records_at(2));
+}
+
+/// Records the tables of each batch on its way into the deferred writes.
+#[derive(Debug)]
+struct Recording(Arc<DeferredEngine>, parking_lot::Mutex<Vec<Vec<Table>>>);
+
+impl Read for Recording {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
+        self.0.get(table, key)
+    }
+
+    fn scan(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        direction: ScanOrder,
+        visit: Visit<'_>,
+    ) -> Result<(), EngineError> {
+        self.0.scan(table, range, direction, visit)
+    }
+}
+
+impl Engine for Recording {
+    fn write(&self, batch: EngineBatch, durability: Durability) -> Result<(), EngineError> {
+        self.1.lock().push(batch.ops().iter().map(Op::table).collect());
+        self.0.write(batch, durability)
+    }
+
+    fn view(&self) -> Box<dyn Read + '_> {
+        self.0.view()
+    }
+
+    fn flush_state(&self) -> Result<(), EngineError> {
+        self.0.flush_state()
+    }
+
+    fn deferred(&self) -> Option<Arc<DeferredEngine>> {
+        Some(Arc::clone(&self.0))
+    }
+}
+
+#[test]
+fn the_calls_of_a_checkpoint_lock_no_table_that_apply_uses() {
+    let deferred = Arc::new(DeferredEngine::new(Arc::new(MemoryEngine::new())));
+    let engine = Arc::new(Recording(deferred, parking_lot::Mutex::default()));
+    let store = open_on(engine.clone());
+    apply(&store, 1).unwrap();
+    engine.1.lock().clear();
+    store.flush().unwrap();
+    let mut batches = engine.1.lock().clone();
+    batches.iter_mut().for_each(Vec::dedup);
+    assert_eq!(batches, [vec![Table::Calls, Table::Limits], vec![Table::Meta]]);
 }
 
 #[test]
