@@ -5,6 +5,7 @@
 //! or rejected. Until then, its entries are buffered.
 
 mod open_trace;
+mod table;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use holdline_model::{
 };
 
 use self::open_trace::{OpenTrace, TraceDecision};
+use self::table::TraceTable;
 use crate::head::MessageHead;
 use crate::{
     AdmittedCall, CallEnding, CallSummary, CapturedMessage, Handover, Observation, RecoveredCall,
@@ -33,7 +35,7 @@ pub struct Recorder {
     /// The active limits, used to list those that apply to a call.
     pub limits: Option<Arc<LimitPlan>>,
     keys: TraceKeys,
-    traces: HashMap<TraceId, Box<OpenTrace>>,
+    traces: TraceTable,
     calls: HashMap<CallId, TraceId>,
     /// For each slot gained after a node failure, the time of the takeover and the failed node.
     failures: HashMap<SlotId, (Millis, NodeId)>,
@@ -63,7 +65,7 @@ impl Recorder {
             options,
             limits: None,
             keys,
-            traces: HashMap::new(),
+            traces: TraceTable::default(),
             calls: HashMap::new(),
             failures: HashMap::new(),
             round: Vec::new(),
@@ -108,7 +110,9 @@ impl Recorder {
             Observation::Lost(slot) => self.lost(at, slot),
             Observation::Erased(traces) => {
                 for trace in traces {
-                    self.traces.entry(trace).and_modify(|open| open.is_erased = true);
+                    if let Some(open) = self.traces.get_mut(trace) {
+                        open.is_erased = true;
+                    }
                 }
             }
         }
@@ -121,7 +125,7 @@ impl Recorder {
         let is_flooded = self.traces.len() > self.calls.len() + MAX_WITHOUT_CALL;
         let mut rejected = Vec::new();
         for entry in self.round.drain(..) {
-            let Some(trace) = self.traces.get_mut(&entry.trace) else { continue };
+            let Some(trace) = self.traces.get_mut(entry.trace) else { continue };
             rejected.extend((is_flooded && trace.summary.calls.is_empty()).then_some(entry.trace));
             let has_changed = trace.decide(entry.at, &self.options, &mut self.unknown_sources);
             if trace.decision == TraceDecision::Pending {
@@ -149,7 +153,7 @@ impl Recorder {
         }
         batches.extend((batch.bytes + batch.summaries.len() > 0).then_some(batch));
         for trace in rejected {
-            if let Some(mut trace) = self.traces.remove(&trace) {
+            if let Some(mut trace) = self.traces.remove(trace) {
                 trace.release(&mut self.held_bytes);
             }
         }
@@ -172,7 +176,7 @@ impl Recorder {
                 let trace = self.keys.trace(head.call_id, head.from_tag, flow.peer.ip());
                 match head.is_initial_invite() {
                     true => self.open(trace, at)?.saw(&bytes, flow.peer.ip()),
-                    false => self.traces.get_mut(&trace)?.saw(&bytes, flow.peer.ip()),
+                    false => self.traces.get_mut(trace)?.saw(&bytes, flow.peer.ip()),
                 }
                 (trace, Side::Caller)
             }
@@ -213,7 +217,7 @@ impl Recorder {
     ) {
         let head = MessageHead::read(&request);
         let trace = self.keys.trace(head.call_id, head.from_tag, flow.peer.ip());
-        let is_new = !self.traces.contains_key(&trace);
+        let is_new = !self.traces.contains(trace);
         // A REGISTER with the identifiers of a call must not change that call's trace.
         let open = self.open(trace, at).filter(|open| open.summary.trunk.is_none());
         let Some(open) = open else { return };
@@ -292,7 +296,7 @@ impl Recorder {
     fn lost(&mut self, at: Millis, slot: SlotId) {
         self.failures.remove(&slot);
         for (_, &trace) in self.calls.iter().filter(|(call, _)| call.slot == slot) {
-            if self.traces.get_mut(&trace).is_some_and(|open| open.leave()) {
+            if self.traces.get_mut(trace).is_some_and(OpenTrace::leave) {
                 let event = TraceEvent::Remark("this node no longer owns the call".to_owned());
                 self.round.push(TraceEntry { trace, at, event });
             }
@@ -310,16 +314,16 @@ impl Recorder {
     }
 
     fn open(&mut self, trace: TraceId, at: Millis) -> Option<&mut OpenTrace> {
-        if self.traces.len() >= MAX_TRACES && !self.traces.contains_key(&trace) {
+        if self.traces.len() >= MAX_TRACES && !self.traces.contains(trace) {
             count_dropped("memory", 1);
             return None;
         }
-        Some(self.traces.entry(trace).or_insert_with(|| Box::new(OpenTrace::new(trace, at))))
+        self.traces.open(trace, at)
     }
 
     fn add(&mut self, trace: TraceId, at: Millis, event: TraceEvent) {
         if let TraceEvent::Ended(ending) = &event
-            && let Some(open) = self.traces.get_mut(&trace)
+            && let Some(open) = self.traces.get_mut(trace)
         {
             open.end(ending);
         }
@@ -333,20 +337,18 @@ impl Recorder {
         }
         self.sweep_at = now.plus_ms(SWEEP_EVERY_MS);
         self.round.shrink_to_fit();
-        for (_, mut over) in
-            self.traces.extract_if(|_, trace| !self.options.enabled || trace.is_over(now))
-        {
+        self.traces.sweep(now, !self.options.enabled, |over| {
             over.release(&mut self.held_bytes);
             for call in &over.summary.calls {
                 self.calls.remove(call);
             }
-        }
+        });
     }
 
     /// Returns whether the recorder holds no traces.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.traces.is_empty() && self.calls.is_empty() && self.held_bytes == 0
+        self.traces.len() == 0 && self.calls.is_empty() && self.held_bytes == 0
     }
 }
 

@@ -7,14 +7,17 @@ use holdline_guard::{Meter, MeterRate};
 use holdline_model::{CallId, Millis, Name, limits};
 use holdline_routing::Routing;
 use holdline_sip::message::Message;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     AdmittedCall, CallEnding, CallSummary, EndingPhase, TraceEntry, TraceEvent, TraceId,
     TraceOptions, count_dropped,
 };
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct OpenTrace {
+    /// The first field, so that it can be read without decoding the others.
+    last_entry: Millis,
     pub(super) summary: CallSummary,
     pub(super) decision: TraceDecision,
     /// True while this node owns the call and the call has not ended.
@@ -29,11 +32,10 @@ pub(super) struct OpenTrace {
     /// Parsed for the caller and callee only if no admission provides them.
     first_message: Option<Bytes>,
     held: Vec<TraceEntry>,
-    last_entry: Millis,
     kept_bytes: usize,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum TraceDecision {
     /// Entries are buffered.
     #[default]
@@ -209,6 +211,11 @@ impl OpenTrace {
         std::mem::take(&mut self.held)
     }
 
+    /// Returns whether the call is active, and has neither a buffered nor a recent entry.
+    pub(super) fn is_quiet(&self, now: Millis) -> bool {
+        self.is_active && self.held.is_empty() && now.since(self.last_entry) >= QUIET_MS
+    }
+
     pub(super) fn is_over(&self, now: Millis) -> bool {
         now.0.abs_diff(self.last_entry.0)
             > if self.is_active { SILENT_CALL_MS } else { limits::TOMBSTONE_MS }
@@ -226,7 +233,8 @@ const UNKNOWN_SOURCE_BYTES: usize = 8 << 10;
 const TRACE_BYTES: usize = 1 << 20;
 const HELD_BYTES: usize = 64 << 20;
 const MAX_CALLS: usize = 16;
+const QUIET_MS: u64 = 3_000;
 
 /// The trace of an active call is closed after this long without an entry, in case the call's
 /// ending was dropped.
-const SILENT_CALL_MS: u64 = 24 * 3_600_000;
+pub(super) const SILENT_CALL_MS: u64 = 24 * 3_600_000;
