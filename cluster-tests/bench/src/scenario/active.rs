@@ -31,7 +31,7 @@ use crate::system::{System, SystemKind};
 const SLOTS_GAINED: &str = "holdline_slots_gained_total";
 const ALL_SERVED: &str = "kill_to_all_served";
 const SETUP_CPS: u32 = 800;
-/// The transactions of a call's set-up are kept for 32 s (RFC 6026), and only then is it idle.
+/// Long enough for all timers of a call's set-up to expire, and for its trace to become idle too.
 const IDLE_TIME: Duration = Duration::from_secs(33);
 /// A BYE whose response takes longer has waited for the recovery, and not only for its commit.
 const SLOW_RESPONSE: Duration = Duration::from_millis(250);
@@ -109,11 +109,18 @@ fn resident_mib(system: &mut System, node: u64) -> Result<f64> {
     pid.and_then(procfs::resident_mib).with_context(|| format!("node {node} is not running"))
 }
 
-/// Returns cluster options whose concurrent call limit leaves ample capacity above `calls`.
+/// Returns cluster options whose limits on calls and on their memory leave ample capacity above `calls`.
 /// Overload control is off, because a rejected call is not placed again.
 pub(super) fn options(args: &Args, calls: u32) -> ClusterOptions {
-    let max_calls = Some(u64::from(calls) * 2 + 50_000);
-    ClusterOptions { max_calls, overload: false, ..args.cluster() }
+    let max_calls = u64::from(calls) * 2 + 50_000;
+    // 16 KiB for each, so that they fit even if none is idle.
+    let max_call_memory_mib = Some(max_calls / 64);
+    ClusterOptions {
+        max_calls: Some(max_calls),
+        max_call_memory_mib,
+        overload: false,
+        ..args.cluster()
+    }
 }
 
 /// Kills the owner of `held` calls under load, and measures the takeover. Returns the number of lost calls.

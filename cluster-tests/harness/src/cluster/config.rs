@@ -50,6 +50,7 @@ pub struct ClusterOptions {
     pub log_level: String,
     /// Maximum number of active calls per node.
     pub max_calls: Option<u64>,
+    pub max_call_memory_mib: Option<u64>,
     /// `cluster.round_trip_ms`, for nodes that are far apart.
     pub round_trip_ms: Option<u64>,
     /// Extra keys for `[cluster.raft]`.
@@ -190,6 +191,7 @@ impl Default for ClusterOptions {
             failback_delay_ms: 500,
             log_level: "info".into(),
             max_calls: None,
+            max_call_memory_mib: None,
             round_trip_ms: None,
             raft: Vec::new(),
             overload: true,
@@ -284,6 +286,9 @@ impl ClusterOptions {
         }
         if let Some(max_calls) = self.max_calls {
             writeln!(text, "max_calls = {max_calls}")?;
+        }
+        if let Some(mib) = self.max_call_memory_mib {
+            writeln!(text, "max_call_memory_mib = {mib}")?;
         }
         self.write_listeners(text, site, id, data_dir)?;
         if let Some(interface) = &self.interface {
