@@ -1,4 +1,4 @@
-//! Call capacity, shared by all engines of a node: total memory, calls and memory per user, and a
+//! Call capacity, shared by all engines of a node: total calls and memory, both per user, and a
 //! fair share of memory per trunk and per tenant.
 //!
 //! Memory is estimated from the messages that a call stores. Each exists about three times: in the
@@ -43,6 +43,8 @@ impl Default for CapacityOptions {
 #[derive(Debug, Default)]
 pub struct CallCapacity {
     options: CapacityOptions,
+    /// The active calls, including those being set up.
+    calls: AtomicUsize,
     bytes: AtomicUsize,
     /// The part of `bytes` that idle calls take.
     idle_bytes: AtomicUsize,
@@ -94,6 +96,11 @@ impl CallCapacity {
     #[must_use]
     pub fn new(options: CapacityOptions) -> Self {
         Self { options, ..Self::default() }
+    }
+
+    /// Returns the number of active calls in all engines.
+    pub(crate) fn calls(&self) -> usize {
+        self.calls.load(Ordering::Relaxed)
     }
 
     /// Returns the estimated memory of all calls, in bytes.
@@ -184,12 +191,12 @@ impl CapacityGuard {
         self.is_idle = true;
     }
 
-    /// Returns whether a peer may start a transaction in this idle call.
+    /// Returns whether a peer may start a transaction in this call, which is quiet.
     ///
     /// A customer could fill the memory with idle calls, and then keep them all awake. That is stopped
     /// a quarter above the limit, which admissions alone never reach. It spares small customers, and
     /// a node that a takeover has overfilled with idle calls.
-    pub(crate) fn may_wake(&self) -> bool {
+    pub(crate) fn may_stay_awake(&self) -> bool {
         let capacity = &*self.capacity;
         let limit = capacity.options.bytes.get();
         let all = capacity.bytes();
@@ -219,6 +226,10 @@ impl CapacityGuard {
         }
         if before == used {
             return;
+        }
+        if before.calls != used.calls {
+            self.capacity.calls.fetch_add(used.calls, Ordering::Relaxed);
+            self.capacity.calls.fetch_sub(before.calls, Ordering::Relaxed);
         }
         self.capacity.bytes.fetch_add(used.bytes, Ordering::Relaxed);
         self.capacity.bytes.fetch_sub(before.bytes, Ordering::Relaxed);
@@ -338,13 +349,13 @@ mod tests {
         let mut large: Vec<_> = (0..500).map(|_| idle("large")).collect();
         let mut woken = 0;
         for guard in &mut large {
-            if guard.may_wake() {
+            if guard.may_stay_awake() {
                 guard.set(Usage { calls: 1, bytes: 10_000 });
                 woken += 1;
             }
         }
         assert_eq!(woken, 25);
-        assert!(small.may_wake());
+        assert!(small.may_stay_awake());
         drop((small, large));
         assert_eq!((capacity.bytes(), capacity.idle_bytes.load(Ordering::Relaxed)), (0, 0));
     }

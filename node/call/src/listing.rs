@@ -14,8 +14,6 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Listing {
     pub(crate) invite: InviteKey,
     pub(crate) has_inbound_leg: bool,
-    /// The caller's tenant.
-    pub(crate) tenant: Name,
     /// The trunk of the [`counted_leg`].
     pub(crate) trunk: Option<Name>,
 }
@@ -28,7 +26,6 @@ impl Listing {
         Self {
             invite: InviteKey::new(local, &admission.call_id, &admission.from_tag, admission.cseq),
             has_inbound_leg: record.leg(LegId::Inbound).is_some(),
-            tenant: admission.calling_tenant().clone(),
             trunk: target.map(|target| target.trunk.clone()),
         }
     }

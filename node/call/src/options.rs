@@ -14,13 +14,14 @@ pub struct CallOptions {
     pub pop: Name,
     /// Try TCP first for a request that is too large for UDP.
     pub large_over_tcp: bool,
-    /// The maximum number of active calls. Further calls get a stateless 503 with Retry-After.
+    /// The maximum number of active calls in all engines that share a [`crate::CallCapacity`]. Further
+    /// calls get a stateless 503 with Retry-After.
     pub max_calls: NonZeroUsize,
     /// The maximum size in bytes of a message from a non-trunk source. Larger requests get 513, and
     /// larger responses are dropped. Trunks are bound only by the parser's limit.
     pub max_user_message_bytes: usize,
-    /// The maximum number of finished calls kept for late retransmissions. At the limit new calls
-    /// get 503 with Retry-After, because each would become another tombstone.
+    /// The maximum number of finished calls that one engine keeps for late retransmissions. At the
+    /// limit new calls get 503 with Retry-After, because each would become another tombstone.
     pub max_tombstones: NonZeroUsize,
     /// The maximum number of events queued per call while a proposal is in flight. Further events
     /// are dropped and counted, and the peer retransmits.

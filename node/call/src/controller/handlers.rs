@@ -41,7 +41,7 @@ pub(super) struct Handlers {
     pub(super) liveness: Liveness,
     join: Join,
     pub(super) relocator: Relocator,
-    relay: Relay,
+    pub(super) relay: Relay,
     reinvites: Reinvites,
     hangup: Hangup,
     budget: Budget,

@@ -14,15 +14,18 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use holdline_codec::{decode, decode_prefix, encode};
+use holdline_leg::LegView;
 use holdline_model::{
-    CallId, CallRecord, Epoch, LegRecord, LegState, Millis, Name, Outage, Phase, Relocation,
+    CallId, CallRecord, Epoch, LegId, LegRecord, LegState, Millis, Name, Outage, Phase, Relocation,
     ScriptStep, SlotId,
 };
+use holdline_sip::message::Method;
 use serde::{Deserialize, Serialize};
 
 use super::handlers::Handlers;
 use super::liveness::ProbeTerms;
 use super::metering::CallSource;
+use super::relay::RejectedRequests;
 use super::scope::{Agenda, CallLeg, Ctx, Outbox};
 use super::{Call, CallInput, budget, inherited_legs, join};
 use crate::capacity::CapacityGuard;
@@ -37,6 +40,7 @@ pub(crate) struct IdleCall {
     record: Bytes,
     /// An encoded [`Residue`].
     residue: Box<[u8]>,
+    rejected: RejectedRequests,
     capacity: CapacityGuard,
 }
 
@@ -116,6 +120,18 @@ impl Call {
             && self.legs.iter().all(CallLeg::is_idle)
     }
 
+    /// Returns whether the memory allows a leg's peer a request that keeps a quiet call awake. A BYE, a
+    /// carrier's request, a call from a carrier and an emergency call are never held back.
+    pub(crate) fn may_stay_awake(&self, env: &Environment, leg: LegId, method: &Method) -> bool {
+        let record = &self.record;
+        !self.is_quiet()
+            || matches!(method, Method::Bye | Method::Ack | Method::Cancel)
+            || self.capacity.as_ref().is_none_or(CapacityGuard::may_stay_awake)
+            || env.is_carrier_trunk(LegView::of(record, leg).trunk())
+            || (!record.is_placed() && env.is_carrier_trunk(&record.admission.trunk))
+            || record.admission.demand.is_emergency
+    }
+
     /// Returns the idle call that must take the place of this quiet one, unless it holds a message.
     /// `encoded` is the record, if it is known.
     pub(crate) fn make_idle(&mut self, ctx: &Ctx<'_>, encoded: Option<Bytes>) -> Option<IdleCall> {
@@ -123,7 +139,8 @@ impl Call {
         // This is the encoding of a `Residue`.
         let residue = encode(&(&summary, &self.legs, &self.agenda, &self.handlers)).ok()?;
         let record = encoded.or_else(|| shared_record(ctx, &self.record))?;
-        let idle = IdleCall::new(record, residue.into(), self.capacity.take()?);
+        let mut idle = IdleCall::new(record, residue.into(), self.capacity.take()?);
+        idle.rejected.clone_from(&self.handlers.relay.rejected);
         self.agenda.meter.caller = None;
         debug_assert_eq!(idle.record(), self.record);
         debug_assert_eq!(idle.peek().unreplicated(), self.unreplicated());
@@ -139,7 +156,7 @@ impl Call {
 impl IdleCall {
     fn new(record: Bytes, residue: Box<[u8]>, mut capacity: CapacityGuard) -> Self {
         capacity.set_idle(record.len() + residue.len());
-        Self { record, residue, capacity }
+        Self { record, residue, rejected: Vec::new(), capacity }
     }
 
     /// Decodes the record.
@@ -149,7 +166,8 @@ impl IdleCall {
 
     /// Returns a copy of the state machine that has no capacity and no quota, to read from.
     pub(crate) fn peek(&self) -> Call {
-        let Residue { summary: _, legs, agenda, handlers } = Residue::decode(&self.residue);
+        let Residue { summary: _, legs, agenda, mut handlers } = Residue::decode(&self.residue);
+        handlers.relay.rejected.clone_from(&self.rejected);
         Call { record: self.record(), legs, agenda, handlers, capacity: None }
     }
 
@@ -160,11 +178,6 @@ impl IdleCall {
         call.capacity = Some(self.capacity);
         call.charge_capacity();
         (call, self.record)
-    }
-
-    /// See [`CapacityGuard::may_wake`].
-    pub(crate) fn may_wake(&self) -> bool {
-        self.capacity.may_wake()
     }
 
     pub(crate) fn listing(&self) -> Listing {
@@ -275,7 +288,7 @@ fn assert_recovered(
 fn shared_record(ctx: &Ctx<'_>, record: &CallRecord) -> Option<Bytes> {
     let own = encode(record).ok()?;
     let stored = ctx.users.directory.encoded_call(record.call);
-    Some(stored.filter(|stored| *stored == own).unwrap_or_else(|| own.into()))
+    Some(stored.filter(|stored| *stored == own).unwrap_or_else(|| own.into_boxed_slice().into()))
 }
 
 /// Returns whether a confirmed call has nothing to retransmit: no leg that joins or leaves, no

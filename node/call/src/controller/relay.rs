@@ -46,12 +46,15 @@ const RESERVED_CSEQS: u32 = 1 << 16;
 const INFORMING: [&str; 7] =
     ["refer", "dialog", "conference", "kpml", "message-summary", "presence", "telephone-event"];
 
+/// The sender, CSeq number and response of recently rejected requests, newest first.
+pub(super) type RejectedRequests = Vec<(LegId, u32, ErrorResponse)>;
+
 /// The unreplicated state of relaying.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Relay {
-    /// The sender, CSeq number and response of recently rejected requests, newest first.
-    #[serde(with = "holdline_leg::absent")]
-    rejected: Vec<(LegId, u32, ErrorResponse)>,
+    /// A response has static text, which cannot be decoded. An idle call keeps these as they are.
+    #[serde(skip)]
+    pub(super) rejected: RejectedRequests,
     /// When this owner took the call over.
     taken_over_at: Option<Millis>,
 }

@@ -8,14 +8,12 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use holdline_model::limits::is_within_share;
 use holdline_model::{CallId, CallRecord, Flow, Millis, Name, SlotId, WaitQueue};
 use holdline_sip::message::Message;
 
 use super::index::CallIndex;
 use super::timers::{Timer, Timers};
 use super::trunk_calls::TrunkCalls;
-use crate::CallOptions;
 use crate::controller::{Call, CallFate, CallInput, Ctx, IdleCall, Outbox, is_superseded};
 use crate::listing::{InviteKey, Listing, counted_leg};
 
@@ -26,9 +24,6 @@ const QUIET_MS: u64 = 3_000;
 /// leaves the engine time for messages.
 const RESUME_INTERVAL_US: u64 = 25;
 
-/// A tenant with fewer calls than this never counts as greedy, so that a small node is not divided.
-const MIN_SHARE: usize = 256;
-
 /// All calls in the slots that this engine owns.
 ///
 /// Invariant: the index, timers and counts are consistent with `calls`.
@@ -37,8 +32,8 @@ pub(crate) struct CallTable {
     calls: BTreeMap<CallId, Entry>,
     /// How many of `calls` are finished.
     tombstones: usize,
-    /// The active and the finished calls of each tenant that has any.
-    tenants: BTreeMap<Name, [usize; 2]>,
+    /// The finished calls of each tenant that has any.
+    tenants: BTreeMap<Name, usize>,
     index: CallIndex,
     timers: Timers,
     trunk_calls: TrunkCalls,
@@ -133,12 +128,8 @@ impl CallTable {
         self.tombstones
     }
 
-    /// Returns whether a tenant's shares of the active calls and of the tombstones allow it another call.
-    pub(crate) fn has_share(&self, tenant: &Name, options: &CallOptions) -> bool {
-        let [live, tombstones] = self.tenants.get(tenant).copied().unwrap_or_default();
-        let fits = |held, used, max| held < MIN_SHARE || is_within_share(held, used, max);
-        fits(live, self.live(), options.max_calls.get())
-            && fits(tombstones, self.tombstones, options.max_tombstones.get())
+    pub(crate) fn tombstones_of(&self, tenant: &Name) -> usize {
+        self.tenants.get(tenant).copied().unwrap_or_default()
     }
 
     /// Returns the active calls per trunk, if they have changed since the last call of this method.
@@ -246,12 +237,7 @@ impl CallTable {
         }
         if call.is_finished() && !was_finished {
             self.tombstones += 1;
-            if let Some([live, tombstones]) =
-                self.tenants.get_mut(call.record().admission.calling_tenant())
-            {
-                *live = live.saturating_sub(1);
-                *tombstones += 1;
-            }
+            *self.tenants.entry(call.record().admission.calling_tenant().clone()).or_default() += 1;
             self.superseded.extend(is_superseded(call.record()).then_some(id));
         }
         if fate == CallFate::Forget {
@@ -273,7 +259,11 @@ impl CallTable {
         call.charge_capacity();
         let is_superseded = is_superseded(call.record());
         self.superseded.extend(is_superseded.then_some(id));
-        self.list(id, Listing::of(call.record()), call.is_finished(), is_superseded);
+        self.list(id, &Listing::of(call.record()), is_superseded);
+        if call.is_finished() {
+            self.tombstones += 1;
+            *self.tenants.entry(call.record().admission.calling_tenant().clone()).or_default() += 1;
+        }
         let at = timer_of(ctx, &call, call.next_timer());
         self.add(id, State::Awake(Box::new(call)), at);
     }
@@ -282,20 +272,18 @@ impl CallTable {
         &mut self,
         id: CallId,
         idle: IdleCall,
-        listing: Listing,
+        listing: &Listing,
         deadline: Option<Millis>,
     ) {
-        self.list(id, listing, false, false);
+        self.list(id, listing, false);
         self.add(id, State::Idle(Box::new(idle)), deadline);
     }
 
-    fn list(&mut self, id: CallId, listing: Listing, is_finished: bool, is_superseded: bool) {
+    fn list(&mut self, id: CallId, listing: &Listing, is_superseded: bool) {
         if listing.has_inbound_leg {
             self.index.insert(listing.invite, id, is_superseded);
         }
         self.trunk_calls.count(listing.trunk.as_ref(), 1);
-        self.tombstones += usize::from(is_finished);
-        *count_of(self.tenants.entry(listing.tenant).or_default(), is_finished) += 1;
     }
 
     fn add(&mut self, id: CallId, state: State, at: Option<Millis>) {
@@ -310,18 +298,20 @@ impl CallTable {
         out.forget(id);
         let Some(mut entry) = self.calls.remove(&id) else { return };
         self.timers.set(id, &mut entry.timer, None);
-        let (listing, is_finished) = match &entry.state {
-            State::Awake(call) => (Listing::of(call.record()), call.is_finished()),
-            State::Idle(idle) => (idle.listing(), false),
+        let listing = match &entry.state {
+            State::Awake(call) => Listing::of(call.record()),
+            State::Idle(idle) => idle.listing(),
         };
         self.index.remove(listing.invite, id);
         self.trunk_calls.count(listing.trunk.as_ref(), -1);
-        self.tombstones = self.tombstones.saturating_sub(usize::from(is_finished));
-        if let Some(counts) = self.tenants.get_mut(&listing.tenant) {
-            let count = count_of(counts, is_finished);
-            *count = count.saturating_sub(1);
-            if *counts == [0; 2] {
-                self.tenants.remove(&listing.tenant);
+        if let State::Awake(call) = &entry.state
+            && call.is_finished()
+        {
+            self.tombstones = self.tombstones.saturating_sub(1);
+            let tenant = call.record().admission.calling_tenant();
+            match self.tenants.get_mut(tenant) {
+                Some(count) if *count > 1 => *count -= 1,
+                Some(_) | None => _ = self.tenants.remove(tenant),
             }
         }
     }
@@ -359,12 +349,6 @@ fn may_idle_at(at: Millis, call: &Call, deadline: Option<Millis>) -> bool {
 /// Returns when to look at a call that is awake: when it may become idle, or else at its deadline.
 fn timer_of(ctx: &Ctx<'_>, call: &Call, deadline: Option<Millis>) -> Option<Millis> {
     Some(idle_at(ctx)).filter(|at| may_idle_at(*at, call, deadline)).or(deadline)
-}
-
-/// Returns the one of a tenant's counts that includes a call.
-const fn count_of(counts: &mut [usize; 2], is_finished: bool) -> &mut usize {
-    let [live, tombstones] = counts;
-    if is_finished { tombstones } else { live }
 }
 
 /// Returns the range of all call ids in a slot.

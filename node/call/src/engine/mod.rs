@@ -678,8 +678,8 @@ impl CallEngine {
                 StandaloneInput::Response(leg, kind, flow, message),
             );
         }
-        if branch.is_some_and(|branch| !self.wake_for(now, branch.0.call, &message)) {
-            return self.dropped(DropReason::QueueFull);
+        if let Some(branch) = branch {
+            self.wake(now, branch.0.call);
         }
         let found = branch.and_then(|branch| {
             Some((self.calls.awake(branch.0.call).filter(|call| call.is_admitted())?, branch))
@@ -734,8 +734,8 @@ impl CallEngine {
         if let Some(id) = tag.map(|tag| tag.call).filter(|id| self.standalone.contains(*id)) {
             return self.feed_standalone(now, id, StandaloneInput::Request(request));
         }
-        if tag.is_some_and(|tag| !self.wake_for(now, tag.call, &request.message)) {
-            return self.dropped(DropReason::QueueFull);
+        if let Some(tag) = tag {
+            self.wake(now, tag.call);
         }
         let known = tag.and_then(|tag| Some((self.calls.awake(tag.call)?, tag)));
         if known.is_some_and(|(call, tag)| !call.record().identifiers().has(&tag)) {
@@ -749,6 +749,9 @@ impl CallEngine {
             Some((call, leg)) => {
                 if !sender::accepts(&self.env, &mut self.out, call.record(), leg, &request) {
                     return;
+                }
+                if !call.may_stay_awake(&self.env, leg, request.message.method()) {
+                    return self.dropped(DropReason::QueueFull);
                 }
                 let id = call.record().call;
                 let ReceivedRequest { flow, message } = request;
@@ -922,17 +925,6 @@ impl CallEngine {
     fn wake(&mut self, now: Millis, id: CallId) {
         let (calls, ctx) = self.split(now);
         calls.wake(&ctx, id);
-    }
-
-    /// Wakes a call for an in-dialog message. Returns `false` if the memory does not allow that, which
-    /// never stops a BYE.
-    fn wake_for(&mut self, now: Millis, id: CallId, message: &Message) -> bool {
-        let Some(idle) = self.calls.idle(id) else { return true };
-        let may_wake = *message.method() == Method::Bye || idle.may_wake();
-        if may_wake {
-            self.wake(now, id);
-        }
-        may_wake
     }
 
     fn split(&mut self, now: Millis) -> (&mut CallTable, Ctx<'_>) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdline_leg::reply::{self, ErrorResponse};
 use holdline_model::limit::Operation;
+use holdline_model::limits::is_within_share;
 use holdline_model::{
     CallId, CallIdentifier, IdentifierKey, IdentifierKind, LegId, Millis, Name, SlotId,
 };
@@ -20,6 +21,9 @@ use crate::capacity::Originator;
 use crate::controller::{CallInput, NO_DIALOG};
 use crate::rejection::Rejection;
 use crate::{DropReason, RejectReason, TenantQuota, WorkKind, session_timer};
+
+/// A tenant with fewer calls than this never counts as greedy, so that a small node is not divided.
+const MIN_SHARE: usize = 256;
 
 impl CallEngine {
     /// Handles a request without a To tag, other than CANCEL. `is_current` means that this node has
@@ -237,7 +241,14 @@ impl CallEngine {
         tenant: &Name,
         quota: &TenantQuota,
     ) -> Option<Duration> {
-        if self.calls.has_share(tenant, &self.env.options) && self.env.capacity.has_share(quota) {
+        let options = &self.env.options;
+        let [calls, _] = quota.held();
+        let fits = |held, used, max| held < MIN_SHARE || is_within_share(held, used, max);
+        let tombstones = self.calls.tombstones_of(tenant);
+        if fits(calls, self.env.capacity.calls(), options.max_calls.get())
+            && fits(tombstones, self.tombstones(), options.max_tombstones.get())
+            && self.env.capacity.has_share(quota)
+        {
             return quota.wait(now, WorkKind::New);
         }
         quota.note_limited(now);
@@ -282,7 +293,7 @@ impl CallEngine {
             );
         }
         let counts = [
-            (self.live_calls(), self.env.options.max_calls.get()),
+            (self.env.capacity.calls(), self.env.options.max_calls.get()),
             (self.tombstones(), self.env.options.max_tombstones.get()),
         ];
         // Emergency calls may use an extra eighth, as they may of the memory.

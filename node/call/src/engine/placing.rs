@@ -96,7 +96,7 @@ impl CallEngine {
             return Err(over_quota(retry_after));
         }
         let options = &self.env.options;
-        let has_capacity = self.live_calls() < options.max_calls.get()
+        let has_capacity = self.env.capacity.calls() < options.max_calls.get()
             && self.tombstones() < options.max_tombstones.get()
             && self.env.capacity.has_capacity(&Originator::Tenant(tenant.clone()));
         has_capacity.then_some(id).ok_or_else(|| CallError::Limited {

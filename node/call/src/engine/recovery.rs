@@ -188,7 +188,7 @@ impl CallEngine {
         let served_until = self.outages.served_until(now, id.slot, settled.admitted_at, reason);
         let (calls, ctx) = self.split(now);
         let (idle, listing, deadline) = settled.recover(&ctx, epoch, served_until);
-        calls.insert_idle(id, idle, listing, deadline);
+        calls.insert_idle(id, idle, &listing, deadline);
         self.event(Event::Recovered { call: id, resent: false });
     }
 }

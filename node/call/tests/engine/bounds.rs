@@ -1,8 +1,9 @@
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 
 use super::driver::*;
 use super::was_rejected;
-use holdline_call::{DropReason, Event, RejectReason};
+use holdline_call::{CallCapacity, DropReason, Event, RejectReason};
 
 #[test]
 fn calls_over_the_limit_get_503_with_retry_after() {
@@ -18,6 +19,22 @@ fn calls_over_the_limit_get_503_with_retry_after() {
     assert_eq!(values(&answer, "Retry-After"), ["5"]);
     assert!(was_rejected(&world.events, RejectReason::TooManyCalls));
     assert_eq!(world.engine.live_calls(), 2);
+}
+
+#[test]
+fn the_engines_of_a_node_share_the_call_limit() {
+    let capacity = Arc::new(CallCapacity::default());
+    let [mut first, mut second] = [(); 2].map(|()| {
+        let mut world = World::with(|options| options.max_calls = NonZeroUsize::MIN);
+        extend(&mut world.engine, |engine| engine.with_shared_capacity(Arc::clone(&capacity)));
+        world
+    });
+    let busy = first.inviting();
+    second.receive(caller(), invite("2"));
+    assert_eq!(second.summaries(), ["503 INVITE > caller"]);
+    first.receive(target(0), response(&busy, 486, ""));
+    second.receive(caller(), invite("3"));
+    second.expect_sent("INVITE > target0");
 }
 
 #[test]

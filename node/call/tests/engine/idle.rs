@@ -184,7 +184,12 @@ fn a_lost_address_wakes_only_its_calls_and_not_all_at_once() {
 #[test]
 fn a_customer_cannot_wake_all_of_its_idle_calls_in_a_full_node() {
     let mut world = World::new();
-    let answers = connect(&mut world, 100);
+    let answers = connect(&mut world, 99);
+    world.receive(caller(), invite("last"));
+    let invite = world.expect_sent("INVITE > target0").message();
+    world.receive(target(0), response(&invite, 200, SDP));
+    let ok = world.expect_sent("200 INVITE > caller").message();
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     // The idle calls alone overfill the successor.
     let bytes = NonZeroUsize::new(100_000).unwrap();
     let capacity = CallCapacity::new(CapacityOptions { bytes, ..CapacityOptions::default() });
@@ -195,10 +200,34 @@ fn a_customer_cannot_wake_all_of_its_idle_calls_in_a_full_node() {
         world.receive(caller(), request_from_caller("INFO", 2, ok, ""));
     }
     assert!((1..10).contains(&world.sent().len()));
+    world.pass(1);
     assert!(world.engine.idle_calls() > 90);
     assert!(world.events.contains(&Event::Dropped { reason: DropReason::QueueFull }));
-    world.receive(caller(), request_from_caller("BYE", 3, &answers[99], ""));
+    // A message that is not held back does not open the way for one that is.
+    world.receive(caller(), request_from_caller("ACK", 1, &answers[98], ""));
+    world.receive(caller(), request_from_caller("INFO", 3, &answers[98], ""));
+    assert!(!world.summaries().iter().any(|sent| sent.starts_with("INFO")));
+    world.receive(target(0), request_from_callee("INFO", 1, &invite));
+    world.expect_sent("INFO > caller");
+    world.receive(caller(), request_from_caller("BYE", 3, &answers[97], ""));
     world.expect_sent("200 BYE > caller");
+}
+
+#[test]
+fn an_idle_call_repeats_the_rejection_of_a_relayed_request() {
+    let mut world = World::new();
+    let (invite, ok) = world.up();
+    world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
+    let passed = world.expect_sent("INVITE > target0").message();
+    world.receive(target(0), request_from_callee("INVITE", 1, &invite));
+    world.expect_sent("491 INVITE > target0");
+    world.receive(target(0), response(&passed, 200, SDP));
+    world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
+    world.pass(40_000);
+    world.sent();
+    assert_eq!(world.engine.idle_calls(), 1);
+    world.receive(target(0), request_from_callee("INVITE", 1, &invite));
+    assert_eq!(world.summaries(), ["491 INVITE > target0"]);
 }
 
 /// The measured heap includes the unused capacity of the engine's tables.
