@@ -6,13 +6,12 @@ use std::time::Duration;
 use anyhow::Context as _;
 use holdline_raft::MemberChange;
 
-use super::{CONVERGE_MS, Run};
+use super::Run;
 use crate::config;
 use crate::disk::Interruption;
 use crate::faults::{Fault, Planned};
 use crate::invariants::calls::on_lan;
 use crate::net::{HostId, Link};
-use crate::world::World;
 
 /// The nodes of a cluster of three.
 #[derive(Clone, Copy, Debug)]
@@ -134,16 +133,5 @@ impl Run {
     fn work_until_early_commit(&mut self) -> anyhow::Result<()> {
         let before = self.world.reads.early_commits;
         self.work_until("an early commit", |world| world.reads.early_commits > before)
-    }
-
-    fn work_until(&mut self, what: &str, is_due: impl Fn(&World) -> bool) -> anyhow::Result<()> {
-        let deadline = self.world.now_ms() + CONVERGE_MS;
-        while !is_due(&self.world) && !self.failed() {
-            if self.world.now_ms() >= deadline {
-                self.world.checker.report(format!("scenario: waited in vain for: {what}"));
-            }
-            self.work(1)?;
-        }
-        Ok(())
     }
 }

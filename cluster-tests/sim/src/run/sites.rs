@@ -106,13 +106,17 @@ impl Run {
         Ok(())
     }
 
-    fn work_until(&mut self, what: &str, is_done: impl Fn(&World) -> bool) -> anyhow::Result<()> {
+    pub(super) fn work_until(
+        &mut self,
+        what: &str,
+        is_done: impl Fn(&World) -> bool,
+    ) -> anyhow::Result<()> {
         let deadline = self.world.now_ms() + CONVERGE_MS;
         while !is_done(&self.world) && !self.failed() {
             if self.world.now_ms() >= deadline {
-                self.world.checker.report(format!("sites: {what} took over {CONVERGE_MS} ms"));
+                self.world.checker.report(format!("scenario: waited {CONVERGE_MS} ms for {what}"));
             }
-            self.work(10)?;
+            self.work(1)?;
         }
         Ok(())
     }
