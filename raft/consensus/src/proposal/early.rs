@@ -75,30 +75,33 @@ impl EarlyCommits {
         *self.reported.lock()
     }
 
-    /// On the leader: appends the batch of `follower`, and responds when it is synced. If the two
-    /// are not a quorum, or the other voters are faster, responds when it is applied.
-    ///
-    /// Pends if this node turns out not to lead. The follower then sees a new term and gives up.
-    pub(super) async fn lead(&self, follower: NodeId, batch: CommandBatch) -> ProposeResponse {
-        let unknown = || ProposeResponse::Decided(Vec::new());
-        let Some(mut watch) = self.waiters.watch(&batch) else { return unknown() };
-        // With a responder, openraft would log a warning for each result that is not awaited.
-        if self.raft.client_write_ff(batch, None).await.is_err() {
-            return unknown();
-        }
-        let BatchWatch { synced, applied, .. } = &mut watch;
+    /// On the leader: runs `write` for the watched batch of `follower`, and responds when the entry is
+    /// synced. Returns the response of `write` if that comes first, or if the two are not a quorum.
+    pub(super) async fn lead(
+        &self,
+        follower: NodeId,
+        mut watch: BatchWatch,
+        write: impl Future<Output = ProposeResponse> + Send + 'static,
+    ) -> ProposeResponse {
+        // The write outlives the response, because openraft logs a warning for an abandoned one.
+        let write = tokio::spawn(write);
         let reportable = async {
-            let entry = synced.await.ok()?;
+            let entry = (&mut watch.synced).await.ok()?;
             self.observer.is_quorum_with(follower, entry).await.then_some(entry)
         };
         let entry = tokio::select! {
             biased;
-            result = applied => return result.map_or_else(|_| unknown(), decided),
+            response = write => return response.unwrap_or(ProposeResponse::Decided(Vec::new())),
             Some(entry) = reportable => entry,
         };
         let mut reported = self.reported.lock();
         *reported = (*reported).max(Some(entry));
         ProposeResponse::Synced(entry)
+    }
+
+    /// On the leader: watches a batch that is about to be appended, unless a copy is watched.
+    pub(super) fn watch_forwarded(&self, batch: &CommandBatch) -> Option<BatchWatch> {
+        self.waiters.watch(batch)
     }
 
     /// On a follower: watches a batch that is about to be sent, unless this node would be slower

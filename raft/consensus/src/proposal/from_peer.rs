@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use holdline_model::{NodeId, limits};
-use tokio::time::timeout;
 
 use crate::network::peers::Peers;
 use crate::proposal::commit::CommitAttempt;
@@ -22,7 +21,7 @@ pub(crate) async fn write_forwarded(
     follower: NodeId,
     proposal: Proposal,
 ) -> ProposeResponse {
-    let mut batch = CommandBatch {
+    let batch = CommandBatch {
         seen: proposal.seen,
         commands: proposal.commands,
         ..CommandBatch::default()
@@ -35,13 +34,22 @@ pub(crate) async fn write_forwarded(
     let limit = Duration::from_millis(proposal.budget_ms).min(peers.tuning().propose_timeout);
     if proposal.waits_for == ProposerWait::LeaderSync
         && peers.followers().expedite(follower, peers.tuning(), clock::now())
+        && let Some(watch) = early.watch_forwarded(&batch)
     {
-        if let Err(replies) = local::prepare(peers, &mut batch) {
-            return ProposeResponse::Decided(replies);
-        }
-        let response = timeout(limit, early.lead(follower, batch)).await;
-        return response.unwrap_or_else(|_| ProposeResponse::Decided(Vec::new()));
+        let raft = raft.clone();
+        let peers = peers.clone();
+        let write = async move { write(&raft, &peers, batch, limit).await };
+        return early.lead(follower, watch, write).await;
     }
+    write(raft, peers, batch, limit).await
+}
+
+async fn write(
+    raft: &RaftInstance,
+    peers: &Peers,
+    batch: CommandBatch,
+    limit: Duration,
+) -> ProposeResponse {
     match local::write(raft, peers, batch, limit).await {
         CommitAttempt::Decided(replies) => ProposeResponse::Decided(replies),
         CommitAttempt::Expired { index } => ProposeResponse::Expired { index },

@@ -22,9 +22,11 @@ pub(super) async fn write(
     mut batch: CommandBatch,
     limit: Duration,
 ) -> CommitAttempt {
-    if let Err(replies) = prepare(peers, &mut batch) {
+    if let Some(replies) = reject_malformed(&batch) {
         return CommitAttempt::Decided(replies);
     }
+    batch.horizon = peers.horizon().get();
+    batch.now = peers.time().now().unwrap_or_default();
     let Ok(written) = timeout(limit, raft.client_write(batch)).await else {
         return CommitAttempt::Unknown;
     };
@@ -43,17 +45,6 @@ pub(super) async fn write(
             | ClientWriteError::PreconditionFailed(_) => CommitAttempt::Unknown,
         },
     }
-}
-
-/// Adds the leader's fields to a batch that is about to be appended. Fails with the replies if a
-/// command is malformed.
-pub(super) fn prepare(peers: &Peers, batch: &mut CommandBatch) -> Result<(), Vec<Option<Reply>>> {
-    if let Some(replies) = reject_malformed(batch) {
-        return Err(replies);
-    }
-    batch.horizon = peers.horizon().get();
-    batch.now = peers.time().now().unwrap_or_default();
-    Ok(())
 }
 
 /// Returns `None` if every command decodes. Otherwise returns a rejection for each command that
