@@ -367,7 +367,7 @@ impl RaftHandle {
     /// Returns whether the disk has `bytes` free beyond the reserve for the log. Deferrable writes
     /// check this first.
     pub async fn has_free_space(&self, bytes: u64) -> bool {
-        self.shared.snapshots.blocking(move |store, _| store.check_free_space(bytes)).await.is_ok()
+        self.shared.snapshots.has_free_space(bytes).await
     }
 
     /// Waits until this node learns that it was rejected, removed or rolled back, and returns the

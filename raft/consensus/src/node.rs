@@ -300,7 +300,8 @@ fn start_monitors(
         leadership.clone(),
         cancel.clone(),
     ));
-    tasks.spawn(cancel.clone().run_until_cancelled_owned(handle.shared.checkpoints.clone().run()));
+    let checkpoints = handle.shared.checkpoints.clone().run(handle.shared.snapshots.clone());
+    tasks.spawn(cancel.clone().run_until_cancelled_owned(checkpoints));
     let shared = Arc::clone(&handle.shared);
     let survey = async move { shared.cdr_survey.watch().await };
     tasks.spawn(cancel.clone().run_until_cancelled_owned(survey));

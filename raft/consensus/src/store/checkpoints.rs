@@ -8,10 +8,14 @@ use holdline_storage::StateStore;
 use tokio::sync::SetOnce;
 use tokio_util::task::TaskTracker;
 
+use crate::store::snapshot::Snapshots;
 use crate::{RaftTuning, clock, offload};
 
 /// How often to check whether a checkpoint is due. Apply is not the only writer, so it is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The disk space that a checkpoint needs beyond the log's headroom. It covers one that is due.
+const MIN_FREE_BYTES: u64 = 16 << 20;
 
 /// The checkpoints of this node's state. Clones share state.
 #[derive(Clone, Debug)]
@@ -28,11 +32,12 @@ impl Checkpoints {
         Self { state, tasks, failure: Arc::new(SetOnce::new()) }
     }
 
-    /// Writes the checkpoints that are due, until one fails.
-    pub(crate) async fn run(self) {
+    /// Writes the checkpoints that are due, until one fails. On a full disk they wait until they are
+    /// overdue, because the log needs the remaining space to end and bill the active calls.
+    pub(crate) async fn run(self, snapshots: Snapshots) {
         while !self.failure.initialized() {
             tokio::time::sleep(POLL_INTERVAL).await;
-            if self.state.is_checkpoint_due() {
+            if self.state.is_checkpoint_due() && snapshots.has_free_space(MIN_FREE_BYTES).await {
                 self.write().await;
             }
         }

@@ -149,6 +149,11 @@ impl Snapshots {
         self.store.has_corrupt_snapshot()
     }
 
+    /// Returns whether the disk has `bytes` free beyond the headroom for the log.
+    pub(crate) async fn has_free_space(&self, bytes: u64) -> bool {
+        self.blocking(move |store, _| store.check_free_space(bytes)).await.is_ok()
+    }
+
     pub(crate) fn missing_bytes(&self) -> u64 {
         self.missing_bytes.load(Ordering::Relaxed)
     }
