@@ -499,6 +499,25 @@ async fn a_trunk_is_verified_by_its_own_name_and_ca_whatever_the_request_names()
 }
 
 #[tokio::test]
+async fn a_ca_that_a_trunk_gets_later_vouches_for_an_open_connection() {
+    let mut near = bench();
+    let mut far = bench();
+    let theirs = far.sign_own("hub.test");
+    near.streams.set_trunks([(TrunkKey::of("hub"), pinning(theirs))].into());
+    far.verify_clients(ClientCertificates::Optional);
+    let flow = near.flow_to(&far).of_trunk("hub");
+    let inbound = near.reach(&mut far, flow, None).await.unwrap();
+    let ca = Some("its CA".to_owned());
+    assert!(!far.streams.certificate(&inbound).unwrap().valid_under.contains(&ca));
+    let tls = Tls::for_trunk("near");
+    tls.load(&near.files).unwrap();
+    let server = CertificatePolicy { ca: ca.clone(), ..CertificatePolicy::default() };
+    let peer = TlsPeer { server, client: None, tls: Some(tls) };
+    far.streams.set_trunks([(TrunkKey::of("near"), peer)].into());
+    assert!(far.streams.certificate(&inbound).unwrap().valid_under.contains(&ca));
+}
+
+#[tokio::test]
 async fn a_changed_pin_closes_the_connection_that_the_old_one_admitted() {
     let mut near = bench();
     let mut far = bench();

@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use holdline_types::{CertificatePolicy, PeerCertificate, TrunkKey};
+use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -31,13 +32,49 @@ pub struct TlsPeer {
 
 pub(super) type TlsPeers = BTreeMap<TrunkKey, TlsPeer>;
 
+/// The certificate chain of an open connection. A trunk may get its CA after the handshake, so the
+/// chain is examined again when it is next needed.
+#[derive(Debug)]
+pub(super) struct PresentedChain {
+    chain: Vec<CertificateDer<'static>>,
+    /// The result of the last examination, with the version of the trunks' CAs at that time.
+    examined: Mutex<Option<(u64, Arc<PeerCertificate>)>>,
+}
+
+impl PresentedChain {
+    pub(super) fn new(chain: &[CertificateDer<'_>]) -> Self {
+        let chain = chain.iter().map(|der| der.clone().into_owned()).collect();
+        Self { chain, examined: Mutex::default() }
+    }
+
+    /// Describes the certificate. It stays valid under the CAs that have accepted it before.
+    pub(super) fn certificate(
+        &self,
+        node: &Tls,
+        trunks: &TlsPeers,
+        ca_version: u64,
+    ) -> Option<Arc<PeerCertificate>> {
+        let mut examined = self.examined.lock();
+        let mut accepted_by: &[Option<String>] = &[];
+        if let Some((version, known)) = &*examined {
+            if *version >= ca_version {
+                return Some(Arc::clone(known));
+            }
+            accepted_by = &known.valid_under;
+        }
+        let mut certificate = examine(&self.chain, node, trunks)?;
+        certificate.valid_under.extend_from_slice(accepted_by);
+        certificate.valid_under.sort();
+        certificate.valid_under.dedup();
+        let certificate = Arc::new(certificate);
+        *examined = Some((ca_version, Arc::clone(&certificate)));
+        Some(certificate)
+    }
+}
+
 /// Describes the certificate that a peer has presented, checking it against the CAs of the node and
 /// of each trunk.
-pub(super) fn examine(
-    chain: &[CertificateDer<'_>],
-    node: &Tls,
-    trunks: &TlsPeers,
-) -> Option<PeerCertificate> {
+fn examine(chain: &[CertificateDer<'_>], node: &Tls, trunks: &TlsPeers) -> Option<PeerCertificate> {
     let (leaf, intermediates) = chain.split_first()?;
     let of_trunks = trunks.values().filter(|trunk| trunk.server.ca.is_some());
     let mut authorities: BTreeMap<_, _> =

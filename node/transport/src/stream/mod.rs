@@ -33,11 +33,12 @@ mod revocation;
 mod table;
 mod tls;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -52,6 +53,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, info};
 
 use connection::{Connection, ConnectionEnd};
+use identity::PresentedChain;
 use table::{ConnectionHandle, ConnectionTable, ListenerHandle};
 
 use crate::{ConnectionPermit, ConnectionQuota, QuotaOptions};
@@ -109,6 +111,8 @@ struct StreamsShared {
     peers: RwLock<Option<Arc<dyn KnownPeers>>>,
     tls: Tls,
     trunks: ArcSwap<identity::TlsPeers>,
+    /// Incremented after `trunks` has gained a CA.
+    ca_version: AtomicU64,
     /// Never held across an await.
     table: RwLock<ConnectionTable>,
     packets: mpsc::Sender<Packet>,
@@ -150,6 +154,7 @@ impl Streams {
             options: Arc::new(options),
             tls,
             trunks: ArcSwap::default(),
+            ca_version: AtomicU64::new(0),
             table: RwLock::default(),
             packets,
             unsent,
@@ -176,6 +181,10 @@ impl Streams {
     pub fn set_trunks(&self, trunks: BTreeMap<TrunkKey, TlsPeer>) {
         let new = Arc::new(trunks);
         let old = self.inner.trunks.swap(Arc::clone(&new));
+        let known: BTreeSet<_> = old.values().map(|trunk| &trunk.server.ca).collect();
+        if new.values().any(|trunk| !known.contains(&trunk.server.ca)) {
+            self.inner.ca_version.fetch_add(1, Ordering::SeqCst);
+        }
         self.inner
             .read()
             .close_trunks(|key| new.get(&key).is_some_and(|trunk| old.get(&key) != Some(trunk)));
@@ -280,7 +289,8 @@ impl Streams {
     /// none.
     #[must_use]
     pub fn certificate(&self, flow: &Flow) -> Option<Arc<PeerCertificate>> {
-        self.inner.read().get(flow)?.certificate.get().cloned()
+        let presented = Arc::clone(&self.inner.read().get(flow)?.certificate);
+        self.inner.examine(presented.get()?)
     }
 
     /// Returns whether this connection is open.
@@ -346,20 +356,23 @@ impl StreamsShared {
     /// Records the certificate that a peer has presented. Returns whether a CA of the node or of a
     /// trunk has issued it, or a trunk has pinned it.
     fn certify(&self, connection: &Connection, chain: Option<&[CertificateDer<'_>]>) -> bool {
+        let Some(chain) = chain else { return false };
+        let presented = connection.handle.certificate.get_or_init(|| PresentedChain::new(chain));
+        let Some(shown) = self.examine(presented) else { return false };
         let trunks = self.trunks.load();
-        let Some(shown) = chain.and_then(|chain| identity::examine(chain, &self.tls, &trunks))
-        else {
-            return false;
-        };
         let is_trusted = !shown.valid_under.is_empty()
             || trunks.values().any(|trunk| trunk.server.fingerprints.contains(&shown.fingerprint))
             || self.peers().is_some_and(|peers| peers.is_pinned(&shown.fingerprint));
         if !is_trusted {
             debug!(flow = %connection.flow, names = ?shown.names, "untrusted client certificate");
         }
-        // This cannot fail, because a connection has only one handshake.
-        let _known = connection.handle.certificate.set(Arc::new(shown));
         is_trusted
+    }
+
+    fn examine(&self, presented: &PresentedChain) -> Option<Arc<PeerCertificate>> {
+        // The version is read first, so that a result never has a newer one than its CAs.
+        let ca_version = self.ca_version.load(Ordering::SeqCst);
+        presented.certificate(&self.tls, &self.trunks.load(), ca_version)
     }
 
     fn enqueue(&self, flow: Flow, handle: &ConnectionHandle, bytes: Bytes) -> StreamOutcome {

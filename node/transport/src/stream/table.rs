@@ -10,10 +10,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use holdline_types::{Flow, PeerCertificate, Transport, TrunkKey};
+use holdline_types::{Flow, Transport, TrunkKey};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::identity::PresentedChain;
 use crate::ConnectionPermit;
 
 /// All listeners and connections of a node.
@@ -46,7 +47,7 @@ pub(super) struct ConnectionHandle {
     /// Whether the peer opened the connection.
     is_inbound: bool,
     /// The peer's certificate. Set when the handshake completes.
-    pub(super) certificate: Arc<OnceLock<Arc<PeerCertificate>>>,
+    pub(super) certificate: Arc<OnceLock<PresentedChain>>,
     /// The port in the top Via of the first message, if that was a request. It tells the SIP agents
     /// on one host apart (RFC 5923 section 5).
     pub(super) via_port: Arc<OnceLock<Option<u16>>>,
