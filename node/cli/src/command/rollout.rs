@@ -104,8 +104,7 @@ pub(super) fn run<C: Change>(
     check_resumption(&steps)?;
     confirm(target, &steps, output)?;
     let mut stopped = None;
-    for (index, step) in steps.iter_mut().enumerate() {
-        let observe = if index + 1 < clusters.len() { observe } else { Duration::ZERO };
+    for step in &mut steps {
         if let Err(error) = step.apply(change, query, observe, output) {
             stopped = Some((step.report.cluster.clone(), error));
             break;
