@@ -184,18 +184,37 @@ impl Committed {
         Some(format!("committed: the calls of {host} in slot {slot} diverged at entry {index}"))
     }
 
-    /// Returns the entry that a quorum stores at the next index. Either half of a joint membership
-    /// is enough, because the leader may already use the membership that follows it.
+    /// Returns the entry that a quorum stores at the next index.
     fn on_quorum(&self, index: u64) -> Option<Bytes> {
-        let is_quorum = |hosts: &BTreeSet<HostId>| {
-            self.voters.iter().any(|voters| {
-                let votes = hosts.iter().filter(|host| voters.contains(&config::node_id(host.0)));
-                votes.count() * 2 > voters.len()
-            })
-        };
-        let mut versions = self.entries.get(&index)?.iter();
-        versions.find_map(|(entry, hosts)| is_quorum(hosts).then(|| entry.clone()))
+        let versions = self.entries.get(&index)?;
+        let mut all = versions.iter();
+        let found = all.find(|(_, hosts)| is_quorum(&self.voters, hosts));
+        let found = found.or_else(|| {
+            versions.iter().find(|(_, hosts)| self.is_quorum_of_next_membership(index, hosts))
+        });
+        found.map(|(entry, _)| entry.clone())
     }
+
+    /// Returns whether `hosts` store a membership at or after `index`, as a quorum of it. A leader
+    /// uses a membership as soon as it has appended it, and adds or removes one voter in one step.
+    fn is_quorum_of_next_membership(&self, index: u64, hosts: &BTreeSet<HostId>) -> bool {
+        // Only a replay can decode an entry, and the reference must not run ahead.
+        let Ok(mut scratch) = Self::new(0) else { return false };
+        let mut following = self.entries.range(index..).flat_map(|(_, versions)| versions);
+        following.any(|(entry, holders)| {
+            let voters = scratch.replay.apply(entry).ok().and_then(|replayed| replayed.voters);
+            voters.is_some_and(|voters| is_quorum(&voters, &(holders & hosts)))
+        })
+    }
+}
+
+/// Either half of a joint membership is enough, because the leader may already use the membership
+/// that follows it.
+fn is_quorum(membership: &[BTreeSet<NodeId>], hosts: &BTreeSet<HostId>) -> bool {
+    membership.iter().any(|voters| {
+        let votes = hosts.iter().filter(|host| voters.contains(&config::node_id(host.0)));
+        votes.count() * 2 > voters.len()
+    })
 }
 
 #[cfg(test)]
