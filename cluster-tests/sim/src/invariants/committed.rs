@@ -195,15 +195,16 @@ impl Committed {
         found.map(|(entry, _)| entry.clone())
     }
 
-    /// Returns whether `hosts` store a membership at or after `index`, as a quorum of it. A leader
-    /// uses a membership as soon as it has appended it, and adds or removes one voter in one step.
+    /// Returns whether `hosts` are a quorum of a membership that one of them stores at or after
+    /// `index`. A leader uses a membership as soon as it has appended it, also for earlier entries,
+    /// and adds or removes one voter in one step.
     fn is_quorum_of_next_membership(&self, index: u64, hosts: &BTreeSet<HostId>) -> bool {
         // Only a replay can decode an entry, and the reference must not run ahead.
         let Ok(mut scratch) = Self::new(0) else { return false };
         let mut following = self.entries.range(index..).flat_map(|(_, versions)| versions);
         following.any(|(entry, holders)| {
             let voters = scratch.replay.apply(entry).ok().and_then(|replayed| replayed.voters);
-            voters.is_some_and(|voters| is_quorum(&voters, &(holders & hosts)))
+            voters.is_some_and(|voters| !holders.is_disjoint(hosts) && is_quorum(&voters, hosts))
         })
     }
 }
