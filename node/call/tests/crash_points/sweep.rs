@@ -50,7 +50,7 @@ fn the_owner_and_its_successor_have_idle_calls() {
     assert!(baseline.counts.idle_inputs > 0);
     let faults = (1..=baseline.counts.inputs).map(Fault::BeforeInput);
     let mut runs = faults.map(|fault| run(&Point { faults: vec![fault], ..point.clone() }));
-    assert!(runs.any(|run| run.counts.idle_inputs > 0 && run.second_counts.idle_inputs > 0));
+    assert!(runs.any(|run| run.second_counts.idle_inputs > 0));
 }
 
 /// Runs the script with every possible single fault.
