@@ -185,7 +185,13 @@ impl RaftParts {
         let (publish, leadership) = watch::channel(Leadership::default());
         let rules = LeaseTimes::of(tuning);
         let failure_detector = FailureDetector::new(rules, peers.max_lease().clone(), clock::now());
-        let early = EarlyCommits::new(&raft, waiters, pending.clone(), tuning.early_commit_wait);
+        let early = EarlyCommits::new(
+            &raft,
+            waiters,
+            pending.clone(),
+            tuning.early_commit_wait,
+            tasks.clone(),
+        );
         let early = Arc::new(early);
         let lease = Lease::new(pending, rules.applies_within());
         let proposed = ProposalCount::default();

@@ -17,6 +17,7 @@ use holdline_model::NodeId;
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use tokio::time::timeout;
+use tokio_util::task::TaskTracker;
 
 use crate::leadership::RaftObserver;
 use crate::store::{AppliedBatch, BatchWatch, PendingSyncs, Waiters};
@@ -30,6 +31,7 @@ pub(crate) struct EarlyCommits {
     observer: RaftObserver,
     waiters: Waiters,
     syncs: PendingSyncs,
+    tasks: TaskTracker,
     /// See [`crate::RaftTuning::early_commit_wait`].
     min_wait: Duration,
     /// The last entry that this node has reported as synced.
@@ -55,12 +57,14 @@ impl EarlyCommits {
         waiters: Waiters,
         syncs: PendingSyncs,
         min_wait: Duration,
+        tasks: TaskTracker,
     ) -> Self {
         Self {
             raft: raft.clone(),
             observer: RaftObserver::new(raft),
             waiters,
             syncs,
+            tasks,
             min_wait,
             reported: Mutex::default(),
             late_at: Mutex::default(),
@@ -84,7 +88,7 @@ impl EarlyCommits {
         write: impl Future<Output = ProposeResponse> + Send + 'static,
     ) -> ProposeResponse {
         // The write outlives the response, because openraft logs a warning for an abandoned one.
-        let write = tokio::spawn(write);
+        let write = self.tasks.spawn(write);
         let reportable = async {
             let entry = (&mut watch.synced).await.ok()?;
             self.observer.is_quorum_with(follower, entry).await.then_some(entry)
