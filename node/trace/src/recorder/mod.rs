@@ -104,7 +104,7 @@ impl Recorder {
                 }
                 // If several calls share a trace, the newest must be processed last so that it
                 // determines the summary.
-                calls.sort_by_key(|call| call.started);
+                calls.sort_by_cached_key(|call| call.started);
                 calls.into_iter().for_each(|call| self.recovered(at, handover, call));
             }
             Observation::Lost(slot) => self.lost(at, slot),
