@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_storage::StateStore;
+use holdline_storage::tables::CHECKPOINT_DUE_BYTES;
 use tokio::sync::SetOnce;
 use tokio_util::task::TaskTracker;
 
@@ -15,7 +16,7 @@ use crate::{RaftTuning, clock, offload};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The disk space that a checkpoint needs beyond the log's headroom. It covers one that is due.
-const MIN_FREE_BYTES: u64 = 16 << 20;
+const MIN_FREE_BYTES: u64 = CHECKPOINT_DUE_BYTES as u64;
 
 /// The checkpoints of this node's state. Clones share state.
 #[derive(Clone, Debug)]

@@ -20,7 +20,7 @@ use crate::engine::{DeferredEngine, Durability, Engine, EngineBatch, Table};
 use crate::tables::{StateError, applied_key, calls, limits};
 
 /// A checkpoint is due when the changes since the last one take this many bytes.
-const DUE_BYTES: usize = 16 << 20;
+pub const CHECKPOINT_DUE_BYTES: usize = 16 << 20;
 
 /// A checkpoint is due after at most this many commits and commands, which a restart replays.
 const DUE_COMMANDS: u64 = 50_000;
@@ -120,7 +120,7 @@ impl Checkpointer {
 
     pub(crate) fn is_due(&self) -> bool {
         let pending = self.pending.lock();
-        pending.commands >= pending.due_commands || self.bytes(&pending) >= DUE_BYTES
+        pending.commands >= pending.due_commands || self.bytes(&pending) >= CHECKPOINT_DUE_BYTES
     }
 
     pub(crate) fn is_overdue(&self) -> bool {

@@ -42,6 +42,7 @@ pub(crate) use cdr_erasures::apply_erasures;
 pub use cdr_gaps::{CdrBatch, CdrBatchError, CdrRange};
 pub(crate) use cdr_gaps::{gaps_of, lost_cdrs, omitted_cdrs, reconcile_cdrs};
 pub use cdr_index::{IndexBacklog, IndexState, OldestCdrs};
+pub use checkpoint::CHECKPOINT_DUE_BYTES;
 pub use error::{CdrReadError, StateError};
 pub use query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 pub use reader::StateReader;
