@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use crate::leadership::RaftObserver;
-use crate::store::{AppliedBatch, BatchWatch, PendingSyncs, Waiters};
+use crate::store::{AppliedBatch, BatchWatch, PendingSyncs, SyncWatch, Waiters};
 use crate::types::{CommandBatch, LogId, Vote};
 use crate::wire::ProposeResponse;
 use crate::{RaftInstance, clock};
@@ -84,7 +84,7 @@ impl EarlyCommits {
     pub(super) async fn lead(
         &self,
         follower: NodeId,
-        mut watch: BatchWatch,
+        mut watch: SyncWatch,
         write: impl Future<Output = ProposeResponse> + Send + 'static,
     ) -> ProposeResponse {
         // The write outlives the response, because openraft logs a warning for an abandoned one.
@@ -104,8 +104,8 @@ impl EarlyCommits {
     }
 
     /// On the leader: watches a batch that is about to be appended, unless a copy is watched.
-    pub(super) fn watch_forwarded(&self, batch: &CommandBatch) -> Option<BatchWatch> {
-        self.waiters.watch(batch)
+    pub(super) fn watch_forwarded(&self, batch: &CommandBatch) -> Option<SyncWatch> {
+        self.waiters.watch_sync(batch)
     }
 
     /// On a follower: watches a batch that is about to be sent, unless this node would be slower
@@ -126,7 +126,7 @@ impl EarlyCommits {
         entry: LogId,
         took: Duration,
     ) -> Option<ProposeResponse> {
-        let BatchWatch { synced, applied, .. } = &mut watch;
+        let BatchWatch { sync: SyncWatch { synced, .. }, applied } = &mut watch;
         let commit = async {
             if synced.await == Ok(entry) {
                 self.commit(entry).await;

@@ -31,4 +31,4 @@ pub use mark::applied_index;
 pub use replay::{Replay, ReplayedEntry};
 pub(crate) use snapshot::{ArrivingSnapshot, SnapshotReception, Snapshots};
 pub(crate) use syncs::PendingSyncs;
-pub(crate) use waiters::{AppliedBatch, BatchWatch, Waiters};
+pub(crate) use waiters::{AppliedBatch, BatchWatch, SyncWatch, Waiters};

@@ -34,9 +34,15 @@ struct Waiter {
 /// The notifications for one batch. Each is for the first entry that qualifies.
 #[derive(Debug)]
 pub(crate) struct BatchWatch {
-    pub(crate) synced: oneshot::Receiver<LogId>,
+    pub(crate) sync: SyncWatch,
     /// Completes when the entry is visible in the state.
     pub(crate) applied: oneshot::Receiver<AppliedBatch>,
+}
+
+/// The notification that a batch is synced. The batch is watched until this is dropped.
+#[derive(Debug)]
+pub(crate) struct SyncWatch {
+    pub(crate) synced: oneshot::Receiver<LogId>,
     waiters: Waiters,
     key: u64,
 }
@@ -63,18 +69,31 @@ impl Waiters {
     /// Watches `batch` until the result is dropped. Returns `None` if the batch is empty or is
     /// already watched.
     pub(crate) fn watch(&self, batch: &CommandBatch) -> Option<BatchWatch> {
+        let (on_applied, applied) = oneshot::channel();
+        Some(BatchWatch { sync: self.register(batch, Some(on_applied))?, applied })
+    }
+
+    /// Like [`Self::watch`], but only for the sync, so that apply does not copy the replies.
+    pub(crate) fn watch_sync(&self, batch: &CommandBatch) -> Option<SyncWatch> {
+        self.register(batch, None)
+    }
+
+    fn register(
+        &self,
+        batch: &CommandBatch,
+        applied: Option<oneshot::Sender<AppliedBatch>>,
+    ) -> Option<SyncWatch> {
         let key = ids(batch).next()?;
         let mut batches = self.batches.lock();
         let Entry::Vacant(vacant) = batches.entry(key) else { return None };
         let (on_synced, synced) = oneshot::channel();
-        let (on_applied, applied) = oneshot::channel();
         vacant.insert(Waiter {
             seen: batch.seen,
             ids: ids(batch).collect(),
             synced: Some(on_synced),
-            applied: Some(on_applied),
+            applied,
         });
-        Some(BatchWatch { synced, applied, waiters: self.clone(), key })
+        Some(SyncWatch { synced, waiters: self.clone(), key })
     }
 
     /// Returns the notice for an entry that this node appends while its vote is `vote`.
@@ -111,7 +130,7 @@ impl Waiters {
     }
 }
 
-impl Drop for BatchWatch {
+impl Drop for SyncWatch {
     fn drop(&mut self) {
         self.waiters.batches.lock().remove(&self.key);
     }
@@ -143,7 +162,7 @@ mod tests {
     #[test]
     fn an_entry_that_a_later_leader_delivers_is_not_reported_as_synced() {
         let waiters = Waiters::new(NodeId(2));
-        let mut watch = waiters.watch(&batch(3, &[7])).unwrap();
+        let mut watch = waiters.watch_sync(&batch(3, &[7])).unwrap();
         let id = LogId::new(LeaderId { term: 2, node_id: NodeId(1) }, 4);
         let entry = LogEntry::new(id, EntryPayload::Normal(batch(3, &[7])));
         for later in [Vote::new_committed(4, NodeId(1)), Vote::new_committed(2, NodeId(3))] {
@@ -153,6 +172,13 @@ mod tests {
         assert!(watch.synced.try_recv().is_err(), "the entry is only queued");
         notice.send();
         assert_eq!(watch.synced.try_recv(), Ok(id));
+    }
+
+    #[test]
+    fn apply_sends_no_replies_to_a_watch_for_the_sync() {
+        let waiters = Waiters::new(NodeId(1));
+        let _watch = waiters.watch_sync(&batch(3, &[7])).unwrap();
+        assert!(waiters.applying(&batch(3, &[7])).is_none());
     }
 
     #[test]
