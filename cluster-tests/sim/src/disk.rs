@@ -12,7 +12,7 @@ use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_storage::engine::{
     DiskFault, Durability, Engine, EngineBatch, EngineError, KeyRange, Op, Read, ScanOrder, Visit,
 };
-use holdline_storage::{MemoryEngine, StateReader, Table};
+use holdline_storage::{LogStore, MemoryEngine, StateReader, Table};
 use parking_lot::Mutex;
 
 use crate::net::HostId;
@@ -30,8 +30,8 @@ pub trait DiskObserver: Send + Sync {
     /// applied mark `mark`.
     fn stored(&self, host: HostId, mark: &[u8], hash: StateHash);
 
-    /// Called when a node has opened its state.
-    fn opened(&self, host: HostId, state: StateReader);
+    /// Called when a node has opened its state and its log.
+    fn opened(&self, host: HostId, state: StateReader, log: LogStore);
 
     /// Called when a node may have applied entries, which writes nothing to its disk.
     fn observe(&self, host: HostId);
@@ -117,9 +117,9 @@ impl Disk {
         Self::new(self.host, Arc::clone(&self.observer))
     }
 
-    /// Shows the observer the state that the node has opened on this disk.
-    pub fn opened(&self, state: StateReader) {
-        self.observer.opened(self.host, state);
+    /// Shows the observer the state and the log that the node has opened on this disk.
+    pub fn opened(&self, state: StateReader, log: LogStore) {
+        self.observer.opened(self.host, state, log);
     }
 
     /// Lets the observer check what the node has applied. The caller must hold no lock of the state.

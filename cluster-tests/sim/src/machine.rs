@@ -66,12 +66,12 @@ impl Machine for SimMachine {
         let engine = Arc::new(self.disk.clone());
         let snapshots = SnapshotStore::open(&data_dir.snapshots_path())?;
         let state = StateStore::open(engine.clone(), group, &snapshots)?;
-        self.disk.opened(state.reader());
         let queued = Arc::new(Notify::new());
         let wake = Arc::clone(&queued);
         let options = LogOptions::default();
         let wake = Box::new(move || wake.notify_one());
         let log = LogStore::open_without_thread(engine, group, options, wake)?;
+        self.disk.opened(state.reader(), log.clone());
         tasks.spawn(sync(log.clone(), self.disk.clone(), queued));
         let lease = data_dir.lease();
         let cluster_id = data_dir.cluster_id();

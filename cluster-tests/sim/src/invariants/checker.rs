@@ -10,7 +10,7 @@ use holdline_kit::check::{CommitFirst, at_first_address};
 use holdline_kit::peer::UaMessage;
 use holdline_model::Command;
 use holdline_raft::applied_index;
-use holdline_storage::StateReader;
+use holdline_storage::{LogStore, StateReader};
 use parking_lot::Mutex;
 
 use crate::config;
@@ -166,9 +166,11 @@ impl Checker {
         }
     }
 
-    /// Drops the nodes' states, whose disks refer to this checker.
+    /// Drops the nodes' states and logs, whose disks refer to this checker.
     pub fn forget_nodes(&self) {
-        self.0.lock().watched.clear();
+        let mut state = self.0.lock();
+        state.watched.clear();
+        state.committed.logs.clear();
     }
 }
 
@@ -190,10 +192,11 @@ impl DiskObserver for Checker {
         state.violations.extend(violation);
     }
 
-    fn opened(&self, host: HostId, state: StateReader) {
+    fn opened(&self, host: HostId, state: StateReader, log: LogStore) {
         let index = |state: &StateReader| applied_index(&state.applied()?).ok();
         let checkpoint = index(&state);
         let mut checker = self.0.lock();
+        checker.committed.logs.insert(host, log);
         let before = checker.watched.insert(host, Watched { state, mark: None, compare_at_ms: 0 });
         let applied = before.and_then(|before| index(&before.state));
         checker.replays += usize::from(checkpoint.is_some() && checkpoint < applied);

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_model::{CallChange, Command, GroupId, NodeId, Reply};
-use holdline_raft::{Replay, applied_index};
-use holdline_storage::{SnapshotStore, StateReader, StateStore};
+use holdline_raft::{Replay, applied_index, entry_voters};
+use holdline_storage::{LogStore, SnapshotStore, StateReader, StateStore};
 use tempfile::TempDir;
 
 use super::balance::Charges;
@@ -26,6 +26,8 @@ use crate::net::HostId;
 pub struct Committed {
     /// The voters of the last membership replayed. A joint membership has two sets.
     pub voters: Vec<BTreeSet<NodeId>>,
+    /// The log that each node opened last, including the entries that it has not synced.
+    pub logs: BTreeMap<HostId, LogStore>,
     replay: Replay,
     disk: Disk,
     /// The index of the last entry replayed.
@@ -57,7 +59,7 @@ impl DiskObserver for NoObserver {
     fn durable(&self, _host: HostId, _index: u64, _entry: &Bytes) {}
     fn removed(&self, _host: HostId, _from: u64, _to: u64, _purged: bool) {}
     fn stored(&self, _host: HostId, _mark: &[u8], _hash: StateHash) {}
-    fn opened(&self, _host: HostId, _state: StateReader) {}
+    fn opened(&self, _host: HostId, _state: StateReader, _log: LogStore) {}
     fn observe(&self, _host: HostId) {}
 }
 
@@ -75,6 +77,7 @@ impl Committed {
         let state = StateStore::open(Arc::new(disk.clone()), GroupId(0), &snapshots)?;
         Ok(Self {
             voters: vec![(0..nodes).map(config::node_id).collect()],
+            logs: BTreeMap::new(),
             replay: Replay::new(state),
             disk,
             index: None,
@@ -190,29 +193,29 @@ impl Committed {
         let mut all = versions.iter();
         let found = all.find(|(_, hosts)| is_quorum(&self.voters, hosts));
         let found = found.or_else(|| {
-            versions.iter().find(|(_, hosts)| self.is_quorum_of_next_membership(index, hosts))
+            versions.iter().find(|(entry, hosts)| {
+                self.memberships_from(index, entry).iter().any(|voters| is_quorum(voters, hosts))
+            })
         });
         found.map(|(entry, _)| entry.clone())
     }
 
-    /// Returns whether `hosts` are a quorum of a membership that one of them stores at or after
-    /// `index`. A leader uses a membership as soon as it has appended it, also for earlier entries,
-    /// and adds or removes one voter in one step.
-    fn is_quorum_of_next_membership(&self, index: u64, hosts: &BTreeSet<HostId>) -> bool {
-        // Only a replay can decode an entry, and the reference must not run ahead.
-        let Ok(mut scratch) = Self::new(0) else { return false };
-        let mut following = self.entries.range(index..).flat_map(|(_, versions)| versions);
-        following.any(|(entry, holders)| {
-            let voters = scratch.replay.apply(entry).ok().and_then(|replayed| replayed.voters);
-            voters.is_some_and(|voters| !holders.is_disjoint(hosts) && is_quorum(&voters, hosts))
-        })
+    /// Returns the memberships at or after `index` in the logs that have `entry` there. A leader uses
+    /// a membership as soon as it has appended it: before the sync, and for earlier entries too.
+    fn memberships_from(&self, index: u64, entry: &Bytes) -> Vec<Vec<BTreeSet<NodeId>>> {
+        self.logs
+            .values()
+            .filter_map(|log| log.read(index..u64::MAX, usize::MAX).ok())
+            .filter(|tail| tail.first().is_some_and(|(_, first)| first == entry))
+            .flatten()
+            .filter_map(|(_, bytes)| entry_voters(&bytes))
+            .collect()
     }
 }
 
-/// Either half of a joint membership is enough, because the leader may already use the membership
-/// that follows it.
+/// Returns whether `hosts` include a majority of the voters, in both halves of a joint membership.
 fn is_quorum(membership: &[BTreeSet<NodeId>], hosts: &BTreeSet<HostId>) -> bool {
-    membership.iter().any(|voters| {
+    membership.iter().all(|voters| {
         let votes = hosts.iter().filter(|host| voters.contains(&config::node_id(host.0)));
         votes.count() * 2 > voters.len()
     })
@@ -221,6 +224,7 @@ fn is_quorum(membership: &[BTreeSet<NodeId>], hosts: &BTreeSet<HostId>) -> bool 
 #[cfg(test)]
 mod tests {
     use holdline_model::Format;
+    use holdline_storage::{LogOptions, MemoryEngine};
 
     use super::*;
 
@@ -253,6 +257,43 @@ mod tests {
         assert!(committed.applied(HostId(0), &mark(0)).unwrap().is_empty());
         let of_term_two = [Format::OLDEST.0, 2, 1, 0];
         assert!(committed.applied(HostId(2), &of_term_two).unwrap_err().contains("another entry"));
+    }
+
+    /// Returns a log with `first` and a membership of the nodes 1 to 3, neither of them synced.
+    fn log_with_three_voters(first: Bytes) -> LogStore {
+        // The header, one set of three voters, and three members.
+        let mut membership = vec![Format::OLDEST.0, 1, 1, 1, 2, 1, 3, 1, 2, 3, 3];
+        for node in 1..=3 {
+            // The ID, the address 10.0.0.x:1, the PoP and the role.
+            membership.extend([node, 0, 0, 10, 0, 0, node, 1, 1, b'a', 0]);
+        }
+        let engine = Arc::new(MemoryEngine::new());
+        let options = LogOptions::default();
+        let log = LogStore::open_without_thread(engine, GroupId(0), options, Box::new(|| {}));
+        let log = log.unwrap();
+        log.append(vec![(0, first), (1, Bytes::from(membership))], Box::new(|_| {})).unwrap();
+        log
+    }
+
+    #[test]
+    fn an_unsynced_membership_counts_for_the_entries_before_it_in_its_log() {
+        let mut committed = Committed::new(4).unwrap();
+        committed.logs.insert(HostId(0), log_with_three_voters(entry(0)));
+        committed.durable(HostId(1), 0, &entry(0));
+        assert_eq!(committed.on_quorum(0), None, "an unsynced copy of the entry does not count");
+        committed.durable(HostId(2), 0, &entry(0));
+        assert_eq!(committed.on_quorum(0), Some(entry(0)));
+        let of_term_two = Bytes::from(vec![Format::OLDEST.0, 2, 1, 0, 0]);
+        committed.logs.insert(HostId(0), log_with_three_voters(of_term_two));
+        assert_eq!(committed.on_quorum(0), None, "the membership follows another entry");
+    }
+
+    #[test]
+    fn a_joint_membership_needs_a_majority_of_both_halves() {
+        let joint: [BTreeSet<NodeId>; 2] =
+            [[0, 1, 2], [0, 3, 4]].map(|half| half.map(config::node_id).into());
+        assert!(!is_quorum(&joint, &BTreeSet::from([0, 1].map(HostId))));
+        assert!(is_quorum(&joint, &BTreeSet::from([0, 1, 3].map(HostId))));
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub(crate) use checkpoints::Checkpoints;
 pub(crate) use log::LogStorage;
 pub(crate) use machine::{StateMachine, is_quick};
 pub use mark::applied_index;
-pub use replay::{Replay, ReplayedEntry};
+pub use replay::{Replay, ReplayedEntry, entry_voters};
 pub(crate) use snapshot::{ArrivingSnapshot, SnapshotReception, Snapshots};
 pub(crate) use syncs::PendingSyncs;
 pub(crate) use waiters::{AppliedBatch, BatchWatch, SyncWatch, Waiters};

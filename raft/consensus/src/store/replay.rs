@@ -78,6 +78,15 @@ impl Replay {
     }
 }
 
+/// Returns the voters of an encoded log entry, or `None` unless it decodes as a membership. A joint
+/// membership has two sets.
+#[must_use]
+pub fn entry_voters(entry: &[u8]) -> Option<Vec<BTreeSet<NodeId>>> {
+    let entry: LogEntry = from_bytes(entry).ok()?;
+    let EntryPayload::Membership(membership) = entry.payload else { return None };
+    Some(membership.get_joint_config().clone())
+}
+
 impl ReplayedEntry {
     /// Returns the commands that were not rejected, including duplicates.
     pub fn accepted(&self) -> impl Iterator<Item = &(Command, Reply)> {
