@@ -1,5 +1,6 @@
 //! The open traces. That of an established call is kept encoded, in a third of the memory, until its
-//! next entry.
+//! next entry. A trace holds values from the network and must never stop a node, so one that does not
+//! decode is discarded.
 
 use std::collections::HashMap;
 
@@ -8,8 +9,6 @@ use holdline_model::Millis;
 
 use super::open_trace::{OpenTrace, SILENT_CALL_MS};
 use crate::TraceId;
-
-const READS_BACK: &str = "what was encoded can be decoded";
 
 /// Invariant: no trace is in both maps.
 #[derive(Debug, Default)]
@@ -29,7 +28,7 @@ impl TraceTable {
 
     pub(super) fn get_mut(&mut self, trace: TraceId) -> Option<&mut OpenTrace> {
         if !self.awake.contains_key(&trace) {
-            self.awake.insert(trace, decode(&self.idle.remove(&trace)?).expect(READS_BACK));
+            self.awake.insert(trace, decode(&self.idle.remove(&trace)?).ok()?);
         }
         self.awake.get_mut(&trace).map(|open| &mut **open)
     }
@@ -55,10 +54,10 @@ impl TraceTable {
         mut close: impl FnMut(&mut OpenTrace),
     ) {
         self.idle.retain(|_, bytes| {
-            let last_entry = decode_prefix::<Millis>(bytes).expect(READS_BACK);
+            let last_entry = decode_prefix::<Millis>(bytes).unwrap_or(now);
             let is_over = closes_all || now.0.abs_diff(last_entry.0) > SILENT_CALL_MS;
-            if is_over {
-                close(&mut decode::<OpenTrace>(bytes).expect(READS_BACK));
+            if is_over && let Ok(mut open) = decode::<OpenTrace>(bytes) {
+                close(&mut open);
             }
             !is_over
         });
@@ -70,7 +69,7 @@ impl TraceTable {
             if open.is_quiet(now)
                 && let Ok(bytes) = encode(&**open)
             {
-                self.idle.insert(*trace, bytes.into());
+                self.idle.insert(*trace, bytes.as_slice().into());
                 return false;
             }
             true
@@ -99,13 +98,5 @@ mod tests {
         table.sweep(Millis(SILENT_CALL_MS + 1), false, |open| closed.push(open.summary.trace));
         assert_eq!(closed, [2, 1].map(TraceId));
         assert_eq!(table.len(), 0);
-    }
-
-    #[test]
-    #[should_panic(expected = "what was encoded can be decoded")]
-    fn a_quiet_trace_that_does_not_decode_is_not_dropped_silently() {
-        let mut table = TraceTable::default();
-        table.idle.insert(TraceId(1), Box::default());
-        table.get_mut(TraceId(1));
     }
 }
