@@ -259,8 +259,12 @@ impl Change for Documents<'_> {
         view
     }
 
-    fn print_plan(view: &ConfigChangedView, output: &mut Console) -> Result<(), CliError> {
-        print_change(view.clone(), true, output)
+    fn print_plan(
+        view: &ConfigChangedView,
+        is_dry_run: bool,
+        output: &mut Console,
+    ) -> Result<(), CliError> {
+        print_rollout_plan(view, is_dry_run, output)
     }
 }
 
@@ -328,23 +332,45 @@ pub(super) fn change(
     print_change(changed, options.dry_run, output)
 }
 
+/// Prints a cluster's plan. A change that is about to be made has no outcome yet.
+pub(super) fn print_rollout_plan(
+    planned: &ConfigChangedView,
+    is_dry_run: bool,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    if is_dry_run || planned.changes.is_empty() {
+        return print_change(planned.clone(), true, output);
+    }
+    print_impact(planned, true, output)
+}
+
+/// Prints the plan of a configuration change, and the calls that it would have rerouted.
+fn print_impact(
+    changed: &ConfigChangedView,
+    is_dry_run: bool,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    print_plan(&changed.warnings, &changed.changes, &changed.effects, is_dry_run, output)?;
+    if let Some(hour) = changed.rerouted.as_ref().filter(|_| !changed.changes.is_empty()) {
+        let sampled = if hour.sampled { " sampled" } else { "" };
+        output.line(&format!(
+            "{} of {}{sampled} calls in the last hour would have been routed differently",
+            hour.changed, hour.calls
+        ))?;
+        for moved in &hour.moves {
+            output.line(&format!("  {} → {}: {}", moved.from, moved.to, moved.calls))?;
+        }
+    }
+    Ok(())
+}
+
 /// Prints the plan and the outcome of a configuration change.
 pub(super) fn print_change(
     changed: ConfigChangedView,
     is_dry_run: bool,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    print_plan(&changed.warnings, &changed.changes, &changed.effects, is_dry_run, output)?;
-    if let Some(hour) = changed.rerouted.filter(|_| !changed.changes.is_empty()) {
-        let sampled = if hour.sampled { " sampled" } else { "" };
-        output.line(&format!(
-            "{} of {}{sampled} calls in the last hour would have been routed differently",
-            hour.changed, hour.calls
-        ))?;
-        for moved in hour.moves {
-            output.line(&format!("  {} → {}: {}", moved.from, moved.to, moved.calls))?;
-        }
-    }
+    print_impact(&changed, is_dry_run, output)?;
     let version = changed.version;
     output.line(&match (&changed.tenant, is_dry_run, changed.changes.is_empty()) {
         (Some(tenant), _, true) => format!("no changes to tenant {tenant}"),

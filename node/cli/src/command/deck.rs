@@ -12,7 +12,7 @@ use holdline_api::{
 };
 use serde_json::json;
 
-use super::config::{ApplyArgs, change, print_change};
+use super::config::{ApplyArgs, change, print_change, print_rollout_plan};
 use super::rollout::{self, Change, RolloutArgs};
 use crate::error::CliError;
 use crate::human;
@@ -187,9 +187,13 @@ impl Change for Import {
         &view.config
     }
 
-    fn print_plan(view: &DeckChangedView, output: &mut Console) -> Result<(), CliError> {
+    fn print_plan(
+        view: &DeckChangedView,
+        is_dry_run: bool,
+        output: &mut Console,
+    ) -> Result<(), CliError> {
         show_file(&view.file, output)?;
-        print_change(view.config.clone(), true, output)
+        print_rollout_plan(&view.config, is_dry_run, output)
     }
 }
 

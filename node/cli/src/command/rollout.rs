@@ -48,7 +48,12 @@ pub(super) trait Change: Sync {
 
     fn outcome(view: &Self::View) -> &ConfigChangedView;
 
-    fn print_plan(view: &Self::View, output: &mut Console) -> Result<(), CliError>;
+    /// `is_dry_run` is false if the change is made afterwards.
+    fn print_plan(
+        view: &Self::View,
+        is_dry_run: bool,
+        output: &mut Console,
+    ) -> Result<(), CliError>;
 }
 
 /// One cluster's part of a rollout.
@@ -126,11 +131,11 @@ fn plan<C: Change>(
     query: &ConfigQuery,
     output: &mut Console,
 ) -> Result<Vec<Step>, CliError> {
-    let query = ConfigQuery { dry_run: true, ..query.clone() };
+    let dry_run = ConfigQuery { dry_run: true, ..query.clone() };
     let results = in_parallel(clusters, |cluster| -> Result<_, CliError> {
         let client = cluster.client(target)?;
         let (_, health, _) = status::best(&client)?;
-        let view = change.send(&cluster.name, &client, &query)?;
+        let view = change.send(&cluster.name, &client, &dry_run)?;
         let plan = C::outcome(&view).clone();
         let report = Report {
             cluster: cluster.name.clone(),
@@ -162,7 +167,7 @@ fn plan<C: Change>(
         }
         if !target.is_json() {
             output.status(&format!("{name} ("), step.health.status, "):")?;
-            C::print_plan(&view, output)?;
+            C::print_plan(&view, query.dry_run, output)?;
             output.line("")?;
         }
         steps.push(step);

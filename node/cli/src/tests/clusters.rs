@@ -116,6 +116,7 @@ fn nothing_is_changed_unless_every_cluster_accepts_the_plan() {
     let planned = operator.shown("config plan DIR/cluster.toml --clusters us,eu");
     assert!(planned.starts_with("us ("), "{planned}");
     assert_eq!(planned.matches("added: barring \"premium\"").count(), 2, "{planned}");
+    assert_eq!(planned.matches("dry run, nothing was changed").count(), 2, "{planned}");
     let parts = ["gone: no node is reachable", "use --clusters eu,us"];
     operator.fails(&format!("{APPLY} eu,gone,us"), UNREACHABLE, &parts);
     operator.fails(&format!("{APPLY} eu,twin"), USAGE, &["eu and twin are the same cluster"]);
@@ -131,7 +132,9 @@ fn nothing_is_changed_unless_every_cluster_accepts_the_plan() {
 #[test]
 fn a_document_and_a_deck_reach_every_cluster_and_a_second_run_changes_nothing() {
     let (eu, us, operator) = two_clusters(1);
-    has(&operator.shown(&format!("{APPLY} eu,us")), &["eu changed 1 2 us changed 1 2"]);
+    let applied = operator.shown(&format!("{APPLY} eu,us"));
+    has(&applied, &["added: barring \"premium\"", "eu changed 1 2 us changed 1 2"]);
+    assert!(!applied.contains("dry run"), "{applied}");
     for cluster in [&eu, &us] {
         has(&cluster.config().1, &["premium", &cluster.fill_in("NET.31:PORT")]);
     }
