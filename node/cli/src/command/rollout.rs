@@ -260,7 +260,7 @@ impl Step {
         if self.has_changes() {
             pause(observe);
         }
-        let waited = RECOVERY.until(|| {
+        let waited = WaitArgs::seconds(recovery_seconds(observe)).until(|| {
             if self.first_alive(&nodes_behind).is_some() {
                 // Only the response to a change reports which nodes have activated it.
                 let view = change.send(&name, &self.client, &based_on(version))?;
@@ -351,8 +351,11 @@ fn failure(exit_code: u8, error: String) -> CliError {
     CliError::Command { exit_code, error: error.into() }
 }
 
-/// How long a cluster may take to activate a change on all nodes, and to lose a new problem.
-const RECOVERY: WaitArgs = WaitArgs::seconds(if cfg!(test) { 5 } else { 30 });
+/// Returns how long a cluster may take after `observe` to activate a change on all nodes, and to lose
+/// a new problem.
+fn recovery_seconds(observe: Duration) -> u64 {
+    observe.as_secs().saturating_mul(2).clamp(5, 30)
+}
 
 #[cfg(test)]
 mod tests {
@@ -372,6 +375,12 @@ mod tests {
             detail: String::new(),
             next_step: String::new(),
         }
+    }
+
+    #[test]
+    fn the_time_to_recover_is_twice_the_observation_within_bounds() {
+        let observed = [0, 10, 15, 600].map(Duration::from_secs);
+        assert_eq!(observed.map(recovery_seconds), [5, 20, 30, 30]);
     }
 
     #[test]
