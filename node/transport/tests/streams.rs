@@ -518,6 +518,36 @@ async fn a_ca_that_a_trunk_gets_later_vouches_for_an_open_connection() {
 }
 
 #[tokio::test]
+async fn an_open_connection_follows_the_contents_of_a_reloaded_ca_file() {
+    let mut near = bench();
+    let mut far = bench();
+    let theirs = far.sign_own("hub.test");
+    near.streams.set_trunks([(TrunkKey::of("hub"), pinning(theirs))].into());
+    far.verify_clients(ClientCertificates::Optional);
+    let of_trunk = Tls::for_trunk("near");
+    of_trunk.load(&far.files).unwrap();
+    let ca = Some("its CA".to_owned());
+    let server = CertificatePolicy { ca: ca.clone(), ..CertificatePolicy::default() };
+    let peer = TlsPeer { server, client: None, tls: Some(of_trunk.clone()) };
+    far.streams.set_trunks([(TrunkKey::of("near"), peer)].into());
+    let flow = near.flow_to(&far).of_trunk("hub");
+    let inbound = near.reach(&mut far, flow, None).await.unwrap();
+
+    let file = far.dir.path().join("ca.pem");
+    let other = std::fs::read_to_string(&file).unwrap();
+    let issuer = std::fs::read_to_string(near.dir.path().join("ca.pem")).unwrap();
+    let both = format!("{other}{issuer}");
+    for (tls, name) in [(&of_trunk, ca), (far.streams.tls(), None)] {
+        for (contents, is_valid) in [(&both, true), (&other, false)] {
+            std::fs::write(&file, contents).unwrap();
+            tls.load(&far.files).unwrap();
+            let shown = far.streams.certificate(&inbound).unwrap();
+            assert_eq!(shown.valid_under.contains(&name), is_valid, "{name:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_changed_pin_closes_the_connection_that_the_old_one_admitted() {
     let mut near = bench();
     let mut far = bench();

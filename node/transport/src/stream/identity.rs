@@ -32,22 +32,30 @@ pub struct TlsPeer {
 
 pub(super) type TlsPeers = BTreeMap<TrunkKey, TlsPeer>;
 
-/// The certificate chain of an open connection. A trunk may get its CA after the handshake, so the
-/// chain is examined again when it is next needed.
+/// Returns the CAs of the trunks that have their own, by file.
+pub(super) fn authorities(trunks: &TlsPeers) -> BTreeMap<&Option<String>, &Tls> {
+    let with_ca = trunks.values().filter(|trunk| trunk.server.ca.is_some());
+    with_ca.filter_map(|trunk| Some((&trunk.server.ca, trunk.tls.as_ref()?))).collect()
+}
+
+/// The certificate chain of an open connection. CAs may be added or removed after the handshake, so
+/// the chain is examined again when it is next needed.
 #[derive(Debug)]
 pub(super) struct PresentedChain {
     chain: Vec<CertificateDer<'static>>,
-    /// The result of the last examination, with the version of the trunks' CAs at that time.
+    /// Expiry is checked against this time, so that an unrelated reload does not affect the peer.
+    handshake_at: UnixTime,
+    /// The result of the last examination, with the version of the CAs at that time.
     examined: Mutex<Option<(u64, Arc<PeerCertificate>)>>,
 }
 
 impl PresentedChain {
     pub(super) fn new(chain: &[CertificateDer<'_>]) -> Self {
         let chain = chain.iter().map(|der| der.clone().into_owned()).collect();
-        Self { chain, examined: Mutex::default() }
+        Self { chain, handshake_at: UnixTime::now(), examined: Mutex::default() }
     }
 
-    /// Describes the certificate. It stays valid under the CAs that have accepted it before.
+    /// Describes the certificate, checking it against the current CAs of the node and of each trunk.
     pub(super) fn certificate(
         &self,
         node: &Tls,
@@ -55,37 +63,24 @@ impl PresentedChain {
         ca_version: u64,
     ) -> Option<Arc<PeerCertificate>> {
         let mut examined = self.examined.lock();
-        let mut accepted_by: &[Option<String>] = &[];
-        if let Some((version, known)) = &*examined {
-            if *version >= ca_version {
-                return Some(Arc::clone(known));
-            }
-            accepted_by = &known.valid_under;
+        if let Some((version, known)) = &*examined
+            && *version >= ca_version
+        {
+            return Some(Arc::clone(known));
         }
-        let mut certificate = examine(&self.chain, node, trunks)?;
-        certificate.valid_under.extend_from_slice(accepted_by);
-        certificate.valid_under.sort();
-        certificate.valid_under.dedup();
-        let certificate = Arc::new(certificate);
+        let (leaf, intermediates) = self.chain.split_first()?;
+        let mut issuers = authorities(trunks);
+        issuers.insert(&None, node);
+        issuers.retain(|_, tls| {
+            tls.current().is_some_and(|tls| {
+                verify_chain(leaf, intermediates, &tls.roots, self.handshake_at, &tls.algorithms)
+                    .is_ok()
+            })
+        });
+        let certificate = Arc::new(describe(leaf, issuers.into_keys().cloned().collect()));
         *examined = Some((ca_version, Arc::clone(&certificate)));
         Some(certificate)
     }
-}
-
-/// Describes the certificate that a peer has presented, checking it against the CAs of the node and
-/// of each trunk.
-fn examine(chain: &[CertificateDer<'_>], node: &Tls, trunks: &TlsPeers) -> Option<PeerCertificate> {
-    let (leaf, intermediates) = chain.split_first()?;
-    let of_trunks = trunks.values().filter(|trunk| trunk.server.ca.is_some());
-    let mut authorities: BTreeMap<_, _> =
-        of_trunks.filter_map(|trunk| Some((&trunk.server.ca, trunk.tls.as_ref()?))).collect();
-    authorities.insert(&None, node);
-    authorities.retain(|_, tls| {
-        tls.current().is_some_and(|tls| {
-            verify_chain(leaf, intermediates, &tls.roots, UnixTime::now(), &tls.algorithms).is_ok()
-        })
-    });
-    Some(describe(leaf, authorities.into_keys().cloned().collect()))
 }
 
 fn describe(leaf: &CertificateDer<'_>, valid_under: Vec<Option<String>>) -> PeerCertificate {

@@ -33,7 +33,7 @@ mod revocation;
 mod table;
 mod tls;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -111,7 +111,7 @@ struct StreamsShared {
     peers: RwLock<Option<Arc<dyn KnownPeers>>>,
     tls: Tls,
     trunks: ArcSwap<identity::TlsPeers>,
-    /// Incremented after `trunks` has gained a CA.
+    /// Incremented after `trunks` has gained, lost or replaced a CA file.
     ca_version: AtomicU64,
     /// Never held across an await.
     table: RwLock<ConnectionTable>,
@@ -181,8 +181,7 @@ impl Streams {
     pub fn set_trunks(&self, trunks: BTreeMap<TrunkKey, TlsPeer>) {
         let new = Arc::new(trunks);
         let old = self.inner.trunks.swap(Arc::clone(&new));
-        let known: BTreeSet<_> = old.values().map(|trunk| &trunk.server.ca).collect();
-        if new.values().any(|trunk| !known.contains(&trunk.server.ca)) {
+        if identity::authorities(&old) != identity::authorities(&new) {
             self.inner.ca_version.fetch_add(1, Ordering::SeqCst);
         }
         self.inner
@@ -371,7 +370,7 @@ impl StreamsShared {
 
     fn examine(&self, presented: &PresentedChain) -> Option<Arc<PeerCertificate>> {
         // The version is read first, so that a result never has a newer one than its CAs.
-        let ca_version = self.ca_version.load(Ordering::SeqCst);
+        let ca_version = self.ca_version.load(Ordering::SeqCst) + Tls::loads();
         presented.certificate(&self.tls, &self.trunks.load(), ca_version)
     }
 

@@ -5,6 +5,7 @@ use std::fmt;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwapOption;
@@ -204,7 +205,7 @@ impl Tls {
         let of = self.trunk.as_deref().unwrap_or_default().to_owned();
         holdline_metrics::tls_certificate_expiry_timestamp_seconds(self.port, of)
             .set(loaded.not_after.as_secs() as f64);
-        self.current.store(Some(Arc::new(loaded)));
+        self.activate(loaded);
         Ok(())
     }
 
@@ -215,8 +216,18 @@ impl Tls {
     pub fn set(&self, identity: TlsIdentity) -> Result<(), rustls::Error> {
         let TlsIdentity { chain, key, roots, clients } = identity;
         let chain = Chain::new(chain, key, &crypto::ring::default_provider())?;
-        self.current.store(Some(Arc::new(self.build(vec![chain], roots, clients)?)));
+        self.activate(self.build(vec![chain], roots, clients)?);
         Ok(())
+    }
+
+    fn activate(&self, loaded: LoadedTls) {
+        self.current.store(Some(Arc::new(loaded)));
+        LOADS.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Returns a number that increases after any configuration of this process was loaded.
+    pub(super) fn loads() -> u64 {
+        LOADS.load(Ordering::SeqCst)
     }
 
     /// Returns the earliest expiry in the certificate chain, as time since the Unix epoch.
@@ -440,6 +451,9 @@ impl fmt::Debug for Tls {
         f.debug_struct("Tls").field("not_after", &self.not_after()).finish_non_exhaustive()
     }
 }
+
+/// One counter serves all configurations, so that a message need not check each trunk's for a reload.
+static LOADS: AtomicU64 = AtomicU64::new(0);
 
 /// The bundles of public CAs on Debian and Alpine, and on Red Hat.
 const HOST_BUNDLES: [&str; 2] =
