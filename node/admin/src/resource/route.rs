@@ -202,6 +202,7 @@ fn tested_call(body: RouteTestBody, old: Option<&Cdr>) -> Result<TestedCall, Pro
         from: uri(body.from.as_deref().or(from).unwrap_or("sip:anonymous@anonymous.invalid"))?,
         is_past_caller: body.from.is_none() && old.is_some(),
         to: uri(to)?,
+        is_past_callee: body.to.is_none(),
         trunk: name(body.trunk, old.map(|cdr| &cdr.trunk_in)).filter(|name| name.as_str() != USERS),
         tenant: name(body.tenant, old.map(|cdr| &cdr.tenant)).unwrap_or_else(|| "default".into()),
         headers: headers.collect::<Result<_, _>>()?,

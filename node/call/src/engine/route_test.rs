@@ -13,6 +13,7 @@ use holdline_routing::{Routing, Steps, TrunksView};
 use holdline_sip::message::{HeaderName, Message};
 
 use super::CallEngine;
+use super::identify::without_tech_prefix;
 use crate::USERS;
 use crate::admission::{
     Caller, IdentifiedCall, NamedDialogs, Router, Unroutable, synthetic_invite,
@@ -28,6 +29,8 @@ pub struct TestedCall {
     pub is_past_caller: bool,
     /// The Request-URI.
     pub to: String,
+    /// Whether `to` is that of a past call, whose technical prefix is already removed.
+    pub is_past_callee: bool,
     /// The inbound trunk, or `None` for a call from a user.
     pub trunk: Option<Name>,
     /// The tenant to assume if `from` is not a known user.
@@ -149,6 +152,10 @@ impl TestedCall {
         let caller = match user {
             Some(user) => Caller::of_user(tenant, user),
             None => current.unwrap_or_else(|| Caller::new(tenant, trunk)),
+        };
+        let request = match self.is_past_callee {
+            true => request,
+            false => without_tech_prefix(&router.env.routing, &caller, request),
         };
         let mut call = IdentifiedCall { request, slot: id.slot, caller, named };
         if !router.authorize_from(now, &mut call) && is_claimed_by_user {

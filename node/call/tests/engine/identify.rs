@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use holdline_call::{Authentication, Event};
+use holdline_call::{Authentication, Event, TestedCall};
 use holdline_routing::{PeerSecret, Route, Routing, Trunk};
 use holdline_sip::digest::{Algorithm, Algorithms, Challenge, ClientCredentials, ha1};
 use holdline_sip::message::Message;
 
 use super::driver::{trunk, values};
 use super::registrar_world::*;
+use super::roles::explained;
 
 const NUMBER: &str = "sip:+4930@example.com";
 
@@ -160,6 +161,25 @@ fn trunks_at_one_address_are_distinguished_by_port_prefix_or_login() {
         log_in(&mut world, "INVITE", "sip:1@h", login, "secret");
     }
     assert_eq!(admitted(&world), ["one", "two"]);
+}
+
+#[test]
+fn a_route_test_removes_the_technical_prefix_unless_it_replays_a_call() {
+    for (is_past_callee, expected) in [(false, "sip:4930@"), (true, "sip:124930@")] {
+        let mut prefixed = trunk("prefixed", addr(PHONE));
+        prefixed.sources = vec!["203.0.113.5".parse().unwrap()];
+        prefixed.policy.tech_prefix = "12".to_owned();
+        let call = TestedCall {
+            from: "sip:1@h".to_owned(),
+            to: "sip:124930@h".to_owned(),
+            is_past_callee,
+            trunk: Some("prefixed".into()),
+            ..TestedCall::default()
+        };
+        let found = explained(world_with(vec![prefixed]), &call);
+        let uri = &found.targets[0].0.uri;
+        assert!(uri.starts_with(expected), "{uri}");
+    }
 }
 
 #[test]
