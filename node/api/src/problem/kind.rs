@@ -142,6 +142,7 @@ impl IntoResponses for AnyConfigChange {
         responses.extend(ConfirmationRequired::responses());
         responses.extend(AwaitingConfirmation::responses());
         responses.extend(InUse::responses());
+        responses.extend(ChangeRejected::responses());
         responses.extend(InvalidConfig::responses());
         responses
     }

@@ -62,7 +62,7 @@ endpoints! {
         body: RequestBody::csv("prefix,rate (EUR)\n49,0.0035\n")
             .description("The carrier's CSV or XLSX file, unmodified (docs/how-to/import-a-rate-deck.md)"),
         responses: [status(200, "How the file was interpreted, and the changes")],
-        problems: [NotFound, ChangeRejected, InvalidDeck, AnyConfigChange],
+        problems: [NotFound, AlreadyExists, InvalidDeck, AnyConfigChange],
     }
 
     /// Make a sell deck a markup on another deck, whose imports it follows
@@ -80,7 +80,7 @@ endpoints! {
             r#"send, for example, {"base": "carrier-a", "percent": "20"}"#,
         ),
         responses: [status(200, "The changes")],
-        problems: [AnyConfigChange],
+        problems: [AlreadyExists, AnyConfigChange],
     }
 
     /// Remove a rate deck; its trunks become eligible for every number again
