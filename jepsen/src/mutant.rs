@@ -32,7 +32,8 @@ pub const ALL: [Mutant; 18] = [
     mutant(
         "ack-before-sync",
         "log entries are acknowledged before they are synced",
-        "--fault power-cut-all,power-cut-all",
+        // A checkpoint syncs the log too, so a cut just after one loses nothing.
+        "--fault power-cut-all,power-cut-all,power-cut-all",
         // If even the cluster's first entry is lost, the nodes stay down.
         "WrongCdr|Dropped|converge",
     ),
@@ -109,8 +110,8 @@ pub const ALL: [Mutant; 18] = [
     mutant(
         "checkpoint-without-calls",
         "a checkpoint omits the changed calls",
-        // The rate brings the first checkpoint before the last cut.
-        "--fault power-cut-all,power-cut-all,power-cut-all --rate 20",
+        // Several checkpoints fall between the first lasting calls and the cut.
+        "--fault power-cut-all",
         "Dropped|Stranded|WrongCdr|call-leak|converge",
     ),
     mutant(

@@ -67,7 +67,7 @@ pub async fn run_restore(
         probes.shutdown().await;
         let evidence = lose_and_restore(&mut world, &file, &key).await?;
         probes = watch_health(&world);
-        let took_effect = evidence.contains("calls ended");
+        let took_effect = evidence.contains(" ended, ");
         recorder.fact("nemesis", "effect", &Effect { id: number, took_effect, evidence });
         let back = world.converge(CONVERGE_LIMIT).await;
         if !back.ok {

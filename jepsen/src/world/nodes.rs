@@ -471,7 +471,7 @@ impl World {
 }
 
 /// Returns the node options. Snapshots are frequent, so that a node needs one to catch up after
-/// downtime.
+/// downtime. That makes checkpoints frequent too: one is due every second or two.
 fn options(site: &Site, needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
     let has_more_agents = needs.contains(&Needs::MoreAgents);
     let short = needs.contains(&Needs::ShortCalls);
