@@ -2,7 +2,8 @@
 
 use crate::history::AudioGap;
 use crate::incident::{
-    CRASH_MS, Condition, ELECTION_MS, FLAPPING_MS, HANDOVER_MS, Incident, Incidents, TAKEOVER_MS,
+    CRASH_MS, Condition, ELECTION_MS, FLAPPING_MS, HANDOVER_MS, Incident, Incidents,
+    SLOW_TAKEOVER_MS, TAKEOVER_MS,
 };
 use crate::report::{Allowance, Finding, Harm};
 
@@ -21,8 +22,11 @@ pub(crate) fn check(gap: &AudioGap, incidents: &Incidents) -> Option<Finding> {
     };
     let promised = longest(false).max(GAP_MS).saturating_add(longest(true));
     let lasted = gap.until.saturating_sub(gap.from);
-    let is_outage =
-        during().any(|incident| incidents.is_outage(incident) && gap.until <= incident.recovered);
+    let is_outage = during().any(|incident| {
+        (incidents.is_outage(incident) && gap.until <= incident.recovered)
+            || (incidents.is_slow_takeover(incident)
+                && lasted <= promised.saturating_add(SLOW_TAKEOVER_MS))
+    });
     (lasted > promised).then(|| {
         let detail =
             format!("no audio for {lasted} ms from {} ms, instead of {promised}", gap.from);

@@ -20,6 +20,8 @@ pub(crate) const TAKEOVER_MS: u64 = 2_500;
 pub(crate) const FLAPPING_MS: u64 = TAKEOVER_MS + 3_000;
 /// The same between distant sites, where an election takes as long.
 pub(crate) const ELECTION_MS: u64 = 5_000;
+/// A takeover needs several commits, so slow disks or links prolong it by up to this.
+pub(crate) const SLOW_TAKEOVER_MS: u64 = 1_000;
 /// A fixed address is not given up after a silence that is this short.
 const SILENCE_MS: u64 = 4_000;
 /// Calls have left a fixed address this long after its node has gone silent, or has crashed.
@@ -34,7 +36,8 @@ const PATH_MS: u64 = 10_000;
 /// When a BYE is retransmitted. After the last of these, the interval is 4 s (timer T2).
 const RETRANSMISSIONS_MS: [u64; 4] = [500, 1_500, 3_500, 7_500];
 const T2_MS: u64 = 4_000;
-/// The time to commit and relay a request on one LAN. Between sites it is twice that.
+/// The time to commit and relay a request on one LAN. Between sites, or in a slow takeover, it is
+/// twice that.
 const RELAY_MS: u64 = 500;
 
 /// What a fault does to the cluster.
@@ -267,6 +270,14 @@ impl Incidents {
                 && self.iter().filter(is_severe).filter(is_concurrent).count() > 1)
     }
 
+    /// Returns whether an incident takes a node on one LAN out of service while commits are slow.
+    pub(crate) fn is_slow_takeover(&self, incident: &Incident) -> bool {
+        let is_slow = |other: &Incident| {
+            other.condition == Condition::Slow && (other.from..other.until).contains(&incident.from)
+        };
+        incident.site.is_none() && !incident.is_mild() && self.iter().any(is_slow)
+    }
+
     /// Returns how late the exchange that a message begins may complete, if an incident affects it.
     pub(crate) fn delay(&self, event: Event) -> Option<Delay> {
         let mut found: Option<Delay> = None;
@@ -288,9 +299,13 @@ impl Incidents {
             Some(site) => site.address == event.peer.ip(),
             None => incident.address.is_none_or(|address| address == event.peer.ip()),
         };
-        let relay_ms = if incident.site.is_some() { 2 * RELAY_MS } else { RELAY_MS };
+        let is_slow = self.is_slow_takeover(incident);
+        let slowdown_ms = if is_slow { SLOW_TAKEOVER_MS } else { 0 };
+        let relay_ms = if incident.site.is_some() || is_slow { 2 * RELAY_MS } else { RELAY_MS };
         // The exchange completes with the first retransmission after service has resumed.
         let resumes = |cause: Cause, at: u64| {
+            let cause = if is_slow { Cause::Outage } else { cause };
+            let at = at.saturating_add(slowdown_ms);
             let waited = at.checked_sub(event.at)?;
             let next = RETRANSMISSIONS_MS.into_iter().find(|ms| *ms >= waited);
             let next = next.unwrap_or(waited.saturating_add(T2_MS));

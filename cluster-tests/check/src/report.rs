@@ -49,7 +49,7 @@ pub enum Allowance {
     OutageUntimed,
     /// The only ACK was dropped, and the call ended before the 200 was retransmitted.
     AckLost,
-    /// There was no quorum, a node was impaired, or packets were lost at random.
+    /// There was no quorum, a node was impaired, packets were lost at random, or a takeover was slow.
     Outage,
     /// A new call got 503 because the cluster was overloaded.
     Overload,

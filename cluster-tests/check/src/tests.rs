@@ -203,6 +203,10 @@ fn a_call_is_billed_until_its_bye_was_sent_unless_the_bye_was_lost() {
     late_bye(23_500, 23_490).site(2, C::Off, 19_900, 16_000).harms(&[H::Overbilled]);
     late_bye(23_500, 23_490).lan(C::Off, 19_900).allows(&[(H::Overbilled, A::ByeLost)]);
     late_bye(23_500, 23_490).lan(C::NoQuorum, 19_900).allows(&[(H::Overbilled, A::Outage)]);
+    let slow_takeover =
+        |at| late_bye(at, at - 10).lan(C::Slow, 19_000).lan(C::LeaderCrashed, 19_900);
+    slow_takeover(23_500).allows(&[(H::Overbilled, A::Outage)]);
+    assert!(slow_takeover(27_500).found().contains(&(H::Overbilled, None)));
     // Service had resumed for an earlier retransmission.
     for (condition, from) in [(C::Crashed, 19_900), (C::LeaderCrashed, 19_900), (C::Off, 8_000)] {
         late_bye(23_500, 23_490).lan(condition, from).harms(&[H::Overbilled]);
@@ -388,7 +392,9 @@ fn audio_stops_for_no_longer_than_its_fault_allows() {
     let stalled = |ms| silent(ms).incident(C::Stalled, None, 5_000, 5_700);
     stalled(1_200).harms(&[]);
     stalled(1_201).harms(&[H::Silent]);
-    silent(1_001).lan(C::Slow, 4_000).lan(C::LeaderCrashed, 5_000).harms(&[H::Silent]);
+    let slow_takeover = |ms| silent(ms).lan(C::Slow, 4_000).lan(C::LeaderCrashed, 5_000);
+    slow_takeover(2_000).allows(&[(H::Silent, A::Outage)]);
+    slow_takeover(2_001).harms(&[H::Silent]);
     silent(9_000).lan(C::NoQuorum, 5_000).allows(&[(H::Silent, A::Outage)]);
     silent(14_001).lan(C::NoQuorum, 5_000).harms(&[H::Silent]);
 }
