@@ -1,10 +1,12 @@
-//! Messages that reach a node while it is stalled or has no lease.
+//! Messages that reach a node while it is stalled, has no lease or is losing their slot.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
-use holdline_cluster_tests::stage::Stage;
+use holdline_api as api;
+use holdline_cluster_tests::cluster::{ClusterOptions, RPC_PORT, SipTransport, Site};
+use holdline_cluster_tests::relay::Relay;
+use holdline_cluster_tests::stage::{Stage, Victim};
 use holdline_cluster_tests::ua::{
     CalleeScript, CallerPlan, Entry, Kind, Last, Trigger, UaMethod, When,
 };
@@ -41,6 +43,41 @@ async fn assert_billed_until_the_bye(stage: &Stage, numbers: &[String]) {
         let billed = Duration::from_millis(cdr.duration_ms);
         assert!(billed.abs_diff(talked) < Duration::from_millis(450), "{billed:?} for {talked:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bye_whose_commit_is_overtaken_by_a_move_ends_the_bill() {
+    let site = Site::claim(3).unwrap();
+    let mut relays = Vec::new();
+    for id in 1..=3 {
+        let way = (site.front(id), site.node(id, RPC_PORT));
+        relays.push((id, Relay::start(&[way], Duration::ZERO).await.unwrap()));
+    }
+    let options = ClusterOptions { fronts: true, ..ClusterOptions::default() };
+    let mut stage = Stage::open_at(site, &options, 1).unwrap();
+    stage.cluster.start_all().await.unwrap();
+    let leader = stage.choose(Victim::Leader).await.unwrap();
+    let (owner, relay) = relays.iter().find(|(id, _)| *id != leader).unwrap();
+    let numbers = stage.bring_up(5, *owner).await.unwrap();
+    // The owner learns late that its slots have moved, and still proposes the ends of the calls.
+    relay.set_one_way(Duration::from_millis(400));
+    let admin = stage.cluster.admin(leader);
+    let slots_of_others = async || {
+        let mut slots = 0.0;
+        for id in (1..=3).filter(|id| id != owner) {
+            let metrics = stage.cluster.admin(id).metrics().await.unwrap();
+            slots += metrics.sum("holdline_slots_owned", &[]);
+        }
+        slots
+    };
+    let before = slots_of_others().await;
+    let hang_up = async {
+        until("the slots move", async || slots_of_others().await > before).await;
+        stage.hang_up_callers(&numbers).await.unwrap();
+    };
+    let (drained, ()) = tokio::join!(admin.send(api::drain_node(*owner)), hang_up);
+    drained.unwrap();
+    assert_billed_until_the_bye(&stage, &numbers).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -27,11 +27,12 @@ use holdline_call::{Authentication, CallEngine, Event, Input, Originate, Output,
 use holdline_guard::ShardDelay;
 use holdline_model::program::{CallError, Fetch, NewCall};
 use holdline_model::{
-    CallChange, CallCommand, CallId, Command, EndReason, Epoch, Flow, Millis, Name, NodeId, Reply,
-    SlotId, Step, Transport, mutant,
+    CallChange, CallCommand, CallId, Command, EndReason, Epoch, Flow, Millis, Name, NodeId,
+    Rejection, Reply, SlotId, Step, Transport, mutant,
 };
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
 use holdline_routing::{Listeners, TrunksView};
+use holdline_sip::message::Message;
 use holdline_transport::Datagram;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
@@ -137,6 +138,7 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         decided_to: to,
         decided,
         proposed: BTreeMap::new(),
+        cause: None,
         backlog: Backlog::default(),
         last_token: 0,
         suspended: false,
@@ -172,6 +174,40 @@ enum ProposedFor {
     Register(u64),
 }
 
+#[derive(Debug)]
+struct PendingProposal {
+    origin: ProposedFor,
+    since: Instant,
+    cause: Option<Cause>,
+}
+
+/// The datagram that led to a proposal. If the slot moves before the commit, the new owner gets it
+/// without waiting for a retransmission. The dispatcher redelivers messages from connections.
+#[derive(Debug)]
+struct Cause {
+    flow: Flow,
+    bytes: Bytes,
+    arrived: Option<Millis>,
+    slot: SlotId,
+}
+
+impl Cause {
+    fn of(input: &Input) -> Option<Self> {
+        let Input::Sip { flow, message, slot } = input else { return None };
+        (!flow.transport.is_reliable()).then(|| Self {
+            flow: *flow,
+            bytes: message.bytes().clone(),
+            arrived: message.arrived(),
+            slot: *slot,
+        })
+    }
+
+    fn into_input(self) -> Option<Input> {
+        let message = Message::parse(self.bytes).ok()?.with_arrival(self.arrived);
+        Some(Input::Sip { flow: self.flow, message, slot: self.slot })
+    }
+}
+
 impl ProposedFor {
     fn decided(self, outcome: Result<Reply, Undecided>) -> Input {
         match self {
@@ -196,7 +232,9 @@ struct Shard {
     decided: mpsc::Receiver<DecidedProposal>,
     /// Proposals in flight, by token. The map is bounded because the engine limits its calls and
     /// REGISTERs, and each has at most one.
-    proposed: BTreeMap<u64, (ProposedFor, Instant)>,
+    proposed: BTreeMap<u64, PendingProposal>,
+    /// The datagram that the engine is handling, until it leads to a proposal.
+    cause: Option<Cause>,
     backlog: Backlog,
     last_token: u64,
     suspended: bool,
@@ -383,7 +421,8 @@ impl Shard {
     }
 
     fn outcome(&mut self, decided: DecidedProposal) {
-        let Some((proposed, since)) = self.proposed.remove(&decided.token) else { return };
+        let Some(pending) = self.proposed.remove(&decided.token) else { return };
+        let PendingProposal { origin: proposed, since, cause } = pending;
         let now = self.parts.clock.now();
         let took = nanos(self.parts.clock.monotonic(), since);
         self.backlog.decided(now, Duration::from_nanos(took));
@@ -398,7 +437,11 @@ impl Shard {
             }
         }
         let outcome = decided.outcome.map_err(|_| Undecided);
+        let has_moved = matches!(outcome, Ok(Reply::Rejected(Rejection::StaleEpoch { .. })));
         self.feed(now, proposed.decided(outcome));
+        if has_moved && let Some(input) = cause.and_then(Cause::into_input) {
+            self.input(ToShard::Engine(input));
+        }
     }
 
     /// Handles the inputs of one iteration, and the new INVITEs whose turn has come.
@@ -631,8 +674,10 @@ impl Shard {
         if let Input::Lost { slot } | Input::Gained { slot, .. } = &input {
             self.replies.lost(*slot);
         }
+        self.cause = Cause::of(&input);
         self.parts.engine.handle(now, input);
         self.drain(now);
+        self.cause = None;
     }
 
     /// Counts a new call. Returns the Retry-After value if it is rejected, by overload control,
@@ -679,8 +724,8 @@ impl Shard {
     /// Returns how far this shard is behind for a new call.
     fn delay(&self, now: Millis, arrived: Option<Millis>) -> ShardDelay {
         let waited = arrived.map_or(Duration::ZERO, |at| now - at);
-        let oldest = self.proposed.values().next().map_or(Duration::ZERO, |(_, since)| {
-            self.parts.clock.monotonic().saturating_duration_since(*since)
+        let oldest = self.proposed.values().next().map_or(Duration::ZERO, |pending| {
+            self.parts.clock.monotonic().saturating_duration_since(pending.since)
         });
         self.backlog.delay(now, waited, oldest)
     }
@@ -816,7 +861,9 @@ impl Shard {
         let reply_to = ReplyTo { token, to: self.decided_to.clone() };
         match self.parts.raft.submit(command, reply_to) {
             Ok(()) => {
-                self.proposed.insert(token, (proposed, self.parts.clock.monotonic()));
+                let since = self.parts.clock.monotonic();
+                let cause = self.cause.take();
+                self.proposed.insert(token, PendingProposal { origin: proposed, since, cause });
                 self.parts.protection.pressure.in_flight.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => {
