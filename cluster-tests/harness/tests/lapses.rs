@@ -53,7 +53,9 @@ async fn a_bye_whose_commit_is_overtaken_by_a_move_ends_the_bill() {
         let way = (site.front(id), site.node(id, RPC_PORT));
         relays.push((id, Relay::start(&[way], Duration::ZERO).await.unwrap()));
     }
-    let options = ClusterOptions { fronts: true, ..ClusterOptions::default() };
+    // The address must stay with the owner.
+    let pops = ["fra", "ams", "lon"].map(str::to_owned).into();
+    let options = ClusterOptions { pops, fronts: true, ..ClusterOptions::default() };
     let mut stage = Stage::open_at(site, &options, 1).unwrap();
     stage.cluster.start_all().await.unwrap();
     let leader = stage.choose(Victim::Leader).await.unwrap();
