@@ -32,7 +32,7 @@ use holdline_model::{
 };
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
 use holdline_routing::{Listeners, TrunksView};
-use holdline_sip::message::Message;
+use holdline_sip::message::{Message, Method};
 use holdline_transport::Datagram;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
@@ -48,6 +48,7 @@ use crate::call_requests::{self, CallReply, CallRequest, PendingReplies};
 use crate::call_span;
 use crate::catch_up::CatchUp;
 use crate::clock::Clock;
+use crate::destination::identifier_of;
 use crate::egress::Egress;
 use crate::lookups::PendingLookups;
 use crate::protect::pressure::{QueueWatch, nanos};
@@ -181,6 +182,12 @@ struct PendingProposal {
     cause: Option<Cause>,
 }
 
+impl PendingProposal {
+    fn is_for(&self, id: CallId) -> bool {
+        matches!(self.origin, ProposedFor::Call { call, .. } if call == id)
+    }
+}
+
 /// The datagram that led to a proposal. If the slot moves before the commit, the new owner gets it
 /// without waiting for a retransmission. The dispatcher redelivers messages from connections.
 #[derive(Debug)]
@@ -189,16 +196,24 @@ struct Cause {
     bytes: Bytes,
     arrived: Option<Millis>,
     slot: SlotId,
+    /// The call that it ends, if it is a BYE.
+    ends: Option<CallId>,
+    /// Whether it waits for the proposal that it is kept with, instead of having led to it.
+    is_waiting: bool,
 }
 
 impl Cause {
     fn of(input: &Input) -> Option<Self> {
         let Input::Sip { flow, message, slot } = input else { return None };
+        let is_bye = message.is_request() && *message.method() == Method::Bye;
+        let identifier = is_bye.then(|| identifier_of(message)).flatten();
         (!flow.transport.is_reliable()).then(|| Self {
             flow: *flow,
             bytes: message.bytes().clone(),
             arrived: message.arrived(),
             slot: *slot,
+            ends: identifier.map(|identifier| identifier.call),
+            is_waiting: false,
         })
     }
 
@@ -439,8 +454,22 @@ impl Shard {
         let outcome = decided.outcome.map_err(|_| Undecided);
         let has_moved = matches!(outcome, Ok(Reply::Rejected(Rejection::StaleEpoch { .. })));
         self.feed(now, proposed.decided(outcome));
-        if has_moved && let Some(input) = cause.and_then(Cause::into_input) {
+        let Some(cause) = cause else { return };
+        if !has_moved && cause.is_waiting {
+            self.keep_waiting_bye(cause);
+        } else if has_moved && let Some(input) = cause.into_input() {
             self.input(ToShard::Engine(input));
+        }
+    }
+
+    /// Keeps a BYE with the proposal of its call that it waits for. The first BYE has precedence over
+    /// any other cause, because it ends the bill.
+    fn keep_waiting_bye(&mut self, cause: Cause) {
+        let Some(ended) = cause.ends else { return };
+        if let Some(pending) = self.proposed.values_mut().rfind(|pending| pending.is_for(ended))
+            && pending.cause.as_ref().is_none_or(|other| other.ends.is_none())
+        {
+            pending.cause = Some(Cause { is_waiting: true, ..cause });
         }
     }
 
@@ -677,7 +706,9 @@ impl Shard {
         self.cause = Cause::of(&input);
         self.parts.engine.handle(now, input);
         self.drain(now);
-        self.cause = None;
+        if let Some(cause) = self.cause.take() {
+            self.keep_waiting_bye(cause);
+        }
     }
 
     /// Counts a new call. Returns the Retry-After value if it is rejected, by overload control,
@@ -687,7 +718,7 @@ impl Shard {
         let protection = &self.parts.protection;
         let now_ns = protection.clock.elapsed_ns();
         let Input::Sip { flow, message, .. } = input else { return None };
-        if *message.method() == holdline_sip::message::Method::Invite {
+        if *message.method() == Method::Invite {
             protection.tops.call(now_ns, &call.tenant, call.from, call.to);
         }
         let table = self.parts.egress.table.load();
