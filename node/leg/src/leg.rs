@@ -532,7 +532,14 @@ impl<T> ActiveLeg<'_, T> {
             let kind = client.kind;
             let follows_peer = kind.cseq().is_some() && !matches!(kind, RequestKind::Reach(_));
             let flow = if follows_peer { peer.flow_for(client.flow) } else { client.flow };
-            let drained = client.drain(|bytes| self.out.request(self.view.request_on(flow), bytes));
+            // A target whose address is dead is about to be dialed again. A retransmission of its
+            // INVITE would leave from another address, and ring it twice.
+            let is_cut = kind == RequestKind::Invite && self.view.is_cut();
+            let drained = client.drain(|bytes| {
+                if !(is_cut && bytes.starts_with(b"INVITE ")) {
+                    self.out.request(self.view.request_on(flow), bytes);
+                }
+            });
             if drained.has_timed_out {
                 let is_canceled = matches!(client.cancel, Cancel::Sent);
                 let method = client.method.clone();

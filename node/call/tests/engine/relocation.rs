@@ -244,6 +244,21 @@ fn a_ringing_callee_is_released_and_dialed_again() {
 }
 
 #[test]
+fn an_invite_from_a_lost_address_is_not_retransmitted_from_another() {
+    let mut world = World::new();
+    world.receive(caller(), invite("1"));
+    let first = world.sent().pop().unwrap().message();
+    // Timer A fires between the loss and the second INVITE.
+    world.pass(400);
+    lose_address_while_ringing(&mut world);
+    let sent = world.sent();
+    let invites = sent.iter().filter(|sent| sent.summary() == "INVITE > target0");
+    let is_first: Vec<_> =
+        invites.map(|sent| sent.message().call_id() == first.call_id()).collect();
+    assert_eq!(is_first, [false]);
+}
+
+#[test]
 fn a_ringing_call_whose_caller_had_a_connection_ends_unbilled() {
     let mut world = World::new();
     world.receive_over(
