@@ -532,8 +532,8 @@ impl<T> ActiveLeg<'_, T> {
             let kind = client.kind;
             let follows_peer = kind.cseq().is_some() && !matches!(kind, RequestKind::Reach(_));
             let flow = if follows_peer { peer.flow_for(client.flow) } else { client.flow };
-            // A target whose address is dead is about to be dialed again. A retransmission of its
-            // INVITE would leave from another address, and ring it twice.
+            // A target whose address is dead is about to be dialed again or given up. A retransmission
+            // of its INVITE would leave from another address, and ring it in vain.
             let is_cut = kind == RequestKind::Invite && self.view.is_cut();
             let drained = client.drain(|bytes| {
                 if !(is_cut && bytes.starts_with(b"INVITE ")) {

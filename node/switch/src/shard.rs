@@ -217,7 +217,10 @@ impl Cause {
         })
     }
 
-    fn into_input(self) -> Option<Input> {
+    /// Returns `None` if the datagram is too old to be handled again.
+    fn into_input(self, now: Millis) -> Option<Input> {
+        let max_age_ms = if self.ends.is_some() { MAX_BYE_CAUSE_MS } else { MAX_CAUSE_MS };
+        self.arrived.filter(|at| now.since(*at) < max_age_ms)?;
         let message = Message::parse(self.bytes).ok()?.with_arrival(self.arrived);
         Some(Input::Sip { flow: self.flow, message, slot: self.slot })
     }
@@ -457,7 +460,7 @@ impl Shard {
         let Some(cause) = cause else { return };
         if !has_moved && cause.is_waiting {
             self.keep_waiting_bye(cause);
-        } else if has_moved && let Some(input) = cause.into_input() {
+        } else if has_moved && let Some(input) = cause.into_input(now) {
             self.input(ToShard::Engine(input));
         }
     }
@@ -466,7 +469,9 @@ impl Shard {
     /// any other cause, because it ends the bill.
     fn keep_waiting_bye(&mut self, cause: Cause) {
         let Some(ended) = cause.ends else { return };
-        if let Some(pending) = self.proposed.values_mut().rfind(|pending| pending.is_for(ended))
+        // Under overload, each retransmitted BYE would otherwise search thousands of proposals.
+        let mut recent = self.proposed.values_mut().rev().take(BATCH);
+        if let Some(pending) = recent.find(|pending| pending.is_for(ended))
             && pending.cause.as_ref().is_none_or(|other| other.ends.is_none())
         {
             pending.cause = Some(Cause { is_waiting: true, ..cause });
@@ -939,6 +944,13 @@ const DRAIN_RETRY_AFTER: Duration = Duration::from_secs(5);
 /// An older INVITE from a connection may belong to a call that was completed through another node, and
 /// whose tombstone has expired. The margin covers the difference between the nodes' clocks.
 const MAX_NEW_CALL_AGE_MS: u64 = holdline_model::limits::TOMBSTONE_MS - 2_000;
+
+/// An older datagram has been retransmitted (T1), and the new owner may have rejected that copy.
+const MAX_CAUSE_MS: u64 = 500;
+
+/// A BYE is worth more, because it ends the bill. But a customer can delay its own BYE and talk on,
+/// which the new owner cannot see. This is the most talk time that a move can leave unbilled.
+const MAX_BYE_CAUSE_MS: u64 = 2_000;
 
 /// The resolution of the engine's timers.
 const TIMER_GRAIN: Duration = Duration::from_millis(1);
