@@ -55,14 +55,13 @@ struct Residue {
 /// What the engine needs to know of a record to pass over all calls without decoding them.
 #[derive(Debug, Serialize, Deserialize)]
 struct Summary {
-    /// A move is incomplete, so that any change of the addresses may concern the call. It is the first
-    /// field, so that it can be read without decoding the others.
-    is_moving: bool,
     listing: Listing,
     /// The local addresses of the legs.
     addresses: Vec<SocketAddr>,
     /// The address of the relay.
     anchor: Option<SocketAddr>,
+    /// A move is incomplete, so that any change of the addresses may concern the call.
+    is_moving: bool,
     payers: Vec<Name>,
     checked_at: u64,
     verified_at: Millis,
@@ -74,8 +73,8 @@ pub(crate) struct SettledCall {
     pub(crate) call: CallId,
     pub(crate) admitted_at: Millis,
     record: Bytes,
-    /// What follows from the record. [`Self::recover`] completes and encodes it.
-    residue: Residue,
+    /// The part of the [`Residue`] that follows from the record.
+    residue: Box<[u8]>,
     /// The earliest deadline in the record.
     deadline: Option<Millis>,
     source: CallSource,
@@ -90,10 +89,10 @@ impl Summary {
             record.legs.iter().flat_map(LegRecord::local_addresses).collect();
         addresses.dedup();
         Self {
-            is_moving: !is_in_place(record) || handlers.relocator.has_moves(),
             listing: Listing::of(record),
             addresses,
             anchor: record.media.as_ref().map(|media| media.anchor),
+            is_moving: !is_in_place(record) || handlers.relocator.has_moves(),
             payers: budget::payers(record).cloned().collect(),
             checked_at: budget::checked_at(record),
             verified_at: record.answer.as_ref().map_or(Millis(0), |answer| answer.verified_at),
@@ -106,17 +105,9 @@ impl Residue {
         decode(bytes).expect(READS_BACK)
     }
 
-    /// Encodes a residue that was decoded or derived from a record, and has only had its times and flags
-    /// changed.
+    /// Encodes a residue again after a change of its times and flags.
     fn encode(&self) -> Box<[u8]> {
-        encode(self).expect("it holds no message").into()
-    }
-}
-
-/// An [`crate::Input`] can be cloned, but legs and handlers cannot.
-impl Clone for Residue {
-    fn clone(&self) -> Self {
-        Self::decode(&self.encode())
+        encode(self).expect("it still holds no message").into()
     }
 }
 
@@ -195,12 +186,6 @@ impl IdleCall {
 
     /// Returns whether the call may have to act on the lost addresses or on the revocations.
     pub(crate) fn is_concerned(&self, env: &Environment) -> bool {
-        // A takeover checks every call, and usually nothing is lost or revoked.
-        if env.addresses.lost.is_empty() && env.revocations.is_empty() {
-            let is_moving: bool = decode_prefix(&self.residue).expect(READS_BACK);
-            debug_assert_eq!(is_moving, self.summary().is_moving);
-            return is_moving;
-        }
         let Summary { addresses, anchor, is_moving, payers, checked_at, .. } = self.summary();
         is_moving
             || addresses.iter().chain(&anchor).any(|address| env.addresses.lost.contains(address))
@@ -241,7 +226,7 @@ impl SettledCall {
             call: record.call,
             admitted_at: record.admission.at,
             record: encoded,
-            residue,
+            residue: residue.encode(),
             deadline,
             source: CallSource::of(record),
             probes: ProbeTerms::of(record),
@@ -258,7 +243,7 @@ impl SettledCall {
         served_until: Option<Millis>,
     ) -> (IdleCall, Listing, Option<Millis>) {
         let env = ctx.env;
-        let mut residue = self.residue;
+        let mut residue = Residue::decode(&self.residue);
         let Residue { agenda, handlers, .. } = &mut residue;
         agenda.epoch = epoch;
         served_until.into_iter().for_each(|at| agenda.caller_wait.note_fault(at));

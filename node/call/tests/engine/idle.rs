@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_call::{
-    Addresses, CallCapacity, CapacityOptions, Directory, DropReason, Event, GainedCall, Input,
+    Addresses, CallCapacity, CapacityOptions, Directory, DropReason, Event, Input,
     RegistrarOptions, Unreadable,
 };
 use holdline_kit::consensus::{IDENTIFIER_KEY, one_cps_class};
@@ -162,14 +162,6 @@ fn a_successor_takes_established_calls_over_as_idle_ones() {
         assert_eq!(world.engine.take_trunk_calls(), Some(&BTreeMap::new()));
         assert_eq!(world.engine.next_timer(), None);
     }
-}
-
-#[test]
-fn a_cloned_gained_call_equals_the_original() {
-    let mut world = World::new();
-    world.up();
-    let calls = [GainedCall::from(world.record())];
-    assert_eq!(format!("{:?}", calls.to_vec()), format!("{calls:?}"));
 }
 
 #[test]
