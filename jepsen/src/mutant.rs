@@ -46,7 +46,8 @@ pub const ALL: [Mutant; 18] = [
     mutant(
         "no-epoch-check",
         "commands from an earlier epoch are applied",
-        "--fault drain,drain,drain,drain --rate 80",
+        // The delay keeps commands in flight while the slots move.
+        "--fault delay+drain,delay+drain --rate 20",
         // A stale admission can create a call that no node serves and no user agent sees.
         "Failed|Dropped|Stranded|RungTwice|BilledTwice|WrongCdr|call-leak",
     ),
