@@ -1,8 +1,9 @@
 //! The outputs of the engine.
 
 use bytes::Bytes;
-use holdline_model::{Aor, CallCommand, CallId, Flow, Name, PushAddress, Register};
+use holdline_model::{Aor, CallCommand, CallId, Flow, Name, PushAddress, Register, SlotId};
 use holdline_sip::locate::LocateRequest;
+use holdline_sip::message::Message;
 
 use crate::Event;
 
@@ -38,6 +39,10 @@ pub enum Output {
     Fetch(Box<holdline_model::program::Fetch>),
     /// A push notification to send. If that fails, send [`crate::Input::PushFailed`].
     Push(Box<CallPush>),
+    /// A BYE over UDP whose slot was lost before its commit. Pass it on to the slot's next owner, because
+    /// the call is billed until then. Its time of arrival is the time from which it counts, and
+    /// `None` stands for now.
+    OrphanedBye { flow: Flow, message: Box<Message>, slot: SlotId },
     /// An occurrence to count or log.
     Event(Event),
 }

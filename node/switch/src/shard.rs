@@ -32,7 +32,7 @@ use holdline_model::{
 };
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
 use holdline_routing::{Listeners, TrunksView};
-use holdline_sip::message::{Message, Method};
+use holdline_sip::message::Message;
 use holdline_transport::Datagram;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
@@ -48,7 +48,6 @@ use crate::call_requests::{self, CallReply, CallRequest, PendingReplies};
 use crate::call_span;
 use crate::catch_up::CatchUp;
 use crate::clock::Clock;
-use crate::destination::identifier_of;
 use crate::egress::Egress;
 use crate::lookups::PendingLookups;
 use crate::protect::pressure::{QueueWatch, nanos};
@@ -176,51 +175,35 @@ enum ProposedFor {
 }
 
 #[derive(Debug)]
-struct PendingProposal {
+struct ProposalInFlight {
     origin: ProposedFor,
     since: Instant,
     cause: Option<Cause>,
 }
 
-impl PendingProposal {
-    fn is_for(&self, id: CallId) -> bool {
-        matches!(self.origin, ProposedFor::Call { call, .. } if call == id)
-    }
-}
-
 /// The datagram that led to a proposal. If the slot moves before the commit, the new owner gets it
-/// without waiting for a retransmission. The dispatcher redelivers messages from connections.
+/// without waiting for a retransmission, which the next move could overtake as well. The dispatcher
+/// redelivers messages from connections.
 #[derive(Debug)]
 struct Cause {
     flow: Flow,
     bytes: Bytes,
     arrived: Option<Millis>,
     slot: SlotId,
-    /// The call that it ends, if it is a BYE.
-    ends: Option<CallId>,
-    /// Whether it waits for the proposal that it is kept with, instead of having led to it.
-    is_waiting: bool,
 }
 
 impl Cause {
     fn of(input: &Input) -> Option<Self> {
         let Input::Sip { flow, message, slot } = input else { return None };
-        let is_bye = message.is_request() && *message.method() == Method::Bye;
-        let identifier = is_bye.then(|| identifier_of(message)).flatten();
         (!flow.transport.is_reliable()).then(|| Self {
             flow: *flow,
             bytes: message.bytes().clone(),
             arrived: message.arrived(),
             slot: *slot,
-            ends: identifier.map(|identifier| identifier.call),
-            is_waiting: false,
         })
     }
 
-    /// Returns `None` if the datagram is too old to be handled again.
-    fn into_input(self, now: Millis) -> Option<Input> {
-        let max_age_ms = if self.ends.is_some() { MAX_BYE_CAUSE_MS } else { MAX_CAUSE_MS };
-        self.arrived.filter(|at| now.since(*at) < max_age_ms)?;
+    fn into_input(self) -> Option<Input> {
         let message = Message::parse(self.bytes).ok()?.with_arrival(self.arrived);
         Some(Input::Sip { flow: self.flow, message, slot: self.slot })
     }
@@ -250,7 +233,7 @@ struct Shard {
     decided: mpsc::Receiver<DecidedProposal>,
     /// Proposals in flight, by token. The map is bounded because the engine limits its calls and
     /// REGISTERs, and each has at most one.
-    proposed: BTreeMap<u64, PendingProposal>,
+    proposed: BTreeMap<u64, ProposalInFlight>,
     /// The datagram that the engine is handling, until it leads to a proposal.
     cause: Option<Cause>,
     backlog: Backlog,
@@ -440,7 +423,7 @@ impl Shard {
 
     fn outcome(&mut self, decided: DecidedProposal) {
         let Some(pending) = self.proposed.remove(&decided.token) else { return };
-        let PendingProposal { origin: proposed, since, cause } = pending;
+        let ProposalInFlight { origin: proposed, since, cause } = pending;
         let now = self.parts.clock.now();
         let took = nanos(self.parts.clock.monotonic(), since);
         self.backlog.decided(now, Duration::from_nanos(took));
@@ -457,24 +440,8 @@ impl Shard {
         let outcome = decided.outcome.map_err(|_| Undecided);
         let has_moved = matches!(outcome, Ok(Reply::Rejected(Rejection::StaleEpoch { .. })));
         self.feed(now, proposed.decided(outcome));
-        let Some(cause) = cause else { return };
-        if !has_moved && cause.is_waiting {
-            self.keep_waiting_bye(cause);
-        } else if has_moved && let Some(input) = cause.into_input(now) {
+        if has_moved && let Some(input) = cause.and_then(Cause::into_input) {
             self.input(ToShard::Engine(input));
-        }
-    }
-
-    /// Keeps a BYE with the proposal of its call that it waits for. The first BYE has precedence over
-    /// any other cause, because it ends the bill.
-    fn keep_waiting_bye(&mut self, cause: Cause) {
-        let Some(ended) = cause.ends else { return };
-        // Under overload, each retransmitted BYE would otherwise search thousands of proposals.
-        let mut recent = self.proposed.values_mut().rev().take(BATCH);
-        if let Some(pending) = recent.find(|pending| pending.is_for(ended))
-            && pending.cause.as_ref().is_none_or(|other| other.ends.is_none())
-        {
-            pending.cause = Some(Cause { is_waiting: true, ..cause });
         }
     }
 
@@ -711,9 +678,7 @@ impl Shard {
         self.cause = Cause::of(&input);
         self.parts.engine.handle(now, input);
         self.drain(now);
-        if let Some(cause) = self.cause.take() {
-            self.keep_waiting_bye(cause);
-        }
+        self.cause = None;
     }
 
     /// Counts a new call. Returns the Retry-After value if it is rejected, by overload control,
@@ -723,7 +688,7 @@ impl Shard {
         let protection = &self.parts.protection;
         let now_ns = protection.clock.elapsed_ns();
         let Input::Sip { flow, message, .. } = input else { return None };
-        if *message.method() == Method::Invite {
+        if *message.method() == holdline_sip::message::Method::Invite {
             protection.tops.call(now_ns, &call.tenant, call.from, call.to);
         }
         let table = self.parts.egress.table.load();
@@ -826,6 +791,12 @@ impl Shard {
                     }));
                 }
                 Output::Fetch(fetch) => self.fetch(now, fetch),
+                Output::OrphanedBye { flow, message, slot } => {
+                    let arrived = message.arrived().or(Some(now));
+                    let message = message.with_arrival(arrived);
+                    let bye = ToShard::Engine(Input::Sip { flow, message, slot });
+                    self.held.push(self.parts.egress.uptime(), slot, bye, |_| true);
+                }
                 Output::Event(Event::Trunk(outcome)) => {
                     self.parts.to_trunks.send(ToTrunks::Outcome(outcome));
                 }
@@ -899,7 +870,7 @@ impl Shard {
             Ok(()) => {
                 let since = self.parts.clock.monotonic();
                 let cause = self.cause.take();
-                self.proposed.insert(token, PendingProposal { origin: proposed, since, cause });
+                self.proposed.insert(token, ProposalInFlight { origin: proposed, since, cause });
                 self.parts.protection.pressure.in_flight.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => {
@@ -944,13 +915,6 @@ const DRAIN_RETRY_AFTER: Duration = Duration::from_secs(5);
 /// An older INVITE from a connection may belong to a call that was completed through another node, and
 /// whose tombstone has expired. The margin covers the difference between the nodes' clocks.
 const MAX_NEW_CALL_AGE_MS: u64 = holdline_model::limits::TOMBSTONE_MS - 2_000;
-
-/// An older datagram has been retransmitted (T1), and the new owner may have rejected that copy.
-const MAX_CAUSE_MS: u64 = 500;
-
-/// A BYE is worth more, because it ends the bill. But a customer can delay its own BYE and talk on,
-/// which the new owner cannot see. This is the most talk time that a move can leave unbilled.
-const MAX_BYE_CAUSE_MS: u64 = 2_000;
 
 /// The resolution of the engine's timers.
 const TIMER_GRAIN: Duration = Duration::from_millis(1);

@@ -234,6 +234,7 @@ impl World {
                 Output::Query { .. }
                 | Output::Standalone { .. }
                 | Output::Push(_)
+                | Output::OrphanedBye { .. }
                 | Output::Fetch(_) => self.requests.push(output),
                 Output::Propose(command) => {
                     self.proposed += 1;

@@ -97,7 +97,8 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
         }
         // Only a UAC may end an early dialog with BYE.
         (Some(LegState::Inviting), _) if leg != LegId::Inbound => {
-            cx.out.reject(&request, NO_DIALOG)
+            cx.agenda.has_ignored_bye |= is_bye;
+            cx.out.reject(&request, NO_DIALOG);
         }
         (Some(LegState::Joining), _) => {
             let fail =
@@ -130,7 +131,10 @@ pub(super) fn on_request(cx: &mut Scope<'_>, leg: LegId, request: ReceivedReques
         }
         // A retransmission, a BYE that crossed ours, or a CANCEL after the final response, which has
         // no effect (section 9.2).
-        _ => cx.reply_ok(&request),
+        _ => {
+            cx.agenda.has_ignored_bye |= is_bye;
+            cx.reply_ok(&request);
+        }
     }
 }
 
@@ -140,8 +144,7 @@ fn shows_unwanted_answer(cx: &Scope<'_>, leg: LegId, bye: &Message) -> bool {
     if leg != LegId::Inbound {
         return awaits_ack(cx);
     }
-    let arrived = bye.arrived().filter(|_| !cx.agenda.has_ignored_bye).unwrap_or(cx.now);
-    let bye_at = arrived.max(cx.agenda.busy_until);
+    let bye_at = cx.agenda.bye_counts_from(bye).unwrap_or(cx.now);
     let answer = cx.record.answer.as_ref();
     answer.is_some_and(|answer| cx.agenda.caller_wait.is_at_once(answer.at, bye_at))
 }

@@ -259,6 +259,10 @@ impl Call {
         } else {
             None
         };
+        let call = self.record.call;
+        if hung_up.is_some() && self.agenda.queued_byes(ctx.out, call).next().is_none() {
+            self.agenda.bye_received_at = ctx.now;
+        }
         if let CallInput::Decided(step, outcome) = input {
             if self.decided(ctx, step, outcome) == CallFate::Forget {
                 return CallFate::Forget;
@@ -269,13 +273,33 @@ impl Call {
         }
         let (mut cx, handlers) = self.split(ctx);
         run(&mut cx, handlers);
-        if hung_up.is_some_and(|leg| !cx.has_queued_bye(leg)) {
-            cx.agenda.has_ignored_bye = true;
+        let is_queued = |leg| self.agenda.queued_byes(ctx.out, call).any(|bye| bye.0 == leg);
+        if hung_up.is_some_and(|leg| !is_queued(leg)) {
+            self.agenda.has_ignored_bye = true;
         }
         self.legs.retain(|leg| !leg.is_idle() || self.record.leg(leg.id).is_some());
         self.charge_capacity();
         let is_over = is_tick && self.forget_at().is_some_and(|at| at <= ctx.now);
         if is_over { CallFate::Forget } else { CallFate::Keep }
+    }
+
+    /// Passes the uncommitted BYEs on, because the slot is lost. A BYE from a connection is redelivered
+    /// by the node that has read it.
+    pub(crate) fn pass_on_byes(&self, out: &mut Outbox) {
+        let call = self.record.call;
+        // The wait for a query has not been added yet.
+        let counts_from =
+            |bye| self.agenda.bye_counts_from(bye).filter(|_| self.agenda.query_until.is_none());
+        let byes = self.agenda.queued_byes(out, call).map(|bye| bye.1);
+        let orphans: Vec<Output> = byes
+            .filter(|bye| !bye.flow.transport.is_reliable())
+            .map(|ReceivedRequest { flow, message }| Output::OrphanedBye {
+                flow: *flow,
+                message: Box::new(message.clone().with_arrival(counts_from(message))),
+                slot: call.slot,
+            })
+            .collect();
+        out.outputs.extend(orphans);
     }
 
     /// Returns when the call needs its next [`CallInput::Tick`].

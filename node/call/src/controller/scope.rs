@@ -356,9 +356,10 @@ pub(super) struct Agenda {
     pub(super) q850: Option<u8>,
     /// The last step at which the relay was found able to carry the call.
     pub(super) media_checked: Step,
-    /// When an event that had to wait last blocked the call again, or a query ended. A peer can cause
-    /// both, and talk on while they delay its BYE, so the BYE counts from this time at the earliest.
+    /// When an event that had to wait last blocked the call again, or a query ended.
     pub(super) busy_until: Millis,
+    /// When a BYE last reached the call while no other was waiting.
+    pub(super) bye_received_at: Millis,
     /// A BYE has had no effect. A redelivered copy has the same time of arrival, although the call went
     /// on, so that time no longer counts.
     pub(super) has_ignored_bye: bool,
@@ -387,6 +388,28 @@ impl Agenda {
 
     pub(super) const fn is_blocked(&self) -> bool {
         self.proposal.is_some() || self.query_until.is_some()
+    }
+
+    /// Returns the time from which a BYE counts, or `None` if that is when it is handled.
+    ///
+    /// A peer can keep its call busy, and talk on while that delays its BYE. This delay is therefore
+    /// added to the arrival. The time that the BYE took to reach the call is not.
+    pub(super) fn bye_counts_from(&self, bye: &Message) -> Option<Millis> {
+        let arrived = bye.arrived().filter(|_| !self.has_ignored_bye)?;
+        Some(arrived.plus_ms(self.busy_until.since(self.bye_received_at.max(arrived))))
+    }
+
+    /// Returns the BYEs of a call that wait for their commit or behind one.
+    pub(super) fn queued_byes<'a>(
+        &'a self,
+        out: &'a Outbox,
+        call: CallId,
+    ) -> impl Iterator<Item = (LegId, &'a ReceivedRequest)> {
+        let deciding = self.proposal.iter().flat_map(|proposal| &proposal.trigger);
+        deciding.chain(out.waiting.get(&call)).filter_map(|event| match event {
+            CallEvent::Request(leg, request) if event.bye().is_some() => Some((*leg, request)),
+            _ => None,
+        })
     }
 }
 
@@ -598,14 +621,6 @@ impl<'a> Scope<'a> {
         })
     }
 
-    /// Returns whether a BYE from a leg waits for its commit or behind one.
-    pub(super) fn has_queued_bye(&self, from: LegId) -> bool {
-        let deciding = self.agenda.proposal.iter().flat_map(|proposal| &proposal.trigger);
-        deciding.chain(self.out.waiting.get(&self.record.call)).any(|event| {
-            matches!(event, CallEvent::Request(leg, _) if *leg == from) && event.bye().is_some()
-        })
-    }
-
     /// Lets the remaining events wait until the call is no longer blocked.
     pub(super) fn park(&mut self) {
         let call = self.record.call;
@@ -731,9 +746,8 @@ impl<'a> Scope<'a> {
         {
             answer.arrived()
         } else {
-            let bye =
-                trigger.as_ref().and_then(CallEvent::bye).filter(|_| !self.agenda.has_ignored_bye);
-            bye.and_then(Message::arrived).map(|at| at.max(self.agenda.busy_until))
+            let bye = trigger.as_ref().and_then(CallEvent::bye);
+            bye.and_then(|bye| self.agenda.bye_counts_from(bye))
         };
         // The limit bounds the error if the first node's clock was wrong.
         let waited_ms = arrived.map_or(0, |at| self.now.since(at).min(limits::TOMBSTONE_MS));

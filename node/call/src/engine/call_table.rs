@@ -319,6 +319,9 @@ impl CallTable {
     /// Drops all calls of a slot.
     pub(crate) fn forget_slot(&mut self, out: &mut Outbox, slot: SlotId) {
         for call in self.of_slot(slot) {
+            if let Some(awake) = self.awake(call) {
+                awake.pass_on_byes(out);
+            }
             self.forget(out, call);
         }
     }

@@ -381,6 +381,9 @@ impl World {
                     let result = Box::new(application::respond(script, &fetch));
                     self.at(application::RESPONSE_MS, Due::Fetched(id, result));
                 }
+                Output::OrphanedBye { flow, message, .. } => {
+                    self.at(1, Due::ToSwitch(flow.peer, flow.local, message.bytes().clone()));
+                }
                 Output::Register { .. }
                 | Output::Push(_)
                 | Output::Standalone { .. }

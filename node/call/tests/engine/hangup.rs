@@ -2,7 +2,7 @@ use holdline_model::{Disposition, Flow, HangupBy, Side};
 
 use super::driver::*;
 use super::was_rejected;
-use holdline_call::{Event, Input, RejectReason, Unconfirmed};
+use holdline_call::{Event, Input, Output, RejectReason, Unconfirmed};
 
 #[test]
 fn the_callers_bye_is_accepted_and_relayed_after_its_commit() {
@@ -97,6 +97,52 @@ fn a_caller_pays_for_the_time_that_its_own_requests_delay_its_bye() {
         world.commit_held();
     }
     assert_eq!(world.cdr().duration_ms, 200, "only the last commit before the BYE is free");
+}
+
+#[test]
+fn a_busy_call_adds_only_its_own_delay_to_a_bye_that_was_long_on_its_way() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    let arrived = world.now.plus_ms(1_000);
+    world.skip(3_000);
+    world.decide = Decide::Withhold;
+    for cseq in [5_000, 10_000] {
+        world.receive(caller(), request_from_caller("INFO", cseq, &ok, ""));
+    }
+    let bye = request_from_caller("BYE", 10_001, &ok, "");
+    world.receive_queued(Flow::udp(switch(), caller()), bye, arrived);
+    while !world.held.is_empty() {
+        world.skip(200);
+        world.commit_held();
+    }
+    assert_eq!(world.cdr().duration_ms, 1_200);
+}
+
+#[test]
+fn a_bye_that_is_not_committed_when_its_slot_moves_is_passed_on() {
+    // The BYE is being committed, waits for one commit, or has been delayed by its sender.
+    for (requests, commits, billed_ms) in [(0, 0, 1_000), (1, 0, 1_000), (3, 2, 1_400)] {
+        let mut world = World::new();
+        let (_, ok) = world.up();
+        world.skip(1_000);
+        world.decide = Decide::Withhold;
+        for number in 1..=requests {
+            world.receive(caller(), request_from_caller("INFO", number * 5_000, &ok, ""));
+        }
+        world.receive(caller(), request_from_caller("BYE", requests * 5_000 + 2, &ok, ""));
+        for _ in 0..commits {
+            world.skip(200);
+            world.commit_held();
+        }
+        world.skip(3_000);
+        world.input(Input::Lost { slot: SLOT });
+        let Some(Output::OrphanedBye { flow, message, slot }) = world.requests.pop() else {
+            panic!("the BYE behind {requests} requests is not passed on");
+        };
+        world.take_over();
+        world.input(Input::Sip { flow, message: *message, slot });
+        assert_eq!(world.cdr().duration_ms, billed_ms);
+    }
 }
 
 #[test]
