@@ -373,8 +373,14 @@ impl Dispatcher {
             return None;
         }
         let holder = table.holder_of(flow.local);
-        let is_tracked = (hops == 0 || holder == Some(self.me))
-            && self.egress.unanswered.track(self.egress.uptime(), flow, message);
+        let unanswered = &self.egress.unanswered;
+        let uptime = self.egress.uptime();
+        let is_tracked = if hops == 0 {
+            unanswered.track(uptime, flow, message)
+        } else {
+            let age_ms = message.arrived().map_or(0, |at| self.protection.clock.now().since(at));
+            holder == Some(self.me) && unanswered.adopt(uptime, age_ms, flow, message)
+        };
         if is_tracked && hops > 0 {
             self.forwarder.adopted(flow, message.bytes());
         }

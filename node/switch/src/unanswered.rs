@@ -53,6 +53,12 @@ impl UnansweredRequests {
     /// Tracks a message if it came over a connection and expects a response or an ACK. Returns whether
     /// it is tracked.
     pub(crate) fn track(&self, now: Millis, flow: Flow, message: &Message) -> bool {
+        self.adopt(now, 0, flow, message)
+    }
+
+    /// Like [`Self::track`], for a message that other nodes have tracked for `age_ms`. Its time limit
+    /// runs on, or an address that keeps moving would keep it forever.
+    pub(crate) fn adopt(&self, now: Millis, age_ms: u64, flow: Flow, message: &Message) -> bool {
         let is_answered = match message.status() {
             None => *message.method() != Method::Ack,
             Some(status) => status >= 200 && *message.method() == Method::Invite,
@@ -79,10 +85,9 @@ impl UnansweredRequests {
         let mut client = NonInviteClient::new(now, timers, false, message.bytes().clone());
         // Discard the first transmission, which the sender has already made.
         client.poll();
-        // Other requests end with their transaction.
-        let window = if *message.method() == Method::Invite { INVITE_WINDOW_MS } else { u64::MAX };
+        let window = if *message.method() == Method::Invite { INVITE_WINDOW_MS } else { WINDOW_MS };
         let request = UnansweredRequest { flow, bytes, arrived: message.arrived(), client };
-        queue.push_until(key, request, now.plus_ms(window)).is_ok()
+        queue.push_until(key, request, now.plus_ms(window.saturating_sub(age_ms))).is_ok()
     }
 
     /// Stops tracking a message that another node has adopted.
@@ -154,6 +159,9 @@ impl UnansweredRequests {
 /// How often to check for requests to redeliver.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How long a request is redelivered: the duration of its transaction, 64 times T1.
+const WINDOW_MS: u64 = 32_000;
+
 /// How long an INVITE is redelivered. A node that was paused can read an INVITE late, when the caller
 /// has already completed that call over a new connection. The call's tombstone then absorbs the
 /// copies without a response. After it has expired, they would be rejected.
@@ -212,6 +220,17 @@ mod tests {
         let last = moments.filter(|at| !requests.due(*at).is_empty()).max().unwrap();
         assert!(last.since(call_ended) < holdline_model::limits::TOMBSTONE_MS, "{last:?}");
         assert!(requests.is_empty());
+    }
+
+    #[test]
+    fn an_adopted_request_keeps_its_time_limit() {
+        for (method, window_ms) in [("INVITE", INVITE_WINDOW_MS), ("INFO", WINDOW_MS)] {
+            let requests = UnansweredRequests::default();
+            let now = Millis(7);
+            let request = message(&format!("{method} sip:h SIP/2.0"), method);
+            assert!(requests.adopt(now, window_ms - 1_000, flow(Transport::Tcp), &request));
+            assert_eq!(repeats(&requests, now), 1, "{method}");
+        }
     }
 
     #[test]
