@@ -17,7 +17,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use holdline_model::{ClockReading, Millis, UtcOffset};
 use holdline_raft::{CLOCK_SAVE_INTERVAL, Timekeeper, offload};
-use holdline_storage::ClockFile;
+use holdline_storage::{ClockFile, SavedClock};
 use nix::time::{ClockId, clock_gettime};
 use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
@@ -113,8 +113,8 @@ impl Clock {
             self.wait_until_set().await;
             pause = CLOCK_SAVE_INTERVAL;
             let time_file = time_file.clone();
-            let now = self.read();
-            if let Ok(Err(error)) = offload(&tasks, move || time_file.write(now)).await {
+            let saved = SavedClock { reading: self.read(), skew_ms: self.host_ahead_ms() };
+            if let Ok(Err(error)) = offload(&tasks, move || time_file.write(saved)).await {
                 warn!(event = "clock.write_failed", %error, "cannot store the current time in the data directory");
             }
         }
@@ -125,7 +125,7 @@ impl Clock {
 #[derive(Clone, Debug)]
 pub struct ClusterClock {
     clock: Clock,
-    saved: Option<ClockReading>,
+    saved: Option<SavedClock>,
 }
 
 impl ClusterClock {
@@ -135,7 +135,7 @@ impl ClusterClock {
             None
         });
         if let Some(saved) = saved {
-            *clock.time.lock() = OffsetClock::unset(saved.now);
+            *clock.time.lock() = OffsetClock::unset(saved.reading.now);
         }
         Self { clock, saved }
     }
@@ -151,7 +151,11 @@ impl Timekeeper for ClusterClock {
     }
 
     fn saved(&self) -> Option<ClockReading> {
-        self.saved
+        self.saved.map(|saved| saved.reading)
+    }
+
+    fn saved_skew_ms(&self) -> i64 {
+        self.saved.map_or(0, |saved| saved.skew_ms)
     }
 
     fn set(&self, reading: ClockReading) {
@@ -232,11 +236,12 @@ mod tests {
     fn an_unset_clock_starts_at_the_saved_time_and_shows_the_system_date() {
         let directory = tempfile::tempdir().unwrap();
         let saved = ClockReading { now: Millis(7_000_000), offset: UtcOffset(5) };
-        ClockFile::new(directory.path()).write(saved).unwrap();
+        ClockFile::new(directory.path()).write(SavedClock { reading: saved, skew_ms: 3 }).unwrap();
         let clock = Clock::start();
         assert!(clock.now() < saved.now);
         let cluster_clock = ClusterClock::new(clock.clone(), directory.path());
         assert_eq!(cluster_clock.saved(), Some(saved));
+        assert_eq!(cluster_clock.saved_skew_ms(), 3);
         assert!(clock.now().0.abs_diff(saved.now.0) < 60_000 && !clock.is_set());
         assert!(clock.host_ahead_ms().abs() < 60_000);
     }

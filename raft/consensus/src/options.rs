@@ -60,6 +60,11 @@ pub trait Timekeeper: Send + Sync + 'static {
         None
     }
 
+    /// Returns how far the system clock was ahead of the saved reading's UTC, in milliseconds.
+    fn saved_skew_ms(&self) -> i64 {
+        0
+    }
+
     /// Sets the clock, possibly backwards.
     fn set(&self, _reading: ClockReading) {}
 

@@ -33,7 +33,8 @@ mod state;
 pub mod tables;
 
 pub use data_dir::{
-    ClockFile, DataDir, DataDirError, DataDirIdentity, DiskUsage, NumberFile, Space, mark_corrupt,
+    ClockFile, DataDir, DataDirError, DataDirIdentity, DiskUsage, NumberFile, SavedClock, Space,
+    mark_corrupt,
 };
 pub use engine::{
     EncryptedEngine, Engine, EngineError, MemoryEngine, RocksEngine, RocksOptions, ScanOrder,

@@ -124,7 +124,7 @@ impl Snapshots {
         let file = ClockFile::new(self.data_dir.path());
         let saved = self.replica.run(move |_| file.read()).await?;
         let saved = saved.map_err(|error| ReplicaError::Unreadable(Box::new(error)))?;
-        saved.ok_or(ReplicaError::NoQuorum)
+        saved.map(|saved| saved.reading).ok_or(ReplicaError::NoQuorum)
     }
 }
 

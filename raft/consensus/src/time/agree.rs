@@ -37,8 +37,11 @@ pub(crate) fn agree(
         return None;
     }
     let utc = system_time(reported, voters).or_else(|| {
-        // The earliest clock that is not behind the saved time is the least likely to be wrong.
-        let machines = reported.iter().map(|response| response.machine);
+        // A clock that was wrong before the outage has still measured it. The earliest clock that is not
+        // behind the saved time is the least likely to have been stepped since.
+        let machines = reported.iter().map(|response| {
+            Millis(response.machine.0.saturating_sub_signed(response.saved_skew_ms))
+        });
         let possible = machines.clone().filter(|at| saved.is_none_or(|saved| *at >= saved.utc()));
         possible.min().or(machines.max()).filter(|_| is_final)
     })?;
@@ -97,7 +100,13 @@ mod tests {
 
     fn report(certainty: TimeCertainty, ahead: i64) -> ProbeResponse {
         let clock = time(ahead);
-        ProbeResponse { certainty, clock, machine: clock.utc(), saved: Some(SAVED) }
+        ProbeResponse {
+            certainty,
+            clock,
+            machine: clock.utc(),
+            saved: Some(SAVED),
+            saved_skew_ms: 0,
+        }
     }
 
     #[test]
@@ -132,6 +141,15 @@ mod tests {
             assert_eq!(agree(&[wrong, right], 3, false), None, "waits for the third voter");
             assert_eq!(agree(&[wrong, right], 3, true), Some(time(0)));
         }
+    }
+
+    #[test]
+    fn clocks_that_were_all_wrong_before_a_full_restart_still_measure_the_outage() {
+        let wrong = [-55_000, 17_000, 40_000]
+            .map(|saved_skew_ms| ProbeResponse { saved_skew_ms, ..report(Unknown, saved_skew_ms) });
+        assert_eq!(agree(&wrong, 3, false), Some(time(0)));
+        let corrected = wrong.map(|response| ProbeResponse { machine: time(0).utc(), ..response });
+        assert_eq!(agree(&corrected, 3, false), Some(time(0)));
     }
 
     #[test]

@@ -113,7 +113,8 @@ impl ClusterTime {
         let certainty = self.certainty();
         let clock = keeper.read();
         let machine = keeper.machine();
-        ProbeResponse { certainty, clock, machine, saved: keeper.saved() }
+        let saved_skew_ms = keeper.saved_skew_ms();
+        ProbeResponse { certainty, clock, machine, saved: keeper.saved(), saved_skew_ms }
     }
 
     /// Sets this node's clock from the reports of the other voters. Returns whether the node is now

@@ -221,6 +221,8 @@ pub(crate) struct ProbeResponse {
     pub(crate) machine: Millis,
     /// See [`crate::Timekeeper::saved`].
     pub(crate) saved: Option<holdline_model::ClockReading>,
+    /// See [`crate::Timekeeper::saved_skew_ms`].
+    pub(crate) saved_skew_ms: i64,
 }
 
 /// A request for the index that a read must wait for.

@@ -13,6 +13,14 @@ use crate::data_dir::open::write_atomically;
 #[derive(Clone, Debug)]
 pub struct ClockFile(PathBuf);
 
+/// The content of a [`ClockFile`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SavedClock {
+    pub reading: ClockReading,
+    /// How far the system clock was ahead of the reading's UTC, in milliseconds.
+    pub skew_ms: i64,
+}
+
 impl ClockFile {
     /// Returns a handle for the file in `dir`, which need not exist yet.
     #[must_use]
@@ -23,26 +31,29 @@ impl ClockFile {
     /// Returns the saved reading, or `None` if the file does not exist.
     ///
     /// # Errors
-    /// Fails if the file cannot be read or does not contain two numbers.
-    pub fn read(&self) -> io::Result<Option<ClockReading>> {
+    /// Fails if the file cannot be read or does not contain three numbers.
+    pub fn read(&self) -> io::Result<Option<SavedClock>> {
         let text = match fs::read_to_string(self.0.join(NAME)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             text => text?,
         };
-        let reading = text.trim().split_once(' ').and_then(|(now, offset)| {
-            let now = Millis(now.parse().ok()?);
-            let offset = UtcOffset(offset.parse().ok()?);
-            Some(ClockReading { now, offset })
-        });
-        reading.map(Some).ok_or_else(|| ErrorKind::InvalidData.into())
+        let mut numbers = text.split_whitespace();
+        let mut parse = || {
+            let now = Millis(numbers.next()?.parse().ok()?);
+            let offset = UtcOffset(numbers.next()?.parse().ok()?);
+            let skew_ms = numbers.next()?.parse().ok()?;
+            Some(SavedClock { reading: ClockReading { now, offset }, skew_ms })
+        };
+        parse().map(Some).ok_or_else(|| ErrorKind::InvalidData.into())
     }
 
     /// Replaces the reading atomically and durably.
     ///
     /// # Errors
     /// Fails if the file cannot be written.
-    pub fn write(&self, reading: ClockReading) -> io::Result<()> {
-        write_atomically(&self.0, NAME, &format!("{} {}\n", reading.now, reading.offset.0))
+    pub fn write(&self, saved: SavedClock) -> io::Result<()> {
+        let SavedClock { reading: ClockReading { now, offset }, skew_ms } = saved;
+        write_atomically(&self.0, NAME, &format!("{now} {} {skew_ms}\n", offset.0))
     }
 }
 
@@ -58,8 +69,9 @@ mod tests {
         let file = ClockFile::new(dir.path());
         assert_eq!(file.read().unwrap(), None);
         let reading = ClockReading { now: Millis(9), offset: UtcOffset(-4) };
-        file.write(reading).unwrap();
-        assert_eq!(file.read().unwrap(), Some(reading));
+        let saved = SavedClock { reading, skew_ms: -2 };
+        file.write(saved).unwrap();
+        assert_eq!(file.read().unwrap(), Some(saved));
         fs::write(dir.path().join(NAME), "9\n").unwrap();
         assert!(file.read().is_err());
     }

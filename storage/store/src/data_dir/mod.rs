@@ -13,7 +13,7 @@
 //! | `SYNCED` | the number of synced log writes ([`crate::log`]) |
 //! | `LEASE` | the longest lease of this node or its leader that may still be held, in ms ([`NumberFile`]) |
 //! | `ROUND_TRIP` | the round-trip time for which the next start tunes its timeouts, in ms |
-//! | `TIME` | the cluster clock and its offset from UTC when they were last saved, in ms ([`ClockFile`]) |
+//! | `TIME` | the cluster clock, its offset from UTC and the skew of the system clock when they were last saved, in ms ([`ClockFile`]) |
 //! | `RESERVE` | reserved space that is released when the disk is full |
 //! | `CORRUPT` | describes detected corruption; the store is quarantined before it is opened again |
 //! | `quarantine/` | a quarantined store |
@@ -31,7 +31,7 @@ mod quarantine;
 mod restore;
 mod space;
 
-pub use clock_file::ClockFile;
+pub use clock_file::{ClockFile, SavedClock};
 pub use error::DataDirError;
 pub use identity::DataDirIdentity;
 pub use number_file::NumberFile;

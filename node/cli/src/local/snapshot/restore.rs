@@ -178,7 +178,8 @@ fn install(
     let auth_tokens = tokens.collect::<Result<_, _>>()?;
     // The ages of CDRs and all deadlines in the backup are measured on its cluster clock.
     let clock_file = holdline_storage::ClockFile::new(data_dir.path());
-    clock_file.write(header.metadata.at).map_err(|error| failed(&error))?;
+    let saved = holdline_storage::SavedClock { reading: header.metadata.at, skew_ms: 0 };
+    clock_file.write(saved).map_err(|error| failed(&error))?;
     let restore = Restore {
         configs,
         auth_tokens,
