@@ -406,9 +406,9 @@ impl Agenda {
         call: CallId,
     ) -> impl Iterator<Item = (LegId, &'a ReceivedRequest)> {
         let deciding = self.proposal.iter().flat_map(|proposal| &proposal.trigger);
-        deciding.chain(out.waiting.get(&call)).filter_map(|event| match event {
-            CallEvent::Request(leg, request) if event.bye().is_some() => Some((*leg, request)),
-            _ => None,
+        deciding.chain(out.waiting.get(&call)).filter_map(|event| {
+            let CallEvent::Request(leg, request) = event else { return None };
+            event.bye().map(|_| (*leg, request))
         })
     }
 }
