@@ -32,7 +32,7 @@ use holdline_model::{
 };
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
 use holdline_routing::{Listeners, TrunksView};
-use holdline_sip::message::Message;
+use holdline_sip::message::{Message, Method};
 use holdline_transport::Datagram;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
@@ -688,7 +688,7 @@ impl Shard {
         let protection = &self.parts.protection;
         let now_ns = protection.clock.elapsed_ns();
         let Input::Sip { flow, message, .. } = input else { return None };
-        if *message.method() == holdline_sip::message::Method::Invite {
+        if *message.method() == Method::Invite {
             protection.tops.call(now_ns, &call.tenant, call.from, call.to);
         }
         let table = self.parts.egress.table.load();

@@ -85,7 +85,11 @@ impl UnansweredRequests {
         let mut client = NonInviteClient::new(now, timers, false, message.bytes().clone());
         // Discard the first transmission, which the sender has already made.
         client.poll();
-        let window = if *message.method() == Method::Invite { INVITE_WINDOW_MS } else { WINDOW_MS };
+        let window = if *message.method() == Method::Invite {
+            INVITE_WINDOW_MS
+        } else {
+            timers.transaction_timeout_ms()
+        };
         let request = UnansweredRequest { flow, bytes, arrived: message.arrived(), client };
         queue.push_until(key, request, now.plus_ms(window.saturating_sub(age_ms))).is_ok()
     }
@@ -159,9 +163,6 @@ impl UnansweredRequests {
 /// How often to check for requests to redeliver.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a request is redelivered: the duration of its transaction, 64 times T1.
-const WINDOW_MS: u64 = 32_000;
-
 /// How long an INVITE is redelivered. A node that was paused can read an INVITE late, when the caller
 /// has already completed that call over a new connection. The call's tombstone then absorbs the
 /// copies without a response. After it has expired, they would be rejected.
@@ -224,7 +225,7 @@ mod tests {
 
     #[test]
     fn an_adopted_request_keeps_its_time_limit() {
-        for (method, window_ms) in [("INVITE", INVITE_WINDOW_MS), ("INFO", WINDOW_MS)] {
+        for (method, window_ms) in [("INVITE", INVITE_WINDOW_MS), ("INFO", 32_000)] {
             let requests = UnansweredRequests::default();
             let now = Millis(7);
             let request = message(&format!("{method} sip:h SIP/2.0"), method);
