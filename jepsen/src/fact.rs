@@ -238,6 +238,14 @@ pub struct InboundCallFact {
     pub party: String,
 }
 
+/// `:menu`: the caller calls an application, and sends it digits by INFO.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MenuFact {
+    pub number: String,
+    /// The keys in the order in which they are sent. No two are equal.
+    pub keys: String,
+}
+
 /// `:fetch`: a request that the application has received.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchFact {

@@ -7,6 +7,7 @@ mod agents_on_sockets;
 mod alarms;
 mod api_calls;
 mod attacks;
+mod audio;
 mod backup;
 mod balance;
 mod bit_rot;

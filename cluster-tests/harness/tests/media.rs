@@ -18,20 +18,20 @@ use crate::encryption::{fill_log, rewrite, wait_logged, with};
 use crate::until;
 
 const LIMIT: Duration = Duration::from_secs(30);
-const MAX_GAP: Duration = Duration::from_secs(3);
-const SECOND: Tick = 50;
+pub(crate) const MAX_GAP: Duration = Duration::from_secs(3);
+pub(crate) const SECOND: Tick = 50;
 const RELAY: &str = "media = \"relay\"";
 
 /// A cluster with phones. Phone N is the trunk for the numbers that start with 30 + N.
-struct Rig {
-    cluster: Cluster,
-    clock: AudioClock,
-    phones: Vec<AudioPhone>,
+pub(crate) struct Rig {
+    pub(crate) cluster: Cluster,
+    pub(crate) clock: AudioClock,
+    pub(crate) phones: Vec<AudioPhone>,
 }
 
 impl Rig {
     /// Starts one phone for each item of `trunks`, which holds the keys of its trunk.
-    async fn start(options: &ClusterOptions, trunks: &[&str], more: &str) -> Self {
+    pub(crate) async fn start(options: &ClusterOptions, trunks: &[&str], more: &str) -> Self {
         let mut cluster = Cluster::prepare(options).unwrap();
         let clock = AudioClock::start().unwrap();
         let mut config = more.to_owned();
@@ -47,14 +47,24 @@ impl Rig {
     }
 
     /// Establishes a call through node 1.
-    async fn call(&self, from: usize, to: usize, options: [AudioOptions; 2]) -> Conversation {
+    pub(crate) async fn call(
+        &self,
+        from: usize,
+        to: usize,
+        options: [AudioOptions; 2],
+    ) -> Conversation {
         let [caller, callee] = options;
         let caller = self.phones[from].dial(&format!("3{to}001"), self.cluster.sip(1), caller);
         Conversation::answer(caller.unwrap(), &self.phones[to], callee).await.unwrap()
     }
 
     /// Establishes a call through node 1, and checks that its audio is relayed in both directions.
-    async fn relayed(&self, from: usize, to: usize, options: [AudioOptions; 2]) -> Conversation {
+    pub(crate) async fn relayed(
+        &self,
+        from: usize,
+        to: usize,
+        options: [AudioOptions; 2],
+    ) -> Conversation {
         let call = self.call(from, to, options).await;
         call.two_way_audio().await.unwrap();
         self.assert_relayed(&call);
@@ -86,7 +96,7 @@ impl Rig {
     }
 }
 
-fn one_node() -> ClusterOptions {
+pub(crate) fn one_node() -> ClusterOptions {
     ClusterOptions { nodes: 1, ..ClusterOptions::default() }
 }
 

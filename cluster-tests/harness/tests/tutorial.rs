@@ -15,6 +15,11 @@ fn the_call_api_tutorial_and_its_examples_work_as_written() {
     run(Some("tutorial-call-api.md"));
 }
 
+#[test]
+fn the_voice_menu_tutorial_works_as_written() {
+    run(Some("tutorial-voice-menu.md"));
+}
+
 fn run(continuation: Option<&str>) {
     let site = Site::claim(3).unwrap();
     let status = Command::new("bash")

@@ -48,7 +48,7 @@ passes() {
 }
 
 # Split the page into N.sh, N.text and N.mode.
-sed "s/127\.0\.0\./$network/g" <<< "$page" | awk -v dir="$work" '
+sed "s/127\.0\.0\./$network/g; s,${network}1/32,127.0.0.1/32," <<< "$page" | awk -v dir="$work" '
     /^<!-- test: / { mode = $3 }
     /^```sh$/      { n++; print mode > (dir "/" n ".mode"); mode = ""; file = dir "/" n ".sh"; next }
     /^```text$/    { file = dir "/" n ".text"; next }

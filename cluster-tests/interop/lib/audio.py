@@ -3,6 +3,7 @@ import array
 import cmath
 import contextlib
 import glob
+import io
 import json
 import math
 import os
@@ -13,6 +14,7 @@ import socket
 import struct
 import subprocess
 import sys
+import threading
 import time
 import wave
 
@@ -30,6 +32,26 @@ CHROMIUM_FLAGS = """--headless --no-sandbox --disable-gpu --disable-dev-shm-usag
     --disable-background-networking --disable-component-update --no-proxy-server --remote-debugging-pipe
     --use-fake-device-for-media-stream --use-fake-ui-for-media-stream --autoplay-policy=no-user-gesture-required
     --allow-loopback-in-peer-connection --disable-features=WebRtcHideLocalIpsWithMdns""".split()
+
+
+def is_tone(packet, hertz):
+    """Returns whether 20 ms of 16-bit samples are mostly this tone."""
+    samples = array.array("h", packet)
+    power = sum(sample * sample for sample in samples) / len(samples)
+    part = abs(sum(sample * cmath.exp(2j * math.pi * hertz * i / RATE) for i, sample in enumerate(samples))) / len(samples)
+    return power > 1000 ** 2 and 2 * part * part > 0.8 * power
+
+
+def longest_gap(times):
+    return max(later - earlier for earlier, later in zip(times, times[1:]))
+
+
+def wav(samples, rate=RATE):
+    buffer = io.BytesIO()
+    with wave.open(buffer, "wb") as file:
+        file.setparams((1, 2, rate, 0, "NONE", ""))
+        file.writeframes(array.array("h", map(int, samples)).tobytes())
+    return buffer.getvalue()
 
 
 class Chromium(Program):
@@ -119,8 +141,11 @@ class TonePhone(Baresip):
     It listens on 127.0.0.1, because its RTP socket has no address of its own and sends from there.
     """
 
-    def __init__(self, t, name, hertz, settings="", address=f"{NUMBER}@{HOST}"):
-        self.hertz, self.settings, self.address = hertz, settings, address
+    COMMANDS = {**Baresip.COMMANDS, "press": "sndcode"}
+
+    def __init__(self, t, name, hertz, settings="", address=f"{NUMBER}@{HOST}", codec="g711", audio=None):
+        """`audio` replaces the tone: a WAV file at the codec's sample rate."""
+        self.hertz, self.settings, self.address, self.codec, self.audio = hertz, settings, address, codec, audio
         super().__init__(t, name, 12000 + 10 * t.number + 4 * "ab".index(name), "udp")
         # The keys of a trunk that leads to this phone.
         self.trunk = f'address = "{HOST}:{self.port}"\n'
@@ -134,7 +159,7 @@ class TonePhone(Baresip):
             # baresip hangs up at the end of the file.
             file.writeframes(second.tobytes() * 900)
         self.write("accounts", f"<sip:{self.address}>;regint=0;answermode=auto{self.settings}\n")
-        modules = "".join(f"module {name}.so\n" for name in ("g711", "aufile", "aubridge", "sndfile", "srtp", "dtls_srtp", "ice"))
+        modules = "".join(f"module {name}.so\n" for name in (self.codec, "aufile", "aubridge", "sndfile", "srtp", "dtls_srtp", "ice"))
         self.write("config", f"""sip_listen {HOST}:{self.port}
 net_interface {HOST}
 module_path /usr/lib/baresip/modules
@@ -143,7 +168,9 @@ module_app menu.so
 module_app ctrl_tcp.so
 ctrl_tcp_listen {HOST}:{self.port + 2}
 rtp_ports 10000-11999
-audio_source aufile,{self.directory}/tone.wav
+audio_source aufile,{self.audio or f"{self.directory}/tone.wav"}
+opus_stereo no
+opus_sprop_stereo no
 audio_player aubridge,sink
 audio_alert aubridge,alert
 snd_path {self.directory}
@@ -160,13 +187,35 @@ snd_path {self.directory}
             time.sleep(0.25)
             data = file.read()
         # Each packet is measured alone, because a lost one shifts the phase.
-        packets = [array.array("h", data[at:at + 320]) for at in range(0, len(data) - 319, 320)]
+        packets = [data[at:at + 320] for at in range(0, len(data) - 319, 320)]
+        return sum(is_tone(packet, hertz) for packet in packets) >= max(5, len(packets) * 0.7)
 
-        def is_tone(samples):
-            power = sum(sample * sample for sample in samples) / len(samples)
-            part = abs(sum(sample * cmath.exp(2j * math.pi * hertz * i / RATE) for i, sample in enumerate(samples))) / len(samples)
-            return power > 1000 ** 2 and 2 * part * part > 0.8 * power
-        return sum(map(is_tone, packets)) >= max(5, len(packets) * 0.7)
+    @contextlib.contextmanager
+    def listen(self):
+        """Yields a list that receives the time and the samples of each packet that the phone decodes meanwhile."""
+        packets, stop = [], threading.Event()
+
+        def read():
+            with open(self.recording(), "rb") as file:
+                data = file.read()[:0]
+                while not stop.wait(0.005):
+                    data += file.read()
+                    while len(data) >= 320:
+                        packets.append((time.time(), data[:320]))
+                        data = data[320:]
+        assert wait(lambda: self.recording() != os.devnull and os.path.getsize(self.recording()) > 320, RESUME_SECONDS), self.report()
+        reader = threading.Thread(target=read)
+        reader.start()
+        try:
+            yield packets
+        finally:
+            stop.set()
+            reader.join()
+
+    def press(self, keys):
+        for key in keys:
+            self.do("press", key)
+            time.sleep(0.6)
 
     def sdp(self, is_own):
         """Returns the first SDP that it has sent or received, from its SIP trace."""

@@ -46,7 +46,7 @@ struct Replica {
     index: UserIndex,
     numbers: Arc<NumberTable>,
     registrations: Vec<TrunkRegistration>,
-    /// The media state of the calls whose relay is being moved. Engines read no other.
+    /// The media state of the calls that are relayed.
     media: BTreeMap<CallId, MediaState>,
 }
 
@@ -112,7 +112,7 @@ impl Consensus {
             replica.index.clone_from(self.limits.users());
             replica.registrations = self.trunk_registrations();
             let media_state = |record: &CallRecord| {
-                record.media.as_ref()?.former.as_ref()?;
+                record.media.as_ref()?;
                 let key = MediaState::key(record.call);
                 let Ok(state) = holdline_model::State::keyed::<MediaState>(&self.tables, &key);
                 Some((record.call, state?))

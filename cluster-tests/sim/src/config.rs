@@ -8,6 +8,7 @@ use holdline_config::Config;
 use holdline_model::{AddressScope, NodeId};
 
 use crate::sites::Layout;
+use crate::workload::MENU;
 
 /// The settings that all nodes of a run share.
 #[derive(Clone, Copy, Debug)]
@@ -147,6 +148,11 @@ fn write_cluster_config(text: &mut String, layout: Layout, relays_media: bool) -
         if at == CALLEE {
             writeln!(text, "inbound.caller_ids = [\"{API_CALLER_ID}\"]")?;
         }
+    }
+    if relays_media {
+        writeln!(text, "[[application]]\nname = \"menu\"\ntenant = \"caller\"")?;
+        writeln!(text, "url = \"https://menu.example/\"")?;
+        writeln!(text, "[[route]]\nprefix = \"{MENU}\"\napplication = \"menu\"")?;
     }
     writeln!(text, "[[route]]\nprefix = \"{API_PREFIX}\"\ntrunks = [\"callee\"]")?;
     writeln!(text, "[[route]]\nprefix = \"1\"\ntrunks = [\"callee\"]")?;

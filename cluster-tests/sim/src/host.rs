@@ -22,6 +22,7 @@ use tokio_util::task::TaskTracker;
 use crate::disk::Disk;
 use crate::faults::Mutant;
 use crate::machine::{SimMachine, Started};
+use crate::menus::Menus;
 use crate::net::{HostId, Net};
 use crate::os::{self, Reading};
 use crate::relay::SimRelay;
@@ -132,7 +133,12 @@ impl Host {
     ///
     /// # Errors
     /// Fails if it is already running or the runtime cannot be created.
-    pub fn boot(&mut self, now_ms: u64, pager: Arc<dyn AlarmSender>) -> anyhow::Result<()> {
+    pub fn boot(
+        &mut self,
+        now_ms: u64,
+        pager: Arc<dyn AlarmSender>,
+        menus: Arc<Menus>,
+    ) -> anyhow::Result<()> {
         if self.run.is_some() {
             bail!("{} is already running", self.id);
         }
@@ -148,12 +154,13 @@ impl Host {
             interface: self.net.boot(self.id),
             disk: self.disk.clone(),
             pager,
+            menus: Arc::clone(&menus),
             hosts: Arc::clone(&self.hosts),
             started: Arc::clone(&started),
         };
         let stop = CancellationToken::new();
         let (phase, progress) = watch::channel(NodePhase::default());
-        let relay = self.has_relay.then(|| Arc::new(SimRelay::new(self.relay_mutant)));
+        let relay = self.has_relay.then(|| Arc::new(SimRelay::new(self.relay_mutant, menus)));
         let context = NodeContext {
             config: self.config.clone(),
             clock: Clock::start(),

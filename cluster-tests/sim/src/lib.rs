@@ -10,6 +10,7 @@
 //! | [`disk`] | the simulated disk |
 //! | [`machine`], [`host`] | a node's storage and network; its process and clocks |
 //! | [`relay`] | a model of a node's media relay |
+//! | [`menus`] | an application, and its callers' keypads |
 //! | [`user_agent`], [`workload`] | callers and callees; call scenarios |
 //! | [`faults`] | the fault schedule |
 //! | [`invariants`] | invariant checking |
@@ -24,6 +25,7 @@
 
 mod access;
 pub mod administrator;
+mod audio;
 pub mod config;
 mod decks;
 pub mod disk;
@@ -31,6 +33,7 @@ pub mod faults;
 pub mod host;
 pub mod invariants;
 pub mod machine;
+pub mod menus;
 pub mod net;
 pub mod os;
 pub mod relay;

@@ -15,6 +15,7 @@ use holdline_rpc::Connect;
 use holdline_server::{AlarmSender, Machine, NodeError};
 use holdline_sip::locate::{DnsQuery, DnsReply};
 use holdline_storage::{DataDir, LogOptions, LogStore, SnapshotStore, StateStore};
+use holdline_switch::applications::SimulatedApplication;
 use holdline_transport::dns::{DnsOptions, Resolver};
 use holdline_transport::{Datagram, SocketOptions, Sockets};
 use parking_lot::Mutex;
@@ -23,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::disk::Disk;
+use crate::menus::Menus;
 use crate::net::{Acceptor, HostId, Interface, SimStream};
 
 /// The environment of one incarnation of a node.
@@ -32,6 +34,8 @@ pub struct SimMachine {
     pub disk: Disk,
     /// The receiver of its alarms.
     pub pager: Arc<dyn AlarmSender>,
+    /// The application.
+    pub menus: Arc<Menus>,
     /// Hosts by RPC address.
     pub hosts: Arc<BTreeMap<SocketAddr, HostId>>,
     /// The node, once it has started.
@@ -91,6 +95,10 @@ impl Machine for SimMachine {
             let host = hosts.get(&to).copied();
             async move { interface.connect(to, host.ok_or(ErrorKind::AddrNotAvailable)?).await }
         }))
+    }
+
+    fn simulated_application(&self) -> Option<Arc<dyn SimulatedApplication>> {
+        Some(self.menus.clone())
     }
 
     fn alarm_sender(&self) -> Arc<dyn AlarmSender> {

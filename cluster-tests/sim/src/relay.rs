@@ -1,7 +1,8 @@
 //! A model of a node's media relay, which the production supervisor drives.
 //!
 //! It has no packets. Each worker keeps the sessions that it is sent, reports a latch at the address
-//! in each peer's SDP and the quality of each leg, and crashes at the end of a fixed lifetime.
+//! in each peer's SDP, the quality of each leg and the digits of a caller in a menu, and crashes at the
+//! end of a fixed lifetime.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,6 +22,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 use crate::faults::Mutant;
+use crate::menus::Menus;
 
 const WORKERS: NonZeroUsize = NonZeroUsize::new(2).expect("it is not zero");
 /// The capacity of each channel.
@@ -28,11 +30,16 @@ const QUEUE: usize = 4_096;
 /// A worker crashes after this many seconds, which is too rarely to delay its restart.
 const LIFETIME_S: u32 = 12;
 const PACKETS_PER_SECOND: u64 = 50;
+/// How often a worker looks for digits.
+const KEYPAD_POLL: Duration = Duration::from_millis(100);
+/// A new session still gets a digit that is this old, so a worker's restart loses none and may repeat one.
+const DIGIT_LASTS_MS: u64 = 400;
 
 /// The relay of one incarnation of a node.
 #[derive(Debug)]
 pub struct SimRelay {
     mutant: Option<Mutant>,
+    menus: Arc<Menus>,
     /// Every run of a worker. One that has ended can no longer be upgraded.
     runs: Mutex<Vec<Weak<Mutex<Worker>>>>,
     /// Whether the node has been ready. Until then it need not know which addresses it holds.
@@ -41,8 +48,8 @@ pub struct SimRelay {
 
 impl SimRelay {
     #[must_use]
-    pub fn new(mutant: Option<Mutant>) -> Self {
-        Self { mutant, runs: Mutex::default(), was_ready: AtomicBool::new(false) }
+    pub fn new(mutant: Option<Mutant>, menus: Arc<Menus>) -> Self {
+        Self { mutant, menus, runs: Mutex::default(), was_ready: AtomicBool::new(false) }
     }
 
     /// Returns the sessions of all running workers.
@@ -61,9 +68,13 @@ impl Relay for SimRelay {
         WORKERS
     }
 
-    fn connect(&self, runtime: &NodeRuntime) -> io::Result<RelayLink> {
-        let worker =
-            Arc::new(Mutex::new(Worker { mutant: self.mutant, sessions: BTreeMap::new() }));
+    fn connect(&self, runtime: &NodeRuntime, _worker: usize) -> io::Result<RelayLink> {
+        let worker = Arc::new(Mutex::new(Worker {
+            mutant: self.mutant,
+            menus: Arc::clone(&self.menus),
+            sessions: BTreeMap::new(),
+            listened_until: BTreeMap::new(),
+        }));
         self.runs.lock().push(Arc::downgrade(&worker));
         let (commands, to_worker) = mpsc::channel(QUEUE);
         let (from_worker, events) = mpsc::channel(QUEUE);
@@ -80,9 +91,14 @@ async fn run(
 ) -> Option<()> {
     for _ in 0..LIFETIME_S {
         let heartbeat = Instant::now() + Duration::from_secs(1);
-        while let Ok(command) = timeout_at(heartbeat, commands.recv()).await {
-            let latches = worker.lock().handle(command?);
-            send(&events, latches).await?;
+        while Instant::now() < heartbeat {
+            let poll_at = heartbeat.min(Instant::now() + KEYPAD_POLL);
+            while let Ok(command) = timeout_at(poll_at, commands.recv()).await {
+                let latches = worker.lock().handle(command?);
+                send(&events, latches).await?;
+            }
+            let digits = worker.lock().digits();
+            send(&events, digits).await?;
         }
         let periodic = worker.lock().heartbeat();
         send(&events, periodic).await?;
@@ -100,7 +116,10 @@ async fn send(events: &mpsc::Sender<FromRelay>, all: Vec<FromRelay>) -> Option<(
 #[derive(Debug)]
 struct Worker {
     mutant: Option<Mutant>,
+    menus: Arc<Menus>,
     sessions: BTreeMap<CallId, Session>,
+    /// The simulation time until which each call's digits have been reported.
+    listened_until: BTreeMap<CallId, u64>,
 }
 
 impl Worker {
@@ -120,6 +139,22 @@ impl Worker {
             (ToRelay::Reserved(_), _) => {}
         }
         Vec::new()
+    }
+
+    /// Reports the new digits. Every worker with a call's session gets them, even a former holder's.
+    fn digits(&mut self) -> Vec<FromRelay> {
+        let now_ms = self.menus.now_ms();
+        let before = std::mem::take(&mut self.listened_until);
+        let mut reports = Vec::new();
+        for (call, session) in &self.sessions {
+            let source = session.endpoints.iter().find(|endpoint| endpoint.reports_digits);
+            let Some(source) = source else { continue };
+            let since = before.get(call).copied().unwrap_or(now_ms.saturating_sub(DIGIT_LASTS_MS));
+            self.listened_until.insert(*call, now_ms);
+            let digits = self.menus.pressed(*call, source.leg, &(since..now_ms)).into_iter();
+            reports.extend(digits.filter_map(|digit| report(session, Observed::Pressed(digit))));
+        }
+        reports
     }
 
     fn heartbeat(&self) -> Vec<FromRelay> {

@@ -86,6 +86,8 @@ pub struct Outcome {
     pub replays: usize,
     /// How often a relay's session agreed with its peers. `None` unless calls were relayed.
     pub sessions: Option<usize>,
+    /// The number of menus whose digits all reached the application.
+    pub menus: usize,
     /// The highest applied index.
     pub entries: u64,
     pub simulated_ms: u64,
@@ -412,6 +414,9 @@ impl Run {
             }
             let is_calm = !plan.faults && plan.scenario.is_none() && plan.sites.is_none();
             violations.extend(api_client.violations(&history, is_calm));
+            if plan.relays_media() {
+                violations.extend(world.menus.violations(&history, is_calm));
+            }
             violations.extend(sign_ups.violations(&world.hosts, is_calm)?);
             for started in world.hosts.iter().filter_map(crate::host::Host::started) {
                 violations.extend(administrator.violations(&started.raft.state(), is_calm)?);
@@ -432,6 +437,7 @@ impl Run {
             reads: world.reads.checked(),
             replays: world.checker.replays(),
             sessions,
+            menus: world.menus.completed(),
             entries: world.checker.applied(),
             simulated_ms: world.now_ms(),
             counts: world.net.counts(),
@@ -449,7 +455,7 @@ impl fmt::Display for Outcome {
             write!(f, " in {sites} sites with scope {}, {condition:?}", scope.as_str())?;
         }
         if let Some(sessions) = self.sessions {
-            write!(f, ", relayed ({sessions} checks of a session)")?;
+            write!(f, ", relayed ({sessions} checks of a session, {} menus)", self.menus)?;
         }
         let Self { early_commits, reads, replays, .. } = self;
         write!(f, ", {early_commits} early commits, {reads} reads, {replays} replays")?;

@@ -36,10 +36,15 @@ pub const IGNORES_MOVES: &str = "19";
 const REINVITES: &str = "108";
 pub const EXPIRES: &str = "109";
 
+/// The prefixes of a call to the application, and of the party that it dials. Both are free.
+pub const MENU: &str = "107";
+pub const MENU_PARTY: &str = "106";
+
 const LATE_REINVITE: PlannedRequest = PlannedRequest {
     after_ms: 4_500,
     method: UaMethod::Invite,
     has_offer: true,
+    digit: None,
     cancel: When::OnTrigger,
     headers: &[],
 };
@@ -113,6 +118,7 @@ impl Workload {
         self.call(match self.placed {
             0 if !self.has_sites => EXPIRES,
             placed if !self.has_sites && placed % 12 == 1 => REINVITES,
+            placed if !self.has_sites && self.is_relayed && placed % 7 == 2 => MENU,
             _ => kind,
         })
     }
@@ -153,6 +159,10 @@ impl Workload {
                 plan.in_dialog = Some(InDialog { requests: &[LATE_REINVITE], ..InDialog::ACCEPTS });
                 plan.hang_up = When::ms(LATE_REINVITE.after_ms + talk / 2);
             }
+            MENU => {
+                plan.in_dialog = Some(InDialog::ACCEPTS);
+                plan.hang_up = When::OnTrigger;
+            }
             "15" | EXPIRES => plan.hang_up = When::OnTrigger,
             "17" => plan.late_offer = true,
             "18" => plan.in_dialog = Some(InDialog { status: 488, ..InDialog::ACCEPTS }),
@@ -181,6 +191,7 @@ pub fn scripts(rng: &mut SimRng, has_sites: bool, is_relayed: bool) -> [Vec<Orde
     let all = [
         ("10", answer(0)),
         (REINVITES, answer(0)),
+        (MENU_PARTY, hangs_up),
         ("11", answer(rng.between(200, 1_500))),
         ("12", CalleeScript::reject(486)),
         ("13", CalleeScript::ring_only()),
@@ -194,7 +205,8 @@ pub fn scripts(rng: &mut SimRng, has_sites: bool, is_relayed: bool) -> [Vec<Orde
     ];
     let sdes_key = is_relayed.then_some(CALLEE_KEY);
     let order = |(prefix, script): (&str, CalleeScript)| {
-        let in_dialog = (has_sites || prefix == REINVITES).then_some(InDialog::ACCEPTS);
+        let accepts = has_sites || [REINVITES, MENU_PARTY].contains(&prefix);
+        let in_dialog = accepts.then_some(InDialog::ACCEPTS);
         Order::Script(prefix.to_owned(), CalleeScript { in_dialog, sdes_key, ..script })
     };
     [all.map(order).into(), vec![order(("", answer(0)))]]

@@ -22,6 +22,7 @@ use crate::invariants::media::{self, Relays};
 use crate::invariants::owner::{self, Acting};
 use crate::invariants::reads::Reads;
 use crate::invariants::tolerance::Tolerance;
+use crate::menus::Menus;
 use crate::net::{HostId, Link, Net};
 use crate::rng::SimRng;
 use crate::sites::Layout;
@@ -37,6 +38,7 @@ pub struct World {
     pub checker: Checker,
     /// The receiver of alarms.
     pub pager: Arc<Pager>,
+    pub menus: Arc<Menus>,
     pub hosts: Vec<Host>,
     pub caller: UserAgent,
     /// The callee and the failover trunk.
@@ -119,6 +121,7 @@ impl World {
             layout,
             net,
             pager: Arc::new(Pager::new(checker.clone())),
+            menus: Arc::default(),
             checker,
             hosts,
             caller,
@@ -189,6 +192,7 @@ impl World {
     pub fn step(&mut self) -> anyhow::Result<()> {
         self.now_ms += 1;
         let now = self.now_ms;
+        self.menus.set_time(now);
         for arrived in self.net.advance(now * 1_000) {
             let user_agents = std::iter::once(&mut self.caller).chain(&mut self.callees);
             for user_agent in user_agents.filter(|agent| agent.local == arrived.to) {
@@ -240,7 +244,7 @@ impl World {
             return Ok(());
         };
         self.net.note(format_args!("{} started", host.id));
-        host.boot(self.now_ms, self.pager.clone())
+        host.boot(self.now_ms, self.pager.clone(), Arc::clone(&self.menus))
     }
 
     /// Initializes the cluster through the last two nodes at once, as two operators might.

@@ -11,6 +11,7 @@ fn four_seeds_violate_no_invariant() {
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     assert!(text.contains("sim: 4 seeds in "), "{text}");
     assert_eq!(text.matches(", relayed (").count(), 2, "{text}");
+    assert!(text.matches(", 0 menus").count() < 2, "no seed has completed a menu: {text}");
     for count in ["early commits", "reads"] {
         assert!(text.matches(&format!(", 0 {count}")).count() < 4, "no seed has {count}: {text}");
     }

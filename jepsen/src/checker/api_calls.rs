@@ -62,7 +62,7 @@ fn requested(history: &History) -> BTreeMap<String, Request> {
 }
 
 /// Finds requests to the application that reuse an id. The fallback URL gets the same request.
-fn altered_requests(history: &History) -> Vec<Finding> {
+pub(super) fn altered_requests(history: &History) -> Vec<Finding> {
     let mut first = BTreeMap::new();
     let mut findings = Vec::new();
     for (op, FetchFact { id, body, .. }) in history.facts("fetch") {

@@ -22,6 +22,7 @@ mod ledger;
 mod linear;
 mod log_index;
 mod media;
+mod menus;
 mod one_owner;
 mod resources;
 mod restored;
@@ -117,7 +118,7 @@ pub struct Checker {
 }
 
 /// All checkers, in report order.
-pub const ALL: [Checker; 25] = [
+pub const ALL: [Checker; 26] = [
     effect::CHECKER,
     harm::HARM,
     harm::PROTOCOL,
@@ -141,6 +142,7 @@ pub const ALL: [Checker; 25] = [
     media::CHECKER,
     api_calls::CHECKER,
     events::CHECKER,
+    menus::CHECKER,
     ledger::CHECKER,
     isolation::CHECKER,
 ];

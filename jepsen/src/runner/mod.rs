@@ -30,8 +30,8 @@ use crate::fact::{Aborted, Converged};
 use crate::fault::Severity;
 use crate::history::{History, Recorder};
 use crate::workload::{
-    ADMINISTRATORS, ApiCalls, Calls, Hostile, Ingress, Kind, PREPAID, ProbeWorkload, Registers,
-    Stores, administer, consume, final_balances, final_states, limit, make_prepaid, pay,
+    ADMINISTRATORS, ApiCalls, Calls, Hostile, Ingress, Kind, Menus, PREPAID, ProbeWorkload,
+    Registers, Stores, administer, consume, final_balances, final_states, limit, make_prepaid, pay,
     place_lasting_calls, record_media_legs, resources, run_alarms, sample_media, spend, storm,
     watch_balance, watch_health,
 };
@@ -71,6 +71,7 @@ struct Run<'a> {
     /// The destinations of the sinks workload.
     stores: Option<Stores>,
     api_calls: Option<ApiCalls>,
+    menus: Option<Menus>,
     hostile: Option<Hostile>,
     rng: SplitMix64,
     progress: Progress<'a>,
@@ -100,11 +101,16 @@ pub async fn run(network: Network, plan: &Plan, progress: Progress<'_>) -> anyho
         Workload::Events => Some(ApiCalls::start(&world, plan.seed, true).await?),
         _ => None,
     };
+    let menus = match plan.workload {
+        Workload::Menus => Some(Menus::start(&world).await?),
+        _ => None,
+    };
     let hostile = match plan.workload {
         Workload::Hostile => Some(Hostile::start(&world, plan.seed).await?),
         _ => None,
     };
-    let mut run = Run { plan, world, calls, registers, stores, api_calls, hostile, rng, progress };
+    let mut run =
+        Run { plan, world, calls, registers, stores, api_calls, menus, hostile, rng, progress };
     let outcome = run.execute().await;
     // Keep the history of an aborted run for diagnosis.
     if let Err(error) = &outcome {
@@ -199,7 +205,7 @@ impl Run<'_> {
         if let Some(hostile) = &self.hostile {
             hostile.record(&self.world).await.context("cannot read the final balance")?;
         }
-        if self.plan.workload == Workload::Media {
+        if self.plan.workload.is_relayed() {
             sample_media(&self.world, true).await.context("cannot read the media sockets")?;
             record_media_legs(&self.world);
         }
@@ -250,6 +256,8 @@ impl Run<'_> {
         let World { cluster, recorder, .. } = &self.world;
         if let Some(api_calls) = &self.api_calls {
             traffic.spawn(api_calls.traffic(to, self.rng.fork()));
+        } else if let Some(menus) = &self.menus {
+            traffic.spawn(menus.traffic(to));
         } else if self.plan.workload == Workload::Limits {
             limit(cluster, recorder)?;
             let storm = storm(agents, to, self.rng.fork());
@@ -329,7 +337,7 @@ impl Run<'_> {
         let is_busy = |agent: &Agent| agent.ledger().entries().iter().any(|call| !call.over);
         let Agents { caller, callee, .. } = &*self.world.agents;
         let has_own_calls = || match self.plan.workload {
-            Workload::Balance => is_busy(caller),
+            Workload::Balance | Workload::Menus => is_busy(caller),
             Workload::ApiCalls | Workload::Events => is_busy(caller) || is_busy(callee),
             _ => false,
         };

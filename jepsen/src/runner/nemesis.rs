@@ -96,7 +96,7 @@ impl Run<'_> {
         }
         // In a long run they would reach the ring timeout.
         self.calls.cancel_unrung().await?;
-        if self.plan.workload == Workload::Media && self.world.converge(Duration::ZERO).await.ok {
+        if self.plan.workload.is_relayed() && self.world.converge(Duration::ZERO).await.ok {
             sample_media(&self.world, false).await.context("cannot read the media sockets")?;
         }
         for Active { target_calls, .. } in faults {

@@ -47,8 +47,17 @@ pub enum Workload {
     ApiCalls,
     /// As `api-calls`, with the events sent to a webhook, to status callbacks and to a stream.
     Events,
+    /// As `media`, with callers that send digits to an application's menu.
+    Menus,
     /// Calls, and a prepaid customer that tries to run up charges at a carrier that no CDR shows.
     Hostile,
+}
+
+impl Workload {
+    /// Returns whether the media of every call is relayed.
+    pub(super) const fn is_relayed(self) -> bool {
+        matches!(self, Self::Media | Self::Menus)
+    }
 }
 
 /// The parameters of a run.
@@ -216,7 +225,7 @@ impl Plan {
     #[must_use]
     pub fn needs(&self) -> Vec<Needs> {
         let mut needs: Vec<Needs> = self.faults().flat_map(|fault| fault.needs).copied().collect();
-        needs.extend((self.workload == Workload::Media).then_some(Needs::Relay));
+        needs.extend(self.workload.is_relayed().then_some(Needs::Relay));
         needs.extend(self.request.fixed_addresses.then_some(Needs::FixedAddresses));
         // They place the lasting calls, which a short maximum duration rules out.
         if !needs.contains(&Needs::ShortCalls) {
@@ -236,6 +245,7 @@ impl Plan {
             Workload::Balance => (names(&["calls", "cdr-consumer", "balance"]), names(&CHECKERS)),
             Workload::Sinks => (names(&["calls", "cdr-consumer", "sinks"]), names(&CHECKERS)),
             Workload::Media => (names(&["calls", "cdr-consumer", "media"]), names(&CHECKERS)),
+            Workload::Menus => (names(&["calls", "cdr-consumer", "menus"]), names(&CHECKERS)),
             Workload::Alarms => (names(&["calls", "cdr-consumer", "alarms"]), names(&CHECKERS)),
             Workload::Hostile => (names(&["calls", "cdr-consumer", "hostile"]), names(&CHECKERS)),
             Workload::ApiCalls => {
@@ -256,6 +266,7 @@ impl Plan {
             Workload::Alarms => &["alarms"],
             Workload::Sinks => &["sinks"],
             Workload::Media => &["media"],
+            Workload::Menus => &["media", "menus"],
             Workload::ApiCalls => &["api-calls"],
             Workload::Events => &["api-calls", "events"],
             Workload::Hostile => &["balance", "ledger", "isolation"],
@@ -300,6 +311,7 @@ impl Plan {
             Workload::Alarms => "alarms",
             Workload::Sinks => "sinks",
             Workload::Media => "media",
+            Workload::Menus => "menus",
             Workload::ApiCalls => "api-calls",
             Workload::Events => "events",
             Workload::Hostile => "hostile",

@@ -67,7 +67,7 @@ enum Parties {
 const fn reinvite(after_ms: u64) -> PlannedRequest {
     let method = UaMethod::Invite;
     let cancel = When::OnTrigger;
-    PlannedRequest { after_ms, method, has_offer: true, cancel, headers: &[] }
+    PlannedRequest { after_ms, method, has_offer: true, digit: None, cancel, headers: &[] }
 }
 
 /// The re-INVITEs of a lasting call. They come early, because a party does not hang up before it

@@ -72,7 +72,7 @@ const CALL_API: [&str; 3] =
     [api::list_calls::PATH, api::stream_events::PATH, api::list_dead_letters::PATH];
 
 /// The other routes of the customer listener.
-const OWN_RECORDS: [&str; 14] = [
+const OWN_RECORDS: [&str; 16] = [
     api::whoami::PATH,
     api::list_alerts::PATH,
     api::list_cdrs::PATH,
@@ -83,6 +83,8 @@ const OWN_RECORDS: [&str; 14] = [
     api::list_numbers::PATH,
     api::export_numbers::PATH,
     api::show_number::PATH,
+    api::list_prompts::PATH,
+    api::get_prompt::PATH,
     "/v1/applications",
     "/v1/applications/{name}",
     api::list_webhooks::PATH,

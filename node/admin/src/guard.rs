@@ -32,12 +32,17 @@ pub(super) async fn check(
     let large = ["/v1/limits", "/v1/config", holdline_api::remove_tenants::PATH];
     let limit = match large.iter().any(|prefix| path.starts_with(prefix)) {
         true => limits.config_bytes,
+        false if is_prompt(path) => holdline_api::MAX_PROMPT_BYTES,
         false => limits.body_bytes,
     };
     let import = import_limit(&request);
     let limit = import.unwrap_or(limit);
     let is_bulk = import.is_some() || path == holdline_api::remove_tenants::PATH;
-    let receiving = if is_bulk { IMPORT_TIMEOUT } else { limits.request_timeout };
+    let receiving = match is_bulk {
+        true => IMPORT_TIMEOUT,
+        false if is_prompt(path) => WIDE_CHANGE_TIMEOUT,
+        false => limits.request_timeout,
+    };
     let timeout = match may_affect_all_tenants(request.method(), path) {
         true => receiving.max(WIDE_CHANGE_TIMEOUT),
         false => receiving,
@@ -90,6 +95,11 @@ pub(super) fn import_limit(request: &Request) -> Option<usize> {
 /// Returns whether a path is that of a rate deck, to which its file is sent.
 pub(super) fn is_deck(path: &str) -> bool {
     path.strip_prefix("/v1/decks/").is_some_and(|name| !name.contains('/'))
+}
+
+/// Returns whether a path is that of a prompt, to which its file is sent.
+pub(super) fn is_prompt(path: &str) -> bool {
+    path.starts_with("/v1/prompts/")
 }
 
 /// Returns whether the request may scan many records.

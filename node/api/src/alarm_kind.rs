@@ -96,6 +96,11 @@ alarm_kinds! {
             that need it get 503."
         => "Raise or remove the node's CPU limit, and stop other processes that use its cores. If \
             it relays too many calls, add cores or nodes.";
+    AudioFailing "audio_failing" Warning, blocks_restart = false:
+        "A node's audio worker has failed four times in a row or is overloaded, or the node has failed \
+            to convert three texts in a row to speech. Prompts, streams or transcoded calls are affected."
+        => "Find the `audio.` and `media.` events in the node's log. For speech, install `espeak-ng` or \
+            check `[speech]` in the node file. For an overload, add cores or nodes.";
     MediaPortsExhausted "media_ports_exhausted" Critical, blocks_restart = true:
         "In the last minute, a call was rejected or could not be moved because its address had no free \
             media ports. A tenant that has only used up its share gets the alert `calls_rejected`."

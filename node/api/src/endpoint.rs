@@ -80,6 +80,11 @@ impl<T> Request<T> {
         Self { body: Some(("text/csv", file.into())), ..self }
     }
 
+    /// Sets a file that is not text as the body.
+    pub fn binary(self, file: Vec<u8>) -> Self {
+        Self { body: Some(("application/octet-stream", file.into())), ..self }
+    }
+
     /// Lets a read return the node's local state, which needs no quorum.
     pub fn stale(self) -> Self {
         let is_read = self.endpoint.method == Method::GET;

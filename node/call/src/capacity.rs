@@ -263,7 +263,11 @@ pub(crate) fn bytes_of(record: &CallRecord) -> usize {
     let end = record.end.as_ref().map_or(0, |end| end.response.len());
     let otherwise = record.admission.redirect.as_ref().map_or(0, |left| left.len());
     let fields: usize = record.targets.iter().map(|target| target.edited_bytes()).sum();
-    let charged = size_of_val(record.charged());
+    let children: usize = record.charged().iter().map(|party| party.child_bytes()).sum();
+    let caller = record.program.iter().flat_map(|program| &program.caller);
+    let headers = caller.flat_map(|caller| &caller.headers);
+    let headers: usize = headers.map(|(name, value)| name.len() + value.len()).sum();
+    let charged = size_of_val(record.charged()) + children + headers;
     let script = record.script().map_or(0, holdline_model::Script::stored_bytes);
     CALL_BYTES
         + script

@@ -115,9 +115,13 @@ pub(crate) fn translate(policy: DiversionPolicy, target: &mut Target, invite: &M
 
 /// Returns the URI of the party that last diverted a call on its way to `target`.
 pub(crate) fn diverted_by(target: Option<&Target>, invite: &Message) -> Option<Box<str>> {
+    latest(target, invite).map(|hop| hop.uri.into())
+}
+
+/// Returns the last diversion of a call on its way to `target`.
+pub(crate) fn latest(target: Option<&Target>, invite: &Message) -> Option<Hop> {
     let (diversions, history) = values(target, invite);
-    let last = of_diversion(&diversions).pop().or_else(|| of_history(&history).pop());
-    last.map(|hop| hop.uri.into())
+    of_diversion(&diversions).pop().or_else(|| of_history(&history).pop())
 }
 
 /// Returns whether `number` must not forward a call again: it has been forwarded [`MAX_FORWARDS`] times,

@@ -42,8 +42,8 @@ pub(crate) struct Environment {
     pub(crate) emergency_rate: Option<Arc<dyn EmergencyRate>>,
     /// `None` means that no call is relayed.
     pub(crate) media: Option<MediaRelay>,
-    /// See [`crate::Input::OverloadedRelays`].
-    pub(crate) overloaded_relays: Arc<std::collections::BTreeSet<std::net::SocketAddr>>,
+    /// See [`crate::Input::Overloads`].
+    pub(crate) overloads: Arc<crate::Overloads>,
     pub(crate) trunks: Arc<holdline_routing::TrunksView>,
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) addresses: Arc<Addresses>,
@@ -73,7 +73,7 @@ impl Environment {
             stir: None,
             emergency_rate: None,
             media: None,
-            overloaded_relays: Arc::default(),
+            overloads: Arc::default(),
             trunks: Arc::default(),
             listeners: Arc::default(),
             addresses: Arc::default(),

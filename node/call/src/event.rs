@@ -100,9 +100,11 @@ pub enum Event {
     },
     /// A call that the switch was to place was not admitted. It has no CDR.
     NotPlaced { call: CallId, error: holdline_model::program::CallError },
-    /// A call's application has failed, or a party of its script was not dialed. The cause may
-    /// contain phone numbers.
+    /// A call's application or audio has failed, or a party of its script was not dialed. The cause
+    /// may contain phone numbers.
     ScriptFailed { call: CallId, reason: &'static str, cause: Cause },
+    /// A verb that uses audio has started. `step` describes it, and has no digits.
+    VerbStarted { call: CallId, step: String },
     /// An end of a call could not be replaced. The call continues unchanged.
     NotReplaced { call: CallId, cause: Cause },
     /// The outcome of [`crate::CallEngine::order`]. It is `Ok` once the order is committed.

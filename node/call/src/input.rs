@@ -7,7 +7,7 @@ use holdline_sip::message::{Message, ParseError};
 
 use holdline_routing::{Addresses, TrunksView};
 
-use crate::{GainedCall, Undecided};
+use crate::{GainedCall, Overloads, Undecided};
 
 /// One input of a [`crate::CallEngine`].
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ pub enum Input {
         call: CallId,
         /// The number of the request.
         number: u16,
-        result: Result<Vec<holdline_model::program::Verb>, String>,
+        result: Result<holdline_model::program::Document, String>,
     },
     /// An [`crate::Output::Push`] could not be delivered.
     PushFailed { call: CallId, attempt: u16 },
@@ -76,6 +76,8 @@ pub enum Input {
     MediaTimedOut { call: CallId },
     /// The relay has received a digit that must be sent by INFO.
     Digit { call: CallId, digit: holdline_model::media::Digit },
+    /// The relay has committed an audio event of a call, which the directory's media state now has.
+    AudioEvent { call: CallId },
     /// A copy of an unanswered call's INVITE arrived at another address. This is repeated until the
     /// call has rejected the copy or has been canceled.
     InviteCopied {
@@ -93,8 +95,8 @@ pub enum Input {
     Revoked(Arc<std::collections::BTreeMap<holdline_model::Name, u64>>),
     /// The addresses that calls must leave, and the one that they move to.
     Addresses(Arc<Addresses>),
-    /// The SIP addresses whose holder's media relay is overloaded. New calls that need it are rejected.
-    OverloadedRelays(Arc<std::collections::BTreeSet<std::net::SocketAddr>>),
+    /// The anchors at which media takes no new work.
+    Overloads(Arc<Overloads>),
     /// The current trunk health, used for new calls.
     Trunks(Arc<TrunksView>),
     /// Runs the timers that are due.

@@ -21,6 +21,7 @@
 
 mod admission;
 mod allowance;
+mod announcements;
 mod caller_id;
 mod capacity;
 mod controller;
@@ -37,6 +38,7 @@ mod media;
 mod negotiate;
 mod options;
 mod output;
+mod overloads;
 mod pacer;
 mod quota;
 mod referral;
@@ -65,4 +67,5 @@ pub use input::Input;
 pub use loopback::is_loopback_request;
 pub use options::{CallOptions, InvalidOptions};
 pub use output::{CallPush, Output, Query, Undecided};
+pub use overloads::Overloads;
 pub use quota::{QuotaUsage, TenantQuota, TenantQuotas, WorkKind};

@@ -9,17 +9,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdline_leg::reply::ErrorResponse;
 use holdline_leg::{LegView, dialog};
+use holdline_model::announcements::CallSounds;
 use holdline_model::media::{
     CallMedia, DtmfMode, FormerRelay, Latching, LegMedia, MediaMode, MediaPolicy, SrtpMode,
     UNASSIGNED_PORT,
 };
+use holdline_model::program::Program;
 use holdline_model::{
     CallIdentifier, CallRecord, Cidr, Controller, Flow, LegId, LegState, Name, Phase, Sdp, Target,
     Transport, is_private,
 };
 use holdline_registrar::Directory;
 use holdline_sdp::{
-    MediaKeys, Offered, SdpError, Summary, check_offer, check_recipient, inspect, peer_sdp,
+    MediaKeys, Offered, SdpError, Summary, check_offer, check_recipient, gains_by_transcoding,
+    inspect, may_reoffer, peer_sdp,
 };
 use holdline_sip::message::{Message, Rport, Uri};
 
@@ -69,7 +72,7 @@ impl Planner<'_> {
         let record = self.record;
         let Some(mut media) = self.start() else { return Ok(None) };
         self.check_initial_offer().map_err(bad_media)?;
-        if self.is_shed(&media) {
+        if self.is_shed(&media) || (self.lacks_audio(&media) && !self.suits_a_target(false)) {
             let unavailable = ErrorResponse::Unavailable(self.env.options.retry_after);
             return Err(RejectReason::MediaOverload.with(unavailable));
         }
@@ -81,7 +84,7 @@ impl Planner<'_> {
     /// Returns whether a call gets no ports because the relay is overloaded. That applies until it has
     /// got its first or has been answered.
     pub(crate) fn is_shed(&self, media: &CallMedia) -> bool {
-        self.env.overloaded_relays.contains(&media.anchor)
+        self.env.overloads.relays.contains(&media.anchor)
             && self.record.phase == Phase::Inviting
             && !self.record.admission.demand.is_emergency
             && media.moves == 0
@@ -98,11 +101,59 @@ impl Planner<'_> {
         if inspect(&offer)?.is_unusable {
             return Err(SdpError::NoStream);
         }
+        let may_transcode = !self.policy(LegId::Inbound).never_transcodes;
+        self.suits_a_target(may_transcode).then_some(()).ok_or(SdpError::NoCodec)
+    }
+
+    /// Returns whether some target allows a codec of the caller's offer, or one that it can be transcoded to.
+    fn suits_a_target(&self, may_transcode: bool) -> bool {
+        let offer = offer_of(self.record, LegId::Inbound);
         let suits = |(index, _): (u16, &Target)| {
-            check_recipient(&offer, &self.policy(LegId::Outbound(index))).is_ok()
+            let policy = self.policy(LegId::Outbound(index));
+            check_recipient(&offer, &policy, may_transcode && !policy.never_transcodes).is_ok()
         };
         let targets = &self.record.targets;
-        (targets.is_empty() || (0..).zip(targets).any(suits)).then_some(()).ok_or(SdpError::NoCodec)
+        offer.is_empty() || targets.is_empty() || (0..).zip(targets).any(suits)
+    }
+
+    /// Returns whether the audio workers have no room for transcoding that is not yet in use.
+    pub(crate) fn lacks_audio(&self, media: &CallMedia) -> bool {
+        self.env.overloads.lacks_audio(media.anchor, &media.tenant)
+            && !self.record.admission.demand.is_emergency
+    }
+
+    /// Returns whether a target that has rejected our INVITE for its SDP can be sent a better one. A direct
+    /// call starts the relay for that, unless other targets ring with the caller's own SDP.
+    pub(crate) fn may_reoffer(&self, attempt: u16) -> bool {
+        let record = self.record;
+        let leg = LegId::Outbound(attempt);
+        let waiting = self.waiting();
+        let is_allowed = waiting.is_some_and(|waiting| {
+            [waiting, leg].iter().all(|id| !self.policy(*id).never_transcodes)
+        });
+        if let Some(media) = record.media.as_deref() {
+            return may_reoffer(record, leg, is_allowed && !self.lacks_audio(media));
+        }
+        let is_first = record.target(leg).is_some_and(|target| !target.is_reoffered);
+        let is_alone = record.round().len() == 1;
+        let gains = |waiting| gains_by_transcoding(&offer_of(record, waiting));
+        if !(is_allowed && is_first && is_alone && waiting.is_some_and(gains)) {
+            return false;
+        }
+        let mut next = record.clone();
+        if let Some(target) = next.targets.get_mut(usize::from(attempt)) {
+            target.is_reoffered = true;
+        }
+        let planner = Planner { record: &next, ..*self };
+        planner.start().is_some_and(|media| !planner.is_shed(&media) && !self.lacks_audio(&media))
+    }
+
+    /// Returns the party for which others are dialed.
+    fn waiting(&self) -> Option<LegId> {
+        match self.record.controller {
+            Controller::Bridge => Some(LegId::Inbound),
+            Controller::Join(side) => self.record.end_leg(side.other()),
+        }
     }
 
     /// Returns media without ports if the parties that are being dialed need the relay. An emergency call
@@ -120,45 +171,37 @@ impl Planner<'_> {
                 && record.phase == Phase::Inviting
                 && self.check_initial_offer().is_err()
         };
-        (is_needed && !stays_direct()).then(|| {
-            let outdated = connected(record);
-            CallMedia {
-                anchor: record.admission.flow.local,
-                tenant: self.tenant(),
-                moves: u32::from(!outdated.is_empty()),
-                legs: Vec::new(),
-                negotiations: Vec::new(),
-                began_direct: !outdated.is_empty(),
-                outdated,
-                watched: Vec::new(),
-                former: None,
-                is_pinned: false,
-                timeout: self.env.options.media_timeout,
-                digits: Vec::new(),
-            }
-        })
+        (is_needed && !stays_direct()).then(|| self.start_for_audio())
     }
 
-    /// Returns the tenant of the caller, or that of the callee if the call comes from a carrier.
+    /// Returns media without ports, whatever the settings of the parties are.
+    pub(crate) fn start_for_audio(&self) -> CallMedia {
+        let outdated = connected(self.record);
+        CallMedia {
+            anchor: self.record.admission.flow.local,
+            tenant: self.tenant(),
+            moves: u32::from(!outdated.is_empty()),
+            legs: Vec::new(),
+            negotiations: Vec::new(),
+            began_direct: !outdated.is_empty(),
+            outdated,
+            watched: Vec::new(),
+            former: None,
+            is_pinned: false,
+            timeout: self.env.options.media_timeout,
+            digits: Vec::new(),
+            own: None,
+        }
+    }
+
     fn tenant(&self) -> Name {
         let CallRecord { admission, program, targets, .. } = self.record;
-        let of_targets = targets.iter().filter_map(|target| match &target.user {
-            Some(user) => Some(self.directory.user(user).ok()??.tenant),
-            None => Some(self.env.routing.trunk(&target.trunk)?.tenant.clone()),
-        });
-        let named =
-            [&admission.tenant].into_iter().chain(program.as_ref().map(|program| &program.tenant));
-        let customer =
-            named.cloned().chain(of_targets).find(|tenant| tenant.as_str() != DEFAULT_TENANT);
-        customer.unwrap_or_else(|| admission.tenant.clone())
+        customer_of(self.env, self.directory, &admission.tenant, program.as_deref(), targets)
     }
 
     /// Returns whether any of these parties needs the relay if it is dialed.
     pub(crate) fn is_needed_by_any(&self, mut dialed: impl Iterator<Item = LegId>) -> bool {
-        let waiting = match self.record.controller {
-            Controller::Bridge => Some(LegId::Inbound),
-            Controller::Join(side) => self.record.end_leg(side.other()),
-        };
+        let waiting = self.waiting();
         let offer = OnceCell::new();
         dialed.any(|leg| match waiting {
             Some(waiting) => self.is_needed(waiting, &offer, leg),
@@ -173,7 +216,7 @@ impl Planner<'_> {
                 FormerRelay { anchor: media.anchor, legs: std::mem::take(&mut media.legs) };
             let has_audio = !self.env.addresses.is_dead(former.anchor)
                 && !former.legs.is_empty()
-                && self.record.vacant_end().is_none();
+                && self.record.needs_audio();
             media.moves = media.moves.saturating_add(u32::from(!former.legs.is_empty()));
             media.former = has_audio.then(|| Box::new(former));
             media.is_pinned = false;
@@ -197,7 +240,11 @@ impl Planner<'_> {
         let streams = if is_shed { 0 } else { usize::from(counts.fold(streams.max(1), u8::max)) };
         for id in active() {
             if media.leg(id).is_none() {
-                media.legs.push(self.leg(media.anchor, id));
+                let mut leg = self.leg(media.anchor, id);
+                if record.dialog(id).is_none() && id != LegId::Inbound && self.lacks_audio(media) {
+                    Arc::make_mut(&mut leg.policy).never_transcodes = true;
+                }
+                media.legs.push(leg);
             }
             let Some(leg) = media.legs.iter_mut().find(|leg| leg.leg == id) else { continue };
             leg.ports.resize(streams.max(leg.ports.len()), UNASSIGNED_PORT);
@@ -283,7 +330,9 @@ impl Planner<'_> {
         let [one, other] = hosts.map(|ip| ip.to_canonical());
         let is_useful = any(|policy| policy.srtp == SrtpMode::Off || policy.dtmf == DtmfMode::Info)
             || any(|policy| !policy.codecs.is_empty())
+            || record.sounds().is_some_and(CallSounds::needs_relay)
             || (policies[1].needs_offer && Sdp::in_message(&record.invite).is_empty())
+            || record.target(dialed).is_some_and(|target| target.is_reoffered)
             || flows.into_iter().any(is_browser)
             || one.is_ipv4() != other.is_ipv4()
             || (is_private(one) != is_private(other) && !one.is_loopback() && !other.is_loopback())
@@ -320,6 +369,23 @@ impl Planner<'_> {
             }
         }
     }
+}
+
+/// Returns the tenant of the caller, or that of the callee if the call comes from a carrier.
+pub(crate) fn customer_of(
+    env: &Environment,
+    directory: &dyn Directory,
+    tenant: &Name,
+    program: Option<&Program>,
+    targets: &[Target],
+) -> Name {
+    let of_targets = targets.iter().filter_map(|target| match &target.user {
+        Some(user) => Some(directory.user(user).ok()??.tenant),
+        None => Some(env.routing.trunk(&target.trunk)?.tenant.clone()),
+    });
+    let named = [tenant].into_iter().chain(program.map(|program| &program.tenant));
+    let customer = named.cloned().chain(of_targets).find(|name| name.as_str() != DEFAULT_TENANT);
+    customer.unwrap_or_else(|| tenant.clone())
 }
 
 /// Returns the anchor to which a call's media must move, if its own is lost. An offer of ours has to
@@ -360,7 +426,7 @@ pub(crate) fn lacks_relay(record: &CallRecord, leg: LegId) -> bool {
     record.media.as_deref().is_some_and(|media| {
         media.outdated.contains(&leg)
             && media.moves > u32::from(media.began_direct)
-            && record.vacant_end().is_none()
+            && record.needs_audio()
     })
 }
 

@@ -6,11 +6,13 @@
 
 use bytes::Bytes;
 use holdline_leg::dialog::tag_of;
+use holdline_model::announcements::CallSounds;
+use holdline_model::audio::AudioNeed;
 use holdline_model::media::{CallMedia, Direction};
 use holdline_model::negotiation::{Carrier, DialogId, Fork, Negotiation, RequestId};
 use holdline_model::{
     Accepted, CallChange, CallRecord, Controller, Dialog, Exchange, LegId, LegRecord, LegState,
-    Offer, Pracked, Reinvite, Reinvited, Sdp,
+    Offer, Phase, Pracked, Reinvite, Reinvited, Script, Sdp, Target,
 };
 use holdline_sdp::{Content, Negotiator, SdpError, check_offer};
 use holdline_sip::message::{Message, Method};
@@ -47,6 +49,9 @@ impl Negotiations<'_> {
         }
         self.exchange(before, change);
         self.media.negotiations.retain(|state| match state.dialog.fork {
+            Some(fork) if fork.attempt == Target::SWITCH => {
+                record.phase == Phase::Inviting && fork == record.own_fork()
+            }
             Some(fork) => record.is_pending(fork.attempt),
             None => record.leg(state.dialog.leg).is_some_and(|leg| match leg.state {
                 // These have been sent nothing yet, and the relay may have moved.
@@ -144,10 +149,18 @@ impl Negotiations<'_> {
 
     /// Disables both directions while the switch holds the call.
     fn unless_held(&self, content: Content) -> Content {
-        if self.record.is_held_by_order() {
-            content.with_direction(Direction::INACTIVE)
-        } else {
-            content
+        self.with_music(match self.record.is_held_by_order() {
+            true => content.with_direction(Direction::INACTIVE),
+            false => content,
+        })
+    }
+
+    /// Lets a party that is put on hold receive the switch's own audio, if it may be played any.
+    fn with_music(&self, content: Content) -> Content {
+        let record = self.record;
+        match record.answer.is_some() && record.sounds().is_some_and(CallSounds::plays_on_hold) {
+            true => content.sending_on_hold(),
+            false => content,
         }
     }
 
@@ -156,7 +169,12 @@ impl Negotiations<'_> {
         let record = self.record;
         if let Controller::Join(side) = record.controller {
             let stays = record.end_leg(side.other());
-            let content = stays.and_then(|stays| Content::supported(self.media, stays));
+            let mut content = stays.and_then(|stays| Content::supported(self.media, stays));
+            // The switch plays to a party that is screened.
+            let dial = record.script().and_then(Script::dial);
+            if dial.is_some_and(|dial| dial.parties.iter().any(|party| party.url.is_some())) {
+                content = content.map(Content::playable);
+            }
             return Some(self.unless_held(content.unwrap_or_else(|| self.own_audio(leg))));
         }
         let offer = Sdp::in_message(&record.invite);
@@ -179,7 +197,11 @@ impl Negotiations<'_> {
             |codecs: &[String]| codecs.iter().any(|codec| G711.contains(&codec.as_str()));
         let mut lists = [CALLER, leg].map(codecs).into_iter();
         let without_g711 = lists.find(|codecs| !codecs.is_empty() && !has_g711(codecs));
-        without_g711.map_or_else(|| Content::audio(&G711), Content::audio)
+        let content = without_g711.map_or_else(|| Content::audio(&G711), Content::audio);
+        match self.media.leg(CALLER) {
+            Some(caller) => content.on_behalf_of(&caller.policy),
+            None => content,
+        }
     }
 
     /// Records the offer or the answer that a change has, if any.
@@ -280,7 +302,7 @@ impl Negotiations<'_> {
     }
 
     /// Records the 2xx to a request with an offer. If the two legs are the same, the switch answers by
-    /// itself, and accepts all that it can.
+    /// itself: with its own audio if it plays any, and otherwise with all that it can relay.
     fn pass_answer(
         &mut self,
         from: LegId,
@@ -301,7 +323,10 @@ impl Negotiations<'_> {
             return None;
         }
         if from == to {
-            let own = Content::offered(self.record, self.media, from, offer)?;
+            let mut own = Content::offered(self.record, self.media, from, offer)?;
+            if self.media.own.is_some() {
+                own = own.own_answer().unwrap_or_else(Content::own);
+            }
             let own = self.unless_held(own.with_direction(Direction::BOTH));
             self.dialog(from)?.answer(carrier, offer, &own);
             return Some(());
@@ -321,6 +346,13 @@ impl Negotiations<'_> {
         let to = DialogId { leg: LegId::Outbound(acked.attempt), fork };
         let [offer, answer] = &change.sdp;
         let id = RequestId::prack(offer);
+        if acked.attempt == Target::SWITCH {
+            let own = DialogId { leg: CALLER, fork };
+            return match self.media.negotiation(own)?.agreed.is_some() {
+                true => self.pass_answer(CALLER, own, id, &change.sdp),
+                false => self.accept(own, Carrier::Provisional, offer),
+            };
+        }
         let request = Carrier::Request(id, 0);
         let state = self.media.negotiation(to)?;
         let was_answer = state.agreed.as_ref().is_some_and(|agreed| agreed.carrier.is(request));
@@ -341,7 +373,8 @@ impl Negotiations<'_> {
         if !exchange.is_local() {
             return self.pass_offer(to.into(), from.into(), Carrier::Response(id), in_response);
         }
-        let own = self.unless_held(Content::supported(self.media, from)?);
+        let own = self.own_content(from).or_else(|| Content::supported(self.media, from))?;
+        let own = self.unless_held(own.with_direction(Direction::BOTH));
         self.dialog(from)?.offer(Carrier::Response(id), &own);
         Some(())
     }
@@ -366,14 +399,24 @@ impl Negotiations<'_> {
         self.answer(to.into(), ack, &offer, from.into())
     }
 
+    /// Returns what an anchor is offered while the switch is its other party.
+    fn own_content(&self, anchor: LegId) -> Option<Content> {
+        let record = self.record;
+        let is_kept = record.phase == Phase::Answered || record.has_audio(AudioNeed::Answered);
+        let kept = || Content::agreed(self.media, anchor.into()).filter(|_| is_kept);
+        record.is_served().then(|| kept().unwrap_or_else(Content::own))
+    }
+
     /// Plans a re-INVITE of our own. Its SDP in the change decides only the direction, unless it is the
     /// offer in the 2xx of a party that has agreed on nothing yet.
     fn own_offer(&mut self, offer: &Offer) -> Option<()> {
         let to = offer.request.to;
-        let content = Content::agreed(self.media, offer.of.into())
+        let is_join = self.record.joining().is_some_and(|leg| leg.id == offer.of);
+        let content = (self.own_content(to).filter(|_| !is_join))
+            .or_else(|| Content::agreed(self.media, offer.of.into()))
             .or_else(|| Content::offered(self.record, self.media, offer.of.into(), &offer.sdp))
             .or_else(|| Content::agreed(self.media, to.into()))?;
-        let content = content.with_directions_of(&offer.sdp);
+        let content = self.with_music(content.with_directions_of(&offer.sdp));
         self.dialog(to)?.offer(Carrier::Offer(offer.request.cseq), &content);
         Some(())
     }
@@ -408,10 +451,29 @@ impl Negotiations<'_> {
         Some(())
     }
 
+    /// Plans the SDP of the switch's own 183 or 200. A 200 has none if a PRACK has answered our offer.
+    fn respond_alone(&mut self, fork: Fork, carrier: Carrier) -> Option<()> {
+        let id = DialogId { leg: CALLER, fork: Some(fork) };
+        let offer = Sdp::in_message(&self.record.invite);
+        let offered = Content::offered(self.record, self.media, id, &offer);
+        let own = offered.and_then(|offered| offered.own_answer()).unwrap_or_else(Content::own);
+        let mut caller = self.dialog(id)?;
+        match (caller.state().agreed.is_some(), offer.is_empty()) {
+            (false, false) => caller.answer(carrier, &offer, &own),
+            (false, true) => caller.offer(carrier, &own),
+            (true, false) => caller.repeat(carrier),
+            (true, true) => {}
+        }
+        Some(())
+    }
+
     /// Records the SDP in a response to our INVITE, which may be empty, and plans the caller's copy. The
     /// caller then hears that dialog, if its answer is new.
     fn responded(&mut self, fork: Fork, carrier: Carrier, sdp: &[u8]) -> Option<()> {
         let record = self.record;
+        if fork.attempt == Target::SWITCH {
+            return self.respond_alone(fork, carrier);
+        }
         let callee = DialogId { leg: LegId::Outbound(fork.attempt), fork: Some(fork) };
         let target = self.dialog(callee)?;
         let has_invited_with_offer = target.state().carried_by(Carrier::Invite).is_some();

@@ -116,6 +116,18 @@ fn has(text: &str, parts: &[&str]) {
 }
 
 #[test]
+fn prompts_are_added_listed_and_removed() {
+    let cluster = TestCluster::of(1);
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    file.write_all(b"RIFF....WAVE").unwrap();
+    let add = ["prompt", "add", "hello", file.path().to_str().unwrap(), "--tenant", "acme"];
+    has(&shown(&cluster, &add), &["play prompt:hello"]);
+    has(&shown(&cluster, &["prompt", "list"]), &["hello acme 12"]);
+    shown(&cluster, &["prompt", "remove", "hello", "--tenant", "acme", "--yes"]);
+    assert!(!shown(&cluster, &["prompt", "list"]).contains("hello"));
+}
+
+#[test]
 fn listeners_and_certificates_are_listed() {
     let cluster = TestCluster::of(2);
     let rows =

@@ -98,6 +98,10 @@ pub(crate) fn settings(sections: &'static [ConfigKey]) -> Vec<Setting> {
 /// Returns the error for an unknown variable, or `None` if it does not resemble a setting. Scripts
 /// and tests have `HOLDLINE_` variables of their own.
 fn mistake(name: &str, settings: &[Setting]) -> Option<InvalidValue> {
+    // The command line's own variable, which is not `speech.url` without its section.
+    if name == "HOLDLINE_URL" {
+        return None;
+    }
     let names = || settings.iter().map(|setting| setting.variable.as_str());
     let lacks_section = |setting: &&Setting| {
         setting.path.split_first().is_some_and(|(_, rest)| variable_of(&rest.join(".")) == name)

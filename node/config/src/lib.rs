@@ -49,6 +49,7 @@ pub use node_file::dns::DnsConfig;
 pub use node_file::media::MediaConfig;
 pub use node_file::oidc::{OidcConfig, OidcGrant, SecureUrl};
 pub use node_file::sip::{SipConfig, sip_address};
+pub use node_file::speech::{SpeechConfig, SpeechEngine};
 pub use node_file::storage::{StorageConfig, Watermarks};
 pub use node_file::virtual_ip::VirtualIpConfig;
 pub use node_file::{Config, NodeConfig};

@@ -8,6 +8,7 @@ pub(crate) mod media;
 pub(crate) mod oidc;
 mod raft;
 pub(crate) mod sip;
+pub(crate) mod speech;
 pub(crate) mod storage;
 pub(crate) mod virtual_ip;
 
@@ -31,6 +32,7 @@ pub struct Config {
     pub cluster: ClusterConfig,
     pub sip: sip::SipConfig,
     pub media: media::MediaConfig,
+    pub speech: speech::SpeechConfig,
     pub dns: dns::DnsConfig,
     pub admin: admin::AdminConfig,
     pub customer_api: Option<admin::CustomerApiConfig>,
@@ -95,6 +97,8 @@ pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
         sip: ty::table(|table| sip::read(table, node.as_ref())), or_empty();
         /// The media relay of this node. Which calls are relayed is part of the cluster configuration.
         media: ty::table(media::read), or_empty();
+        /// How this node converts the text of `Say` to speech. Use the same settings on every node.
+        speech: ty::table(speech::read), or_empty();
         /// The DNS resolver and its cache.
         dns: ty::table(dns::read), or_empty();
         /// The management API and the web console.
@@ -132,6 +136,7 @@ pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
         cluster,
         sip,
         media,
+        speech: speech?,
         dns: dns?,
         admin,
         customer_api,

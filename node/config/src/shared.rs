@@ -4,6 +4,7 @@
 //! it. Reading it never touches the file system or the environment.
 
 pub(crate) mod alarms;
+mod announcements;
 pub(crate) mod application;
 mod barring;
 mod billing;
@@ -42,8 +43,8 @@ use holdline_model::limit::CustomerLimits;
 use holdline_model::limits::MAX_FRAUD_RULES;
 use holdline_model::{Cidr, Name};
 use holdline_routing::{
-    ApplicationRoute, Barring, NumberEdit, Route, Routing, RoutingError, TrunkAddress, TrunkGroup,
-    TrunkOptions,
+    Announcements, ApplicationRoute, Barring, NumberEdit, Route, Routing, RoutingError,
+    TrunkAddress, TrunkGroup, TrunkOptions,
 };
 use holdline_stir::StirOptions;
 use holdline_trace::TraceOptions;
@@ -76,6 +77,7 @@ pub struct SharedConfig {
     pub applications: BTreeMap<Name, ApplicationRoute>,
     pub call_api: application::CallApiConfig,
     pub barrings: Vec<Barring>,
+    pub announcements: Announcements,
     /// `[probe]` and `[circuit_breaker]`.
     pub trunk_health: TrunkOptions,
     pub profiles: BTreeMap<Name, ProfileConfig>,
@@ -134,6 +136,9 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         /// Rejects calls to or from certain numbers. Set at least one of `prefixes`, `callees` and
         /// `callers`. The first matching barring applies. Emergency calls are never barred.
         barring: ty::tables(|table| barring::read(table, &origins)).limit(MAX_BARRINGS, "move the barrings of customers to their profiles or rows"), or_default();
+        /// What callers hear before a rejection, before their money runs out, during a transfer and on
+        /// hold. See `docs/how-to/play-announcements.md`.
+        announcements: ty::table(announcements::read), or_default();
         /// A carrier's rate deck, or a sell deck for tenants. `holdline deck apply` imports the rates,
         /// which are stored separately.
         deck: ty::tables(|table| deck::read(table, &trunk_names, &deck_names)), or_default();
@@ -181,9 +186,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         trace: ty::table(|table| trace::read(table, &origins)), or_default();
     }
     let trunk = trunk::with_distinct_sources(root, trunk);
-    let defaults = profile.iter().map(|(_, profile)| profile.trunk.as_ref());
-    let defaults: Vec<_> =
-        defaults.map(|trunk| trunk.map(|trunk| trunk.policy.stir).unwrap_or_default()).collect();
+    let defaults = profile.iter().map(|(_, profile)| profile.trunk_stir()).collect::<Vec<_>>();
     stir::check(root, &stir, defaults.iter(), |index| format!("profile.{index}.trunk"));
     let signing = trunk.iter().map(|trunk| &trunk.policy.stir);
     stir::check(root, &stir, signing, |index| format!("trunk.{index}"));
@@ -213,6 +216,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         applications: application.into_iter().collect(),
         call_api,
         barrings: barring,
+        announcements,
         trunk_health: TrunkOptions { probe, breaker, timers: calls.timers },
         profiles: profile.into_iter().collect(),
         tenants: tenant,
@@ -276,6 +280,7 @@ impl SharedConfig {
             .filter_map(|domain| Some((domain.name.clone(), domain.tenant.clone()?)));
         let routing = routing.with_domain_tenants(owners.collect());
         let routing = routing.with_applications(self.applications.clone());
+        let routing = routing.with_announcements(self.document_announcements());
         Ok(routing.with_barrings(self.barrings.clone()).with_user_rules(user_rules))
     }
 

@@ -177,6 +177,7 @@ impl TenantRow {
             domains: domains.collect(),
             profile: self.profile.clone(),
             sell: tenant.sell_policy(),
+            announcements: tenant.announcements.clone(),
         }
     }
 }

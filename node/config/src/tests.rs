@@ -1,5 +1,6 @@
 //! Tests of loading, from the text of a file to its values or its complete error messages.
 
+mod announcements;
 mod applications;
 mod cluster_config;
 mod environment;

@@ -66,6 +66,8 @@ pub(crate) async fn load(
             full: switch.fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Protect),
             settled: raft.state().is_settled() && !switch.stats.is_behind(),
             media_overloaded: switch.media.is_overloaded(),
+            audio_overloaded: switch.media.audio.is_overloaded(),
+            audio_tenants: switch.media.audio.tenants_over_share(),
         });
         tokio::time::sleep(LOAD_INTERVAL).await;
     }

@@ -11,9 +11,9 @@ pub enum AddressPolicy {
     Any,
     /// For a URL that a peer has chosen: only globally routable addresses, and these prefixes.
     Public(Vec<Cidr>),
-    /// For a URL that a tenant has chosen: like `Public`, but plain HTTP reaches only these prefixes,
-    /// and an error does not reveal whether an internal name exists.
-    Tenant(Vec<Cidr>),
+    /// For a URL that a tenant has chosen: like `Public`, but an error does not reveal whether an
+    /// internal name exists. Without `allows_http`, plain HTTP reaches only the `networks`.
+    Tenant { networks: Vec<Cidr>, allows_http: bool },
 }
 
 impl AddressPolicy {
@@ -23,7 +23,7 @@ impl AddressPolicy {
         let (also, allows_global) = match self {
             Self::Any => return true,
             Self::Public(also) => (also, true),
-            Self::Tenant(also) => (also, is_tls),
+            Self::Tenant { networks, allows_http } => (networks, is_tls || *allows_http),
         };
         let address = address.to_canonical();
         let is_global = match address {

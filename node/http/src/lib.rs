@@ -1,13 +1,16 @@
 //! The one client for outbound HTTP: notifications, webhooks, certificates and identity providers.
 //!
-//! Invariant: a request ends by its deadline and reads a bounded body. It follows no redirect, uses
-//! no proxy, and connects only to addresses that passed the policy after the host was resolved, so
-//! a DNS record cannot lead it elsewhere.
+//! Invariant: a request ends by its deadline and reads a bounded body. It uses no proxy, and connects
+//! only to addresses that passed the policy after the host was resolved, so a DNS record cannot lead
+//! it elsewhere. Only [`Connections::follow`] follows redirects.
 
 mod address;
+mod cookies;
+mod redirect;
 #[cfg(test)]
 mod tests;
 mod webhook;
+mod websocket;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +25,8 @@ use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
 use ureq::{Agent, AsSendBody, Body};
 
 pub use address::AddressPolicy;
+pub use cookies::Cookies;
+pub use redirect::{MAX_REDIRECTS, Target};
 pub use webhook::webhook_headers;
 
 /// The bounds of a request.
@@ -54,6 +59,7 @@ pub struct Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
     pub status: u16,
+    headers: http::HeaderMap,
     pub body: Vec<u8>,
 }
 
@@ -63,14 +69,18 @@ pub enum Error {
     #[error("the host resolves only to internal addresses, which are not allowed")]
     Forbidden,
     #[error(
-        "the host does not resolve to an allowed address (internal addresses and plain HTTP need \
-         `call_api.allow_networks`)"
+        "the host does not resolve to an allowed address (an internal address needs \
+         `call_api.allow_networks`, and a public one without TLS `call_api.allow_http`)"
     )]
     NoAllowedAddress,
     #[error("no complete response within {0:?}")]
     Timeout(Duration),
     #[error("the response is larger than {0} bytes")]
     TooLarge(u64),
+    #[error("more than {MAX_REDIRECTS} redirects")]
+    TooManyRedirects,
+    #[error("a redirect does not lead to a valid HTTP or HTTPS URL")]
+    InvalidRedirect,
     #[error("{0}")]
     Failed(String),
 }
@@ -99,6 +109,23 @@ impl Response {
     #[must_use]
     pub const fn is_success(&self) -> bool {
         matches!(self.status, 200..300)
+    }
+
+    /// Returns the first header with this name, if it is ASCII.
+    #[must_use]
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
+    /// Returns how long `Cache-Control` allows it to be reused, or `None` if that says nothing.
+    #[must_use]
+    pub fn max_age(&self) -> Option<Duration> {
+        let directives = self.header("cache-control")?.to_ascii_lowercase();
+        let seconds = directives.split(',').filter_map(|directive| match directive.trim() {
+            "no-store" | "no-cache" => Some(0),
+            other => other.strip_prefix("max-age=")?.parse().ok(),
+        });
+        seconds.min().map(Duration::from_secs)
     }
 }
 
@@ -146,11 +173,7 @@ impl Client {
 
     async fn send_with(&self, shared: Option<Agent>, request: Request) -> Result<Response, Error> {
         let client = self.clone();
-        let (result, outcome) = oneshot::channel();
-        // Not on the runtime's blocking pool, where a hung server would delay the node's shutdown.
-        let thread = std::thread::Builder::new().name("http".to_owned());
-        thread.spawn(move || result.send(client.call_with(shared, request))).map_err(failed)?;
-        outcome.await.map_err(failed)?
+        on_thread(move || client.call_with(shared, request)).await?
     }
 
     fn call_with(&self, shared: Option<Agent>, request: Request) -> Result<Response, Error> {
@@ -173,8 +196,7 @@ impl Client {
             Some((method, body)) => self.exchange(&agent, head.method(method).body(body)?)?,
             None => self.exchange(&agent, head.body(())?)?,
         };
-        let status = response.status().as_u16();
-        let mut body = response.into_body();
+        let (head, mut body) = response.into_parts();
         let body = match self.max_body_bytes {
             0 => {
                 // A connection is reused only once its response has been read.
@@ -187,7 +209,7 @@ impl Client {
             }
             max => body.into_with_config().limit(max).read_to_vec()?,
         };
-        Ok(Response { status, body })
+        Ok(Response { status: head.status.as_u16(), headers: head.headers, body })
     }
 
     fn exchange(
@@ -223,7 +245,7 @@ impl Resolver for AddressPolicy {
         config: &Config,
         timeout: NextTimeout,
     ) -> Result<ResolvedSocketAddrs, ureq::Error> {
-        let is_tenants = matches!(self, Self::Tenant(_));
+        let is_tenants = matches!(self, Self::Tenant { .. });
         let found = match DefaultResolver::default().resolve(uri, config, timeout) {
             Err(ureq::Error::Io(_) | ureq::Error::HostNotFound) if is_tenants => self.empty(),
             found => found?,
@@ -249,6 +271,17 @@ pub fn certificates(pem: &[u8]) -> Vec<Vec<u8>> {
         _ => None,
     };
     parse_pem(pem).filter_map(der).collect()
+}
+
+/// Runs blocking work, but not on the runtime's pool, where a hung server would delay the node's
+/// shutdown.
+async fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Error> {
+    let (result, outcome) = oneshot::channel();
+    let thread = std::thread::Builder::new().name("http".to_owned());
+    thread.spawn(move || _ = result.send(work())).map_err(failed)?;
+    outcome.await.map_err(failed)
 }
 
 fn failed(cause: impl ToString) -> Error {

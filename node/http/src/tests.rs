@@ -24,6 +24,32 @@ fn client(max_body_bytes: u64) -> Client {
     Client { max_body_bytes, ..Client::new(Duration::from_secs(20)) }
 }
 
+fn tenant(network: &str) -> Client {
+    let networks = vec![network.parse().unwrap()];
+    Client { addresses: AddressPolicy::Tenant { networks, allows_http: true }, ..client(4) }
+}
+
+/// Returns the URL of a server that sends `respond(head)` for each request's head, in lower case.
+fn responder(respond: impl Fn(&str) -> String + Send + 'static) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for stream in listener.incoming() {
+            let mut stream = BufReader::new(stream.unwrap());
+            let mut head = String::new();
+            while stream.read_line(&mut head).unwrap() > 2 {}
+            let response = respond(&head.to_lowercase());
+            let response = format!("HTTP/1.1 {response}\r\nconnection: close\r\n\r\n");
+            _ = stream.get_mut().write_all(response.as_bytes());
+        }
+    });
+    url
+}
+
+async fn following(client: &Client, url: &str) -> Result<Response, Error> {
+    Connections::default().get_following(client, url, &[]).await
+}
+
 const FOUR_BYTES: &str = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nbody";
 
 #[test]
@@ -70,18 +96,21 @@ fn only_global_addresses_are_public() {
 }
 
 #[test]
-fn a_tenant_reaches_only_the_allowed_networks_without_tls() {
-    let policy = AddressPolicy::Tenant(vec!["10.0.0.0/8".parse().unwrap()]);
-    let allows =
-        |address: &str| [false, true].map(|tls| policy.allows(address.parse().unwrap(), tls));
-    assert_eq!(allows("10.1.1.1"), [true, true]);
-    assert_eq!(allows("8.8.8.8"), [false, true]);
-    assert_eq!(allows("192.168.1.1"), [false, false]);
+fn a_tenant_reaches_public_hosts_without_tls_only_if_that_is_allowed() {
+    for allows_http in [false, true] {
+        let networks = vec!["10.0.0.0/8".parse().unwrap()];
+        let policy = AddressPolicy::Tenant { networks, allows_http };
+        let allows =
+            |address: &str| [false, true].map(|tls| policy.allows(address.parse().unwrap(), tls));
+        assert_eq!(allows("10.1.1.1"), [true, true]);
+        assert_eq!(allows("8.8.8.8"), [allows_http, true]);
+        assert_eq!(allows("192.168.1.1"), [false, false]);
+    }
 }
 
 #[test]
 fn a_tenant_cannot_tell_an_internal_name_from_an_unknown_one() {
-    let client = Client { addresses: AddressPolicy::Tenant(Vec::new()), ..client(4) };
+    let client = tenant("10.0.0.0/8");
     // An empty label fails without a query to a name server.
     for url in ["https://localhost/", "https://a..invalid/"] {
         assert_eq!(client.call(Request::get(url)), Err(Error::NoAllowedAddress), "{url}");
@@ -106,4 +135,79 @@ fn a_connection_is_reused_until_the_policy_changes() {
     assert_eq!(get(Client { timeout: Duration::from_secs(9), ..client(4) }).unwrap().body, b"body");
     let addresses = AddressPolicy::Public(vec!["127.0.0.0/8".parse().unwrap()]);
     assert!(matches!(get(Client { addresses, ..client(4) }), Err(Error::Failed(_))));
+}
+
+#[tokio::test]
+async fn redirects_are_limited_and_each_is_checked_against_the_policy() {
+    let url = responder(|head| match head.split(' ').nth(1).unwrap() {
+        "/0" => "200 OK\r\ncache-control: public, Max-Age=60".to_owned(),
+        "/internal" => "302 -\r\nlocation: http://127.0.0.2/".to_owned(),
+        "/file" => "302 -\r\nlocation: file:///etc/passwd".to_owned(),
+        left => format!("301 -\r\nlocation: {}", left[1..].parse::<u8>().unwrap() - 1),
+    });
+    let client = tenant("127.0.0.1/32");
+    let get = async |path: &str| following(&client, &format!("{url}/{path}")).await;
+    assert_eq!(get("5").await.unwrap().max_age(), Some(Duration::from_secs(60)));
+    assert_eq!(get("6").await, Err(Error::TooManyRedirects));
+    assert_eq!(get("internal").await, Err(Error::NoAllowedAddress));
+    assert_eq!(get("file").await, Err(Error::InvalidRedirect));
+}
+
+#[tokio::test]
+async fn all_redirects_share_one_deadline() {
+    let url = responder(|_| {
+        std::thread::park_timeout(Duration::from_millis(150));
+        "302 -\r\nlocation: /".to_owned()
+    });
+    let timeout = Duration::from_millis(400);
+    let client = Client { timeout, ..client(4) };
+    assert_eq!(following(&client, &url).await, Err(Error::Timeout(timeout)));
+}
+
+#[tokio::test]
+async fn credentials_and_cookies_do_not_reach_another_host() {
+    let status = |head: &str| {
+        let sent = ["authorization: ", "cookie: "].iter().filter(|name| head.contains(**name));
+        format!("20{} -", sent.count())
+    };
+    let other = responder(status).replace("127.0.0.1", "localhost");
+    let url = responder(move |head| match head.split(' ').nth(1).unwrap() {
+        "/near" => "302 -\r\nset-cookie: a=1\r\nlocation: /end".to_owned(),
+        "/far" => format!("302 -\r\nset-cookie: a=1\r\nlocation: {other}"),
+        _ => status(head),
+    });
+    let url = url.replace("//", "//user:secret@");
+    assert_eq!(following(&client(4), &format!("{url}/near")).await.unwrap().status, 202);
+    assert_eq!(following(&client(4), &format!("{url}/far")).await.unwrap().status, 200);
+}
+
+#[test]
+fn stored_cookies_are_bounded_and_can_be_deleted() {
+    let url = "https://app.example/voice".parse().unwrap();
+    let with = |text: &str, set: &[&str]| {
+        let mut headers = http::HeaderMap::new();
+        for cookie in set {
+            headers.append("set-cookie", cookie.parse().unwrap());
+        }
+        let mut cookies = Cookies::from_text(text);
+        cookies.store(&url, &Response { status: 200, headers, body: Vec::new() });
+        cookies.to_text(1_000)
+    };
+    let large = format!("large={}", "x".repeat(1_000));
+    let text = with("", &["a=\"b c\"; HttpOnly; Path=/", &large, "c=3; Domain=other.example", "?"]);
+    assert_eq!(Cookies::from_text(&text).header(&url).unwrap(), "a=\"b c\"");
+    assert_eq!(with(&text, &[]), text);
+    assert_eq!(with(&text, &["a=; Max-Age=0; Path=/"]), "");
+}
+
+#[tokio::test]
+async fn a_websocket_resolves_only_to_allowed_addresses() {
+    let client = tenant("127.0.0.1/32");
+    let allowed = vec!["127.0.0.1:443".parse().unwrap()];
+    assert_eq!(client.resolve_websocket("wss://localhost/agent").await, Ok(allowed));
+    for url in ["ws://127.0.0.2/", "wss://[::ffff:169.254.169.254]/"] {
+        assert_eq!(client.resolve_websocket(url).await, Err(Error::NoAllowedAddress), "{url}");
+    }
+    assert!(client.resolve_websocket("http://127.0.0.1/").await.is_err());
+    assert!(client.tls_config().is_ok());
 }

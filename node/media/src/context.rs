@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use holdline_types::audio::AudioPacket;
 use holdline_types::media::MediaReport;
 use rand_chacha::ChaCha20Rng;
 
@@ -26,6 +27,8 @@ pub(crate) enum Output {
         packet: Range<usize>,
     },
     Report(MediaReport),
+    /// A copy of a peer's audio for the audio worker.
+    Tap(AudioPacket),
 }
 
 /// The outputs in order. It is emptied after every input, and its memory is reused.

@@ -100,12 +100,14 @@ impl Player {
         (self.is_playing() || !self.queue.is_empty()).then_some(self.due)
     }
 
-    /// Returns the packet that is due, if any. `events` is the endpoint's payload type.
+    /// Returns the packet that is due, if any. `events` is the endpoint's payload type, and `injected`
+    /// the SSRC of the audio worker's stream while that is heard.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context,
         numbering: &mut Numbering,
         events: Option<Payload>,
+        injected: Option<u32>,
     ) -> Option<Vec<u8>> {
         let Some(Payload { number: payload_type, clock_hz: rate, .. }) = events else {
             *self = Self::new(cx.now);
@@ -116,7 +118,7 @@ impl Player {
         }
         if self.playing.is_none() {
             let digit = self.queue.pop_front()?;
-            let latest = numbering.latest(cx.now, rate);
+            let latest = numbering.latest(cx.now, rate, injected);
             let (ssrc, timestamp) = latest.unwrap_or_else(|| (cx.rng.random(), cx.rng.random()));
             self.playing = Some(Playing { digit, ssrc, timestamp, elapsed_ms: 0, end_packets: 0 });
         }

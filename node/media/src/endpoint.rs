@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Instant;
 
+use holdline_types::audio::AudioPacket;
 use holdline_types::media::{Endpoint, Learned, Observed, Payload, StreamKind};
 use rand::RngExt as _;
 
@@ -11,6 +12,7 @@ use crate::budget::Budget;
 use crate::context::{Context, Dropped};
 use crate::destinations::Access;
 use crate::dtmf::{Detector, Player};
+use crate::injection::Injector;
 use crate::latch::{Claim, Component, Latches, Source, Trust};
 use crate::loops::LoopDetector;
 use crate::protection::Protection;
@@ -23,6 +25,9 @@ const AUDIO_RATE: u32 = 500;
 const VIDEO_RATE: u32 = 2_500;
 /// The same for the packets from new sources that must be authenticated.
 const UNVERIFIED_RATE: u32 = 200;
+
+/// The longest payload of the audio worker that is sent. It is more than Opus allows for 20 ms.
+const MAX_INJECTED_BYTES: usize = 1_280;
 
 /// A valid packet from the peer, after decryption.
 #[derive(Debug)]
@@ -41,8 +46,12 @@ pub(crate) enum Media {
 pub(crate) struct ActiveEndpoint {
     pub(crate) config: Endpoint,
     pub(crate) protection: Protection,
+    /// Finds the digits that the other party cannot be forwarded.
     pub(crate) detector: Detector,
+    /// Finds the digits for [`Endpoint::reports_digits`].
+    pub(crate) presses: Detector,
     pub(crate) player: Player,
+    injector: Option<Box<Injector>>,
     /// The sockets of the session, and the SIP sockets of its peers.
     excluded: Vec<SocketAddr>,
     loops: LoopDetector,
@@ -84,7 +93,9 @@ impl ActiveEndpoint {
             config: config.clone(),
             protection: Protection::new(),
             detector: Detector::new(now),
+            presses: Detector::new(now),
             player: Player::new(now),
+            injector: None,
             excluded: Vec::new(),
             loops: LoopDetector::new(cx.rng.random()),
             latches: Latches::new(now, config.path, is_resumed),
@@ -313,6 +324,51 @@ impl ActiveEndpoint {
         Ok(())
     }
 
+    /// Numbers and sends a packet of the other party, unless the relay or the audio worker is speaking.
+    pub(crate) fn forward_rtp(
+        &mut self,
+        cx: &mut Context,
+        mut header: Header,
+        is_event: bool,
+        packet: &mut Vec<u8>,
+    ) -> Result<(), Dropped> {
+        let route = self.route(cx, Protocol::Rtp)?;
+        if self.player.is_playing() || (!is_event && self.injected(cx.now).is_some()) {
+            self.protection.numbering.withhold(cx, header);
+            return Ok(());
+        }
+        if let Some(injector) = self.injector.as_mut().filter(|_| !is_event) {
+            header.marker |= injector.interrupt();
+        }
+        self.protection.numbering.forward(cx, header).ok_or(Dropped::Duplicate)?.write(packet);
+        self.send(cx, route, packet)
+    }
+
+    /// Sends a packet of the audio worker. It is no error if the peer is not ready for it, because the
+    /// audio worker does not know that.
+    pub(crate) fn inject(&mut self, cx: &mut Context, audio: &AudioPacket) -> Result<(), Dropped> {
+        if audio.payload.len() > MAX_INJECTED_BYTES || !audio.format.is_decodable() {
+            return Err(Dropped::Malformed);
+        }
+        let number = payload::number_in(&self.config.receives, audio.format);
+        let number = number.ok_or(Dropped::PayloadType)?;
+        let route = self.route(cx, Protocol::Rtp).ok().filter(|_| self.config.direction.receives);
+        let Some(route) = route else { return Ok(()) };
+        let injector = self.injector.get_or_insert_with(|| Box::new(Injector::new(cx)));
+        let header = injector.next(cx.now, audio, number).ok_or(Dropped::RateLimit)?;
+        if self.player.is_playing() {
+            self.protection.numbering.withhold(cx, header);
+            return Ok(());
+        }
+        let header = self.protection.numbering.forward(cx, header).ok_or(Dropped::Duplicate)?;
+        self.send(cx, route, &mut header.packet(&audio.payload))
+    }
+
+    /// Returns the SSRC of the audio worker's stream while it replaces the forwarded audio.
+    fn injected(&self, now: Instant) -> Option<u32> {
+        self.injector.as_ref()?.active(now)
+    }
+
     /// Does what is due, and returns the time of the next timer.
     pub(crate) fn tick(
         &mut self,
@@ -324,7 +380,9 @@ impl ActiveEndpoint {
         if let Some(latch) = self.latches.poll_report(cx.now) {
             observed.push(Observed::Latched { leg, stream, latch });
         }
-        if let Some(mut packet) = self.player.poll(cx, &mut self.protection.numbering, events) {
+        let injected = self.injected(cx.now);
+        let numbering = &mut self.protection.numbering;
+        if let Some(mut packet) = self.player.poll(cx, numbering, events, injected) {
             let sent =
                 self.route(cx, Protocol::Rtp).and_then(|route| self.send(cx, route, &mut packet));
             sent.unwrap_or_else(|reason| cx.counters.count_drop(reason));

@@ -3,13 +3,16 @@
 //! Only `process` has sockets and a clock. It drives `relay`, which holds a `session` per call. A
 //! session has an `endpoint` per leg and stream. An endpoint authenticates and decrypts what its peer
 //! sends, and numbers and encrypts what its peer is sent. Between those two steps a packet is plain
-//! RTP, so a further source or sink of audio attaches to the session, as the DTMF player does.
+//! RTP, so that is where the DTMF player and the audio worker attach.
+//!
+//! The audio worker shares [`link`], [`pipe`] and [`sandbox`].
 
 mod budget;
 mod context;
 mod destinations;
 mod dtmf;
 mod endpoint;
+mod injection;
 mod latch;
 mod loops;
 mod numbering;
@@ -28,5 +31,5 @@ mod table;
 mod tests;
 mod tunnel;
 
-pub use process::run;
+pub use process::{link, pipe, run, sandbox};
 pub use secure::{decrypt_keys, encrypt_keys, fingerprint};

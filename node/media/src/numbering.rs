@@ -193,12 +193,14 @@ impl Numbering {
     }
 
     /// Returns the original SSRC of the latest source, and its present timestamp at a clock rate.
-    pub(crate) fn latest(&self, now: Instant, rate: u32) -> Option<(u32, u32)> {
+    /// `heard` is the source that counts as the latest, because the others are withheld.
+    pub(crate) fn latest(&self, now: Instant, rate: u32, heard: Option<u32>) -> Option<(u32, u32)> {
         let clocks = self
             .sources
             .iter()
             .filter_map(|source| Some((source.original, source.position?.clock)));
-        let (ssrc, (timestamp, at)) = clocks.max_by_key(|(_, (_, at))| *at)?;
+        let (ssrc, (timestamp, at)) =
+            clocks.max_by_key(|(ssrc, (_, at))| (Some(*ssrc) == heard, *at))?;
         // The latest packet itself covers about 20 ms.
         let ticks = (now - at).as_millis().max(20) * u128::from(rate) / 1_000;
         Some((ssrc, timestamp.wrapping_add(ticks as u32)))

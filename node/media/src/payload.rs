@@ -14,7 +14,7 @@ pub(crate) fn find(types: &[Payload], number: u8) -> Option<Payload> {
 
 /// Returns the payload type with which a peer receives a format. Of several that differ only in
 /// parameters that we do not know, the one with the same number is the right one.
-fn number_in(receives: &[Payload], format: Payload) -> Option<u8> {
+pub(crate) fn number_in(receives: &[Payload], format: Payload) -> Option<u8> {
     let same = receives.iter().filter(|other| other.is_same(format));
     same.map(|other| other.number).min_by_key(|number| *number != format.number)
 }
@@ -38,11 +38,24 @@ pub(crate) fn translate(
         Codec::Pcma => (Codec::Pcmu, convert_alaw_to_ulaw),
         // Events share the timestamps of the audio, so their rate is only nominal.
         Codec::Events => return Payload::events_in(receives).map(|events| events.number),
-        Codec::ComfortNoise | Codec::Red | Codec::Rtx(_) | Codec::Other(_) => return None,
+        Codec::G722
+        | Codec::Opus
+        | Codec::ComfortNoise
+        | Codec::Red
+        | Codec::Rtx(_)
+        | Codec::Other(_) => return None,
     };
     let number = number_in(receives, Payload { codec, ..format })?;
     payload.iter_mut().for_each(|sample| *sample = convert(*sample));
     Some(number)
+}
+
+/// Returns whether a peer that `receives` these can be sent any of the codecs that another has `agreed` on.
+pub(crate) fn has_common_codec(agreed: &[Payload], receives: &[Payload]) -> bool {
+    let mut codecs = agreed
+        .iter()
+        .filter(|format| format.is_decodable() || matches!(format.codec, Codec::Other(_)));
+    codecs.any(|format| translate(*format, &mut [], &[], receives).is_some())
 }
 
 /// Replaces the payload type of each block of a redundant payload. One that we do not know stays, so that

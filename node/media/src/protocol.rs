@@ -1,5 +1,5 @@
-//! The messages between a node and a worker of its relay, which reads standard input and writes
-//! standard output. A frame is the length of its body as a big-endian `u32`, then the body.
+//! The messages between a node and a worker of its relay, whose standard input is a socket that
+//! carries both directions. A frame is the length of its body as a big-endian `u32`, then the body.
 //!
 //! Both ends are the same binary, so the messages have no version.
 

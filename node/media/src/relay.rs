@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use holdline_types::audio::AudioPacket;
 use holdline_types::media::{Session, StreamKind};
 use holdline_types::{CallId, Transport};
 use rand_chacha::ChaCha20Rng;
@@ -141,6 +142,15 @@ impl Relay {
         }
         if std::mem::take(&mut self.cx.needs_tick) {
             self.tick_session(call);
+        }
+    }
+
+    /// Handles a packet of the audio worker. Its call may have just ended.
+    pub(crate) fn inject(&mut self, now: Instant, packet: &AudioPacket) {
+        self.cx.now = now;
+        let Some(entry) = self.sessions.get_mut(&packet.call) else { return };
+        if let Err(reason) = entry.session.inject(&mut self.cx, packet) {
+            self.cx.counters.count_drop(reason);
         }
     }
 

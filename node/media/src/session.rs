@@ -3,20 +3,22 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use holdline_types::audio::{AudioPacket, Pressed};
 use holdline_types::media::{
-    Codec, Digit, MediaQuality, MediaReport, Observed, Payload, Security, Session, StreamKind,
+    Codec, Digit, EndpointId, MediaQuality, MediaReport, Observed, Payload, Security, Session,
+    StreamKind,
 };
 use holdline_types::{CallId, LegId};
 
 use crate::context::{Context, Dropped, Output};
 use crate::endpoint::{ActiveEndpoint, Media};
 use crate::latch::{Component, Source};
-use crate::payload::translate;
+use crate::payload::{has_common_codec, translate};
 use crate::protocol::LATE_AFTER;
 use crate::quality::Meter;
 use crate::rtcp::{self, Rewriter};
 use crate::rtp::{Header, Protocol};
-use crate::tunnel::{self, ActiveTunnel};
+use crate::tunnel::{self, ActiveTunnel, Tunneled};
 
 const FIRST_QUALITY: Duration = Duration::from_secs(1);
 const QUALITY_INTERVAL_S: u64 = 5;
@@ -48,6 +50,14 @@ fn meter<'a>(meters: &'a mut [(LegId, Meter)], endpoint: &ActiveEndpoint) -> Opt
     let entry =
         meters.iter_mut().find(|meter| config.kind == StreamKind::Audio && meter.0 == config.leg);
     entry.map(|entry| &mut entry.1)
+}
+
+/// Returns the endpoint at which a leg hears the audio worker: that of its first audio stream in use.
+fn listener(endpoints: &mut [ActiveEndpoint], leg: LegId) -> Option<&mut ActiveEndpoint> {
+    endpoints.iter_mut().find(|endpoint| {
+        let config = &endpoint.config;
+        config.leg == leg && config.kind == StreamKind::Audio && !config.receives.is_empty()
+    })
 }
 
 impl ActiveSession {
@@ -151,15 +161,12 @@ impl ActiveSession {
             && is_rtp_socket
             && tunnel.config.routes.contains(&route)
         {
-            let Some(id) = tunnel.receive(cx, route, packet)? else { return Ok(()) };
-            let index = self.endpoints.iter().position(|endpoint| endpoint.config.id() == id);
-            let index = index.ok_or(Dropped::NoDestination)?;
-            let media = self.endpoints[index].parse_tunneled(packet)?;
-            self.measure(cx, index, &media, packet);
-            return self.forward(cx, index, media, packet, spare);
+            let Some(tunneled) = tunnel.receive(cx, route, packet)? else { return Ok(()) };
+            return self.receive_tunneled(cx, tunneled, spare);
         }
         let Some(media) = from.receive(cx, source, packet)? else { return Ok(()) };
         self.measure(cx, index, &media, packet);
+        self.tap(cx, index, &media, packet);
         if let Some(tunnel) = &mut self.tunnel
             && !matches!(media, Media::Unlisted(_))
         {
@@ -168,10 +175,83 @@ impl ActiveSession {
                 tunnel.hear(cx, from.id());
             }
             if let Some(route) = from.forward_to.and_then(|to| tunnel.route_to((to, from.stream))) {
-                return tunnel.forward(cx, route, from.id(), packet);
+                return tunnel.forward(cx, route, Tunneled::Packet(from.id(), packet.clone()));
             }
         }
         self.forward(cx, index, media, packet, spare)
+    }
+
+    fn receive_tunneled(
+        &mut self,
+        cx: &mut Context,
+        tunneled: Tunneled,
+        spare: &mut Vec<u8>,
+    ) -> Result<(), Dropped> {
+        match tunneled {
+            Tunneled::Packet(id, mut packet) => {
+                let index = self.index_of(id)?;
+                let media = self.endpoints[index].parse_tunneled(&mut packet)?;
+                self.measure(cx, index, &media, &packet);
+                self.forward(cx, index, media, &mut packet, spare)
+            }
+            // While the relays exchange their roles, both may count as the former one.
+            Tunneled::Copy(..) if self.is_former() => Ok(()),
+            Tunneled::Copy(id, mut packet) => {
+                let index = self.index_of(id)?;
+                let media = self.endpoints[index].parse_tunneled(&mut packet)?;
+                self.tap(cx, index, &media, &packet);
+                Ok(())
+            }
+            Tunneled::Injected(audio) => {
+                listener(&mut self.endpoints, audio.leg).map_or(Ok(()), |to| to.inject(cx, &audio))
+            }
+        }
+    }
+
+    fn index_of(&self, id: EndpointId) -> Result<usize, Dropped> {
+        let index = self.endpoints.iter().position(|endpoint| endpoint.config.id() == id);
+        index.ok_or(Dropped::NoDestination)
+    }
+
+    /// Copies a peer's audio to the audio worker and reports its digits, as far as its endpoint asks for that.
+    fn tap(&mut self, cx: &mut Context, index: usize, media: &Media, packet: &[u8]) {
+        let ActiveEndpoint { config, presses, .. } = &mut self.endpoints[index];
+        let Media::Rtp { header, ref payload, format } = *media else { return };
+        let is_audio = config.is_tapped && format.is_decodable();
+        let is_event = config.reports_digits && format.codec == Codec::Events;
+        if !(config.direction.sends && (is_audio || is_event)) {
+            return;
+        }
+        let Header { marker, sequence, timestamp, ssrc, .. } = header;
+        let content = &packet[payload.clone()];
+        let leg = config.leg;
+        if let Some(tunnel) = self.tunnel.as_mut().filter(|tunnel| tunnel.config.is_former) {
+            let Some(route) = tunnel.route() else { return };
+            let sent = tunnel.forward(cx, route, Tunneled::Copy(config.id(), packet.to_vec()));
+            sent.unwrap_or_else(|reason| cx.counters.count_drop(reason));
+        } else if is_audio {
+            let call = self.call;
+            let payload = content.to_vec().into();
+            let copy =
+                AudioPacket { call, leg, format, ssrc, sequence, timestamp, marker, payload };
+            cx.outbox.outputs.push(Output::Tap(copy));
+        } else if let Some((event, _)) = presses.detect(cx.now, header, content, format.clock_hz) {
+            self.report(cx, Observed::Pressed(Pressed { leg, event, timestamp }));
+        }
+    }
+
+    /// Sends a packet of the audio worker to its leg. Only the current relay's audio worker is heard.
+    pub(crate) fn inject(&mut self, cx: &mut Context, audio: &AudioPacket) -> Result<(), Dropped> {
+        let is_former = self.is_former();
+        let Some(to) = listener(&mut self.endpoints, audio.leg).filter(|_| !is_former) else {
+            return Ok(());
+        };
+        if let Some(tunnel) = &mut self.tunnel
+            && let Some(route) = tunnel.route_to(to.config.id())
+        {
+            return tunnel.forward(cx, route, Tunneled::Injected(audio.clone()));
+        }
+        to.inject(cx, audio)
     }
 
     /// Sends a packet from the peer of the endpoint with an index to the peer of its partner.
@@ -184,6 +264,9 @@ impl ActiveSession {
         spare: &mut Vec<u8>,
     ) -> Result<(), Dropped> {
         let config = &self.endpoints[index].config;
+        if config.forward_to.is_none() {
+            return Ok(());
+        }
         let to = self.endpoints.iter().position(|endpoint| {
             (Some(endpoint.config.leg), endpoint.config.stream)
                 == (config.forward_to, config.stream)
@@ -203,20 +286,32 @@ impl ActiveSession {
             Media::Rtp { header, payload, format } => {
                 let content = &mut packet[payload];
                 let receives = &to.config.receives;
-                if let Some(payload_type) = translate(format, content, &from.config.sends, receives)
-                {
-                    if let Codec::Rtx(_) = format.codec {
-                        to.protection.numbering.renumber_retransmission(header.ssrc, content);
+                let is_event = format.codec == Codec::Events;
+                let is_transcoded =
+                    from.config.is_tapped && !has_common_codec(&from.config.receives, receives);
+                if !is_transcoded {
+                    if let Some(payload_type) =
+                        translate(format, content, &from.config.sends, receives)
+                    {
+                        if let Codec::Rtx(_) = format.codec {
+                            to.protection.numbering.renumber_retransmission(header.ssrc, content);
+                        }
+                        let header = Header { payload_type, ..header };
+                        return to.forward_rtp(cx, header, is_event, packet);
                     }
-                    return forward_rtp(cx, to, Header { payload_type, ..header }, packet);
+                    to.protection.numbering.withhold(cx, header);
                 }
-                to.protection.numbering.withhold(cx, header);
-                if format.codec != Codec::Events {
-                    return Err(Dropped::PayloadType);
+                if !is_event {
+                    return is_transcoded.then_some(()).ok_or(Dropped::PayloadType);
                 }
                 let digit = from.detector.detect(cx.now, header, content, format.clock_hz);
-                if let Some((event, duration_ms)) = digit {
-                    let digit = Digit { to: to.config.leg, event, duration_ms };
+                let Some((event, duration_ms)) = digit else { return Ok(()) };
+                let digit = Digit { to: to.config.leg, event, duration_ms };
+                if Payload::events_in(receives).is_some() {
+                    // An event belongs to the stream and the clock of the transcoded audio.
+                    to.player.enqueue(digit);
+                    cx.needs_tick = true;
+                } else {
                     self.report(cx, Observed::Digit(digit));
                 }
                 Ok(())
@@ -319,19 +414,4 @@ impl ActiveSession {
         let status_due = self.tunnel.as_mut().map(|tunnel| tunnel.tick(cx));
         [next, status_due, self.quality_due, self.timeout_due()].into_iter().flatten().min()
     }
-}
-
-fn forward_rtp(
-    cx: &mut Context,
-    to: &mut ActiveEndpoint,
-    header: Header,
-    packet: &mut Vec<u8>,
-) -> Result<(), Dropped> {
-    let route = to.route(cx, Protocol::Rtp)?;
-    if to.player.is_playing() {
-        to.protection.numbering.withhold(cx, header);
-        return Ok(());
-    }
-    to.protection.numbering.forward(cx, header).ok_or(Dropped::Duplicate)?.write(packet);
-    to.send(cx, route, packet)
 }

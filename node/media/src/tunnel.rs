@@ -9,6 +9,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use holdline_types::audio::AudioPacket;
 use holdline_types::media::{Endpoint, EndpointId, Tunnel};
 use rand::RngExt as _;
 use serde::{Deserialize, Serialize};
@@ -35,8 +36,18 @@ pub(crate) type Route = (SocketAddr, SocketAddr);
 #[derive(Serialize, Deserialize)]
 enum Message {
     Status(Status),
+    Media(Tunneled),
+}
+
+/// The media in a message.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Tunneled {
     /// A valid packet from the peer of an endpoint, after decryption.
     Packet(EndpointId, Vec<u8>),
+    /// The same for the current relay's audio worker and reports of digits. It is not forwarded.
+    Copy(EndpointId, Vec<u8>),
+    /// A packet of the current relay's audio worker.
+    Injected(AudioPacket),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,19 +147,22 @@ impl ActiveTunnel {
     /// Returns the route for the packets to an endpoint's peer, if they must go through the other
     /// relay. Unless the tunnel works in both directions, this relay had better try by itself.
     pub(crate) fn route_to(&self, endpoint: EndpointId) -> Option<Route> {
-        let remote = self.remote.as_ref().filter(|remote| remote.status.is_receiving)?;
-        (!self.serves(endpoint)).then_some(remote.route)
+        self.route().filter(|_| !self.serves(endpoint))
     }
 
-    /// Passes on a packet from the peer of an endpoint.
+    /// Returns the route to the other relay, if it works in both directions.
+    pub(crate) fn route(&self) -> Option<Route> {
+        self.remote.as_ref().filter(|remote| remote.status.is_receiving).map(|remote| remote.route)
+    }
+
+    /// Passes media to the other relay.
     pub(crate) fn forward(
         &mut self,
         cx: &mut Context,
         route: Route,
-        from: EndpointId,
-        packet: &[u8],
+        media: Tunneled,
     ) -> Result<(), Dropped> {
-        self.send(cx, route, &Message::Packet(from, packet.to_vec()))
+        self.send(cx, route, &Message::Media(media))
     }
 
     fn send(&mut self, cx: &mut Context, route: Route, message: &Message) -> Result<(), Dropped> {
@@ -159,14 +173,13 @@ impl ActiveTunnel {
         cx.transmit(route.0, route.1, &datagram)
     }
 
-    /// Handles a datagram on one of the routes. If it holds a peer's packet, it is replaced by that,
-    /// and the peer's endpoint is returned.
+    /// Handles a datagram on one of the routes, and returns its media if it has any.
     pub(crate) fn receive(
         &mut self,
         cx: &mut Context,
         route: Route,
         datagram: &mut Vec<u8>,
-    ) -> Result<Option<EndpointId>, Dropped> {
+    ) -> Result<Option<Tunneled>, Dropped> {
         let now = cx.now;
         if !self.budget.take(now) {
             return Err(Dropped::RateLimit);
@@ -187,10 +200,7 @@ impl ActiveTunnel {
                 remote.status = status;
                 Ok(None)
             }
-            Message::Packet(from, packet) => {
-                *datagram = packet;
-                Ok(Some(from))
-            }
+            Message::Media(media) => Ok(Some(media)),
         }
     }
 

@@ -101,6 +101,11 @@ impl Registrar {
         self.row_domains = domains;
     }
 
+    /// Returns the domains of the document, in its order.
+    pub fn document_domains(&self) -> impl Iterator<Item = &str> {
+        self.options.domains.iter().map(String::as_str)
+    }
+
     /// Returns the digest algorithms of a domain in any case, or `None` if we do not serve it.
     pub fn algorithms(&self, domain: &str) -> Option<&Algorithms> {
         if domain.bytes().any(|byte| byte.is_ascii_uppercase()) {

@@ -30,6 +30,7 @@ pub use registration::{
     RegistrationOutcome, RegistrationOutput, Registrations, Site, Surroundings, registration_slot,
 };
 pub use routing::{AccountHeader, ApplicationRoute, TrunkAccount};
+pub use routing::{Announcements, DocumentAnnouncements, Occasion, TenantAnnouncements};
 pub use routing::{Author, for_to_header, relayed_parameters, with_user_phone};
 pub use routing::{
     Cidr, Destination, DialogKeepalive, EMERGENCY_NUMBERS, GroupMember, HashOver, InboundCall,

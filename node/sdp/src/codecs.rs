@@ -83,11 +83,13 @@ pub(crate) fn name(format: &Format) -> String {
 fn codec(format: &Format) -> Codec {
     let name = name(format);
     let channels = format.attribute("rtpmap").and_then(|rtpmap| rtpmap.split('/').nth(2));
-    // Opus always names two channels, but some peers omit them.
-    let channels = channels.filter(|_| name != "OPUS").unwrap_or("1");
+    let channels = channels.unwrap_or("1");
     match (name.as_str(), channels) {
         ("PCMU", "1") => Codec::Pcmu,
         ("PCMA", "1") => Codec::Pcma,
+        ("G722", "1") => Codec::G722,
+        // Opus always names two channels, but some peers omit them.
+        ("OPUS", _) => Codec::Opus,
         ("TELEPHONE-EVENT", _) => Codec::Events,
         ("CN", _) => Codec::ComfortNoise,
         ("RED", _) => Codec::Red,
@@ -113,7 +115,10 @@ fn parameter<'a>(format: &'a Format, key: &str) -> Option<&'a str> {
 
 /// Returns whether a format carries media by itself.
 pub(crate) const fn is_codec(format: &Format) -> bool {
-    matches!(format.payload.codec, Codec::Pcmu | Codec::Pcma | Codec::Other(_))
+    matches!(
+        format.payload.codec,
+        Codec::Pcmu | Codec::Pcma | Codec::G722 | Codec::Opus | Codec::Other(_)
+    )
 }
 
 pub(crate) fn is_event(format: &Format) -> bool {
@@ -125,12 +130,12 @@ pub(crate) fn converts(from: &Format, to: &Format) -> bool {
     from.payload.is_same(to.payload) || (is_g711(from) && is_g711(to))
 }
 
-const fn is_g711(format: &Format) -> bool {
+pub(crate) const fn is_g711(format: &Format) -> bool {
     matches!(format.payload.codec, Codec::Pcmu | Codec::Pcma)
         && format.payload.clock_hz == NARROWBAND_HZ
 }
 
-fn is_allowed(format: &Format, policy: &MediaPolicy) -> bool {
+pub(crate) fn is_allowed(format: &Format, policy: &MediaPolicy) -> bool {
     policy.codecs.is_empty()
         || matches!(format.payload.codec, Codec::Events | Codec::ComfortNoise)
         || policy.codecs.contains(&name(format))
@@ -189,10 +194,24 @@ pub(crate) fn add_g711(formats: &mut Vec<Format>, policy: &MediaPolicy) {
 
 /// Appends narrowband events, unless a list has them.
 pub(crate) fn add_events(formats: &mut Vec<Format>) {
-    if formats.iter().any(|format| is_event(format) && format.payload.clock_hz == NARROWBAND_HZ) {
+    add_events_at(formats, NARROWBAND_HZ);
+}
+
+/// Appends narrowband events, and those at the clock rate of Opus if a list has it (RFC 4733 section 2.1).
+pub(crate) fn add_events_for_all(formats: &mut Vec<Format>) {
+    add_events(formats);
+    let decodable = formats.iter().map(|format| format.payload).filter(|one| one.is_decodable());
+    if let Some(clock_hz) = decodable.map(|payload| payload.clock_hz).max() {
+        add_events_at(formats, clock_hz);
+    }
+}
+
+fn add_events_at(formats: &mut Vec<Format>, clock_hz: u32) {
+    if formats.iter().any(|format| is_event(format) && format.payload.clock_hz == clock_hz) {
         return;
     }
-    let attributes = [("rtpmap", "telephone-event/8000"), ("fmtp", "0-16")];
+    let rtpmap = format!("telephone-event/{clock_hz}");
+    let attributes = [("rtpmap", rtpmap.as_str()), ("fmtp", "0-16")];
     let attributes = attributes.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let free = (101..128).chain(96..101).find(|number| !has_number(formats, *number));
     formats.extend(free.map(|number| described(number, attributes.into())));
@@ -386,7 +405,7 @@ fn clocks(formats: &[Format]) -> Vec<u32> {
 }
 
 /// Puts the codecs first, in the order of the policy if it has one.
-fn sort(formats: &mut [Format], policy: &MediaPolicy) {
+pub(crate) fn sort(formats: &mut [Format], policy: &MediaPolicy) {
     formats.sort_by_cached_key(|format| {
         let name = name(format);
         let rank = policy.codecs.iter().position(|allowed| *allowed == name);
@@ -394,7 +413,7 @@ fn sort(formats: &mut [Format], policy: &MediaPolicy) {
     });
 }
 
-fn has_format(formats: &[Format], wanted: &Format) -> bool {
+pub(crate) fn has_format(formats: &[Format], wanted: &Format) -> bool {
     formats.iter().any(|format| format.payload.is_same(wanted.payload))
 }
 

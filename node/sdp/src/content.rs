@@ -19,6 +19,8 @@ pub struct Content {
     pub(crate) streams: Vec<MediaDescription>,
     /// Whether it is the switch's own audio, which answers that of an offer in whatever place.
     pub(crate) is_own: bool,
+    /// Whether its party allows transcoding.
+    pub(crate) may_transcode: bool,
 }
 
 impl Content {
@@ -28,7 +30,7 @@ impl Content {
     pub fn audio(names: &[impl AsRef<str>]) -> Self {
         let mut formats: Vec<_> =
             names.iter().filter_map(|name| codecs::named(name.as_ref())).collect();
-        codecs::add_events(&mut formats);
+        codecs::add_events_for_all(&mut formats);
         let audio = MediaDescription {
             media: "audio".to_owned(),
             kind: Some(StreamKind::Audio),
@@ -38,7 +40,21 @@ impl Content {
             lines: Vec::new(),
             direction: Direction::BOTH,
         };
-        Self { lines: Vec::new(), streams: vec![audio], is_own: true }
+        Self { lines: Vec::new(), streams: vec![audio], is_own: true, may_transcode: false }
+    }
+
+    /// Returns audio of the switch itself, with all codecs that it can play.
+    #[must_use]
+    pub fn own() -> Self {
+        Self::audio(&["PCMU", "PCMA", "G722", "OPUS"])
+    }
+
+    /// Returns the switch's own audio in the first codec of this offer that it can play, if there is one.
+    #[must_use]
+    pub fn own_answer(&self) -> Option<Self> {
+        let audio = self.streams.iter().find(|stream| stream.kind == Some(StreamKind::Audio))?;
+        let format = audio.formats.iter().find(|format| format.payload.is_decodable())?;
+        Some(Self::audio(&[codecs::name(format)]))
     }
 
     /// Returns what the peer of a dialog offers in `sdp`. Returns `None` if that is malformed, or the leg
@@ -103,13 +119,43 @@ impl Content {
         for stream in audio.filter(|_| policy.dtmf == DtmfMode::Info) {
             codecs::add_events(&mut stream.formats);
         }
-        Self { lines, streams, is_own: false }
+        Self { lines, streams, is_own: false, may_transcode: !policy.never_transcodes }
+    }
+
+    /// Makes the switch's audio stand for that of a party that has not shown its codecs yet.
+    #[must_use]
+    pub const fn on_behalf_of(mut self, policy: &MediaPolicy) -> Self {
+        self.may_transcode = !policy.never_transcodes;
+        self
+    }
+
+    /// Returns content that belongs to no party.
+    pub(crate) const fn of_streams(streams: Vec<MediaDescription>) -> Self {
+        Self { lines: Vec::new(), streams, is_own: false, may_transcode: false }
+    }
+
+    /// Removes the audio codecs that the switch cannot play.
+    #[must_use]
+    pub fn playable(mut self) -> Self {
+        for stream in self.streams.iter_mut().filter(|one| one.kind == Some(StreamKind::Audio)) {
+            stream.formats.retain(|one| one.payload.is_decodable() || !codecs::is_codec(one));
+        }
+        self
     }
 
     /// Sets the direction of all streams.
     #[must_use]
     pub fn with_direction(mut self, direction: Direction) -> Self {
         self.streams.iter_mut().for_each(|stream| stream.direction = direction);
+        self
+    }
+
+    /// Turns inactive audio into `sendonly`, as for music on hold (RFC 3264 section 8.4).
+    #[must_use]
+    pub fn sending_on_hold(mut self) -> Self {
+        for stream in self.streams.iter_mut().filter(|one| one.kind == Some(StreamKind::Audio)) {
+            stream.direction.sends |= !stream.direction.receives;
+        }
         self
     }
 

@@ -7,6 +7,7 @@
 //! **Invariant:** a peer is never sent an address or a key from the other party's SDP. The exception
 //! is the `o=` line of a call that began with direct media, which the peer has already seen.
 
+mod audio;
 mod codecs;
 mod content;
 mod description;
@@ -18,6 +19,7 @@ mod planned_move;
 mod privacy;
 mod sdes;
 mod session;
+mod transcoding;
 mod transport;
 mod write;
 
@@ -36,6 +38,7 @@ pub use crate::party::peer_sdp;
 pub use crate::planned_move::{have_all_arrived, session_at};
 use crate::privacy::Privacy;
 pub use crate::session::{agreed_audio, fault, is_mismatched, receives_events, session, unusable};
+pub use crate::session::{audio_plan, is_transcoded};
 pub use crate::transport::Offered;
 pub use crate::write::describe;
 
@@ -71,14 +74,32 @@ pub fn inspect(sdp: &[u8]) -> Result<Summary, SdpError> {
 }
 
 /// Returns whether a target that has rejected our INVITE for its SDP can be sent another: with an offer
-/// if it had none, and otherwise with another transport.
+/// if it had none, and otherwise with another transport, or with further codecs if the call `may_transcode`.
 #[must_use]
-pub fn may_reoffer(record: &CallRecord, leg: LegId) -> bool {
+pub fn may_reoffer(record: &CallRecord, leg: LegId, may_transcode: bool) -> bool {
     let is_first = record.target(leg).is_some_and(|target| !target.is_reoffered);
     let media = record.media.as_deref().filter(|_| is_first);
     let found = media.and_then(|media| media.leg(leg).zip(media.negotiation(leg)));
     found.is_some_and(|(media, state)| {
-        state.sent.is_empty() || transport::has_alternative(Party { record, media }, state)
+        let mut streams = state.sent.iter().flat_map(|sdp| &sdp.body.streams);
+        state.sent.is_empty()
+            || transport::has_alternative(Party { record, media }, state)
+            || (may_transcode
+                && streams.any(|(_, stream)| {
+                    !transcoding::additions(&stream.formats, &media.policy).is_empty()
+                }))
+    })
+}
+
+/// Returns whether transcoding would add a codec to an offer.
+#[must_use]
+pub fn gains_by_transcoding(sdp: &[u8]) -> bool {
+    let parsed = Description::stored(sdp);
+    let privacy = Privacy::of(&parsed);
+    let any = MediaPolicy::default();
+    let mut active = parsed.streams.iter().filter(|stream| stream.is_active());
+    active.find(|stream| stream.kind == Some(StreamKind::Audio)).is_some_and(|audio| {
+        !transcoding::additions(&codecs::read(audio, &any, &privacy), &any).is_empty()
     })
 }
 
@@ -111,8 +132,12 @@ pub fn check_offer(sdp: &[u8], policy: &MediaPolicy) -> Result<(), SdpError> {
 ///
 /// # Errors
 /// Why the party would be left without that stream.
-pub fn check_recipient(sdp: &[u8], policy: &MediaPolicy) -> Result<(), SdpError> {
-    const G711: [&str; 2] = ["PCMA", "PCMU"];
+pub fn check_recipient(
+    sdp: &[u8],
+    policy: &MediaPolicy,
+    may_transcode: bool,
+) -> Result<(), SdpError> {
+    let convertible: &[&str] = if may_transcode { &transcoding::CODECS } else { &["PCMA", "PCMU"] };
     let mut streams = Description::parse(sdp)?.streams;
     streams.retain(Stream::is_active);
     let is_fax = !streams.is_empty() && !streams.iter().any(Stream::is_rtp);
@@ -120,8 +145,8 @@ pub fn check_recipient(sdp: &[u8], policy: &MediaPolicy) -> Result<(), SdpError>
         return Err(SdpError::Unencrypted);
     }
     let mut codecs = policy.codecs.clone();
-    if codecs.iter().any(|codec| G711.contains(&codec.as_str())) {
-        codecs.extend(G711.map(str::to_owned));
+    if codecs.iter().any(|codec| convertible.contains(&codec.as_str())) {
+        codecs.extend(convertible.iter().map(|name| (*name).to_owned()));
     }
     check_offer(sdp, &MediaPolicy { codecs, ..MediaPolicy::default() })
 }

@@ -12,14 +12,14 @@ use holdline_model::negotiation::{
     Agreement, Carrier, DialogId, Format, Ice, LocalBody, LocalSdp, MediaDescription, Negotiation,
     Offerer, PeerStream, RemoteKeys, SdpError,
 };
-use holdline_model::{CallRecord, Phase};
+use holdline_model::{CallRecord, LegId, Phase};
 
 use crate::content::Content;
 use crate::description::Description;
 use crate::party::Party;
 use crate::peer::{self, PeerSdp};
 use crate::privacy::Privacy;
-use crate::{codecs, transport};
+use crate::{codecs, transcoding, transport};
 
 /// Changes the [`Negotiation`] of one dialog in media that is about to be proposed. Once that is
 /// committed, [`crate::describe`] returns the SDP of each [`Carrier`].
@@ -30,12 +30,22 @@ pub struct Negotiator<'a> {
     party: Party<'a>,
     anchor: SocketAddr,
     state: &'a mut Negotiation,
+    /// Whether the peer's audio is transcoded at present. That goes on whatever the settings are now.
+    is_transcoded: bool,
 }
 
 impl<'a> Negotiator<'a> {
     /// Selects a dialog, and creates its state if it has none. An early dialog begins with that of its
     /// INVITE. Returns `None` if the leg has left.
     pub fn new(record: &'a CallRecord, media: &'a mut CallMedia, dialog: DialogId) -> Option<Self> {
+        let other = match (dialog.leg, dialog.fork) {
+            (LegId::Inbound, Some(fork)) => Some(LegId::Outbound(fork.attempt)),
+            (LegId::Outbound(_), Some(_)) => Some(LegId::Inbound),
+            (leg, None) => record.opposite(leg),
+        };
+        let other = other.and_then(|leg| media.negotiation(DialogId { leg, ..dialog }));
+        let both = media.negotiation(dialog).zip(other);
+        let is_transcoded = both.is_some_and(|(own, other)| transcoding::is_between(own, other));
         let CallMedia { anchor, legs, negotiations, .. } = media;
         let party = Party { record, media: legs.iter().find(|leg| leg.leg == dialog.leg)? };
         if negotiations.iter().all(|state| state.dialog != dialog) {
@@ -44,7 +54,7 @@ impl<'a> Negotiator<'a> {
             negotiations.push(Negotiation { dialog, ..state });
         }
         let state = negotiations.iter_mut().find(|state| state.dialog == dialog)?;
-        Some(Self { party, anchor: *anchor, state })
+        Some(Self { party, anchor: *anchor, state, is_transcoded })
     }
 
     /// Returns the state of the dialog.
@@ -59,8 +69,11 @@ impl<'a> Negotiator<'a> {
         // After a transfer, the new party may have fewer streams. None may be removed (section 8).
         let removed = known.iter().skip(content.streams.len()).map(|(_, stream)| stream.disabled());
         let streams = content.streams.iter().enumerate();
-        let streams = streams.map(|(index, source)| self.offered(index, source)).chain(removed);
-        let body = self.body(content, streams.collect());
+        let streams = streams.map(|(index, source)| {
+            let formats = self.transcoded(carrier, content, index);
+            self.offered(index, source, formats.unwrap_or_else(|| self.formats(index, source)))
+        });
+        let body = self.body(content, streams.chain(removed).collect());
         self.send(carrier, body);
         self.prune();
     }
@@ -94,10 +107,15 @@ impl<'a> Negotiator<'a> {
             return;
         };
         let is_audio = |stream: &PeerStream| stream.description.kind == Some(StreamKind::Audio);
-        let first = streams.iter().position(is_audio).filter(|_| content.is_own).unwrap_or(0);
+        let audio = streams.iter().position(is_audio);
+        let first = audio.filter(|_| content.is_own).unwrap_or(0);
         let mut ours = Vec::new();
         for (index, theirs) in streams.iter_mut().enumerate() {
             let source = index.checked_sub(first).and_then(|index| content.streams.get(index));
+            let substitute = source
+                .filter(|_| audio == Some(index))
+                .and_then(|source| self.substitute(content, source, &theirs.description));
+            let source = substitute.as_ref().or(source);
             ours.push(match self.answered(index, source, &theirs.description) {
                 Ok(answer) => {
                     narrow(theirs, &answer);
@@ -128,8 +146,7 @@ impl<'a> Negotiator<'a> {
             *theirs = peer::unused(theirs.description.disabled(), error);
         }
         let ours = streams.iter().map(|stream| stream.description.clone()).collect();
-        let nothing = Content { lines: Vec::new(), streams: Vec::new(), is_own: false };
-        let body = self.body(&nothing, ours);
+        let body = self.body(&Content::of_streams(Vec::new()), ours);
         let version = self.send(carrier, body);
         self.agree(Agreement { offerer: Offerer::Peer, carrier, version, lines, streams });
     }
@@ -155,7 +172,7 @@ impl<'a> Negotiator<'a> {
             codecs::remember(&mut self.state.payload_map, index, &formats);
         }
         let streams = peer.streams.into_iter().map(|stream| stream.description).collect();
-        let own = Content { lines: Vec::new(), streams, is_own: false };
+        let own = Content::of_streams(streams);
         self.answer(Carrier::Offer(0), &leg.sdp.remote, &own.with_direction(Direction::BOTH));
         let Some((sdp, agreed)) = self.state.sent.last_mut().zip(self.state.agreed.as_mut()) else {
             return;
@@ -173,8 +190,71 @@ impl<'a> Negotiator<'a> {
         }
     }
 
-    /// Returns our offer for one stream.
-    fn offered(&self, index: usize, source: &MediaDescription) -> MediaDescription {
+    fn may_transcode(&self, content: &Content) -> bool {
+        content.may_transcode && !self.party.media.policy.never_transcodes
+    }
+
+    /// Returns the formats of our offer for a stream, if the peer may have none of the other party's codecs.
+    fn transcoded(&self, carrier: Carrier, content: &Content, index: usize) -> Option<Vec<Format>> {
+        let is_audio = |stream: &MediaDescription| stream.kind == Some(StreamKind::Audio);
+        content.streams.iter().position(is_audio).filter(|first| *first == index)?;
+        let source = content.streams.get(index)?;
+        transcoding::decodable(&source.formats).next()?;
+        let agreed = self.state.streams().get(index).filter(|stream| is_audio(&stream.description));
+        let in_use = agreed.map_or(&[][..], |stream| &stream.description.formats[..]);
+        let unused = agreed.map_or(&[][..], |stream| &stream.unused[..]);
+        if [in_use, unused].iter().any(|known| transcoding::have_common(&source.formats, known)) {
+            return None;
+        }
+        if self.is_transcoded && self.party.record.joining().is_none() {
+            // A refresh or a hold must not change the codec.
+            let mut formats = self.state.in_effect()?.body.streams.get(index)?.1.formats.clone();
+            let has_events = source.formats.iter().any(codecs::is_event);
+            formats.retain(|format| has_events || !codecs::is_event(format));
+            return Some(formats);
+        }
+        let policy = &self.party.media.policy;
+        let is_forbidden = !codecs::offer(source, policy, &[]).iter().any(codecs::is_codec);
+        let is_needed = is_forbidden
+            || match &self.state.agreed {
+                None => self.party.is_reoffered(),
+                // A peer may reject the other party's offer, but its rejection of ours fails a transfer.
+                // Nearly every peer has G.711, which its answers do not show.
+                Some(agreed) => {
+                    matches!(carrier, Carrier::Offer(_))
+                        && (agreed.offerer == Offerer::Peer
+                            || self.is_transcoded
+                            || self.party.is_reoffered()
+                            || !source.formats.iter().any(codecs::is_g711))
+                }
+            };
+        if !is_needed || !self.may_transcode(content) {
+            return None;
+        }
+        let mut added = transcoding::additions(&source.formats, policy);
+        if transcoding::decodable(in_use).next().is_some() {
+            added.retain(|format| codecs::has_format(in_use, format));
+        }
+        Some(self.formats(index, &transcoding::extended(source, added)))
+    }
+
+    /// Returns what replaces the other party's audio in our answer, if it must be transcoded.
+    fn substitute(
+        &self,
+        content: &Content,
+        source: &MediaDescription,
+        offered: &MediaDescription,
+    ) -> Option<MediaDescription> {
+        let is_needed = (self.is_transcoded || self.may_transcode(content))
+            && !transcoding::have_common(&source.formats, &offered.formats);
+        transcoding::decodable(&source.formats).next().filter(|_| is_needed)?;
+        let agreed = transcoding::audio_of(self.state);
+        let agreed = agreed.map_or(&[][..], |(_, stream)| &stream.description.formats[..]);
+        transcoding::substitute(source, &offered.formats, agreed, &self.party.media.policy)
+    }
+
+    /// Returns the formats of another party's stream that the peer can be offered.
+    fn formats(&self, index: usize, source: &MediaDescription) -> Vec<Format> {
         let map = self.state.payload_map.iter().filter(|known| usize::from(known.0) == index);
         let map: Vec<Payload> = map.map(|known| known.1).collect();
         let mut formats = codecs::offer(source, &self.party.media.policy, &map);
@@ -182,6 +262,16 @@ impl<'a> Negotiator<'a> {
         {
             codecs::keep_law(&mut formats, &source.formats, &ours.formats);
         }
+        formats
+    }
+
+    /// Returns our offer for one stream.
+    fn offered(
+        &self,
+        index: usize,
+        source: &MediaDescription,
+        formats: Vec<Format>,
+    ) -> MediaDescription {
         let is_usable = match source.kind {
             Some(StreamKind::Audio | StreamKind::OtherRtp) => formats.iter().any(codecs::is_codec),
             Some(StreamKind::Opaque) => self.party.srtp() != SrtpMode::Required,

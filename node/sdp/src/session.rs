@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use holdline_model::audio::AudioPlan;
 use holdline_model::media::{
     CallMedia, Codec, Direction, DtmfMode, Endpoint, Learned, MAX_STREAMS, MediaState, Payload,
     Security, Session, SrtpKeys, StreamKind,
@@ -11,13 +12,16 @@ use holdline_model::negotiation::{
     Carrier, DialogId, Fork, Ice, Keying, MediaDescription, Negotiation, PeerStream, RemoteKeys,
     SdpError,
 };
-use holdline_model::{CallRecord, Cidr, LegId, LegState, Phase, Side, is_private};
+use holdline_model::{
+    CallRecord, Cidr, LegId, LegRecord, LegState, Phase, Side, Target, is_private,
+};
 use sha2::{Digest as _, Sha256};
 
-use crate::codecs;
+use crate::audio::{self, Attached};
 use crate::keys::{MediaKeys, StreamKeys};
 use crate::party::Party;
 use crate::sdes::PeerCrypto;
+use crate::{codecs, transcoding};
 
 /// The lowest port that SDP may name. Those below belong to services, such as DNS.
 const MIN_REMOTE_PORT: u16 = 1024;
@@ -30,21 +34,24 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 #[must_use]
 pub fn session(record: &CallRecord, learned: MediaState, keys: &MediaKeys) -> Option<Session> {
     let media = record.media.as_deref().filter(|_| record.end.is_none())?;
-    let legs = media
-        .legs
-        .iter()
-        .filter(|media| record.leg(media.leg).is_some_and(|leg| !leg.is_leaving()));
-    let heard = heard(record, media);
-    let peers: Vec<_> =
-        legs.map(|leg| Peer::new(Party { record, media: leg }, media, heard)).collect();
+    let attached = attached(record, media);
+    let plan = audio::plan(record, media, &attached);
+    let digit_source = plan.as_ref().and_then(|_| record.digit_source());
     let mut endpoints = Vec::new();
-    for peer in &peers {
-        let partner = partner(record, peer.party.id(), heard);
-        let partner = peers.iter().find(|other| Some(other.party.id()) == partner);
+    for own in &attached {
+        let leg = own.media.leg;
+        let peer = Peer::new(record, own);
+        let partner = attached.iter().find(|other| Some(other.media.leg) == own.partner);
+        let partner = partner.map(|partner| Peer::new(record, partner));
+        let audio = own.state.and_then(transcoding::audio_of).map(|(index, _)| index);
         for (stream, port) in (0..MAX_STREAMS).zip(&peer.party.media.ports) {
             let mut endpoint = peer.endpoint(stream, *port, media.anchor, keys);
             let is_alike = |other: &&Peer<'_>| other.kind(stream.into()) == endpoint.kind;
-            endpoint.forward_to = partner.filter(is_alike).map(|partner| partner.party.id());
+            endpoint.forward_to = partner.as_ref().filter(is_alike).map(|other| other.party.id());
+            if audio == Some(stream.into()) {
+                endpoint.is_tapped = plan.as_ref().is_some_and(|plan| audio::is_tapped(plan, leg));
+                endpoint.reports_digits = digit_source == Some(leg);
+            }
             endpoints.push(endpoint);
         }
     }
@@ -64,11 +71,38 @@ pub fn session(record: &CallRecord, learned: MediaState, keys: &MediaKeys) -> Op
     })
 }
 
+/// Returns what the node that relays a call must play, stream and transcode for it, if anything.
+#[must_use]
+pub fn audio_plan(record: &CallRecord) -> Option<AudioPlan> {
+    let media = record.media.as_deref().filter(|_| record.end.is_none())?;
+    audio::plan(record, media, &attached(record, media))
+}
+
+/// Returns whether the audio between two confirmed dialogs is transcoded.
+#[must_use]
+pub fn is_transcoded(media: &CallMedia, leg: LegId, other: LegId) -> bool {
+    let both = media.negotiation(leg).zip(media.negotiation(other));
+    both.is_some_and(|(one, other)| transcoding::is_between(one, other))
+}
+
+fn attached<'a>(record: &CallRecord, media: &'a CallMedia) -> Vec<Attached<'a>> {
+    let heard = heard(record, media);
+    let present =
+        media.legs.iter().filter(|own| record.leg(own.leg).is_some_and(|leg| !leg.is_leaving()));
+    let attached = present.map(|own| Attached {
+        media: own,
+        state: current(media, own.leg, heard),
+        partner: partner(record, own.leg, heard),
+    });
+    attached.collect()
+}
+
 /// Returns the early dialog whose media the caller hears: the latest (RFC 3960 section 3.1).
 fn heard(record: &CallRecord, media: &CallMedia) -> Option<Fork> {
     let of_caller = media.negotiations.iter().filter(|state| state.dialog.leg == LegId::Inbound);
     let agreed = of_caller.filter(|state| state.agreed.is_some());
-    agreed.filter_map(|state| state.dialog.fork).rfind(|fork| record.is_pending(fork.attempt))
+    let is_open = |fork: &Fork| fork.attempt == Target::SWITCH || record.is_pending(fork.attempt);
+    agreed.filter_map(|state| state.dialog.fork).rfind(is_open)
 }
 
 /// Returns the leg with which another exchanges packets.
@@ -156,12 +190,15 @@ pub fn unusable(record: &CallRecord) -> Option<(Side, SdpError)> {
 pub fn is_mismatched(media: &CallMedia, leg: LegId, other: LegId) -> bool {
     let uses_info = media.leg(other).is_some_and(|other| other.policy.dtmf == DtmfMode::Info);
     let others = streams_of(media, other);
+    let audio = media.negotiation(leg).and_then(transcoding::audio_of).map(|(index, _)| index);
+    let transcoded = audio.filter(|_| is_transcoded(media, leg, other));
     let is_stranded = |(index, stream): (usize, &PeerStream)| {
         let own = &stream.description;
         let Some(theirs) = others.get(index).map(|stream| &stream.description) else {
             return own.kind.is_some();
         };
-        let mut sent = own.formats.iter().filter(|format| codecs::is_codec(format));
+        let is_forwarded = transcoded != Some(index);
+        let mut sent = own.formats.iter().filter(|format| is_forwarded && codecs::is_codec(format));
         (own.kind.is_some() && own.kind != theirs.kind)
             || sent
                 .any(|format| !theirs.formats.iter().any(|other| codecs::converts(format, other)))
@@ -173,8 +210,8 @@ pub fn is_mismatched(media: &CallMedia, leg: LegId, other: LegId) -> bool {
 
 /// Returns whether silence means that the call is dead.
 fn expects_packets(record: &CallRecord, media: &CallMedia) -> bool {
-    let is_talking = |end: &Option<LegId>| {
-        let streams = end.map_or(&[][..], |leg| streams_of(media, leg));
+    let is_talking = |leg: &LegRecord| {
+        let streams = streams_of(media, leg.id);
         let is_held = |stream: &PeerStream| {
             let MediaDescription { kind, direction, .. } = stream.description;
             kind == Some(StreamKind::Audio) && direction != Direction::BOTH
@@ -183,10 +220,10 @@ fn expects_packets(record: &CallRecord, media: &CallMedia) -> bool {
     };
     record.answer.is_some()
         && !record.is_dialing()
-        && record.vacant_end().is_none()
+        && record.needs_audio()
         && !record.is_held_by_order()
         && media.outdated.is_empty()
-        && record.ends.iter().all(is_talking)
+        && Side::BOTH.into_iter().filter_map(|side| record.connected_end(side)).all(is_talking)
 }
 
 /// Returns the state of the dialog whose media a leg's ports carry.
@@ -201,8 +238,8 @@ struct Peer<'a> {
 }
 
 impl<'a> Peer<'a> {
-    fn new(party: Party<'a>, media: &'a CallMedia, heard: Option<Fork>) -> Self {
-        Self { party, state: current(media, party.id(), heard) }
+    const fn new(record: &'a CallRecord, attached: &Attached<'a>) -> Self {
+        Self { party: Party { record, media: attached.media }, state: attached.state }
     }
 
     /// Returns the peer's side of a stream, if it is in use.
@@ -287,6 +324,8 @@ impl<'a> Peer<'a> {
             receives: Vec::new(),
             sends: Vec::new(),
             forward_to: None,
+            is_tapped: false,
+            reports_digits: false,
         };
         let Some(agreed @ PeerStream { description, remote: Ok(remote), .. }) = self.agreed(index)
         else {

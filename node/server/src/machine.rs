@@ -22,6 +22,7 @@ use holdline_model::{GroupId, Transport};
 use holdline_raft::Storage;
 use holdline_rpc::Connect;
 use holdline_storage::{DataDir, Space};
+use holdline_switch::applications::SimulatedApplication;
 use holdline_transport::dns::{DnsOptions, NameServers, Resolver};
 use holdline_transport::{
     ConnectionPermit, Datagram, SocketOptions, Sockets, StreamEvents, StreamOptions, Streams, Tls,
@@ -82,6 +83,11 @@ pub trait Machine: Debug + Send + Sync + 'static {
 
     /// Returns the plaintext connector that Raft and the forwarder use on a simulated network.
     fn simulated_links(&self) -> Option<Connect> {
+        None
+    }
+
+    /// Returns what responds to the requests to applications on a simulated network.
+    fn simulated_application(&self) -> Option<Arc<dyn SimulatedApplication>> {
         None
     }
 

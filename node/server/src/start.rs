@@ -80,6 +80,7 @@ pub(crate) async fn start<M: Machine>(
         nonce_key: keys::nonce_key(&config.cluster.key),
         disk: machine.space(&data_dir),
         media: media::parts(config, relay),
+        application: machine.simulated_application(),
     };
     let switch = Switch::start(runtime, &parts)?;
 

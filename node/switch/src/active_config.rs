@@ -76,15 +76,24 @@ pub struct ActiveConfig {
 pub struct CallApiOptions {
     /// The loopback, link-local and private networks that may be reached.
     pub allow_networks: Vec<Cidr>,
+    /// Whether public hosts may be reached without TLS.
+    pub allow_http: bool,
     /// The certificates of `call_api.tls_ca` in DER, as last read. None stand for the public CAs.
     pub roots: Vec<Vec<u8>>,
 }
 
 impl CallApiOptions {
+    /// Returns the address policy for a URL that a tenant may have chosen.
+    #[must_use]
+    pub fn addresses(&self) -> holdline_http::AddressPolicy {
+        let networks = self.allow_networks.clone();
+        holdline_http::AddressPolicy::Tenant { networks, allows_http: self.allow_http }
+    }
+
     /// Returns the client for a URL that a tenant may have chosen. It reads no body.
     #[must_use]
     pub fn client(&self, timeout: Duration) -> holdline_http::Client {
-        let addresses = holdline_http::AddressPolicy::Tenant(self.allow_networks.clone());
+        let addresses = self.addresses();
         holdline_http::Client { timeout, max_body_bytes: 0, addresses, roots: self.roots.clone() }
     }
 }

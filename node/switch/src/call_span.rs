@@ -25,6 +25,7 @@ pub(crate) fn enter_input(node: NodeId, input: &Input) -> Option<EnteredSpan> {
         | Input::HangUp { call }
         | Input::MediaTimedOut { call }
         | Input::Digit { call, .. }
+        | Input::AudioEvent { call }
         | Input::InviteCopied { call, .. } => (call.slot, Some(*call)),
         Input::Gained { slot, .. } | Input::Lost { slot } => (*slot, None),
         // The other inputs, such as a tick, may affect any call. Their outputs get their own spans.

@@ -15,7 +15,7 @@
 //! | [`names`] | keeps the host names of trunks resolved | one |
 //! | [`network`] | peers' certificates and the host's routes, for routing decisions | none |
 //! | [`ownership`] | reconciles shards and virtual IPs with the slot table and the lease | one |
-//! | [`media`] | runs the media relay, passes it sessions and commits its reports | four |
+//! | [`media`] | runs the media relay and the audio workers, passes them sessions and plans, and commits their reports | several |
 //! | `trunks` | probes trunks, runs their circuit breakers and publishes their state | one |
 //! | [`registrations`] | registers the cluster with carriers | one |
 //! | `keepalives` | keeps idle phones and apps reachable | one |

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::stream::{self, StreamExt};
-use holdline_call::{Addresses, GainedCall, Input};
+use holdline_call::{Addresses, GainedCall, Input, Overloads};
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::ClusterView;
 use holdline_cluster::ownership::SlotTable;
@@ -119,7 +119,7 @@ struct KnownOutages {
 struct SentToShards {
     listeners: Arc<Listeners>,
     addresses: Arc<Addresses>,
-    overloaded: Arc<BTreeSet<SocketAddr>>,
+    overloaded: Arc<Overloads>,
     outages: KnownOutages,
     revocations: Arc<BTreeMap<Name, u64>>,
 }
@@ -354,25 +354,42 @@ impl SlotReconciler {
         self.broadcast(|| ToShard::Engine(Input::Addresses(Arc::clone(known)))).await;
     }
 
-    /// Notifies the shards if the addresses whose relay is overloaded have changed. A call's owner need
+    /// Notifies the shards if the addresses whose media is overloaded have changed. A call's owner need
     /// not hold its anchor, so those of the other nodes count too.
-    async fn follow_relays(&self, known: &mut Arc<BTreeSet<SocketAddr>>) {
+    async fn follow_relays(&self, known: &mut Arc<Overloads>) {
         self.media.check_overload(self.clock.monotonic());
-        let found = self.overloaded_addresses();
+        let found = self.overloads();
         if **known != found {
             *known = Arc::new(found);
             let known = &*known;
-            self.broadcast(|| ToShard::Engine(Input::OverloadedRelays(Arc::clone(known)))).await;
+            self.broadcast(|| ToShard::Engine(Input::Overloads(Arc::clone(known)))).await;
         }
     }
 
-    fn overloaded_addresses(&self) -> BTreeSet<SocketAddr> {
-        let cluster = self.cluster.borrow();
-        let others = cluster.live.iter().filter_map(|(node, member)| {
-            (*node != self.me && member.status.load.media_overloaded).then_some(*node)
-        });
-        let nodes = others.chain(self.media.is_overloaded().then_some(self.me));
-        nodes.flat_map(|node| self.table.load().addresses_of(node)).collect()
+    fn overloads(&self) -> Overloads {
+        let mut found = Overloads::default();
+        let mut add = |node: NodeId, relay: bool, audio: bool, tenants: &[Name]| {
+            if !relay && !audio && tenants.is_empty() {
+                return;
+            }
+            for address in self.table.load().addresses_of(node) {
+                found.relays.extend(relay.then_some(address));
+                found.audio.extend(audio.then_some(address));
+                found.audio_shares.extend(tenants.iter().map(|tenant| (address, tenant.clone())));
+            }
+        };
+        for (node, member) in self.cluster.borrow().live.iter().filter(|(id, _)| **id != self.me) {
+            let load = &member.status.load;
+            add(*node, load.media_overloaded, load.audio_overloaded, &load.audio_tenants);
+        }
+        let audio = &self.media.audio;
+        add(
+            self.me,
+            self.media.is_overloaded(),
+            audio.is_overloaded(),
+            &audio.tenants_over_share(),
+        );
+        found
     }
 
     async fn broadcast(&self, message: impl Fn() -> ToShard) {
@@ -525,8 +542,9 @@ fn load_calls(
     Ok((calls, traced))
 }
 
-/// Notifies calls of copies of their INVITEs, of media timeouts and of digits. Only the shard that
-/// owns a call reacts. Copies and timeouts are repeated if they are missed, but a digit is lost.
+/// Notifies calls of copies of their INVITEs, of media timeouts, digits and audio events. Only the
+/// shard that owns a call reacts.
+/// Copies and timeouts are repeated if they are missed, but a digit is lost.
 async fn notify_calls(mut applied: Subscription, shards: Vec<mpsc::Sender<ToShard>>) {
     loop {
         let AppliedEffect::Action(action) = applied.next().await else { continue };
@@ -535,6 +553,7 @@ async fn notify_calls(mut applied: Subscription, shards: Vec<mpsc::Sender<ToShar
                 (call, ToShard::InviteCopied { call, copy, arrived })
             }
             Action::MediaTimedOut(call) => (call, ToShard::Engine(Input::MediaTimedOut { call })),
+            Action::AudioEvent(call) => (call, ToShard::Engine(Input::AudioEvent { call })),
             Action::Digit { call, digit } => (call, ToShard::Engine(Input::Digit { call, digit })),
             _ => continue,
         };

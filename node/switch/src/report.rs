@@ -118,6 +118,7 @@ pub(crate) fn event(event: &Event, routing: &ArcSwap<Routing>) {
             holdline_metrics::call_script_failures_total(*reason).increment(1);
             debug!(%call, status = cause.status, cause = %cause.text, "script step failed");
         }
+        Event::VerbStarted { call, step } => debug!(%call, step, "verb started"),
         Event::NotReplaced { call, cause } => {
             debug!(%call, status = cause.status, cause = %cause.text, "party not connected");
         }

@@ -19,7 +19,7 @@ use holdline_transport::{Ports, Streams};
 use tokio::sync::{mpsc, watch};
 
 use crate::active_config::ActiveConfig;
-use crate::applications::Applications;
+use crate::applications::{Applications, SimulatedApplication};
 use crate::auth_tokens::AuthTokens;
 use crate::backpressure::BackpressureQueue;
 use crate::cut_off::RecentInvites;
@@ -70,6 +70,8 @@ pub struct SwitchParts {
     pub disk: Option<Space>,
     /// The media relay. Without one, no call is relayed.
     pub media: Option<MediaParts>,
+    /// Set only in the simulation.
+    pub application: Option<Arc<dyn SimulatedApplication>>,
 }
 
 /// A running switch. Clones are handles to the same one.
@@ -127,8 +129,12 @@ impl Switch {
         runtime.spawn(refreshes);
         let (to_registrations, responses) = mpsc::channel(registrations::QUEUE);
         let auth_tokens = AuthTokens::new(runtime, parts.raft.clone());
-        let applications =
-            Applications::new(parts.config.clone(), runtime.clock.clone(), auth_tokens.clone());
+        let applications = Applications::new(
+            parts.config.clone(),
+            runtime.clock.clone(),
+            auth_tokens.clone(),
+            parts.application.clone(),
+        );
         let switch = Self {
             config: parts.config.clone(),
             raft: parts.raft.clone(),

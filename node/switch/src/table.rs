@@ -26,6 +26,7 @@ pub(crate) const fn concerns_slots(action: &Action) -> bool {
         | Action::MediaChanged(_)
         | Action::MediaTimedOut(_)
         | Action::Digit { .. }
+        | Action::AudioEvent(_)
         | Action::InviteCopied { .. } => false,
     }
 }

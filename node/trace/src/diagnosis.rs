@@ -319,8 +319,13 @@ const fn template(reason: EndReason) -> (Blame, &'static str, &'static str) {
         EndReason::ScriptRejected => (NoFault, "the application rejected the call", ""),
         EndReason::ApplicationFailed => (
             Application,
-            "the application did not return a valid document in time",
+            "the application did not return a valid document in time, or its sound or stream failed",
             "check the application's log, and give it a fallback",
+        ),
+        EndReason::NoAudio => (
+            Switch,
+            "the switch could not play to the party or listen to it",
+            "the party needs PCMU, PCMA, G.722 or Opus, and the node needs free media ports and CPU time",
         ),
         EndReason::NotConnected => {
             (NoFault, "the call's script ended after a `Dial` that connected no party", "")

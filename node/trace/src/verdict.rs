@@ -135,7 +135,8 @@ mod tests {
 
     #[test]
     fn no_verdict_names_a_carrier_to_a_tenant() {
-        let own_texts = [EndReason::ApplicationFailed, EndReason::InvalidApiRequest];
+        let own_texts =
+            [EndReason::ApplicationFailed, EndReason::NoAudio, EndReason::InvalidApiRequest];
         for &reason in EndReason::ALL.iter().filter(|reason| !own_texts.contains(reason)) {
             let text = format!("{}okapi", reason.prefix().unwrap_or_default()).into();
             let ending = ending(Cause { reason, status: 503, text }, "okapi");

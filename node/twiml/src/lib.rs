@@ -5,15 +5,17 @@
 //! a DTD is rejected, so no entity is expanded.
 
 mod document;
+mod error;
 mod request;
 #[cfg(test)]
 mod tests;
 pub mod twilio;
 mod xml;
 
-use holdline_model::program::{MAX_DOCUMENT_BYTES, MAX_VERBS, Verb};
+use holdline_model::program::{MAX_DOCUMENT_BYTES, Verb};
 
-pub use document::{DocumentError, endpoint};
+pub use document::{endpoint, sound};
+pub use error::DocumentError;
 pub use request::{fetch_fields, fetch_id, fetch_json, with_query};
 pub use twilio::HttpRequest;
 
@@ -33,8 +35,9 @@ pub fn parse(body: &[u8], base: Option<&str>) -> Result<Vec<Verb>, DocumentError
         Some(b'[') => document::from_json(text)?,
         _ => return Err(DocumentError::Unrecognized),
     };
-    if verbs.len() > MAX_VERBS {
-        return Err(DocumentError::TooManyVerbs);
+    let verbs = document::validate(verbs, base)?;
+    match Verb::exceeded_limit(&verbs) {
+        Some(rejection) => Err(DocumentError::malformed(rejection)),
+        None => Ok(verbs),
     }
-    verbs.into_iter().map(|verb| verb.validate(base)).collect()
 }

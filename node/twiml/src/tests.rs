@@ -1,6 +1,10 @@
 use std::time::Duration;
 
-use holdline_model::program::{DialVerb, Endpoint, HttpMethod};
+use holdline_model::audio::{RepeatedSound, Sound, Speech, StreamSettings, Tracks};
+use holdline_model::program::{
+    CallEventKind, Destination, DialVerb, DialedParty, Endpoint, GatherVerb, HttpMethod, MAX_VERBS,
+    StatusCallback,
+};
 use proptest::prelude::*;
 
 use super::*;
@@ -9,6 +13,115 @@ const BASE: Option<&str> = Some("https://app.example/voice/start");
 
 fn error(document: &str) -> String {
     parse(document.as_bytes(), BASE).unwrap_err().to_string()
+}
+
+fn at(url: &str, method: HttpMethod) -> Endpoint {
+    Endpoint { url: url.to_owned(), method }
+}
+
+fn verbs(twiml: &str) -> Vec<Verb> {
+    parse(format!("<Response>{twiml}</Response>").as_bytes(), BASE).unwrap()
+}
+
+fn said(text: &str, voice: Option<&str>) -> RepeatedSound {
+    let speech = Speech { text: text.to_owned(), voice: voice.map(str::to_owned), language: None };
+    RepeatedSound { sound: Sound::Speech(speech), times: 1 }
+}
+
+#[test]
+fn the_audio_verbs_have_twilios_defaults_in_both_forms() {
+    let twiml = r#"<Play loop="0" early="true" digits="W1">hold.mp3</Play>
+        <Gather><Say voice="alice">Hello</Say><Pause/><Play>prompt:menu</Play></Gather>
+        <Start><Stream name="copy" url="/copy" track="both_tracks"/></Start>
+        <Stop><Stream name="copy"/></Stop>
+        <Connect action="/done"><Stream url="wss://agent.example/ws">
+          <Parameter name="id" value="7"/></Stream></Connect>"#;
+    let json = r#"[{"verb": "play", "url": "hold.mp3", "loop": 0, "early": true, "digits": "ww1"},
+        {"verb": "gather", "prompts": [{"verb": "Say", "text": "Hello", "voice": "alice"},
+          {"verb": "pause"}, {"verb": "play", "url": "prompt:menu"}]},
+        {"verb": "start", "stream": {"name": "copy", "url": "/copy", "track": "both_tracks"}},
+        {"verb": "stop", "stream": "copy"},
+        {"verb": "connect", "action": "/done",
+         "stream": {"url": "wss://agent.example/ws", "parameters": {"id": "7"}}}]"#;
+    let once = |sound| RepeatedSound { sound, times: 1 };
+    let file = Sound::Url("https://app.example/voice/hold.mp3".to_owned());
+    let expected = vec![
+        Verb::SendDigits("ww1".to_owned()),
+        Verb::Play { sound: RepeatedSound { sound: file, times: 0 }, is_early: true },
+        Verb::Gather(GatherVerb {
+            prompts: vec![
+                said("Hello", Some("alice")),
+                once(Sound::Silence(Duration::from_secs(1))),
+                once(Sound::Prompt("menu".into())),
+            ],
+            allows_barge_in: true,
+            digits: None,
+            finish_on: "#".to_owned(),
+            timeout: Duration::from_secs(5),
+            action: Some(at("https://app.example/voice/start", HttpMethod::Post)),
+            acts_on_empty: false,
+        }),
+        Verb::StartStream(StreamSettings {
+            url: "wss://app.example/copy".to_owned(),
+            name: Some("copy".to_owned()),
+            tracks: Tracks::Both,
+            parameters: Vec::new(),
+        }),
+        Verb::StopStream("copy".to_owned()),
+        Verb::Connect {
+            stream: StreamSettings {
+                url: "wss://agent.example/ws".to_owned(),
+                name: None,
+                tracks: Tracks::Inbound,
+                parameters: vec![("id".to_owned(), "7".to_owned())],
+            },
+            action: Some(at("https://app.example/done", HttpMethod::Post)),
+        },
+    ];
+    assert_eq!(verbs(twiml), expected);
+    assert_eq!(parse(json.as_bytes(), BASE).unwrap(), expected);
+}
+
+#[test]
+fn a_party_has_its_own_digits_urls_and_headers() {
+    let twiml = r#"<Dial><Sip sendDigits="w1" url="screen" method="GET" statusCallback="/status"
+        statusCallbackEvent="answered initiated">sip:a@b.example?X-Id=1%202</Sip>
+        <Client><Identity>ann</Identity></Client></Dial>"#;
+    let json = r#"[{"verb": "dial", "to": [{"to": "sip:a@b.example", "headers": {"X-Id": "1 2"},
+        "send_digits": "w1", "url": "screen", "method": "GET", "status_callback": "/status",
+        "status_callback_events": ["initiated", "answered"]}, "user:ann"]}]"#;
+    let client = Destination::Client("ann".to_owned());
+    let sip = DialedParty {
+        to: "sip:a@b.example".parse().unwrap(),
+        send_digits: "w1".to_owned(),
+        url: Some(at("https://app.example/voice/screen", HttpMethod::Get)),
+        callback: Some(StatusCallback {
+            endpoint: at("https://app.example/status", HttpMethod::Post),
+            events: vec![CallEventKind::Initiated, CallEventKind::Answered],
+        }),
+        headers: vec![("X-Id".to_owned(), "1 2".to_owned())],
+    };
+    let parties = vec![sip, client.clone().into()];
+    let expected = [Verb::Dial(DialVerb { parties, ..DialVerb::to(client) })];
+    assert_eq!(verbs(twiml), expected);
+    assert_eq!(parse(json.as_bytes(), BASE).unwrap(), expected);
+}
+
+#[test]
+fn what_twilio_tolerates_is_accepted() {
+    for (sloppy, plain) in [
+        ("<Say/> text <Say> </Say><Hangup/>", "<Hangup/>"),
+        (r#"<Pause length=" 0.5 "/>"#, "<Pause/>"),
+        ("<Redirect/>", "<Redirect>start</Redirect>"),
+        (r#"<Gather action="" bargeIn="True" speechTimeout="auto" hints="a"/>"#, "<Gather/>"),
+        (r#"<Dial ringTone="de" record="False" callerId="">1</Dial>"#, "<Dial>1</Dial>"),
+    ] {
+        assert_eq!(verbs(sloppy), verbs(plain), "{sloppy}");
+    }
+    let ssml = r#"<Say voice="--Polly.Léa">Your<break time="1s"/><emphasis>code</emphasis>: <!-- x -->
+        <say-as interpret-as="digits">42</say-as><sub alias="okay">ok</sub></Say>"#;
+    let sound = said("Your code: 4 2 okay", Some("Polly.La"));
+    assert_eq!(verbs(ssml), [Verb::Play { sound, is_early: false }]);
 }
 
 #[test]
@@ -26,12 +139,11 @@ fn twiml_and_json_give_the_same_verbs() {
          "action": "done?a=1&b"},
         {"verb": "redirect", "url": "/again", "method": "GET"},
         {"verb": "reject", "reason": "busy"}, {"verb": "hangup"}]"#;
-    let at = |url: &str, method| Endpoint { url: url.to_owned(), method };
     let parties = ["+4930555101", "sip:desk@pbx.example", "user:ann@acme.example"];
     let expected = vec![
         Verb::Pause(Duration::from_secs(2)),
         Verb::Dial(DialVerb {
-            parties: parties.map(|party| party.parse().unwrap()).to_vec(),
+            parties: parties.map(|party| party.parse::<Destination>().unwrap().into()).to_vec(),
             is_sequential: true,
             caller_id: Some("+4930555100".to_owned()),
             timeout: Duration::from_secs(10),
@@ -50,17 +162,31 @@ fn twiml_and_json_give_the_same_verbs() {
 
 #[test]
 fn what_cannot_be_done_is_rejected_by_name() {
-    for verb in ["Play", "Say", "Gather", "Record", "Stream", "Conference"] {
-        let expected = format!("{verb} is not supported, because it needs audio from the switch");
+    for verb in ["Record", "Enqueue", "Conference"] {
+        let expected = format!("{verb} is not supported");
         assert_eq!(error(&format!("<Response><{verb}/></Response>")), expected);
-        assert_eq!(error(&format!("<Response><Dial><{verb}/></Dial></Response>")), expected);
         assert_eq!(error(&format!(r#"[{{"verb": "{}"}}]"#, verb.to_lowercase())), expected);
     }
     for (verbs, expected) in [
         (r#"<Dial record="record-from-answer">1</Dial>"#, "attribute record of <Dial> is not"),
-        (r#"<Dial><Number sendDigits="1">1</Number></Dial>"#, "attribute sendDigits of <Number>"),
+        (r#"<Dial><Sip password="x">sip:a@b</Sip></Dial>"#, "attribute password of <Sip>"),
+        ("<Dial><Conference>room</Conference></Dial>", "<Conference> in <Dial> is not supported"),
+        ("<Connect><ConversationRelay/></Connect>", "<ConversationRelay> in <Connect> is not"),
+        ("<Connect/>", "<Connect> needs exactly one <Stream>"),
+        (r#"<Connect><Stream url="https://a/"/></Connect>"#, "expected an absolute wss:// URL"),
+        (r#"<Connect><Stream url="/" track="both_tracks"/></Connect>"#, "another track"),
+        (r#"<Gather input="dtmf speech"/>"#, "speech as the input of Gather is not supported"),
+        (r#"<Gather numDigits="0"/>"#, "invalid number of digits"),
+        (r#"<Gather finishOnKey="x"/>"#, "invalid finish key"),
+        ("<Gather><Hangup/></Gather>", "<Hangup> in <Gather> is not supported"),
+        ("<Play/>", "Play has no URL"),
+        ("<Play>prompt:../x</Play>", "invalid prompt"),
+        ("<Play>file:///etc/passwd</Play>", "invalid URL"),
+        (r#"<Play digits="12x"/>"#, "invalid digits"),
+        (r#"<Say early="yes">a</Say>"#, "expected true or false"),
+        ("<Dial><Sip>sip:a@b?X-A=1%0d%0aVia:x</Sip></Dial>", "invalid party"),
         ("<Dial/>", "Dial has 0 parties"),
-        ("<Dial>sip:a@b?X-Evil=1</Dial>", "invalid party"),
+        ("<Dial>sip:a@b?Route=evil</Dial>", "invalid party"),
         (r#"<Dial timeout="-1">1</Dial>"#, "invalid timeout \"-1\""),
         ("<Redirect>file:///etc/passwd</Redirect>", "invalid URL"),
         ("<dial>1</dial>", "unknown verb \"dial\""),
@@ -69,6 +195,9 @@ fn what_cannot_be_done_is_rejected_by_name() {
         let error = error(&format!("<Response>{verbs}</Response>"));
         assert!(error.contains(expected), "{error}");
     }
+    assert!(error(r#"[{"verb": "gather", "prompts": [{"verb": "gather"}]}]"#).contains("can only"));
+    let long = format!("<Response><Say>{}</Say></Response>", "a".repeat(4_097));
+    assert!(error(&long).contains("invalid text"));
     assert!(error(r#"[{"verb": "hangup", "now": true}]"#).contains("unknown field `now`"));
     assert!(parse(b"<Response><Redirect>/next</Redirect></Response>", None).is_err());
 }
@@ -110,7 +239,7 @@ fn a_get_has_the_fields_in_its_query() {
 proptest! {
     #[test]
     fn no_document_panics(
-        body in r#"(<Response>|\[\{"verb":"dial",)(<Dial|</Dial>|<Number>|</Response>| timeout="|"to":|\}\]|[<>/"&;#1]|\PC){0,24}"#
+        body in r#"(<Response>|\[\{"verb":"dial",)(<Dial|</Dial>|<Gather|</Gather>|<Say>|</Say>|<Number>|</Response>| timeout="|"to":|\}\]|[<>/"&;#1]|\PC){0,24}"#
     ) {
         _ = parse(body.as_bytes(), BASE);
     }

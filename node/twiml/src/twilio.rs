@@ -16,6 +16,9 @@ pub const API_VERSION: &str = "2010-04-01";
 /// Fills a call's ID up to the 32 digits of a SID.
 const PADDING: &str = "000000000000";
 
+/// The direction of a child call.
+pub const CHILD_DIRECTION: &str = "outbound-dial";
+
 /// A request that is ready to be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpRequest {
@@ -29,6 +32,8 @@ pub struct HttpRequest {
 #[derive(Clone, Copy, Debug)]
 pub struct CallFields<'a> {
     pub call: CallId,
+    /// Set if the request is about this child call instead.
+    pub child: Option<u8>,
     pub tenant: &'a Name,
     pub origin: Origin,
     pub from: &'a str,
@@ -44,16 +49,32 @@ pub fn account_sid(tenant: &Name) -> String {
     format!("AC{}", hex::encode(&digest[..16]))
 }
 
+/// Returns the SID of a call's stream with this number.
+#[must_use]
+pub fn stream_sid(call: CallId, number: u16) -> String {
+    format!("MZ{call}{number:012x}")
+}
+
 /// Returns the Call SID: `CA`, the call's ID and 12 zeros.
 #[must_use]
 pub fn call_sid(call: CallId) -> String {
     format!("CA{call}{PADDING}")
 }
 
-/// Returns the SID of the party whose outcome a call's request with this number reports. Requests
-/// are numbered from 1, so it differs from the [`call_sid`].
-pub(crate) fn dial_call_sid(call: CallId, request: u16) -> String {
-    format!("CA{call}{request:012x}")
+/// Returns the SID of a child call: its number takes the place of the zeros.
+#[must_use]
+pub fn child_sid(call: CallId, number: u8) -> String {
+    format!("CA{call}{number:012x}")
+}
+
+/// The inverse of [`child_sid`].
+#[must_use]
+pub fn parse_child_sid(sid: &str) -> Option<(CallId, u8)> {
+    let digits = sid.strip_prefix("CA")?;
+    let (call, number) = digits.split_at_checked(digits.len().checked_sub(PADDING.len())?)?;
+    let call = call.parse().ok()?;
+    let number = u8::from_str_radix(number, 16).ok().filter(|number| *number > 0)?;
+    (child_sid(call, number) == sid).then_some((call, number))
 }
 
 /// The inverse of [`call_sid`].
@@ -62,7 +83,7 @@ pub fn parse_call_sid(sid: &str) -> Option<CallId> {
     sid.strip_prefix("CA")?.strip_suffix(PADDING)?.parse().ok()
 }
 
-/// Parses a party as Twilio accepts it: a user may be written as `client:NAME@DOMAIN`, and a number
+/// Parses a party as Twilio accepts it: a user may be written as `client:NAME[@DOMAIN]`, and a number
 /// may contain spaces, hyphens, dots and parentheses.
 ///
 /// # Errors
@@ -73,6 +94,22 @@ pub fn party(text: &str) -> Result<Destination, InvalidDestination> {
         None if text.contains(':') => text.parse(),
         None => text.replace([' ', '-', '.', '(', ')'], "").parse(),
     }
+}
+
+/// Like [`party`], but a SIP URI may end with headers, as in `?X-Order=7&X-Queue=sales`. They are
+/// decoded, but not checked.
+///
+/// # Errors
+/// The text before the headers is not a [`party`].
+pub fn party_with_headers(
+    text: &str,
+) -> Result<(Destination, Vec<(String, String)>), InvalidDestination> {
+    let split = text.split_once('?').filter(|_| text.starts_with("sip"));
+    let (uri, query) = split.unwrap_or((text, ""));
+    // In a SIP URI, a plus sign is not a space.
+    let headers =
+        form_urlencoded::parse(query.replace('+', "%2B").as_bytes()).into_owned().collect();
+    Ok((party(uri)?, headers))
 }
 
 /// Returns the inverse of [`party`] for a text that Holdline has written.
@@ -95,18 +132,28 @@ pub const fn direction(origin: Origin) -> &'static str {
 pub fn call_fields(call: &CallFields<'_>) -> Vec<(String, String)> {
     let from = party_name(call.from);
     let to = party_name(call.to);
+    let own = call_sid(call.call);
+    let (sid, direction, parent) = match call.child {
+        Some(number) => (child_sid(call.call, number), CHILD_DIRECTION, Some(own)),
+        None => (own, direction(call.origin), None),
+    };
     let fields = [
         ("AccountSid", account_sid(call.tenant)),
         ("ApiVersion", API_VERSION.to_owned()),
-        ("CallSid", call_sid(call.call)),
+        ("CallSid", sid),
         ("CallStatus", call.status.to_owned()),
         ("Called", to.clone()),
         ("Caller", from.clone()),
-        ("Direction", direction(call.origin).to_owned()),
+        ("Direction", direction.to_owned()),
         ("From", from),
         ("To", to),
     ];
-    fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    // Holdline does not know where a number is, but applications expect the fields.
+    let places = ["From", "To", "Caller", "Called"].into_iter().flat_map(|party| {
+        ["City", "State", "Zip", "Country"].map(|place| (format!("{party}{place}"), String::new()))
+    });
+    let fields = fields.into_iter().chain(parent.map(|sid| ("ParentCallSid", sid)));
+    fields.map(|(name, value)| (name.to_owned(), value)).chain(places).collect()
 }
 
 /// Builds a request with `X-Twilio-Signature`: the HMAC-SHA1 of the URL and of a POST's sorted

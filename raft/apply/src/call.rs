@@ -3,16 +3,16 @@
 
 use holdline_codec::{MAX_COMMAND_BYTES, MAX_RECORD_BYTES, encoded_len};
 use holdline_limit::LimitState;
+use holdline_model::audio::AudioState;
 use holdline_model::limit::LimitRejection;
-use holdline_model::program::Verb;
 use holdline_model::{
     CallChange, CallCommand, CallRecord, CdrId, Controller, Dial, End, EndReason, LegId, LegRecord,
-    NodeId, Phase, Rejection, Reply, ScriptChange, ScriptStep, SlotRecord, limits, mutant,
+    NodeId, Phase, Rejection, Reply, ScriptChange, ScriptStep, SlotRecord, Target, limits, mutant,
 };
 
 use crate::admit::{dial_out_of_bounds, targets_out_of_bounds};
 use crate::cdr::{self, CallEnding};
-use crate::events::{Events, Progress};
+use crate::events::{ChildProgress, Events, Progress};
 use crate::late::Settlement;
 use crate::{Action, ApplyOutcome, LogPosition, admit, end, interim, media, ports, standalone};
 
@@ -57,9 +57,10 @@ pub(crate) fn apply<S: LimitState>(
     }
     let command = &*ports::complete(state, &record, command)?;
     let before = Progress::before(state, &record, command)?;
+    let mut children = ChildProgress::of(&record);
     record.advance(command);
     if matches!(command.change, CallChange::Fail(_) | CallChange::End(_)) {
-        return end::apply(state, position, record, &slot, command, actions);
+        return end::apply(state, position, record, &slot, command, children, actions);
     }
     let charged = cdr::active_parties(&record);
     let ran_out_at = match charged.is_empty() {
@@ -90,7 +91,7 @@ pub(crate) fn apply<S: LimitState>(
         }
         // The call would have ended with its money, had a commit or a takeover not delayed that.
         ending.at = ran_out_at.map_or(ending.at, |at| at.min(ending.at));
-        cdr::put_charged(state, position, &record, &slot, &charged, &ending)?;
+        children.ended = cdr::put_charged(state, position, &record, &slot, &charged, &ending)?;
     }
     settlement.apply(state, position, &mut record, &slot, command)?;
     let renews = matches!(command.change, CallChange::Reserve);
@@ -103,7 +104,9 @@ pub(crate) fn apply<S: LimitState>(
     }
     record.trim_funds();
     let reply = first_reply(&record, command);
-    Events::new(position, actions).changed(state, before, &record, command.at)?;
+    let mut events = Events::new(position, actions);
+    events.of_children(state, children, &record, command.at)?;
+    events.changed(state, before, &record, command.at)?;
     standalone::put_call(state, record, actions)?;
     Ok(Ok(reply))
 }
@@ -127,6 +130,13 @@ fn check_dial<S: LimitState>(
         dial.transfer.as_ref().and_then(|transfer| transfer.charge.as_ref())
     } else if matches!(command.change, CallChange::Attempt(_) | CallChange::Redial(_)) {
         None
+    } else if let CallChange::BranchFailed(failed) = &command.change
+        && failed.retry.is_some()
+        && record.children().any(|(_, party)| party.has(LegId::Outbound(failed.attempt)))
+    {
+        let retry = record.round().end.saturating_sub(1);
+        return state
+            .limits(|table| table.dial_target(proposer, command.at, record, retry, false).err());
     } else {
         return Ok(None);
     };
@@ -178,6 +188,7 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
     // A cancellation that is earlier in the log wins. A `Fail` then hangs up the target.
     let may_answer = has_targets_ringing && record.cancel.is_none();
     let may_replace = record.may_replace();
+    let may_respond_alone = || record.is_caller_waiting() && record.own_audio().is_some();
     match change {
         CallChange::Admit(_) => false,
         CallChange::Dial(dial) if dial.forwarder().is_some() => {
@@ -201,6 +212,10 @@ fn is_possible(record: &CallRecord, change: &CallChange) -> bool {
         }
         CallChange::Dial(dial) => may_replace && is_permitted(record, dial),
         CallChange::Script(change) => is_awaited(record, change),
+        CallChange::Early(early) if early.attempt == Target::SWITCH => may_respond_alone(),
+        CallChange::Answer(answer) if answer.callee.attempt == Target::SWITCH => {
+            may_respond_alone() && record.program.is_some()
+        }
         CallChange::Attempt(_) | CallChange::Early(_) | CallChange::BranchFailed(_) => {
             has_targets_ringing
         }
@@ -247,10 +262,18 @@ fn is_permitted(record: &CallRecord, dial: &Dial) -> bool {
 
 /// Returns whether the call's script waits for a change.
 fn is_awaited(record: &CallRecord, change: &ScriptChange) -> bool {
-    let Some(step) = record.script().map(|script| &script.step) else { return false };
+    let Some(script) = record.script() else { return false };
+    let step = &script.step;
     match change {
         ScriptChange::Fetched(_) => matches!(step, ScriptStep::Fetching { .. }),
-        ScriptChange::Resumed => matches!(step, ScriptStep::Paused(_)),
+        ScriptChange::Resumed => matches!(step, ScriptStep::Paused(_) | ScriptStep::Collecting(_)),
+        ScriptChange::Heard { through, .. } => {
+            script.audio.as_ref().is_some_and(|audio| audio.consumed < *through)
+        }
+        ScriptChange::Pressed { leg, cseq, .. } => {
+            record.digit_source() == Some(*leg) && !script.has_info_digit(*leg, *cseq)
+        }
+        ScriptChange::AudioFailed(_) => step.audio_since().is_some(),
         ScriptChange::Skipped(_) => record.is_routing(),
         ScriptChange::Dropped { .. } => record.droppable_party().is_some(),
     }
@@ -258,16 +281,25 @@ fn is_awaited(record: &CallRecord, change: &ScriptChange) -> bool {
 
 fn script_out_of_bounds(script: &ScriptChange) -> Option<&'static str> {
     match script {
-        ScriptChange::Fetched(Ok(verbs)) => {
-            Verb::exceeded_limit(verbs).map(|_| "size of the script")
+        ScriptChange::Fetched(Ok(document)) => {
+            document.exceeded_limit().map(|_| "size of the script")
         }
+        ScriptChange::Heard { events, .. } => {
+            (events.len() > AudioState::MAX_EVENTS).then_some("number of audio events")
+        }
+        ScriptChange::Pressed { event, .. } => (*event > media::MAX_EVENT).then_some("digit"),
         ScriptChange::Fetched(Err(cause))
+        | ScriptChange::AudioFailed(cause)
         | ScriptChange::Skipped(cause)
         | ScriptChange::Dropped { cause, .. } => {
             (cause.text.len() > limits::MAX_CAUSE_BYTES).then_some("length of a cause")
         }
         ScriptChange::Resumed => None,
     }
+}
+
+fn may_respond(record: &CallRecord, attempt: u16) -> bool {
+    attempt == Target::SWITCH || record.is_pending(attempt)
 }
 
 /// Returns the part of a command that exceeds a limit or refers to nothing.
@@ -312,7 +344,7 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
             let is_full = early.rseq.is_some() && sent >= limits::MAX_RELIABLE;
             size(&early.response)
                 .or(size(&early.ringing))
-                .or(index(record.is_pending(early.attempt)))
+                .or(index(may_respond(record, early.attempt)))
                 .or(is_full.then_some("number of reliable provisional responses"))
         }
         CallChange::BranchFailed(failed) => {
@@ -325,7 +357,7 @@ fn out_of_bounds(record: &CallRecord, command: &CallCommand) -> Option<&'static 
                 .or_else(|| size(&failed.best.as_ref()?.response))
         }
         CallChange::Answer(answer) => {
-            size(&answer.callee.response).or(index(record.is_pending(answer.callee.attempt)))
+            size(&answer.callee.response).or(index(may_respond(record, answer.callee.attempt)))
         }
         CallChange::Accepted(accepted) => {
             size(&accepted.response).or(index(record.is_pending(accepted.attempt)))

@@ -16,6 +16,7 @@ use holdline_model::{
 };
 
 use crate::LogPosition;
+use crate::events::Outcome;
 
 /// The details of an end that go into a CDR.
 pub(crate) struct CallEnding {
@@ -301,7 +302,8 @@ pub(crate) fn active_parties(record: &CallRecord) -> Vec<usize> {
     parties.filter_map(|(at, party)| party.is_active.then_some(at)).collect()
 }
 
-/// Writes the CDRs of the parties that were `active` before a change and no longer are.
+/// Writes the CDRs of the parties that were `active` before a change and no longer are. Returns the
+/// outcomes of the child calls among them.
 pub(crate) fn put_charged<S: LimitState>(
     state: &mut S,
     position: LogPosition,
@@ -309,15 +311,17 @@ pub(crate) fn put_charged<S: LimitState>(
     slot: &SlotRecord,
     active: &[usize],
     ending: &CallEnding,
-) -> Result<(), S::Error> {
+) -> Result<Vec<(u8, Outcome)>, S::Error> {
+    let mut outcomes = Vec::new();
     let parties = active.iter().filter_map(|at| record.charged().get(*at));
     let ended = parties.filter(|party| !party.is_active);
     for (party, cdr) in ended.clone().zip(of_parties(position, record, slot, ended, ending)) {
         let cdr = waive_if_abandoned(state, cdr)?;
         crate::events::add_price(state, &cdr)?;
+        outcomes.extend(party.child.as_ref().map(|child| (child.number, Outcome::of(&cdr))));
         put(state, cdr, spent_reservation(record, Some(party.tried.start)))?;
     }
-    Ok(())
+    Ok(outcomes)
 }
 
 /// Builds the CDRs of charged parties. Their IDs continue above the positions that the commands of
@@ -504,7 +508,13 @@ fn of_party(
             silent_ms: call.details.silent_ms.filter(|_| answered_at.is_some()),
             program: (call.details.program).filter(|program| program.tenant == charge.tenant).map(
                 |program| {
-                    Box::new(CdrProgram { from: String::new(), to: String::new(), ..*program })
+                    let child = party.child.as_deref();
+                    Box::new(CdrProgram {
+                        child: child.map(|child| child.number),
+                        from: child.map(|child| child.from.clone()).unwrap_or_default(),
+                        to: child.map(|child| child.to.clone()).unwrap_or_default(),
+                        ..*program
+                    })
                 },
             ),
             ..CdrDetails::of_callee(record, Some(leg))

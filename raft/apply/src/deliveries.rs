@@ -17,7 +17,7 @@ use holdline_model::delivery::{
 };
 use holdline_model::event::{Event, EventType};
 use holdline_model::limits::is_within_share;
-use holdline_model::program::Program;
+use holdline_model::program::{Dialect, Program, StatusCallback};
 use holdline_model::{Millis, Name, Reply, State};
 
 use crate::outcome::out_of_bounds;
@@ -62,33 +62,51 @@ pub(crate) fn enqueue<S: LimitState>(
     let webhooks = (table.filters.iter())
         .filter(|filter| filter.events.contains(&kind) && filter.sees(event.tenant.as_ref()))
         .map(|filter| filter.name.clone())
-        .chain(of_row(state, event.tenant.as_ref(), Some(kind))?)
-        .map(|name| (QueueId::Webhook(name), None));
-    for (id, callback) in webhooks.chain(program.and_then(|program| callback(program, kind))) {
-        let queue = state.keyed(&id.key())?.unwrap_or_else(|| Queue::new(id, table.first_number));
-        let mut queue = QueueWriter { state, queue, at };
-        let event = event.clone();
-        let delivery = Delivery { number: 0, since: at, has_overflowed: false, callback, event };
-        queue.add(List::Pending, delivery)?;
-        if at.0.abs_diff(queue.queue.announced_at.0) >= ANNOUNCE_EVERY_MS {
-            queue.announce(actions);
-        }
-        queue.store()?;
+        .chain(of_row(state, event.tenant.as_ref(), Some(kind))?);
+    for name in webhooks {
+        add(state, QueueId::Webhook(name), None, event, at, actions)?;
     }
-    Ok(())
+    match program.and_then(|program| Some((program.callback.as_ref()?, program.dialect))) {
+        Some((wanted, dialect)) => call_back(state, event, at, wanted, dialect, actions),
+        None => Ok(()),
+    }
 }
 
-fn callback(program: &Program, kind: EventType) -> Option<(QueueId, Option<Callback>)> {
-    let (EventType::Call(kind), Some(wanted)) = (kind, &program.callback) else { return None };
-    wanted.events.contains(&kind).then(|| {
-        let earlier = wanted.events.iter().filter(|other| **other < kind).count();
-        let callback = Callback {
-            endpoint: wanted.endpoint.clone(),
-            dialect: program.dialect,
-            sequence: u8::try_from(earlier).unwrap_or(u8::MAX),
-        };
-        (QueueId::Callbacks(program.tenant.clone()), Some(callback))
-    })
+/// Adds the event of a call to its tenant's status callbacks, if it is `wanted`.
+pub(crate) fn call_back<S: State>(
+    state: &mut S,
+    event: &Event,
+    at: Millis,
+    wanted: &StatusCallback,
+    dialect: Dialect,
+    actions: &mut Vec<Action>,
+) -> Result<(), S::Error> {
+    let kind = event.call().map(|call| call.kind).filter(|kind| wanted.events.contains(kind));
+    let Some((kind, tenant)) = kind.zip(event.tenant.clone()) else { return Ok(()) };
+    let earlier = wanted.events.iter().filter(|other| **other < kind).count();
+    let sequence = u8::try_from(earlier).unwrap_or(u8::MAX);
+    let callback = Callback { endpoint: wanted.endpoint.clone(), dialect, sequence };
+    add(state, QueueId::Callbacks(tenant), Some(callback), event, at, actions)
+}
+
+fn add<S: State>(
+    state: &mut S,
+    id: QueueId,
+    callback: Option<Callback>,
+    event: &Event,
+    at: Millis,
+    actions: &mut Vec<Action>,
+) -> Result<(), S::Error> {
+    let first = table(state)?.first_number;
+    let queue = state.keyed(&id.key())?.unwrap_or_else(|| Queue::new(id, first));
+    let mut queue = QueueWriter { state, queue, at };
+    let event = event.clone();
+    let delivery = Delivery { number: 0, since: at, has_overflowed: false, callback, event };
+    queue.add(List::Pending, delivery)?;
+    if at.0.abs_diff(queue.queue.announced_at.0) >= ANNOUNCE_EVERY_MS {
+        queue.announce(actions);
+    }
+    queue.store()
 }
 
 /// Stores the webhooks of a new configuration version. The queues of removed ones stay, so that a

@@ -9,7 +9,7 @@ use holdline_model::{
 };
 
 use crate::cdr::{self, CallEnding};
-use crate::events::{Events, Outcome};
+use crate::events::{ChildProgress, Events, Outcome};
 use crate::late::Settlement;
 use crate::{Action, ApplyOutcome, LogPosition, media, outage, standalone};
 
@@ -19,6 +19,7 @@ pub(crate) fn apply<S: LimitState>(
     mut record: CallRecord,
     slot: &SlotRecord,
     command: &CallCommand,
+    mut children: ChildProgress,
     actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     let at = command.at;
@@ -54,11 +55,13 @@ pub(crate) fn apply<S: LimitState>(
         table.settle(&record, ending.at);
         table.untrack_call(record.call);
     })?;
-    cdr::put_charged(state, position, &record, slot, &charged, &ending)?;
+    children.ended = cdr::put_charged(state, position, &record, slot, &charged, &ending)?;
     if let Some(own) = &unwaived {
         cdr::put_side_charges(state, &record, own, &ending)?;
     }
-    Events::new(position, actions).ended(state, &record, outcome, at)?;
+    let mut events = Events::new(position, actions);
+    events.of_children(state, children, &record, at)?;
+    events.ended(state, &record, outcome, at)?;
     record.trim_funds();
     if mutant::is("no-tombstone") && record.answer.is_some() {
         state.delete_call(record.call)?;

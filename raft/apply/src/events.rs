@@ -129,14 +129,7 @@ impl<'a> Events<'a> {
         let concealed =
             record.program.as_ref().and_then(|program| program.concealed_failure(&outcome.cause));
         let cause = concealed.unwrap_or(&outcome.cause);
-        let end = CallEnd {
-            duration_ms: outcome.duration_ms,
-            price: total.map(|(price, _)| price),
-            currency: total.and_then(|(_, currency)| currency),
-            sip_status: outcome.cause.status,
-            end_reason: cause.reason.for_tenant(),
-            cause: cause.tenant_text(),
-        };
+        let end = outcome.end(total, cause);
         let event = body(record, CallEventKind::Completed);
         self.of_call(
             state,
@@ -144,6 +137,41 @@ impl<'a> Events<'a> {
             at,
             CallEvent { status: outcome.status, end: Some(end), ..event },
         )
+    }
+
+    /// Reports what a change has done to the child calls. Only their own status callbacks get these
+    /// events.
+    pub(crate) fn of_children<S: LimitState>(
+        &mut self,
+        state: &mut S,
+        progress: ChildProgress,
+        record: &CallRecord,
+        at: Millis,
+    ) -> Result<(), S::Error> {
+        let Some(program) = record.program.as_deref() else { return Ok(()) };
+        for (child, party) in record.children() {
+            let Some(wanted) = &child.callback else { continue };
+            let is_new = |kind: &CallEventKind| !progress.reported.contains(&(child.number, *kind));
+            let ended = progress.ended.iter().find(|(number, _)| *number == child.number);
+            let outcome = ended.map(|(_, outcome)| outcome);
+            let end = outcome.map(|_| CallEventKind::Completed);
+            for kind in party.child_events().filter(is_new).chain(end) {
+                let outcome = outcome.filter(|_| kind == CallEventKind::Completed);
+                let event = CallEvent {
+                    child: Some(child.number),
+                    status: outcome.map_or(CallStatus::after(kind), |outcome| outcome.status),
+                    from: child.from.clone(),
+                    to: child.to.clone(),
+                    end: outcome.map(|outcome| outcome.end(outcome.price, &outcome.cause)),
+                    ..body(record, kind)
+                };
+                let utc = record.admission.utc_offset.to_utc(at);
+                let tenant = Some(party.charge.tenant.clone());
+                let event = self.numbered(utc, tenant, EventBody::Call(event));
+                deliveries::call_back(state, &event, at, wanted, program.dialect, self.actions)?;
+            }
+        }
+        Ok(())
     }
 
     /// Reports each call at most once per epoch, if it is still active.
@@ -255,14 +283,37 @@ impl<'a> Events<'a> {
         at: Millis,
         utc: Millis,
         tenant: Option<Name>,
-        mut body: EventBody,
+        body: EventBody,
         program: Option<&Program>,
     ) -> Result<(), S::Error> {
-        body.bound();
-        let event = Event { id: self.next, at: utc, tenant, body };
-        self.next = self.next.next();
+        let event = self.numbered(utc, tenant, body);
         streams::record(state, &event, self.actions)?;
         deliveries::enqueue(state, &event, at, program, self.actions)
+    }
+
+    fn numbered(&mut self, utc: Millis, tenant: Option<Name>, mut body: EventBody) -> Event {
+        body.bound();
+        let id = self.next;
+        self.next = id.next();
+        Event { id, at: utc, tenant, body }
+    }
+}
+
+/// What the events of child calls are derived from, besides the changed record.
+pub(crate) struct ChildProgress {
+    /// The events before the command, by the number of the child call.
+    reported: Vec<(u8, CallEventKind)>,
+    /// The child calls that the command has ended.
+    pub(crate) ended: Vec<(u8, Outcome)>,
+}
+
+impl ChildProgress {
+    /// Returns the progress before a command.
+    pub(crate) fn of(record: &CallRecord) -> Self {
+        let children = record.children().filter(|(child, _)| child.callback.is_some());
+        let reported = children
+            .flat_map(|(child, party)| party.child_events().map(move |kind| (child.number, kind)));
+        Self { reported: reported.collect(), ended: Vec::new() }
     }
 }
 
@@ -298,7 +349,7 @@ impl Progress {
     }
 }
 
-/// What `call.completed` needs of the call's own CDR.
+/// What `call.completed` needs of the CDR of a call or child call.
 pub(crate) struct Outcome {
     status: CallStatus,
     duration_ms: u64,
@@ -313,6 +364,17 @@ impl Outcome {
             duration_ms: cdr.duration_ms,
             price: cdr.rating.price.map(|price| (price, cdr.currency())),
             cause: cdr.cause.clone(),
+        }
+    }
+
+    fn end(&self, price: Option<(Money, Option<Currency>)>, cause: &Cause) -> CallEnd {
+        CallEnd {
+            duration_ms: self.duration_ms,
+            price: price.map(|(price, _)| price),
+            currency: price.and_then(|(_, currency)| currency),
+            sip_status: self.cause.status,
+            end_reason: cause.reason.for_tenant(),
+            cause: cause.tenant_text(),
         }
     }
 }
@@ -350,6 +412,7 @@ fn body(record: &CallRecord, kind: CallEventKind) -> CallEvent {
         .map_or_else(|| parties(record), |program| (program.from.clone(), program.to.clone()));
     CallEvent {
         call: record.call,
+        child: None,
         kind,
         status: CallStatus::of_active(record).unwrap_or(CallStatus::Completed),
         origin: program.map_or(Origin::Inbound, |program| program.origin),

@@ -47,6 +47,7 @@ mod outage;
 mod outcome;
 mod ports;
 mod privacy;
+mod prompt;
 mod proposal;
 mod registrar;
 mod rejected;
@@ -124,6 +125,7 @@ pub fn apply<S: LimitState>(
         Command::Delivery(command) => deliveries::apply(state, command, actions)?,
         Command::Stream(command) => events::apply(state, position, command, actions)?,
         Command::Tenant(command) => tenant::apply(state, position, command, actions)?,
+        Command::Prompt(command) => prompt::apply(state, position, command)?,
         Command::Deck(command) => deck::apply(state, position, command, actions)?,
     };
     Ok(outcome.unwrap_or_else(Reply::Rejected))

@@ -3,6 +3,7 @@
 //! Invariant: a [`MediaState`] exists only for an active call whose media is relayed. Nothing is
 //! read or written for any other call.
 
+use holdline_model::audio::{AudioEvent, AudioReport, AudioState, MAX_CAUSE_BYTES, PlaybackId};
 use holdline_model::media::{
     CallMedia, DtlsKeys, ExportedKeys, LearnedEndpoint, MAX_DIGITS, MAX_REPORTS, MAX_STREAMS,
     MediaQuality, MediaReport, MediaReports, MediaState, Observed,
@@ -18,7 +19,7 @@ const MAX_LEGS: usize = limits::MAX_TARGETS + 1;
 const MAX_KEYS_BYTES: usize = 512;
 
 /// The highest RTP event that is a DTMF digit (RFC 4733 section 3.2).
-const MAX_EVENT: u8 = 15;
+pub(crate) const MAX_EVENT: u8 = 15;
 
 /// The time that is allowed for a timeout to be reported and for the call's owner to end the call.
 const TIMEOUT_DELAY_MS: u64 = 5_000;
@@ -34,13 +35,21 @@ pub(crate) fn apply<S: State>(
     }
     for report in &command.reports {
         let record = state.call(report.call)?.filter(|record| record.phase != Phase::Finished);
-        let media =
-            record.and_then(|record| record.media).filter(|media| media.moves == report.moves);
-        let Some(media) = media else { continue };
+        let Some(record) = record else { continue };
+        let Some(media) = record.media.as_deref().filter(|media| media.moves == report.moves)
+        else {
+            continue;
+        };
+        // A node that has lost the relay's address may still be reporting.
+        if let Observed::Audio { generation: Some((slot, epoch)), .. } = report.observed
+            && outcome::fenced(state, slot, epoch)?.is_some()
+        {
+            continue;
+        }
         let key = MediaState::key(report.call);
         let before = state.keyed::<MediaState>(&key)?.unwrap_or_default();
         let mut learned = before.clone();
-        learn(&mut learned, &media, report, command.at, actions);
+        learn(&mut learned, &record, media, report, command.at, actions);
         if learned.endpoints != before.endpoints {
             actions.push(Action::MediaChanged(report.call));
         }
@@ -55,6 +64,7 @@ pub(crate) fn apply<S: State>(
 
 fn learn(
     learned: &mut MediaState,
+    record: &CallRecord,
     media: &CallMedia,
     report: &MediaReport,
     at: Millis,
@@ -88,7 +98,48 @@ fn learn(
             let action = Action::Digit { call: report.call, digit: *digit };
             actions.extend((digit.event <= MAX_EVENT).then_some(action));
         }
+        // The node numbers it first.
+        Observed::Pressed(_) => {}
+        Observed::Audio { report: AudioReport::Event { number, event }, .. } => {
+            if learned.audio.last_number().checked_add(1) == Some(*number) {
+                add_event(&mut learned.audio, record, *number, event.clone());
+                actions.push(Action::AudioEvent(report.call));
+            }
+        }
+        Observed::Audio { report: AudioReport::Progress { id, position }, .. } => {
+            let current = playback_ids(record);
+            let positions = &mut learned.audio.positions;
+            positions.retain(|(other, _)| other != id && current.contains(other));
+            positions.extend(current.contains(id).then_some((*id, *position)));
+        }
     }
+}
+
+fn playback_ids(record: &CallRecord) -> Vec<PlaybackId> {
+    record.playbacks().iter().map(|playback| playback.id).collect()
+}
+
+fn add_event(audio: &mut AudioState, record: &CallRecord, number: u32, mut event: AudioEvent) {
+    if let AudioEvent::PlaybackEnded { cause: Some(cause), .. }
+    | AudioEvent::StreamEnded { cause: Some(cause), .. } = &mut event
+    {
+        let end = (0..=MAX_CAUSE_BYTES).rfind(|end| cause.is_char_boundary(*end));
+        cause.truncate(end.unwrap_or_default());
+    }
+    if audio.events.len() >= AudioState::MAX_EVENTS {
+        // A flood of digits must not displace the end of something that the record still asks for.
+        let playbacks = playback_ids(record);
+        let streams = record.streams();
+        let oldest = audio.events.iter().position(|(_, old)| match old {
+            AudioEvent::Pressed(_) => true,
+            AudioEvent::PlaybackEnded { id, .. } => !playbacks.contains(id),
+            AudioEvent::StreamEnded { number, .. } => {
+                streams.iter().all(|stream| stream.number != *number)
+            }
+        });
+        audio.events.remove(oldest.unwrap_or_default());
+    }
+    audio.events.push((number, event));
 }
 
 fn is_storable(keys: &DtlsKeys) -> bool {

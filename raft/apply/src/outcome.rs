@@ -84,6 +84,8 @@ pub enum Action {
         /// The digit, and the leg that is to receive it.
         digit: Digit,
     },
+    /// The media state of this call has a new audio event, which its owner may have to act on.
+    AudioEvent(CallId),
 }
 
 /// The reply to a command, or the reason why it had no effect.

@@ -47,7 +47,7 @@ pub(crate) fn admit<S: LimitState>(
 
 /// Returns a command for an existing call with the media that the call gets. If there are too few
 /// ports, a planned move is given up, further streams get none, and other changes get those there are.
-/// An emergency call with direct media keeps that instead.
+/// A call with direct media keeps that instead if it is an emergency call, or if only its audio has asked.
 pub(crate) fn complete<'a, S: LimitState>(
     state: &mut S,
     record: &CallRecord,
@@ -60,7 +60,7 @@ pub(crate) fn complete<'a, S: LimitState>(
         return Ok(Cow::Borrowed(command));
     };
     if media.lacks_ports() {
-        if record.media.is_none() && record.admission.demand.is_emergency {
+        if record.media.is_none() && (adds_streams || record.admission.demand.is_emergency) {
             return Ok(Cow::Owned(CallCommand { media: None, ..command.clone() }));
         }
         match left.filter(|_| proposed.former.is_some() && !proposed.is_pinned) {
@@ -95,7 +95,8 @@ fn assigned<S: LimitState>(
     let request = PortRequest {
         range,
         may_use_reserve: is_emergency || !is_new,
-        has_quota: proposed.tenant.as_str() != DEFAULT_TENANT
+        // Announcements are free, so even the operator's own leave ports to calls.
+        has_quota: (proposed.tenant.as_str() != DEFAULT_TENANT || record.is_unroutable())
             && !ignores_quota
             && !is_emergency
             && (is_new || !has_moved),

@@ -15,7 +15,7 @@ use holdline_model::tenant::{
 use holdline_model::{Millis, Name, Rejection, Reply, limits};
 
 use crate::outcome::{check_limit, out_of_bounds};
-use crate::{Action, ApplyOutcome, LogPosition, access};
+use crate::{Action, ApplyOutcome, LogPosition, access, prompt};
 
 /// The tenant that every document has.
 const DEFAULT_TENANT: &str = "default";
@@ -52,7 +52,10 @@ pub(crate) fn follow<S: LimitState>(
     actions: &mut Vec<Action>,
 ) -> Result<(), S::Error> {
     actions.extend(effects.has_revoked.then_some(Action::ReservationsRevoked));
-    effects.created_or_removed.iter().try_for_each(|tenant| access::follow_tenant(state, tenant))
+    effects.created_or_removed.iter().try_for_each(|tenant| {
+        access::follow_tenant(state, tenant)?;
+        prompt::follow_tenant(state, tenant)
+    })
 }
 
 /// Applies one command. The caller stores the index.

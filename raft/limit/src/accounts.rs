@@ -271,6 +271,33 @@ impl Accounts {
         if let Some(funds) = &mut record.funds {
             funds.reservations = reservations;
         }
+        self.follow_warning(record, at, utc);
+    }
+
+    /// Decides whether and when to warn the caller, from an estimate of when its money runs out. The
+    /// tenant's calls are assumed to get equal shares of what is left.
+    fn follow_warning(&self, record: &mut CallRecord, at: Millis, utc: Millis) {
+        let Some(&(_, ahead)) = record.sounds().and_then(|sounds| sounds.low_balance.as_ref())
+        else {
+            return;
+        };
+        let ahead_ms = Millis::from(ahead).0;
+        let tenant = &record.admission.tenant;
+        let Some(account) = self.get(tenant) else { return };
+        let times = record.payers().filter(|payer| payer.tenant == tenant).filter_map(|payer| {
+            let held = record.reservation(payer.party).filter(|held| held.until.is_some())?;
+            let (left, _) = account.available(utc)?;
+            let share = left.max(Money::ZERO).scaled(1, u64::from(account.reservations.max(1)));
+            // Beyond this, the next renewal comes before the warning.
+            let most_ms = held.paid_ms.saturating_add(ahead_ms).saturating_add(SETTLE_MS);
+            let lasts_ms = affordable_ms(payer.rate, held.amount + share, most_ms);
+            let warn_ms = Some(lasts_ms).filter(|ms| *ms < most_ms)?.saturating_sub(ahead_ms);
+            Some(payer.answered_at?.plus_ms(warn_ms))
+        });
+        let warn_at = times.min();
+        if let Some(funds) = &mut record.funds {
+            funds.warning.get_or_insert_default().follow(at, warn_at, account.top_ups);
+        }
     }
 
     /// Returns when the money ran out for a call that ends at `at`, if it is only slightly late. The

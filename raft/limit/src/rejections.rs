@@ -26,7 +26,10 @@ impl InviteDigest {
                 digest = (digest ^ u128::from(byte)).wrapping_mul(PRIME);
             }
         }
-        for byte in admit.cseq.to_be_bytes() {
+        // An INVITE that was rejected for lack of money is proposed again, to be played an announcement.
+        let is_again = admit.terms.as_ref().and_then(|terms| terms.rejection.as_ref());
+        let is_again = is_again.is_some_and(|cause| cause.reason.is_out_of_money());
+        for byte in admit.cseq.to_be_bytes().into_iter().chain(is_again.then_some(1)) {
             digest = (digest ^ u128::from(byte)).wrapping_mul(PRIME);
         }
         Self(digest)

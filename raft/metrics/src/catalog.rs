@@ -49,7 +49,8 @@ declare_metrics! {
         /// a transfer that has started.
         call_transfers_total(kind, outcome): Counter;
         /// Failed steps of programmed calls. `reason` is `application_failed` (no valid document,
-        /// even from the fallback URL), `not_dialed` (a party has no route, or a limit rejected it)
+        /// even from the fallback URL), `audio_failed` (a sound or a stream has failed),
+        /// `not_dialed` (a party has no route, or a limit rejected it)
         /// or `too_many_requests` (too many requests or steps in one script).
         call_script_failures_total(reason): Counter;
         /// Requests to applications. `outcome` is `ok`, `timeout`, `connection_failed`,
@@ -276,6 +277,12 @@ declare_metrics! {
         media_overload_active(): Gauge;
         /// Restarts of one of the relay's workers after it exited, hung or could not be started.
         media_relay_restarts_total(): Counter;
+        /// The estimated load of this node's audio workers, as a fraction of their capacity.
+        audio_load_ratio(): Gauge;
+        /// Packets that the audio workers have produced more than 40 ms late.
+        audio_packets_late_total(): Counter;
+        /// Failures of the switch's own audio. `kind` is `playback`, `stream`, `speech` or `worker`.
+        audio_failures_total(kind): Counter;
     }
 
     "Virtual IPs" {

@@ -194,6 +194,8 @@ pub enum EventBody {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallEvent {
     pub call: CallId,
+    /// The number of the child call that it describes instead. Only status callbacks have such events.
+    pub child: Option<u8>,
     pub kind: CallEventKind,
     /// The status after the event.
     pub status: CallStatus,

@@ -109,6 +109,12 @@ pub enum Keyspace {
     TenantChunks = 132,
     /// [`crate::tenant::ChunkOutline`], under the key of its chunk.
     TenantOutlines = 133,
+    /// [`crate::prompt::PromptRecord`], by tenant and name.
+    Prompts = 140,
+    /// [`crate::prompt::PromptChunk`], by the ID of the upload and the index.
+    PromptChunks = 141,
+    /// [`crate::prompt::PromptIndex`], under the empty key.
+    PromptIndex = 142,
 }
 
 /// The result of a scan: records with their keys.

@@ -27,6 +27,7 @@ pub mod limit;
 pub mod limits;
 pub mod number;
 pub mod privacy;
+pub mod prompt;
 pub mod proposal;
 mod qualified_name;
 pub mod record;

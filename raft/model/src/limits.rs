@@ -218,8 +218,8 @@ pub const fn is_within_share(held: usize, used: usize, capacity: usize) -> bool 
     held <= capacity.saturating_sub(used).saturating_mul(8)
 }
 
-/// The maximum size of one staged part of a rate deck or of the number table. It is small because
-/// commands for calls queue behind it.
+/// The maximum size of one staged part of a rate deck, a prompt or the number table. It is small
+/// because commands for calls queue behind it.
 pub const STAGED_BYTES: usize = 32 << 10;
 
 /// What has been staged and not activated is dropped after this many milliseconds without a change.

@@ -7,6 +7,7 @@
 //! The order of fields and enum variants is part of the storage format. See [`Format`] for how that
 //! format may change.
 
+pub mod audio;
 mod certificate;
 mod certified;
 mod cidr;
@@ -24,6 +25,7 @@ mod money;
 pub mod mutant;
 mod name;
 mod node_address;
+mod payload;
 pub mod persistent;
 mod rates;
 mod time;

@@ -8,6 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::audio::{AudioReport, Generation, Pressed};
+pub use crate::payload::{Codec, Payload};
 use crate::{CallId, Cidr, Flow, LegId, Name};
 
 /// A DTMF digit.
@@ -146,6 +148,11 @@ pub enum Observed {
     TimedOut { idle_ms: Option<u32> },
     /// A digit has arrived as an RTP event, and must be sent by INFO.
     Digit(Digit),
+    /// A digit has arrived as an RTP event from an endpoint with [`Endpoint::reports_digits`]. The node
+    /// numbers it, and commits it as [`Self::Audio`].
+    Pressed(Pressed),
+    /// Added by the node, and never accepted from a worker.
+    Audio { generation: Generation, report: AudioReport },
 }
 
 /// Everything that a relay needs to start or resume a call. It holds keys, and is never stored.
@@ -226,6 +233,10 @@ pub struct Endpoint {
     pub sends: Vec<Payload>,
     /// The leg whose endpoint of the same `stream` is sent this one's packets. `None` drops them.
     pub forward_to: Option<LegId>,
+    /// Whether the audio worker is sent a copy of the peer's audio.
+    pub is_tapped: bool,
+    /// Whether the peer's RTP events are reported as [`Observed::Pressed`].
+    pub reports_digits: bool,
 }
 
 impl Endpoint {
@@ -274,45 +285,6 @@ impl Direction {
             (false, false) => "inactive",
         }
     }
-}
-
-/// What a payload type means on one leg.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Payload {
-    pub number: u8,
-    pub codec: Codec,
-    pub clock_hz: u32,
-}
-
-impl Payload {
-    /// Returns whether both are the same format, whatever their numbers.
-    #[must_use]
-    pub fn is_same(self, other: Self) -> bool {
-        self.codec == other.codec && self.clock_hz == other.clock_hz
-    }
-
-    /// Returns the preferred payload type for RTP events in a list.
-    #[must_use]
-    pub fn events_in(types: &[Self]) -> Option<Self> {
-        types.iter().find(|payload| payload.codec == Codec::Events).copied()
-    }
-}
-
-/// Identifies a payload format on all legs. Only those that the relay must understand have a name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Codec {
-    Pcmu,
-    Pcma,
-    /// RFC 4733.
-    Events,
-    /// RFC 3389.
-    ComfortNoise,
-    /// Redundancy (RFC 2198), whose blocks have payload types of their own.
-    Red,
-    /// Retransmissions (RFC 4588), with a hash of the format that they repeat.
-    Rtx(u32),
-    /// A hash of the encoding name, and of the parameters that both sides must share.
-    Other(u32),
 }
 
 /// What a stream carries.

@@ -84,7 +84,14 @@ async fn an_invalid_request_is_rejected_with_its_cause_before_anything_rings() {
         (only("url", json!("file:///etc/passwd")), 400, "https://"),
         (only("url", json!("https://[::ffff:169.254.169.254]/")), 400, "allow_networks"),
         (only("instructions", redirect), 400, "allow_networks"),
-        (only("instructions", json!("<Response><Say>Hi</Say></Response>")), 400, "needs audio"),
+        (only("instructions", json!("<Response><Record/></Response>")), 400, "not supported"),
+        (only("instructions", json!([{"verb": "gather"}])), 400, "needs an action"),
+        (only("instructions", json!([{"verb": "play", "url": "https://[::1]/"}])), 400, "allow_"),
+        (
+            only("instructions", json!([{"verb": "start", "stream": {"url": "ws://a.test/"}}])),
+            400,
+            "allow_http",
+        ),
         (json!({"tenant": "default", "connect_to": null, "application": "ivr"}), 400, "no such"),
         (json!({"from": "+4930555999"}), 422, ""),
     ] {
@@ -130,6 +137,7 @@ async fn a_call_for_another_tenants_application_shows_neither_tenant_the_others_
         tenant: "acme".into(),
         origin: Origin::Inbound,
         application: Some("ivr".into()),
+        child: None,
         from: "anonymous".to_owned(),
         to: "+4930555100".to_owned(),
         metadata: [("order".to_owned(), "A-17".to_owned())].into(),

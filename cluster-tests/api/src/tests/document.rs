@@ -70,8 +70,10 @@ pub(super) fn example(
     }
     query.extend(and);
     let body = &operation["requestBody"]["content"]["application/json"]["example"];
-    let csv = operation["requestBody"]["content"]["text/csv"]["example"].as_str();
-    let body = if body.is_null() { csv.unwrap_or_default().to_owned() } else { body.to_string() };
+    let file = ["text/csv", "application/octet-stream"]
+        .into_iter()
+        .find_map(|kind| operation["requestBody"]["content"][kind]["example"].as_str());
+    let body = if body.is_null() { file.unwrap_or_default().to_owned() } else { body.to_string() };
     let request = Request::builder().method(method).uri(format!("{uri}?{}", query.join("&")));
     request.body(Body::from(body)).unwrap()
 }
@@ -96,6 +98,7 @@ pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
     webhooks::add_dead_letter(&cluster, &QueueId::Webhook("crm".into()), None);
     let forward = r#"{"tenant": "acme", "target": "number:+4915112345678"}"#;
     assert_eq!(put(&cluster, "/v1/numbers/+4930555100", forward).await.status, 200);
+    assert_eq!(put(&cluster, "/v1/prompts/welcome", "ID3").await.status, 200);
     // A failed change creates an audit entry, but no version.
     assert!(put(&cluster, "/v1/limits", "{").await.status.is_client_error());
     let call = cluster.call("49691", 200);

@@ -18,6 +18,7 @@ mod limits;
 mod numbers;
 mod plan;
 mod privacy;
+mod prompts;
 mod protection;
 mod quotas;
 mod reads;

@@ -57,8 +57,9 @@ async fn every_operation_enforces_its_documented_roles_and_isolates_tenants() {
                     let others =
                         ["acme", "default", "alice", "carrier", "grafana", "root\",\"tenant"];
                     assert!(!others.iter().any(|word| body.contains(word)), "{at}");
+                    let creates = ["/v1/tokens", "/v1/prompts/{name}"].contains(&path.as_str());
                     assert!(
-                        method == Method::GET || path == "/v1/tokens",
+                        method == Method::GET || creates,
                         "the tenant owns nothing to change: {at}"
                     );
                 }

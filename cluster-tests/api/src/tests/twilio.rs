@@ -150,7 +150,7 @@ async fn a_bad_request_gets_the_code_of_its_cause_and_places_nothing() {
         (between("To=%2B491371&From=%2B4930555100"), (400, 21_215), ""),
         (create(""), (400, 21_205), "Url"),
         (create("Url=ftp://example.com"), (400, 21_205), "Url"),
-        (create("Twiml=%3CResponse%3E%3CSay/%3E%3C/Response%3E"), (400, 12_100), "Say"),
+        (create("Twiml=%3CResponse%3E%3CRecord/%3E%3C/Response%3E"), (400, 12_100), "Record"),
         (with_twiml("Record=true"), (400, 20_001), "Record"),
         (with_twiml("MachineDetection=Enable"), (400, 20_001), "MachineDetection"),
         (with_twiml("To=2"), (400, 20_001), "To is repeated"),
@@ -251,7 +251,7 @@ async fn the_customer_listener_serves_only_the_call_api_and_only_to_tenants() {
     let own = ["/v1/alerts", "/v1/cdrs", "/v1/cdrs/export", "/v1/traces/{id}"];
     for path in document::paths() {
         let is_served = served.iter().any(|prefix| path.starts_with(prefix))
-            || ["/v1/applications", "/v1/webhooks", "/v1/numbers"]
+            || ["/v1/applications", "/v1/webhooks", "/v1/numbers", "/v1/prompts"]
                 .iter()
                 .any(|prefix| path.starts_with(prefix))
             || own.contains(&path.as_str())
@@ -314,4 +314,109 @@ async fn a_request_with_an_invalid_number_has_a_trace() {
     assert!(traced["from"] == "+4930555100" && traced["tenant"] == "default", "{traced}");
     assert!(traced["rejected_by"].as_str().unwrap().starts_with("invalid To"), "{traced}");
     assert!(!traced["to"].as_str().unwrap().contains(char::is_control), "{traced}");
+}
+
+#[tokio::test]
+async fn child_calls_are_shown_and_listed_only_to_the_tenant_that_dialed_them() {
+    use holdline_model::program::Origin;
+    use holdline_model::{CdrProgram, TransferKind};
+
+    // A call of `default` that acme's application ran.
+    let mut cdrs: Vec<_> = (0..4).map(records::cdr).collect();
+    let call = cdrs[3].call;
+    let dial = Some(TransferKind::Dial);
+    let surplus = Some(TransferKind::Surplus);
+    let kinds = [(dial, Some(1)), (dial, Some(3)), (surplus, Some(3)), (None, None)];
+    for (cdr, (kind, child)) in cdrs.iter_mut().zip(kinds) {
+        cdr.call = call;
+        cdr.callee_call_id = call.to_string();
+        cdr.tenant = kind.map_or("default", |_| "acme").into();
+        cdr.details.kind = kind;
+        cdr.details.program = Some(Box::new(CdrProgram {
+            tenant: "acme".into(),
+            origin: Origin::Inbound,
+            application: None,
+            child,
+            from: "+4930555100".to_owned(),
+            to: if kind == dial { "user:ann" } else { "+4930555200" }.to_owned(),
+            metadata: Default::default(),
+        }));
+    }
+    let cluster = Setup { cdrs, ..Setup::default() }.start();
+    let acme = Account::of(&cluster, "GET", "acme").await;
+    let other = Account::of(&cluster, "GET", "default").await;
+    let sid = |number: u8| format!("CA{call}{number:012x}");
+    let path = format!("~/Calls/{}.json", sid(3));
+    let child = acme.run(&cluster, &format!("GET {path}")).await.json();
+    let shown = ["sid", "parent_call_sid", "direction", "to"].map(|field| &child[field]);
+    assert_eq!(json!(shown), json!([sid(3), sid(0), "outbound-dial", "client:ann"]));
+    assert_eq!(acme.run(&cluster, &format!("POST {path} Status=completed")).await.json(), child);
+    assert_eq!(error(&acme.run(&cluster, &format!("POST {path} {HANG_UP}")).await), (400, 21_220));
+    assert_eq!(error(&other.run(&cluster, &format!("GET {path}")).await), (404, 20_404));
+    assert_eq!(acme.run(&cluster, &format!("GET ~/Calls/{}.json", sid(2))).await.status, 404);
+
+    let list = format!("GET ~/Calls.json?ParentCallSid={}&PageSize=1", sid(0));
+    let first = acme.run(&cluster, &list).await.json();
+    assert_eq!(first["calls"], json!([child]));
+    let next = format!("GET {}", first["next_page_uri"].as_str().unwrap());
+    let second = acme.run(&cluster, &next).await.json();
+    assert!(second["calls"][0]["sid"] == sid(1) && second["next_page_uri"].is_null(), "{second}");
+    assert_eq!(other.run(&cluster, &list).await.json()["calls"], json!([]));
+}
+
+#[tokio::test]
+async fn an_account_lists_its_numbers_and_sets_their_urls() {
+    const LIST: &str = "GET ~/IncomingPhoneNumbers.json";
+    let (cluster, in_document) = with_number().await;
+    assert_eq!(put(&cluster, "/v1/tenants/globex", "{}").await.status, 200);
+    let range = r#"{"tenant": "globex", "target": "+4915112345678"}"#;
+    assert_eq!(put(&cluster, "/v1/numbers/+494010..+494012", range).await.status, 200);
+    let account = Account::of(&cluster, "GET", "globex").await;
+    let page = account.run(&cluster, &format!("{LIST}?PageSize=2")).await.json();
+    let next = format!("GET {}", page["next_page_uri"].as_str().unwrap());
+    let last = account.run(&cluster, &next).await.json();
+    assert_eq!(last["incoming_phone_numbers"][0]["phone_number"], "+494012");
+    assert!(last["next_page_uri"].is_null());
+    for (number, count) in [("%2B494011", 1), ("%2B494009", 0), ("%2B4930555100", 0)] {
+        let found = account.run(&cluster, &format!("{LIST}?PhoneNumber={number}")).await.json();
+        assert_eq!(found["incoming_phone_numbers"].as_array().unwrap().len(), count, "{number}");
+    }
+
+    let line = |number: &str, form: &str| {
+        format!("POST ~/IncomingPhoneNumbers/PN{number:0>32}.json {form}")
+    };
+    let update = async |number: &str, form: &str| account.run(&cluster, &line(number, form)).await;
+    let applications = async || {
+        let page = get(&cluster, "/v1/applications?tenant=globex").await.json();
+        page["items"].as_array().unwrap().len()
+    };
+    let url = "VoiceUrl=https://app.example/voice";
+    for number in ["494010", "494011"] {
+        let updated = update(number, url).await;
+        assert_eq!(updated.json()["voice_url"], "https://app.example/voice", "{}", updated.body);
+    }
+    assert_eq!(applications().await, 1);
+    let more = "VoiceMethod=GET&StatusCallback=https://app.example/status";
+    let updated = update("494010", more).await.json();
+    let fields = ["voice_url", "voice_method", "status_callback"].map(|field| &updated[field]);
+    assert_eq!(fields, ["https://app.example/voice", "GET", "https://app.example/status"]);
+    assert_eq!(applications().await, 2);
+    assert!(update("494010", "VoiceMethod=POST&StatusCallback=").await.status.is_success());
+    assert_eq!(applications().await, 1);
+
+    let ivr = r#"{"url": "https://ivr.example/"}"#;
+    assert_eq!(put(&cluster, "/v1/applications/ivr@globex", ivr).await.status, 200);
+    let named = update("494012", "VoiceApplicationSid=ivr").await.json();
+    assert_eq!(named["voice_application_sid"], "ivr");
+    for form in [
+        "VoiceUrl=https://169.254.169.254/",
+        "VoiceUrl=https://app.example/&StatusCallback=http://app.example/",
+        "VoiceMethod=GET",
+        "VoiceApplicationSid=unknown",
+        "SmsUrl=https://app.example/",
+    ] {
+        assert!(update("494012", form).await.status.is_client_error(), "{form}");
+    }
+    assert_eq!(error(&update("4930555100", url).await), (404, 20_404));
+    assert_eq!(error(&in_document.run(&cluster, &line("4930555100", url)).await), (403, 20_403));
 }

@@ -5,6 +5,7 @@
 //! background activity and changes of the CPU clock affect all variants alike.
 
 mod active;
+mod audio;
 mod billing;
 mod customers;
 mod events;
@@ -48,6 +49,7 @@ impl Scenario {
             Self::Media => media::compare(args, recorder).await,
             Self::Sizing => media::sizing(args, recorder).await,
             Self::Workers => media::workers(args, recorder).await,
+            Self::Audio => Box::pin(audio::run(args, recorder)).await,
             Self::Gaps => gaps::run(args, recorder).await,
             Self::Store => store::run(args, recorder).await,
             Self::Soak => soak::run(args, recorder).await,

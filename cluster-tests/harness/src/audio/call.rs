@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::clock::{AudioClock, AudioError, Clocked, Tick, found};
 use super::stream::{AudioStream, EVENTS};
-use super::tone::G711;
+use super::tone::{G711, Wideband};
 use crate::ua::{Draft, UaMessage, UaMethod};
 
 /// The retransmission interval, 500 ms.
@@ -28,6 +28,12 @@ pub struct AudioOptions {
     pub advertised: Option<SocketAddr>,
     /// The body that it sends instead of its SDP.
     pub body: Option<&'static str>,
+    /// Its SDP has no RTP events.
+    pub lacks_events: bool,
+    /// It keeps an [`AudioStream::recording`].
+    pub records: bool,
+    /// It has only this codec instead of `codec`, and returns each packet instead of sending the tone.
+    pub echoes: Option<Wideband>,
 }
 
 /// One end of a call, which stops without a BYE when it is dropped.
@@ -71,6 +77,7 @@ impl AudioCall {
         let local = socket.local_addr()?;
         let stream = AudioStream::bind(clock, SocketAddr::new(local.ip(), 0), options.codec)?;
         stream.mute(options.muted);
+        stream.configure(options.records, options.echoes.is_some());
         let dialog = clock.add(Dialog {
             socket: Arc::clone(socket),
             local,
@@ -110,9 +117,14 @@ impl AudioCall {
 
     /// Puts the call on hold with `a=sendonly`, or resumes it.
     pub async fn hold(&self, is_held: bool) -> Result<(), AudioError> {
+        self.offer(if is_held { "sendonly" } else { "sendrecv" }).await
+    }
+
+    /// Sends a re-INVITE with a direction.
+    pub async fn offer(&self, direction: &'static str) -> Result<(), AudioError> {
         let cseq = {
             let mut dialog = self.dialog.lock();
-            dialog.set_direction(if is_held { "sendonly" } else { "sendrecv" });
+            dialog.set_direction(direction);
             let sdp = dialog.sdp();
             dialog.request(UaMethod::Invite, |draft| draft.end(Some(&sdp)))
         };
@@ -297,7 +309,7 @@ impl Dialog {
         if has_sdp {
             self.follow(request);
             // An offer that repeats its predecessor must not end our own hold.
-            if self.direction != "sendonly" {
+            if !matches!(self.direction, "sendonly" | "inactive") {
                 let is_held = String::from_utf8_lossy(&request.body).contains("a=sendonly");
                 self.set_direction(if is_held { "recvonly" } else { "sendrecv" });
             }
@@ -337,6 +349,7 @@ impl Dialog {
         let sdp = String::from_utf8_lossy(&message.body);
         let codec = self.options.codec.payload_type().to_string();
         let has_codec = words(&sdp, "m=audio ").skip(2).any(|payload_type| payload_type == codec);
+        let has_codec = has_codec || self.options.echoes.is_some();
         let receives = !sdp.contains("a=sendonly") && !sdp.contains("a=inactive");
         self.stream.send_to(audio_address(&sdp).filter(|_| has_codec && receives));
     }
@@ -355,13 +368,28 @@ impl Dialog {
         let address = options.advertised.unwrap_or_else(|| self.stream.local());
         let host = format!("IN IP{} {}", if address.is_ipv4() { 4 } else { 6 }, address.ip());
         let port = address.port();
-        let codec = options.codec.payload_type();
-        let name = options.codec.name();
+        let g711 = format!("{}/8000", options.codec.name());
+        let (mut codec, name) =
+            options.echoes.map_or((options.codec.payload_type(), &*g711), |codec| codec.rtpmap());
+        if options.echoes.is_some() {
+            // An answer keeps the offer's dynamic payload type.
+            let offer = self.received.first().map(|invite| String::from_utf8_lossy(&invite.body));
+            let offered = offer.iter().flat_map(|sdp| sdp.lines()).find_map(|line| {
+                let (number, format) = line.strip_prefix("a=rtpmap:")?.split_once(' ')?;
+                number.parse().ok().filter(|_| format.eq_ignore_ascii_case(name))
+            });
+            codec = offered.unwrap_or(codec);
+        }
+        let mut formats = format!("{codec}");
+        let mut attributes = format!("a=rtpmap:{codec} {name}\r\n");
+        if !options.lacks_events && options.echoes.is_none() {
+            formats += &format!(" {EVENTS}");
+            attributes +=
+                &format!("a=rtpmap:{EVENTS} telephone-event/8000\r\na=fmtp:{EVENTS} 0-15\r\n");
+        }
         let sdp = format!(
             "v=0\r\no=phone {port} {version} {host}\r\ns=-\r\nc={host}\r\nt=0 0\r\n\
-             m=audio {port} RTP/AVP {codec} {EVENTS}\r\na=rtpmap:{codec} {name}/8000\r\n\
-             a=rtpmap:{EVENTS} telephone-event/8000\r\na=fmtp:{EVENTS} 0-15\r\n\
-             a=ptime:20\r\na={direction}\r\n"
+             m=audio {port} RTP/AVP {formats}\r\n{attributes}a=ptime:20\r\na={direction}\r\n"
         );
         options.body.map_or(sdp, str::to_owned)
     }

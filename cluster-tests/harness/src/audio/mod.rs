@@ -7,20 +7,24 @@
 //! One thread runs all phones. A socket belongs to the network namespace of the thread that creates
 //! its phone, call or stream.
 
+mod application;
 mod call;
 mod clock;
 mod phone;
 mod stream;
+mod sweep;
 mod tone;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
+pub use application::{APPLICATION_TENANT, VoiceApplication};
 pub use call::{AudioCall, AudioOptions};
 pub use clock::{AudioClock, AudioError, PACKET_TIME, Tick};
 pub use phone::AudioPhone;
 pub use stream::AudioStream;
-pub use tone::G711;
+pub use sweep::{Interruption, Sound, sweep_file};
+pub use tone::{G711, Wideband};
 
 /// Returns the configuration of the trunk `phone-PREFIX` with further `keys`, and of a route to it.
 #[must_use]

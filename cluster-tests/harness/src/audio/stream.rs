@@ -1,6 +1,7 @@
 //! An RTP socket that sends the marked tone and records the marks that it receives (RFC 3550).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::f64::consts::TAU;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::clock::{AudioClock, AudioError, Clocked, PACKET_TIME, Tick, found};
+use super::sweep::Sound;
 use super::tone::{G711, SAMPLES, Tone};
 
 /// The payload type of RTP events (RFC 4733).
@@ -48,6 +50,11 @@ struct Rtp {
     /// The timestamp and code of each event that has ended.
     digits: Vec<([u8; 4], u8)>,
     sources: BTreeSet<IpAddr>,
+    /// The payloads that replace the tone next.
+    queued: VecDeque<[u8; SAMPLES]>,
+    recording: Option<Vec<Sound>>,
+    /// Whether it returns each RTP packet, and sends nothing else.
+    echoes: bool,
 }
 
 impl AudioStream {
@@ -71,6 +78,9 @@ impl AudioStream {
             unmarked: 0,
             digits: Vec::new(),
             sources: BTreeSet::new(),
+            queued: VecDeque::new(),
+            recording: None,
+            echoes: false,
         });
         Ok(Self { id: id.into(), local, clock: clock.clone(), state })
     }
@@ -82,6 +92,12 @@ impl AudioStream {
 
     pub(super) fn now(&self) -> Tick {
         self.clock.now()
+    }
+
+    pub(super) fn configure(&self, records: bool, echoes: bool) {
+        let mut state = self.state.lock();
+        state.recording = records.then(Vec::new);
+        state.echoes = echoes;
     }
 
     /// Sets the destination. With `None`, nothing is sent.
@@ -98,6 +114,51 @@ impl AudioStream {
     pub fn send_digit(&self, event: u8) {
         let mut state = self.state.lock();
         state.digit = Some((event, state.next_tick));
+    }
+
+    /// Sends the DTMF tones of a key for 100 ms instead of the tone.
+    pub fn send_tones(&self, symbol: char) {
+        let Some(key) = "123A456B789C*0#D".find(symbol) else { return };
+        let row = [697.0, 770.0, 852.0, 941.0][key / 4];
+        let column = [1_209.0, 1_336.0, 1_477.0, 1_633.0][key % 4];
+        self.send_sines(&[row, column], DIGIT_PACKETS.into());
+    }
+
+    /// Sends the sum of some sines instead of the tone.
+    pub fn send_sines(&self, frequencies_hz: &[f64], packets: Tick) {
+        let codec = self.state.lock().tone.codec;
+        let sample = |index: usize| {
+            let sines = frequencies_hz.iter().map(|hz| (TAU * hz * index as f64 / 8_000.0).sin());
+            codec.compress((7_000.0 * sines.sum::<f64>()) as i32)
+        };
+        let payload = |packet| std::array::from_fn(|index| sample(packet * SAMPLES + index));
+        let payloads: Vec<[u8; SAMPLES]> = (0..packets as usize).map(payload).collect();
+        self.state.lock().queued.extend(payloads);
+    }
+
+    /// Returns the audio that has arrived from a tick on, if the stream records.
+    #[must_use]
+    pub fn recording(&self, since: Tick) -> Vec<Sound> {
+        let state = self.state.lock();
+        state.recording.iter().flatten().filter(|sound| sound.tick >= since).copied().collect()
+    }
+
+    /// Waits for the first packet in the recording from a tick on that meets a condition.
+    pub async fn sound(
+        &self,
+        what: &str,
+        since: Tick,
+        is_it: impl Fn(&Sound) -> bool,
+    ) -> Result<Sound, AudioError> {
+        found(what, || self.recording(since).into_iter().find(&is_it)).await
+    }
+
+    /// Waits until the prompt of [`super::sweep_file`] is at a position or later. Returns where it is.
+    pub async fn reaches(&self, position: Duration) -> Result<Duration, AudioError> {
+        let what = format!("{position:?} of the prompt");
+        let sound =
+            self.sound(&what, self.now(), |sound| sound.position() >= Some(position)).await?;
+        Ok(sound.position().unwrap_or(position))
     }
 
     /// Waits for at least `count` RTP events, and returns the codes of all.
@@ -163,9 +224,14 @@ impl Clocked for Rtp {
         let mut buffer = [0; 1500];
         while let Ok((length, from)) = self.socket.recv_from(&mut buffer) {
             self.sources.insert(from.ip());
-            self.unmarked += usize::from(self.receive(&buffer[..length]).is_none());
+            let packet = &mut buffer[..length];
+            if self.echoes {
+                self.echo(packet);
+            } else {
+                self.unmarked += usize::from(self.receive(now, packet).is_none());
+            }
         }
-        while self.next_tick <= now {
+        while self.next_tick <= now && !self.echoes {
             self.play(self.next_tick);
             self.next_tick += 1;
         }
@@ -173,7 +239,16 @@ impl Clocked for Rtp {
 }
 
 impl Rtp {
-    fn receive(&mut self, packet: &[u8]) -> Option<()> {
+    fn echo(&self, packet: &mut [u8]) {
+        if let Some(to) = self.to
+            && packet.len() > 12
+        {
+            packet[8..12].copy_from_slice(&self.id.to_be_bytes());
+            let _lost = self.socket.send_to(packet, to);
+        }
+    }
+
+    fn receive(&mut self, now: Tick, packet: &[u8]) -> Option<()> {
         let [_, kind, _, _, a, b, c, d] = *packet.first_chunk()?;
         match (kind & 0x7f, packet.get(12..).unwrap_or_default()) {
             // RTCP (RFC 5761 section 4).
@@ -185,6 +260,10 @@ impl Rtp {
                 }
             }
             (kind, payload) if kind == self.tone.codec.payload_type() => {
+                if let Some(recording) = &mut self.recording {
+                    let samples = payload.iter().map(|byte| self.tone.codec.expand(*byte).into());
+                    recording.push(Sound::measure(now, &samples.collect::<Vec<f64>>()));
+                }
                 let mark = self.tone.mark(payload)?;
                 self.ticks.entry((mark >> 32) as u32).or_default().insert(mark as Tick);
             }
@@ -195,7 +274,8 @@ impl Rtp {
 
     fn play(&mut self, tick: Tick) {
         let Some((event, began)) = self.digit else {
-            let payload = self.tone.marked(u64::from(self.id) << 32 | u64::from(tick));
+            let mark = u64::from(self.id) << 32 | u64::from(tick);
+            let payload = self.queued.pop_front().unwrap_or_else(|| self.tone.marked(mark));
             return self.send(self.tone.codec.payload_type(), tick, &payload);
         };
         let count = (tick - began + 1) as u16;

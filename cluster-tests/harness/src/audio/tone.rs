@@ -33,7 +33,7 @@ impl G711 {
     }
 
     /// Returns the linear value of a sample (ITU-T G.711 tables 1 and 2).
-    fn expand(self, sample: u8) -> i32 {
+    pub(super) fn expand(self, sample: u8) -> i32 {
         let bits = i32::from(if self == Self::Pcmu { !sample } else { sample ^ 0x55 });
         let segment = bits >> 4 & 7;
         let step = bits & 15;
@@ -45,8 +45,25 @@ impl G711 {
         if sample & POSITIVE == 0 { -magnitude } else { magnitude }
     }
 
-    fn compress(self, linear: i32) -> u8 {
+    pub(super) fn compress(self, linear: i32) -> u8 {
         (0..=u8::MAX).min_by_key(|byte| (self.expand(*byte) - linear).abs()).unwrap_or_default()
+    }
+}
+
+/// A codec that a phone can only return as it receives it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wideband {
+    G722,
+    Opus,
+}
+
+impl Wideband {
+    /// Returns its payload type, and its name and clock rate in SDP.
+    pub(super) const fn rtpmap(self) -> (u8, &'static str) {
+        match self {
+            Self::G722 => (9, "G722/8000"),
+            Self::Opus => (111, "opus/48000/2"),
+        }
     }
 }
 

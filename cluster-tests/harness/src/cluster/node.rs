@@ -216,6 +216,13 @@ impl NodeProcess {
         self.signal_relay(&self.relay_pids(), Signal::KILL)
     }
 
+    /// Sends SIGKILL to all of the node's audio workers.
+    pub fn kill_audio_workers(&self) -> Result<(), NodeProcessError> {
+        let mut workers = self.children();
+        workers.retain(|pid| has(*pid, "cmdline", "audio-worker"));
+        self.signal_relay(&workers, Signal::KILL)
+    }
+
     /// Lets the workers of the node's media relay run for a tenth of the time, as a CPU limit does,
     /// until `work` is complete. Fails if one of them is replaced meanwhile.
     pub async fn starve_relay<T>(
@@ -239,7 +246,7 @@ impl NodeProcess {
         self.pid().ok_or(NodeProcessError::WrongState { id, running: false })?;
         let failed = |cause| NodeProcessError::Signal { id, cause };
         if workers.is_empty() {
-            return Err(failed(io::Error::other("no media relay is running")));
+            return Err(failed(io::Error::other("no such worker is running")));
         }
         let mut pids = workers.iter().filter_map(|pid| Pid::from_raw((*pid).try_into().ok()?));
         pids.try_for_each(|pid| kill_process(pid, signal)).map_err(|errno| failed(errno.into()))

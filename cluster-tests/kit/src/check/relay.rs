@@ -37,6 +37,8 @@ pub struct Relay {
     offered: BTreeSet<String>,
     /// The branch of the initial INVITE, by target, Call-ID and credentials.
     branches: BTreeMap<(SocketAddr, String), String>,
+    /// Whether the switch has answered the caller before it has invited any target.
+    is_answered_alone: bool,
 }
 
 /// A request from a peer.
@@ -77,6 +79,8 @@ impl Relay {
         if is_own && message.tag("to").is_some() {
             self.offered.insert(message.call_id().to_owned());
         }
+        self.is_answered_alone |= self.branches.is_empty()
+            && (message.status(), message.cseq().1) == (Some(200), UaMethod::Invite);
         let is_relayed = || self.bodies.iter().any(|body| self.carries(message, body));
         let is_changed = message.has_sdp() && !is_relayed() && !is_placeholder(message, is_own);
         let violation = match message.status() {
@@ -102,9 +106,10 @@ impl Relay {
             if first.or_insert_with(|| request.branch().to_owned()) != request.branch() {
                 return Some(RelayViolation::TwoBranches);
             }
-            // A party that joins later has another Call-ID, and is not sent the caller's headers.
-            let was_called =
-                self.requests.iter().any(|original| original.request.tag("to").is_none());
+            // A party that joins later is not sent the caller's headers. It has another Call-ID, unless
+            // it is the first.
+            let was_called = !self.is_answered_alone
+                && self.requests.iter().any(|original| original.request.tag("to").is_none());
             if was_called && request.call_id().ends_with('c') && self.original(request).is_none() {
                 return Some(RelayViolation::DroppedHeader);
             }

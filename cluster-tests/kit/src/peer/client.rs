@@ -120,6 +120,7 @@ impl<T: Time> Call<T> {
 
     pub(super) fn send_planned(&mut self, cx: &mut Cx<'_, T>, planned: PlannedRequest) {
         let offer = planned.has_offer.then(|| self.sdp(cx.path, false, &[]));
+        let body = offer.or_else(|| Some(format!("Signal={}\r\n", planned.digit?)));
         let marker =
             format!("{}-{}", cx.path.host.ip().to_string().replace('.', "-"), self.clients.len());
         let contact = format!("<{}>", cx.path.contact(&self.user()));
@@ -135,7 +136,7 @@ impl<T: Time> Call<T> {
                 .iter()
                 .fold(extend(draft), |draft, (name, value)| draft.line(name, value))
         };
-        if let Some(index) = self.request(cx, planned.method, offer.as_deref(), extend) {
+        if let Some(index) = self.request(cx, planned.method, body.as_deref(), extend) {
             self.clients[index].planned = Some(planned);
             self.schedule(cx.now, planned.cancel, Step::Cancel(index));
         }

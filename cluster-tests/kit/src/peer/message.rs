@@ -316,7 +316,9 @@ impl Draft {
         let body = sdp.unwrap_or_default();
         let mut draft = self;
         if sdp.is_some() {
-            draft = draft.line("Content-Type", "application/sdp");
+            let is_digit = body.starts_with("Signal=");
+            let kind = if is_digit { "application/dtmf-relay" } else { "application/sdp" };
+            draft = draft.line("Content-Type", kind);
         }
         draft = draft.line("Content-Length", &body.len().to_string());
         Bytes::from(format!("{}\r\n{body}", draft.0))

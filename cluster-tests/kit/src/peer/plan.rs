@@ -145,6 +145,8 @@ pub struct PlannedRequest {
     pub method: UaMethod,
     /// Whether it carries SDP. If a re-INVITE does not, its ACK does.
     pub has_offer: bool,
+    /// The DTMF digit that an INFO without SDP carries.
+    pub digit: Option<char>,
     /// When a re-INVITE is canceled, measured from the request.
     pub cancel: When,
     /// Additional headers.

@@ -52,8 +52,10 @@ fn plan(call: &Call, ring_timeout_ms: u64) -> Plan {
             .bills
             .iter()
             .any(|bill| bill.end_reason.is_out_of_money() || bill.hangup_by == HangupBy::Admin);
+    // A menu is answered without a callee. `menus` checks its outcome.
+    let is_menu = call.number.starts_with(workload::MENU);
     Plan {
-        status: (!is_ordered).then(|| workload::status(&call.number)),
+        status: (!is_ordered && !is_menu).then(|| workload::status(&call.number)),
         is_ended_by_switch: is_ordered || call.number.starts_with(workload::EXPIRES),
         unmovable: workload::unmovable(&call.number),
         ring_timeout_ms: Some(ring_timeout_ms),

@@ -15,6 +15,7 @@
 //! | `calls` | no call is harmed ([`holdline_check`]), and none stays active | at the end |
 //! | `balance` | top-ups minus CDRs equals the balance; no reservation leaks; overruns are flagged | at the end |
 //! | `api_calls` | an acknowledged API call is placed exactly once, and has one CDR | at the end |
+//! | [`crate::menus`] | a repeated request to an application is identical; no digit is doubled or reordered, and without faults none is lost | at the end |
 //! | `sites` | healthy sites stay ready, and running ones respond to OPTIONS | at the end |
 //! | `convergence` | after healing: one leader, all nodes caught up | at the end |
 //!
@@ -37,4 +38,4 @@ pub mod tolerance;
 
 /// What the simulation does not check. It is printed after a batch of seeds.
 pub const SKIPPED: &str = "SKIPPED: enforcement of rate limits (see `jepsen run --workload limits`) and concurrent \
- call limits; applications and webhooks; wall clock steps of more than a second, unless --wild-clocks is given";
+ call limits; HTTP to applications, streams and webhooks; wall clock steps of more than a second, unless --wild-clocks is given";

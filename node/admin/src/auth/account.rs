@@ -111,9 +111,13 @@ impl Accounts {
     }
 }
 
-/// Returns the right that a request to a Twilio-compatible route needs, which is that of `/v1/calls`.
+/// Returns the right that a request to a Twilio-compatible route needs, which is that of its
+/// counterpart in `/v1`.
 pub(super) fn right(method: &Method, route: &str) -> Right {
+    let is_number = route.contains("/IncomingPhoneNumbers");
     match *method {
+        Method::GET | Method::HEAD if is_number => api::list_numbers::ENDPOINT.right,
+        _ if is_number => api::put_number::ENDPOINT.right,
         Method::GET | Method::HEAD => api::list_calls::ENDPOINT.right,
         Method::POST if route.ends_with("/Calls.json") => api::create_call::ENDPOINT.right,
         _ => api::hang_up_call::ENDPOINT.right,

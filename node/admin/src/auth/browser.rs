@@ -53,8 +53,10 @@ pub(super) fn check_content_type(request: &Request) -> Result<(), Problem> {
     let path = request.uri().path();
     let is_tenants = path == holdline_api::import_tenants::PATH;
     let is_file = is_tenants || crate::guard::is_deck(path) || path == "/v1/numbers";
+    let is_prompt = crate::guard::is_prompt(path);
     let expected = match is_file {
         true => "text/csv",
+        false if is_prompt => "application/octet-stream",
         // A page can send a form, but cannot set the Authorization header that these paths require.
         false if audience::is_twilio(path) => "application/x-www-form-urlencoded",
         false => "application/json",
@@ -67,6 +69,7 @@ pub(super) fn check_content_type(request: &Request) -> Result<(), Problem> {
             let essence = declared.to_str().unwrap_or_default().split(';').next();
             let essence = essence.unwrap_or_default().trim().to_ascii_lowercase();
             essence == expected
+                || (is_prompt && essence.starts_with("audio/"))
                 || (is_tenants && essence == "application/toml")
                 || essence == "application/merge-patch+json"
                 || (has_token && !has_body)

@@ -94,7 +94,7 @@ impl CallControlApi<Context> for CallControl {
         call: CallId,
         body: DigitsBody,
     ) -> Result<CallDetailView, Problem> {
-        let digits = validate::digits(&body.digits)?;
+        let digits = validate::digits("digits", &body.digits)?;
         self.calls.controlled(&context.caller, call).await?;
         let order = Order::Digits { side: body.side.into(), digits };
         // The digits may be a PIN, so they are not audited.
@@ -192,6 +192,7 @@ impl CallControl {
         let to = validate::party("to", &body.to)?;
         let from = validate::party("from", &body.from)?;
         let (instructions, configured) = validate::instructions(&config, &tenant, &body.into())?;
+        let digits = body.send_digits.as_ref().map(|text| validate::digits("send_digits", text));
         let mut random = [0; 16];
         getrandom::fill(&mut random)
             .map_err(|error| Unavailable::problem(error.to_string(), "retry"))?;
@@ -202,6 +203,7 @@ impl CallControl {
             tenant,
             from,
             to,
+            send_digits: digits.transpose()?.unwrap_or_default(),
             instructions,
             dialect: configured.unwrap_or(dialect),
             callback: validate::callback(&config, body)?,

@@ -51,19 +51,13 @@ const KINDS: &[(ResourceKind, ConfigSection)] = &[
 pub(super) fn routes(control: &Control) -> Vec<Route> {
     let mut routes = Vec::new();
     for &(kind, section) in KINDS {
-        routes.extend(kind.routes(Resources {
-            replica: control.replica.clone(),
-            configuration: Arc::clone(&control.configuration),
-            tenants: Arc::clone(&control.tenants),
-            trail: Arc::clone(&control.audit),
-            section,
-        }));
+        routes.extend(kind.routes(Resources::new(control, section)));
     }
     routes
 }
 
 /// The resources of one kind.
-struct Resources {
+pub(crate) struct Resources {
     replica: Replica,
     configuration: Arc<Configuration>,
     tenants: Arc<Tenants>,
@@ -179,6 +173,16 @@ impl ResourceApi<Context> for Resources {
 }
 
 impl Resources {
+    pub(crate) fn new(control: &Control, section: ConfigSection) -> Self {
+        Self {
+            replica: control.replica.clone(),
+            configuration: Arc::clone(&control.configuration),
+            tenants: Arc::clone(&control.tenants),
+            trail: Arc::clone(&control.audit),
+            section,
+        }
+    }
+
     /// Splits a name from the tenant to whose row it is confined: that of the token, or the one
     /// after the `@`.
     fn scope<'a>(
@@ -289,7 +293,7 @@ fn check_self_service(
 /// Describes a URL that the applications and webhooks of a row cannot reach.
 fn forbidden_url(active: &ActiveConfig, change: &ResourceChange) -> Option<String> {
     let keys = change.assignments()?;
-    let key = ["url", "fallback_url"].into_iter().find(|key| {
+    let key = ["url", "fallback_url", "status_callback"].into_iter().find(|key| {
         let url = keys.get(*key).and_then(|url| url.as_ref()?.as_str());
         url.is_some_and(|url| !is_allowed_url(active, url))
     })?;
@@ -367,7 +371,7 @@ fn in_row(
 }
 
 /// Returns the keys of a resource in a row, with secrets hidden.
-pub(super) fn keys_in(
+pub(crate) fn keys_in(
     row: &TenantRow,
     section: ConfigSection,
     name: &str,

@@ -50,7 +50,7 @@ const MAX_BACKOFF_MS: u64 = 20;
 /// How often a small change looks whether the import that it waits for has finished.
 const CLAIM_POLL: Duration = Duration::from_millis(50);
 
-pub(super) struct Numbers {
+pub(crate) struct Numbers {
     replica: Replica,
     tenants: Arc<Tenants>,
     /// Held by the small change whose turn it is on this node.
@@ -175,7 +175,7 @@ impl NumberApi<Context> for Numbers {
 }
 
 impl Numbers {
-    pub(super) fn new(control: &Control, imports: FileImports) -> Self {
+    pub(crate) fn new(control: &Control, imports: FileImports) -> Self {
         Self {
             replica: control.replica.clone(),
             tenants: Arc::clone(&control.tenants),

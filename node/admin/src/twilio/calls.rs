@@ -6,12 +6,14 @@ use axum::extract::RawQuery;
 use axum::http::StatusCode;
 use holdline_api::{CallBody, CallView, RedirectBody};
 use holdline_model::CallId;
-use holdline_model::program::Dialect;
+use holdline_model::program::{CallError, Dialect};
+use holdline_twiml::twilio::call_sid;
 use serde_json::Value;
 
 use super::error::{Code, TwilioError};
 use super::form::Form;
-use super::{Account, resource};
+use super::{Account, children, resource};
+use crate::call_error::CallRequestError;
 use crate::params::shortened;
 
 /// The events that a status callback can ask for.
@@ -38,7 +40,13 @@ pub(super) async fn show(
     RawQuery(query): RawQuery,
 ) -> Result<Json<Value>, TwilioError> {
     Form::new(query.as_deref(), &[])?.finish()?;
-    respond(&account, account.call()?).await
+    match account.child {
+        Some((call, number)) => {
+            let child = child(&account, call, number).await?;
+            Ok(Json(children::resource(&account, number, &child)))
+        }
+        None => respond(&account, account.call()?).await,
+    }
 }
 
 pub(super) async fn update(
@@ -46,8 +54,11 @@ pub(super) async fn update(
     RawQuery(query): RawQuery,
     body: Bytes,
 ) -> Result<Json<Value>, TwilioError> {
-    let call = account.call()?;
     let mut form = Form::new(query.as_deref(), &body)?;
+    if let Some((call, number)) = account.child {
+        return update_child(&account, call, number, &form).await;
+    }
+    let call = account.call()?;
     let read_status = |status: &str| match status {
         "completed" => Some(true),
         "canceled" => Some(false),
@@ -71,6 +82,29 @@ pub(super) async fn update(
     Ok(Json(resource::call(&account, &redirected.call)))
 }
 
+/// A child call cannot be changed, but ending one that has ended is no error.
+async fn update_child(
+    account: &Account,
+    call: CallId,
+    number: u8,
+    form: &Form,
+) -> Result<Json<Value>, TwilioError> {
+    let child = child(account, call, number).await?;
+    let is_hangup = form.0.len() == 1 && matches!(form.peek("Status"), "completed" | "canceled");
+    if is_hangup && child.ended_at.is_some() {
+        return Ok(Json(children::resource(account, number, &child)));
+    }
+    let detail = format!(
+        "a child call cannot be updated: redirect its parent {}, which hangs up the child call",
+        call_sid(call)
+    );
+    Err(CallRequestError::from(CallError::Conflict(detail)).into())
+}
+
+async fn child(account: &Account, call: CallId, number: u8) -> Result<CallView, TwilioError> {
+    account.children(call).await?.remove(&number).ok_or_else(TwilioError::not_found)
+}
+
 pub(super) async fn delete(_account: Account) -> TwilioError {
     let message = "a call's record cannot be deleted, because it is billed; to end the call, \
                    update it with Status=completed";
@@ -87,7 +121,8 @@ async fn respond(account: &Account, call: CallId) -> Result<Json<Value>, TwilioE
 
 fn call_body(mut form: Form) -> Result<CallBody, TwilioError> {
     let missing = |code, name| TwilioError::invalid(code, format!("{name} is required"));
-    let to = form.party("To", Code::InvalidTo)?.ok_or_else(|| missing(Code::NoTo, "To"))?;
+    let to = form.party_with_headers("To", Code::InvalidTo)?;
+    let (to, headers) = to.ok_or_else(|| missing(Code::NoTo, "To"))?;
     let from = form.party("From", Code::InvalidFrom)?;
     let from = from.ok_or_else(|| missing(Code::NoFrom, "From"))?;
     let RedirectBody { url, method, fallback_url, fallback_method, instructions, .. } =
@@ -111,8 +146,11 @@ fn call_body(mut form: Form) -> Result<CallBody, TwilioError> {
             .or_else(only_completed),
         status_callback,
         status_callback_method: form.text("StatusCallbackMethod")?,
+        // Twilio's `W` waits for a second.
+        send_digits: form.text("SendDigits")?.map(|digits| digits.replace('W', "ww")),
         timeout_s: form.number("Timeout")?,
         max_duration_s: form.number("TimeLimit")?,
+        headers,
         ..CallBody::default()
     };
     form.finish()?;

@@ -134,6 +134,7 @@ fn parameter(field: &'static str) -> (&'static str, Code) {
         "status_callback" => ("StatusCallback", Code::CallbackUrl),
         "status_callback_method" => ("StatusCallbackMethod", Code::Parameter),
         "status_callback_events" => ("StatusCallbackEvent", Code::CallbackEvent),
+        "send_digits" => ("SendDigits", Code::Parameter),
         "timeout_s" => ("Timeout", Code::Parameter),
         "max_duration_s" => ("TimeLimit", Code::Parameter),
         "cursor" => ("PageToken", Code::Parameter),

@@ -1,11 +1,14 @@
 //! The parameters of a request, from its form or its query.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use holdline_twiml::twilio::party;
+use holdline_twiml::twilio::party_with_headers;
 
 use super::error::{Code, TwilioError};
 use crate::params::shortened;
+
+type Headers = BTreeMap<String, String>;
 
 /// The parameters that have not been read yet.
 #[derive(Debug)]
@@ -64,11 +67,27 @@ impl Form {
 
     /// Takes a party, and returns it in the form of `/v1`.
     pub(super) fn party(&mut self, name: &str, code: Code) -> Result<Option<String>, TwilioError> {
-        let expected = "a number such as +4930555100, sip:USER@HOST or client:NAME@DOMAIN";
+        match self.party_with_headers(name, code)? {
+            Some((_, headers)) if !headers.is_empty() => {
+                Err(TwilioError::invalid(code, format!("{name} cannot have headers here")))
+            }
+            found => Ok(found.map(|(party, _)| party)),
+        }
+    }
+
+    /// Like [`Self::party`], and also returns the headers at the end of a SIP URI.
+    pub(super) fn party_with_headers(
+        &mut self,
+        name: &str,
+        code: Code,
+    ) -> Result<Option<(String, Headers)>, TwilioError> {
+        let expected = "a number such as +4930555100, sip:USER@HOST or client:NAME";
         // A plus sign that the client has not encoded arrives as a space.
         let plus = |text: &str| text.strip_prefix(' ').map(|digits| format!("+{digits}"));
         self.parsed(name, code, expected, |text| {
-            party(plus(text).as_deref().unwrap_or(text)).ok().map(|party| party.to_string())
+            let (party, headers) =
+                party_with_headers(plus(text).as_deref().unwrap_or(text)).ok()?;
+            Some((party.to_string(), headers.into_iter().collect()))
         })
     }
 

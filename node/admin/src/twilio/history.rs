@@ -38,7 +38,7 @@ enum Cursor {
 }
 
 impl HistoryQuery {
-    fn matches(&self, call: &CallView, started_at: Millis) -> bool {
+    pub(super) fn matches(&self, call: &CallView, started_at: Millis) -> bool {
         self.to.as_ref().is_none_or(|to| *to == call.called_party)
             && self.from.as_ref().is_none_or(|from| *from == call.calling_party)
             && self.status.is_none_or(|status| status == call.status)

@@ -6,10 +6,12 @@
 //! Invariant: a parameter is either honored or rejected by name, never ignored.
 
 mod calls;
+mod children;
 mod error;
 mod form;
 mod history;
 mod list;
+mod numbers;
 mod resource;
 
 use std::sync::Arc;
@@ -20,28 +22,35 @@ use axum::http::request::Parts;
 use axum::routing::get;
 use axum::{Json, Router};
 use holdline_api::Problem;
-use holdline_control::Control;
+use holdline_config::ConfigSection;
+use holdline_control::{Control, Tenants};
 use holdline_model::limit::Customer;
 use holdline_model::{CallId, Name};
 use holdline_replica::Replica;
 use holdline_switch::active_config::ActiveConfig;
-use holdline_twiml::twilio::{API_VERSION, account_sid, parse_call_sid};
+use holdline_twiml::twilio::{API_VERSION, account_sid, parse_call_sid, parse_child_sid};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 pub(crate) use self::error::convert_problems;
 use self::error::{Code, TwilioError};
-use crate::Caller;
 use crate::dispatch::Context;
+use crate::file_import::FileImports;
 use crate::resource::call::Calls;
 use crate::resource::call_control::CallControl;
+use crate::resource::config_resource::Resources;
+use crate::resource::number::Numbers;
 use crate::view::View;
+use crate::{AdminLimits, Caller};
 
 /// Returns the routes. A parameter must be a whole segment, so the last one includes `.json`.
-pub(crate) fn router(control: &Control) -> Router {
+pub(crate) fn router(control: &Control, limits: AdminLimits) -> Router {
     let handles = Handles {
         calls: Calls::new(control),
         call_control: CallControl::new(control),
+        numbers: Numbers::new(control, FileImports::new(limits.head_timeout)),
+        applications: Resources::new(control, ConfigSection::Application),
+        tenants: Arc::clone(&control.tenants),
         replica: control.replica.clone(),
         config: control.switch.config.clone(),
     };
@@ -50,12 +59,17 @@ pub(crate) fn router(control: &Control) -> Router {
         .route(&path(""), get(show_account))
         .route(&path("/Calls.json"), get(list::list).post(calls::create))
         .route(&path("/Calls/{call}"), get(calls::show).post(calls::update).delete(calls::delete))
+        .route(&path("/IncomingPhoneNumbers.json"), get(numbers::list))
+        .route(&path("/IncomingPhoneNumbers/{number}"), get(numbers::show).post(numbers::update))
         .with_state(Arc::new(handles))
 }
 
 struct Handles {
     calls: Calls,
     call_control: CallControl,
+    numbers: Numbers,
+    applications: Resources,
+    tenants: Arc<Tenants>,
     replica: Replica,
     config: watch::Receiver<Arc<ActiveConfig>>,
 }
@@ -66,6 +80,8 @@ struct Account {
     sid: String,
     /// The call in the path, if it has a valid one.
     call: Option<CallId>,
+    /// The parent and the number, if the path has a child call instead.
+    child: Option<(CallId, u8)>,
     context: Context,
     handles: Arc<Handles>,
 }
@@ -93,9 +109,10 @@ impl FromRequestParts<Arc<Handles>> for Account {
             return Err(TwilioError::new(StatusCode::FORBIDDEN, Code::Authentication, message));
         }
         let call = segment("call").and_then(parse_call_sid);
+        let child = segment("call").and_then(parse_child_sid);
         let view = View::new(&caller, &handles.config);
         let context = Context { caller, view, head: parts.clone() };
-        Ok(Self { tenant, sid, call, context, handles: Arc::clone(handles) })
+        Ok(Self { tenant, sid, call, child, context, handles: Arc::clone(handles) })
     }
 }
 
@@ -127,6 +144,9 @@ async fn show_account(account: Account) -> Result<Json<Value>, TwilioError> {
         "date_created": null,
         "date_updated": null,
         "uri": account.uri(""),
-        "subresource_uris": {"calls": account.uri("/Calls")},
+        "subresource_uris": {
+            "calls": account.uri("/Calls"),
+            "incoming_phone_numbers": account.uri("/IncomingPhoneNumbers"),
+        },
     })))
 }

@@ -88,7 +88,7 @@ pub enum SegmentForm {
 /// The documentation of a request's body, and the wording of its errors.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestBody {
-    pub(crate) is_json: bool,
+    pub(crate) media_type: &'static str,
     example: &'static str,
     description: Option<&'static str>,
     pub(crate) is_optional: bool,
@@ -101,7 +101,7 @@ impl RequestBody {
     #[must_use]
     pub const fn json(example: &'static str, next_step: &'static str) -> Self {
         Self {
-            is_json: true,
+            media_type: "application/json",
             example,
             description: None,
             is_optional: false,
@@ -113,7 +113,17 @@ impl RequestBody {
     /// A CSV file, which the handler receives as a stream.
     #[must_use]
     pub const fn csv(example: &'static str) -> Self {
-        Self { is_json: false, ..Self::json(example, "") }
+        Self { media_type: "text/csv", ..Self::json(example, "") }
+    }
+
+    /// A file that is not text, which the handler receives as a stream.
+    #[must_use]
+    pub const fn binary(example: &'static str) -> Self {
+        Self { media_type: "application/octet-stream", ..Self::json(example, "") }
+    }
+
+    pub(crate) fn is_json(&self) -> bool {
+        self.media_type == "application/json"
     }
 
     #[must_use]
@@ -249,7 +259,7 @@ impl Operation {
 
     #[must_use]
     pub fn has_json_body(&self) -> bool {
-        self.body.is_some_and(|(body, _)| body.is_json)
+        self.body.is_some_and(|(body, _)| body.is_json())
     }
 
     /// Builds a request from the values of the path's parameters and the pairs of the query.

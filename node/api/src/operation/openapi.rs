@@ -75,13 +75,12 @@ fn request_body(
     schema: BodySchema,
     components: &mut Components,
 ) -> request_body::RequestBody {
-    let media_type = if body.is_json { JSON } else { "text/csv" };
-    let example = if body.is_json { example(body.example) } else { body.example.into() };
+    let example = if body.is_json() { example(body.example) } else { body.example.into() };
     let content = ContentBuilder::new().schema(Some(schema(components))).example(Some(example));
     RequestBodyBuilder::new()
         .description(body.description)
         .required((!body.is_optional).then_some(Required::True))
-        .content(media_type, content.build())
+        .content(body.media_type, content.build())
         .build()
 }
 

@@ -670,7 +670,10 @@ impl CallEndView {
     pub fn is_script_failure(&self) -> bool {
         matches!(
             self.end_reason,
-            EndReason::ApplicationFailed | EndReason::NotConnected | EndReason::NotDialed
+            EndReason::ApplicationFailed
+                | EndReason::NoAudio
+                | EndReason::NotConnected
+                | EndReason::NotDialed
         )
     }
 }

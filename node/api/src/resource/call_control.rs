@@ -130,7 +130,8 @@ pub struct CallBody {
     pub fallback_method: Option<String>,
     /// The name of a configured application of the tenant.
     pub application: Option<String>,
-    /// The verbs: TwiML as a string, or a JSON array.
+    /// The verbs, such as `say`, `play`, `gather` and `dial`: TwiML as a string, or a JSON array
+    /// (docs/how-to/write-an-application.md). Its URLs must be absolute.
     pub instructions: Option<Value>,
     /// The URL that receives the call's events.
     pub status_callback: Option<String>,
@@ -138,6 +139,8 @@ pub struct CallBody {
     pub status_callback_method: Option<String>,
     /// The events to send, such as `answered` and `completed`; by default all.
     pub status_callback_events: Option<Vec<String>>,
+    /// Digits that `to` is sent after its answer and before the verbs run. `w` waits for half a second.
+    pub send_digits: Option<String>,
     /// How long `to` may ring.
     #[schema(minimum = 1, maximum = 600, default = 60)]
     pub timeout_s: Option<u64>,
@@ -168,7 +171,8 @@ pub struct RedirectBody {
     pub fallback_method: Option<String>,
     /// The name of a configured application of the tenant.
     pub application: Option<String>,
-    /// The verbs: TwiML as a string, or a JSON array.
+    /// The verbs, such as `say`, `play`, `gather` and `dial`: TwiML as a string, or a JSON array
+    /// (docs/how-to/write-an-application.md). Its URLs must be absolute.
     pub instructions: Option<Value>,
 }
 

@@ -50,15 +50,18 @@ pub struct ResourceView {
 }
 
 /// The keys of applications and webhooks that a tenant's own admin sees and sets.
-pub const SELF_SERVICE_KEYS: [&str; 11] = [
+pub const SELF_SERVICE_KEYS: [&str; 14] = [
     "name",
     "tenant",
     "url",
     "method",
     "dialect",
     "fallback_url",
+    "fallback_method",
     "fallback_to",
     "timeout_ms",
+    "status_callback",
+    "status_callback_method",
     "secret",
     "token",
     "events",

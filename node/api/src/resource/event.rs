@@ -93,6 +93,10 @@ pub struct EventDataView {
     #[serde(default, with = "as_text::optional")]
     #[schema(value_type = Option<schema::CallId>)]
     pub call_id: Option<CallId>,
+    /// Set in the status callbacks of a party that `dial` has dialed: its number within the call. The
+    /// status, the parties and the outcome are then its own.
+    #[view(tenant)]
+    pub child: Option<u8>,
     /// The call's status after the event.
     #[view(tenant)]
     pub status: Option<CallStatusName>,
@@ -205,6 +209,7 @@ impl EventDataView {
         let cause = end.map(|end| end.cause.as_deref().unwrap_or(reason_phrase(end.sip_status)));
         Self {
             call_id: Some(call.call),
+            child: call.child,
             status: Some(call.status.into()),
             direction: Some(call.origin.into()),
             from: Some(call.from.clone()),

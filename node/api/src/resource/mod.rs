@@ -23,6 +23,7 @@ mod member;
 mod node;
 mod number;
 mod privacy;
+mod prompt;
 mod protection;
 mod retention;
 mod route;
@@ -63,6 +64,7 @@ pub use member::*;
 pub use node::*;
 pub use number::*;
 pub use privacy::*;
+pub use prompt::*;
 pub use protection::*;
 pub use retention::*;
 pub use route::*;
@@ -110,6 +112,7 @@ pub fn operations() -> impl Iterator<Item = &'static Operation> {
         node::OPERATIONS,
         number::OPERATIONS,
         privacy::OPERATIONS,
+        prompt::OPERATIONS,
         protection::OPERATIONS,
         retention::OPERATIONS,
         route::OPERATIONS,

@@ -346,7 +346,7 @@ pub struct TrunkDetailView {
     #[view(tenant(only = [
         "name", "tenant", "role", "address", "transport", "proxy", "sources", "auth", "tech_prefix",
         "called_number", "probe", "register", "cps", "channels", "media", "srtp", "srtp_keying",
-        "dtmf", "late_offer", "codecs", "media_latching",
+        "dtmf", "late_offer", "codecs", "transcode", "media_latching",
     ]))]
     #[schema(value_type = Object)]
     pub config: toml::Table,

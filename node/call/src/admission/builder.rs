@@ -130,7 +130,12 @@ impl AdmissionBuilder<'_> {
         for target in admit.targets.iter_mut().filter(|target| target.to.is_none()) {
             target.to.clone_from(&to);
         }
-        admit.program = application::program(&self.env.routing, &admit, &screened).map(Box::new);
+        let details = || {
+            let rules = self.env.routing.inbound_rules(&caller.trunk, &caller.tenant);
+            application::details(&admit, &message, rules, self.verification)
+        };
+        admit.program =
+            application::program(&self.env.routing, &admit, &screened, details).map(Box::new);
         self.apply_rules(id, &mut admit, &message, &caller, &screened, reached.is_some());
         account::adapt_call(self.env, self.registrar, &mut admit, &message);
         let now = self.now;
@@ -278,7 +283,11 @@ impl AdmissionBuilder<'_> {
         let calling_user = calling_user(self.env, self.registrar, caller, invite.from().uri);
         let is_plain =
             screened.rejection.is_none() && calling_user.is_none() && screened.forwards.is_empty();
-        if routing.version() == 0 && !routing.has_rules() && is_plain {
+        if routing.version() == 0
+            && !routing.has_rules()
+            && !routing.has_announcements()
+            && is_plain
+        {
             return;
         }
         let origin = caller.origin(self.now, self.env, &admit.demand.caller, self.verification);
@@ -342,6 +351,7 @@ impl AdmissionBuilder<'_> {
             calling_user,
             number: terms::number(screened, charges),
             trunks: terms::trunks(routing, admit),
+            sounds: None,
         }));
     }
 

@@ -430,6 +430,7 @@ impl Router<'_> {
             demand: admit.demand,
             order: None,
             fallback: None,
+            is_at_tenant: false,
         };
         let dial = Dial {
             side: Side::Callee,

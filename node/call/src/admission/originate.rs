@@ -9,16 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_model::program::{
-    CallError, Destination, Dialect, Instructions, MAX_METADATA_BYTES, NewCall, Origin, Program,
+    CallError, Destination, Dialect, Instructions, NewCall, Origin, Program, check_headers,
 };
 use holdline_model::{
-    Admit, CallId, CallTerms, Cause, EndReason, Flow, Millis, Name, Script, SlotId, Target,
+    Admit, CallId, CallTerms, EndReason, Flow, Millis, Name, Script, SlotId, Target,
 };
 use holdline_routing::{Routing, ScreenedCall};
 use holdline_sip::message::Message;
 
 use super::messages::synthetic_invite;
-use super::programmed::not_routed;
+use super::programmed::{invalid_headers, not_routed};
 use super::{CallNumbers, Caller, Destinations, IdentifiedCall, NamedDialogs, Router};
 use crate::loopback;
 
@@ -64,7 +64,7 @@ impl Router<'_> {
         local: SocketAddr,
         call: &NewCall,
     ) -> Result<(Admit, Message), CallError> {
-        check_headers(&call.headers).map_err(CallError::Unroutable)?;
+        check_headers(&call.headers).map_err(invalid_headers)?;
         let flow = Flow::udp(local, local);
         let from = self.parties().caller_id(now, &call.tenant, flow, &call.from)?;
         let program = Program {
@@ -73,9 +73,10 @@ impl Router<'_> {
             dialect: call.dialect,
             from: call.from.to_string(),
             to: call.to.to_string(),
+            caller: None,
             metadata: call.metadata.clone(),
             callback: call.callback.clone(),
-            script: Script::new(call.instructions.clone()),
+            script: Script::new(call.instructions.clone()).after_digits(&call.send_digits),
         };
         let placement = Placement {
             flow,
@@ -108,6 +109,7 @@ impl Router<'_> {
             dialect: Dialect::default(),
             from: order.from.clone(),
             to: order.to.clone().unwrap_or_else(|| loopback::target(order.local).uri),
+            caller: None,
             metadata: BTreeMap::new(),
             callback: None,
             script: Script::new(Instructions::Verbs(Vec::new())),
@@ -180,23 +182,4 @@ impl Router<'_> {
         admit.program = Some(Box::new(program));
         Ok((admit, invite))
     }
-}
-
-/// Accepts only extension headers, so that a request cannot assert an identity or alter a dialog.
-fn check_headers(headers: &[(String, String)]) -> Result<(), Cause> {
-    let is_valid = |(name, value): &(String, String)| {
-        let rest = name.strip_prefix(['X', 'x']).and_then(|rest| rest.strip_prefix('-'));
-        let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        rest.is_some_and(|rest| !rest.is_empty() && rest.bytes().all(is_token))
-            && !value.contains(char::is_control)
-    };
-    let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
-    let text = if bytes > MAX_METADATA_BYTES {
-        format!("the headers have more than {MAX_METADATA_BYTES} bytes")
-    } else if headers.iter().all(is_valid) {
-        return Ok(());
-    } else {
-        "a header's name must start with X-, and its value must have no control characters".into()
-    };
-    Err(EndReason::InvalidApiRequest.cause_with(400, text))
 }

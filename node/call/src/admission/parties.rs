@@ -36,10 +36,12 @@ impl Parties<'_> {
         let registrar = self.registrar;
         let unknown =
             |text: &str| CallError::Unroutable(EndReason::UnknownUser.cause_with(404, text));
+        let no_user = || unknown("the tenant has no such user");
         let is_reached = |other: &Name| other == tenant;
         let uri = match to {
             Destination::Number(number) => self.at_ours(flow, number),
             Destination::User(aor) => format!("sip:{aor}"),
+            Destination::Client(name) => self.client(tenant, name).ok_or_else(no_user)?,
             Destination::Sip(uri) => uri.clone(),
         };
         // A user that may not be reached is treated as unknown, which hides whether it exists.
@@ -47,10 +49,11 @@ impl Parties<'_> {
         if user.as_ref().is_some_and(is_reached) {
             return Ok((uri, None));
         }
-        let no_user = || unknown("the tenant has no such user");
         let parsed = match to {
             Destination::Number(_) if user.is_none() => return Ok((uri, None)),
-            Destination::Number(_) | Destination::User(_) => return Err(no_user()),
+            Destination::Number(_) | Destination::User(_) | Destination::Client(_) => {
+                return Err(no_user());
+            }
             Destination::Sip(_) => Uri::parse(&uri).map_err(|_| unknown("the URI is invalid"))?,
         };
         // Parameters such as `rn` and `maddr` could change where the call goes.
@@ -69,6 +72,24 @@ impl Parties<'_> {
         }
     }
 
+    /// Returns the URI of the tenant's user with this name, in the first domain that has one.
+    fn client(&self, tenant: &Name, name: &str) -> Option<String> {
+        let domains = self.env.routing.domains_for(tenant, self.registrar.document_domains());
+        let mut uris = domains.map(|domain| format!("sip:{name}@{domain}"));
+        uris.find(|uri| self.registrar.tenant_of(uri).as_ref() == Some(tenant))
+    }
+
+    /// Returns whether a target is one of the tenant's own users or customer trunks.
+    pub(super) fn is_at(&self, tenant: &Name, target: &Target) -> bool {
+        match &target.user {
+            Some(user) => self.registrar.tenant_of(&format!("sip:{user}")).as_ref() == Some(tenant),
+            None => {
+                let trunk = self.env.routing.trunk(&target.trunk);
+                trunk.is_some_and(|trunk| trunk.is_customer_of(tenant))
+            }
+        }
+    }
+
     /// Returns the URI of a caller ID after screening. The tenant must own it.
     pub(super) fn caller_id(
         &self,
@@ -80,6 +101,9 @@ impl Parties<'_> {
         let uri = match from {
             Destination::Number(number) => self.at_ours(flow, number),
             Destination::User(aor) => format!("sip:{aor}"),
+            Destination::Client(name) => {
+                self.client(tenant, name).ok_or_else(|| not_owned(tenant, &from.to_string()))?
+            }
             Destination::Sip(uri) if self.registrar.tenant_of(uri).is_none() && is_number(uri) => {
                 self.at_ours(flow, &Routing::number(uri))
             }

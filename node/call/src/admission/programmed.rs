@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use holdline_leg::header_policy::is_named;
-use holdline_model::program::{CallError, Destination, Verb};
+use holdline_model::program::{CallError, Destination, DialedParty, Verb, check_headers};
 use holdline_model::{
     Admit, CallId, CallRecord, Cause, Dial, EndReason, Epoch, Flow, LegId, Millis, Name, Phase,
     Side, Step, Target, Transfer, TransferKind,
@@ -33,6 +33,8 @@ pub(crate) struct PartyOrder<'a> {
     /// The end that the party is to take.
     pub(crate) side: Side,
     pub(crate) to: &'a Destination,
+    /// Added to its INVITE.
+    pub(crate) headers: &'a [(String, String)],
     /// By default, an API call presents its `from`, and any other call the party that stays.
     pub(crate) caller_id: Option<&'a str>,
     /// How long the party may ring.
@@ -71,7 +73,8 @@ impl Router<'_> {
         record: &CallRecord,
         order: PartyOrder<'_>,
     ) -> Result<Dial, CallError> {
-        let PartyOrder { tenant, kind, side, to, caller_id, timeout } = order;
+        let PartyOrder { tenant, kind, side, to, headers, caller_id, timeout } = order;
+        check_headers(headers).map_err(invalid_headers)?;
         let parties = self.parties();
         // The call may have had to leave its first address.
         let near = self.env.addresses.current(&self.env.listeners, record.admission.flow);
@@ -89,13 +92,22 @@ impl Router<'_> {
         };
 
         let is_stored = record.phase == Phase::Inviting && record.leg(LegId::Inbound).is_some();
-        let (invite, (added, removed)) = if is_stored {
+        let (invite, (mut added, mut removed)) = if is_stored {
             self.stored_invite(now, record, identity.is_relayed)?
         } else {
             let privacy = identity.is_private.then(|| ("Privacy".to_owned(), "id".to_owned()));
             let request = synthetic_invite(flow, &identity.calling, &uri, privacy.as_slice(), None);
-            (request.map_err(not_routed)?.message, Default::default())
+            (request.map_err(not_routed)?.message, HeaderEdits::default())
         };
+        // These replace the caller's own headers, but not those that a rule has set.
+        let ruled = added.clone();
+        for (name, value) in headers {
+            let mut ruled = ruled.iter().filter_map(|field| field.split_once(": "));
+            if !ruled.any(|(other, _)| is_named(other, name)) {
+                added.push(format!("{name}: {value}"));
+                removed.extend(is_stored.then(|| name.clone()));
+            }
+        }
         // A carrier accepts a foreign caller ID on the strength of the Diversion. At a phone, it would
         // select a mailbox.
         let edits = |target: &Target| {
@@ -118,8 +130,10 @@ impl Router<'_> {
             from: &identity.from,
             is_signed_by_caller: is_stored && identity.is_relayed,
         };
-        let (dial, charge) =
+        let (dial, mut charge) =
             self.plan_for(now, record, &payer, order, &edits).map_err(not_routed)?;
+        charge.is_at_tenant =
+            dial.targets.iter().all(|target| self.parties().is_at(tenant, target));
         Ok(Dial {
             side,
             invite: if is_stored { bytes::Bytes::new() } else { dial.invite },
@@ -216,13 +230,14 @@ impl Router<'_> {
         let dials = verbs
             .iter()
             .filter_map(|verb| if let Verb::Dial(verb) = verb { Some(verb) } else { None });
-        let parties = dials.flat_map(|dial| dial.parties.iter().map(move |to| (dial, to)));
-        for (dial, to) in parties.take(MAX_CHECKED) {
+        let parties = dials.flat_map(|dial| dial.parties.iter().map(move |party| (dial, party)));
+        for (dial, DialedParty { to, headers, .. }) in parties.take(MAX_CHECKED) {
             let order = PartyOrder {
                 tenant: &admit.tenant,
                 kind: TransferKind::Dial,
                 side: Side::Caller,
                 to,
+                headers,
                 caller_id: dial.caller_id.as_deref(),
                 timeout: dial.timeout,
             };
@@ -237,6 +252,10 @@ impl Router<'_> {
         }
         Ok(())
     }
+}
+
+pub(super) fn invalid_headers(text: String) -> CallError {
+    CallError::Unroutable(EndReason::InvalidApiRequest.cause_with(400, text))
 }
 
 /// Converts the cause for which routing rejects a party. A 500 is this node's own failure.

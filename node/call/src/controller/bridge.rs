@@ -13,12 +13,13 @@ use holdline_leg::reply::status_of;
 use holdline_leg::{InviteResponse, RequestKind, Served};
 use holdline_model::{
     Accepted, CallChange, CallRecord, CalleeAnswer, Early, LegId, LegState, Millis, Phase,
-    ReliableProvisional, Relocation, Step, limits, mutant,
+    ReliableProvisional, Relocation, Step, Target, limits, mutant,
 };
 use holdline_sip::message::{HeaderName, Message, Method, ParseError, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
 use super::dialer::is_superseded;
+use super::own_response;
 use super::scope::{CallEvent, Scope, caller_tag, is_bridging};
 use crate::{DropReason, session_timer};
 
@@ -70,14 +71,15 @@ impl Bridge {
         if let Some(answer) = &record.answer {
             self.is_resumed = true;
             let success = Message::parse(answer.response.clone())?;
-            if let Some(response) = compose(cx, record.attempt, &success) {
+            if let Some(response) = compose(cx, answering_target(record), &success) {
                 cx.leg(CALLER).resume_response(Served::Invite, response, answer.at, resend_at);
             }
         } else if cx.is_finished() {
             send_failure(cx, Some(resend_at));
-        } else if record
-            .pending()
-            .any(|attempt| record.early_of(attempt).is_some_and(|early| !early.response.is_empty()))
+        } else if record.own_early_dialog().is_some()
+            || record.pending().any(|attempt| {
+                record.early_of(attempt).is_some_and(|early| !early.response.is_empty())
+            })
         {
             self.early_again_at = Some(resend_at).filter(|_| !record.is_given_up());
         }
@@ -189,7 +191,7 @@ impl Bridge {
     /// Relays the committed 2xx, and retransmits it until the ACK arrives.
     pub(super) fn on_answer(&mut self, cx: &mut Scope<'_>, success: &Message) {
         self.forget_ringing();
-        relay_to_caller(cx, cx.record.attempt, success);
+        relay_to_caller(cx, answering_target(cx.record), success);
     }
 
     /// Notes an in-dialog request, or a response to one. A PRACK refers to a provisional response, so
@@ -214,7 +216,8 @@ impl Bridge {
         }
         // Safe to commit lazily: a new owner retransmits the 2xx and receives another ACK.
         self.mark_acked(cx);
-        None
+        // If the switch has answered, its audio waits for this commit.
+        self.lazy_change(cx.record).filter(|_| cx.record.vacant_end().is_some())
     }
 
     /// Records that the caller has the 2xx, as shown by its ACK or by a later message.
@@ -255,10 +258,14 @@ impl Bridge {
         }
     }
 
-    /// Relays the committed provisional responses of all targets again.
-    fn relay_early_again(&mut self, cx: &mut Scope<'_>) {
+    /// Sends the committed provisional responses of all targets again, or our own.
+    pub(super) fn relay_early_again(&mut self, cx: &mut Scope<'_>) {
         let record = cx.record;
         self.early_again_at = None;
+        if let Some(own) = own_response::early(record) {
+            relay_to_caller(cx, Target::SWITCH, &own);
+            self.early_again_at = own_response::resend_at(cx);
+        }
         for attempt in record.pending().filter(|_| !record.is_given_up()) {
             let early =
                 record.early_of(attempt).map(|early| Message::parse(early.response.clone()));
@@ -267,6 +274,11 @@ impl Bridge {
             }
         }
     }
+}
+
+/// Returns the target whose 2xx the caller is sent.
+fn answering_target(record: &CallRecord) -> u16 {
+    record.opposite(CALLER).map_or(Target::SWITCH, |_| record.attempt)
 }
 
 /// Returns whether the record's INVITE is the caller's, and may still need a response from us.

@@ -1,7 +1,7 @@
 //! Renews the reservations of a call, and ends the call when its tenant's money has run out.
 //!
 //! Apply decides how much a call may reserve. The paid time is in the record, so a successor enforces
-//! it too.
+//! it too. A renewal is also due when the caller may have to be warned, which apply decides as well.
 
 use holdline_model::balance::{PAYMENT_REQUIRED, Reservation};
 use holdline_model::limit::LimitReason;
@@ -27,8 +27,9 @@ pub(super) struct Budget {
 
 impl Budget {
     pub(super) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
-        self.verify_by
-            .or_else(|| record.reservations().iter().filter_map(Reservation::due_at).min())
+        let warn_at = record.balance_warning().and_then(|warning| warning.due_at);
+        let renewals = record.reservations().iter().filter_map(Reservation::due_at);
+        self.verify_by.or_else(|| renewals.chain(warn_at).min())
     }
 
     /// Proposes a renewal or the end if one is due. Returns `false` if there is nothing to do.

@@ -23,7 +23,7 @@ use holdline_model::{
     mutant,
 };
 use holdline_routing::{Routing, TrunkRole};
-use holdline_sdp::{SdpError, may_reoffer};
+use holdline_sdp::SdpError;
 use holdline_sip::message::{Message, Method};
 use serde::{Deserialize, Serialize};
 
@@ -291,9 +291,10 @@ impl Dialer {
             return;
         }
         // The last round waits for Timer B, because no other target could take the call.
-        let has_next =
-            usize::from(record.round().end) < record.targets.len() || fallback::is_left(record);
         let leg = LegId::Outbound(attempt);
+        let has_next = usize::from(record.round().end) < record.targets.len()
+            || fallback::is_left(record)
+            || !spare_targets(cx, attempt, None).is_empty();
         let mut silent_at = None;
         let is_resumed = record.early_of(attempt).is_some() || cx.view(leg).is_cut();
         // The target may be ringing, and its responses lost with a silent node. It is then neither blamed
@@ -703,14 +704,8 @@ impl Dialer {
         let silent =
             self.branches.iter_mut().find(|branch| branch.deadline().is_some_and(|at| at <= now));
         match (record.cancel, record.best.as_deref(), silent) {
-            _ if record.is_unroutable() => {
-                let (cause, reason) = rejection_of(record);
-                let call = RejectedCall::of_record(record, reason, cause.status);
-                cx.out.event(Event::CallRejected(Box::new(RejectedCall { has_cdr: true, ..call })));
-                let flow = record.admission.flow;
-                cx.out.event(Event::RequestRejected { reason, method: "INVITE", flow });
-                fail(cx, Fail::new(0, HangupBy::Switch, cause), None);
-            }
+            _ if record.announcement().is_some() => return false,
+            _ if record.is_unroutable() => reject(cx),
             (Some(cause), ..) if is_over || self.release_at.is_some() => {
                 fail(cx, canceled(cause, record.attempt), None)
             }
@@ -981,7 +976,8 @@ pub(super) fn skip_forward(
 
 /// Returns what to propose after a limit has rejected a change for its first target: the same for the
 /// targets after it, if there are any.
-pub(super) fn skip_full_target(record: &CallRecord, rejected: CallChange) -> Option<CallChange> {
+pub(super) fn skip_full_target(cx: &Scope<'_>, rejected: CallChange) -> Option<CallChange> {
+    let record = cx.record;
     if let CallChange::Attempt(full) = rejected {
         // The rejected change did not add its new targets, so the index stays the same.
         let index =
@@ -992,6 +988,11 @@ pub(super) fn skip_full_target(record: &CallRecord, rejected: CallChange) -> Opt
         party.targets =
             party.targets.into_iter().skip(1).skip_while(|target| target.parallel).collect();
         (!party.targets.is_empty()).then_some(CallChange::Dial(party))
+    } else if let CallChange::BranchFailed(mut failed) = rejected {
+        let full = failed.retry.take()?;
+        failed.retry = spare_targets(cx, failed.attempt, Some(&full)).into_iter().next();
+        let has_others = record.pending().any(|other| other != failed.attempt);
+        (has_others || failed.retry.is_some()).then_some(CallChange::BranchFailed(failed))
     } else {
         None
     }
@@ -1016,7 +1017,7 @@ fn retry(cx: &Scope<'_>, attempt: u16, failure: &Message) -> Option<Target> {
     let target = view.target.filter(|_| targets.len() < limits::MAX_TARGETS)?;
     if BAD_OFFER.contains(&status_of(failure)) {
         let again = || Target { is_reoffered: true, parallel: false, ..target.clone() };
-        return may_reoffer(cx.record, view.id).then(again);
+        return cx.planner(cx.record)?.may_reoffer(attempt).then(again);
     }
     let fields = if failure.status() == Some(422) {
         session_timer::longer(target, failure)?
@@ -1048,6 +1049,12 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
     let trigger = Some(trigger);
     let BranchFailure { attempt, status, .. } = failure;
     let earlier = record.best.as_deref().filter(|best| rank(best) <= rank(&failure));
+    if let Some(spare) = next_spare(cx, &failure, received) {
+        // As in serial failover, only a device's failure can be the outcome.
+        let best = (spare.user.is_some() && earlier.is_none() && status < 600).then_some(failure);
+        let change = BranchFailed { attempt, best, retry: Some(spare), cancels: false };
+        return cx.propose(CallChange::BranchFailed(Box::new(change)), trigger);
+    }
     if record.pending().any(|other| other != attempt) {
         // A 6xx speaks for all devices of one party, but not for the other parties of a `Dial`.
         let is_partial = status >= 600 && record.has_rival_party(attempt);
@@ -1098,6 +1105,44 @@ fn branch_failed(cx: &mut Scope<'_>, failure: BranchFailure, trigger: CallEvent)
         None => failed_with(cx, best),
     };
     fail(cx, outcome, trigger);
+}
+
+/// Returns the targets to which the party of a simultaneous `Dial` can fail over from the target at
+/// `attempt`, or those that follow `skipped`.
+fn spare_targets(cx: &Scope<'_>, attempt: u16, skipped: Option<&Target>) -> Vec<Target> {
+    let record = cx.record;
+    let party = record.charged_party(LegId::Outbound(attempt));
+    let Some(party) = party.filter(|_| record.spare_targets() > 0) else { return Vec::new() };
+    // The targets that already ring have the caller's own SDP, so the relay cannot start now.
+    let is_usable = |target: &&Target| {
+        record.media.is_some() || cx.env.media.is_none() || {
+            let mut next = record.clone();
+            let leg = LegId::Outbound(u16::try_from(next.targets.len()).unwrap_or(u16::MAX));
+            next.targets.push((*target).clone());
+            cx.planner(&next).is_none_or(|planner| !planner.is_needed_by_any([leg].into_iter()))
+        }
+    };
+    let spare = skipped.map_or(party.spare.as_slice(), |target| party.spare_after(target));
+    spare.iter().filter(is_usable).cloned().collect()
+}
+
+/// Returns the spare target that takes the place of the last pending target of its party.
+fn next_spare(cx: &Scope<'_>, failure: &BranchFailure, received: Option<u16>) -> Option<Target> {
+    let record = cx.record;
+    let failed = record.target(LegId::Outbound(failure.attempt))?;
+    let is_sibling = |other: u16| {
+        other != failure.attempt
+            && record.target(LegId::Outbound(other)).is_some_and(|to| to.party == failed.party)
+    };
+    if record.is_given_up() || record.pending().any(is_sibling) {
+        return None;
+    }
+    let spare = spare_targets(cx, failure.attempt, None);
+    let is_to_user = failed.trunk.as_str() == Target::USERS;
+    let reached = [device_reached(record, failure)];
+    let next = spare.get(next_target(cx, failed, &spare, received, is_to_user, &reached)?)?;
+    let leaves_user = failed.user.is_some() && next.user != failed.user;
+    (!leaves_user || is_unavailable(cx, failure)).then(|| next.clone())
 }
 
 /// Returns whether a failure shows that its target is out of service, and not that the callee is busy
@@ -1160,21 +1205,35 @@ fn device_reached(record: &CallRecord, failure: &BranchFailure) -> Option<Device
     device_of(record.targets.get(usize::from(failure.attempt))?).filter(|_| !is_flow_failure)
 }
 
-/// Returns the index of the round to try after a failure, if any.
-///
-/// Trunks fail over only on `failover_statuses`, but a user's bindings are all tried (section 16.7).
-/// `received` is the target's own status, or `None` if it timed out. The other flows of the `reached`
-/// devices are skipped (RFC 5626 section 7).
+/// Returns the index of the round to try after a failure, if any. See [`next_target`].
 fn next_round(
     cx: &Scope<'_>,
     received: Option<u16>,
     is_to_user: bool,
     reached: &[Option<Device>],
 ) -> Option<u16> {
+    let record = cx.record;
+    let index = usize::from(record.round().end);
+    let failed = record.targets.get(usize::from(record.attempt))?;
+    let later = record.targets.get(index..)?;
+    u16::try_from(index + next_target(cx, failed, later, received, is_to_user, reached)?).ok()
+}
+
+/// Returns the position among the `later` targets of the one to try after a failure, if any.
+///
+/// Trunks fail over only on `failover_statuses`, but a user's bindings are all tried (section 16.7).
+/// `received` is the target's own status, or `None` if it timed out. The other flows of the `reached`
+/// devices are skipped (RFC 5626 section 7).
+fn next_target(
+    cx: &Scope<'_>,
+    failed: &Target,
+    later: &[Target],
+    received: Option<u16>,
+    is_to_user: bool,
+    reached: &[Option<Device>],
+) -> Option<usize> {
     let targets = &cx.record.targets;
-    let index = usize::from(cx.record.round().end);
-    let failed = targets.get(usize::from(cx.record.attempt))?;
-    let next = targets.get(index)?;
+    let next = later.first()?;
     // The contacts of a 3xx are also tried in turn (section 8.1.3.4). A redirect that preceded the
     // admission of this call does not count.
     let is_contact = next.redirects > targets.first()?.redirects;
@@ -1196,8 +1255,7 @@ fn next_round(
             && (target.user != failed.user
                 || device_of(target).is_none_or(|device| !reached.contains(&Some(device))))
     };
-    let later = targets.iter().enumerate().skip(index).find(|(_, target)| is_worth_trying(target));
-    u16::try_from(later?.0).ok()
+    later.iter().position(is_worth_trying)
 }
 
 /// Returns whether `udp` is the fallback for an INVITE that was tried over TCP because of its size.
@@ -1225,6 +1283,17 @@ pub(crate) fn is_superseded(record: &CallRecord) -> bool {
     end.is_some_and(|end| end.by == HangupBy::Switch && (300..=302).contains(&end.cause.status))
 }
 
+/// Proposes the end of a call that was admitted without targets.
+pub(super) fn reject(cx: &mut Scope<'_>) {
+    let record = cx.record;
+    let (cause, reason) = rejection_of(record);
+    let call = RejectedCall::of_record(record, reason, cause.status);
+    cx.out.event(Event::CallRejected(Box::new(RejectedCall { has_cdr: true, ..call })));
+    let flow = record.admission.flow;
+    cx.out.event(Event::RequestRejected { reason, method: "INVITE", flow });
+    fail(cx, Fail::new(0, HangupBy::Switch, cause), None);
+}
+
 /// Returns why a call was admitted without targets.
 pub(crate) fn rejection_of(record: &CallRecord) -> (Cause, RejectReason) {
     let no_route = [EndReason::NoRate, EndReason::NumberUnassigned, EndReason::NumberLoop];
@@ -1232,6 +1301,12 @@ pub(crate) fn rejection_of(record: &CallRecord) -> (Cause, RejectReason) {
         Some(cause) if cause.reason == EndReason::HeadersTooLarge => (cause, RejectReason::TooLong),
         Some(cause) if no_route.contains(&cause.reason) => (cause, RejectReason::NoRoute),
         Some(cause) if cause.reason == EndReason::Unpriced => (cause, RejectReason::Unpriced),
+        Some(cause) if cause.reason == EndReason::BalanceExhausted => {
+            (cause, RejectReason::NoBalance)
+        }
+        Some(cause) if cause.reason == EndReason::DailyLimitReached => {
+            (cause, RejectReason::DailyLimit)
+        }
         Some(cause) if cause.reason == EndReason::Unprofitable => {
             (cause, RejectReason::Unprofitable)
         }

@@ -6,11 +6,13 @@ use holdline_leg::{LegEvent, RequestKind, Served};
 use holdline_model::{
     CallChange, CallRecord, CancelCause, Cause, CdrId, Dial, Disposition, EndReason, Flow,
     HangupBy, LegId, LegRecord, LegState, Millis, OfferAnswered, Phase, Relocated, Relocation,
-    ScriptChange, Side, Step, TransferKind, mutant,
+    ScriptChange, Side, Step, Target, TransferKind, mutant,
 };
 use holdline_sip::message::{Message, Method, ParseError, ReceivedRequest};
 use serde::{Deserialize, Serialize};
 
+use super::announcement;
+use super::answer::{self, Answerer};
 use super::bridge::{self, Bridge};
 use super::budget::Budget;
 use super::copies;
@@ -28,6 +30,7 @@ use super::relocation;
 use super::relocator::{self, Relocator};
 use super::scope::{CallEvent, CallLeg, NO_DIALOG, OVERLAPPING, Proposal, Scope, is_bridging};
 use super::script::{self, Interpreter};
+use super::script_audio;
 use super::transfer::{self, Transfers};
 use super::vacancy;
 use crate::environment::Environment;
@@ -39,6 +42,7 @@ pub(super) struct Handlers {
     pub(super) dialer: Dialer,
     pub(super) bridge: Bridge,
     pub(super) liveness: Liveness,
+    answerer: Answerer,
     join: Join,
     pub(super) relocator: Relocator,
     pub(super) relay: Relay,
@@ -46,7 +50,7 @@ pub(super) struct Handlers {
     hangup: Hangup,
     budget: Budget,
     transfers: Transfers,
-    script: Interpreter,
+    pub(super) script: Interpreter,
     orders: Orders,
     /// The call may have changed its owner before it was confirmed.
     has_moved_in_setup: bool,
@@ -180,6 +184,7 @@ impl Handlers {
         let record = cx.record;
         *self = Self::inherited(record);
         self.taken_over(cx.env, cx.now, has_dead_leg(cx));
+        self.script.recover(record, cx.now);
         if !record.invite.is_empty() {
             let message = Message::parse(record.invite.clone())?;
             if record.pending().next().is_some() {
@@ -342,8 +347,14 @@ impl Handlers {
             Method::Ack | Method::Cancel | Method::Register | Method::Publish => {
                 RejectReason::Method.with(ErrorResponse::NotAllowed)
             }
+            Method::Info if cx.record.screened() == Some(leg) => {
+                return self.forward(cx, leg, request);
+            }
             // It is not yet known whether this leg will be an end of the call.
             _ if !is_end || state == Some(LegState::Joining) => OVERLAPPING,
+            Method::Prack if answer::acked_by(cx.record, leg, &request.message).is_some() => {
+                return cx.push(CallEvent::Request(leg, request));
+            }
             Method::Prack => return relay::on_prack(cx, leg, request),
             Method::Refer => {
                 let relayed = transfer::on_refer(cx, &mut self.relay, leg, request);
@@ -362,6 +373,7 @@ impl Handlers {
     /// Relays a request to the other end, queues it behind a commit, or rejects it.
     fn forward(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
         if vacancy::is_ours(cx.record, leg, &request.message)
+            || script_audio::info_digit(cx.record, leg, &request.message).is_some()
             || media::needed(cx, leg, &request.message).is_some()
         {
             cx.push(CallEvent::Request(leg, request));
@@ -588,8 +600,7 @@ impl Handlers {
             }
             CallEvent::Notified(leg, cseq, status) => transfer::on_notified(cx, leg, cseq, status),
             CallEvent::Link(request) => self.transfers.on_link(cx, &self.bridge, request),
-            CallEvent::MediaTimedOut
-                if cx.record.answer.is_none() || cx.record.vacant_end().is_some() => {}
+            CallEvent::MediaTimedOut if cx.record.answer.is_none() || !cx.record.needs_audio() => {}
             CallEvent::MediaTimedOut => {
                 let cause = EndReason::MediaTimeout.cause(408);
                 hangup::end(cx, &mut self.liveness, HangupBy::Timer, cause, Some(event));
@@ -615,7 +626,7 @@ impl Handlers {
         let order = orders::transfer_order(&change);
         let forward = if let CallChange::Dial(party) = &change { party.fallback() } else { None };
         let cancels = matches!(&change, CallChange::Attempt(attempt) if attempt.cancels);
-        let next = dialer::skip_full_target(cx.record, change);
+        let next = dialer::skip_full_target(cx, change);
         if let Some(trigger) = rejected.trigger.as_ref().filter(|_| next.is_none()) {
             if let Some(forward) = forward {
                 return dialer::skip_forward(cx, forward, cause, trigger.clone());
@@ -663,13 +674,23 @@ impl Handlers {
                     .for_each(|leg| vacate(cx, leg));
                 self.release_legs(cx, commit);
             }
-            ScriptChange::Fetched(_) | ScriptChange::Resumed => {}
+            ScriptChange::Heard { .. }
+            | ScriptChange::Pressed { .. }
+            | ScriptChange::AudioFailed(_)
+            | ScriptChange::Fetched(_)
+            | ScriptChange::Resumed => {}
         }
     }
 
     fn work_on_request(&mut self, cx: &mut Scope<'_>, leg: LegId, request: ReceivedRequest) {
         let message = &request.message;
         let record = cx.record;
+        if let Some(change) = script_audio::info_digit(record, leg, message) {
+            return match cx.may_change(leg) {
+                true => cx.propose(change, Some(CallEvent::Request(leg, request))),
+                false => self.relay.reject(cx, leg, &request, super::scope::TOO_MANY),
+            };
+        }
         if vacancy::is_ours(record, leg, message) {
             if let Err(rejection) = vacancy::on_request(cx, leg, &request) {
                 self.relay.reject(cx, leg, &request, rejection);
@@ -689,6 +710,9 @@ impl Handlers {
                 return bye.into_iter().for_each(|bye| hangup::on_request(cx, leg, bye));
             }
             (Method::Cancel, _) => return hangup::on_request(cx, leg, request),
+            (Method::Prack, _) if answer::acked_by(record, leg, message).is_some() => {
+                return answer::on_prack(cx, request);
+            }
             (Method::Prack, _) => return relay::on_prack(cx, leg, request),
             (Method::Ack, true) => self.bridge.ack_to_commit(cx, message),
             (Method::Ack, false) => reinvite::ack_to_commit(cx, leg, message),
@@ -743,7 +767,10 @@ impl Handlers {
     /// the ACK waits until the answer is committed.
     fn may_ack(&self, cx: &Scope<'_>, id: LegId) -> bool {
         let Some(leg) = cx.record.leg(id).filter(|_| id != LegId::Inbound) else { return false };
-        let needs_answer = leg.state == LegState::Joining && leg.sdp.local.is_empty();
+        // A party that is screened has had the relay's offer.
+        let needs_answer = leg.state == LegState::Joining
+            && leg.sdp.local.is_empty()
+            && cx.record.screened() != Some(id);
         !needs_answer && !self.bridge.is_late_offer(cx.record)
     }
 
@@ -792,18 +819,21 @@ impl Handlers {
             (CallChange::Early(early), Some(CallEvent::Response(.., message))) => {
                 bridge::relay_to_caller(cx, early.attempt, &message);
             }
-            (CallChange::Answer(_) | CallChange::Accepted(_), trigger) => {
-                if let (CallChange::Answer(_), Some(CallEvent::Response(.., message))) =
-                    (change, trigger)
-                {
-                    self.bridge.on_answer(cx, &message);
-                }
-                let leg = LegId::Outbound(record.attempt);
-                if self.may_ack(cx, leg) {
-                    dialer::ack(cx, leg, None);
-                }
-                self.dialer.stop(cx);
+            (CallChange::Early(early), None) if early.attempt == Target::SWITCH => {
+                self.bridge.relay_early_again(cx);
             }
+            (CallChange::Pracked(_), Some(CallEvent::Request(_, prack))) => {
+                answer::on_prack(cx, prack);
+            }
+            (CallChange::Answer(answer), trigger) => {
+                let success = match trigger {
+                    Some(CallEvent::Response(.., message)) => Some(message),
+                    Some(_) | None => Message::parse(answer.callee.response.clone()).ok(),
+                };
+                success.iter().for_each(|success| self.bridge.on_answer(cx, success));
+                self.on_accepted(cx, answer.callee.attempt);
+            }
+            (CallChange::Accepted(accepted), _) => self.on_accepted(cx, accepted.attempt),
             (CallChange::Surplus(surplus), Some(CallEvent::Response(.., message))) => {
                 _ = self.dialer.on_success(cx, surplus.answer.attempt, &message);
             }
@@ -825,6 +855,15 @@ impl Handlers {
         }
         // Each of these changes can start the probes, or change who refreshes the session.
         self.liveness.start(cx, false);
+    }
+
+    /// Acts on the committed 2xx of a target.
+    fn on_accepted(&mut self, cx: &mut Scope<'_>, attempt: u16) {
+        let leg = LegId::Outbound(attempt);
+        if self.may_ack(cx, leg) {
+            dialer::ack(cx, leg, None);
+        }
+        self.dialer.stop(cx);
     }
 
     /// Continues with a request whose digit, ports or SDP are now committed.
@@ -915,6 +954,12 @@ impl Handlers {
             (CallChange::Left(_), Some((leg, bye)), _) => {
                 cx.reply_ok(&bye);
                 vacate(cx, leg);
+            }
+            // The digit is also meant for the other party, if there is one.
+            (CallChange::Script(change), Some((leg, info)), _)
+                if matches!(**change, ScriptChange::Pressed { .. }) =>
+            {
+                self.forward(cx, leg, info)
             }
             (CallChange::Script(change), bye, _) => {
                 bye.into_iter().for_each(|(_, bye)| cx.reply_ok(&bye));
@@ -1132,6 +1177,7 @@ impl Handlers {
             self.dialer.next_deadline(record),
             self.liveness.next_deadline(record),
             self.join.next_deadline(),
+            answer::next_deadline(record),
             self.budget.next_deadline(record),
             self.transfers.next_deadline(),
             self.relocator.next_deadline(),
@@ -1163,6 +1209,7 @@ impl Handlers {
             || self.transfers.act(cx, &mut self.liveness)
             || self.relocator.act(cx, &self.bridge)
             || media::act(cx)
+            || announcement::act(cx, &mut self.answerer)
             || self.dialer.act_on_deadline(cx)
             || self.run_script(cx)
             || self.commit_lazily(cx)
@@ -1176,7 +1223,8 @@ impl Handlers {
     /// Runs the script, unless a limit delays the call. A redirect ends that delay.
     fn run_script(&mut self, cx: &mut Scope<'_>) -> bool {
         let is_redirected = !cx.record.targets.is_empty();
-        (is_redirected || !self.dialer.is_delayed()) && self.script.act(cx, &mut self.liveness)
+        (is_redirected || !self.dialer.is_delayed())
+            && (self.answerer.act(cx) || self.script.act(cx, &mut self.liveness))
     }
 
     /// Schedules or proposes a change that a takeover may safely lose. It is skipped if the call has
@@ -1226,8 +1274,8 @@ fn has_dead_leg(cx: &Scope<'_>) -> bool {
 
 /// Stops retransmitting the 2xx, and sends the callee an ACK that has waited for the SDP answer.
 fn on_confirmed(cx: &mut Scope<'_>, commit: &Commit) {
-    if commit.was_late_offer {
-        dialer::ack(cx, LegId::Outbound(cx.record.attempt), None);
+    if let Some(callee) = cx.record.opposite(LegId::Inbound).filter(|_| commit.was_late_offer) {
+        dialer::ack(cx, callee, None);
     }
     cx.leg(LegId::Inbound).leg.forget(Served::Invite);
 }

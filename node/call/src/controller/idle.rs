@@ -202,6 +202,7 @@ impl IdleCall {
     pub(crate) fn verify(&mut self, outage_until: Millis, at: Millis) {
         let mut residue = Residue::decode(&self.residue);
         residue.handlers.liveness.verify_idle(outage_until, at);
+        residue.handlers.script.note_outage(outage_until);
         self.residue = residue.encode();
     }
 
@@ -325,6 +326,7 @@ fn is_settled(record: &CallRecord) -> bool {
         && record.referral().is_none_or(|referral| !referral.is_open)
         && record.reservations().iter().all(|reservation| reservation.exhausted.is_none())
         && record.script().is_none_or(|script| matches!(script.step, ScriptStep::Connected { .. }))
+        && !record.script().is_some_and(super::script::uses_audio)
         && record.pending_digits().next().is_none()
         && join::next_offer(record).is_none()
         && holdline_sdp::unusable(record).is_none()

@@ -36,7 +36,7 @@ use holdline_sip::message::{Message, Method};
 use serde::{Deserialize, Serialize};
 
 use super::scope::{CallEvent, Scope};
-use super::{dialer, relocation};
+use super::{dialer, own_response, relocation};
 use crate::media::has_ports;
 use crate::session_timer;
 
@@ -131,6 +131,9 @@ pub(super) fn propose_offer(cx: &mut Scope<'_>, to: LegId, of: LegId, sdp: Bytes
 
 /// Returns the SDP of our re-INVITE, for the legs that [`next_offer`] has returned.
 fn offered_sdp(record: &CallRecord, to: &LegRecord, of: &LegRecord) -> Bytes {
+    if of.id == to.id && !record.lacks_hold_state(to) {
+        return to.sdp.continued(&record.sdp_to_send(&own_response::stand_in_sdp()));
+    }
     if !record.lacks_hold_state(to) || of.state == LegState::Joining {
         return to.sdp.continued(&record.sdp_to_send(&of.sdp.remote));
     }
@@ -171,13 +174,13 @@ pub(super) fn session_interval(cx: &Scope<'_>) -> Option<u32> {
 pub(super) fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
     let end = |side: Side| record.leg(record.end_leg(side)?);
     if let (Controller::Join(side), Some(joining)) = (&record.controller, record.joining()) {
-        return Some((end(side.other())?, joining));
+        return Some((end(side.other())?, joining)).filter(|_| record.screened().is_none());
     }
     if let Some(due) = next_hold_offer(record).filter(|_| record.phase == Phase::Confirmed) {
         return Some(due);
     }
     if record.phase != Phase::Confirmed || record.vacant_end().is_some() {
-        return None;
+        return lacks_offer(record).map(|anchor| (anchor, anchor));
     }
     let caller = end(Side::Caller)?;
     let callee = end(Side::Callee)?;
@@ -284,4 +287,16 @@ pub(super) fn on_end(cx: &mut Scope<'_>) {
             leg.finish(kind);
         }
     }
+}
+
+/// Returns the anchor if it needs our re-INVITE before it can be played to.
+fn lacks_offer(record: &CallRecord) -> Option<&LegRecord> {
+    let is_alone = record.is_served() && record.is_anchor_alone();
+    let is_due = is_alone && record.audio_need().is_some_and(|need| !record.has_audio(need));
+    record.anchor_leg().filter(|leg| is_due && may_reoffer(leg))
+}
+
+/// Returns whether a leg can be sent a further offer of ours.
+pub(super) fn may_reoffer(leg: &LegRecord) -> bool {
+    leg.offers() < limits::MAX_OFFERS && !leg.sdp.remote.is_empty()
 }

@@ -8,7 +8,9 @@ use holdline_model::negotiation::Carrier;
 use holdline_model::{
     CallChange, EndReason, HangupBy, LegId, LegRecord, LocalRequest, Phase, Relocation, Sdp, Side,
 };
-use holdline_sdp::{check_offer, check_recipient, inspect, receives_events, unusable};
+use holdline_sdp::{
+    check_offer, check_recipient, inspect, is_transcoded, receives_events, unusable,
+};
 use holdline_sip::message::{HeaderName, Message, Method, ReceivedRequest};
 
 use super::liveness::Liveness;
@@ -46,8 +48,13 @@ pub(super) fn needed(cx: &Scope<'_>, from: LegId, request: &Message) -> Option<N
         return None;
     }
     let offer = Sdp::in_body(request.body()).unwrap_or_default();
-    let checked = check_offer(offer, &media.leg(from)?.policy)
-        .and_then(|()| media.leg(to).map_or(Ok(()), |leg| check_recipient(offer, &leg.policy)));
+    let sender = &media.leg(from)?.policy;
+    let has_room = cx.planner(cx.record).is_some_and(|planner| !planner.lacks_audio(media));
+    let checked = check_offer(offer, sender).and_then(|()| {
+        let Some(recipient) = media.leg(to).map(|leg| &leg.policy) else { return Ok(()) };
+        let may_start = has_room && !sender.never_transcodes && !recipient.never_transcodes;
+        check_recipient(offer, recipient, may_start || is_transcoded(media, from, to))
+    });
     match checked.and_then(|()| inspect(offer)) {
         Ok(offer) if has_ports(media, [from, to], offer.streams) => None,
         Ok(offer) => Some(Needed::Streams(offer.streams)),
@@ -259,7 +266,7 @@ pub(super) fn send_digit(cx: &mut Scope<'_>, request: &LocalRequest, digit: Digi
 }
 
 /// Parses the digit of an INFO. Neither format has an RFC, and both are in common use.
-fn digit_in(info: &Message, to: LegId) -> Option<Digit> {
+pub(super) fn digit_in(info: &Message, to: LegId) -> Option<Digit> {
     let kind = info.content_type()?;
     let body = std::str::from_utf8(info.body()).ok()?;
     let field = |name: &str| {

@@ -10,6 +10,8 @@
 //! | `fallback` | when a call whose targets are unavailable is forwarded by its number |
 //! | `waker` | when a mobile app that was sent a push notification can be dialed |
 //! | `bridge` | what the inbound leg is sent while its callee is dialed |
+//! | `answer` | when the switch itself answers or gives early media, for its own audio |
+//! | `announcement` | when a call whose rejection is announced gets that rejection |
 //! | `copies` | whether a copy of the INVITE at another address replaces the call |
 //! | `join` | how a party that the switch has dialed is connected (RFC 3725), and our own re-INVITEs |
 //! | `relay`, `reinvite` | how in-dialog requests pass between the two ends |
@@ -17,6 +19,7 @@
 //! | `transfer` | whether a REFER is relayed or carried out, and what its sender is notified |
 //! | `orders` | whether an order of the API is accepted, and when its digits are sent |
 //! | `script` | what a programmed call does next: ask its application, dial, wait or end |
+//! | `script_audio` | when a verb that plays, collects digits or streams has ended |
 //! | `relocator` | how legs leave a lost local address |
 //! | `media` | when the relay needs further ports or a new address, and how digits are converted |
 //! | `liveness` | when a peer is probed, and when it counts as gone |
@@ -32,6 +35,8 @@
 //! Invariant: every message sent is a function of the committed record and of the message that
 //! triggered it.
 
+mod announcement;
+mod answer;
 mod bridge;
 mod budget;
 mod caller_wait;
@@ -49,12 +54,14 @@ mod media;
 mod metering;
 mod offers;
 mod orders;
+mod own_response;
 mod reinvite;
 mod relay;
 mod relocation;
 mod relocator;
 mod scope;
 mod script;
+mod script_audio;
 pub(crate) mod sender;
 mod standalone;
 mod transfer;
@@ -125,7 +132,8 @@ pub(crate) enum CallInput {
     },
     Event(CallEvent),
     Tick,
-    /// Act on whatever is due after a takeover, after an address was lost, or after an order.
+    /// Act on whatever is due after a takeover, after an address was lost, or after an order or
+    /// an audio event.
     Resume,
 }
 
@@ -157,10 +165,11 @@ impl Call {
         ctx: &mut Ctx<'_>,
         call: CallId,
         epoch: Epoch,
-        admit: Admit,
+        mut admit: Admit,
         invite: Message,
         is_successor: bool,
     ) -> Option<Self> {
+        ctx.out.announcer.prepare(ctx.now, ctx.env, &*ctx.users.directory, &mut admit);
         let record = CallRecord::admitted(call, Step(0), epoch, ctx.now, &admit);
         let mut this = Self::new(ctx, record, epoch, Vec::with_capacity(2));
         let arrived = invite.arrived().unwrap_or(ctx.now);
@@ -373,12 +382,8 @@ impl Call {
                 }
                 let error = ErrorResponse::Limited { status, retry_after_ms };
                 if is_admission {
-                    self.agenda.meter.charge_rejected(ctx.now);
-                    return self.not_admitted(
-                        ctx,
-                        RejectReason::of_limit(shortage).with(error),
-                        cause,
-                    );
+                    let rejection = RejectReason::of_limit(shortage).with(error);
+                    return self.limited(ctx, &proposal.command.change, rejection, cause);
                 }
                 let (mut cx, handlers) = self.split(ctx);
                 handlers.on_limited(&mut cx, *proposal, error, cause);
@@ -466,6 +471,39 @@ impl Call {
         CallFate::Keep
     }
 
+    /// Handles an admission that a limit has rejected. If the caller lacks money and is to hear that, the
+    /// call is proposed again without targets.
+    fn limited(
+        &mut self,
+        ctx: &mut Ctx<'_>,
+        proposed: &CallChange,
+        rejection: Rejected,
+        cause: Cause,
+    ) -> CallFate {
+        self.agenda.meter.charge_rejected(ctx.now);
+        let original = self.record.is_unroutable().then(|| rejection_of(&self.record));
+        if let Some((cause, reason)) = original.filter(|(cause, _)| cause.reason.is_out_of_money())
+        {
+            let error = ErrorResponse::Limited { status: cause.status, retry_after_ms: 0 };
+            return self.not_admitted(ctx, reason.with(error), cause);
+        }
+        if let CallChange::Admit(admit) = proposed
+            && cause.reason.is_out_of_money()
+            && let Some(admit) = ctx.out.announcer.without_money(
+                ctx.now,
+                ctx.env,
+                admit,
+                cause.reason.cause(cause.status),
+            )
+        {
+            let epoch = self.agenda.epoch;
+            self.record = CallRecord::admitted(self.record.call, Step(0), epoch, ctx.now, &admit);
+            self.split(ctx).0.propose_with(CallChange::Admit(Box::new(admit)), None, None);
+            return CallFate::Keep;
+        }
+        self.not_admitted(ctx, rejection, cause)
+    }
+
     /// Rejects the INVITE of a call that has no committed record and no CDR.
     fn not_admitted(&mut self, ctx: &mut Ctx<'_>, rejection: Rejected, cause: Cause) -> CallFate {
         if rejection.reason.fails_the_call() {
@@ -534,7 +572,10 @@ fn dispatch(cx: &mut Scope<'_>, handlers: &mut Handlers, input: CallInput) {
                 resume(cx, handlers);
             }
         }
-        CallInput::Verify { outage_until, at } => handlers.liveness.verify(cx, outage_until, at),
+        CallInput::Verify { outage_until, at } => {
+            handlers.script.note_outage(outage_until);
+            handlers.liveness.verify(cx, outage_until, at);
+        }
         CallInput::Event(event) => cx.push(event),
         CallInput::Tick => tick(cx, handlers),
         CallInput::Resume => {

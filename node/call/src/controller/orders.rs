@@ -148,7 +148,8 @@ impl Orders {
             return false;
         }
         // A peer discards the events of a stream that it does not receive.
-        let is_heard = record.connected_ends().is_some() && !record.is_held();
+        let is_own_audio = record.script().is_some_and(|script| script.audio.is_some());
+        let is_heard = (record.connected_ends().is_some() || is_own_audio) && !record.is_held();
         let relay = record.media.as_deref().filter(|media| media.outdated.is_empty() && is_heard);
         match (next.tone(), relay.filter(|_| receives_events(record, next.to))) {
             (None, _) => cx.propose(CallChange::DigitSent(None), None),

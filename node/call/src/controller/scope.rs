@@ -14,7 +14,7 @@ use holdline_leg::{
     ActiveLeg, Leg, LegEnv, LegEvent, LegOutput, LegView, RequestKind, Served, TrunkHosts, dialog,
 };
 use holdline_model::media::{CallMedia, Digit};
-use holdline_model::program::{CallError, Order, Verb};
+use holdline_model::program::{CallError, Document, Order};
 use holdline_model::{
     Aor, CallChange, CallCommand, CallId, CallRecord, Cause, CdrId, Controller, Dial, Dialog,
     EndReason, Epoch, Fallback, Flow, LegId, LocalRequest, Millis, Name, NewTarget, Phase, Side,
@@ -113,7 +113,7 @@ pub(crate) enum CallEvent {
     /// The engine has routed a REFER that the switch carries out.
     Referred(Box<Referred>),
     /// See [`crate::Input::Fetched`].
-    Fetched(u16, Result<Vec<Verb>, String>),
+    Fetched(u16, Result<Document, String>),
     /// The engine has routed the script's next party, when the call was at this step.
     Routed(Step, Box<Result<Dial, CallError>>),
     /// The engine has routed a forward of the dialed number.
@@ -199,6 +199,7 @@ pub(crate) struct Outbox {
     pub(crate) queries: WaitQueue<CallId, (Query, CallEvent)>,
     /// Orders that wait for their call, or for their own commit.
     pub(crate) orders: WaitQueue<CallId, PendingOrder>,
+    pub(super) announcer: crate::announcements::Announcer,
 }
 
 impl Default for Outbox {
@@ -215,6 +216,7 @@ impl Default for Outbox {
             waiting: WaitQueue::new("proposal", usize::MAX),
             queries: WaitQueue::new("dns", MAX_QUERIES),
             orders: WaitQueue::new("order", usize::MAX).max_per_key(MAX_ORDERS),
+            announcer: crate::announcements::Announcer::default(),
         }
     }
 }
@@ -707,6 +709,11 @@ impl<'a> Scope<'a> {
             attempt.renewed = next.and_then(|target| self.renewed(target)).map(Box::new);
         } else if let CallChange::Redial(targets) = change
             && let Some(next) = targets.first_mut()
+            && let Some(renewed) = self.renewed(next)
+        {
+            *next = renewed;
+        } else if let CallChange::BranchFailed(failed) = change
+            && let Some(next) = &mut failed.retry
             && let Some(renewed) = self.renewed(next)
         {
             *next = renewed;

@@ -10,7 +10,8 @@
 use std::time::Duration;
 
 use holdline_leg::RequestKind;
-use holdline_model::program::{CallError, Verb};
+use holdline_model::audio::{AudioEvent, PlaybackId};
+use holdline_model::program::{CallError, Document};
 use holdline_model::{
     CallChange, CallRecord, CancelCause, Cause, Dial, Disposition, EndReason, Fail, HangupBy,
     LegId, Millis, Phase, Script, ScriptChange, ScriptEnd, ScriptStep, Side, Step,
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::bridge::Bridge;
 use super::liveness::Liveness;
 use super::scope::{CallEvent, Scope};
+use super::script_audio::AudioWatch;
 use super::{dialer, hangup, relay};
 use crate::{DropReason, Event, Output};
 
@@ -29,6 +31,7 @@ use crate::{DropReason, Event, Output};
 const FETCH_MARGIN: Duration = Duration::from_secs(2);
 
 const TEMPORARILY_UNAVAILABLE: u16 = 480;
+const DECLINE: u16 = 603;
 
 /// The unreplicated state of a script.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -39,11 +42,30 @@ pub(super) struct Interpreter {
     is_routing: bool,
     /// The next step waits until this time, because its tenant is over its quota.
     paced_until: Option<Millis>,
+    /// Set once a verb needs audio.
+    audio: Option<Box<AudioWatch>>,
 }
 
 impl Interpreter {
+    /// Notes that the call was not served until `until`, so that no verb times out because of that.
+    pub(super) fn note_outage(&mut self, until: Millis) {
+        self.audio.iter_mut().for_each(|audio| audio.note_outage(until));
+    }
+
+    /// Continues the script of a previous owner.
+    pub(super) fn recover(&mut self, record: &CallRecord, now: Millis) {
+        if record.script().is_some_and(uses_audio) {
+            self.audio.get_or_insert_default().note_outage(now);
+        }
+    }
+
     pub(super) fn next_deadline(&self, record: &CallRecord) -> Option<Millis> {
         let script = record.script().filter(|_| record.cancel.is_none())?;
+        let audio = self.audio.as_ref().and_then(|audio| audio.next_deadline());
+        audio.into_iter().chain(self.step_deadline(record, script)).min()
+    }
+
+    fn step_deadline(&self, record: &CallRecord, script: &Script) -> Option<Millis> {
         match script.step {
             ScriptStep::Fetching { .. } => {
                 self.fetching.filter(|(number, _)| *number == script.fetches).map(|(_, by)| by)
@@ -51,7 +73,14 @@ impl Interpreter {
             ScriptStep::Paused(until) => self.paced_until.max(Some(until)),
             ScriptStep::Routing(_) => self.paced_until,
             ScriptStep::Connected { .. } => record.droppable_party().and(script.time_limit_at()),
-            ScriptStep::Pending | ScriptStep::Dialing(_) | ScriptStep::Ending(_) => None,
+            ScriptStep::Pending
+            | ScriptStep::Dialing(_)
+            | ScriptStep::Ending(_)
+            | ScriptStep::AwaitingAudio(_)
+            | ScriptStep::Playing { .. }
+            | ScriptStep::Collecting(_)
+            | ScriptStep::Streaming { .. }
+            | ScriptStep::Sending(_) => None,
         }
     }
 
@@ -61,8 +90,13 @@ impl Interpreter {
         let Some(script) = record.script().filter(|_| record.cancel.is_none()) else {
             return false;
         };
+        if !uses_audio(script) {
+            self.audio = None;
+        } else if self.audio.get_or_insert_default().act(cx, script) {
+            return true;
+        }
         self.paced_until.take_if(|at| *at <= cx.now);
-        let is_due = self.next_deadline(record).is_some_and(|at| at <= cx.now);
+        let is_due = self.step_deadline(record, script).is_some_and(|at| at <= cx.now);
         let is_next = match script.step {
             ScriptStep::Routing(_) => record.is_routing() && !self.is_routing,
             ScriptStep::Paused(_) => is_due,
@@ -70,7 +104,12 @@ impl Interpreter {
             | ScriptStep::Fetching { .. }
             | ScriptStep::Dialing(_)
             | ScriptStep::Connected { .. }
-            | ScriptStep::Ending(_) => false,
+            | ScriptStep::Ending(_)
+            | ScriptStep::AwaitingAudio(_)
+            | ScriptStep::Playing { .. }
+            | ScriptStep::Collecting(_)
+            | ScriptStep::Streaming { .. }
+            | ScriptStep::Sending(_) => false,
         };
         if is_next {
             self.paced_until = self.paced_until.or_else(|| cx.over_quota_until(None));
@@ -102,10 +141,16 @@ impl Interpreter {
                     false => hangup::end(cx, liveness, by, cause, None),
                 }
             }
+            ScriptStep::Ending(end) if script.screening.is_some() => drop_screened(cx, end),
             ScriptStep::Ending(end) => finish(cx, liveness, script, end),
-            ScriptStep::Dialing(_) | ScriptStep::Paused(_) | ScriptStep::Connected { .. } => {
-                return false;
-            }
+            ScriptStep::Dialing(_)
+            | ScriptStep::Paused(_)
+            | ScriptStep::Connected { .. }
+            | ScriptStep::AwaitingAudio(_)
+            | ScriptStep::Playing { .. }
+            | ScriptStep::Collecting(_)
+            | ScriptStep::Streaming { .. }
+            | ScriptStep::Sending(_) => return false,
         }
         true
     }
@@ -119,6 +164,7 @@ impl Interpreter {
             return;
         }
         let Some(fetch) = program.fetch(record.call, record.answer.is_some()) else { return };
+        let fetch = record.with_child(fetch, record.screened());
         let timeout = fetch.application.timeout;
         self.fetching = Some((number, cx.now + timeout + timeout + FETCH_MARGIN));
         cx.out.outputs.push_back(Output::Fetch(Box::new(fetch)));
@@ -160,12 +206,17 @@ impl Interpreter {
     }
 }
 
+/// Returns whether a script has used audio, or is about to.
+pub(super) const fn uses_audio(script: &Script) -> bool {
+    script.audio.is_some() || script.step.audio_since().is_some()
+}
+
 fn propose(cx: &mut Scope<'_>, change: ScriptChange, trigger: Option<CallEvent>) {
     cx.propose(CallChange::Script(Box::new(change)), trigger);
 }
 
 /// Proposes the result of a request, unless the script no longer waits for it.
-pub(super) fn on_fetched(cx: &mut Scope<'_>, number: u16, result: Result<Vec<Verb>, String>) {
+pub(super) fn on_fetched(cx: &mut Scope<'_>, number: u16, result: Result<Document, String>) {
     let is_awaited = |script: &Script| {
         matches!(script.step, ScriptStep::Fetching { .. }) && script.fetches == number
     };
@@ -174,15 +225,15 @@ pub(super) fn on_fetched(cx: &mut Scope<'_>, number: u16, result: Result<Vec<Ver
     }
     if cx.is_finished() {
         // No verb can run any more. The commit keeps a successor from repeating the request.
-        let change = CallChange::Script(Box::new(ScriptChange::Fetched(Ok(Vec::new()))));
+        let change = CallChange::Script(Box::new(ScriptChange::Fetched(Ok(Document::default()))));
         return cx.propose_with(change, None, None);
     }
     if cx.record.cancel.is_some() {
         return;
     }
-    let checked = result.and_then(|verbs| match Verb::exceeded_limit(&verbs) {
+    let checked = result.and_then(|document| match document.exceeded_limit() {
         Some(rejection) => Err(rejection.to_string()),
-        None => Ok(verbs),
+        None => Ok(document),
     });
     propose(cx, ScriptChange::Fetched(checked.map_err(|why| Script::failure_of(&why))), None);
 }
@@ -190,8 +241,13 @@ pub(super) fn on_fetched(cx: &mut Scope<'_>, number: u16, result: Result<Vec<Ver
 /// Proposes that the party that was to be dialed next is skipped.
 pub(super) fn skip(cx: &mut Scope<'_>, why: &Cause) {
     let Some((party, _)) = cx.record.script().and_then(Script::next_party) else { return };
-    let cause = EndReason::NotDialed.cause_with(why.status, format!("{party}: {}", why.text));
+    let cause = EndReason::NotDialed.cause_with(why.status, format!("{}: {}", party.to, why.text));
     propose(cx, ScriptChange::Skipped(Script::bounded(&cause)), None);
+}
+
+/// Proposes that the current verb fails, because the audio that it needs cannot be set up.
+pub(super) fn fail_audio(cx: &mut Scope<'_>, cause: &Cause) {
+    propose(cx, ScriptChange::AudioFailed(Script::bounded(cause)), None);
 }
 
 /// Reports the failure in a committed change, if it has one.
@@ -199,11 +255,32 @@ pub(super) fn report(cx: &mut Scope<'_>, change: &ScriptChange) {
     let (reason, cause) = match change {
         ScriptChange::Fetched(Err(cause)) => ("application_failed", cause.clone()),
         ScriptChange::Skipped(cause) => ("not_dialed", cause.clone()),
+        ScriptChange::AudioFailed(cause) => ("audio_failed", cause.clone()),
+        ScriptChange::Heard { events, .. } => return report_events(cx, events),
+        ScriptChange::Pressed { .. } => return,
         ScriptChange::Fetched(Ok(_)) | ScriptChange::Resumed | ScriptChange::Dropped { .. } => {
             return;
         }
     };
     cx.out.event(Event::ScriptFailed { call: cx.record.call, reason, cause });
+}
+
+fn report_events(cx: &mut Scope<'_>, events: &[AudioEvent]) {
+    for event in events {
+        let reason = match event {
+            AudioEvent::PlaybackEnded { id: PlaybackId::Script(_), cause: Some(cause) } => {
+                format!("a sound was not played: {cause}")
+            }
+            AudioEvent::StreamEnded { cause: Some(cause), .. } => {
+                format!("a stream failed: {cause}")
+            }
+            AudioEvent::Pressed(_)
+            | AudioEvent::PlaybackEnded { .. }
+            | AudioEvent::StreamEnded { .. } => continue,
+        };
+        let cause = Script::failure_of(&reason);
+        cx.out.event(Event::ScriptFailed { call: cx.record.call, reason: "audio_failed", cause });
+    }
 }
 
 /// Reports a call that has ended because its script needed too many requests or steps.
@@ -312,6 +389,19 @@ fn displace(cx: &mut Scope<'_>) -> bool {
         dialer::cancel(cx, CancelCause::Redirected, None);
     }
     is_dialing
+}
+
+/// Proposes that the party whose own script has hung up or failed is not connected.
+fn drop_screened(cx: &mut Scope<'_>, end: &ScriptEnd) {
+    let (cause, disposition) = match end {
+        ScriptEnd::Finished => (EndReason::ScriptRejected.cause(DECLINE), Disposition::NoAnswer),
+        ScriptEnd::Rejected(status) => {
+            (EndReason::ScriptRejected.cause(*status), Disposition::Busy)
+        }
+        ScriptEnd::Failed(cause) => (cause.clone(), Disposition::Failed),
+    };
+    let fail = Fail::new(cx.record.attempt, HangupBy::Switch, cause);
+    dialer::fail(cx, Fail { disposition, ..fail }, None);
 }
 
 /// Proposes the end of a call whose script has ended.

@@ -2,24 +2,25 @@
 //!
 //! A re-INVITE or UPDATE is recorded like a relayed one, with a 2xx that stands for the missing
 //! party's. That 2xx has the SDP that the anchor was last sent, and no session timer of its own. An
-//! INFO is confirmed and discarded.
+//! INFO is confirmed, after `script_audio` has taken its digit.
 
 use bytes::Bytes;
 use holdline_leg::Served;
 use holdline_leg::reply::{self, ErrorResponse};
 use holdline_model::{
-    CallChange, CallRecord, Exchange, LegId, LegRecord, LegState, Reinvited, Reinviting, Sdp,
-    Updated,
+    CallChange, CallRecord, Exchange, LegId, LegRecord, LegState, Phase, Reinvited, Reinviting,
+    Sdp, Updated,
 };
 use holdline_sdp::check_offer;
 use holdline_sip::message::{Builder, HeaderName, Message, Method, ReceivedRequest};
 
+use super::answer::check_own_answer;
 use super::reinvite::{self, GLARE};
 use super::relay;
 use super::scope::{CallEvent, NO_DIALOG, OVERLAPPING, Scope, TOO_MANY};
-use crate::RejectReason;
 use crate::media::bad_media;
 use crate::rejection::Rejection;
+use crate::{DropReason, RejectReason};
 
 const NOT_ACCEPTABLE: Rejection = RejectReason::BadMedia.with(ErrorResponse::NotAcceptable(""));
 
@@ -28,7 +29,11 @@ pub(super) fn is_ours(record: &CallRecord, from: LegId, request: &Message) -> bo
     matches!(request.method(), Method::Invite | Method::Update | Method::Info)
         && record.program.is_some()
         && record.vacant_end().is_some()
-        && record.leg(from).is_some_and(|leg| leg.state == LegState::Connected)
+        && record.leg(from).is_some_and(|leg| {
+            // The digit of a party that is screened may itself have ended the screening.
+            leg.state == LegState::Connected
+                || (leg.state == LegState::Joining && *request.method() == Method::Info)
+        })
 }
 
 /// Responds to a request, or proposes its effect. The request then returns with the commit.
@@ -49,7 +54,12 @@ pub(super) fn on_request(
         return Err(RejectReason::BadExtension.with(ErrorResponse::BadExtension));
     }
     if *message.method() == Method::Info {
-        cx.reply_ok(request);
+        // A verb takes digits only once the ACK is committed. Until then, a 200 would lose this one.
+        match (record.phase == Phase::Answered, request.flow.transport.is_reliable()) {
+            (false, _) => cx.reply_ok(request),
+            (true, false) => cx.out.dropped(DropReason::Waiting),
+            (true, true) => return Err(OVERLAPPING),
+        }
         return Ok(());
     }
     if !is_invite && cseq > 0 && cseq == dialog.remote_cseq {
@@ -98,14 +108,22 @@ fn next_sdp(cx: &Scope<'_>, leg: &LegRecord, offer: &[u8]) -> Result<Bytes, Reje
         return Err(GLARE);
     }
     let served = cx.state(leg.id).and_then(|state| state.served(Served::Reinvite));
-    if reinvite::has_late_offer(cx) || served.is_some_and(|reinvite| reinvite.is_pending()) {
+    let is_overlapping = record.phase == Phase::Answered
+        || reinvite::has_late_offer(cx)
+        || served.is_some_and(|reinvite| reinvite.is_pending());
+    if is_overlapping {
         return Err(OVERLAPPING);
     }
     // The relay makes its own offer or answer.
-    if let Some(media) = record.media.as_deref().and_then(|media| media.leg(leg.id)) {
-        if !offer.is_empty() {
-            check_offer(offer, &media.policy).map_err(bad_media)?;
-        }
+    if let Some((media, own)) =
+        record.media.as_deref().and_then(|all| Some((all, all.leg(leg.id)?)))
+    {
+        let checked = match offer {
+            [] => Ok(()),
+            _ if record.is_served() => check_own_answer(record, media, leg.id, offer),
+            _ => check_offer(offer, &own.policy),
+        };
+        checked.map_err(bad_media)?;
         return Ok(record.sdp_to_send(local));
     }
     let sdp = if offer.is_empty() { Some(local.clone()) } else { leg.sdp.answering(offer) };

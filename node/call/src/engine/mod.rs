@@ -279,7 +279,7 @@ impl CallEngine {
                 self.env.addresses = addresses;
                 self.run_all(now);
             }
-            Input::OverloadedRelays(addresses) => self.env.overloaded_relays = addresses,
+            Input::Overloads(overloads) => self.env.overloads = overloads,
             Input::Revoked(revocations) => {
                 self.env.revocations = revocations;
                 self.run_all(now);
@@ -348,15 +348,15 @@ impl CallEngine {
             Input::MediaTimedOut { call } => {
                 self.feed(now, call, CallInput::Event(CallEvent::MediaTimedOut));
             }
+            // A call that waits for an event also looks for it by itself.
+            Input::AudioEvent { .. } if self.suspension.is_some() => {}
+            Input::AudioEvent { call } => _ = self.feed(now, call, CallInput::Resume),
             Input::Digit { call, digit } => {
                 self.feed(now, call, CallInput::Event(CallEvent::Digit(digit)));
             }
             Input::InviteCopied { call, copy, arrived, is_served } => {
-                self.feed(
-                    now,
-                    call,
-                    CallInput::Event(CallEvent::Copied { copy, arrived, is_served }),
-                );
+                let event = CallEvent::Copied { copy, arrived, is_served };
+                self.feed(now, call, CallInput::Event(event));
             }
             Input::Tick => self.tick(now),
         }

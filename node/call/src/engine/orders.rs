@@ -58,6 +58,7 @@ fn plan_transfer(
     }
     let kind = TransferKind::Transfer;
     let timeout = router.env.options.answer_timeout;
-    let party = PartyOrder { tenant, kind, side: *side, to, caller_id: None, timeout };
+    let party =
+        PartyOrder { tenant, kind, side: *side, to, headers: &[], caller_id: None, timeout };
     Some(router.plan_party(now, record, party))
 }

@@ -59,12 +59,13 @@ impl CallEngine {
     fn route_scripted(&mut self, now: Millis, id: CallId) {
         let Some(record) = self.record(id).map(Cow::into_owned) else { return };
         let Some(program) = record.program.as_deref() else { return };
-        let Some((to, dial)) = program.script.next_party() else { return };
+        let Some((party, dial)) = program.script.next_party() else { return };
         let order = PartyOrder {
             tenant: &program.tenant,
             kind: TransferKind::Dial,
             side: program.anchor().other(),
-            to,
+            to: &party.to,
+            headers: &party.headers,
             caller_id: dial.caller_id.as_deref(),
             timeout: dial.timeout,
         };

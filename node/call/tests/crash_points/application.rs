@@ -6,9 +6,10 @@ use std::time::Duration;
 use holdline_call::Input;
 use holdline_kit::peer::UaRole;
 use holdline_model::Name;
+use holdline_model::audio::{RepeatedSound, Sound, StreamSettings, Tone, Tracks};
 use holdline_model::program::{
-    Application, Destination, DialVerb, Dialect, Endpoint, FETCH_TIMEOUT, Fetch, HttpMethod,
-    Instructions, NewCall, RequestKey, Verb,
+    Application, Destination, DialVerb, Dialect, Endpoint, FETCH_TIMEOUT, Fetch, GatherVerb,
+    HttpMethod, Instructions, NewCall, RequestKey, Verb,
 };
 use holdline_routing::ApplicationRoute;
 
@@ -35,7 +36,12 @@ pub(crate) fn routes() -> BTreeMap<Name, ApplicationRoute> {
         fallback_to: None,
         timeout: FETCH_TIMEOUT,
     };
-    let route = ApplicationRoute { tenant: "acme".into(), dialect: Dialect::Json, application };
+    let route = ApplicationRoute {
+        tenant: "acme".into(),
+        dialect: Dialect::Json,
+        application,
+        callback: None,
+    };
     [(NAME.into(), route)].into()
 }
 
@@ -45,15 +51,43 @@ fn callee(index: usize) -> Destination {
 
 /// Returns the verb that rings these callees at once.
 pub(crate) fn dial(callees: &[usize]) -> DialVerb {
-    DialVerb { parties: callees.iter().copied().map(callee).collect(), ..DialVerb::to(callee(0)) }
+    DialVerb {
+        parties: callees.iter().map(|index| callee(*index).into()).collect(),
+        ..DialVerb::to(callee(0))
+    }
 }
 
 pub(crate) fn in_turn(callees: &[usize]) -> DialVerb {
     DialVerb { is_sequential: true, ..dial(callees) }
 }
 
+/// Returns a verb for which the switch answers the call. It goes on at once.
+pub(crate) fn answer() -> Verb {
+    let url = "wss://app.example/".to_owned();
+    let tracks = Tracks::Inbound;
+    Verb::StartStream(StreamSettings { url, name: None, tracks, parameters: Vec::new() })
+}
+
+/// Returns a verb that plays early media for as long as that is allowed.
+pub(crate) const fn early_media() -> Verb {
+    Verb::Play { sound: RepeatedSound { sound: Sound::Tone(Tone::Beep), times: 0 }, is_early: true }
+}
+
 pub(crate) fn with_action(dial: DialVerb) -> DialVerb {
     DialVerb { action: Some(endpoint()), ..dial }
+}
+
+/// Returns a `Gather` without a prompt. The application fails unless its digits are `42`.
+pub(crate) fn gather(digits: u8) -> Verb {
+    Verb::Gather(GatherVerb {
+        prompts: Vec::new(),
+        allows_barge_in: true,
+        digits: Some(digits),
+        finish_on: String::new(),
+        timeout: Duration::from_secs(30),
+        action: Some(endpoint()),
+        acts_on_empty: false,
+    })
 }
 
 /// Returns the request that calls the first callee, and then runs the first document.
@@ -64,6 +98,7 @@ pub(crate) fn new_call(script: &Script) -> NewCall {
         tenant,
         from: Destination::Number(CALLER_ID.to_owned()),
         to: callee(0),
+        send_digits: String::new(),
         instructions: Instructions::Verbs(script.documents[0].clone()),
         dialect: Dialect::Json,
         callback: None,
@@ -77,8 +112,9 @@ pub(crate) fn new_call(script: &Script) -> NewCall {
 /// Returns the result of an `Output::Fetch`. The application fails once it is out of documents.
 pub(crate) fn respond(script: &Script, fetch: &Fetch) -> Input {
     let index = usize::from(fetch.number) - usize::from(!script.callers.is_empty());
-    let verbs: Option<Vec<Verb>> = script.documents.get(index).cloned();
-    let result = verbs.ok_or_else(|| "status 500".to_owned());
+    let is_right = fetch.gathered.as_ref().is_none_or(|gathered| gathered.digits == "42");
+    let verbs: Option<Vec<Verb>> = script.documents.get(index).filter(|_| is_right).cloned();
+    let result = verbs.map(Into::into).ok_or_else(|| "status 500".to_owned());
     Input::Fetched { call: fetch.call, number: fetch.number, result }
 }
 

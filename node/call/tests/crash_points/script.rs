@@ -12,7 +12,7 @@ use holdline_kit::peer::{
 use holdline_model::program::{DialVerb, Verb};
 use holdline_model::{NodeId, Side};
 
-use super::application::{dial, in_turn, with_action};
+use super::application::{answer, dial, early_media, gather, in_turn, with_action};
 use super::limit::Limit;
 use super::node::{Stimulus, address};
 use super::orders;
@@ -209,6 +209,12 @@ fn dials(verb: DialVerb, script: Script) -> Script {
     programmed(&[&[Verb::Dial(verb)]], script)
 }
 
+/// A call that the switch answers, and connects to the first callee after a pause.
+fn answers_first(pause_s: u64, caller: CallerPlan) -> Script {
+    let verbs = [answer(), Verb::Pause(Duration::from_secs(pause_s)), Verb::Dial(dial(&[0]))];
+    Script { relays: true, ..programmed(&[&verbs], call(caller, &[ANSWERS])) }
+}
+
 /// Transfers one end of the call to the second callee after two seconds.
 fn replaced(side: Side, script: Script) -> Script {
     passed_on(Script { injections: vec![orders::transfer(side)], ..script })
@@ -324,6 +330,7 @@ const INFO: PlannedRequest = PlannedRequest {
     after_ms: 500,
     method: UaMethod::Info,
     has_offer: true,
+    digit: None,
     cancel: When::OnTrigger,
     headers: &[],
 };
@@ -337,6 +344,9 @@ const REFER: PlannedRequest = PlannedRequest {
 };
 const FORWARDS: CalleeScript =
     CalleeScript { headers: &[("Contact", "<sip:+11@10.1.0.1>")], ..responds(302, 200) };
+const FIRST_DIGIT: PlannedRequest = PlannedRequest { has_offer: false, digit: Some('4'), ..INFO };
+const SECOND_DIGIT: PlannedRequest =
+    PlannedRequest { after_ms: 9_000, digit: Some('2'), ..FIRST_DIGIT };
 const UPDATE: PlannedRequest = PlannedRequest { method: UaMethod::Update, ..INFO };
 const HOLD: PlannedRequest = PlannedRequest { method: UaMethod::Invite, ..INFO };
 const LATE_HOLD: PlannedRequest = PlannedRequest { has_offer: false, ..HOLD };
@@ -731,11 +741,22 @@ scripts! {
     relayed_originate_then_hold: relayed("originate_then_hold"),
     relayed_script_at_once: relayed("script_at_once"),
     relayed_script_action_dials: relayed("script_action_dials"),
+    // The application dials only if it gets exactly the caller's two digits.
+    relayed_menu: Script {
+        relays: true,
+        ..connects([0, 1], programmed(
+            &[&[gather(2)], &[Verb::Dial(dial(&[0]))]],
+            call(sends(&[FIRST_DIGIT, SECOND_DIGIT], 40_000), &[ANSWERS]),
+        ))
+    },
     relayed_replace_then_hold: relayed("replace_then_hold"),
     relayed_hold_and_resume: relayed("hold_and_resume"),
     relayed_transfer_by_callee: relayed("transfer_by_callee"),
     relayed_transfer_busy: relayed("transfer_busy"),
     relayed_forwarded: relayed("forwarded"),
+    own_answer: connects([0, 1], answers_first(1, hangs_up(32_000))),
+    own_answer_late_offer: connects([0, 1], answers_first(1, CallerPlan { late_offer: true, ..hangs_up(32_000) })),
+    own_early_media: Script { relays: true, ..programmed(&[&[early_media()]], call(cancels(15_000), &[])) },
 }
 
 scripts! {
@@ -746,6 +767,7 @@ scripts! {
     relayed_move_replace: relayed("move_replace"),
     relayed_move_changes_sdp: relayed("move_changes_sdp"),
     relayed_move_rejected_491: relayed("move_rejected_491"),
+    own_answer_moves: race(moving(answers_first(20, hangs_up(50_000)))),
 }
 
 scripts! {

@@ -45,7 +45,12 @@ pub(super) fn routing_with(change: impl FnOnce(&mut [Trunk], &mut Vec<Route>)) -
         fallback_to: None,
         timeout: FETCH_TIMEOUT,
     };
-    let ivr = ApplicationRoute { tenant: "acme".into(), dialect: Dialect::Twilio, application };
+    let ivr = ApplicationRoute {
+        tenant: "acme".into(),
+        dialect: Dialect::Twilio,
+        application,
+        callback: None,
+    };
     let routing = Routing::new(trunks.into(), routes).unwrap().with_barrings(vec![premium]);
     routing
         .with_emergency_numbers(vec!["112".into()])
@@ -80,6 +85,7 @@ pub(super) fn new_call(from: &str, to: &str) -> NewCall {
         tenant: "acme".into(),
         from: from.parse().unwrap(),
         to: to.parse().unwrap(),
+        send_digits: String::new(),
         instructions: Instructions::Verbs(Vec::new()),
         dialect: Dialect::Json,
         callback: None,
@@ -136,7 +142,7 @@ fn invite(number: &str, fields: &str) -> String {
 /// Lets the application respond, and returns the INVITE to the party that it dials.
 fn respond(world: &mut driver::World, verbs: Vec<Verb>) -> Option<Message> {
     let call = world.call();
-    world.input(Input::Fetched { call, number: 1, result: Ok(verbs) });
+    world.input(Input::Fetched { call, number: 1, result: Ok(verbs.into()) });
     sent_invite(world)
 }
 
@@ -170,6 +176,8 @@ fn the_caller_id_must_belong_to_the_tenant() {
         (IVR, true),
         ("+49307123", true),
         ("user:bob@example.com", true),
+        ("user:bob", true),
+        ("user:carol", false),
         ("sip:bob@example.com", true),
         ("+4930800", false),
         ("+1555", false),
@@ -204,6 +212,8 @@ fn a_party_is_a_user_a_trunk_of_the_tenant_or_a_routed_number() {
         ("+33123", "sip:+33123@198.51.100.1:5060"),
         (OWN, "sip:alice@203.0.113.5:5062"),
         ("user:alice@example.com", "sip:alice@203.0.113.5:5062"),
+        ("user:alice", "sip:alice@203.0.113.5:5062"),
+        ("user:carol", "404"),
         ("sip:alice@example.com", "sip:alice@203.0.113.5:5062"),
         ("sip:desk@198.51.100.9", "sip:desk@198.51.100.9:5060"),
         ("sip:+33123;rn=+49900@203.0.113.77;maddr=10.0.0.1", "sip:+33123@198.51.100.1:5060"),
@@ -321,6 +331,41 @@ fn a_test_call_to_the_loopback_destination_completes_without_a_peer() {
     }
     assert_eq!(methods, ["INVITE", "ACK", "BYE"]);
     assert_eq!(world.cdr().disposition, Disposition::Answered);
+}
+
+#[test]
+fn an_application_learns_of_the_invite_only_what_privacy_and_the_rules_allow() {
+    let details = |fields: &str| {
+        let mut world = world_of(routing_with(|trunks, _| {
+            trunks[0].policy.inbound.headers = vec![HeaderAction::Remove("X-Carrier-*".into())];
+        }));
+        let text = invite(IVR, &format!("X-Order: 7\r\nX-Carrier-Id: 1\r\n{fields}"));
+        receive(&mut world, CARRIER, &text.replace("From: <", "From: \"Ada\" <"));
+        world.record().program.as_ref().unwrap().caller.clone()
+    };
+    let caller = details("Diversion: <sip:+4422@c>;reason=user-busy\r\n").unwrap();
+    assert_eq!(caller.name.as_deref(), Some("Ada"));
+    assert_eq!(caller.forwarded_from.as_deref(), Some("+4422"));
+    assert_eq!(caller.headers, [("X-Order".to_owned(), "7".to_owned())]);
+    assert_eq!(details("Diversion: <sip:+4422@c>;privacy=full\r\n").unwrap().forwarded_from, None);
+    assert_eq!(details("Privacy: id\r\n"), None);
+}
+
+#[test]
+fn a_party_at_the_tenant_is_sent_its_headers_and_returns_those_of_its_response() {
+    let mut world = world();
+    receive(&mut world, CARRIER, &invite(IVR, "X-Order: 7\r\nX-Queue: a\r\n"));
+    let mut verb = DialVerb::to("sip:desk@198.51.100.9".parse().unwrap());
+    verb.parties[0].headers = vec![("X-Queue".into(), "b".into())];
+    verb.action = Some(Endpoint { url: "https://a.test/".into(), method: HttpMethod::Post });
+    let sent = respond(&mut world, vec![Verb::Dial(verb)]).unwrap();
+    assert_eq!([values(&sent, "X-Order"), values(&sent, "X-Queue")], [["7"], ["b"]]);
+    let busy = driver::response(&sent, 486, "");
+    receive(&mut world, OFFICE, std::str::from_utf8(&busy).unwrap());
+    let Some(holdline_call::Output::Fetch(action)) = world.requests.last() else { panic!() };
+    let child = action.child.as_ref().unwrap();
+    assert_eq!(child.sip_call_id.as_deref(), Some(sent.call_id()));
+    assert_eq!(child.headers, [("X-Callee".to_owned(), "kept".to_owned())]);
 }
 
 #[test]

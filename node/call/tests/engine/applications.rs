@@ -9,9 +9,9 @@ use holdline_call::{Event, Input, MediaRelay, Output};
 use holdline_model::limit::{Dimension, LimitConfig};
 use holdline_model::media::{MediaMode, MediaPolicy};
 use holdline_model::program::{
-    Application, CallStatus, DialOutcome, DialVerb, Dialect, Endpoint, FETCH_TIMEOUT, Fetch,
-    HttpMethod, Instructions, MAX_FETCHES, MAX_PARTIES, MAX_STEPS, MAX_VERBS, NewCall, Order,
-    RequestKey, Verb,
+    Application, CallStatus, Destination, DialOutcome, DialVerb, Dialect, Endpoint, FETCH_TIMEOUT,
+    Fetch, HttpMethod, Instructions, MAX_FETCHES, MAX_PARTIES, MAX_STEPS, MAX_VERBS, NewCall,
+    Order, RequestKey, Verb,
 };
 use holdline_model::{Disposition, EndReason, HangupBy, LegId, Name, Phase, TransferKind, limits};
 use holdline_routing::{ApplicationRoute, Route, Routing, TrunkCredentials, TrunkSecret};
@@ -27,11 +27,11 @@ const CAROL: &str = "+2555";
 const OURS: &str = "+4930555";
 const NOWHERE: &str = "+9555";
 
-fn endpoint(path: &str) -> Endpoint {
+pub(super) fn endpoint(path: &str) -> Endpoint {
     Endpoint { url: format!("https://app.example/{path}"), method: HttpMethod::Post }
 }
 
-fn programmed(fallback_to: Option<&str>, mode: MediaMode) -> Arc<Routing> {
+pub(super) fn programmed(fallback_to: Option<&str>, mode: MediaMode) -> Arc<Routing> {
     let application = Application {
         name: Some("app".into()),
         endpoint: endpoint("voice"),
@@ -39,7 +39,12 @@ fn programmed(fallback_to: Option<&str>, mode: MediaMode) -> Arc<Routing> {
         fallback_to: fallback_to.map(|destination| destination.parse().unwrap()),
         timeout: FETCH_TIMEOUT,
     };
-    let route = ApplicationRoute { tenant: "acme".into(), dialect: Dialect::Json, application };
+    let route = ApplicationRoute {
+        tenant: "acme".into(),
+        dialect: Dialect::Json,
+        application,
+        callback: None,
+    };
     let mut trunks = routing().trunks().to_vec();
     trunks[0].policy.application = Some("app".into());
     trunks[0].policy.inbound.default_caller_id = Some(OURS.into());
@@ -73,8 +78,9 @@ fn body(sent: &Sent) -> String {
 }
 
 fn dial(parties: &[&str]) -> DialVerb {
-    let parties: Vec<_> = parties.iter().map(|party| party.parse().unwrap()).collect();
-    DialVerb { parties: parties.clone(), ..DialVerb::to(parties[0].clone()) }
+    let parties: Vec<Destination> = parties.iter().map(|party| party.parse().unwrap()).collect();
+    let first = DialVerb::to(parties[0].clone());
+    DialVerb { parties: parties.into_iter().map(Into::into).collect(), ..first }
 }
 
 fn with_action(parties: &[&str]) -> Verb {
@@ -87,13 +93,14 @@ fn in_turn(parties: &[&str]) -> Verb {
 
 /// Takes the only request that was sent to the application.
 #[track_caller]
-fn fetch(world: &mut World) -> Fetch {
+pub(super) fn fetch(world: &mut World) -> Fetch {
     let requests = std::mem::take(&mut world.requests);
     let [Output::Fetch(fetch)] = requests.as_slice() else { panic!("{requests:?}") };
     (**fetch).clone()
 }
 
 fn reply(world: &mut World, fetch: &Fetch, result: Result<Vec<Verb>, String>) {
+    let result = result.map(Into::into);
     world.input(Input::Fetched { call: fetch.call, number: fetch.number, result });
 }
 
@@ -260,7 +267,8 @@ fn the_steps_of_a_script_are_bounded() {
 fn the_script_of_a_tenant_over_its_quota_is_paced() {
     let mut world = world();
     super::quota::meter(&mut world);
-    run(&mut world, &endless());
+    // A larger record would count as several commits.
+    run(&mut world, &endless()[..11]);
     assert_eq!(world.proposed, 16);
     world.pass(20_000);
     assert!((30..=37).contains(&world.proposed), "{}", world.proposed);
@@ -381,6 +389,110 @@ fn a_challenge_is_not_the_outcome_of_a_party_that_was_retried() {
     );
 }
 
+/// Rings `+4930` and Bob, both at the first carrier. Returns their INVITEs.
+fn ring_with_spare(world: &mut World) -> [Sent; 2] {
+    run(world, &[with_action(&["+4930", BOB])]);
+    let [first, bob] = world.expect(["INVITE > target0", "INVITE > target0"]);
+    world.respond(&bob, 180, "");
+    world.sent();
+    [first, bob]
+}
+
+#[test]
+fn a_party_that_rings_with_others_fails_over_at_any_owner() {
+    for (status, is_taken_over) in [(Some(503), false), (Some(503), true), (None, false)] {
+        let mut world = world();
+        let [first, _] = ring_with_spare(&mut world);
+        if is_taken_over {
+            take_over(&mut world);
+            world.pass(400);
+        }
+        match status {
+            Some(status) => world.respond(&first, status, ""),
+            None => world.pass(10_000),
+        }
+        let mut sent = world.sent().into_iter();
+        let second = sent.find(|sent| sent.summary() == "INVITE > target1").unwrap();
+        assert_eq!(second.message().call_id(), first.message().call_id());
+        assert_eq!(parties(&world), []);
+        world.respond(&second, 200, &sdp("carol", 6000));
+        let ok = world.expect_sent("200 INVITE > caller").message();
+        world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+        assert!(world.record().charged().iter().all(|party| party.spare.is_empty()));
+        world.skip(2_000);
+        world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+        assert_eq!(fetch(&mut world).dialed.unwrap().child, Some(1));
+        assert_eq!(
+            parties(&world),
+            [
+                ("carrier-a", Disposition::Canceled, 487, 0),
+                ("carrier-b", Disposition::Answered, 200, 2_000)
+            ]
+        );
+    }
+}
+
+#[test]
+fn a_party_that_rings_with_others_does_not_fail_over_if_busy_or_to_a_full_trunk() {
+    for (status, disposition) in [(486, Disposition::Busy), (503, Disposition::Failed)] {
+        let mut world = world();
+        let [first, _] = ring_with_spare(&mut world);
+        if status == 503 {
+            let concurrent = vec![concurrent_limit(Dimension::TrunkOut, 0)];
+            let limits = LimitConfig { concurrent, ..LimitConfig::default() };
+            world.state.limits.set(&limits, world.now).unwrap();
+        }
+        world.respond(&first, status, "");
+        world.expect(["ACK > target0"]);
+        assert_eq!(parties(&world), [("carrier-a", disposition, status, 0)]);
+    }
+}
+
+#[test]
+fn each_child_call_reports_its_own_events_once() {
+    use holdline_model::State as _;
+    use holdline_model::delivery::Delivery;
+    use holdline_model::program::{CallEventKind, StatusCallback};
+
+    let mut world = world();
+    let mut verb = DialVerb { action: Some(endpoint("action")), ..dial(&[BOB, CAROL]) };
+    let callback =
+        StatusCallback { endpoint: endpoint("child"), events: CallEventKind::ALL.into() };
+    verb.parties.iter_mut().for_each(|party| party.callback = Some(callback.clone()));
+    run(&mut world, &[Verb::Dial(verb)]);
+    let [bob, carol] = world.expect(["INVITE > target0", "INVITE > target1"]);
+    world.respond(&bob, 486, "");
+    world.respond(&carol, 180, "");
+    world.pass(2_000);
+    take_over(&mut world);
+    world.respond(&carol, 200, &sdp("carol", 6000));
+    let ok = world.expect_sent("200 INVITE > caller").message();
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    world.skip(2_000);
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+
+    let queued = world.state.scan_keyed::<Delivery>(&[], usize::MAX).unwrap();
+    let events = queued.iter().map(|(_, delivery)| delivery.event.call().unwrap());
+    let events = events.map(|event| (event.child.unwrap(), &*event.to, event.status));
+    assert_eq!(
+        events.collect::<Vec<_>>(),
+        [
+            (1, BOB, CallStatus::Queued),
+            (2, CAROL, CallStatus::Queued),
+            (1, BOB, CallStatus::Busy),
+            (2, CAROL, CallStatus::Ringing),
+            (2, CAROL, CallStatus::InProgress),
+            (2, CAROL, CallStatus::Completed),
+        ]
+    );
+    assert!(queued.is_sorted_by(|one, next| one.1.event.id < next.1.event.id));
+    let programs = world.state.cdrs.iter().filter_map(|cdr| cdr.details.program.as_ref());
+    assert_eq!(programs.filter_map(|program| program.child).collect::<Vec<_>>(), [1, 2]);
+    // A carrier's Call-ID and headers are not shown.
+    let child = fetch(&mut world).child.unwrap();
+    assert_eq!((child.number, child.sip_call_id, child.headers), (2, None, Vec::new()));
+}
+
 #[test]
 fn a_party_over_a_limit_is_not_dialed() {
     let mut world = world();
@@ -455,6 +567,7 @@ fn the_action_gets_the_outcome_and_its_party_joins_by_reinvite() {
         status,
         sip_status: 200,
         party: BOB.parse().ok(),
+        child: Some(1),
         duration,
         call_status: None,
     };
@@ -699,6 +812,7 @@ fn place(world: &mut World, verbs: Vec<Verb>) -> Message {
         tenant,
         from: OURS.parse().unwrap(),
         to: BOB.parse().unwrap(),
+        send_digits: String::new(),
         instructions: Instructions::Verbs(verbs),
         dialect: Dialect::Json,
         callback: None,

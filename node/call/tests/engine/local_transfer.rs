@@ -809,3 +809,31 @@ fn an_attended_transfer_of_relayed_calls_has_audio_in_both_directions() {
         }
     });
 }
+
+#[test]
+fn a_party_keeps_its_codec_if_it_is_transferred_to_one_that_lacks_it() {
+    use holdline_model::media::MediaPolicy;
+    let mut world = World::new();
+    world
+        .engine
+        .set_media(holdline_call::MediaRelay { keys: Arc::default(), ports: 20_000..=20_099 });
+    world.engine.set_routing(routing_with(|trunks| {
+        trunks[0].policy.media = Arc::new(super::media::relay());
+        let codecs = vec!["G722".into()];
+        trunks[2].policy.media = Arc::new(MediaPolicy { codecs, ..MediaPolicy::default() });
+    }));
+    let ok = super::media::connect(&mut world);
+    world.sent();
+    let carol = start(&mut world, &ok);
+    assert!(body(&carol).contains(" RTP/AVP 9 101\r\n"), "{}", body(&carol));
+    let pcmu = super::media::sdp("198.51.100.1");
+    world.respond(&carol, 200, &pcmu.replace("AVP 0", "AVP 9"));
+    let offer = world.expect_sent("INVITE > target0");
+    assert!(body(&offer).contains(" RTP/AVP 9 0 "), "{}", body(&offer));
+    world.respond(&offer, 200, &pcmu);
+    assert!(!world.summaries().iter().any(|summary| summary.starts_with("INVITE")));
+    let plan = holdline_sdp::audio_plan(world.record()).unwrap();
+    let formats: Vec<u8> = plan.legs.iter().map(|leg| leg.format.number).collect();
+    assert_eq!(formats, [0, 9]);
+    assert!(plan.legs.iter().all(|leg| leg.transcodes_to.is_some()));
+}

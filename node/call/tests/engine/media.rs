@@ -142,12 +142,16 @@ fn of_two_concurrent_admissions_the_first_in_the_log_gets_the_last_ports() {
     assert_eq!(world.proposed, 2, "neither needs a second round trip");
 }
 
+fn overload(address: std::net::SocketAddr) -> Input {
+    let relays = [address].into();
+    Input::Overloads(Arc::new(holdline_call::Overloads { relays, ..Default::default() }))
+}
+
 #[test]
 fn an_overloaded_relay_gets_no_new_calls_except_emergency_calls() {
     let mut world = world(&MediaPolicy::default(), 16);
     let public = sdp("192.0.2.10");
     let behind_nat = sdp("192.168.1.7");
-    let overload = |address| Input::OverloadedRelays(Arc::new([address].into()));
     let ringing = dial(&mut world, "1", "+49", &behind_nat);
     world.input(overload(switch()));
 
@@ -416,7 +420,7 @@ fn a_malformed_offer_does_not_fail_over_to_the_relay_and_an_emergency_call_stays
 #[test]
 fn a_direct_call_does_not_fail_over_to_an_overloaded_relay() {
     let mut world = with_relayed_failover();
-    world.input(Input::OverloadedRelays(Arc::new([switch()].into())));
+    world.input(overload(switch()));
     let first = dial(&mut world, "1", "+49", &sdp("192.0.2.10"));
     world.respond(&first, 503, "");
     world.expect_sent("503 INVITE > caller");

@@ -137,8 +137,13 @@ fn a_target_over_tls_that_rejects_one_protection_is_offered_the_other_once() {
 #[test]
 fn a_target_over_udp_is_not_sent_a_key_after_a_488() {
     let mut world = world(|_| {});
-    let invite = dial(&mut world, &secure(CALLER));
-    world.respond(&invite, 488, "");
+    world.receive(caller(), invite_to("1", "+1555", &secure(CALLER)));
+    // The second offer has further codecs.
+    for _ in 0..2 {
+        let invite = world.expect_sent("INVITE > target0");
+        assert!(!body(&invite).contains("inline:"));
+        world.respond(&invite, 488, "");
+    }
     world.expect_sent("488 INVITE > caller");
 }
 

@@ -614,6 +614,7 @@ fn place(world: &mut World, verbs: Vec<Verb>) -> Sent {
         tenant: "acme".into(),
         from: Destination::Number("+1000".into()),
         to: Destination::Number("+1555".into()),
+        send_digits: String::new(),
         instructions: Instructions::Verbs(verbs),
         dialect: Dialect::Json,
         callback: None,
@@ -785,7 +786,7 @@ fn ledger(world: &World) -> [holdline_model::Money; 3] {
 
 #[test]
 fn ten_parties_that_all_answer_are_all_paid_from_their_own_reservations() {
-    let numbers = (0..10).map(|digit| Destination::Number(format!("+125{digit}")));
+    let numbers = (0..10).map(|digit| Destination::Number(format!("+125{digit}")).into());
     let first = DialVerb::to(Destination::Number("+1250".into()));
     let mut world = with_costs();
     let bob = place(&mut world, vec![Verb::Dial(DialVerb { parties: numbers.collect(), ..first })]);

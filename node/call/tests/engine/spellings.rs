@@ -107,7 +107,7 @@ fn by_script(world: &mut World, uri: &str) -> Vec<String> {
     from_pbx(world, "INVITE", "sip:+4930900@192.0.2.1");
     assert_eq!(at_carrier(world), [""; 0]);
     let call = world.call();
-    world.input(Input::Fetched { call, number: 1, result: Ok(dial(&as_sip(uri), None)) });
+    world.input(Input::Fetched { call, number: 1, result: Ok(dial(&as_sip(uri), None).into()) });
     at_carrier(world)
 }
 

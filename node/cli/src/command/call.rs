@@ -126,7 +126,7 @@ fn leg(party: Option<&str>, first_trunk: Option<&str>, leg: &LegView) -> String 
     let trunk = leg.trunk.as_deref().or(first_trunk).unwrap_or("-");
     let party = party.map(|party| format!("{party} via ")).unwrap_or_default();
     // The leg is hidden from the token, or was never dialed.
-    if leg.peer.is_none() && leg.call_id.is_empty() {
+    if leg.peer.is_none() && (leg.call_id.is_empty() || trunk == "-") {
         return format!("{party}{trunk}");
     }
     let local = leg.local_summary().map(|local| format!(", local {local}")).unwrap_or_default();

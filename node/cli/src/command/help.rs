@@ -12,7 +12,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
     ("Monitoring", &["status", "monitor", "alarm", "alert", "stats", "top", "events"]),
     ("Troubleshooting", &["doctor", "selftest", "healthcheck", "support-bundle"]),
     ("Calls and records", &["call", "cdr", "sink", "webhook", "privacy"]),
-    ("Routing", &["config", "trunk", "group", "route", "number", "deck", "application"]),
+    ("Routing", &["config", "trunk", "group", "route", "number", "deck", "application", "prompt"]),
     ("Customers", &["tenant", "profile", "domain", "user", "registration", "subscription"]),
     ("Limits and protection", &["limit", "barring", "fraud", "ban", "protection"]),
     ("Setup", &["dev", "init", "cluster", "ca"]),

@@ -38,6 +38,7 @@ mod options;
 mod pop;
 mod pop_dns;
 mod privacy;
+mod prompt;
 mod protection;
 mod registration;
 mod resource;
@@ -184,6 +185,9 @@ pub(crate) enum CliCommand {
     /// Manage telephone numbers (DIDs) and where their calls go
     #[command(subcommand)]
     Number(number::NumberCommand),
+    /// Manage the audio files that calls play
+    #[command(subcommand)]
+    Prompt(prompt::PromptCommand),
     /// Manage carrier rate decks for least-cost routing (LCR)
     #[command(subcommand)]
     Deck(deck::RateDeckCommand),
@@ -386,6 +390,7 @@ fn run_written(
         CliCommand::Cluster(command) => cluster::run(target, &command, output),
         CliCommand::Config(command) => config::run(target, &command, output),
         CliCommand::Number(command) => number::run(target, command, output),
+        CliCommand::Prompt(command) => prompt::run(target, command, output),
         CliCommand::Deck(command) => deck::run(target, &command, output),
         CliCommand::Events(args) => events::run(target, &args, output),
         CliCommand::Fraud(command) => fraud::run(target, &command, output),
@@ -481,6 +486,7 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Add a user with a generated password", "user add alice@example.com --generate"),
     ("Ring a user for a number", "number add +4930555100 user:alice@example.com"),
     ("Give a PBX a hundred numbers", "number add +49305552XX trunk:office"),
+    ("Upload a greeting, which calls play as prompt:welcome", "prompt add welcome welcome.wav"),
     ("Import a carrier's rates", "deck apply carrier-a rates.csv --currency EUR"),
     ("Import a sheet of changes", "deck apply carrier-a changes.csv --merge"),
     ("Sell at a carrier's prices plus 20%", "deck markup retail --base carrier-a --percent 20"),

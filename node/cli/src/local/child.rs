@@ -1,4 +1,4 @@
-//! What the child processes of a node have in common: the media relay and the exit monitor. Each
+//! What the child processes of a node have in common: those for media, and the exit monitor. Each
 //! runs this binary, and exits by itself once the node has.
 
 use std::ffi::CStr;

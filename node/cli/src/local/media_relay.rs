@@ -1,5 +1,5 @@
-//! `holdline media-relay`: a child process that relays a node's media. It is not part of the
-//! command tree, because only a node runs it.
+//! `holdline media-relay`, `audio-worker` and `audio-decode`: the child processes that relay and process
+//! a node's media. They are not part of the command tree, because only a node runs them.
 
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::process::ExitCode;
@@ -9,20 +9,24 @@ use holdline_server::ChildRelay;
 use super::child;
 use crate::output::Console;
 
-const SUBCOMMAND: &str = "media-relay";
-
 /// Returns the command that runs this binary as one of up to `workers` workers of the relay.
 pub(crate) fn command(workers: NonZeroUsize) -> std::io::Result<ChildRelay> {
-    Ok(ChildRelay { program: child::program()?, args: vec![SUBCOMMAND.to_owned()], workers })
+    Ok(ChildRelay::new(child::program()?, workers))
 }
 
-/// Runs the relay if the command line asks for it.
+/// Runs one of these processes if the command line asks for it.
 pub(crate) fn run_if_requested() -> Option<ExitCode> {
-    std::env::args_os().nth(1).filter(|argument| argument == SUBCOMMAND)?;
-    child::prepare(c"holdline-media");
-    // If this fails, the relay keeps the node's coarse timers.
+    let (name, run): (_, fn() -> std::io::Result<()>) =
+        match std::env::args_os().nth(1)?.to_str()? {
+            ChildRelay::RELAY => (c"holdline-media", holdline_media::run),
+            ChildRelay::AUDIO_WORKER => (c"holdline-audio", holdline_audio::run_worker),
+            ChildRelay::AUDIO_DECODER => (c"holdline-decode", holdline_audio::run_decoder),
+            _ => return None,
+        };
+    child::prepare(name);
+    // If this fails, the process keeps the node's coarse timers.
     let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
-    let Err(error) = holdline_media::run() else { return Some(ExitCode::SUCCESS) };
+    let Err(error) = run() else { return Some(ExitCode::SUCCESS) };
     Console::standard().error(&error.to_string());
     Some(ExitCode::FAILURE)
 }

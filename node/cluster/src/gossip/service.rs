@@ -63,7 +63,7 @@ impl Gossip {
         let chitchat = spawn_chitchat(config(&options), status.to_pairs(), &transport)
             .await
             .map_err(|error| GossipError::Listen { listen, reason: format!("{error:#}") })?;
-        let (load, local_load) = watch::channel(status.load);
+        let (load, local_load) = watch::channel(status.load.clone());
         let (trunks, local_trunks) = watch::channel(BTreeMap::new());
         let (publish, view) = watch::channel(ClusterView::default());
         info!(event = "gossip.started", %listen, seeds = ?options.seeds, "gossip started");
@@ -191,7 +191,7 @@ async fn run(
             }
             changed = load.changed(), if load_open => {
                 load_open = changed.is_ok();
-                let local = *load.borrow_and_update();
+                let local = load.borrow_and_update().clone();
                 let mut chitchat = state.lock().await;
                 for (key, value) in local.to_pairs() {
                     chitchat.self_node_state().set(key, value);

@@ -31,7 +31,7 @@ pub struct GossipStatus {
 }
 
 /// The load and readiness of a node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeLoad {
     /// The number of active calls in the slots that it owns.
     pub calls: u64,
@@ -45,6 +45,10 @@ pub struct NodeLoad {
     pub settled: bool,
     /// The node's media relay is overloaded, and gets no new calls.
     pub media_overloaded: bool,
+    /// The node's audio workers are overloaded.
+    pub audio_overloaded: bool,
+    /// The tenants that have used up their share of those workers. The first 32 are published.
+    pub audio_tenants: Vec<Name>,
 }
 
 impl GossipStatus {
@@ -68,6 +72,7 @@ impl GossipStatus {
     /// Parses a status. Returns `None` if a required value is missing or invalid.
     pub(super) fn from_lookup<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
         let sip = value(SIP)?.split(',').filter(|text| !text.is_empty());
+        let tenants = value(AUDIO_TENANTS).unwrap_or_default().split_terminator(',');
         Some(Self {
             incarnation: value(INCARNATION)?.parse().ok()?,
             pop: Name::from(value(POP)?),
@@ -83,6 +88,8 @@ impl GossipStatus {
                 full: value(FULL) == Some("1"),
                 settled: value(SETTLED) == Some("1"),
                 media_overloaded: value(MEDIA_OVERLOADED) == Some("1"),
+                audio_overloaded: value(AUDIO_OVERLOADED) == Some("1"),
+                audio_tenants: tenants.take(MAX_AUDIO_TENANTS).map(Name::from).collect(),
             },
             trunks: BTreeMap::new(),
         })
@@ -110,7 +117,8 @@ pub(super) fn trunk_key(trunk: &str) -> String {
 }
 
 impl NodeLoad {
-    pub(super) fn to_pairs(self) -> Vec<(String, String)> {
+    pub(super) fn to_pairs(&self) -> Vec<(String, String)> {
+        let tenants = self.audio_tenants.iter().take(MAX_AUDIO_TENANTS);
         let cpu = self.cpu_percent.map(|percent| percent.to_string()).unwrap_or_default();
         vec![
             (CALLS.to_owned(), self.calls.to_string()),
@@ -119,6 +127,8 @@ impl NodeLoad {
             (FULL.to_owned(), flag(self.full)),
             (SETTLED.to_owned(), flag(self.settled)),
             (MEDIA_OVERLOADED.to_owned(), flag(self.media_overloaded)),
+            (AUDIO_OVERLOADED.to_owned(), flag(self.audio_overloaded)),
+            (AUDIO_TENANTS.to_owned(), tenants.map(Name::as_str).collect::<Vec<_>>().join(",")),
         ]
     }
 }
@@ -140,7 +150,12 @@ const SAFE: &str = "safe";
 const FULL: &str = "full";
 const SETTLED: &str = "settled";
 const MEDIA_OVERLOADED: &str = "media_overloaded";
+const AUDIO_OVERLOADED: &str = "audio_overloaded";
+const AUDIO_TENANTS: &str = "audio_tenants";
 const TRUNK: &str = "trunk.";
+
+/// The maximum number of [`NodeLoad::audio_tenants`].
+const MAX_AUDIO_TENANTS: usize = 32;
 
 /// The maximum number of trunk reports from one node.
 pub const MAX_TRUNKS: usize = 1024;
@@ -170,6 +185,8 @@ mod tests {
                 full: true,
                 settled: true,
                 media_overloaded: true,
+                audio_overloaded: true,
+                audio_tenants: vec!["acme".into(), "globex".into()],
             },
             trunks: BTreeMap::from([("carrier-a".into(), "active 7 - 3".to_owned())]),
         }

@@ -169,8 +169,9 @@ async fn a_changed_load_reaches_the_others() {
         full: true,
         settled: true,
         media_overloaded: true,
+        ..NodeLoad::default()
     };
-    first.gossip.set_load(load);
+    first.gossip.set_load(load.clone());
     let busy = |view: &ClusterView| {
         view.live.get(&NodeId(1)).is_some_and(|member| member.status.load == load)
     };

@@ -174,6 +174,13 @@ impl SlotTable {
         self.inner.addresses.get(&node).cloned().unwrap_or_default()
     }
 
+    /// Returns the slot that `addr` follows and its epoch, or `None` if the address cannot move.
+    #[must_use]
+    pub fn generation_of(&self, addr: SocketAddr) -> Option<(SlotId, Epoch)> {
+        let home = self.preferred_owner_of(addr).filter(|_| !self.is_fixed(addr))?;
+        self.inner.followed_slot(home).map(|(slot, ownership)| (slot, ownership.epoch))
+    }
+
     /// Returns whether no other node can take `addr` from its holder.
     #[must_use]
     pub fn is_fixed(&self, addr: SocketAddr) -> bool {
@@ -238,7 +245,7 @@ impl SlotTableState {
         let is_peer = |other: &&NodeRecord| other.node != home.node && other.removed.is_none();
         let mut peers = nodes.iter().copied().filter(is_peer);
         let is_fixed = is_member && !peers.any(|peer| home.shares_addresses_with(peer));
-        let owner = self.owner_for(home.node);
+        let owner = self.followed_slot(home.node).map(|(_, ownership)| ownership.owner);
         let is_in_scope = |owner: &NodeId| {
             nodes.iter().any(|other| other.node == *owner && home.shares_addresses_with(other))
         };
@@ -269,13 +276,13 @@ impl SlotTableState {
         }
     }
 
-    /// Returns the node that a node's addresses follow: the owner of its lowest preferred slot.
+    /// Returns the slot whose owner a node's addresses follow: its lowest preferred slot.
     ///
     /// The slots of one preferred owner move together. If they are briefly split, there is still
     /// exactly one holder, which forwards the datagrams of the other slots. A removed node's
     /// addresses follow those of its successor. The result is `None` for a node without preferred
     /// slots, such as one that has just joined.
-    fn owner_for(&self, preferred_owner: NodeId) -> Option<NodeId> {
+    fn followed_slot(&self, preferred_owner: NodeId) -> Option<(SlotId, Ownership)> {
         let mut preferred_owner = preferred_owner;
         // Each step leads to a node that was removed later, so the chain ends. The bound guards
         // against a corrupt table.
@@ -285,7 +292,7 @@ impl SlotTableState {
         }
         let first =
             self.by_preferred_owner.get(&preferred_owner).and_then(|slots| slots.first())?;
-        self.slots.get(first).map(|ownership| ownership.owner)
+        self.slots.get(first).map(|ownership| (*first, *ownership))
     }
 }
 
@@ -340,6 +347,14 @@ mod tests {
             node(3, &["127.0.0.13:5060", "127.0.0.11:5060"]),
         ];
         SlotTable::new(&slots, &nodes)
+    }
+
+    #[test]
+    fn the_generation_of_an_address_is_that_of_the_slot_that_it_follows() {
+        let address = addr("127.0.0.12:5060");
+        assert_eq!(table().generation_of(address), Some((SlotId(1), Epoch(7))));
+        let alone = SlotTable::new(&[record(0, 2, 2, 1)], &[node(2, &["127.0.0.12:5060"])]);
+        assert_eq!(alone.generation_of(address), None);
     }
 
     #[test]

@@ -4,7 +4,8 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use holdline_model::program::{
-    Application, Destination, Dialect, Endpoint, FETCH_TIMEOUT, HttpMethod, MAX_FETCH_TIMEOUT,
+    Application, CallEventKind, Destination, Dialect, Endpoint, FETCH_TIMEOUT, HttpMethod,
+    MAX_FETCH_TIMEOUT, StatusCallback,
 };
 use holdline_model::{Cidr, Name};
 use holdline_routing::ApplicationRoute;
@@ -17,6 +18,8 @@ use crate::reader::{Table, keys, ty};
 pub struct CallApiConfig {
     /// The private networks that applications and status callbacks may be in.
     pub allow_networks: Vec<Cidr>,
+    /// Whether public hosts may be reached without TLS.
+    pub allow_http: bool,
     /// CA certificates in PEM that replace the public CAs.
     pub tls_ca: Option<PathBuf>,
     /// The sustained rate of each tenant's API requests.
@@ -28,6 +31,7 @@ impl Default for CallApiConfig {
     fn default() -> Self {
         Self {
             allow_networks: Vec::new(),
+            allow_http: false,
             tls_ca: None,
             requests_per_second: const { NonZeroU32::new(50).expect("it is not zero") },
             burst: const { NonZeroU32::new(100).expect("it is not zero") },
@@ -41,6 +45,9 @@ pub(super) fn read_call_api(table: &Table<'_>) -> Option<CallApiConfig> {
         /// The loopback, link-local and private networks that applications and status callbacks may
         /// be in. Every tenant can then send requests to them.
         allow_networks: ty::list(ty::cidr()), or_default();
+        /// Whether `http://` and `ws://` URLs may lead to public hosts. Anyone on the path can then
+        /// read the requests and the audio, and control the calls.
+        allow_http: ty::boolean() => config.allow_http;
         /// The CA certificates for verifying applications and status callbacks, in PEM. The file
         /// must exist on every node.
         tls_ca: ty::absolute_path(), defaults_to("the public CAs");
@@ -65,28 +72,39 @@ pub(super) fn read(table: &Table<'_>) -> Option<(Name, ApplicationRoute)> {
         /// The HTTP or HTTPS URL that is requested for each call, and responds with verbs. A private
         /// address must be in `call_api.allow_networks`.
         url: ty::text("URL", parse_url), required();
-        /// The method of the requests to `url` and `fallback_url`.
+        /// The method of the requests to `url`.
         method: ty::choice(methods), or(HttpMethod::Post);
         /// The form of the requests: JSON that is signed as Standard Webhooks, or Twilio's fields
         /// with `X-Twilio-Signature`. The response may be TwiML or JSON in both.
         dialect: ty::choice(dialects), or(Dialect::Json);
         /// The URL that is requested if `url` fails.
         fallback_url: ty::text("URL", parse_url);
+        /// The method of the requests to `fallback_url`.
+        fallback_method: ty::choice(methods), defaults_to("that of `url`");
         /// The number, `sip:USER@HOST` or `user:NAME@DOMAIN` that is dialed if both URLs fail.
         fallback_to: ty::text("string", parse_party), defaults_to("the call ends");
         /// The deadline of each request.
         timeout_ms: ty::millis(100..=longest), or(FETCH_TIMEOUT);
+        /// The URL that is requested when an inbound call has ended, in the same dialect.
+        status_callback: ty::text("URL", parse_url);
+        /// The method of the requests to `status_callback`.
+        status_callback_method: ty::choice(methods), or(HttpMethod::Post);
     }
     table.unique("name", name.as_ref());
     let name = name?;
     let application = Application {
         name: Some(name.clone()),
         endpoint: Endpoint { url: url?, method },
-        fallback: fallback_url.map(|url| Endpoint { url, method }),
+        fallback: fallback_url
+            .map(|url| Endpoint { url, method: fallback_method.unwrap_or(method) }),
         fallback_to,
         timeout: timeout_ms,
     };
-    Some((name, ApplicationRoute { tenant, dialect, application }))
+    let callback = status_callback.map(|url| StatusCallback {
+        endpoint: Endpoint { url, method: status_callback_method },
+        events: vec![CallEventKind::Completed],
+    });
+    Some((name, ApplicationRoute { tenant, dialect, application, callback }))
 }
 
 fn parse_url(text: &str) -> Result<String, InvalidValue> {

@@ -55,6 +55,9 @@ pub(super) fn read(table: &Table<'_>) -> Arc<MediaPolicy> {
         /// The allowed audio codecs in order of preference, by their names in SDP, such as `PCMA`,
         /// `PCMU`, `G722` or `opus`. DTMF events and comfort noise are always allowed.
         codecs: ty::list(ty::text("codec name", parse_codec)).length(1..=MAX_LIST_LENGTH), defaults_to("all");
+        /// Whether a call is transcoded among Opus, G.722 and G.711 if this side and the other have no
+        /// codec in common. Both sides must allow it.
+        transcode: ty::boolean(), or(true);
         /// Where the relay sends this side's media: with `off` to the address in its SDP, and with `nat`
         /// to the source of its packets. `roaming` also follows its stream to another host. `auto` is
         /// `roaming` for users, and sends to a trunk's SDP address unless the trunk shows a NAT.
@@ -66,6 +69,7 @@ pub(super) fn read(table: &Table<'_>) -> Arc<MediaPolicy> {
         media_networks: ty::list(ty::cidr()).length(0..=MAX_LIST_LENGTH), or_default();
     }
     policy.needs_offer = !late_offer;
+    policy.never_transcodes = !transcode;
     policy.networks = media_networks;
     policy.codecs = codecs.unwrap_or_default();
     check_codecs(table, &policy.codecs);

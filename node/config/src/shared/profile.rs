@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use holdline_model::Name;
 use holdline_model::tenant::ProfileTerms;
-use holdline_routing::Barring;
+use holdline_routing::{Barring, TrunkStir};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -62,6 +62,13 @@ pub struct ProfileConfig {
     pub terms: ProfileTerms,
     /// The inherited keys as TOML, without the comments and the formatting of the document.
     pub(crate) inherited: String,
+}
+
+impl ProfileConfig {
+    /// Returns the STIR/SHAKEN settings that its tenants' trunks inherit.
+    pub(super) fn trunk_stir(&self) -> TrunkStir {
+        self.trunk.as_ref().map(|trunk| trunk.policy.stir).unwrap_or_default()
+    }
 }
 
 /// `origins` are the names that `from_trunks` accepts.

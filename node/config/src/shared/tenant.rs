@@ -7,7 +7,7 @@ use holdline_model::limit::Capacity;
 use holdline_model::media::MediaPolicy;
 use holdline_model::tenant::TenantLimits;
 use holdline_model::{Aor, Name};
-use holdline_routing::{RuleStage, Rules, SellPolicy};
+use holdline_routing::{Announcements, RuleStage, Rules, SellPolicy};
 use holdline_sip::digest::Algorithms;
 
 use super::trunk_auth::algorithm_list;
@@ -27,6 +27,7 @@ pub struct TenantConfig {
     /// `verifies_forwarding`.
     pub inbound: Rules,
     pub capacity: Capacity,
+    pub announcements: Announcements,
     /// Overrides `call_api.requests_per_second`.
     pub api_requests_per_second: Option<u32>,
     /// Overrides `call_api.burst`.
@@ -111,6 +112,8 @@ pub(super) fn read_settings(table: &Table<'_>, name: Name, deck_names: &[&str]) 
     keys! { table:
         /// Rules for calls from the tenant's registered users, applied before routing.
         inbound: rules::ty(RuleStage::Inbound), or_default();
+        /// Overrides single keys of `[announcements]` for the tenant's calls.
+        announcements: ty::table(super::announcements::read), or_default();
         /// The sustained rate of the tenant's requests to the call API, across the cluster.
         api_requests_per_second: ty::int(1..=1_000_000), defaults_to("`call_api.requests_per_second`");
         /// The number of such requests that the tenant may send at once.
@@ -134,6 +137,7 @@ pub(super) fn read_settings(table: &Table<'_>, name: Name, deck_names: &[&str]) 
         rating,
         inbound,
         capacity,
+        announcements,
         api_requests_per_second,
         api_burst,
         commits_per_second,

@@ -11,7 +11,7 @@ const DOMAIN: &str = "[[domain]]\nname = 'A.example'\n";
 #[test]
 fn trunks_and_domains_take_the_same_media_keys() {
     let keys = "media = 'relay'\nsrtp = 'required'\nsrtp_keying = 'dtls'\ndtmf = 'info'\n\
-                late_offer = false\n\
+                late_offer = false\ntranscode = false\n\
                 codecs = ['opus', 'PCMA']\nmedia_networks = ['10.1.0.0/16']\nmedia_latching = 'off'\n";
     let (config, warnings) = load_cluster(&format!("{TRUNK}{keys}{DOMAIN}{keys}")).unwrap();
     assert_eq!(warnings, [""; 0]);
@@ -23,6 +23,7 @@ fn trunks_and_domains_take_the_same_media_keys() {
         dtmf: DtmfMode::Info,
         latching: Latching::Off,
         needs_offer: true,
+        never_transcodes: true,
         codecs: vec!["OPUS".into(), "PCMA".into()],
         networks: vec!["10.1.0.0/16".parse().unwrap()],
     };

@@ -423,3 +423,17 @@ fn virtual_ip_takes_a_word_or_exactly_one_table() {
         assert!(virtual_ip(value).unwrap_err().contains(expected), "{value}");
     }
 }
+
+#[test]
+fn speech_uses_a_service_or_a_command_and_otherwise_espeak() {
+    let engine = |keys: &str| {
+        let config = load(&format!("{VALID}[speech]\n{keys}"))?;
+        Ok::<_, String>(format!("{:?}", config.speech.engine))
+    };
+    assert!(engine("").unwrap().contains("espeak-ng"));
+    let service = engine("url = 'http://127.0.0.1/'\ntoken = 'sk-1'").unwrap();
+    assert!(service.contains("tts-1") && !service.contains("sk-1"), "{service}");
+    for keys in ["command = ['piper']", "command = ['/bin/{voice}']", "token = 'sk-1'"] {
+        assert!(engine(keys).is_err(), "{keys}");
+    }
+}

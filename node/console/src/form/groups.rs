@@ -68,8 +68,10 @@ fn take(keys: &mut Vec<KeyDescription>, outline: Outline, table: &str) -> Vec<Ke
     groups
 }
 
-const MEDIA: (&str, &str) =
-    ("Media", "media codecs srtp srtp_keying dtmf late_offer media_latching media_networks");
+const MEDIA: (&str, &str) = (
+    "Media",
+    "media codecs transcode srtp srtp_keying dtmf late_offer media_latching media_networks",
+);
 
 const TENANT: Outline = &[
     ("General", "description profile"),
@@ -79,6 +81,7 @@ const TENANT: Outline = &[
         "sell_deck inbound_deck prepaid credit_limit daily_limit low_balance currency unpriced",
     ),
     ("Numbers and headers of calls from users", "inbound"),
+    ("Announcements and music", "announcements"),
     (
         "API and self-service",
         "max_applications max_webhooks api_requests_per_second api_burst commits_per_second",
@@ -144,7 +147,8 @@ const FRAUD_RULE: Outline = &[
 
 const APPLICATION: Outline = &[
     ("Requests", "url tenant method dialect timeout_ms"),
-    ("If the URL fails", "fallback_url fallback_to"),
+    ("If the URL fails", "fallback_url fallback_method fallback_to"),
+    ("When a call ends", "status_callback status_callback_method"),
 ];
 
 const WEBHOOK: Outline = &[

@@ -207,7 +207,11 @@ fn call_api(config: &CallApiConfig, previous: Option<&ActiveConfig>) -> CallApiO
             known.map(|active| active.call_api.roots.clone()).unwrap_or_default()
         }
     };
-    CallApiOptions { allow_networks: config.allow_networks.clone(), roots }
+    CallApiOptions {
+        allow_networks: config.allow_networks.clone(),
+        allow_http: config.allow_http,
+        roots,
+    }
 }
 
 impl TrunkCertificate {

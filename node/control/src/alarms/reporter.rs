@@ -148,6 +148,7 @@ impl Reporter {
                 .addresses_missing_for(clock.monotonic()),
             media_failure: switch.media.failure(clock.monotonic()),
             is_media_overloaded: switch.media.is_overloaded(),
+            audio_failure: switch.media.audio.failure(clock.monotonic()),
             lacks_media_ports: switch.media.is_exhausted(clock.monotonic()),
             push_failure: switch.push.failure(),
             is_overloaded: switch.protection.overload().0 != OverloadState::Open,

@@ -60,6 +60,8 @@ pub struct NodeVitals {
     pub media_failure: Option<&'static str>,
     /// True if the media relay has too little CPU time, and gets no new calls.
     pub is_media_overloaded: bool,
+    /// Why prompts, speech, streams or transcoding fail, if they do.
+    pub audio_failure: Option<&'static str>,
     /// True if a call has recently found no free media ports.
     pub lacks_media_ports: bool,
     /// Why the push webhook keeps failing, if it does.
@@ -377,6 +379,10 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
         let next_step = "raise the node's CPU limit, stop other processes on its cores, or add cores \
              or nodes";
         find(AlarmKind::MediaOverload, problem, next_step);
+    }
+    if let Some(problem) = vitals.audio_failure {
+        let next_step = "find the `audio.` and `media.` events in the node's log";
+        find(AlarmKind::AudioFailing, problem, next_step);
     }
     if vitals.lacks_media_ports {
         let next_step = "widen `media.ports` in the node files, or add SIP addresses";

@@ -271,7 +271,8 @@ impl LeaderLoop {
                 _ => presence_of(contact, record),
             };
             let lag = status.lag.get(&node).copied();
-            let load = view.live.get(&node).map(|peer| peer.status.load).unwrap_or_default();
+            let load =
+                view.live.get(&node).map(|peer| peer.status.load.clone()).unwrap_or_default();
             let flaps = self.raft.repeated_flaps(node).min(MAX_FAILBACK_DOUBLINGS);
             nodes.push(NodeState {
                 node,

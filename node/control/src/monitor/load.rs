@@ -63,14 +63,14 @@ impl LoadHistory {
             });
             let now = self.clock.utc();
             for (node, member) in &self.view.borrow().live {
-                self.minutes.lock().add(now, *node, member.status.load);
+                self.minutes.lock().add(now, *node, &member.status.load);
             }
         }
     }
 }
 
 impl LoadMinutes {
-    fn add(&mut self, now: Millis, node: NodeId, load: NodeLoad) {
+    fn add(&mut self, now: Millis, node: NodeId, load: &NodeLoad) {
         let minute = Resolution::Minute.floor(now);
         // Later minutes are left from before the clock was stepped back.
         while self.0.last_key_value().is_some_and(|(last, _)| *last > minute) {
@@ -118,12 +118,12 @@ mod tests {
         for (ms, sample) in
             [(0, load(7, Some(10))), (5_000, load(3, Some(30))), (60_000, load(1, None))]
         {
-            minutes.add(Millis(ms), NodeId(2), sample);
+            minutes.add(Millis(ms), NodeId(2), &sample);
         }
         let view = minutes.view(Millis(0));
         let points = view.nodes[0].series.iter().map(|point| (point.calls, point.cpu_percent));
         assert_eq!(points.collect::<Vec<_>>(), [(7, Some(20)), (1, None)]);
-        (2..2_000).for_each(|n| minutes.add(Millis(n * 60_000), NodeId(2), load(0, None)));
+        (2..2_000).for_each(|n| minutes.add(Millis(n * 60_000), NodeId(2), &load(0, None)));
         assert_eq!(minutes.view(Millis(0)).nodes[0].series.len(), MAX_MINUTES);
     }
 }

@@ -240,10 +240,10 @@ pub(super) fn twilio_fields(
     at: Millis,
     sequence: u8,
 ) -> Vec<(String, String)> {
-    let CallEvent { call, kind, origin, from, to, .. } = event;
+    let CallEvent { call, child, kind, origin, from, to, .. } = event;
     let status =
         if *kind == CallEventKind::Initiated { "initiated" } else { event.status.as_str() };
-    let call = CallFields { call: *call, tenant, origin: *origin, from, to, status };
+    let call = CallFields { call: *call, child: *child, tenant, origin: *origin, from, to, status };
     let mut fields = twilio::call_fields(&call);
     let mut add = |name: &str, value: String| fields.push((name.to_owned(), value));
     add("CallbackSource", "call-progress-events".to_owned());

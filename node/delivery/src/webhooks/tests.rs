@@ -55,6 +55,7 @@ struct Cluster {
 fn call_event(nonce: u64, kind: CallEventKind) -> CallEvent {
     CallEvent {
         call: CallId { slot: SlotId(0), nonce },
+        child: None,
         kind,
         status: CallStatus::Queued,
         origin: Origin::Api,

@@ -3,8 +3,9 @@
 
 mod backlog;
 mod batch;
-mod pipe;
-mod sandbox;
+pub mod link;
+pub mod pipe;
+pub mod sandbox;
 mod sockets;
 
 use std::collections::VecDeque;
@@ -12,6 +13,7 @@ use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
+use holdline_types::audio::AudioPacket;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 use nix::sys::signal::{SigSet, Signal};
@@ -20,22 +22,26 @@ use rand_chacha::ChaCha20Rng;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::batch::Incoming;
+use self::link::Link;
 use self::pipe::{Input, Reader, Writer};
 use self::sockets::Sockets;
-use crate::context::{Context, Dropped, Output};
+use crate::context::{Dropped, Output};
 use crate::protocol::{FromRelay, LATE_AFTER, RelayStatus, ToRelay};
 use crate::relay::Relay;
 
-const INPUT: Token = Token(0);
-const OUTPUT: Token = Token(1);
+const NODE: Token = Token(0);
+const LINK: Token = Token(1);
 const MAX_EVENTS: usize = 1_024;
 /// The number of sockets that are read before commands, timers and the heartbeat have their turn.
 const SOCKETS_PER_TURN: usize = 256;
+/// The same for the datagrams of the link.
+const LINK_READS_PER_TURN: usize = 4;
 /// While packets arrive densely, a turn begins only this often. A wakeup costs about as much as a packet.
 const TURN_INTERVAL: Duration = Duration::from_millis(1);
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs the relay until standard input ends. The process must have no other thread.
+/// Runs the relay until standard input ends. That is a stream socket to the node, and standard output is
+/// the [`link`]. The process must have no other thread.
 ///
 /// # Errors
 /// If the sandbox cannot be set up, the pipes or the poller fail, or the node sends something other than [`crate::protocol`].
@@ -60,12 +66,12 @@ fn pause_until(end: Instant) {
 }
 
 /// Confines the calling thread, and serves the node.
-pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result<()> {
+pub(crate) fn serve(node: BorrowedFd<'_>, link: BorrowedFd<'_>) -> io::Result<()> {
     let mut poll = Poll::new()?;
+    rustix::io::ioctl_fionbio(node, true)?;
     for (pipe, token, interest) in
-        [(input, INPUT, Interest::READABLE), (output, OUTPUT, Interest::WRITABLE)]
+        [(node, NODE, Interest::READABLE | Interest::WRITABLE), (link, LINK, Interest::READABLE)]
     {
-        rustix::io::ioctl_fionbio(pipe, true)?;
         match poll.registry().register(&mut SourceFd(&pipe.as_raw_fd()), token, interest) {
             // A file cannot be polled, and is always ready.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
@@ -77,6 +83,8 @@ pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result
         sockets: Sockets::new(poll.registry().try_clone()?),
         readable: VecDeque::new(),
         writer: Writer::default(),
+        link: Link::new(link)?,
+        is_link_readable: false,
         status_at: now(),
         incoming: Incoming::new(),
         late: 0,
@@ -90,7 +98,7 @@ pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result
     let mut forwarded_at = now();
     loop {
         if state == Input::Ready {
-            state = reader.read(input, &mut messages)?;
+            state = reader.read(node, &mut messages)?;
             messages.drain(..).for_each(|message| process.handle(message));
         }
         if state == Input::Ended {
@@ -99,11 +107,14 @@ pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result
         let began = now();
         let has_packets = !process.readable.is_empty();
         process.forward();
+        process.link.flush();
+        process.inject();
         let idle = process.run_timers();
-        process.writer.flush(output)?;
+        process.writer.flush(node)?;
 
         // Events are edge-triggered, so whatever has not been read to its end gets no further one.
-        let is_busy = state == Input::Ready || !process.readable.is_empty();
+        let is_busy =
+            state == Input::Ready || !process.readable.is_empty() || process.is_link_readable;
         if has_packets {
             if !is_busy && began < forwarded_at + 2 * TURN_INTERVAL {
                 pause_until(began + TURN_INTERVAL);
@@ -116,20 +127,25 @@ pub(crate) fn serve(input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::Result
         }
         for event in &events {
             match event.token() {
-                INPUT => state = Input::Ready,
-                OUTPUT => process.writer.is_full = false,
+                NODE => {
+                    state = Input::Ready;
+                    process.writer.is_full = false;
+                }
+                LINK => process.is_link_readable = true,
                 token => process.list(token),
             }
         }
     }
 }
 
-struct Process {
+struct Process<'a> {
     relay: Relay,
     sockets: Sockets,
     /// The sockets that may have packets, each at most once.
     readable: VecDeque<Token>,
     writer: Writer,
+    link: Link<BorrowedFd<'a>>,
+    is_link_readable: bool,
     status_at: Instant,
     incoming: Incoming,
     /// See [`RelayStatus::late`].
@@ -144,18 +160,21 @@ fn start() -> io::Result<Relay> {
     Ok(Relay::new(now(), ChaCha20Rng::from_seed(seed)))
 }
 
-/// Carries out the outputs of the core.
-fn act(cx: &mut Context, sockets: &mut Sockets, writer: &mut Writer) {
-    cx.outbox.drain(|output, bytes| match output {
-        Output::Transmit { socket, to, packet } => sockets.send(socket, to, &bytes[packet]),
-        Output::Bind { socket, is_audio } => sockets.bind(cx.now, socket, is_audio),
-        Output::Close(socket) => sockets.close(socket),
-        Output::Report(report) => writer.push(&FromRelay::Report(report)),
-    });
-    sockets.flush();
-}
+impl Process<'_> {
+    /// Carries out the outputs of the core.
+    fn act(&mut self) {
+        let Self { relay, sockets, writer, link, .. } = self;
+        let now = relay.cx.now;
+        relay.cx.outbox.drain(|output, bytes| match output {
+            Output::Transmit { socket, to, packet } => sockets.send(socket, to, &bytes[packet]),
+            Output::Bind { socket, is_audio } => sockets.bind(now, socket, is_audio),
+            Output::Close(socket) => sockets.close(socket),
+            Output::Report(report) => writer.push(&FromRelay::Report(report)),
+            Output::Tap(packet) => link.push(&packet),
+        });
+        sockets.flush();
+    }
 
-impl Process {
     fn handle(&mut self, message: ToRelay) {
         let relay = &mut self.relay;
         match message {
@@ -163,7 +182,7 @@ impl Process {
             ToRelay::Put(session) => relay.put(now(), *session),
             ToRelay::Remove(call) => relay.remove(call),
         }
-        act(&mut relay.cx, &mut self.sockets, &mut self.writer);
+        self.act();
     }
 
     fn list(&mut self, token: Token) {
@@ -175,8 +194,8 @@ impl Process {
 
     /// Reads one batch from each of the sockets that have been readable the longest.
     fn forward(&mut self) {
-        let relay = &mut self.relay;
         for _ in 0..self.readable.len().min(SOCKETS_PER_TURN) {
+            let relay = &mut self.relay;
             let Some(token) = self.readable.pop_front() else { break };
             let Some(bound) = self.sockets.bound.get_mut(&token) else { continue };
             let has_more = self.incoming.receive(&bound.socket, |datagram| {
@@ -191,17 +210,29 @@ impl Process {
             });
             bound.is_listed = has_more;
             self.readable.extend(has_more.then_some(token));
-            act(&mut relay.cx, &mut self.sockets, &mut self.writer);
+            self.act();
+        }
+    }
+
+    /// Sends on what the audio worker has produced.
+    fn inject(&mut self) {
+        let mut packets: Vec<AudioPacket> = Vec::new();
+        for _ in 0..LINK_READS_PER_TURN {
+            self.is_link_readable = self.is_link_readable && self.link.receive(&mut packets);
+        }
+        for packet in packets {
+            self.relay.inject(now(), &packet);
+            self.act();
         }
     }
 
     /// Does what is due, and returns the time until the next timer.
     fn run_timers(&mut self) -> Duration {
-        let relay = &mut self.relay;
         let now = now();
         self.sockets.retry(now);
-        relay.tick(now);
-        act(&mut relay.cx, &mut self.sockets, &mut self.writer);
+        self.relay.tick(now);
+        self.act();
+        let relay = &mut self.relay;
         if self.status_at <= now {
             self.status_at = now + STATUS_INTERVAL;
             let mut counters = std::mem::take(&mut relay.cx.counters);

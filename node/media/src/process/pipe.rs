@@ -1,4 +1,4 @@
-//! The frames on standard input and output. Neither direction ever blocks, so packets are still
+//! The frames that a worker exchanges with its node. Neither direction ever blocks, so packets are still
 //! forwarded while the node is stopped.
 
 use std::collections::VecDeque;
@@ -6,8 +6,10 @@ use std::io;
 use std::os::fd::AsFd;
 
 use rustix::io::Errno;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-use crate::protocol::{self, FromRelay, MAX_FRAME_BYTES, ToRelay};
+use crate::protocol::{self, MAX_FRAME_BYTES};
 use crate::rtp::u32_at;
 
 /// The most that is read between two turns of forwarding. It holds about ten sessions, so a takeover
@@ -22,24 +24,28 @@ const WRITE_BYTES: usize = 16 << 10;
 
 /// The result of reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Input {
+pub enum Input {
     /// There may be more to read.
     Ready,
     Empty,
     Ended,
 }
 
+/// Reads frames from a non-blocking descriptor.
 #[derive(Debug, Default)]
-pub(super) struct Reader {
+pub struct Reader {
     buffer: Vec<u8>,
 }
 
 impl Reader {
     /// Reads once, and appends the messages that are then complete.
-    pub(super) fn read(
+    ///
+    /// # Errors
+    /// If reading fails, or a frame is not a `T`.
+    pub fn read<T: DeserializeOwned>(
         &mut self,
         pipe: impl AsFd,
-        messages: &mut Vec<ToRelay>,
+        messages: &mut Vec<T>,
     ) -> io::Result<Input> {
         let mut chunk = [0; READ_BYTES];
         match rustix::io::read(pipe, &mut chunk) {
@@ -63,17 +69,19 @@ impl Reader {
     }
 }
 
+/// Writes frames to a non-blocking descriptor.
 #[derive(Debug, Default)]
-pub(super) struct Writer {
+pub struct Writer {
     /// The bytes that are being written. They are never dropped, as they may begin within a frame.
     writing: Vec<u8>,
     queue: VecDeque<Vec<u8>>,
     /// Whether the pipe is full. The caller clears it when the pipe becomes writable.
-    pub(super) is_full: bool,
+    pub is_full: bool,
 }
 
 impl Writer {
-    pub(super) fn push(&mut self, message: &FromRelay) {
+    /// Queues a message until the next [`Self::flush`].
+    pub fn push<T: Serialize>(&mut self, message: &T) {
         if self.queue.len() == MAX_QUEUED_FRAMES {
             self.queue.pop_front();
         }
@@ -81,7 +89,10 @@ impl Writer {
     }
 
     /// Writes as much as the pipe takes.
-    pub(super) fn flush(&mut self, pipe: impl AsFd) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// If writing fails.
+    pub fn flush(&mut self, pipe: impl AsFd) -> io::Result<()> {
         while !self.is_full {
             while self.writing.len() < WRITE_BYTES
                 && let Some(frame) = self.queue.pop_front()
@@ -94,7 +105,7 @@ impl Writer {
             match rustix::io::write(&pipe, &self.writing) {
                 Ok(length) => drop(self.writing.drain(..length)),
                 // A node that has exited also ends our input, which ends the process.
-                Err(Errno::AGAIN | Errno::PIPE) => self.is_full = true,
+                Err(Errno::AGAIN | Errno::PIPE | Errno::CONNRESET) => self.is_full = true,
                 Err(Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
             }

@@ -16,7 +16,7 @@ use seccompiler::{
 
 /// A system call, and the index and value of each argument that is prescribed. A call that is listed
 /// several times may match any of its entries.
-pub(super) type Allowed<'a> = (c_long, &'a [(u8, c_int)]);
+pub type Allowed<'a> = (c_long, &'a [(u8, c_int)]);
 
 const WRITABLE: c_int = libc::PROT_READ | libc::PROT_WRITE;
 
@@ -56,7 +56,10 @@ const RUNTIME: &[Allowed<'static>] = &[
 
 /// Closes all descriptors except the standard three, and keeps the process's keys out of core dumps.
 /// The process must not have opened anything yet.
-pub(super) fn isolate() -> io::Result<()> {
+///
+/// # Errors
+/// If core dumps cannot be disabled.
+pub fn isolate() -> io::Result<()> {
     let open: Vec<RawFd> = match fs::read_dir("/proc/self/fd") {
         Ok(list) => {
             list.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect()
@@ -70,8 +73,11 @@ pub(super) fn isolate() -> io::Result<()> {
     Ok(setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?)
 }
 
-/// Restricts the calling thread to `calls` and [`RUNTIME`] for good, and sets `no_new_privs`.
-pub(super) fn restrict(calls: &[Allowed<'_>]) -> io::Result<()> {
+/// Restricts the calling thread to `calls` and those of the runtime for good, and sets `no_new_privs`.
+///
+/// # Errors
+/// If the filter cannot be installed.
+pub fn restrict(calls: &[Allowed<'_>]) -> io::Result<()> {
     let program = compile(calls).map_err(seccompiler::Error::Backend);
     program.and_then(|program| seccompiler::apply_filter(&program)).map_err(|error| {
         io::Error::other(format!(

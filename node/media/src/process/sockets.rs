@@ -19,7 +19,7 @@ const FIRST_RETRY: Duration = Duration::from_millis(5);
 const LAST_RETRY: Duration = Duration::from_millis(100);
 /// The traffic class of DSCP EF (RFC 3246).
 const EXPEDITED: u32 = 46 << 2;
-/// Lower tokens belong to the pipes.
+/// Lower tokens belong to the node and the link.
 const FIRST_TOKEN: usize = 2;
 
 const DATAGRAMS: c_int = libc::SOCK_DGRAM | libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC;

@@ -7,10 +7,12 @@ mod latching;
 mod moving;
 mod process;
 mod secure;
+mod worker;
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use holdline_types::audio::AudioPacket;
 use holdline_types::media::*;
 use holdline_types::{CallId, Flow, LegId, SlotId, Transport};
 use rand::SeedableRng as _;
@@ -72,6 +74,8 @@ fn session() -> Session {
         receives: vec![PCMU, EVENTS],
         sends: vec![PCMU, EVENTS],
         forward_to: Some(LEGS[1 - side]),
+        is_tapped: false,
+        reports_digits: false,
     };
     Session {
         call: CALL,
@@ -102,6 +106,14 @@ fn audio(sequence: u16) -> Vec<u8> {
     header(sequence).packet(&[0xff; 160])
 }
 
+/// Returns a packet of the audio worker.
+fn produced(side: usize, sequence: u16) -> AudioPacket {
+    let Header { timestamp, marker, .. } = header(sequence);
+    let payload = vec![0x7f; 160].into();
+    let leg = LEGS[side];
+    AudioPacket { call: CALL, leg, format: PCMU, ssrc: 1, sequence, timestamp, marker, payload }
+}
+
 fn header_of(packet: &[u8]) -> Header {
     Header::parse(&mut packet.to_vec()).unwrap().0
 }
@@ -124,6 +136,7 @@ struct Rig {
     session: Session,
     reports: Vec<Observed>,
     bound: Vec<SocketAddr>,
+    tapped: Vec<AudioPacket>,
 }
 
 impl Rig {
@@ -138,7 +151,7 @@ impl Rig {
         let now = Instant::now();
         let mut relay = Relay::new(now, ChaCha20Rng::seed_from_u64(seed));
         relay.put(now, session.clone());
-        Self { relay, now, session, reports: Vec::new(), bound: Vec::new() }
+        Self { relay, now, session, reports: Vec::new(), bound: Vec::new(), tapped: Vec::new() }
     }
 
     fn drain(&mut self) -> Vec<Sent> {
@@ -150,6 +163,7 @@ impl Rig {
             Output::Bind { socket, .. } => self.bound.push(socket),
             Output::Close(socket) => self.bound.retain(|bound| *bound != socket),
             Output::Report(report) => self.reports.push(report.observed),
+            Output::Tap(packet) => self.tapped.push(packet),
         });
         sent
     }
@@ -175,7 +189,10 @@ impl Rig {
                 }
                 Observed::Keys { leg, keys, .. } => learned.endpoints[side(leg)].keys = Some(keys),
                 Observed::Quality { legs, .. } => learned.quality = legs,
-                Observed::TimedOut { .. } | Observed::Digit(_) => {}
+                Observed::TimedOut { .. }
+                | Observed::Digit(_)
+                | Observed::Pressed(_)
+                | Observed::Audio { .. } => {}
             }
         }
         self.put(|_| {});
@@ -183,6 +200,11 @@ impl Rig {
 
     fn send_from(&mut self, side: usize, from: SocketAddr, packet: &[u8]) -> Vec<Sent> {
         self.relay.receive(self.now, local(side), from, packet);
+        self.drain()
+    }
+
+    fn inject(&mut self, packet: &AudioPacket) -> Vec<Sent> {
+        self.relay.inject(self.now, packet);
         self.drain()
     }
 

@@ -52,6 +52,7 @@ struct Call {
     /// The datagrams between the relays.
     in_flight: Vec<Sent>,
     is_cut: bool,
+    is_tapped: bool,
 }
 
 impl Call {
@@ -77,6 +78,7 @@ impl Call {
             arrived: Vec::new(),
             in_flight: Vec::new(),
             is_cut: false,
+            is_tapped: false,
         };
         call.commit();
         call.talk(5);
@@ -96,6 +98,7 @@ impl Call {
             for (side, endpoint) in next.endpoints.iter_mut().enumerate() {
                 let answered = self.phones[side].answered;
                 endpoint.local = socket(relay, side);
+                endpoint.is_tapped = self.is_tapped;
                 endpoint.path = (2 * relay + answered) as u64;
                 if self.is_secure {
                     endpoint.security = Security::Sdes(keys_for(answered).0);
@@ -344,4 +347,29 @@ fn a_check_that_overtakes_the_answer_of_an_ice_restart_still_counts() {
     rig.wait(2_000);
     rig.commit();
     assert_eq!(Rig::start(rig.session, 1).destination_of_a(), Some(peer(A, 5)));
+}
+
+#[test]
+fn only_the_current_relays_audio_worker_hears_and_speaks_wherever_the_peers_are() {
+    for (mut call, _) in calls() {
+        call.is_tapped = true;
+        call.commit();
+        call.talk(5);
+        call.follow(A);
+        call.pass_20_ms();
+        assert!(call.relays[OLD].tapped.is_empty());
+        for leg in LEGS {
+            let tapped = call.relays[NEW].tapped.iter().filter(|packet| packet.leg == leg);
+            let mut sequences: Vec<u16> = tapped.map(|packet| packet.sequence).collect();
+            sequences.sort_unstable();
+            assert_eq!(sequences, Vec::from_iter(106..=140));
+        }
+        call.phones.iter_mut().for_each(|phone| phone.received.clear());
+        for (relay, side) in [(OLD, A), (OLD, B), (NEW, A), (NEW, B)] {
+            let sent = call.relays[relay].inject(&produced(side, 0));
+            call.route(relay, sent);
+        }
+        call.pass_20_ms();
+        assert_eq!(call.phones.each_ref().map(|phone| phone.received.len()), [1, 1]);
+    }
 }

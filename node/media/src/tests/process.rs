@@ -1,9 +1,10 @@
 use std::io::{Read, Write};
-use std::net::UdpSocket;
+use std::net::{Shutdown, UdpSocket};
 use std::os::fd::AsFd as _;
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{UnixDatagram, UnixStream};
 
 use super::*;
+use crate::link::Link;
 use crate::protocol::{FromRelay, RelayStatus, ToRelay, decode, encode};
 
 const DEADLINE: Option<Duration> = Some(Duration::from_secs(30));
@@ -44,10 +45,13 @@ fn the_process_retries_binds_measures_a_stall_forwards_while_its_output_is_full_
         endpoint.remote = phones[side].local_addr().ok();
     }
     let socket = session.endpoints[A].local;
-    let (input, mut commands) = std::io::pipe().unwrap();
+    session.endpoints[A].is_tapped = true;
+    let (input, mut node) = UnixStream::pair().unwrap();
+    let mut commands = node.try_clone().unwrap();
     let stall = input.try_clone().unwrap();
-    let (output, mut node) = UnixStream::pair().unwrap();
-    let mut filler = output.try_clone().unwrap();
+    let mut filler = input.try_clone().unwrap();
+    let (output, worker) = UnixDatagram::pair().unwrap();
+    let mut worker = Link::new(worker).unwrap();
     node.set_read_timeout(DEADLINE).unwrap();
     let relay = std::thread::spawn(move || crate::process::serve(input.as_fd(), output.as_fd()));
     commands.write_all(&encode(&ToRelay::Put(Box::new(session)))).unwrap();
@@ -75,10 +79,18 @@ fn the_process_retries_binds_measures_a_stall_forwards_while_its_output_is_full_
     expect_audio(&phones[B], 12..13);
     wait_for_status(&mut node, |status| status.dropped.iter().any(|dropped| dropped.1 > 100));
 
+    let mut tapped = Vec::new();
+    while worker.receive(&mut tapped) {}
+    assert!(tapped.iter().map(|packet| packet.sequence).eq(0..13));
+    worker.push(&produced(A, 0));
+    worker.flush();
+    phones[A].set_read_timeout(DEADLINE).unwrap();
+    assert_eq!(phones[A].recv(&mut [0; 200]).unwrap(), 172);
+
     while filler.write(&[0; 1_024]).is_ok() {}
     // This is more than one turn's worth.
     (13..63).for_each(|sequence| drop(phones[A].send_to(&audio(sequence), socket)));
     expect_audio(&phones[B], 13..63);
-    drop(commands);
+    commands.shutdown(Shutdown::Write).unwrap();
     relay.join().unwrap().unwrap();
 }

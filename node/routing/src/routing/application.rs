@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdline_model::number::NumberTable;
-use holdline_model::program::{Application, Dialect};
+use holdline_model::program::{Application, Dialect, StatusCallback};
 use holdline_model::tenant::{qualified, unqualified};
 use holdline_model::{Name, Target};
 use holdline_sip::message::Uri;
@@ -19,6 +19,8 @@ pub struct ApplicationRoute {
     pub tenant: Name,
     pub dialect: Dialect,
     pub application: Application,
+    /// Receives the end of each inbound call.
+    pub callback: Option<StatusCallback>,
 }
 
 impl Routing {

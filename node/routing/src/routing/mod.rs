@@ -9,6 +9,7 @@
 //! Invariant: no lookup visits the trunks or domains of all tenants.
 
 pub(crate) mod account;
+mod announcements;
 mod application;
 mod as_sent;
 mod cost;
@@ -56,6 +57,7 @@ use tenant::Rows;
 use crate::{Barring, CallOrigin, RouteBy, RoutedNumbers, Rules};
 
 pub use account::{AccountHeader, TrunkAccount};
+pub use announcements::{Announcements, DocumentAnnouncements, Occasion, TenantAnnouncements};
 pub use application::ApplicationRoute;
 pub use cost::RateDeck;
 pub use delivery::Forward;
@@ -132,6 +134,9 @@ pub struct Routing {
     domain_media: Arc<BTreeMap<String, Arc<MediaPolicy>>>,
     /// The media settings of a trunk or domain that is not configured.
     default_media: Arc<MediaPolicy>,
+    announcements: Arc<DocumentAnnouncements>,
+    /// Whether any table of `announcements` has a sound.
+    has_document_sounds: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

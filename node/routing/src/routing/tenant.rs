@@ -12,7 +12,7 @@ use holdline_model::persistent::PersistentMap;
 use holdline_sip::digest::Algorithms;
 
 use super::index::{TrunkIndex, TrunkList};
-use super::{ApplicationRoute, Routing, RoutingError, SellPolicy, Trunk};
+use super::{Announcements, ApplicationRoute, Routing, RoutingError, SellPolicy, Trunk};
 use crate::{Barring, Rules};
 
 /// What routing needs of one row. The keys of its profile are merged in, except the barrings.
@@ -30,6 +30,7 @@ pub struct TenantRoutes {
     /// See [`Routing::with_profile_barrings`].
     pub profile: Option<Name>,
     pub sell: SellPolicy,
+    pub announcements: Announcements,
 }
 
 /// A domain of a row.
@@ -49,6 +50,8 @@ pub(super) struct Rows {
     pub(super) trunks: TrunkIndex,
     domain_tenants: PersistentMap<Name, Name>,
     domain_algorithms: PersistentMap<Name, Option<Algorithms>>,
+    /// The number of rows that have announcements of their own.
+    pub(super) with_announcements: usize,
 }
 
 /// [`TenantRoutes`] in less memory.
@@ -61,6 +64,7 @@ pub(super) struct Row {
     domains: Box<[TenantDomain]>,
     profile: Option<Name>,
     pub(super) sell: SellPolicy,
+    pub(super) announcements: Option<Box<Announcements>>,
 }
 
 impl TenantRoutes {
@@ -86,6 +90,7 @@ impl Routing {
     pub fn put_tenant(&mut self, routes: TenantRoutes) {
         let tenant = routes.tenant;
         let has_user_rules = routes.user_rules != *Rules::NONE;
+        let has_announcements = routes.announcements != Announcements::default();
         let row = Row {
             trunks: TrunkList::of_row(routes.trunks),
             barrings: routes.barrings.into(),
@@ -94,6 +99,7 @@ impl Routing {
             domains: routes.domains.into(),
             profile: routes.profile,
             sell: routes.sell,
+            announcements: has_announcements.then(|| Box::new(routes.announcements)),
         };
         let is_routed = self.is_routed(&row) || self.has_routed_row(&tenant);
         self.rows.remove(&tenant);
@@ -170,6 +176,20 @@ impl Routing {
         self.media_of_domain(domain).is_some()
     }
 
+    /// Returns the domains in which a tenant can have users: those of its row, and those among the
+    /// `document`'s that are its own or shared.
+    pub fn domains_for<'a>(
+        &'a self,
+        tenant: &'a Name,
+        document: impl Iterator<Item = &'a str>,
+    ) -> impl Iterator<Item = &'a str> {
+        let own = self.rows.get(tenant).into_iter().flat_map(|row| row.domains.iter());
+        let is_open = move |domain: &&str| {
+            self.domain_tenants.get(*domain).is_none_or(|owner| owner == tenant)
+        };
+        own.map(|domain| domain.name.as_str()).chain(document.filter(is_open))
+    }
+
     /// Returns the domains of the rows in lower case, each with its own digest algorithms.
     #[must_use]
     pub const fn row_domains(&self) -> &PersistentMap<Name, Option<Algorithms>> {
@@ -218,6 +238,7 @@ impl Rows {
 
     fn insert(&mut self, tenant: Name, row: Row) {
         self.trunks.insert_all(&row.trunks);
+        self.with_announcements += usize::from(row.announcements.is_some());
         for domain in &row.domains {
             let name = Name::from(domain.name.as_str());
             self.domain_tenants.insert_mut(name.clone(), tenant.clone());
@@ -229,6 +250,7 @@ impl Rows {
     fn remove(&mut self, tenant: &str) {
         let Some(row) = self.by_tenant.get(tenant) else { return };
         self.trunks.remove_all(&row.trunks);
+        self.with_announcements -= usize::from(row.announcements.is_some());
         for domain in row.domains.iter().map(|domain| domain.name.as_str()) {
             // An import may have given the domain to another row already.
             if self.domain_tenants.get(domain).is_some_and(|owner| owner.as_str() == tenant) {

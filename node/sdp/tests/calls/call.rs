@@ -65,6 +65,7 @@ pub(crate) fn call(
         former: None,
         is_pinned: false,
         began_direct: false,
+        own: None,
         timeout: Some(std::time::Duration::from_secs(60)),
         digits: Vec::new(),
     }));

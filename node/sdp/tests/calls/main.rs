@@ -4,6 +4,7 @@
 
 mod call;
 mod planned_move;
+mod transcoding;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -203,7 +204,7 @@ fn a_target_is_offered_what_its_policy_and_its_transport_suggest() {
         assert_eq!(lines(&offer, "m=audio 31000 ")[0].split(' ').next(), Some(profile));
         assert_eq!(offer.contains("inline:"), profile == "RTP/SAVP");
         assert_eq!(offer.contains("a=setup:actpass"), profile.starts_with("UDP"));
-        assert_eq!(may_reoffer(&call, B), has_choice, "{offer}");
+        assert_eq!(may_reoffer(&call, B, false), has_choice, "{offer}");
         let waiting = endpoint(&call, B, 0);
         assert_eq!((waiting.security, waiting.sources), (Security::Blocked, Vec::new()));
         let is_browser = transport == Transport::Wss;
@@ -317,7 +318,7 @@ fn an_offer_changes_nothing_until_it_is_answered() {
     assert_eq!(invite(&call), first, "a retransmission must not differ");
     let before = session(&call);
     let offer = pass_offer(&mut call, [A, B], Carrier::Offer(2), audio("RTP/AVP 9\na=sendonly"));
-    assert_eq!(lines(&offer, "m=audio 31000 UDP/TLS/RTP/SAVPF "), ["9"]);
+    assert_eq!(lines(&offer, "m=audio 31000 UDP/TLS/RTP/SAVPF "), ["9 8 0"]);
     assert_eq!((version(&offer), session(&call)), (version(&first) + 1, before));
 }
 

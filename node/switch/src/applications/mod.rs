@@ -1,7 +1,8 @@
 //! Asks applications what their calls are to do, and parses the documents that they return.
 //!
-//! Each endpoint is requested once, within the application's deadline. A request's ID depends only
-//! on committed state, so an application can recognize a successor's copy.
+//! Each endpoint is requested once, and its redirects are followed, all within the application's
+//! deadline. A request's ID and cookies depend only on committed state, so an application can
+//! recognize a successor's copy.
 //!
 //! Invariant: the text of a `Failure` may be shown to the tenant. It says nothing about a host
 //! that the address policy forbids.
@@ -10,10 +11,15 @@ mod endpoints;
 #[cfg(test)]
 mod tests;
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
-use holdline_http::{Client, Connections, Request};
-use holdline_model::program::{Dialect, Endpoint, Fetch, HttpMethod, MAX_DOCUMENT_BYTES, Verb};
+use futures::future::BoxFuture;
+use holdline_http::{Client, Connections, Cookies, Request, Target};
+use holdline_model::audio::Sound;
+use holdline_model::program::{
+    Dialect, Document, Endpoint, Fetch, HttpMethod, MAX_COOKIE_BYTES, MAX_DOCUMENT_BYTES, Verb,
+};
 use holdline_model::{Millis, Name};
 use holdline_twiml::{DocumentError, HttpRequest, twilio};
 use parking_lot::Mutex;
@@ -33,13 +39,19 @@ pub struct Applications {
     config: watch::Receiver<Arc<ActiveConfig>>,
     tokens: AuthTokens,
     fetcher: Fetcher,
+    simulated: Option<Arc<dyn SimulatedApplication>>,
+}
+
+/// Stands in for all applications on a network without HTTP.
+pub trait SimulatedApplication: Debug + Send + Sync {
+    fn respond(&self, fetch: &Fetch) -> BoxFuture<'static, Vec<Verb>>;
 }
 
 /// The outcome of a [`Fetch`].
 #[derive(Debug)]
 pub(crate) struct Fetched {
-    /// The verbs, or why the last endpoint has returned none.
-    pub(crate) result: Result<Vec<Verb>, String>,
+    /// The document, or why the last endpoint has returned none.
+    pub(crate) result: Result<Document, String>,
     /// The outcome of each request with its time, for the call's trace.
     pub(crate) steps: Vec<(Millis, String)>,
 }
@@ -57,8 +69,6 @@ struct Fetcher {
 enum Failure {
     #[error("{0}")]
     Http(holdline_http::Error),
-    #[error("HTTP status {0}: redirects are not followed, so use the final URL")]
-    Redirected(u16),
     #[error("HTTP status {0}")]
     Status(u16),
     #[error("{0}")]
@@ -74,8 +84,9 @@ impl Applications {
         config: watch::Receiver<Arc<ActiveConfig>>,
         clock: Clock,
         tokens: AuthTokens,
+        simulated: Option<Arc<dyn SimulatedApplication>>,
     ) -> Self {
-        Self { config, tokens, fetcher: Fetcher::new(clock) }
+        Self { config, tokens, fetcher: Fetcher::new(clock), simulated }
     }
 
     /// Returns the configured applications that keep failing.
@@ -89,6 +100,10 @@ impl Applications {
 
     /// Requests an application's endpoint, and its fallback if that fails.
     pub(crate) async fn fetch(&self, fetch: &Fetch) -> Fetched {
+        if let Some(application) = &self.simulated {
+            let verbs = application.respond(fetch).await;
+            return Fetched { result: Ok(verbs.into()), steps: Vec::new() };
+        }
         let timeout = fetch.application.timeout;
         let token = tokio::time::timeout(timeout, self.tokens.signing_token(&fetch.tenant)).await;
         let token = match token {
@@ -113,17 +128,29 @@ impl Fetcher {
         let mut steps = Vec::new();
         let mut endpoint = &application.endpoint;
         let mut failed = None;
+        let old_cookies = fetch.cookies.as_deref().unwrap_or_default();
+        let mut cookies = Cookies::from_text(old_cookies);
         loop {
             let address = address_of(&endpoint.url);
             let started = self.clock.now();
-            let request = signed(fetch, endpoint, failed.as_ref(), token, self.clock.utc());
+            let build = |target: &Target| {
+                let method = if target.is_get { HttpMethod::Get } else { HttpMethod::Post };
+                let endpoint = Endpoint { url: target.url.clone(), method };
+                signed(fetch, &endpoint, failed.as_ref(), token, self.clock.utc())
+            };
+            let is_get = endpoint.method == HttpMethod::Get;
+            let mut target = Target { url: endpoint.url.clone(), is_get };
             let to = EndpointUse {
                 tenant: &fetch.tenant,
                 address: &address,
                 application: application.name.as_ref(),
                 is_fallback: failed.is_some(),
             };
-            let result = self.request(&client, fetch, &to, &endpoint.url, request).await;
+            let result = self.request(&client, fetch, &to, &mut target, &mut cookies, build).await;
+            let address = match target.url == endpoint.url {
+                true => address,
+                false => format!("{address}, redirected to {},", address_of(&target.url)),
+            };
             let now = self.clock.now();
             let outcome = match &result {
                 Ok(verbs) => format!("returned {}", describe(verbs)),
@@ -137,35 +164,38 @@ impl Fetcher {
             match (result, application.fallback.as_ref().filter(|_| failed.is_none())) {
                 (Err(failure), Some(fallback)) => (endpoint, failed) = (fallback, Some(failure)),
                 (result, _) => {
+                    let cookies = cookies.to_text(MAX_COOKIE_BYTES);
+                    let cookies = Some(cookies).filter(|cookies| cookies != old_cookies);
+                    let result = result.map(|verbs| Document { verbs, cookies });
                     return Fetched { result: result.map_err(|error| error.to_string()), steps };
                 }
             }
         }
     }
 
-    /// Sends one request, unless the endpoint's breaker or the tenant's quota forbids it.
+    /// Sends one request and follows its redirects, unless the endpoint's breaker or the tenant's
+    /// quota forbids it.
     async fn request(
         &self,
         client: &Client,
         fetch: &Fetch,
         to: &EndpointUse<'_>,
-        base: &str,
-        request: Request,
+        target: &mut Target,
+        cookies: &mut Cookies,
+        build: impl Fn(&Target) -> Request,
     ) -> Result<Vec<Verb>, Failure> {
         let started = self.clock.monotonic();
         self.endpoints.lock().begin(self.clock.now(), to)?;
-        let response = self.connections.send(client, request).await.map_err(Failure::Http);
-        let result = response.and_then(|response| match response.status {
+        let response = self.connections.follow(client, target, cookies, build).await;
+        let is_action = fetch.dialed.is_some() || fetch.gathered.is_some() || fetch.child.is_some();
+        let result = response.map_err(Failure::Http).and_then(|response| match response.status {
             // An `action` that only takes note of the outcome often returns no document.
             200..300 if fetch.is_final() => Ok(Vec::new()),
-            200..300 if fetch.dialed.is_some() && response.body.trim_ascii().is_empty() => {
-                Ok(Vec::new())
-            }
+            200..300 if is_action && response.body.trim_ascii().is_empty() => Ok(Vec::new()),
             204 => Ok(Vec::new()),
             200..300 => {
-                holdline_twiml::parse(&response.body, Some(base)).map_err(Failure::Document)
+                holdline_twiml::parse(&response.body, Some(&target.url)).map_err(Failure::Document)
             }
-            300..400 => Err(Failure::Redirected(response.status)),
             status => Err(Failure::Status(status)),
         });
         let took = self.clock.monotonic().saturating_duration_since(started);
@@ -207,12 +237,15 @@ impl Fetcher {
 impl Failure {
     /// Returns the name used in metrics, logs and alarms.
     const fn outcome(&self) -> &'static str {
-        use holdline_http::Error::{Failed, Forbidden, NoAllowedAddress, Timeout, TooLarge};
+        use holdline_http::Error::{
+            Failed, Forbidden, InvalidRedirect, NoAllowedAddress, Timeout, TooLarge,
+            TooManyRedirects,
+        };
         match self {
             Self::Http(Timeout(_)) => "timeout",
             Self::Http(Forbidden | NoAllowedAddress) => "no_allowed_address",
             Self::Http(Failed(_)) => "connection_failed",
-            Self::Redirected(_) | Self::Status(_) => "error_status",
+            Self::Http(TooManyRedirects | InvalidRedirect) | Self::Status(_) => "error_status",
             Self::Http(TooLarge(_)) | Self::Document(_) => "invalid_document",
             Self::BreakerOpen => "breaker_open",
             Self::Overloaded => "overloaded",
@@ -230,11 +263,8 @@ impl Failure {
         match self {
             Self::Http(holdline_http::Error::TooLarge(_)) => 11750,
             Self::Document(_) => 12100,
-            Self::Http(_)
-            | Self::Redirected(_)
-            | Self::Status(_)
-            | Self::BreakerOpen
-            | Self::Overloaded => 11200,
+            Self::Http(holdline_http::Error::TooManyRedirects) => 11215,
+            Self::Http(_) | Self::Status(_) | Self::BreakerOpen | Self::Overloaded => 11200,
         }
     }
 }
@@ -304,6 +334,12 @@ fn describe(verbs: &[Verb]) -> String {
         Verb::Hangup => "Hangup",
         Verb::Redirect(_) => "Redirect",
         Verb::Pause(_) => "Pause",
+        Verb::Play { sound, .. } if matches!(sound.sound, Sound::Speech(_)) => "Say",
+        Verb::Play { .. } | Verb::SendDigits(_) => "Play",
+        Verb::Gather(_) => "Gather",
+        Verb::Connect { .. } => "Connect",
+        Verb::StartStream(_) => "Start",
+        Verb::StopStream(_) => "Stop",
     };
     match verbs {
         [] => "no verbs".to_owned(),

@@ -14,6 +14,11 @@ const HANGUP: &str = "<Response><Hangup/></Response>";
 
 /// Responds to every request in the same way. Returns its URL and the requests that it receives.
 fn server(status: u16, body: &'static str) -> (String, Receiver<String>) {
+    server_with(status, String::new(), body)
+}
+
+/// Like [`server`], with header lines.
+fn server_with(status: u16, headers: String, body: &'static str) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (received, requests) = sync_channel(16);
     let url = format!("http://{}/voice", listener.local_addr().unwrap());
@@ -26,7 +31,7 @@ fn server(status: u16, body: &'static str) -> (String, Receiver<String>) {
             let length = length.map_or(0, |length| length.parse().unwrap());
             stream.by_ref().take(length).read_to_string(&mut request).unwrap();
             _ = received.send(request);
-            let head = format!("connection: close\r\ncontent-length: {}", body.len());
+            let head = format!("{headers}connection: close\r\ncontent-length: {}", body.len());
             write!(stream.get_mut(), "HTTP/1.1 {status} -\r\n{head}\r\n\r\n{body}").unwrap();
         }
     });
@@ -50,9 +55,13 @@ fn fetch(dialect: Dialect, url: &str, fallback: Option<&str>) -> Fetch {
         dialect,
         from: "+1".to_owned(),
         to: "+2".to_owned(),
+        caller: None,
+        child: None,
         status: CallStatus::Ringing,
         metadata: std::collections::BTreeMap::new(),
         dialed: None,
+        gathered: None,
+        cookies: None,
     }
 }
 
@@ -67,7 +76,7 @@ async fn a_signed_request_returns_the_verbs() {
     let (url, requests) = server(200, HANGUP);
     let fetch = fetch(Dialect::Json, &format!("{url}?secret=1"), None);
     let Fetched { result, steps } = run(&Fetcher::new(Clock::start()), &fetch).await;
-    assert_eq!(result, Ok(vec![Verb::Hangup]));
+    assert_eq!(result, Ok(vec![Verb::Hangup].into()));
     assert!(steps[0].1.ends_with(&format!("{url} returned Hangup")), "{steps:?}");
     let request = requests.recv().unwrap();
     assert!(request.contains(&format!("webhook-id: {}-1\r\n", fetch.call)), "{request}");
@@ -77,8 +86,8 @@ async fn a_signed_request_returns_the_verbs() {
 #[tokio::test]
 async fn the_fallback_learns_why_the_endpoint_has_failed() {
     let cases = [
-        (200, "<Response><Say/></Response>", "Say is not supported", 12100),
-        (302, "", "redirects are not followed", 11200),
+        (200, "<Response><Record/></Response>", "Record is not supported", 12100),
+        (302, "", "HTTP status 302", 11200),
         (500, HANGUP, "HTTP status 500", 11200),
     ];
     for (status, body, cause, code) in cases {
@@ -86,7 +95,7 @@ async fn the_fallback_learns_why_the_endpoint_has_failed() {
         let (fallback, requests) = server(200, HANGUP);
         let fetch = fetch(Dialect::Twilio, &url, Some(&fallback));
         let Fetched { result, steps } = run(&Fetcher::new(Clock::start()), &fetch).await;
-        assert_eq!(result, Ok(vec![Verb::Hangup]));
+        assert_eq!(result, Ok(vec![Verb::Hangup].into()));
         assert!(steps.len() == 2 && steps[0].1.contains(cause), "{steps:?}");
         let request = requests.recv().unwrap();
         assert!(request.contains(&format!("ErrorCode={code}&ErrorUrl=http")), "{request}");
@@ -101,13 +110,61 @@ async fn an_action_may_return_nothing_and_that_of_an_ended_call_anything() {
     {
         let (url, requests) = server(200, body);
         let duration = Duration::from_millis(1_500);
-        let outcome = DialOutcome { status, sip_status: 200, party: None, duration, call_status };
+        let outcome = DialOutcome {
+            status,
+            sip_status: 200,
+            party: None,
+            child: Some(1),
+            duration,
+            call_status,
+        };
         let fetch = Fetch { dialed: Some(outcome), ..fetch(Dialect::Twilio, &url, None) };
         let Fetched { result, .. } = run(&Fetcher::new(Clock::start()), &fetch).await;
-        assert_eq!(result.ok(), is_ok.then(Vec::new), "{body:?} {call_status:?}");
+        assert_eq!(result.ok(), is_ok.then(Document::default), "{body:?} {call_status:?}");
         let fields = format!("DialCallDuration=2&DialCallSid=CA{}000000000001&", fetch.call);
         assert!(requests.recv().unwrap().contains(&fields));
     }
+}
+
+#[tokio::test]
+async fn a_redirect_is_signed_for_its_url_which_is_the_base_of_the_document() {
+    for (status, method) in [(302, HttpMethod::Get), (307, HttpMethod::Post)] {
+        let (moved, requests) = server(200, "<Response><Redirect/></Response>");
+        let (url, _) = server_with(status, format!("location: {moved}\r\n"), "");
+        let fetch = fetch(Dialect::Twilio, &url, None);
+        let Fetched { result, steps } = run(&Fetcher::new(Clock::start()), &fetch).await;
+        assert!(steps[0].1.contains(&format!("redirected to {moved}")), "{steps:?}");
+        let again = Endpoint { url: moved.clone(), method: HttpMethod::Post };
+        assert_eq!(result.unwrap().verbs, [Verb::Redirect(again)]);
+        let fields = holdline_twiml::fetch_fields(&fetch);
+        let expected = twilio::signed(&Endpoint { url: moved, method }, fields, "token", "");
+        let (_, signature) = expected.headers.last().unwrap();
+        assert!(requests.recv().unwrap().contains(signature), "{status}");
+    }
+}
+
+#[tokio::test]
+async fn fields_that_a_redirect_has_copied_are_not_added_again() {
+    let (moved, requests) = server(200, HANGUP);
+    let mut fetch = fetch(Dialect::Twilio, &moved, None);
+    let endpoint = Endpoint { url: format!("{moved}?own=1"), method: HttpMethod::Get };
+    let copied = twilio::signed(&endpoint, holdline_twiml::fetch_fields(&fetch), "", "").url;
+    let (url, _) = server_with(301, format!("location: {copied}\r\n"), "");
+    fetch.application.endpoint = Endpoint { url, method: HttpMethod::Get };
+    run(&Fetcher::new(Clock::start()), &fetch).await.result.unwrap();
+    let request = requests.recv().unwrap();
+    assert!(request.contains("?own=1&") && request.matches("&From=").count() == 1, "{request}");
+}
+
+#[tokio::test]
+async fn cookies_travel_in_the_record_and_are_returned_only_when_they_change() {
+    let (url, requests) = server_with(200, "set-cookie: session=7\r\n".to_owned(), HANGUP);
+    let first = fetch(Dialect::Json, &url, None);
+    let cookies = run(&Fetcher::new(Clock::start()), &first).await.result.unwrap().cookies;
+    assert!(cookies.is_some() && !requests.recv().unwrap().contains("cookie"));
+    let second = Fetch { cookies, ..first };
+    assert_eq!(run(&Fetcher::new(Clock::start()), &second).await.result.unwrap().cookies, None);
+    assert!(requests.recv().unwrap().contains("cookie: session=7\r\n"));
 }
 
 #[tokio::test]
@@ -124,7 +181,7 @@ async fn an_open_breaker_goes_straight_to_the_fallback() {
     let fetcher = Fetcher::new(Clock::start());
     let fetch = fetch(Dialect::Json, &url, Some(&fallback));
     for _ in 0..=MIN_FAILURES {
-        assert_eq!(run(&fetcher, &fetch).await.result, Ok(vec![Verb::Hangup]));
+        assert_eq!(run(&fetcher, &fetch).await.result, Ok(vec![Verb::Hangup].into()));
     }
     assert_eq!(requests.try_iter().count(), MIN_FAILURES as usize);
     let failing = fetcher.endpoints.lock().failing(fetcher.clock.now());

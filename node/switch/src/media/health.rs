@@ -1,17 +1,22 @@
 //! The relay's metrics, and the conditions that raise its alarms.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdline_media::protocol::RelayStatus;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
+use super::audio::AudioHealth;
 use super::overload::Overload;
 
 /// The health of the node's relay.
 #[derive(Debug, Default)]
-pub struct MediaHealth(Mutex<Conditions>);
+pub struct MediaHealth {
+    conditions: Mutex<Conditions>,
+    pub audio: Arc<AudioHealth>,
+}
 
 #[derive(Debug, Default)]
 struct Conditions {
@@ -42,7 +47,7 @@ impl Conditions {
 impl MediaHealth {
     /// Returns why calls lack audio, as a phrase that follows the node's name.
     pub fn failure(&self, now: Instant) -> Option<&'static str> {
-        let conditions = self.0.lock();
+        let conditions = self.conditions.lock();
         if conditions.is_crash_looping {
             return Some("has a media relay that keeps failing");
         }
@@ -53,18 +58,19 @@ impl MediaHealth {
 
     /// Returns whether a call has recently found no free ports.
     pub fn is_exhausted(&self, now: Instant) -> bool {
-        self.0.lock().exhausted_at.is_some_and(|at| now < at + EXHAUSTED_FOR)
+        self.conditions.lock().exhausted_at.is_some_and(|at| now < at + EXHAUSTED_FOR)
     }
 
     /// Returns whether some worker has too little CPU time, so that the relay must get no new calls.
     pub fn is_overloaded(&self) -> bool {
-        self.0.lock().workers.values().any(|worker| worker.overload.is_overloaded())
+        self.conditions.lock().workers.values().any(|worker| worker.overload.is_overloaded())
     }
 
     /// Updates [`Self::is_overloaded`]. Call it several times a second.
     pub(crate) fn check_overload(&self, now: Instant) {
+        self.audio.check_overload(now);
         let was_overloaded = self.is_overloaded();
-        self.0.lock().workers.values_mut().for_each(|worker| worker.overload.advance(now));
+        self.conditions.lock().workers.values_mut().for_each(|worker| worker.overload.advance(now));
         let is_overloaded = self.is_overloaded();
         if is_overloaded == was_overloaded {
             return;
@@ -87,7 +93,7 @@ impl MediaHealth {
                 "a call found no free media ports; widen media.ports"
             );
         }
-        self.0.lock().exhausted_at = Some(now);
+        self.conditions.lock().exhausted_at = Some(now);
     }
 
     /// Records a worker's status. `is_stable` says whether all have run for long enough to be trusted.
@@ -98,7 +104,7 @@ impl MediaHealth {
         for (reason, count) in &status.dropped {
             holdline_metrics::media_packets_dropped_total(reason.label()).increment(*count);
         }
-        let mut conditions = self.0.lock();
+        let mut conditions = self.conditions.lock();
         conditions.is_crash_looping &= !is_stable;
         let worker = conditions.workers.entry(index).or_default();
         if status.unbound > 0 && worker.unbound_since.is_none() {
@@ -117,7 +123,7 @@ impl MediaHealth {
     /// Records that a worker has failed. `is_crash_looping` says whether any keeps failing.
     pub(super) fn stopped(&self, index: usize, is_crash_looping: bool) {
         holdline_metrics::media_relay_restarts_total().increment(1);
-        let mut conditions = self.0.lock();
+        let mut conditions = self.conditions.lock();
         conditions.is_crash_looping = is_crash_looping;
         if let Some(worker) = conditions.workers.get_mut(&index) {
             worker.sessions = 0;

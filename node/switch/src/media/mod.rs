@@ -1,23 +1,27 @@
 //! Supervises the node's media relay (docs/concepts/internals/media.md).
 //!
 //! The supervisor is level-triggered: an applied entry only marks a call as stale. Its session is
-//! then derived from the replicated state, and sent to the relay if it has changed.
+//! then derived from the replicated state, and sent to the relay if it has changed. The same read
+//! derives its audio plan, which `audio` carries out.
 //!
-//! Invariant: nothing here depends on the lease.
+//! Invariant: no session depends on the lease.
 //!
 //! Invariant: until this incarnation is live, the slot table may be that of an earlier run, so only
-//! sessions at fixed addresses are started.
+//! sessions at fixed addresses are started, and no audio plan: its call may have moved or ended.
 
+mod audio;
 mod child;
+mod confinement;
+mod filter;
 mod health;
 mod overload;
 mod reports;
 mod reserved;
+mod runs;
 mod sessions;
 mod workers;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::fmt::Debug;
 use std::future::ready;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -30,18 +34,21 @@ use futures::FutureExt as _;
 use holdline_call::MediaRelay;
 use holdline_cluster::ownership::SlotTable;
 use holdline_media::protocol::{FromRelay, ToRelay};
-use holdline_model::media::MediaState;
+use holdline_model::media::{MediaState, Observed};
 use holdline_model::{CallId, CallRecord, NodeUp, SlotId};
 use holdline_raft::{Action, AppliedEffect, RaftHandle, Subscription};
 use holdline_sdp::MediaKeys;
 use holdline_storage::{StateError, StateReader};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::warn;
 
+pub use audio::{AudioHealth, AudioLink, AudioTools, SoundFile};
 pub use child::ChildRelay;
 pub use health::MediaHealth;
+pub use runs::WorkerLink;
 
+use self::audio::{Audio, Planned};
 use self::reports::Reports;
 use self::sessions::{Relayed, Sessions, rank};
 use self::workers::Workers;
@@ -50,27 +57,22 @@ use crate::names::KnownNames;
 use crate::runtime::NodeRuntime;
 use crate::table::concerns_slots;
 
-/// A media relay that the node controls.
-pub trait Relay: Debug + Send + Sync {
+/// A media relay that the node controls, and its audio workers.
+pub trait Relay: AudioTools {
     /// Returns how many workers may run at a time.
     fn workers(&self) -> NonZeroUsize {
         NonZeroUsize::MIN
     }
 
-    /// Starts a run of one worker, which has no sessions.
+    /// Starts a run of the worker with this index. It has no sessions.
     ///
     /// # Errors
     /// Fails if the relay cannot be started. The caller retries.
-    fn connect(&self, runtime: &NodeRuntime) -> io::Result<RelayLink>;
+    fn connect(&self, runtime: &NodeRuntime, worker: usize) -> io::Result<RelayLink>;
 }
 
-/// The channels to one run of a worker. `events` closes when the run has ended or hangs. If `commands`
-/// is full, the link is dropped, which must end the run, and the worker is restarted.
-#[derive(Debug)]
-pub struct RelayLink {
-    pub commands: mpsc::Sender<ToRelay>,
-    pub events: mpsc::Receiver<FromRelay>,
-}
+/// The channels to one run of a worker of the relay.
+pub type RelayLink = WorkerLink<ToRelay, FromRelay>;
 
 /// The relay of a node, and the keys and ports that its calls use.
 #[derive(Clone, Debug)]
@@ -101,9 +103,18 @@ pub(crate) fn start(
     let relay = Arc::clone(&parts.relay);
     let host = runtime.clone();
     let workers = Workers::new(
-        Box::new(move || relay.connect(&host)),
+        Box::new(move |worker| relay.connect(&host, worker)),
         parts.relay.workers(),
         Arc::clone(&health),
+    );
+    let audio = Audio::new(
+        runtime,
+        raft,
+        Arc::<dyn Relay>::clone(&parts.relay),
+        parts.relay.workers(),
+        trunks.config.clone(),
+        Arc::clone(&reports),
+        Arc::clone(&health.audio),
     );
     let supervisor = Supervisor {
         runtime: runtime.clone(),
@@ -111,6 +122,7 @@ pub(crate) fn start(
         state: raft.state(),
         applied: raft.subscribe(),
         workers,
+        audio,
         keys: Arc::clone(&parts.settings.keys),
         ports: parts.settings.ports.clone(),
         trunks,
@@ -131,6 +143,7 @@ struct Supervisor {
     state: StateReader,
     applied: Subscription,
     workers: Workers,
+    audio: Audio,
     keys: Arc<MediaKeys>,
     ports: RangeInclusive<u16>,
     trunks: TrunkAddresses,
@@ -184,6 +197,9 @@ impl Supervisor {
         while let Some(effect) = first.take().or_else(|| self.applied.next().now_or_never()) {
             match effect {
                 AppliedEffect::Action(Action::MediaChanged(call)) => self.sessions.mark(call),
+                AppliedEffect::Action(Action::AudioEvent(call)) if self.audio.has(call) => {
+                    self.sessions.mark(call);
+                }
                 AppliedEffect::Action(action) => has_moved |= concerns_slots(&action),
                 AppliedEffect::Replaced { .. } | AppliedEffect::Missed => has_missed = true,
             }
@@ -201,10 +217,9 @@ impl Supervisor {
         let me = &self.me;
         let nodes = self.state.nodes();
         let table = SlotTable::new(&self.state.slots(), &nodes);
-        let held = if nodes
-            .iter()
-            .any(|node| (node.node, node.incarnation) == (me.node, me.incarnation))
-        {
+        let is_live =
+            nodes.iter().any(|node| (node.node, node.incarnation) == (me.node, me.incarnation));
+        let held = if is_live {
             table.addresses_of(me.node)
         } else {
             table
@@ -214,6 +229,11 @@ impl Supervisor {
                 .collect()
         };
         self.follow_reserved();
+        let generations =
+            held.iter().filter(|_| is_live).map(|anchor| (*anchor, table.generation_of(*anchor)));
+        for call in self.audio.hold(generations.collect()) {
+            self.sessions.mark(call);
+        }
         self.sessions.hold(held, Instant::now() + self.runtime.config.sip.virtual_ip.overlap());
     }
 
@@ -263,7 +283,7 @@ impl Supervisor {
         self.sessions.resume(later);
         for (call, read) in calls {
             match read {
-                Ok(relayed) => self.sessions.update(call, relayed),
+                Ok(read) => self.update(call, read),
                 Err(error) => self.read_failed(&error),
             }
         }
@@ -271,6 +291,23 @@ impl Supervisor {
             Some((slot, Ok(calls))) => self.sessions.mark_slot(slot, calls),
             Some((_, Err(error))) => self.read_failed(&error),
             None => {}
+        }
+    }
+
+    fn update(&mut self, call: CallId, read: Option<ReadCall>) {
+        let (relayed, planned) = read.map(|read| (read.relayed, read.planned)).unzip();
+        let is_elsewhere = relayed.as_ref().is_some_and(|relayed| relayed.session.is_none());
+        self.sessions.update(call, relayed);
+        match planned.flatten() {
+            Some(planned) => {
+                // This places the session, and the audio follows it.
+                self.flush();
+                if let Some(worker) = self.workers.index_of(call) {
+                    self.audio.put(call, worker, planned);
+                }
+            }
+            None if is_elsewhere => self.audio.lose(call),
+            None => self.audio.end(call),
         }
     }
 
@@ -283,6 +320,9 @@ impl Supervisor {
 
     fn flush(&mut self) {
         for command in self.sessions.outbox.drain(..) {
+            if let ToRelay::Remove(call) = command {
+                self.audio.lose(call);
+            }
             self.workers.send(command);
         }
         if let Some(addresses) = self.sessions.take_addresses() {
@@ -292,10 +332,15 @@ impl Supervisor {
 
     fn receive(&mut self, event: Option<(usize, FromRelay)>) {
         match event {
-            Some((_, FromRelay::Report(mut report))) => {
-                holdline_media::encrypt_keys(&self.keys.secret, &mut report);
-                self.reports.push(report);
-            }
+            Some((_, FromRelay::Report(mut report))) => match report.observed {
+                Observed::Pressed(digit) => self.audio.press(report.call, digit),
+                // Only the node may number events and name a generation.
+                Observed::Audio { .. } => {}
+                _ => {
+                    holdline_media::encrypt_keys(&self.keys.secret, &mut report);
+                    self.reports.push(report);
+                }
+            },
             Some((worker, FromRelay::Status(status))) => {
                 let is_stable = !self.workers.is_crash_looping();
                 self.health.status(worker, &status, is_stable, self.runtime.clock.monotonic());
@@ -305,25 +350,41 @@ impl Supervisor {
     }
 }
 
-/// Reads a relayed call that is active, and derives its session if one of its anchors is in `held`.
+/// A relayed call that is active.
+struct ReadCall {
+    relayed: Relayed,
+    /// `None` unless this node relays the call, and the call needs audio.
+    planned: Option<Planned>,
+}
+
+/// Reads a call, and derives its session and its audio plan if one of its anchors is in `held`.
 fn read_call(
     state: &StateReader,
     call: CallId,
     held: &BTreeSet<SocketAddr>,
     keys: &MediaKeys,
-) -> Result<Option<Relayed>, StateError> {
+) -> Result<Option<ReadCall>, StateError> {
     let Some(record) = state.call(call)? else { return Ok(None) };
     let media = record.media.as_deref().filter(|_| record.end.is_none());
     let Some(media) = media else { return Ok(None) };
     let mut session = None;
+    let mut planned = None;
     if let Some(anchor) = media.anchors().find(|anchor| held.contains(anchor)) {
         let learned = state.keyed::<MediaState>(&MediaState::key(call))?.unwrap_or_default();
+        planned = holdline_sdp::audio_plan(&record).map(|plan| Planned {
+            plan,
+            committed: learned.audio.clone(),
+            moves: media.moves,
+            anchor,
+            is_current: anchor == media.anchor,
+        });
         session = holdline_sdp::session_at(anchor, &record, learned, keys);
     }
     if let Some(session) = &mut session {
         holdline_media::decrypt_keys(&keys.secret, session);
     }
-    Ok(Some(Relayed { anchors: media.anchors().collect(), session }))
+    let relayed = Relayed { anchors: media.anchors().collect(), session };
+    Ok(Some(ReadCall { relayed, planned }))
 }
 
 fn relayed_calls(state: &StateReader, slot: SlotId) -> Result<Vec<CallId>, StateError> {

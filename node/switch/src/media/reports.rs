@@ -1,7 +1,8 @@
 //! Commits the relay's reports in batches.
 //!
 //! Latches and keys wait here while there is no quorum. Digits are proposed once, because a second
-//! copy would be sent twice. The relay repeats timeouts and quality by itself.
+//! copy would be sent twice. The relay repeats timeouts and quality by itself, and `audio` repeats
+//! its events and positions.
 //!
 //! Invariant: a timeout, or a report that has waited for a quorum, is proposed only if this node
 //! still holds the call's anchor after a read barrier. A node that was isolated has seen no packets
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster::ownership::SlotTable;
+use holdline_model::audio::{AudioReport, PlaybackId};
 use holdline_model::media::{MAX_REPORTS, MediaReport, MediaReports, Observed};
 use holdline_model::{CallId, Command, LegId, NodeId};
 use holdline_raft::RaftHandle;
@@ -42,13 +44,15 @@ struct ReportQueue {
 enum Subject {
     Keys(LegId, u8),
     Latch(LegId, u8),
+    AudioEvent,
     Timeout,
+    Position(PlaybackId),
     Quality,
 }
 
 impl Reports {
     pub(super) fn push(&self, report: MediaReport) {
-        let is_urgent = subject(&report) != Some(Subject::Quality);
+        let is_urgent = !matches!(subject(&report), Some(Subject::Position(_) | Subject::Quality));
         let mut queue = self.queue.lock();
         if !queue.push(report) {
             holdline_metrics::queue_overflows_total("media_reports").increment(1);
@@ -132,7 +136,11 @@ const fn subject(report: &MediaReport) -> Option<Subject> {
         Observed::Latched { leg, stream, .. } => Some(Subject::Latch(leg, stream)),
         Observed::TimedOut { .. } => Some(Subject::Timeout),
         Observed::Quality { .. } => Some(Subject::Quality),
-        Observed::Digit(_) => None,
+        Observed::Audio { report: AudioReport::Event { .. }, .. } => Some(Subject::AudioEvent),
+        Observed::Audio { report: AudioReport::Progress { id, .. }, .. } => {
+            Some(Subject::Position(id))
+        }
+        Observed::Digit(_) | Observed::Pressed(_) => None,
     }
 }
 
@@ -150,7 +158,7 @@ fn still_held(state: &StateReader, me: NodeId, mut reports: Vec<MediaReport>) ->
 const MAX_QUEUED: usize = 65_536;
 const MAX_DIGITS: usize = 1_024;
 
-/// How long quality reports wait for a fuller batch.
+/// How long quality reports and positions wait for a fuller batch.
 const QUALITY_INTERVAL: Duration = Duration::from_secs(1);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_millis(100);

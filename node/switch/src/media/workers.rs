@@ -11,18 +11,17 @@ use std::io;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use holdline_media::protocol::{FromRelay, Reserved, ToRelay};
 use holdline_model::CallId;
-use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::Instant;
 use tracing::error;
 
+use super::runs::Runs;
 use super::{MediaHealth, RelayLink};
 
-/// Starts a run of one worker.
-pub(super) type Connect = Box<dyn Fn() -> io::Result<RelayLink> + Send + Sync>;
+/// Starts a run of the worker with an index.
+pub(super) type Connect = Box<dyn Fn(usize) -> io::Result<RelayLink> + Send + Sync>;
 
 pub(super) struct Workers {
     connect: Connect,
@@ -40,22 +39,18 @@ pub(super) struct Workers {
 
 #[derive(Debug)]
 struct Worker {
-    link: Option<RelayLink>,
-    /// When the run began. Without a link, when the next one begins.
-    starts_at: Instant,
-    /// The number of consecutive runs that ended within [`STABLE_AFTER`].
-    crashes: u32,
+    runs: Runs<ToRelay, FromRelay>,
     /// The number of calls that are placed here.
     calls: usize,
 }
 
 impl Worker {
     fn new() -> Self {
-        Self { link: None, starts_at: Instant::now(), crashes: 0, calls: 0 }
+        Self { runs: Runs::new(), calls: 0 }
     }
 
     const fn is_crash_looping(&self) -> bool {
-        self.crashes > IMMEDIATE_RESTARTS
+        self.runs.is_crash_looping()
     }
 }
 
@@ -77,15 +72,19 @@ impl Workers {
     }
 
     pub(super) fn next_start(&self) -> Option<Instant> {
-        self.all.iter().filter(|worker| worker.link.is_none()).map(|worker| worker.starts_at).min()
+        self.all.iter().filter_map(|worker| worker.runs.next_start()).min()
+    }
+
+    /// Returns the index of the worker that has a call's session.
+    pub(super) fn index_of(&self, call: CallId) -> Option<usize> {
+        self.placed.get(&call).copied()
     }
 
     /// Starts the workers that are due. Returns their calls, whose sessions must be sent again.
     pub(super) fn start_due(&mut self, now: Instant) -> Vec<CallId> {
         let mut calls = Vec::new();
         for index in 0..self.all.len() {
-            let worker = &self.all[index];
-            if worker.link.is_none() && worker.starts_at <= now && self.start(index) {
+            if self.all[index].runs.next_start().is_some_and(|at| at <= now) && self.start(index) {
                 calls.extend(
                     self.placed.iter().filter(|(_, at)| **at == index).map(|(call, _)| *call),
                 );
@@ -96,10 +95,9 @@ impl Workers {
 
     /// Returns whether the worker has been started.
     fn start(&mut self, index: usize) -> bool {
-        match (self.connect)() {
+        match (self.connect)(index) {
             Ok(link) => {
-                self.all[index].link = Some(link);
-                self.all[index].starts_at = Instant::now();
+                self.all[index].runs.started(link);
                 self.deliver(index, ToRelay::Reserved(self.reserved.clone()));
                 true
             }
@@ -112,10 +110,7 @@ impl Workers {
     }
 
     fn failed(&mut self, index: usize) {
-        let Worker { crashes, calls, .. } = self.all[index];
-        let crashes = crashes.saturating_add(1);
-        let starts_at = Instant::now() + restart_delay(crashes);
-        self.all[index] = Worker { link: None, starts_at, crashes, calls };
+        self.all[index].runs.failed();
         self.health.stopped(index, self.is_crash_looping());
     }
 
@@ -166,11 +161,8 @@ impl Workers {
         index
     }
 
-    /// A worker that is not running misses nothing, because its next run is sent everything.
     fn deliver(&mut self, index: usize, command: ToRelay) {
-        let sent = self.all[index].link.as_ref().map(|link| link.commands.try_send(command));
-        if matches!(sent, Some(Err(TrySendError::Full(_)))) {
-            holdline_metrics::queue_overflows_total("media_commands").increment(1);
+        if !self.all[index].runs.send(command) {
             self.failed(index);
         }
     }
@@ -185,10 +177,8 @@ impl Workers {
             Some(FromRelay::Report(report)) if self.placed.get(&report.call) != Some(&index) => {
                 return None;
             }
-            Some(FromRelay::Status(_)) if self.all[index].starts_at.elapsed() >= STABLE_AFTER => {
-                self.all[index].crashes = 0;
-            }
-            Some(FromRelay::Report(_) | FromRelay::Status(_)) => {}
+            Some(FromRelay::Report(_)) => {}
+            Some(FromRelay::Status(_)) => self.all[index].runs.heartbeat(),
             None => self.failed(index),
         }
         Some((index, event?))
@@ -198,8 +188,7 @@ impl Workers {
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<FromRelay>> {
         for _ in 0..self.all.len() {
             self.turn = (self.turn + 1) % self.all.len();
-            let Some(link) = &mut self.all[self.turn].link else { continue };
-            if let Poll::Ready(event) = link.events.poll_recv(cx) {
+            if let Poll::Ready(event) = self.all[self.turn].runs.poll_event(cx) {
                 return Poll::Ready(event);
             }
         }
@@ -207,24 +196,8 @@ impl Workers {
     }
 }
 
-/// Returns the delay before the restart that follows this many consecutive crashes.
-fn restart_delay(crashes: u32) -> Duration {
-    match crashes.checked_sub(IMMEDIATE_RESTARTS + 1) {
-        None => Duration::ZERO,
-        Some(excess) => (RESTART_DELAY * (1 << excess.min(8))).min(MAX_RESTART_DELAY),
-    }
-}
-
 /// A further worker is started once every worker has this many calls, a small part of what it can carry.
 const FIRST_CALLS: usize = 16;
-
-/// The number of consecutive crashes after which a worker is still restarted at once.
-const IMMEDIATE_RESTARTS: u32 = 3;
-const RESTART_DELAY: Duration = Duration::from_millis(100);
-const MAX_RESTART_DELAY: Duration = Duration::from_secs(2);
-
-/// How long a worker must run for its earlier crashes to be forgotten.
-const STABLE_AFTER: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
@@ -259,7 +232,7 @@ mod tests {
         fn new(limit: usize, calls: u64) -> Self {
             let runs = Arc::new(Mutex::new(Vec::new()));
             let started = Arc::clone(&runs);
-            let connect: Connect = Box::new(move || {
+            let connect: Connect = Box::new(move |_| {
                 let (commands, to_worker) = mpsc::channel(CAPACITY);
                 let (from_worker, events) = mpsc::channel(CAPACITY);
                 started.lock().push(Run { commands: to_worker, events: from_worker });
@@ -336,11 +309,5 @@ mod tests {
         let mut rig = Rig::new(2, 17);
         assert_eq!(rig.event(0, report.clone()).await, None);
         assert_eq!(rig.event(1, report.clone()).await, Some((1, report)));
-    }
-
-    #[test]
-    fn only_repeated_crashes_delay_a_restart() {
-        let delays = [1, 3, 4, 5, u32::MAX].map(|crashes| restart_delay(crashes).as_millis());
-        assert_eq!(delays, [0, 0, 100, 200, 2_000]);
     }
 }

@@ -314,16 +314,9 @@ impl TraceTap {
                 self.remark(now, *call, format!("the API request was rejected: {error}"));
             }
             Event::ScriptFailed { call, cause, .. } => {
-                let record = engine.record(*call);
-                let is_own = record.is_some_and(|record| {
-                    record
-                        .program
-                        .as_ref()
-                        .is_some_and(|program| program.tenant == record.admission.tenant)
-                });
-                let event = if is_own { TraceEvent::Application } else { TraceEvent::Remark };
-                self.note(now, *call, event(cause.text.to_string()));
+                self.note_script(now, engine, *call, cause.text.to_string());
             }
+            Event::VerbStarted { call, step } => self.note_script(now, engine, *call, step.clone()),
             Event::Transfer { call, outcome: TransferOutcome::Failed, .. } => {
                 let record = engine.record(*call);
                 let party = record.as_deref().and_then(|record| record.charged().last());
@@ -417,6 +410,15 @@ impl TraceTap {
     fn ended(&mut self, now: Millis, call: CallId, from: Option<&Name>, ending: CallEnding) {
         self.failures.ended(now, call, from, &ending);
         self.note(now, call, TraceEvent::Ended(Box::new(ending)));
+    }
+
+    /// Records a step of a script. The call's tenant sees it only if the script is its own.
+    fn note_script(&mut self, now: Millis, engine: &CallEngine, call: CallId, text: String) {
+        let is_own = engine.record(call).is_some_and(|record| {
+            record.program.as_ref().is_some_and(|program| program.tenant == record.admission.tenant)
+        });
+        let event = if is_own { TraceEvent::Application } else { TraceEvent::Remark };
+        self.note(now, call, event(text));
     }
 
     fn remark(&mut self, now: Millis, call: CallId, text: String) {

@@ -227,6 +227,7 @@ fn transfer() -> CallChange {
         max_duration: None,
         order: None,
         fallback: None,
+        is_at_tenant: false,
     };
     let refer = Some(Refer { cseq: 2, is_subscribed: false });
     dial.transfer = Some(Transfer { leg: CALLEE, refer, charge: Some(charge) }.into());

@@ -32,6 +32,7 @@ fn program(events: &[CallEventKind]) -> Program {
         dialect: Dialect::Twilio,
         from: "1".to_owned(),
         to: "2".to_owned(),
+        caller: None,
         metadata: std::collections::BTreeMap::new(),
         callback: Some(StatusCallback { endpoint, events: events.to_vec() }),
         script: Script::new(Instructions::Verbs(Vec::new())),
@@ -42,6 +43,7 @@ fn program(events: &[CallEventKind]) -> Program {
 fn event(index: u64, tenant: Option<&str>, kind: CallEventKind) -> Event {
     let call = CallEvent {
         call: CALL,
+        child: None,
         kind,
         status: CallStatus::Queued,
         origin: Origin::Api,

@@ -148,6 +148,7 @@ fn forwarded_by(payer: &str) -> Cluster {
         max_duration: None,
         order: None,
         fallback: None,
+        is_at_tenant: false,
     };
     let forward = Dial {
         side: Side::Callee,

@@ -77,13 +77,23 @@ pub(super) fn replacement() -> Vec<CallChange> {
 /// Returns a program that rings two parties at once, and then two in turn.
 pub(super) fn program(origin: Origin) -> Box<Program> {
     let party = Destination::Number("+49".to_owned());
-    let dial = DialVerb { parties: vec![party.clone(); 2], ..DialVerb::to(party) };
+    let dial = DialVerb { parties: vec![party.clone().into(); 2], ..DialVerb::to(party) };
     let verbs =
         vec![Verb::Dial(dial.clone()), Verb::Dial(DialVerb { is_sequential: true, ..dial })];
     let (dialect, from, to, metadata, callback) = Default::default();
     let tenant = "acme".into();
     let script = Script::new(Instructions::Verbs(verbs));
-    Box::new(Program { tenant, origin, dialect, from, to, metadata, callback, script })
+    Box::new(Program {
+        tenant,
+        origin,
+        dialect,
+        from,
+        to,
+        caller: None,
+        metadata,
+        callback,
+        script,
+    })
 }
 
 /// Returns the change with which a script dials a party.
@@ -92,6 +102,7 @@ pub(super) fn scripted(side: Side, targets: Vec<Target>) -> CallChange {
         kind: TransferKind::Dial,
         order: None,
         fallback: None,
+        is_at_tenant: false,
         tenant: "acme".into(),
         trunk: Target::USERS.into(),
         source: flow("127.0.0.32:5060").peer,

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_model::audio::{AudioEvent, AudioReport, AudioState, MAX_CAUSE_BYTES};
+use holdline_model::audio::{PlaybackId, Position, Pressed};
 use holdline_model::media::*;
 use holdline_model::{
     CallChange, Command, End, EndReason, HangupBy, LegId, Millis, Rejection, Reply, State as _,
@@ -37,6 +39,7 @@ pub(super) fn media(legs: &[LegId]) -> CallMedia {
         former: None,
         is_pinned: false,
         began_direct: false,
+        own: None,
         timeout: Some(Duration::from_secs(60)),
         digits: Vec::new(),
     }
@@ -137,6 +140,40 @@ fn the_cdr_has_the_highest_totals_even_of_a_leg_that_has_lost_its_ports() {
     cluster.call(1, 4, 11_000, end(HangupBy::Caller));
     let media = cluster.state.cdrs[0].details.media.as_ref().unwrap();
     assert_eq!((media.caller.packets, media.callee.packets), (350, 300));
+}
+
+#[test]
+fn an_audio_event_needs_the_next_number_and_the_current_generation() {
+    let mut cluster = Cluster::with_relayed_call();
+    let epoch = cluster.state.slot(CALL.slot).unwrap().unwrap().epoch;
+    let pressed = Pressed { leg: CALLER, event: 5, timestamp: 160 };
+    let event = |epoch, number| Observed::Audio {
+        generation: Some((CALL.slot, epoch)),
+        report: AudioReport::Event { number, event: AudioEvent::Pressed(pressed) },
+    };
+    assert_eq!(cluster.report(4_000, event(epoch, 1)), [Action::AudioEvent(CALL)]);
+    let stale = holdline_model::Epoch(epoch.0 - 1);
+    for ignored in [event(epoch, 1), event(epoch, 3), event(stale, 2), Observed::Pressed(pressed)] {
+        assert_eq!(cluster.report(4_000, ignored), []);
+    }
+    assert_eq!(cluster.learned().unwrap().audio.last_number(), 1);
+}
+
+#[test]
+fn the_audio_state_is_bounded() {
+    let mut cluster = Cluster::with_relayed_call();
+    let audio = |report| Observed::Audio { generation: None, report };
+    for number in 1..=100 {
+        let event = AudioEvent::StreamEnded { number: 1, cause: Some("€".repeat(100)) };
+        cluster.report(4_000, audio(AudioReport::Event { number, event }));
+    }
+    let unknown =
+        AudioReport::Progress { id: PlaybackId::Script(1), position: Position::default() };
+    assert_eq!(cluster.report(4_000, audio(unknown)), []);
+    let AudioState { events, positions } = cluster.learned().unwrap().audio;
+    assert_eq!((events.len(), positions.len()), (AudioState::MAX_EVENTS, 0));
+    let cause = Some("€".repeat(MAX_CAUSE_BYTES / 3));
+    assert_eq!(events.last(), Some(&(100, AudioEvent::StreamEnded { number: 1, cause })));
 }
 
 #[test]

@@ -9,6 +9,7 @@ use holdline_model::balance::TopUp;
 use holdline_model::delivery::{Queue, QueueId, WebhookFilter};
 use holdline_model::event::EventType;
 use holdline_model::limit::{ApiRate, Capacity};
+use holdline_model::prompt::{PromptChunk, PromptCommand, PromptIndex, PromptRecord};
 use holdline_model::tenant::*;
 use holdline_model::{Keyed, Keyspace, Rejection, SetConfig, State as _, TrunkIdentity};
 
@@ -433,4 +434,73 @@ fn more_tenants_can_have_a_token_than_the_shared_pool_holds() {
         let put = Command::Access(Box::new(AccessCommand::PutToken { token, replaces: None }));
         assert!(matches!(cluster.run(&put), Reply::At(_)));
     }
+}
+
+/// Returns a prompt whose last chunk has one byte.
+fn prompt(tenant: &str, name: &str, upload: u64, chunks: u32) -> PromptRecord {
+    let bytes = (chunks - 1) * (32 << 10) + 1;
+    let tenant = tenant.into();
+    PromptRecord { tenant, name: name.into(), hash: [0; 32], bytes, upload, uploaded_at: AT }
+}
+
+impl World {
+    fn upload(&mut self, prompt: &PromptRecord, index: u16) -> Result<(), Rejection> {
+        let length = if index + 1 == prompt.chunks() { 1 } else { 32 << 10 };
+        let chunk = PromptChunk(vec![0; length].into());
+        let stage = PromptCommand::Stage { prompt: prompt.clone(), index, chunk };
+        self.commit(&Command::Prompt(Box::new(stage)))
+    }
+
+    /// Returns the number of chunks that are stored, and of those that are counted.
+    fn prompt_chunks(&self) -> [usize; 2] {
+        let counted = self.all::<PromptIndex>().pop().unwrap_or_default().chunks;
+        [self.all::<PromptChunk>().len(), counted as usize]
+    }
+}
+
+#[test]
+fn a_prompt_is_replaced_by_its_last_chunk_and_removed_with_its_tenant() {
+    let mut world = World::new();
+    let first = prompt("acme", "hello", 1, 1);
+    assert!(matches!(world.upload(&first, 0), Err(Rejection::UnknownTenant { .. })));
+    world.edit(vec![plain("acme"), plain("acme2")]).unwrap();
+    world.upload(&first, 0).unwrap();
+    let second = prompt("acme", "hello", 2, 3);
+    assert_eq!(world.upload(&second, 1), Err(Rejection::PromptNotStaged));
+    for index in [0, 0, 1, 0] {
+        world.upload(&second, index).unwrap();
+    }
+    assert_eq!(world.all::<PromptRecord>(), [first]);
+    for index in [2, 2, 0] {
+        world.upload(&second, index).unwrap();
+    }
+    assert_eq!(world.all::<PromptRecord>(), [second]);
+    assert_eq!(world.prompt_chunks(), [3, 3]);
+    let kept = prompt("acme2", "hello", 3, 1);
+    world.upload(&kept, 0).unwrap();
+    world.upload(&prompt("acme", "unfinished", 4, 2), 0).unwrap();
+    world.edit(vec![TenantEdit::Remove("acme".into())]).unwrap();
+    assert_eq!(world.all::<PromptRecord>(), [kept]);
+    assert_eq!(world.prompt_chunks(), [1, 1]);
+}
+
+#[test]
+fn prompts_and_unfinished_uploads_are_bounded() {
+    let mut world = World::new();
+    world.edit(vec![plain("acme")]).unwrap();
+    let numbered = |upload: u64, chunks| prompt("acme", &upload.to_string(), upload, chunks);
+    assert!(matches!(world.upload(&numbered(0, 129), 0), Err(Rejection::OutOfBounds { .. })));
+    for upload in 1..=5 {
+        world.upload(&numbered(upload, 2), 0).unwrap();
+    }
+    assert_eq!(world.prompt_chunks(), [4, 8]);
+    assert_eq!(world.upload(&numbered(1, 2), 1), Err(Rejection::PromptNotStaged));
+    let late = PromptRecord { uploaded_at: AT.plus_ms(600_000), ..prompt("default", "a", 6, 1) };
+    world.upload(&late, 0).unwrap();
+    assert_eq!(world.prompt_chunks(), [1, 1]);
+    for upload in 100..356 {
+        world.upload(&numbered(upload, 1), 0).unwrap();
+    }
+    assert!(matches!(world.upload(&numbered(356, 1), 0), Err(Rejection::OverLimit { .. })));
+    world.upload(&prompt("acme", "100", 357, 1), 0).unwrap();
 }

@@ -203,6 +203,21 @@ impl LimitTable {
         // A new party may have been added to the round of another.
         let newest = record.charged().last().filter(|_| is_new_party);
         let index = newest.map_or(record.attempt, |party| party.tried.start);
+        self.dial_target(node, at, record, index, is_new_party)
+    }
+
+    /// Like [`LimitTable::dial`], for the target at `index`.
+    ///
+    /// # Errors
+    /// Returns the limit that rejects the target.
+    pub fn dial_target(
+        &mut self,
+        node: NodeId,
+        at: Millis,
+        record: &CallRecord,
+        index: u16,
+        is_new_party: bool,
+    ) -> Result<(), LimitRejection> {
         let party = record.charged_party(LegId::Outbound(index));
         let tenant = party.map_or(&record.admission.tenant, |party| &party.charge.tenant);
         let demand = party.map_or(&record.admission.demand, |party| &party.charge.demand);

@@ -85,9 +85,11 @@ impl CallRecord {
         self.targets.truncate(usize::from(first));
         self.targets.extend(change.targets.iter().cloned());
         let tried = self.round_from(first);
+        let mut spare = Vec::new();
         if change.is_scripted() && self.script().is_some_and(Script::is_simultaneous) {
             // A round that several parties share cannot be followed by the next round of one.
-            self.targets.truncate(usize::from(tried.end));
+            let later = self.targets.drain(usize::from(tried.end).min(self.targets.len())..);
+            spare.extend(later.take(crate::record::MAX_SPARE_TARGETS));
         }
         self.answer_by = change.answer_by;
         if let Some(forwarder) = change.forwarder() {
@@ -115,6 +117,7 @@ impl CallRecord {
         }
         if let Some(transfer) = &change.transfer {
             self.transfer_started(transfer, tried, at);
+            self.start_child(change, spare);
         }
     }
 
@@ -216,12 +219,13 @@ impl CallRecord {
     fn add_retry(&mut self, failed: u16, retry: Target) {
         let index = self.round().end;
         let at = usize::from(index).min(self.targets.len());
-        self.targets.insert(at, Target { parallel: true, ..retry });
-        self.legs.push(LegRecord::new(LegId::Outbound(index)));
         let mut parties = self.transfers.iter_mut().flat_map(|transfers| &mut transfers.charged);
         if let Some(party) = parties.find(|party| party.has(LegId::Outbound(failed))) {
             party.retries.push(index);
+            party.spare = party.spare_after(&retry).to_vec();
         }
+        self.targets.insert(at, Target { parallel: true, ..retry });
+        self.legs.push(LegRecord::new(LegId::Outbound(index)));
         if let Some(program) = &mut self.program {
             let party = program.script.party_of(failed);
             program.script.dialed.push((index, party));

@@ -4,6 +4,8 @@
 //! A method of [`CallRecord`] finds the parts that a change concerns, and keeps them consistent. What
 //! changes within one leg, script, order or referral is a method of that part.
 
+mod audio;
+mod child;
 mod dialing;
 mod late;
 mod orders;
@@ -108,20 +110,32 @@ impl CallRecord {
             CallChange::End(end) => self.ended(end, at, cdr),
         }
         self.follow_charges(at);
+        self.follow_children(change);
         self.follow_callee(at);
         self.follow_late_answers(change, at_stake);
         self.follow_script(change, at);
+        self.follow_early_media(at);
     }
 
-    /// Connects the caller to the target that answered.
+    /// Connects the caller to the target that answered. If that is the switch, the other end is vacant.
     fn answered(&mut self, change: &CalleeAnswer, at: Millis) {
-        self.target_answered(&change.callee, LegState::Connected);
-        let callee = self.leg(LegId::Outbound(change.callee.attempt));
-        let Sdp { local, remote, .. } = callee.map(|leg| leg.sdp.clone()).unwrap_or_default();
+        let [ours, theirs] = if change.callee.attempt == crate::Target::SWITCH {
+            *Side::Callee.of_mut(&mut self.ends) = None;
+            // A PRACK may have had the caller's latest SDP.
+            let latest = self.leg(LegId::Inbound).map(|leg| leg.sdp.remote.clone());
+            let latest = latest.filter(|sdp| !sdp.is_empty());
+            let theirs = latest.unwrap_or_else(|| Sdp::in_message(&self.invite));
+            [Sdp::in_message(&change.callee.response), theirs]
+        } else {
+            self.target_answered(&change.callee, LegState::Connected);
+            let callee = self.leg(LegId::Outbound(change.callee.attempt));
+            let Sdp { local, remote, .. } = callee.map(|leg| leg.sdp.clone()).unwrap_or_default();
+            [remote, local]
+        };
         self.update_leg(LegId::Inbound, |leg| {
             leg.confirm(&change.caller, LegState::Connected);
-            leg.sdp.local = remote;
-            leg.sdp.remote = local;
+            leg.sdp.local = ours;
+            leg.sdp.remote = theirs;
         });
         self.phase = Phase::Answered;
         self.answer = Some(Box::new(AnswerState {
@@ -136,10 +150,13 @@ impl CallRecord {
     fn acked(&mut self, ack: &Bytes) {
         self.phase = Phase::Confirmed;
         self.discard_setup();
-        if !ack.is_empty() {
-            let callee = LegId::Outbound(self.attempt);
-            self.relay_sdp(LegId::Inbound, callee, &Sdp::in_message(ack));
-            self.update_leg(callee, |leg| leg.ack = Some(Box::new(AckBody::Relayed(ack.clone()))));
+        if ack.is_empty() {
+            return;
+        }
+        let callee = self.opposite(LegId::Inbound);
+        self.relay_sdp(LegId::Inbound, callee.unwrap_or(LegId::Inbound), &Sdp::in_message(ack));
+        if let Some(callee) = callee.and_then(|id| self.leg_mut(id)) {
+            callee.ack = Some(Box::new(AckBody::Relayed(ack.clone())));
         }
     }
 

@@ -1,11 +1,11 @@
 //! The effects of the API's orders on a call's record.
 
-use crate::record::program::Order;
+use crate::record::program::{MAX_PENDING_DIGITS, Order};
 use crate::record::{
     CallRecord, LegState, LocalRequest, MAX_ORDER_IDS, Offer, Orders, PendingDigit, Relocation,
     Sdp, Side,
 };
-use crate::{Millis, Ordered};
+use crate::{LegId, Millis, Ordered};
 
 impl CallRecord {
     pub(crate) fn ordered(&mut self, Ordered { id, order }: &Ordered) {
@@ -14,10 +14,7 @@ impl CallRecord {
             Order::Hold => self.set_held(true),
             Order::Resume => self.set_held(false),
             Order::Digits { side, digits } => {
-                let to = self.end_leg(*side);
-                let added = digits.chars().filter_map(|symbol| PendingDigit::new(to?, symbol));
-                let all = self.pending_digits().chain(added).collect();
-                self.orders.get_or_insert_default().digits = all;
+                self.end_leg(*side).into_iter().for_each(|to| self.queue_digits(to, digits));
             }
             Order::Redirect { tenant, dialect, instructions } => {
                 self.redirect(tenant, *dialect, instructions.clone());
@@ -25,6 +22,12 @@ impl CallRecord {
             // It is committed as the `Dial` of its party.
             Order::Transfer { .. } => {}
         }
+    }
+
+    pub(super) fn queue_digits(&mut self, to: LegId, digits: &str) {
+        let added = digits.chars().filter_map(|symbol| PendingDigit::new(to, symbol));
+        let all = self.pending_digits().chain(added).take(MAX_PENDING_DIGITS).collect();
+        self.orders.get_or_insert_default().digits = all;
     }
 
     /// Holds or resumes the call. Repeating an order retries the re-INVITEs that have failed.

@@ -18,8 +18,13 @@ impl CallRecord {
         let script = Script::new(instructions);
         let admission = &self.admission;
         if let Some(program) = &mut self.program {
-            let Script { fetches, answer_by, .. } = program.script;
-            program.script = Script { fetches, answer_by, ..script };
+            let Script { fetches, recent_fetches, answer_by, .. } = program.script;
+            let is_same_tenant = program.tenant == *tenant;
+            let cookies = program.script.cookies.take().filter(|_| is_same_tenant);
+            let mut audio = program.script.audio.take();
+            audio.iter_mut().for_each(|audio| audio.replace_script(is_same_tenant));
+            program.script =
+                Script { fetches, recent_fetches, answer_by, cookies, audio, ..script };
             program.tenant = tenant.clone();
             program.dialect = dialect;
             return;
@@ -31,6 +36,7 @@ impl CallRecord {
             dialect,
             from: if is_withheld { "anonymous" } else { user_of(&admission.from) }.to_owned(),
             to: user_of(&admission.to).to_owned(),
+            caller: None,
             metadata: BTreeMap::new(),
             callback: None,
             script: Script { answer_by: self.answer_by, ..script },
@@ -41,12 +47,21 @@ impl CallRecord {
     pub(crate) fn scripted(&mut self, change: &ScriptChange, at: Millis) {
         let is_ringing = self.pending().next().is_some();
         let party = self.droppable_party();
+        let listener = self.listener();
         let Some(Program { script, .. }) = self.program.as_deref_mut() else { return };
         match (change, &script.step) {
             (ScriptChange::Fetched(result), _) => {
                 script.fetched(result, at);
                 script.count_step(is_ringing);
             }
+            (ScriptChange::Heard { through, events }, _) => {
+                script.heard(*through, events, listener, at);
+            }
+            (&ScriptChange::Pressed { leg, cseq, event }, _) => {
+                script.pressed_by_info(leg, cseq, event, at);
+            }
+            (ScriptChange::AudioFailed(cause), _) => script.end_audio(Some(cause.clone()), at),
+            (ScriptChange::Resumed, ScriptStep::Collecting(_)) => script.finish_gather(None, at),
             (ScriptChange::Resumed, _) => {
                 script.run_next(at);
                 script.count_step(is_ringing);
@@ -84,9 +99,16 @@ impl CallRecord {
             attempt: self.attempt,
             newest: self.charged().last().map_or(0, |party| party.tried.start),
         };
-        if let Some(program) = &mut self.program {
-            program.script.follow(change, progress, at);
+        let Some(program) = &mut self.program else { return };
+        let was_dialing = matches!(program.script.step, ScriptStep::Dialing(_));
+        program.script.follow(change, progress, at);
+        if was_dialing {
+            self.send_party_digits();
         }
+        if matches!(change, CallChange::Accepted(_)) {
+            self.start_screening(at);
+        }
+        self.follow_audio(at);
     }
 }
 
@@ -128,22 +150,33 @@ impl Script {
         }
     }
 
-    /// Ends the script with its call. The `action` of a `Dial` is still requested.
+    /// Ends the script with its call. The `action` of its verb is still requested.
     fn end_with_call(&mut self, call_status: CallStatus, at: Millis) {
+        self.end_screening();
         let has_action = self.dial().is_some_and(|dial| dial.action.is_some());
-        let is_owed = matches!(self.step, ScriptStep::Fetching { dialed: Some(_), .. });
+        let is_owed = matches!(
+            self.step,
+            ScriptStep::Fetching { dialed: Some(_), .. }
+                | ScriptStep::Fetching { audio: Some(_), .. }
+        );
         match self.step {
             ScriptStep::Connected { party, since } if has_action => {
                 self.finish_dial(CallStatus::Completed, 200, party, at - since, at);
             }
-            ScriptStep::Routing(_) | ScriptStep::Dialing(_) if has_action => {
+            ScriptStep::AwaitingAudio(_) | ScriptStep::Routing(_) | ScriptStep::Dialing(_)
+                if has_action =>
+            {
                 let party = self.dialed.last().map_or(0, |(_, party)| *party);
                 self.finish_dial(CallStatus::Canceled, 487, party, Duration::ZERO, at);
             }
             // The request may not have been sent yet. If it has, a repeat must be identical.
             ScriptStep::Fetching { .. } if is_owed => {}
             ScriptStep::Ending(_) => {}
+            ScriptStep::Collecting(_) | ScriptStep::Streaming { .. } => self.end_audio_with_call(),
             ScriptStep::Pending
+            | ScriptStep::AwaitingAudio(_)
+            | ScriptStep::Playing { .. }
+            | ScriptStep::Sending(_)
             | ScriptStep::Fetching { .. }
             | ScriptStep::Routing(_)
             | ScriptStep::Dialing(_)
@@ -154,6 +187,10 @@ impl Script {
             outcome.call_status = Some(call_status);
         }
         self.verbs = Vec::new();
+        self.audio = None;
+        if !matches!(self.step, ScriptStep::Fetching { .. }) {
+            self.cookies = None;
+        }
         self.dialed = Vec::new();
     }
 
@@ -161,6 +198,15 @@ impl Script {
         let CallProgress { ended, is_alone, is_joined, attempt, newest } = progress;
         if let Some(call_status) = ended {
             return self.end_with_call(call_status, at);
+        }
+        if matches!(change, CallChange::DialFailed(_)) {
+            self.end_screening();
+        }
+        // No digit can arrive while a leg or the relay moves.
+        if let ScriptStep::Collecting(state) = &mut self.step
+            && matches!(change, CallChange::Relocated(_) | CallChange::OfferAnswered(_))
+        {
+            state.waits_since = at;
         }
         match (&self.step, change) {
             (ScriptStep::Pending, _) if is_alone => self.run(at),

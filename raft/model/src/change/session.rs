@@ -230,7 +230,9 @@ impl CallRecord {
         if is_late_offer && accepted.leg == LegId::Inbound && !accepted.sdp.is_empty() {
             let answer = self.sdp_to_send(&accepted.sdp);
             self.acked(&Bytes::new());
-            self.update_leg(LegId::Outbound(self.attempt), |leg| leg.answer_in_ack(&answer));
+            if let Some(callee) = self.opposite(LegId::Inbound) {
+                self.update_leg(callee, |leg| leg.answer_in_ack(&answer));
+            }
         }
     }
 }

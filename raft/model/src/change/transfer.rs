@@ -29,6 +29,8 @@ impl CallRecord {
             charge,
             tried,
             retries: Vec::new(),
+            spare: Vec::new(),
+            child: None,
             started_at: at,
             epoch: self.epoch,
             answer: None,

@@ -69,7 +69,8 @@ pub enum CallChange {
     Early(Early),
     /// Cancels the call. Committed before the 200 to the CANCEL and the outgoing CANCEL are sent.
     Cancel(Cancel),
-    /// Records the callee's 2xx. Committed before the 2xx is relayed or acknowledged.
+    /// Records the callee's 2xx, or that of [`Target::SWITCH`]. Committed before the 2xx is relayed or
+    /// acknowledged.
     Answer(Box<CalleeAnswer>),
     /// Records the 2xx of a party that the switch dialed by itself. Committed before the 2xx is
     /// acknowledged or its SDP is offered to another leg.
@@ -240,8 +241,8 @@ pub struct Surplus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScriptChange {
     /// The application has responded, or has failed.
-    Fetched(Result<Vec<crate::program::Verb>, Cause>),
-    /// A `Pause` is over.
+    Fetched(Result<crate::program::Document, Cause>),
+    /// A `Pause` is over, or a `Gather` has timed out.
     Resumed,
     /// A party cannot be routed, or a limit has rejected it.
     Skipped(Cause),
@@ -252,6 +253,24 @@ pub enum ScriptChange {
         /// The cause for the party's CDR.
         cause: Cause,
     },
+    /// The script consumes the relay's committed events.
+    Heard {
+        /// The number of the last one.
+        through: u32,
+        /// In order, without repeated digits.
+        events: Vec<crate::audio::AudioEvent>,
+    },
+    /// A digit has arrived by INFO.
+    Pressed {
+        /// The leg that has sent it.
+        leg: crate::LegId,
+        /// The CSeq number of the INFO.
+        cseq: u32,
+        /// See [`crate::media::Digit::event`].
+        event: u8,
+    },
+    /// The audio of the current verb cannot be set up, or makes no progress.
+    AudioFailed(Cause),
 }
 
 /// The admission of a new call.
@@ -415,7 +434,7 @@ pub struct BranchFailed {
     pub cancels: bool,
 }
 
-/// A provisional response from a target.
+/// A provisional response from a target, or from [`Target::SWITCH`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Early {
     /// The index of the target.

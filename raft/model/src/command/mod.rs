@@ -112,6 +112,8 @@ pub enum Command {
     Delivery(Box<crate::delivery::DeliveryCommand>),
     /// Changes the rows of tenants.
     Tenant(Box<crate::tenant::TenantCommand>),
+    /// Changes the uploaded prompts.
+    Prompt(Box<crate::prompt::PromptCommand>),
 }
 
 /// Forms the cluster and assigns the slots to the members round-robin. A second such command has no

@@ -2,9 +2,14 @@
 
 use super::Rejection;
 use crate::limits;
+use crate::record::audio::{MAX_SPEECH_BYTES, RepeatedSound, Sound, StreamSettings};
+use crate::record::bytes_of_stream;
 use crate::record::program::{
     Application, Endpoint, Instructions, MAX_METADATA_BYTES, MAX_PARTIES, MAX_URL_BYTES, MAX_VERBS,
     Program, Verb,
+};
+use crate::record::program::{
+    DialedParty, Document, MAX_COOKIE_BYTES, MAX_PENDING_DIGITS, MAX_SCRIPT_BYTES, MAX_STREAM_BYTES,
 };
 
 impl Verb {
@@ -16,14 +21,48 @@ impl Verb {
                 Some(Rejection::OutOfBounds { what: "the number of parties".to_owned() })
             }
             Self::Dial(dial) => exceeded(dial.parties.len(), MAX_PARTIES, "parties in one dial")
-                .or_else(|| dial.parties.iter().find_map(|party| too_long(&party.to_string())))
+                .or_else(|| dial.parties.iter().find_map(DialedParty::exceeded_limit))
                 .or_else(|| too_long(dial.caller_id.as_ref()?))
                 .or_else(|| url_too_long(dial.action.as_ref()?)),
             Self::Redirect(endpoint) => url_too_long(endpoint),
-            Self::Reject { .. } | Self::Hangup | Self::Pause(_) => None,
+            Self::Play { sound, .. } => sound_too_long(sound),
+            Self::SendDigits(digits) => too_many_digits(digits.len()),
+            Self::Gather(gather) => {
+                exceeded(gather.prompts.len(), MAX_VERBS, "prompts in one gather")
+                    .or_else(|| gather.prompts.iter().find_map(sound_too_long))
+                    .or_else(|| too_many_digits(gather.digits?.into()))
+                    .or_else(|| url_too_long(gather.action.as_ref()?))
+            }
+            Self::Connect { stream, action } => {
+                stream_too_large(stream).or_else(|| url_too_long(action.as_ref()?))
+            }
+            Self::StartStream(stream) => stream_too_large(stream),
+            Self::Reject { .. } | Self::Hangup | Self::Pause(_) | Self::StopStream(_) => None,
         };
         let count = exceeded(verbs.len(), MAX_VERBS, "verbs in one document");
-        count.or_else(|| verbs.iter().find_map(of_verb))
+        let bytes = verbs.iter().map(Self::stored_bytes).sum();
+        count
+            .or_else(|| verbs.iter().find_map(of_verb))
+            .or_else(|| exceeded(bytes, MAX_SCRIPT_BYTES, "bytes in the verbs of one document"))
+    }
+}
+
+impl Document {
+    /// Returns the limit that is exceeded.
+    #[must_use]
+    pub fn exceeded_limit(&self) -> Option<Rejection> {
+        Verb::exceeded_limit(&self.verbs).or_else(|| {
+            exceeded(self.cookies.as_ref()?.len(), MAX_COOKIE_BYTES, "bytes of cookies")
+        })
+    }
+}
+
+impl DialedParty {
+    fn exceeded_limit(&self) -> Option<Rejection> {
+        too_long(&self.to.to_string())
+            .or_else(|| too_many_digits(self.send_digits.len()))
+            .or_else(|| url_too_long(self.url.as_ref()?))
+            .or_else(|| url_too_long(&self.callback.as_ref()?.endpoint))
     }
 }
 
@@ -61,6 +100,22 @@ impl Program {
 
 fn exceeded(count: usize, limit: usize, what: &str) -> Option<Rejection> {
     (count > limit).then(|| Rejection::OverLimit { what: what.to_owned(), limit: limit as u64 })
+}
+
+fn too_many_digits(count: usize) -> Option<Rejection> {
+    exceeded(count, MAX_PENDING_DIGITS, "digits")
+}
+
+fn sound_too_long(repeated: &RepeatedSound) -> Option<Rejection> {
+    match &repeated.sound {
+        Sound::Url(url) => exceeded(url.len(), MAX_URL_BYTES, "bytes in a URL"),
+        Sound::Speech(speech) => exceeded(speech.text.len(), MAX_SPEECH_BYTES, "bytes in a text"),
+        Sound::Prompt(_) | Sound::Tone(_) | Sound::Silence(_) => None,
+    }
+}
+
+fn stream_too_large(stream: &StreamSettings) -> Option<Rejection> {
+    exceeded(bytes_of_stream(stream), MAX_STREAM_BYTES, "bytes in the settings of a stream")
 }
 
 fn too_long(party: &str) -> Option<Rejection> {

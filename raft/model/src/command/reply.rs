@@ -342,4 +342,7 @@ pub enum Rejection {
         /// The value of the limit.
         limit: u64,
     },
+    /// Chunks of a prompt are missing, because its upload was discarded.
+    #[error("the upload of the prompt was displaced by others, or took too long: try again")]
+    PromptNotStaged,
 }

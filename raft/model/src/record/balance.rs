@@ -109,6 +109,8 @@ pub struct Funds {
     pub reservations: Vec<Reservation>,
     /// The log index at which all of them were last checked against the limits.
     pub checked_at: u64,
+    /// Set if the caller is warned before its money runs out.
+    pub warning: Option<Box<crate::announcements::BalanceWarning>>,
 }
 
 /// Money that is reserved for one CDR.

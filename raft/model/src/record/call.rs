@@ -232,7 +232,7 @@ impl CallRecord {
         debug_assert_eq!(self.end.is_some(), self.phase == Phase::Finished);
         let connected = match self.phase {
             Phase::Inviting => 0..=0,
-            Phase::Confirmed if self.vacant_end().is_some() => 1..=1,
+            Phase::Answered | Phase::Confirmed if self.vacant_end().is_some() => 1..=1,
             Phase::Answered | Phase::Confirmed => 2..=2,
             Phase::Finished => 0..=0,
         };
@@ -491,6 +491,10 @@ impl Target {
 
     /// The party number of a call's first callee.
     pub const CALLEE: u8 = 1;
+
+    /// Takes the place of a target's index if the switch itself responds to the caller. No target and no
+    /// leg has it.
+    pub const SWITCH: u16 = u16::MAX;
 
     /// Returns a target that is tried on its own, with no Route values and no header changes.
     #[must_use]

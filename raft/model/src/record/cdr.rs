@@ -107,7 +107,10 @@ pub struct CdrProgram {
     pub origin: Origin,
     /// The name of the configured application, if there was one.
     pub application: Option<Name>,
-    /// The calling party as applications saw it. It is empty in the CDR of a charged party.
+    /// The number of the child call, in the CDR of a party that a `Dial` has dialed.
+    pub child: Option<u8>,
+    /// The calling party as applications saw it. In the CDR of a charged party, it is that of its child
+    /// call, or empty.
     pub from: String,
     /// The called party in the same form.
     pub to: String,
@@ -121,6 +124,7 @@ impl From<&Program> for CdrProgram {
             tenant: program.tenant.clone(),
             origin: program.origin,
             application: program.script.application().cloned(),
+            child: None,
             from: program.from.clone(),
             to: program.to.clone(),
             metadata: program.metadata.clone(),

@@ -176,6 +176,8 @@ end_reasons! {
     ScriptRejected = "script_rejected", "rejected by the application";
     /// The application and its fallback did not respond with a valid document in time (status 502).
     ApplicationFailed = "application_failed", "application failed: <cause>";
+    /// The script's last verb needed Holdline's own audio, which could not be set up: the party has none of its codecs (status 488), or the node lacks ports or capacity (status 503).
+    NoAudio = "no_audio", "no audio: <cause>";
     /// The script of an answered call ended after a `Dial` that connected no party (status 200).
     NotConnected = "not_connected", "no party was connected: <cause>";
     /// A party of a `Dial` could not be routed, or a rule or a limit rejected it (with the status of that rejection).
@@ -346,7 +348,7 @@ impl EndReason {
 
     fn tenant_text(self, text: &str) -> Option<String> {
         // A call ends for these reasons only if the application or the request is its own tenant's.
-        if matches!(self, Self::ApplicationFailed | Self::InvalidApiRequest) {
+        if matches!(self, Self::ApplicationFailed | Self::NoAudio | Self::InvalidApiRequest) {
             return Some(text.to_owned());
         }
         let shown = self.for_tenant();

@@ -88,6 +88,8 @@ pub struct MediaPolicy {
     pub latching: Latching,
     /// Whether the peer rejects an INVITE without SDP.
     pub needs_offer: bool,
+    /// Whether a call fails, and is not transcoded, if this side and the other have no codec in common.
+    pub never_transcodes: bool,
     /// The allowed audio codecs in order of preference, by encoding name in upper case. Empty allows
     /// all. `telephone-event` and comfort noise need not be listed.
     pub codecs: Vec<String>,
@@ -122,6 +124,8 @@ pub struct CallMedia {
     pub timeout: Option<Duration>,
     /// The latest digits that arrived by INFO or by the API and are played as RTP events, oldest first.
     pub digits: Vec<PlayedDigit>,
+    /// Set once the switch itself may play to the caller or to the script's anchor.
+    pub own: Option<crate::OwnAudio>,
 }
 
 /// An earlier anchor of a call, and its ports there.
@@ -204,6 +208,7 @@ pub struct MediaState {
     pub quality: Vec<(LegId, MediaQuality)>,
     /// When the last packet arrived, as of the latest report.
     pub last_packet: Option<Millis>,
+    pub audio: holdline_types::audio::AudioState,
 }
 
 impl MediaState {

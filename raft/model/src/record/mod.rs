@@ -1,13 +1,16 @@
 //! The stored records, one per file. `storage` defines their keys and encoding.
 
 pub(crate) mod added_fields;
+pub mod announcements;
 mod attempt;
+pub mod audio;
 pub mod balance;
 mod call;
 mod cdr;
 mod cdr_cursor;
 mod cdr_range;
 mod cdr_retention;
+mod child;
 mod cluster;
 mod config;
 mod dialing;
@@ -24,6 +27,7 @@ mod node;
 mod number;
 mod orders;
 mod outage;
+mod own_audio;
 pub mod program;
 mod rating;
 mod roster;
@@ -52,6 +56,7 @@ pub use cdr_cursor::{
 };
 pub use cdr_range::{CdrRange, LostCdrs};
 pub use cdr_retention::{CdrCutoff, CdrRetention, PendingRetention};
+pub use child::{ChildCall, MAX_SPARE_TARGETS, application_headers};
 pub use cluster::ClusterRecord;
 pub use config::ConfigVersion;
 pub use dialing::{BranchFailure, Dial};
@@ -70,9 +75,13 @@ pub use number::{Fallback, NumberForward, NumberTerms, SideCharge};
 pub(crate) use orders::MAX_ORDER_IDS;
 pub use orders::{Orders, PendingDigit};
 pub use outage::{Outage, ServiceHistory};
+pub use own_audio::{MAX_EARLY_MEDIA_MS, OwnAudio};
 pub use rating::{Pricing, Rate, Rating};
 pub use roster::{MemberState, Roster, RosterEntry};
-pub use script::{PartyFailure, Script, ScriptEnd, ScriptStep};
+pub(crate) use script::bytes_of_stream;
+pub use script::{
+    AudioOutcome, Collecting, PartyFailure, Screening, Script, ScriptAudio, ScriptEnd, ScriptStep,
+};
 pub use sdp::Sdp;
 pub use session::{
     Exchange, LocalRequest, NewTarget, Offer, Reinvite, ReliableProvisional, SessionState,

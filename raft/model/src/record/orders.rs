@@ -1,8 +1,9 @@
 //! The API's orders for a call that are accepted and still have an effect (ADR 19).
 //!
 //! While the switch holds a call, every SDP that either peer is sent is `a=inactive`, whether the
-//! switch offers it or relays it. No directions are stored: on resuming, both peers are offered
-//! `sendrecv`, and one that holds the call by itself answers accordingly (RFC 6337 section 5.3).
+//! switch offers it or relays it, except that the relay offers `a=sendonly` if it has music to play.
+//! No directions are stored: on resuming, both peers are offered `sendrecv`, and one that holds the
+//! call by itself answers accordingly (RFC 6337 section 5.3).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -104,8 +105,10 @@ impl CallRecord {
     /// Returns the digits that wait to be sent, without those for a party that has left.
     pub fn pending_digits(&self) -> impl Iterator<Item = PendingDigit> + '_ {
         let digits = self.orders.iter().flat_map(|orders| orders.digits.iter().copied());
-        digits
-            .filter(|digit| self.leg(digit.to).is_some_and(|leg| leg.state == LegState::Connected))
+        digits.filter(|digit| {
+            self.leg(digit.to).is_some_and(|leg| leg.state == LegState::Connected)
+                || self.screened() == Some(digit.to)
+        })
     }
 
     /// Checks that the state of an active call allows an order.
@@ -118,6 +121,7 @@ impl CallRecord {
             self.phase == Phase::Inviting && self.cancel.is_some() && !self.outlasts_dialing();
         let cause = match order {
             _ if is_ending => "the call is being canceled: place a new call",
+            _ if self.is_unroutable() => "the call is being rejected: place a new call",
             Order::Redirect { instructions, .. } => {
                 let Some(limit) = instructions.exceeded_limit() else { return Ok(()) };
                 return Err(format!("{limit}: shorten the instructions"));

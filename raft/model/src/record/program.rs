@@ -8,6 +8,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use holdline_types::audio::{RepeatedSound, StreamSettings};
 use serde::{Deserialize, Serialize};
 
 use crate::hash::Sha256Hash;
@@ -18,10 +19,18 @@ use crate::{Aor, Name};
 pub const MAX_VERBS: usize = 32;
 /// The maximum number of parties in one `Dial`.
 pub const MAX_PARTIES: usize = 10;
-/// The maximum number of requests that one call makes to applications.
+/// The maximum number of requests to applications in a row. A digit, or a verb whose audio lasts for a
+/// second, starts the count again.
 pub const MAX_FETCHES: u16 = 20;
-/// The maximum number of documents, pauses and skipped parties of one script. Each costs a commit.
+/// The maximum number of documents, pauses, short sounds and skipped parties in a row, counted like
+/// [`MAX_FETCHES`]. Each costs a commit.
 pub const MAX_STEPS: u8 = 100;
+/// The maximum size of a document's verbs with their resolved URLs, in bytes.
+pub const MAX_SCRIPT_BYTES: usize = 192 << 10;
+/// The maximum size of a stream's URL, name and parameters, in bytes.
+pub const MAX_STREAM_BYTES: usize = 8 << 10;
+/// The longest time between the answer of a party that is screened and its connection.
+pub const MAX_SCREENING: Duration = Duration::from_secs(120);
 /// The maximum size of a document, in bytes.
 pub const MAX_DOCUMENT_BYTES: usize = 32 << 10;
 /// The maximum length of a URL, in bytes.
@@ -30,6 +39,8 @@ pub const MAX_URL_BYTES: usize = 2_048;
 pub const MAX_METADATA_BYTES: usize = 1_024;
 /// The maximum number of digits that wait to be sent.
 pub const MAX_PENDING_DIGITS: usize = 64;
+/// The maximum size of a call's cookies as they are stored, in bytes.
+pub const MAX_COOKIE_BYTES: usize = 4_096;
 /// The default time in which an application must respond.
 pub const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest time that can be allowed for that.
@@ -85,6 +96,21 @@ impl CallStatus {
             Phase::Inviting => Some(Self::Queued),
             Phase::Answered | Phase::Confirmed => Some(Self::InProgress),
             Phase::Finished => None,
+        }
+    }
+
+    /// Returns the status of a child call after one of its [`super::ChargedParty::child_events`].
+    #[must_use]
+    pub const fn after(event: CallEventKind) -> Self {
+        match event {
+            CallEventKind::Initiated => Self::Queued,
+            CallEventKind::Ringing => Self::Ringing,
+            CallEventKind::Answered
+            | CallEventKind::Held
+            | CallEventKind::Resumed
+            | CallEventKind::Transferred
+            | CallEventKind::TakenOver => Self::InProgress,
+            CallEventKind::Completed => Self::Completed,
         }
     }
 
@@ -195,8 +221,8 @@ pub struct StatusCallback {
     pub events: Vec<CallEventKind>,
 }
 
-/// A party that can be dialed. The text forms are `+4930555100`, `sip:USER@HOST` and
-/// `user:NAME@DOMAIN`.
+/// A party that can be dialed. The text forms are `+4930555100`, `sip:USER@HOST`, `user:NAME@DOMAIN`
+/// and `user:NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Destination {
     /// Digits with an optional `+`, which are routed like a dialed number.
@@ -205,11 +231,13 @@ pub enum Destination {
     Sip(String),
     /// A registered user.
     User(Aor),
+    /// A registered user in the tenant's only domain, or else in the first that has it: `user:NAME`.
+    Client(String),
 }
 
 /// The text is not a [`Destination`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected a number such as +4930555100, sip:USER@HOST or user:NAME@DOMAIN")]
+#[error("expected a number such as +4930555100, sip:USER@HOST, user:NAME@DOMAIN or user:NAME")]
 pub struct InvalidDestination;
 
 impl FromStr for Destination {
@@ -223,10 +251,10 @@ impl FromStr for Destination {
             Some(("sip" | "sips", rest)) => (rest.split_once('@'))
                 .filter(|(user, host)| !user.is_empty() && !host.is_empty())
                 .map(|_| Self::Sip(text.to_owned())),
-            Some(("user", name)) => name
-                .split_once('@')
-                .and_then(|(user, host)| Aor::new(user, host).ok())
-                .map(Self::User),
+            Some(("user", name)) => match name.split_once('@') {
+                Some((user, host)) => Aor::new(user, host).ok().map(Self::User),
+                None => Aor::new(name, "invalid").ok().map(|_| Self::Client(name.to_owned())),
+            },
             Some(_) => None,
             None => {
                 let digits = crate::DialedNumber::new(text).plain_digits();
@@ -243,6 +271,7 @@ impl fmt::Display for Destination {
         match self {
             Self::Number(text) | Self::Sip(text) => f.write_str(text),
             Self::User(aor) => write!(f, "user:{}", aor.as_str()),
+            Self::Client(name) => write!(f, "user:{name}"),
         }
     }
 }
@@ -260,13 +289,133 @@ pub enum Verb {
     /// Replaces the remaining verbs by those that this endpoint returns.
     Redirect(Endpoint),
     Pause(Duration),
+    /// `Play` or `Say`. As early media, it does not answer the call.
+    Play {
+        sound: RepeatedSound,
+        is_early: bool,
+    },
+    /// `Play digits`: sends digits to the anchor, in the form of [`Order::Digits`].
+    SendDigits(String),
+    /// Collects digits while its prompts play. Without any, the next verb follows.
+    Gather(GatherVerb),
+    /// `Connect/Stream`: exchanges the anchor's audio with a WebSocket until that closes.
+    Connect {
+        stream: StreamSettings,
+        /// Requested afterwards. Its response replaces the remaining verbs.
+        action: Option<Endpoint>,
+    },
+    /// `Start/Stream`: copies the anchor's audio to a WebSocket, and continues at once.
+    StartStream(StreamSettings),
+    /// `Stop/Stream`: closes the stream with this name or SID.
+    StopStream(String),
+}
+
+/// The parameters of [`Verb::Gather`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GatherVerb {
+    /// The nested `Play`, `Say` and `Pause` verbs, at most [`MAX_VERBS`].
+    pub prompts: Vec<RepeatedSound>,
+    /// Whether the first digit stops the prompts. Otherwise digits count only after them.
+    pub allows_barge_in: bool,
+    /// The number of digits that completes it, at most [`MAX_PENDING_DIGITS`].
+    pub digits: Option<u8>,
+    /// The keys that complete it, and are not part of the result.
+    pub finish_on: String,
+    /// The wait for the first digit after the prompts, and for each further one.
+    pub timeout: Duration,
+    /// Receives the digits, and returns the verbs that replace the remaining ones. The parser supplies
+    /// the document's own URL by default. It is `None` only in a document that has no URL.
+    pub action: Option<Endpoint>,
+    /// Whether `action` is also requested if no digit was pressed.
+    pub acts_on_empty: bool,
+}
+
+/// One party of a [`DialVerb`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DialedParty {
+    pub to: Destination,
+    /// Sent to the party once it has answered, in the form of [`Order::Digits`].
+    pub send_digits: String,
+    /// Returns verbs that run for the party between its answer and its connection (call screening).
+    pub url: Option<Endpoint>,
+    /// Receives the events of the party's own call.
+    pub callback: Option<StatusCallback>,
+    /// Headers for its INVITE. Each name starts with `X-`, or is `User-to-User`.
+    pub headers: Vec<(String, String)>,
+}
+
+impl From<Destination> for DialedParty {
+    fn from(to: Destination) -> Self {
+        Self { to, send_digits: String::new(), url: None, callback: None, headers: Vec::new() }
+    }
+}
+
+/// Returns whether applications may send and receive a header. No such header asserts an identity or
+/// alters a dialog.
+#[must_use]
+pub fn is_application_header(name: &str, value: &str) -> bool {
+    let rest = name.strip_prefix(['X', 'x']).and_then(|rest| rest.strip_prefix('-'));
+    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    let is_extension = rest.is_some_and(|rest| !rest.is_empty() && rest.bytes().all(is_token));
+    (is_extension || name.eq_ignore_ascii_case("User-to-User")) && !value.contains(char::is_control)
+}
+
+/// Checks the headers that an application or an API request adds to an INVITE.
+///
+/// # Errors
+/// Returns what is wrong with them.
+pub fn check_headers(headers: &[(String, String)]) -> Result<(), String> {
+    let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if bytes > MAX_METADATA_BYTES {
+        Err(format!("the headers have more than {MAX_METADATA_BYTES} bytes"))
+    } else if headers.iter().all(|(name, value)| is_application_header(name, value)) {
+        Ok(())
+    } else {
+        Err("a header must start with X- or be User-to-User, and have no control characters".into())
+    }
+}
+
+/// What an application learns from the INVITE of an inbound call, besides its parties.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CallerDetails {
+    /// The display name.
+    pub name: Option<String>,
+    /// The number or user that has last forwarded the call.
+    pub forwarded_from: Option<String>,
+    /// Set if the call was verified by STIR/SHAKEN.
+    pub stir: Option<super::StirResult>,
+    /// See [`super::application_headers`].
+    pub headers: Vec<(String, String)>,
+}
+
+/// What an application has returned.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Document {
+    pub verbs: Vec<Verb>,
+    /// The call's cookies, if the response has changed them. Only `holdline_http` reads the text, which
+    /// has at most [`MAX_COOKIE_BYTES`].
+    pub cookies: Option<String>,
+}
+
+impl From<Vec<Verb>> for Document {
+    fn from(verbs: Vec<Verb>) -> Self {
+        Self { verbs, cookies: None }
+    }
+}
+
+/// The digits of a [`Verb::Gather`], for its `action`. They are `hangup` if the call has ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gathered {
+    pub digits: String,
+    /// The key of [`GatherVerb::finish_on`] that has completed it.
+    pub finished_on: Option<char>,
 }
 
 /// The parameters of [`Verb::Dial`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DialVerb {
     /// From 1 to [`MAX_PARTIES`] parties. The first that answers is connected.
-    pub parties: Vec<Destination>,
+    pub parties: Vec<DialedParty>,
     /// Whether the parties are tried in turn instead of at once.
     pub is_sequential: bool,
     /// The caller ID, which the tenant must own. By default, that of the call.
@@ -287,7 +436,7 @@ impl DialVerb {
     #[must_use]
     pub fn to(party: Destination) -> Self {
         Self {
-            parties: vec![party],
+            parties: vec![party.into()],
             is_sequential: false,
             caller_id: None,
             timeout: Self::TIMEOUT,
@@ -322,6 +471,8 @@ pub struct DialOutcome {
     pub sip_status: u16,
     /// The party that answered, or else the last one that was tried.
     pub party: Option<Destination>,
+    /// The number of its child call, unless it could not be dialed.
+    pub child: Option<u8>,
     /// The time from that party's answer to its end.
     pub duration: Duration,
     /// The final status of the call, if that has ended with the `Dial`.
@@ -339,6 +490,8 @@ pub struct Program {
     pub from: String,
     /// The called party in the same form.
     pub to: String,
+    /// Set for an inbound call whose INVITE has any of these.
+    pub caller: Option<Box<CallerDetails>>,
     /// The client's own data, returned in every request and event.
     pub metadata: BTreeMap<String, String>,
     pub callback: Option<StatusCallback>,
@@ -374,7 +527,9 @@ pub struct NewCall {
     /// The caller ID: a number or a user that the tenant owns.
     pub from: Destination,
     pub to: Destination,
-    /// Run once `to` has answered.
+    /// Sent to `to` once it has answered, in the form of [`Order::Digits`].
+    pub send_digits: String,
+    /// Run after that.
     pub instructions: Instructions,
     pub dialect: Dialect,
     pub callback: Option<StatusCallback>,
@@ -382,7 +537,7 @@ pub struct NewCall {
     pub timeout: Duration,
     /// Shortens the configured maximum duration.
     pub max_duration: Option<Duration>,
-    /// Headers for the INVITE to `to`. Each name starts with `X-`.
+    /// Headers for the INVITE to `to`. See [`is_application_header`].
     pub headers: Vec<(String, String)>,
     pub metadata: BTreeMap<String, String>,
     /// The API draws a random key if the client has sent none, so that its own retries are safe.
@@ -453,15 +608,24 @@ pub struct Fetch {
     pub to: String,
     pub status: CallStatus,
     pub metadata: BTreeMap<String, String>,
+    pub caller: Option<Box<CallerDetails>>,
+    /// With `dialed`, the child call that it reports. Otherwise, the one that is being screened.
+    pub child: Option<super::ChildCall>,
     /// Set for the `action` of a `Dial`.
     pub dialed: Option<DialOutcome>,
+    /// Set for the `action` of a `Gather`.
+    pub gathered: Option<Gathered>,
+    /// See [`Document::cookies`].
+    pub cookies: Option<String>,
 }
 
 impl Fetch {
-    /// Returns whether the request only reports the `Dial` of a call that has ended. Its response
+    /// Returns whether the request only reports the last verb of a call that has ended. Its response
     /// needs no verbs.
     #[must_use]
     pub fn is_final(&self) -> bool {
-        self.dialed.as_ref().is_some_and(|dialed| dialed.call_status.is_some())
+        self.dialed
+            .as_ref()
+            .map_or(self.status == CallStatus::Completed, |dialed| dialed.call_status.is_some())
     }
 }

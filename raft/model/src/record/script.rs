@@ -1,18 +1,22 @@
 //! The verbs of a programmed call, and its position in them.
 //!
-//! A script always rests at a step that waits for something: an application, a party or a time.
+//! A script always rests at a step that waits for something: an application, a party, audio or a time.
 //! The change that ends the wait also moves it to the next such step, so a successor finds in the
 //! record what it has to do. A tombstone waits only for the response to the `action` of its last
-//! `Dial`.
+//! verb.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::record::audio::{
+    AudioNeed, MAX_CALL_STREAMS, RepeatedSound, Sound, Stream, StreamSettings,
+};
 use crate::record::program::{
     Application, CallStatus, Destination, DialOutcome, DialVerb, Endpoint, FETCH_TIMEOUT, Fetch,
     Instructions, MAX_FETCHES, MAX_STEPS, Origin, Program, Verb,
 };
+use crate::record::program::{DialedParty, Document, Gathered};
 use crate::record::{
     CallRecord, CancelCause, Cause, Controller, Disposition, EndReason, HangupBy, LegId, Phase,
     Side,
@@ -35,6 +39,8 @@ pub struct Script {
     pub step: ScriptStep,
     /// The number of the latest request to an application.
     pub fetches: u16,
+    /// The number of requests so far that count toward [`MAX_FETCHES`].
+    pub recent_fetches: u16,
     /// The number of steps so far that count toward [`MAX_STEPS`].
     pub steps: u8,
     /// The time at which an inbound call is given up if no party has answered.
@@ -44,6 +50,64 @@ pub struct Script {
     pub dialed: Vec<(u16, u8)>,
     /// Why the latest party was not connected.
     pub failure: Option<PartyFailure>,
+    /// See [`Document::cookies`].
+    pub cookies: Option<String>,
+    /// Set once a verb has used audio.
+    pub audio: Option<Box<ScriptAudio>>,
+    /// Set while a party is screened. `verbs`, `position` and `step` are then those of its script.
+    pub screening: Option<Box<Screening>>,
+}
+
+/// The state of a call's audio that outlives a verb.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScriptAudio {
+    /// The number of the latest playback or stream.
+    pub number: u16,
+    /// The number of the last [`crate::audio::AudioEvent`] that the script has consumed.
+    pub consumed: u32,
+    /// At most [`MAX_CALL_STREAMS`].
+    pub streams: Vec<Stream>,
+    /// The digits since the last `Gather` has ended. `None` once another verb has started.
+    pub typed: Option<String>,
+    /// For each leg, the CSeq number of the last INFO whose digit was taken.
+    pub last_info: Vec<(LegId, u32)>,
+}
+
+/// A `Dial` that is suspended while the party that has answered runs its own script.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Screening {
+    /// The party's leg, which is joining.
+    pub leg: LegId,
+    /// Its position in the `Dial`.
+    pub party: u8,
+    /// The document that has the `Dial`.
+    pub verbs: Vec<Verb>,
+    /// The index of the `Dial` in that document.
+    pub position: u8,
+    /// The position at which the `Dial` continues if the party is dropped.
+    pub next: u8,
+}
+
+/// The progress of a `Gather`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Collecting {
+    /// The time at which the verb started.
+    pub since: Millis,
+    /// The number of the playback of its prompts, until they end or are interrupted.
+    pub prompt: Option<u16>,
+    /// The keys so far.
+    pub digits: String,
+    /// The end of the prompts or the last digit. The timeout runs from here.
+    pub waits_since: Millis,
+}
+
+/// The outcome of a `Gather` or `Connect`, for its `action`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AudioOutcome {
+    /// Set for a `Gather`.
+    pub gathered: Option<Gathered>,
+    /// Whether the call has ended during the verb.
+    pub has_call_ended: bool,
 }
 
 /// What a script waits for.
@@ -58,6 +122,8 @@ pub enum ScriptStep {
         endpoint: Endpoint,
         /// Set for the `action` of a `Dial`.
         dialed: Option<DialOutcome>,
+        /// Set for the `action` of a `Gather` or `Connect`.
+        audio: Option<AudioOutcome>,
     },
     /// The party at this position of a `Dial` is to be routed, and then dialed or skipped.
     Routing(u8),
@@ -74,6 +140,140 @@ pub enum ScriptStep {
     Paused(Millis),
     /// The call is to be ended.
     Ending(ScriptEnd),
+    /// Since this time, the verb waits for [`CallRecord::has_audio`].
+    AwaitingAudio(Millis),
+    /// The end of a `Play` or `Say`.
+    Playing {
+        /// The number of its playback.
+        number: u16,
+        /// The time at which it started.
+        since: Millis,
+    },
+    /// The digits of a `Gather`, or its timeout.
+    Collecting(Collecting),
+    /// The end of the stream of a `Connect`.
+    Streaming {
+        /// The number of the stream.
+        number: u16,
+        /// The time at which it started.
+        since: Millis,
+    },
+    /// Since this time, digits are being sent.
+    Sending(Millis),
+}
+
+impl ScriptStep {
+    /// Returns when the step began, if it depends on audio.
+    #[must_use]
+    pub const fn audio_since(&self) -> Option<Millis> {
+        match self {
+            Self::AwaitingAudio(since)
+            | Self::Playing { since, .. }
+            | Self::Collecting(Collecting { since, .. })
+            | Self::Streaming { since, .. }
+            | Self::Sending(since) => Some(*since),
+            Self::Pending
+            | Self::Fetching { .. }
+            | Self::Routing(_)
+            | Self::Dialing(_)
+            | Self::Connected { .. }
+            | Self::Paused(_)
+            | Self::Ending(_) => None,
+        }
+    }
+}
+
+impl Verb {
+    /// Returns what the verb needs of the anchor. One that waits for a screened party must be answered.
+    pub(crate) fn audio_need(&self) -> Option<AudioNeed> {
+        match self {
+            Self::Play { is_early: true, .. } => Some(AudioNeed::Early),
+            Self::Play { .. }
+            | Self::SendDigits(_)
+            | Self::Gather(_)
+            | Self::Connect { .. }
+            | Self::StartStream(_) => Some(AudioNeed::Answered),
+            Self::Dial(dial) => {
+                dial.parties.iter().any(|party| party.url.is_some()).then_some(AudioNeed::Answered)
+            }
+            Self::Reject { .. }
+            | Self::Hangup
+            | Self::Redirect(_)
+            | Self::Pause(_)
+            | Self::StopStream(_) => None,
+        }
+    }
+
+    /// Returns the name of the verb in TwiML.
+    const fn name(&self) -> &'static str {
+        match self {
+            Self::Dial(_) => "Dial",
+            Self::Reject { .. } => "Reject",
+            Self::Hangup => "Hangup",
+            Self::Redirect(_) => "Redirect",
+            Self::Pause(_) => "Pause",
+            Self::Play { sound: RepeatedSound { sound: Sound::Speech(_), .. }, .. } => "Say",
+            Self::Play { .. } | Self::SendDigits(_) => "Play",
+            Self::Gather(_) => "Gather",
+            Self::Connect { .. } => "Connect",
+            Self::StartStream(_) => "Start",
+            Self::StopStream(_) => "Stop",
+        }
+    }
+
+    /// Returns the approximate size of the verb, in bytes.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        let of_url = |endpoint: Option<&Endpoint>| endpoint.map_or(0, |known| known.url.len());
+        let of_sound = |repeated: &RepeatedSound| {
+            let text = match &repeated.sound {
+                Sound::Url(url) => url.len(),
+                Sound::Speech(speech) => {
+                    let texts = [&speech.text].into_iter();
+                    texts.chain(&speech.voice).chain(&speech.language).map(String::len).sum()
+                }
+                Sound::Prompt(name) => name.as_str().len(),
+                Sound::Tone(_) | Sound::Silence(_) => 0,
+            };
+            size_of_val(repeated) + text
+        };
+        let of_party = |party: &DialedParty| {
+            let to = match &party.to {
+                Destination::Number(text) | Destination::Sip(text) | Destination::Client(text) => {
+                    text.len()
+                }
+                Destination::User(aor) => aor.as_str().len(),
+            };
+            let callback = of_url(party.callback.as_ref().map(|callback| &callback.endpoint));
+            let texts = to + party.send_digits.len() + bytes_of_pairs(&party.headers);
+            size_of_val(party) + texts + callback + of_url(party.url.as_ref())
+        };
+        let owned = match self {
+            Self::Dial(dial) => {
+                of_url(dial.action.as_ref()) + dial.parties.iter().map(of_party).sum::<usize>()
+            }
+            Self::Redirect(endpoint) => endpoint.url.len(),
+            Self::Play { sound, .. } => of_sound(sound),
+            Self::SendDigits(text) | Self::StopStream(text) => text.len(),
+            Self::Gather(gather) => {
+                let prompts: usize = gather.prompts.iter().map(of_sound).sum();
+                prompts + gather.finish_on.len() + of_url(gather.action.as_ref())
+            }
+            Self::Connect { stream, action } => bytes_of_stream(stream) + of_url(action.as_ref()),
+            Self::StartStream(stream) => bytes_of_stream(stream),
+            Self::Reject { .. } | Self::Hangup | Self::Pause(_) => 0,
+        };
+        size_of_val(self) + owned
+    }
+}
+
+fn bytes_of_pairs(pairs: &[(String, String)]) -> usize {
+    size_of_val(pairs) + pairs.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>()
+}
+
+pub(crate) fn bytes_of_stream(stream: &StreamSettings) -> usize {
+    stream.url.len()
+        + stream.name.as_ref().map_or(0, String::len)
+        + bytes_of_pairs(&stream.parameters)
 }
 
 /// Why a script ends its call.
@@ -117,11 +317,24 @@ impl Script {
             position: 0,
             step: ScriptStep::Pending,
             fetches: 0,
+            recent_fetches: 0,
             steps: 0,
             answer_by: Millis(u64::MAX),
             dialed: Vec::new(),
             failure: None,
+            cookies: None,
+            audio: None,
+            screening: None,
         }
+    }
+
+    /// Returns a script that has not started, and that first sends these digits.
+    #[must_use]
+    pub fn after_digits(mut self, digits: &str) -> Self {
+        if !digits.is_empty() {
+            self.verbs.insert(0, Verb::SendDigits(digits.to_owned()));
+        }
+        self
     }
 
     /// Returns the name of the configured application that runs the call, if there is one.
@@ -133,52 +346,76 @@ impl Script {
     /// Describes the current step for an operator, such as `Dial (verb 2 of 3)`.
     #[must_use]
     pub fn describe(&self) -> String {
-        let verb = |name| {
-            format!("{name} (verb {} of {})", u16::from(self.position) + 1, self.verbs.len())
+        let verb = |state| {
+            let name = self.verb().map_or("", Verb::name);
+            format!("{name}{state} (verb {} of {})", u16::from(self.position) + 1, self.verbs.len())
         };
-        match self.step {
+        let step = match self.step {
             ScriptStep::Pending => "not started".to_owned(),
             ScriptStep::Fetching { .. } => {
                 format!("waiting for the application (request {})", self.fetches)
             }
-            ScriptStep::Routing(_) | ScriptStep::Dialing(_) => verb("Dial"),
-            ScriptStep::Connected { .. } => verb("Dial, connected"),
-            ScriptStep::Paused(_) => verb("Pause"),
+            ScriptStep::Connected { .. } => verb(", connected"),
+            ScriptStep::AwaitingAudio(_) => verb(", setting up audio"),
+            ScriptStep::Routing(_)
+            | ScriptStep::Dialing(_)
+            | ScriptStep::Paused(_)
+            | ScriptStep::Playing { .. }
+            | ScriptStep::Collecting(_)
+            | ScriptStep::Streaming { .. }
+            | ScriptStep::Sending(_) => verb(""),
             ScriptStep::Ending(_) => "finished".to_owned(),
-        }
+        };
+        if self.screening.is_some() { format!("screening a party: {step}") } else { step }
     }
 
-    /// Returns the approximate size of the verbs, in bytes.
+    /// Returns the approximate size of the verbs, streams and cookies, in bytes.
     #[must_use]
     pub fn stored_bytes(&self) -> usize {
-        let of_party = |party: &Destination| match party {
-            Destination::Number(text) | Destination::Sip(text) => text.len(),
-            Destination::User(aor) => aor.as_str().len(),
-        };
-        let of_verb = |verb: &Verb| match verb {
-            Verb::Dial(dial) => {
-                let action = dial.action.as_ref().map_or(0, |action| action.url.len());
-                action + dial.parties.iter().map(of_party).sum::<usize>()
-            }
-            Verb::Redirect(endpoint) => endpoint.url.len(),
-            Verb::Reject { .. } | Verb::Hangup | Verb::Pause(_) => 0,
-        };
-        size_of_val(self.verbs.as_slice()) + self.verbs.iter().map(of_verb).sum::<usize>()
+        let suspended = self.screening.iter().flat_map(|screening| &screening.verbs);
+        let verbs = self.verbs.iter().chain(suspended).map(Verb::stored_bytes);
+        let streams = self.streams().iter().map(|stream| bytes_of_stream(&stream.settings));
+        verbs.chain(streams).chain(self.cookies.iter().map(String::len)).sum()
     }
 
-    /// Returns the current verb if it is a `Dial`.
+    /// Returns the current verb.
+    #[must_use]
+    pub fn verb(&self) -> Option<&Verb> {
+        self.verbs.get(usize::from(self.position))
+    }
+
+    /// Returns the current verb if it is a `Dial`, or the `Dial` whose party is being screened.
     #[must_use]
     pub fn dial(&self) -> Option<&DialVerb> {
-        if let Verb::Dial(dial) = self.verbs.get(usize::from(self.position))? {
-            Some(dial)
-        } else {
-            None
-        }
+        let verb = match &self.screening {
+            Some(screening) => screening.verbs.get(usize::from(screening.position)),
+            None => self.verb(),
+        };
+        if let Verb::Dial(dial) = verb? { Some(dial) } else { None }
+    }
+
+    /// Returns the streams that were started and have not ended.
+    pub(crate) fn streams(&self) -> &[Stream] {
+        self.audio.as_deref().map_or(&[], |audio| &audio.streams)
+    }
+
+    /// Returns whether the current verb would start a stream beyond [`MAX_CALL_STREAMS`].
+    #[must_use]
+    pub fn lacks_stream_capacity(&self) -> bool {
+        matches!(self.verb(), Some(Verb::Connect { .. } | Verb::StartStream(_)))
+            && self.streams().len() >= MAX_CALL_STREAMS
+    }
+
+    /// Returns whether the digit of an INFO has been taken.
+    #[must_use]
+    pub fn has_info_digit(&self, leg: LegId, cseq: u32) -> bool {
+        let mut infos = self.audio.iter().flat_map(|audio| &audio.last_info);
+        infos.any(|(from, last)| *from == leg && *last >= cseq)
     }
 
     /// Returns the party that is to be routed now, and its verb.
     #[must_use]
-    pub fn next_party(&self) -> Option<(&Destination, &DialVerb)> {
+    pub fn next_party(&self) -> Option<(&DialedParty, &DialVerb)> {
         let (ScriptStep::Routing(party), dial) = (&self.step, self.dial()?) else { return None };
         Some((dial.parties.get(usize::from(*party))?, dial))
     }
@@ -206,16 +443,69 @@ impl Script {
 
     /// Starts the verb at the current position.
     pub(crate) fn run(&mut self, at: Millis) {
-        self.dialed = Vec::new();
-        self.step = match self.verbs.get(usize::from(self.position)) {
-            Some(Verb::Dial(_)) => ScriptStep::Routing(0),
-            Some(Verb::Reject { is_busy }) => {
+        let is_screening = self.screening.is_some();
+        if !is_screening {
+            self.dialed = Vec::new();
+        }
+        let keeps_digits = matches!(self.verb(), Some(Verb::Gather(_) | Verb::Redirect(_)));
+        if let Some(audio) = self.audio.as_mut().filter(|_| !keeps_digits) {
+            audio.typed = None;
+        }
+        let Some(verb) = self.verb() else {
+            self.step = ScriptStep::Ending(ScriptEnd::Finished);
+            return self.end_screening();
+        };
+        self.step = match verb {
+            Verb::Dial(_) | Verb::Connect { .. } | Verb::StartStream(_) | Verb::StopStream(_)
+                if is_screening =>
+            {
+                let reason = format!("{} is not allowed while a party is screened", verb.name());
+                ScriptStep::Ending(ScriptEnd::Failed(Self::failure_of(&reason)))
+            }
+            Verb::Dial(_) if verb.audio_need().is_none() => ScriptStep::Routing(0),
+            Verb::Dial(_)
+            | Verb::Play { .. }
+            | Verb::SendDigits(_)
+            | Verb::Gather(_)
+            | Verb::Connect { .. }
+            | Verb::StartStream(_) => ScriptStep::AwaitingAudio(at),
+            Verb::StopStream(name) => {
+                let name = name.clone();
+                // A stream's SID ends with its number.
+                let number = name.strip_prefix("MZ").and_then(|sid| sid.get(20..));
+                let number = number.and_then(|digits| u16::from_str_radix(digits, 16).ok());
+                self.close_streams(|stream| {
+                    stream.settings.name.as_ref() == Some(&name) || number == Some(stream.number)
+                });
+                return self.run_next(at);
+            }
+            Verb::Reject { is_busy } => {
                 ScriptStep::Ending(ScriptEnd::Rejected(if *is_busy { 486 } else { 603 }))
             }
-            Some(Verb::Redirect(endpoint)) => return self.request(endpoint.clone(), None),
-            Some(Verb::Pause(length)) => ScriptStep::Paused(at + *length),
-            Some(Verb::Hangup) | None => ScriptStep::Ending(ScriptEnd::Finished),
+            Verb::Redirect(endpoint) => return self.request(endpoint.clone(), None, None),
+            Verb::Pause(length) => ScriptStep::Paused(at + *length),
+            Verb::Hangup => ScriptStep::Ending(ScriptEnd::Finished),
         };
+    }
+
+    pub(crate) fn close_streams(&mut self, is_closed: impl Fn(&Stream) -> bool) {
+        if let Some(audio) = &mut self.audio {
+            audio.streams.retain(|stream| !is_closed(stream));
+        }
+    }
+
+    /// Returns to the `Dial` whose party is being screened, if there is one.
+    pub(crate) fn end_screening(&mut self) {
+        let Some(screening) = self.screening.take() else { return };
+        self.verbs = screening.verbs;
+        self.position = screening.position;
+        self.step = ScriptStep::Dialing(screening.next);
+        self.audio.iter_mut().for_each(|audio| audio.typed = None);
+    }
+
+    /// Returns the party that is dialed if the application fails.
+    pub(crate) fn fallback_to(&self) -> Option<Destination> {
+        self.application.as_ref().filter(|_| self.screening.is_none())?.fallback_to.clone()
     }
 
     /// Starts the verb after the current one.
@@ -225,11 +515,12 @@ impl Script {
     }
 
     /// Continues with the response to the latest request, or with the fallback if it has failed.
-    pub(crate) fn fetched(&mut self, result: &Result<Vec<Verb>, Cause>, at: Millis) {
-        let fallback =
-            self.application.as_ref().and_then(|application| application.fallback_to.clone());
-        self.verbs = match (result, fallback) {
-            (Ok(verbs), _) => verbs.clone(),
+    pub(crate) fn fetched(&mut self, result: &Result<Document, Cause>, at: Millis) {
+        self.verbs = match (result, self.fallback_to()) {
+            (Ok(document), _) => {
+                self.cookies = document.cookies.clone().or(self.cookies.take());
+                document.verbs.clone()
+            }
             (Err(_), Some(party)) => vec![Verb::Dial(DialVerb::to(party))],
             (Err(cause), None) => {
                 self.step = ScriptStep::Ending(ScriptEnd::Failed(cause.clone()));
@@ -271,26 +562,35 @@ impl Script {
         duration: Duration,
         at: Millis,
     ) {
-        let party = self.dial().and_then(|dial| dial.parties.get(usize::from(party)).cloned());
+        let dialed = self.dialed.iter().find(|(_, position)| *position == party);
+        let child = dialed.map(|(first, _)| super::ChildCall::number_of(*first));
+        let party =
+            self.dial().and_then(|dial| Some(dial.parties.get(usize::from(party))?.to.clone()));
         match self.dial().and_then(|dial| dial.action.clone()) {
             Some(action) => {
                 let outcome =
-                    DialOutcome { status, sip_status, party, duration, call_status: None };
-                self.request(action, Some(outcome));
+                    DialOutcome { status, sip_status, party, child, duration, call_status: None };
+                self.request(action, Some(outcome), None);
             }
             None => self.run_next(at),
         }
     }
 
     /// Numbers the next request. Its response replaces all verbs.
-    fn request(&mut self, endpoint: Endpoint, dialed: Option<DialOutcome>) {
+    pub(crate) fn request(
+        &mut self,
+        endpoint: Endpoint,
+        dialed: Option<DialOutcome>,
+        audio: Option<AudioOutcome>,
+    ) {
         self.verbs = Vec::new();
         self.position = 0;
-        if self.fetches >= MAX_FETCHES {
+        if self.recent_fetches >= MAX_FETCHES || self.fetches == u16::MAX {
             self.step = ScriptStep::Ending(ScriptEnd::Failed(Self::too_many_requests()));
         } else {
             self.fetches += 1;
-            self.step = ScriptStep::Fetching { endpoint, dialed };
+            self.recent_fetches += 1;
+            self.step = ScriptStep::Fetching { endpoint, dialed, audio };
         }
     }
 
@@ -304,7 +604,7 @@ impl Script {
     /// Returns the cause of a call whose script needs more than [`MAX_FETCHES`] requests.
     #[must_use]
     pub fn too_many_requests() -> Cause {
-        Self::failure_of(&format!("more than {MAX_FETCHES} requests for one call"))
+        Self::failure_of(&format!("more than {MAX_FETCHES} requests in a row without audio"))
     }
 
     /// Returns the cause of a call whose script has used up its [`MAX_STEPS`].
@@ -336,12 +636,16 @@ impl Program {
     /// Returns the request whose response the script of `call` waits for.
     #[must_use]
     pub fn fetch(&self, call: CallId, is_answered: bool) -> Option<Fetch> {
-        let ScriptStep::Fetching { endpoint, dialed } = &self.script.step else { return None };
+        let ScriptStep::Fetching { endpoint, dialed, audio } = &self.script.step else {
+            return None;
+        };
         let known = self.script.application.as_ref();
+        let has_hung_up = audio.as_ref().is_some_and(|audio| audio.has_call_ended);
         let ended = dialed.as_ref().and_then(|dialed| dialed.call_status);
+        let ended = ended.or(has_hung_up.then_some(CallStatus::Completed));
         let active = if is_answered { CallStatus::InProgress } else { CallStatus::Ringing };
-        // A call that has ended has nothing to fall back to.
-        let fallbacks = known.filter(|_| ended.is_none());
+        // A call that has ended has nothing to fall back to, and neither has a party that is screened.
+        let fallbacks = known.filter(|_| ended.is_none() && self.script.screening.is_none());
         Some(Fetch {
             call,
             number: self.script.fetches,
@@ -359,7 +663,11 @@ impl Program {
             to: self.to.clone(),
             status: ended.unwrap_or(active),
             metadata: self.metadata.clone(),
+            caller: self.caller.clone(),
+            child: None,
             dialed: dialed.clone(),
+            gathered: audio.as_ref().and_then(|audio| audio.gathered.clone()),
+            cookies: self.script.cookies.clone(),
         })
     }
 
@@ -400,6 +708,19 @@ impl CallRecord {
     #[must_use]
     pub fn scripted_side(&self) -> Option<Side> {
         self.program.as_ref().map(|program| program.anchor().other())
+    }
+
+    /// Returns the leg of the party that is being screened.
+    #[must_use]
+    pub fn screened(&self) -> Option<LegId> {
+        Some(self.script()?.screening.as_ref()?.leg)
+    }
+
+    /// Returns the leg for which the script's verbs run: the party that is being screened, or else the
+    /// anchor.
+    #[must_use]
+    pub fn listener(&self) -> Option<LegId> {
+        self.screened().or_else(|| self.end_leg(self.program.as_ref()?.anchor()))
     }
 
     /// Returns whether the anchor is in the call, and no party is connected to it or being dialed.

@@ -25,6 +25,8 @@ pub struct CallTerms {
     pub calling_user: Option<Aor>,
     /// Set if the dialed number has forwards to fall back on, or further tenants pay for the call.
     pub number: Option<Box<NumberTerms>>,
+    /// Set if an announcement, a ringback or music on hold is configured for the call.
+    pub sounds: Option<Box<crate::announcements::CallSounds>>,
 }
 
 /// How a call was routed, with the inputs needed to repeat the routing.

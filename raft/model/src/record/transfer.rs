@@ -104,6 +104,8 @@ pub struct Charge {
     pub order: Option<u64>,
     /// Set if the number table has asked for the party.
     pub fallback: Option<Fallback>,
+    /// Whether an application has named the party, and all its targets are users or trunks of the tenant.
+    pub is_at_tenant: bool,
 }
 
 /// A party that was dialed at another party's expense.
@@ -115,6 +117,11 @@ pub struct ChargedParty {
     pub tried: Range<u16>,
     /// The indexes of its retries in a round that it shares with other parties.
     pub retries: Vec<u16>,
+    /// The untried targets to which it fails over in such a round, one at a time. At most
+    /// [`crate::MAX_SPARE_TARGETS`].
+    pub spare: Vec<Target>,
+    /// Set for the party of a `Dial`.
+    pub child: Option<Box<super::ChildCall>>,
     /// The time at which dialing was proposed.
     pub started_at: Millis,
     /// The epoch of the slot at that time.
@@ -214,6 +221,16 @@ impl ChargedParty {
         LegId::Outbound(self.answer.map_or(last, |(target, _)| target))
     }
 
+    /// Returns the spare targets that are left once a target has been tried.
+    #[must_use]
+    pub fn spare_after(&self, tried: &Target) -> &[Target] {
+        let is_tried = |spare: &Target| {
+            (&spare.trunk, &spare.uri, spare.flow) == (&tried.trunk, &tried.uri, tried.flow)
+        };
+        let first = self.spare.iter().rposition(is_tried).map_or(0, |at| at + 1);
+        self.spare.get(first..).unwrap_or_default()
+    }
+
     /// Returns whether a leg is one of this party's.
     #[must_use]
     pub fn has(&self, leg: LegId) -> bool {
@@ -304,7 +321,8 @@ impl CallRecord {
             let leg = self.end_leg(*side).and_then(|id| self.leg(id));
             leg.is_none_or(LegRecord::is_leaving)
         };
-        Side::BOTH.into_iter().find(is_vacant).filter(|_| self.phase == Phase::Confirmed)
+        let is_established = matches!(self.phase, Phase::Answered | Phase::Confirmed);
+        Side::BOTH.into_iter().find(is_vacant).filter(|_| is_established)
     }
 
     /// Returns whether [`crate::CallChange::Released`] would change a leg. A closed one stays until

@@ -10,6 +10,7 @@ mod deck;
 pub(crate) mod delivery;
 pub(crate) mod media;
 mod number;
+mod prompt;
 mod rejected;
 mod script;
 pub(crate) mod standalone;
@@ -210,6 +211,7 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
                 tenant: "acme".into(),
                 origin: holdline_model::program::Origin::Api,
                 application: Some("ivr".into()),
+                child: Some(2),
                 from: "a".to_owned(),
                 to: "b".to_owned(),
                 metadata: [("order".to_owned(), "17".to_owned())].into(),
@@ -717,6 +719,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.extend(access::commands());
     all.extend(customer::commands());
     all.extend(deck::commands());
+    all.extend(prompt::commands());
     all.extend(rejected::commands());
     all.extend(standalone::commands());
     all.extend(number::commands());
@@ -922,6 +925,7 @@ pub(crate) fn terms() -> CallTerms {
         max_duration: Some(seconds(60)),
         interim_interval: Some(seconds(30)),
         calling_user: "a@h".parse().ok(),
+        sounds: Some(Box::new(balance::sounds())),
         number: Some(Box::new(holdline_model::NumberTerms {
             forwards: vec![holdline_model::NumberForward {
                 number: "+4930555100".parse().unwrap(),

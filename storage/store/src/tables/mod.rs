@@ -26,6 +26,7 @@ pub(crate) mod locations;
 mod meta;
 mod nodes;
 mod numbers;
+mod prompts;
 mod query;
 mod reader;
 mod recent;

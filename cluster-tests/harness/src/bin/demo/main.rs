@@ -5,6 +5,7 @@
 //! finish.
 
 mod audio;
+mod menu;
 mod play;
 mod screen;
 mod summary;

@@ -1,9 +1,10 @@
-//! Runs the seven phases, with one kill each, then the phase with audio, and verifies the results.
+//! Runs the seven phases, with one kill each, then those with audio and with a menu, and verifies the results.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
+use holdline_cluster_tests::audio::VoiceApplication;
 use holdline_cluster_tests::cluster::{ADMIN_PORT, ClusterOptions, Site};
 use holdline_cluster_tests::reconcile::Batch;
 use holdline_cluster_tests::stage::{Scene, Stage, StagePhase, Victim};
@@ -11,9 +12,9 @@ use holdline_cluster_tests::ua::Stray;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
-use super::audio;
 use super::screen::Screen;
 use super::summary::{Row, Summary};
+use super::{audio, menu};
 
 /// Places SIP calls through three Holdline nodes on loopback, kills the node that owns them in each
 /// call phase, and counts harmed calls.
@@ -46,7 +47,8 @@ The caller and the callee are independent user agents that share no code with Ho
 In each of seven call phases, the node that owns the calls is killed with SIGKILL. Another node takes over
 its IP address and its calls, the calls run to completion, and the killed node is restarted.
 The demo compares the messages seen by both parties with the call detail records (CDRs).
-Finally, it kills the node that relays the audio of a call, and measures how much each side missed.";
+Finally, it kills the node that relays the audio of a call, and measures how much each side missed,
+and it kills the node that plays a voice menu, which then continues.";
 
 /// Runs the demo. Returns true if no call was harmed and all checks passed.
 pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool> {
@@ -55,7 +57,8 @@ pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool
         .line(&format!("Holdline demo: {calls} calls per phase, seed {seed}\n\n{INTRODUCTION}\n"));
     let site = Site::exactly(NETWORK, NODES)
         .context("another demo or `holdline dev` may be running on these addresses")?;
-    let more = audio::config(&site);
+    let application = VoiceApplication::start(menu::DOCUMENTS).await?;
+    let more = audio::config(&site) + &menu::config(&site, &application);
     let options = ClusterOptions { name: "demo".into(), more, ..ClusterOptions::default() };
     let mut stage = Stage::open_at(site, &options, u64::from(seed))?;
     screen.step("Starting three nodes");
@@ -64,7 +67,7 @@ pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool
     stage.cluster.set_quiet(true);
     let ms = start.elapsed().as_millis();
     screen.line(&format!("The cluster is ready after {ms} ms.\n"));
-    let result = phases(args, seed, screen, &mut stage, calls).await;
+    let result = phases(args, seed, screen, &mut stage, &application, calls).await;
     // After any failure, keep the data directory and print the end of each log.
     stage.cluster.set_quiet(matches!(result, Ok(true)));
     if result.is_ok() && args.keep {
@@ -78,6 +81,7 @@ async fn phases(
     seed: u32,
     screen: &Screen,
     stage: &mut Stage,
+    application: &VoiceApplication,
     calls: usize,
 ) -> Result<bool> {
     let mut played: Vec<(StagePhase, String, Batch)> = Vec::new();
@@ -108,8 +112,9 @@ async fn phases(
     }
     summary.cdrs = billed.map_or(0, |cdrs| cdrs.len());
     summary.strays = stage.strays().iter().map(describe).collect();
-    // This comes after the CDRs are counted, because its call adds one.
+    // These come after the CDRs are counted, because their calls add to them.
     screen.line(&audio::play(stage, screen).await.context("the phase with audio")?);
+    screen.line(&menu::play(stage, application, screen).await.context("the phase with a menu")?);
     screen.clear();
     for line in summary.lines(args.verbose) {
         screen.line(&line);

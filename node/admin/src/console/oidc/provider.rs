@@ -89,7 +89,7 @@ fn read<T: DeserializeOwned>(
     response: Result<holdline_http::Response, holdline_http::Error>,
 ) -> Result<T, ProviderError> {
     let unusable = |cause| ProviderError::Unusable { url: url.to_owned(), cause };
-    let holdline_http::Response { status, body } =
+    let holdline_http::Response { status, body, .. } =
         response.map_err(|error| unusable(error.to_string()))?;
     if status != 200 {
         let error: Value = serde_json::from_slice(&body).unwrap_or_default();

@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use holdline_api::{CallBody, RedirectBody};
-use holdline_http::AddressPolicy;
 use holdline_model::Name;
+use holdline_model::audio::{RepeatedSound, Sound};
 use holdline_model::program::{
     Application, CallEventKind, Destination, DialVerb, Dialect, Endpoint, FETCH_TIMEOUT,
     Instructions, MAX_METADATA_BYTES, MAX_PENDING_DIGITS, StatusCallback, Verb,
@@ -68,15 +68,44 @@ fn verbs(config: &ActiveConfig, document: &Value) -> Validated<Vec<Verb>> {
     let text = document.as_str().map_or_else(|| document.to_string(), str::to_owned);
     let verbs = holdline_twiml::parse(text.as_bytes(), None)
         .map_err(|error| invalid("instructions", error))?;
-    for verb in &verbs {
-        match verb {
-            Verb::Redirect(endpoint) | Verb::Dial(DialVerb { action: Some(endpoint), .. }) => {
-                check_address(config, "instructions", endpoint)?;
-            }
-            Verb::Dial(_) | Verb::Reject { .. } | Verb::Hangup | Verb::Pause(_) => {}
-        }
+    if !verbs.iter().flat_map(urls).all(|url| is_allowed_url(config, url)) {
+        return Err(invalid("instructions", ADDRESS_POLICY));
+    }
+    if verbs.iter().any(|verb| matches!(verb, Verb::Gather(gather) if gather.action.is_none())) {
+        let cause = "Gather needs an action, because the document has no URL of its own";
+        return Err(invalid("instructions", cause));
     }
     Ok(verbs)
+}
+
+/// Returns the URLs that a verb may connect to.
+fn urls(verb: &Verb) -> Vec<&String> {
+    const fn file(repeated: &RepeatedSound) -> Option<&String> {
+        if let Sound::Url(url) = &repeated.sound { Some(url) } else { None }
+    }
+    match verb {
+        Verb::Redirect(endpoint) => vec![&endpoint.url],
+        Verb::Dial(dial) => {
+            let of_parties = dial.parties.iter().flat_map(|party| {
+                party.url.iter().chain(party.callback.iter().map(|callback| &callback.endpoint))
+            });
+            of_parties.chain(&dial.action).map(|endpoint| &endpoint.url).collect()
+        }
+        Verb::Play { sound, .. } => Vec::from_iter(file(sound)),
+        Verb::Gather(gather) => {
+            let action = gather.action.iter().map(|action| &action.url);
+            gather.prompts.iter().filter_map(file).chain(action).collect()
+        }
+        Verb::Connect { stream, action } => {
+            action.iter().map(|action| &action.url).chain([&stream.url]).collect()
+        }
+        Verb::StartStream(stream) => vec![&stream.url],
+        Verb::Reject { .. }
+        | Verb::Hangup
+        | Verb::Pause(_)
+        | Verb::SendDigits(_)
+        | Verb::StopStream(_) => Vec::new(),
+    }
 }
 
 pub(super) fn callback(
@@ -121,17 +150,17 @@ fn check_address(config: &ActiveConfig, field: &'static str, endpoint: &Endpoint
 }
 
 /// What [`is_allowed_url`] requires.
-pub(crate) const ADDRESS_POLICY: &str =
-    "a URL outside call_api.allow_networks must use HTTPS and a public address";
+pub(crate) const ADDRESS_POLICY: &str = "a URL outside call_api.allow_networks must have a public address, and must use TLS unless \
+     call_api.allow_http is set";
 
 /// Returns whether a tenant may choose a URL. The addresses of a host name are checked when a
 /// request is sent.
 pub(crate) fn is_allowed_url(config: &ActiveConfig, url: &str) -> bool {
-    let networks = &config.call_api.allow_networks;
-    let is_tls = url.starts_with("https:");
+    let options = &config.call_api;
+    let is_tls = url.starts_with("https:") || url.starts_with("wss:");
     match literal_address(url) {
-        Some(address) => AddressPolicy::Tenant(networks.clone()).allows(address, is_tls),
-        None => is_tls || !networks.is_empty(),
+        Some(address) => options.addresses().allows(address, is_tls),
+        None => is_tls || options.allow_http || !options.allow_networks.is_empty(),
     }
 }
 
@@ -162,11 +191,8 @@ fn duration(field: &'static str, seconds: u64, max: u64) -> Validated<Duration> 
 pub(super) fn headers(headers: &BTreeMap<String, String>) -> Validated<Vec<(String, String)>> {
     check_entries("headers", headers)?;
     for name in headers.keys() {
-        let rest = name.strip_prefix("X-").or_else(|| name.strip_prefix("x-")).unwrap_or_default();
-        let is_token =
-            rest.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-        if rest.is_empty() || !is_token {
-            let expected = "expected a name of letters, digits and hyphens that starts with X-";
+        if !holdline_model::program::is_application_header(name, "") {
+            let expected = "expected User-to-User, or a name of letters, digits and hyphens that starts with X-";
             return Err(invalid_value("headers", name, expected));
         }
     }
@@ -191,11 +217,11 @@ fn check_entries(field: &'static str, entries: &BTreeMap<String, String>) -> Val
     Ok(())
 }
 
-pub(super) fn digits(digits: &str) -> Validated<String> {
+pub(super) fn digits(field: &'static str, digits: &str) -> Validated<String> {
     let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'*' | b'#' | b'A'..=b'D' | b'w');
     if !(1..=MAX_PENDING_DIGITS).contains(&digits.len()) || !digits.bytes().all(is_digit) {
         let expected = format!("expected from 1 to {MAX_PENDING_DIGITS} of 0-9, *, #, A-D and w");
-        return Err(invalid("digits", expected));
+        return Err(invalid(field, expected));
     }
     Ok(digits.to_owned())
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdline_model::audio::{AudioEvent, AudioState, PlaybackId, Position};
 use holdline_model::media::*;
 use holdline_model::negotiation::*;
 use holdline_model::{Command, LegId, Millis};
@@ -24,6 +25,7 @@ pub(super) fn call_media() -> Arc<CallMedia> {
         dtmf: DtmfMode::Info,
         latching: Latching::Roaming,
         needs_offer: true,
+        never_transcodes: true,
         codecs: vec!["PCMA".to_owned()],
         networks: vec!["10.1.0.0/16".parse().unwrap()],
     });
@@ -41,6 +43,10 @@ pub(super) fn call_media() -> Arc<CallMedia> {
         former: Some(Box::new(FormerRelay { anchor: addr(5070), legs })),
         is_pinned: true,
         began_direct: true,
+        own: Some(holdline_model::OwnAudio {
+            early_ms: 7,
+            early_since: Some(holdline_model::Millis(9)),
+        }),
         timeout: Some(Duration::from_secs(60)),
         digits: vec![PlayedDigit { number: 4, cseq: 9, digit: DIGIT }],
     })
@@ -112,6 +118,13 @@ pub(crate) fn state() -> MediaState {
         endpoints: vec![LearnedEndpoint { leg: LEG, stream: 3, latch, keys }],
         quality: vec![(LEG, QUALITY)],
         last_packet: Some(Millis(900)),
+        audio: AudioState {
+            events: vec![(1, AudioEvent::StreamEnded { number: 2, cause: None })],
+            positions: vec![(
+                PlaybackId::Script(3),
+                Position { sound: 1, round: 2, offset_ms: 30 },
+            )],
+        },
     }
 }
 

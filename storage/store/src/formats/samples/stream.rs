@@ -17,6 +17,7 @@ pub(crate) fn events() -> [Event; 7] {
     let cause = Some("canceled".into());
     let call = CallEvent {
         call: call_id(7, 1),
+        child: Some(2),
         kind: CallEventKind::Completed,
         status: CallStatus::Completed,
         origin: Origin::Api,

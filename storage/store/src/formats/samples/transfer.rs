@@ -33,6 +33,7 @@ fn charge() -> Charge {
         max_duration: terms().max_duration,
         order: Some(7),
         fallback: Some(holdline_model::Fallback { index: 1, cancels: true }),
+        is_at_tenant: true,
     }
 }
 
@@ -47,6 +48,16 @@ pub(super) fn transfers() -> Transfers {
         charge: charge(),
         tried: 2..4,
         retries: vec![5],
+        spare: vec![target()],
+        child: Some(Box::new(holdline_model::ChildCall {
+            number: 3,
+            from: "+4930555".to_owned(),
+            to: "user:e".to_owned(),
+            callback: super::script::program().callback,
+            has_rung: true,
+            sip_call_id: Some("z".to_owned()),
+            headers: vec![("X-Agent".to_owned(), "7".to_owned())],
+        })),
         started_at: Millis(2_500),
         epoch: Epoch(5),
         answer: Some((3, Millis(2_900))),

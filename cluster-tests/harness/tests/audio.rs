@@ -1,0 +1,273 @@
+//! Calls in which the switch plays, listens, streams and transcodes. The limits on gaps are loose,
+//! because other tests run at the same time.
+
+use std::time::Duration;
+
+use holdline_api as api;
+use holdline_cluster_tests::audio::{
+    AudioCall, AudioError, AudioOptions, Interruption, Sound, Tick, VoiceApplication, Wideband,
+    sweep_file,
+};
+use holdline_cluster_tests::cluster::ClusterOptions;
+use holdline_cluster_tests::ua::{UaMessage, UaMethod};
+use serde_json::json;
+
+use crate::media::{MAX_GAP, Rig, SECOND, one_node};
+use crate::{checks_speed, until};
+
+/// The keys of the trunks of both phones.
+const TRUNKS: [&str; 2] = ["tenant = \"caller\""; 2];
+const ECHO: &str = r#"<Connect><Stream url="AGENT"/></Connect>"#;
+const WAIT: &str = r#"<Pause length="60"/>"#;
+
+fn recording() -> AudioOptions {
+    AudioOptions { records: true, ..AudioOptions::default() }
+}
+
+/// Calls a document of the application, and waits for the answer.
+async fn call(rig: &Rig, app: &VoiceApplication, name: &str, options: AudioOptions) -> AudioCall {
+    let call = rig.phones[0].dial(&app.number(name), rig.cluster.sip(1), options).unwrap();
+    call.established().await.unwrap();
+    call
+}
+
+fn stream_with(behavior: &str) -> String {
+    let parameter = format!(r#"<Parameter name="behavior" value="{behavior}"/>"#);
+    format!(r#"<Connect><Stream url="AGENT">{parameter}</Stream></Connect>"#)
+}
+
+/// Waits for a packet of silence from `since` on, and returns its tick.
+async fn silence(call: &AudioCall, since: Tick) -> Tick {
+    call.stream.sound("silence", since, |sound| !sound.is_loud).await.unwrap().tick
+}
+
+/// Waits until the prompt has gone on for 1.5 s after a fault, and checks how it resumed.
+async fn assert_resumes(call: &AudioCall, from: Duration, fault: &str) {
+    call.stream.reaches(from + Duration::from_millis(1_500)).await.unwrap();
+    let interruption = Interruption::of(&call.stream.recording(0));
+    eprintln!("{fault} during a prompt: {interruption:?}");
+    assert!(interruption.keeps_the_promise() && interruption.gap <= MAX_GAP, "{interruption:?}");
+}
+
+async fn restart_node_1(rig: &mut Rig) {
+    rig.cluster.restart(1).unwrap();
+    rig.cluster.wait_healthy(Duration::from_secs(30)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_menu_and_an_agent_continue_when_their_node_is_killed() {
+    let menu = r#"<Gather numDigits="2" timeout="60" action="agent">
+        <Play loop="0">sweep.wav</Play></Gather>"#;
+    let app = VoiceApplication::start(&[("menu", menu), ("agent", ECHO)]).await.unwrap();
+    let mut rig = Rig::start(&ClusterOptions::default(), &TRUNKS, &app.config()).await;
+    let call = call(&rig, &app, "menu", recording()).await;
+    let stream = &call.stream;
+
+    // A prompt that started again would repeat more than 2 s.
+    let position = stream.reaches(Duration::from_millis(2_500)).await.unwrap();
+    rig.cluster.kill(1).unwrap();
+    assert_resumes(&call, position, "node killed").await;
+    restart_node_1(&mut rig).await;
+
+    stream.sound("the prompt", rig.clock.now() + SECOND / 2, |sound| sound.is_loud).await.unwrap();
+    stream.send_digit(4);
+    let stopped = silence(&call, rig.clock.now()).await;
+    silence(&call, stopped + SECOND).await;
+    rig.cluster.kill(1).unwrap();
+    silence(&call, rig.clock.now() + SECOND / 2).await;
+    assert!(stream.recording(stopped + SECOND / 2).iter().all(|sound| !sound.is_loud));
+    stream.send_digit(2);
+    let chosen = app.request("agent").await.unwrap();
+    assert_eq!(chosen["Digits"], "42");
+
+    let start = app.message("start").await.unwrap();
+    assert_eq!(start["start"]["callSid"], chosen["CallSid"]);
+    restart_node_1(&mut rig).await;
+    // The failback moves the stream, too.
+    let mut starts = vec![app.message("start").await.unwrap()];
+    let since = rig.clock.now() + SECOND / 2;
+    stream.receives(stream, since).await.unwrap();
+    rig.cluster.kill(1).unwrap();
+    starts.push(app.message("start").await.unwrap());
+    stream.receives(stream, rig.clock.now() + SECOND / 2).await.unwrap();
+    let gap = stream.longest_gap(stream, since);
+    println!("node killed during a stream: a gap of {gap:?}");
+    assert!(gap <= MAX_GAP, "{gap:?}");
+    assert!(starts.iter().all(|again| again["start"] == start["start"]), "{start} {starts:?}");
+    call.hang_up().await.unwrap();
+    rig.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn applications_play_speak_gather_and_stream() {
+    let gather = r#"<Gather action="chosen"><Play>prompt:sweep</Play></Gather>"#;
+    let listen = stream_with("listen");
+    let documents = [
+        ("gather", gather),
+        ("chosen", WAIT),
+        ("say", "<Say>Hello, and goodbye.</Say>"),
+        ("listen", &listen),
+    ];
+    let app = VoiceApplication::start(&documents).await.unwrap();
+    let mut rig = Rig::start(&one_node(), &TRUNKS, &app.config()).await;
+    let file = rig.cluster.dir().join("sweep.wav");
+    std::fs::write(&file, sweep_file()).unwrap();
+    let added = rig.cluster.operator(&["prompt", "add", "sweep"]).arg(file).output().unwrap();
+    assert!(added.status.success(), "{added:?}");
+
+    digits_arrive_in_three_ways_and_stop_the_prompt(&rig, &app).await;
+    speech_is_played_to_its_end(&rig, &app).await;
+    an_agent_marks_clears_and_receives_digits(&rig, &app).await;
+
+    let call = call(&rig, &app, "gather", recording()).await;
+    let position = call.stream.reaches(Duration::from_millis(2_500)).await.unwrap();
+    rig.cluster.node(1).unwrap().kill_audio_workers().unwrap();
+    assert_resumes(&call, position, "audio worker killed").await;
+    rig.cluster.pass().unwrap();
+}
+
+async fn digits_arrive_in_three_ways_and_stop_the_prompt(rig: &Rig, app: &VoiceApplication) {
+    for way in ["event", "info", "tone"] {
+        let options = AudioOptions { lacks_events: way != "event", ..recording() };
+        let call = call(rig, app, "gather", options).await;
+        call.stream.reaches(Duration::from_millis(200)).await.unwrap();
+        let began = rig.clock.now();
+        for (symbol, event) in [('7', 7), ('7', 7), ('*', 10), ('#', 11)] {
+            match way {
+                "event" => call.stream.send_digit(event),
+                "info" => call.send_info(symbol).await.unwrap(),
+                _ => call.stream.send_tones(symbol),
+            }
+            let stopped = silence(&call, rig.clock.now() + SECOND / 5).await;
+            assert!(stopped < began + 5 * SECOND, "{way}: the prompt went on");
+        }
+        assert_eq!(app.request("chosen").await.unwrap()["Digits"], "77*", "{way}");
+        call.hang_up().await.unwrap();
+    }
+}
+
+async fn speech_is_played_to_its_end(rig: &Rig, app: &VoiceApplication) {
+    let call = call(rig, app, "say", recording()).await;
+    call.request_received(UaMethod::Bye).await.unwrap();
+    let sounds = call.stream.recording(0);
+    assert!(sounds.iter().filter(|sound| sound.is_loud).count() > 30, "{sounds:?}");
+    assert!(!sounds.last().unwrap().is_loud, "the last word was cut off");
+}
+
+async fn an_agent_marks_clears_and_receives_digits(rig: &Rig, app: &VoiceApplication) {
+    let call = call(rig, app, "listen", recording()).await;
+    app.message("start").await.unwrap();
+    let loud = |since| call.stream.recording(since).iter().filter(|sound| sound.is_loud).count();
+    let mark = |name: &str| json!({"event": "mark", "mark": {"name": name}});
+    app.send(VoiceApplication::media(600));
+    app.send(mark("played"));
+    assert_eq!(app.message("mark").await.unwrap()["mark"]["name"], "played");
+    assert!(loud(0) >= 20, "the mark returned before its audio");
+    let since = silence(&call, rig.clock.now()).await;
+    assert_eq!(loud(0), 30);
+
+    app.send(VoiceApplication::media(10_000));
+    app.send(mark("cleared"));
+    call.stream.sound("the agent", since, |sound| sound.is_loud).await.unwrap();
+    app.send(json!({"event": "clear"}));
+    assert_eq!(app.message("mark").await.unwrap()["mark"]["name"], "cleared");
+    silence(&call, rig.clock.now()).await;
+    assert!(loud(since) < 100, "{} packets were played", loud(since));
+
+    call.stream.send_digit(5);
+    assert_eq!(app.message("dtmf").await.unwrap()["dtmf"]["digit"], "5");
+    call.send_info('#').await.unwrap();
+    assert_eq!(app.message("dtmf").await.unwrap()["dtmf"]["digit"], "#");
+    call.hang_up().await.unwrap();
+    app.message("stop").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bad_input_shows_in_the_trace_and_delays_no_other_call() {
+    let cases = [
+        ("missing", "<Play>missing.wav</Play>".to_owned(), "404"),
+        ("huge", "<Play>huge.wav</Play>".to_owned(), "larger than"),
+        ("corrupt", "<Play>corrupt.wav</Play>".to_owned(), "no valid \"fmt\" chunk"),
+        ("speech", "<Say>Hello.</Say>".to_owned(), "to speech failed"),
+        ("stall", stream_with("stall"), "does not read"),
+        ("flood", stream_with("flood"), "of audio ahead"),
+    ];
+    let verbs = cases.each_ref().map(|(_, verb, _)| format!("{verb}<Redirect>next</Redirect>"));
+    let mut documents = vec![("echo", ECHO), ("next", "<Hangup/>")];
+    documents.extend(cases.iter().zip(&verbs).map(|(case, verbs)| (case.0, verbs.as_str())));
+    let app = VoiceApplication::start(&documents).await.unwrap();
+    app.serve("huge.wav", vec![0; 40 << 20]);
+    app.serve("corrupt.wav", b"RIFF\xff\xff\xff\xffWAVEfmt \x02\0\0\0\x01\0".to_vec());
+    let more_per_node = format!("[speech]\nurl = \"{}\"\ntimeout_ms = 1000\n", app.url("slow"));
+    let options = ClusterOptions { more_per_node, ..one_node() };
+    let rig = Rig::start(&options, &TRUNKS, &app.config()).await;
+    let other = call(&rig, &app, "echo", recording()).await;
+    other.stream.receives(&other.stream, 0).await.unwrap();
+    let since = rig.clock.now();
+
+    let admin = rig.cluster.admin(1);
+    let check = async |name: &str, cause: &str| {
+        let call = call(&rig, &app, name, recording()).await;
+        let is_bye = |message: &UaMessage| message.cseq().1 == UaMethod::Bye;
+        until(&format!("the end of {name}"), async || call.received().iter().any(is_bye)).await;
+        app.request("next").await.unwrap();
+        until(&format!("{cause:?} in the trace of {name}"), async || {
+            let calls = admin.fetch(api::list_traces(&Default::default())).await.unwrap().items;
+            let number = app.number(name);
+            let Some(call) = calls.iter().find(|call| call.to.contains(&number)) else {
+                return false;
+            };
+            let trace = admin.fetch(api::show_trace(&call.id)).await.unwrap();
+            trace.rows.iter().any(|row| row.text.contains(cause))
+        })
+        .await;
+    };
+    futures::future::join_all(cases.iter().map(|(name, _, cause)| check(name, cause))).await;
+
+    other.stream.receives(&other.stream, rig.clock.now()).await.unwrap();
+    assert_eq!(other.stream.longest_gap(&other.stream, since), Duration::ZERO);
+    let sounds = other.stream.recording(since);
+    let ticks: Vec<Tick> =
+        sounds.iter().filter(|sound| sound.is_loud).map(|sound| sound.tick).collect();
+    let pause = ticks.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
+    assert!(pause <= SECOND / 2 || !checks_speed(), "the other call paused for {pause} packets");
+    rig.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_carrier_announces_plays_music_on_hold_and_transcodes() {
+    let app = VoiceApplication::start(&[]).await.unwrap();
+    let announcements = format!(
+        "[announcements]\nunknown_number = \"tone:beep\"\nhold_music = \"{}\"\n",
+        app.url("sweep.wav")
+    );
+    let trunks = [TRUNKS[0], TRUNKS[1], "codecs = [\"G722\"]", "codecs = [\"OPUS\"]"];
+    let rig = Rig::start(&one_node(), &trunks, &(app.config() + &announcements)).await;
+    let is_1_khz = |sound: &Sound| sound.hz.is_some_and(|hz| (hz - 1_000.0).abs() < 20.0);
+
+    let rejected = rig.phones[0].dial("55501", rig.cluster.sip(1), recording()).unwrap();
+    let result = rejected.established().await;
+    assert!(matches!(result, Err(AudioError::Rejected(404))), "{result:?}");
+    assert!(rejected.received().iter().any(|message| message.status() == Some(183)));
+    assert!(rejected.stream.recording(0).into_iter().filter(is_1_khz).count() >= 12);
+
+    let call = rig.relayed(0, 1, [recording(), recording()]).await;
+    call.callee.offer("inactive").await.unwrap();
+    call.caller.stream.reaches(Duration::from_millis(2_500)).await.unwrap();
+    call.callee.hold(false).await.unwrap();
+    call.audio_from(rig.clock.now() + SECOND / 5).await.unwrap();
+    call.hang_up().await.unwrap();
+
+    // The callee returns what it receives, so the caller's tone is transcoded in both directions.
+    for (phone, codec) in [(2, Wideband::G722), (3, Wideband::Opus)] {
+        let echo = AudioOptions { echoes: Some(codec), ..AudioOptions::default() };
+        let call = rig.call(0, phone, [recording(), echo]).await;
+        let stream = &call.caller.stream;
+        stream.send_sines(&[1_000.0], SECOND);
+        until("the echo", async || stream.recording(0).into_iter().filter(is_1_khz).count() >= 30)
+            .await;
+        assert_eq!(stream.packets(stream), 0, "{codec:?}: the payload was not converted");
+        call.hang_up().await.unwrap();
+    }
+    rig.cluster.pass().unwrap();
+}

@@ -1,0 +1,89 @@
+//! The messages between a node and an audio worker, framed as in [`holdline_media::protocol`].
+//!
+//! The worker keeps one queue of audio for each leg, which the node fills. It knows nothing of files,
+//! URLs or scripts.
+
+use bytes::Bytes;
+use holdline_types::audio::{AudioLeg, Pressed, Tracks};
+use holdline_types::{CallId, LegId};
+use serde::{Deserialize, Serialize};
+
+/// The sample rate of decoded files and generated tones, in hertz.
+pub const CLIP_RATE_HZ: u32 = 16_000;
+
+/// The most audio that a leg's queue holds, in milliseconds. The node must not exceed it: the excess is dropped.
+pub const MAX_QUEUED_MS: u32 = 4_000;
+
+/// A message from the node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ToAudio {
+    /// Starts or updates a call. A leg that stays keeps its queue, its clock and its codec's state.
+    Put {
+        call: CallId,
+        legs: Vec<AudioLeg>,
+        captures: Vec<(LegId, Tracks)>,
+    },
+    Remove(CallId),
+    /// Appends audio to a leg's queue. An empty queue starts to play at once.
+    Enqueue {
+        call: CallId,
+        leg: LegId,
+        samples: Samples,
+    },
+    /// Returns as [`FromAudio::Played`] when all audio that was queued before it has been sent.
+    Mark {
+        call: CallId,
+        leg: LegId,
+        mark: u64,
+    },
+    /// Empties a leg's queue. Its marks do not return.
+    Clear {
+        call: CallId,
+        leg: LegId,
+    },
+}
+
+/// Mono audio of any length.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Samples {
+    /// 16-bit little-endian PCM at [`CLIP_RATE_HZ`]. The last of an odd number of samples is dropped.
+    Linear(Bytes),
+    /// G.711 µ-law at 8 kHz.
+    Mulaw(Bytes),
+}
+
+/// A message from the worker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FromAudio {
+    Played {
+        call: CallId,
+        leg: LegId,
+        mark: u64,
+    },
+    /// The audio of a captured track as µ-law at 8 kHz, in pieces of 20 ms and without delay. A track
+    /// without packets continues as silence.
+    Captured {
+        call: CallId,
+        leg: LegId,
+        is_inbound: bool,
+        mulaw: Bytes,
+    },
+    /// A DTMF tone in the audio of a leg with [`AudioLeg::detects_tones`].
+    Pressed {
+        call: CallId,
+        digit: Pressed,
+    },
+    /// Sent once a second, so it is also the heartbeat.
+    Status(AudioStatus),
+}
+
+/// The worker's statistics for the time since its previous status.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AudioStatus {
+    /// The number of packets that it has produced.
+    pub packets: u64,
+    /// The number of those that were more than [`holdline_media::protocol::LATE_AFTER`] behind their time.
+    pub late: u64,
+    /// The CPU time that it has used, in thousandths of one core.
+    pub load_permille: u32,
+}

@@ -1,0 +1,236 @@
+//! Carries out the audio plans of the calls that this node relays (docs/concepts/internals/audio.md).
+//!
+//! | module | purpose | tasks |
+//! |---|---|---|
+//! | this one | passes each plan to the task of its worker | none: it is part of the supervisor |
+//! | `worker` | runs one audio worker, and owns the state of its calls | one each |
+//! | `call`, `queue` | that state, without I/O | none |
+//! | `playback`, `stream` | the *sources*, which produce the audio for a leg's queue | one each |
+//! | `sounds`, `speech` | loads, decodes and caches sounds | one per load |
+//! | `isolation` | detects that the node cannot know whether it still has its calls | one |
+//!
+//! Invariant: the supervisor never waits for any of these tasks.
+
+mod call;
+mod health;
+mod isolation;
+mod playback;
+mod pool;
+mod queue;
+mod sounds;
+pub(super) mod speech;
+mod stream;
+mod worker;
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::io;
+use std::net::SocketAddr;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use holdline_audio::protocol::{FromAudio, ToAudio};
+use holdline_config::SpeechConfig;
+use holdline_http::Client;
+use holdline_model::CallId;
+use holdline_model::audio::{AudioLeg, AudioPlan, AudioState, Generation, Pressed, Speech};
+use holdline_model::media::Codec;
+use holdline_raft::RaftHandle;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+pub use self::health::AudioHealth;
+
+use self::call::Assignment;
+use self::isolation::Isolation;
+use self::pool::{Pool, Share};
+use self::sounds::Sounds;
+use self::stream::Connector;
+use self::worker::{Mailbox, Services, Update};
+use super::reports::Reports;
+use super::runs::WorkerLink;
+use crate::active_config::ActiveConfig;
+use crate::auth_tokens::AuthTokens;
+use crate::runtime::NodeRuntime;
+
+/// The processes and servers that a node's audio depends on. The simulation replaces them. Each
+/// future must end by a deadline.
+pub trait AudioTools: Debug + Send + Sync {
+    /// Starts a run of the audio worker that belongs to a worker of the relay. It has no calls.
+    ///
+    /// # Errors
+    /// Fails if it cannot be started. The caller retries.
+    fn connect_audio(&self, runtime: &NodeRuntime, worker: usize) -> io::Result<AudioLink>;
+
+    /// Returns the file at a URL. A tenant may see the error.
+    fn download(&self, client: Client, url: String) -> BoxFuture<'_, Result<SoundFile, String>>;
+
+    /// Returns a file in which a text is spoken. The error is for the operator.
+    fn speak(&self, config: SpeechConfig, speech: Speech)
+    -> BoxFuture<'_, Result<Vec<u8>, String>>;
+
+    /// Converts a file to [`holdline_audio::protocol::Samples::Linear`]. A tenant may see the error.
+    fn decode(&self, file: Vec<u8>) -> BoxFuture<'_, Result<Vec<u8>, String>>;
+}
+
+/// The channels to one run of an audio worker.
+pub type AudioLink = WorkerLink<ToAudio, FromAudio>;
+
+/// A downloaded file.
+#[derive(Debug)]
+pub struct SoundFile {
+    pub bytes: Vec<u8>,
+    /// How long it may be reused, if the server has specified that.
+    pub max_age: Option<Duration>,
+}
+
+/// What the replicated state says about the audio of a call that this node relays.
+#[derive(Debug)]
+pub(super) struct Planned {
+    pub(super) plan: AudioPlan,
+    pub(super) committed: AudioState,
+    pub(super) moves: u32,
+    /// The anchor at which this node relays the call.
+    pub(super) anchor: SocketAddr,
+    /// False if the call is leaving that anchor in a planned move.
+    pub(super) is_current: bool,
+}
+
+/// The calls with audio that this node relays, and the tasks of their workers.
+pub(super) struct Audio {
+    services: Arc<Services>,
+    load: Pool,
+    /// The anchors that the slot table assigns to this node.
+    generations: BTreeMap<SocketAddr, Generation>,
+    /// When the node last gained one.
+    gained_at: Instant,
+    calls: BTreeMap<CallId, Placed>,
+    /// The tasks that have been needed so far, by the index of their worker.
+    workers: BTreeMap<usize, Arc<Mailbox>>,
+}
+
+struct Placed {
+    worker: Arc<Mailbox>,
+    anchor: SocketAddr,
+    _load: Share,
+}
+
+impl Audio {
+    pub(super) fn new(
+        runtime: &NodeRuntime,
+        raft: &RaftHandle,
+        tools: Arc<dyn AudioTools>,
+        workers: NonZeroUsize,
+        config: watch::Receiver<Arc<ActiveConfig>>,
+        reports: Arc<Reports>,
+        health: Arc<AudioHealth>,
+    ) -> Self {
+        let load = health.load.get_or_init(|| Pool::new(workers.get() * WORKER_CAPACITY)).clone();
+        let sounds = Sounds::new(
+            runtime.clone(),
+            raft.state(),
+            Arc::clone(&tools),
+            workers,
+            config.clone(),
+            Arc::clone(&health),
+        );
+        let services = Services {
+            runtime: runtime.clone(),
+            tools,
+            sounds: Arc::new(sounds),
+            connector: Connector { config, tokens: AuthTokens::new(runtime, raft.clone()) },
+            isolation: Isolation::new(runtime.clone(), raft.clone()),
+            reports,
+            health,
+        };
+        Self {
+            services: Arc::new(services),
+            load,
+            generations: BTreeMap::new(),
+            gained_at: Instant::now(),
+            calls: BTreeMap::new(),
+            workers: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn has(&self, call: CallId) -> bool {
+        self.calls.contains_key(&call)
+    }
+
+    /// Replaces the anchors of this node. Returns the calls that must be read again.
+    pub(super) fn hold(&mut self, generations: BTreeMap<SocketAddr, Generation>) -> Vec<CallId> {
+        let before = std::mem::replace(&mut self.generations, generations);
+        if self.generations.keys().any(|anchor| !before.contains_key(anchor)) {
+            self.gained_at = Instant::now();
+        }
+        let has_changed = |anchor: &SocketAddr| before.get(anchor) != self.generations.get(anchor);
+        let calls = self.calls.iter().filter(|(_, placed)| has_changed(&placed.anchor));
+        calls.map(|(call, _)| *call).collect()
+    }
+
+    /// Starts or updates a call whose session is at the relay's worker with this index.
+    pub(super) fn put(&mut self, call: CallId, index: usize, planned: Planned) {
+        let Planned { plan, committed, moves, anchor, is_current } = planned;
+        // A call's own load does not count against it.
+        self.calls.remove(&call);
+        // A takeover must not be what ends a call's audio.
+        let may_be_resumed = self.gained_at.elapsed() < RESUME_WITHIN || moves > 0;
+        let is_over_share = !may_be_resumed && self.load.is_over_share(&plan.tenant);
+        let generation = self.generations.get(&anchor).copied();
+        let is_active = is_current && generation.is_some();
+        let load = self.load.force(&plan.tenant, if is_active { load_of(&plan) } else { 0 });
+        let start = || worker::start(index, Arc::clone(&self.services));
+        let worker = Arc::clone(self.workers.entry(index).or_insert_with(start));
+        let assignment =
+            Assignment { plan, committed, moves, generation, is_active, is_over_share };
+        worker.update(call, Update::Assigned(Box::new(assignment)));
+        self.calls.insert(call, Placed { worker, anchor, _load: load });
+        self.publish_load();
+    }
+
+    /// Stops a call that has ended, or that needs no audio any more.
+    pub(super) fn end(&mut self, call: CallId) {
+        self.remove(call, Update::Ended);
+    }
+
+    /// Stops a call that another node continues.
+    pub(super) fn lose(&mut self, call: CallId) {
+        self.remove(call, Update::Lost);
+    }
+
+    /// Passes on a digit that the relay has received.
+    pub(super) fn press(&self, call: CallId, digit: Pressed) {
+        if let Some(placed) = self.calls.get(&call) {
+            placed.worker.press(call, digit);
+        }
+    }
+
+    fn remove(&mut self, call: CallId, why: Update) {
+        if let Some(worker) = self.calls.remove(&call).map(|placed| placed.worker) {
+            worker.update(call, why);
+            self.publish_load();
+        }
+    }
+
+    fn publish_load(&self) {
+        holdline_metrics::audio_load_ratio().set(self.load.ratio());
+    }
+}
+
+/// Estimates the CPU time that a plan takes, in thousandths of a core.
+fn load_of(plan: &AudioPlan) -> usize {
+    let of_leg = |leg: &AudioLeg| match leg.format.codec {
+        Codec::Opus => 12,
+        Codec::G722 => 3,
+        _ => 1,
+    };
+    plan.legs.iter().map(of_leg).sum::<usize>() + 2 * plan.streams.len()
+}
+
+/// What one worker can carry, in the unit of [`load_of`].
+const WORKER_CAPACITY: usize = 1_000;
+
+/// How long after it has gained an anchor a node takes any call for one that it resumes.
+const RESUME_WITHIN: Duration = Duration::from_secs(10);

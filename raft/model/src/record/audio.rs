@@ -1,0 +1,74 @@
+//! What a call's record asks of the switch's own audio (docs/concepts/internals/audio.md).
+//!
+//! Invariant: every query here depends only on the record, so each node derives the same plan.
+
+pub use holdline_types::audio::*;
+
+use crate::record::program::Verb;
+use crate::record::{CallRecord, LegId};
+
+/// What the switch must have set up with a party before it can play to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AudioNeed {
+    /// A relayed audio stream toward the party. An unanswered caller gets early media.
+    Early,
+    /// The same, and the caller is answered.
+    Answered,
+}
+
+impl CallRecord {
+    /// Returns what the script's current verb needs of the anchor, or an announcement of the caller.
+    #[must_use]
+    pub fn audio_need(&self) -> Option<AudioNeed> {
+        if self.announcement().is_some() {
+            return Some(AudioNeed::Early);
+        }
+        let script = self.script().filter(|script| script.screening.is_none())?;
+        script.step.audio_since().and_then(|_| script.verb()?.audio_need())
+    }
+
+    /// Returns what is to be played now, at most one playback for each leg.
+    #[must_use]
+    pub fn playbacks(&self) -> Vec<Playback> {
+        let own = self.script_playback();
+        let mut playbacks = self.service_playbacks();
+        playbacks.retain(|other| own.as_ref().is_none_or(|own| own.to != other.to));
+        playbacks.splice(..0, own);
+        playbacks
+    }
+
+    fn script_playback(&self) -> Option<Playback> {
+        let program = self.program.as_deref()?;
+        let id = program.script.playing()?;
+        let verb = program.script.verb()?;
+        let (sounds, stops_at_digit) = if let Verb::Gather(gather) = verb {
+            (gather.prompts.clone(), gather.allows_barge_in)
+        } else if let Verb::Play { sound, .. } = verb {
+            (vec![sound.clone()], false)
+        } else {
+            return None;
+        };
+        let tenant = program.tenant.clone();
+        Some(Playback { id, to: self.listener()?, tenant, sounds, stops_at_digit })
+    }
+
+    /// Returns the streams that are to be open now.
+    #[must_use]
+    pub fn streams(&self) -> Vec<Stream> {
+        self.open_streams().cloned().collect()
+    }
+
+    /// A stream ends when its leg leaves the call.
+    fn open_streams(&self) -> impl Iterator<Item = &Stream> {
+        let streams = self.script().into_iter().flat_map(crate::Script::streams);
+        streams.filter(|stream| self.leg(stream.leg).is_some_and(|leg| !leg.is_leaving()))
+    }
+
+    /// Returns the leg whose digits a `Gather` or a stream wants.
+    #[must_use]
+    pub fn digit_source(&self) -> Option<LegId> {
+        let audio = self.script()?.audio.as_ref()?;
+        let gathered = audio.typed.as_ref().and_then(|_| self.listener());
+        gathered.or_else(|| Some(self.open_streams().next()?.leg))
+    }
+}
