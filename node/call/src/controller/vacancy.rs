@@ -28,12 +28,20 @@ const NOT_ACCEPTABLE: Rejection = RejectReason::BadMedia.with(ErrorResponse::Not
 pub(super) fn is_ours(record: &CallRecord, from: LegId, request: &Message) -> bool {
     matches!(request.method(), Method::Invite | Method::Update | Method::Info)
         && record.program.is_some()
-        && record.vacant_end().is_some()
+        && (record.vacant_end().is_some() || is_gathered(record, from, request))
         && record.leg(from).is_some_and(|leg| {
             // The digit of a party that is screened may itself have ended the screening.
             leg.state == LegState::Connected
                 || (leg.state == LegState::Joining && *request.method() == Method::Info)
         })
+}
+
+/// Returns whether an INFO is the retransmission of one whose digit a `Gather` has taken. A party that
+/// has been connected since must not receive it.
+fn is_gathered(record: &CallRecord, from: LegId, request: &Message) -> bool {
+    *request.method() == Method::Info
+        && record.digit_source() != Some(from)
+        && record.script().is_some_and(|script| script.has_info_digit(from, request.cseq().number))
 }
 
 /// Responds to a request, or proposes its effect. The request then returns with the commit.

@@ -746,7 +746,7 @@ scripts! {
         relays: true,
         ..connects([0, 1], programmed(
             &[&[gather(2)], &[Verb::Dial(dial(&[0]))]],
-            call(sends(&[FIRST_DIGIT, SECOND_DIGIT], 40_000), &[ANSWERS]),
+            call(sends(&[FIRST_DIGIT, SECOND_DIGIT], 32_000), &[ANSWERS]),
         ))
     },
     relayed_replace_then_hold: relayed("replace_then_hold"),
