@@ -122,7 +122,8 @@ async fn respond(State(recorder): State<Recorder>, headers: HeaderMap, body: Str
     // Some owners fail meanwhile, so that their successors repeat the request.
     tokio::time::sleep(Duration::from_millis(200)).await;
     if request["digits"].as_str().is_some_and(|digits| digits.len() != 2) {
-        return json!([{"verb": "hangup"}]).to_string();
+        // A paused node passes on old copies of an INFO, which would get 481 once the call has ended.
+        return json!([{"verb": "pause", "length_s": 10}, {"verb": "hangup"}]).to_string();
     }
     json!([{
         "verb": "gather",

@@ -1,9 +1,10 @@
 //! Confines an executable that is not ours, and that parses a tenant's text. `espeak-ng` 1.51 overflows
 //! its stack on some texts.
 //!
-//! Invariant: it can read only installed software, write no file, and open no socket.
+//! Invariant: it can read only installed software, write only its own temporary files, and open no socket.
 
 use std::io;
+use std::path::Path;
 
 use landlock::{
     ABI, Access as _, AccessFs, Ruleset, RulesetAttr as _, RulesetCreatedAttr as _, RulesetError,
@@ -35,30 +36,35 @@ const FORBIDDEN: [libc::c_long; 6] = [
     libc::SYS_process_vm_writev,
 ];
 
-/// Confines the calling thread for good, and with it every process that it starts.
+/// Confines the calling thread for good, and with it every process that it starts. `scratch` stays
+/// writable.
 ///
 /// # Errors
 /// The kernel, the service or the container does not allow Landlock or seccomp.
-pub(super) fn confine_thread() -> io::Result<()> {
+pub(super) fn confine_thread(scratch: Option<&Path>) -> io::Result<()> {
     let failed = |cause: String| {
         io::Error::other(format!(
             "cannot sandbox it ({cause}): enable Landlock and seccomp, or set speech.sandbox = false"
         ))
     };
-    if restrict_files().map_err(|error| failed(error.to_string()))? == RulesetStatus::NotEnforced {
+    if restrict_files(scratch).map_err(|error| failed(error.to_string()))?
+        == RulesetStatus::NotEnforced
+    {
         return Err(failed("Landlock is not available".to_owned()));
     }
     restrict_calls().map_err(|error| failed(error.to_string()))
 }
 
 /// An older kernel enforces the part that it knows, which always includes reading and writing.
-fn restrict_files() -> Result<RulesetStatus, RulesetError> {
+fn restrict_files(scratch: Option<&Path>) -> Result<RulesetStatus, RulesetError> {
+    let writable = scratch.into_iter().chain([Path::new("/dev/null")]);
+    let access = AccessFs::from_all(ABI::V6) & !AccessFs::Execute;
     let status = Ruleset::default()
         .handle_access(AccessFs::from_all(ABI::V6))?
         .scope(Scope::from_all(ABI::V6))?
         .create()?
         .add_rules(path_beneath_rules(READABLE, AccessFs::from_read(ABI::V6)))?
-        .add_rules(path_beneath_rules(["/dev/null"], AccessFs::from_all(ABI::V6)))?
+        .add_rules(path_beneath_rules(writable, access))?
         .restrict_self()?;
     Ok(status.ruleset)
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Child;
 use tokio::runtime::Handle;
@@ -30,11 +31,15 @@ pub(super) enum FilterError {
 
 /// Kills a process that has not been reaped, and those that it has started.
 #[derive(Debug)]
-struct ProcessGroup(Child);
+struct ProcessGroup {
+    child: Child,
+    /// Its directory for temporary files, which is removed with it.
+    _scratch: Option<TempDir>,
+}
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        if let Some(pid) = self.0.id() {
+        if let Some(pid) = self.child.id() {
             let _exited = killpg(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
         }
     }
@@ -48,7 +53,8 @@ pub(super) async fn filter(
     max_bytes: usize,
     timeout: Duration,
 ) -> Result<Vec<u8>, FilterError> {
-    let run = async { exchange(&mut spawn(command, is_confined).await?.0, input, max_bytes).await };
+    let run =
+        async { exchange(&mut spawn(command, is_confined).await?.child, input, max_bytes).await };
     tokio::time::timeout(timeout, run).await.map_err(|_| FilterError::Timeout(timeout))?
 }
 
@@ -62,9 +68,13 @@ async fn spawn(mut command: Command, is_confined: bool) -> io::Result<ProcessGro
         let _ = rustix::process::setpriority_process(None, NICE);
         let _ = rustix::thread::clear_ambient_capability_set();
         let _entered = runtime.enter();
-        let confined = if is_confined { confine_thread() } else { Ok(()) };
+        // Piper needs temporary files. Other commands work on a read-only system too.
+        let scratch = is_confined.then(tempfile::tempdir).and_then(Result::ok);
+        let path = scratch.as_ref().map(TempDir::path);
+        command.envs(path.map(|path| ("TMPDIR", path)));
+        let confined = if is_confined { confine_thread(path) } else { Ok(()) };
         let child = confined.and_then(|()| tokio::process::Command::from(command).spawn());
-        let _abandoned = result.send(child.map(ProcessGroup));
+        let _abandoned = result.send(child.map(|child| ProcessGroup { child, _scratch: scratch }));
     })?;
     spawned.await.map_err(io::Error::other)?
 }
@@ -123,6 +133,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_confined_process_reaches_neither_the_nodes_files_nor_the_network() {
+        assert_eq!(run("cat > $TMPDIR/own; cat $TMPDIR/own", 30_000).await.unwrap(), b"text");
         let key = tempfile::NamedTempFile::new().unwrap();
         let key = key.path().display();
         let environment = format!("cat /proc/{}/environ", std::process::id());
