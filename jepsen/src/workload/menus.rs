@@ -23,7 +23,7 @@ use crate::world::{Agents, World};
 /// The prefix that is routed to the application.
 const PREFIX: &str = "77";
 /// The interval between two calls.
-const APART: Duration = Duration::from_millis(300);
+const APART: Duration = Duration::from_secs(1);
 /// The 3 follows the 2 at once, so it tends to arrive between two `Gather`s.
 const KEYS: [PlannedRequest; 6] = [
     key(700, '1'),
