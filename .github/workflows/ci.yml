@@ -1,6 +1,11 @@
 # Runs `make verify`: rustfmt, Clippy, rustdoc, cargo-deny, `make test` and the remaining real-process tests.
 name: ci
-on: [push, pull_request]
+on:
+  push:
+    branches: ["**"]
+  pull_request:
+  # The release workflow runs this one for a tag.
+  workflow_call:
 permissions:
   contents: read
 jobs:
@@ -20,8 +25,8 @@ jobs:
       - run: rustup toolchain install stable --profile minimal --component clippy,rustfmt
       - uses: taiki-e/install-action@v2
         with:
-          tool: cargo-nextest,cargo-deny
-      # With micromamba, .ci/rocksdb fetches RocksDB instead of compiling it.
+          tool: cargo-nextest
+      # With micromamba, RocksDB and cargo-deny are fetched instead of compiled.
       - uses: mamba-org/setup-micromamba@v2
       # The tests that create network namespaces need root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run verify

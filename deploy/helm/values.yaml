@@ -66,6 +66,9 @@ storage:
   # Use SSDs: call setup waits for the disk. Empty selects the default class.
   className: ""
   size: 20Gi
+  # A pod with a new volume is not ready until it has all CDRs, so that replacing one host after another cannot destroy
+  # the last copy. Turn this off only if volumes outlive their hosts.
+  waitForCdrs: true
 
 # Set no CPU limit: throttling delays signaling and audio, and a stall as long as the lease (1.5 s) causes a takeover.
 resources:

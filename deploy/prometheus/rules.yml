@@ -53,6 +53,13 @@ groups:
         annotations:
           summary: "Running nodes of cluster {{ $labels.cluster }} cannot reach each other."
           description: "One more failure can cost the quorum. The log event peer.unreachable names the nodes: check the network between them."
+      - alert: HoldlineReplicasNotCompared
+        expr: min by (cluster) (holdline_replica_agreement_age_seconds) > 3 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "No check has found all replicas of cluster {{ $labels.cluster }} equal for three hours."
+          description: "Run `holdline doctor --compare-replicas`, which names the nodes that differ or were not compared."
       # Remove this alert and the next if the cluster sends its alarms to the same Alertmanager, to avoid duplicate pages.
       - alert: HoldlineAlarm
         expr: max by (cluster, kind, severity) (holdline_alarms_active) > 0

@@ -175,3 +175,17 @@ tests:
           - {labels: '{alertname="HoldlineStorageError"}', value: 1}
           - {labels: '{alertname="HoldlineAuditEvicted"}', value: 1}
           - {labels: '{alertname="HoldlineFilesRunningOut"}', value: 1}
+
+  - name: replicas that have not been compared for three hours are reported
+    interval: 1m
+    input_series:
+      - series: 'holdline_replica_agreement_age_seconds{job="holdline",cluster="c",instance="1"}'
+        values: 10000+60x60
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname="HoldlineReplicasNotCompared"})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname="HoldlineReplicasNotCompared"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HoldlineReplicasNotCompared"}', value: 1}

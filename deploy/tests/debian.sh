@@ -3,16 +3,10 @@
 # upgrade, watchdog, removal and purge. The container has a network of its own.
 # shellcheck source=deploy/tests/lib.sh
 . "$(dirname "$0")/lib.sh"
-needs /usr/sbin/debootstrap=debootstrap systemd-nspawn=systemd-container
+needs systemd-nspawn=systemd-container
 
-# The same release as this machine's, because the binary is linked with its libraries.
-suite=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
-if [ ! -d "$cache/debian-$suite" ]; then
-    /usr/sbin/debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,iproute2,sip-tester,ca-certificates \
-        "$suite" "$work/bootstrap"
-    mv -T "$work/bootstrap" "$cache/debian-$suite"
-fi
-cp -a "$cache/debian-$suite" "$work/root"
+bootstrap_debian
+cp -a "$debian" "$work/root"
 deploy/package "$HOLDLINE_BIN" "$work/root/dist" --fast
 deb=/dist/$(basename "$work"/root/dist/*.deb)
 

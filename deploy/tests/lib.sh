@@ -38,3 +38,16 @@ wait_for() { # seconds, description, command...
         sleep 0.3
     done
 }
+
+# Sets $debian to a cached root file system with systemd and SIPp, which the caller must not change. It is the same
+# release as this machine's, because the binary is linked with its libraries.
+bootstrap_debian() {
+    local suite
+    suite=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
+    debian=$cache/debian-$suite
+    [ ! -d "$debian" ] || return 0
+    needs /usr/sbin/debootstrap=debootstrap
+    /usr/sbin/debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,iproute2,sip-tester,ca-certificates \
+        "$suite" "$work/bootstrap"
+    mv -T "$work/bootstrap" "$debian"
+}

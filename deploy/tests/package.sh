@@ -21,6 +21,8 @@ for prefix in deb/usr local; do
         share/doc/holdline/deploy/virtual-ip/move-vip-{aws,bird}; do
         [ -s "$prefix/$file" ] || fail "$prefix/$file is missing"
     done
+    linked=$(grep -rhoE 'deploy/examples/[a-z_]+\.py' "$prefix/share/doc/holdline/docs")
+    (cd "$prefix/share/doc/holdline" && xargs ls <<<"$linked") || fail "$prefix lacks an example that its documentation names"
     [ "$("$prefix/bin/holdline" --version)" = "$("$HOLDLINE_BIN" --version)" ] || fail "$prefix has another binary"
     readelf --sections "$prefix/bin/holdline" >sections
     ! grep -E '\.(symtab|debug_)' sections || fail "the binary in $prefix is not stripped"

@@ -174,6 +174,19 @@ pub struct Resources {
     pub calls: u64,
 }
 
+/// `:usage`: the resources of a node and its child processes, after a round of a soak.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Usage {
+    pub node: u64,
+    /// The node's process, which a restart replaces.
+    pub pid: u32,
+    pub rss_kib: u64,
+    pub fds: u64,
+    pub threads: u64,
+    /// The size of the newest snapshot, or 0 if there is none.
+    pub snapshot_kib: u64,
+}
+
 /// `:final`: a node's state at the end of the run, which must be equal on all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Final {
@@ -191,6 +204,15 @@ pub struct Final {
     pub digest: String,
     /// Nodes that are drained.
     pub drained: Vec<u64>,
+}
+
+/// `:replicas`: the result of a replica check at the end of the run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replicas {
+    /// Whether a check that began after the last fault found all members equal.
+    pub agreed: bool,
+    /// The differences that the cluster reported, or why it made no comparison.
+    pub detail: String,
 }
 
 /// `:cdr-page`: a page received by the CDR consumer.

@@ -28,7 +28,7 @@ const fn mutant(
 
 /// The mutants that real processes show reliably. `commit-without-leader-sync` harms a call only if
 /// the power fails during one particular sync, so the simulation detects that one.
-pub const ALL: [Mutant; 18] = [
+pub const ALL: [Mutant; 19] = [
     mutant(
         "ack-before-sync",
         "log entries are acknowledged before they are synced",
@@ -70,6 +70,13 @@ pub const ALL: [Mutant; 18] = [
         "only a call's owner stores its CDR",
         "--fault kill-follower",
         "WrongCdr",
+    ),
+    mutant(
+        "diverging-apply",
+        "one node records another time for each move of a slot",
+        // No other observer reads that time, so only the replicas' digests show it.
+        "--fault drain",
+        "converge",
     ),
     mutant(
         "no-gratuitous-arp",

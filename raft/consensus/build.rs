@@ -2,6 +2,9 @@
 //!
 //! The messages are the Rust types in `src/wire`, encoded by `holdline-rpc`.
 
+use std::path::Path;
+use std::{env, fs, io};
+
 use tonic_build::manual::{Builder, Method, MethodBuilder, Service};
 
 /// The unary methods of the Raft service: name, request type and response type.
@@ -33,13 +36,27 @@ const JOIN: [[&str; 3]; 4] = [
     ["join", "JoinRequest", "JoinResponse"],
     ["check_rollback", "RollbackCheck", "RollbackCheckResponse"],
 ];
+/// The method with a stream of requests.
+const SNAPSHOT: [&str; 3] = ["snapshot", "SnapshotFrame", "SnapshotResult"];
 
-fn main() {
-    let snapshot = method(["snapshot", "SnapshotFrame", "SnapshotResult"]).client_streaming();
+fn main() -> io::Result<()> {
+    let snapshot = method(SNAPSHOT).client_streaming();
     let streams = BOTH_WAYS.map(|names| method(names).client_streaming().server_streaming());
     let raft = service("Raft", UNARY.map(method).into_iter().chain(streams).chain([snapshot]));
     Builder::new().compile(&[raft, service("JoinRpc", JOIN.map(method))]);
     println!("cargo::rerun-if-changed=build.rs");
+    let out = env::var_os("OUT_DIR").ok_or(io::ErrorKind::NotFound)?;
+    fs::write(Path::new(&out).join("golden.rs"), golden_roots())
+}
+
+/// Returns a function that adds every message to the golden file, so that no method is forgotten.
+fn golden_roots() -> String {
+    let mut code = "fn add_messages(golden: &mut Golden) {\n".to_owned();
+    for [name, input, output] in UNARY.into_iter().chain(BOTH_WAYS).chain(JOIN).chain([SNAPSHOT]) {
+        code += &format!("golden.binary::<crate::wire::{input}>(\"{name}/request\");\n");
+        code += &format!("golden.binary::<crate::wire::{output}>(\"{name}/response\");\n");
+    }
+    code + "}\n"
 }
 
 fn service(name: &str, methods: impl IntoIterator<Item = MethodBuilder>) -> Service {

@@ -12,9 +12,9 @@ use holdline_guard::BanScope;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken};
 use holdline_model::alarm::{AlarmCommand, AlarmReview, AlarmTable, Silence};
 use holdline_model::{
-    CallId, CallRecord, Cdr, CdrCursor, CdrRetention, Command, Phase, StandaloneChange,
-    StandaloneCommand, StandaloneRecord, State as _, Subscription, SubscriptionBounds,
-    SubscriptionState,
+    CallId, CallRecord, Cdr, CdrCursor, CdrRetention, Command, LocationRecord, Phase,
+    StandaloneChange, StandaloneCommand, StandaloneRecord, State as _, Subscription,
+    SubscriptionBounds, SubscriptionState, UserRecord,
 };
 use holdline_storage::MemoryEngine;
 use holdline_switch::protect::ban_sync::BanEvent;
@@ -74,10 +74,12 @@ impl Setup {
         let identity = rcgen::generate_simple_self_signed(["sip.example.com".to_owned()]).unwrap();
         let pem = identity.cert.pem() + &identity.signing_key.serialize_pem();
         files::replace(&directory.path().join("sip.pem"), &pem, 0o600).unwrap();
+        // These records contain the current time, and must be equal on all nodes.
+        let alice = records::alice();
         let start_node = |id| {
             let text = network.node_file(id, self.nodes);
             let path = directory.path().join("node");
-            TestNode::start(Config::from_toml(&text, &path).unwrap(), self.populated_engine())
+            TestNode::start(Config::from_toml(&text, &path).unwrap(), self.populated_engine(&alice))
         };
         let nodes: Vec<_> = (1..=self.nodes).map(start_node).collect();
         for node in &nodes {
@@ -101,9 +103,9 @@ impl Setup {
         cluster
     }
 
-    fn populated_engine(&self) -> MemoryEngine {
+    fn populated_engine(&self, alice: &(UserRecord, LocationRecord)) -> MemoryEngine {
         let engine = MemoryEngine::new();
-        let (user, location) = records::alice();
+        let (user, location) = alice.clone();
         write_tables(&engine, |tables| {
             self.cdrs.iter().for_each(|cdr| tables.put_cdr(cdr).unwrap());
             tables.put_cdr_retention(&self.retention).unwrap();

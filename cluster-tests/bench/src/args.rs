@@ -18,7 +18,7 @@ use crate::traffic::Traffic;
 pub(crate) struct Args {
     #[command(subcommand)]
     pub(crate) internal: Option<Internal>,
-    /// Scenarios to run [default: all but soak]
+    /// Scenarios to run [default: all but history and soak]
     #[arg(long, value_delimiter = ',')]
     pub(crate) only: Vec<Scenario>,
     /// Use smaller defaults, to check in a few minutes that every scenario works
@@ -39,7 +39,7 @@ pub(crate) struct Args {
     /// Seconds of load before the measurement [default: load 45; latency 6; pops 3]
     #[arg(long, value_parser = value_parser!(u32).range(1..=3_600))]
     pub(crate) warm_up: Option<u32>,
-    /// Call rate in CPS [default: 300; latency 100; pops 50; join, customers and soak 200]. `overload` starts at this rate [default: 200]
+    /// Call rate in CPS [default: 300; latency 100; pops 50; history 10; join, customers and soak 200]. `overload` starts at this rate [default: 200]
     #[arg(long, value_parser = value_parser!(u32).range(3..=20_000))]
     pub(crate) rate: Option<u32>,
     /// Rates in CPS for `load` [default: 500]
@@ -64,7 +64,7 @@ pub(crate) struct Args {
     /// Round-trip times in milliseconds for `pops` [default: 60]
     #[arg(long, value_delimiter = ',')]
     pub(crate) round_trips: Vec<u32>,
-    /// Stored CDRs in `join` [default: 1000000]
+    /// Stored CDRs in `join` [default: 1000000] and `history` [default: 20000000]
     #[arg(long, value_parser = value_parser!(u32).range(1..=100_000_000))]
     pub(crate) cdrs: Option<u32>,
     /// Numbers, and prefixes, in `scale` [default: 1000000]
@@ -142,6 +142,8 @@ pub(crate) enum Scenario {
     Gaps,
     /// Throughput and latency of Raft and storage alone, without SIP
     Store,
+    /// Restore, backup, rebuild, search and purge with many CDRs, under a light load
+    History,
     /// Whether memory, descriptors and disk usage stay flat with rating, events and the relay
     Soak,
 }

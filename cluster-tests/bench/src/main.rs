@@ -3,7 +3,7 @@
 //! It runs the selected [`scenario`]s, writes one JSON [`report`] and prints the same data as tables.
 //! The exit status is 1 if a scenario could not be completed or if Holdline lost calls that it should
 //! have served, because the measurements are then misleading. It is also 1 if resource usage keeps
-//! growing in `soak`, or if the media relay or `customers` misses one of its limits. A missed goal in the
+//! growing in `soak`, or if the media relay, `customers` or `history` misses one of its limits. A missed goal in the
 //! final table is only reported.
 
 mod args;
@@ -50,8 +50,8 @@ async fn main() -> Result<ExitCode> {
 
     let mut terminate = signal(SignalKind::terminate()).context("cannot handle SIGTERM")?;
     let scenarios = if args.only.is_empty() { Scenario::value_variants() } else { &args.only };
-    for &scenario in
-        scenarios.iter().filter(|scenario| **scenario != Scenario::Soak || !args.only.is_empty())
+    let is_long = |scenario: &Scenario| matches!(scenario, Scenario::History | Scenario::Soak);
+    for &scenario in scenarios.iter().filter(|scenario| !is_long(scenario) || !args.only.is_empty())
     {
         let mut recorder = Recorder::new(scenario, &mut report);
         let interrupted = async {

@@ -88,6 +88,11 @@ impl WebhookSink {
         self.state.posts.lock().clone()
     }
 
+    /// Drops the requests received so far.
+    pub fn forget(&self) {
+        self.state.posts.lock().clear();
+    }
+
     /// Captures a ledger. Returns `None` if a delivery is pending, the alarms change meanwhile or
     /// the node does not respond.
     pub async fn ledger(&self, admin: &Admin) -> Option<AlarmLedger> {

@@ -157,7 +157,10 @@ async fn speech_is_played_to_its_end(rig: &Rig, app: &VoiceApplication) {
 
 async fn an_agent_marks_clears_and_receives_digits(rig: &Rig, app: &VoiceApplication) {
     let call = call(rig, app, "listen", recording()).await;
-    app.message("start").await.unwrap();
+    let start = app.message("start").await.unwrap();
+    let sid = start["start"]["callSid"].as_str().unwrap();
+    let shown = rig.cluster.operator(&["call", "show", sid]).output().unwrap();
+    assert!(String::from_utf8_lossy(&shown.stdout).contains("unnamed: bidirectional"), "{shown:?}");
     let loud = |since| call.stream.recording(since).iter().filter(|sound| sound.is_loud).count();
     let mark = |name: &str| json!({"event": "mark", "mark": {"name": name}});
     app.send(VoiceApplication::media(600));

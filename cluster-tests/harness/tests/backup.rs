@@ -1,6 +1,7 @@
 //! Backup and restore: a cluster is backed up during calls, loses all its disks and is restored.
 
 use std::fs;
+use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -11,11 +12,17 @@ use holdline_api::{ClientError, MemberKind};
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::stage::Stage;
+use holdline_storage::backup::{CdrUpload, FrameReader, verify_state};
+use holdline_storage::encryption::EncryptionKey;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use crate::configuration::{assert_needs_confirmation, assert_rejected, cli};
+use crate::until;
+
 const PASSWORD: &str = "correct horse battery";
 const TOP_UP: [&str; 6] = ["tenant", "top-up", "caller", "900", "--key", "before-the-backup"];
+const LOAD_ALL: &str = "snapshot load-cdrs second.hlb cluster.hlb first.hlb --key-file backup.key";
 const LIMITS: &str = r#"
 status = 429
 [[class]]
@@ -46,7 +53,6 @@ fn stderr(output: &Output) -> String {
 }
 
 pub(crate) fn secret(dir: &Path, name: &str, text: &str) -> String {
-    use std::io::Write as _;
     let path = dir.join(name);
     let open = fs::File::options().create(true).truncate(true).write(true).mode(0o600).open(&path);
     open.unwrap().write_all(text.as_bytes()).unwrap();
@@ -121,6 +127,96 @@ async fn prepare(stage: &mut Stage, dir: &Path) {
     wait_listed(cluster, 1, Admin::registrations).await;
 }
 
+/// Ends 20 calls, and returns their numbers. A full backup has the first ten, and an incremental one
+/// the next five.
+async fn save_chain(stage: &mut Stage) -> Vec<String> {
+    let mut finished = Vec::new();
+    for (count, file) in
+        [(10, Some("first.hlb")), (5, Some("second.hlb --incremental-from first.hlb")), (5, None)]
+    {
+        let calls = stage.bring_up(count, 1).await.unwrap();
+        stage.hang_up(&calls).await.unwrap();
+        stage.cdrs_of(&calls).await.unwrap();
+        finished.extend(calls);
+        if let Some(file) = file {
+            cli(&stage.cluster, &format!("snapshot save {file} --key-file backup.key"));
+        }
+    }
+    finished
+}
+
+async fn is_awaiting(admin: &Admin) -> bool {
+    let reasons = admin.health().await.unwrap().reasons;
+    reasons.iter().any(|reason| reason.code == "cdrs_awaited" && !reason.resolved)
+}
+
+/// Kills node 1 in the middle of an upload, repeats the load without it, and starts it again.
+async fn load_through_a_crash(cluster: &mut Cluster) {
+    const LIMIT: Duration = Duration::from_secs(30);
+    let file = fs::File::open(cluster.dir().join("first.hlb")).unwrap();
+    let mut reader = FrameReader::begin(file).unwrap();
+    reader.unlock(Some(&EncryptionKey::new([7; 32]))).unwrap();
+    verify_state(&mut reader).unwrap();
+    let query = api::LoadCdrsQuery { cluster_id: reader.header().cluster.to_string() };
+    let (body, mut sender) = std::io::pipe().unwrap();
+    sender.write_all(&CdrUpload::encode(&reader.next_cdrs().unwrap().unwrap()).unwrap()).unwrap();
+    let admin = cluster.admin(1).with_timeout(LIMIT);
+    let all = api::AwaitedQuery::default();
+    let awaited = async || admin.fetch(api::get_awaited_cdrs(&all)).await.unwrap();
+    let before = awaited().await;
+    let crash = async {
+        until("node 1 has stored the batch", async || awaited().await != before).await;
+        cluster.kill(1).unwrap();
+        drop(sender);
+    };
+    let (uploaded, ()) = tokio::join!(admin.upload(api::load_cdrs(&query), body), crash);
+    assert!(uploaded.is_err(), "{uploaded:?}");
+
+    cluster.leader().await.unwrap();
+    let is_silent = |health: &api::ClusterHealthView| {
+        health.members.iter().any(|member| member.id == 1 && member.has_all_cdrs.is_none())
+    };
+    let what = "node 1 no longer counts as a copy";
+    cluster.wait(LIMIT, what, |reports| reports.iter().all(is_silent)).await.unwrap();
+    assert_rejected(cluster, "cdr accept-loss", "node 1 does not respond");
+    assert!(cli(cluster, LOAD_ALL).contains("The members are copying them"));
+    let survivor = cluster.admin(2);
+    until("both survivors have the CDRs", async || !is_awaiting(&survivor).await).await;
+    cluster.start_all().await.unwrap();
+    let is_complete = |health: &api::ClusterHealthView| {
+        health.members.iter().all(|member| member.has_all_cdrs == Some(true))
+    };
+    let what = "node 1 has fetched the rest";
+    cluster.wait(LIMIT, what, |reports| reports.iter().all(is_complete)).await.unwrap();
+}
+
+/// Loads the CDRs into a cluster that is ready without them, at first without the middle backup.
+async fn load_chain(cluster: &Cluster) {
+    let admin = cluster.admin(1);
+    assert!(is_awaiting(&admin).await);
+    assert_rejected(cluster, "cdr list", "snapshot load-cdrs");
+    let newest = admin.request("GET", "/v1/cdrs?reverse=true").await.unwrap().body;
+    let newest: Value = serde_json::from_str(&newest).unwrap();
+    assert_eq!(newest["items"].as_array().unwrap().len(), 10, "the calls that the restore ended");
+    let counted = async || admin.request("GET", "/v1/stats").await.unwrap().body;
+    assert!(counted().await.contains("from before the restore"));
+
+    let purge = "cdr purge --before 2126-01-01 --force";
+    assert_needs_confirmation(cluster, purge, "also gives up the awaited CDRs from 0.0");
+
+    let load = ["snapshot", "load-cdrs", "first.hlb", "cluster.hlb", "--key-file", "backup.key"];
+    let output = cluster.operator(&load).current_dir(cluster.dir()).output().unwrap();
+    assert_eq!(output.status.code(), Some(6), "{output:?}");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains("15 CDRs loaded"), "{printed}");
+    assert!(printed.contains("a backup between first.hlb ("), "{printed}");
+    assert!(cli(cluster, LOAD_ALL).contains("5 CDRs loaded"));
+    assert!(cli(cluster, LOAD_ALL).contains("nothing to load"));
+    until("most members have the CDRs", async || !is_awaiting(&admin).await).await;
+    let is_complete = async || !counted().await.contains("from before the restore");
+    until("the statistics include the loaded CDRs", is_complete).await;
+}
+
 /// Checks that a truncated, damaged, foreign or missing backup, or a wrong key, is rejected with a
 /// specific error and creates nothing.
 fn assert_bad_backups_are_rejected(cluster: &Cluster, file: &Path, key: &str, other: &str) {
@@ -132,7 +228,9 @@ fn assert_bad_backups_are_rejected(cluster: &Cluster, file: &Path, key: &str, ot
         path
     };
     let mut damaged = whole.clone();
-    damaged[whole.len() / 2] ^= 1;
+    // A restore reads only the state, which follows the header.
+    let in_state = 1_000;
+    damaged[in_state] ^= 1;
     let config = dir.join("node-1.toml");
     let restore = |file: &Path, key: &str| {
         let file = file.to_str().unwrap();
@@ -143,7 +241,7 @@ fn assert_bad_backups_are_rejected(cluster: &Cluster, file: &Path, key: &str, ot
         ))
     };
     for (text, what) in [
-        (restore(&write_variant("cut", &whole[..whole.len() - 1]), key), "is truncated at byte"),
+        (restore(&write_variant("cut", &whole[..in_state]), key), "is truncated at byte"),
         (restore(&write_variant("flipped", &damaged), key), "is corrupt at byte"),
         (
             restore(&write_variant("alien", b"PK\x03\x04 something else"), key),
@@ -169,19 +267,27 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let dir = stage.cluster.dir().to_owned();
     prepare(&mut stage, &dir).await;
-    let finished = stage.bring_up(20, 1).await.unwrap();
-    stage.hang_up(&finished).await.unwrap();
+    let key = secret(&dir, "backup.key", &"07".repeat(32));
+    let finished = save_chain(&mut stage).await;
     let billed = stage.cdrs_of(&finished).await.unwrap();
     let last = billed.iter().map(|cdr| cdr.id.to_string()).next_back().unwrap();
     stdout(&holdline(&stage.cluster, &["cdr", "consumer", "create", "billing", "--start", &last]));
     let up = stage.bring_up(10, 2).await.unwrap();
 
-    let key = secret(&dir, "backup.key", &"07".repeat(32));
     let other = secret(&dir, "other.key", &"08".repeat(32));
     let file = dir.join("cluster.hlb");
     let path = file.to_str().unwrap();
     let before = documents(&stage.cluster).await;
-    let save = ["snapshot", "save", path, "--key-file", &key];
+    let earlier = dir.join("second.hlb");
+    let save = [
+        "snapshot",
+        "save",
+        path,
+        "--key-file",
+        &key,
+        "--incremental-from",
+        earlier.to_str().unwrap(),
+    ];
     let output = holdline(&stage.cluster, &save);
     stdout(&output);
     let printed = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -199,7 +305,8 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     assert!(piped.stdout.starts_with(b"HLBKUP\0"), "a backup on standard output");
     let text =
         stdout(&holdline(&stage.cluster, &["snapshot", "inspect", path, "--key-file", &key]));
-    assert!(text.contains("cdrs       20\n") && text.contains("users      2\n"), "{text}");
+    assert!(text.contains("cdrs       5\n") && text.contains("users      2\n"), "{text}");
+    assert!(text.contains("(incremental)"), "{text}");
     assert!(
         stdout(&holdline(&stage.cluster, &["snapshot", "inspect", path]))
             .contains("checksums verified")
@@ -228,6 +335,7 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     let output = holdline(&stage.cluster, &restore);
     assert!(stdout(&output).contains("10 calls ended"), "{output:?}");
     stage.cluster.start_all().await.unwrap();
+    load_chain(&stage.cluster).await;
 
     wait_listed(&stage.cluster, 30, Admin::cdrs).await;
     assert_eq!(documents(&stage.cluster).await, before);
@@ -253,6 +361,10 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
 /// Restores the same backup again. The CDRs in `seen` were exported between the two restores.
 async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
     let before = stage.cluster.admin(1).health().await.unwrap().cluster_id;
+    cli(
+        &stage.cluster,
+        "snapshot save sibling.hlb --incremental-from cluster.hlb --key-file backup.key",
+    );
     for id in 1..=3 {
         stage.cluster.kill(id).unwrap();
         fs::remove_dir_all(&stage.cluster.node(id).unwrap().data_dir).unwrap();
@@ -260,6 +372,10 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
     stdout(&holdline(&stage.cluster, restore));
     stage.cluster.start_all().await.unwrap();
     assert_ne!(stage.cluster.admin(1).health().await.unwrap().cluster_id, before);
+    let foreign = "snapshot load-cdrs first.hlb sibling.hlb --key-file backup.key";
+    assert_rejected(&stage.cluster, foreign, "neither this cluster nor one from which");
+    load_through_a_crash(&mut stage.cluster).await;
+    wait_listed(&stage.cluster, 30, Admin::cdrs).await;
     let fresh = stage.bring_up(5, 3).await.unwrap();
     stage.hang_up(&fresh).await.unwrap();
     let new = exported(&stage.cluster, seen.last());

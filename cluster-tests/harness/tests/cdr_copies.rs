@@ -92,6 +92,14 @@ async fn the_only_copy_is_removed_only_by_force_and_its_loss_blocks_nothing() {
     until("node 1 has heard from node 3", has_counted).await;
     assert_eq!(admin.health().await.unwrap().failure_tolerance, 0);
     assert!(!admin.ready().await);
+    until("a node that is fetching CDRs serves calls", async || {
+        admin.request("GET", "/readyz").await.is_ok_and(|response| response.status == 200)
+    })
+    .await;
+    // The call of CDR 3.1, which only node 3 has.
+    let call_id = format!("{:032x}@192.0.2.1", 300_001);
+    let found = admin.request("GET", &format!("/v1/cdrs?call_id={call_id}")).await.unwrap();
+    assert!(found.status == 200 && found.body.contains(&call_id), "{found:?}");
 
     let (code, _, errors) = run(&cluster, &["member", "remove", "3", "--force", "--yes"]);
     assert_eq!(code, Some(0), "{errors}");
@@ -165,10 +173,14 @@ async fn a_restarted_survivor_that_is_still_backfilling_is_saved_and_restored() 
         cluster.restart(id).unwrap();
     }
     cluster.init().await.unwrap();
-    until("the loss is reported", async || has_reason(&admin, "cdrs_lost").await).await;
+    until("the CDRs are awaited", async || has_reason(&admin, "cdrs_awaited").await).await;
     for id in 1..=3 {
         until("the node is ready", async || cluster.admin(id).ready().await).await;
     }
+    let (code, lines, errors) = run(&cluster, &["snapshot", "load-cdrs", file, "--key-file", key]);
+    assert!(code == Some(6) && lines.contains("are still awaited"), "{lines}{errors}");
+    let (code, lines, errors) = run(&cluster, &["cdr", "accept-loss"]);
+    assert!(code == Some(0) && lines.contains("accepted the loss of CDRs from "), "{errors}");
     let (code, _, errors) = run(&cluster, &["cdr", "export"]);
     assert!(code == Some(6) && errors.contains("are lost"), "{code:?}: {errors}");
     cluster.pass().unwrap();

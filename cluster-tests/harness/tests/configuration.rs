@@ -36,7 +36,7 @@ pub(crate) fn assert_rejected(cluster: &Cluster, line: &str, why: &str) {
 }
 
 /// Checks that a CLI command needs `--yes` because of this effect.
-fn assert_needs_confirmation(cluster: &Cluster, line: &str, effect: &str) {
+pub(crate) fn assert_needs_confirmation(cluster: &Cluster, line: &str, effect: &str) {
     assert_fails(cluster, cluster.unconfirmed(&line.split(' ').collect::<Vec<_>>()), effect);
 }
 

@@ -71,6 +71,7 @@ pub(crate) async fn restore_and_join(cluster: &mut Cluster, gauge: &str, value: 
     let restore = "snapshot restore backup --key-file key --config node-1.toml";
     run_ok(cluster.command().args(restore.split(' ')).current_dir(&dir));
     cluster.start_all().await.unwrap();
+    cli(cluster, "snapshot load-cdrs backup --key-file key");
     let joiner = nodes.len() as u64 + 1;
     let seed = cluster.site().node(1, RPC_PORT);
     cluster.join(joiner, &Joiner::by(seed)).unwrap();

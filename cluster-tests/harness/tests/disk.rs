@@ -186,6 +186,46 @@ async fn calls_are_billed_when_all_disks_fill_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_frees_space_on_full_disks_and_on_a_node_that_was_down() {
+    let Some((mut stage, volumes)) = on_volumes(&options()).await else { return };
+    for id in 1..=3 {
+        let node = stage.cluster.node(id).unwrap();
+        node.terminate(LIMIT).await.unwrap();
+        crate::records::put_records(&node.data_dir);
+    }
+    stage.cluster.start_all().await.unwrap();
+    let table_bytes = |volume: &Volume| -> u64 {
+        let files = fs::read_dir(volume.path().join("db")).unwrap().flatten();
+        let tables = files.filter(|file| file.path().extension() == Some("sst".as_ref()));
+        tables.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
+    };
+    let mut before = Vec::new();
+    for (id, volume) in (1..).zip(&volumes) {
+        crate::stats::complete(&stage.cluster.admin(id), None).await;
+        volume.fill("most", RESERVE_BYTES / 2).unwrap();
+        until("the reserve is released", async || !volume.path().join("RESERVE").exists()).await;
+        before.push(table_bytes(volume));
+    }
+    stage.cluster.kill(3).unwrap();
+    stage.cluster.leader().await.unwrap();
+    let purge = ["cdr", "purge", "--before", "2126-01-01", "--yes"];
+    let output = stage.cluster.operator(&purge).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    for line in ["CDRs purged", "node 1 has freed", "node 2 has freed", "node 3 is unreachable"] {
+        assert!(printed.contains(line), "{output:?}");
+    }
+    stage.cluster.restart(3).unwrap();
+    for (volume, before) in volumes.iter().zip(before) {
+        until("the space is free", async || table_bytes(volume) < before / 2).await;
+    }
+    for id in 1..=3 {
+        stage.cluster.kill(id).unwrap();
+    }
+    drop(volumes);
+    stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_starts_on_a_disk_that_filled_while_it_was_down() {
     let storage = vec![("reserve_bytes".to_owned(), 64 << 20)];
     let options = ClusterOptions { storage, ..options() };

@@ -28,7 +28,7 @@ fn encryption(keys: &[&PathBuf]) -> String {
 }
 
 /// Returns all files under a directory, with their contents.
-fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+pub(crate) fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut all = Vec::new();
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();

@@ -19,9 +19,6 @@ const OLD: &str = env!("CARGO_PKG_VERSION");
 const PASSWORD: &str = "correct horse battery";
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Long enough for the leader to have considered a format upgrade, which it does once a second.
-const LEADER_ROUNDS: Duration = Duration::from_millis(2_500);
-
 fn next_binary() -> PathBuf {
     built_binary("holdline-next").unwrap()
 }
@@ -48,6 +45,22 @@ async fn wait_upgraded(cluster: &Cluster) {
             sleep(Duration::from_millis(50)).await;
         }
     }
+}
+
+/// Runs a command without a terminal, and returns whether it succeeded and what it printed.
+fn run(cluster: &Cluster, args: &[&str]) -> (bool, String) {
+    let output = cluster.unconfirmed(args).stdin(Stdio::null()).output().unwrap();
+    let printed = [output.stdout, output.stderr].concat();
+    (output.status.success(), String::from_utf8_lossy(&printed).into_owned())
+}
+
+/// Waits until `holdline upgrade finalize` without `--yes` fails with `reason`.
+async fn wait_not_finalized(cluster: &Cluster, reason: &str) {
+    crate::until(reason, async || {
+        let (is_done, printed) = run(cluster, &["upgrade", "finalize"]);
+        !is_done && printed.contains(reason)
+    })
+    .await;
 }
 
 /// Starts a stopped node, and checks that it exits with an error that contains `reason`.
@@ -91,7 +104,7 @@ async fn stop_and_read_user_versions(cluster: &mut Cluster, id: u64) -> Vec<u8> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_the_last() {
+async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_it_is_finalized() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let mut calls = stage.bring_up(6, 1).await.unwrap();
@@ -100,22 +113,33 @@ async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_the_last() {
         calls.extend(stage.bring_up(2, id).await.unwrap());
     }
 
-    // A mixed cluster stays at format 1, so the old binary reads what the new one has written.
+    wait_not_finalized(&stage.cluster, "node 3 runs an older version").await;
+    switch_binary(&mut stage.cluster, 3, true).await;
+    calls.extend(stage.bring_up(2, 3).await.unwrap());
+    wait_not_finalized(&stage.cluster, "add --yes").await;
+    let (is_healthy, status) = run(&stage.cluster, &["status"]);
+    assert!(is_healthy && status.contains("format 2 is not finalized"), "{status}");
+    let (_, doctor) = run(&stage.cluster, &["doctor"]);
+    assert!(doctor.contains("advisory: upgrade"), "{doctor}");
+
+    // The cluster stays at format 1, so the old binary reads what the new one has written.
     add_user(&stage.cluster, "8001");
-    sleep(LEADER_ROUNDS).await;
     for id in 1..=3 {
         assert_eq!(format_of(&stage.cluster, id).await, 1, "node {id}");
     }
     assert_eq!(stop_and_read_user_versions(&mut stage.cluster, 1).await, [1]);
+    wait_not_finalized(&stage.cluster, "node 1 is down").await;
     stage.cluster.node(1).unwrap().program = None;
     stage.cluster.restart(1).unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     register(&stage.cluster, "8001", 1).await;
 
-    for id in [3, 1] {
-        assert_eq!(format_of(&stage.cluster, 2).await, 1);
-        switch_binary(&mut stage.cluster, id, true).await;
-        calls.extend(stage.bring_up(2, id).await.unwrap());
+    switch_binary(&mut stage.cluster, 1, true).await;
+    calls.extend(stage.bring_up(2, 1).await.unwrap());
+    wait_not_finalized(&stage.cluster, "add --yes").await;
+    for result in ["now uses format 2", "already uses format 2"] {
+        let (is_done, printed) = run(&stage.cluster, &["upgrade", "finalize", "--yes"]);
+        assert!(is_done && printed.contains(result), "{printed}");
     }
     wait_upgraded(&stage.cluster).await;
 
@@ -126,7 +150,7 @@ async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_the_last() {
     assert_eq!(users.len(), 2, "{users:?}");
     assert_eq!(stop_and_read_user_versions(&mut stage.cluster, 2).await, [1, 2]);
 
-    // There is no rollback after the format upgrade.
+    // There is no rollback after the finalization.
     stage.cluster.node(2).unwrap().program = None;
     assert_start_fails(&mut stage.cluster, 2, "has format 2, but").await;
     stage.cluster.node(2).unwrap().program = Some(next_binary());
@@ -197,14 +221,12 @@ async fn the_upgrade_command_goes_back_resumes_and_keeps_all_calls() {
     // An interrupted run has left the leader drained. It goes first, although it would be last.
     let leader = cluster.leader().await.unwrap();
     cluster.admin(leader).send(holdline_api::drain_node(leader)).await.unwrap();
-    let (output, first) = upgrade(cluster, &[&new], 1).await;
-    assert!(output.contains("switches to format 2") && output.contains("add --yes"), "{output}");
-    assert_eq!((first.len(), first[0], format_of(cluster, 1).await), (2, leader, 1));
-
-    let (output, last) = upgrade(cluster, &[&new, "--yes"], 0).await;
-    assert!(matches!(last[..], [id] if !first.contains(&id)), "{first:?} {last:?}");
+    let (output, restarted) = upgrade(cluster, &[&new], 0).await;
+    assert_eq!((restarted.len(), restarted[0], format_of(cluster, 1).await), (3, leader, 1));
     assert_eq!(output.matches("passed a test call").count(), 3, "{output}");
-    assert!(output.ends_with(&format!("all 3 nodes run {new}\nformat 2\n")), "{output}");
+    let pending = "format 2 is not finalized, so a rollback is still possible";
+    assert!(output.contains(&format!("all 3 nodes run {new}\n{pending}")), "{output}");
+    assert!(output.ends_with("holdline upgrade finalize\n"), "{output}");
 
     stage.hang_up(&calls).await.unwrap();
     stage.expect_unharmed(calls).await.unwrap();
@@ -248,7 +270,7 @@ async fn the_upgrade_command_restarts_no_fixed_address_that_a_call_still_uses() 
     for id in 1..=3 {
         moving.extend(stage.bring_up_with(2, id, Some(InDialog::ACCEPTS)).await.unwrap());
     }
-    let (output, restarted) = upgrade(&mut stage.cluster, &[&new, "--yes"], 0).await;
+    let (output, restarted) = upgrade(&mut stage.cluster, &[&new], 0).await;
     assert_eq!(restarted.len(), 3, "{output}");
     stage.hang_up(&moving).await.unwrap();
     calls.extend(moving);
@@ -259,9 +281,8 @@ async fn the_upgrade_command_restarts_no_fixed_address_that_a_call_still_uses() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_upgrade_command_touches_no_node_while_another_is_down() {
-    let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
-    cluster.node(3).unwrap().program = Some(next_binary());
-    cluster.start_all().await.unwrap();
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    switch_binary(&mut cluster, 3, true).await;
     cluster.kill(3).unwrap();
     let admin = cluster.admin(1);
     let new = format!("{OLD}+next");
@@ -282,7 +303,7 @@ async fn the_upgrade_command_touches_no_node_while_another_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_binary_with_an_empty_disk_cannot_rejoin_an_upgraded_cluster() {
+async fn a_new_cluster_has_the_newest_format_and_an_empty_old_binary_cannot_join_it() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
     for id in 1..=3 {
         cluster.node(id).unwrap().program = Some(next_binary());
@@ -294,27 +315,6 @@ async fn an_old_binary_with_an_empty_disk_cannot_rejoin_an_upgraded_cluster() {
     fs::remove_dir_all(&node.data_dir).unwrap();
     node.program = None;
     assert_start_fails(&mut cluster, 3, "up to 1").await;
-    cluster.set_quiet(true);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_configured_maximum_format_holds_back_the_upgrade() {
-    let options = ClusterOptions { nodes: 1, max_format: Some(1), ..ClusterOptions::default() };
-    let mut cluster = Cluster::prepare(&options).unwrap();
-    cluster.node(1).unwrap().program = Some(next_binary());
-    cluster.start_all().await.unwrap();
-    sleep(LEADER_ROUNDS).await;
-    assert_eq!(format_of(&cluster, 1).await, 1);
-
-    let file = cluster.node(1).unwrap().config.clone();
-    let held = fs::read_to_string(&file).unwrap();
-    fs::write(&file, held.replace("max_format = 1", "")).unwrap();
-    switch_binary(&mut cluster, 1, true).await;
-    wait_upgraded(&cluster).await;
-
-    cluster.kill(1).unwrap();
-    fs::write(&file, held).unwrap();
-    assert_start_fails(&mut cluster, 1, "max_format is 1").await;
     cluster.set_quiet(true);
 }
 

@@ -185,6 +185,7 @@ async fn a_cluster_is_rebuilt_from_its_last_node_and_rejects_that_nodes_old_data
     assert_cli(cluster, 2, "cluster init", true, "The cluster accepts calls");
     cluster.start_all().await.unwrap();
     assert_ne!(cluster_id(cluster, 3).await, old_id);
+    assert_cli(cluster, 2, "snapshot load-cdrs backup --key-file key", true, " loaded");
     until("node 1 has the CDRs", async || {
         cluster.admin(1).cdrs().await.is_ok_and(|cdrs| cdrs.len() == calls.len())
     })

@@ -311,6 +311,7 @@ async fn silence_ends_a_call_unless_it_is_on_hold_and_the_cdr_has_its_quality() 
     assert!(cdr.silent_ms >= Some(3_000), "{cdr:?}");
     assert!(expected.contains(&billed), "billed {billed:?} for {talked:?}");
     let media = cdr.media.as_ref().unwrap();
+    assert!(media.caller_codec.is_some() && media.callee_codec.is_some(), "{media:?}");
     for leg in [&media.caller, &media.callee] {
         assert!(leg.packets >= u64::from(SECOND) && leg.mos >= Some(3.0), "{leg:?}");
     }

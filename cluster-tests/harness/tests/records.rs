@@ -66,7 +66,7 @@ fn record(id: CdrId) -> Cdr {
 }
 
 /// Writes the CDRs into the tables of a stopped node.
-fn put_records(data_dir: &Path) {
+pub(crate) fn put_records(data_dir: &Path) {
     let engine = RocksEngine::open(&data_dir.join("db"), &RocksOptions::default()).unwrap();
     let snapshots = SnapshotStore::open(&data_dir.join("snapshots")).unwrap();
     let state = StateStore::open(Arc::new(engine), GroupId(0), &snapshots).unwrap();
@@ -124,7 +124,7 @@ fn bytes_read(cluster: &mut Cluster, id: u64) -> u64 {
     io.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
 }
 
-/// Waits until a node lists the last CDR, which it does only when it has all earlier ones.
+/// Waits until a node lists the last CDR, which may come from another member.
 async fn wait_records(admin: &Admin) {
     let last = CdrId { index: ENTRIES - 1, position: records_per_entry() - 2 };
     let deadline = Instant::now() + LIMIT;

@@ -110,6 +110,7 @@ async fn restored_cluster_purges_nothing_until_it_is_told_to() {
     let restore = "snapshot restore saved.backup --key-file backup.key --config node-1.toml";
     assert!(cli(&stage.cluster, restore).contains("holdline cdr retention resume"));
     stage.cluster.start_all().await.unwrap();
+    cli(&stage.cluster, "snapshot load-cdrs saved.backup --key-file backup.key");
     wait_alarm(&stage, "retention_paused").await;
     tokio::time::sleep_until(ended + KEEP + LOOKS_WITHIN).await;
     assert_eq!(retention(&stage).await.purged, 0);

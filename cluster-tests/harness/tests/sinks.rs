@@ -205,6 +205,7 @@ async fn a_restored_cluster_adds_its_cdrs_to_those_that_postgres_has() {
     stdout(&stage.cluster.command().args(restore).current_dir(&dir).output().unwrap());
     stage.cluster.start_all().await.unwrap();
     stage.cluster.wait_healthy(Duration::from_secs(30)).await.unwrap();
+    cli(&stage.cluster, &format!("snapshot load-cdrs cluster.hlb --key-file {key}"));
     all.extend(calls(&mut stage, 3, 1).await);
     caught_up(&stage, "db").await;
     assert_eq!(stored(&database, "holdline_cdrs"), ids(&all));

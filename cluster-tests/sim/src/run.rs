@@ -16,7 +16,7 @@ use crate::config::{self, Cluster};
 use crate::faults::{self, Mutant, Planned};
 use crate::invariants::api_calls::ApiClient;
 use crate::invariants::recordings::{self, Census};
-use crate::invariants::{self, calls, convergence};
+use crate::invariants::{self, calls, convergence, replicas};
 use crate::net::Counts;
 use crate::os::{self, Reading};
 use crate::rng::SimRng;
@@ -240,7 +240,25 @@ impl Run {
         if plan.wipes() {
             self.wipe_in_turn()?;
         }
+        self.compare_replicas()?;
         self.settle_alarms()
+    }
+
+    /// Waits until a check that starts from now on has found all replicas equal.
+    fn compare_replicas(&mut self) -> anyhow::Result<()> {
+        let applied = self.world.checker.applied();
+        let deadline = self.world.now_ms() + CONVERGE_MS;
+        while !self.failed() {
+            let now = self.world.now_ms();
+            if replicas::check(now, &self.world.hosts, &self.world.checker)? > Some(applied) {
+                break;
+            }
+            if now >= deadline {
+                self.world.checker.report("replicas: no check compared all nodes".to_owned());
+            }
+            self.until(now + replicas::EVERY_MS)?;
+        }
+        Ok(())
     }
 
     /// Empties each node in turn. The next follows as soon as the previous one reports that it is
@@ -333,6 +351,9 @@ impl Run {
                 invariants::balance::pay(&self.world.hosts, now);
             } else if now.is_multiple_of(PROBE_MS) {
                 self.world.probe();
+            }
+            if now.is_multiple_of(replicas::EVERY_MS) {
+                replicas::check(now, &self.world.hosts, &self.world.checker)?;
             }
             if let Some(order) = self.workload.due(now) {
                 self.world.order(order);

@@ -110,7 +110,7 @@ spec:
           # A node that joins opens its admin port only after it has been admitted.
           startupProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 300}
           livenessProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 3}
-          readinessProbe: {httpGet: {path: /readyz, port: admin}, periodSeconds: 1, timeoutSeconds: 2, failureThreshold: 2}
+          readinessProbe: {httpGet: {path: "/readyz{{ if .Values.storage.waitForCdrs }}?cdrs{{ end }}", port: admin}, periodSeconds: 1, timeoutSeconds: 2, failureThreshold: 2}
           {{- if $delay }}
           lifecycle: {preStop: {sleep: {seconds: {{ $delay }}}}}
           {{- end }}

@@ -5,7 +5,7 @@ conda_tools() { # name of the directory in the cache, packages...
     shift
     if [ "$(cat "$prefix/packages" 2>/dev/null)" != "$*" ]; then
         command -v micromamba >/dev/null ||
-            fail "this test installs $* from conda-forge, but micromamba is not on the PATH: install it (https://mamba.readthedocs.io)"
+            fail "cannot install $* from conda-forge, because micromamba is not on the PATH: install it (https://mamba.readthedocs.io)"
         rm -rf "$prefix"
         micromamba create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "$@"
         echo "$*" >"$prefix/packages"

@@ -57,7 +57,12 @@ fn check(history: &History) -> CheckResult {
     let overrun: Money = cdrs.iter().filter_map(|(_, cdr)| cdr.overrun).sum();
     let (paid, mut findings) = top_ups(history);
     let finals: Vec<_> = history.facts::<BalanceView>("final-balance").collect();
-    let expected = Funds::settled(paid, charged, overrun);
+    let mut expected = Funds::settled(paid, charged, overrun);
+    // A round of a soak starts with what the previous one has left.
+    if let Some((_, opening)) = history.facts::<BalanceView>("opening-balance").next() {
+        expected.balance += opening.balance;
+        expected.overrun += opening.overrun;
+    }
     for (op, last) in finals.iter().filter(|(_, last)| funds(last) != expected) {
         let detail = format!("the top-ups and CDRs leave {expected:?}, but a node has {last:?}");
         findings.push(Finding::new(detail, &[*op]));

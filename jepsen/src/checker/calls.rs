@@ -174,7 +174,8 @@ fn plan(run: &History, facts: &BTreeMap<String, CallFact>, history: &mut holdlin
         let is_unpaid = call.bills.iter().any(|bill| bill.end_reason.is_out_of_money());
         call.plan.is_ended_by_switch |= has_expired || is_unpaid;
         call.plan.is_unbilled = system == "kamailio";
-        call.plan.is_over_connection = transport != "udp";
+        let is_on_tcp = facts.get(&call.number).is_some_and(|fact| fact.phase == "tcp");
+        call.plan.is_over_connection = transport != "udp" || is_on_tcp;
     }
 }
 

@@ -1,7 +1,7 @@
 //! Checks that after faults are healed, all nodes converge on the same state within the time limit.
 
 use super::{CheckResult, Checker, Finding};
-use crate::fact::{Converged, Final, Run, SITES};
+use crate::fact::{Converged, Final, Replicas, Run, SITES};
 use crate::history::History;
 
 pub(super) const CHECKER: Checker = Checker {
@@ -51,11 +51,21 @@ fn check(history: &History) -> CheckResult {
             }
         }
     }
-    if times == 0 && finals.is_empty() {
+    let checks: Vec<_> = history.facts::<Replicas>("replicas").collect();
+    for (op, check) in checks.iter().filter(|(_, check)| !check.agreed) {
+        findings.push(Finding::new(format!("the replica check failed: {}", check.detail), &[*op]));
+    }
+    if checks.is_empty() && !finals.is_empty() {
+        findings.push(Finding::new("the digests of the replicas were not compared", &[]));
+    }
+    if times == 0 && finals.is_empty() && checks.is_empty() {
         return CheckResult::idle(CHECKER.name, "no fault was healed");
     }
-    let summary =
-        format!("{times} recoveries, the slowest in {slowest} ms; {} final states", finals.len());
+    let summary = format!(
+        "{times} recoveries, the slowest in {slowest} ms; {} final states, {} replica checks",
+        finals.len(),
+        checks.len()
+    );
     CheckResult::of(CHECKER.name, summary, findings)
 }
 
@@ -74,6 +84,8 @@ mod tests {
         let with = |second: &Final, ok| {
             let converged = Converged { after: None, ok, ms: 5, missing: String::new() };
             let builder = HistoryBuilder::default().fact("converged", &converged);
+            let builder =
+                builder.fact("replicas", &Replicas { agreed: true, ..Replicas::default() });
             check(&builder.fact("final", &state(1, 9)).fact("final", second).done()).verdict
         };
         assert_eq!(with(&state(2, 9), true), Verdict::Valid);
@@ -82,5 +94,13 @@ mod tests {
         assert_eq!(with(&Final { call_records: 1, ..state(2, 9) }, true), Verdict::Invalid);
         assert_eq!(with(&Final { digest: "e".into(), ..state(2, 9) }, true), Verdict::Invalid);
         assert_eq!(check(&HistoryBuilder::default().done()).verdict, Verdict::Idle);
+    }
+
+    #[test]
+    fn requires_a_replica_check_in_which_all_agree() {
+        let builder = || HistoryBuilder::default().fact("final", &state(1, 9));
+        assert_eq!(check(&builder().done()).verdict, Verdict::Invalid);
+        let differing = builder().fact("replicas", &Replicas::default());
+        assert_eq!(check(&differing.done()).verdict, Verdict::Invalid);
     }
 }

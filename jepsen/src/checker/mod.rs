@@ -16,6 +16,7 @@ mod converge;
 mod effect;
 mod events;
 mod fencing;
+mod flat;
 mod harm;
 mod isolation;
 mod ledger;
@@ -35,6 +36,7 @@ mod window;
 
 pub use calls::Calls;
 pub use commit_first::{FAULT as QUORUM_LOSS, PHASE as EXPIRING, TIMER_FAULT};
+pub use flat::CHECKER as FLAT;
 pub use harm::{FRESH, Losses, losses, report};
 pub use tolerance::DETECTION;
 

@@ -52,7 +52,7 @@ fn write(out: &mut String, network: &Network) -> std::fmt::Result {
         writeln!(out, "  {:22} {}", spec.name, spec.about)?;
     }
     writeln!(out, "\nCheckers")?;
-    for checker in checker::ALL.iter().chain(&checker::sites::CHECKERS) {
+    for checker in checker::ALL.iter().chain(&checker::sites::CHECKERS).chain([&checker::FLAT]) {
         writeln!(out, "  {:22} {}", checker.name, checker.about)?;
     }
     writeln!(out, "\nNot covered by this harness")?;

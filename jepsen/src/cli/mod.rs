@@ -8,6 +8,7 @@ mod peer;
 mod restore;
 mod run;
 mod sites;
+mod soak;
 
 use clap::{Parser, Subcommand};
 
@@ -23,6 +24,8 @@ pub(crate) struct Args {
 enum JepsenCommand {
     /// Run a workload while injecting faults.
     Run(run::RunArgs),
+    /// Run every feature for hours under faults that must harm no call, and check for leaks.
+    Soak(soak::SoakArgs),
     /// List workloads, faults, call phases and checkers, and what is skipped on this machine.
     List(list::ListArgs),
     /// Run the call workload and node kills against three Kamailio nodes, for comparison.
@@ -44,6 +47,7 @@ impl Args {
     pub(crate) fn execute(self) -> anyhow::Result<bool> {
         match self.command {
             JepsenCommand::Run(args) => run::execute(args),
+            JepsenCommand::Soak(args) => soak::execute(args),
             JepsenCommand::Peer(args) => peer::execute(&args),
             JepsenCommand::Restore(args) => restore::execute(&args),
             JepsenCommand::Sites(args) => sites::execute(&args),

@@ -54,8 +54,9 @@ fn for_api_calls(value: &'static str) -> [(&'static str, &'static str, &'static 
     ["api-calls", "events"].map(|workload| ("workload", workload, value))
 }
 
-pub(super) fn execute(args: RunArgs) -> anyhow::Result<bool> {
-    let network = Network::choose(jepsen::world::NODES, args.loopback);
+/// Builds the network, and moves this thread to the client's host.
+pub(super) fn enter_network(loopback: bool) -> anyhow::Result<Network> {
+    let network = Network::choose(jepsen::world::NODES, loopback);
     match &network {
         // Enter the namespace before any thread is spawned, so that all threads inherit it.
         Network::Lan(lan) => lan.enter("client")?,
@@ -64,6 +65,11 @@ pub(super) fn execute(args: RunArgs) -> anyhow::Result<bool> {
              bandwidth limits, NAT and gratuitous ARP are SKIPPED"
         ),
     }
+    Ok(network)
+}
+
+pub(super) fn execute(args: RunArgs) -> anyhow::Result<bool> {
+    let network = enter_network(args.loopback)?;
     let RunArgs {
         workload, fault: faults, minutes, seed, rate, transport, fixed_addresses, ..
     } = args;

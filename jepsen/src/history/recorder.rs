@@ -65,6 +65,12 @@ impl Recorder {
         ops.push(HistoryOp { index, time, ty, process, f: f.to_owned(), value, error });
     }
 
+    /// Removes and returns the history so far. The next one keeps the same start.
+    #[must_use]
+    pub fn take(&self) -> History {
+        History { ops: std::mem::take(&mut *self.ops.lock()) }
+    }
+
     /// Returns a copy of the history so far.
     #[must_use]
     pub fn history(&self) -> History {

@@ -6,12 +6,14 @@ mod peer;
 mod plan;
 mod restore;
 mod sites;
+mod soak;
 mod target_calls;
 
 pub use peer::{PeerMissing, run_peer};
 pub use plan::{Plan, PlanError, RATE, Request, Step, Workload};
 pub use restore::run_restore;
 pub use sites::{SitesRequest, run_sites};
+pub use soak::{SOAK_RATE, Soak, SoakRequest, run_soak};
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +32,10 @@ use crate::fact::{Aborted, Converged};
 use crate::fault::Severity;
 use crate::history::{History, Recorder};
 use crate::workload::{
-    ADMINISTRATORS, ApiCalls, Calls, Hostile, Ingress, Kind, Menus, PREPAID, ProbeWorkload,
-    Recordings, Registers, Stores, administer, consume, final_balances, final_states, limit,
-    make_prepaid, pay, place_lasting_calls, record_media_legs, resources, run_alarms, sample_media,
-    spend, storm, watch_balance, watch_health,
+    ADMINISTRATORS, ApiCalls, Calls, Hostile, Ingress, Kind, Menus, Operations, PREPAID,
+    ProbeWorkload, Recordings, Registers, Stores, administer, consume, final_balances,
+    final_states, limit, make_prepaid, pay, place_lasting_calls, record_media_legs, resources,
+    run_alarms, sample_media, spend, storm, watch_balance, watch_health,
 };
 use crate::world::{Agents, DRAINED, Needs, Network, Stuck, World};
 
@@ -56,7 +58,10 @@ const FRESH: usize = 12;
 const SAME_LIMIT: Duration = Duration::from_secs(50);
 /// The interval between two kills while the API places calls.
 const KILLS_APART: Duration = Duration::from_secs(10);
-/// The pause after a fault while a customer is hostile. Delays are measured only between faults.
+/// In the workload `all`, one in this many background calls is on TCP and relayed.
+const TCP_EVERY: u32 = 10;
+/// The pause after a fault in the workload `all`, and while a customer is hostile. Its delays are
+/// measured only between faults.
 const CALM: Duration = Duration::from_secs(5);
 
 /// A callback for progress messages.
@@ -64,7 +69,7 @@ pub type Progress<'a> = &'a mut (dyn FnMut(&str) + Send);
 
 /// The state of a run in progress.
 struct Run<'a> {
-    plan: &'a Plan,
+    plan: Plan,
     world: World,
     calls: Arc<Calls>,
     registers: Arc<Registers>,
@@ -74,6 +79,11 @@ struct Run<'a> {
     menus: Option<Menus>,
     recordings: Option<Recordings>,
     hostile: Option<Hostile>,
+    operations: Option<Operations>,
+    /// The node that `kill-random` never hits.
+    spared: Option<u64>,
+    /// For how long the traffic has run.
+    loaded: Duration,
     rng: SplitMix64,
     progress: Progress<'a>,
 }
@@ -84,64 +94,78 @@ struct Run<'a> {
 /// Fails if the cluster or the user agents cannot be started. Later errors are recorded in the
 /// history.
 pub async fn run(network: Network, plan: &Plan, progress: Progress<'_>) -> anyhow::Result<History> {
-    let recorder = Recorder::default();
-    recorder.fact("run", "run", &plan.fact(network.word()));
-    let needs = plan.needs();
-    progress(&format!("starting {} nodes ({})", crate::world::NODES, network.word()));
-    let world =
-        World::open(network, &needs, plan.request.transport, plan.seed, recorder.clone()).await?;
-    let calls = Arc::new(Calls::new(Arc::clone(&world.agents), recorder.clone()).await?);
-    let registers = Registers::new(world.admins(), recorder.clone());
-    let rng = SplitMix64::seed_from_u64(plan.seed);
-    let stores = match plan.workload {
-        Workload::Sinks => Some(Stores::start(&world).await?),
-        _ => None,
-    };
-    let api_calls = match plan.workload {
-        Workload::ApiCalls => Some(ApiCalls::start(&world, plan.seed, false).await?),
-        Workload::Events => Some(ApiCalls::start(&world, plan.seed, true).await?),
-        _ => None,
-    };
-    let menus = match plan.workload {
-        Workload::Menus => Some(Menus::start(&world).await?),
-        _ => None,
-    };
-    let recordings = match plan.workload {
-        Workload::Recordings => Some(Recordings::start(&world).await?),
-        _ => None,
-    };
-    let hostile = match plan.workload {
-        Workload::Hostile => Some(Hostile::start(&world, plan.seed).await?),
-        _ => None,
-    };
-    let mut run = Run {
-        plan,
-        world,
-        calls,
-        registers,
-        stores,
-        api_calls,
-        menus,
-        recordings,
-        hostile,
-        rng,
-        progress,
-    };
-    let outcome = run.execute().await;
-    // Keep the history of an aborted run for diagnosis.
-    if let Err(error) = &outcome {
-        recorder.fact("run", "aborted", &Aborted { error: format!("{error:#}") });
-        run.calls.give_up();
-        run.calls.record_ledgers();
-        (run.progress)(&format!("run aborted: {error:#}"));
-    }
-    let history = recorder.history();
+    let mut run = Run::start(network, plan.clone(), progress).await?;
+    let history = run.record().await;
     // Show the nodes' logs unless the run passed.
-    run.world.cluster.set_quiet(outcome.is_ok() && checker::passed(&checker::check_all(&history)));
+    run.world.cluster.set_quiet(checker::passed(&checker::check_all(&history)));
     Ok(history)
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    /// Starts the cluster, and each part of the plan's workload.
+    async fn start(network: Network, plan: Plan, progress: Progress<'a>) -> anyhow::Result<Self> {
+        let recorder = Recorder::default();
+        recorder.fact("run", "run", &plan.fact(network.word()));
+        let Plan { seed, workload, .. } = plan;
+        progress(&format!("starting {} nodes ({})", crate::world::NODES, network.word()));
+        let needs = plan.needs();
+        let world =
+            World::open(network, &needs, plan.request.transport, seed, recorder.clone()).await?;
+        let calls = Arc::new(Calls::new(Arc::clone(&world.agents), recorder.clone()).await?);
+        let registers = Registers::new(world.admins(), recorder);
+        let mut run = Self {
+            plan,
+            world,
+            calls,
+            registers,
+            stores: None,
+            api_calls: None,
+            menus: None,
+            recordings: None,
+            hostile: None,
+            operations: None,
+            spared: None,
+            loaded: Duration::ZERO,
+            rng: SplitMix64::seed_from_u64(seed),
+            progress,
+        };
+        let world = &run.world;
+        if workload.has(Workload::Sinks) {
+            run.stores = Some(Stores::start(world).await?);
+        }
+        if workload.has(Workload::ApiCalls) {
+            run.api_calls =
+                Some(ApiCalls::start(world, seed, workload.has(Workload::Events)).await?);
+        }
+        if workload.has(Workload::Menus) {
+            run.menus = Some(Menus::start(world).await?);
+        }
+        if workload.has(Workload::Recordings) {
+            run.recordings = Some(Recordings::start(world).await?);
+        }
+        if workload.has(Workload::Hostile) {
+            run.hostile = Some(Hostile::start(world, seed).await?);
+        }
+        if workload == Workload::All {
+            run.api_calls.iter_mut().for_each(ApiCalls::share_cluster);
+            let key = restore::key_file(world.cluster.dir())?;
+            run.operations = Some(Operations::start(world, key).await?);
+        }
+        Ok(run)
+    }
+
+    /// Executes the plan, and takes the history from the recorder.
+    async fn record(&mut self) -> History {
+        // Keep the history of an aborted run for diagnosis.
+        if let Err(error) = self.execute().await {
+            self.world.recorder.fact("run", "aborted", &Aborted { error: format!("{error:#}") });
+            self.calls.give_up();
+            self.calls.record_ledgers();
+            (self.progress)(&format!("run aborted: {error:#}"));
+        }
+        self.world.recorder.take()
+    }
+
     async fn execute(&mut self) -> anyhow::Result<()> {
         let recorder = self.world.recorder.clone();
         let mut observers = self.probes();
@@ -152,12 +176,16 @@ impl Run<'_> {
         if self.plan.workload == Workload::Alarms {
             consumer.spawn(self.pager(last.clone()));
         }
-        consumer.spawn(consume(self.world.admins(), recorder.clone(), last));
+        let cursor = self.world.last_cdr.clone();
+        consumer.spawn(consume(self.world.admins(), recorder.clone(), cursor, last));
+        let is_combined = self.plan.workload == Workload::All;
+        let began = Instant::now();
         let mut traffic = JoinSet::new();
         traffic.spawn(background(
             Arc::clone(&self.calls),
             self.addresses(),
             self.plan.request.rate,
+            is_combined,
             self.rng.fork(),
         ));
         self.own_traffic(&mut traffic)?;
@@ -168,6 +196,7 @@ impl Run<'_> {
         if let Some(recordings) = &mut self.recordings {
             recordings.confer(is_ending.clone());
         }
+        let operations = self.operations.as_ref().map(|all| all.run(&self.world, &is_ending));
         let mut lasting = JoinSet::new();
         if self.plan.needs().contains(&Needs::MoreAgents) {
             lasting = place_lasting_calls(&self.world, &self.calls, &mut self.rng, &is_ending)?;
@@ -179,13 +208,23 @@ impl Run<'_> {
             observers.spawn(administer(number, admins, recorder.clone(), rng));
         }
         tokio::time::sleep(WARM_UP).await;
-        resources(&mut self.world, "before").await;
+        if !is_combined {
+            resources(&mut self.world, "before").await;
+        }
 
         self.run_faults().await?;
 
         (self.progress)("all faults healed; waiting for calls to end");
         traffic.abort_all();
+        self.loaded += began.elapsed();
         hang_up.send_replace(true);
+        let operated =
+            tokio::time::timeout(2 * END_LIMIT, operations.unwrap_or_default().join_all());
+        operated
+            .await
+            .context("a backup or purge has not ended")?
+            .into_iter()
+            .collect::<anyhow::Result<()>>()?;
         self.converged(None).await;
         self.calls.cancel_unrung().await?;
         self.world.wait_until_admitting().await;
@@ -221,14 +260,16 @@ impl Run<'_> {
 
     /// Records the ledgers, and the final state that only some workloads have.
     async fn record_workload(&self) -> anyhow::Result<()> {
-        if self.plan.workload == Workload::Balance {
+        if self.plan.workload.has(Workload::Balance) {
             final_balances(&self.world, PREPAID).await.context("cannot read the final balance")?;
         }
         if let Some(hostile) = &self.hostile {
             hostile.record(&self.world).await.context("cannot read the final balance")?;
         }
-        if self.plan.workload.is_relayed() {
+        if self.plan.workload.is_relayed() || self.plan.workload == Workload::All {
             sample_media(&self.world, true).await.context("cannot read the media sockets")?;
+        }
+        if self.plan.workload.is_relayed() {
             record_media_legs(&self.world);
         }
         self.calls.record_ledgers();
@@ -236,7 +277,7 @@ impl Run<'_> {
     }
 
     async fn run_faults(&mut self) -> anyhow::Result<()> {
-        let plan = self.plan;
+        let plan = self.plan.clone();
         let mut id = 1;
         for (done, &step) in (1..).zip(&plan.steps) {
             let began = Instant::now();
@@ -264,6 +305,7 @@ impl Run<'_> {
     /// milder step includes its pause.
     fn pause_after(&self, step: Step, took: Duration) -> Duration {
         match self.api_calls {
+            _ if self.plan.workload == Workload::All => CALM,
             _ if step.severity() < Severity::Harsh => Duration::ZERO,
             Some(_) if step.fault.name.starts_with("kill-") => KILLS_APART.saturating_sub(took),
             _ if self.hostile.is_some() => CALM,
@@ -277,21 +319,29 @@ impl Run<'_> {
         let to = self.addresses();
         let World { cluster, recorder, .. } = &self.world;
         if let Some(api_calls) = &self.api_calls {
-            traffic.spawn(api_calls.traffic(to, self.rng.fork()));
-        } else if let Some(menus) = &self.menus {
-            traffic.spawn(menus.traffic(to));
-        } else if self.plan.workload == Workload::Limits {
+            traffic.spawn(api_calls.traffic(to.clone(), self.rng.fork()));
+        }
+        if let Some(menus) = &self.menus {
+            traffic.spawn(menus.traffic(to.clone()));
+        }
+        if self.plan.workload.has(Workload::Limits) {
             limit(cluster, recorder)?;
-            let storm = storm(agents, to, self.rng.fork());
+            let storm = storm(Arc::clone(&agents), to.clone(), self.rng.fork());
             traffic.spawn(async move {
                 if let Err(error) = storm.await {
                     eprintln!("jepsen: the limits workload failed: {error}");
                 }
             });
-        } else if self.plan.workload == Workload::Balance {
+        }
+        if self.plan.workload.has(Workload::Balance) {
             make_prepaid(cluster, recorder)?;
             traffic.spawn(spend(agents, to, self.rng.fork()));
-            traffic.spawn(pay(self.world.admins(), recorder.clone(), self.rng.fork()));
+            traffic.spawn(pay(
+                self.world.admins(),
+                recorder.clone(),
+                self.world.round,
+                self.rng.fork(),
+            ));
             for (_, admin) in self.world.admins() {
                 traffic.spawn(watch_balance(admin, PREPAID, recorder.clone()));
             }
@@ -304,9 +354,10 @@ impl Run<'_> {
         let mut probes = watch_health(&self.world);
         // Frequent samples cost more CPU time than the calls, and would inflate a measured quota.
         let is_harmless = self.plan.steps.iter().all(|step| step.severity() == Severity::Harmless);
+        let is_frequent = !is_harmless && self.plan.workload != Workload::All;
         for (node, admin) in self.world.admins() {
             let probe = ProbeWorkload::new(node, admin, self.world.recorder.clone());
-            probes.spawn(probe.watch(!is_harmless));
+            probes.spawn(probe.watch(is_frequent));
         }
         probes
     }
@@ -360,7 +411,9 @@ impl Run<'_> {
         let Agents { caller, callee, .. } = &*self.world.agents;
         let has_own_calls = || match self.plan.workload {
             Workload::Balance | Workload::Menus => is_busy(caller),
-            Workload::ApiCalls | Workload::Events => is_busy(caller) || is_busy(callee),
+            Workload::ApiCalls | Workload::Events | Workload::All => {
+                is_busy(caller) || is_busy(callee)
+            }
             _ => false,
         };
         while (self.calls.still_open() > 0 || has_own_calls()) && Instant::now() < deadline {
@@ -370,14 +423,20 @@ impl Run<'_> {
 }
 
 /// Places background calls until dropped, at `rate` CPS unless a fault overrides it.
-async fn background(calls: Arc<Calls>, to: Vec<Ingress>, rate: u64, mut rng: SplitMix64) {
+async fn background(
+    calls: Arc<Calls>,
+    to: Vec<Ingress>,
+    rate: u64,
+    has_tcp: bool,
+    mut rng: SplitMix64,
+) {
     let mut next = Instant::now();
     loop {
         let (Some(kind), Some(via)) = (Kind::BACKGROUND.choose(&mut rng), to.choose(&mut rng))
         else {
             return;
         };
-        let kind = *kind;
+        let kind = if has_tcp && rng.random_ratio(1, TCP_EVERY) { Kind::SHORT_TCP } else { *kind };
         let via = *via;
         if calls.place(kind, via, 1, None).await.is_err() {
             return;

@@ -125,7 +125,7 @@ impl Run<'_> {
     ) -> anyhow::Result<Active<'a>> {
         let mut fault = spec.make();
         fault.prepare(&mut self.world).await.context("cannot prepare the fault")?;
-        let target = self.target(spec.role).await?;
+        let target = self.target(spec).await?;
         let targets: Vec<u64> = target.nodes(&self.world).collect();
         let owner = if spec.role == TargetRole::Bystander { target.leader } else { target.node };
         let FaultSpec { name, lasts, .. } = spec;
@@ -209,10 +209,14 @@ impl Run<'_> {
     }
 
     /// Selects the target of a fault.
-    async fn target(&mut self, role: TargetRole) -> anyhow::Result<FaultTarget> {
+    async fn target(&mut self, spec: FaultSpec) -> anyhow::Result<FaultTarget> {
+        // Each round of a soak must hit the leader for the checker `sinks`, even if it is spared.
+        let is_soak_drain = self.spared.is_some() && spec.name == "drain";
+        let role = if is_soak_drain { TargetRole::Leader } else { spec.role };
+        let spared = self.spared.filter(|_| spec.name.starts_with("kill-"));
         let leader = self.world.leader().await?;
         let others: Vec<u64> = self.world.ids().filter(|id| *id != leader).collect();
-        let all: Vec<u64> = self.world.ids().collect();
+        let all: Vec<u64> = self.world.ids().filter(|id| Some(*id) != spared).collect();
         let node = match role {
             TargetRole::Leader => leader,
             TargetRole::Follower | TargetRole::Bystander => {

@@ -86,7 +86,7 @@ pub async fn run_peer(
         .map(|node| Ingress { node, address: nodes.site.node(node, SIP_PORT) })
         .collect();
     let mut traffic = JoinSet::new();
-    traffic.spawn(background(Arc::clone(&calls), addresses.clone(), RATE, rng.fork()));
+    traffic.spawn(background(Arc::clone(&calls), addresses.clone(), RATE, false, rng.fork()));
     tokio::time::sleep(WARM_UP).await;
     for id in 1..=kills {
         let node = rng.random_range(1..=NODES);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clap::ValueEnum as _;
 use holdline_cluster_tests::cluster::SipTransport;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -53,9 +54,53 @@ pub enum Workload {
     Recordings,
     /// Calls, and a prepaid customer that tries to run up charges at a carrier that no CDR shows.
     Hostile,
+    /// `limits`, `balance`, `sinks`, `events`, `menus` and `recordings` at once, with media streams,
+    /// registrations, configuration changes and backups.
+    All,
 }
 
 impl Workload {
+    /// Returns whether `part` is this workload, or one of those that it combines.
+    pub(super) fn has(self, part: Self) -> bool {
+        let parts: &[Self] = match self {
+            Self::Events => &[Self::ApiCalls],
+            Self::All => &[
+                Self::Limits,
+                Self::Balance,
+                Self::Sinks,
+                Self::Events,
+                Self::Menus,
+                Self::Recordings,
+            ],
+            _ => &[],
+        };
+        self == part || parts.iter().any(|other| other.has(part))
+    }
+
+    /// Returns the name that `--workload` takes.
+    fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    /// Returns the checkers that this workload requires, apart from those of its parts.
+    const fn checkers(self) -> &'static [&'static str] {
+        match self {
+            Self::Calls | Self::All => &[],
+            Self::Admin => &["linearizable", "log-index"],
+            Self::Limits => &["limits"],
+            Self::Balance => &["balance"],
+            Self::Configuration => &["configuration"],
+            Self::Alarms => &["alarms"],
+            Self::Sinks => &["sinks"],
+            Self::Media => &["media"],
+            Self::Menus => &["menus"],
+            Self::Recordings => &["recordings"],
+            Self::ApiCalls => &["api-calls"],
+            Self::Events => &["events"],
+            Self::Hostile => &["balance", "ledger", "isolation"],
+        }
+    }
+
     /// Returns whether the media of every call is relayed.
     pub(super) const fn is_relayed(self) -> bool {
         matches!(self, Self::Media | Self::Menus | Self::Recordings)
@@ -228,6 +273,7 @@ impl Plan {
     pub fn needs(&self) -> Vec<Needs> {
         let mut needs: Vec<Needs> = self.faults().flat_map(|fault| fault.needs).copied().collect();
         needs.extend(self.workload.is_relayed().then_some(Needs::Relay));
+        needs.extend((self.workload == Workload::All).then_some(Needs::LongRun));
         needs.extend(self.request.fixed_addresses.then_some(Needs::FixedAddresses));
         // They place the lasting calls, which a short maximum duration rules out.
         if !needs.contains(&Needs::ShortCalls) {
@@ -239,47 +285,22 @@ impl Plan {
     /// Returns the `:run` entry of the history.
     #[must_use]
     pub fn fact(&self, network: &str) -> fact::Run {
-        let names = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
-        let (workloads, mut checkers): (Vec<String>, Vec<String>) = match self.workload {
-            Workload::Calls => (names(&["calls", "cdr-consumer"]), names(&CHECKERS)),
-            Workload::Admin => (names(&["calls", "cdr-consumer", "admin"]), names(&CHECKERS)),
-            Workload::Limits => (names(&["calls", "cdr-consumer", "limits"]), names(&CHECKERS)),
-            Workload::Balance => (names(&["calls", "cdr-consumer", "balance"]), names(&CHECKERS)),
-            Workload::Sinks => (names(&["calls", "cdr-consumer", "sinks"]), names(&CHECKERS)),
-            Workload::Media => (names(&["calls", "cdr-consumer", "media"]), names(&CHECKERS)),
-            Workload::Menus => (names(&["calls", "cdr-consumer", "menus"]), names(&CHECKERS)),
-            Workload::Alarms => (names(&["calls", "cdr-consumer", "alarms"]), names(&CHECKERS)),
-            Workload::Hostile => (names(&["calls", "cdr-consumer", "hostile"]), names(&CHECKERS)),
-            Workload::Recordings => {
-                (names(&["calls", "cdr-consumer", "recordings"]), names(&CHECKERS))
-            }
-            Workload::ApiCalls => {
-                (names(&["calls", "cdr-consumer", "api-calls"]), names(&CHECKERS))
-            }
-            Workload::Events => {
-                (names(&["calls", "cdr-consumer", "api-calls", "events"]), names(&CHECKERS))
-            }
-            Workload::Configuration => {
-                (names(&["calls", "cdr-consumer", "configuration"]), names(&CHECKERS))
-            }
-        };
-        checkers.extend(names(match self.workload {
-            Workload::Calls | Workload::Limits => &[],
-            Workload::Admin => &["linearizable", "log-index"],
-            Workload::Balance => &["balance"],
-            Workload::Configuration => &["configuration"],
-            Workload::Alarms => &["alarms"],
-            Workload::Sinks => &["sinks"],
-            Workload::Media => &["media"],
-            Workload::Menus => &["media", "menus"],
-            Workload::Recordings => &["media", "recordings"],
-            Workload::ApiCalls => &["api-calls"],
-            Workload::Events => &["api-calls", "events"],
-            Workload::Hostile => &["balance", "ledger", "isolation"],
-        }));
-        let clocks = self.faults().any(|fault| fault.name.starts_with("clock"));
-        if self.workload == Workload::Limits && !clocks {
-            checkers.push("limits".into());
+        let names = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
+        let mut workloads: Vec<String> = names(&["calls", "cdr-consumer"]);
+        let mut checkers: Vec<String> = names(&CHECKERS);
+        for &part in Workload::value_variants().iter().filter(|part| self.workload.has(**part)) {
+            workloads.extend((part != Workload::Calls).then(|| part.name()));
+            checkers.extend(names(part.checkers()));
+        }
+        if self.workload.is_relayed() && self.workload != Workload::Media {
+            checkers.push("media".into());
+        }
+        if self.faults().any(|fault| fault.name.starts_with("clock")) {
+            checkers.retain(|checker| checker != "limits");
+        }
+        // At a high rate, the caches fill up during the first minutes.
+        if self.workload != Workload::All {
+            checkers.push("resources".into());
         }
         let gone = [crate::checker::QUORUM_LOSS, crate::checker::TIMER_FAULT];
         if self.faults().any(|fault| gone.contains(&fault.name)) {
@@ -309,21 +330,7 @@ impl Plan {
     /// Returns the command that repeats the run.
     #[must_use]
     pub fn command(&self) -> String {
-        let workload = match self.workload {
-            Workload::Calls => "calls",
-            Workload::Admin => "admin",
-            Workload::Limits => "limits",
-            Workload::Balance => "balance",
-            Workload::Alarms => "alarms",
-            Workload::Sinks => "sinks",
-            Workload::Media => "media",
-            Workload::Menus => "menus",
-            Workload::Recordings => "recordings",
-            Workload::ApiCalls => "api-calls",
-            Workload::Events => "events",
-            Workload::Hostile => "hostile",
-            Workload::Configuration => "configuration",
-        };
+        let workload = self.workload.name();
         let faults = self.request.faults.join(",");
         let minutes = self.request.minutes;
         let seed = self.seed;
@@ -353,7 +360,7 @@ fn random_step(wanted: &[Step], rng: &mut SplitMix64) -> Option<Step> {
 }
 
 /// The checkers that every run requires.
-const CHECKERS: [&str; 10] = [
+const CHECKERS: [&str; 9] = [
     "effect",
     "harm",
     "protocol",
@@ -363,7 +370,6 @@ const CHECKERS: [&str; 10] = [
     "fencing",
     "tolerance",
     "converge",
-    "resources",
 ];
 
 /// Returns the commit of the working copy, or `unknown`.

@@ -22,7 +22,7 @@ use crate::fact::{
     Aborted, AnsweredFact, BilledFact, Converged, Effect, Heal, Inject, RestoreFact, Run,
 };
 use crate::history::{History, OpType, Recorder};
-use crate::workload::{Calls, Ingress, Kind, watch_health};
+use crate::workload::{Calls, Ingress, Kind, compare_replicas, watch_health};
 use crate::world::{NODES, Network, World};
 
 /// How long traffic runs before a backup, and between the backup and the loss of the disks.
@@ -52,7 +52,7 @@ pub async fn run_restore(
     let mut billing = JoinSet::new();
     billing.spawn(bill(world.admins(), recorder.clone(), last));
     let mut traffic = JoinSet::new();
-    traffic.spawn(background(Arc::clone(&calls), addresses.clone(), RATE, rng.fork()));
+    traffic.spawn(background(Arc::clone(&calls), addresses.clone(), RATE, false, rng.fork()));
     let key = key_file(world.cluster.dir())?;
     let mut probes = watch_health(&world);
     for number in 1..=restores {
@@ -79,6 +79,8 @@ pub async fn run_restore(
             return Ok(recorder.history());
         }
         let restored = recorder.nanos(Instant::now());
+        // Calls are served by now, and the billing system must wait for these CDRs.
+        operator(&world.cluster, &["snapshot", "load-cdrs"], &file, &key, None)?;
         recorder.end(OPERATOR, OpType::Ok, "restore", &number, None);
         recorder.fact("nemesis", "healed", &Heal { id: number });
         recorder.fact("nemesis", "restore", &RestoreFact { saving, restored });
@@ -97,6 +99,7 @@ pub async fn run_restore(
     tokio::time::timeout(END_LIMIT, billing.join_next())
         .await
         .context("the billing system did not finish in time")?;
+    compare_replicas(&world).await;
     record_ledgers(&world, &recorder);
     world.cluster.set_quiet(true);
     Ok(recorder.history())
@@ -120,12 +123,12 @@ fn fact(restores: u64, seed: u64, world: &str) -> Run {
         world: world.into(),
         transport: "udp".into(),
         nodes: NODES,
-        checkers: vec!["restored".into(), "tolerance".into()],
+        checkers: vec!["restored".into(), "tolerance".into(), "converge".into()],
         ..Run::default()
     }
 }
 
-fn key_file(dir: &Path) -> anyhow::Result<PathBuf> {
+pub(super) fn key_file(dir: &Path) -> anyhow::Result<PathBuf> {
     use std::io::Write as _;
     use std::os::unix::fs::OpenOptionsExt as _;
     let path = dir.join("backup.key");

@@ -9,6 +9,7 @@ mod server;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -59,6 +60,8 @@ const INBOUND: &str = "77";
 pub struct ApiCalls {
     client: Arc<Client>,
     server: Arc<Server>,
+    /// The interval between two calls.
+    apart: Duration,
     /// The id of the last event that the listener has received, if there is one.
     streamed: Option<watch::Receiver<String>>,
     _tasks: JoinSet<()>,
@@ -72,6 +75,8 @@ struct Client {
     /// The address of the [`Server`].
     at: SocketAddr,
     has_events: bool,
+    /// The number of calls so far. It is part of their idempotency keys, so it never starts again.
+    placed: AtomicU64,
 }
 
 impl ApiCalls {
@@ -80,13 +85,14 @@ impl ApiCalls {
     /// # Errors
     /// Fails if the server cannot listen, or the cluster rejects the configuration or the stream.
     pub async fn start(world: &World, seed: u64, has_events: bool) -> anyhow::Result<Self> {
-        let at = SocketAddr::new(world.cluster.site().callee().ip(), 8080);
+        // The S3 server of the sinks workload takes port 8080.
+        let at = SocketAddr::new(world.cluster.site().callee().ip(), 8084);
         let admins = world.admins();
         let recorder = world.recorder.clone();
         let server = Server::new(recorder.clone(), seed);
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&server).serve(TcpListener::bind(at).await?));
-        configure(&world.cluster.admin(1), at, has_events).await?;
+        world.configure_applications(&config(at, has_events)).await?;
         let answers = |hang_up| CalleeScript {
             hang_up,
             in_dialog: Some(InDialog::ACCEPTS),
@@ -108,8 +114,16 @@ impl ApiCalls {
             opened.context("no node has opened the event stream")??;
             streamed = Some(seen);
         }
-        let client = Client { admins, agents: Arc::clone(&world.agents), recorder, at, has_events };
-        Ok(Self { client: Arc::new(client), server, streamed, _tasks: tasks })
+        let agents = Arc::clone(&world.agents);
+        let client = Client { admins, agents, recorder, at, has_events, placed: 0.into() };
+        Ok(Self { client: Arc::new(client), server, apart: APART, streamed, _tasks: tasks })
+    }
+
+    /// Makes the workload a small part of a much higher load. It places a tenth of its calls, and its
+    /// receiver does not fail, because the retries of all calls' events would fall behind.
+    pub fn share_cluster(&mut self) {
+        self.apart = APART * 10;
+        self.server.heal();
     }
 
     /// Returns a task that places calls until it is dropped. Inbound calls go to `sip`.
@@ -119,13 +133,15 @@ impl ApiCalls {
         mut rng: SplitMix64,
     ) -> impl Future<Output = ()> + use<> {
         let client = Arc::clone(&self.client);
+        let apart = self.apart;
         async move {
             let mut calls = JoinSet::new();
-            let mut ticks = tokio::time::interval(APART);
-            for sequence in 0_u64.. {
+            let mut ticks = tokio::time::interval(apart);
+            loop {
                 ticks.tick().await;
+                let sequence = client.placed.fetch_add(1, Ordering::Relaxed);
                 calls.spawn(Arc::clone(&client).call(sequence, rng.fork()));
-                if let Some(via) = sip.choose(&mut rng).filter(|_| sequence % 5 == 0) {
+                if let Some(via) = sip.choose(&mut rng).filter(|_| sequence.is_multiple_of(5)) {
                     client.call_in(sequence / 5, via.address).await;
                 }
             }
@@ -152,15 +168,10 @@ impl ApiCalls {
     }
 }
 
-async fn configure(admin: &Admin, at: SocketAddr, has_events: bool) -> anyhow::Result<()> {
-    let config = admin.fetch(api::get_config()).await?.text;
-    let ip = at.ip();
+fn config(at: SocketAddr, has_events: bool) -> String {
     // The trunk only gives the tenant a caller ID.
     let mut text = format!(
-        r#"{config}
-[call_api]
-allow_networks = ["{ip}/32"]
-
+        r#"
 [[trunk]]
 name = "pbx"
 tenant = "caller"
@@ -185,8 +196,7 @@ application = "moody"
              events = [\"call.*\"]\n"
         );
     }
-    admin.set_config(&text, None).await?;
-    Ok(())
+    text
 }
 
 /// Returns the party that the application dials for a call to `number`.

@@ -25,11 +25,16 @@ pub const PREPAID: &str = "caller";
 const PREFIXES: [&str; 2] = ["103", "104"];
 /// All other numbers are free, so the calls that the faults target go on without money.
 const DECK: &str = "prefix,rate,connect fee,duration,increment\n\
-                    1,0,0,1,1\n103,0.60,0,1,1\n104,0.2971,0.0013,3,2\n";
+                    1,0,0,1,1\n7,0,0,1,1\n103,0.60,0,1,1\n104,0.2971,0.0013,3,2\n";
 /// The most that one increment of that deck costs.
 const INCREMENT: &str = "0.01";
 /// The first process number of the top-ups. Lower numbers belong to calls.
 pub(super) const TOP_UPS_FROM: u64 = 900_000_000;
+
+/// Returns the first process number of a round's top-ups, which is part of their idempotency keys.
+const fn first_top_up(round: u64) -> u64 {
+    TOP_UPS_FROM + round * 10_000
+}
 
 /// Gives the caller's tenant the sell deck and makes it prepaid.
 ///
@@ -83,8 +88,8 @@ pub async fn spend(agents: Arc<Agents>, to: Vec<Ingress>, mut rng: SplitMix64) {
 }
 
 /// Pays in about half of what the calls would spend, until dropped.
-pub async fn pay(admins: Vec<(u64, Admin)>, recorder: Recorder, mut rng: SplitMix64) {
-    for process in TOP_UPS_FROM.. {
+pub async fn pay(admins: Vec<(u64, Admin)>, recorder: Recorder, round: u64, mut rng: SplitMix64) {
+    for process in first_top_up(round).. {
         // Between 0.1 and 0.5, with all twelve decimal places.
         let amount = Money(rng.random_range(100_000_000_000_u64..500_000_000_000).into());
         top_up(&admins, &recorder, PREPAID, process, amount, &mut rng).await;
@@ -138,10 +143,14 @@ pub async fn final_balances(world: &World, tenant: &str) -> anyhow::Result<()> {
         world.recorder.fact("probe", "final-balance", &balance);
     }
     let admin = world.cluster.admin(1);
+    let is_earlier = |key: &str| {
+        let process = key.strip_prefix("payment-").and_then(|process| process.parse::<u64>().ok());
+        process.is_some_and(|process| process < first_top_up(world.round))
+    };
     let mut query = PagingQuery::default();
     loop {
         let page = admin.fetch(api::list_top_ups(tenant, &query)).await?;
-        for top_up in page.items {
+        for top_up in page.items.into_iter().filter(|top_up| !is_earlier(&top_up.key)) {
             let fact = TopUpFact { key: top_up.key, amount: top_up.amount.to_string() };
             world.recorder.fact("probe", "ledger", &fact);
         }

@@ -166,9 +166,10 @@ impl Kind {
         ..Self::new("phone", PHONE_PREFIX, || answer_movable(300))
     };
 
+    /// A call like [`Self::SHORT`] from the caller on TCP.
+    pub const SHORT_TCP: Self = Self { phase: "tcp", parties: Parties::TcpCaller, ..Self::SHORT };
     /// Opens a connection.
-    const CONNECT: Self =
-        Self { phase: "tcp", parties: Parties::TcpCaller, hang_up: When::AT_ONCE, ..Self::SHORT };
+    const CONNECT: Self = Self { hang_up: When::AT_ONCE, ..Self::SHORT_TCP };
 
     /// Between sites: stays active until after its site is lost.
     pub const SITE_ESTABLISHED: Self = Self::movable("established", "30", || answer_movable(10));

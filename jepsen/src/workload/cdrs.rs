@@ -9,18 +9,18 @@ use holdline_cluster_tests::cluster::Admin;
 use crate::fact::CdrPageFact;
 use crate::history::Recorder;
 
-/// Polling interval when there are no new CDRs.
+/// Polling interval when a page is not full.
 const PAUSE: Duration = Duration::from_millis(400);
 /// CDRs per page.
 const PAGE: usize = 50;
 
-/// Reads CDRs until `last` is true and no node has any more.
+/// Reads the CDRs that follow `cursor` until `last` is true and no node has any more.
 pub async fn consume(
     admins: Vec<(u64, Admin)>,
     recorder: Recorder,
+    mut cursor: Option<String>,
     last: tokio::sync::watch::Receiver<bool>,
 ) {
-    let mut cursor: Option<String> = None;
     let mut empty_since_last = 0;
     for (node, admin) in admins.iter().cycle() {
         let no_more = *last.borrow();
@@ -32,6 +32,9 @@ pub async fn consume(
                 let page = CdrPageFact { node: *node, after: cursor.take(), ids: ids.clone() };
                 recorder.fact("consumer", "cdr-page", &page);
                 cursor = Some(newest.clone());
+            }
+            // At a high rate no page is empty, and reading without a pause would take a whole core.
+            if ids.len() == PAGE {
                 continue;
             }
         }

@@ -34,7 +34,8 @@ pub fn watch_health(world: &World) -> JoinSet<()> {
         let seen = Arc::clone(&seen);
         let admin = world.cluster.admin(node);
         let recorder = world.recorder.clone();
-        probes.spawn(HealthProbe { node, admin, process, seen, recorder }.watch());
+        let start = world.last_cdr.clone();
+        probes.spawn(HealthProbe { node, admin, process, seen, start, recorder }.watch());
     }
     probes
 }
@@ -54,6 +55,8 @@ struct HealthProbe {
     admin: Admin,
     process: ProcessWatch,
     seen: Arc<Mutex<Seen>>,
+    /// The CDRs up to this one are ignored, because they may be purged.
+    start: Option<String>,
     recorder: Recorder,
 }
 
@@ -122,7 +125,8 @@ impl HealthProbe {
     /// Returns the ids that the node lists from its own copy: none if it rejects the request, as it
     /// does at a gap, and `None` if it does not respond.
     async fn ids_after(&self, cursor: Option<&String>, limit: usize) -> Option<Vec<String>> {
-        let query = CdrsQuery { limit: Some(limit), cursor: cursor.cloned(), ..Default::default() };
+        let cursor = cursor.or(self.start.as_ref()).cloned();
+        let query = CdrsQuery { limit: Some(limit), cursor, ..Default::default() };
         match self.admin.fetch(api::list_cdrs(&query).stale()).await {
             Ok(page) => Some(page.items.into_iter().map(|cdr| cdr.id.to_string()).collect()),
             Err(error) => error.status().map(|_| Vec::new()),

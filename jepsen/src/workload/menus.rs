@@ -8,7 +8,6 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::routing::{get, post};
-use holdline_api as api;
 use holdline_cluster_tests::audio::sweep_file;
 use holdline_cluster_tests::ua::{CallerPlan, InDialog, Order, PlannedRequest, UaMethod, When};
 use serde_json::{Value, json};
@@ -21,7 +20,7 @@ use crate::history::Recorder;
 use crate::world::{Agents, World};
 
 /// The prefix that is routed to the application.
-const PREFIX: &str = "77";
+const PREFIX: &str = "78";
 /// The interval between two calls.
 const APART: Duration = Duration::from_secs(1);
 /// The 3 follows the 2 at once, so it tends to arrive between two `Gather`s.
@@ -60,7 +59,7 @@ impl Menus {
     /// Fails if the server cannot listen, or the cluster rejects the configuration.
     pub async fn start(world: &World) -> anyhow::Result<Self> {
         let ip = world.cluster.site().callee().ip();
-        let at = SocketAddr::new(ip, 8080);
+        let at = SocketAddr::new(ip, 8081);
         let listener = TcpListener::bind(at).await?;
         let router = axum::Router::new()
             .route("/menu", post(respond))
@@ -72,13 +71,8 @@ impl Menus {
                 eprintln!("jepsen: the application's server failed: {error}");
             }
         });
-        let admin = world.cluster.admin(1);
-        let config = admin.fetch(api::get_config()).await?.text;
         let text = format!(
-            r#"{config}
-[call_api]
-allow_networks = ["{ip}/32"]
-
+            r#"
 [[application]]
 name = "menu"
 tenant = "caller"
@@ -89,7 +83,7 @@ prefix = "{PREFIX}"
 application = "menu"
 "#
         );
-        admin.set_config(&text, None).await?;
+        world.configure_applications(&text).await?;
         let agents = Arc::clone(&world.agents);
         Ok(Self { agents, recorder: world.recorder.clone(), _server: server })
     }

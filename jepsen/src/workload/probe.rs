@@ -4,13 +4,15 @@ use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use holdline_api::{CallState, CdrView, ClusterHealthView};
-use holdline_cluster_tests::cluster::{Admin, Metrics};
+use holdline_api::{self as api, CallState, CdrView, ClusterHealthView};
+use holdline_cluster_tests::cluster::{Admin, Metrics, NodeProcess};
 use holdline_cluster_tests::ua::Agent;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::fact::{Acting, Disturbance, Final, Overloaded, Resources, SITES, Slots};
+use crate::fact::{
+    Acting, Disturbance, Final, Overloaded, Replicas, Resources, SITES, Slots, Usage,
+};
 use crate::history::Recorder;
 use crate::world::World;
 
@@ -21,6 +23,8 @@ const SLOTS_EVERY: u64 = 3;
 /// The timeout for reading the final state. No node is paused by then, and an unoptimized node on a
 /// busy host can take seconds to list its records.
 const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time limit for a replica check that compares every node.
+const COMPARE_LIMIT: Duration = Duration::from_secs(45);
 
 /// Samples one node.
 #[derive(Debug)]
@@ -115,25 +119,55 @@ impl Tally {
     }
 }
 
-/// Records the resource usage of each node.
-pub async fn resources(world: &mut World, when: &str) {
+/// Counts the descriptors of a process.
+fn descriptors(pid: u32) -> u64 {
     // RocksDB's table files come and go with flushes and compactions, and it bounds their number.
     let is_table = |fd: &fs::DirEntry| {
         fs::read_link(fd.path())
             .is_ok_and(|file| file.extension().is_some_and(|extension| extension == "sst"))
     };
+    let all = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    all.filter(|fd| !is_table(fd)).count() as u64
+}
+
+/// Samples each running node, together with its child processes.
+#[must_use]
+pub fn usage(world: &World) -> Vec<Usage> {
+    let status = |pid: u32, key: &str| {
+        let text = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+        let line = text.lines().find_map(|line| line.strip_prefix(key))?;
+        line.split_whitespace().next()?.parse::<u64>().ok()
+    };
+    let sample = |node: &NodeProcess| {
+        let pid = node.pid()?;
+        let pids = [vec![pid], node.children()].concat();
+        let total = |key: &str| pids.iter().filter_map(|pid| status(*pid, key)).sum::<u64>();
+        let files = fs::read_dir(node.data_dir.join("snapshots")).into_iter().flatten().flatten();
+        let snapshots = files
+            .map(|file| file.path())
+            .filter(|path| path.extension().is_some_and(|extension| extension == "snap"));
+        let newest = snapshots.max().and_then(|path| fs::metadata(path).ok());
+        Some(Usage {
+            node: node.id,
+            pid,
+            rss_kib: total("VmRSS:"),
+            fds: pids.iter().copied().map(descriptors).sum(),
+            threads: total("Threads:"),
+            snapshot_kib: newest.map_or(0, |file| file.len().div_ceil(1024)),
+        })
+    };
+    world.cluster.nodes().filter_map(sample).collect()
+}
+
+/// Records the resource usage of each node.
+pub async fn resources(world: &mut World, when: &str) {
     for (id, admin) in world.admins() {
         let Ok(node) = world.cluster.node(id) else { continue };
         let usage = node.usage();
-        let fds = node.pid().and_then(|pid| fs::read_dir(format!("/proc/{pid}/fd")).ok());
+        let fds = node.pid().map_or(0, descriptors);
         let calls = admin.calls().await.map_or(0, |calls| calls.len() as u64);
-        let fact = Resources {
-            node: id,
-            when: when.into(),
-            rss_kib: usage.rss_bytes / 1024,
-            fds: fds.map_or(0, |fds| fds.flatten().filter(|fd| !is_table(fd)).count() as u64),
-            calls,
-        };
+        let fact =
+            Resources { node: id, when: when.into(), rss_kib: usage.rss_bytes / 1024, fds, calls };
         world.recorder.fact("probe", "resources", &fact);
     }
 }
@@ -158,7 +192,8 @@ pub async fn final_states(world: &World, limit: Duration) -> anyhow::Result<()> 
         let mut finals = Vec::new();
         let mut records = Vec::new();
         for (count, (_, admin)) in counts.into_iter().zip(world.admins()) {
-            let (fact, cdrs) = read_state(count, &admin.with_timeout(FINAL_READ_TIMEOUT)).await?;
+            let admin = admin.with_timeout(FINAL_READ_TIMEOUT);
+            let (fact, cdrs) = read_state(count, &admin, world.last_cdr.as_deref()).await?;
             finals.push(fact);
             if records.is_empty() {
                 records = cdrs;
@@ -178,7 +213,48 @@ pub async fn final_states(world: &World, limit: Duration) -> anyhow::Result<()> 
             for cdr in records {
                 world.recorder.fact("cdrs", "cdr", &cdr);
             }
+            compare_replicas(world).await;
             return Ok(());
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// Has the cluster compare the digests of its replicas, and records the result. A check that leaves a
+/// node out is repeated.
+pub async fn compare_replicas(world: &World) {
+    let admin = world.cluster.admin(1).with_timeout(FINAL_READ_TIMEOUT);
+    let mut fact = Replicas { agreed: false, detail: "no check finished".to_owned() };
+    let checks = async {
+        loop {
+            match check_replicas(&admin).await {
+                Ok((result, is_final)) => {
+                    fact = result;
+                    if is_final {
+                        return;
+                    }
+                }
+                Err(error) => fact.detail = format!("{error:#}"),
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    };
+    let _timed_out = tokio::time::timeout(COMPARE_LIMIT, checks).await;
+    world.recorder.fact("probe", "replicas", &fact);
+}
+
+/// Runs one check. Returns its result, and whether it found an agreement or a difference.
+async fn check_replicas(admin: &Admin) -> anyhow::Result<(Replicas, bool)> {
+    let index = admin.send(api::start_replica_check()).await?.read()?.index;
+    loop {
+        let health = admin.health().await?;
+        if let Some(view) = health.replicas.filter(|view| view.checked_index >= Some(index)) {
+            let agreed = view.agreed_index >= Some(index);
+            let causes =
+                health.reasons.into_iter().filter(|found| found.code == "replicas_diverged");
+            let lines: Vec<_> = causes.map(|found| found.detail).chain(view.summary()).collect();
+            let fact = Replicas { agreed, detail: lines.join("; ") };
+            return Ok((fact, agreed || !view.diverged.is_empty()));
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -216,10 +292,14 @@ fn are_comparable(counts: &[CallCount]) -> bool {
     indexes.clone().min() == indexes.max() && counts.iter().all(|count| count.health.calls == 0)
 }
 
-async fn read_state(count: CallCount, admin: &Admin) -> anyhow::Result<(Final, Vec<CdrView>)> {
+async fn read_state(
+    count: CallCount,
+    admin: &Admin,
+    after: Option<&str>,
+) -> anyhow::Result<(Final, Vec<CdrView>)> {
     let CallCount { node, records, health, .. } = count;
     let slots = admin.slots().await?;
-    let cdrs = admin.cdrs().await?;
+    let cdrs = admin.cdrs_after(after).await?;
     let mut digest = DefaultHasher::new();
     for cdr in &cdrs {
         serde_json::to_string(cdr)?.hash(&mut digest);

@@ -4,6 +4,7 @@
 //! In each round, one tenant's participants send its tone and the other's send silence, so that a leak
 //! arrives as a pure tone.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use holdline_cluster_tests::audio::{
 };
 use holdline_cluster_tests::cluster::{Admin, SIP_PORT};
 use holdline_cluster_tests::ua::UaMethod;
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -58,6 +60,8 @@ struct Tenant {
     phone: AudioPhone,
     /// A client for each node, with the tenant's token.
     api: Vec<Admin>,
+    /// The conferences and recordings that an earlier history has covered.
+    forgotten: Mutex<BTreeSet<String>>,
     recorder: Recorder,
 }
 
@@ -69,7 +73,7 @@ impl Recordings {
     pub async fn start(world: &World) -> anyhow::Result<Self> {
         let site = world.cluster.site();
         let ip = site.callee().ip();
-        let at = SocketAddr::new(ip, 8080);
+        let at = SocketAddr::new(ip, 8082);
         let listener = TcpListener::bind(at).await?;
         let respond = || async { ([("content-type", "text/xml")], DOCUMENT) };
         let router = axum::Router::new().route("/join", post(respond));
@@ -79,9 +83,7 @@ impl Recordings {
                 eprintln!("jepsen: the application's server failed: {error}");
             }
         });
-        let admin = world.cluster.admin(1);
-        let mut text = admin.fetch(api::get_config()).await?.text;
-        text += &format!("\n[call_api]\nallow_networks = [\"{ip}/32\"]\n");
+        let mut text = String::new();
         let phones = [106, 107].map(|host| site.address(host, SIP_PORT));
         for (index, name) in CONFERRING_TENANTS.into_iter().enumerate() {
             let keys = format!("tenant = \"{name}\"\nmedia = \"relay\"");
@@ -93,7 +95,7 @@ impl Recordings {
                  [[route]]\nprefix = \"7{index}\"\napplication = \"{name}\"\n"
             );
         }
-        admin.set_config(&text, None).await?;
+        world.configure_applications(&text).await?;
         let clock = AudioClock::start()?;
         let tenants = [
             Tenant::start(world, 0, AudioPhone::bind(&clock, phones[0])?).await?,
@@ -155,13 +157,32 @@ impl Recordings {
         }
         Ok(())
     }
+
+    /// Deletes the recordings, and leaves them and the conferences out of later histories.
+    ///
+    /// # Errors
+    /// Fails if a request does.
+    pub async fn forget(&self, admin: &Admin) -> anyhow::Result<()> {
+        for tenant in &self.tenants {
+            for item in tenant.list(0, true).await? {
+                if !item.is_conference && item.is_over {
+                    let path = format!("/v1/recordings/{}?yes=true", item.id);
+                    let response = admin.request("DELETE", &path).await?;
+                    anyhow::ensure!(response.status < 300, "DELETE {path}: {}", response.body);
+                }
+                tenant.forgotten.lock().insert(item.id);
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Tenant {
     async fn start(world: &World, index: usize, phone: AudioPhone) -> anyhow::Result<Arc<Self>> {
         let secret = create_token(&world.cluster.admin(1), CONFERRING_TENANTS[index]).await?;
         let api = world.admins().into_iter().map(|(_, admin)| admin.with_token(&secret)).collect();
-        Ok(Arc::new(Self { index, phone, api, recorder: world.recorder.clone() }))
+        let recorder = world.recorder.clone();
+        Ok(Arc::new(Self { index, phone, api, forgotten: Mutex::default(), recorder }))
     }
 
     fn name(&self) -> String {
@@ -277,7 +298,8 @@ impl Tenant {
             has_audio: recording.status == RecordingState::Completed,
             is_final,
         });
-        Ok(conferences.chain(recordings).collect())
+        let forgotten = self.forgotten.lock();
+        Ok(conferences.chain(recordings).filter(|item| !forgotten.contains(&item.id)).collect())
     }
 }
 

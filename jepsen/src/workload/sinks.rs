@@ -132,6 +132,16 @@ impl Stores {
         Ok(())
     }
 
+    /// Empties the destinations. The sinks must have caught up.
+    ///
+    /// # Errors
+    /// Fails if a store cannot be written.
+    pub fn forget(&self) -> anyhow::Result<()> {
+        self.hook.forget();
+        self.database.query("TRUNCATE holdline_cdrs, attempts")?;
+        ["jsonl", "csv"].into_iter().try_for_each(|format| self.s3.delete(format))
+    }
+
     /// Returns the ID of the newest CDR in a store.
     fn newest(&self, sink: &str) -> anyhow::Result<CdrId> {
         let last =

@@ -11,13 +11,14 @@ use super::lan::Lan;
 
 /// The numbers of a phone start with this prefix and the ID of its node.
 pub const PHONE_PREFIX: &str = "1092";
-const DOMAIN: &str = "users.test";
+/// The phones' domain.
+pub const DOMAIN: &str = "users.test";
 /// The phones' password. It is not a secret.
-const PASSWORD: &str = "correct horse battery";
+pub const PASSWORD: &str = "correct horse battery";
 /// The phones' address behind the NAT.
 const PRIVATE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 7, 2));
 /// The phones register only once, for the longest time that the nodes grant.
-const EXPIRES_S: u32 = 3600;
+const EXPIRES_S: u32 = 86_400;
 
 /// The user agents of both parties.
 #[derive(Debug)]
@@ -52,11 +53,12 @@ fn tcp_address(site: &Site) -> SocketAddr {
 }
 
 /// Returns the trunk of the caller on TCP, and the domain and routes of the phones.
-pub(super) fn config(site: &Site, nodes: u64) -> String {
+pub(super) fn config(site: &Site, nodes: u64, relays_tcp: bool) -> String {
     let address = tcp_address(site);
     let ip = address.ip();
     // The nodes relay the audio of a phone behind NAT by themselves. On loopback there is no NAT.
     let media = if ip.is_loopback() { "relay" } else { "auto" };
+    let tcp_media = if relays_tcp { "media = \"relay\"\n" } else { "" };
     let route =
         |id| format!("[[route]]\nprefix = \"{PHONE_PREFIX}{id}\"\nuser = \"phone{id}@{DOMAIN}\"\n");
     let routes: String = (1..=nodes).map(route).collect();
@@ -75,7 +77,7 @@ address = "{address}"
 sources = ["{ip}"]
 inbound.caller_ids = ["*"]
 transport = "tcp"
-
+{tcp_media}
 [[domain]]
 name = "{DOMAIN}"
 media = "{media}"

@@ -10,7 +10,7 @@ mod nodes;
 mod queue;
 mod tools;
 
-pub use agents::{Agents, PHONE_PREFIX};
+pub use agents::{Agents, DOMAIN, PASSWORD, PHONE_PREFIX};
 pub use cgroup::CpuQuota;
 pub use command::{CommandError, has, run};
 pub use disk::Disk;

@@ -34,6 +34,8 @@ pub enum Needs {
     FixedAddresses,
     /// A caller on TCP, and registered phones.
     MoreAgents,
+    /// Settings for hours at a high rate. Caches and traces reach their limits within minutes.
+    LongRun,
 }
 
 /// The path of libfaketime on Debian.
@@ -108,6 +110,7 @@ impl Needs {
             | Self::SeparateNetworks
             | Self::Relay
             | Self::FixedAddresses
+            | Self::LongRun
             | Self::MoreAgents => Ok(()),
             Self::CpuQuota => super::cgroup::CpuQuota::available(),
             Self::Queue => executable("iptables", "iptables"),

@@ -44,6 +44,28 @@ pub const SHORT_CALLS_MS: u64 = 3000;
 /// The offset between two hosts' monotonic clocks, in seconds.
 const CLOCK_OFFSET_S: u64 = 100_000;
 
+/// The node settings under [`Needs::LongRun`].
+const LONG_RUN_STORAGE: [(&str, u64); 5] = [
+    ("reject_percent", 100),
+    ("reserve_bytes", 0),
+    ("trace_bytes", 4 << 20),
+    ("rocksdb.block_cache_bytes", 8 << 20),
+    ("rocksdb.write_buffer_bytes", 32 << 20),
+];
+/// Relayed calls may be silent, the lasting calls have interim records, and the phones stay registered.
+/// The retention is set from the start, because a shorter one would take effect only after a day.
+const LONG_RUN_CONFIG: &str = "
+[retention]
+cdrs = '900s'
+
+[sip]
+media_timeout_s = 0
+interim_interval_ms = 5000
+
+[registrar]
+max_expires_s = 86400
+";
+
 /// A cluster, its user agents, and the means to inject faults.
 #[derive(Debug)]
 pub struct World {
@@ -56,6 +78,10 @@ pub struct World {
     disks: BTreeMap<u64, Disk>,
     /// Each node's fake clocks, if a fault needs them.
     pub clocks: BTreeMap<u64, FakeClocks>,
+    /// The number of rounds of a soak that have been checked.
+    pub round: u64,
+    /// The ID of the last CDR of those rounds. The observers read only later ones.
+    pub last_cdr: Option<String>,
     // Declared last, so that the namespaces are dropped after the processes.
     network: Network,
 }
@@ -125,7 +151,17 @@ impl World {
         let agents = Arc::new(agents);
         let disks = BTreeMap::new();
         let clocks = BTreeMap::new();
-        let mut world = Self { cluster, agents, recorder, tools, disks, clocks, network };
+        let mut world = Self {
+            cluster,
+            agents,
+            recorder,
+            tools,
+            disks,
+            clocks,
+            round: 0,
+            last_cdr: None,
+            network,
+        };
         for id in world.ids() {
             world.prepare_node(id, needs).with_context(|| format!("preparing node {id}"))?;
         }
@@ -197,6 +233,21 @@ impl World {
             std::fs::remove_dir(data_dir.join("lost+found"))?;
             self.disks.insert(id, disk);
         }
+        Ok(())
+    }
+
+    /// Appends tables to the cluster configuration, and allows applications at the callee's address.
+    ///
+    /// # Errors
+    /// Fails if the cluster rejects the configuration.
+    pub async fn configure_applications(&self, tables: &str) -> anyhow::Result<()> {
+        let admin = self.cluster.admin(1);
+        let mut text = admin.fetch(holdline_api::get_config()).await?.text;
+        if !text.contains("[call_api]") {
+            let ip = self.cluster.site().callee().ip();
+            text += &format!("\n[call_api]\nallow_networks = [\"{ip}/32\"]\n");
+        }
+        admin.set_config(&format!("{text}\n{tables}"), None).await?;
         Ok(())
     }
 
@@ -475,7 +526,10 @@ impl World {
 fn options(site: &Site, needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
     let has_more_agents = needs.contains(&Needs::MoreAgents);
     let short = needs.contains(&Needs::ShortCalls);
-    let raft: &[(&str, u64)] = if needs.contains(&Needs::SlowBackfill) {
+    let is_long = needs.contains(&Needs::LongRun);
+    let raft: &[(&str, u64)] = if is_long {
+        &[("snapshot_threshold", 20_000), ("trailing_logs", 5_000)]
+    } else if needs.contains(&Needs::SlowBackfill) {
         &[("snapshot_threshold", 60), ("trailing_logs", 20), ("cdr_fetch_bytes_per_s", 5_000)]
     } else if needs.contains(&Needs::CpuQuota) {
         // Their cost grows with the calls, and would take a large part of a quota.
@@ -483,14 +537,19 @@ fn options(site: &Site, needs: &[Needs], caller_over: SipTransport) -> ClusterOp
     } else {
         &[("snapshot_threshold", 400), ("trailing_logs", 50)]
     };
+    let owned = |(key, value): &(&str, u64)| ((*key).to_owned(), *value);
+    let mut more =
+        if has_more_agents { agents::config(site, NODES, is_long) } else { String::new() };
+    more.extend(is_long.then_some(LONG_RUN_CONFIG));
     ClusterOptions {
-        raft: raft.iter().map(|(key, value)| ((*key).to_owned(), *value)).collect(),
+        raft: raft.iter().map(owned).collect(),
+        storage: LONG_RUN_STORAGE.iter().filter(|_| is_long).map(owned).collect(),
         caller_over,
         relays_media: needs.contains(&Needs::Relay),
         max_call_duration_ms: short.then_some(SHORT_CALLS_MS),
         address_scope: needs.contains(&Needs::FixedAddresses).then_some("node"),
         tcp: has_more_agents && caller_over == SipTransport::Udp,
-        more: if has_more_agents { agents::config(site, NODES) } else { String::new() },
+        more,
         ..ClusterOptions::default()
     }
 }

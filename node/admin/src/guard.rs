@@ -84,6 +84,7 @@ pub(super) fn import_limit(request: &Request) -> Option<usize> {
     let path = request.uri().path();
     match request.method().as_str() {
         "PUT" if is_deck(path) => Some(holdline_deck::MAX_FILE_BYTES),
+        "PUT" if path == holdline_api::load_cdrs::PATH => Some(holdline_api::MAX_CDR_UPLOAD_BYTES),
         "PATCH" if path == "/v1/numbers" => Some(holdline_routing::numbers::MAX_FILE_BYTES),
         "PATCH" if path == holdline_api::import_tenants::PATH => {
             Some(holdline_api::MAX_TENANT_FILE_BYTES)

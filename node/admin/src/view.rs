@@ -231,7 +231,10 @@ impl View {
         if self.is_other(Some(of.tenant)) || !self.shows_caller(&shown.call.trunk_in, of.decision) {
             shown.caller = LegView::default();
         }
-        shown.script.take_if(|_| self.is_other(of.program));
+        if self.is_other(of.program) {
+            shown.script = None;
+            shown.streams.clear();
+        }
         self.summary(&mut shown.call, of, cdrs);
         if let Some((end, ending)) = shown.end.as_mut().zip(ending) {
             let cause = self.cause(&ending.cause);

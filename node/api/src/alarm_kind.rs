@@ -62,6 +62,12 @@ alarm_kinds! {
             always true with one or two voters, except for a node that has always been alone."
         => "Restart or replace the failed member, or add members. Do not restart any other node \
             meanwhile.";
+    ReplicasDiverged "replicas_diverged" Critical, blocks_restart = true:
+        "A node's replicated state differs from that of the others at the same log index, because of \
+            a bug or faulty hardware. The alarm names the node and the tables. It clears when a later \
+            check finds that the node agrees with a majority, or when the node is removed."
+        => "Stop the node, keep a copy of its data directory, and rebuild it. See [If replicas have \
+            diverged](../how-to/replace-a-node.md#if-replicas-have-diverged).";
     CdrsLost "cdrs_lost" Critical, blocks_restart = true:
         "No member has a copy of a range of CDRs. Calls, and all other CDRs, are not affected."
         => "Recover the CDRs from a backup or from your billing system. Then run `holdline cdr \
@@ -139,8 +145,9 @@ alarm_kinds! {
         => "Replace the certificate file. The node reloads it without a restart.";
     DiskFull "disk_full" Critical, blocks_restart = true:
         "Disk usage has reached `storage.reject_percent`, so the node admits no new calls."
-        => "Free disk space now, for example with `holdline cdr purge`. A node stops when its \
-            disk is completely full.";
+        => "Enlarge the disk, or run `holdline cdr purge --before DATE`, which frees space at once. \
+            It keeps the CDRs that a sink or consumer has not read, unless you add `--force`. A node \
+            stops when its disk is completely full.";
     Overload "overload" Critical, blocks_restart = true:
         "A node is overloaded and limits the rate of new calls. Calls above the limit get 503."
         => "Run `holdline protection` to see what is slow and `holdline top tenants` to see \
@@ -166,6 +173,11 @@ alarm_kinds! {
             rebuilt. This lowers the failure tolerance."
         => "Do not rebuild or remove another node until the CDRs are copied. `holdline status` \
             shows the remaining range.";
+    CdrsAwaited "cdrs_awaited" Warning, blocks_restart = false:
+        "The cluster was restored, and the CDRs from before the restore are not on most members \
+            yet. Calls are not affected. Sinks, consumers and searches that need those CDRs wait."
+        => "Run `holdline snapshot load-cdrs` with the last full backup and all later ones. If the \
+            CDRs are not wanted, run `holdline cdr accept-loss`.";
     Anomaly "anomaly" Warning, blocks_restart = false:
         "The ASR, NER, PDD or MOS of a trunk or destination is much worse than its baseline."
         => "Run `holdline stats compare`. Route around the trunk, or contact the carrier.";
@@ -184,6 +196,12 @@ alarm_kinds! {
     RecordingQuotaReached "recording_quota_reached" Warning, blocks_restart = false:
         "The recordings of a tenant have reached its `quota_gb`, so no further recording is stored."
         => "Delete recordings, shorten the tenant's `retention_days`, or raise its `quota_gb`.";
+    RecordingCatalogFull "recording_catalog_full" Warning, blocks_restart = false:
+        "The cluster holds more than three quarters of the recordings that it can. Near the limit, it \
+            stores no further recording and rejects calls that must be recorded, first for the tenants \
+            that have the most."
+        => "Shorten `recording.retention_days`, or download and delete recordings. To keep more, send \
+            them to a SIPREC recorder with a short `retention_days`.";
     RecordingDeletionFailing "recording_deletion_failing" Warning, blocks_restart = false:
         "The audio of deleted recordings could not be removed from a node or the bucket for 15 minutes. \
             Its keys are destroyed, but it still takes up space."
@@ -218,7 +236,8 @@ alarm_kinds! {
         => "Restore the certificate and key files.";
     DiskSpaceLow "disk_space_low" Warning, blocks_restart = false:
         "Disk usage has reached `storage.warn_percent`."
-        => "Free disk space, for example with `holdline cdr purge`, and check the CDR retention.";
+        => "Enlarge the disk, or shorten the CDR retention. `holdline cdr purge --before DATE` \
+            frees space at once.";
     SnapshotPostponed "snapshot_postponed" Warning, blocks_restart = true:
         "A node lacks the disk space for a snapshot, so its Raft log keeps growing."
         => "Free at least the amount of disk space that the alarm states.";

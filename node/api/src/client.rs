@@ -1,7 +1,7 @@
 //! A blocking HTTP client that fails over between nodes.
 
 use std::fmt;
-use std::io::BufReader;
+use std::io::{BufReader, Read};
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::thread;
@@ -11,7 +11,7 @@ use axum::body::Bytes;
 use axum::http::{self, HeaderMap, Method, StatusCode};
 use serde::de::DeserializeOwned;
 use ureq::tls::TlsConfig;
-use ureq::{Agent, AsSendBody, Body, BodyReader};
+use ureq::{Agent, AsSendBody, Body, BodyReader, SendBody};
 
 use crate::endpoint::{Raw, Request, WIDE_CHANGE_TIMEOUT, may_affect_all_tenants};
 use crate::problem::Problem;
@@ -161,6 +161,28 @@ impl Client {
         })
     }
 
+    /// Sends a request whose binary body is read from `body`, and parses the response. It tries only
+    /// the first URL, because the body cannot be read twice.
+    pub fn upload<T: DeserializeOwned>(
+        &self,
+        request: Request<T>,
+        body: &mut dyn Read,
+    ) -> Result<T, ClientError> {
+        let url = self.urls.first().map_or("", String::as_str);
+        let send = || -> Result<Response<T>, ureq::Error> {
+            let request = request.into_http()?;
+            let head = self.head(url, &request).header("content-type", "application/octet-stream");
+            let request =
+                head.header("expect", "100-continue").body(SendBody::from_reader(body))?;
+            Response::receive(url, self.run(request)?)
+        };
+        match send() {
+            Ok(response) if response.status.is_success() => response.read(),
+            Ok(response) => Err(response.into_error()),
+            Err(error) => Err(ClientError::Unreachable { tried: vec![format!("{url}: {error}")] }),
+        }
+    }
+
     /// Sends a request to all nodes in parallel, and returns each URL with its result.
     pub fn send_to_all<T: Clone>(
         &self,
@@ -218,11 +240,7 @@ impl Client {
         Err(unavailable.map_or(ClientError::Unreachable { tried }, Response::into_error))
     }
 
-    fn open(
-        &self,
-        url: &str,
-        request: &http::Request<Bytes>,
-    ) -> Result<http::Response<Body>, ureq::Error> {
+    fn head(&self, url: &str, request: &http::Request<Bytes>) -> http::request::Builder {
         let uri = format!("{url}{}", request.uri());
         let mut head = http::Request::builder().method(request.method()).uri(uri);
         for (name, value) in request.headers() {
@@ -232,6 +250,15 @@ impl Client {
         for (name, value) in self.headers.iter().chain(&token) {
             head = head.header(*name, value);
         }
+        head
+    }
+
+    fn open(
+        &self,
+        url: &str,
+        request: &http::Request<Bytes>,
+    ) -> Result<http::Response<Body>, ureq::Error> {
+        let mut head = self.head(url, request);
         if request.body().len() > LARGE_BODY_BYTES {
             // Lets the node reject the request before the body is sent.
             head = head.header("expect", "100-continue");

@@ -278,3 +278,22 @@ fn bare(uri: &str) -> String {
 fn is_same_party(one: &str, other: &str) -> bool {
     Routing::number(one) == Routing::number(other)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fuzzed_diversions_cause_no_panic() {
+        let samples = [
+            "\"A\" <sip:+4930555100@h;user=phone>;reason=user-busy;counter=2;privacy=full",
+            "<sip:1@h?Reason=SIP%3Bcause%3D486&Privacy=history>;index=1\n<sip:2@h;cause=486>;index=1.1;mp=1",
+        ];
+        holdline_fuzz::text(&samples, 2_000, |text| {
+            let values: Vec<String> = text.lines().map(str::to_owned).collect();
+            let hops = [of_diversion(&values), of_history(&values)].concat();
+            hops.iter().for_each(|hop| _ = (hop.value(), hop.is_in(&hops)));
+            !hops.is_empty()
+        });
+    }
+}

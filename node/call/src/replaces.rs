@@ -310,4 +310,12 @@ mod tests {
             assert_eq!(DialogName::of_replaces(bad), None, "{bad}");
         }
     }
+
+    #[test]
+    fn fuzzed_dialog_names_cause_no_panic() {
+        let replaces = format!("a@h;to-tag={OURS};from-tag=b;early-only");
+        holdline_fuzz::text(&[replaces], 2_000, |value| {
+            DialogName::of_replaces(value).map(|name| name.call()).is_some()
+        });
+    }
 }

@@ -199,7 +199,7 @@ pub(crate) const EXIT_CODES: [(u8, &str); 8] = [
         UNHEALTHY,
         "`status` is red, or `doctor`, `selftest`, `stats compare` or a rollout found a problem",
     ),
-    (CDRS_MISSING, "CDRs after the cursor were purged or lost, or a summary is incomplete"),
+    (CDRS_MISSING, "CDRs were purged, lost or not loaded, or a summary is incomplete"),
     (WAIT_TIMEOUT, "`--wait` timed out"),
 ];
 

@@ -1,9 +1,11 @@
-//! Polling: `--watch` repeats a command, and `--wait` blocks until a condition holds.
+//! Polling: `--watch` repeats a command, `--wait` blocks until a condition holds, and `--follow`
+//! outlasts an outage.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::{ArgMatches, Args as ClapArgs};
+use holdline_api::ClientError;
 
 use crate::error::{CliError, READ_ONLY};
 use crate::human::seconds;
@@ -83,12 +85,39 @@ pub(crate) fn watch(
     Ok(ExitCode::SUCCESS)
 }
 
+/// Runs `attempt`. A command that `is_following` repeats it for as long as the cluster is
+/// unavailable, and reports that once.
+pub(crate) fn retrying<T>(
+    is_following: bool,
+    output: &mut Console,
+    mut attempt: impl FnMut(&mut Console) -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    let mut is_reported = false;
+    loop {
+        match attempt(output) {
+            Err(CliError::Client(error)) if is_following && is_outage(&error) => {
+                if !std::mem::replace(&mut is_reported, true) {
+                    output.note(&format!("waiting for the cluster: {error}"));
+                }
+                pause(RETRY_INTERVAL);
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// A proxy in front of nodes that are down responds with something other than a problem document.
+fn is_outage(error: &ClientError) -> bool {
+    error.status().is_none_or(|status| status >= 429)
+}
+
 #[expect(clippy::disallowed_methods, reason = "CLI commands are synchronous")]
 pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);
 }
 
 const POLL: Duration = Duration::from_millis(250);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A wait is explained after 2 s, and then every 30 s. These are numbers of polls.
 pub(crate) const NOTE_AFTER: u32 = 8;

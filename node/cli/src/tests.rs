@@ -375,9 +375,9 @@ fn destructive_actions_need_confirmation_with_and_without_a_terminal() {
         }
     }
     assert_eq!((cluster.config().0, cluster.raft.status().members.len()), (1, 3));
-    let first = ["cdr", "purge", "--before", "2026-11-23T00:01:30Z", "--yes"];
+    let first = ["cdr", "purge", "--before", "2026-11-23T00:01:30Z", "--yes", "--no-wait"];
     assert_eq!(with_input(&first, "").out, "1 CDR purged\n");
-    assert!(with_input(&purge, "y\n").out.ends_with("2 CDRs purged\n"));
+    assert!(with_input(&purge, "y\n").out.contains("2 CDRs purged\n"));
     let removed = with_input(&["route", "remove", "any"], "y\n").out;
     assert!(removed.contains("confirmed: removes 1 of 1 route: \"any\"\nversion 2 "), "{removed}");
 }
@@ -436,7 +436,9 @@ fn retention_and_purge_commands_print_their_results() {
     let text = shown(&cluster, &["cdr", "retention", "show"]);
     assert!(text.contains("\npending    1d12h from"), "{text}");
     let purge = ["cdr", "purge", "--before", "2026-11-24T00:00:00Z", "--force", "--yes"];
-    assert_eq!(shown(&cluster, &purge), "3 CDRs purged\n");
+    let text = shown(&cluster, &purge);
+    assert!(text.starts_with("3 CDRs purged\n"), "{text}");
+    assert!(text.ends_with("node 1 has freed the disk space\n"), "{text}");
     for wrong in ["90", "30s", "0m", "d", "soon"] {
         let arguments = ["cdr", "retention", "set", wrong, "--yes", "--url", &cluster.url];
         let (_, error) = holdline(&arguments).error();

@@ -16,6 +16,7 @@ use tokio::sync::{Mutex, watch};
 use crate::access::AccessStore;
 use crate::audit_trail::AuditTrail;
 use crate::calls::Calls;
+use crate::cdr_purge::CdrPurger;
 use crate::configuration::Configuration;
 use crate::decks::Decks;
 use crate::diagnostics::Diagnostics;
@@ -57,6 +58,7 @@ pub struct Control {
     pub membership: Membership,
     pub calls: Arc<Calls>,
     pub peers: Peers,
+    pub purger: Arc<CdrPurger>,
     pub diagnostics: Arc<Diagnostics>,
     pub access: AccessStore,
     pub audit: Arc<AuditTrail>,

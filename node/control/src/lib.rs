@@ -9,6 +9,7 @@
 //! | [`AccessStore`] | API tokens and idempotency keys |
 //! | [`AuditTrail`] | spools and commits audit events |
 //! | [`Calls`] | places calls and gives them orders, through their owners |
+//! | [`CdrPurger`] | purges CDRs, and frees their disk space |
 //! | [`ClusterMonitor`], [`NodeMonitor`], [`Listeners`] | read the status of the cluster and of this node |
 //! | [`Configuration`] | plans, validates and commits configuration changes |
 //! | [`Decks`] | imports and stages rate decks |
@@ -46,6 +47,7 @@ pub mod active_config;
 pub mod alarms;
 mod audit_trail;
 mod calls;
+mod cdr_purge;
 mod components;
 mod configuration;
 mod decks;
@@ -81,6 +83,7 @@ mod trunks;
 pub use access::AccessStore;
 pub use audit_trail::AuditTrail;
 pub use calls::Calls;
+pub use cdr_purge::{CdrPurger, PurgeBy};
 pub use components::Control;
 pub use configuration::Configuration;
 pub use decks::{ActiveDeck, ActiveDecks, DeckUpload, Decks, ImportedRates};
@@ -90,7 +93,6 @@ pub use error::ClusterApiError;
 pub use health_monitor::HealthMonitor;
 pub use join_tokens::{JoinTokens, KeyGrant, KeyRequest, is_join_token};
 pub use key_rotation::KeyRotation;
-pub use leader::cdrs::purge_cdrs;
 pub use membership::Membership;
 pub use monitor::{ClusterMonitor, Listeners, LoadHistory, NodeMonitor};
 pub use peers::Peers;

@@ -1,6 +1,6 @@
-//! Founds the cluster, changes its members, and drains them.
+//! Founds the cluster, changes its members, drains them, and finalizes their upgrade.
 
-use holdline_model::{ClusterId, Command, NodeId, SetDraining};
+use holdline_model::{ClusterId, Command, Format, NodeId, SetDraining, SetFormat};
 use holdline_raft::{ChangedMembership, Founded, InitError, MemberChange};
 use holdline_replica::{Replica, ReplicaError};
 use tokio_util::sync::CancellationToken;
@@ -42,6 +42,12 @@ impl Membership {
             Ok(outcome) => Ok(outcome?),
             Err(_) => Err(ReplicaError::Stopping.into()),
         }
+    }
+
+    /// Switches the cluster to `format`, which every member must support, and returns the log index.
+    pub async fn set_format(&self, format: Format) -> Result<u64, ReplicaError> {
+        let at = self.replica.clock.utc();
+        self.replica.committed(&Command::SetFormat(SetFormat { format, at })).await
     }
 
     /// Starts or stops draining a node, and returns the log index. The leader moves the slots

@@ -7,7 +7,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_api::QuotaView;
+use holdline_api::{NodePurgeView, PurgeProgressView, PurgeState, QuotaView};
 use holdline_cluster::forward::{Forwarder, Query, Responses};
 use holdline_delivery::DeliveryState;
 use holdline_model::privacy::PersonalNumber;
@@ -17,7 +17,7 @@ use holdline_trace::{GatheredTraces, TraceRequest};
 use tokio::time::{sleep, timeout};
 
 use crate::monitor::ClusterMonitor;
-use crate::queries::{EraseTraces, GetQuotaUsage, GetSinkStates, ReadTraces};
+use crate::queries::{EraseTraces, GetPurgeProgress, GetQuotaUsage, GetSinkStates, ReadTraces};
 
 /// Collects what only a particular node has. Clones are cheap.
 #[derive(Clone, Debug)]
@@ -66,6 +66,18 @@ impl Peers {
             call_bytes: one.call_bytes + other.call_bytes,
             limited: one.limited || other.limited,
         })
+    }
+
+    /// Returns how far each member is with the last purge that an administrator requested.
+    pub async fn purge_progress(&self) -> PurgeProgressView {
+        let floor = self.raft.state().cdr_retention().manual_floor;
+        let responses = self.query_members(&GetPurgeProgress(floor)).await;
+        let unreachable = responses.missing.into_iter().map(|node| {
+            let state = PurgeState::Unreachable;
+            (node, NodePurgeView { node: node.0, state, remaining_bytes: None })
+        });
+        let nodes: BTreeMap<_, _> = unreachable.chain(responses.by_node).collect();
+        PurgeProgressView { nodes: nodes.into_values().collect() }
     }
 
     /// Sends a query to all members, with a short deadline for those that seem to be down.

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use holdline_api::{FindingView, NodeReportView, QuotaView, TestCallBody, TestCallView};
+use holdline_api::{
+    FindingView, NodePurgeView, NodeReportView, QuotaView, TestCallBody, TestCallView,
+};
 use holdline_cluster::forward::Query;
 use holdline_delivery::DeliveryState;
 use holdline_model::privacy::PersonalNumber;
 use holdline_model::program::CallError;
-use holdline_model::{CallId, Name, NodeId};
+use holdline_model::{CallId, CdrId, Name, NodeId};
 use holdline_switch::call_requests::CallRequest;
 use holdline_trace::{NodeTraces, TraceRequest};
 use holdline_trust::KeyringStatus;
@@ -20,16 +22,26 @@ use crate::health::{HealthVerdict, NodeReport};
 
 /// Declares each query as a tuple struct. Its name identifies it on the wire.
 macro_rules! queries {
-    ($($(#[$doc:meta])* $name:ident($($field:ty),*) -> $response:ty;)*) => {$(
-        $(#[$doc])*
-        #[derive(Serialize, Deserialize)]
-        pub(crate) struct $name($(pub(crate) $field),*);
+    ($($(#[$doc:meta])* $name:ident($($field:ty),*) -> $response:ty;)*) => {
+        $(
+            $(#[$doc])*
+            #[derive(Serialize, Deserialize)]
+            pub(crate) struct $name($(pub(crate) $field),*);
 
-        impl Query for $name {
-            const NAME: &'static str = stringify!($name);
-            type Response = $response;
+            impl Query for $name {
+                const NAME: &'static str = stringify!($name);
+                type Response = $response;
+            }
+        )*
+
+        #[cfg(test)]
+        fn add_queries(golden: &mut holdline_golden::Golden) {
+            $(
+                golden.json::<$name>(concat!(stringify!($name), "/request"));
+                golden.json::<$response>(concat!(stringify!($name), "/response"));
+            )*
         }
-    )*};
+    };
 }
 
 queries! {
@@ -53,10 +65,14 @@ queries! {
     /// Erases a number from the node's top lists and traces. Returns the number of traces, or `None`
     /// if it is still working.
     EraseTraces(PersonalNumber) -> Option<usize>;
+    /// Returns how far the node is with freeing the space of the CDRs before this ID.
+    GetPurgeProgress(CdrId) -> NodePurgeView;
     /// Returns the state of each sink, if the node is the leader.
     GetSinkStates() -> BTreeMap<Name, DeliveryState>;
     /// Returns what a tenant uses of the node, if it is metered.
     GetQuotaUsage(Name) -> Option<QuotaView>;
+    /// Returns the digest of the node's state at this log index, unless it has not begun one.
+    GetDigest(u64) -> Option<holdline_storage::tables::DigestProgress>;
     /// Checks the node's host for `holdline doctor`.
     RunCheckup() -> Checkup;
     /// Returns the node's part of a support report.
@@ -131,4 +147,21 @@ pub enum DiagnosticsError {
     /// The test call never existed on the node, or is no longer retained.
     #[error("node {0} has no such test call")]
     UnknownTest(NodeId),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_file_is_current() {
+        use crate::join_tokens::{KeyGrant, KeyRequest};
+
+        let mut golden = holdline_golden::Golden::new("queries");
+        add_queries(&mut golden);
+        golden.json::<ReadTraces>(&format!("{}/request", ReadTraces::NAME));
+        golden.json::<KeyRequest>("join-key/request");
+        golden.json::<Result<KeyGrant, String>>("join-key/response");
+        golden.check();
+    }
 }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use holdline_api::QuotaView;
 use holdline_cluster::forward::Forwarder;
 use holdline_delivery::{FeedKind, Outbox};
+use holdline_replica::SearchCdrs;
 use holdline_switch::runtime::NodeRuntime;
 
 use crate::components::Control;
 use crate::queries::{
-    AwaitConfig, AwaitTenants, AwaitTrunk, EraseTraces, GetAlarmReport, GetAlertReport, GetHealth,
-    GetQuotaUsage, GetSinkStates, GetSupportReport, ReadTraces, RunCheckup, ServeCall, SyncKeys,
-    TestCall, ValidateConfig,
+    AwaitConfig, AwaitTenants, AwaitTrunk, EraseTraces, GetAlarmReport, GetAlertReport, GetDigest,
+    GetHealth, GetPurgeProgress, GetQuotaUsage, GetSinkStates, GetSupportReport, ReadTraces,
+    RunCheckup, ServeCall, SyncKeys, TestCall, ValidateConfig,
 };
 
 /// Registers the handler of each query. They serve until the node halts.
@@ -45,6 +46,15 @@ pub(crate) fn serve(
         let alerts =
             control.alarm_report.borrow().as_ref().map(|report| Arc::clone(&report.alerts));
         Ok(alerts.map(Arc::unwrap_or_clone))
+    });
+    forwarder.serve(&control.purger, |purger, _, GetPurgeProgress(floor)| async move {
+        purger.own_progress(floor).await.map_err(|error| error.to_string())
+    });
+    forwarder.serve(control, |control, _, search: SearchCdrs| async move {
+        control.replica.serve_search(search).await
+    });
+    forwarder.serve(control, |control, _, GetDigest(index)| async move {
+        Ok(control.replica.state.digest(index))
     });
     forwarder.serve(health, |health, _, GetHealth()| async move { Ok(health.as_leader().await) });
     forwarder.serve(&outbox, |outbox, _, GetSinkStates()| async move {

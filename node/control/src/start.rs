@@ -20,6 +20,7 @@ use crate::access::AccessStore;
 use crate::active_config::{self, ConfigLoader};
 use crate::audit_trail::AuditTrail;
 use crate::calls::Calls;
+use crate::cdr_purge::CdrPurger;
 use crate::components::Control;
 use crate::configuration::{Configuration, Validator};
 use crate::decks::Decks;
@@ -85,6 +86,7 @@ pub fn start(
     let me = runtime.config.node.id;
     runtime.spawn(crate::suspended_calls::run(me, raft.state(), switch.shards.clone()));
     runtime.spawn(crate::takeover_events::run(me, raft.clone(), clock.clone(), tasks.clone()));
+    runtime.spawn(leader::replica_checks::run(replica.clone(), parts.forwarder.clone()));
     let rejected_moves = start_leader_tasks(runtime, parts);
     let control = Arc::new(components(runtime, parts, rejected_moves)?);
     runtime.spawn(leader::recordings::run(leader::recordings::RecordingMaintenance {
@@ -93,6 +95,14 @@ pub fn start(
         recordings: switch.recordings.clone(),
         undeleted: Arc::clone(&control.health.undeleted),
     }));
+    runtime.spawn(cdrs::run(CdrMaintenance {
+        raft: raft.clone(),
+        state: replica.state.clone(),
+        clock: clock.clone(),
+        tasks: tasks.clone(),
+        purger: Arc::clone(&control.purger),
+    }));
+    runtime.spawn(Arc::clone(&control.purger).run());
     let load = Arc::clone(&control.load);
     runtime.spawn(followers::load(Arc::clone(gossip), raft.clone(), switch.clone(), load));
     query_handlers::serve(runtime, &parts.forwarder, &control, parts.outbox.clone());
@@ -120,12 +130,6 @@ fn start_leader_tasks(
         tasks: tasks.clone(),
     };
     runtime.spawn(leader::run(leader_loop, publish));
-    runtime.spawn(cdrs::run(CdrMaintenance {
-        raft: parts.replica.raft.clone(),
-        state: parts.replica.state.clone(),
-        clock: clock.clone(),
-        tasks: tasks.clone(),
-    }));
     rejected_moves
 }
 
@@ -178,6 +182,10 @@ fn components(
             audit: Arc::clone(&audit),
             keys: keys.clone(),
             cluster: Arc::clone(&cluster),
+        }),
+        purger: Arc::new(CdrPurger {
+            replica: replica.clone(),
+            obstacle: parking_lot::Mutex::default(),
         }),
         cursors: Cursors::new(replica.clone()),
         queues: Queues::new(replica.clone()),

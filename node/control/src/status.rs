@@ -58,7 +58,8 @@ pub struct LocalStatus {
     pub disk_protected: bool,
     /// Whether the last write and sync of the Raft log succeeded.
     pub log_writable: bool,
-    /// The first range of CDRs that the node lacks and that a live member has or may have.
+    /// The first range of CDRs that the node lacks and that a live member has or may have. It does
+    /// not affect `is_ready`.
     pub cdrs_to_fetch: Option<CdrRange>,
     /// The number of slots that the node owns.
     pub slots_owned: usize,

@@ -54,3 +54,23 @@ impl Cookies {
 
 /// The number of cookies that are taken from one response.
 const MAX_SET_COOKIES: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fuzzed_cookies_cause_no_panic() {
+        let url = Url::parse("https://app.example.com/a/b").unwrap();
+        let samples = [
+            "a=1; Domain=example.com; Path=/a; Max-Age=3600; Secure; SameSite=Lax",
+            "b=\"2\"; Expires=Wed, 21 Oct 2099 07:28:00 GMT",
+        ];
+        holdline_fuzz::text(&samples, 1_000, |header| {
+            let mut cookies = Cookies::default();
+            _ = cookies.0.parse(header, &url);
+            _ = Cookies::from_text(&cookies.to_text(4_096)).header(&url);
+            cookies.header(&url).is_some()
+        });
+    }
+}

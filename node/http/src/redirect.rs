@@ -86,3 +86,18 @@ fn next_url(current: &str, sent: &Url, location: &str) -> Option<String> {
 
 /// The maximum length of a URL that a redirect leads to.
 const MAX_URL_BYTES: usize = 8 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fuzzed_locations_cause_no_panic() {
+        let sent = Url::parse("https://u:p@app.example/a?b=1&c=2").unwrap();
+        holdline_fuzz::text(
+            &["../d?c=2&e=%41#f", "http://v@[2001:db8::1]:8080/"],
+            1_000,
+            |location| next_url("https://u:p@app.example/a?b=1", &sent, location).is_some(),
+        );
+    }
+}

@@ -191,4 +191,13 @@ mod tests {
         assert_eq!(deletion(listing, "c/"), Ok(None));
         assert!(deletion(b"<html/>", "a/").is_err());
     }
+
+    #[test]
+    fn fuzzed_responses_cause_no_panic() {
+        let listing =
+            "<ListBucketResult><Contents><Key>a/1&amp;</Key></Contents></ListBucketResult>";
+        holdline_fuzz::bytes(&[listing, "<Error><Code>NoSuchKey</Code></Error>"], 1_000, |body| {
+            deletion(body, "a/").is_ok() | error_code(body).is_some()
+        });
+    }
 }

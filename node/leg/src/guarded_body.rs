@@ -1,13 +1,16 @@
 //! The body of a relayed call's message: with our SDP, and without anything that would let a peer address
-//! media past the relay. Such peers could talk without being billed.
+//! media past the relay. Such peers could talk without being billed. Also the body of any message
+//! without its sender's location, for privacy.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use bytes::Bytes;
 use holdline_model::Sdp;
-use holdline_sip::message::{Builder, HeaderName, Message};
+use holdline_sip::message::{Builder, HeaderName, Message, Method};
 
 pub(crate) const SDP: &str = "application/sdp";
+const PIDF: &str = "application/pidf+xml";
 
 /// The delimiter and the type of a body in which our SDP joins a message's other content.
 const DELIMITER: &[u8] = b"--holdline";
@@ -51,8 +54,15 @@ pub(crate) fn guarded(message: &Message, ours: Option<Vec<u8>>) -> Body<'static>
         (Some(ours), None) => Body::Typed(SDP, ours),
         (Some(ours), Some(kind)) => {
             let mut part = [DELIMITER, b"\r\nContent-Type: ", kind].concat();
-            if let Some(disposition) = message.header(HeaderName::ContentDisposition) {
-                part.extend([b"\r\nContent-Disposition: ".as_slice(), disposition].concat());
+            let described = [
+                ("\r\nContent-Disposition: ", message.header(HeaderName::ContentDisposition)),
+                // A `cid:` URI in Geolocation refers to it (RFC 6442 section 4.1).
+                ("\r\nContent-ID: ", message.header_named("Content-ID")),
+            ];
+            for (name, value) in described {
+                if let Some(value) = value {
+                    part.extend([name.as_bytes(), value].concat());
+                }
             }
             part.extend([b"\r\n\r\n".as_slice(), body, b"\r\n"].concat());
             Body::Typed(MULTIPART, parts(&part, DELIMITER, None, Some(ours.as_slice())))
@@ -68,15 +78,11 @@ fn parts(body: &[u8], delimiter: &[u8], start: Option<usize>, ours: Option<&[u8]
     let ours = ours.map(|sdp| [delimiter, head, sdp, b"\r\n"].concat());
     let mut kept = ours.clone().filter(|_| start.is_none()).unwrap_or_default();
     // A compressed body has no delimiter, and so is dropped like a preamble.
-    let is_start = |at: &usize| body[*at - 1] == b'\n' && body[*at..].starts_with(delimiter);
-    let starts = [0].into_iter().chain((1..body.len()).filter(is_start));
-    let starts: Vec<_> = starts.chain([body.len()]).collect();
-    for range in starts.iter().zip(starts.iter().skip(1)).map(|(from, to)| *from..*to) {
+    for range in sections(body, delimiter) {
         let part = &body[range.clone()];
-        let is_part = part.strip_prefix(delimiter).is_some_and(|rest| !rest.starts_with(b"--"));
         if start.is_some_and(|start| range.contains(&start)) {
             kept.extend(ours.iter().flatten());
-        } else if is_part && !declares_sdp(part) {
+        } else if is_part(part, delimiter) && !declares_sdp(part) {
             kept.extend(without_addresses(part));
         }
     }
@@ -84,6 +90,50 @@ fn parts(body: &[u8], delimiter: &[u8], start: Option<usize>, ours: Option<&[u8]
         kept.extend([delimiter, b"--\r\n"].concat());
     }
     kept
+}
+
+/// Returns the body of a message without its PIDF-LO documents (RFC 4119), or `None` if it has none. The
+/// result is empty if nothing else remains.
+pub(crate) fn without_location(message: &Message) -> Option<Vec<u8>> {
+    // The PIDF document of a NOTIFY is the presence that was subscribed to (RFC 3856).
+    if *message.method() == Method::Notify {
+        return None;
+    }
+    let Some(delimiter) = delimiter(message) else {
+        return message.content_type()?.eq_ignore_ascii_case(PIDF).then(Vec::new);
+    };
+    let header = [b"content-type:".as_slice(), PIDF.as_bytes()].concat();
+    let has_location = |text: &[u8]| {
+        let text: Vec<u8> = squeezed(text).collect();
+        text.windows(header.len()).any(|window| window == header)
+    };
+    let body = message.body();
+    if !has_location(body) {
+        return None;
+    }
+    let mut kept = Vec::new();
+    for part in sections(body, &delimiter).into_iter().map(|range| &body[range]) {
+        if is_part(part, &delimiter) && !has_location(part) {
+            kept.extend_from_slice(part);
+        }
+    }
+    if !kept.is_empty() {
+        kept.extend([delimiter.as_slice(), b"--\r\n"].concat());
+    }
+    Some(kept)
+}
+
+/// Splits a multipart body before each line that starts with the delimiter.
+fn sections(body: &[u8], delimiter: &[u8]) -> Vec<Range<usize>> {
+    let is_start = |at: &usize| body[*at - 1] == b'\n' && body[*at..].starts_with(delimiter);
+    let starts = [0].into_iter().chain((1..body.len()).filter(is_start));
+    let starts: Vec<_> = starts.chain([body.len()]).collect();
+    starts.iter().zip(starts.iter().skip(1)).map(|(from, to)| *from..*to).collect()
+}
+
+/// Returns whether a section is neither the preamble nor the close delimiter.
+fn is_part(section: &[u8], delimiter: &[u8]) -> bool {
+    section.strip_prefix(delimiter).is_some_and(|rest| !rest.starts_with(b"--"))
 }
 
 /// Returns the start of the lines that separate the parts of a multipart body (RFC 2046 section 5.1.1).
@@ -118,4 +168,40 @@ fn without_addresses(body: &[u8]) -> Vec<u8> {
 /// Returns text in lower case and without white space.
 fn squeezed(text: &[u8]) -> impl Iterator<Item = u8> {
     text.iter().filter(|byte| !byte.is_ascii_whitespace()).map(u8::to_ascii_lowercase)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HEAD: &str = "INVITE sip:1@h SIP/2.0\r\nv: SIP/2.0/UDP h;branch=z9hG4bK1\r\n\
+                        f: <sip:a@h>;tag=1\r\nt: <sip:1@h>\r\ni: c\r\nCSeq: 1 INVITE\r\n";
+
+    #[test]
+    fn a_location_keeps_its_content_id_when_our_offer_joins_it() {
+        let text = format!("{HEAD}c: {PIDF}\r\nContent-ID: <a@b>\r\nl: 7\r\n\r\n<here/>");
+        let message = Message::parse(text.into_bytes().into()).unwrap();
+        let Body::Typed(MULTIPART, body) = guarded(&message, Some(b"v=0\r\n".to_vec())) else {
+            panic!("the body is not multipart");
+        };
+        let body = String::from_utf8(body).unwrap();
+        let part = "pidf+xml\r\nContent-ID: <a@b>\r\n\r\n<here/>\r\n--holdline--\r\n";
+        assert!(body.ends_with(part), "{body}");
+    }
+
+    #[test]
+    fn fuzzed_multipart_bodies_cause_no_panic() {
+        let rest = "c: multipart/mixed;boundary=\"b\"\r\n\r\n--b\r\nContent-Type: application/sdp\r\n\r\n\
+                    v=0\r\nc=IN IP4 192.0.2.1\r\nm=audio 4000 RTP/AVP 0\r\n\r\n\
+                    --b\r\nContent-Type: application/isup\r\n\r\n\x01\x02\r\n\
+                    --b\r\nContent-Type: application/pidf+xml\r\n\r\n<here/>\r\n--b--\r\n";
+        holdline_fuzz::bytes(&[rest], 2_000, |rest| {
+            let Ok(message) = Message::parse([HEAD.as_bytes(), rest].concat().into()) else {
+                return false;
+            };
+            _ = guarded(&message, None);
+            _ = without_location(&message);
+            matches!(guarded(&message, Some(b"v=0\r\n".to_vec())), Body::Kept(_))
+        });
+    }
 }

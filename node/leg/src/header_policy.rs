@@ -14,6 +14,8 @@ use holdline_model::Target;
 use holdline_routing::Trust;
 use holdline_sip::message::{Address, Builder, Header, HeaderName, Message, Method, Start};
 
+use crate::guarded_body::without_location;
+
 /// The methods that we handle or relay, for the Allow header.
 pub(crate) const ALLOW: &str =
     "INVITE, ACK, CANCEL, BYE, OPTIONS, PRACK, UPDATE, INFO, REFER, NOTIFY, SUBSCRIBE, MESSAGE";
@@ -299,6 +301,9 @@ const fn restricted(from_untrusted: bool, to_untrusted: bool, despite_privacy: b
     HeaderRule::Restricted(HeaderTrust { from_untrusted, to_untrusted, despite_privacy })
 }
 
+/// The header with the sender's location (RFC 6442). Its rule also applies to a location in the body.
+const GEOLOCATION: &str = "Geolocation";
+
 /// The rules for headers without a [`HeaderName`]. Any other `P-` header is treated as [`NETWORK`]
 /// (RFC 5727 section 4).
 const OTHERS: &[(&str, HeaderRule)] = &[
@@ -312,8 +317,7 @@ const OTHERS: &[(&str, HeaderRule)] = &[
     ("Security-Server", HeaderRule::Stop),
     ("Security-Verify", HeaderRule::Stop),
     ("Remote-Party-ID", IDENTITY),
-    // The sender's location (RFC 6442).
-    ("Geolocation", PERSONAL),
+    (GEOLOCATION, PERSONAL),
     ("P-Charge-Info", IDENTITY),
     ("Identity-Info", IDENTITY),
     ("Additional-Identity", IDENTITY),
@@ -431,19 +435,24 @@ pub struct TrustBoundary {
     pub is_withheld: bool,
 }
 
-/// Removes the headers that may not cross the trust boundary. Messages are filtered once, before
-/// they are stored, so everything built from them is safe. Returns `None` if the result does not
-/// parse.
+/// Removes the headers, and a location in the body, that may not cross the trust boundary. Messages are
+/// filtered once, before they are stored, so everything built from them is safe. Returns `None` if the
+/// result does not parse.
 pub fn filter_headers(
     message: Message,
     between: impl FnOnce() -> TrustBoundary,
 ) -> Option<Message> {
-    if !message.headers().any(|header| matches!(verdict(&header), HeaderRule::Restricted(_))) {
+    let new_body = without_location(&message);
+    let is_restricted = |header: Header<'_>| matches!(verdict(&header), HeaderRule::Restricted(_));
+    if new_body.is_none() && !message.headers().any(is_restricted) {
         return Some(message);
     }
     let mut between = between();
     between.is_withheld |= is_withheld(&message);
+    let new_body = new_body.filter(|_| !may_disclose(GEOLOCATION, "", between));
+    let loses_body = new_body.as_ref().is_some_and(Vec::is_empty);
     let is_allowed = |header: &Header<'_>| match verdict(header) {
+        _ if loses_body && is_named(header.raw_name, "Content-*") => false,
         HeaderRule::Restricted(trust) => trust.allows(header.value, between),
         HeaderRule::Pass
         | HeaderRule::Contact
@@ -451,7 +460,7 @@ pub fn filter_headers(
         | HeaderRule::Warning
         | HeaderRule::Stop => true,
     };
-    if message.headers().all(|header| is_allowed(&header)) {
+    if new_body.is_none() && message.headers().all(|header| is_allowed(&header)) {
         return Some(message);
     }
     let builder = match message.start() {
@@ -461,7 +470,7 @@ pub fn filter_headers(
     let kept = message.headers().filter(is_allowed);
     let builder =
         kept.fold(builder, |builder, header| builder.header_named(header.raw_name, header.value));
-    Message::parse(builder.body(message.body())).ok()
+    Message::parse(builder.body(new_body.as_deref().unwrap_or(message.body()))).ok()
 }
 
 /// Returns whether header rules may modify a header. Headers that transactions, dialogs, session
@@ -533,4 +542,49 @@ fn withholds(value: &[u8]) -> bool {
         let part = part.trim_start_matches('"');
         !(part.starts_with("off") || part.starts_with("none"))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SDP: &str = "--b\r\nContent-Type: application/sdp\r\n\r\nv=0\r\n\r\n";
+    const LOCATION: &str = "--b\r\ncontent-type: Application/PIDF+xml\r\n\r\n<here/>\r\n";
+
+    /// Returns the Content-Type and the body of a phone's request after filtering.
+    fn filtered(method: &str, privacy: &str, to: Trust, kind: &str, body: &str) -> [String; 2] {
+        let text = format!(
+            "{method} sip:1@h SIP/2.0\r\nv: SIP/2.0/UDP h;branch=z9hG4bK1\r\nf: <sip:a@h>;tag=1\r\n\
+             t: <sip:1@h>\r\ni: c\r\nCSeq: 1 {method}\r\nPrivacy: {privacy}\r\nc: {kind}\r\n\
+             l: {}\r\n\r\n{body}",
+            body.len()
+        );
+        let message = Message::parse(text.into_bytes().into()).unwrap();
+        let between = TrustBoundary { from: Trust::Untrusted, to, is_withheld: false };
+        let message = filter_headers(message, || between).unwrap();
+        let kind = message.content_type().unwrap_or_default().to_owned();
+        [kind, String::from_utf8(message.body().to_vec()).unwrap()]
+    }
+
+    #[test]
+    fn privacy_keeps_a_location_part_from_untrusted_parties_only() {
+        let both = format!("{SDP}{LOCATION}--b--\r\n");
+        let body = |privacy, to| {
+            let [_, body] = filtered("INVITE", privacy, to, "multipart/mixed;boundary=b", &both);
+            body
+        };
+        assert_eq!(body("id", Trust::Untrusted), format!("{SDP}--b--\r\n"));
+        assert_eq!(body("none", Trust::Untrusted), both);
+        assert_eq!(body("id", Trust::Trusted), both);
+        // The recipient of an emergency call counts as internal.
+        assert_eq!(body("id", Trust::Internal), both);
+    }
+
+    #[test]
+    fn privacy_removes_a_body_that_is_only_a_location_but_not_presence() {
+        let kind = "application/pidf+xml";
+        let sent = |method| filtered(method, "id", Trust::Untrusted, kind, "<here/>");
+        assert_eq!(sent("INVITE"), ["", ""]);
+        assert_eq!(sent("NOTIFY"), [kind, "<here/>"]);
+    }
 }

@@ -227,3 +227,16 @@ impl ActiveTunnel {
         self.status_due
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_file_is_current() {
+        let mut golden = holdline_golden::Golden::new("media");
+        golden.binary::<Message>("tunnel");
+        golden.binary::<holdline_types::media::SrtpKeys>("dtls-keys");
+        golden.check();
+    }
+}

@@ -569,3 +569,18 @@ const RECOGNITION_TIMEOUT: Duration = Duration::from_secs(20);
 /// The number of consecutive probes whose failure raises the alarm, and the pause after each.
 const SPEECH_FAILURES: u32 = 3;
 const SPEECH_PROBE_PAUSE: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_file_is_current() {
+        let mut golden = holdline_golden::Golden::new("recordings");
+        golden.json::<ReadSegment>(&format!("{}/request", ReadSegment::NAME));
+        golden.json::<DeleteSegments>(&format!("{}/request", DeleteSegments::NAME));
+        golden.encoding("segment/name", |name: SegmentName| name.object());
+        golden.encoding("segment/bytes", |name: SegmentName| name.encrypt([1; 32], b"audio"));
+        golden.check();
+    }
+}

@@ -226,4 +226,24 @@ mod tests {
         }
         assert!(!uses_outbound(&register("TLS", "")), "the device does not support it");
     }
+
+    #[test]
+    fn fuzzed_contacts_cause_no_panic() {
+        let head = "REGISTER sip:h SIP/2.0\r\nv: SIP/2.0/TCP h;branch=z9hG4bK1\r\n\
+                    f: <sip:a@h>;tag=1\r\nt: <sip:a@h>\r\ni: c\r\nCSeq: 1 REGISTER\r\n";
+        let samples = [
+            "m: <sip:a@192.0.2.1:5060;ob>;+sip.instance=\"<urn:uuid:1>\";reg-id=1;q=0.5;expires=600\r\n\
+             Supported: outbound\r\nPath: <sip:edge;lr;ob>",
+            "m: <sip:192.0.2.1;bnc>, <sip:a@[2001:db8::1];transport=tcp>\r\nExpires: 3600",
+            "m: *\r\nExpires: 0",
+        ];
+        let address = "192.0.2.1:5060".parse().unwrap();
+        let flow = holdline_model::Flow::new(holdline_model::Transport::Tcp, address, address);
+        let options = RegistrarOptions::default();
+        holdline_fuzz::text(&samples, 2_000, |headers| {
+            Message::parse(format!("{head}{headers}\r\n\r\n").into()).is_ok_and(|message| {
+                parse(Millis(1), &ReceivedRequest { flow, message }, &options).is_ok()
+            })
+        });
+    }
 }

@@ -63,7 +63,9 @@ impl From<CdrReadError> for ReplicaError {
     fn from(error: CdrReadError) -> Self {
         match error {
             CdrReadError::State(error) => error.into(),
-            CdrReadError::Missing(_) | CdrReadError::Purged { .. } => Self::Records(error),
+            CdrReadError::Missing(_) | CdrReadError::Awaited(_) | CdrReadError::Purged { .. } => {
+                Self::Records(error)
+            }
         }
     }
 }
@@ -134,6 +136,11 @@ impl From<ReplicaError> for Problem {
             ReplicaError::Records(CdrReadError::Purged { last, .. }) => RecordsGone::problem(
                 detail,
                 format!("they have been purged; to skip them, continue after {last}"),
+            ),
+            ReplicaError::Records(CdrReadError::Awaited(_)) => Unavailable::problem(
+                detail,
+                "run `holdline snapshot load-cdrs FILE...` and wait for it, or select only calls \
+                 that ended after the backup",
             ),
             ReplicaError::Records(CdrReadError::Missing(_) | CdrReadError::State(_)) => {
                 Unavailable::problem(

@@ -11,6 +11,7 @@ mod error;
 
 use std::time::Duration;
 
+use holdline_cluster::forward::Forwarder;
 use holdline_model::{Command, Keyed, NodeId};
 use holdline_raft::{RaftHandle, low_priority, offload};
 use holdline_storage::StateReader;
@@ -18,6 +19,7 @@ use holdline_switch::clock::Clock;
 use holdline_switch::runtime::NodeRuntime;
 use tokio_util::task::TaskTracker;
 
+pub use cdrs::SearchCdrs;
 pub use error::ReplicaError;
 
 /// Reads the replicated state and commits commands. Clones are cheap.
@@ -30,6 +32,7 @@ pub struct Replica {
     pub state: StateReader,
     pub clock: Clock,
     pub tasks: TaskTracker,
+    forwarder: Forwarder,
 }
 
 /// One page of a list.
@@ -42,13 +45,14 @@ pub struct Page<T, C> {
 
 impl Replica {
     #[must_use]
-    pub fn new(runtime: &NodeRuntime, raft: RaftHandle) -> Self {
+    pub fn new(runtime: &NodeRuntime, raft: RaftHandle, forwarder: Forwarder) -> Self {
         Self {
             node: runtime.config.node.id,
             state: raft.state(),
             raft,
             clock: runtime.clock.clone(),
             tasks: runtime.tasks.clone(),
+            forwarder,
         }
     }
 

@@ -72,16 +72,8 @@ fn assigned(number: u8) -> Option<&'static str> {
     STATIC.iter().find(|format| format.0 == number).map(|format| format.1)
 }
 
-/// Returns the encoding name in upper case. It is empty if it is unknown.
-pub(crate) fn name(format: &Format) -> String {
-    let rtpmap = format.attribute("rtpmap").unwrap_or_default();
-    let name = rtpmap.split('/').next().unwrap_or_default().to_ascii_uppercase();
-    // The annexes of G.729 have the same packets.
-    if matches!(name.as_str(), "G729A" | "G729B" | "G729AB") { "G729".to_owned() } else { name }
-}
-
 fn codec(format: &Format) -> Codec {
-    let name = name(format);
+    let name = format.name();
     let channels = format.attribute("rtpmap").and_then(|rtpmap| rtpmap.split('/').nth(2));
     let channels = channels.unwrap_or("1");
     match (name.as_str(), channels) {
@@ -138,7 +130,7 @@ pub(crate) const fn is_g711(format: &Format) -> bool {
 pub(crate) fn is_allowed(format: &Format, policy: &MediaPolicy) -> bool {
     policy.codecs.is_empty()
         || matches!(format.payload.codec, Codec::Events | Codec::ComfortNoise)
-        || policy.codecs.contains(&name(format))
+        || policy.codecs.contains(&format.name())
 }
 
 /// Returns the payload types of a stream, each once.
@@ -169,7 +161,7 @@ pub(crate) fn read(stream: &Stream, policy: &MediaPolicy, privacy: &Privacy) -> 
     formats.retain(|format| {
         // Video has redundancy only as an envelope for FEC.
         let is_envelope = stream.media == "video" && format.payload.codec == Codec::Red;
-        !(is_envelope || FEC.contains(&name(format).as_str()))
+        !(is_envelope || FEC.contains(&format.name().as_str()))
             && (stream.kind != Some(StreamKind::Audio) || is_allowed(format, policy))
     });
     formats
@@ -180,7 +172,7 @@ pub(crate) fn named(wanted: &str) -> Option<Format> {
     let known = STATIC.iter().chain(&DYNAMIC).map(|(number, rtpmap)| {
         described(*number, vec![("rtpmap".to_owned(), (*rtpmap).to_owned())])
     });
-    known.filter(is_codec).find(|format| name(format).eq_ignore_ascii_case(wanted))
+    known.filter(is_codec).find(|format| format.name().eq_ignore_ascii_case(wanted))
 }
 
 /// Appends the laws of G.711 that a list lacks, as far as the policy allows them.
@@ -275,7 +267,7 @@ fn assign(formats: &[Format], map: &[Payload]) -> Vec<Option<u8>> {
                 0 => known.filter(is_free).min_by_key(|number| *number != own.number),
                 1 => Some(own.number).filter(is_new),
                 // A format without a name means nothing under another number.
-                _ => (96..128).chain(35..64).find(is_new).filter(|_| !name(format).is_empty()),
+                _ => (96..128).chain(35..64).find(is_new).filter(|_| !format.name().is_empty()),
             };
             numbers[at] = numbers[at].or(number);
         }
@@ -322,12 +314,12 @@ pub(crate) fn answer(
 pub(crate) fn accepted(answered: Vec<Format>, offered: &[Format]) -> Vec<Format> {
     let matched = answered.into_iter().filter_map(|mut format| {
         let Payload { number, clock_hz, .. } = format.payload;
-        let encoding = name(&format);
+        let encoding = format.name();
         // Either side may omit the name or the parameters of a format if the number is the same.
         match offered.iter().find(|other| other.payload.number == number) {
             Some(other) if encoding.is_empty() => format = other.clone(),
-            Some(other) if name(other).is_empty() => format.payload = other.payload,
-            Some(other) if name(other) == encoding && other.payload.clock_hz == clock_hz => {
+            Some(other) if other.name().is_empty() => format.payload = other.payload,
+            Some(other) if other.name() == encoding && other.payload.clock_hz == clock_hz => {
                 format.payload = other.payload;
             }
             Some(_) | None => {}
@@ -407,7 +399,7 @@ fn clocks(formats: &[Format]) -> Vec<u32> {
 /// Puts the codecs first, in the order of the policy if it has one.
 pub(crate) fn sort(formats: &mut [Format], policy: &MediaPolicy) {
     formats.sort_by_cached_key(|format| {
-        let name = name(format);
+        let name = format.name();
         let rank = policy.codecs.iter().position(|allowed| *allowed == name);
         (is_event(format), format.payload.codec == Codec::ComfortNoise, rank)
     });

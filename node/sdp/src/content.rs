@@ -54,7 +54,7 @@ impl Content {
     pub fn own_answer(&self) -> Option<Self> {
         let audio = self.streams.iter().find(|stream| stream.kind == Some(StreamKind::Audio))?;
         let format = audio.formats.iter().find(|format| format.payload.is_decodable())?;
-        Some(Self::audio(&[codecs::name(format)]))
+        Some(Self::audio(&[format.name()]))
     }
 
     /// Returns what the peer of a dialog offers in `sdp`. Returns `None` if that is malformed, or the leg

@@ -165,7 +165,7 @@ pub fn agreed_audio(record: &CallRecord, leg: LegId) -> Option<(String, &'static
         Keying::Sdes(_) => "sdes",
         Keying::Dtls { .. } => "dtls",
     };
-    Some((codecs::name(audio.formats.iter().find(|format| codecs::is_codec(format))?), keying))
+    Some((audio.formats.iter().find(|format| codecs::is_codec(format))?.name(), keying))
 }
 
 /// Returns why the peer of a dialog has no usable stream, if that is its own doing. It is not if we have

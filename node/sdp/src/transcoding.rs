@@ -67,7 +67,7 @@ pub(crate) fn substitute(
     codecs::sort(&mut candidates, policy);
     let chosen = candidates.iter().min_by_key(|format| !codecs::has_format(agreed, format))?;
     // The peer's own parameters describe its decoder and not ours.
-    let own = codecs::named(&codecs::name(chosen))?;
+    let own = codecs::named(&chosen.name())?;
     let events = source.formats.iter().filter(|format| codecs::is_event(format)).cloned();
     let formats = [own].into_iter().chain(events).collect();
     Some(MediaDescription { formats, ..source.clone() })

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use holdline_admin::AdminServerError;
-use holdline_model::{Format, NodeId};
+use holdline_model::NodeId;
 use holdline_raft::{JoinError, RaftStopped, StartError};
 use holdline_storage::{DataDirError, LogError, SnapshotError, StateError};
 use holdline_transport::TlsError;
@@ -40,14 +40,6 @@ pub enum NodeError {
         path.display()
     )]
     RolledBack { path: PathBuf, what: String },
-    /// The store has a newer format than `cluster.max_format` allows.
-    #[error(
-        "the store in {} has format {found}, but cluster.max_format is {max_format}, and a \
-         format upgrade cannot be undone: remove cluster.max_format, or restore a backup from \
-         before the upgrade with the previous Holdline version",
-        path.display()
-    )]
-    Format { path: PathBuf, found: Format, max_format: Format },
     /// A file in the data directory cannot be written.
     #[error("cannot write {}: {cause}", path.display())]
     Write {

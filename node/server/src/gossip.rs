@@ -8,7 +8,7 @@ use holdline_cluster::gossip::{
     ExitNotice, ExitedRun, Gossip, GossipKey, GossipKeyring, GossipOptions, GossipStatus, NodeLoad,
 };
 use holdline_config::Config;
-use holdline_model::{NodeAddress, NodeRecord, NodeUp};
+use holdline_model::{Format, NodeAddress, NodeRecord, NodeUp};
 use holdline_raft::{Action, RaftHandle};
 use holdline_switch::runtime::NodeRuntime;
 use holdline_trust::{ClusterKeyring, ClusterKeys};
@@ -50,7 +50,7 @@ pub(crate) async fn start(
         rpc: announcement.rpc.clone(),
         admin: announcement.admin,
         version: announcement.version.clone(),
-        reads: config.cluster.max_format,
+        reads: Format::newest(),
         load: NodeLoad::default(),
         trunks: BTreeMap::new(),
     };

@@ -35,4 +35,4 @@ pub use holdline_switch::media::{ChildRelay, Relay};
 pub use machine::{Machine, RealMachine};
 pub use node_runner::{NodeContext, NodeHandle, NodePhase, NodeRunner};
 pub use runner::Node;
-pub use store::{OpenedEngine, open_engine};
+pub use store::{OpenedEngine, open_engine, open_engine_read_only};

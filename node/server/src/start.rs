@@ -85,7 +85,7 @@ pub(crate) async fn start<M: Machine>(
     };
     let switch = Switch::start(runtime, &parts)?;
 
-    let replica = Replica::new(runtime, raft.clone());
+    let replica = Replica::new(runtime, raft.clone(), parts.forwarder.clone());
     let outbox = holdline_delivery::start(runtime, &replica, &switch, machine.alarm_sender());
     let revocations = links.revocations();
     let stopping = watch::Sender::new(false);

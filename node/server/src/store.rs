@@ -14,7 +14,7 @@ use holdline_control::{reencrypt, scrub};
 use holdline_model::GroupId;
 use holdline_raft::Storage;
 use holdline_storage::encryption::{EncryptionKey, Keyring};
-use holdline_storage::engine::OnCorruption;
+use holdline_storage::engine::{OnCorruption, OverlayEngine};
 use holdline_storage::{
     DataDir, DataDirError, EncryptedEngine, Engine, EngineError, LogError, LogOptions, LogStore,
     NumberFile, RocksEngine, SnapshotStore, StateStore, SyncMark, mark_corrupt,
@@ -27,11 +27,6 @@ use crate::keys::sdes_storage_key;
 /// Opens or creates the store in the data directory.
 pub(crate) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage), NodeError> {
     let data_dir = DataDir::open(&config.node.data_dir, &config.identity())?;
-    let found = data_dir.format();
-    let max_format = config.cluster.max_format;
-    if found > max_format {
-        return Err(NodeError::Format { path: data_dir.path().to_owned(), found, max_format });
-    }
     // Opening the store writes to a disk that may have filled up. The disk guard recreates the
     // reserve when there is space.
     let space = data_dir.space();
@@ -103,13 +98,45 @@ pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, No
     Ok((encrypted, keys))
 }
 
+/// Opens the database of a stopped node without changing any file. Writes to the state stay in
+/// memory. The caller must hold the directory's lock.
+///
+/// # Errors
+/// The keys do not match the directory, or the database is missing or corrupt.
+pub fn open_engine_read_only(config: &Config) -> Result<Arc<dyn Engine>, NodeError> {
+    let directory = &config.node.data_dir;
+    let mut random = [0; 72];
+    let mut nonce = [0; 16];
+    getrandom::fill(&mut random)?;
+    getrandom::fill(&mut nonce)?;
+    let keys = match Keyring::open_read_only(directory, &config.storage.keys, random)? {
+        Some(keys) => keys,
+        None => {
+            let key = sdes_storage_key(&config.cluster.key);
+            let stored = NumberFile::new(directory, KEY_ID).read();
+            let stored =
+                stored.map_err(|cause| DataDirError::Io { path: directory.clone(), cause })?;
+            if stored.is_some_and(|id| id != u64::from(u32::from_be_bytes(key.id().0))) {
+                return Err(NodeError::ClusterKey { path: directory.clone() });
+            }
+            Keyring::for_sdes_keys(key, nonce)
+        }
+    };
+    let rocks = RocksEngine::open_read_only(&directory.join("db"), &config.storage.rocksdb);
+    let overlay = OverlayEngine::new(Arc::new(rocks.map_err(DataDirError::from)?));
+    Ok(Arc::new(EncryptedEngine::new(Arc::new(overlay), Arc::new(keys))))
+}
+
+/// The file with the ID of the [`default_key`].
+const KEY_ID: &str = "KEY_ID";
+
 /// Returns the key of a directory without storage encryption, which derives from the cluster key.
 ///
 /// With a wrong cluster key, a node would write data that the right one cannot decrypt. The key may
 /// therefore change only until the node has entered a cluster or was restored.
 fn default_key(directory: &Path, config: &Config) -> Result<EncryptionKey, NodeError> {
     let key = sdes_storage_key(&config.cluster.key);
-    let file = NumberFile::new(directory, "KEY_ID");
+    let file = NumberFile::new(directory, KEY_ID);
     let id = u32::from_be_bytes(key.id().0).into();
     let io = |cause| DataDirError::Io { path: directory.to_owned(), cause };
     let has_data = directory.join("CLUSTER_ID").exists()

@@ -85,6 +85,8 @@ pub enum Coverage {
     CatchingUp(Option<Millis>),
     /// Some CDRs from before this time were purged before they were counted.
     PurgedUntil(Millis),
+    /// The CDRs from before this time, that of a restored backup, have not been counted yet.
+    Restoring(Millis),
     /// A summary needs CDRs from before this time, which have been purged.
     TooOld(Millis),
     /// All calls are included, but some are grouped under [`crate::OTHER`].

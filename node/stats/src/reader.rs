@@ -31,6 +31,8 @@ pub struct StatsReader<'a, S> {
     pub now: Millis,
     /// True if some CDRs have not been added to the rollups yet.
     pub is_behind: bool,
+    /// True if the rollups lack the CDRs from before a restore, which are counted later.
+    pub is_provisional: bool,
 }
 
 /// The rows of a result while it is being built.
@@ -111,6 +113,7 @@ impl<S: RollupStore> StatsReader<'_, S> {
         let progress = self.rollups.progress();
         match progress.purged_until {
             _ if self.is_behind => Coverage::CatchingUp(progress.ended_at),
+            Some(until) if from < until && self.is_provisional => Coverage::Restoring(until),
             Some(until) if from < until => Coverage::PurgedUntil(until),
             _ if defect == Some(RollupDefect::Unreadable) => Coverage::Unreadable,
             _ if defect.is_some() => Coverage::Overflowed,

@@ -362,3 +362,28 @@ fn an_expired_certificate_signs_nothing() {
     assert_eq!(end, Millis(1_830_297_600_000));
     assert!(stir.certificate_url(NOW).is_some() && stir.certificate_url(end).is_none());
 }
+
+#[test]
+fn fuzzed_certificates_and_revocation_lists_cause_no_panic() {
+    use crate::{certificate, crl};
+    let (pem, root) = authority("root", None);
+    let roots = certificate::Roots::parse(pem.as_bytes()).unwrap();
+    let mut params = CertificateParams::default();
+    params.custom_extensions = tn_auth_list(RANGE);
+    params.crl_distribution_points =
+        vec![CrlDistributionPoint { uris: vec!["https://a.example/crl".into()] }];
+    let signer = params.signed_by(&KeyPair::generate().unwrap(), &root).unwrap();
+    let samples = [signer.der().to_vec(), signer.pem().into_bytes(), revocation_of(SERIAL, &root)];
+    holdline_fuzz::bytes(&samples, 500, |bytes| {
+        let mut revoked = crl::Revoked::default();
+        let is_list = revoked.add(bytes, |_| true).is_some();
+        let chain = certificate::chain(bytes);
+        let parsed = certificate::parse_all(&chain).unwrap_or_default();
+        for one in &parsed {
+            _ = certificate::TnAuthList::of(one).map(|list| list.covers(NUMBER));
+            _ = (certificate::es256_key(one), crl::url_of(one), revoked.has(one));
+        }
+        _ = (certificate::validity(&parsed), roots.path(NOW, chain.clone()));
+        is_list || !parsed.is_empty()
+    });
+}

@@ -79,7 +79,7 @@ impl Directory for StateDirectory {
     }
 
     fn is_over_recording_quota(&self, tenant: &Name) -> bool {
-        self.state.recording_usage(tenant).is_ok_and(|usage| usage.is_full())
+        matches!(self.state.may_record(tenant), Ok(false))
     }
 
     fn numbers(&self) -> Arc<NumberTable> {

@@ -28,6 +28,7 @@ pub(crate) const fn concerns_slots(action: &Action) -> bool {
         | Action::Digit { .. }
         | Action::AudioEvent(_)
         | Action::ConferenceChanged(_)
+        | Action::DigestRequested { .. }
         | Action::InviteCopied { .. } => false,
     }
 }

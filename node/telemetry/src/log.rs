@@ -137,12 +137,15 @@ impl<W: Write> Write for EscapedLine<W> {
 /// The plain levels `info` and `warn` silence some libraries. openraft warns about every slow
 /// heartbeat, which is noise on a busy host. rustls would let any unauthenticated peer add a log
 /// line per handshake. The outbox reports the errors of the clients for sinks once.
+/// openraft's handle and heartbeat workers log an error whenever they find Raft stopped, even by an
+/// orderly shutdown. The handle also returns it, and a fatal error is logged by Raft's core.
 /// Other levels and explicit filters are used unchanged.
 fn directives(level: &str) -> String {
     match level.trim() {
-        plain @ ("info" | "warn") => {
-            format!("{plain},openraft=error,rskafka=off,rustls=off,tokio_postgres=off")
-        }
+        plain @ ("info" | "warn") => format!(
+            "{plain},openraft=error,openraft::raft=off,openraft::core::heartbeat=off,\
+             rskafka=off,rustls=off,tokio_postgres=off"
+        ),
         other => other.to_owned(),
     }
 }
@@ -180,11 +183,24 @@ mod tests {
     }
 
     #[test]
+    fn requests_to_a_stopped_raft_log_no_error_but_its_failure_does() {
+        let (logged, received) = std::sync::mpsc::sync_channel(8);
+        let events = EventLayer(move |_: tracing::Level, fields: crate::events::EventFields| {
+            logged.send(fields.text("from").unwrap().to_owned()).unwrap();
+        });
+        let subscriber = Registry::default().with(filter("info").unwrap()).with(events);
+        tracing::subscriber::with_default(subscriber, || {
+            tracing::error!(target: "openraft::raft::raft_inner", from = "handle");
+            tracing::error!(target: "openraft::raft::stream_append", from = "stream");
+            tracing::error!(target: "openraft::core::heartbeat::worker", from = "heartbeat");
+            tracing::error!(target: "openraft::core::raft_core", from = "core");
+        });
+        assert_eq!(received.try_iter().collect::<Vec<String>>(), ["core"]);
+    }
+
+    #[test]
     fn only_plain_levels_silence_libraries() {
-        assert_eq!(
-            directives("info"),
-            "info,openraft=error,rskafka=off,rustls=off,tokio_postgres=off"
-        );
+        assert!(directives("info").ends_with(",rskafka=off,rustls=off,tokio_postgres=off"));
         assert_eq!(directives("debug"), "debug");
         assert_eq!(directives("info,openraft=warn"), "info,openraft=warn");
     }

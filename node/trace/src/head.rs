@@ -235,4 +235,15 @@ mod tests {
             assert!(!String::from_utf8_lossy(&kept).contains("sec"), "{end}");
         }
     }
+
+    #[test]
+    fn fuzzed_messages_cause_no_panic() {
+        let multipart = "SIP/2.0 200 OK\r\ni: c\r\nc: multipart/mixed;boundary=b\r\n\r\n\
+                         --b\r\nContent-Type: application/sdp\r\n\r\nv=0\r\nk=clear:a\r\n--b--\r\n";
+        holdline_fuzz::bytes(&[INVITE, multipart], 2_000, |message| {
+            let head = MessageHead::read(message);
+            _ = (head.status(), head.our_tag(true), kept(message, true, false));
+            head.redacted(message, &TraceOptions::default()).is_some() || !head.call_id.is_empty()
+        });
+    }
 }

@@ -403,3 +403,16 @@ const MAX_RESPONSE_BYTES: usize = 2 << 20;
 /// The extension of the file that marks an unfinished erasure.
 const ERASING: &str = "erasing";
 const MAX_LOSSES: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_file_is_current() {
+        let mut golden = holdline_golden::Golden::new("traces");
+        golden.binary::<RingBlock>("block");
+        golden.binary::<NodeTraces>("ReadTraces/response");
+        golden.check();
+    }
+}

@@ -295,3 +295,15 @@ proptest! {
         _ = parse(body.as_bytes(), BASE);
     }
 }
+
+#[test]
+fn fuzzed_documents_cause_no_panic() {
+    let samples = [
+        r#"<?xml version="1.0"?><Response><Gather numDigits="2" timeout="5" finishOnKey="*" action="/a?b=1&amp;c"><Say loop="2">Hello</Say><Play>/a.wav</Play></Gather><Pause length="3"/><Redirect method="GET">../next</Redirect></Response>"#,
+        r#"<Response><Dial timeout="20" timeLimit="600" callerId="+4930555100"><Number>+4930555101</Number><Sip>sip:a@example.com?X-A=1</Sip></Dial><Hangup/></Response>"#,
+        r#"<Response><Dial record="record-from-answer-dual"><Conference record="record-from-start" beep="false" waitUrl="">standup</Conference></Dial></Response>"#,
+        r#"<Response><Connect><Stream url="wss://app.example/s"><Parameter name="a" value="1"/></Stream></Connect></Response>"#,
+        r#"[{"verb":"gather","prompts":[{"verb":"play","url":"/a.wav"}],"num_digits":2,"timeout_s":20},{"verb":"pause","length_s":10},{"verb":"dial","to":"+4930555101","action":"/done"},{"verb":"hangup"}]"#,
+    ];
+    holdline_fuzz::bytes(&samples, 2_000, |document| parse(document, BASE).is_ok());
+}

@@ -25,9 +25,7 @@ pub(crate) fn apply<S: LimitState>(
             let log: AuditLog = state.keyed(&[])?.unwrap_or_default();
             Ok(audit::purge(state, chains.iter().take(AuditLog::MAX_APPEND), log.retention, *at)?)
         }
-        AccessCommand::Erase { cdrs, interim, copies } => {
-            privacy::erase(state, cdrs, interim, copies)?
-        }
+        AccessCommand::Erase { cdrs, copies } => privacy::erase(state, cdrs, copies)?,
         AccessCommand::DiscardTraces { nodes, before } => {
             Ok(privacy::discard_traces(state, nodes, *before)?)
         }

@@ -41,6 +41,8 @@ pub(crate) struct CallEnding {
     failed: Option<LegId>,
     /// What the media relay has learned about the call.
     pub(crate) learned: Option<MediaState>,
+    /// The audio codec of each relayed leg. The record loses them when the call ends.
+    codecs: Vec<(LegId, String)>,
 }
 
 impl CallEnding {
@@ -115,6 +117,7 @@ impl CallEnding {
             late,
             failed,
             learned,
+            codecs: audio_codecs(record),
         }
     }
 
@@ -123,13 +126,23 @@ impl CallEnding {
         self.hung_up.filter(|(by, _)| *by == leg).map_or(self.released_at, |(_, at)| at)
     }
 
-    /// Returns the quality of the audio from two legs, if the call is relayed.
+    /// Returns the codec and the quality of the audio from two legs, if the call is relayed.
     fn media(&self, record: &CallRecord, legs: [Option<LegId>; 2]) -> Option<Box<CdrMedia>> {
         record.media.as_ref()?;
         let quality = |leg: Option<LegId>| self.learned.as_ref()?.quality_of(leg?);
         let [caller, callee] = legs.map(|leg| quality(leg).unwrap_or_default());
-        Some(Box::new(CdrMedia { caller, callee }))
+        let [caller_codec, callee_codec] = legs.map(|leg| {
+            self.codecs.iter().find(|(id, _)| Some(*id) == leg).map(|(_, name)| name.clone())
+        });
+        Some(Box::new(CdrMedia { caller, callee, caller_codec, callee_codec }))
     }
+}
+
+fn audio_codecs(record: &CallRecord) -> Vec<(LegId, String)> {
+    let dialogs = record.media.iter().flat_map(|media| &media.negotiations);
+    let confirmed = dialogs.filter(|state| state.dialog.fork.is_none());
+    let named = confirmed.filter_map(|state| Some((state.dialog.leg, state.audio_codec()?.name())));
+    named.filter(|(_, name)| !name.is_empty()).collect()
 }
 
 /// Builds the CDR of the call itself. It describes the callee that the caller reached, even if that

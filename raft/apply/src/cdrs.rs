@@ -41,6 +41,10 @@ pub(crate) fn apply<S: State>(
             retention.is_paused = false;
             Ok(())
         }
+        CdrCommand::Loaded(range) => {
+            retention.awaited.retain(|awaited| !range.covers(*awaited));
+            Ok(())
+        }
     };
     if let Err(rejection) = outcome {
         return Ok(Err(rejection));
@@ -49,12 +53,15 @@ pub(crate) fn apply<S: State>(
         && purge.before == retention.floor
     {
         state.purge_cdrs(purge.before)?;
+        if purge.manual {
+            retention.manual_floor = purge.before;
+        }
     }
     let floor = retention.floor;
     retention.lost.retain(|lost| !lost.accepted || lost.range.to > floor);
+    retention.awaited = CdrRange::starting_at(floor).clip(&retention.awaited);
     state.put_cdr_retention(&retention)?;
     if matches!(command, CdrCommand::Purge(_)) {
-        crate::interim::purge(state, crate::interim::PER_PURGE)?;
         crate::privacy::purge(state)?;
     }
     Ok(Ok(Reply::At(position.index)))
@@ -94,8 +101,9 @@ fn lose(
     if retention.lost.len() + new.len() > limits::MAX_LOST_CDR_RANGES {
         return Err(over_limit(limits::MAX_LOST_CDR_RANGES, "lost ranges of CDRs"));
     }
-    retention.lost.extend(new.into_iter().map(|range| LostCdrs { range, at, accepted: false }));
+    retention.lost.extend(new.iter().map(|&range| LostCdrs { range, at, accepted: false }));
     retention.lost.sort_by_key(|lost| lost.range.from);
+    retention.awaited = CdrRange::subtract(&retention.awaited, new);
     Ok(())
 }
 
@@ -116,8 +124,7 @@ fn raise_floor(
     if purge.floor != retention.floor {
         return Err(Rejection::CdrsPurged { floor: retention.floor });
     }
-    let bound = u32::try_from(limits::PURGE_LIMIT).unwrap_or(u32::MAX);
-    if purge.before < purge.floor || purge.before.index > position.index || purge.records > bound {
+    if purge.before < purge.floor || purge.before.index > position.index {
         return Err(out_of_bounds("purge"));
     }
     // The CDR at a cursor has been read, so that one may be purged too.
@@ -128,7 +135,7 @@ fn raise_floor(
         return Err(Rejection::CdrHeld { name: cursor.name.clone(), position });
     }
     retention.floor = purge.before;
-    retention.purged = retention.purged.saturating_add(u64::from(purge.records));
+    retention.purged = retention.purged.saturating_add(purge.records);
     crate::cursors::skip_purged(retention);
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use holdline_model::{
     ClusterRecord, DisabledTrunk, Epoch, FormCluster, NodeId, Rejection, Reply, Roster, SetFormat,
-    SetTrunk, SlotId, SlotRecord, State, TransferReason, limits,
+    SetTrunk, SlotId, SlotRecord, State, TransferReason, limits, mutant,
 };
 
 use crate::outcome::{out_of_bounds, over_limit};
@@ -87,6 +87,7 @@ pub(crate) fn set_trunk<S: State>(
     if set.trunk.is_empty() {
         return Ok(Err(out_of_bounds("length of the trunk's name")));
     }
+    assert!(!(mutant::is("crash-in-apply") && set.disabled.is_none()), "a deliberate crash");
     let mut disabled = state.disabled_trunks()?;
     let trunks = std::sync::Arc::make_mut(&mut disabled.trunks);
     let place = trunks.binary_search_by(|other| other.trunk.cmp(&set.trunk));

@@ -449,6 +449,7 @@ fn body(record: &CallRecord, kind: CallEventKind) -> CallEvent {
         kind,
         status: CallStatus::of_active(record).unwrap_or(CallStatus::Completed),
         origin: program.map_or(Origin::Inbound, |program| program.origin),
+        is_emergency: record.admission.demand.is_emergency,
         from,
         to,
         metadata: program.map(|program| program.metadata.clone()).unwrap_or_default(),

@@ -1,15 +1,12 @@
-//! Writes and purges the interim records of long calls. They are never charged or counted.
+//! Writes the interim records of long calls. They are never charged or counted.
 
-use holdline_model::{CallRecord, InterimRecord, SlotRecord, State};
+use holdline_model::{CallRecord, SlotRecord, State};
 
 use crate::LogPosition;
 use crate::cdr::{self, CallEnding};
 
-/// The most records that one purge of CDRs removes.
-pub(crate) const PER_PURGE: usize = 256;
-
 /// Writes one record for the call, one for each answered party that another party pays for, and one
-/// for each side charge.
+/// for each side charge. They take the IDs that CDRs would have, and their command writes no CDR.
 pub(crate) fn put<S: State>(
     state: &mut S,
     position: LogPosition,
@@ -28,20 +25,7 @@ pub(crate) fn put<S: State>(
     for mut cdr in all.chain(sides) {
         cdr.normalize();
         cdr.bound();
-        state.put_keyed(&InterimRecord::key(cdr.id), &InterimRecord(cdr))?;
-        // Removing more than is added clears whatever a purge has left.
-        purge(state, 2)?;
-    }
-    Ok(())
-}
-
-/// Removes up to `limit` records that are older than the oldest CDR.
-pub(crate) fn purge<S: State>(state: &mut S, limit: usize) -> Result<(), S::Error> {
-    let floor = state.cdr_retention()?.floor;
-    for (key, InterimRecord(cdr)) in state.scan_keyed::<InterimRecord>(&[], limit)? {
-        if cdr.id < floor {
-            state.delete_keyed::<InterimRecord>(&key)?;
-        }
+        state.put_interim(&cdr)?;
     }
     Ok(())
 }

@@ -54,6 +54,7 @@ mod proposal;
 mod recording;
 mod registrar;
 mod rejected;
+mod replica_check;
 mod slots;
 mod standalone;
 mod streams;
@@ -132,6 +133,7 @@ pub fn apply<S: LimitState>(
         Command::Recording(command) => recording::apply(state, position, command, actions)?,
         Command::Conference(command) => conference::apply(state, position, command, actions)?,
         Command::Deck(command) => deck::apply(state, position, command, actions)?,
+        Command::ReplicaCheck(command) => replica_check::apply(state, position, command, actions)?,
     };
     Ok(outcome.unwrap_or_else(Reply::Rejected))
 }

@@ -88,6 +88,11 @@ pub enum Action {
     AudioEvent(CallId),
     /// A conference that has started has changed or ended, so its mixer must read it again.
     ConferenceChanged(holdline_model::conference::ConferenceId),
+    /// A replica check has started. The node must compute the digest of its state after this entry.
+    DigestRequested {
+        /// The digest covers the newest CDRs before this log index.
+        history_end: u64,
+    },
 }
 
 /// The reply to a command, or the reason why it had no effect.

@@ -11,17 +11,16 @@ use holdline_model::privacy::{
     CdrErasure, StoredCopy, TraceCutoff, erase_alarm, erase_conference, erase_event,
     without_numbers,
 };
-use holdline_model::{InterimRecord, Keyed, Millis, NodeId, Rejection, State, limits};
+use holdline_model::{Keyed, Millis, NodeId, Rejection, State, limits};
 
 use crate::outcome::out_of_bounds;
 
 pub(crate) fn erase<S: State>(
     state: &mut S,
     cdrs: &[CdrErasure],
-    interim: &[CdrErasure],
     copies: &[StoredCopy],
 ) -> Result<Result<(), Rejection>, S::Error> {
-    if cdrs.len().max(interim.len()).max(copies.len()) > CdrErasure::MAX_PER_COMMAND {
+    if cdrs.len().max(copies.len()) > CdrErasure::MAX_PER_COMMAND {
         return Ok(Err(out_of_bounds("number of erased records")));
     }
     for erasure in cdrs {
@@ -29,9 +28,8 @@ pub(crate) fn erase<S: State>(
         let earlier = state.keyed::<CdrErasure>(&key)?.map_or(0, |earlier| earlier.fields);
         state.put_keyed(&key, &CdrErasure { fields: erasure.fields | earlier, ..*erasure })?;
     }
-    for erasure in interim {
-        let key = InterimRecord::key(erasure.id);
-        rewrite(state, &key, |record: &mut InterimRecord| erasure.apply(&mut record.0))?;
+    if !cdrs.is_empty() {
+        crate::replica_check::history_changed(state)?;
     }
     for copy in copies {
         erase_copy(state, copy)?;

@@ -11,7 +11,7 @@ use holdline_model::access::{ApiToken, AuditEvent, AuditKind};
 use holdline_model::delivery::Callback;
 use holdline_model::event::EventBody;
 use holdline_model::recording::{
-    ActiveRecording, DeletedAudio, FullTenant, Listing, MAX_KEY_BYTES, MAX_PARTIES,
+    ActiveRecording, CatalogSize, DeletedAudio, FullTenant, Listing, MAX_KEY_BYTES, MAX_PARTIES,
     MAX_PER_COMMAND, MAX_RUNS, MAX_TRANSCRIPT_BYTES, Manifest, RecordedCall, RecordingChange,
     RecordingCommand, RecordingEvent, RecordingEventKind, RecordingId, RecordingStatus,
     RecordingUsage, Run, Subject, Unfinished, Written,
@@ -146,14 +146,20 @@ fn create<S: LimitState>(
         parties: Vec::new(),
     };
     change.add_to(&mut manifest);
-    if usage.is_full() {
+    let size: CatalogSize = state.keyed(&[])?.unwrap_or_default();
+    if usage.is_full() || !size.has_capacity_for(&usage) {
         // A recorder gets its audio all the same.
         if recording.recorder.is_some() {
             return Ok(());
         }
         manifest.stopped_at = Some(change.at);
         manifest.is_complete = true;
-        fail(&mut manifest, Some("the tenant's recordings have reached their quota"));
+        let cause = if usage.is_full() {
+            "the tenant's recordings have reached their quota"
+        } else {
+            "the cluster has reached its maximum number of recordings"
+        };
+        fail(&mut manifest, Some(cause));
         return report(state, events, &manifest, RecordingEventKind::Completed, change.at);
     }
     let Manifest { id, generation, created_at, .. } = manifest;
@@ -162,6 +168,7 @@ fn create<S: LimitState>(
     }
     change_usage(state, tenant, |usage| {
         usage.manifests += 1;
+        usage.catalog_entries = usage.catalog_entries.saturating_add(manifest.catalog_entries());
         usage.bytes = usage.bytes.saturating_add(manifest.counted_bytes());
     })?;
     state.put_keyed(&id.key(), &manifest)?;
@@ -203,8 +210,10 @@ fn update<S: LimitState>(
         (false, false) | (true, true) => {}
     }
     let added = manifest.counted_bytes().saturating_sub(stored.counted_bytes());
-    if added > 0 {
+    if added > 0 || manifest.catalog_entries() != stored.catalog_entries() {
         change_usage(state, &manifest.recording.tenant, |usage| {
+            let others = usage.catalog_entries.saturating_sub(stored.catalog_entries());
+            usage.catalog_entries = others.saturating_add(manifest.catalog_entries());
             if usage.generation == manifest.generation {
                 usage.bytes = usage.bytes.saturating_add(added);
             }
@@ -309,6 +318,7 @@ pub(crate) fn apply<S: LimitState>(
             for purged in tombstones {
                 if state.keyed::<DeletedAudio>(&purged.key())?.as_ref() == Some(purged) {
                     state.delete_keyed::<DeletedAudio>(&purged.key())?;
+                    resize_catalog(state, 1, 0)?;
                 }
             }
         }
@@ -448,6 +458,7 @@ pub(crate) fn delete<S: State>(state: &mut S, id: RecordingId) -> Result<(), S::
     change_usage(state, tenant, |usage| {
         debug_assert!(usage.manifests > 0, "{id} was counted");
         usage.manifests = usage.manifests.saturating_sub(1);
+        usage.catalog_entries = usage.catalog_entries.saturating_sub(manifest.catalog_entries());
         if is_current {
             usage.bytes = usage.bytes.saturating_sub(manifest.counted_bytes());
         }
@@ -458,10 +469,19 @@ pub(crate) fn delete<S: State>(state: &mut S, id: RecordingId) -> Result<(), S::
 fn bury<S: State>(state: &mut S, id: RecordingId, run: &Run) -> Result<(), S::Error> {
     let mut deleted = DeletedAudio { place: run.place.clone(), id, version: 0 };
     let key = deleted.key();
-    if let Some(earlier) = state.keyed::<DeletedAudio>(&key)? {
-        deleted.version = earlier.version.wrapping_add(1);
+    match state.keyed::<DeletedAudio>(&key)? {
+        Some(earlier) => deleted.version = earlier.version.wrapping_add(1),
+        None => resize_catalog(state, 0, 1)?,
     }
     state.put_keyed(&key, &deleted)
+}
+
+fn resize_catalog<S: State>(state: &mut S, removed: u32, added: u32) -> Result<(), S::Error> {
+    if removed == added {
+        return Ok(());
+    }
+    let CatalogSize(before) = state.keyed(&[])?.unwrap_or_default();
+    state.put_keyed(&[], &CatalogSize(before.saturating_sub(removed).saturating_add(added)))
 }
 
 /// Disowns the recordings of a tenant that no longer exists. There may be millions, so the leader
@@ -493,6 +513,7 @@ fn change_usage<S: State>(
     let before = usage_of(state, tenant)?;
     let mut usage = before.clone();
     change(&mut usage);
+    resize_catalog(state, before.catalog_entries, usage.catalog_entries)?;
     match (before.is_full(), usage.manifests > 0 && usage.is_full()) {
         (false, true) => state.put_keyed(key, &FullTenant(tenant.clone()))?,
         (true, false) => state.delete_keyed::<FullTenant>(key)?,

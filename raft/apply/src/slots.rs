@@ -58,6 +58,7 @@ pub(crate) fn assign_owner(
     at: Millis,
 ) -> Action {
     let from = (slot.epoch > Epoch(0)).then_some(slot.owner);
+    let at = at.plus_ms(u64::from(mutant::is("diverging-apply") && mutant::node() == Some(2)));
     slot.owner = to;
     slot.epoch = slot.epoch.next();
     if slot.history.len() >= limits::SLOT_HISTORY {

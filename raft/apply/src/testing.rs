@@ -26,6 +26,8 @@ pub struct MapState {
     pub calls: BTreeMap<CallId, CallRecord>,
     /// The CDRs, in log order.
     pub cdrs: Vec<Cdr>,
+    /// The interim records, in log order.
+    pub interim: Vec<Cdr>,
     /// The retention state of CDRs.
     pub retention: CdrRetention,
     /// The cluster's format.
@@ -167,6 +169,11 @@ impl State for MapState {
         Ok(())
     }
 
+    fn put_interim(&mut self, record: &Cdr) -> Result<(), Infallible> {
+        self.interim.push(record.clone());
+        Ok(())
+    }
+
     fn format(&self) -> Result<Format, Infallible> {
         Ok(self.format)
     }
@@ -187,6 +194,7 @@ impl State for MapState {
 
     fn purge_cdrs(&mut self, before: CdrId) -> Result<(), Infallible> {
         self.cdrs.retain(|cdr| cdr.id >= before);
+        self.interim.retain(|record| record.id >= before);
         Ok(())
     }
 

@@ -32,6 +32,7 @@ pub(crate) struct GapFiller {
 /// Fills CDR gaps until `cancel` is triggered.
 pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
     let mut source = None;
+    let mut ahead = None;
     let mut pause = POLL_INTERVAL;
     let mut was_lacking = false;
     let mut stalled_since = None;
@@ -61,12 +62,15 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
                 "cannot fetch missing CDRs: free up disk space"
             );
             pause = WARN_INTERVAL;
-        } else if let Some(bytes) = filler.next_batch(&mut source).await {
+        } else if let Some(bytes) = filler.next_batch(&mut source, &mut ahead).await {
             stalled_since = None;
             pause = transfer_time(bytes, filler.peers.tuning().cdr_fetch_bytes_per_s)
                 .saturating_sub(clock::now() - began);
         } else {
-            if began - *stalled_since.get_or_insert(began) >= WARN_INTERVAL {
+            // Awaited CDRs have an alarm, and may take days to be loaded.
+            if let Some(gap) = filler.handle.state().cdr_gaps_to_fetch().first()
+                && began - *stalled_since.get_or_insert(began) >= WARN_INTERVAL
+            {
                 stalled_since = Some(began);
                 tracing::warn!(
                     event = "cdr.backfill_stalled", %gap,
@@ -84,26 +88,29 @@ impl GapFiller {
         let Leadership { leader, members, .. } = self.leadership.borrow().clone();
         let leader = leader.map(|(leader, _)| leader);
         let mut sources = Vec::new();
-        for copies in self.handle.cdr_copies().ranges {
-            if copies.missing.contains(&self.peers.node()) {
-                let holders = members.iter().filter(|(node, _)| copies.holders.contains(node));
-                let count = copies.holders.len();
-                sources
-                    .extend(holders.map(|(node, at)| (count, (copies.range, *node, at.clone()))));
-            }
+        for copies in self.handle.cdr_copies().fetch_order(self.peers.node()) {
+            let mut holders: Vec<_> =
+                members.iter().filter(|(node, _)| copies.holders.contains(node)).collect();
+            // The leader is the busiest node.
+            holders.sort_by_key(|(node, _)| (Some(**node) != previous, Some(**node) == leader));
+            sources.extend(holders.into_iter().map(|(node, at)| (copies.range, *node, at.clone())));
         }
-        // The range with the fewest copies is the most urgent. The leader is the busiest node.
-        sources.sort_by_key(|(count, (range, node, _))| {
-            (*count, range.from, Some(*node) != previous, Some(*node) == leader)
-        });
-        sources.into_iter().map(|(_, source)| source).collect()
+        sources
     }
 
     /// Fetches the next batch, preferably from the previous source. Returns the number of bytes
-    /// received.
-    async fn next_batch(&self, source: &mut Option<NodeId>) -> Option<u64> {
+    /// received. While it is stored, the one after it is fetched into `ahead`.
+    async fn next_batch(
+        &self,
+        source: &mut Option<NodeId>,
+        ahead: &mut Option<CdrBatch>,
+    ) -> Option<u64> {
         for (gap, node, address) in self.sources(*source) {
-            let batch = match fetch(&self.peers, node, address, gap).await {
+            let fetched = match ahead.take().filter(|batch| batch.range.from == gap.from) {
+                Some(batch) if *source == Some(node) => Ok(Some(batch)),
+                Some(_) | None => fetch(&self.peers, node, address.clone(), gap).await,
+            };
+            let batch = match fetched {
                 Ok(Some(batch)) => batch,
                 Ok(None) => continue,
                 Err(error) => {
@@ -113,6 +120,8 @@ impl GapFiller {
             };
             let records = batch.records.len() as u64;
             let bytes = batch.bytes();
+            let rest = gap.intersection(CdrRange::starting_at(batch.range.to));
+            let prefetch = async { fetch(&self.peers, node, address, rest?).await.ok().flatten() };
             let state = self.handle.state();
             let store = move || -> Result<(), CdrBatchError> {
                 state.fill_cdr_gap(&batch)?;
@@ -124,7 +133,9 @@ impl GapFiller {
                 }
                 Ok(())
             };
-            match throttled(&self.tasks, store).await {
+            let (stored, next) = tokio::join!(throttled(&self.tasks, store), prefetch);
+            *ahead = next;
+            match stored {
                 Ok(Ok(())) => {
                     holdline_metrics::cdrs_processed_total("backfill").increment(records);
                     *source = Some(node);
@@ -199,6 +210,20 @@ const WARN_INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl RaftHandle {
+    /// On the leader, commits that most members have an awaited range. From then on it counts like
+    /// any other.
+    pub async fn record_loaded_cdrs(&self) {
+        for range in self.state().cdr_retention().awaited {
+            // After a failure, the range is still awaited, so the next call tries again.
+            if self.cdr_copies().is_loaded(range)
+                && let Ok(Reply::At(_)) =
+                    self.propose(&Command::Cdr(CdrCommand::Loaded(range))).await
+            {
+                tracing::info!(event = "cdr.loaded", %range, "most members have the restored CDRs");
+            }
+        }
+    }
+
     /// On the leader, commits the loss of the ranges that every member lacks, so that the nodes
     /// stop waiting for them. `at` is the current date and time.
     pub async fn record_lost_cdrs(&self, at: Millis) {

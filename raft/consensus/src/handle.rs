@@ -344,6 +344,11 @@ impl RaftHandle {
         self.shared.cdr_survey.copies()
     }
 
+    /// Like [`Self::cdr_copies`], but from new reports, for a decision that cannot be undone.
+    pub async fn survey_cdr_copies(&self) -> CdrCopies {
+        self.shared.cdr_survey.survey().await
+    }
+
     /// Returns a reader of the replicated state, as applied on this node.
     #[must_use]
     pub fn state(&self) -> StateReader {

@@ -102,7 +102,10 @@ pub use reachability::Detours;
 pub use read::ReadError;
 pub use restore::{Restore, RestoreError, Restored};
 pub use status::{RaftStatus, Role};
-pub use store::{Replay, ReplayedEntry, applied_index, entry_voters};
+pub use store::{
+    Replay, ReplayError, ReplayedEntry, ReplayedLog, applied_index, applying_entry, entry_voters,
+    replay_log,
+};
 pub use time::CLOCK_SAVE_INTERVAL;
 pub use tolerance::{Tolerance, Votes};
 pub use types::{CommandBatch, Member, Replies, TypeConfig};

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
+use tokio::sync::oneshot;
 use tokio::task::JoinError;
 use tokio_util::task::TaskTracker;
 
@@ -82,6 +83,32 @@ pub async fn low_priority<T: Send + 'static>(
     working.await.map_err(|_| io::Error::other("the background task panicked"))
 }
 
+/// Starts `work` on a new thread, and waits only until it drops its first argument. Its second
+/// argument lowers the thread's priority, which cannot be undone. On a current-thread runtime, `work`
+/// runs inline and to its end.
+pub(crate) async fn hand_over(
+    tasks: &TaskTracker,
+    work: impl FnOnce(oneshot::Sender<()>, fn()) + Send + 'static,
+) -> io::Result<()> {
+    let (release, released) = oneshot::channel();
+    if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
+        work(release, || {});
+        return Ok(());
+    }
+    let token = tasks.token();
+    std::thread::Builder::new().name("low-priority".to_owned()).spawn(move || {
+        work(release, lower_priority);
+        drop(token);
+    })?;
+    let _dropped = released.await;
+    Ok(())
+}
+
+/// On Linux this affects only the calling thread. If it fails, the work runs at normal priority.
+fn lower_priority() {
+    let _ = rustix::process::setpriority_process(None, NICE);
+}
+
 /// Returns the process-wide low-priority pool. Idle threads linger, so periodic work reuses a
 /// thread and its memory.
 fn nice_threads() -> io::Result<Handle> {
@@ -92,11 +119,7 @@ fn nice_threads() -> io::Result<Handle> {
     let runtime = Builder::new_current_thread()
         .thread_name("low-priority")
         .max_blocking_threads(MAX_THREADS)
-        .on_thread_start(|| {
-            // On Linux this affects only the calling thread. If it fails, the work runs at normal
-            // priority.
-            let _ = rustix::process::setpriority_process(None, NICE);
-        })
+        .on_thread_start(lower_priority)
         .build()?;
     let handle = runtime.handle().clone();
     *threads = Some(runtime);

@@ -176,7 +176,7 @@ impl Default for RaftTuning {
             trailing_logs: 50_000,
             snapshot_chunk_bytes: NonZeroUsize::MIN.saturating_add((256 << 10) - 1),
             snapshot_bytes_per_s: NonZeroU64::MIN.saturating_add((12 << 20) - 1),
-            cdr_fetch_bytes_per_s: NonZeroU64::MIN.saturating_add((6 << 20) - 1),
+            cdr_fetch_bytes_per_s: NonZeroU64::MIN.saturating_add((24 << 20) - 1),
             non_quorum_delay: Duration::from_millis(20),
             early_commit_wait: Duration::from_millis(20),
             leader_affinity: true,

@@ -10,6 +10,9 @@
 //! indexes from there on are the cluster's *generation*. If a wrong clock has put the backup's
 //! indexes ahead of the time, the new log starts above them by the age of the backup.
 //!
+//! No CDR is restored, so the time does not depend on their number. Their range is recorded as
+//! *awaited*, and is a gap on every node until it is loaded into the running cluster.
+//!
 //! Calls that were active in the backup are ended as of the backup time, because their fate since
 //! then is unknown. Each gets a CDR, but no BYE is sent. Tombstones are removed.
 //!
@@ -26,12 +29,13 @@ use std::sync::Arc;
 use holdline_apply::{LogPosition, apply, expire_tombstones};
 use holdline_model::access::AuthToken;
 use holdline_model::recording::Manifest;
+use holdline_model::replica_check::ReplicaChecks;
 use holdline_model::tenant::{TenantChunk, TenantRecord};
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, CdrRange, CdrRetention, ClockReading, ClusterId,
+    Ancestor, CallChange, CallCommand, CallRecord, CdrRange, ClockReading, ClusterId,
     ClusterRecord, Command, ConfigVersion, End, EndReason, Fail, GroupId, HangupBy, KeyedRecords,
-    LostCdrs, Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply, SlotRecord, State as _,
-    TransferReason, limits,
+    Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply, SlotRecord, State as _, TransferReason,
+    limits,
 };
 use holdline_storage::{Engine, LogOptions, LogStore, SnapshotStore, StateBatch, StateStore};
 use openraft::Membership;
@@ -44,7 +48,7 @@ use crate::wire::CLOCK_LIMIT;
 /// The input of a restore.
 #[derive(Debug)]
 pub struct Restore<'a> {
-    /// An engine that holds exactly the records of the backup.
+    /// An engine that holds exactly the state of the backup, without CDRs.
     pub engine: Arc<dyn Engine>,
     /// An empty snapshot directory.
     pub snapshots: &'a SnapshotStore,
@@ -68,8 +72,8 @@ pub struct Restore<'a> {
     pub now: Millis,
     /// Whether `now` is correct even if it is earlier than `at`.
     pub trust_clock: bool,
-    /// The CDRs that the backup lacks.
-    pub lost_cdrs: &'a [CdrRange],
+    /// The CDRs that the cluster retained at the time of the backup.
+    pub cdrs: CdrRange,
 }
 
 /// The result of a restore.
@@ -120,6 +124,7 @@ impl Restore<'_> {
         let first = LogId::new(applied.leader_id, first_index_at(formed_at));
         let mut batch = store.batch();
         let cluster = batch.cluster().map_err(storage)?.ok_or(RestoreError::NotFormed)?;
+        let ancestor = Ancestor { cluster: cluster.cluster, end: self.cdrs.to, at: self.at.utc() };
         self.take_members(&mut batch, ClusterRecord { formed_at, ..cluster })?;
         self.configs.iter().try_for_each(|config| batch.put_config(config)).map_err(storage)?;
         for (key, _) in batch.scan_keyed::<AuthToken>(&[], usize::MAX).map_err(storage)? {
@@ -138,17 +143,13 @@ impl Restore<'_> {
             batch.put_keyed(key, manifest).map_err(storage)?;
         }
         let mut retention = batch.cdr_retention().map_err(storage)?;
-        let gaps = CdrRange::subtract(self.lost_cdrs, retention.lost_ranges());
-        let at = self.at.utc();
-        retention.lost.extend(gaps.into_iter().map(|range| LostCdrs {
-            range,
-            at,
-            accepted: false,
-        }));
-        retention.lost.sort_by_key(|lost| lost.range.from);
-        batch.put_cdr_retention(&CdrRetention { is_paused: true, ..retention }).map_err(storage)?;
+        retention.restore_from(ancestor);
+        batch.put_cdr_retention(&retention).map_err(storage)?;
+        // They describe the members of the old cluster.
+        batch.delete_keyed::<ReplicaChecks>(&[]).map_err(storage)?;
         let slots_reassigned = self.reassign_slots(&mut batch)?;
         commit(batch, &applied)?;
+        store.reader().await_cdrs().map_err(storage)?;
         let (mut index, calls_ended) = self.end_calls(&store, &first)?;
         index += 1;
         let last = LogId::new(applied.leader_id, index);

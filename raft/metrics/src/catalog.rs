@@ -429,6 +429,9 @@ declare_metrics! {
         health_status(): Gauge;
         /// How many more nodes can fail, as `holdline status` shows it.
         failure_tolerance(): Gauge;
+        /// The time since a replica check last found the state of all members equal, or since the
+        /// cluster was formed. 0 on a single node. Cluster-wide.
+        replica_agreement_age_seconds(): Gauge;
         /// Active alarms that are not silenced. Cluster-wide.
         alarms_active(kind, severity): Gauge;
         /// Open alerts of customers, including silenced ones. Cluster-wide.

@@ -12,6 +12,7 @@ use std::borrow::Cow;
 use sha2::{Digest as _, Sha256};
 
 use crate::event::{CallEvent, EventBody};
+use crate::media::CdrMedia;
 use crate::program::MAX_METADATA_BYTES;
 use crate::{Cause, Cdr, CdrDetails, CdrProgram, RouteDecision, Verification, limits};
 
@@ -63,10 +64,13 @@ impl Cdr {
     /// Bounds every text that a peer can choose.
     pub fn bound(&mut self) {
         let Self { from, to, caller_call_id, cause, decision, details, .. } = self;
-        let CdrDetails { sent_caller, sent_callee, diverted_by, program, .. } = details;
+        let CdrDetails { sent_caller, sent_callee, diverted_by, program, media, .. } = details;
         [from, to, caller_call_id].into_iter().for_each(bound);
         [sent_caller, sent_callee, diverted_by].into_iter().flatten().for_each(bound);
         bound_cause(cause);
+        if let Some(CdrMedia { caller_codec, callee_codec, .. }) = media.as_deref_mut() {
+            [caller_codec, callee_codec].into_iter().flatten().for_each(bound);
+        }
         if let Some(RouteDecision { received_from, received_to, verification, .. }) = decision {
             [received_from, received_to].into_iter().flatten().for_each(bound);
             if let Some(Verification { number, origid, failure, .. }) = verification.as_deref_mut()

@@ -230,6 +230,8 @@ pub struct CallEvent {
     pub status: CallStatus,
     /// [`Origin::Inbound`] for every call that began with an INVITE.
     pub origin: Origin,
+    /// Whether the call was routed as an emergency call.
+    pub is_emergency: bool,
     /// The calling party without its host, or `anonymous`.
     pub from: String,
     /// The called party in the same form.

@@ -3,6 +3,10 @@
 //! To add a table, add a variant to [`Keyspace`] and implement [`Keyed`]. Storage, snapshots and
 //! backups need no change. Call state does not belong here.
 //!
+//! Every snapshot contains these records, so each keyspace must state its bound in
+//! docs/concepts/internals/storage.md. A record that stays for each past call belongs in
+//! [`crate::HistoryRecord`].
+//!
 //! Encryption at rest covers the records but not their keys, so a key must not contain personal
 //! data or secrets.
 
@@ -42,8 +46,6 @@ pub enum Keyspace {
     Decks = 3,
     /// [`crate::deck::RatesChunk`], by ID and index.
     DeckChunks = 4,
-    /// [`crate::InterimRecord`], by ID.
-    InterimRecords = 70,
     /// [`crate::number::NumberIndex`], under the empty key.
     NumberIndex = 30,
     /// [`crate::number::NumberPage`], by ID.
@@ -127,6 +129,8 @@ pub enum Keyspace {
     DeletedAudio = 154,
     /// [`crate::recording::FullTenant`], by name.
     FullTenants = 155,
+    /// [`crate::recording::CatalogSize`], under the empty key.
+    CatalogSize = 156,
     /// [`crate::conference::Conference`], by ID.
     Conferences = 160,
     /// [`crate::conference::ActiveConference`], by tenant and the hash of the name.
@@ -137,7 +141,28 @@ pub enum Keyspace {
     TenantConferences = 163,
     /// [`crate::conference::ConferenceExpiry`], by time.
     ConferenceExpiry = 164,
+    /// [`crate::replica_check::ReplicaChecks`], under the empty key.
+    ReplicaChecks = 170,
 }
 
 /// The result of a scan: records with their keys.
 pub type KeyedRecords<R> = Vec<(Vec<u8>, R)>;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn every_keyspace_has_a_documented_bound() {
+        let variants = include_str!("keyed.rs").lines().filter_map(|line| {
+            let (name, number) = line.trim().strip_suffix(',')?.split_once(" = ")?;
+            number.parse::<u8>().is_ok().then_some(name)
+        });
+        let page = include_str!("../../../docs/concepts/internals/storage.md");
+        let (_, section) = page.split_once("### What a snapshot contains").unwrap();
+        let rows = section.lines().take_while(|line| !line.starts_with('#'));
+        let cells = rows.filter_map(|row| row.split('|').nth(2));
+        let documented = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
+        assert_eq!(variants.collect::<BTreeSet<_>>(), documented.collect::<BTreeSet<_>>());
+    }
+}

@@ -33,6 +33,7 @@ mod qualified_name;
 pub mod record;
 pub mod recording;
 pub mod rejected;
+pub mod replica_check;
 mod resolution;
 mod standalone;
 mod state;

@@ -207,9 +207,6 @@ pub const MAX_SINKS: usize = 16;
 /// The maximum number of lost ranges of CDRs that the cluster records.
 pub const MAX_LOST_CDR_RANGES: usize = 128;
 
-/// The maximum number of CDRs that one command purges.
-pub const PURGE_LIMIT: usize = 16_384;
-
 /// Returns whether a tenant that holds `held` of a pool may take more. It may hold eight times what
 /// is still free (the dynamic thresholds of Choudhury and Hahne), so it is limited only when the
 /// pool is nearly full, and several greedy tenants still leave capacity for one that holds little.

@@ -13,7 +13,7 @@ use crate::conference::{Conference, ConferenceId};
 use crate::event::{Event, EventBody};
 use crate::record::user_of;
 use crate::recording::{Manifest, RecordingId};
-use crate::{Aor, CallRecord, Cdr, CdrId, InterimRecord, Keyed, Keyspace, Millis, Target};
+use crate::{Aor, CallRecord, Cdr, CdrId, Keyed, Keyspace, Millis, Target};
 
 /// A phone number, which matches its usual notations.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -341,6 +341,9 @@ impl CdrField {
             }
             Self::ProgramTo => (details.program.as_mut().map(|program| &mut program.to), ERASED),
             Self::User => {
+                // A later `From` could not tell whose address it is. Nodes combine erasures
+                // differently, so the result must not depend on their order.
+                details.caller_address.take_if(|_| details.user.is_some());
                 details.user = None;
                 return;
             }
@@ -361,8 +364,9 @@ impl CdrField {
     }
 }
 
-/// The fields that are erased from one CDR. It is stored until the CDR is purged, so that a node
-/// also erases a copy that it kept while it was down, or fetches from a node that is behind.
+/// The fields that are erased from one CDR or interim record. It is stored until that is purged, so
+/// that a node also erases a copy that it kept while it was down, or fetches from a node that
+/// is behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrErasure {
     pub id: CdrId,
@@ -377,7 +381,7 @@ impl CdrErasure {
     /// Returns the storage key for a CDR.
     #[must_use]
     pub fn key(id: CdrId) -> Vec<u8> {
-        InterimRecord::key(id)
+        [&id.index.to_be_bytes()[..], &id.position.to_be_bytes()].concat()
     }
 
     /// Erases the fields, and always the client's metadata, which may identify the person in any

@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 
 pub use self::active::{ActiveRecordings, RecordingError};
 pub use self::catalog::{
-    DeletedAudio, FullTenant, Listing, RecordingChange, RecordingCommand, RecordingUsage,
-    Unfinished,
+    CatalogSize, DeletedAudio, FullTenant, Listing, RecordingChange, RecordingCommand,
+    RecordingUsage, Unfinished,
 };
 pub use self::timeline::Gap;
 use crate::audio::Sound;
@@ -35,6 +35,8 @@ pub const MAX_KEY_BYTES: usize = 256;
 pub const MAX_PARTIES: usize = 1_024;
 /// The maximum length of a transcript, in bytes. The rest is cut off.
 pub const MAX_TRANSCRIPT_BYTES: usize = 16 << 10;
+/// The [`CatalogSize`] at which no further recording is stored. Every snapshot contains the catalog.
+pub const MAX_CATALOG_ENTRIES: u32 = 5_000_000;
 /// The maximum number of records in one command.
 pub const MAX_PER_COMMAND: usize = 256;
 /// The size that a shorter recording counts toward its tenant's quota.

@@ -94,6 +94,9 @@ pub trait State {
 
     /// Adds a CDR.
     fn put_cdr(&mut self, cdr: &Cdr) -> Result<(), Self::Error>;
+
+    /// Appends an interim record, which is purged with the CDRs. No CDR may have the same ID.
+    fn put_interim(&mut self, record: &Cdr) -> Result<(), Self::Error>;
     /// Returns the retention state of CDRs.
     fn cdr_retention(&self) -> Result<CdrRetention, Self::Error>;
     /// Writes the retention state of CDRs.

@@ -1,11 +1,10 @@
 //! Format versions of the Raft log, the replicated tables and the messages between nodes.
 //!
-//! There is one format, 1. It may change freely until the first tagged release. After that, a
-//! change to a stored or transmitted type needs a new format, which a cluster adopts by a rolling
-//! upgrade:
+//! There is one format, 1. A change to a stored or transmitted type needs a new format (see "Change
+//! a format" in `CONTRIBUTING.md`), which a cluster adopts by a rolling upgrade:
 //!
 //! 1. Each node advertises the newest format that it supports, in gossip and in every RPC.
-//! 2. When every member supports a newer format, the leader commits `SetFormat`.
+//! 2. When every member supports a newer format, `holdline upgrade finalize` commits `SetFormat`.
 //! 3. From that log entry on, nodes may write the new versions of records. Every record starts with
 //!    its version, so records written earlier remain readable.
 //! 4. A binary that does not support the cluster's format rejects the data directory and its
@@ -26,7 +25,7 @@ pub struct Format(pub u8);
 static SUPPORTS_TEST_FORMAT: AtomicBool = AtomicBool::new(false);
 
 impl Format {
-    /// The oldest format that this binary supports. A new cluster starts with it.
+    /// The oldest format that this binary supports, and that of a node without state.
     pub const OLDEST: Self = Self(1);
     /// A test-only format that changes the layout of user records. It is supported only after
     /// [`Self::enable_test_format`].

@@ -1,4 +1,5 @@
-//! Deliberate bugs (mutants) that the jepsen checkers must detect. `jepsen mutants` runs them.
+//! Deliberate bugs (mutants) that the jepsen checkers must detect. `jepsen mutants` runs them,
+//! except for `crash-in-apply`, which tests the recovery from an entry that stops every node.
 //!
 //! They exist only in builds with debug assertions, and only the binary `holdline-mutant` activates
 //! one. In a release build, [`is`] is constant and the bugs are compiled out.

@@ -44,7 +44,8 @@ pub use log::{LogError, LogOptions, LogStore, OnDurable, SyncMark, SyncedWrites,
 pub use snapshot::{SnapshotError, SnapshotFile, SnapshotHeader, SnapshotReceiver, SnapshotStore};
 pub use state::StateStore;
 pub use tables::{
-    AuditSpool, CallCounts, CallPage, CdrBatch, CdrBatchError, CdrPage, CdrQuery, CdrRange,
-    CdrReadError, IndexBacklog, IndexState, OldestCdrs, RecordingPage, RecordingQuery, RollupTable,
-    StateBatch, StateError, StateReader,
+    AuditSpool, CallCounts, CallPage, CdrBatch, CdrBatchError, CdrLoadError, CdrPage, CdrQuery,
+    CdrRange, CdrReadError, CheckedCdrBatch, IndexBacklog, IndexState, OldestCdrs, PurgedSpace,
+    RecordingPage, RecordingQuery, RollupTable, StateBatch, StateError, StateReader,
+    UnrelatedCluster,
 };

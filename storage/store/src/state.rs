@@ -5,6 +5,7 @@ use std::sync::Arc;
 use holdline_model::GroupId;
 
 use crate::engine::{Engine, Table};
+use crate::log::installing_key;
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore, install};
 use crate::tables::{StateBatch, StateError, StateReader, StateShared, membership_key};
 
@@ -32,6 +33,21 @@ impl StateStore {
     ) -> Result<Self, StateError> {
         install::resume(engine.as_ref(), group, snapshots)?;
         Ok(Self { shared: Arc::new(StateShared::load(engine, group)?) })
+    }
+
+    /// Like [`StateStore::open`], but does not touch the snapshot directory. Returns `None` if an
+    /// installation was interrupted, which leaves the state invalid.
+    ///
+    /// # Errors
+    /// An engine or decoding error.
+    pub fn open_checkpoint(
+        engine: Arc<dyn Engine>,
+        group: GroupId,
+    ) -> Result<Option<Self>, StateError> {
+        if engine.get(Table::Vote, &installing_key(group))?.is_some() {
+            return Ok(None);
+        }
+        Ok(Some(Self { shared: Arc::new(StateShared::load(engine, group)?) }))
     }
 
     /// Makes every write reach the engine at once, as a checkpoint that is not flushed. This is for

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use holdline_admin::DOCUMENT;
 use holdline_api::{AuditRule, Right};
 use holdline_model::delivery::QueueId;
-use holdline_model::{CallId, InterimRecord, State as _};
+use holdline_model::{CallId, State as _};
 
 use super::*;
 
@@ -142,8 +142,7 @@ async fn every_example_of_a_read_gets_the_documented_response() {
         .unwrap();
     assert_eq!(send(cluster.options(), example(&import, call, None)).await.status, 200);
     // No call of a test lasts the hour after which it would get an interim record.
-    let interim = InterimRecord(records::cdr(0));
-    cluster.tamper(|tables| tables.put_keyed(&InterimRecord::key(interim.0.id), &interim).unwrap());
+    cluster.tamper(|tables| tables.put_interim(&records::cdr(99)).unwrap());
     // A dead node ensures that lists of problems are not empty.
     cluster.kill_last_node();
     cluster.call("49692", 486);
@@ -191,7 +190,14 @@ async fn every_example_of_a_change_succeeds_and_logs_its_intent_and_then_its_eff
     }
     assert_eq!(
         silent,
-        ["setAuditRetention", "acceptCdrLoss", "initCluster", "undrainNode", "enableTrunk"],
+        [
+            "setAuditRetention",
+            "acceptCdrLoss",
+            "finalizeUpgrade",
+            "initCluster",
+            "undrainNode",
+            "enableTrunk"
+        ],
         "only requests that change nothing have no details"
     );
 }

@@ -12,6 +12,7 @@ mod document;
 mod erasure;
 mod events;
 mod export;
+mod golden;
 mod idempotency;
 mod leases;
 mod limits;

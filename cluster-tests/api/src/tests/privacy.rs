@@ -3,7 +3,7 @@
 use holdline_model::access::AccessRole::{Admin, Operator};
 use holdline_model::delivery::{Delivery, List, QueueId};
 use holdline_model::event::{Event, EventBody, EventId, RegisteredContact};
-use holdline_model::{Aor, Cdr, CdrDetails, InterimRecord, State as _};
+use holdline_model::{Aor, Cdr, CdrDetails, State as _};
 
 use super::*;
 
@@ -54,8 +54,8 @@ fn cdrs() -> Vec<Cdr> {
 #[tokio::test]
 async fn an_erasure_removes_the_number_from_every_field_and_keeps_the_rest() {
     let cluster = Setup { cdrs: cdrs(), ..Setup::default() }.start();
-    let interim = InterimRecord(cdrs().remove(1));
-    cluster.tamper(|tables| tables.put_keyed(&InterimRecord::key(interim.0.id), &interim).unwrap());
+    let interim = Cdr { id: records::cdr(7).id, ..cdrs().remove(1) };
+    cluster.tamper(|tables| tables.put_interim(&interim).unwrap());
     let found = steps(&cluster, "export", "0049 30 123456").await;
     assert_eq!([count(&found, "cdrs"), count(&found, "interim_records")], [5, 1]);
 

@@ -99,6 +99,7 @@ pub(super) fn add_conference(cluster: &TestCluster) {
             tenant: tenant.clone(),
             generation,
             manifests: 1,
+            catalog_entries: 1,
             bytes: holdline_model::recording::MIN_COUNTED_BYTES,
             // Otherwise the leader would commit it during a test.
             quota_bytes: Some(10_000_000_000),

@@ -4,7 +4,7 @@
 //! Each case starts a node. The test runs the leader's purge after every step, instead of waiting
 //! for it. Set `PROPTEST_CASES` for a longer run.
 
-use holdline_control::purge_cdrs;
+use holdline_control::PurgeBy;
 use holdline_model::access::AccessRole::{Billing, Operator};
 use holdline_model::{Cdr, CdrCommand, CdrRetention, Command};
 use holdline_replica::ReplicaError;
@@ -122,7 +122,7 @@ impl Scene {
         cluster.raft.propose(&Command::Cdr(CdrCommand::Shorten { at })).await.unwrap();
         if let Some(cutoff) = cluster.raft.state().cdr_retention().cutoff(at) {
             // A timed rollback may change the retention meanwhile, which voids the purge.
-            let purged = purge_cdrs(&cluster.control.replica, cutoff, false).await;
+            let purged = cluster.control.purger.purge(cutoff, PurgeBy::Retention).await;
             assert!(matches!(purged, Ok(_) | Err(ReplicaError::Rejected(_))), "{purged:?}");
         }
     }

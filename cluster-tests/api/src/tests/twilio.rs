@@ -421,3 +421,38 @@ async fn an_account_lists_its_numbers_and_sets_their_urls() {
     assert_eq!(error(&update("4930555100", url).await), (404, 20_404));
     assert_eq!(error(&in_document.run(&cluster, &line("4930555100", url)).await), (403, 20_403));
 }
+
+/// Covers the paths, queries and bodies of both APIs. Schemathesis, in `make chaos`, covers every
+/// endpoint of ours.
+#[test]
+fn fuzzed_requests_cause_no_panic_and_no_internal_error() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (cluster, account) = runtime.block_on(with_number());
+    let samples = [
+        "GET /v1/cdrs?limit=10&cursor=1.0&tenant=default",
+        "GET /v1/calls?limit=10&state=any",
+        "GET /v1/audit?limit=10",
+        r#"PUT /v1/numbers/+4930555101 {"tenant": "default", "target": "trunk:carrier-a"}"#,
+        r#"POST /v1/calls {"tenant": "default", "from": "+4930555999", "to": "+4930555102", "connect_to": "+4930555103", "timeout_s": 5}"#,
+        r#"POST /v1/tenants/default/top-ups {"amount": "10.50", "key": "a"}"#,
+        "GET ~/Calls.json?PageSize=20&StartTime%3E=2027-01-01&Status=completed",
+        "POST ~/Calls.json To=%2B4930555102&From=%2B4930555999&Timeout=5&Url=https://app.example/a",
+    ];
+    holdline_fuzz::text(&samples, 200, |line| {
+        let mut words = line.splitn(3, ' ');
+        let is_known = |method: &str| ["GET", "PUT", "POST"].contains(&method);
+        let is_path = |path: &str| {
+            path.replacen('~', "/", 1).parse::<axum::http::Uri>().is_ok()
+                && path.starts_with(['/', '~'])
+        };
+        if !words.next().is_some_and(is_known) || !words.next().is_some_and(is_path) {
+            return false;
+        }
+        let response = match line.contains(" ~") {
+            true => runtime.block_on(account.run(&cluster, line)),
+            false => runtime.block_on(exchange(cluster.options(), with_token(request(line)))),
+        };
+        assert_ne!(response.status, 500, "{}", response.body);
+        true
+    });
+}

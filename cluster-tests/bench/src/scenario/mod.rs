@@ -11,6 +11,7 @@ mod customers;
 mod events;
 mod export;
 mod gaps;
+mod history;
 mod join;
 mod load;
 mod media;
@@ -53,6 +54,7 @@ impl Scenario {
             Self::Conferences => Box::pin(audio::conferences(args, recorder)).await,
             Self::Gaps => gaps::run(args, recorder).await,
             Self::Store => store::run(args, recorder).await,
+            Self::History => Box::pin(history::run(args, recorder)).await,
             Self::Soak => soak::run(args, recorder).await,
         }
     }

@@ -1,7 +1,7 @@
 //! A voice application: a web server with fixed TwiML, and an agent for Twilio's Media Streams.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::Form;
@@ -53,8 +53,13 @@ impl VoiceApplication {
     /// Serves `/sweep.wav`, `/slow`, which never responds, and the verbs of each document at its
     /// name. In the verbs, `AGENT` stands for the agent's URL.
     pub async fn start(documents: &[(&str, &str)]) -> Result<Self, AudioError> {
-        let web = TcpListener::bind("127.0.0.1:0").await?;
-        let agent = TcpListener::bind("127.0.0.1:0").await?;
+        Self::start_at([127, 0, 0, 1].into(), documents).await
+    }
+
+    /// Like [`Self::start`], on another address than the one that [`Self::config`] allows.
+    pub async fn start_at(ip: IpAddr, documents: &[(&str, &str)]) -> Result<Self, AudioError> {
+        let web = TcpListener::bind((ip, 0)).await?;
+        let agent = TcpListener::bind((ip, 0)).await?;
         // A large buffer would hide for a long time that the agent has stalled.
         socket2::SockRef::from(&agent).set_recv_buffer_size(8 << 10)?;
         let shared = Arc::new(Shared {

@@ -119,6 +119,15 @@ impl Admin {
         self.run(move |client| client.stream(request)).await
     }
 
+    /// Sends a request whose body is read from `body`, and parses the response.
+    pub async fn upload<T: DeserializeOwned + Send + 'static>(
+        &self,
+        request: Request<T>,
+        mut body: impl std::io::Read + Send + 'static,
+    ) -> Result<T, ClientError> {
+        self.run(move |client| client.upload(request, &mut body)).await
+    }
+
     /// Sends any request without a body. Returns the response whatever its status.
     pub async fn request(&self, method: &str, path: &str) -> Result<ApiResponse, ClientError> {
         self.exchange(http::Request::builder().method(method).uri(path), String::new()).await
@@ -173,9 +182,10 @@ impl Admin {
         }
     }
 
-    /// Returns whether `/readyz` responds with 200.
+    /// Returns whether `/readyz?cdrs` responds with 200: the node serves calls, and has its CDRs.
     pub async fn ready(&self) -> bool {
-        self.send(api::readyz(&Default::default())).await.is_ok()
+        let query = api::ReadyQuery { verbose: None, cdrs: Some(String::new()) };
+        self.send(api::readyz(&query)).await.is_ok()
     }
 
     pub async fn members(&self) -> Result<MembersView, ClientError> {
@@ -313,6 +323,7 @@ pub fn unsettled(health: &ClusterHealthView) -> Option<&Reason> {
         "overload",
         "receiver_",
         "retention_",
+        "cdrs_awaited",
         "certificate_",
         "clock_",
         "disk_space_low",

@@ -71,8 +71,6 @@ pub struct ClusterOptions {
     pub admin_token: Option<String>,
     /// Nodes authenticate each other with certificates issued by `holdline ca`.
     pub node_tls: bool,
-    /// `cluster.max_format`.
-    pub max_format: Option<u8>,
     /// The PoP of each initial member, starting with node 1. If empty, all are in one PoP.
     pub pops: Vec<String>,
     /// `sip.address_scope` of every node. With `None`, addresses move only within a PoP.
@@ -202,7 +200,6 @@ impl Default for ClusterOptions {
             interface: None,
             admin_token: Some(ADMIN_TOKEN.into()),
             node_tls: false,
-            max_format: None,
             pops: Vec::new(),
             address_scope: None,
             witness: None,
@@ -428,9 +425,6 @@ impl ClusterOptions {
         }
         writeln!(text, "seeds = [{}]", seeds.join(", "))?;
         writeln!(text, "initial_config = \"{CLUSTER_FILE}\"")?;
-        if let Some(format) = self.max_format {
-            writeln!(text, "max_format = {format}")?;
-        }
         writeln!(text, "failback_delay_ms = {}\n", self.failback_delay_ms)
     }
 

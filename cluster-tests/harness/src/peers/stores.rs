@@ -192,7 +192,7 @@ impl S3Server {
         fs::write(dir.path().join("s3.json"), format!("{{\"identities\": {users}}}"))?;
         let options = format!(
             "server -dir=. -ip={ip} -ip.bind={ip} -s3 -s3.config=s3.json -volume.max=16 \
-             -master.volumeSizeLimitMB=16 -master.telemetry=false"
+             -master.volumeSizeLimitMB=1024 -master.telemetry=false"
         );
         let mut command = Command::new("weed");
         command.args(options.split(' ')).current_dir(dir.path());
@@ -225,6 +225,12 @@ impl S3Server {
     /// Returns the contents of these objects, one after the other.
     pub fn contents(&self, names: &[String]) -> anyhow::Result<String> {
         request(self.at, "GET", &names.iter().map(|name| format!("/{name}")).collect::<Vec<_>>())
+    }
+
+    /// Deletes the objects whose names start with `prefix`.
+    pub fn delete(&self, prefix: &str) -> anyhow::Result<()> {
+        let paths: Vec<_> = self.names(prefix)?.iter().map(|name| format!("/{name}")).collect();
+        paths.chunks(1_000).try_for_each(|paths| request(self.at, "DELETE", paths).map(drop))
     }
 
     /// Returns a `[[sink]]` that connects to `via`, and whose prefix is its name.

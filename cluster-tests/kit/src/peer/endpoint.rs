@@ -81,6 +81,15 @@ impl<T: Time> Endpoint<T> {
                 self.scripts.retain(|(other, _)| *other != prefix);
                 self.scripts.push((prefix, script));
             }
+            Order::Forget => {
+                *ledger = Ledger::default();
+                self.calls.clear();
+                self.by_tag.clear();
+                self.by_branch.clear();
+                self.by_call_id.clear();
+                self.early_triggers.clear();
+                self.timers.clear();
+            }
             Order::Trigger(number, trigger) => {
                 let known: Vec<usize> = (0..self.calls.len())
                     .filter(|index| ledger.entry(*index).is_some_and(|e| e.number == number))

@@ -248,4 +248,6 @@ pub enum Order {
     Trigger(String, Trigger),
     /// Set the script for numbers with this prefix. The longest prefix wins.
     Script(String, CalleeScript),
+    /// Drop all calls and empty the ledger, but keep the scripts. A long test thus bounds its memory.
+    Forget,
 }

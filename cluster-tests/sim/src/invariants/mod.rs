@@ -18,6 +18,7 @@
 //! | [`crate::menus`] | a repeated request to an application is identical; no digit is doubled or reordered, and without faults none is lost | at the end |
 //! | `recordings` | no conference stays active, and no recording incomplete | at the end |
 //! | `sites` | healthy sites stay ready, and running ones respond to OPTIONS | at the end |
+//! | `replicas` | the nodes' own replica checks find no difference, and the last one compares every node | every two seconds, and at the end |
 //! | `convergence` | after healing: one leader, all nodes caught up | at the end |
 //!
 //! [`SKIPPED`] lists what is not checked.
@@ -34,6 +35,7 @@ pub mod media;
 pub mod owner;
 pub mod reads;
 pub(crate) mod recordings;
+pub(crate) mod replicas;
 pub mod sequence;
 pub mod sites;
 pub mod tolerance;

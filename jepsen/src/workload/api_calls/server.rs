@@ -1,7 +1,6 @@
 //! The customer's HTTP server: an unreliable application, its fallback, and an unreliable receiver
 //! of webhooks and status callbacks.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -24,14 +23,14 @@ pub(super) struct Server {
     recorder: Recorder,
     rng: Mutex<SplitMix64>,
     is_healed: AtomicBool,
-    /// The ids of the events that were posted.
-    events: Mutex<BTreeSet<String>>,
+    /// The greatest id of an event that was posted.
+    newest: Mutex<String>,
 }
 
 impl Server {
     pub(super) fn new(recorder: Recorder, seed: u64) -> Arc<Self> {
         let rng = Mutex::new(SplitMix64::seed_from_u64(seed));
-        Arc::new(Self { recorder, rng, is_healed: false.into(), events: Mutex::default() })
+        Arc::new(Self { recorder, rng, is_healed: false.into(), newest: Mutex::default() })
     }
 
     pub(super) async fn serve(self: Arc<Self>, listener: TcpListener) {
@@ -48,7 +47,7 @@ impl Server {
 
     /// Returns the greatest id of an event that was posted.
     pub(super) fn newest_event(&self) -> String {
-        self.events.lock().last().cloned().unwrap_or_default()
+        self.newest.lock().clone()
     }
 
     fn percentile(&self) -> u8 {
@@ -58,7 +57,10 @@ impl Server {
     async fn receive(&self, channel: Channel, id: String, body: String) -> StatusCode {
         let luck = self.percentile();
         let accepted = luck >= 6 || self.is_healed.load(Ordering::Relaxed);
-        self.events.lock().insert(id.clone());
+        {
+            let mut newest = self.newest.lock();
+            *newest = id.clone().max(std::mem::take(&mut *newest));
+        }
         self.recorder.fact("receiver", "event", &EventFact { channel, id, body, accepted });
         match luck {
             _ if accepted => StatusCode::NO_CONTENT,

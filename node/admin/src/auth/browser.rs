@@ -56,7 +56,7 @@ pub(super) fn check_content_type(request: &Request) -> Result<(), Problem> {
     let is_prompt = crate::guard::is_prompt(path);
     let expected = match is_file {
         true => "text/csv",
-        false if is_prompt => "application/octet-stream",
+        false if is_prompt || path == holdline_api::load_cdrs::PATH => "application/octet-stream",
         // A page can send a form, but cannot set the Authorization header that these paths require.
         false if audience::is_twilio(path) => "application/x-www-form-urlencoded",
         false => "application/json",

@@ -22,10 +22,10 @@ use holdline_api::{
 use holdline_control::{ClusterApiError, Control};
 use holdline_delivery::Cursors;
 use holdline_model::{
-    CallId, Cdr, CdrCursor, CdrFilter, CdrId, CdrRange, CursorKind, InterimRecord, Name,
+    CallId, Cdr, CdrCursor, CdrFilter, CdrId, CdrRange, CursorKind, HistoryKind, Name,
 };
 use holdline_replica::{Page, Replica, ReplicaError};
-use holdline_storage::{CdrQuery, CdrReadError, StateError, StateReader};
+use holdline_storage::{CdrQuery, CdrReadError};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -37,9 +37,6 @@ use crate::view::View;
 use crate::{AdminLimits, Caller, params};
 
 const NDJSON: &str = "application/x-ndjson";
-
-/// The number of interim records that one request examines. It is at least the largest page.
-const MAX_INTERIM_SCAN: usize = 4_096;
 
 /// The CDRs that an export reads at once: about 100 KiB, which takes under a millisecond to format.
 const EXPORT_PAGE: usize = 128;
@@ -193,13 +190,11 @@ impl CdrApi<Context> for Cdrs {
         let call = query.call.as_deref().map(parse_call).transpose()?;
         let after = cdr_id("cursor", query.cursor.as_deref())?;
         let limit = params::limit(query.limit)?;
-        let is_wanted = move |record: &Cdr| {
-            tenant.as_ref().is_none_or(|tenant| *tenant == record.tenant)
-                && call.is_none_or(|call| call == record.call)
-        };
-        let page = self.replica.read(move |state| interim_records(state, after, limit, is_wanted));
-        let page = page.await?;
-        let items = page.items.iter().map(|record| view.cdr_as(CdrView::interim(record), record));
+        let call_id = call.map(|call| call.to_string());
+        let kind = HistoryKind::Interim;
+        let search = CdrQuery { kind, after, tenant, call_id, limit, ..CdrQuery::default() };
+        let page = self.replica.search_cdrs(search).await?;
+        let items = page.cdrs.iter().map(|record| view.cdr_as(CdrView::interim(record), record));
         let items = items.collect::<Result<_, _>>()?;
         Ok(PageView { items, next: page.next.map(|id| id.to_string()) })
     }
@@ -343,12 +338,16 @@ pub(crate) async fn newest_cdrs(
     let mut items = Vec::new();
     let mut width = 64_u64;
     let mut purged = None;
+    // The end of a gap, at which this page ends.
+    let mut gap_end: Option<CdrId> = None;
     for _ in 0..MAX_WINDOWS {
         let first = before.index.saturating_sub(width);
         let after = first.checked_sub(1).map(|index| CdrId { index, position: u16::MAX.into() });
         // A window of one log entry cannot shrink further, so it is read in full.
         let max_records = if width == 1 { CdrQuery::default().scan_limit } else { WINDOW_RECORDS };
-        match window(replica, queries, after.max(purged), before, max_records).await {
+        let after_gap = gap_end.map(|end| CdrRange::starting_at(end).before());
+        let start = after.max(purged).max(after_gap);
+        match window(replica, queries, start, before, max_records).await {
             Ok(Some(found)) => items.extend(found.into_values().rev()),
             Ok(None) => {
                 width = (width / 4).max(1);
@@ -358,6 +357,12 @@ pub(crate) async fn newest_cdrs(
                 purged = Some(last);
                 continue;
             }
+            Err(ReplicaError::Records(CdrReadError::Awaited(gap)))
+                if gap.to < before && gap_end < Some(gap.to) =>
+            {
+                gap_end = Some(gap.to);
+                continue;
+            }
             Err(error) if items.is_empty() => return Err(error),
             // Return what was found; the request for the next page reports the error.
             Err(_) => break,
@@ -365,6 +370,9 @@ pub(crate) async fn newest_cdrs(
         if items.len() > limit {
             items.truncate(limit);
             return Ok(Page { next: items.last().map(|cdr| cdr.id), items });
+        }
+        if gap_end.is_some() && after <= after_gap {
+            return Ok(Page { items, next: gap_end });
         }
         if after <= purged {
             return Ok(Page { items, next: None });
@@ -410,22 +418,6 @@ fn by_index(mut query: CdrQuery) -> Vec<CdrQuery> {
             CdrQuery { callee: number, ..query },
         ],
     }
-}
-
-/// Returns a page of interim records in log order. It may be short although more follow.
-fn interim_records(
-    state: &StateReader,
-    after: Option<CdrId>,
-    limit: usize,
-    is_wanted: impl Fn(&Cdr) -> bool,
-) -> Result<Page<Cdr, CdrId>, StateError> {
-    let from = after.map(InterimRecord::key_after).unwrap_or_default();
-    let scanned = state.scan_keyed::<InterimRecord>(&from, MAX_INTERIM_SCAN)?;
-    let last = scanned.get(MAX_INTERIM_SCAN - 1).map(|(_, record)| record.0.id);
-    let mut wanted = scanned.into_iter().map(|(_, record)| record.0).filter(is_wanted);
-    let items: Vec<_> = wanted.by_ref().take(limit).collect();
-    let next = wanted.next().and(items.last()).map(|record| record.id).or(last);
-    Ok(Page { items, next })
 }
 
 fn cdr_id(parameter: &str, text: Option<&str>) -> Result<Option<CdrId>, Problem> {

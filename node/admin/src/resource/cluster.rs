@@ -1,19 +1,20 @@
-//! The cluster as a whole: its founding, its health, and its nodes and their drains.
+//! The cluster as a whole: its founding, its health, its format, and its nodes and their drains.
 
 use std::sync::Arc;
 
-use holdline_api::kind::NoSuccessor;
+use holdline_api::kind::{ChangeRejected, NoSuccessor};
 use holdline_api::{
-    ClusterApi, ClusterHealthView, ClusterInitView, InitQuery, LOG_INDEX, NodeView, PageView,
-    Problem, Reply, time,
+    ClusterApi, ClusterHealthView, ClusterInitView, FinalizedView, InitQuery, LOG_INDEX, NodeView,
+    PageView, PendingUpgrade, Problem, ReplicaCheckView, Reply, YesQuery, time,
 };
 use holdline_control::health::{HealthVerdict, cdr_copies, placement, pop_loss, readiness};
 use holdline_control::{
-    ClusterMonitor, ClusterStatus, Control, HealthMonitor, LocalStatus, MemberStatus, Membership,
-    NodeMonitor,
+    ClusterApiError, ClusterMonitor, ClusterStatus, Control, HealthMonitor, LocalStatus,
+    MemberStatus, Membership, NodeMonitor,
 };
-use holdline_model::{NodeId, NodeRecord, NodeRole, Rejection};
-use holdline_replica::ReplicaError;
+use holdline_model::replica_check::ReplicaCheckCommand;
+use holdline_model::{Command, Format, NodeId, NodeRecord, NodeRole, Rejection};
+use holdline_replica::{Replica, ReplicaError};
 
 use crate::Caller;
 use crate::dispatch::Context;
@@ -23,6 +24,7 @@ pub(super) struct Cluster {
     health: Arc<HealthMonitor>,
     node: Arc<NodeMonitor>,
     membership: Membership,
+    replica: Replica,
 }
 
 impl ClusterApi<Context> for Cluster {
@@ -47,6 +49,44 @@ impl ClusterApi<Context> for Cluster {
             created: founded.is_new,
             unreachable: founded.absent.iter().map(|node| node.0).collect(),
         })
+    }
+
+    async fn finalize_upgrade(
+        &self,
+        Context { caller, .. }: &Context,
+        query: YesQuery,
+    ) -> Result<FinalizedView, Problem> {
+        let cluster = self.monitor.status_without_calls();
+        let active = cluster.format.0;
+        let Some(pending) = pending_upgrade(&cluster) else {
+            return Ok(FinalizedView { format: active, changed: false });
+        };
+        if let Some(obstacle) = &pending.obstacle {
+            let detail = format!("cannot finalize the upgrade: {obstacle}");
+            return Err(ChangeRejected::problem(detail, pending.next_step()));
+        }
+        let format = pending.format;
+        if !query.yes {
+            let effect = format!(
+                "switches the cluster from format {active} to format {format}, after which it \
+                 cannot be rolled back to the previous version"
+            );
+            return Err(ClusterApiError::unconfirmed(effect).into());
+        }
+        self.membership.set_format(Format(format)).await?;
+        caller.changed("format", &active, &format);
+        tracing::info!(event = "format.upgraded", format, "upgrade finalized by an administrator");
+        Ok(FinalizedView { format, changed: true })
+    }
+
+    async fn start_replica_check(
+        &self,
+        Context { caller, .. }: &Context,
+    ) -> Result<Reply<ReplicaCheckView>, Problem> {
+        let start = ReplicaCheckCommand::Start { at: self.replica.clock.utc() };
+        let index = self.replica.committed(&Command::ReplicaCheck(Box::new(start))).await?;
+        caller.changed("replica_check", &None::<u64>, &index);
+        Ok(Reply::new(ReplicaCheckView { index }).header(LOG_INDEX, index))
     }
 
     async fn list_nodes(&self, _: &Context) -> Result<PageView<NodeView>, Problem> {
@@ -78,6 +118,7 @@ impl Cluster {
             health: Arc::clone(&control.health),
             node: Arc::clone(&control.node),
             membership: control.membership.clone(),
+            replica: control.replica.clone(),
         }
     }
 
@@ -133,11 +174,17 @@ fn health_view(
         slots: cluster.slots,
         calls: cluster.members.iter().map(|member| member.calls).sum(),
         alerts: verdict.alerts,
+        replicas: verdict.replicas,
         standalone: cluster.is_standalone(),
         members: node_views(cluster),
         pop_losses: pop_loss::predict(cluster),
         layout_warnings: placement::layout(cluster).iter().map(ToString::to_string).collect(),
     }
+}
+
+/// Returns the upgrade that awaits finalization, if there is one.
+pub(super) fn pending_upgrade(cluster: &ClusterStatus) -> Option<PendingUpgrade> {
+    PendingUpgrade::of(cluster.format.0, &node_views(cluster))
 }
 
 /// Returns all members, ordered by id.

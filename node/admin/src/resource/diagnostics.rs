@@ -9,6 +9,7 @@ use holdline_control::health::{placement, pop_loss};
 use holdline_control::{Checkup, ClusterMonitor, Control, Diagnostics, HealthMonitor};
 use holdline_model::NodeId;
 
+use super::cluster::pending_upgrade;
 use crate::dispatch::Context;
 
 pub(super) struct Doctor {
@@ -38,6 +39,10 @@ impl DiagnosticsApi<Context> for Doctor {
             advisories: health.advisories.iter().map(advisory).collect(),
             pop_losses: pop_loss::predict(&cluster),
         };
+        view.advisories.extend(pending_upgrade(&cluster).map(|pending| FindingView {
+            nodes: vec![me],
+            ..FindingView::new("upgrade", pending.to_string(), pending.next_step())
+        }));
         for reason in &health.reasons {
             add(&mut view, me, finding(reason));
         }

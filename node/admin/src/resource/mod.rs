@@ -8,6 +8,7 @@ pub(crate) mod call;
 pub(crate) mod call_control;
 pub(crate) mod cdr;
 mod cdr_summary;
+mod cdr_upload;
 mod cluster;
 pub(crate) mod conference;
 mod config;

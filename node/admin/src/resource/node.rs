@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use holdline_api::kind::Unavailable;
 use holdline_api::{LocalNodeApi, Problem, Raw, ReadyQuery, Reply};
-use holdline_control::health::readiness::{ReadinessCheck, checks};
+use holdline_control::health::readiness::{ReadinessCheck, cdr_check, checks};
 use holdline_control::{Control, Diagnostics, NodeMonitor};
 
 use crate::DOCUMENT;
@@ -31,13 +31,15 @@ impl LocalNodeApi<Context> for LocalNode {
 
     async fn readyz(&self, _: &Context, query: ReadyQuery) -> Result<Reply<Raw>, Problem> {
         let local = self.monitor.status();
-        let checks = checks(&local);
+        let mut checks = checks(&local);
+        let cdrs = query.cdrs.is_some().then(|| cdr_check(&local));
+        let is_ready = local.is_ready && cdrs.iter().all(|check| check.failure.is_none());
+        checks.extend(cdrs);
         if query.verbose.is_some() {
-            let status =
-                if local.is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-            return Ok(Reply::raw((status, listing(&checks, local.is_ready))));
+            let status = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+            return Ok(Reply::raw((status, listing(&checks, is_ready))));
         }
-        if local.is_ready {
+        if is_ready {
             return Ok(Reply::raw("ready\n"));
         }
         let failures: Vec<_> = checks.iter().filter_map(|check| check.failure.as_deref()).collect();

@@ -21,9 +21,9 @@ use holdline_model::delivery::Delivery;
 use holdline_model::event::Event;
 use holdline_model::privacy::{CdrErasure, PersonalNumber, StoredCopy};
 use holdline_model::recording::{Manifest, Subject};
-use holdline_model::{Aor, CallId, Cdr, CdrId, InterimRecord, Keyed, LocationRecord, counted};
+use holdline_model::{Aor, CallId, Cdr, CdrId, HistoryKind, Keyed, LocationRecord, counted};
 use holdline_replica::{Replica, ReplicaError};
-use holdline_storage::{CdrQuery, StateError};
+use holdline_storage::CdrQuery;
 use holdline_trace::{TraceRequest, TraceSearch};
 
 use super::user::Users;
@@ -71,8 +71,7 @@ struct PersonalData {
 enum PrivacyCursor {
     Calls(Option<CallId>),
     Registrations(Option<Aor>),
-    Interim(Option<CdrId>),
-    Cdrs(Option<CdrId>),
+    History(HistoryKind, Option<CdrId>),
     /// The least storage key that has not been read.
     Keyed(KeyedTable, Vec<u8>),
 }
@@ -265,23 +264,10 @@ impl Privacy {
                     found.registrations.extend((!record.bindings.is_empty()).then_some(record));
                 }
                 let next = page.next.map(|aor| PrivacyCursor::Registrations(Some(aor)));
-                next.or(Some(PrivacyCursor::Interim(None)))
+                next.or(Some(PrivacyCursor::History(HistoryKind::Interim, None)))
             }
-            PrivacyCursor::Interim(after) => {
-                let from = after.map(InterimRecord::key_after).unwrap_or_default();
-                let read = replica.read(move |state| -> Result<_, StateError> {
-                    state.scan_keyed::<InterimRecord>(&from, CHUNK)
-                });
-                let records: Vec<Cdr> =
-                    read.await?.into_iter().map(|(_, InterimRecord(cdr))| cdr).collect();
-                let next = records.last().map(|last| PrivacyCursor::Interim(Some(last.id)));
-                found
-                    .interim
-                    .extend(records.into_iter().filter(|cdr| number.find_in(cdr).is_some()));
-                next.or(Some(PrivacyCursor::Cdrs(None)))
-            }
-            PrivacyCursor::Cdrs(after) => {
-                let query = CdrQuery { after, limit: CHUNK, ..CdrQuery::default() };
+            PrivacyCursor::History(kind, after) => {
+                let query = CdrQuery { kind, after, limit: CHUNK, ..CdrQuery::default() };
                 let read = replica.read(move |state| {
                     state.cdrs(&query).map(|mut page| {
                         page.cdrs.retain(|cdr| number.find_in(cdr).is_some());
@@ -289,9 +275,14 @@ impl Privacy {
                     })
                 });
                 let page = read.await?;
-                found.cdrs.extend(page.cdrs);
-                let next = page.next.map(|id| PrivacyCursor::Cdrs(Some(id)));
-                next.or(Some(KeyedTable::Responses.start()))
+                let (records, following) = match kind {
+                    HistoryKind::Interim => {
+                        (&mut found.interim, PrivacyCursor::History(HistoryKind::Cdr, None))
+                    }
+                    HistoryKind::Cdr => (&mut found.cdrs, KeyedTable::Responses.start()),
+                };
+                records.extend(page.cdrs);
+                Some(page.next.map_or(following, |id| PrivacyCursor::History(kind, Some(id))))
             }
             PrivacyCursor::Keyed(table, from) => {
                 let next = self.read_copies(&number, table, from, found).await?;
@@ -412,11 +403,9 @@ impl Privacy {
         let erasures = |records: &[Cdr]| -> Vec<CdrErasure> {
             records.iter().filter_map(|cdr| number.find_in(cdr)).collect()
         };
-        let erase = |cdrs, interim, copies| {
-            self.access.change(AccessCommand::Erase { cdrs, interim, copies })
-        };
+        let erase = |cdrs, copies| self.access.change(AccessCommand::Erase { cdrs, copies });
         for copies in found.copies.chunks(CdrErasure::MAX_PER_COMMAND) {
-            erase(Vec::new(), Vec::new(), copies.to_vec()).await?;
+            erase(Vec::new(), copies.to_vec()).await?;
         }
         erased.events += found.events.len() as u64;
         for manifest in &found.recordings {
@@ -432,14 +421,14 @@ impl Privacy {
         // A tombstone is needed until it expires. Any erasure of its call's CDR hides it.
         for ids in found.ended_calls.chunks(CdrErasure::MAX_PER_COMMAND) {
             let marks: Vec<_> = ids.iter().map(|id| CdrErasure { id: *id, fields: 0 }).collect();
-            erase(marks, Vec::new(), Vec::new()).await?;
+            erase(marks, Vec::new()).await?;
         }
         for records in found.cdrs.chunks(CdrErasure::MAX_PER_COMMAND) {
-            erase(erasures(records), Vec::new(), Vec::new()).await?;
+            erase(erasures(records), Vec::new()).await?;
             erased.cdrs += records.len() as u64;
         }
         for records in found.interim.chunks(CdrErasure::MAX_PER_COMMAND) {
-            erase(Vec::new(), erasures(records), Vec::new()).await?;
+            erase(erasures(records), Vec::new()).await?;
             erased.interim_records += records.len() as u64;
         }
         for record in &found.registrations {
@@ -505,8 +494,10 @@ impl fmt::Display for PrivacyCursor {
             Self::Keyed(table, key) => {
                 (table.as_str(), Some(key.iter().map(u8::to_string).collect::<Vec<_>>().join(".")))
             }
-            Self::Interim(after) => ("interim", after.map(|id| id.to_string())),
-            Self::Cdrs(after) => ("cdrs", after.map(|id| id.to_string())),
+            Self::History(HistoryKind::Interim, after) => {
+                ("interim", after.map(|id| id.to_string()))
+            }
+            Self::History(HistoryKind::Cdr, after) => ("cdrs", after.map(|id| id.to_string())),
         };
         write!(f, "{table}:{}", after.unwrap_or_default())
     }
@@ -523,8 +514,8 @@ impl FromStr for PrivacyCursor {
         match text.split_once(':').ok_or(INVALID)? {
             ("calls", text) => after(text).map(Self::Calls),
             ("registrations", text) => after(text).map(Self::Registrations),
-            ("interim", text) => after(text).map(Self::Interim),
-            ("cdrs", text) => after(text).map(Self::Cdrs),
+            ("interim", text) => after(text).map(|id| Self::History(HistoryKind::Interim, id)),
+            ("cdrs", text) => after(text).map(|id| Self::History(HistoryKind::Cdr, id)),
             (name, text) => {
                 let table = KeyedTable::ALL.into_iter().find(|table| table.as_str() == name);
                 let key: Result<Vec<u8>, _> =

@@ -229,7 +229,7 @@ impl Recordings {
             }
         };
         let owner = tenant.clone();
-        if self.replica.read(move |state| state.recording_usage(&owner)).await?.is_full() {
+        if !self.replica.read(move |state| state.may_record(&owner)).await? {
             return Err(over_quota().into());
         }
         let order = RecordingOrder::Start { dialect, settings: Box::new(settings) };
@@ -370,7 +370,7 @@ fn not_found() -> Problem {
 
 fn over_quota() -> Problem {
     ChangeRejected::problem(
-        "the tenant's recordings have reached their quota",
+        "the tenant's recordings have reached their quota or the cluster's limit",
         "delete recordings, or have the operator raise recording.quota_gb",
     )
 }

@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
-use holdline_api::kind::CdrsHeld;
+use holdline_api::kind::{CdrsHeld, Unavailable};
 use holdline_api::{
     AcceptedLossView, CdrRetentionView, ConfigChangedView, ConfigQuery, LossQuery, LostCdrsView,
-    Problem, PurgeQuery, PurgedView, Reply, RetentionApi, YesQuery, time,
+    Problem, PurgeProgressView, PurgeQuery, PurgedView, Reply, RetentionApi, YesQuery, time,
 };
 use holdline_config::{NewConfig, format_retention};
-use holdline_control::{ClusterApiError, Configuration, Control};
+use holdline_control::{CdrPurger, ClusterApiError, Configuration, Control, Peers, PurgeBy};
 use holdline_model::{
     CdrCommand, CdrCutoff, CdrId, CdrRange, CdrRetention, Command, LostCdrs, Millis, Rejection,
     counted,
@@ -26,6 +26,8 @@ use crate::params;
 pub(super) struct Retention {
     replica: Replica,
     configuration: Arc<Configuration>,
+    purger: Arc<CdrPurger>,
+    peers: Peers,
 }
 
 impl RetentionApi<Context> for Retention {
@@ -75,9 +77,9 @@ impl RetentionApi<Context> for Retention {
         let before =
             params::time_in(&params::billing_days(&self.replica)?, "before", &query.before)?;
         let cutoff = CdrCutoff::Date { before, clock: self.replica.clock.read() };
+        let by = PurgeBy::Administrator { forced: query.force };
         if query.yes && !query.dry_run {
-            let purged = holdline_control::purge_cdrs(&self.replica, cutoff, query.force).await;
-            let purged = purged.map_err(to_problem)?;
+            let purged = self.purger.purge(cutoff, by).await.map_err(to_problem)?;
             caller.audit([format!("purged {purged}", purged = counted(purged, "CDR"))]);
             tracing::info!(
                 event = "cdr.purge_requested",
@@ -87,7 +89,8 @@ impl RetentionApi<Context> for Retention {
             );
             return Ok(PurgedView { purged });
         }
-        let purged = self.purgeable(cutoff, query.force).await?;
+        let oldest = self.purger.purgeable(cutoff, by).await?;
+        let purged = oldest.records;
         if query.dry_run || purged == 0 {
             return Ok(PurgedView { purged });
         }
@@ -96,13 +99,31 @@ impl RetentionApi<Context> for Retention {
             "permanently deletes {purged} of calls that ended before {before}",
             purged = counted(purged, "CDR")
         );
-        let unread = purged.saturating_sub(self.purgeable(cutoff, false).await?);
         let retention = self.replica.state.cdr_retention();
+        let last = retention.slowest().map(holdline_model::CdrCursor::holds_after);
+        let read = self
+            .replica
+            .run_low_priority(move |state| state.oldest_cdrs(cutoff, last, usize::MAX, true));
+        let unread = purged.saturating_sub(read.await?.map_err(ReplicaError::from)?.records);
         if let Some(cursor) = retention.slowest().filter(|_| unread > 0) {
             let kind = cursor.kind.as_str();
             effect = format!("{effect}, of which {kind} \"{}\" has not read {unread}", cursor.name);
         }
+        // Awaited CDRs cannot be counted, and may be far more than the others.
+        let passed = CdrRange { from: retention.floor, to: oldest.before }.clip(&retention.awaited);
+        if !passed.is_empty() {
+            let ranges: Vec<_> = passed.iter().map(ToString::to_string).collect();
+            effect = format!(
+                "{effect}. It also gives up the awaited CDRs {}: they can then no longer be \
+                 loaded from a backup",
+                ranges.join(", ")
+            );
+        }
         Err(ClusterApiError::unconfirmed(effect).into())
+    }
+
+    async fn get_cdr_purge(&self, _: &Context) -> Result<PurgeProgressView, Problem> {
+        Ok(self.peers.purge_progress().await)
     }
 
     async fn accept_cdr_loss(
@@ -116,6 +137,23 @@ impl RetentionApi<Context> for Retention {
         };
         let mut losses = self.replica.state.cdr_retention().lost;
         losses.retain(|loss| !loss.accepted && bounds.intersection(loss.range) == Some(loss.range));
+        let awaited = self.unloaded(bounds).await?;
+        if !awaited.is_empty() && !query.yes {
+            let lost = losses.iter().map(|loss| &loss.range);
+            let ranges: Vec<_> = awaited.iter().chain(lost).map(ToString::to_string).collect();
+            let effect = format!(
+                "permanently gives up the CDRs {}: they can then no longer be loaded from a \
+                 backup, and sinks and consumers skip them",
+                ranges.join(", ")
+            );
+            return Err(ClusterApiError::unconfirmed(effect).into());
+        }
+        let backup = self.replica.state.cdr_retention().ancestors.pop();
+        let at = backup.map_or(self.replica.clock.utc(), |backup| backup.at);
+        for range in awaited {
+            self.replica.committed(&Command::Cdr(CdrCommand::Lose { range, at })).await?;
+            losses.push(LostCdrs { range, at, accepted: false });
+        }
         if !losses.is_empty() && !query.yes {
             let ranges: Vec<_> = losses.iter().map(|loss| loss.range.to_string()).collect();
             let effect =
@@ -137,22 +175,40 @@ impl RetentionApi<Context> for Retention {
 
 impl Retention {
     pub(super) fn new(control: &Control) -> Self {
-        Self { replica: control.replica.clone(), configuration: Arc::clone(&control.configuration) }
+        Self {
+            replica: control.replica.clone(),
+            configuration: Arc::clone(&control.configuration),
+            purger: Arc::clone(&control.purger),
+            peers: control.peers.clone(),
+        }
+    }
+
+    /// Returns the awaited ranges within `bounds` that every member lacks. Fails if that is unknown:
+    /// a member that has them would go on listing them, and an erasure would miss them.
+    async fn unloaded(&self, bounds: CdrRange) -> Result<Vec<CdrRange>, Problem> {
+        if self.replica.state.cdr_retention().awaited.is_empty() {
+            return Ok(Vec::new());
+        }
+        let copies = self.replica.raft.survey_cdr_copies().await;
+        let mut unloaded = copies.unloaded();
+        unloaded.retain(|range| bounds.covers(*range));
+        for part in &copies.awaited {
+            if let Some(node) = part.unknown.first()
+                && unloaded.iter().any(|range| range.covers(part.range))
+            {
+                return Err(Unavailable::problem(
+                    format!("node {node} does not respond, and may have CDRs {}", part.range),
+                    "start that node or remove it from the cluster, then repeat the command",
+                ));
+            }
+        }
+        Ok(unloaded)
     }
 
     fn view(&self) -> CdrRetentionView {
-        CdrRetentionView::new(&self.replica.state.cdr_retention(), self.replica.clock.read())
-    }
-
-    /// Returns how many CDRs a purge would remove.
-    async fn purgeable(&self, cutoff: CdrCutoff, forced: bool) -> Result<u64, ReplicaError> {
-        let retention = self.replica.state.cdr_retention();
-        let last =
-            retention.slowest().map(holdline_model::CdrCursor::holds_after).filter(|_| !forced);
-        let oldest = self
-            .replica
-            .run_low_priority(move |state| state.oldest_cdrs(cutoff, last, usize::MAX, forced));
-        Ok(oldest.await??.records.into())
+        let awaited = self.replica.raft.cdr_copies().unloaded();
+        let retention = CdrRetention { awaited, ..self.replica.state.cdr_retention() };
+        CdrRetentionView::new(&retention, self.replica.clock.read())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Streams a consistent, unencrypted snapshot of the replicated state
-//! (`holdline_storage::backup`). `holdline snapshot save` encrypts it.
+//! (`holdline_storage::backup`). `holdline snapshot save` encrypts it. After a restore, its CDRs come
+//! back the same way ([`super::cdr_upload`]).
 //!
 //! Backups must not disturb calls: only one runs at a time, its rate is limited, and disk reads run
 //! off the threads that serve calls. A client that reads nothing for a minute is disconnected,
@@ -12,23 +13,29 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::http::header::CONTENT_TYPE;
 use futures::{StreamExt as _, stream};
-use holdline_api::{Problem, Raw, Reply, SnapshotApi};
+use holdline_api::kind::{BadRequest, Unavailable};
+use holdline_api::{
+    AwaitedCdrsView, AwaitedQuery, BackupQuery, CdrRangeView, LoadCdrsQuery, LoadedCdrsView,
+    Problem, Raw, Reply, SnapshotApi,
+};
 use holdline_control::Control;
-use holdline_model::ClockReading;
+use holdline_model::{CdrRange, ClockReading, ClusterId, counted};
 use holdline_replica::{Replica, ReplicaError};
-use holdline_storage::backup::{BackupError, BackupMetadata, OnGap};
+use holdline_storage::backup::{BackupError, BackupMetadata, CdrSelection, OnGap};
 use holdline_storage::{CdrReadError, ClockFile, DataDir};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
+use super::cdr_upload::{CdrLoader, unrelated};
 use crate::consistency::StaleRead;
 use crate::dispatch::Context;
+use crate::params;
 use crate::pool::Pool;
 
 /// The chunks of a backup, in order. An error ends the stream. A backup is complete only if it ends
-/// with its footer.
+/// with its last frame.
 type BackupStream = mpsc::Receiver<Result<Bytes, ReplicaError>>;
 
 pub(super) struct Snapshots {
@@ -36,12 +43,21 @@ pub(super) struct Snapshots {
     data_dir: Arc<DataDir>,
     cluster: String,
     backups: Pool,
+    loader: CdrLoader,
+    /// Held while CDRs are loaded.
+    loading: tokio::sync::Mutex<()>,
 }
 
 impl SnapshotApi<Context> for Snapshots {
-    async fn back_up(&self, Context { caller, head, .. }: &Context) -> Result<Reply<Raw>, Problem> {
+    async fn back_up(
+        &self,
+        Context { caller, head, .. }: &Context,
+        query: BackupQuery,
+    ) -> Result<Reply<Raw>, Problem> {
+        let selection = self.selection(&query)?;
         let permit = self.backups.take(&caller.holder())?;
-        let mut chunks = self.start(head.extensions.get::<StaleRead>().is_some()).await?;
+        let mut chunks =
+            self.start(selection, head.extensions.get::<StaleRead>().is_some()).await?;
         // Read the first chunk before sending the status, so that an immediate failure is reported as
         // a problem.
         let first = chunks.recv().await.unwrap_or_else(|| Ok(Bytes::new()))?;
@@ -63,6 +79,36 @@ impl SnapshotApi<Context> for Snapshots {
         let body = Body::from_stream(stream::iter([Ok(first)]).chain(rest));
         Ok(Reply::raw(([(CONTENT_TYPE, "application/octet-stream")], body)))
     }
+
+    async fn get_awaited_cdrs(
+        &self,
+        _: &Context,
+        query: AwaitedQuery,
+    ) -> Result<AwaitedCdrsView, Problem> {
+        let shared = match query.cluster_id.as_deref().map(cluster_id).transpose()? {
+            Some(cluster) => self.replica.state.history_shared_with(cluster).map_err(unrelated)?,
+            None => CdrRange::ALL,
+        };
+        let awaited = shared.clip(&self.replica.raft.cdr_copies().unloaded());
+        Ok(AwaitedCdrsView { awaited: awaited.into_iter().map(CdrRangeView::from).collect() })
+    }
+
+    async fn load_cdrs(
+        &self,
+        Context { caller, .. }: &Context,
+        query: LoadCdrsQuery,
+        file: Body,
+    ) -> Result<LoadedCdrsView, Problem> {
+        let cluster = cluster_id(&query.cluster_id)?;
+        let _turn = self.loading.try_lock().map_err(|_| {
+            Unavailable::problem("this node is already loading CDRs", "wait until that has ended")
+        })?;
+        let mut loaded = 0;
+        let outcome = self.loader.load(cluster, file, &mut loaded).await;
+        let cdrs = counted(loaded, "CDR");
+        caller.audit([format!("loaded {cdrs} from a backup of the cluster with ID {cluster}")]);
+        outcome.map(|()| LoadedCdrsView { loaded })
+    }
 }
 
 impl Snapshots {
@@ -72,16 +118,38 @@ impl Snapshots {
             data_dir: Arc::clone(&control.data_dir),
             cluster: control.node_file.cluster.name.clone(),
             backups,
+            loader: CdrLoader::new(control),
+            loading: tokio::sync::Mutex::default(),
+        }
+    }
+
+    fn selection(&self, query: &BackupQuery) -> Result<CdrSelection, Problem> {
+        match (query.without_cdrs, &query.from, &query.cluster_id) {
+            (false, None, None) => Ok(CdrSelection::All),
+            (true, None, None) => Ok(CdrSelection::None),
+            (false, Some(from), Some(cluster)) => {
+                let cluster = cluster_id(cluster)?;
+                self.replica.state.history_shared_with(cluster).map_err(unrelated)?;
+                Ok(CdrSelection::Since { cluster, from: params::parse("from", from, "4711.0")? })
+            }
+            _ => Err(BadRequest::problem(
+                "the parameters do not select one kind of backup",
+                "use without_cdrs alone, or from together with cluster_id",
+            )),
         }
     }
 
     /// Starts a backup of this node's state. Dropping the stream cancels it.
     ///
-    /// A stale backup saves whatever the node has: it needs no cluster time, and records the CDRs
-    /// that the node is still fetching as lost.
-    async fn start(&self, is_stale: bool) -> Result<BackupStream, ReplicaError> {
+    /// A stale backup saves whatever the node has: it needs no cluster time, and omits the CDRs that
+    /// the node is still fetching.
+    async fn start(
+        &self,
+        selection: CdrSelection,
+        is_stale: bool,
+    ) -> Result<BackupStream, ReplicaError> {
         let at = self.time(is_stale).await?;
-        let gaps = if is_stale { OnGap::RecordAsLost } else { OnGap::Fail };
+        let gaps = if is_stale { OnGap::Omit } else { OnGap::Fail };
         let metadata = BackupMetadata {
             cluster: self.cluster.clone(),
             applied_index: self.replica.raft.applied_index().unwrap_or(0),
@@ -94,7 +162,9 @@ impl Snapshots {
         let replica = self.replica.clone();
         let backup = async move {
             let mut out = Chunks { send: send.clone(), buffer: Vec::new() };
-            let outcome = replica.run(move |state| state.back_up(metadata, gaps, &mut out)).await;
+            let saved =
+                replica.run(move |state| state.back_up(metadata, selection, gaps, &mut out));
+            let outcome = saved.await;
             let error = match outcome {
                 Ok(Ok(records)) => {
                     tracing::info!(event = "backup.started", records, "backup started");
@@ -126,6 +196,10 @@ impl Snapshots {
         let saved = saved.map_err(|error| ReplicaError::Unreadable(Box::new(error)))?;
         saved.map(|saved| saved.reading).ok_or(ReplicaError::NoQuorum)
     }
+}
+
+fn cluster_id(text: &str) -> Result<ClusterId, Problem> {
+    params::parse("cluster_id", text, "4711")
 }
 
 /// A writer that sends its output to the client in chunks, with backpressure.

@@ -111,7 +111,7 @@ problem_kinds! {
     CallRejected: UNPROCESSABLE_ENTITY "call-rejected" "Call rejected";
     /// The tenant's balance or daily spend limit does not cover the call.
     InsufficientFunds: PAYMENT_REQUIRED "insufficient-funds" "Insufficient funds";
-    /// The call has ended, or its state does not allow the order.
+    /// The call has ended, or its state does not allow the request.
     CallConflict: CONFLICT "call-conflict" "Call conflict";
     /// A CPS limit, a concurrent call limit or overload control rejects the call. `Retry-After` gives the delay.
     CallLimited: TOO_MANY_REQUESTS "call-limited" "Call limited";

@@ -15,7 +15,7 @@ use holdline_twiml::twilio::parse_call_sid;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::{CALL_ID, LegMediaView, OwnerView, StirView};
+use super::{CALL_ID, LegMediaView, MediaStreamView, OwnerView, StirView};
 use crate::enums::{CallDirection, HangupSide, RelocationState};
 use crate::operation::status;
 use crate::page::PageView;
@@ -145,6 +145,9 @@ pub struct CallDetailView {
     /// The position in the application's verbs; `null` if there are none, or the call has ended.
     #[view(tenant)]
     pub script: Option<String>,
+    /// The media streams that the application has started and not stopped.
+    #[view(tenant)]
+    pub streams: Vec<MediaStreamView>,
     /// The party that a `Dial`, a transfer or a forward has connected at the caller's end; `null` if
     /// there is none, or only the CDR remains.
     #[view(tenant)]
@@ -515,6 +518,7 @@ impl CallDetailView {
         Self {
             call: CallView::new(record, slot),
             script: program.map(|program| program.script.describe()),
+            streams: record.streams().into_iter().map(MediaStreamView::from).collect(),
             caller_party: party(Side::Caller),
             callee_party: party(Side::Callee),
             last_transfer: last_transfer(record),
@@ -590,6 +594,7 @@ impl CallDetailView {
         Self {
             call,
             script: None,
+            streams: Vec::new(),
             caller_party: None,
             callee_party: None,
             last_transfer: None,

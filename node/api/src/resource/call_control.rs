@@ -1,4 +1,4 @@
-//! Placing calls, and giving orders to active ones.
+//! Placing calls, and controlling active ones.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ endpoints! {
         roles: OPERATOR,
         scope: OwnTenant,
         audit: Change,
-        responses: [status(202, "The order is committed")],
+        responses: [status(202, "The request is committed")],
         problems: [NotFound, CallConflict, CallLimited],
     }
 
@@ -52,7 +52,7 @@ endpoints! {
         roles: OPERATOR,
         scope: OwnTenant,
         audit: Change,
-        responses: [status(202, "The order is committed")],
+        responses: [status(202, "The request is committed")],
         problems: [NotFound, CallConflict, CallLimited],
     }
 
@@ -85,7 +85,7 @@ endpoints! {
             r#"{"instructions": [{"verb": "dial", "to": "+4930555103"}]}"#,
             r#"send, for example, {"url": "https://app.example.com/next"}"#,
         ),
-        responses: [status(202, "The order is committed")],
+        responses: [status(202, "The request is committed")],
         problems: [NotFound, CallConflict, CallLimited],
     }
 
@@ -99,7 +99,7 @@ endpoints! {
             r##"{"digits": "12w3#", "side": "callee"}"##,
             r##"send, for example, {"digits": "123#"}"##,
         ),
-        responses: [status(202, "The order is committed")],
+        responses: [status(202, "The request is committed")],
         problems: [NotFound, CallConflict, CallLimited],
     }
 }

@@ -183,8 +183,9 @@ pub struct CdrView {
     #[view(tenant)]
     pub relocation: RelocationState,
     /// `call`; `transfer` or `forward` for a party to which Holdline passed a call on; `dial` for a
-    /// party that an application dialed; or `surplus` for a carrier's answer that was not connected.
-    /// Such a CDR has the same `call`, and belongs to the party that asked for it.
+    /// party that an application dialed; `surplus` for a carrier's answer that was not connected;
+    /// `inbound` for the owner of the dialed number; or `caller` for the caller of a forwarded number.
+    /// Such a CDR has the same `call`, and belongs to the party that pays for it.
     #[view(tenant)]
     pub kind: CdrKind,
     /// The URI of the party that last forwarded or transferred the call to `to`; `null` if none did.
@@ -347,7 +348,8 @@ pub struct CdrView {
     #[view(tenant)]
     pub metadata: Option<BTreeMap<String, String>>,
     /// The audio from the `caller` and from the `callee`, each with `packets`, `loss_percent`,
-    /// `jitter_ms`, `round_trip_ms` and `mos`; `null` if the media was not relayed.
+    /// `jitter_ms`, `round_trip_ms` and `mos`; `null` if the media was not relayed. `caller_codec` and
+    /// `callee_codec` name the audio codec that each last agreed on, such as `PCMA`, or are `null`.
     #[view(tenant)]
     pub media: Option<CdrMediaView>,
     /// Each INVITE that was sent for it, in order.

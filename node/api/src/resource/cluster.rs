@@ -1,4 +1,4 @@
-//! The cluster as a whole: its founding, its health, and its nodes and their drains.
+//! The cluster as a whole: its founding, its health, its format, and its nodes and their drains.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,7 +9,7 @@ use holdline_model::{AddressScope, CallId, Name, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::{NODE_ID, PopLossView};
+use super::{NODE_ID, PopLossView, YesQuery};
 use crate::operation::{LOG_INDEX, status};
 use crate::page::PageView;
 use crate::route::Reply;
@@ -41,6 +41,28 @@ endpoints! {
         consistency: Local,
         responses: [status(200, "The cluster exists, and elects a leader within moments")],
         problems: [InitRejected],
+    }
+
+    /// Finalize an upgrade: switch the cluster to the newest format, which ends rollback
+    ///
+    /// Every member must be up and support that format. If the cluster already uses it, nothing changes.
+    fn finalize_upgrade(query: YesQuery) -> FinalizedView {
+        route: POST "/v1/cluster/finalize",
+        roles: ADMIN,
+        audit: Change,
+        responses: [status(200, "The active format")],
+        problems: [ChangeRejected, ConfirmationRequired],
+    }
+
+    /// Compare the state of all members now
+    ///
+    /// If a check is already running, no other is started. The check has finished when
+    /// `replicas.checked_index` in the cluster's health has reached the index in the response.
+    fn start_replica_check() -> Reply<ReplicaCheckView> {
+        route: POST "/v1/cluster/replica-check",
+        roles: OPERATOR,
+        audit: Change,
+        responses: [status(202, "The members are computing their digests").headers(&[LOG_INDEX])],
     }
 
     /// List nodes, ordered by id
@@ -114,6 +136,9 @@ pub struct ClusterHealthView {
     /// failure tolerance is 0.
     #[serde(default)]
     pub standalone: bool,
+    /// The results of the replica checks; `null` without a leader.
+    #[serde(default)]
+    pub replicas: Option<ReplicasView>,
     /// The members, ordered by id.
     pub members: Vec<NodeView>,
     /// What the loss of each PoP would do, ordered by name; empty if there is only one.
@@ -128,6 +153,103 @@ impl ClusterHealthView {
     #[must_use]
     pub fn has_quorum(&self) -> bool {
         self.leader.is_some() && self.reasons.iter().all(|reason| reason.code != "no_quorum")
+    }
+}
+
+/// The result of finalizing an upgrade.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FinalizedView {
+    /// The active storage and wire format.
+    pub format: u8,
+    /// `false` if the cluster already used that format, and nothing was changed.
+    pub changed: bool,
+}
+
+/// An upgrade that is not finalized: some member supports a newer format than the cluster uses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingUpgrade {
+    /// The newest format that a member supports.
+    pub format: u8,
+    /// The members that prevent the finalization, each with its reason.
+    pub obstacle: Option<String>,
+}
+
+impl PendingUpgrade {
+    /// Returns the pending upgrade of a cluster that uses the format `active`.
+    #[must_use]
+    pub fn of(active: u8, members: &[NodeView]) -> Option<Self> {
+        let format = members.iter().filter_map(|node| node.max_format).max()?;
+        let obstacle = |node: &NodeView| match node.max_format {
+            _ if !node.alive => Some(format!("node {} is down", node.id)),
+            None => Some(format!("node {} has not reported its version yet", node.id)),
+            Some(own) if own < format => Some(format!("node {} runs an older version", node.id)),
+            Some(_) => None,
+        };
+        let obstacles: Vec<_> = members.iter().filter_map(obstacle).collect();
+        let obstacle = (!obstacles.is_empty()).then(|| obstacles.join(", "));
+        (format > active).then_some(Self { format, obstacle })
+    }
+
+    /// Returns what the operator should do.
+    #[must_use]
+    pub const fn next_step(&self) -> &'static str {
+        match self.obstacle {
+            Some(_) => "run the new version on every member, then: holdline upgrade finalize",
+            None => "when you no longer need to roll back, run: holdline upgrade finalize",
+        }
+    }
+}
+
+impl fmt::Display for PendingUpgrade {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "format {} is not finalized, so a rollback is still possible", self.format)?;
+        self.obstacle.as_ref().map_or(Ok(()), |obstacle| write!(f, " ({obstacle})"))
+    }
+}
+
+/// A replica check that has started.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ReplicaCheckView {
+    /// The log index at which the members are compared.
+    pub index: u64,
+}
+
+/// The results of comparing the members' replicated state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ReplicasView {
+    /// The log index of the last check that has finished; `null` before the first.
+    pub checked_index: Option<u64>,
+    /// The members that were down or too slow for that check.
+    pub not_compared: Vec<u64>,
+    /// The members that the alarm `replicas_diverged` is about.
+    pub diverged: Vec<u64>,
+    /// The log index of the last check in which all members agreed.
+    pub agreed_index: Option<u64>,
+    /// The time of that check.
+    pub agreed_at: Option<Timestamp>,
+    /// Whether the cluster has several members, and no check has found them all equal for three hours.
+    pub overdue: bool,
+}
+
+impl ReplicasView {
+    /// Describes the results in one line. Returns `None` until the first check has run or is overdue.
+    #[must_use]
+    pub fn summary(&self) -> Option<String> {
+        if self.checked_index.is_none() && !self.overdue {
+            return None;
+        }
+        let agreed = match self.agreed_at.as_ref().zip(self.agreed_index) {
+            Some((at, index)) => format!("replicas last agreed at {at} (log index {index})"),
+            None => "no check has found all replicas equal yet".to_owned(),
+        };
+        let mut parts = vec![agreed];
+        for (what, nodes) in [("diverged", &self.diverged), ("not compared", &self.not_compared)] {
+            let nodes: Vec<_> = nodes.iter().map(|node| format!("node {node}")).collect();
+            parts.extend((!nodes.is_empty()).then(|| format!("{what}: {}", nodes.join(", "))));
+        }
+        parts
+            .extend(self.overdue.then(|| "overdue: run holdline doctor --compare-replicas".into()));
+        Some(parts.join("; "))
     }
 }
 

@@ -105,6 +105,9 @@ pub struct EventDataView {
     /// `inbound`, or `outbound-api` for a call that the API has placed.
     #[view(tenant)]
     pub direction: Option<CallDirection>,
+    /// Whether the call is an emergency call.
+    #[view(tenant)]
+    pub emergency: Option<bool>,
     /// The calling party, or `anonymous`.
     #[view(tenant)]
     pub from: Option<String>,
@@ -237,6 +240,7 @@ impl EventDataView {
             child: call.child,
             status: Some(call.status.into()),
             direction: Some(call.origin.into()),
+            emergency: Some(call.is_emergency),
             from: Some(call.from.clone()),
             to: Some(call.to.clone()),
             metadata: Some(call.metadata.clone()),

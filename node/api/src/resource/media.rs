@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use holdline_derive::View;
+use holdline_model::audio::{Stream, Tracks};
 use holdline_model::media::{CdrMedia, MediaQuality, MediaState};
 use holdline_model::{CallRecord, LegId};
 use serde::{Deserialize, Serialize};
@@ -10,7 +11,7 @@ use utoipa::ToSchema;
 
 use crate::schema;
 
-/// The audio quality of a relayed call.
+/// The audio of a relayed call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
 pub struct CdrMediaView {
     /// The audio that the relay received from the caller.
@@ -19,6 +20,12 @@ pub struct CdrMediaView {
     /// The audio that the relay received from the callee.
     #[view(tenant)]
     pub callee: MediaQualityView,
+    /// The audio codec that the caller last agreed on, such as `PCMA`; `null` if there was none.
+    #[view(tenant)]
+    pub caller_codec: Option<String>,
+    /// The same for the callee.
+    #[view(tenant)]
+    pub callee_codec: Option<String>,
 }
 
 /// The audio that the relay received from one leg, as of its last report.
@@ -66,9 +73,57 @@ pub struct LegMediaView {
     pub quality: Option<MediaQualityView>,
 }
 
+/// A WebSocket to which an application has the call's audio sent. Its URL may contain a secret, and
+/// is not shown.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, View)]
+pub struct MediaStreamView {
+    /// The name that the application gave it; `null` if it has none.
+    #[view(tenant)]
+    pub name: Option<String>,
+    /// The audio that it is sent: `inbound`, `outbound` or `both`.
+    #[view(tenant)]
+    pub tracks: String,
+    /// Whether the audio that it returns is played, as with `Connect`.
+    #[view(tenant)]
+    pub bidirectional: bool,
+}
+
+impl From<Stream> for MediaStreamView {
+    fn from(stream: Stream) -> Self {
+        let tracks = match stream.settings.tracks {
+            Tracks::Inbound => "inbound",
+            Tracks::Outbound => "outbound",
+            Tracks::Both => "both",
+        };
+        Self {
+            name: stream.settings.name,
+            tracks: tracks.to_owned(),
+            bidirectional: stream.is_bidirectional,
+        }
+    }
+}
+
+impl MediaStreamView {
+    /// Returns one line for display, such as `agent: bidirectional`.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let name = self.name.as_deref().unwrap_or("unnamed");
+        if self.bidirectional {
+            format!("{name}: bidirectional")
+        } else {
+            format!("{name}: tracks {}", self.tracks)
+        }
+    }
+}
+
 impl From<&CdrMedia> for CdrMediaView {
     fn from(media: &CdrMedia) -> Self {
-        Self { caller: media.caller.into(), callee: media.callee.into() }
+        Self {
+            caller: media.caller.into(),
+            callee: media.callee.into(),
+            caller_codec: media.caller_codec.clone(),
+            callee_codec: media.callee_codec.clone(),
+        }
     }
 }
 

@@ -76,4 +76,7 @@ pub struct ReadyQuery {
     /// List each check
     #[param(example = "")]
     pub verbose: Option<String>,
+    /// Also fail while the node is fetching old CDRs, which calls do not need
+    #[param(example = "")]
+    pub cdrs: Option<String>,
 }

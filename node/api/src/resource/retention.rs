@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use holdline_derive::{View, endpoints};
-use holdline_model::{CdrId, CdrRetention, ClockReading, LostCdrs, Millis, counted, duration};
+use holdline_model::{
+    CdrId, CdrRange, CdrRetention, ClockReading, LostCdrs, Millis, counted, duration,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
@@ -52,6 +54,8 @@ endpoints! {
     }
 
     /// Purge old CDRs now, up to the slowest sink or consumer unless forced
+    ///
+    /// Returns when the purge is committed. Each node then frees the disk space, also after a restart.
     fn purge_cdrs(query: PurgeQuery) -> PurgedView {
         route: POST "/v1/cdrs/purge",
         roles: ADMIN,
@@ -60,9 +64,18 @@ endpoints! {
         problems: [CdrsHeld, ConfirmationRequired],
     }
 
-    /// Accept the loss of CDRs, which clears the alarm `cdrs_lost`
+    /// Show how far each node has freed the disk space of the last requested purge
+    fn get_cdr_purge() -> PurgeProgressView {
+        route: GET "/v1/cdrs/purge",
+        roles: ANY,
+        audit: Never,
+        responses: [status(200, "The progress of each member")],
+    }
+
+    /// Accept the loss of CDRs, which clears the alarms `cdrs_lost` and `cdrs_awaited`
     ///
-    /// Applies to the ranges that are already recorded as lost and lie between `from` and `to`.
+    /// Applies to the lost and the awaited ranges that lie between `from` and `to`. Awaited CDRs can
+    /// no longer be loaded afterwards.
     fn accept_cdr_loss(query: LossQuery) -> AcceptedLossView {
         route: POST "/v1/cdrs/accept-loss",
         roles: ADMIN,
@@ -87,6 +100,31 @@ pub struct LostCdrsView {
     /// Whether an operator has accepted the loss.
     #[view(tenant)]
     pub accepted: bool,
+}
+
+/// A range of CDR ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CdrRangeView {
+    /// The first id of the range.
+    #[serde(with = "as_text")]
+    #[schema(value_type = schema::CdrId)]
+    pub from: CdrId,
+    /// The first id after the range.
+    #[serde(with = "as_text")]
+    #[schema(value_type = schema::CdrId)]
+    pub to: CdrId,
+}
+
+impl From<CdrRange> for CdrRangeView {
+    fn from(CdrRange { from, to }: CdrRange) -> Self {
+        Self { from, to }
+    }
+}
+
+impl From<CdrRangeView> for CdrRange {
+    fn from(CdrRangeView { from, to }: CdrRangeView) -> Self {
+        Self { from, to }
+    }
 }
 
 /// The result of accepting a loss.
@@ -172,6 +210,8 @@ pub struct CdrRetentionView {
     pub held_after: Option<CdrId>,
     /// The ranges of CDRs that the cluster has lost.
     pub lost: Vec<LostCdrsView>,
+    /// The ranges of CDRs from before a restore that have to be loaded from backups.
+    pub awaited: Vec<CdrRangeView>,
 }
 
 /// A shorter retention in its grace period.
@@ -190,6 +230,57 @@ pub struct PendingRetentionView {
 pub struct PurgedView {
     /// The number of CDRs purged.
     pub purged: u64,
+}
+
+/// The progress of the last purge that an administrator requested.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PurgeProgressView {
+    /// All members, ordered by id.
+    pub nodes: Vec<NodePurgeView>,
+}
+
+/// One node's progress in freeing the disk space of purged CDRs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodePurgeView {
+    /// The node's id.
+    pub node: u64,
+    /// What the node is doing.
+    pub state: PurgeState,
+    /// The approximate disk space that purged CDRs still take; `null` if the node is unreachable.
+    pub remaining_bytes: Option<u64>,
+}
+
+/// The state of a purge on one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PurgeState {
+    /// The space is free.
+    Done,
+    /// The node is deleting files, or rewriting those that also contain newer CDRs.
+    Freeing,
+    /// A backup or a snapshot is still reading the files.
+    WaitingForReader,
+    /// The node has deleted the files that it can, and lacks the free space to rewrite the others.
+    NeedsSpace,
+    /// The node did not respond. It continues when it is back.
+    Unreachable,
+}
+
+impl NodePurgeView {
+    /// Describes the progress in one line.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let state = match self.state {
+            PurgeState::Done => "has freed the disk space",
+            PurgeState::Freeing => "is freeing the disk space",
+            PurgeState::WaitingForReader => "is waiting for a backup or a snapshot to finish",
+            PurgeState::NeedsSpace => "needs more free space to free the rest: purge more CDRs",
+            PurgeState::Unreachable => "is unreachable, and frees the disk space when it is back",
+        };
+        let left = self.remaining_bytes.filter(|_| self.state != PurgeState::Done);
+        let left = left.map(|bytes| format!(" ({} MiB left)", bytes.div_ceil(1 << 20)));
+        format!("node {} {state}{}", self.node, left.unwrap_or_default())
+    }
 }
 
 impl From<&LostCdrs> for LostCdrsView {
@@ -222,6 +313,7 @@ impl CdrRetentionView {
             held_by: slowest.map(|cursor| format!("{} {}", cursor.kind.as_str(), cursor.name)),
             held_after: slowest.map(holdline_model::CdrCursor::holds_after),
             lost: retention.lost.iter().map(LostCdrsView::from).collect(),
+            awaited: retention.awaited.iter().copied().map(CdrRangeView::from).collect(),
         }
     }
 

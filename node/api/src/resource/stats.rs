@@ -487,6 +487,11 @@ pub(super) fn incomplete(coverage: Coverage) -> Option<String> {
             "calls before {} were purged before this node counted them: try a node that joined earlier",
             time::format(at)
         ),
+        Coverage::Restoring(at) => format!(
+            "calls that ended before {} are from before the restore, and are counted after \
+             `holdline snapshot load-cdrs` has loaded their CDRs",
+            time::format(at)
+        ),
         Coverage::TooOld(at) => format!(
             "the CDRs before {} were purged, and this query needs single CDRs: start and end the \
              period at midnight UTC, and do not group by prefix or user",

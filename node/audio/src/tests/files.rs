@@ -124,3 +124,10 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn fuzzed_files_cause_no_panic() {
+    let pcm = wav(&description(1, 2, 22_050, 16), &[1; 200]);
+    let mulaw = wav(&description(7, 1, 8_000, 8), &[1; 80]);
+    holdline_fuzz::bytes(&[pcm, mulaw, MP3.to_vec()], 100, |file| decode(file).is_ok());
+}

@@ -139,7 +139,10 @@ impl Call {
             let shown = to.filter(|to| *to != LegId::Inbound).and_then(|to| record.dialog(to));
             let is_withheld = shown.is_some_and(|dialog| is_anonymous(&dialog.local))
                 || self.leg(from).is_some_and(|leg| leg.peer.is_withheld);
-            TrustBoundary { from: trust(Some(from)), to: trust(to), is_withheld }
+            // Emergency services also need a location that the caller sends later.
+            let is_emergency = from == LegId::Inbound && record.admission.demand.is_emergency;
+            let to = if is_emergency { Trust::Internal } else { trust(to) };
+            TrustBoundary { from: trust(Some(from)), to, is_withheld }
         });
         Some(filtered?.with_arrival(arrived))
     }

@@ -268,3 +268,27 @@ const MAX_PASSPORTS: usize = 8;
 const MAX_TOKEN_BYTES: usize = 8 << 10;
 const MAX_URL_BYTES: usize = 1_024;
 const MAX_ORIGID_BYTES: usize = 128;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fuzzed_passports_cause_no_panic() {
+        // Each line is a part of the token, and is encoded after it has been mutated.
+        let shaken = r#"{"alg":"ES256","ppt":"shaken","typ":"passport","x5u":"https://a.example/c"}
+            {"attest":"A","dest":{"tn":["12025550101"]},"iat":1800000000,"orig":{"tn":"12025550100"},"origid":"1"}
+            signature;info=<https://a.example/c>;alg=ES256;ppt="shaken""#;
+        let div = r#"{"alg":"ES256","ppt":"div","typ":"passport","x5u":"https://a.example/c"}
+            {"dest":{"tn":"12025550102"},"div":{"tn":"12025550101"},"iat":1,"orig":{"tn":"12025550100"}}
+            signature;ppt=div"#;
+        holdline_fuzz::text(&[shaken, div], 2_000, |text| {
+            let (token, parameters) = text.split_once(';').unwrap_or((text, ""));
+            let parts: Vec<String> = token.lines().map(|part| BASE64.encode(part)).collect();
+            let all =
+                Passports::parse([format!("{};{parameters}", parts.join(".")), text.to_owned()]);
+            let mut passports = all.bases.iter().chain(&all.divs);
+            passports.next().inspect(|first| _ = (all.chain(first), first.claims.date())).is_some()
+        });
+    }
+}

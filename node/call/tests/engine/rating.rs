@@ -9,8 +9,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use holdline_call::{Event, Input, RejectReason, TestedCall};
 use holdline_kit::driver::{self, *};
 use holdline_model::{
-    CdrCommand, CdrId, Command, Disposition, EndReason, Flow, InterimRecord, Millis, Money,
-    Pricing, PurgeCdrs, State as _, TransferReason, Transport,
+    CdrCommand, CdrId, Command, Disposition, EndReason, Flow, Millis, Money, Pricing, PurgeCdrs,
+    State as _, TransferReason, Transport,
 };
 use holdline_routing::{
     RateDeck, RedirectPolicy, Route, Routing, SellTerms, TrunksView, UnpricedPolicy,
@@ -668,10 +668,8 @@ fn a_route_test_shows_the_sell_price() {
 #[test]
 fn a_long_call_has_one_interim_record_an_hour_and_one_cdr() {
     const HOUR_MS: u64 = 3_600_000;
-    let interim = |world: &World| -> Vec<String> {
-        let records = world.state.scan_keyed::<InterimRecord>(&[], 10).unwrap();
-        records.iter().map(|(_, record)| amounts(&record.0)).collect()
-    };
+    let interim =
+        |world: &World| -> Vec<String> { world.state.interim.iter().map(amounts).collect() };
     let mut world = Setup::default().world();
     let (_, ok) = world.up();
     world.pass(HOUR_MS - 1);
@@ -689,7 +687,7 @@ fn a_long_call_has_one_interim_record_an_hour_and_one_cdr() {
     let retention = world.state.cdr_retention().unwrap();
     let floor = retention.floor;
     let version = retention.version;
-    let purge = PurgeCdrs { before, records: 1, floor, version, forced: true, at };
+    let purge = PurgeCdrs { before, records: 1, floor, version, forced: true, manual: true, at };
     world.state.apply(&Command::Cdr(CdrCommand::Purge(purge)));
     assert_eq!(interim(&world), [""; 0], "they are purged like CDRs");
 }

@@ -4,21 +4,14 @@
 //! Inputs are valid messages from the grammar, mutations of them, responses and requests derived
 //! from the engine's output (so that they match calls), and echoes of that output. Proposals are
 //! applied to the real tables, but some are lost or decided late, and slots change owners.
-//!
-//! `HOLDLINE_FUZZ`, `HOLDLINE_FUZZ_SECONDS` and `HOLDLINE_FUZZ_SEED` work as in the parser's
-//! fuzzer.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 #[path = "../../../sip/tests/fuzz/grammar.rs"]
 mod grammar;
-#[path = "../../../sip/tests/fuzz/mutation.rs"]
-mod mutation;
-#[path = "../../../sip/tests/fuzz/rng.rs"]
-mod rng;
 mod world;
 
-use rng::{Case, FuzzRng, first_seed, seeds};
+use holdline_fuzz::{Case, FuzzRng, first_seed, seeds};
 use world::World;
 
 /// Number of random steps per run.

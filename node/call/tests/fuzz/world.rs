@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdline_call::{CallEngine, CallOptions, Input, Undecided};
+use holdline_fuzz::{FuzzRng, mutate};
 use holdline_kit::driver::{self, Decide, SLOT, switch, trunk};
 use holdline_model::{CallCommand, Command, Flow};
 use holdline_routing::{
@@ -14,8 +15,7 @@ use holdline_routing::{
 };
 use holdline_sip::message::{Builder, Message, Method};
 
-use super::rng::FuzzRng;
-use super::{grammar, mutation};
+use super::grammar;
 
 /// The engine's concurrent call limit.
 pub(crate) const MAX_CALLS: usize = 20;
@@ -246,7 +246,7 @@ impl World {
     /// Delivers a message, mutating one in four.
     fn send(&mut self, rng: &mut FuzzRng, from: SocketAddr, mut bytes: Vec<u8>) {
         if rng.once_in(4) {
-            mutation::mutate(rng, &mut bytes, &[]);
+            mutate(rng, &mut bytes, &[]);
         }
         self.receive(from, bytes);
     }

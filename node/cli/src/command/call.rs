@@ -80,6 +80,7 @@ fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
     for (name, leg) in [("caller RTP", &detail.caller), ("callee RTP", &detail.callee)] {
         fields.extend(leg.media.as_ref().map(|media| (name, media.summary())));
     }
+    fields.extend(detail.streams.iter().map(|stream| ("stream", stream.summary())));
     fields.extend(detail.config_version.map(|version| ("config", format!("version {version}"))));
     if let Some(route) = detail.route.as_deref() {
         fields.push(("route", if route.is_empty() { "any" } else { route }.to_owned()));

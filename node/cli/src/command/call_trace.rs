@@ -1,8 +1,6 @@
 //! `holdline call trace`: finds a call and draws its ladder diagram.
 
 use std::collections::HashMap;
-use std::fs::File;
-use std::io;
 use std::path::PathBuf;
 use std::slice::from_ref;
 use std::time::Duration;
@@ -13,9 +11,10 @@ use holdline_api::{
     TracedCallView, TracesQuery, TracesView,
 };
 
+use super::download;
 use crate::error::CliError;
 use crate::output::Console;
-use crate::repeat::pause;
+use crate::repeat::{pause, retrying};
 use crate::target::ClusterTarget;
 
 #[derive(Debug, clap::Args)]
@@ -32,7 +31,7 @@ pub(crate) struct TraceArgs {
     /// Print the full SIP messages
     #[arg(long, requires = "call")]
     messages: bool,
-    /// Also write the messages to a pcapng file for Wireshark or sngrep
+    /// Also write the messages to a new pcapng file for Wireshark or sngrep
     #[arg(long, value_name = "FILE", requires = "call")]
     pcap: Option<PathBuf>,
 }
@@ -42,6 +41,9 @@ pub(super) fn run(
     args: &TraceArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
+    if let Some(file) = &args.pcap {
+        download::check_absent(file)?;
+    }
     let client = target.client()?;
     let is_json = target.is_json();
     let Some(wanted) = &args.call else { return list(target, args, output) };
@@ -63,16 +65,16 @@ pub(super) fn run(
             break Some(trace.verdict.map_or_else(|| NOT_OVER.to_owned(), |verdict| verdict.text));
         }
         pause(POLL);
-        match client.send(api::show_trace(&id)) {
+        match retrying(true, output, |_| Ok(client.send(api::show_trace(&id))?)) {
             Ok(newer) => {
                 response = newer;
                 misses = 0;
             }
             // The owner has failed, and its successor has not traced anything yet.
-            Err(error) if misses < MAX_MISSES && (error.is_transient() || error.is_not_found()) => {
+            Err(CliError::Client(error)) if misses < MAX_MISSES && error.is_not_found() => {
                 misses += 1
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         }
     };
     if let Some(verdict) = verdict.filter(|_| !is_json) {
@@ -80,9 +82,7 @@ pub(super) fn run(
         output.line(&verdict)?;
     }
     if let Some(file) = &args.pcap {
-        let mut bytes = client.stream(api::download_trace(&id))?.body;
-        let written = File::create(file).and_then(|mut file| io::copy(&mut bytes, &mut file));
-        written.map_err(|error| io::Error::other(format!("{}: {error}", file.display())))?;
+        download::save(file, client.stream(api::download_trace(&id))?.body)?;
     }
     Ok(())
 }
@@ -121,7 +121,8 @@ fn find(
         output.note("waiting for the next matching call");
         loop {
             pause(POLL);
-            let newest = client.fetch(search(args))?.items.into_iter().next();
+            let found = retrying(true, output, |_| Ok(client.fetch(search(args))?))?;
+            let newest = found.items.into_iter().next();
             if let Some(call) = newest.filter(|call| items.iter().all(|old| old.id != call.id)) {
                 return Ok(call.id.to_string());
             }

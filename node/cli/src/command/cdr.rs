@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use holdline_api as api;
 use holdline_api::{
-    CdrsQuery, Grid, InterimQuery, LossQuery, LostCdrsView, PurgeQuery, PurgedView, counted,
+    CdrsQuery, Client, Grid, InterimQuery, LossQuery, LostCdrsView, PurgeQuery, PurgedView, counted,
 };
 
 use super::cdr_consumer::{self, ConsumerCommand};
@@ -61,6 +61,9 @@ pub(crate) enum CdrCommand {
     #[command(subcommand)]
     Retention(RetentionCommand),
     /// Delete old CDRs that every sink and consumer has read
+    ///
+    /// Waits until the nodes have freed the disk space. They continue if you interrupt the command,
+    /// and `cdr retention show` shows their progress.
     Purge {
         /// Delete the CDRs of calls that ended before this time
         #[arg(long, value_name = "TIME", value_parser = human::time_parameter)]
@@ -71,8 +74,12 @@ pub(crate) enum CdrCommand {
         /// Count the CDRs without deleting them
         #[arg(long)]
         dry_run: bool,
+        /// Return as soon as the purge is committed
+        #[arg(long)]
+        no_wait: bool,
     },
-    /// Accept the loss of the CDRs that no member has, and clear the alarm `cdrs_lost`
+    /// Accept the loss of the CDRs that no member has, and clear the alarm `cdrs_lost` or
+    /// `cdrs_awaited`
     ///
     /// Lists and exports still name the lost ranges until the retention period has passed them.
     AcceptLoss,
@@ -114,8 +121,11 @@ pub(crate) fn run(
         CdrCommand::Export(args) => return cdr_export::run(target, args, output),
         CdrCommand::Summary(args) => return cdr_summary::run(target, args, output),
         CdrCommand::Retention(command) => cdr_retention::run(target, command, output)?,
-        CdrCommand::Purge { before, force, dry_run } => {
-            purge(target, before, *force, *dry_run, output)?
+        CdrCommand::Purge { before, force, dry_run, no_wait } => {
+            purge(target, before, *force, *dry_run, output)?;
+            if !*dry_run && !*no_wait {
+                cdr_retention::await_purge(target, output)?;
+            }
         }
         CdrCommand::Interim(args) => interim(target, args, output)?,
         CdrCommand::AcceptLoss => accept_loss(target, output)?,
@@ -186,19 +196,54 @@ fn purge(
         return Ok(());
     };
     let verb = if dry_run { "would be purged" } else { "purged" };
-    Ok(output.line(&format!("{purged} {verb}", purged = counted(purged, "CDR")))?)
+    output.line(&format!("{purged} {verb}", purged = counted(purged, "CDR")))?;
+    let note = match (force, purged) {
+        (false, 0) => held_note(&target.client()?, before),
+        (true, 1..) if dry_run => awaited_note(&target.client()?),
+        _ => None,
+    };
+    if let Some(note) = note {
+        output.note(&note);
+    }
+    Ok(())
+}
+
+/// Explains a purge of nothing, if a sink or consumer is the cause. Best effort.
+fn held_note(client: &Client, before: &str) -> Option<String> {
+    let slowest = client.fetch(api::get_cdr_retention()).ok()?.held_by?;
+    let query = PurgeQuery { before: before.to_owned(), force: true, dry_run: true, yes: false };
+    let held = client.fetch(api::purge_cdrs(&query)).ok()?.purged;
+    (held > 0).then(|| {
+        format!(
+            "{slowest} keeps {} from being purged: let it catch up, or add --force",
+            counted(held, "CDR")
+        )
+    })
+}
+
+/// Warns that a forced purge may remove more than it can count. Best effort.
+fn awaited_note(client: &Client) -> Option<String> {
+    let awaited = client.fetch(api::get_cdr_retention()).ok()?.awaited;
+    (!awaited.is_empty()).then(|| {
+        "this does not count the awaited CDRs from before the restore: those that precede a \
+         purged CDR could no longer be loaded"
+            .to_owned()
+    })
 }
 
 fn accept_loss(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
-    let mut lost = target.client()?.fetch(api::get_cdr_retention())?.lost;
-    lost.retain(|range| !range.accepted);
-    let Some((first, last)) = lost.first().zip(lost.last()) else {
+    let retention = target.client()?.fetch(api::get_cdr_retention())?;
+    let lost = retention.lost.iter().filter(|range| !range.accepted);
+    let ids = lost.flat_map(|range| [&range.from, &range.to]).filter_map(|id| id.parse().ok());
+    let awaited = retention.awaited.iter().flat_map(|range| [range.from, range.to]);
+    let ids: Vec<api::CdrId> = ids.chain(awaited).collect();
+    let Some((first, last)) = ids.iter().min().zip(ids.iter().max()) else {
         let is_json = target.is_json();
         output.line(if is_json { r#"{"accepted":[]}"# } else { "there is no loss to accept" })?;
         return Ok(());
     };
     let request = |yes| {
-        api::accept_cdr_loss(&LossQuery { from: first.from.clone(), to: last.to.clone(), yes })
+        api::accept_cdr_loss(&LossQuery { from: first.to_string(), to: last.to_string(), yes })
     };
     let Some(view) = target.fetch_confirmed(request, output)? else { return Ok(()) };
     for LostCdrsView { from, to, .. } in view.accepted {

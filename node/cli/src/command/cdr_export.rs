@@ -1,7 +1,8 @@
 //! `holdline cdr export`: writes CDRs to standard output or to a consumer's file, one per line.
 //!
 //! Records are fetched in batches. Each batch resumes after the last line written, on another node
-//! if necessary, so every record is written exactly once even if a node is killed.
+//! if necessary, so every record is written exactly once even if a node is killed. With `--follow`, a
+//! batch is repeated until the cluster is available again.
 //!
 //! Invariant: a consumer's cursor moves only past CDRs that are synced to its file. Nothing shows
 //! that the reader of a pipe has processed a line, so an export to standard output never moves it.
@@ -14,8 +15,8 @@ use std::time::Duration;
 
 use holdline_api as api;
 use holdline_api::{
-    CSV_HEADER, CdrId, Client, ClientError, CommitQuery, ExportFormat, ExportQuery, LOST_HEADER,
-    RESTORED_HEADER, ResponseStream,
+    CSV_HEADER, CdrConsumerView, CdrId, Client, ClientError, CommitQuery, ExportFormat,
+    ExportQuery, LOST_HEADER, RESTORED_HEADER, ResponseStream,
 };
 
 use super::cdr_file::{ExportFile, id_of};
@@ -23,7 +24,7 @@ use super::options::CdrFilterArgs;
 use crate::error::{CDRS_MISSING, CliError};
 use crate::human;
 use crate::output::Console;
-use crate::repeat::pause;
+use crate::repeat::{pause, retrying};
 use crate::target::{ClusterTarget, OutputFormat};
 
 #[derive(Clone, Debug, clap::Args)]
@@ -44,7 +45,7 @@ pub(crate) struct CdrExportArgs {
     /// Append the consumer's CDRs to this file, each exactly once, and commit its cursor
     #[arg(long = "output", value_name = "FILE", requires = "consumer")]
     file: Option<PathBuf>,
-    /// Keep exporting new CDRs until Ctrl-C
+    /// Keep exporting new CDRs until Ctrl-C, and wait while the cluster is unavailable
     #[arg(short, long)]
     follow: bool,
     #[command(flatten)]
@@ -64,6 +65,7 @@ pub(crate) fn run(
         restored: None,
         lost: BTreeSet::new(),
         failures: 0,
+        has_header: false,
         consumer: None,
     };
     if let Some(name) = &args.consumer {
@@ -73,7 +75,10 @@ pub(crate) fn run(
     }
     let start = export.after;
     loop {
-        match export.batch(&client, output)? {
+        let batch = |output: &mut Console| {
+            export.batch(&client, output).inspect_err(|_| export.failures += 1)
+        };
+        match retrying(args.follow, output, batch)? {
             BatchOutcome::Some => {}
             BatchOutcome::None if args.follow => {
                 export.resumes |= args.consumer.is_none();
@@ -107,19 +112,40 @@ struct FileConsumer<'a> {
 }
 
 impl FileConsumer<'_> {
+    /// Returns whether a restore has moved the cursor back since this run read or committed it.
+    fn is_rewound(&self, view: &CdrConsumerView) -> bool {
+        view.restored && view.cursor < self.committed
+    }
+
     /// Syncs the batch, and commits the cursor.
-    fn commit(&mut self, client: &Client, to: CdrId) -> Result<(), CliError> {
+    fn commit(
+        &mut self,
+        client: &Client,
+        to: CdrId,
+        is_following: bool,
+        output: &mut Console,
+    ) -> Result<(), CliError> {
         self.file.sync().map_err(unwritable(self.path))?;
         let query =
             CommitQuery { from: self.committed.to_string(), to: to.to_string(), run: self.run };
-        match client.send(api::commit_cdr_consumer(self.name, &query)) {
+        // If the outcome is unknown, only the same commit is safe: a later one could conflict with it.
+        let commit =
+            |_: &mut Console| Ok(client.send(api::commit_cdr_consumer(self.name, &query))?);
+        match retrying(is_following, output, commit) {
             Ok(_) => self.committed = to,
-            // Another run has committed these CDRs, and so has them in its own file.
-            Err(ClientError::Rejected(problem)) if problem.kind.ends_with(":cdr-conflict") => {
+            Err(CliError::Client(ClientError::Rejected(problem)))
+                if problem.kind.ends_with(":cdr-conflict") =>
+            {
+                // The file may have the only copy of the batch. The next one goes back to the cursor.
+                let view = client.fetch(api::get_cdr_consumer(self.name));
+                if view.is_ok_and(|view| self.is_rewound(&view)) {
+                    return Ok(());
+                }
+                // Another run has committed these CDRs, and so has them in its own file.
                 self.file.roll_back().map_err(unwritable(self.path))?;
                 return Err(ClientError::Rejected(problem).into());
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         }
         Ok(())
     }
@@ -140,8 +166,10 @@ struct CdrDownload<'a> {
     restored: Option<String>,
     /// The lost ranges that were reported.
     lost: BTreeSet<String>,
-    /// Consecutive batches that were interrupted. Reset when a batch delivers records.
+    /// Consecutive batches that failed or were interrupted. Reset when a batch delivers records.
     failures: usize,
+    /// Whether the CSV header was written. Each batch before the first record starts with it.
+    has_header: bool,
     consumer: Option<FileConsumer<'a>>,
 }
 
@@ -162,11 +190,12 @@ impl<'a> CdrDownload<'a> {
     ) -> Result<(), CliError> {
         let args = self.args;
         // The first read keeps a misspelled name from creating a file.
-        let mut view = client.fetch(api::get_cdr_consumer(name))?;
+        let read = |_: &mut Console| Ok(client.fetch(api::get_cdr_consumer(name))?);
+        let mut view = retrying(args.follow, output, read)?;
         if let Some(path) = &args.file {
             let mut file = ExportFile::lock(path).map_err(unwritable(path))?;
             // The previous holder of the lock may have committed meanwhile.
-            view = client.fetch(api::get_cdr_consumer(name))?;
+            view = retrying(args.follow, output, read)?;
             let committed = view.cursor;
             let run = getrandom::u64().ok();
             file.resume(args.format, committed).map_err(unwritable(path))?;
@@ -176,6 +205,20 @@ impl<'a> CdrDownload<'a> {
         }
         self.after = Some(view.cursor);
         self.resumes = view.restored;
+        Ok(())
+    }
+
+    /// Continues like a new run if the cluster was restored during this one.
+    fn follow_restore(&mut self, view: &CdrConsumerView) -> Result<(), CliError> {
+        self.resumes |= view.restored;
+        if let Some(consumer) = &mut self.consumer
+            && consumer.is_rewound(view)
+        {
+            let resumed = consumer.file.resume(self.args.format, view.cursor);
+            resumed.map_err(unwritable(consumer.path))?;
+            consumer.committed = view.cursor;
+            self.after = Some(view.cursor);
+        }
         Ok(())
     }
 
@@ -194,6 +237,9 @@ impl<'a> CdrDownload<'a> {
         line: &[u8],
         output: &mut Console,
     ) -> Result<bool, CliError> {
+        if id.is_none() && std::mem::replace(&mut self.has_header, true) {
+            return Ok(true);
+        }
         let has_gaps = self.has_gaps();
         Ok(match (&mut self.consumer, id) {
             (Some(to), Some(id)) => {
@@ -210,7 +256,12 @@ impl<'a> CdrDownload<'a> {
     }
 
     /// Ends a consumer's batch. `examined` is the newest CDR from before a batch that ran to the end.
-    fn checkpoint(&mut self, client: &Client, examined: Option<CdrId>) -> Result<(), CliError> {
+    fn checkpoint(
+        &mut self,
+        client: &Client,
+        examined: Option<CdrId>,
+        output: &mut Console,
+    ) -> Result<(), CliError> {
         let has_gaps = self.has_gaps();
         let Some(after) = self.after.filter(|_| self.args.consumer.is_some()) else {
             return Ok(());
@@ -221,14 +272,21 @@ impl<'a> CdrDownload<'a> {
         if examined.is_some() {
             consumer.file.check_end(has_gaps).map_err(unwritable(consumer.path))?;
         }
-        if reached > consumer.committed { consumer.commit(client, reached) } else { Ok(()) }
+        if reached > consumer.committed {
+            consumer.commit(client, reached, self.args.follow, output)?;
+        }
+        Ok(())
     }
 
     fn batch(&mut self, client: &Client, output: &mut Console) -> Result<BatchOutcome, CliError> {
         // Each failure moves on to the next node.
         let node = client.clone().rotated(self.failures).with_timeout(BATCH_TIMEOUT);
         let view = self.args.consumer.as_ref().map(|name| node.fetch(api::get_cdr_consumer(name)));
-        let newest = view.transpose()?.and_then(|consumer| consumer.newest);
+        let view = view.transpose()?;
+        if let Some(view) = &view {
+            self.follow_restore(view)?;
+        }
+        let newest = view.and_then(|consumer| consumer.newest);
         let mut stream = node.stream(api::export_cdrs(&self.query()))?;
         self.warn_about_restore(&stream, output);
         self.warn_about_losses(&stream, output);
@@ -259,7 +317,7 @@ impl<'a> CdrDownload<'a> {
             return Ok(BatchOutcome::ReaderGone);
         }
         let is_at_end = is_complete && records < BATCH_SIZE;
-        self.checkpoint(&node, is_at_end.then(|| newest.unwrap_or_default()))?;
+        self.checkpoint(&node, is_at_end.then(|| newest.unwrap_or_default()), output)?;
         match (records, is_complete) {
             (0, true) => Ok(BatchOutcome::None),
             (0, false) if self.failures >= MAX_FAILURES => {
@@ -354,5 +412,5 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before retrying a batch that was interrupted before its first record.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The export fails after this many consecutive interrupted batches.
+/// Without `--follow`, the export fails after this many consecutive interrupted batches.
 const MAX_FAILURES: usize = 10;

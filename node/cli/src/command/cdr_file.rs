@@ -43,6 +43,8 @@ impl ExportFile {
 
     /// Finds the lines beyond `cursor`, and removes an incomplete last line.
     pub(super) fn resume(&mut self, format: ExportFormat, cursor: CdrId) -> io::Result<()> {
+        self.uncommitted.clear();
+        self.unwritten.clear();
         let length = self.file.metadata()?.len();
         let beginning = if format == ExportFormat::Csv { CSV_HEADER } else { "{\"id\":\"" };
         let mut head = vec![0; beginning.len().min(usize::try_from(length).unwrap_or(usize::MAX))];

@@ -2,16 +2,17 @@
 
 use clap::Subcommand;
 use holdline_api as api;
-use holdline_api::{Grid, LostCdrsView, ToCell as _, YesQuery};
+use holdline_api::{Grid, LostCdrsView, NodePurgeView, PurgeState, ToCell as _, YesQuery};
 
 use super::config::{self, ApplyArgs};
 use crate::error::CliError;
 use crate::output::Console;
+use crate::repeat::WaitArgs;
 use crate::target::ClusterTarget;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RetentionCommand {
-    /// Show the retention period, and which sink or consumer delays purging
+    /// Show the retention period, which sink or consumer delays purging, and a purge's progress
     Show,
     /// Resume purging expired CDRs, which a restore pauses
     Resume,
@@ -51,5 +52,41 @@ pub(super) fn run(
         let range = format!("from {from} up to but excluding {to}");
         output.line(&format!("{:<10} {range} (detected {at} UTC, {state})", "lost"))?;
     }
+    for api::CdrRangeView { from, to } in &retention.awaited {
+        let range = format!("from {from} up to but excluding {to}");
+        output.line(&format!("{:<10} {range} (run holdline snapshot load-cdrs)", "awaited"))?;
+    }
+    if retention.purged > 0 {
+        let nodes = target.client()?.fetch(api::get_cdr_purge())?.nodes;
+        for node in
+            nodes.iter().filter(|node| is_working(node) || node.state == PurgeState::NeedsSpace)
+        {
+            output.line(&format!("{:<10} {}", "purge", node.describe()))?;
+        }
+    }
     Ok(())
 }
+
+/// Waits until no node is freeing disk space, and prints each change of a node's progress.
+pub(super) fn await_purge(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
+    let client = target.client()?;
+    let mut shown: Vec<String> = Vec::new();
+    WaitArgs::seconds(PURGE_WAIT_S).until(|| {
+        let nodes = client.fetch(api::get_cdr_purge())?.nodes;
+        let lines: Vec<_> = nodes.iter().map(NodePurgeView::describe).collect();
+        if !target.is_json() {
+            for line in lines.iter().filter(|line| !shown.contains(*line)) {
+                output.line(line)?;
+            }
+        }
+        shown = lines;
+        Ok(nodes.iter().find(|node| is_working(node)).map(NodePurgeView::describe))
+    })
+}
+
+const fn is_working(node: &NodePurgeView) -> bool {
+    matches!(node.state, PurgeState::Freeing | PurgeState::WaitingForReader)
+}
+
+/// How long `cdr purge` waits for the nodes.
+const PURGE_WAIT_S: u64 = 900;

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::error::CliError;
 use crate::output::Console;
-use crate::repeat::pause;
+use crate::repeat::{pause, retrying};
 use crate::target::ClusterTarget;
 
 #[derive(Debug, clap::Args)]
@@ -49,14 +49,8 @@ pub(crate) fn run(
     let mut client = target.client()?.with_timeout(CONNECTION_LIFETIME);
     let mut printer = Printer { is_json: target.is_json(), last: None, count: 0 };
     loop {
-        let mut stream = match client.stream(api::stream_events(&query)) {
-            Err(error) if args.follow && printer.last.is_some() && error.is_transient() => {
-                output.note(&format!("{error}; retrying"));
-                pause(RETRY_INTERVAL);
-                continue;
-            }
-            stream => stream?,
-        };
+        let mut stream =
+            retrying(args.follow, output, |_| Ok(client.stream(api::stream_events(&query))?))?;
         let mut messages = 0;
         let end = loop {
             match Message::read(&mut stream.body) {

@@ -24,6 +24,7 @@ mod config_import;
 mod deck;
 mod declared;
 mod doctor;
+mod download;
 mod drain;
 mod events;
 mod fraud;
@@ -145,7 +146,11 @@ pub(crate) enum CliCommand {
     /// Check every node and its host for common problems
     ///
     /// Exits with code 5 if a problem is found. An advisory, such as one about stalls, is not a problem.
-    Doctor,
+    Doctor {
+        /// First compare the replicated state of all nodes, which needs the role operator
+        #[arg(long)]
+        compare_replicas: bool,
+    },
     /// Place test calls through every node and trunk group
     ///
     /// Without --callee, only loopback calls are placed. Exits with code 5 if a call fails.
@@ -245,6 +250,7 @@ pub(crate) enum CliCommand {
     ///
     /// For each node: waits until the cluster can spare it, drains it, has it restarted with the
     /// version, and places a test call. It stops at the first failure. Repeat it to resume.
+    /// A rollback is possible until you finalize the upgrade.
     Upgrade(upgrade::UpgradeArgs),
     /// Run, drain or undrain a node
     Node(NodeArgs),
@@ -273,7 +279,7 @@ pub(crate) enum CliCommand {
     Access(access::AccessCommand),
     /// Write a diagnostic report that contains no personal data
     SupportBundle {
-        /// File to write
+        /// File to write, which must not exist
         #[arg(default_value = "holdline-support.json")]
         file: PathBuf,
     },
@@ -358,7 +364,9 @@ fn run_written(
         CliCommand::Status { wait, selection } => {
             return status::run(target, &selection, wait, output);
         }
-        CliCommand::Doctor => return doctor::run(target, output),
+        CliCommand::Doctor { compare_replicas } => {
+            return doctor::run(target, compare_replicas, output);
+        }
         CliCommand::Selftest(args) => return selftest::run(target, &args, output),
         CliCommand::Cdr(command) => return cdr::run(target, &command, output),
         CliCommand::Stats(args) => return stats::run(target, &args, output),
@@ -522,6 +530,7 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Set up a further node", "init --join 192.0.2.11 --join-token TOKEN --virtual-ip 192.0.2.22"),
     ("Print the command that adds a node", "member join-token"),
     ("Upgrade all nodes with a script", "upgrade 1.1.0 --exec ./upgrade-node"),
+    ("Enable the new format, and give up rollback", "upgrade finalize"),
     ("Run a node", "node --config /etc/holdline/node.toml"),
     ("Initialize a cluster whose nodes have just started", "cluster init"),
     ("Prepare node 2 for a restart", "node drain 2 --wait"),
@@ -531,8 +540,20 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Shrink the cluster to three nodes", "member prune --keep sip1:7060,sip2:7060,sip3:7060"),
     ("Save a backup", "snapshot save holdline.backup --key-file backup.key"),
     (
+        "Save a backup from a stopped node",
+        "snapshot save holdline.backup --offline --config node.toml --key-file backup.key",
+    ),
+    (
         "Restore one node from a backup",
         "snapshot restore holdline.backup --config node.toml --key-file backup.key",
+    ),
+    (
+        "Save only the CDRs since the last backup, and the whole state",
+        "snapshot save 10.backup --incremental-from 09.backup --key-file backup.key",
+    ),
+    (
+        "Load the CDRs after a restore",
+        "snapshot load-cdrs 09.backup 10.backup --key-file backup.key",
     ),
     ("Rotate the cluster key", "key rotate --cluster"),
     ("Create a CA", "ca init --cluster example"),

@@ -1,8 +1,5 @@
 //! `holdline recording get`, `start`, `pause`, `resume`, `stop` and `delete`.
 
-use std::fs::OpenOptions;
-use std::io;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -13,6 +10,7 @@ use holdline_api::{
 };
 
 use super::conference::{SID_LEN, resolve};
+use super::download;
 use crate::error::CliError;
 use crate::human;
 use crate::output::Console;
@@ -111,22 +109,10 @@ fn save(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let client = target.client()?.with_timeout(DOWNLOAD_TIMEOUT);
-    let mut audio = client.stream(api::get_recording_audio(id))?.body;
-    let name = path.display();
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-    let mut file = file.map_err(|error| {
-        if error.kind() == io::ErrorKind::AlreadyExists {
-            CliError::failed(format!("{name} already exists; choose another file name"))
-        } else {
-            CliError::failed(format!("{name}: {error}"))
-        }
-    })?;
-    let bytes = io::copy(&mut audio, &mut file).map_err(|error| {
-        let _may_remain = std::fs::remove_file(path);
-        CliError::failed(format!("{name} was not saved: {error}; run the command again"))
-    })?;
+    let audio = client.stream(api::get_recording_audio(id))?.body;
+    let bytes = download::save(path, audio)?;
     if !target.is_json() {
-        output.line(&format!("saved {bytes} bytes to {name}"))?;
+        output.line(&format!("saved {bytes} bytes to {}", path.display()))?;
     }
     Ok(())
 }

@@ -7,7 +7,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::{Client, ClientError, ClusterHealthView, HealthStatus, Response, View, counted};
+use holdline_api::{
+    Client, ClientError, ClusterHealthView, HealthStatus, PendingUpgrade, Response, View, counted,
+};
 use serde::Serialize;
 use serde_json::json;
 
@@ -170,6 +172,9 @@ fn show(
     if let Some(line) = format_line(health) {
         output.line(&line)?;
     }
+    if let Some(line) = health.replicas.as_ref().and_then(api::ReplicasView::summary) {
+        output.line(&line)?;
+    }
     for reason in &health.reasons {
         output.status("  ", reason.status, &format!(": {}", reason.detail))?;
         output.line(&format!("    {}", reason.next_step))?;
@@ -201,19 +206,8 @@ fn alerts_line(health: &ClusterHealthView) -> Option<String> {
     (!kinds.is_empty()).then(|| format!("{all} ({}); see holdline alert list", kinds.join(", ")))
 }
 
-/// Returns a line that names the nodes blocking a format upgrade, if there are any.
+/// Returns a line about the upgrade that awaits finalization, if there is one.
 pub(super) fn format_line(health: &ClusterHealthView) -> Option<String> {
-    let newest = health.members.iter().filter_map(|node| node.max_format).max()?;
-    let behind =
-        health.members.iter().filter(|node| node.max_format.is_none_or(|format| format < newest));
-    let behind: Vec<_> = behind.map(|node| node.id.to_string()).collect();
-    (newest > health.format && !behind.is_empty()).then(|| {
-        format!(
-            "format {}; the upgrade to format {newest} is waiting for {} {} \
-             (install a newer binary, or remove cluster.max_format)",
-            health.format,
-            if behind.len() == 1 { "node" } else { "nodes" },
-            behind.join(", "),
-        )
-    })
+    let pending = PendingUpgrade::of(health.format, &health.members)?;
+    Some(format!("{pending}; {}", pending.next_step()))
 }

@@ -10,6 +10,7 @@ use holdline_api as api;
 use holdline_api::{AlarmKind, Request};
 use serde_json::{Value, json};
 
+use super::download;
 use crate::error::CliError;
 use crate::output::Console;
 use crate::target::ClusterTarget;
@@ -19,6 +20,7 @@ pub(crate) fn run(
     file: &Path,
     output: &mut Console,
 ) -> Result<(), CliError> {
+    download::check_absent(file)?;
     // The bundle is needed most when the cluster has no quorum.
     let client = target.client()?.with_stale_reads(true);
     let health = client.fetch(api::cluster_health())?;
@@ -62,8 +64,7 @@ pub(crate) fn run(
         bundle[path] = document;
     }
     bundle["missing"] = json!(missing);
-    let unwritten = |error| CliError::KeyFile { path: file.to_owned(), error };
-    std::fs::write(file, format!("{bundle:#}\n")).map_err(unwritten)?;
+    download::save(file, format!("{bundle:#}\n").as_bytes())?;
     missing.iter().for_each(|part| output.note(&format!("omitted: {part}")));
     output.document(&format!("Wrote {}. {CONTENTS}", file.display()))?;
     Ok(())

@@ -1,7 +1,8 @@
 //! `holdline upgrade`: takes the nodes to another version, one at a time.
 //!
 //! The command stores nothing. It derives each step from the nodes' versions and drain flags, so it
-//! can be interrupted and repeated, from any host. A rollback is an upgrade to the old version.
+//! can be interrupted and repeated, from any host. A rollback is an upgrade to the old version,
+//! and is possible until `holdline upgrade finalize` switches the cluster to the new format.
 //!
 //! Invariant: a node is drained, and is handed over for its restart, only while the other nodes are
 //! healthy and keep a quorum without it.
@@ -10,7 +11,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use holdline_api as api;
-use holdline_api::{Client, ClusterHealthView, NodeView, TestCallBody};
+use holdline_api::{Client, ClusterHealthView, FinalizedView, NodeView, TestCallBody, YesQuery};
 
 use super::{drain, selftest, status};
 use crate::error::CliError;
@@ -20,10 +21,11 @@ use crate::repeat::{NOTE_AFTER, NOTE_EVERY, WaitArgs};
 use crate::target::ClusterTarget;
 
 #[derive(Debug, clap::Args)]
+#[command(subcommand_negates_reqs = true)]
 pub(crate) struct UpgradeArgs {
     /// Version that all nodes are to run, as its `holdline --version` prints it
-    #[arg(value_name = "VERSION")]
-    wanted: String,
+    #[arg(value_name = "VERSION", required = true)]
+    wanted: Option<String>,
     /// Shell command that installs a version on a node and restarts it. It gets UPGRADE_NODE,
     /// UPGRADE_HOST and UPGRADE_VERSION in its environment. Without it, you do this yourself
     #[arg(long, value_name = "COMMAND")]
@@ -31,6 +33,16 @@ pub(crate) struct UpgradeArgs {
     /// How long to wait for each step
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = human::seconds)]
     timeout: u64,
+    #[command(subcommand)]
+    command: Option<UpgradeCommand>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum UpgradeCommand {
+    /// Switch the cluster to the format of its new version, which ends rollback
+    ///
+    /// Every member must be up and run the new version. Repeating the command changes nothing.
+    Finalize,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -61,8 +73,11 @@ pub(crate) fn run(
     args: &UpgradeArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let mut upgrade = Upgrade { client: target.client()?, args, output };
-    let version = args.wanted.as_str();
+    if let Some(UpgradeCommand::Finalize) = args.command {
+        return finalize(target, output);
+    }
+    let version = args.wanted.as_deref().expect("clap requires a version without a subcommand");
+    let mut upgrade = Upgrade { client: target.client()?, version, args, output };
     let voters = upgrade.health()?.members.iter().filter(|node| node.voter).count();
     if voters < 3 {
         return Err(UpgradeError::TooFewVoters(voters).into());
@@ -85,30 +100,34 @@ pub(crate) fn run(
             }
         }
         let Some(node) = next_node(&health, version) else { return upgrade.finish() };
-        if let Some(format) = format_after(&health, node) {
-            let question = format!(
-                "Node {} is the last one. Once it runs {version}, the cluster switches to format \
-                 {format} and cannot be rolled back, unless cluster.max_format is set. Continue?",
-                node.id
-            );
-            target.confirm(&question, upgrade.output)?;
-        }
-        upgrade.step(node, health.format)?;
+        upgrade.step(node)?;
         verified.insert(node.id);
     }
 }
 
+fn finalize(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
+    let request = |yes| api::finalize_upgrade(&YesQuery { yes });
+    let Some(FinalizedView { format, changed }) = target.fetch_confirmed(request, output)? else {
+        return Ok(());
+    };
+    Ok(output.line(&match changed {
+        true => format!("finalized the upgrade: the cluster now uses format {format}"),
+        false => format!("the cluster already uses format {format}; nothing was changed"),
+    })?)
+}
+
 struct Upgrade<'a> {
     client: Client,
+    version: &'a str,
     args: &'a UpgradeArgs,
     output: &'a mut Console,
 }
 
 impl Upgrade<'_> {
-    /// Upgrades one node, or goes back. `format` is the cluster's format before that.
-    fn step(&mut self, node: &NodeView, format: u8) -> Result<(), CliError> {
+    /// Upgrades one node, or goes back.
+    fn step(&mut self, node: &NodeView) -> Result<(), CliError> {
         let id = node.id;
-        let version = self.args.wanted.as_str();
+        let version = self.version;
         let old = human::dash(node.version.as_ref());
         self.output.line(&format!("node {id}: upgrading from {old} to {version}"))?;
         let upgraded = self.drain(id).and_then(|drained| self.replace(&drained, version));
@@ -121,7 +140,7 @@ impl Upgrade<'_> {
             other => other.to_string(),
         };
         self.output.line(&format!("node {id}: {cause}"))?;
-        let outcome = self.go_back(id, &old, format).unwrap_or_else(|error| {
+        let outcome = self.go_back(id, &old).unwrap_or_else(|error| {
             format!("going back failed too ({error}): see its log, and holdline status")
         });
         Err(UpgradeError::Stopped { node: id, cause, outcome }.into())
@@ -183,7 +202,7 @@ impl Upgrade<'_> {
 
     /// Returns a node to its old version and to service, as far as possible, and describes the
     /// outcome.
-    fn go_back(&mut self, id: u64, old: &str, format: u8) -> Result<String, CliError> {
+    fn go_back(&mut self, id: u64, old: &str) -> Result<String, CliError> {
         let manual = format!("repeat this command, or go back with: holdline upgrade {old}");
         let health = match self.health() {
             Ok(health) => health,
@@ -194,9 +213,6 @@ impl Upgrade<'_> {
             self.client.send(api::undrain_node(id))?;
             return Ok(format!("it is back in service with {old}; to retry, repeat this command"));
         }
-        if health.format != format {
-            return Ok("the format has changed, so fix the node and repeat this command".to_owned());
-        }
         if self.args.exec.is_none() {
             return Ok(format!("see its log, then {manual}"));
         }
@@ -206,19 +222,17 @@ impl Upgrade<'_> {
         Ok(format!("it is back in service with {old}; to roll back all: holdline upgrade {old}"))
     }
 
-    /// Waits for the format upgrade, which the leader starts when all members allow it.
+    /// Reports the result, and whether the upgrade has to be finalized.
     fn finish(&mut self) -> Result<(), CliError> {
         let health = self.wait(|health| {
-            let common = health.members.iter().map(|node| node.max_format).min().flatten();
-            common
-                .is_none_or(|format| format > health.format)
-                .then(|| "the format upgrade is pending".into())
+            let node = health.members.iter().find(|node| node.max_format.is_none())?;
+            Some(format!("node {} has not reported its format", node.id))
         })?;
         let count = health.members.len();
-        let version = &self.args.wanted;
-        self.output.line(&format!("all {count} nodes run {version}"))?;
-        let format = status::format_line(&health);
-        Ok(self.output.line(&format.unwrap_or_else(|| format!("format {}", health.format)))?)
+        self.output.line(&format!("all {count} nodes run {}", self.version))?;
+        let same =
+            || format!("format {} is unchanged, so there is nothing to finalize", health.format);
+        Ok(self.output.line(&status::format_line(&health).unwrap_or_else(same))?)
     }
 
     fn health(&self) -> Result<ClusterHealthView, CliError> {
@@ -280,12 +294,6 @@ const fn is_out(node: &NodeView) -> bool {
 fn next_node<'a>(health: &'a ClusterHealthView, version: &str) -> Option<&'a NodeView> {
     let pending = health.members.iter().filter(|node| !runs(node, version));
     pending.min_by_key(|node| (!is_out(node), node.leader, node.id))
-}
-
-/// Returns the format that the cluster may switch to once `node` is upgraded, if it is a newer one.
-fn format_after(health: &ClusterHealthView, node: &NodeView) -> Option<u8> {
-    let others = health.members.iter().filter(|other| other.id != node.id);
-    others.map(|other| other.max_format).min().flatten().filter(|format| *format > health.format)
 }
 
 /// Returns why the upgrade must not continue. `out` is the node that is being upgraded: its own

@@ -86,7 +86,7 @@ fn run_configured(
 ) -> Result<(), RunError> {
     let address = config.cluster.advertise.to_string();
     let log = telemetry::init_log(&config.log, &config.cluster.name, &address)?;
-    panic_hook::install();
+    panic_hook::install(holdline_raft::applying_entry);
     let metrics = telemetry::install_metrics()?;
     for warning in &config.warnings {
         tracing::warn!(event = "config.warning", "{warning}");

@@ -75,7 +75,10 @@ fn unknown_word(line: &str) -> Option<String> {
             }
         } else if let Some(subcommand) = command.find_subcommand(word) {
             command = subcommand;
-        } else if command.has_subcommands() && !is_placeholder(word) {
+        } else if command.has_subcommands()
+            && command.get_positionals().next().is_none()
+            && !is_placeholder(word)
+        {
             return Some(format!("unknown command {word}"));
         }
     }

@@ -3,6 +3,17 @@
 use super::*;
 
 #[test]
+fn a_download_does_not_replace_a_file() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_str().unwrap();
+    for command in [vec!["support-bundle", path], vec!["call", "trace", "+4930", "--pcap", path]] {
+        let arguments = [command, vec!["--url", "http://127.0.0.1:9"]].concat();
+        let (_, error) = holdline(&arguments).error();
+        assert!(error.contains("already exists"), "{error}");
+    }
+}
+
+#[test]
 fn status_shows_health_and_nodes() {
     let cluster = TestCluster::of(3);
     cluster.wait_until_green();
@@ -80,6 +91,34 @@ fn doctor_reports_a_problem_and_sets_the_exit_code() {
     let ran = holdline(&["doctor", "--url", &cluster.url]);
     assert_eq!(ran.result.unwrap(), ExitCode::from(UNHEALTHY));
     has(&ran.out, &["node_down (reported by node 1) node 3 is down", "2 of 3 nodes checked"]);
+}
+
+#[test]
+fn doctor_names_a_diverged_replica_until_it_agrees_again_and_never_one_that_is_down() {
+    use holdline_model::{State as _, UserCount};
+
+    let mut cluster = TestCluster::of(3);
+    cluster.wait_until_green();
+    let url = cluster.url.clone();
+    let compare = |code: u8| {
+        let ran = holdline(&["doctor", "--compare-replicas", "--url", &url]);
+        assert_eq!(ran.result.unwrap(), ExitCode::from(code), "{}", ran.out);
+        ran.out
+    };
+    has(&compare(0), &["replicas last agreed at 20"]);
+
+    cluster.node(3).tamper(|tables| tables.put_keyed(b"intruder", &UserCount(1)).unwrap());
+    let cause = "the state of node 3 differs from that of the majority at log index ";
+    has(&compare(UNHEALTHY), &["replicas_diverged", cause, "in: meta", "stop node 3"]);
+    let status = holdline(&["status", "--url", &url]).out;
+    has(&status, &["cluster test is red", "diverged: node 3", cause]);
+
+    cluster.node(3).tamper(|tables| tables.delete_keyed::<UserCount>(b"intruder").unwrap());
+    assert!(!compare(0).contains("diverged"));
+
+    cluster.kill_last_node();
+    let text = compare(UNHEALTHY);
+    assert!(text.contains("not compared: node 3") && !text.contains("diverged"), "{text}");
 }
 
 #[test]

@@ -461,3 +461,13 @@ async fn stopping_ends_all_tasks() {
     assert_eq!(ingress(&one, "x"), ForwardOutcome::UnknownNode);
     two.stop().await;
 }
+
+#[test]
+fn golden_file_is_current() {
+    let mut golden = holdline_golden::Golden::new("forwarding");
+    golden.binary::<wire::DatagramBatch>("datagrams/request");
+    golden.binary::<wire::StreamHello>("datagrams/response");
+    golden.binary::<wire::PeerQuery>("query/request");
+    golden.binary::<wire::PeerQueryResponse>("query/response");
+    golden.check();
+}

@@ -237,4 +237,31 @@ mod tests {
         idle.insert(CALLS.to_owned(), "many".to_owned());
         assert_eq!(read(&idle).map(|status| status.load.calls), Some(0));
     }
+
+    #[test]
+    fn fuzzed_statuses_cause_no_panic() {
+        let lines = status().to_pairs().into_iter().map(|(key, value)| format!("{key}\t{value}\n"));
+        holdline_fuzz::text(&[lines.collect::<String>()], 1_000, |text| {
+            let pairs = text.lines().filter_map(|line| line.split_once('\t'));
+            read(&pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()).is_some()
+        });
+    }
+
+    #[test]
+    fn golden_file_is_current() {
+        use holdline_model::{ClusterId, NodeId};
+
+        use crate::gossip::{ExitedRun, GossipKey, GossipKeyring};
+
+        let mut golden = holdline_golden::Golden::new("gossip");
+        for (key, value) in status().to_pairs() {
+            golden.bytes(&format!("status/{key}"), value.as_bytes());
+        }
+        golden.bytes("topic", crate::gossip::broadcast::key("bans").as_bytes());
+        let key: GossipKey = "0123456789abcdef".parse().unwrap();
+        let keyring = GossipKeyring::new(ClusterId(5).into(), &[key]);
+        let exit = ExitedRun { node: NodeId(3), incarnation: Incarnation(4) };
+        golden.bytes("exit", &keyring.decrypt(&exit.encrypt(&keyring).unwrap()).ok().unwrap());
+        golden.check();
+    }
 }

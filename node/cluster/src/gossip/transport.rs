@@ -159,3 +159,20 @@ impl ForeignReport {
 
 /// Keeps a failing socket from spinning on a CPU core.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fuzzed_decrypted_datagrams_cause_no_panic() {
+        let id = chitchat::ChitchatId::new("1".to_owned(), 1, "192.0.2.1:7421".parse().unwrap());
+        // The magic number and the version, then a SYN with one node's heartbeat and versions.
+        let start = ChitchatMessage::BadCluster.serialize_to_vec();
+        let syn = [&start[..3], b"\0\x01\0", &id.serialize_to_vec(), &[1; 24], b"\x01\0c"].concat();
+        let exit = [&b"exit"[..], &[1; 16]].concat();
+        holdline_fuzz::bytes(&[syn, exit], 2_000, |mut plain| {
+            ExitedRun::parse(plain).is_some() || ChitchatMessage::deserialize(&mut plain).is_ok()
+        });
+    }
+}

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use holdline_model::{Format, Name, NodeAddress, NodeId, NodeRole, limits};
+use holdline_model::{Name, NodeAddress, NodeId, NodeRole, limits};
 use holdline_raft::RaftTuning;
 use holdline_transport::{ClientCertificates, TlsFiles};
 use sha2::{Digest, Sha256};
@@ -46,8 +46,6 @@ pub struct ClusterConfig {
     pub raft: RaftTuning,
     /// No round-trip time is configured, so the Raft timeouts follow the measured one.
     pub auto_tune: bool,
-    /// The highest format that the cluster may upgrade to.
-    pub max_format: Format,
     pub failback_delay: Duration,
 }
 
@@ -79,7 +77,6 @@ pub(super) fn read(
     this: Option<NodeId>,
     seed: Option<&str>,
 ) -> Option<ClusterConfig> {
-    let formats = u64::from(Format::OLDEST.0)..=u64::from(Format::newest().0);
     keys! { table:
         /// The cluster's name. Nodes and data directories with another name are rejected.
         name: ty::name(), defaults_to("required with `members`");
@@ -119,9 +116,6 @@ pub(super) fn read(
         slots: ty::int(1..=limits::MAX_SLOTS.into()), or(limits::DEFAULT_SLOTS);
         /// How long a restarted node must be up and caught up before its slots fail back to it.
         failback_delay_ms: ty::timeout(), or(Duration::from_secs(10));
-        /// The highest storage and wire format that the cluster may upgrade to. Pin it during an
-        /// upgrade to keep a rollback possible.
-        max_format: ty::int(formats), defaults_to("the newest format");
         /// Certificates from your own CA for connections between nodes. Without this table, nodes
         /// use certificates derived from the cluster key. The files are reloaded when they change.
         tls: ty::table(read_tls);
@@ -175,7 +169,6 @@ pub(super) fn read(
         tls,
         raft,
         auto_tune: round_trip_ms.is_none(),
-        max_format: max_format.map_or(Format::newest(), Format),
         failback_delay: failback_delay_ms,
     })
 }

@@ -20,8 +20,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<RaftTuning> {
         trailing_logs: ty::int(0..=MAX) => raft.trailing_logs;
         /// The bandwidth limit for sending a snapshot to one node.
         snapshot_bytes_per_s: ty::int(1..=MAX) => raft.snapshot_bytes_per_s;
-        /// The bandwidth limit at which a new or rebuilt node fetches old CDRs from the others. The
-        /// node is not ready until it has them.
+        /// The bandwidth limit at which a new or rebuilt node fetches old CDRs from the others. It
+        /// serves calls meanwhile.
         cdr_fetch_bytes_per_s: ty::int(1..=MAX) => raft.cdr_fetch_bytes_per_s;
         /// How long entries are batched for a follower that the quorum does not wait for. 0 sends
         /// them immediately.

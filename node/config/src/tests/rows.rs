@@ -427,3 +427,17 @@ fn an_error_in_an_import_names_the_line_of_the_file() {
         assert!(error.contains(expected), "{expected}: {error}");
     }
 }
+
+#[test]
+fn fuzzed_imports_cause_no_panic() {
+    let document = load_cluster(DOCUMENT).unwrap().0;
+    let csv = "name,profile,trunk.name,trunk.address\nacme,small,office,\"192.0.2.1:5060\"\n";
+    holdline_fuzz::text(&[ACME, csv], 300, |file| {
+        let Ok(rows) = rows::split(file) else { return false };
+        for row in rows {
+            _ = TenantRow::parse(&row.text, &document)
+                .map_err(|error| row.locate(error).to_string());
+        }
+        true
+    });
+}

@@ -160,6 +160,7 @@ fn details(user: &ConsoleUser, detail: &CallDetailView) -> Markup {
         @if detail.relocation != RelocationState::None { dt { "Relocation" } dd #relocation { (detail.relocation) } }
         @if let Some(stir) = &detail.stir { dt { "STIR/SHAKEN" } dd #stir { (stir.summary()) } }
         dt { "Media" } dd #media { (detail.media) }
+        @for stream in &detail.streams { dt { "Stream" } dd { (stream.summary()) } }
         dt { "Tenant" } dd { (call.tenant) }
         dt { "Trunks" } dd { (call.origin()) " → " (dash(call.trunk_out.as_ref())) }
         dt { "Route" } dd { (dash(detail.route.as_ref().filter(|route| !route.is_empty()))) }

@@ -43,6 +43,9 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
                         (node(user, member, all, health.failure_tolerance))
                     } }
                 } } }
+                @if let Some(summary) = health.replicas.as_ref().and_then(api::ReplicasView::summary) {
+                    p.muted { "Replica checks: " (summary) "." }
+                }
                 p.legend {
                     span { i.slot {} "on its preferred owner" }
                     span { i.slot.taken-over {} "taken over" }

@@ -1,4 +1,4 @@
-//! Evaluates the copies of the CDRs for the health verdict and for `/readyz`. No I/O.
+//! Evaluates the copies of the CDRs for the health verdict and for `/readyz?cdrs`. No I/O.
 //!
 //! A copy counts only if its member is alive. A range that is recorded as lost has its own reason,
 //! and affects neither the failure tolerance nor readiness.
@@ -12,7 +12,7 @@ use holdline_raft::{CdrCopies, RangeCopies};
 use crate::health::{quorum_of, reason};
 use crate::status::ClusterStatus;
 
-/// Returns the first range in a node's `gaps` that it has to fetch before it is ready.
+/// Returns the first range in a node's `gaps` that it has to fetch before `/readyz?cdrs` passes.
 ///
 /// A range that no live member can have is left out. Otherwise one stopped node would make load
 /// balancers withdraw all others. For the same reason, the last holder of a range stays ready.
@@ -36,16 +36,16 @@ pub fn fewest(cluster: &ClusterStatus) -> Option<usize> {
 
 /// Returns whether a member has all CDRs, or `None` if that is unknown.
 pub fn has_all(cluster: &ClusterStatus, node: NodeId) -> Option<bool> {
-    let ranges = &cluster.cdr_copies.ranges;
-    if ranges.iter().any(|copies| copies.missing.contains(&node)) {
+    if cluster.cdr_copies.all().any(|copies| copies.missing.contains(&node)) {
         return Some(false);
     }
-    ranges.iter().all(|copies| copies.holders.contains(&node)).then_some(true)
+    cluster.cdr_copies.all().all(|copies| copies.holders.contains(&node)).then_some(true)
 }
 
 /// Returns the reasons why the copies keep the cluster from being green.
 pub(crate) fn reasons(cluster: &ClusterStatus) -> Vec<Reason> {
     let mut all: Vec<_> = lost(cluster).into_iter().chain(too_few(cluster)).collect();
+    all.extend(awaited(cluster).filter(|_| cluster.formed));
     for member in cluster.members.iter().filter(|member| member.alive && cluster.formed) {
         let node = member.node;
         let ranges = &cluster.cdr_copies.ranges;
@@ -68,6 +68,23 @@ pub(crate) fn reasons(cluster: &ClusterStatus) -> Vec<Reason> {
         all.push(found.about(node));
     }
     all
+}
+
+fn awaited(cluster: &ClusterStatus) -> Option<Reason> {
+    let copies = &cluster.cdr_copies;
+    copies.awaited.first()?;
+    let (detail, next_step) = match copies.unloaded().first() {
+        Some(range) => (
+            format!("CDRs {range} are from before the restore, and have not been loaded"),
+            "run `holdline snapshot load-cdrs FILE...` with the backups, or give the CDRs up with \
+             `holdline cdr accept-loss`",
+        ),
+        None => (
+            "the members are copying the CDRs from before the restore".to_owned(),
+            "keep the backups until this has ended",
+        ),
+    };
+    Some(reason(HealthStatus::Yellow, "cdrs_awaited", detail, next_step))
 }
 
 fn lost(cluster: &ClusterStatus) -> Option<Reason> {
@@ -186,6 +203,16 @@ mod tests {
             reasons(&cluster("mmh"))[0].detail,
             "CDRs from 5.0 up to but excluding 9.0 are only on node 3, and missing on nodes 1, 2"
         );
+    }
+
+    #[test]
+    fn awaited_cdrs_name_the_command_and_do_not_lower_the_failure_tolerance() {
+        let mut cluster = cluster("mmm");
+        let awaited = cluster.cdr_copies.ranges;
+        cluster.cdr_copies = CdrCopies { awaited, ..samples::cluster_status().cdr_copies };
+        assert_eq!((fewest(&cluster), &*codes(&cluster)), (Some(3), "cdrs_awaited"));
+        assert!(format!("{:?}", reasons(&cluster)).contains("holdline snapshot load-cdrs"));
+        assert_eq!(has_all(&cluster, NodeId(1)), Some(false));
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod observation;
 pub mod placement;
 pub mod pop_loss;
 pub mod readiness;
+pub(crate) mod replicas;
 mod retention;
 #[cfg(test)]
 pub(crate) mod samples;
@@ -31,7 +32,7 @@ pub(crate) use verdict::{unconfirmed, verdict};
 
 use std::collections::BTreeMap;
 
-use holdline_api::{HealthStatus, Reason, alarm_subject};
+use holdline_api::{HealthStatus, Reason, ReplicasView, alarm_subject};
 use holdline_model::{NodeId, counted};
 use holdline_raft::FoundingProblem;
 use serde::{Deserialize, Serialize};
@@ -58,6 +59,8 @@ pub struct HealthVerdict {
     pub failure_tolerance: usize,
     /// The number of customers' open alerts of each kind. They do not affect the status.
     pub alerts: BTreeMap<String, usize>,
+    /// The results of the replica checks, if the leader gave the verdict.
+    pub replicas: Option<ReplicasView>,
 }
 
 impl HealthVerdict {
@@ -126,6 +129,7 @@ pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
         down,
         failure_tolerance,
         alerts,
+        replicas: None,
     }
 }
 

@@ -314,8 +314,8 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
             find(AlarmKind::CertificateExpiring, &problem("expires"), health::RENEW);
         }
     }
-    let free_space =
-        "free disk space (`holdline cdr purge`), and check `holdline cdr retention show`";
+    let free_space = "enlarge the disk, or delete old CDRs with `holdline cdr purge --before DATE`; \
+         `holdline cdr retention show` names a sink or consumer that holds them back";
     if vitals.is_disk_filling {
         let free = local.disk_free_bytes.map(|bytes| format!(": {} MiB free", bytes >> 20));
         let problem = format!("is low on disk space{}", free.unwrap_or_default());

@@ -103,12 +103,6 @@ pub fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
             }
         }
         }),
-        ReadinessCheck {
-            name: "cdrs",
-            failure: status.cdrs_to_fetch.map(|range| {
-                format!("the node is still fetching CDRs {range}: do not rebuild or remove another node yet")
-            }),
-        },
         check("disk", disk_low, &|| {
             let free = status.disk_free_bytes.unwrap_or_default();
             format!("{free} bytes are free, below the minimum of {}", status.disk_min_free_bytes)
@@ -142,6 +136,18 @@ pub fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
         check("draining", status.draining, &|| "the node is drained".to_owned()),
         check("stopping", status.stopping, &|| "the node is shutting down".to_owned()),
     ]
+}
+
+/// Checks that the node has fetched the old CDRs. Calls do not need them, so this is not one of
+/// [`checks`]. It is for automation that is about to destroy another node's disk.
+#[must_use]
+pub fn cdr_check(status: &LocalStatus) -> ReadinessCheck {
+    let failure = status.cdrs_to_fetch.map(|range| {
+        format!(
+            "the node is still fetching CDRs {range}: do not rebuild or remove another node yet"
+        )
+    });
+    ReadinessCheck { name: "cdrs", failure }
 }
 
 /// Apply lag beyond this is more than a busy node has in flight.
@@ -213,7 +219,7 @@ mod tests {
         assert_eq!(failures(|status| status.lease_held = false), ["lease"]);
         assert_eq!(failures(|status| status.apply_lag = 10_001), ["applied"]);
         let all = failures(|status| status.cdrs_to_fetch = Some(holdline_model::CdrRange::ALL));
-        assert_eq!(all, ["cdrs"]);
+        assert!(all.is_empty(), "a node that is fetching CDRs serves calls: {all:?}");
         assert_eq!(failures(|status| status.disk_free_bytes = Some(1)), ["disk"]);
         assert_eq!(failures(|status| status.disk_protected = true), ["disk_full"]);
         assert_eq!(failures(|status| status.log_writable = false), ["log"]);

@@ -109,6 +109,7 @@ pub(crate) fn cluster_status() -> ClusterStatus {
                 missing: [].into(),
                 unknown: [].into(),
             }],
+            awaited: Vec::new(),
         },
         lost_cdrs: Vec::new(),
         rejected_moves: None,
@@ -133,6 +134,7 @@ pub(crate) fn single_node() -> ClusterStatus {
             missing: [].into(),
             unknown: [].into(),
         }],
+        awaited: Vec::new(),
     };
     ClusterStatus { slots: 2, members, cdr_copies, round_trips: Vec::new(), ..cluster_status() }
 }

@@ -10,13 +10,14 @@ use holdline_config::TenantTable;
 use holdline_delivery::Queues;
 use holdline_model::alarm::Finding;
 use holdline_model::delivery::{Queue, QueueId};
-use holdline_model::recording::FullTenant;
+use holdline_model::recording::{CatalogSize, FullTenant, MAX_CATALOG_ENTRIES};
 use holdline_model::{Aor, ClockReading, Millis, Name, NodeRole};
 use holdline_storage::{StateError, StateReader};
 
 use super::{HealthMonitor, REPORT_WITHIN, delivery};
 use crate::health::AlarmKind::{
-    RecordingQuotaReached, TenantUnusable, WebhookDeadLetters, WebhookEventsLost, WebhookFailing,
+    RecordingCatalogFull, RecordingQuotaReached, TenantUnusable, WebhookDeadLetters,
+    WebhookEventsLost, WebhookFailing,
 };
 use crate::health::alerts::{self, OpenAlerts};
 use crate::health::{self, Observation, fraud};
@@ -165,6 +166,13 @@ fn of_state(
             "the recordings of tenant \"{tenant}\" have reached their quota, so no further one is stored"
         );
         found.push(RecordingQuotaReached.alert(&tenant, &cause, RecordingQuotaReached.remedy()));
+    }
+    if let Some(size) = state.keyed::<CatalogSize>(&[])?.filter(|size| size.is_nearly_full()) {
+        let percent = size.0 / (MAX_CATALOG_ENTRIES / 100);
+        let cause = format!(
+            "the cluster holds {percent} % of its limit of {MAX_CATALOG_ENTRIES} recordings, near which it stops recording"
+        );
+        found.push(RecordingCatalogFull.finding("cluster", &cause, RecordingCatalogFull.remedy()));
     }
     // An account and a suspension outlive their tenant.
     found.retain(|finding| finding.key.tenant.as_ref().is_none_or(|tenant| tenants.has(tenant)));

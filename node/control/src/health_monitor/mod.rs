@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use holdline_api::HealthStatus;
+use holdline_api::{AlarmKind, HealthStatus, ReplicasView};
 use holdline_cluster::forward::{Forwarder, Query};
 use holdline_delivery::{Cursors, Outbox, Queues};
 use holdline_model::NodeId;
 use holdline_model::alarm::{AlarmTable, Finding};
+use holdline_model::replica_check::ReplicaChecks;
 use holdline_replica::{Replica, ReplicaError};
 use holdline_switch::active_config::ActiveConfig;
 use parking_lot::Mutex;
@@ -74,9 +75,20 @@ impl HealthMonitor {
         let table = self.replica.singleton::<AlarmTable>().await.ok()?;
         let reports = self.reports(REPORT_WITHIN).await;
         let status = self.cluster.status_without_calls();
+        // Before the observation, so that a result is never shown without its alarm.
+        let replicas = self.replicas(&status).await;
         let seen = self.observe(&status, &reports, &table).await;
         let is_leader = self.replica.raft.leadership().borrow().is_me;
-        is_leader.then(|| health::verdict(&status, &reports, &seen, &table))
+        let verdict = is_leader.then(|| health::verdict(&status, &reports, &seen, &table))?;
+        Some(HealthVerdict { replicas, ..verdict })
+    }
+
+    async fn replicas(&self, status: &ClusterStatus) -> Option<ReplicasView> {
+        let checks = self.replica.singleton::<ReplicaChecks>().await.ok()?;
+        let formed_at = self.replica.state.cluster()?.formed_at;
+        let age_ms =
+            health::replicas::agreement_age_ms(&checks, formed_at, self.replica.clock.utc());
+        Some(health::replicas::view(&checks, if status.members.len() > 1 { age_ms } else { 0 }))
     }
 
     /// Collects the reports, and returns the conditions that the alarms are reviewed against.
@@ -94,6 +106,13 @@ impl HealthMonitor {
     ) -> Observation {
         let Replica { state, clock, .. } = &self.replica;
         let mut seen = Observation::of_cluster(status, reports, table);
+        if let Ok(checks) = self.replica.singleton::<ReplicaChecks>().await {
+            let is_member = |node| status.members.iter().any(|member| member.node == node);
+            let open = checks.differences.iter().filter(|difference| is_member(difference.node));
+            seen.found.extend(health::replicas::findings(open));
+        } else {
+            seen.unknown.push(AlarmKind::ReplicasDiverged.matcher(None));
+        }
         seen.found.extend(self.of_retention().await);
         seen.found.extend(self.undeleted.lock().clone());
         let active = Arc::clone(&self.config.borrow());

@@ -1,25 +1,19 @@
-//! Format upgrades. The leader upgrades the cluster's format once every member supports a newer
-//! one, and each node records the format in its data directory.
+//! Formats: which ones the members support, and the record of the active one in the data directory.
 //!
 //! Each node publishes its supported format by gossip. Reports from earlier incarnations are
-//! ignored.
-//!
-//! Invariant: a format is proposed only when all members, including learners, are alive and support
-//! it.
+//! ignored. The format of an existing cluster changes only when an administrator finalizes an upgrade.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster::gossip::ClusterView;
-use holdline_model::{Command, Format, NodeId, SetFormat};
+use holdline_model::{Format, NodeId};
 use holdline_raft::Member;
 use holdline_storage::{DataDir, StateReader};
 use holdline_switch::protect::Protection;
 use holdline_switch::runtime::NodeRuntime;
 use tracing::{error, info, warn};
-
-use super::LeaderLoop;
 
 /// Returns the newest format that each member's current incarnation supports, if known.
 pub(crate) fn readers(
@@ -33,29 +27,6 @@ pub(crate) fn readers(
         (status.incarnation == incarnation).then_some(status.reads)
     };
     members.keys().map(|node| (*node, read(node))).collect()
-}
-
-/// Returns the newest format that all members support, if it is newer than `active`.
-fn next(readers: &BTreeMap<NodeId, Option<Format>>, active: Format) -> Option<Format> {
-    let common = readers.values().copied().min().flatten()?;
-    (common > active).then_some(common)
-}
-
-impl LeaderLoop {
-    /// Upgrades the format if all members support a newer one.
-    pub(crate) async fn upgrade_format(&self) {
-        let members = self.raft.status().members;
-        let readers = readers(&members, &self.state, &self.view.borrow());
-        let now = self.state.format();
-        if let Some(format) = next(&readers, now) {
-            info!(
-                event = "format.upgraded", %now, %format,
-                "all members support a newer format; upgrading the cluster"
-            );
-            let set = SetFormat { format, at: self.clock.utc() };
-            self.propose(Command::SetFormat(set), "upgrade the format").await;
-        }
-    }
 }
 
 /// Records the cluster's format in the data directory, and passes the call identifier key to the
@@ -126,11 +97,6 @@ mod tests {
 
     use super::*;
 
-    fn readers(reads: &[Option<u8>]) -> BTreeMap<NodeId, Option<Format>> {
-        let nodes = (1..).map(NodeId);
-        nodes.zip(reads.iter().map(|format| format.map(Format))).collect()
-    }
-
     #[test]
     fn a_format_that_cannot_be_recorded_now_is_recorded_later() {
         let directory = tempfile::tempdir().unwrap();
@@ -143,17 +109,5 @@ mod tests {
         std::fs::remove_dir(&in_the_way).unwrap();
         assert!(record(&data_dir, Format::TEST, true));
         assert_eq!(data_dir.format(), Format::TEST);
-    }
-
-    #[test]
-    fn upgrades_the_format_when_every_member_supports_the_newer_one() {
-        let now = Format(2);
-        assert_eq!(next(&readers(&[Some(3), Some(3), Some(3)]), now), Some(Format(3)));
-        assert_eq!(next(&readers(&[Some(3), Some(2), Some(3)]), now), None, "one lacks support");
-        assert_eq!(next(&readers(&[Some(3), None, Some(3)]), now), None, "one is down");
-        assert_eq!(next(&readers(&[Some(3), Some(3)]), Format(3)), None, "already upgraded");
-        assert_eq!(next(&readers(&[Some(2), Some(2)]), Format(3)), None, "never downgraded");
-        assert_eq!(next(&readers(&[Some(5), Some(4)]), now), Some(Format(4)), "skips a format");
-        assert_eq!(next(&readers(&[]), now), None);
     }
 }

@@ -19,6 +19,7 @@
 //! | `tenants` | finishes or discards imports of tenants |
 //! | `streams` | expires the interests and events of streams |
 //! | `recordings` | completes, transcribes, expires and deletes recordings |
+//! | `replica_checks` | compares the digests of the members' state |
 //! | `conferences` | ends unused conferences, and removes old ones |
 //! | `cdrs` | purges expired CDRs, and indexes the local ones |
 
@@ -33,6 +34,7 @@ mod members;
 mod numbers;
 pub(crate) mod recordings;
 mod rejected_moves;
+pub(crate) mod replica_checks;
 mod streams;
 mod tenants;
 
@@ -44,8 +46,8 @@ use holdline_cluster::gossip::ClusterView;
 use holdline_cluster::ownership::{NodeState, PlanOptions, Presence, plan};
 use holdline_config::Config;
 use holdline_model::{
-    Command, FormCluster, LimitTick, Millis, NodeId, NodeRecord, NodeRole, Rejection, Reply,
-    SlotId, SlotMove, SlotRecord, SweepBindings, TransferSlots,
+    Command, FormCluster, Format, LimitTick, Millis, NodeId, NodeRecord, NodeRole, Rejection,
+    Reply, SetFormat, SlotId, SlotMove, SlotRecord, SweepBindings, TransferSlots,
 };
 use holdline_raft::{Fence, Liveness, NodeContact, ProposeError, RaftHandle, RaftStatus};
 use holdline_storage::StateReader;
@@ -143,7 +145,6 @@ async fn do_chores(leader_loop: &LeaderLoop) {
             }
             if leader_loop.is_due(&mut ticked_at, TICK_EVERY) {
                 leader_loop.tick().await;
-                leader_loop.upgrade_format().await;
                 leader_loop.roll_back_unconfirmed_config().await;
             }
         }
@@ -175,6 +176,12 @@ impl LeaderLoop {
 
     async fn form(&self) {
         let Some(cluster) = self.raft.cluster_id().get() else { return };
+        // A new cluster has no earlier version to return to, so it needs no finalization.
+        if self.state.format() < Format::newest() {
+            let set = SetFormat { format: Format::newest(), at: self.clock.utc() };
+            self.propose(Command::SetFormat(set), "set the format").await;
+            return;
+        }
         let mut key = [0; 16];
         if let Err(error) = getrandom::fill(&mut key) {
             tracing::error!(

@@ -155,17 +155,14 @@ impl RecordingMaintenance {
     async fn purge(&self) {
         let mut from = Vec::new();
         let mut failure = None;
-        let mut failing_since: Option<Instant> = None;
+        let mut alarm = DeletionAlarm::default();
         loop {
             sleep(if from.is_empty() { ROUND } else { BATCH_PAUSE }).await;
             if !self.leads() || logged(self.purge_page(&mut from, &mut failure).await).is_none() {
                 from.clear();
             }
             if from.is_empty() {
-                let now = Instant::now();
-                failing_since = failure.is_some().then_some(failing_since.unwrap_or(now));
-                let is_overdue = failing_since.is_some_and(|since| now >= since + ALARM_AFTER);
-                *self.undeleted.lock() = failure.take().filter(|_| is_overdue);
+                *self.undeleted.lock() = alarm.after_pass(Instant::now(), failure.take());
             }
         }
     }
@@ -251,6 +248,19 @@ impl RecordingMaintenance {
     }
 }
 
+/// Withholds the failures of deletions until every pass has had one for [`ALARM_AFTER`].
+#[derive(Default)]
+struct DeletionAlarm {
+    failing_since: Option<Instant>,
+}
+
+impl DeletionAlarm {
+    fn after_pass(&mut self, now: Instant, failure: Option<Finding>) -> Option<Finding> {
+        self.failing_since = failure.is_some().then_some(self.failing_since.unwrap_or(now));
+        failure.filter(|_| self.failing_since.is_some_and(|since| now >= since + ALARM_AFTER))
+    }
+}
+
 /// What one command of each kind is to change.
 #[derive(Default)]
 struct Due {
@@ -313,4 +323,82 @@ fn logged<T>(outcome: Result<T, ReplicaError>) -> Option<T> {
         );
     }
     outcome.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::pin::pin;
+
+    use holdline_cluster::forward::{ForwardOptions, Forwarder};
+    use holdline_config::{Config, SharedConfig};
+    use holdline_model::audio::Recognition;
+    use holdline_model::{ClusterId, NodeId};
+    use holdline_recording::{DiskDirectory, RecordingsParts};
+    use tokio::time::timeout;
+    use tokio_util::sync::CancellationToken;
+    use tokio_util::task::TaskTracker;
+
+    use super::*;
+
+    /// Returns the recordings of a node on which every conversion of speech to text fails.
+    fn recordings() -> Recordings {
+        let key = "0b".repeat(32);
+        let node = format!(
+            "[node]\nid = 1\ndata_dir = 'data'\n[cluster]\nkey = '{key}'\nname = 'test'\n\
+             members = [{{ id = 1, rpc = '127.0.0.1:7060' }}]\n[sip]\naddresses = ['127.0.0.1:5060']\n"
+        );
+        let config = Config::from_toml(&node, Path::new("node.toml")).unwrap();
+        let secret = "000102030405060708090a0b0c0d0e0f".parse().unwrap();
+        let options = ForwardOptions::new(ClusterId(5).into(), NodeId(1), secret);
+        let shared = || Arc::new(SharedConfig::from_toml("", Path::new("c.toml")).unwrap().0);
+        Recordings::new(RecordingsParts {
+            directory: Arc::new(DiskDirectory::new(&config)),
+            config: Arc::new(config),
+            shared: Box::new(shared),
+            forwarder: Forwarder::new(options, TaskTracker::new(), CancellationToken::new()),
+            tasks: TaskTracker::new(),
+        })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_store_that_stays_behind_is_reported_until_it_catches_up() {
+        let recordings = recordings();
+        for _ in 0..2 {
+            recordings.set_behind(true);
+            assert_eq!(recordings.failure(), None);
+            sleep(Duration::from_secs(6)).await;
+        }
+        assert!(recordings.failure().unwrap().contains("too slow"));
+        recordings.set_behind(false);
+        assert_eq!(recordings.failure(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn speech_to_text_is_reported_after_a_failed_request_and_three_failed_probes() {
+        let recordings = recordings();
+        let mut probes = pin!(recordings.clone().probe_transcription());
+        timeout(Duration::from_secs(60), &mut probes).await.unwrap_err();
+        assert_eq!(recordings.transcription_failure(), None);
+        recordings.recognize(&[], &Recognition::default()).await.unwrap_err();
+        // The probes are 5 s apart.
+        for is_reported in [false, true] {
+            timeout(Duration::from_secs(7), &mut probes).await.unwrap_err();
+            assert_eq!(recordings.transcription_failure().is_some(), is_reported);
+        }
+    }
+
+    #[test]
+    fn deletions_are_reported_once_every_pass_has_failed_for_a_while() {
+        let start = Instant::now();
+        let mut alarm = DeletionAlarm::default();
+        let mut is_raised = |minutes: u64, has_failed: bool| {
+            let failure =
+                has_failed.then(|| RecordingDeletionFailing.finding("cluster", "cause", "step"));
+            alarm.after_pass(start + Duration::from_secs(60 * minutes), failure).is_some()
+        };
+        assert_eq!([0, 14, 15].map(|minutes| is_raised(minutes, true)), [false, false, true]);
+        assert!(!is_raised(16, false));
+        assert_eq!([17, 31, 32].map(|minutes| is_raised(minutes, true)), [false, false, true]);
+    }
 }

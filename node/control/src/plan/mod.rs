@@ -146,10 +146,11 @@ impl PlanContext {
         Ok(self.active.rates.table(id)?)
     }
 
-    /// Counts the CDRs that are older than `age_ms`, up to `limit`.
+    /// Counts the CDRs that are older than `age_ms`. It reads at most `limit` of them.
     fn cdrs_older_than(&self, age_ms: u64, limit: usize) -> Result<usize, ClusterApiError> {
         let cutoff = CdrCutoff::Expired(Millis(self.now.0.saturating_sub(age_ms)));
-        Ok(self.state.oldest_cdrs(cutoff, None, limit, true)?.records as usize)
+        let records = self.state.oldest_cdrs(cutoff, None, limit, true)?.records;
+        Ok(usize::try_from(records).unwrap_or(usize::MAX))
     }
 }
 

@@ -106,6 +106,16 @@ impl<'a> Scope<'a> {
     pub(crate) fn warnings(&self, old: &Self, context: &PlanContext) -> Vec<String> {
         let mut warnings = similar_tenants(old, self);
         warnings.extend(bounded(foreign_caller_ids(self, &context.state.numbers())));
+        // The names of removed tenants are not recorded, so any new name may be in the missing CDRs.
+        if !context.state.cdr_gaps().is_empty() {
+            let unchecked = self.only_here(old).into_iter().map(|name| {
+                format!(
+                    "some CDRs are not yet loaded or fetched: if a removed tenant was also named \
+                     \"{name}\", the new one will see its CDRs"
+                )
+            });
+            warnings.extend(bounded(unchecked.collect()));
+        }
         warnings
     }
 }
@@ -186,7 +196,7 @@ impl PlanContext {
         Ok(counts)
     }
 
-    /// Returns whether this node has a CDR of a tenant.
+    /// Returns whether this node has a CDR of a tenant. [`Scope::warnings`] covers missing CDRs.
     fn has_cdrs(&self, tenant: &Name) -> bool {
         let query = CdrQuery { tenant: Some(tenant.clone()), limit: 1, ..CdrQuery::default() };
         self.state.cdrs(&query).is_ok_and(|page| !page.cdrs.is_empty())

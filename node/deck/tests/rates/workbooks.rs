@@ -57,3 +57,8 @@ fn a_hostile_or_damaged_workbook_is_rejected() {
         assert!(read(&ORIGINS[..place]).is_err(), "{place}");
     }
 }
+
+#[test]
+fn fuzzed_workbooks_cause_no_panic() {
+    holdline_fuzz::bytes(&[ORIGINS], 100, |file| read(file).is_ok());
+}

@@ -59,6 +59,7 @@ fn call_event(nonce: u64, kind: CallEventKind) -> CallEvent {
         kind,
         status: CallStatus::Queued,
         origin: Origin::Api,
+        is_emergency: false,
         from: "+1".to_owned(),
         to: "+2".to_owned(),
         metadata: BTreeMap::new(),

@@ -122,3 +122,12 @@ fn a_tenant_reroutes_only_its_own_numbers_and_learns_nothing_of_others() {
         .for_each(|index| writeln!(splits, "+4960{index:05},,user:acme@h").unwrap());
     assert!(as_acme(&large, &splits).unwrap_err().starts_with("your tenant has"));
 }
+
+#[test]
+fn fuzzed_number_files_cause_no_panic() {
+    let file = format!(
+        "{HEADER}\n+4930555100,acme,trunk:office +4915112345678\n# A range.\n\
+         +4930555200..+4930555299,,\"user:ann@acme.example\"\n"
+    );
+    holdline_fuzz::text(&[file], 2_000, |file| super::read(file).is_ok());
+}

@@ -1,23 +1,15 @@
 //! Seeded fuzzing of every function that reads a peer's SDP, with mutations of real descriptions.
-//!
-//! `HOLDLINE_FUZZ`, `HOLDLINE_FUZZ_SECONDS` and `HOLDLINE_FUZZ_SEED` work as in the SIP parser's
-//! fuzzer.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 #[path = "../calls/call.rs"]
 mod call;
-#[path = "../../../sip/tests/fuzz/mutation.rs"]
-mod mutation;
-#[expect(dead_code, reason = "the grammar's helpers are not needed here")]
-#[path = "../../../sip/tests/fuzz/rng.rs"]
-mod rng;
 
 use call::{ASTERISK, B, BARESIP, CHROMIUM, FAX, call, reinvite, session};
+use holdline_fuzz::{Case, FuzzRng, mutate, seeds};
 use holdline_model::Transport;
 use holdline_model::media::MediaPolicy;
 use holdline_sdp::{check_offer, inspect, receives_events};
-use rng::{Case, FuzzRng, seeds};
 
 fn assert_hides_peers(sent: &str) {
     // A peer's own `a=mid` is repeated to it, whatever it contains.
@@ -36,7 +28,7 @@ fn mutated_descriptions_cause_no_panic_and_reveal_no_address() {
         let mut rng = FuzzRng::new(seed);
         let valid = rng.pick(&samples);
         let mut sdp = corpus[rng.below(corpus.len())].clone();
-        mutation::mutate(&mut rng, &mut sdp, &corpus);
+        mutate(&mut rng, &mut sdp, &corpus);
         let _case = Case { seed, bytes: &sdp };
         let transport = if rng.once_in(2) { Transport::Wss } else { Transport::Udp };
         let mut call = call(valid, transport, Default::default());

@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use super::rng::FuzzRng;
+use holdline_fuzz::FuzzRng;
 
 /// A generated message and its expected field values.
 #[derive(Clone, Debug, Default)]

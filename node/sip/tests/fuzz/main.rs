@@ -1,22 +1,20 @@
 //! Seeded fuzzing of the parser, the accessors and the builder. The inputs are messages generated
 //! from the grammar, for which the generator is the oracle, and mutations of those and of a corpus.
 //!
-//! Every run uses the same seeds, so failures are reproducible. `HOLDLINE_FUZZ=60` runs 60 times as
-//! many cases, `HOLDLINE_FUZZ_SECONDS=15` sets a minimum duration, and `HOLDLINE_FUZZ_SEED` sets
-//! the first seed. Inputs that once failed are kept in `corpus/`.
+//! [`holdline_fuzz`] explains how to run more cases. Inputs that once failed are kept in `corpus/`.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 mod grammar;
-mod mutation;
-mod rng;
 
 use std::path::Path;
 
 use bytes::Bytes;
 use grammar::Generated;
+use holdline_fuzz::{Case, FuzzRng, mutate, seeds};
+use holdline_sip::digest::{Challenge, Credentials, ha1};
+use holdline_sip::framing::Framer;
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Start, Uri, Via};
-use rng::{Case, FuzzRng, seeds};
 use rsip::message::HeadersExt as _;
 use rsip::prelude::{ToTypedHeader as _, UntypedHeader as _};
 
@@ -129,7 +127,7 @@ fn mutated_messages_never_cause_a_panic() {
         } else {
             corpus[rng.below(corpus.len())].clone()
         };
-        mutation::mutate(&mut rng, &mut bytes, &corpus);
+        mutate(&mut rng, &mut bytes, &corpus);
         exercise(seed, &bytes);
     }
 }
@@ -175,7 +173,7 @@ fn mutated_uris_vias_and_addresses_never_cause_a_panic() {
                 format!("\"A, \\\"B\" <{}>;tag={seed}", grammar::uri(&mut rng, false)).into_bytes()
             }
         };
-        mutation::mutate(&mut rng, &mut bytes, &[]);
+        mutate(&mut rng, &mut bytes, &[]);
         let _case = Case { seed, bytes: &bytes };
         let _via = Via::parse(&bytes).map(|via| (via.host_ip(), via.has_rfc3261_branch()));
         let _address = Address::parse(&bytes).map(|address| address.param("tag").is_some());
@@ -185,4 +183,29 @@ fn mutated_uris_vias_and_addresses_never_cause_a_panic() {
             let _views = (uri.host_ip(), uri.param("lr"), uri.is_loose_router());
         }
     }
+}
+
+#[test]
+fn mutated_streams_never_cause_a_panic() {
+    let message = "OPTIONS sip:a@h SIP/2.0\r\nv: SIP/2.0/TCP h;branch=z9hG4bK1\r\nl: 3\r\n\r\nabc";
+    holdline_fuzz::bytes(&[format!("\r\n\r\n{message}\r\n{message}")], 5_000, |stream| {
+        let mut framer = Framer::default();
+        stream.chunks(1 + stream.len() % 40).all(|chunk| {
+            framer.push(chunk);
+            std::iter::from_fn(|| framer.next_frame().transpose()).all(|frame| frame.is_ok())
+        })
+    });
+}
+
+#[test]
+fn mutated_credentials_and_challenges_never_cause_a_panic() {
+    let credentials = r#"Digest username="a\"b@h", realm="h", nonce="n", uri="sip:1@h;x=1", qop=auth, nc=00000001, cnonce="c", response="8ca523f5e9506fed4657c9700eebdbec", algorithm=MD5"#;
+    let challenge = r#"Digest realm="h", nonce="n", qop="auth,auth-int", algorithm=SHA-256, stale=true, opaque="o""#;
+    let secret = ha1("a", "h", "password");
+    holdline_fuzz::bytes(&[credentials, challenge], 5_000, |value| {
+        let credentials = Credentials::parse(value).inspect(|credentials| {
+            _ = (credentials.user(), credentials.verify(&secret, "INVITE", "sip:1@h"));
+        });
+        Challenge::best(std::iter::once(value)).is_some() || credentials.is_ok()
+    });
 }

@@ -92,7 +92,8 @@ fn packet_loss_from_a_trunk_is_an_anomaly() {
     let calls = (0..120).map(|n| {
         let mut cdr = call(n * 30_000, "+33", &[("a", 200)]);
         let callee = quality(if n < 100 { 0 } else { 50 });
-        cdr.details.media = Some(Box::new(CdrMedia { caller: quality(0), callee }));
+        let media = CdrMedia { caller: quality(0), callee, ..CdrMedia::default() };
+        cdr.details.media = Some(Box::new(media));
         cdr
     });
     assert_eq!(

@@ -126,7 +126,13 @@ impl Node {
     }
 
     fn reader(&self) -> StatsReader<'_, MemoryRollups> {
-        StatsReader { rollups: &self.rollups, live: &self.live, now: self.now, is_behind: false }
+        StatsReader {
+            rollups: &self.rollups,
+            live: &self.live,
+            now: self.now,
+            is_behind: false,
+            is_provisional: false,
+        }
     }
 
     fn report(&self, query: &StatsQuery) -> StatsReport {

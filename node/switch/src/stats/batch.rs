@@ -53,7 +53,9 @@ impl StatsBatch {
             let after = self.purged.or(cursor);
             match state.cdrs(&CdrQuery { after, limit, scan_limit: limit, ..CdrQuery::default() }) {
                 Ok(page) => (self.cdrs, self.has_more) = (page.cdrs, page.next.is_some()),
-                Err(CdrReadError::Missing(_)) => (self.purged, self.has_more) = (None, true),
+                Err(CdrReadError::Missing(_) | CdrReadError::Awaited(_)) => {
+                    (self.purged, self.has_more) = (None, true);
+                }
                 Err(CdrReadError::Purged { last, .. }) if Some(last) > after => {
                     self.purged = Some(last);
                     continue;

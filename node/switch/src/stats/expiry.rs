@@ -41,4 +41,14 @@ mod tests {
         assert_eq!(date(399 + TRUSTED_AFTER_MS, 900), 394 + TRUSTED_AFTER_MS);
         assert_eq!(date(400 + TRUSTED_AFTER_MS, 900), 1_300 + TRUSTED_AFTER_MS);
     }
+
+    #[test]
+    fn golden_file_is_current() {
+        let mut golden = holdline_golden::Golden::new("statistics");
+        golden.binary::<holdline_stats::Rollup>("rollup");
+        golden.binary::<holdline_stats::FoldProgress>("progress");
+        golden.binary::<Vec<holdline_stats::Anomaly>>("anomalies");
+        golden.binary::<ExpiryClock>("expiry");
+        golden.check();
+    }
 }

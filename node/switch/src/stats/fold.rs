@@ -1,4 +1,7 @@
 //! Feeds this node's CDRs into the rollups, and schedules checkpoints. All functions here block.
+//!
+//! Rollups count CDRs in log order. After a restore the older CDRs arrive last, so *provisional*
+//! rollups count the new ones meanwhile. The complete rollups replace them once they have caught up.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +22,10 @@ use crate::clock::Clock;
 pub(super) struct CdrFold {
     state: StateReader,
     clock: Clock,
+    /// The rollups that queries read.
     rollups: Rollups<DiskRollups>,
+    /// Set while `rollups` are provisional.
+    recount: Option<Recount>,
     expiry: ExpiryClock,
     meters: StatsMeters,
     live: Vec<Seizure>,
@@ -33,10 +39,23 @@ pub(super) struct CdrFold {
     unsaved: Option<(CdrId, u64, usize)>,
 }
 
+/// The complete rollups, while they are behind the provisional ones.
+#[derive(Debug)]
+struct Recount {
+    rollups: Rollups<DiskRollups>,
+    /// The CDRs that have been read but not counted.
+    batch: Option<StatsBatch>,
+    /// Whether the last batch had any CDRs.
+    is_advancing: bool,
+    /// The number of CDRs since the last checkpoint.
+    unsaved: usize,
+}
+
 impl CdrFold {
     pub(super) fn open(state: StateReader, clock: Clock) -> Result<Self, StateError> {
-        Ok(Self {
-            rollups: Rollups::open(DiskRollups(state.rollups(), state.clone()))?,
+        let mut fold = Self {
+            rollups: Rollups::open(DiskRollups::new(&state, 0))?,
+            recount: None,
             expiry: or_fallback(
                 state.rollups().read(EXPIRY_TIER, Millis(0)),
                 ExpiryClock::default,
@@ -50,7 +69,65 @@ impl CdrFold {
             unsaved: None,
             state,
             clock,
-        })
+        };
+        let provisional = Rollups::open(DiskRollups::new(&fold.state, PROVISIONAL_TIERS))?;
+        if provisional.progress().cursor.is_some() {
+            fold.serve(provisional);
+        }
+        Ok(fold)
+    }
+
+    fn serve(&mut self, provisional: Rollups<DiskRollups>) {
+        let rollups = std::mem::replace(&mut self.rollups, provisional);
+        self.recount = Some(Recount { rollups, batch: None, is_advancing: false, unsaved: 0 });
+    }
+
+    /// Starts provisional rollups if this node lacks CDRs that are awaited after a restore.
+    fn skip_awaited(&mut self) -> Result<(), StateError> {
+        let retention = self.state.cdr_retention();
+        let gaps = self.state.cdr_gaps();
+        let lacks_awaited = retention.awaited.iter().any(|range| !range.clip(&gaps).is_empty());
+        if lacks_awaited
+            && self.recount.is_none()
+            && let Some(backup) = retention.ancestors.last()
+        {
+            let mut provisional = Rollups::open(DiskRollups::new(&self.state, PROVISIONAL_TIERS))?;
+            provisional.skip_purged(backup.end, backup.at);
+            self.serve(provisional);
+        }
+        Ok(())
+    }
+
+    /// Counts the batch of the complete rollups, and serves them if they have caught up.
+    fn count_restored(&mut self, now: Millis) -> Result<(), StateError> {
+        let Some(recount) = &mut self.recount else { return Ok(()) };
+        let Some(batch) = recount.batch.take() else { return Ok(()) };
+        if let Some(last) = batch.purged {
+            let until = batch.cdrs.first().map_or(self.read_at, |cdr| cdr.ended_at);
+            recount.rollups.skip_purged(last, until);
+        }
+        // Later CDRs have yet to pass through the metrics.
+        let cursor = self.rollups.progress().cursor;
+        let due = batch.cdrs.partition_point(|cdr| Some(cdr.id) <= cursor);
+        for cdr in batch.cdrs.iter().take(due) {
+            recount.rollups.fold(now, cdr)?;
+        }
+        recount.is_advancing = due > 0;
+        recount.unsaved += due;
+        let has_caught_up = due < batch.cdrs.len() || !batch.has_more;
+        if (has_caught_up || recount.unsaved >= CHECKPOINT_RECORDS)
+            && recount.rollups.begin_checkpoint()
+        {
+            recount.unsaved = 0;
+        }
+        if let Some(recount) = self.recount.take_if(|_| has_caught_up) {
+            self.rollups = recount.rollups;
+            // The progress is in the last tier, and must not outlive the rollups.
+            for tier in (0..=FoldProgress::TIER).rev() {
+                self.state.rollups().remove_before(PROVISIONAL_TIERS + tier, Millis(u64::MAX))?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn reader(&self) -> StatsReader<'_, DiskRollups> {
@@ -59,16 +136,26 @@ impl CdrFold {
             live: &self.live,
             now: self.read_at,
             is_behind: self.is_behind,
+            is_provisional: self.recount.is_some(),
         }
     }
 
     pub(super) fn set_carriers(&mut self, carriers: Carriers) {
         self.meters.carriers = carriers.clone();
+        if let Some(recount) = &mut self.recount {
+            recount.rollups.set_carriers(carriers.clone());
+        }
         self.rollups.set_carriers(carriers);
     }
 
-    pub(super) const fn is_saving(&self) -> bool {
+    pub(super) fn is_saving(&self) -> bool {
         self.rollups.is_saving()
+            || self.recount.as_ref().is_some_and(|recount| recount.rollups.is_saving())
+    }
+
+    /// Returns whether the next step has work to do even if no call ends.
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_saving() || self.recount.as_ref().is_some_and(|recount| recount.is_advancing)
     }
 
     /// Returns whether calls were rejected in the last few minutes.
@@ -81,6 +168,9 @@ impl CdrFold {
     pub(super) fn save_some(&mut self) -> Result<(), StateError> {
         let now = self.expiry_date();
         self.rollups.save_some(now, SAVED_AT_ONCE)?;
+        if let Some(recount) = &mut self.recount {
+            recount.rollups.save_some(now, SAVED_AT_ONCE)?;
+        }
         if self.is_saving() || !self.clock.is_set() {
             return Ok(());
         }
@@ -94,10 +184,11 @@ impl CdrFold {
 
     /// Reads the next batch, unless the last one is still fresh. A query also reads the active
     /// calls, but does not speed up catching up.
-    pub(super) fn fetch(&self, is_query: bool) -> Result<Option<StatsBatch>, StateError> {
+    pub(super) fn fetch(&mut self, is_query: bool) -> Result<Option<StatsBatch>, StateError> {
         if self.clock.elapsed_ms() < self.fresh_until_ms {
             return Ok(None);
         }
+        self.skip_awaited()?;
         let mut batch = StatsBatch { has_more: true, ..StatsBatch::default() };
         if is_query {
             batch.read_calls(&self.state)?;
@@ -105,9 +196,15 @@ impl CdrFold {
             batch.up.iter_mut().for_each(|(_, up)| up.started_at = offset.to_utc(up.started_at));
         }
         // Catching up pauses while CDRs are missing, until they have been fetched from other nodes.
-        if !self.is_behind || (!is_query && self.state.cdr_gaps().is_empty()) {
+        if !self.is_behind || (!is_query && self.state.cdr_gaps_to_fetch().is_empty()) {
             let limit = if self.is_behind { BATCH } else { BEHIND_FROM };
             batch.read_records(&self.state, self.rollups.progress().cursor, limit)?;
+        }
+        // Read second, so that a batch without a successor includes all CDRs of the other.
+        if let Some(recount) = self.recount.as_mut().filter(|_| !is_query) {
+            let mut older = StatsBatch::default();
+            older.read_records(&self.state, recount.rollups.progress().cursor, BATCH)?;
+            recount.batch = Some(older);
         }
         let at = self.clock.utc();
         let recent = Millis(at.0.saturating_sub(METERED_WITHIN_MS))..at.plus_ms(1);
@@ -153,24 +250,34 @@ impl CdrFold {
         if is_due && self.rollups.begin_checkpoint() {
             self.unsaved = None;
         }
-        Ok(())
+        self.count_restored(now)
     }
 }
 
 /// The rollups on this node's disk: one tier per resolution, and one for the checkpoint. The counts
 /// of rejected calls are replicated.
 #[derive(Debug)]
-pub struct DiskRollups(RollupTable, StateReader);
+pub struct DiskRollups {
+    table: RollupTable,
+    state: StateReader,
+    first_tier: u8,
+}
+
+impl DiskRollups {
+    fn new(state: &StateReader, first_tier: u8) -> Self {
+        Self { table: state.rollups(), state: state.clone(), first_tier }
+    }
+}
 
 impl RollupStore for DiskRollups {
     type Error = StateError;
 
     fn read(&self, resolution: Resolution, at: Millis) -> Result<Option<Rollup>, StateError> {
-        or_fallback(self.0.read(resolution as u8, at), Rollup::unreadable)
+        or_fallback(self.table.read(self.first_tier + resolution as u8, at), Rollup::unreadable)
     }
 
     fn rejected(&self, resolution: Resolution, at: Millis) -> Result<RejectedCounts, StateError> {
-        rejected(&self.1, resolution, at)
+        rejected(&self.state, resolution, at)
     }
 
     fn write(
@@ -179,20 +286,20 @@ impl RollupStore for DiskRollups {
         at: Millis,
         rollup: &Rollup,
     ) -> Result<(), StateError> {
-        self.0.write(resolution as u8, at, rollup)
+        self.table.write(self.first_tier + resolution as u8, at, rollup)
     }
 
     fn remove_before(&mut self, resolution: Resolution, at: Millis) -> Result<(), StateError> {
-        self.0.remove_before(resolution as u8, at)
+        self.table.remove_before(self.first_tier + resolution as u8, at)
     }
 
     fn progress(&self) -> Result<FoldProgress, StateError> {
-        Ok(or_fallback(self.0.read(FoldProgress::TIER, Millis(0)), FoldProgress::default)?
-            .unwrap_or_default())
+        let stored = self.table.read(self.first_tier + FoldProgress::TIER, Millis(0));
+        Ok(or_fallback(stored, FoldProgress::default)?.unwrap_or_default())
     }
 
     fn set_progress(&mut self, progress: FoldProgress) -> Result<(), StateError> {
-        self.0.write(FoldProgress::TIER, Millis(0), &progress)
+        self.table.write(self.first_tier + FoldProgress::TIER, Millis(0), &progress)
     }
 }
 
@@ -225,6 +332,9 @@ fn or_fallback<T>(
 
 const ANOMALY_TIER: u8 = FoldProgress::TIER + 1;
 const EXPIRY_TIER: u8 = FoldProgress::TIER + 2;
+
+/// The first tier of the provisional rollups.
+const PROVISIONAL_TIERS: u8 = 16;
 
 /// Rollup entries written per step of a checkpoint, at about 100 bytes each.
 const SAVED_AT_ONCE: usize = 2_000;

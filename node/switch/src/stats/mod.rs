@@ -133,8 +133,8 @@ impl StatsService {
     /// step.
     async fn step(&self, evaluated_ms: &mut [Option<u64>; 2]) -> Result<Duration, StatsError> {
         let state =
-            |fold: &CdrFold| Ok((fold.reader().is_behind, fold.is_saving(), fold.is_rejecting()));
-        let (is_behind, is_saving, is_rejecting) = self.advance(false, state).await?;
+            |fold: &CdrFold| Ok((fold.reader().is_behind, fold.is_busy(), fold.is_rejecting()));
+        let (is_behind, is_busy, is_rejecting) = self.advance(false, state).await?;
         self.is_behind.store(is_behind, Ordering::Relaxed);
         if is_behind {
             self.anomalies.send_replace(None);
@@ -154,7 +154,7 @@ impl StatsService {
             self.rejected.send_replace(Some(shares));
             *shares_ms = Some(now_ms);
         }
-        Ok(if is_saving { BETWEEN_BATCHES } else { FOLD_EVERY })
+        Ok(if is_busy { BETWEEN_BATCHES } else { FOLD_EVERY })
     }
 
     async fn detect_anomalies(&self) -> Result<(), StatsError> {

@@ -164,3 +164,29 @@ fn normalize(name: &Name) -> String {
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fuzzed_responses_cause_no_panic() {
+        // An SRV and a NAPTR record, whose names point to that of the question.
+        let response = b"\0\x01\x81\x80\0\x01\0\x02\0\0\0\0\x01a\x04test\0\0\x21\0\x01\
+            \xc0\x0c\0\x21\0\x01\0\0\0\x3c\0\x08\0\x01\0\x02\x13\xc4\xc0\x0c\
+            \xc0\x0c\0\x23\0\x01\0\0\0\x3c\0\x11\0\x01\0\x02\x01S\x07SIP+D2U\0\xc0\x0c";
+        holdline_fuzz::bytes(&[response], 2_000, |bytes| {
+            let Ok(message) = hickory_proto::op::Message::from_vec(bytes) else { return false };
+            for record in &message.answers {
+                match &record.data {
+                    RData::SRV(srv) => _ = normalize(&srv.target),
+                    RData::NAPTR(naptr) => {
+                        _ = (normalize(&naptr.replacement), text(&naptr.services))
+                    }
+                    _ => {}
+                }
+            }
+            true
+        });
+    }
+}

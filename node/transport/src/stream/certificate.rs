@@ -128,4 +128,14 @@ mod tests {
         assert_eq!(with_uri.identities(), ["example.org"]);
         assert_eq!(info(|_| {}).identities(), ["sip.example.org"]);
     }
+
+    #[test]
+    fn fuzzed_certificates_cause_no_panic() {
+        let params =
+            rcgen::CertificateParams::new(["a.example".to_owned(), "192.0.2.7".to_owned()]);
+        let signed = params.unwrap().self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        holdline_fuzz::bytes(&[signed.der().to_vec()], 1_000, |der| {
+            CertificateInfo::read(der).map(|info| info.identities()).is_some()
+        });
+    }
 }

@@ -114,4 +114,29 @@ mod tests {
             assert_eq!(may_connect([&header].into_iter(), &[], peer), may, "{origin}");
         }
     }
+
+    #[test]
+    fn fuzzed_web_socket_handshakes_and_frames_cause_no_panic() {
+        use std::io::Cursor;
+
+        use tokio_tungstenite::tungstenite::protocol::Role;
+        use tokio_tungstenite::tungstenite::{WebSocket, accept};
+
+        let handshake = "GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+                         Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
+        holdline_fuzz::bytes(&[handshake], 1_000, |bytes| {
+            accept(Cursor::new(bytes.to_vec())).is_ok()
+        });
+        holdline_fuzz::text(&["https://a.example.com:8443", "http://[::1]:80"], 1_000, |origin| {
+            is_listed(origin, &["example.com".to_owned()]) || is_of_this_host(origin)
+        });
+        // A text in two fragments, a pong, and a close frame.
+        let frames =
+            b"\x01\x82\0\0\0\0ab\x80\xfe\0\x01\0\0\0\0c\x8a\x80\0\0\0\0\x88\x82\0\0\0\0\x03\xe8";
+        holdline_fuzz::bytes(&[frames], 1_000, |bytes| {
+            let mut socket =
+                WebSocket::from_raw_socket(Cursor::new(bytes.to_vec()), Role::Server, None);
+            std::iter::from_fn(|| socket.read().ok()).count() > 0
+        });
+    }
 }

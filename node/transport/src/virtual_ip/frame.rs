@@ -219,4 +219,13 @@ mod tests {
         // The checksum over a message that already contains a valid checksum is 0.
         assert_eq!(icmp6_checksum(addr, ALL_NODES, icmp), 0);
     }
+
+    #[test]
+    fn fuzzed_frames_cause_no_panic() {
+        let addresses: [IpAddr; 2] = [[192, 0, 2, 7].into(), "2001:db8::7".parse().unwrap()];
+        let frames = addresses.map(|addr| announcements(MAC, addr)).concat();
+        holdline_fuzz::bytes(&frames, 2_000, |frame| {
+            parse_arp_reply(frame).is_some() | parse_claim(frame).is_some()
+        });
+    }
 }

@@ -84,7 +84,7 @@ fn purge(cluster: &mut Cluster, before: CdrId, forced: bool) -> Reply {
     let version = cluster.state.retention.version;
     let records = 1;
     let at = Millis(9_000);
-    let purge = PurgeCdrs { before, records, floor, version, forced, at };
+    let purge = PurgeCdrs { before, records, floor, version, forced, manual: forced, at };
     cluster.run(&Command::Cdr(CdrCommand::Purge(purge)))
 }
 
@@ -172,6 +172,7 @@ fn a_purge_removes_earlier_cdrs_and_is_idempotent() {
         floor: CdrId { index: 0, position: 0 },
         version: 0,
         forced: false,
+        manual: false,
         at: Millis(9_000),
     };
     assert!(took_effect(&cluster.run(&Command::Cdr(CdrCommand::Purge(again)))));
@@ -179,6 +180,16 @@ fn a_purge_removes_earlier_cdrs_and_is_idempotent() {
     let other = PurgeCdrs { before: all[3], ..again };
     let rejected = cluster.run(&Command::Cdr(CdrCommand::Purge(other)));
     assert_eq!(rejected, Reply::Rejected(Rejection::CdrsPurged { floor: all[2] }));
+}
+
+#[test]
+fn only_a_manual_purge_raises_the_manual_floor_even_if_it_removes_nothing() {
+    let mut cluster = with_cdrs(2);
+    let all = ids(&cluster);
+    assert!(took_effect(&purge(&mut cluster, all[1], false)));
+    assert_eq!(cluster.state.retention.manual_floor, CdrId::default());
+    assert!(took_effect(&purge(&mut cluster, all[1], true)));
+    assert_eq!(cluster.state.retention.manual_floor, all[1]);
 }
 
 #[test]
@@ -191,6 +202,7 @@ fn a_purge_based_on_an_outdated_retention_is_rejected() {
         floor: CdrId { index: 0, position: 0 },
         version: 0,
         forced: false,
+        manual: false,
         at: Millis(9_000),
     };
     retain(&mut cluster, 0);
@@ -365,6 +377,18 @@ fn a_removed_sink_holds_nothing_and_resumes_after_a_rollback() {
     }
     assert_eq!(cluster.state.retention.cursors.len(), limits::MAX_SINKS + 1);
     assert!(cluster.state.retention.slowest().unwrap().position > all[2]);
+}
+
+#[test]
+fn an_awaited_range_shrinks_by_a_loss_and_is_dropped_only_when_all_of_it_is_loaded() {
+    let mut cluster = with_cdrs(6);
+    let ids = ids(&cluster);
+    let range = |from: usize, to: usize| CdrRange { from: ids[from], to: ids[to] };
+    cluster.state.retention.awaited = vec![range(0, 5)];
+    cluster.run(&Command::Cdr(CdrCommand::Lose { range: range(1, 2), at: Millis(9_000) }));
+    assert_eq!(cluster.state.retention.awaited, [range(0, 1), range(2, 5)]);
+    cluster.run(&Command::Cdr(CdrCommand::Loaded(range(0, 4))));
+    assert_eq!(cluster.state.retention.awaited, [range(2, 5)]);
 }
 
 #[test]

@@ -72,7 +72,7 @@ impl Cluster {
         self.state.calls.insert(record.call, record);
     }
 
-    fn enter(&mut self, nonce: u64, join: JoinSettings) {
+    pub(super) fn enter(&mut self, nonce: u64, join: JoinSettings) {
         self.move_script(nonce, "acme", Some(join));
     }
 

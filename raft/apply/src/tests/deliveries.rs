@@ -47,6 +47,7 @@ fn event(index: u64, tenant: Option<&str>, kind: CallEventKind) -> Event {
         kind,
         status: CallStatus::Queued,
         origin: Origin::Api,
+        is_emergency: false,
         from: String::new(),
         to: String::new(),
         metadata: std::collections::BTreeMap::new(),

@@ -105,6 +105,19 @@ fn each_step_of_a_call_is_one_event_in_its_own_tenants_ring() {
 }
 
 #[test]
+fn every_event_of_an_emergency_call_is_marked() {
+    for is_emergency in [false, true] {
+        let mut cluster = listening();
+        let mut admit = admission(1, PER_SECOND);
+        admit.demand.is_emergency = is_emergency;
+        cluster.changes([CallChange::Admit(admit), answer(), end(HangupBy::Caller)]);
+        let events = cluster.events(None);
+        let marks: Vec<_> = events.iter().map(|event| event.call().unwrap().is_emergency).collect();
+        assert!(marks.len() >= 3 && !marks.contains(&!is_emergency), "{marks:?}");
+    }
+}
+
+#[test]
 fn a_failed_call_reveals_neither_a_withheld_number_nor_the_carriers_text() {
     let mut cluster = listening();
     let mut admit = admission(1, PER_SECOND);

@@ -6,6 +6,10 @@ use std::time::Duration;
 use holdline_model::audio::{AudioEvent, AudioReport, AudioState, MAX_CAUSE_BYTES};
 use holdline_model::audio::{PlaybackId, Position, Pressed};
 use holdline_model::media::*;
+use holdline_model::negotiation::{
+    Agreement, Carrier, Format, MediaDescription, Negotiation, Offerer, PeerStream, Remote,
+    RemoteKeys, StreamTransport,
+};
 use holdline_model::{
     CallChange, Command, End, EndReason, HangupBy, LegId, Millis, Rejection, Reply, State as _,
 };
@@ -141,6 +145,43 @@ fn the_cdr_has_the_highest_totals_even_of_a_leg_that_has_lost_its_ports() {
     cluster.call(1, 4, 11_000, end(HangupBy::Caller));
     let media = cluster.state.cdrs[0].details.media.as_ref().unwrap();
     assert_eq!((media.caller.packets, media.callee.packets), (350, 300));
+}
+
+/// Returns a dialog whose peer has agreed on DTMF events and on one codec.
+fn agreed(leg: LegId, rtpmap: &str) -> Negotiation {
+    let format = |codec, rtpmap: &str| Format {
+        payload: Payload { number: 96, codec, clock_hz: 8_000 },
+        attributes: vec![("rtpmap".to_owned(), rtpmap.to_owned())],
+    };
+    let description = MediaDescription {
+        media: "audio".to_owned(),
+        kind: Some(StreamKind::Audio),
+        transport: StreamTransport::plain("RTP/AVP"),
+        listed: String::new(),
+        formats: vec![format(Codec::Events, "telephone-event"), format(Codec::Other(1), rtpmap)],
+        lines: Vec::new(),
+        direction: Direction::BOTH,
+    };
+    let remote = Ok(Remote { rtp: None, rtcp: None, ice_user: None, keys: RemoteKeys::None });
+    let agreement = Agreement {
+        offerer: Offerer::Peer,
+        carrier: Carrier::Success,
+        version: 1,
+        lines: Vec::new(),
+        streams: vec![PeerStream { description, unused: Vec::new(), remote }],
+    };
+    Negotiation { agreed: Some(agreement), ..Negotiation::new(leg.into()) }
+}
+
+#[test]
+fn the_cdr_has_the_codec_of_each_leg() {
+    let mut cluster = Cluster::with_relayed_call();
+    let negotiations = vec![agreed(CALLER, "iLBC/8000"), agreed(CALLEE, "G729a/8000")];
+    cluster.set_media(3, CallChange::Media, CallMedia { negotiations, ..media(&[CALLER, CALLEE]) });
+    cluster.call(1, 4, 11_000, end(HangupBy::Caller));
+    let media = cluster.state.cdrs[0].details.media.as_ref().unwrap();
+    let codecs = [media.caller_codec.as_deref(), media.callee_codec.as_deref()];
+    assert_eq!(codecs, [Some("ILBC"), Some("G729")]);
 }
 
 #[test]

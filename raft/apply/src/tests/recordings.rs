@@ -5,9 +5,10 @@ use holdline_model::delivery::Delivery;
 use holdline_model::privacy::{PersonalNumber, StoredCopy};
 use holdline_model::program::{Dialect, Endpoint, HttpMethod};
 use holdline_model::recording::{
-    ActiveRecording, DeletedAudio, FullTenant, Listing, MIN_COUNTED_BYTES, Manifest, Place,
-    RecordingCallback, RecordingChange, RecordingCommand, RecordingId, RecordingSettings,
-    RecordingSource, RecordingStatus, RecordingUsage, Run, Subject, Unfinished, Written,
+    ActiveRecording, CatalogSize, DeletedAudio, FullTenant, Listing, MAX_CATALOG_ENTRIES,
+    MIN_COUNTED_BYTES, Manifest, Place, RecordingCallback, RecordingChange, RecordingCommand,
+    RecordingId, RecordingSettings, RecordingSource, RecordingStatus, RecordingUsage, Run, Subject,
+    Unfinished, Written,
 };
 use holdline_model::{Keyed, SetConfig, State as _, UtcOffset};
 
@@ -101,7 +102,7 @@ fn an_erasure_leaves_only_a_tombstone_which_late_audio_renews() {
     let number: PersonalNumber = "030123456".parse().unwrap();
     assert!(number.is_in_recording(&all::<Manifest>(&cluster)[0]));
     let copies = [StoredCopy::Recording(ID)];
-    crate::privacy::erase(&mut cluster.state, &[], &[], &copies).unwrap().unwrap();
+    crate::privacy::erase(&mut cluster.state, &[], &copies).unwrap().unwrap();
     assert!(all::<Manifest>(&cluster).is_empty() && all::<Listing>(&cluster).is_empty());
     assert!(all::<RecordingUsage>(&cluster).is_empty() && all::<Unfinished>(&cluster).is_empty());
     let read = all::<DeletedAudio>(&cluster);
@@ -124,6 +125,38 @@ fn a_tenant_at_its_quota_gets_no_further_manifest() {
     assert_eq!(all::<FullTenant>(&cluster), [FullTenant("acme".into())]);
     change(&mut cluster, RecordingChange::Delete(vec![ID]));
     assert!(all::<FullTenant>(&cluster).is_empty());
+}
+
+#[test]
+fn the_catalog_counts_manifests_transcripts_and_tombstones() {
+    let mut cluster = recorded();
+    follow(&mut cluster, &[recording(1)], &[]);
+    change(&mut cluster, written(4_000, true));
+    assert_eq!(all::<CatalogSize>(&cluster), [CatalogSize(1)]);
+    change(&mut cluster, RecordingChange::Transcribed(ID, Ok("x".repeat(3_000))));
+    assert_eq!(all::<CatalogSize>(&cluster), [CatalogSize(3)]);
+    change(&mut cluster, RecordingChange::Delete(vec![ID]));
+    change(&mut cluster, written(6_000, true));
+    assert_eq!(all::<CatalogSize>(&cluster), [CatalogSize(1)]);
+    let tombstones = all::<DeletedAudio>(&cluster);
+    change(&mut cluster, RecordingChange::Purged(tombstones));
+    assert_eq!(all::<CatalogSize>(&cluster), [CatalogSize(0)]);
+}
+
+#[test]
+fn a_full_catalog_gets_no_further_manifest() {
+    let mut cluster = Cluster::new();
+    cluster.state.put_keyed(&[], &CatalogSize(MAX_CATALOG_ENTRIES)).unwrap();
+    follow(&mut cluster, &[], &[recording(1)]);
+    assert!(all::<Manifest>(&cluster).is_empty());
+    assert_eq!(callbacks(&cluster), [(RecordingStatus::Absent, None)]);
+
+    // The alarm comes before the first tenant is stopped, and that tenant leaves capacity to others.
+    let holding = |catalog_entries| RecordingUsage { catalog_entries, ..RecordingUsage::default() };
+    let early = CatalogSize(MAX_CATALOG_ENTRIES / 10 * 8);
+    assert!(early.is_nearly_full() && early.has_capacity_for(&holding(early.0)));
+    let late = CatalogSize(MAX_CATALOG_ENTRIES / 10 * 9);
+    assert!(!late.has_capacity_for(&holding(late.0)) && late.has_capacity_for(&holding(1)));
 }
 
 #[test]

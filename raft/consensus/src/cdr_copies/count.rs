@@ -9,8 +9,11 @@ use crate::wire::CdrReport;
 /// Which members have which CDRs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CdrCopies {
-    /// Sorted and disjoint. They cover all CDRs that are neither purged nor recorded as lost.
+    /// Sorted and disjoint. They cover all CDRs that are not purged, lost or awaited.
     pub ranges: Vec<RangeCopies>,
+    /// The same for the CDRs that are awaited after a restore. Backups have them, so they affect
+    /// neither the failure tolerance nor readiness, and they are never found to be lost.
+    pub awaited: Vec<RangeCopies>,
 }
 
 /// A range of CDRs. Every member is in exactly one of the three sets.
@@ -43,6 +46,7 @@ impl CdrCopies {
         reports: &BTreeMap<NodeId, Option<CdrReport>>,
         horizon: u64,
         lost: &[CdrRange],
+        awaited: &[CdrRange],
     ) -> Self {
         let known_before = |report: &CdrReport| match report.applied {
             applied if applied >= horizon => CdrRange::ALL.to,
@@ -51,10 +55,10 @@ impl CdrCopies {
         let floor = reports.values().flatten().map(|report| report.floor).max().unwrap_or_default();
         let gaps = reports.values().flatten().flat_map(|report| &report.gaps);
         let mut bounds: BTreeSet<_> =
-            gaps.chain(lost).flat_map(|range| [range.from, range.to]).collect();
+            gaps.chain(lost).chain(awaited).flat_map(|range| [range.from, range.to]).collect();
         bounds.extend(reports.values().flatten().map(known_before));
         bounds.extend([floor, CdrRange::ALL.to]);
-        let mut ranges: Vec<RangeCopies> = Vec::new();
+        let mut copies = Self::default();
         for (&from, &to) in bounds.range(floor..).zip(bounds.range(floor..).skip(1)) {
             if lost.iter().any(|lost| lost.contains(from)) {
                 continue;
@@ -70,6 +74,8 @@ impl CdrCopies {
                 };
                 set.insert(*node);
             }
+            let is_awaited = awaited.iter().any(|awaited| awaited.contains(from));
+            let ranges = if is_awaited { &mut copies.awaited } else { &mut copies.ranges };
             match ranges.last_mut() {
                 Some(last)
                     if (last.range.to, &last.holders, &last.missing)
@@ -83,7 +89,51 @@ impl CdrCopies {
                 }
             }
         }
-        Self { ranges }
+        copies
+    }
+
+    /// Returns the copies of all CDRs, including the awaited ones.
+    pub fn all(&self) -> impl Iterator<Item = &RangeCopies> {
+        self.ranges.iter().chain(&self.awaited)
+    }
+
+    /// Returns the awaited ranges that no member is known to have, and that have to be loaded.
+    #[must_use]
+    pub fn unloaded(&self) -> Vec<CdrRange> {
+        let mut unloaded: Vec<CdrRange> = Vec::new();
+        for copies in self.awaited.iter().filter(|copies| copies.holders.is_empty()) {
+            match unloaded.last_mut() {
+                Some(last) if last.to == copies.range.from => last.to = copies.range.to,
+                _ => unloaded.push(copies.range),
+            }
+        }
+        unloaded
+    }
+
+    /// Returns the ranges that `node` lacks and another member has, in the order in which to fetch
+    /// them. The one with the fewest copies is the most urgent.
+    ///
+    /// Awaited ranges follow, newest first because sinks wait for those. Adjacent ones keep their
+    /// order: two members that fetch at once would otherwise overtake each other, and leave a new
+    /// gap each time.
+    pub(crate) fn fetch_order(&self, node: NodeId) -> Vec<&RangeCopies> {
+        let is_available =
+            |copies: &&RangeCopies| copies.missing.contains(&node) && !copies.holders.is_empty();
+        let mut order: Vec<_> = self.ranges.iter().filter(is_available).collect();
+        order.sort_by_key(|copies| copies.holders.len());
+        let awaited: Vec<_> = self.awaited.iter().filter(is_available).collect();
+        let runs = awaited.chunk_by(|one, next| one.range.to == next.range.from);
+        order.extend(runs.rev().flatten().copied());
+        order
+    }
+
+    /// Returns whether most members have all of an awaited range.
+    pub(crate) fn is_loaded(&self, range: CdrRange) -> bool {
+        let held = self
+            .awaited
+            .iter()
+            .filter(|copies| copies.holders.len() > copies.missing.len() + copies.unknown.len());
+        CdrRange::subtract(&[range], held.map(|copies| copies.range)).is_empty()
     }
 
     /// Returns the ranges that every member lacks.
@@ -119,7 +169,7 @@ mod tests {
 
     fn count(reports: [Option<CdrReport>; 3], lost: &[CdrRange]) -> CdrCopies {
         let horizon = horizon(reports.iter().flatten());
-        CdrCopies::count(&(1..).map(NodeId).zip(reports).collect(), horizon, lost)
+        CdrCopies::count(&(1..).map(NodeId).zip(reports).collect(), horizon, lost, &[])
     }
 
     /// Returns the first log index and the holders of each range.
@@ -141,6 +191,31 @@ mod tests {
             [(0, vec![1, 3]), (30, vec![1]), (50, vec![1, 2]), (70, vec![1, 2, 3])]
         );
         assert_eq!((only_on(&copies, 1), only_on(&copies, 2)), (Some(range(30, 50)), None));
+    }
+
+    #[test]
+    fn an_awaited_range_is_never_lost_and_is_loaded_once_most_members_have_it() {
+        let awaited = range(0, 50);
+        let count = |gaps: [&[(u64, u64)]; 3]| {
+            let reports = gaps.map(|gaps| Some(report(90, gaps)));
+            CdrCopies::count(&(1..).map(NodeId).zip(reports).collect(), 90, &[], &[awaited])
+        };
+        let begun = count([&[(0, 30)], &[(0, 50)], &[(0, 50)]]);
+        assert_eq!(holders(&begun), [(50, vec![1, 2, 3])]);
+        assert_eq!(begun.without_copy().count(), 0);
+        assert_eq!((begun.unloaded(), only_on(&begun, 1)), (vec![range(0, 30)], None));
+        let one_copy = count([&[], &[(0, 10)], &[(0, 50)]]);
+        assert!(one_copy.unloaded().is_empty() && !one_copy.is_loaded(awaited));
+        assert!(count([&[], &[], &[(0, 50)]]).is_loaded(awaited));
+    }
+
+    #[test]
+    fn awaited_cdrs_are_fetched_newest_first_without_overtaking_another_member() {
+        let gaps: [&[(u64, u64)]; 3] = [&[(30, 40)], &[(20, 50)], &[(10, 60)]];
+        let reports = (1..).map(NodeId).zip(gaps.map(|gaps| Some(report(90, gaps)))).collect();
+        let copies = CdrCopies::count(&reports, 90, &[], &[range(0, 50)]);
+        let order: Vec<_> = copies.fetch_order(NodeId(3)).iter().map(|next| next.range).collect();
+        assert_eq!(order, [range(50, 60), range(40, 50), range(10, 20), range(20, 30)]);
     }
 
     #[test]

@@ -9,6 +9,7 @@
 //! - A member counts as a copy only on the evidence of a recent report from its current process.
 //! - A range is recorded as lost only if every member reports it as a gap, in two surveys. A member
 //!   that is stopped, empty, far behind or installing a snapshot may still have it.
+//! - A range that is awaited after a restore is recorded as lost only at an operator's request.
 
 mod count;
 mod survey;

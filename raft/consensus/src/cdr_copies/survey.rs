@@ -55,10 +55,7 @@ impl CdrSurvey {
                 let copies = self.copies();
                 let fewest = copies.ranges.iter().map(|range| range.holders.len()).min();
                 holdline_metrics::cdr_copies().set(gauge(fewest.unwrap_or(0)));
-                if copies
-                    .ranges
-                    .iter()
-                    .any(|range| !range.missing.is_empty() || !range.unknown.is_empty())
+                if copies.all().any(|range| !range.missing.is_empty() || !range.unknown.is_empty())
                 {
                     break;
                 }
@@ -103,8 +100,9 @@ impl CdrSurvey {
         let members = self.observer.leadership().members;
         let mut reports: BTreeMap<_, _> = members.into_keys().map(report).collect();
         reports.insert(me, self.report());
-        let lost: Vec<_> = self.reader.cdr_retention().lost_ranges().collect();
-        CdrCopies::count(&reports, round.horizon, &lost)
+        let retention = self.reader.cdr_retention();
+        let lost: Vec<_> = retention.lost_ranges().collect();
+        CdrCopies::count(&reports, round.horizon, &lost, &retention.awaited)
     }
 
     async fn request_reports(&self) -> Round {

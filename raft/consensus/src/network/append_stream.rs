@@ -170,17 +170,18 @@ fn outgoing<S>(
 where
     S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
 {
-    let peers = link.peers.clone();
+    let peers = &link.peers;
     let target = link.target;
     let hold = peers.tuning().non_quorum_delay;
     let delay = AppendDelay { followers: peers.followers().clone(), target, hold };
     let appends = OutgoingAppends::new(input, peers.followers().awaited(target));
     // Boxed because `unfold` moves its state for every append.
-    let start = Box::new((appends, peers, delay, pending));
+    let start = Box::new((appends, peers.downgrade(), delay, pending));
     stream::unfold(start, move |mut all| async move {
         let (state, peers, delay, pending) = &mut *all;
         state.wait_for_batch(delay).await;
         let request = state.next().await?;
+        let peers = peers.upgrade()?;
         while peers.pause().is_paused(request.vote.leader_id.term, clock::now()) {
             sleep(peers.tuning().heartbeat).await;
         }

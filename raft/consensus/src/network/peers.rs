@@ -5,7 +5,7 @@
 //! after a failure, without backoff, so a restarted node is reached immediately.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use holdline_model::{GroupId, NodeAddress, NodeId};
@@ -64,6 +64,18 @@ pub(crate) enum Lane {
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
     shared: Arc<PeersShared>,
+}
+
+/// [`Peers`] for use in the body of a request. A channel that closes while a request is being queued
+/// keeps that request. If the request kept the channel too, neither they nor the store would be freed.
+#[derive(Debug)]
+pub(crate) struct WeakPeers(Weak<PeersShared>);
+
+impl WeakPeers {
+    /// Returns `None` once the node has stopped.
+    pub(crate) fn upgrade(&self) -> Option<Peers> {
+        self.0.upgrade().map(|shared| Peers { shared })
+    }
 }
 
 #[derive(Debug)]
@@ -137,6 +149,10 @@ impl Peers {
             entries_sent: 0.into(),
         };
         Self { shared: Arc::new(shared) }
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakPeers {
+        WeakPeers(Arc::downgrade(&self.shared))
     }
 
     /// Returns this node's ID.

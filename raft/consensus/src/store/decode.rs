@@ -16,7 +16,8 @@ use crate::types::CommandBatch;
 #[error(
     "cannot decode Raft log entry {index}: {defect}. Either a newer version of Holdline wrote it \
      (upgrade this node, see docs/how-to/upgrade.md), or this node's log is corrupt (replace the \
-     node, see docs/how-to/replace-a-node.md). The entry was not applied"
+     node, see docs/how-to/replace-a-node.md). If every node reports it, see \
+     docs/how-to/recover-from-a-crash-loop.md. The entry was not applied"
 )]
 struct UndecodableEntry {
     index: u64,

@@ -27,7 +27,8 @@ use tokio::sync::oneshot;
 
 use crate::applied::{AppliedEffect, Publisher};
 use crate::clock;
-use crate::offload::in_place;
+use crate::offload::{hand_over, in_place};
+use crate::store::crash::applying;
 use crate::store::decode;
 use crate::store::mark::{from_bytes, to_bytes};
 use crate::store::snapshot::{SnapshotBuilder, Snapshots};
@@ -91,12 +92,34 @@ impl StateMachine {
         }
     }
 
+    /// Starts the digest of the state after entry `index`, which must be the last one committed. Returns
+    /// as soon as later commits cannot affect it. A node that fails here is merely not compared.
+    async fn start_digest(&self, index: u64, history_end: u64) {
+        let failed = |error: &dyn std::error::Error| {
+            tracing::warn!(
+                event = "replica_check.failed", %error,
+                "cannot compute the digest of the state, so this node is not compared"
+            );
+        };
+        let state = self.state.reader();
+        let started = hand_over(&self.snapshots.tasks, move |release, slow_down| {
+            let resume = || drop(release);
+            if let Err(error) = state.compute_digest(index, history_end, resume, slow_down) {
+                failed(&error);
+            }
+        });
+        if let Err(error) = started.await {
+            failed(&error);
+        }
+    }
+
     /// Writes the batch, replies to the proposers, and publishes the actions.
     fn finish(&self, mut work: ApplyWork) -> io::Result<()> {
         let mark = to_bytes(&work.last)?;
         work.batch.count_commands(work.entries + work.commands);
         let may_be_slow = work.may_be_slow || self.state.is_checkpoint_overdue();
-        in_place(may_be_slow, || work.batch.commit(&mark)).map_err(io::Error::other)?;
+        let commit = || applying(work.last.index, || work.batch.commit(&mark));
+        in_place(may_be_slow, commit).map_err(io::Error::other)?;
         self.commands.increment(work.commands as u64);
         for (responder, replies) in work.replies {
             responder.send(replies);
@@ -158,6 +181,10 @@ impl ApplyWork {
     }
 }
 
+const fn requested_digest(action: &Action) -> Option<u64> {
+    if let Action::DigestRequested { history_end } = action { Some(*history_end) } else { None }
+}
+
 /// Returns whether a command comes with the traffic, and changes only a few records.
 pub(crate) const fn is_quick(command: &Command) -> bool {
     matches!(
@@ -179,11 +206,17 @@ impl StateMachine {
         let mut work: Option<ApplyWork> = None;
         while let Some((entry, responder)) = entries.try_next().await? {
             let current = work.get_or_insert_with(|| self.begin(entry.log_id()));
-            current.add(entry, responder, &self.waiters)?;
-            if current.entries + current.commands >= BATCH_SIZE
+            let earlier = current.actions.len();
+            applying(entry.log_id.index, || current.add(entry, responder, &self.waiters))?;
+            let index = current.last.index;
+            let history_end = current.actions.iter().skip(earlier).find_map(requested_digest);
+            if (history_end.is_some() || current.entries + current.commands >= BATCH_SIZE)
                 && let Some(full) = work.take()
             {
                 self.finish(full)?;
+                if let Some(history_end) = history_end {
+                    self.start_digest(index, history_end).await;
+                }
                 // A long backlog must not delay heartbeats and lease renewals on this thread.
                 tokio::task::yield_now().await;
             }

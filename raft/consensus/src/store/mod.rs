@@ -11,9 +11,11 @@
 //! | `decode` | decodes the commands of an entry |
 //! | `snapshot` | builds, receives and installs snapshots |
 //! | `replay` | applies entries outside Raft, for checkers |
+//! | `crash` | names an entry that crashes apply, and replays a stopped node's log up to it |
 //! | `mark` | encodes openraft's values |
 
 mod checkpoints;
+mod crash;
 mod decode;
 mod log;
 mod machine;
@@ -25,6 +27,7 @@ mod syncs;
 mod waiters;
 
 pub(crate) use checkpoints::Checkpoints;
+pub use crash::{ReplayError, ReplayedLog, applying_entry, replay_log};
 pub(crate) use log::LogStorage;
 pub(crate) use machine::{StateMachine, is_quick};
 pub use mark::applied_index;

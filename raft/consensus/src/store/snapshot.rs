@@ -29,7 +29,7 @@ pub(crate) struct Snapshots {
     partial: Arc<parking_lot::Mutex<Option<PartialSnapshot>>>,
     /// The additional disk space that a postponed snapshot needs, or 0 if none is postponed.
     missing_bytes: Arc<AtomicU64>,
-    tasks: TaskTracker,
+    pub(super) tasks: TaskTracker,
 }
 
 /// A snapshot that is being received, with the lock that permits it.

@@ -1,7 +1,7 @@
 //! An in-process test cluster.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use holdline_storage::{
 };
 use parking_lot::Mutex;
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -52,6 +53,18 @@ pub(super) struct Cluster {
     nodes: BTreeMap<NodeId, RaftTestNode>,
     /// The clocks of the nodes in time tests.
     pub(super) clocks: BTreeMap<NodeId, Arc<TestClock>>,
+    /// See [`reserve_port`].
+    _ports: Vec<TcpSocket>,
+}
+
+/// Returns a socket that keeps its port from being assigned to anything else, also while the node is
+/// down. It does not listen, so the node can bind the port too. All test clusters have the same
+/// secret and ID, so they would accept each other's messages.
+fn reserve_port() -> TcpSocket {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    socket
 }
 
 /// The data that survives a node's death.
@@ -112,31 +125,29 @@ impl Cluster {
         tuning: RaftTuning,
         clocks: BTreeMap<NodeId, Arc<TestClock>>,
     ) -> Self {
-        // Bind all listeners at once, so that each gets a different port.
-        let listeners: Vec<_> =
-            (0..size).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        let ports: Vec<_> = (0..size).map(|_| reserve_port()).collect();
         let ids = (1..=size).map(NodeId);
         let members: BTreeMap<_, _> = ids
-            .zip(&listeners)
-            .map(|(id, listener)| {
+            .zip(&ports)
+            .map(|(id, port)| {
                 (
                     id,
                     Member {
-                        rpc: listener.local_addr().unwrap().into(),
+                        rpc: port.local_addr().unwrap().into(),
                         pop: "test".into(),
                         role: NodeRole::Full,
                     },
                 )
             })
             .collect();
-        drop(listeners);
         let disk = || Disk {
             directory: TempDir::new().unwrap(),
             memory: MemoryEngine::new(),
             open: Weak::new(),
         };
         let disks = members.keys().map(|id| (*id, disk())).collect();
-        let mut cluster = Self { kind, tuning, members, disks, nodes: BTreeMap::new(), clocks };
+        let nodes = BTreeMap::new();
+        let mut cluster = Self { kind, tuning, members, disks, nodes, clocks, _ports: ports };
         for id in cluster.members.keys().copied().collect::<Vec<_>>() {
             cluster.boot(id);
         }

@@ -11,6 +11,7 @@ mod connectivity;
 mod early;
 mod evidence;
 mod founding;
+mod golden;
 mod late;
 mod latency;
 mod leases;

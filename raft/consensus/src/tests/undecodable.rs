@@ -1,12 +1,14 @@
 //! Commands that cannot be decoded: the leader keeps them out of the log, and a node that finds one
 //! in its log stops.
 
+use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_model::{NodeId, Rejection, Reply, limits};
-use holdline_storage::{MemoryEngine, SnapshotStore, StateStore};
+use holdline_model::{Millis, NodeId, Rejection, Reply, limits};
+use holdline_storage::engine::OverlayEngine;
+use holdline_storage::{Engine, LogOptions, LogStore, MemoryEngine, SnapshotStore, StateStore};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::impls::leader_id_adv::LeaderId;
@@ -17,7 +19,7 @@ use super::cluster::{Cluster, GROUP, Kind, TIMEOUT, test_tuning};
 use crate::store::mark::to_bytes;
 use crate::types::{LogEntry, LogId};
 use crate::wire::{Proposal, ProposeResponse, ProposerWait};
-use crate::{CommandBatch, Replay};
+use crate::{CommandBatch, Replay, replay_log};
 
 /// Starts with a format version that does not exist.
 const MALFORMED: &[u8] = &[250, 1, 2, 3];
@@ -85,4 +87,34 @@ fn replay_fails_on_an_undecodable_or_oversized_entry() {
         assert!(error.to_string().contains("cannot decode Raft log entry 7"), "{error}");
         assert!(replay.reader().applied().is_none());
     }
+}
+
+#[test]
+fn a_log_is_replayed_beyond_its_commit_index_and_up_to_the_entry_that_fails() {
+    let id = |index| LogId::new(LeaderId { term: 2, node_id: NodeId(1) }, index);
+    let form = holdline_codec::encode_command(&calls::form([NodeId(1)])).unwrap();
+    let malformed = vec![admit(3), Bytes::from_static(MALFORMED)];
+    let batches =
+        [vec![], vec![form.into()], vec![admit(1)], vec![admit(2)], malformed, vec![admit(4)]];
+    let entries = (0..).zip(batches).map(|(index, commands)| {
+        let batch = CommandBatch { now: Millis(index), ..batch(commands) };
+        (index, to_bytes(&LogEntry::new(id(index), EntryPayload::Normal(batch))).unwrap())
+    });
+    let disk = Arc::new(MemoryEngine::new());
+    let log = LogStore::open(disk.clone(), GROUP, LogOptions::default()).unwrap();
+    log.append(entries.collect(), Box::new(|durable| durable.unwrap())).unwrap();
+    log.save_committed(to_bytes(&id(1)).unwrap()).unwrap();
+    drop(log);
+    let open = || Ok::<Arc<dyn Engine>, Infallible>(Arc::new(OverlayEngine::new(disk.clone())));
+
+    let all = replay_log(open, GROUP, None, &mut |_| {}).unwrap();
+    assert_eq!((all.index, all.term, all.replayed, all.unconfirmed, all.left_out), (3, 2, 4, 2, 2));
+    assert_eq!(all.now, Millis(4), "the cluster worked until the entry that failed");
+    let calls = [1, 2, 3, 4].map(|number| all.state.call(calls::call(number)).unwrap().is_some());
+    assert_eq!(calls, [true, true, false, false]);
+    assert!(all.failure.unwrap().contains("cannot decode Raft log entry 4"));
+
+    let part = replay_log(open, GROUP, Some(3), &mut |index| assert!(index < 3)).unwrap();
+    assert_eq!((part.index, part.left_out, part.failure), (2, 3, None));
+    assert!(part.state.call(calls::call(2)).unwrap().is_none());
 }

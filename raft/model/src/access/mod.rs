@@ -52,7 +52,7 @@ pub enum AccessCommand {
     },
     /// Erases fields from CDRs, interim records and other records, at most
     /// [`CdrErasure::MAX_PER_COMMAND`] of each.
-    Erase { cdrs: Vec<CdrErasure>, interim: Vec<CdrErasure>, copies: Vec<StoredCopy> },
+    Erase { cdrs: Vec<CdrErasure>, copies: Vec<StoredCopy> },
     /// Makes nodes that missed an erasure discard the traces that they recorded before it.
     DiscardTraces { nodes: Vec<NodeId>, before: Millis },
     /// Sets the retention of the audit log.

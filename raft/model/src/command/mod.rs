@@ -118,6 +118,8 @@ pub enum Command {
     Recording(Box<crate::recording::RecordingCommand>),
     /// Creates, changes or expires conferences.
     Conference(Box<crate::conference::ConferenceCommand>),
+    /// Starts or finishes a comparison of the replicas.
+    ReplicaCheck(Box<crate::replica_check::ReplicaCheckCommand>),
 }
 
 /// Forms the cluster and assigns the slots to the members round-robin. A second such command has no
@@ -469,6 +471,8 @@ pub enum CdrCommand {
     },
     /// Ends the pause in purging that a restore started.
     Resume,
+    /// Records that most members have the awaited ranges that lie within this range.
+    Loaded(CdrRange),
 }
 
 /// Removes all CDRs before a given one.
@@ -479,14 +483,16 @@ pub enum CdrCommand {
 pub struct PurgeCdrs {
     /// The first CDR to keep. It must not be beyond this log entry.
     pub before: CdrId,
-    /// The number of CDRs to remove, at most [`crate::limits::PURGE_LIMIT`].
-    pub records: u32,
+    /// The number of CDRs to remove.
+    pub records: u64,
     /// The [`crate::CdrRetention::floor`] that the proposer saw.
     pub floor: CdrId,
     /// The [`crate::CdrRetention::version`] that the proposer saw.
     pub version: u64,
     /// Whether to purge even CDRs that a sink or consumer has not read yet.
     pub forced: bool,
+    /// Whether an administrator requested the purge. The nodes then free the space at once.
+    pub manual: bool,
     /// The proposer's time.
     pub at: Millis,
 }

@@ -65,6 +65,18 @@ impl CdrRange {
         (from < to).then_some(Self { from, to })
     }
 
+    /// Returns whether all IDs of `other`, which is not empty, are in this range.
+    #[must_use]
+    pub fn covers(self, other: Self) -> bool {
+        self.intersection(other) == Some(other)
+    }
+
+    /// Returns the parts of `ranges` that are inside this range, in the same order.
+    #[must_use]
+    pub fn clip(self, ranges: &[Self]) -> Vec<Self> {
+        ranges.iter().filter_map(|range| range.intersection(self)).collect()
+    }
+
     /// Returns the parts of `ranges` that are outside all `holes`, in the same order.
     #[must_use]
     pub fn subtract(ranges: &[Self], holes: impl IntoIterator<Item = Self>) -> Vec<Self> {

@@ -3,7 +3,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Cdr, CdrCursor, CdrId, CdrRange, ClockReading, CursorKind, LostCdrs, Millis};
+use crate::{
+    Cdr, CdrCursor, CdrId, CdrRange, ClockReading, ClusterId, CursorKind, LostCdrs, Millis,
+};
 
 /// The retention state of CDRs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +21,8 @@ pub struct CdrRetention {
     pub is_paused: bool,
     /// All CDRs before this ID are purged.
     pub floor: CdrId,
+    /// The floor after the last purge that an administrator requested.
+    pub manual_floor: CdrId,
     /// The total number of CDRs purged.
     pub purged: u64,
     /// The cursors of sinks and consumers, oldest first. Each of the two has its own names.
@@ -26,6 +30,27 @@ pub struct CdrRetention {
     /// The lost ranges, sorted and disjoint. One is dropped when it has been accepted and `floor`
     /// has passed it. At most [`crate::limits::MAX_LOST_CDR_RANGES`].
     pub lost: Vec<LostCdrs>,
+    /// The ranges that a restore has left to be loaded from backups, sorted and disjoint. They are
+    /// not lost although no member may have them. One is dropped when most members have all of it.
+    pub awaited: Vec<CdrRange>,
+    /// The clusters whose CDRs this one has inherited through restores, oldest first. At most
+    /// [`Ancestor::LIMIT`].
+    pub ancestors: Vec<Ancestor>,
+}
+
+/// A cluster that was restored into this one, or into an ancestor of this one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ancestor {
+    pub cluster: ClusterId,
+    /// The two clusters share the CDRs before this ID. The ancestor may have written further ones.
+    pub end: CdrId,
+    /// The date of the backup. The calls of the shared CDRs had ended by then.
+    pub at: Millis,
+}
+
+impl Ancestor {
+    /// The number of restores after which a cluster's backups are no longer recognized.
+    pub const LIMIT: usize = 32;
 }
 
 /// A shorter retention in its grace period.
@@ -82,9 +107,12 @@ impl Default for CdrRetention {
             pending: None,
             is_paused: false,
             floor: CdrId { index: 0, position: 0 },
+            manual_floor: CdrId { index: 0, position: 0 },
             purged: 0,
             cursors: Vec::new(),
             lost: Vec::new(),
+            awaited: Vec::new(),
+            ancestors: Vec::new(),
         }
     }
 }
@@ -131,6 +159,18 @@ impl CdrRetention {
     /// Returns the ranges in [`Self::lost`].
     pub fn lost_ranges(&self) -> impl Iterator<Item = CdrRange> {
         self.lost.iter().map(|lost| lost.range)
+    }
+
+    /// Records a restore from a backup of `ancestor`: everything before its end that is neither
+    /// purged nor lost is awaited, and purging is paused.
+    pub fn restore_from(&mut self, ancestor: Ancestor) {
+        let inherited = CdrRange { to: ancestor.end, ..CdrRange::ALL };
+        let retained = inherited.intersection(CdrRange::starting_at(self.floor));
+        self.awaited = CdrRange::subtract(retained.as_slice(), self.lost_ranges());
+        self.ancestors.push(ancestor);
+        let excess = self.ancestors.len().saturating_sub(Ancestor::LIMIT);
+        self.ancestors.drain(..excess);
+        self.is_paused = true;
     }
 
     /// Returns the cursor of a sink or consumer.

@@ -243,11 +243,15 @@ impl Keyed for MediaState {
     const KEYSPACE: Keyspace = Keyspace::Media;
 }
 
-/// The quality in the CDR of a relayed call, as of the relay's last report.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The audio in the CDR of a relayed call. Its quality is that of the relay's last report.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrMedia {
     pub caller: MediaQuality,
     pub callee: MediaQuality,
+    /// The encoding name of the audio codec that the caller last agreed on, in upper case.
+    pub caller_codec: Option<String>,
+    /// The same for the callee.
+    pub callee_codec: Option<String>,
 }
 
 /// The command with which a node commits what its relay has learned. It is not fenced, because

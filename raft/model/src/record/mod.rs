@@ -17,6 +17,7 @@ mod config;
 mod dialing;
 mod dialog;
 mod end_reason;
+mod history;
 mod interim;
 mod late;
 mod leg;
@@ -58,15 +59,15 @@ pub use cdr_cursor::{
     Quarantine, RejectedCdr,
 };
 pub use cdr_range::{CdrRange, LostCdrs};
-pub use cdr_retention::{CdrCutoff, CdrRetention, PendingRetention};
+pub use cdr_retention::{Ancestor, CdrCutoff, CdrRetention, PendingRetention};
 pub use child::{ChildCall, MAX_SPARE_TARGETS, application_headers};
 pub use cluster::ClusterRecord;
 pub use config::ConfigVersion;
 pub use dialing::{BranchFailure, Dial};
 pub use dialog::{CseqShift, Dialog, Side};
 pub use end_reason::{Cause, EndReason};
+pub use history::{HistoryKind, HistoryRecord};
 pub use holdline_types::{Ha1, LegId, RateTerms};
-pub use interim::InterimRecord;
 pub use late::{AnswerId, LateAnswers};
 pub use leg::{AckBody, EarlyState, LegPath, LegRecord, LegState, Relocation};
 pub use location::{

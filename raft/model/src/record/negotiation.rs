@@ -368,6 +368,15 @@ impl MediaDescription {
 }
 
 impl Format {
+    /// Returns the encoding name in upper case. It is empty if it is unknown.
+    #[must_use]
+    pub fn name(&self) -> String {
+        let rtpmap = self.attribute("rtpmap").unwrap_or_default();
+        let name = rtpmap.split('/').next().unwrap_or_default().to_ascii_uppercase();
+        // The annexes of G.729 have the same packets.
+        if matches!(name.as_str(), "G729A" | "G729B" | "G729AB") { "G729".to_owned() } else { name }
+    }
+
     /// Returns the value of its first attribute with this name.
     #[must_use]
     pub fn attribute(&self, name: &str) -> Option<&str> {

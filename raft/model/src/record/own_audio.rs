@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::Millis;
-use crate::media::{Codec, Payload, StreamKind};
+use crate::media::{Codec, StreamKind};
 use crate::negotiation::{DialogId, Fork, Negotiation};
 use crate::record::audio::AudioNeed;
 use crate::record::{CallRecord, Controller, LegId, LegRecord, Phase, Sdp, Target};
@@ -34,16 +34,20 @@ impl OwnAudio {
 }
 
 impl Negotiation {
-    /// Returns whether the switch can encode and decode the audio that the peer prefers.
-    pub(super) fn is_playable(&self) -> bool {
+    /// Returns the agreed audio codec that the peer prefers.
+    #[must_use]
+    pub fn audio_codec(&self) -> Option<&crate::negotiation::Format> {
         let used = self.streams().iter().filter(|stream| stream.remote.is_ok());
         let mut streams = used.map(|stream| &stream.description);
         let audio = streams.find(|stream| stream.kind == Some(StreamKind::Audio));
-        let formats = audio.into_iter().flat_map(|audio| &audio.formats);
-        let first = formats.map(|format| format.payload).find(|payload| {
-            !matches!(payload.codec, Codec::Events | Codec::ComfortNoise | Codec::Red)
-        });
-        first.is_some_and(Payload::is_decodable)
+        audio?.formats.iter().find(|format| {
+            !matches!(format.payload.codec, Codec::Events | Codec::ComfortNoise | Codec::Red)
+        })
+    }
+
+    /// Returns whether the switch can encode and decode the audio that the peer prefers.
+    pub(super) fn is_playable(&self) -> bool {
+        self.audio_codec().is_some_and(|format| format.payload.is_decodable())
     }
 }
 

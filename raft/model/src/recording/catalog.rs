@@ -7,8 +7,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Manifest, Place, RecordingId, Written};
-use crate::{Keyed, Keyspace, Millis, Name};
+use super::{MAX_CATALOG_ENTRIES, Manifest, Place, RecordingId, Written};
+use crate::{Keyed, Keyspace, Millis, Name, limits};
 
 /// Changes manifests. The reply is [`crate::Reply::At`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +93,8 @@ pub struct RecordingUsage {
     pub generation: u32,
     /// The number of manifests of all generations.
     pub manifests: u64,
+    /// The sum of their [`Manifest::catalog_entries`].
+    pub catalog_entries: u32,
     /// The sum of [`Manifest::counted_bytes`] of this generation.
     pub bytes: u64,
     /// The configured quota, as the leader has last committed it.
@@ -104,6 +106,36 @@ impl RecordingUsage {
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.quota_bytes.is_some_and(|quota| self.bytes >= quota)
+    }
+}
+
+/// What the recordings of all tenants add to a snapshot: the sum of their
+/// [`RecordingUsage::catalog_entries`], and one for each [`DeletedAudio`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CatalogSize(pub u32);
+
+impl CatalogSize {
+    /// Returns whether a tenant may add a recording. The tenant with the most is stopped first.
+    #[must_use]
+    pub const fn has_capacity_for(self, usage: &RecordingUsage) -> bool {
+        let held = usage.catalog_entries as usize;
+        self.0 < MAX_CATALOG_ENTRIES
+            && limits::is_within_share(held, self.0 as usize, MAX_CATALOG_ENTRIES as usize)
+    }
+
+    /// Returns whether an alarm is due. That is well before any tenant is stopped.
+    #[must_use]
+    pub const fn is_nearly_full(self) -> bool {
+        self.0 >= MAX_CATALOG_ENTRIES / 4 * 3
+    }
+}
+
+impl Manifest {
+    /// Returns what it adds to the [`CatalogSize`]: one, and one for each KiB of its transcript.
+    #[must_use]
+    pub fn catalog_entries(&self) -> u32 {
+        let text = self.transcript.as_ref().and_then(|outcome| outcome.as_ref().ok());
+        u32::try_from(1 + text.map_or(0, String::len) / 1_024).unwrap_or(u32::MAX)
     }
 }
 
@@ -155,6 +187,10 @@ impl Keyed for Listing {
 
 impl Keyed for RecordingUsage {
     const KEYSPACE: Keyspace = Keyspace::RecordingUsage;
+}
+
+impl Keyed for CatalogSize {
+    const KEYSPACE: Keyspace = Keyspace::CatalogSize;
 }
 
 impl Keyed for Unfinished {

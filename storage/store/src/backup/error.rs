@@ -6,7 +6,7 @@ use holdline_codec::CodecError;
 
 use crate::encryption::KeyId;
 use crate::engine::EngineError;
-use crate::tables::CdrRange;
+use crate::tables::{CdrRange, StateError, UnrelatedCluster};
 
 /// An error while writing, reading or restoring a backup.
 #[derive(Debug, thiserror::Error)]
@@ -17,7 +17,7 @@ pub enum BackupError {
     NotABackup,
     #[error(
         "the backup has format {found}, but this version reads formats up to {known}: \
-         restore it with the version that created it"
+         use the version of the cluster that created it"
     )]
     OtherFormat {
         /// The format of the backup.
@@ -43,11 +43,24 @@ pub enum BackupError {
     Engine(#[from] EngineError),
     #[error("this node is still fetching CDRs {0} from its peers: retry later or use another node")]
     MissingCdrs(CdrRange),
+    #[error(
+        "some of the CDRs {0} were purged or replaced before the backup reached them: save it again"
+    )]
+    Overtaken(CdrRange),
+    /// The backup that an incremental one was to continue belongs to another cluster.
+    #[error(transparent)]
+    Unrelated(#[from] UnrelatedCluster),
     #[error("cannot read or write the replicated state")]
     State {
         #[source]
-        cause: Box<crate::tables::StateError>,
+        cause: Box<StateError>,
     },
     #[error(transparent)]
     Codec(#[from] CodecError),
+}
+
+impl From<StateError> for BackupError {
+    fn from(cause: StateError) -> Self {
+        Self::State { cause: Box::new(cause) }
+    }
 }

@@ -11,14 +11,29 @@ use super::header::{BackupEncryption, BackupHeader};
 use super::{BackupError, BackupMetadata};
 use crate::encryption::{Cipher, EncryptionKey, NONCE, TAG};
 use crate::snapshot::MAX_BLOCK_BYTES;
+use crate::tables::{CdrBatch, CdrRange};
 
 /// A frame that follows the header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackupFrame {
-    /// A sequence of encoded records.
+    /// A sequence of encoded records of the state.
     Records(Vec<u8>),
-    /// The record counts. This is the last frame.
+    /// The record counts, which end the state.
     Footer(Vec<u8>),
+    /// An encoded [`CdrBatch`].
+    Cdrs(Vec<u8>),
+    /// The last frame.
+    End,
+}
+
+impl BackupFrame {
+    /// Returns the frame of a batch.
+    ///
+    /// # Errors
+    /// The batch is larger than a record may be.
+    pub fn of_cdrs(batch: &CdrBatch) -> Result<Self, BackupError> {
+        Ok(Self::Cdrs(codec::encode(batch)?))
+    }
 }
 
 /// Writes a backup frame by frame.
@@ -53,6 +68,8 @@ const HEAD: usize = 1 + 4 + 4;
 const HEADER: u8 = 1;
 const RECORDS: u8 = 2;
 const FOOTER: u8 = 3;
+const CDRS: u8 = 4;
+const END: u8 = 5;
 
 /// The maximum size of the header frame, in bytes.
 const MAX_HEADER: usize = 64 << 10;
@@ -84,6 +101,8 @@ impl<W: Write> FrameWriter<W> {
         match frame {
             BackupFrame::Records(payload) => self.write(RECORDS, payload),
             BackupFrame::Footer(payload) => self.write(FOOTER, payload),
+            BackupFrame::Cdrs(payload) => self.write(CDRS, payload),
+            BackupFrame::End => self.write(END, Vec::new()),
         }
     }
 
@@ -191,14 +210,34 @@ impl<R: Read> FrameReader<R> {
         }
         match kind {
             RECORDS => Ok(BackupFrame::Records(payload)),
-            FOOTER => {
+            FOOTER => Ok(BackupFrame::Footer(payload)),
+            CDRS => Ok(BackupFrame::Cdrs(payload)),
+            END => {
                 let mut more = [0];
                 if self.input.read(&mut more)? != 0 {
-                    return Err(self.corrupt("trailing data after the footer"));
+                    return Err(self.corrupt("trailing data after the last frame"));
                 }
-                Ok(BackupFrame::Footer(payload))
+                Ok(BackupFrame::End)
             }
             _ => Err(BackupError::Corrupt { at, what: "unexpected frame type" }),
+        }
+    }
+
+    /// Reads the next batch of CDRs, or `None` at the end. The state must have been read.
+    ///
+    /// # Errors
+    /// Any error of [`FrameReader::next_frame`].
+    pub fn next_cdrs(&mut self) -> Result<Option<CdrBatch>, BackupError> {
+        let at = self.at;
+        let corrupt = |what| BackupError::Corrupt { at, what };
+        match self.next_frame()? {
+            BackupFrame::Cdrs(payload) => {
+                codec::decode(&payload).map(Some).map_err(|_| corrupt("malformed batch of CDRs"))
+            }
+            BackupFrame::End => Ok(None),
+            BackupFrame::Records(_) | BackupFrame::Footer(_) => {
+                Err(corrupt("unexpected frame type"))
+            }
         }
     }
 
@@ -298,7 +337,10 @@ fn no_header() -> BackupHeader {
         cluster: ClusterId(0),
         group: GroupId(0),
         metadata: BackupMetadata { cluster, applied_index, at, node, version, estimated_bytes },
-        lost_cdrs: Vec::new(),
+        cdrs: CdrRange::ALL,
+        history: None,
+        missing: Vec::new(),
+        lost: Vec::new(),
         applied: bytes::Bytes::new(),
         encryption: None,
     }

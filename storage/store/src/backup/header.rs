@@ -1,7 +1,7 @@
 //! The header of a backup, which is never encrypted.
 
 use bytes::Bytes;
-use holdline_model::{CdrRange, ClockReading, ClusterId, GroupId, NodeId};
+use holdline_model::{CdrId, CdrRange, ClockReading, ClusterId, GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::encryption::KeyId;
@@ -15,13 +15,36 @@ pub struct BackupHeader {
     pub group: GroupId,
     /// Descriptive information for operators.
     pub metadata: BackupMetadata,
-    /// The CDRs that the backup lacks: the cluster had lost them, or the node was still fetching
-    /// them. A restore records them as lost.
-    pub lost_cdrs: Vec<CdrRange>,
+    /// The CDRs that the cluster retained. A restore awaits them, whichever backups contain them.
+    pub cdrs: CdrRange,
+    /// The part of `cdrs` that this backup is responsible for, or `None` if it has only the state.
+    /// It is empty if there is no new CDR.
+    pub history: Option<CdrRange>,
+    /// The parts of `history` that the node had not fetched or loaded yet.
+    pub missing: Vec<CdrRange>,
+    /// The parts of `history` that the cluster had lost.
+    pub lost: Vec<CdrRange>,
     /// The applied marker, as encoded by the Raft layer.
     pub applied: Bytes,
     /// How the remaining frames are encrypted, or `None` if they are plaintext.
     pub encryption: Option<BackupEncryption>,
+}
+
+impl BackupHeader {
+    /// Returns the ranges whose CDRs are in the backup, in order.
+    #[must_use]
+    pub fn contained(&self) -> Vec<CdrRange> {
+        let history = CdrRange::ALL.clip(self.history.as_slice());
+        CdrRange::subtract(&history, self.missing.iter().chain(&self.lost).copied())
+    }
+
+    /// Returns the ID at which the next incremental backup starts, or `None` if this one has only
+    /// the state. The next one makes up for what is missing in this one.
+    #[must_use]
+    pub fn continued_at(&self) -> Option<CdrId> {
+        let history = self.history?;
+        Some(self.missing.first().map_or(history.to, |missing| missing.from))
+    }
 }
 
 /// Information about a backup that is not part of the replicated tables.

@@ -1,4 +1,4 @@
-//! Verifies a backup, or loads it into an engine.
+//! Verifies a backup, or loads its state into an engine.
 
 use std::io::Read;
 
@@ -8,6 +8,7 @@ use holdline_codec as codec;
 use super::{BackupError, BackupFrame, FrameReader};
 use crate::engine::{Durability, Engine, EngineBatch, Table};
 use crate::snapshot::pop_record;
+use crate::tables::CdrRange;
 
 /// Record counts, indexed by table ordinal.
 pub(super) type BackupCounts = [u64; Table::ALL.len()];
@@ -15,9 +16,9 @@ pub(super) type BackupCounts = [u64; Table::ALL.len()];
 /// A summary of a backup's contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupContents {
-    /// The total size in bytes.
+    /// The number of bytes that were read.
     pub bytes: u64,
-    /// The number of record frames.
+    /// The number of frames with records or CDRs.
     pub frames: u64,
     /// The record count of each table. Empty if the backup is encrypted and was not unlocked.
     pub tables: Vec<(Table, u64)>,
@@ -29,11 +30,52 @@ pub struct BackupContents {
 /// # Errors
 /// Any error of [`FrameReader::next_frame`].
 pub fn verify_backup<R: Read>(reader: &mut FrameReader<R>) -> Result<BackupContents, BackupError> {
+    let mut contents = verify_state(reader)?;
+    if reader.is_readable() {
+        verify_cdrs(reader, &mut contents)?;
+    } else {
+        while reader.next_frame()? != BackupFrame::End {
+            contents.frames += 1;
+        }
+    }
+    Ok(BackupContents { bytes: reader.at(), ..contents })
+}
+
+/// Like [`verify_backup`], but stops before the CDRs.
+///
+/// # Errors
+/// Any error of [`FrameReader::next_frame`].
+pub fn verify_state<R: Read>(reader: &mut FrameReader<R>) -> Result<BackupContents, BackupError> {
     let is_readable = reader.is_readable();
     walk(reader, is_readable, |_, _, _| Ok(()))
 }
 
-/// Writes all records to an engine that holds no data for the group, and flushes them.
+fn verify_cdrs<R: Read>(
+    reader: &mut FrameReader<R>,
+    contents: &mut BackupContents,
+) -> Result<(), BackupError> {
+    let mut expected = reader.header().contained();
+    let mut cdrs = 0;
+    loop {
+        let at = reader.at();
+        let corrupt = |what| BackupError::Corrupt { at, what };
+        let batch = match reader.next_cdrs()? {
+            None if expected.is_empty() => break,
+            Some(batch) if expected.iter().any(|range| range.covers(batch.range)) => batch,
+            Some(_) | None => return Err(corrupt("the CDRs do not match the range in the header")),
+        };
+        expected = CdrRange::subtract(&expected, [batch.range]);
+        cdrs += batch.check().map_err(|_| corrupt("malformed CDR"))?.count(CdrRange::ALL);
+        contents.frames += 1;
+    }
+    if let Some((_, count)) = contents.tables.iter_mut().find(|(table, _)| *table == Table::Cdrs) {
+        *count = cdrs;
+    }
+    Ok(())
+}
+
+/// Writes the state to an engine that holds no data for the group, and flushes it. The CDRs are not
+/// read.
 ///
 /// # Errors
 /// Any error of [`FrameReader::next_frame`] or of the engine.
@@ -88,6 +130,9 @@ fn walk<R: Read>(
                 let all = Table::STATE.map(|table| (table, count(table).unwrap_or(0)));
                 contents.tables = if is_readable { all.to_vec() } else { Vec::new() };
                 return Ok(contents);
+            }
+            BackupFrame::Cdrs(_) | BackupFrame::End => {
+                return Err(corrupt("the state has no footer"));
             }
         }
     }

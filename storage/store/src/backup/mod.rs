@@ -6,16 +6,21 @@
 //! | 8 | `HLBKUP`, a zero byte, the framing version |
 //! | frames | kind (u8), length (u32), CRC-32 of kind, length and payload (u32), payload; little endian |
 //!
-//! The first frame is the plaintext [`BackupHeader`], which identifies the cluster, the point in
-//! time and the encryption key, if any. The records follow in the same encoding as in snapshots,
-//! and then a footer with the record counts. Each encrypted payload is bound to the header and to
-//! its position, so a frame that was modified, dropped, reordered or copied from another backup is
-//! rejected.
+//! | frames, in order | payload |
+//! |---|---|
+//! | header | the plaintext [`BackupHeader`]: the cluster, the time, the range of CDRs and the key |
+//! | records, any number | the whole state except CDRs, in the same encoding as in snapshots |
+//! | footer | the record counts of the state. A restore reads no further. |
+//! | CDRs, any number | a [`crate::CdrBatch`]. In any order, they cover [`BackupHeader::contained`]. |
+//! | end | nothing |
+//!
+//! Each encrypted payload is bound to the header and to its position, so a frame that was modified,
+//! dropped, reordered or copied from another backup is rejected.
 //!
 //! A node streams the backup over its admin API without encrypting it. The client encrypts it, so
 //! nodes never hold backup keys.
 //!
-//! Invariant: a stream without a footer is not a valid backup.
+//! Invariant: a stream without an end frame is not a complete backup.
 
 mod error;
 mod frame;
@@ -24,9 +29,11 @@ mod load;
 mod save;
 #[cfg(test)]
 mod tests;
+mod upload;
 
 pub use error::BackupError;
 pub use frame::{BackupFrame, FrameReader, FrameWriter};
 pub use header::{BackupEncryption, BackupHeader, BackupMetadata};
-pub use load::{BackupContents, load, verify_backup};
-pub use save::OnGap;
+pub use load::{BackupContents, load, verify_backup, verify_state};
+pub use save::{CdrSelection, OnGap};
+pub use upload::CdrUpload;

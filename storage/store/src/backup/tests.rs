@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use holdline_model::{CdrId, GroupId, Millis, NodeId, Phase, State as _};
+use holdline_model::privacy::{CdrErasure, PersonalNumber};
+use holdline_model::{
+    Ancestor, Cdr, CdrId, CdrRange, ClusterId, ClusterRecord, GroupId, Millis, NodeId, Phase,
+    State as _,
+};
 use tempfile::TempDir;
 
 use super::*;
@@ -11,7 +15,7 @@ use crate::encryption::EncryptionKey;
 use crate::engine::MemoryEngine;
 use crate::formats::samples::{call, call_id, cdr, cluster, location, node, slot, user};
 use crate::snapshot::SnapshotStore;
-use crate::tables::CdrQuery;
+use crate::tables::{CdrBatch, CdrLoadError, CdrQuery, CdrReadError};
 
 const GROUP: GroupId = GroupId(0);
 
@@ -47,7 +51,7 @@ fn populated() -> (StateStore, Vec<u8>) {
     }
     batch.commit(b"mark").unwrap();
     let mut stream = Vec::new();
-    store.reader().back_up(metadata(), OnGap::Fail, &mut stream).unwrap();
+    store.reader().back_up(metadata(), CdrSelection::All, OnGap::Fail, &mut stream).unwrap();
     (store, stream)
 }
 
@@ -65,7 +69,7 @@ fn encrypt(stream: &[u8], key: &EncryptionKey) -> Vec<u8> {
     let mut writer = FrameWriter::begin(Vec::new(), &header, Some(key)).unwrap();
     loop {
         let frame = reader.next_frame().unwrap();
-        let is_last = matches!(frame, BackupFrame::Footer(_));
+        let is_last = frame == BackupFrame::End;
         writer.frame(frame).unwrap();
         if is_last {
             return writer.into_inner();
@@ -95,8 +99,10 @@ fn an_encrypted_backup_round_trips() {
     reader.unlock(Some(&key(1))).unwrap();
     let engine = MemoryEngine::new();
     let contents = load(&mut reader, &engine).unwrap();
+    assert!(contents.bytes < backup.len() as u64 / 10, "a restore does not read the CDRs");
+    let contents = check(&backup, Some(&key(1))).unwrap();
     assert_eq!(contents.bytes, backup.len() as u64);
-    assert!(contents.frames > 1, "the test needs several record frames");
+    assert!(contents.frames > 2, "the test needs several frames of CDRs");
     let cdrs = contents.tables.iter().find(|(table, _)| *table == crate::Table::Cdrs);
     assert_eq!(cdrs.map(|(_, count)| *count), Some(3_000));
     let loaded = open(&engine.crash()).reader();
@@ -105,8 +111,6 @@ fn an_encrypted_backup_round_trips() {
     assert_eq!((loaded.cluster(), loaded.nodes()), (saved.cluster(), saved.nodes()));
     assert_eq!(loaded.slots(), saved.slots());
     assert_eq!(loaded.calls(None, 10).unwrap(), saved.calls(None, 10).unwrap());
-    let all = CdrQuery { limit: 5_000, ..CdrQuery::default() };
-    assert_eq!(loaded.cdrs(&all).unwrap(), saved.cdrs(&all).unwrap());
     assert_eq!(loaded.users(None, 10).unwrap(), saved.users(None, 10).unwrap());
     assert_eq!(loaded.locations(None, 10).unwrap(), saved.locations(None, 10).unwrap());
 }
@@ -131,7 +135,7 @@ fn a_backup_is_consistent_despite_concurrent_writes() {
     }
     let (store, still) = populated();
     let mut slow = Slow(&store, Vec::new(), 0);
-    store.reader().back_up(metadata(), OnGap::Fail, &mut slow).unwrap();
+    store.reader().back_up(metadata(), CdrSelection::All, OnGap::Fail, &mut slow).unwrap();
     let later =
         CdrQuery { after: Some(CdrId { index: 10_000, position: 0 }), ..CdrQuery::default() };
     assert!(!store.reader().cdrs(&later).unwrap().cdrs.is_empty());
@@ -211,4 +215,208 @@ fn reordered_or_dropped_frames_are_rejected() {
         let outcome = check(&build(&order), Some(&key(1)));
         assert!(matches!(outcome, Err(BackupError::Corrupt { .. })), "{order:?}: {outcome:?}");
     }
+}
+
+const fn id(index: u64) -> CdrId {
+    CdrId { index, position: 0 }
+}
+
+fn save(store: &StateStore, selection: CdrSelection) -> Vec<u8> {
+    let mut stream = Vec::new();
+    store.reader().back_up(metadata(), selection, OnGap::Fail, &mut stream).unwrap();
+    stream
+}
+
+fn header(backup: &[u8]) -> BackupHeader {
+    FrameReader::begin(backup).unwrap().header().clone()
+}
+
+fn since(earlier: &[u8]) -> CdrSelection {
+    let header = header(earlier);
+    CdrSelection::Since { cluster: header.cluster, from: header.continued_at().unwrap() }
+}
+
+fn add_cdrs(store: &StateStore, indexes: std::ops::Range<u64>) {
+    let mut batch = store.batch();
+    indexes.for_each(|index| batch.put_cdr(&cdr(index, 0)).unwrap());
+    batch.commit(b"mark").unwrap();
+}
+
+/// Does what a restore does about CDRs, for a new cluster with this ID.
+fn restore(backup: &[u8], cluster_id: u64) -> StateStore {
+    let engine = MemoryEngine::new();
+    load(&mut FrameReader::begin(backup).unwrap(), &engine).unwrap();
+    let store = open(&engine);
+    let header = header(backup);
+    let mut batch = store.batch();
+    let mut retention = batch.cdr_retention().unwrap();
+    retention.restore_from(Ancestor {
+        cluster: header.cluster,
+        end: header.cdrs.to,
+        at: Millis(0),
+    });
+    batch.put_cdr_retention(&retention).unwrap();
+    batch.put_cluster(&ClusterRecord { cluster: ClusterId(cluster_id), ..cluster() }).unwrap();
+    batch.commit(b"restored").unwrap();
+    store.reader().await_cdrs().unwrap();
+    store
+}
+
+fn batches(backup: &[u8]) -> Vec<CdrBatch> {
+    let mut reader = FrameReader::begin(backup).unwrap();
+    verify_state(&mut reader).unwrap();
+    std::iter::from_fn(|| reader.next_cdrs().unwrap()).collect()
+}
+
+fn load_cdrs(store: &StateStore, backup: &[u8]) -> Result<u64, CdrLoadError> {
+    let cluster = header(backup).cluster;
+    let reader = store.reader();
+    let all = batches(backup).into_iter();
+    all.map(|batch| reader.load_cdr_batch(cluster, &batch.check().unwrap())).sum()
+}
+
+fn listed(store: &StateStore, after: Option<CdrId>) -> Result<Vec<Cdr>, CdrReadError> {
+    let query = CdrQuery { after, limit: 5_000, ..CdrQuery::default() };
+    store.reader().cdrs(&query).map(|page| page.cdrs)
+}
+
+#[test]
+fn a_chain_of_backups_is_loaded_in_any_order_and_only_once() {
+    let (store, full) = populated();
+    add_cdrs(&store, 3_000..3_010);
+    let incremental = save(&store, since(&full));
+    let unchanged = save(&store, since(&incremental));
+    let state_only = save(&store, CdrSelection::None);
+    assert!(check(&unchanged, None).is_ok() && batches(&unchanged).is_empty());
+    assert!(header(&state_only).continued_at().is_none() && batches(&state_only).is_empty());
+    for order in [[(&full, 3_000), (&incremental, 10)], [(&incremental, 10), (&full, 3_000)]] {
+        let restored = restore(&state_only, 1);
+        assert!(matches!(listed(&restored, None), Err(CdrReadError::Awaited(_))));
+        assert_eq!(restored.reader().cdr_gaps_to_fetch(), []);
+        for (backup, count) in order {
+            assert_eq!(load_cdrs(&restored, backup).unwrap(), count);
+            assert_eq!(load_cdrs(&restored, backup).unwrap(), 0);
+        }
+        assert_eq!(listed(&restored, None).unwrap(), listed(&store, None).unwrap());
+    }
+}
+
+#[test]
+fn the_newest_cdrs_come_first_and_calls_after_the_backup_are_found_without_any() {
+    let (_, full) = populated();
+    let restored = restore(&full, 1);
+    add_cdrs(&restored, 9_000..9_002);
+    let recent = CdrQuery { ended_from: Some(Millis(1)), ..CdrQuery::default() };
+    assert_eq!(restored.reader().cdrs(&recent).unwrap().cdrs.len(), 2);
+    assert!(matches!(listed(&restored, Some(id(2_990))), Err(CdrReadError::Awaited(_))));
+    let first = batches(&full).remove(0);
+    let end_of_gap = first.range.before();
+    restored.reader().load_cdr_batch(cluster().cluster, &first.check().unwrap()).unwrap();
+    assert_eq!(listed(&restored, Some(id(2_990))).unwrap().len(), 11);
+    assert!(listed(&restored, Some(end_of_gap)).unwrap().len() > 11);
+    assert!(matches!(listed(&restored, None), Err(CdrReadError::Awaited(_))));
+}
+
+#[test]
+fn erased_and_purged_cdrs_do_not_come_back_from_an_older_backup() {
+    let (store, full) = populated();
+    let callee = Cdr { to: "tel:+4930123456".to_owned(), ..cdr(500, 0) };
+    let erasure = "+4930123456".parse::<PersonalNumber>().unwrap().find_in(&callee).unwrap();
+    let mut batch = store.batch();
+    batch.put_keyed(&CdrErasure::key(erasure.id), &erasure).unwrap();
+    let mut retention = batch.cdr_retention().unwrap();
+    retention.floor = id(500);
+    batch.put_cdr_retention(&retention).unwrap();
+    batch.purge_cdrs(id(500)).unwrap();
+    batch.commit(b"mark").unwrap();
+    let restored = restore(&save(&store, CdrSelection::None), 1);
+    assert_eq!(load_cdrs(&restored, &full).unwrap(), 2_500);
+    let cdrs = listed(&restored, None).unwrap();
+    assert_eq!((cdrs[0].id, cdrs[0].callee()), (id(500), "erased"));
+}
+
+#[test]
+fn only_the_cdrs_that_an_ancestor_shares_are_loaded() {
+    let (store, full) = populated();
+    add_cdrs(&store, 3_000..3_010);
+    let later = save(&store, CdrSelection::All);
+    let child = restore(&full, 1);
+    add_cdrs(&child, 9_000..9_005);
+    // A backup of a cluster that awaits CDRs lacks them, and the next one makes up for that.
+    let of_child = save(&child, CdrSelection::All);
+    assert_eq!(header(&of_child).missing, [header(&full).cdrs]);
+    assert_eq!(header(&of_child).continued_at(), Some(id(0)));
+    let continued = header(&save(&child, since(&later))).history.unwrap();
+    assert_eq!(continued.from, header(&full).cdrs.to, "the child lacks the last ten of `later`");
+
+    let grandchild = restore(&of_child, 2);
+    let of_sibling = restore(&later, 3);
+    load_cdrs(&of_sibling, &later).unwrap();
+    let of_sibling = save(&of_sibling, CdrSelection::All);
+    assert!(matches!(load_cdrs(&grandchild, &of_sibling), Err(CdrLoadError::Unrelated(_))));
+    assert_eq!(load_cdrs(&grandchild, &later).unwrap(), 3_000);
+    assert_eq!(load_cdrs(&grandchild, &of_child).unwrap(), 5);
+    assert_eq!(grandchild.reader().cdr_gaps(), []);
+}
+
+#[test]
+fn a_backup_whose_cdrs_do_not_cover_its_range_is_corrupt() {
+    let (_, full) = populated();
+    let mut reader = FrameReader::begin(full.as_slice()).unwrap();
+    let mut writer = FrameWriter::begin(Vec::new(), &header(&full), None).unwrap();
+    let mut frames = vec![reader.next_frame().unwrap()];
+    while frames.last() != Some(&BackupFrame::End) {
+        frames.push(reader.next_frame().unwrap());
+    }
+    frames.remove(frames.len() - 2);
+    frames.into_iter().for_each(|frame| writer.frame(frame).unwrap());
+    let outcome = check(&writer.into_inner(), None);
+    assert!(matches!(outcome, Err(BackupError::Corrupt { .. })), "{outcome:?}");
+}
+
+#[test]
+fn an_upload_is_bounded_and_cannot_split_the_gaps_without_end() {
+    let (_, full) = populated();
+    let batch = batches(&full).remove(0);
+    let body = CdrUpload::encode(&batch).unwrap();
+    let (head, tail) = body.split_at(100);
+    let mut upload = CdrUpload::default();
+    upload.push(head);
+    assert!(upload.pop().unwrap().is_none() && upload.finish().is_err());
+    upload.push(tail);
+    assert!(upload.pop().unwrap() == Some(batch) && upload.finish().is_ok());
+    upload.push(&[0xff; 4]);
+    assert!(upload.pop().is_err());
+
+    let reader = restore(&full, 1).reader();
+    let mut outcomes = (1..1_000).map(|n| {
+        let empty = CdrBatch::new(CdrRange::of(id(2 * n)), Vec::new()).check().unwrap();
+        reader.load_cdr_batch(cluster().cluster, &empty)
+    });
+    assert!(outcomes.any(|outcome| matches!(outcome, Err(CdrLoadError::Fragmented))));
+}
+
+#[test]
+fn fuzzed_backups_with_valid_checksums_cause_no_panic() {
+    let store = open(&MemoryEngine::new());
+    let mut batch = store.batch();
+    batch.put_cluster(&cluster()).unwrap();
+    batch.put_node(&node(2)).unwrap();
+    batch.put_cdr(&cdr(1, 0)).unwrap();
+    batch.commit(b"mark").unwrap();
+    let mut stream = Vec::new();
+    store.reader().back_up(metadata(), CdrSelection::All, OnGap::Fail, &mut stream).unwrap();
+    holdline_fuzz::bytes(&[stream], 2_000, |bytes| {
+        let mut file = bytes.to_vec();
+        // After the signature, each frame has its kind and length, its checksum, and its payload.
+        let mut at = 8;
+        while let Some(length) = file.get(at + 1..at + 5) {
+            let end = at + 9 + u32::from_le_bytes(length.try_into().unwrap()) as usize;
+            let Some(payload) = file.get(at + 9..end) else { break };
+            let checksum = crc32fast::hash(&[&file[at..at + 5], payload].concat());
+            file[at + 5..at + 9].copy_from_slice(&checksum.to_le_bytes());
+            at = end;
+        }
+        check(&file, None).is_ok()
+    });
 }

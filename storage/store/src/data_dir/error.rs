@@ -36,8 +36,8 @@ pub enum DataDirError {
     },
     #[error(
         "data directory {} has format {found}, but this version reads formats {} to {}: run \
-         the version that wrote it, or use an empty directory so that the node fetches its \
-         state from the cluster",
+         the version that wrote it. A finalized upgrade cannot be rolled back, even with an \
+         empty directory (see docs/how-to/upgrade.md)",
         path.display(), Format::OLDEST, Format::newest()
     )]
     OtherFormat {

@@ -92,6 +92,19 @@ impl DataDir {
         read_identity(path, &file).map(|(identity, _)| Some(identity))
     }
 
+    /// Locks the directory of a stopped node without changing anything in it, and returns its
+    /// identity. The node cannot start until the returned file is closed. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// [`DataDirError::InUse`] if the node is running, or any error of [`DataDir::identity`].
+    pub fn lock_for_reading(path: &Path) -> Result<(DataDirIdentity, File), DataDirError> {
+        let (identity, _) = read_identity(path, &path.join(IDENTITY))?;
+        let lock = path.join(LOCK);
+        let mut file = File::open(&lock).map_err(|cause| io(&lock, cause))?;
+        try_lock(path, &mut file)?;
+        Ok((identity, file))
+    }
+
     /// Returns the format recorded in the identity file. Individual records may be older.
     #[must_use]
     pub fn format(&self) -> Format {
@@ -230,18 +243,22 @@ pub(super) fn lock(dir: &Path) -> Result<File, DataDirError> {
         .truncate(false)
         .open(&path)
         .map_err(|cause| io(&path, cause))?;
-    match file.try_lock() {
-        Ok(()) => {}
-        Err(TryLockError::WouldBlock) => {
-            let mut text = String::new();
-            let holder = file.read_to_string(&mut text).ok().and_then(|_| text.trim().parse().ok());
-            return Err(DataDirError::InUse { path: dir.to_owned(), holder });
-        }
-        Err(TryLockError::Error(cause)) => return Err(io(&path, cause)),
-    }
+    try_lock(dir, &mut file)?;
     // The process ID is used only in the error above, so a failed write is ignored.
     let _disk_may_be_full = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
     Ok(file)
+}
+
+fn try_lock(dir: &Path, file: &mut File) -> Result<(), DataDirError> {
+    match file.try_lock() {
+        Ok(()) => Ok(()),
+        Err(TryLockError::WouldBlock) => {
+            let mut text = String::new();
+            let holder = file.read_to_string(&mut text).ok().and_then(|_| text.trim().parse().ok());
+            Err(DataDirError::InUse { path: dir.to_owned(), holder })
+        }
+        Err(TryLockError::Error(cause)) => Err(io(&dir.join(LOCK), cause)),
+    }
 }
 
 /// The permission bits for group and others.

@@ -83,6 +83,28 @@ impl Keyring {
         is_new: bool,
         random: [u8; 72],
     ) -> Result<Option<Self>, KeyringError> {
+        Self::load(dir, keys, is_new, random, write_hash_key)
+    }
+
+    /// Like [`Keyring::open`] for an existing directory, but never rewrites `HASH_KEY`.
+    ///
+    /// # Errors
+    /// See [`KeyringError`].
+    pub fn open_read_only(
+        dir: &Path,
+        keys: &[EncryptionKey],
+        random: [u8; 72],
+    ) -> Result<Option<Self>, KeyringError> {
+        Self::load(dir, keys, false, random, |_, _| Ok(()))
+    }
+
+    fn load(
+        dir: &Path,
+        keys: &[EncryptionKey],
+        is_new: bool,
+        random: [u8; 72],
+        write: fn(&Path, &[u8]) -> Result<(), KeyringError>,
+    ) -> Result<Option<Self>, KeyringError> {
         let path = dir.join(HASH_KEY_FILE);
         let encrypted = match fs::read(&path) {
             Ok(bytes) => Some(bytes),
@@ -108,7 +130,7 @@ impl Keyring {
             None => (fresh, false),
         };
         if !is_current {
-            write_hash_key(&path, &encode_hash_key(first, file_nonce, &hash_key))?;
+            write(&path, &encode_hash_key(first, file_nonce, &hash_key))?;
         }
         for (index, key) in keys.iter().enumerate() {
             if keys.iter().take(index).any(|other| other.id() == key.id()) {
@@ -132,7 +154,7 @@ impl Keyring {
         Self::new(keys, [3; 32], Coverage::Everything, [nonce; 16])
     }
 
-    fn new(
+    pub(crate) fn new(
         keys: &[EncryptionKey],
         hash_key: [u8; 32],
         coverage: Coverage,

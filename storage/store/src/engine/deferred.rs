@@ -194,6 +194,13 @@ impl Engine for DeferredEngine {
         self.with_inner(|inner| inner.view())
     }
 
+    fn current_view(&self) -> Box<dyn Read + '_> {
+        // The locks keep the frozen layers, which hide whatever part of them has been written.
+        let locked = self.tables.each_ref().map(|table| table.lock());
+        let tables = locked.each_ref().map(|layers| Layers::clone(layers));
+        Box::new(LayeredView { tables, inner: self.inner.view() })
+    }
+
     fn flush_state(&self) -> Result<(), EngineError> {
         self.inner.flush_state()
     }
@@ -205,6 +212,14 @@ impl Engine for DeferredEngine {
     fn estimated_bytes(&self, table: Table) -> u64 {
         let stored = self.inner.estimated_bytes(table);
         if stored == 0 { 0 } else { stored.saturating_add(self.lock(table).open.bytes as u64) }
+    }
+
+    fn stored_bytes(&self, table: Table, range: KeyRange<'_>) -> u64 {
+        self.inner.stored_bytes(table, range)
+    }
+
+    fn drop_files(&self, table: Table, range: KeyRange<'_>) -> Result<bool, EngineError> {
+        self.with_inner(|inner| inner.drop_files(table, range))
     }
 
     fn stage_index(&self, entries: SortedEntries<'_, '_>) -> Result<StagedIndex, EngineError> {
@@ -226,6 +241,35 @@ impl Engine for DeferredEngine {
 
     fn compact(&self, table: Table, range: KeyRange<'_>) -> Result<(), EngineError> {
         self.inner.compact(table, range)
+    }
+}
+
+/// A view of the inner engine, below a copy of the layers.
+struct LayeredView<'a> {
+    tables: [Layers; Table::ALL.len()],
+    inner: Box<dyn Read + 'a>,
+}
+
+impl Read for LayeredView<'_> {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
+        let layers = &self.tables[usize::from(table.ordinal())];
+        let deferred = layers.open.get(key).or_else(|| layers.frozen.get(key));
+        deferred.map_or_else(|| self.inner.get(table, key), |value| Ok(value.map(<[u8]>::to_vec)))
+    }
+
+    fn scan(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        direction: ScanOrder,
+        visit: Visit<'_>,
+    ) -> Result<(), EngineError> {
+        let layers = &self.tables[usize::from(table.ordinal())];
+        layers.open.merge(range, direction, visit, |range, visit| {
+            layers.frozen.merge(range, direction, visit, |range, visit| {
+                self.inner.scan(table, range, direction, visit)
+            })
+        })
     }
 }
 

@@ -206,6 +206,11 @@ impl Engine for EncryptedEngine {
         Box::new(EncryptedView { inner: self.inner.view(), keys: &self.keys, watch: &self.watch })
     }
 
+    fn current_view(&self) -> Box<dyn Read + '_> {
+        let inner = self.inner.current_view();
+        Box::new(EncryptedView { inner, keys: &self.keys, watch: &self.watch })
+    }
+
     fn flush_state(&self) -> Result<(), EngineError> {
         self.inner.flush_state()
     }
@@ -223,6 +228,18 @@ impl Engine for EncryptedEngine {
 
     fn estimated_bytes(&self, table: Table) -> u64 {
         self.inner.estimated_bytes(table)
+    }
+
+    fn stored_bytes(&self, table: Table, range: KeyRange<'_>) -> u64 {
+        let from = self.keys.bound(table, range.from);
+        let to = self.keys.bound(table, range.to);
+        self.inner.stored_bytes(table, KeyRange { from: &from, to: &to })
+    }
+
+    fn drop_files(&self, table: Table, range: KeyRange<'_>) -> Result<bool, EngineError> {
+        let from = self.keys.bound(table, range.from);
+        let to = self.keys.bound(table, range.to);
+        self.inner.drop_files(table, KeyRange { from: &from, to: &to })
     }
 
     fn stage_index(&self, entries: SortedEntries<'_, '_>) -> Result<StagedIndex, EngineError> {

@@ -15,6 +15,7 @@ mod error;
 #[cfg(test)]
 pub(crate) mod hooked;
 mod memory;
+mod overlay;
 mod rocks;
 mod rocks_filter;
 mod rocks_options;
@@ -31,6 +32,7 @@ pub use deferred::DeferredEngine;
 pub use encrypted::{EncryptedEngine, ReencryptionProgress};
 pub use error::{EngineCause, EngineError};
 pub use memory::{DiskFault, MemoryEngine};
+pub use overlay::OverlayEngine;
 pub use rocks::{OnCorruption, RocksEngine};
 pub use rocks_options::RocksOptions;
 pub use table::Table;
@@ -87,6 +89,11 @@ pub trait Engine: Read + fmt::Debug + Send + Sync {
     /// checkpoint.
     fn view(&self) -> Box<dyn Read + '_>;
 
+    /// Like [`Engine::view`], but includes the deferred writes. It does not wait for a checkpoint.
+    fn current_view(&self) -> Box<dyn Read + '_> {
+        self.view()
+    }
+
     /// Atomically makes all state written so far durable, together with the log. Like a view, it
     /// leaves out deferred writes.
     fn flush_state(&self) -> Result<(), EngineError>;
@@ -105,6 +112,18 @@ pub trait Engine: Read + fmt::Debug + Send + Sync {
     /// Returns the estimated size of a table in bytes, or 0 if it is unknown.
     fn estimated_bytes(&self, _table: Table) -> u64 {
         0
+    }
+
+    /// Returns the approximate disk space of a key range, including that of deleted keys.
+    fn stored_bytes(&self, _table: Table, _range: KeyRange<'_>) -> u64 {
+        0
+    }
+
+    /// Unlinks the files that hold only keys of `range`, which must have been deleted in a flushed
+    /// checkpoint. Does nothing and returns false while a view is open that may be older than
+    /// that. After a crash, some keys of the range may exist again until this is repeated.
+    fn drop_files(&self, _table: Table, _range: KeyRange<'_>) -> Result<bool, EngineError> {
+        Ok(true)
     }
 
     /// Prepares one or more entries for [`Table::CdrIndex`] without blocking writers. Invalidates

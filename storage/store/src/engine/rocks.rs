@@ -10,6 +10,7 @@
 //! - Recovery stops at the first corrupt record (point-in-time mode), which is normally an unsynced
 //!   tail. [`crate::log::SyncMark`] detects the loss of synced writes.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fmt, fs, io};
 
 use holdline_model::{GroupId, mutant};
+use parking_lot::Mutex;
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType,
     DBRawIterator, DBRecoveryMode, ErrorKind, FlushOptions, IngestExternalFileOptions, LogLevel,
@@ -39,6 +41,8 @@ pub struct RocksEngine {
     /// result of a failed sync is unknown until the log is read again.
     failed: AtomicBool,
     floors: Arc<IndexFilter>,
+    /// The end of the last range given to `drop_files`, and the sequence number when it first was.
+    first_drop_attempts: Mutex<BTreeMap<Table, (Vec<u8>, u64)>>,
     /// Options for the SST files that are ingested.
     index_options: Options,
     /// Called once, when corruption is first detected.
@@ -60,6 +64,28 @@ impl RocksEngine {
     /// [`EngineError::InUse`] if another process has it open, [`EngineError::Corrupt`],
     /// [`EngineError::DiskFull`] or [`EngineError::Io`].
     pub fn open(path: &Path, options: &RocksOptions) -> Result<Self, EngineError> {
+        Self::open_with(path, options, |of_db, tables| DB::open_cf_descriptors(of_db, path, tables))
+    }
+
+    /// Opens a database that no process is writing, without creating or changing any file. Its
+    /// write-ahead log is read into memory, and all writes fail.
+    ///
+    /// # Errors
+    /// [`EngineError::Corrupt`] or [`EngineError::Io`].
+    pub fn open_read_only(path: &Path, options: &RocksOptions) -> Result<Self, EngineError> {
+        // The bindings would create a missing directory.
+        fs::metadata(path)
+            .map_err(|cause| EngineError::Io { path: path.to_owned(), cause: Arc::new(cause) })?;
+        Self::open_with(path, options, |of_db, tables| {
+            DB::open_cf_descriptors_read_only(of_db, path, tables, false)
+        })
+    }
+
+    fn open_with(
+        path: &Path,
+        options: &RocksOptions,
+        open: impl FnOnce(&Options, Vec<ColumnFamilyDescriptor>) -> Result<DB, rocksdb::Error>,
+    ) -> Result<Self, EngineError> {
         let cache = Cache::new_lru_cache(options.block_cache_bytes);
         let floors = Arc::new(IndexFilter::default());
         let tables = Table::ALL.map(|table| {
@@ -69,7 +95,7 @@ impl RocksEngine {
             }
             ColumnFamilyDescriptor::new(table.as_str(), of_table)
         });
-        let db = DB::open_cf_descriptors(&database_options(options), path, tables)
+        let db = open(&database_options(options), tables.into())
             .map_err(|cause| describe(path, cause))?;
         let failed = AtomicBool::new(false);
         let corrupt = AtomicBool::new(false);
@@ -79,6 +105,7 @@ impl RocksEngine {
             path: path.to_owned(),
             failed,
             floors,
+            first_drop_attempts: Mutex::default(),
             index_options,
             on_corruption: None,
             corrupt,
@@ -199,6 +226,38 @@ impl Engine for RocksEngine {
     fn estimated_bytes(&self, table: Table) -> u64 {
         let files = self.property(table, LIVE_BYTES).saturating_mul(COMPRESSION);
         files.saturating_add(self.property(table, MEMORY_BYTES))
+    }
+
+    fn stored_bytes(&self, table: Table, range: KeyRange<'_>) -> u64 {
+        let table = self.table(table).ok().filter(|_| range.from < range.to);
+        let ranges = [rocksdb::Range::new(range.from, range.to)];
+        table.map_or(0, |table| self.db.get_approximate_sizes_cf(table, &ranges).iter().sum())
+    }
+
+    fn drop_files(&self, table: Table, range: KeyRange<'_>) -> Result<bool, EngineError> {
+        self.check()?;
+        // RocksDB includes the upper bound, which may be a live key. Its prefix sorts before it.
+        let Some((_, last)) = range.to.split_last().filter(|(_, last)| range.from < *last) else {
+            return Ok(true);
+        };
+        // RocksDB ignores its snapshots here. Those taken since the first attempt see the deletion.
+        let mut attempts = self.first_drop_attempts.lock();
+        if attempts.get(&table).is_none_or(|(to, _)| to.as_slice() != range.to) {
+            attempts.insert(table, (range.to.to_vec(), self.db.latest_sequence_number()));
+        }
+        let deleted_by = attempts.get(&table).map_or(u64::MAX, |(_, sequence)| *sequence);
+        drop(attempts);
+        if self.property(table, SNAPSHOTS) > 0 && self.property(table, OLDEST_SNAPSHOT) < deleted_by
+        {
+            return Ok(false);
+        }
+        self.db
+            .delete_file_in_range_cf(self.table(table)?, range.from, last)
+            .map_err(|cause| self.fail(cause))?;
+        // One of those files may have held the tombstone for a file that remains.
+        let mut batch = EngineBatch::new();
+        batch.delete_range(table, range.from, range.to);
+        self.write(batch, Durability::State).map(|()| true)
     }
 
     fn stage_index(&self, entries: SortedEntries<'_, '_>) -> Result<StagedIndex, EngineError> {
@@ -372,16 +431,27 @@ fn table_options(table: Table, options: &RocksOptions, cache: &Cache) -> Options
         blocks.set_bloom_filter(10.0, false);
     }
     let mut out = Options::default();
+    if table == Table::Cdrs {
+        // The bindings have no setter for this. It saves work, and nothing else depends on it.
+        let partitioned = out.get_options_from_string(CDR_PARTITIONER);
+        debug_assert!(partitioned.is_ok(), "RocksDB rejects {CDR_PARTITIONER}");
+        out = partitioned.unwrap_or_default();
+    }
     out.set_block_based_table_factory(&blocks);
     out.set_write_buffer_size(options.table_write_buffer_bytes);
     out.set_max_write_buffer_number(4);
     let is_archival = matches!(table, Table::Cdrs | Table::CdrIndex);
     let compression = if is_archival { DBCompressionType::Zstd } else { DBCompressionType::Lz4 };
     out.set_compression_type(compression);
+    if is_archival {
+        // Zstandard's level 1 instead of 3. The other arguments are RocksDB's defaults.
+        out.set_compression_options(-14, 1, 0, 0);
+    }
     out.set_level_compaction_dynamic_level_bytes(true);
     if matches!(table, Table::Calls | Table::CdrIndex) {
         // Every new file overlaps all older ones, so each compaction rewrites a whole level.
-        out.set_level_zero_file_num_compaction_trigger(8);
+        let files = if table == Table::CdrIndex { 16 } else { 8 };
+        out.set_level_zero_file_num_compaction_trigger(files);
     }
     // A write stall stops the whole node, so throttle much later than by default.
     out.set_level_zero_slowdown_writes_trigger(40);
@@ -415,6 +485,8 @@ struct MissingTable(Table);
 
 const LIVE_BYTES: &str = "rocksdb.estimate-live-data-size";
 const MEMORY_BYTES: &str = "rocksdb.cur-size-all-mem-tables";
+const OLDEST_SNAPSHOT: &str = "rocksdb.oldest-snapshot-sequence";
+const SNAPSHOTS: &str = "rocksdb.num-snapshots";
 const LEVEL0_FILES: &str = "rocksdb.num-files-at-level0";
 
 /// The number of threads for flushes and compactions.
@@ -422,6 +494,11 @@ const BACKGROUND_JOBS: i32 = 2;
 
 /// The number of level-0 files at which ingestion pauses: half the write slowdown trigger.
 const MAX_LEVEL0_FILES: u64 = 20;
+
+/// Makes compaction cut files where the group or the upper half of the log index changes. A load
+/// writes old CDRs while calls write new ones, and a file with both overlaps every later flush.
+const CDR_PARTITIONER: &str =
+    "sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=6}";
 
 /// The file written by [`Engine::stage_index`].
 const STAGED: &str = "index.new";

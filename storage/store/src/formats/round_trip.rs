@@ -1,5 +1,5 @@
-//! Every record, command and reply decodes to the value that was encoded. No test pins the bytes:
-//! format 1 may change until the first tagged release.
+//! Every record, command and reply decodes to the value that was encoded. The bytes are pinned
+//! by `tables/tests/golden.rs`.
 
 use std::fmt::Debug;
 

@@ -207,6 +207,7 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
             silent_ms: Some(60_000),
             media: Some(Box::new(holdline_model::media::CdrMedia {
                 callee: media::QUALITY,
+                callee_codec: Some("PCMA".to_owned()),
                 ..Default::default()
             })),
             user: Some(aor()),
@@ -739,6 +740,12 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ("set_draining", Command::SetDraining(SetDraining { node, draining: true, at })),
         ("form_cluster", Command::FormCluster(form)),
         ("noop", Command::Noop),
+        (
+            "start_replica_check",
+            Command::ReplicaCheck(Box::new(
+                holdline_model::replica_check::ReplicaCheckCommand::Start { at },
+            )),
+        ),
         ("in_service", Command::InService(at)),
         ("reset_limits", Command::ResetLimits(ResetLimits { class: Some("all".into()), at })),
         ("lease_tokens", Command::LeaseTokens(lease_tokens(at))),
@@ -871,18 +878,19 @@ fn membership_commands(at: Millis) -> Vec<(&'static str, Command)> {
     ]
 }
 
-fn cdr_commands(at: Millis) -> [(&'static str, Command); 4] {
+fn cdr_commands(at: Millis) -> [(&'static str, Command); 5] {
     let before = CdrId { index: 5, position: 6 };
     let floor = CdrId { index: 1, position: 2 };
     let change = CursorChange::Commit { from: floor, to: before, run: 8 };
     let cursor = Box::new(CursorCommand { name: "s1".into(), change, at });
-    let purge = PurgeCdrs { before, records: 7, floor, version: 3, forced: true, at };
+    let purge = PurgeCdrs { before, records: 7, floor, version: 3, forced: true, manual: true, at };
     let range = CdrRange { from: floor, to: before };
     [
         ("cdr_cursor", Command::Cdr(CdrCommand::Cursor(cursor))),
         ("purge_cdrs", Command::Cdr(CdrCommand::Purge(purge))),
         ("lose_cdrs", Command::Cdr(CdrCommand::Lose { range, at })),
         ("accept_cdr_loss", Command::Cdr(CdrCommand::AcceptLoss(range))),
+        ("cdrs_loaded", Command::Cdr(CdrCommand::Loaded(range))),
     ]
 }
 
@@ -914,9 +922,16 @@ pub(crate) fn cdr_retention() -> CdrRetention {
         pending,
         is_paused: true,
         floor,
+        manual_floor: CdrId { index: 2, position: 1 },
         purged: 9,
         cursors,
         lost,
+        awaited: vec![CdrRange::of(cursor)],
+        ancestors: vec![holdline_model::Ancestor {
+            cluster: holdline_model::ClusterId(11),
+            end: CdrRange::of(cursor).to,
+            at: Millis(1500),
+        }],
     }
 }
 

@@ -61,6 +61,13 @@ impl SyncMark {
         Ok(Self { file, path: path.to_owned(), known })
     }
 
+    /// Returns the number in a file without changing it, or 0 if it is missing or unreadable.
+    #[must_use]
+    pub fn peek(path: &Path) -> u64 {
+        let bytes = std::fs::read(path).unwrap_or_default();
+        bytes.first_chunk().copied().and_then(decoded).unwrap_or(0)
+    }
+
     /// Returns the number that the file contained when it was opened.
     pub(super) fn known(&self) -> u64 {
         self.known.unwrap_or(0)
@@ -107,6 +114,7 @@ mod tests {
         let crc = crc32fast::hash(&[2, 1, 0, 0, 0, 0, 0, 0]).to_le_bytes();
         assert_eq!(bytes, [&[2, 1, 0, 0, 0, 0, 0, 0][..], &crc].concat());
         assert_eq!(SyncMark::open(&path).unwrap().known(), 0x0102);
+        assert_eq!(SyncMark::peek(&path), 0x0102);
         bytes[1] ^= 0x40;
         std::fs::write(&path, bytes).unwrap();
         assert_eq!(SyncMark::open(&path).unwrap().known(), 0, "a corrupt marker counts as zero");

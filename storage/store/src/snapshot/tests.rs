@@ -359,3 +359,27 @@ fn a_reencrypted_snapshot_needs_only_the_new_key() {
     SnapshotStore::reencrypt(dir.path(), &both).unwrap();
     assert_eq!(fs::read(found.path()).unwrap(), stored, "the file must not be rewritten twice");
 }
+
+#[test]
+fn fuzzed_snapshots_with_valid_checksums_cause_no_panic() {
+    use super::format::{BLOCK_HEAD, BLOCK_TAIL, MAGIC};
+    let fixture = Fixture::new();
+    fixture.fill(1, 1);
+    let good = fs::read(fixture.build().path()).unwrap();
+    let copy = fixture.dir.path().join("copy");
+    holdline_fuzz::bytes(&[good], 300, |bytes| {
+        let mut file = bytes.to_vec();
+        let mut at = MAGIC.len();
+        while let Some(length) = file.get(at + 1..at + BLOCK_HEAD) {
+            let end = at + BLOCK_HEAD + u32::from_le_bytes(length.try_into().unwrap()) as usize;
+            if end + BLOCK_TAIL > file.len() {
+                break;
+            }
+            let checksum = crc32fast::hash(&file[at..end]);
+            at = end + BLOCK_TAIL;
+            file[end..at].copy_from_slice(&checksum.to_le_bytes());
+        }
+        fs::write(&copy, file).unwrap();
+        SnapshotFile::verify(&copy, 1, None).is_ok()
+    });
+}

@@ -12,8 +12,8 @@ use holdline_limit::{LimitState, LimitTable};
 use holdline_model::privacy::CdrErasure;
 use holdline_model::{
     Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion,
-    DisabledTrunks, ExpiredCall, Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId,
-    NodeRecord, RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
+    DisabledTrunks, ExpiredCall, Format, HistoryKind, Keyed, KeyedRecords, LocationRecord, Millis,
+    NodeId, NodeRecord, RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
 };
 use serde::Serialize;
 
@@ -96,7 +96,8 @@ impl StateBatch {
         let limits =
             if self.limits_touched { shared.limits(LimitTable::take_changes)? } else { Vec::new() };
         if !self.cdrs.is_empty() {
-            holdline_metrics::cdrs_written_total().increment(self.cdrs.len() as u64);
+            let written = self.cdrs.values().filter(|value| cdrs::is_cdr(value)).count();
+            holdline_metrics::cdrs_written_total().increment(written as u64);
         }
         let numbers = NumberWrites::of(&self.keyed, shared.group)?;
         let erasures = self.keyed.written::<CdrErasure>(shared.group)?;
@@ -349,8 +350,14 @@ impl State for StateBatch {
     }
 
     fn put_cdr(&mut self, cdr: &Cdr) -> Result<(), StateError> {
-        let bytes = cdrs::encode(cdr)?;
+        let bytes = cdrs::encode(HistoryKind::Cdr, cdr)?;
         self.cdrs.insert(cdr.id, bytes.into());
+        Ok(())
+    }
+
+    fn put_interim(&mut self, record: &Cdr) -> Result<(), StateError> {
+        let bytes = cdrs::encode(HistoryKind::Interim, record)?;
+        self.cdrs.insert(record.id, bytes.into());
         Ok(())
     }
 

@@ -66,6 +66,17 @@ pub(super) struct CallTable {
     calls: BTreeMap<CallId, StoredCall>,
     expiry: ExpiryOrder,
     counts: BTreeMap<SlotId, CallCounts>,
+    pinned: Option<PinnedCalls>,
+}
+
+/// What it takes to read the calls as they were at one commit, while later commits change them.
+#[derive(Debug, Default)]
+struct PinnedCalls {
+    /// The reader has passed all calls up to this one.
+    passed: Option<CallId>,
+    /// The earlier versions of the calls that changed before the reader passed them. `None` for a new
+    /// call.
+    earlier: BTreeMap<CallId, Option<Bytes>>,
 }
 
 impl CallTable {
@@ -88,7 +99,30 @@ impl CallTable {
             *counts.of(old.phase) -= 1;
         }
         self.expiry.update(call, old.as_ref().and_then(StoredCall::expires_at), expires_at);
+        if let Some(pinned) = self.pinned.as_mut().filter(|pinned| pinned.passed < Some(call)) {
+            pinned.earlier.entry(call).or_insert_with(|| old.as_ref().map(|old| old.bytes.clone()));
+        }
         old.is_some()
+    }
+
+    /// Makes [`Self::next_pinned`] return the calls as they are now.
+    pub(super) fn pin(&mut self) {
+        self.pinned = Some(PinnedCalls::default());
+    }
+
+    /// Advances by `step` calls. Returns some of the pinned calls, in no particular order, and whether
+    /// they are the last. Returns `None` if the table is not pinned.
+    pub(super) fn next_pinned(&mut self, step: usize) -> Option<(Vec<Bytes>, bool)> {
+        let mut pinned = self.pinned.take()?;
+        let page = self.page(pinned.passed.map_or(Bound::Unbounded, Bound::Excluded), None, step);
+        let Some((last, _)) = page.last() else {
+            return Some((pinned.earlier.into_values().flatten().collect(), true));
+        };
+        pinned.passed = Some(*last);
+        let unchanged = page.into_iter().filter(|(call, _)| !pinned.earlier.contains_key(call));
+        let unchanged = unchanged.map(|(_, bytes)| bytes).collect();
+        self.pinned = Some(pinned);
+        Some((unchanged, false))
     }
 
     /// Returns up to `limit` calls from `start` on, in ID order, and only those of `slot` if given.

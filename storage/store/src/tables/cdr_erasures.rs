@@ -39,11 +39,11 @@ pub(super) fn rewrite(
 ) -> Result<Vec<u8>, StateError> {
     let before = cdrs::decode(&cdrs::key(group, erasure.id), encoded)?;
     let mut after = before.clone();
-    erasure.apply(&mut after);
+    erasure.apply(after.cdr_mut());
     if after != before {
-        cdr_index::replace(engine, group, &before, &after, batch);
+        cdr_index::replace(engine, group, &before, &after, batch)?;
     }
-    cdrs::encode(&after)
+    cdrs::encode(after.kind(), after.cdr())
 }
 
 /// Applies all stored erasures to the stored CDRs. It is idempotent.

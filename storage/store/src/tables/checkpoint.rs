@@ -16,7 +16,7 @@ use holdline_limit::{LimitRecord, TableChange};
 use holdline_model::{CallId, GroupId, mutant};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::engine::{DeferredEngine, Durability, Engine, EngineBatch, Table};
+use crate::engine::{DeferredEngine, Durability, Engine, EngineBatch, Read, Table};
 use crate::tables::{StateError, applied_key, calls, limits};
 
 /// A checkpoint is due when the changes since the last one take this many bytes.
@@ -54,6 +54,8 @@ pub(crate) struct Checkpointer {
 #[derive(Debug)]
 pub(super) struct Pending {
     changes: Changes,
+    /// Earlier changes. They stay here until the engine has them, so that a digest misses none.
+    closed: ClosedChanges,
     /// The marker of the last commit, unless the engine has it.
     applied: Option<Bytes>,
     /// The commits and commands that a restart would replay.
@@ -73,6 +75,10 @@ struct Changes {
     call_bytes: usize,
     limits: BTreeMap<LimitRecord, Option<TableChange>>,
 }
+
+/// Sets of changes that no commit adds to, oldest first. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ClosedChanges(Vec<Arc<Changes>>);
 
 #[derive(Debug)]
 struct ChangedCall {
@@ -96,6 +102,7 @@ impl Checkpointer {
         deferred.set_deferring(true);
         let pending = Mutex::new(Pending {
             changes: Changes::default(),
+            closed: ClosedChanges::default(),
             applied: None,
             commands: 0,
             due_commands: DUE_COMMANDS,
@@ -135,6 +142,13 @@ impl Checkpointer {
         pending.check()?;
         self.defer(batch).inspect_err(|_| pending.has_failed = true)?;
         Ok(pending)
+    }
+
+    /// Returns a view of the last commit, and the changes that the view may lack. It copies no record.
+    pub(super) fn pin(&self) -> Result<(Box<dyn Read + '_>, ClosedChanges), StateError> {
+        let mut pending = self.pending.lock();
+        let closed = pending.close()?;
+        Ok((self.engine.current_view(), closed))
     }
 
     /// Writes a checkpoint and makes it durable.
@@ -187,8 +201,8 @@ impl Checkpointer {
     }
 
     fn bytes(&self, pending: &Pending) -> usize {
-        let changes = &pending.changes;
-        self.deferred.bytes() + changes.call_bytes + changes.limits.len() * RECORD_BYTES
+        let closed: usize = pending.closed.0.iter().map(|changes| changes.bytes()).sum();
+        self.deferred.bytes() + closed + pending.changes.bytes()
     }
 
     fn flush_holding(&self, running: &MutexGuard<'_, ()>) -> Result<(), StateError> {
@@ -210,11 +224,13 @@ impl Checkpointer {
     fn freeze(&self) -> Result<u64, StateError> {
         // Deferred writes are volatile, so most of the work can be done while apply continues.
         for _ in 0..PASSES {
-            let changes = self.pending.lock().take()?;
-            self.defer(changes.encode(self.group)?)?;
+            let closed = self.pending.lock().close()?;
+            self.defer(closed.encode(self.group)?)?;
+            self.pending.lock().closed.0.drain(..closed.0.len());
         }
         let mut pending = self.pending.lock();
-        let mut batch = pending.take()?.encode(self.group)?;
+        let mut batch = pending.close()?.encode(self.group)?;
+        pending.closed.0.clear();
         if let Some(applied) = pending.applied.take() {
             batch.put(Table::Meta, applied_key(self.group), applied);
         }
@@ -262,24 +278,41 @@ impl Pending {
         if self.has_failed { Err(StateError::Abandoned) } else { Ok(()) }
     }
 
-    fn take(&mut self) -> Result<Changes, StateError> {
+    /// Closes the current set of changes, and returns all that the engine may lack.
+    fn close(&mut self) -> Result<ClosedChanges, StateError> {
         self.check()?;
-        Ok(mem::take(&mut self.changes))
+        self.closed.0.push(Arc::new(mem::take(&mut self.changes)));
+        Ok(self.closed.clone())
     }
 }
 
 impl Changes {
-    fn encode(self, group: GroupId) -> Result<EngineBatch, StateError> {
-        let mut batch = EngineBatch::with_capacity(self.calls.len() + self.limits.len() + 1);
-        if !mutant::is("checkpoint-without-calls") {
-            for (call, changed) in self.calls {
-                match changed.bytes {
-                    Some(bytes) => batch.put(Table::Calls, calls::key(group, call), bytes),
-                    None => batch.delete(Table::Calls, calls::key(group, call)),
+    fn bytes(&self) -> usize {
+        self.call_bytes + self.limits.len() * RECORD_BYTES
+    }
+}
+
+impl ClosedChanges {
+    /// Returns the changed limit records. Of several versions of one, the last is current.
+    pub(super) fn limits(&self) -> impl Iterator<Item = (&LimitRecord, &Option<TableChange>)> {
+        self.0.iter().flat_map(|changes| &changes.limits)
+    }
+
+    fn encode(&self, group: GroupId) -> Result<EngineBatch, StateError> {
+        let mut batch = EngineBatch::new();
+        for changes in &self.0 {
+            batch.reserve(changes.calls.len() + changes.limits.len() + 1);
+            if !mutant::is("checkpoint-without-calls") {
+                for (call, changed) in &changes.calls {
+                    let key = calls::key(group, *call);
+                    match &changed.bytes {
+                        Some(bytes) => batch.put(Table::Calls, key, bytes.clone()),
+                        None => batch.delete(Table::Calls, key),
+                    }
                 }
             }
+            limits::write(&mut batch, group, &changes.limits)?;
         }
-        limits::write(&mut batch, group, &self.limits)?;
         Ok(batch)
     }
 }

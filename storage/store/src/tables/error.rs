@@ -13,6 +13,9 @@ use crate::tables::CdrRange;
 pub enum CdrReadError {
     #[error("this node is still fetching CDRs {0} from its peers: retry later or use another node")]
     Missing(CdrRange),
+    /// The range is missing, and a restore has left it to be loaded.
+    #[error("CDRs {0} are from before the restore, and have not been loaded from a backup yet")]
+    Awaited(CdrRange),
     #[error("CDRs after {after} were purged, up to {last}")]
     Purged {
         /// The query's cursor.

@@ -17,8 +17,10 @@ pub(crate) mod calls;
 mod cdr_erasures;
 mod cdr_gaps;
 mod cdr_index;
+mod cdr_purge;
 mod cdrs;
 mod checkpoint;
+mod digest;
 mod error;
 mod keyed;
 mod limits;
@@ -41,10 +43,16 @@ pub use audit_spool::AuditSpool;
 pub use batch::StateBatch;
 pub use calls::CallCounts;
 pub(crate) use cdr_erasures::apply_erasures;
-pub use cdr_gaps::{CdrBatch, CdrBatchError, CdrRange};
-pub(crate) use cdr_gaps::{gaps_of, lost_cdrs, omitted_cdrs, reconcile_cdrs};
+pub use cdr_gaps::{
+    CdrBatch, CdrBatchError, CdrLoadError, CdrRange, CheckedCdrBatch, UnrelatedCluster,
+};
+pub(crate) use cdr_gaps::{
+    gaps_of, lost_cdrs, omitted_cdrs, reconcile_cdrs, scan_cdrs, start_of_newest,
+};
 pub use cdr_index::{IndexBacklog, IndexState, OldestCdrs};
+pub use cdr_purge::PurgedSpace;
 pub use checkpoint::CHECKPOINT_DUE_BYTES;
+pub use digest::{DigestProgress, StateDigest};
 pub use error::{CdrReadError, StateError};
 pub use query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 pub use reader::StateReader;

@@ -1,9 +1,10 @@
 //! Queries and pages for cursor-based pagination.
 
 use holdline_model::{
-    Aor, CallCriteria, CallId, CallRecord, Cdr, CdrId, LocationRecord, Millis, Name, NumberPattern,
-    UserRecord,
+    Aor, CallCriteria, CallId, CallRecord, Cdr, CdrId, HistoryKind, LocationRecord, Millis, Name,
+    NumberPattern, UserRecord,
 };
+use serde::{Deserialize, Serialize};
 
 /// A page of calls, ordered by ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,8 +31,10 @@ pub struct LocationPage {
 }
 
 /// The filters and page limits of a CDR search.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrQuery {
+    /// Whether CDRs or interim records are returned.
+    pub kind: HistoryKind,
     /// The cursor: only CDRs after this ID are returned.
     pub after: Option<CdrId>,
     /// Only calls that ended at this time or later.
@@ -59,7 +62,7 @@ pub struct CdrQuery {
 }
 
 /// A page of CDRs, in log order.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrPage {
     /// The matching CDRs. The page may be short or empty even if another page follows.
     pub cdrs: Vec<Cdr>,
@@ -70,6 +73,7 @@ pub struct CdrPage {
 impl Default for CdrQuery {
     fn default() -> Self {
         Self {
+            kind: HistoryKind::Cdr,
             after: None,
             ended_from: None,
             ended_before: None,
@@ -86,7 +90,7 @@ impl Default for CdrQuery {
 }
 
 impl CdrQuery {
-    /// Returns true if a CDR matches the filters. Ignores the cursor and the limits.
+    /// Returns true if a CDR matches the filters. Ignores the kind, the cursor and the limits.
     #[must_use]
     pub fn matches(&self, cdr: &Cdr) -> bool {
         let program = cdr.details.program.as_ref().filter(|_| self.is_per_call);

@@ -20,13 +20,14 @@ use crate::engine::{KeyRange, ScanOrder, Table};
 use crate::key::group_range;
 use crate::tables::cache::scan_by;
 use crate::tables::cdr_gaps::{self, CdrBatch, CdrBatchError, CdrRange};
+use crate::tables::cdr_purge::{self, PurgedSpace};
 use crate::tables::keyed::KeyedWrites;
 use crate::tables::query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 use crate::tables::registrar::{read_location, read_user};
 use crate::tables::shared::StateShared;
 use crate::tables::{
     AuditSpool, CallCounts, CdrReadError, IndexBacklog, IndexState, OldestCdrs, RollupTable,
-    StateBatch, StateError, calls, cdr_index, cdrs, locations, users,
+    StateBatch, StateError, calls, cdr_index, locations, users,
 };
 
 /// The number of calls that a reader copies at a time, while apply waits.
@@ -205,7 +206,10 @@ impl StateReader {
     #[must_use]
     pub fn is_settled(&self) -> bool {
         let has_state = self.shared.applied().is_some();
-        has_state && self.shared.holdings().is_indexed
+        let is_indexed = self.shared.holdings().is_indexed;
+        // Indexing stops at CDRs that are awaited, possibly for days.
+        let only_awaits = || !self.cdr_gaps().is_empty() && self.cdr_gaps_to_fetch().is_empty();
+        has_state && (is_indexed || only_awaits())
     }
 
     /// Reads about `max_bytes` of CDRs from the start of a range, for a node that is missing them.
@@ -336,8 +340,8 @@ impl StateReader {
         self.shared.cache().retention.clone()
     }
 
-    /// Finds up to `limit` of the oldest CDRs whose calls ended before `cutoff`. Stops after
-    /// `last`, and at the first gap unless `over_gaps` is set.
+    /// Finds the oldest CDRs whose calls ended before `cutoff`. Stops after `last`, at the first
+    /// gap unless `over_gaps` is set, and when it has read `limit` CDRs. Most are not read.
     pub fn oldest_cdrs(
         &self,
         cutoff: CdrCutoff,
@@ -355,7 +359,7 @@ impl StateReader {
     }
 
     /// Stages the sorted index entries of up to `limit` CDRs without blocking apply, or none while
-    /// the engine is behind on compaction. Uses about 250 bytes of memory per CDR. Must run on the
+    /// the engine is behind on compaction. Uses about 350 bytes of memory per CDR. Must run on the
     /// indexing task.
     pub fn sort_cdr_backlog(&self, limit: usize) -> Result<IndexBacklog, StateError> {
         cdr_index::sort_backlog(&self.shared, limit)
@@ -367,28 +371,32 @@ impl StateReader {
         cdr_index::ingest(&self.shared, backlog)
     }
 
-    /// Reclaims the disk space of the CDRs that were purged before the last checkpoint. Blocks on
-    /// disk I/O, but does not block other reads or writes.
-    pub fn compact_cdrs(&self) -> Result<(), StateError> {
-        let (from, _) = group_range(self.shared.group);
-        let to = cdrs::key(self.shared.group, self.cdr_retention().floor);
-        Ok(self.shared.engine().compact(Table::Cdrs, KeyRange { from: &from, to: &to })?)
+    /// Returns how much disk space purged CDRs still take.
+    pub fn purged_space(&self) -> Result<PurgedSpace, StateError> {
+        cdr_purge::space(&self.shared)
     }
 
-    /// Reclaims the index entries of purged CDRs. They are spread over the whole index, so all of
-    /// it is rewritten.
-    pub fn compact_cdr_index(&self) -> Result<(), StateError> {
-        let engine = self.shared.engine();
-        let group = self.shared.group;
-        let (from, to) = group_range(group);
-        engine.set_index_floor(group, cdr_index::floor(self.cdr_retention().floor));
-        Ok(engine.compact(Table::CdrIndex, KeyRange { from: &from, to: &to })?)
+    /// Makes the purges so far durable, and returns their floor for the following three steps. It
+    /// writes a checkpoint, so it must not run at a low priority.
+    pub fn flush_purge(&self) -> Result<CdrId, StateError> {
+        cdr_purge::flush(&self.shared)
     }
 
-    /// Returns the estimated size of the CDRs in bytes, excluding the index.
-    #[must_use]
-    pub fn estimated_cdr_bytes(&self) -> u64 {
-        self.shared.engine().estimated_bytes(Table::Cdrs)
+    /// Unlinks the files that hold only CDRs before `floor`, or their index entries. Returns false
+    /// if that has to be repeated, because a backup or a snapshot is reading the database.
+    pub fn drop_cdr_files(&self, floor: CdrId) -> Result<bool, StateError> {
+        cdr_purge::drop_files(&self.shared, floor)
+    }
+
+    /// Rewrites the files that still hold CDRs before `floor`, and `with_index` the index segment
+    /// that contains it. The work is bounded, and blocks no other reads or writes.
+    pub fn compact_cdrs(&self, floor: CdrId, with_index: bool) -> Result<(), StateError> {
+        cdr_purge::compact(&self.shared, floor, with_index)
+    }
+
+    /// Sets [`PurgedSpace::freed_before`]. If a crash loses that, the steps are merely repeated.
+    pub fn finish_purge(&self, floor: CdrId) -> Result<(), StateError> {
+        cdr_purge::finish(&self.shared, floor)
     }
 
     pub fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, StateError> {

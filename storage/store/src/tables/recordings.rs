@@ -4,7 +4,9 @@
 
 use std::time::Duration;
 
-use holdline_model::recording::{Listing, Manifest, RecordingId, RecordingUsage, Subject};
+use holdline_model::recording::{
+    CatalogSize, Listing, Manifest, RecordingId, RecordingUsage, Subject,
+};
 use holdline_model::{ClockReading, Millis, Name};
 
 use crate::tables::{StateError, StateReader};
@@ -85,6 +87,13 @@ impl StateReader {
         let stored = self.keyed::<RecordingUsage>(tenant.as_bytes())?;
         let none = || RecordingUsage { tenant: tenant.clone(), ..RecordingUsage::default() };
         Ok(stored.unwrap_or_else(none))
+    }
+
+    /// Returns whether neither its quota nor the size of the catalog stops a tenant from recording.
+    pub fn may_record(&self, tenant: &Name) -> Result<bool, StateError> {
+        let usage = self.recording_usage(tenant)?;
+        let size: CatalogSize = self.keyed(&[])?.unwrap_or_default();
+        Ok(!usage.is_full() && size.has_capacity_for(&usage))
     }
 
     /// Returns up to `limit` recordings of a tenant that are due for deletion, oldest first: those that

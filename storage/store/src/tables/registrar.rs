@@ -86,7 +86,7 @@ impl RegistrarWrites {
     ) -> Result<Vec<(Millis, Aor)>, StateError> {
         let (from, _) = group_range(shared.group);
         let to = binding_ends::end(shared.group, up_to);
-        let mut entries = Vec::new();
+        let mut entries: Vec<(Millis, Aor)> = Vec::new();
         let mut malformed = None;
         let range = KeyRange { from: &from, to: &to };
         let table = Table::BindingEnds;
@@ -95,7 +95,9 @@ impl RegistrarWrites {
                 malformed = Some(key.to_vec());
                 return ControlFlow::Break(());
             };
-            if entries.len() == limit {
+            // With encryption at rest, each node stores the entries of one millisecond in another
+            // order, so all of them are read before the first ones are chosen.
+            if entries.len() >= limit && entries.last().is_none_or(|(at, _)| *at < entry.0) {
                 return ControlFlow::Break(());
             }
             if self.ends.get(&entry) != Some(&false) {

@@ -12,6 +12,7 @@ use crate::tables::cache::RecordCache;
 use crate::tables::call_table::CallTable;
 use crate::tables::cdr_gaps::CdrHoldings;
 use crate::tables::checkpoint::Checkpointer;
+use crate::tables::digest::DigestProgress;
 use crate::tables::recent::RecentCalls;
 use crate::tables::{StateError, applied_key, limits};
 
@@ -31,6 +32,8 @@ pub(crate) struct StateShared {
     holdings: Mutex<CdrHoldings>,
     /// Held while indexing CDRs, filling a gap or installing a snapshot. Lock it before a checkpoint.
     indexing: Mutex<()>,
+    /// The last digest that was begun, with its log index.
+    digest: Mutex<Option<(u64, DigestProgress)>>,
 }
 
 impl StateShared {
@@ -49,6 +52,7 @@ impl StateShared {
             limits: Mutex::new(Some(limits)),
             holdings,
             indexing: Mutex::default(),
+            digest: Mutex::default(),
         })
     }
 
@@ -117,6 +121,11 @@ impl StateShared {
     /// Locks the record of which CDRs are available.
     pub(super) fn holdings(&self) -> MutexGuard<'_, CdrHoldings> {
         self.holdings.lock()
+    }
+
+    /// Locks the last digest.
+    pub(super) fn digest(&self) -> MutexGuard<'_, Option<(u64, DigestProgress)>> {
+        self.digest.lock()
     }
 
     /// Acquires the lock for writing the CDR index.

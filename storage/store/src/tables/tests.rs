@@ -2,6 +2,8 @@
 //! everything that they rely on.
 
 mod checkpoints;
+mod digests;
+mod golden;
 mod keyed;
 mod recordings;
 

@@ -1,8 +1,7 @@
 //! Table `users`: key group, address of record as text; value [`holdline_model::UserRecord`].
 //!
-//! This record has a second version in the test-only [`Format::TEST`]. It shows how a record changes
-//! after the first release: every version is decoded, and the newest one that the cluster's format
-//! allows is written.
+//! This record has a second version in the test-only [`Format::TEST`]. It shows how a record
+//! changes: every version is decoded, and the newest one that the cluster's format allows is written.
 
 use holdline_codec as codec;
 use holdline_codec::CodecError;

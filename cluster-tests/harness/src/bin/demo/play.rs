@@ -134,7 +134,10 @@ async fn phases(
 fn save_trace(screen: &Screen, stage: &Stage, number: &str) -> Result<()> {
     let file = stage.cluster.program().with_file_name("demo-trace.txt");
     let mut command = stage.cluster.operator(&["call", "trace", number]);
-    let drawn = command.arg("--pcap").arg(file.with_extension("pcapng")).output()?;
+    let capture = file.with_extension("pcapng");
+    // The command would not replace the capture of an earlier run.
+    let _may_be_absent = std::fs::remove_file(&capture);
+    let drawn = command.arg("--pcap").arg(capture).output()?;
     ensure!(drawn.status.success(), "{}", String::from_utf8_lossy(&drawn.stderr));
     std::fs::write(&file, drawn.stdout).with_context(|| file.display().to_string())?;
     screen.line(&format!(

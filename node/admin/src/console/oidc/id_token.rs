@@ -109,8 +109,7 @@ mod tests {
         T7hnEPgAypfXmhhQR7T-xb88oddfQbsvDjWKp0jIl7VCkGwNgjV5fLRMC424HcQdbJsvpMuMqhRPAE12PUMEobIi\
         xnKejmpvETL_SrpXqaTnm3b2HoLS6n1jL0mnh25KBPi6aA65GQDF7_ujVEsDP_GX5kf96ilo87qNzQ";
 
-    #[test]
-    fn an_rs256_token_is_accepted_until_a_minute_after_expiry() {
+    fn provider() -> (Vec<Jwk>, OidcConfig) {
         let keys = serde_json::json!([{"kty": "RSA", "n": MODULUS, "e": "AQAB"}]);
         let keys: Vec<Jwk> = serde_json::from_value(keys).unwrap();
         let config = OidcConfig {
@@ -128,8 +127,22 @@ mod tests {
                 tenant: None,
             }],
         };
+        (keys, config)
+    }
+
+    #[test]
+    fn an_rs256_token_is_accepted_until_a_minute_after_expiry() {
+        let (keys, config) = provider();
         let at = |ms| verify(TOKEN, &keys, &config, "n", Millis(ms));
         assert_eq!(at(1_059_999).unwrap().name, "ann");
         assert!(matches!(at(1_060_000), Err(IdTokenError::OutOfTime)));
+    }
+
+    #[test]
+    fn fuzzed_tokens_cause_no_panic() {
+        let (keys, config) = provider();
+        holdline_fuzz::text(&[TOKEN], 300, |token| {
+            verify(token, &keys, &config, "n", Millis(0)).is_ok()
+        });
     }
 }

@@ -208,13 +208,8 @@ fn export(client: &Client, args: &AuditExportArgs, output: &mut Console) -> Resu
     let mut server = server.map_err(|error| unsent(args.after, error))?;
     let mut after = args.after;
     loop {
-        let page = match page(client, &args.filter, &mut after) {
-            Err(error) if args.follow && error.status().is_none_or(|status| status >= 429) => {
-                output.note(&format!("{error}; retrying"));
-                PageView { items: Vec::new(), next: None }
-            }
-            page => page?,
-        };
+        let next = |_: &mut Console| Ok(page(client, &args.filter, &mut after)?);
+        let page = crate::repeat::retrying(args.follow, output, next)?;
         for entry in &page.items {
             let line = match server.is_some() || args.format == AuditFormat::Syslog {
                 true => syslog::message(entry),

@@ -1,26 +1,25 @@
-//! `holdline snapshot save`, `inspect` and `restore`. A backup is one encrypted file.
+//! `holdline snapshot save`, `inspect`, `restore` and `load-cdrs`. A backup is one encrypted file.
 //!
 //! The node streams its state over the admin API, and the client encrypts it. The backup key
 //! therefore exists only on the host that makes backups.
 
+mod load;
+mod offline;
 mod progress;
 mod restore;
+mod save;
 
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Write};
+use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::Subcommand;
-use holdline_api as api;
 use holdline_api::time;
 use holdline_storage::backup::{
-    BackupContents, BackupEncryption, BackupError, BackupFrame, BackupHeader, FrameReader,
-    FrameWriter, verify_backup,
+    BackupContents, BackupError, BackupHeader, FrameReader, verify_backup,
 };
 use holdline_storage::encryption::EncryptionKey;
 
-use self::progress::ProgressBar;
 use crate::error::{CliError, FAILED, USAGE};
 use crate::output::Console;
 use crate::target::ClusterTarget;
@@ -28,12 +27,9 @@ use crate::target::ClusterTarget;
 #[derive(Debug, Subcommand)]
 pub(crate) enum SnapshotCommand {
     /// Save an encrypted backup of the running cluster
-    Save {
-        /// Backup file to create, or - for standard output
-        file: PathBuf,
-        #[command(flatten)]
-        key: KeyArgs,
-    },
+    ///
+    /// Every backup has the whole state. By default it also has all CDRs.
+    Save(save::SaveArgs),
     /// Show a backup's metadata and verify it
     ///
     /// Without the key, only the checksums are verified.
@@ -46,7 +42,8 @@ pub(crate) enum SnapshotCommand {
     /// Create a node's data directory from a backup
     ///
     /// Run this on one node of the new cluster. Then start all nodes, the others with empty data
-    /// directories, and run `holdline cluster init` against the restored node.
+    /// directories, and run `holdline cluster init` against the restored node. Only the state is
+    /// restored, so use the newest backup. `holdline snapshot load-cdrs` adds the CDRs later.
     Restore {
         /// Backup file
         file: PathBuf,
@@ -65,6 +62,17 @@ pub(crate) enum SnapshotCommand {
         /// Restore a backup that is dated in the future, because this host's clock is correct
         #[arg(long)]
         trust_clock: bool,
+    },
+    /// Load the CDRs of backups into a restored cluster, while it serves calls
+    ///
+    /// Name the last full backup and all later ones, in any order. If the command is interrupted,
+    /// run it again: it loads only what is still missing.
+    LoadCdrs {
+        /// Backup files
+        #[arg(required = true, value_name = "FILE")]
+        files: Vec<PathBuf>,
+        #[command(flatten)]
+        key: KeyArgs,
     },
 }
 
@@ -92,7 +100,10 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     match command {
-        SnapshotCommand::Save { file, key } => save(target, file, key, output)?,
+        SnapshotCommand::Save(args) => save::run(target, args, output)?,
+        SnapshotCommand::LoadCdrs { files, key } => {
+            load::run(target, files, &required_key(key)?, output)?;
+        }
         SnapshotCommand::Inspect { file, key } => inspect(file, key, output)?,
         SnapshotCommand::Restore {
             file,
@@ -146,7 +157,7 @@ pub(crate) enum BackupCommandError {
     /// The data directory cannot be created.
     #[error("{0}")]
     DataDir(#[from] holdline_storage::DataDirError),
-    /// The restore was rejected before it touched the data directory.
+    /// The command was rejected before it changed anything.
     #[error("{0}; nothing was changed")]
     Unsuitable(String),
     /// The state cannot be installed in the data directory.
@@ -160,89 +171,6 @@ impl From<BackupCommandError> for CliError {
         let exit_code =
             if matches!(error, NoKey | Key { .. } | Exists(_)) { USAGE } else { FAILED };
         Self::Command { exit_code, error: error.into() }
-    }
-}
-
-fn save(
-    target: &ClusterTarget,
-    file: &Path,
-    key: &KeyArgs,
-    output: &mut Console,
-) -> Result<(), CliError> {
-    let key = required_key(key)?;
-    let is_standard_output = file == Path::new("-");
-    if !is_standard_output && file.exists() {
-        return Err(BackupCommandError::Exists(file.to_owned()).into());
-    }
-    let stream = target.client()?.with_timeout(DOWNLOAD_TIMEOUT).stream(api::back_up())?;
-    let from = "the node's response".to_owned();
-    let broken = |cause| BackupCommandError::Backup { from: from.clone(), cause };
-    let mut reader = FrameReader::begin(stream.body).map_err(broken)?;
-    let mut nonce = [0; 16];
-    getrandom::fill(&mut nonce).map_err(|error| BackupCommandError::Restore(error.to_string()))?;
-    let encryption = Some(BackupEncryption { key: key.id(), nonce });
-    let header = BackupHeader { encryption, ..reader.header().clone() };
-    let mut progress = ProgressBar::new(header.metadata.estimated_bytes);
-    let bytes = if is_standard_output {
-        let sink = StandardOutput(output);
-        copy_encrypted(&mut reader, sink, &header, &key, &mut progress).map_err(broken)?.1
-    } else {
-        let partial = partial_name(file);
-        let io = |cause| BackupCommandError::File { path: partial.clone(), cause };
-        let sink = BufWriter::new(File::create(&partial).map_err(io)?);
-        let copied = copy_encrypted(&mut reader, sink, &header, &key, &mut progress);
-        let (sink, bytes) = copied.map_err(|cause| {
-            // Best effort. If the file remains, its name shows that it is incomplete.
-            let _ = std::fs::remove_file(&partial);
-            broken(cause)
-        })?;
-        let written = sink.into_inner().map_err(io::IntoInnerError::into_error);
-        written.and_then(|file| file.sync_all()).map_err(io)?;
-        std::fs::rename(&partial, file).map_err(io)?;
-        bytes
-    };
-    progress.end();
-    note_lost_cdrs(&header, output);
-    output.note(&format!(
-        "saved {} bytes, encrypted with key {}: cluster {} at log index {}, {}",
-        bytes,
-        key.id(),
-        header.metadata.cluster,
-        header.metadata.applied_index,
-        time::format(header.metadata.at.utc()),
-    ));
-    Ok(())
-}
-
-fn note_lost_cdrs(header: &BackupHeader, output: &mut Console) {
-    for range in &header.lost_cdrs {
-        output.note(&format!(
-            "the backup lacks CDRs {range}, which were lost or had not reached the node yet"
-        ));
-    }
-}
-
-/// Copies a plaintext backup stream to `sink`, encrypting it. Returns the sink and the number of
-/// bytes written.
-fn copy_encrypted<W: Write>(
-    reader: &mut FrameReader<impl io::Read>,
-    sink: W,
-    header: &BackupHeader,
-    key: &EncryptionKey,
-    progress: &mut ProgressBar,
-) -> Result<(W, u64), BackupError> {
-    let mut writer = FrameWriter::begin(sink, header, Some(key))?;
-    loop {
-        let frame = reader.next_frame()?;
-        let is_last = matches!(frame, BackupFrame::Footer(_));
-        writer.frame(frame)?;
-        progress.show(writer.bytes());
-        if is_last {
-            let bytes = writer.bytes();
-            let mut sink = writer.into_inner();
-            sink.flush()?;
-            return Ok((sink, bytes));
-        }
     }
 }
 
@@ -260,8 +188,10 @@ fn inspect(file: &Path, key: &KeyArgs, output: &mut Console) -> Result<(), CliEr
     for (table, count) in &contents.tables {
         output.line(&format!("{:<10} {count}", table.as_str()))?;
     }
-    for range in &header.lost_cdrs {
-        output.line(&format!("{:<10} CDRs {range}", "lost"))?;
+    for (label, ranges) in [("lost", &header.lost), ("missing", &header.missing)] {
+        for range in ranges {
+            output.line(&format!("{label:<10} CDRs {range}"))?;
+        }
     }
     if contents.tables.is_empty() {
         output.line("checksums verified; provide the key to verify the records too")?;
@@ -281,9 +211,27 @@ fn fields(header: &BackupHeader, contents: &BackupContents) -> Vec<(&'static str
         ("log index", fields.applied_index.to_string()),
         ("taken at", time::format(fields.at.utc()).to_string()),
         ("taken by", format!("node {}, holdline {}", fields.node, fields.version)),
+        ("covers", covered(header)),
         ("encrypted", encryption),
         ("bytes", contents.bytes.to_string()),
     ]
+}
+
+/// Describes the kind of a backup, and the range of its CDRs.
+fn covered(header: &BackupHeader) -> String {
+    match header.history {
+        None => "the state, without CDRs".to_owned(),
+        Some(range) if range.from >= range.to => "the state; there were no CDRs to save".to_owned(),
+        Some(range) if range == header.cdrs => format!("the state and CDRs {range} (full)"),
+        Some(range) => format!("the state and CDRs {range} (incremental)"),
+    }
+}
+
+/// Opens a backup for reading with its key.
+fn unlocked(file: &Path, key: &EncryptionKey) -> Result<FrameReader<BufReader<File>>, CliError> {
+    let mut reader = open(file)?;
+    reader.unlock(Some(key)).map_err(|cause| invalid(file, cause))?;
+    Ok(reader)
 }
 
 fn open(file: &Path) -> Result<FrameReader<BufReader<File>>, CliError> {
@@ -322,27 +270,3 @@ fn optional_key(args: &KeyArgs) -> Result<Option<EncryptionKey>, CliError> {
     };
     Ok(Some(key.map_err(invalid)?))
 }
-
-fn partial_name(file: &Path) -> PathBuf {
-    let mut name = file.as_os_str().to_owned();
-    name.push(".partial");
-    name.into()
-}
-
-struct StandardOutput<'a>(&'a mut Console);
-
-impl Write for StandardOutput<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self.0.data(bytes)? {
-            true => Ok(bytes.len()),
-            false => Err(io::ErrorKind::BrokenPipe.into()),
-        }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush().map(|_| ())
-    }
-}
-
-/// Total time allowed for downloading a backup.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);

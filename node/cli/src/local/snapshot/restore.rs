@@ -12,15 +12,15 @@ use holdline_config::{
 use holdline_model::access::AuthToken;
 use holdline_model::recording::Manifest;
 use holdline_model::tenant::{TenantChunk, TenantEdit, TenantRecord};
-use holdline_model::{ClusterId, ConfigVersion, Format, GroupId};
+use holdline_model::{ClusterId, ConfigVersion, Format, GroupId, NodeId};
 use holdline_raft::{Member, Restore, Restored};
 use holdline_server::Clock;
-use holdline_storage::backup::{BackupHeader, load, verify_backup};
+use holdline_storage::backup::{BackupHeader, load, verify_state};
 use holdline_storage::data_dir::NewDataDir;
 use holdline_storage::encryption::EncryptionKey;
 use holdline_storage::{Engine, SnapshotStore, StateStore};
 
-use super::{BackupCommandError, invalid, open};
+use super::{BackupCommandError, invalid, unlocked};
 use crate::error::CliError;
 use crate::output::Console;
 
@@ -97,10 +97,9 @@ pub(super) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let config = Config::load_from(config, &Environment::of_process(), None)?;
-    // Verify the whole file before touching the data directory.
-    let mut reader = open(file)?;
-    reader.unlock(Some(key)).map_err(|cause| invalid(file, cause))?;
-    let contents = verify_backup(&mut reader).map_err(|cause| invalid(file, cause))?;
+    // Verify the state before touching the data directory.
+    let mut reader = unlocked(file, key)?;
+    let contents = verify_state(&mut reader).map_err(|cause| invalid(file, cause))?;
     let header = reader.header().clone();
     if header.group != GROUP {
         let cause = format!("the backup belongs to Raft group {}", header.group);
@@ -113,14 +112,12 @@ pub(super) fn run(
     let format = Format(u8::try_from(header.format).unwrap_or(u8::MAX));
     let data_dir = NewDataDir::begin(&config.node.data_dir, &config.identity(), format);
     let data_dir = data_dir.map_err(BackupCommandError::DataDir)?;
-    let mut reader = open(file)?;
-    reader.unlock(Some(key)).map_err(|cause| invalid(file, cause))?;
+    let mut reader = unlocked(file, key)?;
     let opened = holdline_server::open_engine(data_dir.path(), &config);
     let (engine, _) = opened.map_err(|cause| BackupCommandError::Restore(cause.to_string()))?;
     load(&mut reader, engine.as_ref()).map_err(|cause| invalid(file, cause))?;
     let restored = install(engine, &data_dir, &header, &config, secrets, trust_clock)?;
     data_dir.finish().map_err(BackupCommandError::DataDir)?;
-    super::note_lost_cdrs(&header, output);
     let records: u64 = contents.tables.iter().map(|(_, count)| count).sum();
     let Restored { calls_ended, slots_reassigned, .. } = restored;
     output.line(&format!(
@@ -133,16 +130,36 @@ pub(super) fn run(
         calls_ended = counted(calls_ended, "call"),
         slots_reassigned = counted(slots_reassigned, "slot")
     ))?;
-    output.line(
-        "Purging of expired CDRs is paused. Once the cluster is verified, run \
-         `holdline cdr retention resume`.",
-    )?;
-    output.line(&format!(
-        "Restore no other node. Start all members, the others with empty data directories, and \
-         then run on node {}: holdline cluster init",
-        config.node.id,
-    ))?;
+    for line in next_steps(file, &header, config.node.id) {
+        output.line(&line)?;
+    }
     Ok(())
+}
+
+fn next_steps(file: &Path, header: &BackupHeader, node: NodeId) -> Vec<String> {
+    let mut steps = vec![format!(
+        "Restore no other node. Start all members, the others with empty data directories, and \
+         then run on node {node}: holdline cluster init"
+    )];
+    if header.cdrs.from < header.cdrs.to {
+        let is_full = header.history == Some(header.cdrs) && header.missing.is_empty();
+        let file = file.display();
+        let files = match header.history {
+            Some(_) if is_full => file.to_string(),
+            Some(_) => format!("{file} EARLIER_BACKUPS..."),
+            None => "BACKUPS_WITH_CDRS...".to_owned(),
+        };
+        steps.push(format!(
+            "The cluster then serves calls. Load the CDRs, with the same key: holdline snapshot \
+             load-cdrs {files}"
+        ));
+    }
+    steps.push(
+        "Purging of expired CDRs is paused. Once the cluster is verified, run: holdline cdr \
+         retention resume"
+            .to_owned(),
+    );
+    steps
 }
 
 fn install(
@@ -211,7 +228,7 @@ fn install(
         at: header.metadata.at,
         now: Clock::start().utc(),
         trust_clock,
-        lost_cdrs: &header.lost_cdrs,
+        cdrs: header.cdrs,
     };
     restore.run().map_err(|error| failed(&error))
 }

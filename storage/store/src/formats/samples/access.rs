@@ -84,7 +84,7 @@ pub(super) fn commands() -> [(&'static str, Command); 9] {
         ("revoke_token", AccessCommand::RevokeToken([8; 32])),
         ("audit", AccessCommand::Audit { node: NodeId(3), events, at: Millis(9) }),
         ("purge_audit", AccessCommand::PurgeAudit { chains: vec!["a".into()], at: Millis(9) }),
-        ("erase", AccessCommand::Erase { interim: cdrs.clone(), cdrs, copies }),
+        ("erase", AccessCommand::Erase { cdrs, copies }),
         (
             "discard_traces",
             AccessCommand::DiscardTraces { nodes: vec![NodeId(3)], before: Millis(9) },

@@ -21,6 +21,7 @@ pub(crate) fn events() -> [Event; 7] {
         kind: CallEventKind::Completed,
         status: CallStatus::Completed,
         origin: Origin::Api,
+        is_emergency: true,
         from: "+4930".into(),
         to: "alice".into(),
         metadata: [("k".into(), "v".into())].into(),

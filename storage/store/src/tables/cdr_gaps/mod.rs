@@ -8,12 +8,15 @@
 //! A range that the cluster has recorded as lost ([`CdrRetention::lost`]) is not a gap, because it
 //! can never be filled. It is subtracted from the stored gaps, so nothing waits for it.
 //!
+//! A restore leaves all older CDRs as a gap, which is filled from backups ([`load`](mod@load)).
+//!
 //! | key in [`Table::CdrIndex`] | value |
 //! |---|---|
 //! | group, `0x00`, `0x01` | sorted, disjoint [`CdrRange`]s; absent if there are no gaps |
 //!
 //! Invariant: gaps are updated in the same write batch as the CDRs that they describe.
 
+mod load;
 #[cfg(test)]
 mod tests;
 mod transfer;
@@ -31,6 +34,9 @@ use crate::tables::{StateError, cdrs, meta};
 
 pub use holdline_model::CdrRange;
 
+pub(crate) use load::start_of_newest;
+pub use load::{CdrLoadError, CheckedCdrBatch, UnrelatedCluster};
+pub(crate) use transfer::scan as scan_cdrs;
 pub use transfer::{CdrBatch, CdrBatchError};
 pub(super) use transfer::{fill, read};
 

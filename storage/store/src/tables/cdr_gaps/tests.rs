@@ -380,6 +380,7 @@ fn retention_stops_at_a_gap_unless_forced() {
     let all = holdline_model::CdrCutoff::Expired(Millis(u64::MAX));
     let oldest = |forced| lacking.reader().oldest_cdrs(all, None, 9, forced).unwrap();
     assert_eq!((oldest(false).records, oldest(true).records), (0, 2));
+    assert_eq!((oldest(false).gap.is_some(), oldest(true).gap), (true, None));
 }
 
 #[test]

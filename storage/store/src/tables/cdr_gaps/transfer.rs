@@ -4,11 +4,11 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use holdline_codec as codec;
-use holdline_model::CdrId;
+use holdline_model::{CdrId, GroupId};
 use serde::{Deserialize, Serialize};
 
 use super::{CdrRange, end, save};
-use crate::engine::{Durability, EngineBatch, KeyRange, ScanOrder, Table};
+use crate::engine::{Durability, EngineBatch, KeyRange, Read, ScanOrder, Table};
 use crate::tables::cdr_index::{id_from, successor};
 use crate::tables::shared::StateShared;
 use crate::tables::{StateError, cdr_erasures, cdrs};
@@ -36,7 +36,9 @@ pub enum CdrBatchError {
 }
 
 impl CdrBatch {
-    pub(super) fn new(range: CdrRange, records: Vec<(CdrId, Bytes)>) -> Self {
+    /// Returns the batch of a range whose records, in ID order, are `records`.
+    #[must_use]
+    pub fn new(range: CdrRange, records: Vec<(CdrId, Bytes)>) -> Self {
         let checksum = checksum(range, &records);
         Self { range, records, checksum }
     }
@@ -49,16 +51,19 @@ impl CdrBatch {
 
     /// Returns true if the checksum matches and the records are valid, ordered and within the
     /// range.
-    fn is_valid(&self) -> bool {
+    pub(super) fn is_valid(&self) -> bool {
         let CdrRange { from, to } = self.range;
         let mut next = from;
         let mut in_place = |id: CdrId| {
-            let fits = (next..to).contains(&id);
+            // Apply gives no higher position, and the index could not hold one.
+            let fits = (next..to).contains(&id) && u16::try_from(id.position).is_ok();
             next = successor(id);
             fits
         };
-        let is_own =
-            |id, bytes| codec::decode::<holdline_model::Cdr>(bytes).is_ok_and(|cdr| cdr.id == id);
+        let is_own = |id, bytes| {
+            codec::decode::<holdline_model::HistoryRecord>(bytes)
+                .is_ok_and(|record| record.cdr().id == id)
+        };
         self.checksum == checksum(self.range, &self.records)
             && self.records.iter().all(|(id, bytes)| in_place(*id) && is_own(*id, bytes))
     }
@@ -96,11 +101,23 @@ pub(crate) fn read(
     if wanted.from < held.floor() || wanted.from >= to {
         return Ok(None);
     }
+    let batch = scan(engine, group, CdrRange { to, ..wanted }, max_bytes)?;
+    Ok((!shared.holdings().has_lost_since(&held, wanted.from)).then_some(batch))
+}
+
+/// Reads about `max_bytes` of CDRs from the start of a range, of which `view` must lack nothing.
+pub(crate) fn scan(
+    view: &dyn Read,
+    group: GroupId,
+    wanted: CdrRange,
+    max_bytes: usize,
+) -> Result<CdrBatch, StateError> {
+    let mut to = wanted.to;
     let mut records = Vec::new();
     let mut bytes = 0;
     let keys = (cdrs::key(group, wanted.from), cdrs::key(group, to));
     let range = KeyRange { from: &keys.0, to: &keys.1 };
-    engine.scan(Table::Cdrs, range, ScanOrder::Forward, &mut |key, value| {
+    view.scan(Table::Cdrs, range, ScanOrder::Forward, &mut |key, value| {
         let Some(id) = key.get(2..).and_then(id_from) else { return ControlFlow::Continue(()) };
         if bytes >= max_bytes {
             to = id;
@@ -110,10 +127,7 @@ pub(crate) fn read(
         records.push((id, Bytes::copy_from_slice(value)));
         ControlFlow::Continue(())
     })?;
-    if shared.holdings().has_lost_since(&held, wanted.from) {
-        return Ok(None);
-    }
-    Ok(Some(CdrBatch::new(CdrRange { from: wanted.from, to }, records)))
+    Ok(CdrBatch::new(CdrRange { from: wanted.from, to }, records))
 }
 
 /// Stores the part of a batch that lies in a gap, which may split the gap. A batch that reaches the
@@ -122,12 +136,21 @@ pub(crate) fn fill(shared: &StateShared, received: &CdrBatch) -> Result<(), CdrB
     if !received.is_valid() {
         return Err(CdrBatchError::Corrupt(received.range.from));
     }
+    Ok(store(shared, received, received.range)?)
+}
+
+/// Like [`fill`], for the part of a valid batch that is within `bounds`, a part of its range.
+pub(super) fn store(
+    shared: &StateShared,
+    received: &CdrBatch,
+    bounds: CdrRange,
+) -> Result<(), StateError> {
     let group = shared.group;
     // Exclude concurrent snapshot installations and purges.
     let _guard = shared.indexing();
     shared.checkpoints.wait_for_capacity()?;
     let mut held = shared.holdings();
-    let overlap = |gap: &CdrRange| Some((gap.intersection(received.range)?, gap.to));
+    let overlap = |gap: &CdrRange| Some((gap.intersection(bounds)?, gap.to));
     let Some((filled, gap_end)) = held.gaps.iter().find_map(overlap) else { return Ok(()) };
     let gaps = CdrRange::subtract(&held.gaps, [filled]);
     let mut batch = EngineBatch::with_capacity(received.records.len() + 1);
@@ -148,7 +171,7 @@ pub(crate) fn fill(shared: &StateShared, received: &CdrBatch) -> Result<(), CdrB
         batch.put(Table::Cdrs, cdrs::key(group, *id), bytes);
     }
     save(&mut batch, group, &gaps)?;
-    engine.write(batch, Durability::State).map_err(StateError::from)?;
+    engine.write(batch, Durability::State)?;
     held.gaps = gaps;
     if filled.to == gap_end {
         held.unflushed = Some(filled);

@@ -3,11 +3,12 @@
 use std::ops::ControlFlow;
 
 use holdline_codec as codec;
-use holdline_model::{Cdr, CdrCutoff, CdrId, Millis};
+use holdline_model::{Cdr, Millis};
 
 use super::dates::Dates;
 use super::terms::{ENTRY, HINTS, TermHasher};
-use super::{FIRST, IndexProgress, id_bytes, progress, progress_key, successor, time_key};
+use super::times::{self, BUCKET_MS, TimeEntry};
+use super::{FIRST, IndexProgress, progress, progress_key, segments, successor};
 use crate::engine::{Durability, EngineBatch, StagedIndex, Table};
 use crate::key::{TableKey, group_range};
 use crate::tables::cdr_gaps::CdrHoldings;
@@ -25,15 +26,6 @@ pub struct IndexState {
     pub indexed: usize,
     /// True if more CDRs may remain to be indexed.
     pub more: bool,
-}
-
-/// The oldest CDRs that are eligible for purging.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OldestCdrs {
-    /// The ID after the last eligible CDR.
-    pub before: CdrId,
-    /// The number of eligible CDRs.
-    pub records: u32,
 }
 
 /// Indexes up to `limit` more CDRs.
@@ -95,7 +87,7 @@ pub(crate) fn ingest(
 struct IndexBatch {
     state: IndexState,
     at: IndexProgress,
-    times: Vec<(TableKey, [u8; 12])>,
+    times: Vec<(TableKey, Vec<u8>)>,
     /// Each entry's key, its hint bytes and the number of valid hints.
     terms: Vec<([u8; ENTRY], [u8; HINTS], u8)>,
 }
@@ -111,48 +103,60 @@ impl IndexBatch {
         let mut times = Vec::new();
         let mut terms = Vec::new();
         let mut state = IndexState { indexed: 0, more: false };
-        cdrs::scan(engine, &cdrs::key(group, at.next), &first_missing(shared), |cdr: Cdr| {
+        cdrs::scan_all(engine, &cdrs::key(group, at.next), &first_missing(shared), |record| {
             if state.indexed == limit {
                 state.more = true;
                 return ControlFlow::Break(());
             }
             state.indexed += 1;
-            times
-                .extend(at.advance(&cdr).map(|bucket| (time_key(group, bucket), id_bytes(cdr.id))));
-            hash.of(&cdr, |term, hints| {
+            let id = record.cdr().id;
+            at.next = successor(id);
+            if let holdline_model::HistoryRecord::Cdr(cdr) = &record {
+                times.extend(
+                    at.advance(cdr).map(|time| (times::key(group, time.bucket), time.value())),
+                );
+            }
+            hash.of_record(&record, |term, hints| {
                 let mut all = [0; HINTS];
                 let mut known = 0;
                 for (place, hint) in all.iter_mut().zip(hints) {
                     *place = *hint;
                     known += 1;
                 }
-                terms.push((term.entry(cdr.id), all, known));
+                terms.push((term.entry(at.segment.0, id), all, known));
             });
             ControlFlow::Continue(())
         })?;
-        // Compare the keys as integers, which is faster than comparing bytes.
-        terms.sort_unstable_by_key(|([first, rest @ ..], ..)| (*first, u128::from_be_bytes(*rest)));
+        // The keys differ only in their last bytes, and integers compare faster than bytes.
+        terms.sort_unstable_by_key(|(key, ..)| {
+            key.last_chunk().map(|end| u128::from_be_bytes(*end))
+        });
         terms.dedup_by_key(|(key, ..)| *key);
         Ok(Self { state, at, times, terms })
     }
 
     /// Returns the entries in key order.
     fn entries(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        let times = self.times.iter().map(|(key, id)| (&**key, id.as_slice()));
+        let times = self.times.iter().map(|(key, value)| (&**key, value.as_slice()));
         let terms = self.terms.iter();
         times
             .chain(terms.map(|(key, all, known)| (key.as_slice(), all.split_at((*known).into()).0)))
     }
 }
 
-/// Writes `batch` together with the progress record.
+/// Writes `batch` together with the progress record, and starts a new segment if one is due.
 fn finish(
     shared: &StateShared,
-    at: IndexProgress,
+    mut at: IndexProgress,
     state: IndexState,
-    batch: EngineBatch,
+    mut batch: EngineBatch,
 ) -> Result<IndexState, StateError> {
-    if state.indexed > 0 {
+    if at.count.saturating_sub(at.segment.1) >= segments::SEGMENT_CDRS {
+        at.segment = (at.next, at.count);
+        batch.put(Table::CdrIndex, segments::key(shared.group, at.next), Vec::<u8>::new());
+        at.write(shared, batch)?;
+        shared.checkpoints.flush()?;
+    } else if state.indexed > 0 {
         at.write(shared, batch)?;
     }
     if !state.more {
@@ -171,13 +175,15 @@ fn resume(shared: &StateShared) -> Result<IndexProgress, StateError> {
     }
     let mut batch = EngineBatch::new();
     // Start at the time entries, to preserve the gaps, which sort before them.
-    batch.delete_range(Table::CdrIndex, time_key(shared.group, 0), group_range(shared.group).1);
+    batch.delete_range(Table::CdrIndex, times::key(shared.group, 0), group_range(shared.group).1);
     let begun = IndexProgress {
         fingerprint,
         next: FIRST,
         latest: Millis(0),
         disorder_ms: 0,
         dates: Dates::default(),
+        count: 0,
+        segment: (FIRST, 0),
     };
     begun.write(shared, batch).map(|()| begun)
 }
@@ -191,31 +197,6 @@ fn first_missing(shared: &StateShared) -> Vec<u8> {
     )
 }
 
-/// Implements [`crate::StateReader::oldest_cdrs`].
-pub(crate) fn oldest(
-    shared: &StateShared,
-    cutoff: CdrCutoff,
-    last: Option<CdrId>,
-    limit: usize,
-    over_gaps: bool,
-) -> Result<OldestCdrs, StateError> {
-    let engine = shared.engine();
-    let group = shared.group;
-    let floor = shared.cache().retention.floor;
-    let to = if over_gaps { group_range(group).1 } else { first_missing(shared) };
-    let mut oldest = OldestCdrs { before: floor, records: 0 };
-    let mut left = limit;
-    cdrs::scan(engine, &cdrs::key(group, floor), &to, |cdr: Cdr| {
-        if left == 0 || !cutoff.includes(&cdr) || last.is_some_and(|last| cdr.id > last) {
-            return ControlFlow::Break(());
-        }
-        left -= 1;
-        oldest = OldestCdrs { before: successor(cdr.id), records: oldest.records + 1 };
-        ControlFlow::Continue(())
-    })?;
-    Ok(oldest)
-}
-
 impl IndexProgress {
     fn write(&self, shared: &StateShared, mut batch: EngineBatch) -> Result<(), StateError> {
         let table = Table::CdrIndex;
@@ -226,16 +207,17 @@ impl IndexProgress {
         shared.checkpoints.write_out_if_unbuffered()
     }
 
-    /// Advances the progress past `cdr`. Returns the time bucket that it starts, if any.
-    fn advance(&mut self, cdr: &Cdr) -> Option<u64> {
+    /// Advances the times past `cdr`. Returns its time entry if it starts a bucket.
+    fn advance(&mut self, cdr: &Cdr) -> Option<TimeEntry> {
         let is_first = self.latest == Millis(0);
-        let before = self.latest.0 / super::BUCKET_MS;
-        self.next = successor(cdr.id);
+        let before = self.latest.0 / BUCKET_MS;
         let ended = cdr.ended_on_cluster_clock();
         self.dates.add(cdr.utc_offset, ended);
         self.disorder_ms = self.disorder_ms.max(self.latest.since(ended));
         self.latest = self.latest.max(ended);
-        let now = self.latest.0 / super::BUCKET_MS;
-        (is_first || now > before).then_some(now)
+        let entry =
+            TimeEntry { bucket: self.latest.0 / BUCKET_MS, id: cdr.id, ordinal: self.count };
+        self.count += 1;
+        (is_first || entry.bucket > before).then_some(entry)
     }
 }

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use holdline_model::{Millis, UtcOffset};
+use holdline_model::{CdrCutoff, Millis, UtcOffset};
 use serde::{Deserialize, Serialize};
 
 /// The UTC offsets of the indexed CDRs, in ascending order.
@@ -53,6 +53,22 @@ impl Dates {
         });
         let periods = periods.filter(|period| !period.is_empty());
         periods.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end))
+    }
+
+    /// Returns a time on the cluster clock such that `cutoff` includes every indexed call that
+    /// ended before it.
+    pub(super) fn included_before(&self, cutoff: CdrCutoff) -> Millis {
+        let (before, clock) = match cutoff {
+            CdrCutoff::Expired(before) => return before,
+            CdrCutoff::Date { before, clock } => (before, clock),
+        };
+        let bounds = self.0.iter().filter_map(|span| {
+            // Calls that are dated in the future count with the current offset.
+            let is_future = (before..span.lowest.to_utc(span.first)).contains(&clock.utc());
+            let offset = if is_future { clock.offset } else { span.highest };
+            Some(offset.to_cluster(before).max(span.first)).filter(|bound| *bound <= span.last)
+        });
+        bounds.min().unwrap_or(Millis(u64::MAX))
     }
 }
 

@@ -8,30 +8,37 @@
 //! |---|---|
 //! | group, `0x00` | [`IndexProgress`] |
 //! | group, `0x00`, `0x01` | see [`crate::tables::cdr_gaps`] |
-//! | group, `0x01`, 10-second bucket of the cluster clock (u64) | ID of the first CDR that ended in or after the bucket (index u64, position u32) |
-//! | group, kind (u8), hash (6 bytes), index (6 bytes), position (u16) | one hash byte for each longer prefix |
+//! | group, `0x00`, `0x02` | see [`crate::tables::cdr_purge`] |
+//! | group, `0x01`, 10-second bucket of the cluster clock (u64) | a [`times::TimeEntry`]: ordinal (u64), index (u64), position (u32) |
+//! | group, `0x02`, first ID of a [segment](segments) (index u64, position u32) | empty |
+//! | group, `0x03`, segment (8 bytes), kind (u8), hash (6 bytes), index (6 bytes), position (u16) | one hash byte for each longer prefix |
 //!
 //! Numbers, names and Call-IDs appear only as keyed hashes ([`terms`]). The entries of a term are
 //! in log order, so a page continues where the previous one ended, and several terms are
-//! intersected with a leapfrog join.
+//! intersected with a leapfrog join. Interim records have terms of their own, and no time entries.
 
 mod build;
 mod dates;
+mod oldest;
 mod search;
+mod segments;
 mod terms;
 #[cfg(test)]
 mod tests;
+mod times;
 
 use holdline_codec as codec;
-use holdline_model::{Cdr, CdrId, GroupId, Millis};
+use holdline_model::{CdrId, GroupId, HistoryRecord, Millis};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::{Engine, EngineBatch, IndexFloor, Read, Table};
-use crate::key::TableKey;
+use crate::key::{TableKey, after_prefix};
 use crate::tables::StateError;
 
-pub use build::{IndexBacklog, IndexState, OldestCdrs};
-pub(super) use build::{index, ingest, oldest, sort_backlog};
+pub use build::{IndexBacklog, IndexState};
+pub(super) use build::{index, ingest, sort_backlog};
+pub use oldest::OldestCdrs;
+pub(super) use oldest::oldest;
 pub(super) use search::search;
 
 /// The indexing progress.
@@ -47,13 +54,16 @@ pub(super) struct IndexProgress {
     /// clocks differ, so end times are not monotonic.
     disorder_ms: u64,
     dates: dates::Dates,
+    /// The number of CDRs indexed so far.
+    count: u64,
+    /// The newest segment, and the value of `count` when it started.
+    segment: (CdrId, u64),
 }
-
-/// The width of a time bucket, in milliseconds.
-const BUCKET_MS: u64 = 10_000;
 
 const PROGRESS: u8 = 0;
 const TIME: u8 = 1;
+const SEGMENTS: u8 = 2;
+const TERMS: u8 = 3;
 
 fn progress_key(group: GroupId) -> TableKey {
     TableKey::new(group).u8(PROGRESS)
@@ -78,34 +88,61 @@ fn progress(
 pub(super) fn replace(
     engine: &dyn Engine,
     group: GroupId,
-    old: &Cdr,
-    new: &Cdr,
+    old: &HistoryRecord,
+    new: &HistoryRecord,
     batch: &mut EngineBatch,
-) {
+) -> Result<(), StateError> {
+    let segment = segments::containing(engine, group, new.cdr().id)?;
     let hash = terms::TermHasher::new(group, engine.index_key());
     let mut kept = Vec::new();
-    hash.of(new, |term, hints| {
+    hash.of_record(new, |term, hints| {
         kept.push(term);
-        batch.put(Table::CdrIndex, term.entry(new.id), hints.to_vec());
+        batch.put(Table::CdrIndex, term.entry(segment, new.cdr().id), hints.to_vec());
     });
-    hash.of(old, |term, _| {
+    hash.of_record(old, |term, _| {
         if !kept.contains(&term) {
-            batch.delete(Table::CdrIndex, term.entry(old.id));
+            batch.delete(Table::CdrIndex, term.entry(segment, old.cdr().id));
         }
     });
+    Ok(())
 }
 
-fn time_key(group: GroupId, bucket: u64) -> TableKey {
-    TableKey::new(group).u8(TIME).u64(bucket)
+/// The keys of the term entries that belong to purged CDRs.
+pub(super) struct PurgedKeys {
+    pub(super) start: TableKey,
+    /// The start of the segment that contains the floor. All entries before it are obsolete.
+    pub(super) edge: TableKey,
+    /// The end of that segment.
+    pub(super) end: Vec<u8>,
 }
 
-/// Encodes an ID for the value of a time entry.
-fn id_bytes(id: CdrId) -> [u8; 12] {
-    let mut bytes = [0; 12];
-    let (index, position) = bytes.split_at_mut(8);
-    index.copy_from_slice(&id.index.to_be_bytes());
-    position.copy_from_slice(&id.position.to_be_bytes());
-    bytes
+pub(super) fn purged_keys(
+    engine: &dyn Read,
+    group: GroupId,
+    floor: CdrId,
+) -> Result<PurgedKeys, StateError> {
+    let edge = segments::prefix(group, segments::containing(engine, group, floor)?);
+    Ok(PurgedKeys { start: segments::prefix(group, FIRST), edge, end: after_prefix(&edge) })
+}
+
+/// Adds the deletion of the segments that end at or before `floor`, with their time entries.
+pub(super) fn purge(
+    engine: &dyn Read,
+    group: GroupId,
+    floor: CdrId,
+    batch: &mut EngineBatch,
+) -> Result<(), StateError> {
+    let edge = segments::containing(engine, group, floor)?;
+    if edge == FIRST {
+        return Ok(());
+    }
+    for key in [segments::prefix, segments::key] {
+        batch.delete_range(Table::CdrIndex, key(group, FIRST), key(group, edge));
+    }
+    if let Some(kept) = times::last_up_to(engine, group, u64::MAX, edge)? {
+        batch.delete_range(Table::CdrIndex, times::key(group, 0), times::key(group, kept.bucket));
+    }
+    Ok(())
 }
 
 pub(super) fn id_from(bytes: &[u8]) -> Option<CdrId> {
@@ -128,7 +165,7 @@ const LAST: CdrId = CdrId { index: (1 << 48) - 1, position: u16::MAX as u32 };
 /// Returns the floor that selects the term entries of CDRs from log entries before that of `first`.
 pub(super) fn floor(first: CdrId) -> IndexFloor {
     let is_below = |key: &[u8], index: u64| {
-        key.get(2).is_some_and(|kind| *kind > TIME)
+        key.get(2).is_some_and(|kind| *kind == TERMS)
             && terms::id_of(key).is_some_and(|id| id.index < index)
     };
     IndexFloor { index: first.index, is_below }

@@ -9,10 +9,11 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-use holdline_model::{Cdr, CdrId, Millis};
+use holdline_model::{CdrId, HistoryKind, HistoryRecord, Millis};
 
 use super::terms::{IndexTerm, TermHasher, TermHint, id_of};
-use super::{BUCKET_MS, FIRST, IndexProgress, LAST, id_from, progress, successor, time_key};
+use super::times::{self, BUCKET_MS};
+use super::{FIRST, IndexProgress, LAST, progress, segments, successor};
 use crate::engine::{KeyRange, Read, ScanOrder, Table};
 use crate::key::group_range;
 use crate::tables::query::{CdrPage, CdrQuery};
@@ -27,13 +28,30 @@ pub(crate) fn search(shared: &StateShared, query: &CdrQuery) -> Result<CdrPage, 
         if let Some(after) = query.after.filter(|after| successor(*after) < floor) {
             return Err(CdrReadError::Purged { after, last: before(floor) });
         }
-        let begin = query.after.map_or(FIRST, successor).max(floor);
+        let begin = query.after.map_or(FIRST, first_after).max(floor);
+        let begin = after_awaited(shared, query).map_or(begin, |end| end.max(begin));
         let page = read(shared, query, begin, held.next_gap(begin));
         // Retry if a concurrent purge or installation may have removed CDRs from the page.
         if !shared.holdings().has_lost_since(&held, begin) {
-            return page;
+            return page.map_err(|error| name_awaited(shared, begin, error));
         }
     }
+}
+
+/// Returns the end of the awaited CDRs if the query selects only calls that ended after the backup.
+fn after_awaited(shared: &StateShared, query: &CdrQuery) -> Option<CdrId> {
+    let cache = shared.cache();
+    let backup = cache.retention.ancestors.last()?;
+    let end = cache.retention.awaited.last()?.to;
+    (query.ended_from? > backup.at).then_some(end)
+}
+
+/// Distinguishes a gap that needs a backup from one that other nodes will fill.
+fn name_awaited(shared: &StateShared, begin: CdrId, error: CdrReadError) -> CdrReadError {
+    let CdrReadError::Missing(gap) = error else { return error };
+    let awaited = gap.clip(&shared.cache().retention.awaited);
+    let first = awaited.into_iter().find(|range| range.contains(gap.from.max(begin)));
+    first.map_or(CdrReadError::Missing(gap), CdrReadError::Awaited)
 }
 
 /// Reads a page that starts at `begin` and stops before `gap`. Fails if it would start inside the
@@ -50,8 +68,10 @@ fn read(
     let last = query.after;
     let found = CdrPage::default();
     let mut page = PageWalk { query, begin, page: found, seen: 0, last, is_full: false };
-    if let Some(at) = progress(engine, group, hash.fingerprint())? {
-        page.indexed(shared, &hash, &at)?;
+    if let Some(mut at) = progress(engine, group, hash.fingerprint())? {
+        // The gap may have been filled and indexed meanwhile, but the page still ends at it.
+        at.next = gap.map_or(at.next, |gap| gap.from.min(at.next));
+        page.indexed(shared, &hash.for_kind(query.kind), &at)?;
         page.begin = page.begin.max(at.next);
     }
     if !page.is_full {
@@ -87,17 +107,19 @@ impl PageWalk<'_> {
         at: &IndexProgress,
     ) -> Result<(), StateError> {
         let engine = shared.engine();
-        let from = self.query.ended_from;
-        let before_date = self.query.ended_before;
-        let Some(ended) = at.dates.on_cluster_clock(from, before_date) else { return Ok(()) };
-        if from.is_some() {
-            self.begin = self.begin.max(first_of(shared, ended.start)?);
+        let mut end = at.next;
+        if self.query.kind == HistoryKind::Cdr {
+            let from = self.query.ended_from;
+            let before_date = self.query.ended_before;
+            let Some(ended) = at.dates.on_cluster_clock(from, before_date) else { return Ok(()) };
+            if from.is_some() {
+                self.begin = self.begin.max(first_of(shared, ended.start)?);
+            }
+            if before_date.is_some() {
+                let beyond = first_beyond(shared, ended.end.plus_ms(at.disorder_ms))?;
+                end = beyond.map_or(end, |beyond| beyond.min(end));
+            }
         }
-        let end = match before_date {
-            Some(_) => first_beyond(shared, ended.end.plus_ms(at.disorder_ms))?.unwrap_or(at.next),
-            None => at.next,
-        };
-        let end = end.min(at.next);
         let mut lists = self.lists(hash);
         if lists.is_empty() {
             return self.scanned(shared, Some(end));
@@ -143,20 +165,26 @@ impl PageWalk<'_> {
         let (_, last) = group_range(shared.group);
         let to = end.map_or(last, |end| cdrs::key(shared.group, end).to_vec());
         let from = cdrs::key(shared.group, self.begin);
-        cdrs::scan(shared.engine(), &from, &to, |cdr: Cdr| self.take(cdr))
+        let engine = shared.engine();
+        // Other kinds never use up the scan limit of a search for CDRs.
+        if self.query.kind == HistoryKind::Cdr {
+            cdrs::scan(engine, &from, &to, |cdr| self.take(HistoryRecord::Cdr(cdr)))
+        } else {
+            cdrs::scan_all(engine, &from, &to, |record| self.take(record))
+        }
     }
 
-    /// Adds a CDR to the page if it matches. Breaks when the page or the scan limit is reached.
-    fn take(&mut self, cdr: Cdr) -> ControlFlow<()> {
+    /// Adds a record to the page if it matches. Breaks when the page or the scan limit is reached.
+    fn take(&mut self, record: HistoryRecord) -> ControlFlow<()> {
         if self.page.cdrs.len() == self.query.limit || self.seen == self.query.scan_limit {
             self.page.next = self.last;
             self.is_full = true;
             return ControlFlow::Break(());
         }
         self.seen += 1;
-        self.last = Some(cdr.id);
-        if self.query.matches(&cdr) {
-            self.page.cdrs.push(cdr);
+        self.last = Some(record.cdr().id);
+        if record.kind() == self.query.kind && self.query.matches(record.cdr()) {
+            self.page.cdrs.push(record.into_cdr());
         }
         ControlFlow::Continue(())
     }
@@ -172,6 +200,9 @@ impl PageWalk<'_> {
             lists.extend(number.map(|(term, hint)| TermEntries::new(term, hint)));
         }
         lists.extend(query.tenant.as_ref().map(|name| TermEntries::new(hash.tenant(name), None)));
+        if lists.is_empty() && query.kind != HistoryKind::Cdr {
+            lists.push(TermEntries::new(hash.any(), None));
+        }
         lists
     }
 }
@@ -225,7 +256,8 @@ impl TermEntries {
             return Ok(false);
         }
         *examined += 1;
-        let value = engine.get(Table::CdrIndex, &self.term.entry(id))?;
+        let segment = segments::containing(engine, self.term.group(), id)?;
+        let value = engine.get(Table::CdrIndex, &self.term.entry(segment, id))?;
         Ok(value.is_some_and(|value| passes(self.hint, &value)))
     }
 
@@ -252,14 +284,18 @@ impl TermEntries {
         }
     }
 
+    /// Reads the next chunk, which ends with its segment at the latest.
     fn read(
         &mut self,
         engine: &dyn Read,
         end: CdrId,
         examined: &mut usize,
     ) -> Result<(), StateError> {
-        let from = self.term.entry(self.next);
-        let to = self.term.entry(end.min(LAST));
+        let segment = segments::containing(engine, self.term.group(), self.next)?;
+        let next_segment =
+            segments::after(engine, self.term.group(), self.next)?.filter(|start| *start < end);
+        let from = self.term.entry(segment, self.next);
+        let to = self.term.entry(segment, next_segment.unwrap_or(end).min(LAST));
         let mut left = CHUNK_ENTRIES;
         let mut last = None;
         let hint = self.hint;
@@ -276,8 +312,10 @@ impl TermEntries {
             if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         *examined += CHUNK_ENTRIES - left;
-        self.ended = left > 0 && self.chunk.len() < CHUNK_MATCHES;
-        self.next = last.map_or(self.next, successor);
+        let is_exhausted = left > 0 && self.chunk.len() < CHUNK_MATCHES;
+        self.ended = is_exhausted && next_segment.is_none();
+        let rest = next_segment.filter(|_| is_exhausted);
+        self.next = rest.or(last.map(successor)).unwrap_or(self.next);
         Ok(())
     }
 }
@@ -296,34 +334,27 @@ fn before(id: CdrId) -> CdrId {
     }
 }
 
+/// The inverse of [`before`], so that a cursor just before the end of a gap is not inside the gap.
+fn first_after(id: CdrId) -> CdrId {
+    if id.position < u32::from(u16::MAX) {
+        successor(id)
+    } else {
+        CdrId { index: id.index.saturating_add(1), position: 0 }
+    }
+}
+
 /// Returns a lower bound for the IDs of calls that ended at or after `from`.
 fn first_of(shared: &StateShared, from: Millis) -> Result<CdrId, StateError> {
-    let group = shared.group;
-    let bucket = from.0 / BUCKET_MS;
-    let range = (time_key(group, 0), time_key(group, bucket.saturating_add(1)));
-    Ok(first_in(shared, &range.0, &range.1, ScanOrder::Backward)?.unwrap_or(FIRST))
+    let buckets = 0..from.0 / BUCKET_MS + 1;
+    let entry = times::first(shared.engine(), shared.group, buckets, ScanOrder::Backward)?;
+    Ok(entry.map_or(FIRST, |entry| entry.id))
 }
 
 /// Returns an exclusive upper bound for the IDs of calls that ended before `to`, if one is known.
 fn first_beyond(shared: &StateShared, to: Millis) -> Result<Option<CdrId>, StateError> {
-    let group = shared.group;
-    let bucket = to.0.div_ceil(BUCKET_MS);
-    let range = (time_key(group, bucket), time_key(group, u64::MAX));
-    first_in(shared, &range.0, &range.1, ScanOrder::Forward)
-}
-
-fn first_in(
-    shared: &StateShared,
-    from: &[u8],
-    to: &[u8],
-    direction: ScanOrder,
-) -> Result<Option<CdrId>, StateError> {
-    let mut found = None;
-    shared.engine().scan(Table::CdrIndex, KeyRange { from, to }, direction, &mut |_, value| {
-        found = id_from(value);
-        ControlFlow::Break(())
-    })?;
-    Ok(found)
+    let buckets = to.0.div_ceil(BUCKET_MS)..u64::MAX;
+    let entry = times::first(shared.engine(), shared.group, buckets, ScanOrder::Forward)?;
+    Ok(entry.map(|entry| entry.id))
 }
 
 /// The maximum number of entries read per chunk.

@@ -8,7 +8,11 @@
 use std::hash::Hasher as _;
 
 use holdline_model::program::Origin;
-use holdline_model::{CallIdentifier, Cdr, CdrId, GroupId, NumberPattern};
+use holdline_model::{
+    CallIdentifier, Cdr, CdrId, GroupId, HistoryKind, HistoryRecord, NumberPattern,
+};
+
+use super::segments::{pack, prefix as segment_prefix};
 
 /// The prefix lengths that have their own term, in bytes.
 const LENGTHS: [usize; 3] = [2, 5, 8];
@@ -26,9 +30,11 @@ enum TermKind {
     /// The position of the prefix length in [`LENGTHS`] is added to this value.
     CallerPrefix = 6,
     CalleePrefix = 9,
+    /// Every record of a kind that is rare among the CDRs.
+    Any = 12,
 }
 
-/// A term: the common key prefix of its entries.
+/// A term: the group, the kind and the hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct IndexTerm([u8; PREFIX]);
 
@@ -49,8 +55,8 @@ pub(super) const HINTS: usize = 3;
 const PREFIX: usize = 2 + 1 + HASH;
 const HASH: usize = 6;
 
-/// The length of an entry's key: term, index and position.
-pub(super) const ENTRY: usize = PREFIX + 6 + 2;
+/// The length of an entry's key: the term, a tag, the segment and the ID.
+pub(super) const ENTRY: usize = PREFIX + 1 + 8 + 8;
 
 impl TermHasher {
     pub(super) fn new(group: GroupId, key: [u8; 16]) -> Self {
@@ -64,6 +70,27 @@ impl TermHasher {
     /// Returns a value that changes with the key and with the index layout.
     pub(super) fn fingerprint(&self) -> u64 {
         self.hash(0, FORMAT)
+    }
+
+    /// Returns the hasher for one kind of record. No two kinds share a term.
+    pub(super) const fn for_kind(&self, kind: HistoryKind) -> Self {
+        Self { group: self.group, key: (self.key.0 ^ kind as u64, self.key.1) }
+    }
+
+    /// Like [`Self::of`], for a record of any kind.
+    pub(super) fn of_record(&self, record: &HistoryRecord, mut add: impl FnMut(IndexTerm, &[u8])) {
+        let hash = self.for_kind(record.kind());
+        if let HistoryRecord::Interim(interim) = record {
+            add(hash.any(), &[]);
+            // The record of a side charge has no Call-ID of ours.
+            add(hash.call_id(&interim.call.to_string()), &[]);
+        }
+        hash.of(record.cdr(), add);
+    }
+
+    /// Returns the term that all interim records have.
+    pub(super) fn any(&self) -> IndexTerm {
+        self.term(TermKind::Any as u8, &[])
     }
 
     /// Calls `add` with each term of a CDR and the value of its entry.
@@ -170,28 +197,30 @@ impl TermHasher {
 }
 
 impl IndexTerm {
-    /// Returns the key of this term's entry for a CDR.
-    pub(super) fn entry(&self, id: CdrId) -> [u8; ENTRY] {
+    pub(super) const fn group(&self) -> GroupId {
+        let [high, low, ..] = self.0;
+        GroupId(u16::from_be_bytes([high, low]))
+    }
+
+    /// Returns the key of this term's entry for a CDR in `segment`.
+    pub(super) fn entry(&self, segment: CdrId, id: CdrId) -> [u8; ENTRY] {
+        let [_, _, term @ ..] = self.0;
+        let start = segment_prefix(self.group(), segment);
         let mut key = [0; ENTRY];
-        let (prefix, rest) = key.split_at_mut(PREFIX);
-        prefix.copy_from_slice(&self.0);
-        let (index, position) = rest.split_at_mut(6);
-        index.copy_from_slice(id.index.to_be_bytes().get(2..).unwrap_or(&[0; 6]));
-        // A log entry contains at most 1,024 commands.
-        let place = u16::try_from(id.position).unwrap_or(u16::MAX);
-        position.copy_from_slice(&place.to_be_bytes());
+        let (head, rest) = key.split_at_mut(start.len());
+        head.copy_from_slice(&start);
+        let (middle, tail) = rest.split_at_mut(term.len());
+        middle.copy_from_slice(&term);
+        tail.copy_from_slice(&pack(id).to_be_bytes());
         key
     }
 }
 
 /// Returns the CDR ID in an entry's key.
 pub(super) fn id_of(key: &[u8]) -> Option<CdrId> {
-    let rest = key.get(PREFIX..).filter(|rest| rest.len() == ENTRY - PREFIX)?;
-    let (index, position) = rest.split_first_chunk::<6>()?;
-    let mut wide = [0; 8];
-    wide.split_at_mut(2).1.copy_from_slice(index);
-    let position = u16::from_be_bytes(*position.first_chunk::<2>()?);
-    Some(CdrId { index: u64::from_be_bytes(wide), position: u32::from(position) })
+    let [.., high, low] = *key else { return None };
+    let packed = u64::from_be_bytes(*key.last_chunk::<8>().filter(|_| key.len() == ENTRY)?);
+    Some(CdrId { index: packed >> 16, position: u16::from_be_bytes([high, low]).into() })
 }
 
 /// Returns the indexed prefix lengths with their term kinds.
@@ -205,7 +234,7 @@ fn after() -> impl Iterator<Item = usize> {
 }
 
 /// Change this whenever the computation of terms changes.
-const FORMAT: &[u8] = b"cdr index 3";
+const FORMAT: &[u8] = b"cdr index 4";
 
 #[cfg(test)]
 mod tests {
@@ -262,8 +291,8 @@ mod tests {
     #[test]
     fn keys_contain_the_id_and_hashes_depend_on_the_key() {
         let id = CdrId { index: 0x0102_0304_0506, position: 0x0708 };
-        let key = hash().tenant("acme").entry(id);
-        assert_eq!((key.len(), id_of(&key)), (17, Some(id)));
+        let key = hash().tenant("acme").entry(id, id);
+        assert_eq!((key.len(), id_of(&key)), (26, Some(id)));
         assert_eq!(id_of(&key[1..]), None);
         let other = TermHasher::new(GroupId(1), [8; 16]);
         assert_ne!(other.tenant("acme"), hash().tenant("acme"));

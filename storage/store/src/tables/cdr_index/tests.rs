@@ -4,7 +4,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use holdline_model::{
-    Cdr, CdrCutoff, CdrId, CdrRetention, ClockReading, GroupId, Millis, State as _, UtcOffset,
+    Cdr, CdrCutoff, CdrId, CdrRetention, ClockReading, GroupId, HistoryKind, Millis, State as _,
+    UtcOffset,
 };
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -107,7 +108,18 @@ proptest! {
     ) {
         let (store, _dir) = open(&MemoryEngine::new());
         let records: Vec<_> = (0..200).map(record).collect();
-        put(&store, records.clone());
+        let kind_of = |cdr: &Cdr| match cdr.id.index % 4 {
+            0 => HistoryKind::Interim,
+            _ => HistoryKind::Cdr,
+        };
+        let mut batch = store.batch();
+        for record in &records {
+            match kind_of(record) {
+                HistoryKind::Cdr => batch.put_cdr(record).unwrap(),
+                HistoryKind::Interim => batch.put_interim(record).unwrap(),
+            }
+        }
+        batch.commit(b"mark").unwrap();
         let reader = store.reader();
         prop_assert!(reader.index_cdrs(indexed).unwrap().indexed <= 200);
         let floor = records[usize::try_from(floor).unwrap()].id;
@@ -115,15 +127,36 @@ proptest! {
         batch.purge_cdrs(floor).unwrap();
         batch.put_cdr_retention(&CdrRetention { floor, ..CdrRetention::default() }).unwrap();
         batch.commit(b"purged").unwrap();
-        for query in queries {
+        let kinds = [HistoryKind::Cdr, HistoryKind::Cdr, HistoryKind::Interim].into_iter().cycle();
+        for (query, kind) in queries.into_iter().zip(kinds) {
+            let query = CdrQuery { kind, ..query };
             let expected: Vec<_> = records
                 .iter()
-                .filter(|cdr| cdr.id >= floor && query.matches(cdr))
+                .filter(|cdr| cdr.id >= floor && kind_of(cdr) == kind && query.matches(cdr))
                 .map(|cdr| cdr.id)
                 .collect();
             prop_assert_eq!(ids(&reader, query.clone()), expected, "{:?}", query);
         }
     }
+}
+
+#[test]
+fn neither_kind_of_record_uses_up_the_scan_limit_of_the_other() {
+    let (store, _dir) = open(&MemoryEngine::new());
+    let mut batch = store.batch();
+    for n in 0..100 {
+        batch.put_interim(&record(n)).unwrap();
+        batch.put_cdr(&record(100 + n)).unwrap();
+    }
+    batch.put_interim(&record(200)).unwrap();
+    batch.commit(b"mark").unwrap();
+    let reader = store.reader();
+    let query = CdrQuery { limit: 1, scan_limit: 1, ..CdrQuery::default() };
+    assert_eq!(reader.cdrs(&query).unwrap().cdrs, [record(100)]);
+    reader.index_cdrs(1_000).unwrap();
+    assert_eq!(reader.cdrs(&query).unwrap().cdrs, [record(100)]);
+    let query = CdrQuery { kind: HistoryKind::Interim, after: Some(record(99).id), ..query };
+    assert_eq!(reader.cdrs(&query).unwrap().cdrs, [record(200)]);
 }
 
 #[test]
@@ -258,11 +291,11 @@ fn compaction_drops_the_entries_of_purged_cdrs() {
     batch.purge_cdrs(floor).unwrap();
     batch.put_cdr_retention(&CdrRetention { floor, ..CdrRetention::default() }).unwrap();
     batch.commit(b"purged").unwrap();
-    store.flush().unwrap();
-    reader.compact_cdrs().unwrap();
+    assert_eq!(reader.flush_purge().unwrap(), floor);
+    reader.compact_cdrs(floor, false).unwrap();
     assert_eq!(entries(), before, "the periodic compaction must not rewrite the index");
     // No indexing has run since the purge, as happens on a full disk.
-    reader.compact_cdr_index().unwrap();
+    reader.compact_cdrs(floor, true).unwrap();
     assert_eq!(entries() * 3, before);
     assert_eq!(ids(&reader, CdrQuery::default()).len(), 30);
 }
@@ -283,6 +316,122 @@ fn the_oldest_cdrs_respect_the_cutoff_the_limit_and_the_sink_cursor() {
         reader.oldest_cdrs(CdrCutoff::Expired(Millis(0)), None, 9, false).unwrap().records,
         0
     );
+}
+
+fn purge(store: &StateStore, floor: CdrId) {
+    let mut batch = store.batch();
+    batch.purge_cdrs(floor).unwrap();
+    batch.put_cdr_retention(&CdrRetention { floor, ..CdrRetention::default() }).unwrap();
+    batch.commit(b"purged").unwrap();
+}
+
+#[test]
+fn the_index_finds_and_counts_the_oldest_cdrs_without_reading_them() {
+    let records: Vec<_> = (0..1_500).map(|n| dated(n, if n < 3 { DECADE_MS } else { 0 })).collect();
+    let clock = ClockReading { now: records[1_499].ended_at, offset: UtcOffset(0) };
+    let (store, _dir) = open(&MemoryEngine::new());
+    put(&store, records.clone());
+    store.reader().index_cdrs(1_480).unwrap();
+    for first in [0, 333] {
+        purge(&store, records[first].id);
+        for (young, last) in [(700, None), (1_000, Some(611)), (1_000, Some(999)), (1_499, None)] {
+            let before = records[young].ended_at;
+            let last = last.map(|n: usize| records[n].id);
+            for cutoff in [CdrCutoff::Expired(before), CdrCutoff::Date { before, clock }] {
+                let is_old =
+                    |cdr: &&Cdr| cutoff.includes(cdr) && last.is_none_or(|id| cdr.id <= id);
+                let old: Vec<_> = records[first..].iter().take_while(is_old).collect();
+                let found = store.reader().oldest_cdrs(cutoff, last, 100, false).unwrap();
+                assert_eq!(found.records, old.len() as u64, "{first} {young} {cutoff:?}");
+                assert_eq!(found.before, super::successor(old.last().unwrap().id));
+            }
+        }
+    }
+}
+
+#[test]
+fn searches_cross_segments_and_a_purge_deletes_whole_ones() {
+    let engine = MemoryEngine::new();
+    let (store, _dir) = open(&engine);
+    let records: Vec<_> = (0..1_500).map(record).collect();
+    put(&store, records.clone());
+    let reader = store.reader();
+    reader.index_cdrs(1_400).unwrap();
+    let queries = [
+        CdrQuery { call_id: Some("call-1290@there".into()), ..CdrQuery::default() },
+        CdrQuery { tenant: Some("globex".into()), ..CdrQuery::default() },
+        CdrQuery {
+            tenant: Some("acme".into()),
+            caller: Some("+49301001".parse().unwrap()),
+            ..CdrQuery::default()
+        },
+    ];
+    for (first, oldest_entry) in [(0, 0), (700, 512)] {
+        purge(&store, records[first].id);
+        reader.flush_purge().unwrap();
+        for query in &queries {
+            let expected = records[first..].iter().filter(|cdr| query.matches(cdr));
+            let expected: Vec<_> = expected.map(|cdr| cdr.id).collect();
+            assert!(!expected.is_empty());
+            assert_eq!(ids(&reader, query.clone()), expected, "{query:?}");
+        }
+        let mut indexed = Vec::new();
+        let range = KeyRange { from: &[0, 3, super::TERMS], to: &[0, 4] };
+        let visit = &mut |key: &[u8], _: &[u8]| {
+            indexed.extend(super::terms::id_of(key));
+            ControlFlow::Continue(())
+        };
+        crate::engine::Read::scan(&engine, Table::CdrIndex, range, ScanOrder::Forward, visit)
+            .unwrap();
+        assert_eq!(indexed.iter().min(), Some(&records[oldest_entry].id));
+    }
+}
+
+#[test]
+fn a_purge_frees_disk_space_although_a_view_delays_it_and_a_crash_interrupts_it() {
+    let dir = TempDir::new().unwrap();
+    let file_bytes = || -> u64 {
+        let files = std::fs::read_dir(dir.path().join("db")).unwrap().flatten();
+        let tables = files.filter(|file| file.path().extension() == Some("sst".as_ref()));
+        tables.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
+    };
+    let (engine, store) = open_rocks(&dir);
+    let reader = store.reader();
+    let all = KeyRange { from: &[0], to: &[1] };
+    for first in (0..8_000).step_by(2_000) {
+        put(&store, (first..first + 2_000).map(typical));
+        while backlog(&reader, 2_000).more {}
+        store.flush().unwrap();
+        // As in a large database, the files are below level 0 and do not overlap.
+        engine.compact(Table::Cdrs, all).unwrap();
+    }
+    let full = file_bytes();
+    let all_cdrs = engine.stored_bytes(Table::Cdrs, all);
+    let floor = typical(6_000).id;
+    let view = engine.view();
+    purge(&store, floor);
+    assert_eq!(reader.flush_purge().unwrap(), floor);
+    assert!(!reader.drop_cdr_files(floor).unwrap());
+    let oldest = crate::tables::cdrs::key(GROUP, typical(0).id);
+    assert!(view.get(Table::Cdrs, &oldest).unwrap().is_some(), "a backup must lose nothing");
+    drop(view);
+    assert!(reader.drop_cdr_files(floor).unwrap());
+    assert!(engine.stored_bytes(Table::Cdrs, all) < all_cdrs / 2, "without any compaction");
+    drop((reader, store, engine));
+
+    let (_engine, store) = open_rocks(&dir);
+    let reader = store.reader();
+    assert!(reader.purged_space().unwrap().freed_before < floor);
+    assert_eq!(reader.flush_purge().unwrap(), floor);
+    assert!(reader.drop_cdr_files(floor).unwrap());
+    reader.compact_cdrs(floor, true).unwrap();
+    reader.finish_purge(floor).unwrap();
+    assert_eq!(reader.purged_space().unwrap().freed_before, floor);
+    assert!(file_bytes() < full / 2, "{} of {full} bytes are left", file_bytes());
+    let kept: Vec<_> = (6_000..8_000).map(|n| typical(n).id).collect();
+    assert_eq!(ids(&reader, CdrQuery::default()), kept, "the CDR at the floor is kept too");
+    let call = CdrQuery { call_id: Some(typical(6_000).caller_call_id), ..CdrQuery::default() };
+    assert_eq!(ids(&reader, call), [floor]);
 }
 
 const DECADE_MS: i64 = 315_576_000_000;

@@ -112,3 +112,16 @@ fn a_flood_of_audio_or_of_messages_fails_the_stream() {
     assert_eq!(accepted(true, media(8_000)), [300, 600]);
     assert_eq!(accepted(false, media(160)), [20_000, 0]);
 }
+
+#[test]
+fn fuzzed_messages_cause_no_panic() {
+    let samples = [
+        r#"{"event":"media","streamSid":"MZ1","media":{"payload":"////////////"}}"#,
+        r#"{"event":"mark","mark":{"name":"a"}}"#,
+        r#"{"event":"clear"}"#,
+    ];
+    holdline_fuzz::text(&samples, 1_000, |text| {
+        let decoded = Decoder::new(true).decode(&Message::text(text.to_owned()), Duration::ZERO);
+        decoded.is_ok_and(|messages| !messages.is_empty())
+    });
+}

@@ -5,34 +5,35 @@ use std::time::{Duration, Instant};
 use rand::{Rng as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
 
+/// A random number generator.
 #[derive(Clone, Debug)]
-pub(crate) struct FuzzRng(SplitMix64);
+pub struct FuzzRng(SplitMix64);
 
 impl FuzzRng {
-    pub(crate) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self(SplitMix64::seed_from_u64(seed))
     }
 
-    pub(crate) fn draw(&mut self) -> u64 {
+    pub fn draw(&mut self) -> u64 {
         self.0.next_u64()
     }
 
     /// Returns a number less than `below`, or 0 if `below` is 0.
-    pub(crate) fn below(&mut self, below: usize) -> usize {
+    pub fn below(&mut self, below: usize) -> usize {
         usize::try_from(self.draw() % u64::try_from(below.max(1)).unwrap_or(1)).unwrap_or(0)
     }
 
     /// Returns true with probability 1/`of`.
-    pub(crate) fn once_in(&mut self, of: usize) -> bool {
+    pub fn once_in(&mut self, of: usize) -> bool {
         self.below(of) == 0
     }
 
-    pub(crate) fn pick<'a, T: ?Sized>(&mut self, of: &[&'a T]) -> &'a T {
+    pub fn pick<'a, T: ?Sized>(&mut self, of: &[&'a T]) -> &'a T {
         of[self.below(of.len())]
     }
 
     /// Returns a string of `from` to `to` characters drawn from `set`.
-    pub(crate) fn text(&mut self, set: &str, from: usize, to: usize) -> String {
+    pub fn text(&mut self, set: &str, from: usize, to: usize) -> String {
         let set: Vec<char> = set.chars().collect();
         let length = from + self.below(to - from + 1);
         (0..length).map(|_| set[self.below(set.len())]).collect()
@@ -41,7 +42,7 @@ impl FuzzRng {
 
 /// Returns the seeds of a run: `usual` × `HOLDLINE_FUZZ` consecutive seeds, followed by more until
 /// `HOLDLINE_FUZZ_SECONDS` have passed.
-pub(crate) fn seeds(usual: u64) -> impl Iterator<Item = u64> {
+pub fn seeds(usual: u64) -> impl Iterator<Item = u64> {
     let first = first_seed();
     let sure = first.saturating_add(usual * number("HOLDLINE_FUZZ").unwrap_or(1));
     let length = number("HOLDLINE_FUZZ_SECONDS").map_or(Duration::ZERO, Duration::from_secs);
@@ -53,7 +54,7 @@ pub(crate) fn seeds(usual: u64) -> impl Iterator<Item = u64> {
 }
 
 /// Returns `HOLDLINE_FUZZ_SEED`, or a fixed default.
-pub(crate) fn first_seed() -> u64 {
+pub fn first_seed() -> u64 {
     number("HOLDLINE_FUZZ_SEED").unwrap_or(4475)
 }
 
@@ -67,9 +68,10 @@ fn now() -> Instant {
 }
 
 /// Prints the current input and its seed if the test panics.
-pub(crate) struct Case<'a> {
-    pub(crate) seed: u64,
-    pub(crate) bytes: &'a [u8],
+#[derive(Debug)]
+pub struct Case<'a> {
+    pub seed: u64,
+    pub bytes: &'a [u8],
 }
 
 impl Drop for Case<'_> {

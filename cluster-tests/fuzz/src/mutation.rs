@@ -55,9 +55,26 @@ const PIECES: &[&[u8]] = &[
 ];
 
 /// Applies one to six mutations.
-pub(crate) fn mutate(rng: &mut FuzzRng, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
+pub fn mutate(rng: &mut FuzzRng, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
     for _ in 0..=rng.below(6) {
         once(rng, bytes, others);
+    }
+}
+
+/// Replaces one to three bytes or numbers with extreme values. Unlike [`mutate`], it mostly keeps
+/// the syntax and the lengths valid.
+pub(crate) fn change_values(rng: &mut FuzzRng, bytes: &mut Vec<u8>) {
+    for _ in 0..=rng.below(3) {
+        let at = rng.below(bytes.len());
+        let digits = bytes[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+        if digits > 0 && rng.once_in(2) {
+            bytes.splice(at..at + digits, rng.pick(NUMBERS).bytes());
+        } else {
+            let random = rng.draw().to_le_bytes()[0];
+            let value = [0, 1, 0x7f, 0x80, 0xff, random, random, random % 0x80][rng.below(8)];
+            let width = [1, 1, 1, 2, 4][rng.below(5)];
+            bytes.iter_mut().skip(at).take(width).for_each(|byte| *byte = value);
+        }
     }
 }
 
@@ -123,3 +140,17 @@ fn line(rng: &mut FuzzRng, bytes: &mut Vec<u8>) {
 
 /// The maximum size of a datagram.
 const MAX_BYTES: usize = 65_535;
+
+/// Numbers at the limits of common types.
+const NUMBERS: &[&str] = &[
+    "",
+    "0",
+    "-1",
+    "0.5",
+    "1e999",
+    "255",
+    "65536",
+    "4294967295",
+    "9223372036854775807",
+    "18446744073709551615",
+];

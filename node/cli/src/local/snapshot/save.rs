@@ -1,0 +1,192 @@
+//! `holdline snapshot save`: encrypts the stream of a node into a file.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use holdline_api as api;
+use holdline_api::{BackupQuery, time};
+use holdline_storage::backup::{
+    BackupEncryption, BackupError, BackupFrame, BackupHeader, CdrSelection, FrameReader,
+    FrameWriter,
+};
+use holdline_storage::encryption::EncryptionKey;
+
+use super::offline::{self, OfflineArgs};
+use super::progress::ProgressBar;
+use super::{BackupCommandError, KeyArgs, covered, open, required_key};
+use crate::error::CliError;
+use crate::output::Console;
+use crate::target::ClusterTarget;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct SaveArgs {
+    /// Backup file to create, or - for standard output
+    file: PathBuf,
+    #[command(flatten)]
+    key: KeyArgs,
+    /// Save only the state: the configuration, tenants, users, balances and cursors
+    #[arg(long)]
+    without_cdrs: bool,
+    /// Make an incremental backup: the whole state, and only the CDRs that follow those in this
+    /// earlier backup
+    #[arg(long, value_name = "BACKUP", conflicts_with = "without_cdrs")]
+    incremental_from: Option<PathBuf>,
+    #[command(flatten)]
+    offline: OfflineArgs,
+}
+
+impl SaveArgs {
+    /// Returns which CDRs to save. The header of an earlier backup is read without its key.
+    fn selection(&self) -> Result<CdrSelection, CliError> {
+        let Some(file) = &self.incremental_from else {
+            return Ok(if self.without_cdrs { CdrSelection::None } else { CdrSelection::All });
+        };
+        let earlier = open(file)?;
+        let from = earlier.header().continued_at().ok_or_else(|| {
+            BackupCommandError::Unsuitable(format!(
+                "{} was saved --without-cdrs: name a full or an incremental backup in \
+                 --incremental-from",
+                file.display()
+            ))
+        })?;
+        Ok(CdrSelection::Since { cluster: earlier.header().cluster, from })
+    }
+
+    fn is_standard_output(&self) -> bool {
+        self.file == Path::new("-")
+    }
+}
+
+pub(super) fn run(
+    target: &ClusterTarget,
+    args: &SaveArgs,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    // Check the arguments before anything is read.
+    required_key(&args.key)?;
+    if !args.is_standard_output() && args.file.exists() {
+        return Err(BackupCommandError::Exists(args.file.clone()).into());
+    }
+    let selection = args.selection()?;
+    if args.offline.offline {
+        return offline::save(&args.offline, selection, output, |plain, output| {
+            write_backup(plain, args, output)
+        });
+    }
+    let query = match selection {
+        CdrSelection::All => BackupQuery::default(),
+        CdrSelection::None => BackupQuery { without_cdrs: true, ..BackupQuery::default() },
+        CdrSelection::Since { cluster, from } => BackupQuery {
+            without_cdrs: false,
+            from: Some(from.to_string()),
+            cluster_id: Some(cluster.to_string()),
+        },
+    };
+    let stream = target.client()?.with_timeout(DOWNLOAD_TIMEOUT).stream(api::back_up(&query))?;
+    write_backup(stream.body, args, output)
+}
+
+/// Encrypts a plaintext backup into the file, and reports the result.
+fn write_backup(
+    plain: impl io::Read,
+    args: &SaveArgs,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let key = required_key(&args.key)?;
+    let from = "the node's response".to_owned();
+    let broken = |cause| BackupCommandError::Backup { from: from.clone(), cause };
+    let mut reader = FrameReader::begin(plain).map_err(broken)?;
+    let mut nonce = [0; 16];
+    getrandom::fill(&mut nonce).map_err(|error| BackupCommandError::Restore(error.to_string()))?;
+    let encryption = Some(BackupEncryption { key: key.id(), nonce });
+    let header = BackupHeader { encryption, ..reader.header().clone() };
+    let mut progress = ProgressBar::new(header.metadata.estimated_bytes);
+    let bytes = if args.is_standard_output() {
+        let sink = StandardOutput(output);
+        copy_encrypted(&mut reader, sink, &header, &key, &mut progress).map_err(broken)?.1
+    } else {
+        let partial = partial_name(&args.file);
+        let io = |cause| BackupCommandError::File { path: partial.clone(), cause };
+        let sink = BufWriter::new(File::create(&partial).map_err(io)?);
+        let copied = copy_encrypted(&mut reader, sink, &header, &key, &mut progress);
+        let (sink, bytes) = copied.map_err(|cause| {
+            // Best effort. If the file remains, its name shows that it is incomplete.
+            let _ = std::fs::remove_file(&partial);
+            broken(cause)
+        })?;
+        let written = sink.into_inner().map_err(io::IntoInnerError::into_error);
+        written.and_then(|file| file.sync_all()).map_err(io)?;
+        std::fs::rename(&partial, &args.file).map_err(io)?;
+        bytes
+    };
+    progress.end();
+    for range in &header.lost {
+        output.note(&format!("the backup lacks CDRs {range}, which were lost"));
+    }
+    for range in &header.missing {
+        output.note(&format!(
+            "the backup lacks CDRs {range}, which had not reached the node yet: keep the earlier \
+             backups"
+        ));
+    }
+    output.note(&format!(
+        "saved {} bytes, encrypted with key {}: cluster {} at log index {}, {}; {}",
+        bytes,
+        key.id(),
+        header.metadata.cluster,
+        header.metadata.applied_index,
+        time::format(header.metadata.at.utc()),
+        covered(&header),
+    ));
+    Ok(())
+}
+
+/// Copies a plaintext backup stream to `sink`, encrypting it. Returns the sink and the number of
+/// bytes written.
+fn copy_encrypted<W: Write>(
+    reader: &mut FrameReader<impl io::Read>,
+    sink: W,
+    header: &BackupHeader,
+    key: &EncryptionKey,
+    progress: &mut ProgressBar,
+) -> Result<(W, u64), BackupError> {
+    let mut writer = FrameWriter::begin(sink, header, Some(key))?;
+    loop {
+        let frame = reader.next_frame()?;
+        let is_last = frame == BackupFrame::End;
+        writer.frame(frame)?;
+        progress.show(writer.bytes());
+        if is_last {
+            let bytes = writer.bytes();
+            let mut sink = writer.into_inner();
+            sink.flush()?;
+            return Ok((sink, bytes));
+        }
+    }
+}
+
+fn partial_name(file: &Path) -> PathBuf {
+    let mut name = file.as_os_str().to_owned();
+    name.push(".partial");
+    name.into()
+}
+
+struct StandardOutput<'a>(&'a mut Console);
+
+impl Write for StandardOutput<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self.0.data(bytes)? {
+            true => Ok(bytes.len()),
+            false => Err(io::ErrorKind::BrokenPipe.into()),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush().map(|_| ())
+    }
+}
+
+/// Total time allowed for downloading a backup.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
