@@ -12,6 +12,7 @@ use holdline_check::Condition;
 use holdline_cluster_tests::cluster::{Admin, ClusterOptions, Site, Volume, faulty_sync};
 use holdline_cluster_tests::report_skip;
 use holdline_cluster_tests::stage::Stage;
+use holdline_model::{CdrId, Millis};
 use tokio::time::Instant;
 
 use crate::until;
@@ -19,6 +20,7 @@ use crate::until;
 const LIMIT: Duration = Duration::from_secs(20);
 const VOLUME_BYTES: u64 = 256 << 20;
 const RESERVE_BYTES: u64 = 16 << 20;
+const YEAR_2200_MS: u64 = 7_258_118_400_000;
 
 fn options() -> ClusterOptions {
     let storage = vec![("reserve_bytes".to_owned(), RESERVE_BYTES)];
@@ -191,7 +193,13 @@ async fn a_purge_frees_space_on_full_disks_and_on_a_node_that_was_down() {
     for id in 1..=3 {
         let node = stage.cluster.node(id).unwrap();
         node.terminate(LIMIT).await.unwrap();
-        crate::records::put_records(&node.data_dir);
+        // The CDRs that remain have to be compacted, with less space than the log's headroom.
+        crate::records::put_changed_records(&node.data_dir, |mut cdr| {
+            if cdr.id >= (CdrId { index: 3, position: 3_000 }) {
+                cdr.ended_at = Millis(YEAR_2200_MS);
+            }
+            cdr
+        });
     }
     stage.cluster.start_all().await.unwrap();
     let table_bytes = |volume: &Volume| -> u64 {

@@ -67,6 +67,10 @@ fn record(id: CdrId) -> Cdr {
 
 /// Writes the CDRs into the tables of a stopped node.
 pub(crate) fn put_records(data_dir: &Path) {
+    put_changed_records(data_dir, |cdr| cdr);
+}
+
+pub(crate) fn put_changed_records(data_dir: &Path, change: impl Fn(Cdr) -> Cdr) {
     let engine = RocksEngine::open(&data_dir.join("db"), &RocksOptions::default()).unwrap();
     let snapshots = SnapshotStore::open(&data_dir.join("snapshots")).unwrap();
     let state = StateStore::open(Arc::new(engine), GroupId(0), &snapshots).unwrap();
@@ -75,7 +79,7 @@ pub(crate) fn put_records(data_dir: &Path) {
         for chunk in 0..records_per_entry() / 1_000 {
             let mut batch = state.batch();
             for position in chunk * 1_000..(chunk + 1) * 1_000 {
-                batch.put_cdr(&record(CdrId { index, position })).unwrap();
+                batch.put_cdr(&change(record(CdrId { index, position }))).unwrap();
             }
             batch.commit(&mark).unwrap();
         }

@@ -186,7 +186,7 @@ impl CdrPurger {
         bytes: u64,
     ) -> Result<bool, ReplicaError> {
         // A compaction that runs out of space would stop the node.
-        let has_space = self.replica.raft.has_free_space(bytes).await;
+        let has_space = self.replica.raft.has_space_to_compact(bytes).await;
         *self.obstacle.lock() = (!has_space).then_some((floor, PurgeState::NeedsSpace));
         if has_space {
             let compact = move |state: &StateReader| state.compact_cdrs(floor, with_index);

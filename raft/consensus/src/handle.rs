@@ -375,6 +375,12 @@ impl RaftHandle {
         self.shared.snapshots.has_free_space(bytes).await
     }
 
+    /// Returns whether a compaction that frees space may first write `bytes`. It may use the reserve
+    /// for the log, but only up to half of the free space.
+    pub async fn has_space_to_compact(&self, bytes: u64) -> bool {
+        self.shared.snapshots.has_space_to_compact(bytes).await
+    }
+
     /// Waits until this node learns that it was rejected, removed or rolled back, and returns the
     /// reason. The node must then exit. Cancel-safe.
     pub async fn evicted(&self) -> Eviction {

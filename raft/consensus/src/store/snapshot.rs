@@ -154,6 +154,10 @@ impl Snapshots {
         self.blocking(move |store, _| store.check_free_space(bytes)).await.is_ok()
     }
 
+    pub(crate) async fn has_space_to_compact(&self, bytes: u64) -> bool {
+        self.blocking(|store, _| store.compaction_budget()).await.is_ok_and(|most| bytes <= most)
+    }
+
     pub(crate) fn missing_bytes(&self) -> u64 {
         self.missing_bytes.load(Ordering::Relaxed)
     }

@@ -200,6 +200,13 @@ impl SnapshotStore {
         if bytes > limit { Err(SnapshotError::TooLarge { limit }) } else { Ok(()) }
     }
 
+    /// Returns how many bytes a compaction that frees space may write first. Blocks on disk I/O.
+    pub fn compaction_budget(&self) -> Result<u64, SnapshotError> {
+        let (free, headroom) = self.free_space()?;
+        // Otherwise a disk with less than the headroom would stay full for good.
+        Ok(free - headroom.min(free / 2))
+    }
+
     /// Returns the minimum number of bytes that must be freed for the next snapshot, given the size
     /// of the last one. Blocks on disk I/O.
     pub fn missing_bytes(&self, last_bytes: u64) -> Result<u64, SnapshotError> {
