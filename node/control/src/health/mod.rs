@@ -28,7 +28,7 @@ pub use observation::{NodeReport, NodeVitals, Observation};
 pub(crate) use observation::{of_anomaly, of_registration, of_rejected, of_trunk};
 pub(crate) use retention::of_retention;
 pub use stalls::StallVitals;
-pub(crate) use verdict::{unconfirmed, verdict};
+pub(crate) use verdict::{overdue, unconfirmed, verdict};
 
 use std::collections::BTreeMap;
 

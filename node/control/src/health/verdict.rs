@@ -103,6 +103,28 @@ pub(crate) fn unconfirmed(
     HealthVerdict { status: Red, ..verdict(&cluster, reports, &seen, table) }
 }
 
+/// Returns the verdict of a node whose leader is too slow to provide one, but still renews its
+/// lease, which takes a quorum. It is never green.
+#[must_use]
+pub(crate) fn overdue(
+    cluster: &ClusterStatus,
+    reports: &BTreeMap<NodeId, NodeReport>,
+    table: &AlarmTable,
+) -> HealthVerdict {
+    let mut seen = Observation::of_cluster(cluster, reports, table);
+    // Only the leader observes all conditions.
+    seen.unknown.extend(AlarmKind::ALL.iter().map(|kind| kind.matcher(None)));
+    let mut verdict = verdict(cluster, reports, &seen, table);
+    let detail = format!(
+        "node {} is in contact with the leader, but did not get its health report in time",
+        cluster.served_by
+    );
+    let next_step = "check the CPU load and the disks of both nodes: holdline doctor";
+    let after_red = verdict.reasons.partition_point(|reason| reason.status == Red);
+    verdict.reasons.insert(after_red, reason(Yellow, "health_overdue", detail, next_step));
+    HealthVerdict { status: verdict.status.max(Yellow), failure_tolerance: 0, ..verdict }
+}
+
 /// Different leases are safe, but the tolerance of stalls then depends on which node leads.
 fn lease_mismatch(reports: &BTreeMap<NodeId, NodeReport>) -> Option<Reason> {
     let leases = reports.iter().filter_map(|(node, report)| Some((node, report.lease_ms?)));
@@ -395,5 +417,16 @@ mod tests {
         let details: Vec<_> = verdict.reasons.iter().map(|reason| &reason.detail).collect();
         let no_leader = "no quorum: node 1 is not in contact with a leader in term 3";
         assert_eq!(details, [no_leader, "alarm 1 is still active: cause"]);
+    }
+
+    #[test]
+    fn a_slow_leader_is_not_reported_as_a_lost_quorum() {
+        let scene = Scene::new();
+        scene.raise(AlarmKind::ClockSkew, "node-2");
+        let verdict = overdue(&scene.cluster, &scene.reports(), &scene.alarms.table());
+        assert_eq!((verdict.status, verdict.failure_tolerance), (Yellow, 0));
+        let codes: Vec<_> = verdict.reasons.iter().map(|reason| &reason.code).collect();
+        assert_eq!(codes, ["health_overdue", "clock_skew"]);
+        assert!(verdict.reasons[0].blocks_restart && !verdict.reasons[1].resolved);
     }
 }

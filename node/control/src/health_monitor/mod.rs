@@ -43,14 +43,23 @@ pub struct HealthMonitor {
 }
 
 impl HealthMonitor {
-    /// Returns the leader's verdict, or a red one if no leader provides it in time.
+    /// Returns the leader's verdict, or this node's own, which is never green, if no leader provides
+    /// it in time.
     pub async fn verdict(&self) -> Result<HealthVerdict, ReplicaError> {
-        if let Ok(Some(verdict)) = timeout(LEADER_WITHIN, self.request()).await {
-            return Ok(verdict);
-        }
+        let is_late = match timeout(LEADER_WITHIN, self.request()).await {
+            Ok(Some(verdict)) => return Ok(verdict),
+            Ok(None) => false,
+            Err(_) => true,
+        };
         let table = self.replica.singleton::<AlarmTable>().await?;
         let reports = self.reports(QUICKLY).await;
-        Ok(health::unconfirmed(&self.cluster.status_without_calls(), &reports, &table))
+        let status = self.cluster.status_without_calls();
+        let has_lease = self.replica.raft.lease().is_valid(self.replica.clock.monotonic());
+        Ok(if is_late && has_lease {
+            health::overdue(&status, &reports, &table)
+        } else {
+            health::unconfirmed(&status, &reports, &table)
+        })
     }
 
     /// Requests the verdict from the leader, and from its successor if one is elected meanwhile.
