@@ -1,7 +1,7 @@
 //! Reads and writes the checksummed, optionally encrypted frames of a backup.
 
 use std::fmt;
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 
 use holdline_codec as codec;
 use holdline_model::Format;
@@ -274,6 +274,23 @@ impl<R: Read> FrameReader<R> {
 
     fn corrupt(&self, what: &'static str) -> BackupError {
         BackupError::Corrupt { at: self.at, what }
+    }
+}
+
+impl<R: Read + Seek> FrameReader<R> {
+    /// Checks that the backup has its last frame, without reading the others.
+    ///
+    /// # Errors
+    /// [`BackupError::Truncated`] or [`BackupError::Io`].
+    pub fn check_end(mut self) -> Result<(), BackupError> {
+        let at = self.input.seek(SeekFrom::End(0))?;
+        let tag = if self.header.encryption.is_some() { TAG } else { 0 };
+        self.input.seek(SeekFrom::Start(at.saturating_sub((HEAD + tag) as u64)))?;
+        match self.read(tag) {
+            Ok((END, _)) => Ok(()),
+            Err(error @ BackupError::Io(_)) => Err(error),
+            Ok(_) | Err(_) => Err(BackupError::Truncated { at }),
+        }
     }
 }
 

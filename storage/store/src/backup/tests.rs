@@ -281,6 +281,17 @@ fn listed(store: &StateStore, after: Option<CdrId>) -> Result<Vec<Cdr>, CdrReadE
 }
 
 #[test]
+fn a_truncated_backup_is_recognized_by_its_end() {
+    let (_, full) = populated();
+    let check_end = |bytes| FrameReader::begin(std::io::Cursor::new(bytes)).unwrap().check_end();
+    check_end(&full[..]).unwrap();
+    for cut in (1..100).chain([full.len() / 2]) {
+        let checked = check_end(&full[..full.len() - cut]);
+        assert!(matches!(checked, Err(BackupError::Truncated { .. })), "{cut}: {checked:?}");
+    }
+}
+
+#[test]
 fn a_chain_of_backups_is_loaded_in_any_order_and_only_once() {
     let (store, full) = populated();
     add_cdrs(&store, 3_000..3_010);

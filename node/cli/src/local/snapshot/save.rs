@@ -15,7 +15,7 @@ use holdline_storage::encryption::EncryptionKey;
 
 use super::offline::{self, OfflineArgs};
 use super::progress::ProgressBar;
-use super::{BackupCommandError, KeyArgs, covered, open, required_key};
+use super::{BackupCommandError, KeyArgs, covered, invalid, open, required_key};
 use crate::error::CliError;
 use crate::output::Console;
 use crate::target::ClusterTarget;
@@ -51,7 +51,12 @@ impl SaveArgs {
                 file.display()
             ))
         })?;
-        Ok(CdrSelection::Since { cluster: earlier.header().cluster, from })
+        let cluster = earlier.header().cluster;
+        // The CDRs that a truncated file lacks would be in no backup. A pipe cannot be checked.
+        if file.is_file() {
+            earlier.check_end().map_err(|cause| invalid(file, cause))?;
+        }
+        Ok(CdrSelection::Since { cluster, from })
     }
 
     fn is_standard_output(&self) -> bool {
@@ -65,14 +70,14 @@ pub(super) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     // Check the arguments before anything is read.
-    required_key(&args.key)?;
+    let key = required_key(&args.key)?;
     if !args.is_standard_output() && args.file.exists() {
         return Err(BackupCommandError::Exists(args.file.clone()).into());
     }
     let selection = args.selection()?;
     if args.offline.offline {
         return offline::save(&args.offline, selection, output, |plain, output| {
-            write_backup(plain, args, output)
+            write_backup(plain, args, &key, output)
         });
     }
     let query = match selection {
@@ -85,32 +90,32 @@ pub(super) fn run(
         },
     };
     let stream = target.client()?.with_timeout(DOWNLOAD_TIMEOUT).stream(api::back_up(&query))?;
-    write_backup(stream.body, args, output)
+    write_backup(stream.body, args, &key, output)
 }
 
 /// Encrypts a plaintext backup into the file, and reports the result.
 fn write_backup(
     plain: impl io::Read,
     args: &SaveArgs,
+    key: &EncryptionKey,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let key = required_key(&args.key)?;
     let from = "the node's response".to_owned();
     let broken = |cause| BackupCommandError::Backup { from: from.clone(), cause };
     let mut reader = FrameReader::begin(plain).map_err(broken)?;
     let mut nonce = [0; 16];
-    getrandom::fill(&mut nonce).map_err(|error| BackupCommandError::Restore(error.to_string()))?;
+    getrandom::fill(&mut nonce).map_err(CliError::failed)?;
     let encryption = Some(BackupEncryption { key: key.id(), nonce });
     let header = BackupHeader { encryption, ..reader.header().clone() };
     let mut progress = ProgressBar::new(header.metadata.estimated_bytes);
     let bytes = if args.is_standard_output() {
         let sink = StandardOutput(output);
-        copy_encrypted(&mut reader, sink, &header, &key, &mut progress).map_err(broken)?.1
+        copy_encrypted(&mut reader, sink, &header, key, &mut progress).map_err(broken)?.1
     } else {
         let partial = partial_name(&args.file);
         let io = |cause| BackupCommandError::File { path: partial.clone(), cause };
         let sink = BufWriter::new(File::create(&partial).map_err(io)?);
-        let copied = copy_encrypted(&mut reader, sink, &header, &key, &mut progress);
+        let copied = copy_encrypted(&mut reader, sink, &header, key, &mut progress);
         let (sink, bytes) = copied.map_err(|cause| {
             // Best effort. If the file remains, its name shows that it is incomplete.
             let _ = std::fs::remove_file(&partial);
