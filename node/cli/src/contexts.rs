@@ -25,6 +25,9 @@ pub(crate) struct Contexts {
 pub(crate) struct ClusterContext {
     pub(crate) urls: Vec<String>,
     pub(crate) token: Option<TokenFile>,
+    /// The file from which `token` was read, if it can be read again.
+    #[serde(skip)]
+    pub(crate) token_path: Option<PathBuf>,
     /// Trusted CA certificates, in PEM.
     pub(crate) ca: Option<String>,
     pub(crate) client_cert: Option<PathBuf>,

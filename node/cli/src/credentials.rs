@@ -23,12 +23,28 @@ impl fmt::Debug for TokenFile {
     }
 }
 
-/// Value parser of `--token-file`: reads the token once, because the file may be a pipe.
+/// The value of `--token-file`.
+#[derive(Clone, Debug)]
+pub(super) struct TokenArg {
+    pub(super) token: Result<TokenFile, String>,
+    /// The file, unless it can be read only once, like a pipe.
+    pub(super) path: Option<PathBuf>,
+}
+
+/// Value parser of `--token-file`.
 ///
 /// Only a command that needs the token reports a failure. `HOLDLINE_TOKEN_FILE` may name a file in a
 /// lost data directory, and that must not prevent a restore or a start.
-pub(super) fn token_file() -> impl TypedValueParser<Value = Result<TokenFile, String>> {
-    OsStringValueParser::new().map(|path| read_secret(Path::new(&path)).map(TokenFile))
+pub(super) fn token_file() -> impl TypedValueParser<Value = TokenArg> {
+    OsStringValueParser::new().map(PathBuf::from).map(|path| TokenArg {
+        token: read_secret(&path).map(TokenFile),
+        path: path.is_file().then_some(path),
+    })
+}
+
+/// Returns the token that a file has now, if it is still usable.
+pub(super) fn current_token(path: &Path) -> Option<String> {
+    read_secret(path).ok()
 }
 
 /// Value parser of `--token`: always fails.

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use ureq::http::Uri;
 
 use crate::contexts::{ClusterContext, Contexts};
-use crate::credentials::{self, CredentialsError, TokenFile, certificates, text_of};
+use crate::credentials::{self, CredentialsError, TokenArg, TokenFile, certificates, text_of};
 use crate::error::CliError;
 use crate::human;
 use crate::output::Console;
@@ -29,7 +29,7 @@ pub(crate) struct ClusterTarget {
     /// File that contains the API token. Alternatively, set HOLDLINE_TOKEN. Not needed on a node's
     /// own host
     #[arg(long, value_name = "FILE", env = "HOLDLINE_TOKEN_FILE", value_parser = credentials::token_file(), global = true)]
-    token_file: Option<Result<TokenFile, String>>,
+    token_file: Option<TokenArg>,
     /// Always rejected, because other users could read the token in the process list
     #[arg(long, hide = true, value_parser = credentials::reject, global = true)]
     token: Option<String>,
@@ -127,7 +127,11 @@ impl ClusterTarget {
         }
         let given = context.token.map(|token| token.0);
         let token = move |url: &str| {
-            given.clone().or_else(|| running.iter().find(|node| node.is_at(url))?.token())
+            // A node replaces its generated token when it restarts, which a command may wait for.
+            let current = context.token_path.as_deref().and_then(credentials::current_token);
+            current
+                .or_else(|| given.clone())
+                .or_else(|| running.iter().find(|node| node.is_at(url))?.token())
         };
         let client = Client::new(urls, tls, token).with_stale_reads(self.stale);
         // OpenTelemetry passes the trace context to a child process in this variable.
@@ -258,8 +262,12 @@ impl ClusterContext {
             self.token = None;
         }
         let set = || std::env::var("HOLDLINE_TOKEN").ok().map(TokenFile);
-        let read = target.token_file.clone().transpose().map_err(CredentialsError::TokenFile)?;
-        self.token = read.or_else(set).or(self.token);
+        if let Some(TokenArg { token, path }) = target.token_file.clone() {
+            self.token = Some(token.map_err(CredentialsError::TokenFile)?);
+            self.token_path = path;
+        } else {
+            self.token = set().or(self.token);
+        }
         Ok(self)
     }
 }

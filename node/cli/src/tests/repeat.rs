@@ -55,6 +55,20 @@ fn a_request_does_not_reuse_the_previous_connection() {
 }
 
 #[test]
+fn a_token_file_is_read_again_for_each_request() {
+    let cluster = TestCluster::of(1);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "the token from before the restart").unwrap();
+    let path = file.path().to_str().unwrap();
+    let line = ["holdline", "status", "--url", &cluster.url, "--token-file", path];
+    let client = Args::parse_from(line).target.client().unwrap();
+    let status = || client.send(holdline_api::list_nodes()).err().and_then(|error| error.status());
+    assert_eq!(status(), Some(401));
+    std::fs::write(&file, TOKEN).unwrap();
+    assert_eq!(status(), None);
+}
+
+#[test]
 fn completion_and_man_pages_include_subcommands() {
     for shell in ["bash", "zsh", "fish"] {
         assert!(holdline(&["completion", shell]).out.contains("undrain"), "{shell}");
