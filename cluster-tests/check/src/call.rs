@@ -478,10 +478,12 @@ impl Case<'_> {
             self.incidents.during(billed_until, bye.at).any(|incident| !incident.is_mild());
         let allowance = match self.bye_deadline() {
             // The switch has ended the call in time, and a fault has held its BYE up.
-            _ if bye.way == Way::Received => {
-                let due = self.deadline(Event { at: billed_until + BILL_MS, ..bye });
-                due.filter(|(until, _)| bye.at <= *until).map(|(_, allowance)| allowance)
-            }
+            // The tolerance may have been used before or after that.
+            _ if bye.way == Way::Received => [BILL_MS, 0].into_iter().find_map(|before| {
+                let (until, allowance) =
+                    self.deadline(Event { at: billed_until + before, ..bye })?;
+                (bye.at <= until.saturating_add(BILL_MS - before)).then_some(allowance)
+            }),
             Some(_) if is_dated_back => Some(Allowance::EndEstimated),
             _ if is_disturbed && bill.ends_with_increment && shortage <= UNPAID_MS + BILL_MS => {
                 Some(Allowance::MoneyRanOut)

@@ -240,6 +240,9 @@ fn a_bill_is_short_only_back_to_an_outage_or_to_the_end_of_the_money() {
     cut(17_000).lan(C::Off, 17_000).allows(&[(H::Underbilled, A::ByeLost)]);
     cut(5_000).lan(C::Off, 17_000).harms(&[H::Underbilled]);
     cut(5_000).lan(C::Off, 5_000).harms(&[H::Underbilled]);
+    let briefly = |ms| cut(ms).incident(C::Cut, None, ms - 600, ms + 400);
+    briefly(18_900).allows(&[(H::Underbilled, A::ByeLost)]);
+    briefly(17_000).harms(&[H::Underbilled]);
     unpaid(17_000).harms(&[H::Underbilled]);
     unpaid(17_000).lan(C::Off, 16_500).allows(&[(H::Underbilled, A::MoneyRanOut)]);
     unpaid(15_000).lan(C::Off, 14_500).harms(&[H::Underbilled]);
