@@ -19,7 +19,7 @@
 #                   ARGS='--only history' restores, backs up, searches and purges 20 million CDRs (30 GB of disk; --cdrs)
 # make build-times  Measure make demo, make test and two incremental rebuilds in new clones with an empty cache
 # make chaos        Run the long correctness tests: interoperability, simulation, random faults (SEEDS=10, ONLY='sim|mutants')
-# make soak         Run every feature for two hours under random faults, and check for leaks (MINUTES=120, RATE=165, SEED)
+# make soak         Run every feature for two hours under random faults, and check for leaks (MINUTES=120, RATE=42, SEED)
 # make fuzz         Fuzz everything that parses outside input (MINUTES=60, ONLY='sip.*|sdp', SEED)
 # make package      Build a Debian package, a tarball, an SBOM and their checksums in dist/
 # make image        Build the container image holdline:VERSION, and holdline-sipp for deploy/compose.yaml

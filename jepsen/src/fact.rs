@@ -271,6 +271,9 @@ pub struct MenuFact {
 /// The tenants of the `recordings` workload.
 pub const CONFERRING_TENANTS: [&str; 2] = ["red", "blue"];
 
+/// The tenant whose calls use the smaller features in the workload `all`.
+pub const FEATURE_TENANT: &str = "features";
+
 /// `:participant`: an answered call to a conference.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParticipantFact {

@@ -10,7 +10,7 @@ use holdline_cluster_tests::reconcile::bill;
 
 use super::ms;
 use crate::fact::{
-    AudioFact, CONFERRING_TENANTS, CallFact, Converged, Failover, Heal, HostileRun,
+    AudioFact, CONFERRING_TENANTS, CallFact, Converged, FEATURE_TENANT, Failover, Heal, HostileRun,
     InboundCallFact, Inject, Overloaded, Run, SITES, SiteChange, SiteState,
 };
 use crate::history::{History, edn, pairs};
@@ -121,6 +121,8 @@ impl Calls {
         let honest = cdrs.filter(|cdr| hostile.as_deref() != Some(cdr.tenant.as_str()));
         // Nor do the participants of conferences.
         let honest = honest.filter(|cdr| !CONFERRING_TENANTS.contains(&cdr.tenant.as_str()));
+        // The ledgers of this tenant's parties are not recorded.
+        let honest = honest.filter(|cdr| cdr.tenant.as_str() != FEATURE_TENANT);
         let bills = honest.map(|cdr| bill(&cdr));
         let mut history = holdline_check::History::new(dialogs, bills);
         let placed = pairs(run, &["call"]).into_iter();

@@ -1,6 +1,6 @@
 //! A soak: one cluster runs the workload `all` for hours, under faults that must harm no call.
 //!
-//! It runs in rounds of about two minutes. At the end of a round all calls end, its history is checked
+//! It runs in rounds of about four minutes. At the end of a round all calls end, its history is checked
 //! and dropped, and the nodes' resources are sampled. The harness's memory thus does not depend on the
 //! duration. One node is never killed, so that a leak can build up.
 
@@ -21,13 +21,13 @@ use crate::history::{History, Recorder};
 use crate::workload::{PREPAID, usage};
 use crate::world::Network;
 
-/// A quarter of the highest rate in docs/concepts/performance.md, section Overload.
-pub const SOAK_RATE: u64 = 165;
+/// A quarter of the rate at which this workload saturates two 2 GHz cores.
+pub const SOAK_RATE: u64 = 42;
 
 /// Every round has each of these at least once, in random order.
 const FAULTS: [&str; 6] = ["stall", "short-cut", "long-cut", "slow-disk", "kill-random", "drain"];
 /// The time for a round's faults. The pauses between them come on top.
-const ROUND_MINUTES: f64 = 1.25;
+const ROUND_MINUTES: f64 = 2.5;
 /// The node that is never killed.
 const SPARED: u64 = 1;
 /// The soak ends early after this many rounds have failed.

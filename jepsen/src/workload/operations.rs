@@ -2,6 +2,8 @@
 //! interim records, alarm notifications, configuration changes, backups and purges. The other checkers
 //! show that it harms no call. A run fails unless each kind of operation has succeeded.
 
+mod features;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,6 +22,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use self::features::Features;
 use super::balance::{operate, write_file};
 use crate::world::{DOMAIN, PASSWORD, World};
 
@@ -37,6 +40,9 @@ const ATTEMPTS: usize = 10;
 const PURGED_AFTER: Duration = Duration::from_secs(450);
 /// One in this many rounds purges CDRs. In the others, they reach the end of their retention.
 const PURGE_EVERY: u64 = 8;
+/// The number of concurrent requests that fill the audit log, and of their repetitions.
+const AUDIT_BATCH: usize = 16;
+const MAX_AUDIT_BATCHES: usize = 1_000;
 
 /// The workload, with the servers that run until it is dropped.
 #[derive(Debug)]
@@ -44,6 +50,7 @@ pub struct Operations {
     application: Arc<VoiceApplication>,
     /// The file with the key of the backups.
     key: PathBuf,
+    features: Arc<Features>,
     _pager: WebhookSink,
 }
 
@@ -80,7 +87,9 @@ url = "http://{pager}/"
         let user = format!("{USER}@{DOMAIN},{PASSWORD},phones\n");
         let file = write_file(&world.cluster, "roaming.csv", &user)?;
         operate(&world.cluster, &["user", "import", &file])?;
-        Ok(Self { application, key, _pager: sink })
+        let features = Features::start(world).await?;
+        fill_audit_log(world).await.context("cannot fill the audit log")?;
+        Ok(Self { application, key, features, _pager: sink })
     }
 
     /// Starts the tasks of one round. They end soon after `last` is true.
@@ -103,6 +112,7 @@ url = "http://{pager}/"
             change,
         ));
         tasks.spawn(self.maintain(world));
+        tasks.spawn(Arc::clone(&self.features).run(last.clone()));
         tasks
     }
 
@@ -151,6 +161,26 @@ url = "http://{pager}/"
             Ok(())
         }
     }
+}
+
+/// Fills the busiest chains of the audit log, which would otherwise grow for the whole soak.
+async fn fill_audit_log(world: &World) -> anyhow::Result<()> {
+    operate(&world.cluster, &["audit", "retention", "set", "--max-mib", "1", "--yes"])?;
+    let admin = world.cluster.admin(1);
+    for _ in 0..MAX_AUDIT_BATCHES {
+        let mut batch = JoinSet::new();
+        for _ in 0..AUDIT_BATCH {
+            let admin = admin.clone();
+            batch.spawn(async move { admin.send(api::enable_trunk("probed")).await.map(drop) });
+        }
+        batch.join_all().await.into_iter().collect::<Result<(), _>>()?;
+        let log = admin.fetch(api::get_audit_retention(&Default::default())).await?;
+        // Each request adds to two chains: its intent, and its change.
+        if log.chains.iter().filter(|chain| chain.evicted > 0).count() >= 2 {
+            return Ok(());
+        }
+    }
+    anyhow::bail!("it evicts no entries")
 }
 
 type Attempt = std::pin::Pin<Box<dyn Future<Output = anyhow::Result<()>> + Send>>;

@@ -125,7 +125,7 @@ impl Lan {
         for id in 1..=nodes {
             lan.host(&Self::host_name(id), id, 10 + id, &[])?;
         }
-        let agents = ["101", "102", "103", "104", "105", "106", "107", "108", "111", "112", "120"];
+        let agents = (101..=108).chain(111..=120).collect::<Vec<u8>>();
         lan.host("client", 0, 100, &agents)?;
         lan.nft(&rules(lan.family()))?;
         Ok(lan)
@@ -330,7 +330,7 @@ impl Lan {
     }
 
     /// Creates a host. `subnet` is the third octet of its data network if the hosts are sites.
-    fn host(&self, name: &str, subnet: u64, own: u64, more: &[&str]) -> Result<(), LanError> {
+    fn host(&self, name: &str, subnet: u64, own: u64, more: &[u8]) -> Result<(), LanError> {
         let ns = self.namespace(name);
         let bridge = self.namespace("bridge");
         run(&format!("ip netns add {ns}"))?;

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::agents::{self, Agents};
 use super::command::run;
 use super::disk::Disk;
+use super::encryption::{encrypt_storage, listen_on_tls};
 use super::lan::{CONTROL, INTERFACE, Lan, NETWORK, Rule};
 use super::network::{FAKETIME, Needs, Network};
 use super::tools::Tools;
@@ -138,6 +139,10 @@ impl World {
             }
         };
         let cluster = Cluster::prepare_at(site, &options)?;
+        if needs.contains(&Needs::LongRun) {
+            encrypt_storage(&cluster)?;
+            listen_on_tls(&cluster)?;
+        }
         let over = cluster.over(caller_over)?;
         let callee_over = cluster.over(options.callee_over)?;
         let is_routed = matches!(&network, Network::Lan(lan) if lan.is_routed());
