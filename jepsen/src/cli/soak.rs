@@ -11,7 +11,7 @@ use super::run::{block_on, check_and_save, enter_network, out_dir};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SoakArgs {
-    /// Time under load. The pauses between rounds come on top. The check for leaks needs about 30.
+    /// Time under load. The pauses between rounds come on top. The check for leaks needs about 40.
     #[arg(long, default_value_t = 120.0)]
     minutes: f64,
     /// Background call rate, in CPS.

@@ -1,6 +1,6 @@
 //! A soak: one cluster runs the workload `all` for hours, under faults that must harm no call.
 //!
-//! It runs in rounds of about four minutes. At the end of a round all calls end, its history is checked
+//! It runs in rounds of about five minutes. At the end of a round all calls end, its history is checked
 //! and dropped, and the nodes' resources are sampled. The harness's memory thus does not depend on the
 //! duration. One node is never killed, so that a leak can build up.
 
