@@ -154,7 +154,7 @@ chaos: setup release-binary
 soak: setup release-binary
 	@.ci/setup chaos
 	@PATH=$$PATH:$(abspath $(TARGET))/seaweedfs/bin; command -v weed >/dev/null || \
-		micromamba create -y -q -p $(abspath $(TARGET))/seaweedfs -c conda-forge seaweedfs=4.18
+		micromamba create -y -q -p $(abspath $(TARGET))/seaweedfs -c conda-forge seaweedfs=4.09
 	@$(CARGO_RELEASE) build --release --locked -p jepsen --bin jepsen
 	@PATH=$$PATH:$(abspath $(TARGET))/seaweedfs/bin HOLDLINE_BIN=$(abspath $(RELEASE)) $(TARGET)/release/jepsen soak \
 		--seed $(or $(SEED),$$RANDOM) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(RATE),--rate $(RATE)) $(ARGS)

@@ -183,7 +183,8 @@ pub struct S3Server {
 }
 
 impl S3Server {
-    /// Starts SeaweedFS, which takes ten fixed ports on `ip`.
+    /// Starts SeaweedFS, which takes ten fixed ports on `ip`. Versions 4.12 to 4.20 can loop and
+    /// take a whole core (<https://github.com/seaweedfs/seaweedfs/issues/9045>).
     pub async fn start(ip: IpAddr) -> anyhow::Result<Self> {
         let dir = tempfile::tempdir()?;
         let at = SocketAddr::new(ip, 8333);
@@ -199,7 +200,7 @@ impl S3Server {
         let server = Program::start("weed", "seaweedfs", &mut command, &dir.path().join("log"));
         let server = server.map_err(|_| {
             anyhow::anyhow!(
-                "weed is not in the PATH: micromamba create -p DIR -c conda-forge seaweedfs"
+                "weed is not in the PATH: micromamba create -p DIR -c conda-forge seaweedfs=4.09"
             )
         })?;
         wait_for(&server, || request(at, "PUT", &[String::new()])).await?;
