@@ -14,7 +14,6 @@ use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, SipTransport, uns
 use holdline_cluster_tests::relay::Relay;
 use holdline_cluster_tests::ua::{AUTHORITY, DOMAIN, UaCertificates};
 use holdline_cluster_tests::webhook::WebhookSink;
-use rcgen::{CertificateParams, CustomExtension, KeyPair};
 use serde_json::Value;
 
 use crate::configuration::cli;
@@ -49,17 +48,6 @@ fn from_guide(file: &str) -> String {
     blocks.concat()
 }
 
-/// Writes a STIR/SHAKEN key, and a certificate with the service provider code 1234.
-fn write_signer(dir: &Path) {
-    let key = KeyPair::generate().unwrap();
-    let mut params = CertificateParams::default();
-    let list = b"\x30\x08\xa0\x06\x16\x041234".to_vec();
-    params.custom_extensions =
-        vec![CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 26], list)];
-    fs::write(dir.join("shaken.pem"), params.self_signed(&key).unwrap().pem()).unwrap();
-    fs::write(dir.join("shaken.key"), key.serialize_pem()).unwrap();
-}
-
 impl Region {
     async fn start(name: &'static str, number: &'static str, nodes: u8) -> Self {
         let options =
@@ -71,7 +59,7 @@ impl Region {
             fs::write(&node.config, text).unwrap();
         }
         fs::write(cluster.dir().join("cluster.toml"), "[[tenant]]\nname = 'acme'\n").unwrap();
-        write_signer(cluster.dir());
+        UaCertificates::make_signer(cluster.dir()).unwrap();
         cluster.start_all().await.unwrap();
         let front = cluster.site().address(50, 5061);
         let relay = Relay::start(&[(front, cluster.sip(1))], ONE_WAY).await.unwrap();

@@ -23,8 +23,8 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use self::features::Features;
-use super::balance::{operate, write_file};
-use crate::world::{DOMAIN, PASSWORD, World};
+use super::balance::operate;
+use crate::world::{DOMAIN, PASSWORD, World, add_user};
 
 /// The prefix that is routed to the stream.
 const PREFIX: &str = "79";
@@ -40,9 +40,9 @@ const ATTEMPTS: usize = 10;
 const PURGED_AFTER: Duration = Duration::from_secs(450);
 /// One in this many rounds purges CDRs. In the others, they reach the end of their retention.
 const PURGE_EVERY: u64 = 8;
-/// The number of concurrent requests that fill the audit log, and of their repetitions.
+/// The number of concurrent requests that fill the audit log, and their maximum total per chain.
 const AUDIT_BATCH: usize = 16;
-const MAX_AUDIT_BATCHES: usize = 1_000;
+const MAX_AUDIT_REQUESTS: usize = 16_000;
 
 /// The workload, with the servers that run until it is dropped.
 #[derive(Debug)]
@@ -84,9 +84,7 @@ url = "http://{pager}/"
 "#
         );
         world.configure_applications(&text).await?;
-        let user = format!("{USER}@{DOMAIN},{PASSWORD},phones\n");
-        let file = write_file(&world.cluster, "roaming.csv", &user)?;
-        operate(&world.cluster, &["user", "import", &file])?;
+        add_user(&world.cluster, USER, "phones")?;
         let features = Features::start(world).await?;
         fill_audit_log(world).await.context("cannot fill the audit log")?;
         Ok(Self { application, key, features, _pager: sink })
@@ -163,24 +161,41 @@ url = "http://{pager}/"
     }
 }
 
-/// Fills the busiest chains of the audit log, which would otherwise grow for the whole soak.
+/// Fills the chains of the audit log that the soak uses, which would otherwise grow throughout.
 async fn fill_audit_log(world: &World) -> anyhow::Result<()> {
     operate(&world.cluster, &["audit", "retention", "set", "--max-mib", "1", "--yes"])?;
     let admin = world.cluster.admin(1);
-    for _ in 0..MAX_AUDIT_BATCHES {
-        let mut batch = JoinSet::new();
-        for _ in 0..AUDIT_BATCH {
-            let admin = admin.clone();
-            batch.spawn(async move { admin.send(api::enable_trunk("probed")).await.map(drop) });
-        }
-        batch.join_all().await.into_iter().collect::<Result<(), _>>()?;
+    fill_chain(&admin, "call", "POST", |turn| format!("/v1/calls/{turn:0500}/hold")).await?;
+    // Identical reads would be merged into one entry.
+    let read = |turn: usize| format!("/v1/cdrs?limit={:0500}&tenant=none{turn}", 1);
+    fill_chain(&admin, "read", "GET", read).await?;
+    for chain in ["intent", "change"] {
+        fill_chain(&admin, chain, "DELETE", |_| "/v1/trunks/probed/disable".to_owned()).await?;
+    }
+    Ok(())
+}
+
+/// Sends requests until a chain evicts entries. Their responses do not matter.
+async fn fill_chain(
+    admin: &Admin,
+    chain: &str,
+    method: &'static str,
+    path: fn(usize) -> String,
+) -> anyhow::Result<()> {
+    let name = format!("*/admin/{chain}");
+    for first in (0..MAX_AUDIT_REQUESTS).step_by(AUDIT_BATCH) {
         let log = admin.fetch(api::get_audit_retention(&Default::default())).await?;
-        // Each request adds to two chains: its intent, and its change.
-        if log.chains.iter().filter(|chain| chain.evicted > 0).count() >= 2 {
+        if log.chains.iter().any(|chain| chain.name == name && chain.evicted > 0) {
             return Ok(());
         }
+        let mut batch = JoinSet::new();
+        for turn in first..first + AUDIT_BATCH {
+            let admin = admin.clone();
+            batch.spawn(async move { admin.request(method, &path(turn)).await.map(drop) });
+        }
+        batch.join_all().await.into_iter().collect::<Result<(), _>>()?;
     }
-    anyhow::bail!("it evicts no entries")
+    anyhow::bail!("{name} evicts no entries")
 }
 
 type Attempt = std::pin::Pin<Box<dyn Future<Output = anyhow::Result<()>> + Send>>;

@@ -90,6 +90,15 @@ pub(super) fn start_tcp_caller(site: &Site, seed: u64) -> Result<Agent, AgentErr
     Agent::start_over(Over::Tcp, tcp_address(site), !seed)
 }
 
+/// Creates a user in [`DOMAIN`] with [`PASSWORD`].
+pub(crate) fn add_user(cluster: &Cluster, user: &str, tenant: &str) -> anyhow::Result<()> {
+    let file = cluster.dir().join("users.csv");
+    std::fs::write(&file, format!("{user}@{DOMAIN},{PASSWORD},{tenant}\n"))?;
+    let import = cluster.operator(&["user", "import", &file.display().to_string()]).output()?;
+    anyhow::ensure!(import.status.success(), "{}", String::from_utf8_lossy(&import.stderr));
+    Ok(())
+}
+
 /// Registers a phone at each node's address, from behind a NAT if there are hosts. Each registers
 /// for a range of numbers (RFC 6140), so that the called number identifies a call in its ledger.
 pub(super) async fn register_phones(
@@ -97,11 +106,9 @@ pub(super) async fn register_phones(
     lan: Option<&Lan>,
     seed: u64,
 ) -> anyhow::Result<Vec<Agent>> {
-    let user = |id| format!("phone{id}@{DOMAIN},{PASSWORD},phones\n");
-    let file = cluster.dir().join("users.csv");
-    std::fs::write(&file, cluster.running().map(user).collect::<String>())?;
-    let import = cluster.operator(&["user", "import", &file.display().to_string()]).output()?;
-    anyhow::ensure!(import.status.success(), "{}", String::from_utf8_lossy(&import.stderr));
+    for id in cluster.running() {
+        add_user(cluster, &format!("phone{id}"), "phones")?;
+    }
     cluster.settle().await?;
 
     let mut host = cluster.site().phones();

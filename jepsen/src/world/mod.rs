@@ -11,6 +11,7 @@ mod nodes;
 mod queue;
 mod tools;
 
+pub(crate) use agents::add_user;
 pub use agents::{Agents, DOMAIN, PASSWORD, PHONE_PREFIX};
 pub use cgroup::CpuQuota;
 pub use command::{CommandError, has, run};

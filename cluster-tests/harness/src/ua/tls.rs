@@ -47,6 +47,19 @@ impl UaCertificates {
         std::fs::write(dir.join(CERTIFICATE), leaf.pem())
     }
 
+    /// Creates `shaken.key` in `dir`, and its STIR/SHAKEN certificate `shaken.pem`.
+    pub fn make_signer(dir: &Path) -> io::Result<()> {
+        let key = rcgen::KeyPair::generate().map_err(io::Error::other)?;
+        let mut params = rcgen::CertificateParams::default();
+        // A TNAuthList with the service provider code 1234 (RFC 8226 section 9).
+        let oid = [1, 3, 6, 1, 5, 5, 7, 1, 26];
+        let list = b"\x30\x08\xa0\x06\x16\x041234".to_vec();
+        params.custom_extensions = vec![rcgen::CustomExtension::from_oid_content(&oid, list)];
+        let certificate = params.self_signed(&key).map_err(io::Error::other)?;
+        std::fs::write(dir.join("shaken.pem"), certificate.pem())?;
+        std::fs::write(dir.join("shaken.key"), key.serialize_pem())
+    }
+
     /// Loads the files written by [`UaCertificates::make`].
     pub fn read(dir: &Path) -> io::Result<Self> {
         let chain = certificates(&dir.join(CERTIFICATE))?;

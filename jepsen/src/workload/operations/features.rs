@@ -17,7 +17,7 @@ use holdline_cluster_tests::audio::{
 use holdline_cluster_tests::cluster::{Admin, Cluster, SIP_PORT, SipTransport};
 use holdline_cluster_tests::ua::{
     Agent, CalleeScript, CallerPlan, Draft, Entry, InDialog, Kind, Last, Ledger, Order, Over,
-    PlannedRequest, UaMessage, UaMethod, When,
+    PlannedRequest, UaCertificates, UaMessage, UaMethod, When,
 };
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
@@ -26,8 +26,7 @@ use tokio::time::{sleep, timeout};
 
 use super::repeat;
 use crate::fact::FEATURE_TENANT;
-use crate::workload::balance::{operate, write_file};
-use crate::world::{DOMAIN, PASSWORD, TLS_PORT, World};
+use crate::world::{DOMAIN, TLS_PORT, World, add_user};
 
 /// The pause between two attempts of one feature. All features together place about 1 CPS.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -180,8 +179,7 @@ impl Features {
             start_callee(cluster, PBX, &[("830", FORWARDS), ("831", TRANSFERS)]).await?,
         ];
         world.configure_applications(&(config(cluster) + &stir_config(cluster)?)).await?;
-        let user = format!("watched@{DOMAIN},{PASSWORD},{FEATURE_TENANT}\n");
-        operate(cluster, &["user", "import", &write_file(cluster, "watched.csv", &user)?])?;
+        add_user(cluster, "watched", FEATURE_TENANT)?;
         cluster.settle().await?;
         Ok(Arc::new(Self {
             sip: world.ids().map(|id| cluster.sip(id)).collect(),
@@ -344,16 +342,10 @@ fn config(cluster: &Cluster) -> String {
 
 /// Issues a STIR/SHAKEN certificate, and returns the table that names it.
 fn stir_config(cluster: &Cluster) -> anyhow::Result<String> {
-    let mut params = rcgen::CertificateParams::new(["shaken.test".to_owned()])?;
-    // A TNAuthList with the service provider code 1234 (RFC 8226 section 9).
-    let oid = [1, 3, 6, 1, 5, 5, 7, 1, 26];
-    let list = b"\x30\x08\xa0\x06\x16\x041234".to_vec();
-    params.custom_extensions = vec![rcgen::CustomExtension::from_oid_content(&oid, list)];
-    let pair = rcgen::KeyPair::generate()?;
-    let certificate = write_file(cluster, "shaken.pem", &params.self_signed(&pair)?.pem())?;
-    let key = write_file(cluster, "shaken.key", &pair.serialize_pem())?;
+    UaCertificates::make_signer(cluster.dir())?;
+    let dir = cluster.dir().display();
     Ok(format!(
-        "[stir]\nkey = '{key}'\ncertificate = '{certificate}'\n\
+        "[stir]\nkey = '{dir}/shaken.key'\ncertificate = '{dir}/shaken.pem'\n\
          certificate_url = 'https://shaken.test/shaken.pem'\n"
     ))
 }
