@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::File;
 use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::path::Path;
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, setns};
@@ -24,6 +25,8 @@ use super::queue::{DelayQueue, TO_QUEUE};
 pub(super) const NETWORK: [u8; 3] = [10, 77, 0];
 /// The control network of the admin API.
 pub(super) const CONTROL: [u8; 3] = [10, 78, 0];
+/// A namespace is named with this prefix, the ID of the process that owns it, a hyphen and its host.
+const PREFIX: &str = "hj";
 /// The interface of each host in [`NETWORK`].
 pub(crate) const INTERFACE: &str = "eth0";
 /// The round-trip time in milliseconds between each site and the sites before it.
@@ -114,7 +117,8 @@ impl Lan {
     }
 
     fn connect(nodes: u64, is_routed: bool) -> Result<Self, LanError> {
-        let prefix = format!("hj{}", std::process::id());
+        delete_abandoned_namespaces();
+        let prefix = format!("{PREFIX}{}", std::process::id());
         let lan = Self { prefix, nodes, is_routed, queue: None };
         let bridge = lan.namespace("bridge");
         run(&format!("ip netns add {bridge}"))?;
@@ -372,6 +376,19 @@ impl Drop for Lan {
         for host in hosts.chain(["client".to_owned(), "bridge".to_owned()]) {
             // The namespace may never have been created.
             let _gone = run(&format!("ip netns delete {}", self.namespace(&host)));
+        }
+    }
+}
+
+/// Deletes the namespaces of runs that were interrupted.
+fn delete_abandoned_namespaces() {
+    for entry in std::fs::read_dir("/run/netns").into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let owner = name.strip_prefix(PREFIX).and_then(|rest| rest.split_once('-'));
+        let owner = owner.and_then(|(pid, _)| pid.parse::<u32>().ok());
+        if owner.is_some_and(|pid| !Path::new(&format!("/proc/{pid}")).exists()) {
+            // Another run may be deleting it too.
+            let _gone = run(&format!("ip netns delete {name}"));
         }
     }
 }
