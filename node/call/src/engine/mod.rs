@@ -70,7 +70,7 @@ use outages::Outages;
 use placing::PlacedKeys;
 use rate_limited::RateLimiter;
 use read_barrier::{AwaitingApply, ReadBarrier};
-use rejected_invites::{Rejected, RejectedInvites};
+use rejected_invites::RejectedInvites;
 pub use route_test::{RouteExplanation, TestedCall};
 use verification::AwaitingCertificates;
 
@@ -584,7 +584,8 @@ impl CallEngine {
         if let Ok(Reply::Rejected(Rejection::Merged { .. })) = &outcome
             && let Some(invite) = self.calls.awake(call).and_then(Call::invite)
         {
-            self.rejected.insert(now, &invite.message, Rejected::Merged);
+            let merged = RejectReason::Merged.with(ErrorResponse::Merged);
+            self.rejected.insert(now, &invite.message, merged);
         }
         if !self.feed(now, call, CallInput::Decided(step, outcome)) {
             self.dropped(DropReason::StrayDecision);
@@ -855,8 +856,7 @@ impl CallEngine {
                 self.read_barrier.hold(&mut self.out, AwaitingApply::Call(Box::new(call)));
             }
             Err(Unroutable::NoUser(rejection) | Unroutable::Rejected(rejection)) => {
-                let IdentifiedCall { request, caller, .. } = &call;
-                self.out.reject_call(request, &caller.tenant, &caller.trunk, rejection);
+                self.reject_new(now, &call.request, &call.caller, rejection);
             }
             Err(why @ Unroutable::Dropped(_)) => self.not_admitted(why),
         }

@@ -15,7 +15,6 @@ use holdline_sip::message::{Message, Method, ReceivedRequest};
 use super::CallEngine;
 use super::identify::{Identified, claimed_caller, reject_from, without_tech_prefix};
 use super::read_barrier::AwaitingApply;
-use super::rejected_invites::Rejected;
 use crate::admission::{Caller, IdentifiedCall, calling_user, is_emergency, named_dialogs};
 use crate::capacity::Originator;
 use crate::controller::{CallInput, NO_DIALOG};
@@ -67,10 +66,10 @@ impl CallEngine {
         if !is_current {
             let retry_after = self.env.options.retry_after;
             let request = waiting.request();
-            if *request.message.method() == Method::Invite {
-                self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
-            }
             let stale = RejectReason::NotCurrent.with(ErrorResponse::Unavailable(retry_after));
+            if *request.message.method() == Method::Invite {
+                self.rejected.insert(now, &request.message, stale);
+            }
             return reject_from(&mut self.out, request, waiting.caller(), stale);
         }
         match waiting {
@@ -163,25 +162,34 @@ impl CallEngine {
             self.dropped(DropReason::Waiting);
             return true;
         }
-        if let Some(rejected) = self.rejected.find(&request.message) {
-            let rejection = match rejected {
-                Rejected::Unavailable(after) => {
-                    RejectReason::Overload.with(ErrorResponse::Unavailable(after))
-                }
-                Rejected::Merged => RejectReason::Merged.with(ErrorResponse::Merged),
-            };
+        if let Some(rejection) = self.rejected.find(&request.message) {
             self.out.reject(request, rejection);
             return true;
         }
         if let Some(retry_after) = self.shedding {
             // Shed before authentication, which costs more than the rejection.
-            self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
             let overload = RejectReason::Overload.with(ErrorResponse::Unavailable(retry_after));
+            self.rejected.insert(now, &request.message, overload);
             let caller = claimed_caller(&self.env, &self.registrar, now, request);
             reject_from(&mut self.out, request, caller.as_ref(), overload);
             return true;
         }
         false
+    }
+
+    /// Rejects a request before its admission. The cause of a 503 may have passed when a
+    /// retransmission arrives, so that response is remembered.
+    pub(super) fn reject_new(
+        &mut self,
+        now: Millis,
+        request: &ReceivedRequest,
+        caller: &Caller,
+        rejection: Rejection,
+    ) {
+        if matches!(rejection.error, ErrorResponse::Unavailable(_)) {
+            self.rejected.insert(now, &request.message, rejection);
+        }
+        self.out.reject_call(request, &caller.tenant, &caller.trunk, rejection);
     }
 
     /// Handles an initial INVITE or its retransmission.
@@ -208,28 +216,26 @@ impl CallEngine {
         };
         let request = without_tech_prefix(&self.env.routing, &caller, request);
         if let Some(rejection) = self.check_invite(now, &request, &caller) {
-            return self.out.reject_call(&request, &caller.tenant, &caller.trunk, rejection);
+            return self.reject_new(now, &request, &caller, rejection);
         }
         if !self.has_capacity(now, &request.message, &caller) {
             let retry_after = self.env.options.retry_after;
-            self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
             let full = RejectReason::NoCapacity.with(ErrorResponse::Unavailable(retry_after));
-            return self.out.reject_call(&request, &caller.tenant, &caller.trunk, full);
+            return self.reject_new(now, &request, &caller, full);
         }
         let quota = self.env.quota_of(&caller.tenant, &caller.trunk);
         if let Some(retry_after) =
             quota.and_then(|quota| self.over_quota(now, &caller.tenant, &quota))
             && !is_emergency(&self.env, now, &caller, &request.message)
         {
-            self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
             let over = RejectReason::OverQuota.with(ErrorResponse::Unavailable(retry_after));
-            return self.out.reject_call(&request, &caller.tenant, &caller.trunk, over);
+            return self.reject_new(now, &request, &caller, over);
         }
         let find = |call| self.find_call(call);
         let routing = &*self.env.routing;
         let Some(named) = named_dialogs(&request.message, &caller, &self.registrar, routing, find)
         else {
-            return self.out.reject_call(&request, &caller.tenant, &caller.trunk, NO_DIALOG);
+            return self.reject_new(now, &request, &caller, NO_DIALOG);
         };
         self.route_call(now, IdentifiedCall { request, slot, caller, named }, is_current);
     }

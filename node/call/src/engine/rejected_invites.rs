@@ -9,37 +9,29 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::time::Duration;
 
 use holdline_model::{Millis, limits};
 use holdline_sip::message::Message;
 
-/// The reason why an INVITE was rejected.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Rejected {
-    /// 503, with this Retry-After value.
-    Unavailable(Duration),
-    /// 482: the same request was admitted at another address.
-    Merged,
-}
+use crate::rejection::Rejection;
 
 /// Recently rejected INVITEs.
 #[derive(Debug, Default)]
 pub(crate) struct RejectedInvites {
     /// The rejections, by transaction key.
-    answers: HashMap<u64, Rejected>,
+    answers: HashMap<u64, Rejection>,
     /// Rejection times and keys, oldest first.
     order: VecDeque<(Millis, u64)>,
 }
 
 impl RejectedInvites {
     /// Returns how this INVITE was rejected, if it was.
-    pub(crate) fn find(&self, invite: &Message) -> Option<Rejected> {
+    pub(crate) fn find(&self, invite: &Message) -> Option<Rejection> {
         if self.answers.is_empty() { None } else { self.answers.get(&key(invite)).copied() }
     }
 
     /// Records a rejection and evicts expired or excess entries.
-    pub(crate) fn insert(&mut self, now: Millis, invite: &Message, rejected: Rejected) {
+    pub(crate) fn insert(&mut self, now: Millis, invite: &Message, rejection: Rejection) {
         while let Some((at, oldest)) = self.order.front().copied() {
             if self.order.len() < MAX_REJECTED && now.since(at) < limits::TOMBSTONE_MS {
                 break;
@@ -48,7 +40,7 @@ impl RejectedInvites {
             self.answers.remove(&oldest);
         }
         let key = key(invite);
-        if self.answers.insert(key, rejected).is_none() {
+        if self.answers.insert(key, rejection).is_none() {
             self.order.push_back((now, key));
         }
     }
@@ -64,5 +56,5 @@ pub(crate) fn key(invite: &Message) -> u64 {
     hasher.finish()
 }
 
-/// The maximum number of entries, which take about 1 MiB.
+/// The maximum number of entries, which take about 3 MiB.
 pub(crate) const MAX_REJECTED: usize = 32_768;

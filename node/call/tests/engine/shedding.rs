@@ -1,5 +1,6 @@
 //! Load shedding: new calls are rejected while the node is overloaded.
 
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use super::driver::*;
@@ -38,6 +39,23 @@ fn a_retransmitted_invite_gets_the_same_503_after_the_overload_ends() {
         world.begins_call(caller(), invite("1")),
         "the rejection expires once retransmissions have stopped"
     );
+}
+
+#[test]
+fn a_retransmitted_invite_gets_the_same_503_whatever_caused_it() {
+    let full = World::with(|options| options.max_calls = NonZeroUsize::MIN);
+    let mut down = World::new();
+    super::trunks::down_group(&mut down);
+    for mut world in [full, down] {
+        world.receive(caller(), invite_to("1", "+49", SDP));
+        world.sent();
+        world.receive(caller(), invite_to("2", "+49", SDP));
+        let first = world.sent();
+        assert_eq!(first.len(), 1);
+        assert_eq!(first[0].message().status(), Some(503));
+        world.shed(caller(), invite_to("2", "+49", SDP), Duration::from_secs(99));
+        assert_eq!(world.sent(), first);
+    }
 }
 
 #[test]

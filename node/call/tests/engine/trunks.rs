@@ -64,7 +64,7 @@ fn a_new_owner_keeps_the_committed_target_order_regardless_of_trunk_health() {
 
 /// Routes calls to a group that rejects calls when no member is usable, and marks both members
 /// down.
-fn down_group(world: &mut World) {
+pub(super) fn down_group(world: &mut World) {
     let trunks = routing().trunks().to_vec();
     let members = ["carrier-a", "carrier-b"].map(|trunk| GroupMember {
         cost: None,
