@@ -1,12 +1,14 @@
 //! The logical clock that refills the buckets. It is driven by the timestamps in log entries.
 //!
-//! Each entry carries the time of the node that proposed it. Node clocks differ, so timestamps of
-//! different nodes are never compared. Instead each node has a *timeline*: the logical time at
-//! which the node was first seen, plus the time that its own clock has counted since. The logical
-//! clock follows the timeline that is furthest ahead.
+//! Each entry carries the time of the node that proposed it. Apply cannot rely on the nodes' clocks
+//! agreeing, so each node has a *timeline*: the logical time at which the node was first seen, plus
+//! the time that its own clock has counted since. The logical clock follows the timeline that is
+//! furthest ahead.
 //!
-//! - The first timestamp of a node, or the first after its restart, does not advance the clock. It
-//!   only anchors the node's timeline. A takeover therefore creates no tokens.
+//! - Nodes normally share the cluster clock. A node that needs a timeline therefore copies that of
+//!   a node whose latest timestamp is within [`limits::LIMIT_STEP_MS`] of its own.
+//! - Otherwise the first timestamp of a node, or the first after its restart, does not advance the
+//!   clock. It only anchors the node's timeline. A takeover therefore creates no tokens.
 //! - That first entry may have been delayed, which would put the timeline ahead by the same amount.
 //!   If other nodes are known, the new node is therefore *on probation* for one second: its
 //!   timeline does not move the clock, and is corrected if a later entry from another node shows
@@ -24,7 +26,7 @@
 //!   minute.
 //!
 //! Invariant: the clock never goes backward, and never advances faster than the fastest node clock,
-//! except for clock steps smaller than [`limits::LIMIT_STEP_MS`].
+//! except for clock steps and offsets smaller than [`limits::LIMIT_STEP_MS`].
 
 use std::collections::BTreeMap;
 
@@ -64,25 +66,13 @@ impl LimitClock {
     pub fn advance(&mut self, node: NodeId, stamp: Millis) -> u64 {
         let now_ms = self.now_ms;
         let stamp = stamp.0;
-        let is_alone = self.timelines.is_empty();
-        let timeline = self.timelines.entry(node).or_insert_with(|| {
-            if is_alone {
-                NodeClock::begin(stamp, now_ms)
-            } else {
-                NodeClock::on_probation(stamp, now_ms)
-            }
-        });
+        let anchored = self.timeline_for(node, stamp);
+        let timeline = self.timelines.entry(node).or_insert(anchored);
+        *timeline = anchored;
         if stamp <= timeline.stamp {
-            if timeline.stamp - stamp > limits::LIMIT_STEP_MS {
-                *timeline = NodeClock::begin(stamp, now_ms);
-            }
             return 0;
         }
         let target = timeline.at_ms.saturating_add(stamp - timeline.stamp);
-        if target.saturating_sub(now_ms) > limits::LIMIT_STEP_MS {
-            *timeline = NodeClock::begin(stamp, now_ms);
-            return 0;
-        }
         timeline.advance_to(stamp, target, now_ms);
         if stamp < timeline.probation_until {
             return 0;
@@ -91,6 +81,24 @@ impl LimitClock {
         self.now_ms = now_ms.max(target);
         self.correct_probation_timelines();
         self.now_ms - now_ms
+    }
+
+    /// Returns the timeline on which a timestamp of `node` lies: its own, that of a node with the
+    /// same clock, or a new one.
+    fn timeline_for(&self, node: NodeId, stamp: u64) -> NodeClock {
+        let fits = |timeline: &&NodeClock| timeline.fits(stamp, self.now_ms);
+        let is_near =
+            |timeline: &&NodeClock| timeline.stamp.abs_diff(stamp) <= limits::LIMIT_STEP_MS;
+        let shared =
+            || self.timelines.values().filter(is_near).max_by_key(|timeline| timeline.at_ms);
+        let own = self.timelines.get(&node);
+        match own.filter(fits).or_else(|| shared().filter(fits)) {
+            Some(timeline) => *timeline,
+            None if own.is_some() || self.timelines.is_empty() => {
+                NodeClock::begin(stamp, self.now_ms)
+            }
+            None => NodeClock::on_probation(stamp, self.now_ms),
+        }
     }
 
     /// Returns the age in milliseconds of an entry that `node` proposed at `stamp`, or 0 if the
@@ -124,6 +132,16 @@ impl NodeClock {
 
     const fn on_probation(stamp: u64, now_ms: u64) -> Self {
         Self { probation_until: stamp.saturating_add(PROBATION_MS), ..Self::begin(stamp, now_ms) }
+    }
+
+    /// Returns whether a timestamp continues this timeline without a step.
+    const fn fits(&self, stamp: u64, now_ms: u64) -> bool {
+        match stamp.checked_sub(self.stamp) {
+            Some(ms) => {
+                self.at_ms.saturating_add(ms).saturating_sub(now_ms) <= limits::LIMIT_STEP_MS
+            }
+            None => self.stamp - stamp <= limits::LIMIT_STEP_MS,
+        }
     }
 
     fn advance_to(&mut self, stamp: u64, target: u64, now_ms: u64) {
@@ -211,10 +229,10 @@ mod tests {
     fn a_delayed_first_entry_creates_no_time() {
         let mut clock = settled(&[A]);
         advance(&mut clock, A, 1_000_700);
-        assert_eq!(advance(&mut clock, B, 1_000_000), 0, "delayed by 700 ms");
-        assert_eq!(advance(&mut clock, B, 1_000_710), 0, "not delayed");
+        assert_eq!(advance(&mut clock, B, HOUR_MS + 1_000_000), 0, "delayed by 700 ms");
+        assert_eq!(advance(&mut clock, B, HOUR_MS + 1_000_710), 0, "not delayed");
         assert_eq!(advance(&mut clock, A, 1_000_711), 11);
-        assert_eq!(advance(&mut clock, B, 1_001_000), 290, "B is one millisecond ahead");
+        assert_eq!(advance(&mut clock, B, HOUR_MS + 1_001_000), 290, "B is one millisecond ahead");
         assert_eq!(advance(&mut clock, A, 1_001_002), 1);
     }
 
@@ -228,6 +246,21 @@ mod tests {
         assert_eq!(clock.late_ms(B, Millis(1_000_005)), 595, "reordered as well");
         assert_eq!(clock.late_ms(B, Millis(1_000_700)), 0);
         assert_eq!(clock.late_ms(NodeId(3), Millis(5)), 0, "unknown node");
+    }
+
+    #[test]
+    fn nodes_with_the_same_clock_stay_together_after_an_idle_period_or_a_restart() {
+        for restarts in [false, true] {
+            let mut clock = settled(&[A, B]);
+            advance(&mut clock, A, 1_060_000);
+            if restarts {
+                clock.forget(B);
+            }
+            assert_eq!(advance(&mut clock, B, 1_060_800), 800);
+            assert_eq!(advance(&mut clock, A, 1_061_000), 200);
+            advance(&mut clock, B, 1_061_010);
+            assert_eq!(clock.late_ms(B, Millis(1_061_010)), 0);
+        }
     }
 
     #[test]
