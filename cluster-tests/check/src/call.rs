@@ -469,25 +469,28 @@ impl Case<'_> {
         let bill = self.call.bills.first()?;
         let billed_until = self.call.connected()? + bill.duration_ms;
         let shortage = bye.at.checked_sub(billed_until).filter(|shortage| *shortage > BILL_MS)?;
+        let is_own = matches!(bill.hangup_by, HangupBy::Switch | HangupBy::Timer);
         // An outage is dated from the last recorded sign of service.
-        let is_dated_back = matches!(bill.hangup_by, HangupBy::Switch | HangupBy::Timer)
+        let is_dated_back = is_own
             && (self.incidents.during(bye.at, bye.at)).any(|incident| {
                 !incident.is_mild() && incident.from <= billed_until + IN_SERVICE_MS + BILL_MS
             });
         let is_disturbed =
             self.incidents.during(billed_until, bye.at).any(|incident| !incident.is_mild());
+        // The switch has ended the call in time, and a fault has held its BYE up.
+        // The tolerance may have been used before or after that.
+        let held_up = [BILL_MS, 0].into_iter().find_map(|before| {
+            let (until, allowance) = self.deadline(Event { at: billed_until + before, ..bye })?;
+            (bye.at <= until.saturating_add(BILL_MS - before)).then_some(allowance)
+        });
         let allowance = match self.bye_deadline() {
-            // The switch has ended the call in time, and a fault has held its BYE up.
-            // The tolerance may have been used before or after that.
-            _ if bye.way == Way::Received => [BILL_MS, 0].into_iter().find_map(|before| {
-                let (until, allowance) =
-                    self.deadline(Event { at: billed_until + before, ..bye })?;
-                (bye.at <= until.saturating_add(BILL_MS - before)).then_some(allowance)
-            }),
+            _ if bye.way == Way::Received => held_up,
             Some(_) if is_dated_back => Some(Allowance::EndEstimated),
             _ if is_disturbed && bill.ends_with_increment && shortage <= UNPAID_MS + BILL_MS => {
                 Some(Allowance::MoneyRanOut)
             }
+            // A party has hung up while the switch's BYE, or its request for more money, was waiting.
+            _ if (is_own || bill.ends_with_increment) && !is_disturbed => held_up,
             _ => None,
         };
         let detail = format!("{shortage} ms before the BYE at {} ms", bye.at);

@@ -243,6 +243,15 @@ fn a_bill_is_short_only_back_to_an_outage_or_to_the_end_of_the_money() {
     let briefly = |ms| cut(ms).incident(C::Cut, None, ms - 600, ms + 400);
     briefly(18_900).allows(&[(H::Underbilled, A::ByeLost)]);
     briefly(17_000).harms(&[H::Underbilled]);
+    let crossed = |ms, by| {
+        let call = late_bye(20_010, ms).with(|call| call.bills[0].hangup_by = by);
+        call.incident(C::Cut, None, ms - 600, ms + 400)
+    };
+    crossed(18_900, HangupBy::Switch).allows(&[(H::Underbilled, A::ByeLost)]);
+    crossed(18_900, HangupBy::Caller).harms(&[H::Underbilled]);
+    crossed(17_000, HangupBy::Switch).harms(&[H::Underbilled]);
+    unpaid(18_900).incident(C::Cut, None, 18_300, 19_300).allows(&[(H::Underbilled, A::ByeLost)]);
+    unpaid(17_000).incident(C::Cut, None, 16_400, 17_400).harms(&[H::Underbilled]);
     unpaid(17_000).harms(&[H::Underbilled]);
     unpaid(17_000).lan(C::Off, 16_500).allows(&[(H::Underbilled, A::MoneyRanOut)]);
     unpaid(15_000).lan(C::Off, 14_500).harms(&[H::Underbilled]);
