@@ -13,11 +13,11 @@ mod tests;
 mod webhook;
 mod websocket;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::runtime::{Builder, Runtime};
 use ureq::config::Config;
 use ureq::http::{self, Uri};
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
@@ -157,7 +157,7 @@ impl Client {
         Self { timeout, max_body_bytes: 0, addresses: AddressPolicy::Any, roots: Vec::new() }
     }
 
-    /// Sends a request on a thread of its own. The caller must limit how many run at once.
+    /// Sends a request on a blocking thread. The caller must limit how many run at once.
     ///
     /// # Errors
     /// See [`Error`].
@@ -280,10 +280,15 @@ pub fn certificates(pem: &[u8]) -> Vec<Vec<u8>> {
 async fn on_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
-    let (result, outcome) = oneshot::channel();
-    let thread = std::thread::Builder::new().name("http".to_owned());
-    thread.spawn(move || _ = result.send(work())).map_err(failed)?;
-    outcome.await.map_err(failed)
+    // Never dropped. A busy webhook would otherwise start hundreds of threads per second.
+    static POOL: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
+        Builder::new_current_thread()
+            .thread_name("http")
+            .thread_keep_alive(MAX_IDLE)
+            .max_blocking_threads(MAX_THREADS)
+            .build()
+    });
+    POOL.as_ref().map_err(failed)?.spawn_blocking(work).await.map_err(failed)
 }
 
 fn failed(cause: impl ToString) -> Error {
@@ -294,6 +299,10 @@ fn failed(cause: impl ToString) -> Error {
 /// race with that.
 const MAX_IDLE: Duration = Duration::from_secs(1);
 const MAX_IDLE_CONNECTIONS: usize = 64;
+
+/// Further requests wait for a thread. Each user has a far lower limit of its own, so that one hung
+/// server delays no other.
+const MAX_THREADS: usize = 65_536;
 
 /// The longest unwanted body that is read in order to keep its connection.
 const MAX_SKIPPED_BYTES: u64 = 4_096;

@@ -211,3 +211,12 @@ async fn a_websocket_resolves_only_to_allowed_addresses() {
     assert!(client.resolve_websocket("http://127.0.0.1/").await.is_err());
     assert!(client.tls_config().is_ok());
 }
+
+#[tokio::test]
+async fn consecutive_requests_reuse_their_threads() {
+    let mut threads = std::collections::HashSet::new();
+    for _ in 0..200 {
+        threads.insert(crate::on_thread(|| std::thread::current().id()).await.unwrap());
+    }
+    assert!(threads.len() < 100, "{} threads", threads.len());
+}
