@@ -276,8 +276,11 @@ impl OverloadController {
         {
             self.usual_ns = most_ns;
             self.has_risen = true;
-            let before = std::mem::replace(&mut self.overload_rate, u64::MAX);
-            return OverloadState::Limited { per_second: before.max(from) };
+            // Undo the decreases. If they have been undone already, no rate is known to be too high.
+            return match std::mem::replace(&mut self.overload_rate, u64::MAX) {
+                u64::MAX => OverloadState::Open,
+                before => OverloadState::Limited { per_second: before.max(from) },
+            };
         }
         if self.has_risen {
             // Record only the first decrease. Later ones reflect the backlog, not the capacity.

@@ -266,6 +266,18 @@ fn latency_that_is_independent_of_load_does_not_keep_the_rate_low() {
     assert!(per_second > 500, "the limit stayed at {per_second} CPS");
 }
 
+#[test]
+fn latency_that_keeps_rising_by_itself_removes_the_limit() {
+    let mut control = OverloadController::new(OverloadOptions::default());
+    let mut counts = GateCounts::default();
+    second(&mut control, &mut counts, 0, 2);
+    for n in 1..30 {
+        second(&mut control, &mut counts, n * SECOND, 1_000 + n * 80);
+        assert_ne!(control.state(), OverloadState::Limited { per_second: u64::MAX });
+    }
+    assert_eq!(control.state(), OverloadState::Open);
+}
+
 /// A cluster that commits in order. A call costs one commit on arrival and two when it ends one
 /// second later, so overload becomes visible with a delay of one second.
 struct SimulatedDecider {
