@@ -5,7 +5,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use holdline_api as api;
 use holdline_api::{Money, PagingQuery, TopUpBody};
 use holdline_cluster_tests::cluster::{Admin, Cluster};
@@ -17,7 +16,7 @@ use rand_xoshiro::SplitMix64;
 use super::Ingress;
 use crate::fact::{Prepaid, TopUpFact};
 use crate::history::{OpType, Recorder};
-use crate::world::{Agents, World};
+use crate::world::{Agents, World, operate, write_file};
 
 /// The tenant of the balance workload.
 pub const PREPAID: &str = "caller";
@@ -56,21 +55,6 @@ pub(super) fn prepay(
     operate(cluster, &["tenant", "set", tenant, "sell_deck=retail", "prepaid=true"])?;
     let fact = Prepaid { tenant: tenant.into(), increment: INCREMENT.into() };
     recorder.fact("run", "prepaid", &fact);
-    Ok(())
-}
-
-/// Writes a file into the cluster's directory, and returns its path.
-pub(super) fn write_file(cluster: &Cluster, name: &str, text: &str) -> anyhow::Result<String> {
-    let path = cluster.dir().join(name).display().to_string();
-    std::fs::write(&path, text).with_context(|| path.clone())?;
-    Ok(path)
-}
-
-/// Runs a command of the CLI.
-pub(super) fn operate(cluster: &Cluster, args: &[&str]) -> anyhow::Result<()> {
-    let output = cluster.operator(args).output()?;
-    let errors = String::from_utf8_lossy(&output.stderr);
-    anyhow::ensure!(output.status.success(), "holdline {}: {errors}", args.join(" "));
     Ok(())
 }
 

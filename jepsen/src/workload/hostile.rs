@@ -31,12 +31,10 @@ use self::customer::Customer;
 use self::leg::{DOMAIN, PASSWORD, Peer, USER};
 use self::plan::{APPLICATION, BARRED, FOREIGN, FORWARDED, PBX, PHONE, Planner};
 use self::server::Server;
-use super::balance::{
-    TOP_UPS_FROM, final_balances, operate, prepay, top_up, watch_balance, write_file,
-};
+use super::balance::{TOP_UPS_FROM, final_balances, prepay, top_up, watch_balance};
 use crate::fact::HostileRun;
 use crate::history::Recorder;
-use crate::world::World;
+use crate::world::{World, operate, write_file};
 
 const TENANT: &str = "hostile";
 /// The name of the carrier's trunk and deck.

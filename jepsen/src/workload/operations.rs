@@ -23,8 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use self::features::Features;
-use super::balance::operate;
-use crate::world::{DOMAIN, PASSWORD, World, add_user};
+use crate::world::{DOMAIN, PASSWORD, World, add_user, operate};
 
 /// The prefix that is routed to the stream.
 const PREFIX: &str = "79";

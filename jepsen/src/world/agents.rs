@@ -7,6 +7,7 @@ use holdline_cluster_tests::cluster::{Cluster, SIP_PORT, Site};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::ua::{Agent, AgentError, Over};
 
+use super::command::{operate, write_file};
 use super::lan::Lan;
 
 /// The numbers of a phone start with this prefix and the ID of its node.
@@ -92,11 +93,8 @@ pub(super) fn start_tcp_caller(site: &Site, seed: u64) -> Result<Agent, AgentErr
 
 /// Creates a user in [`DOMAIN`] with [`PASSWORD`].
 pub(crate) fn add_user(cluster: &Cluster, user: &str, tenant: &str) -> anyhow::Result<()> {
-    let file = cluster.dir().join("users.csv");
-    std::fs::write(&file, format!("{user}@{DOMAIN},{PASSWORD},{tenant}\n"))?;
-    let import = cluster.operator(&["user", "import", &file.display().to_string()]).output()?;
-    anyhow::ensure!(import.status.success(), "{}", String::from_utf8_lossy(&import.stderr));
-    Ok(())
+    let file = write_file(cluster, "users.csv", &format!("{user}@{DOMAIN},{PASSWORD},{tenant}\n"))?;
+    operate(cluster, &["user", "import", &file])
 }
 
 /// Registers a phone at each node's address, from behind a NAT if there are hosts. Each registers

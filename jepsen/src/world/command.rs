@@ -3,6 +3,9 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
+use anyhow::Context as _;
+use holdline_cluster_tests::cluster::Cluster;
+
 /// A command failed.
 #[derive(Debug, thiserror::Error)]
 #[error("`{line}`: {detail}")]
@@ -52,4 +55,19 @@ pub fn has(executable: &str) -> bool {
     let dirs = std::env::var_os("PATH").unwrap_or_default();
     let sbin = ["/usr/sbin", "/sbin"].map(std::path::PathBuf::from);
     std::env::split_paths(&dirs).chain(sbin).any(|dir| dir.join(executable).is_file())
+}
+
+/// Writes a file into the cluster's directory, and returns its path.
+pub(crate) fn write_file(cluster: &Cluster, name: &str, text: &str) -> anyhow::Result<String> {
+    let path = cluster.dir().join(name).display().to_string();
+    std::fs::write(&path, text).with_context(|| path.clone())?;
+    Ok(path)
+}
+
+/// Runs a command of the CLI.
+pub(crate) fn operate(cluster: &Cluster, args: &[&str]) -> anyhow::Result<()> {
+    let output = cluster.operator(args).output()?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "holdline {}: {errors}", args.join(" "));
+    Ok(())
 }

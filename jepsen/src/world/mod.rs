@@ -15,6 +15,7 @@ pub(crate) use agents::add_user;
 pub use agents::{Agents, DOMAIN, PASSWORD, PHONE_PREFIX};
 pub use cgroup::CpuQuota;
 pub use command::{CommandError, has, run};
+pub(crate) use command::{operate, write_file};
 pub use disk::Disk;
 pub use encryption::TLS_PORT;
 pub(crate) use lan::INTERFACE;
