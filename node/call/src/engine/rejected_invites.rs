@@ -1,5 +1,5 @@
 //! Remembers INVITEs that were rejected with a temporary 503 or as merged requests, so that
-//! retransmissions get the same response.
+//! retransmissions get the same response. It also holds other new requests, such as MESSAGE.
 //!
 //! A stateless rejection keeps no transaction, and a retransmission can cross it. If that copy were
 //! admitted, the caller would see a failure while the callee rings.

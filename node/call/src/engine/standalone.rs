@@ -179,7 +179,7 @@ impl CallEngine {
             if let Some(retry_after) = full.or_else(|| quota.wait(now, WorkKind::Background)) {
                 quota.note_limited(now);
                 let over = RejectReason::OverQuota.with(ErrorResponse::Unavailable(retry_after));
-                return self.out.reject(&request, over);
+                return self.reject_new(now, &request, &caller, over);
             }
         }
         let is_message = *request.message.method() == Method::Message;
@@ -219,7 +219,7 @@ impl CallEngine {
                 self.read_barrier.hold(&mut self.out, AwaitingApply::Call(Box::new(call)));
             }
             Err(Unroutable::NoUser(rejection) | Unroutable::Rejected(rejection)) => {
-                self.out.reject(&call.request, rejection);
+                self.reject_new(now, &call.request, &call.caller, rejection);
             }
             Err(why) => self.not_admitted(why),
         }

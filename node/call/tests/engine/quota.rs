@@ -181,4 +181,8 @@ fn a_flood_of_messages_is_rejected_before_it_affects_the_calls_of_its_tenant() {
     assert_eq!((statuses[0], statuses[7]), (200, 503));
     assert!(was_rejected(&world.events, RejectReason::OverQuota));
     assert_eq!(quotas.of(&"acme".into()).unwrap().wait(world.now, WorkKind::New), None);
+
+    let copy = world.last_request.clone();
+    world.wait(10_000);
+    assert_eq!(world.transact(ALICE, &copy).status(), Some(503), "a retransmission");
 }
