@@ -308,9 +308,10 @@ impl Peers {
             let _entered = self.shared.threads.enter();
             let tuning = &self.shared.tuning;
             // TCP's backoff turns a cut of 0.8 s into a silence as long as the lease. A new connection
-            // works as soon as the cut ends. The other lanes would lose data with theirs.
+            // works as soon as the cut ends. Entries and proposals are then sent again, but a snapshot
+            // would have to start over.
             let timeout = tuning.response_timeout().max(MIN_USER_TIMEOUT);
-            let timeout = (lane == Lane::Control).then_some(timeout);
+            let timeout = (lane != Lane::Bulk).then_some(timeout);
             self.shared
                 .connect
                 .clone()

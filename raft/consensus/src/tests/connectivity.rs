@@ -121,7 +121,7 @@ async fn a_leader_without_a_quorum_lets_the_others_elect_a_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_control_connection_gives_up_when_tcp_keeps_retransmitting() {
+async fn connections_other_than_for_snapshots_give_up_when_tcp_keeps_retransmitting() {
     let (dialed, last_timeout) = watch::channel(None);
     let connect = Connect::new(move |_address, user_timeout| {
         dialed.send_replace(user_timeout);
@@ -135,7 +135,8 @@ async fn only_the_control_connection_gives_up_when_tcp_keeps_retransmitting() {
     let max_lease = MaxLease::open(options.tuning.lease, stored, clock::now()).unwrap();
     let peers = Peers::new(&options, ActiveFormat::default(), max_lease);
     let half_a_second = Some(Duration::from_millis(500));
-    for (lane, expected) in [(Lane::Log, None), (Lane::Control, half_a_second), (Lane::Bulk, None)]
+    for (lane, expected) in
+        [(Lane::Log, half_a_second), (Lane::Control, half_a_second), (Lane::Bulk, None)]
     {
         let mut client = peers.client(&options.member.rpc, lane);
         assert!(client.probe(peers.envelope(node, ())).await.is_err());
