@@ -13,6 +13,8 @@ LABEL org.opencontainers.image.title="Holdline" \
 
 USER 65532:65532
 ENV PATH=/usr/bin
+# Makes glibc return the memory that RocksDB frees, as in holdline.service.
+ENV GLIBC_TUNABLES=glibc.malloc.arena_max=2:glibc.malloc.mmap_threshold=131072
 # The node writes only here, so the root file system can be read-only.
 VOLUME /var/lib/holdline
 # SIP, SIP over TLS, the cluster port, and the admin port.

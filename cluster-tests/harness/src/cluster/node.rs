@@ -21,6 +21,9 @@ const POLL: Duration = Duration::from_millis(10);
 /// Timeout for SIGSTOP to take effect. A thread in disk I/O stops only when the I/O completes.
 const STOPPING: Duration = Duration::from_secs(5);
 
+/// The allocator settings that the package and the image give a node.
+const GLIBC_TUNABLES: &str = "glibc.malloc.arena_max=2:glibc.malloc.mmap_threshold=131072";
+
 #[derive(Debug)]
 pub struct NodeProcess {
     pub id: u64,
@@ -116,6 +119,7 @@ impl NodeProcess {
             .arg("node")
             .arg("--config")
             .arg(&self.config)
+            .env("GLIBC_TUNABLES", GLIBC_TUNABLES)
             .envs(self.env.iter().map(|(key, value)| (key, value)))
             .stdin(Stdio::null())
             .stdout(out)
@@ -399,4 +403,17 @@ fn usage(pid: u32) -> Option<Usage> {
     let page = u64::try_from(rustix::param::page_size()).ok()?;
     let cpu = Duration::from_millis(ticks * 1000 / per_second);
     Some(Usage { rss_bytes: pages * page, cpu })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::GLIBC_TUNABLES;
+
+    #[test]
+    fn nodes_have_the_allocator_settings_of_the_package_and_the_image() {
+        let unit = include_str!("../../../../deploy/holdline.service");
+        let image = include_str!("../../../../deploy/image/Dockerfile");
+        assert!(unit.contains(&format!("\nEnvironment=GLIBC_TUNABLES={GLIBC_TUNABLES}\n")));
+        assert!(image.contains(&format!("\nENV GLIBC_TUNABLES={GLIBC_TUNABLES}\n")));
+    }
 }
