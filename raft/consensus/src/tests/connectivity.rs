@@ -121,7 +121,7 @@ async fn a_leader_without_a_quorum_lets_the_others_elect_a_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_other_than_for_snapshots_give_up_when_tcp_keeps_retransmitting() {
+async fn only_the_snapshot_connection_stays_open_when_tcp_keeps_retransmitting() {
     let (dialed, last_timeout) = watch::channel(None);
     let connect = Connect::new(move |_address, user_timeout| {
         dialed.send_replace(user_timeout);
