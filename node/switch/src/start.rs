@@ -367,9 +367,18 @@ impl Switch {
         parts: &SwitchParts,
         progress: watch::Sender<OwnershipProgress>,
     ) {
+        let me = runtime.config.node.id;
+        let lease = parts.raft.lease();
+        let clock = runtime.clock.clone();
+        let table = self.egress.table.clone();
+        let is_exclusive = move |ip: IpAddr| {
+            lease.may_hold_addresses(clock.monotonic())
+                || table.load().fixed_addresses_of(me).iter().any(|fixed| fixed.ip() == ip)
+        };
         let virtual_ips = VirtualIps::start(
             VirtualIpOptions { leftovers: all_addresses(parts), ..VirtualIpOptions::default() },
             Arc::clone(&parts.mover),
+            Box::new(is_exclusive),
             parts.ports.clone(),
             &runtime.tasks,
             runtime.halt.clone(),
@@ -387,7 +396,7 @@ impl Switch {
             media::start(runtime, &cluster, &parts.announcement, relay, trunks, health, in_use);
         }
         let reconciler = SlotReconciler {
-            me: runtime.config.node.id,
+            me,
             announcement: parts.announcement.clone(),
             raft: parts.raft.clone(),
             state: parts.raft.state(),

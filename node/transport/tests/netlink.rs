@@ -149,6 +149,7 @@ async fn serve(addr: SocketAddr, name: &'static str, announce: bool, stop: Cance
     let virtual_ips = VirtualIps::start(
         VirtualIpOptions::default(),
         mover,
+        Box::new(|_| true),
         sockets.clone(),
         &tasks,
         CancellationToken::new(),
@@ -406,7 +407,14 @@ fn a_lingering_address_is_renewed_until_another_host_has_it() {
         let mover =
             Arc::new(Netlink::new(NetlinkOptions { lifetime, ..NetlinkOptions::new("eth0") }));
         let options = VirtualIpOptions::default();
-        let ips = VirtualIps::start(options, mover, sockets.clone(), &tasks, stopped.clone());
+        let ips = VirtualIps::start(
+            options,
+            mover,
+            Box::new(|_| true),
+            sockets.clone(),
+            &tasks,
+            stopped.clone(),
+        );
         ips.hold(wanted.clone());
         ips.held().wait_for(|held| *held == wanted).await.unwrap();
         ips.linger(&wanted);

@@ -5,6 +5,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -76,6 +77,7 @@ struct Rig {
     sockets: Sockets,
     virtual_ips: VirtualIps,
     held: watch::Receiver<BTreeSet<SocketAddr>>,
+    has_lease: Arc<AtomicBool>,
     tasks: TaskTracker,
     stop: CancellationToken,
     sockets_stop: CancellationToken,
@@ -87,9 +89,13 @@ fn rig(mover: Arc<dyn AddressMover>, options: VirtualIpOptions) -> Rig {
     let sockets_stop = CancellationToken::new();
     let (sockets, _batches) =
         Sockets::new(SocketOptions::default(), tasks.clone(), sockets_stop.clone());
-    let virtual_ips = VirtualIps::start(options, mover, sockets.clone(), &tasks, stop.clone());
+    let has_lease = Arc::new(AtomicBool::new(true));
+    let lease = Arc::clone(&has_lease);
+    let is_exclusive = Box::new(move |_| lease.load(Ordering::Relaxed));
+    let virtual_ips =
+        VirtualIps::start(options, mover, is_exclusive, sockets.clone(), &tasks, stop.clone());
     let held = virtual_ips.held();
-    Rig { sockets, virtual_ips, held, tasks, stop, sockets_stop }
+    Rig { sockets, virtual_ips, held, has_lease, tasks, stop, sockets_stop }
 }
 
 impl Rig {
@@ -213,6 +219,19 @@ async fn announcements_follow_binding_and_repeat_until_the_address_is_released()
     tokio::time::sleep(Duration::from_secs(5)).await;
     let late = mover.actions().split_off(4);
     assert_eq!(late, ["release", "acquire", "announce", "release"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_resumes_without_its_lease_does_not_announce_an_address_that_it_still_desires()
+{
+    let mover = Arc::new(Scripted::default());
+    let mut rig = rig(mover.clone(), VirtualIpOptions::default());
+    let wanted = addresses(&["127.0.2.14"]);
+    rig.virtual_ips.hold(wanted.clone());
+    rig.holds(&wanted).await;
+    rig.has_lease.store(false, Ordering::Relaxed);
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(mover.actions(), ["acquire", "announce"]);
 }
 
 #[tokio::test(start_paused = true)]

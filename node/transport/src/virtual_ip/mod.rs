@@ -19,6 +19,8 @@
 //! Invariant: once [`VirtualIps::hold`] returns, no address outside the given set is bound, and
 //! none will be until a later call includes it. A node that loses its lease therefore stops sending
 //! immediately, even if removing the address from the interface takes longer.
+//!
+//! Invariant: an address is announced only while it [`IsExclusive`].
 
 mod announce;
 mod bind;
@@ -112,6 +114,10 @@ pub enum Claim {
     Probes(IpAddr),
 }
 
+/// Returns whether no other node can have been given an address. The desired set cannot tell: when a
+/// paused process resumes, it is out of date until its owner runs again.
+pub type IsExclusive = Box<dyn Fn(IpAddr) -> bool + Send + Sync>;
+
 /// The virtual IPs that this node should hold. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct VirtualIps {
@@ -144,7 +150,8 @@ enum Leaving {
 }
 
 impl VirtualIps {
-    /// Starts the reconciler task with an empty set of addresses.
+    /// Starts the reconciler task with an empty set of addresses. It calls `is_exclusive` before each
+    /// announcement.
     ///
     /// When `stop` is cancelled, the task releases all addresses within
     /// [`VirtualIpOptions::release_timeout`] and exits.
@@ -152,23 +159,23 @@ impl VirtualIps {
     pub fn start(
         options: VirtualIpOptions,
         mover: Arc<dyn AddressMover>,
+        is_exclusive: IsExclusive,
         ports: impl Into<Ports>,
         tasks: &TaskTracker,
         stop: CancellationToken,
     ) -> Self {
         let ports = ports.into();
         let desired = Arc::new(DesiredAddresses::default());
-        let (publish, held) = watch::channel(BTreeSet::new());
-        let (publish_conflicts, conflicts) = watch::channel(BTreeSet::new());
         let reconciler = Reconciler::new(
             options,
             Arc::clone(&mover),
+            is_exclusive,
             ports.clone(),
             Arc::clone(&desired),
-            publish,
-            publish_conflicts,
             stop,
         );
+        let held = reconciler.publish.subscribe();
+        let conflicts = reconciler.conflicts.subscribe();
         let claims = mover.listen();
         let can_linger = claims.is_some();
         tasks.spawn(reconciler.run(claims.unwrap_or_else(|| Box::pin(futures::stream::empty()))));

@@ -17,17 +17,20 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::{AddressMover, Claim, DesiredAddresses, Leaving, MoveError, VirtualIpOptions};
+use super::{
+    AddressMover, Claim, DesiredAddresses, IsExclusive, Leaving, MoveError, VirtualIpOptions,
+};
 use crate::Ports;
 
 /// Owns the state of all virtual IPs of this node.
 pub(super) struct Reconciler {
     options: VirtualIpOptions,
     mover: Arc<dyn AddressMover>,
+    is_exclusive: IsExclusive,
     ports: Ports,
     desired: Arc<DesiredAddresses>,
-    publish: watch::Sender<BTreeSet<SocketAddr>>,
-    conflicts: watch::Sender<BTreeSet<IpAddr>>,
+    pub(super) publish: watch::Sender<BTreeSet<SocketAddr>>,
+    pub(super) conflicts: watch::Sender<BTreeSet<IpAddr>>,
     stop: CancellationToken,
     addresses: BTreeMap<IpAddr, HostAddress>,
     moves: FuturesUnordered<BoxFuture<'static, MoveOutcome>>,
@@ -75,17 +78,26 @@ impl Reconciler {
     pub(super) fn new(
         options: VirtualIpOptions,
         mover: Arc<dyn AddressMover>,
+        is_exclusive: IsExclusive,
         ports: Ports,
         desired: Arc<DesiredAddresses>,
-        publish: watch::Sender<BTreeSet<SocketAddr>>,
-        conflicts: watch::Sender<BTreeSet<IpAddr>>,
         stop: CancellationToken,
     ) -> Self {
         let now = Instant::now();
         let leftover = |addr: &IpAddr| (*addr, HostAddress::new(AddressState::Unknown, now));
         let addresses = options.leftovers.iter().map(leftover).collect();
-        let moves = FuturesUnordered::new();
-        Self { options, mover, ports, desired, publish, conflicts, stop, addresses, moves }
+        Self {
+            options,
+            mover,
+            is_exclusive,
+            ports,
+            desired,
+            publish: watch::Sender::default(),
+            conflicts: watch::Sender::default(),
+            stop,
+            addresses,
+            moves: FuturesUnordered::new(),
+        }
     }
 
     /// Runs until `stop` is cancelled, then releases all addresses.
@@ -186,7 +198,6 @@ impl Reconciler {
             }
             // A previous holder that missed our announcements may have responded to neighbors since.
             // It releases the address on our kernel's response, and then their caches are corrected.
-            // The delay also lets a node that was paused notice that its lease has expired.
             Claim::Probes(addr) => {
                 let at = Instant::now() + CLAIM_WAIT;
                 if let Some(address) = self.addresses.get_mut(&addr)
@@ -353,7 +364,7 @@ impl Reconciler {
         while address.announcements.pop_if(|at| *at <= now).is_some() {
             due = true;
         }
-        if !due {
+        if !due || !(self.is_exclusive)(addr) {
             return;
         }
         let result = self.mover.announce(addr);
