@@ -25,7 +25,7 @@ mod rate_limited;
 mod read_barrier;
 mod recovery;
 mod registrar;
-mod rejected_invites;
+mod rejected_requests;
 mod route_test;
 mod standalone;
 mod timers;
@@ -70,7 +70,7 @@ use outages::Outages;
 use placing::PlacedKeys;
 use rate_limited::RateLimiter;
 use read_barrier::{AwaitingApply, ReadBarrier};
-use rejected_invites::RejectedInvites;
+use rejected_requests::RejectedRequests;
 pub use route_test::{RouteExplanation, TestedCall};
 use verification::AwaitingCertificates;
 
@@ -90,7 +90,7 @@ pub struct CallEngine {
     /// Requests waiting for this node to catch up with the log.
     read_barrier: ReadBarrier,
     unverified: AwaitingCertificates,
-    rejected: RejectedInvites,
+    rejected: RejectedRequests,
     placed: PlacedKeys,
     outages: Outages,
     /// Set during [`CallEngine::shed`]: new calls are rejected with this Retry-After.
@@ -147,7 +147,7 @@ impl CallEngine {
             limiter: RateLimiter::default(),
             read_barrier: ReadBarrier::default(),
             unverified: AwaitingCertificates::default(),
-            rejected: RejectedInvites::default(),
+            rejected: RejectedRequests::default(),
             placed: PlacedKeys::default(),
             outages: Outages::default(),
             shedding: None,

@@ -12,7 +12,7 @@ use holdline_model::{CallId, Cause, EndReason, Millis, Name, SlotId, Verificatio
 use holdline_routing::VerifyPolicy;
 use holdline_sip::message::Message;
 
-use super::{CallEngine, rejected_invites};
+use super::{CallEngine, rejected_requests};
 use crate::admission::{IdentifiedCall, is_emergency};
 use crate::controller::Outbox;
 use crate::environment::Environment;
@@ -58,7 +58,7 @@ impl Default for AwaitingCertificates {
 impl AwaitingCertificates {
     /// Returns whether a request matches a waiting transaction.
     pub(crate) fn holds(&self, request: &Message) -> bool {
-        !self.waiting.is_empty() && self.transactions.contains(&rejected_invites::key(request))
+        !self.waiting.is_empty() && self.transactions.contains(&rejected_requests::key(request))
     }
 
     pub(crate) fn next_timer(&self) -> Option<Millis> {
@@ -74,7 +74,7 @@ impl AwaitingCertificates {
 
     /// Forgets a call that has left the queue.
     fn release(&mut self, Unverified { call, weight, .. }: &Unverified) {
-        self.transactions.remove(&rejected_invites::key(&call.request.message));
+        self.transactions.remove(&rejected_requests::key(&call.request.message));
         if let Some((tenant, held)) = self.weights.remove_entry(&call.caller.tenant) {
             self.weights.extend((held > *weight).then(|| (tenant, held - *weight)));
         }
@@ -107,7 +107,7 @@ impl AwaitingCertificates {
         };
         let deadline = *since + times.fetch_timeout;
         let slot = call.slot;
-        let transaction = rejected_invites::key(&call.request.message);
+        let transaction = rejected_requests::key(&call.request.message);
         let is_first = !self.waiting.contains(&url);
         let tenant = call.caller.tenant.clone();
         let has_quota = env.quota_of(&tenant, &call.caller.trunk).is_some();
