@@ -67,9 +67,7 @@ impl CallEngine {
             let retry_after = self.env.options.retry_after;
             let request = waiting.request();
             let stale = RejectReason::NotCurrent.with(ErrorResponse::Unavailable(retry_after));
-            if *request.message.method() == Method::Invite {
-                self.rejected.insert(now, &request.message, stale);
-            }
+            self.rejected.insert(now, &request.message, stale);
             return reject_from(&mut self.out, request, waiting.caller(), stale);
         }
         match waiting {

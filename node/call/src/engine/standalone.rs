@@ -106,8 +106,6 @@ impl StandaloneTable {
             RejectReason::Merged.with(ErrorResponse::Merged)
         } else if reply::has_bad_extension(message) {
             RejectReason::BadExtension.with(ErrorResponse::BadExtension)
-        } else if self.all.len() >= MAX_RECORDS {
-            RejectReason::TooManySubscriptions.with(ErrorResponse::Unavailable(options.retry_after))
         } else {
             return None;
         })
@@ -173,6 +171,11 @@ impl CallEngine {
         else {
             return;
         };
+        if self.standalone.all.len() >= MAX_RECORDS {
+            let unavailable = ErrorResponse::Unavailable(self.env.options.retry_after);
+            let full = RejectReason::TooManySubscriptions.with(unavailable);
+            return self.reject_new(now, &request, &caller, full);
+        }
         if let Some(quota) = self.env.quota_of(&caller.tenant, &caller.trunk) {
             let has_share = self.env.capacity.has_share(&quota);
             let full = (!has_share).then_some(self.env.options.retry_after);

@@ -71,14 +71,17 @@ fn retransmissions_and_cancel_are_dropped_during_the_read_barrier() {
 
 #[test]
 fn without_quorum_an_unregistered_user_gets_503_rather_than_480() {
-    let mut world = behind();
-    assert!(call(&mut world, "bob", "c1").is_empty());
-    let sent = caught_up(&mut world, false);
-    assert_eq!(sent[0].status(), Some(503));
-    assert!(sent[0].header(HeaderName::RetryAfter).is_some());
-    assert!(was_rejected(&world.events, RejectReason::NotCurrent));
-    let again = call(&mut world, "bob", "c1");
-    assert_eq!(again[0].status(), Some(503), "a retransmission gets the same response");
+    for method in ["INVITE", "MESSAGE"] {
+        let mut world = behind();
+        let request = from_carrier(method, "bob", "c1");
+        assert!(world.receive_from(CARRIER, &request).is_empty());
+        let sent = caught_up(&mut world, false);
+        assert_eq!(sent[0].status(), Some(503));
+        assert!(sent[0].header(HeaderName::RetryAfter).is_some());
+        assert!(was_rejected(&world.events, RejectReason::NotCurrent));
+        let again = world.receive_from(CARRIER, &request);
+        assert_eq!(again.first().and_then(Message::status), Some(503), "a retransmitted {method}");
+    }
 }
 
 #[test]
