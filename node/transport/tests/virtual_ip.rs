@@ -28,6 +28,7 @@ struct Scripted {
     /// If set, `acquire` waits for a notification.
     gate: Option<Notify>,
     claims: Mutex<Option<futures::channel::mpsc::Receiver<Claim>>>,
+    probes: Mutex<Vec<IpAddr>>,
 }
 
 impl Scripted {
@@ -61,6 +62,11 @@ impl AddressMover for Scripted {
 
     fn announce(&self, addr: IpAddr) -> Result<(), MoveError> {
         self.record("announce", addr)
+    }
+
+    fn solicit(&self, addr: IpAddr) -> Result<(), MoveError> {
+        self.probes.lock().push(addr);
+        Ok(())
     }
 
     fn listen(&self) -> Option<BoxStream<'static, Claim>> {
@@ -140,6 +146,11 @@ async fn releasing_an_address_unbinds_its_sockets_immediately() {
     rig.holds(&none()).await;
     tokio::time::sleep(Duration::from_millis(1)).await;
     assert_eq!(mover.actions(), ["acquire", "announce", "release"]);
+    assert_eq!(
+        *mover.probes.lock(),
+        [wanted.first().unwrap().ip()],
+        "a successor is asked to announce it"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -222,8 +233,7 @@ async fn announcements_follow_binding_and_repeat_until_the_address_is_released()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_resumes_without_its_lease_does_not_announce_an_address_that_it_still_desires()
-{
+async fn announcements_wait_for_the_lease_even_if_the_address_is_still_desired() {
     let mover = Arc::new(Scripted::default());
     let mut rig = rig(mover.clone(), VirtualIpOptions::default());
     let wanted = addresses(&["127.0.2.14"]);
@@ -232,6 +242,9 @@ async fn a_node_that_resumes_without_its_lease_does_not_announce_an_address_that
     rig.has_lease.store(false, Ordering::Relaxed);
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(mover.actions(), ["acquire", "announce"]);
+    rig.has_lease.store(true, Ordering::Relaxed);
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(mover.actions(), ["acquire", "announce", "announce"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -167,13 +167,17 @@ impl Reconciler {
             address.has_conflict = false;
         }
         let is_due = !address.moving && address.renew_at.is_some_and(|at| at <= now);
-        if (is_new || is_due)
-            && let Err(error) = self.mover.solicit(addr)
-        {
-            debug!(%addr, %error, "cannot probe for another holder of the virtual IP");
+        if is_new || is_due {
+            self.solicit(addr);
         }
         if is_due {
             self.start(addr, AddressAction::Renew);
+        }
+    }
+
+    fn solicit(&self, addr: IpAddr) {
+        if let Err(error) = self.mover.solicit(addr) {
+            debug!(%addr, %error, "cannot probe for another holder of the virtual IP");
         }
     }
 
@@ -199,12 +203,10 @@ impl Reconciler {
             // A previous holder that missed our announcements may have responded to neighbors since.
             // It releases the address on our kernel's response, and then their caches are corrected.
             Claim::Probes(addr) => {
-                let at = Instant::now() + CLAIM_WAIT;
                 if let Some(address) = self.addresses.get_mut(&addr)
                     && address.state == AddressState::Acquired
-                    && address.announcements.last().is_none_or(|next| *next > at)
                 {
-                    address.announcements.push(at);
+                    address.announce_by(Instant::now() + CLAIM_WAIT);
                 }
             }
         }
@@ -306,6 +308,11 @@ impl Reconciler {
                 };
                 address.failures = 0;
                 address.next_try = now;
+                if action == AddressAction::Release {
+                    // Our kernel may have used the address in ARP until now. A successor answers the
+                    // probe with an announcement, which corrects the neighbors' caches.
+                    self.solicit(addr);
+                }
             }
             Err(error) => {
                 // After any failure, the address may or may not be on the interface. This includes
@@ -364,8 +371,12 @@ impl Reconciler {
         while address.announcements.pop_if(|at| *at <= now).is_some() {
             due = true;
         }
-        if !due || !(self.is_exclusive)(addr) {
+        if !due {
             return;
+        }
+        if !(self.is_exclusive)(addr) {
+            // By then the address has been withdrawn, or the lease has returned.
+            return address.announce_by(now + CLAIM_WAIT);
         }
         let result = self.mover.announce(addr);
         let outcome = if result.is_ok() { "ok" } else { "failed" };
@@ -481,6 +492,13 @@ impl HostAddress {
             renew_at: None,
             has_conflict: false,
             is_lingering: false,
+        }
+    }
+
+    /// Schedules an announcement, unless one is due by `at` anyway.
+    fn announce_by(&mut self, at: Instant) {
+        if self.announcements.last().is_none_or(|next| *next > at) {
+            self.announcements.push(at);
         }
     }
 
