@@ -43,6 +43,7 @@ mod pacer;
 mod quota;
 mod recording;
 mod referral;
+mod rejected_requests;
 mod rejection;
 mod replaces;
 mod rs_metadata;

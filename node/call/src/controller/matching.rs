@@ -30,7 +30,7 @@ use crate::environment::Environment;
 
 impl Call {
     /// Returns the caller's INVITE, while its transaction is running.
-    pub(crate) fn invite(&self) -> Option<&ReceivedRequest> {
+    pub(super) fn invite(&self) -> Option<&ReceivedRequest> {
         Some(&self.leg(LegId::Inbound)?.served(Served::Invite)?.request)
     }
 

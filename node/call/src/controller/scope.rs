@@ -29,6 +29,7 @@ use super::metering::{self, CallMeter};
 use crate::environment::Environment;
 use crate::media::{self, Planner};
 use crate::negotiate::Negotiations;
+use crate::rejected_requests::RejectedRequests;
 use crate::rejection::Rejection;
 use crate::stir::passport;
 use crate::{DropReason, Event, Output, Query, RejectReason, RejectedCall};
@@ -200,6 +201,7 @@ pub(crate) struct Outbox {
     /// Orders that wait for their call, or for their own commit.
     pub(crate) orders: WaitQueue<CallId, PendingOrder>,
     pub(super) announcer: crate::announcements::Announcer,
+    pub(crate) rejected: RejectedRequests,
 }
 
 impl Default for Outbox {
@@ -217,6 +219,7 @@ impl Default for Outbox {
             queries: WaitQueue::new("dns", MAX_QUERIES),
             orders: WaitQueue::new("order", usize::MAX).max_per_key(MAX_ORDERS),
             announcer: crate::announcements::Announcer::default(),
+            rejected: RejectedRequests::default(),
         }
     }
 }
@@ -255,6 +258,7 @@ impl Outbox {
     pub(crate) fn reject(&mut self, request: &ReceivedRequest, rejection: Rejection) {
         let Rejection { error, reason } = rejection;
         let ReceivedRequest { flow, message } = request;
+        self.rejected.note(message, rejection);
         self.event(Event::RequestRejected { reason, method: label(message.method()), flow: *flow });
         self.register_failed(request, error.status(), reason.as_str(), reason.end_reason());
         self.reply(request, error.status(), reply::reject(message, *flow, error));

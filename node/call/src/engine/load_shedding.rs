@@ -10,6 +10,7 @@ use super::CallEngine;
 use super::identify::{claimed_caller, without_tech_prefix};
 use crate::Input;
 use crate::admission::is_emergency;
+use crate::rejected_requests::creates_record;
 
 /// An INVITE that would create a call, or a MESSAGE, NOTIFY or SUBSCRIBE that would create a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,22 +29,19 @@ pub struct NewCall<'a> {
 impl CallEngine {
     /// Returns the new call that an input would create, if any.
     ///
-    /// That is an out-of-dialog INVITE from a trunk, or with a nonce that was issued to its source
-    /// address, and not a retransmission of a known or recently rejected INVITE. Other INVITEs get
+    /// That is an out-of-dialog request from a trunk, or with a nonce that was issued to its source
+    /// address, and not a retransmission of a known or recently rejected one. Other requests get
     /// at most a challenge. Counting them would let an attacker with spoofed sources cause
     /// legitimate calls to be shed.
     #[must_use]
     pub fn new_call<'a>(&'a self, now: Millis, input: &'a Input) -> Option<NewCall<'a>> {
         let Input::Sip { flow, message, slot } = input else { return None };
-        let methods = [Method::Invite, Method::Message, Method::Notify, Method::Subscribe];
-        let is_new_work = message.is_request() && methods.contains(message.method());
-        if !is_new_work || message.to().tag.is_some() || crate::is_loopback_request(*flow, message)
-        {
+        if !creates_record(message) || crate::is_loopback_request(*flow, message) {
             return None;
         }
         let request = ReceivedRequest { flow: *flow, message: message.clone() };
         let caller = claimed_caller(&self.env, &self.registrar, now, &request)?;
-        if self.calls.find(*flow, message).is_some() || self.rejected.find(message).is_some() {
+        if self.calls.find(*flow, message).is_some() || self.out.rejected.find(message).is_some() {
             return None;
         }
         let has_record = || self.standalone.contains(super::standalone::id_of(*slot, &request));
@@ -56,7 +54,7 @@ impl CallEngine {
         Some(NewCall { tenant: caller.tenant, from: message.from().uri, to, is_emergency })
     }
 
-    /// Like [`CallEngine::handle`], but rejects a new call with 503. Retransmissions of that INVITE
+    /// Like [`CallEngine::handle`], but rejects a new call with 503. Its retransmissions
     /// get the same response, even after shedding has stopped.
     pub fn shed(&mut self, now: Millis, input: Input, retry_after: Duration) {
         self.shedding = Some(retry_after);

@@ -25,7 +25,6 @@ mod rate_limited;
 mod read_barrier;
 mod recovery;
 mod registrar;
-mod rejected_requests;
 mod route_test;
 mod standalone;
 mod timers;
@@ -70,7 +69,6 @@ use outages::Outages;
 use placing::PlacedKeys;
 use rate_limited::RateLimiter;
 use read_barrier::{AwaitingApply, ReadBarrier};
-use rejected_requests::RejectedRequests;
 pub use route_test::{RouteExplanation, TestedCall};
 use verification::AwaitingCertificates;
 
@@ -90,7 +88,6 @@ pub struct CallEngine {
     /// Requests waiting for this node to catch up with the log.
     read_barrier: ReadBarrier,
     unverified: AwaitingCertificates,
-    rejected: RejectedRequests,
     placed: PlacedKeys,
     outages: Outages,
     /// Set during [`CallEngine::shed`]: new calls are rejected with this Retry-After.
@@ -147,7 +144,6 @@ impl CallEngine {
             limiter: RateLimiter::default(),
             read_barrier: ReadBarrier::default(),
             unverified: AwaitingCertificates::default(),
-            rejected: RejectedRequests::default(),
             placed: PlacedKeys::default(),
             outages: Outages::default(),
             shedding: None,
@@ -259,6 +255,7 @@ impl CallEngine {
     ///
     /// This never fails: unusable input is dropped and reported as an [`Event`].
     pub fn handle(&mut self, now: Millis, input: Input) {
+        self.out.rejected.advance(now);
         match input {
             Input::Gained { slot, epoch, reason, calls } => {
                 self.gained(now, slot, epoch, reason, calls);
@@ -581,12 +578,6 @@ impl CallEngine {
         if self.standalone.contains(call) {
             return self.feed_standalone(now, call, StandaloneInput::Decided(step, outcome));
         }
-        if let Ok(Reply::Rejected(Rejection::Merged { .. })) = &outcome
-            && let Some(invite) = self.calls.awake(call).and_then(Call::invite)
-        {
-            let merged = RejectReason::Merged.with(ErrorResponse::Merged);
-            self.rejected.insert(now, &invite.message, merged);
-        }
         if !self.feed(now, call, CallInput::Decided(step, outcome)) {
             self.dropped(DropReason::StrayDecision);
         }
@@ -856,7 +847,7 @@ impl CallEngine {
                 self.read_barrier.hold(&mut self.out, AwaitingApply::Call(Box::new(call)));
             }
             Err(Unroutable::NoUser(rejection) | Unroutable::Rejected(rejection)) => {
-                self.reject_new(now, &call.request, &call.caller, rejection);
+                self.reject_new(&call.request, &call.caller, rejection);
             }
             Err(why @ Unroutable::Dropped(_)) => self.not_admitted(why),
         }

@@ -67,7 +67,6 @@ impl CallEngine {
             let retry_after = self.env.options.retry_after;
             let request = waiting.request();
             let stale = RejectReason::NotCurrent.with(ErrorResponse::Unavailable(retry_after));
-            self.rejected.insert(now, &request.message, stale);
             return reject_from(&mut self.out, request, waiting.caller(), stale);
         }
         match waiting {
@@ -154,20 +153,19 @@ impl CallEngine {
     }
 
     /// Returns whether a new request has been dealt with before its sender is identified: it waits
-    /// at the read barrier, or is rejected now or was rejected before because of overload.
+    /// at the read barrier, was rejected before, or is shed now.
     pub(super) fn is_held_or_shed(&mut self, now: Millis, request: &ReceivedRequest) -> bool {
         if self.is_waiting(&request.message) {
             self.dropped(DropReason::Waiting);
             return true;
         }
-        if let Some(rejection) = self.rejected.find(&request.message) {
+        if let Some(rejection) = self.out.rejected.find(&request.message) {
             self.out.reject(request, rejection);
             return true;
         }
         if let Some(retry_after) = self.shedding {
             // Shed before authentication, which costs more than the rejection.
             let overload = RejectReason::Overload.with(ErrorResponse::Unavailable(retry_after));
-            self.rejected.insert(now, &request.message, overload);
             let caller = claimed_caller(&self.env, &self.registrar, now, request);
             reject_from(&mut self.out, request, caller.as_ref(), overload);
             return true;
@@ -175,18 +173,13 @@ impl CallEngine {
         false
     }
 
-    /// Rejects a request before its admission. The cause of a 503 may have passed when a
-    /// retransmission arrives, so that response is remembered.
+    /// Rejects a request before its admission.
     pub(super) fn reject_new(
         &mut self,
-        now: Millis,
         request: &ReceivedRequest,
         caller: &Caller,
         rejection: Rejection,
     ) {
-        if matches!(rejection.error, ErrorResponse::Unavailable(_)) {
-            self.rejected.insert(now, &request.message, rejection);
-        }
         self.out.reject_call(request, &caller.tenant, &caller.trunk, rejection);
     }
 
@@ -214,12 +207,12 @@ impl CallEngine {
         };
         let request = without_tech_prefix(&self.env.routing, &caller, request);
         if let Some(rejection) = self.check_invite(now, &request, &caller) {
-            return self.reject_new(now, &request, &caller, rejection);
+            return self.reject_new(&request, &caller, rejection);
         }
         if !self.has_capacity(now, &request.message, &caller) {
             let retry_after = self.env.options.retry_after;
             let full = RejectReason::NoCapacity.with(ErrorResponse::Unavailable(retry_after));
-            return self.reject_new(now, &request, &caller, full);
+            return self.reject_new(&request, &caller, full);
         }
         let quota = self.env.quota_of(&caller.tenant, &caller.trunk);
         if let Some(retry_after) =
@@ -227,13 +220,13 @@ impl CallEngine {
             && !is_emergency(&self.env, now, &caller, &request.message)
         {
             let over = RejectReason::OverQuota.with(ErrorResponse::Unavailable(retry_after));
-            return self.reject_new(now, &request, &caller, over);
+            return self.reject_new(&request, &caller, over);
         }
         let find = |call| self.find_call(call);
         let routing = &*self.env.routing;
         let Some(named) = named_dialogs(&request.message, &caller, &self.registrar, routing, find)
         else {
-            return self.reject_new(now, &request, &caller, NO_DIALOG);
+            return self.reject_new(&request, &caller, NO_DIALOG);
         };
         self.route_call(now, IdentifiedCall { request, slot, caller, named }, is_current);
     }

@@ -18,10 +18,10 @@
 use holdline_model::{SlotId, WaitQueue};
 use holdline_sip::message::{Message, ReceivedRequest};
 
-use super::rejected_requests;
 use crate::Output;
 use crate::admission::{Caller, IdentifiedCall};
 use crate::controller::Outbox;
+use crate::rejected_requests;
 
 /// The requests that wait for this node to catch up with the log.
 #[derive(Debug)]

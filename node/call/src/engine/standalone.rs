@@ -174,7 +174,7 @@ impl CallEngine {
         if self.standalone.all.len() >= MAX_RECORDS {
             let unavailable = ErrorResponse::Unavailable(self.env.options.retry_after);
             let full = RejectReason::TooManySubscriptions.with(unavailable);
-            return self.reject_new(now, &request, &caller, full);
+            return self.reject_new(&request, &caller, full);
         }
         if let Some(quota) = self.env.quota_of(&caller.tenant, &caller.trunk) {
             let has_share = self.env.capacity.has_share(&quota);
@@ -182,7 +182,7 @@ impl CallEngine {
             if let Some(retry_after) = full.or_else(|| quota.wait(now, WorkKind::Background)) {
                 quota.note_limited(now);
                 let over = RejectReason::OverQuota.with(ErrorResponse::Unavailable(retry_after));
-                return self.reject_new(now, &request, &caller, over);
+                return self.reject_new(&request, &caller, over);
             }
         }
         let is_message = *request.message.method() == Method::Message;
@@ -222,7 +222,7 @@ impl CallEngine {
                 self.read_barrier.hold(&mut self.out, AwaitingApply::Call(Box::new(call)));
             }
             Err(Unroutable::NoUser(rejection) | Unroutable::Rejected(rejection)) => {
-                self.reject_new(now, &call.request, &call.caller, rejection);
+                self.reject_new(&call.request, &call.caller, rejection);
             }
             Err(why) => self.not_admitted(why),
         }

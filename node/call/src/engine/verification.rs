@@ -12,10 +12,11 @@ use holdline_model::{CallId, Cause, EndReason, Millis, Name, SlotId, Verificatio
 use holdline_routing::VerifyPolicy;
 use holdline_sip::message::Message;
 
-use super::{CallEngine, rejected_requests};
+use super::CallEngine;
 use crate::admission::{IdentifiedCall, is_emergency};
 use crate::controller::Outbox;
 use crate::environment::Environment;
+use crate::rejected_requests;
 use crate::stir::verify::{Missing, Verifier, failed};
 use crate::{Output, Query};
 

@@ -190,6 +190,18 @@ fn only_options_message_subscribe_and_publish_cost_tokens_outside_a_dialog() {
 }
 
 #[test]
+fn the_retransmission_of_a_throttled_request_is_rejected_even_when_tokens_are_available() {
+    let trunk = "198.51.100.1:5060";
+    for method in ["MESSAGE", "SUBSCRIBE"] {
+        let mut world = world(&Script::returning([Allowed::Rejected(throttled())]));
+        for copy in ["original", "retransmission"] {
+            let responses = world.receive_from(trunk, &request(method, trunk));
+            assert_eq!(responses[0].status(), Some(429), "{method}, {copy}");
+        }
+    }
+}
+
+#[test]
 fn calls_and_in_dialog_requests_use_no_leased_tokens() {
     let script = Script::returning([]);
     let mut world = driver::World::new();

@@ -1,6 +1,8 @@
 //! Calls that replicated limits reject, delay, mark or route around a full trunk. The driver uses
 //! the real `apply`, so these tests cover the engine and the limits together.
 
+use std::time::Duration;
+
 use holdline_kit::consensus::one_cps_class;
 use holdline_limit::LimitTable;
 use holdline_model::limit::{
@@ -80,6 +82,8 @@ fn a_retransmission_of_a_rejected_invite_is_rejected_even_when_tokens_are_availa
     world.sent();
     world.receive(caller(), invite("1"));
     assert_eq!(world.expect_sent("503 INVITE > caller"), first, "same owner");
+    world.shed(caller(), invite("1"), Duration::from_secs(7));
+    assert_eq!(world.expect_sent("503 INVITE > caller"), first, "under overload");
     world.take_over();
     world.sent();
     world.receive(caller(), invite("1"));

@@ -1,5 +1,5 @@
-//! Remembers new requests that were rejected with a temporary 503 or as merged requests, so that
-//! retransmissions get the same response.
+//! Remembers new requests that were rejected for a reason that can pass, such as overload or a
+//! limit, so that retransmissions get the same response.
 //!
 //! A stateless rejection keeps no transaction, and a retransmission can cross it. If that copy were
 //! admitted, the caller would see a failure while the callee rings.
@@ -10,8 +10,9 @@
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use holdline_leg::reply::ErrorResponse;
 use holdline_model::{Millis, limits};
-use holdline_sip::message::Message;
+use holdline_sip::message::{Message, Method};
 
 use crate::rejection::Rejection;
 
@@ -22,6 +23,8 @@ pub(crate) struct RejectedRequests {
     answers: HashMap<u64, Rejection>,
     /// Rejection times and keys, oldest first.
     order: VecDeque<(Millis, u64)>,
+    /// The time of the engine's current input.
+    now: Millis,
 }
 
 impl RejectedRequests {
@@ -30,20 +33,43 @@ impl RejectedRequests {
         if self.answers.is_empty() { None } else { self.answers.get(&key(request)).copied() }
     }
 
-    /// Records a rejection and evicts expired or excess entries.
-    pub(crate) fn insert(&mut self, now: Millis, request: &Message, rejection: Rejection) {
-        while let Some((at, oldest)) = self.order.front().copied() {
-            if self.order.len() < MAX_REJECTED && now.since(at) < limits::TOMBSTONE_MS {
-                break;
-            }
-            self.order.pop_front();
-            self.answers.remove(&oldest);
+    /// Sets the time of the rejections that follow, and evicts expired entries.
+    pub(crate) fn advance(&mut self, now: Millis) {
+        self.now = now;
+        while self.order.front().is_some_and(|(at, _)| now.since(*at) >= limits::TOMBSTONE_MS) {
+            self.evict_oldest();
+        }
+    }
+
+    /// Records a rejection if a retransmission of the request could otherwise be admitted.
+    pub(crate) fn note(&mut self, request: &Message, rejection: Rejection) {
+        let can_pass = matches!(
+            rejection.error,
+            ErrorResponse::Unavailable(_) | ErrorResponse::Limited { .. } | ErrorResponse::Merged
+        );
+        if !can_pass || !creates_record(request) {
+            return;
         }
         let key = key(request);
         if self.answers.insert(key, rejection).is_none() {
-            self.order.push_back((now, key));
+            if self.order.len() == MAX_REJECTED {
+                self.evict_oldest();
+            }
+            self.order.push_back((self.now, key));
         }
     }
+
+    fn evict_oldest(&mut self) {
+        if let Some((_, oldest)) = self.order.pop_front() {
+            self.answers.remove(&oldest);
+        }
+    }
+}
+
+/// Returns whether a message is an INVITE, MESSAGE, NOTIFY or SUBSCRIBE outside a dialog.
+pub(crate) fn creates_record(message: &Message) -> bool {
+    let methods = [Method::Invite, Method::Message, Method::Notify, Method::Subscribe];
+    message.is_request() && methods.contains(message.method()) && message.to().tag.is_none()
 }
 
 /// Returns the transaction key of a request or its CANCEL (RFC 3261 sections 17.2.3 and 9.1). It
