@@ -58,6 +58,7 @@ pub(crate) struct SlotReconciler {
     pub(crate) forwarder: Forwarder,
     pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
     pub(crate) virtual_ips: VirtualIps,
+    pub(crate) exclusive: ExclusiveAddresses,
     /// The addresses that carry media sessions.
     pub(crate) media_addresses: watch::Receiver<BTreeSet<IpAddr>>,
     pub(crate) media: Arc<MediaHealth>,
@@ -73,6 +74,38 @@ pub(crate) struct SlotReconciler {
     /// Stops the node with an error message.
     pub(crate) failed: mpsc::Sender<String>,
     pub(crate) pulse: Pulse,
+}
+
+/// Finds the addresses that no leader can have given to another node.
+#[derive(Clone, Debug)]
+pub(crate) struct ExclusiveAddresses {
+    pub(crate) me: NodeId,
+    /// The SIP addresses of this incarnation.
+    pub(crate) configured: Vec<SocketAddr>,
+    pub(crate) lease: Lease,
+    pub(crate) table: SharedTable,
+    pub(crate) progress: watch::Receiver<OwnershipProgress>,
+}
+
+impl ExclusiveAddresses {
+    /// Returns whether an IP address is among them at `now`.
+    pub(crate) fn contains(&self, ip: IpAddr, now: Instant) -> bool {
+        self.leased(now).unwrap_or_else(|| self.fixed()).iter().any(|addr| addr.ip() == ip)
+    }
+
+    /// Returns all of this node's addresses, or `None` if a leader may have moved them.
+    fn leased(&self, now: Instant) -> Option<BTreeSet<SocketAddr>> {
+        let may_hold = self.progress.borrow().is_live && self.lease.may_hold_addresses(now);
+        may_hold.then(|| self.table.load().addresses_of(self.me))
+    }
+
+    /// Returns the addresses that no other node can take. The table may still describe an earlier
+    /// run, which may have had other addresses.
+    fn fixed(&self) -> BTreeSet<SocketAddr> {
+        let mut fixed = self.table.load().fixed_addresses_of(self.me);
+        fixed.retain(|addr| self.configured.contains(addr));
+        fixed
+    }
 }
 
 /// The reconciler's status.
@@ -504,9 +537,9 @@ impl SlotReconciler {
     fn follow_lease(&self) -> BTreeSet<SocketAddr> {
         let is_live = self.progress.borrow().is_live;
         let now = self.clock.monotonic();
-        let may = is_live && self.lease.may_hold_addresses(now);
-        let wanted =
-            if may { self.table.load().addresses_of(self.me) } else { self.fixed_addresses() };
+        let leased = self.exclusive.leased(now);
+        let may = leased.is_some();
+        let wanted = leased.unwrap_or_else(|| self.exclusive.fixed());
         if !may {
             let mut with_media = &self.table.load().addresses_of(self.me) - &wanted;
             with_media.retain(|addr| self.media_addresses.borrow().contains(&addr.ip()));
@@ -534,14 +567,6 @@ impl SlotReconciler {
             0.0
         });
         wanted
-    }
-
-    /// Returns the addresses that no other node can take. The table may still describe an earlier
-    /// run, which may have had other addresses.
-    fn fixed_addresses(&self) -> BTreeSet<SocketAddr> {
-        let mut fixed = self.table.load().fixed_addresses_of(self.me);
-        fixed.retain(|addr| self.announcement.sip.contains(addr));
-        fixed
     }
 
     /// Returns whether the lease expired only recently. Connections stay open during that time,

@@ -35,7 +35,7 @@ use crate::lookups::PendingLookups;
 use crate::media::{self, MediaHealth, MediaParts, Recorder, TrunkAddresses};
 use crate::names::{self, KnownNames};
 use crate::network::Network;
-use crate::ownership::{self, OwnershipProgress, SlotReconciler};
+use crate::ownership::{self, ExclusiveAddresses, OwnershipProgress, SlotReconciler};
 use crate::parked_sends::ParkedSends;
 use crate::protect::disk::{DiskFill, DiskGuard};
 use crate::protect::pressure::Pressure;
@@ -368,12 +368,16 @@ impl Switch {
         progress: watch::Sender<OwnershipProgress>,
     ) {
         let me = runtime.config.node.id;
-        let lease = parts.raft.lease();
-        let clock = runtime.clock.clone();
-        let table = self.egress.table.clone();
-        let is_exclusive = move |ip: IpAddr| {
-            lease.may_hold_addresses(clock.monotonic())
-                || table.load().fixed_addresses_of(me).iter().any(|fixed| fixed.ip() == ip)
+        let exclusive = ExclusiveAddresses {
+            me,
+            configured: parts.announcement.sip.clone(),
+            lease: parts.raft.lease(),
+            table: self.egress.table.clone(),
+            progress: progress.subscribe(),
+        };
+        let is_exclusive = {
+            let (exclusive, clock) = (exclusive.clone(), runtime.clock.clone());
+            move |ip| exclusive.contains(ip, clock.monotonic())
         };
         let virtual_ips = VirtualIps::start(
             VirtualIpOptions { leftovers: all_addresses(parts), ..VirtualIpOptions::default() },
@@ -405,6 +409,7 @@ impl Switch {
             forwarder: parts.forwarder.clone(),
             shards: self.shards.clone(),
             virtual_ips,
+            exclusive,
             media_addresses,
             recordings: self.recordings.clone(),
             media: Arc::clone(&self.media),
