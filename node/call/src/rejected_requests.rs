@@ -19,8 +19,8 @@ use crate::rejection::Rejection;
 /// Recently rejected requests.
 #[derive(Debug, Default)]
 pub(crate) struct RejectedRequests {
-    /// The rejections, by transaction key.
-    answers: HashMap<u64, Rejection>,
+    /// The rejections and their times, by transaction key.
+    answers: HashMap<u64, (Millis, Rejection)>,
     /// Rejection times and keys, oldest first.
     order: VecDeque<(Millis, u64)>,
     /// The time of the engine's current input.
@@ -28,9 +28,13 @@ pub(crate) struct RejectedRequests {
 }
 
 impl RejectedRequests {
-    /// Returns how this request was rejected, if it was.
-    pub(crate) fn find(&self, request: &Message) -> Option<Rejection> {
-        if self.answers.is_empty() { None } else { self.answers.get(&key(request)).copied() }
+    /// Returns how this request was rejected, if that was recent.
+    pub(crate) fn find(&self, now: Millis, request: &Message) -> Option<Rejection> {
+        if self.answers.is_empty() {
+            return None;
+        }
+        let &(at, rejection) = self.answers.get(&key(request))?;
+        (now.since(at) < limits::TOMBSTONE_MS).then_some(rejection)
     }
 
     /// Sets the time of the rejections that follow, and evicts expired entries.
@@ -41,22 +45,26 @@ impl RejectedRequests {
         }
     }
 
-    /// Records a rejection if a retransmission of the request could otherwise be admitted.
+    /// Records the rejection of a new request if its cause can pass.
     pub(crate) fn note(&mut self, request: &Message, rejection: Rejection) {
-        let can_pass = matches!(
-            rejection.error,
-            ErrorResponse::Unavailable(_) | ErrorResponse::Limited { .. } | ErrorResponse::Merged
-        );
-        if !can_pass || !creates_record(request) {
+        if matches!(rejection.error, ErrorResponse::Unavailable(_) | ErrorResponse::Limited { .. })
+            && creates_record(request)
+        {
+            self.insert(request, rejection);
+        }
+    }
+
+    /// Records a rejection, unless the request has one already.
+    pub(crate) fn insert(&mut self, request: &Message, rejection: Rejection) {
+        let key = key(request);
+        if self.answers.contains_key(&key) {
             return;
         }
-        let key = key(request);
-        if self.answers.insert(key, rejection).is_none() {
-            if self.order.len() == MAX_REJECTED {
-                self.evict_oldest();
-            }
-            self.order.push_back((self.now, key));
+        if self.order.len() == MAX_REJECTED {
+            self.evict_oldest();
         }
+        self.answers.insert(key, (self.now, rejection));
+        self.order.push_back((self.now, key));
     }
 
     fn evict_oldest(&mut self) {
@@ -82,5 +90,5 @@ pub(crate) fn key(request: &Message) -> u64 {
     hasher.finish()
 }
 
-/// The maximum number of entries, which take about 3 MiB.
+/// The maximum number of entries, which take about 4 MiB.
 pub(crate) const MAX_REJECTED: usize = 32_768;

@@ -477,7 +477,12 @@ impl Call {
         }
         if matches!(rejection, Rejection::Merged { .. }) {
             let cause = EndReason::Merged.cause_with(482, "merged request");
-            return self.not_admitted(ctx, RejectReason::Merged.with(ErrorResponse::Merged), cause);
+            let merged = RejectReason::Merged.with(ErrorResponse::Merged);
+            // The other copy's call may have ended when a retransmission arrives.
+            if let Some(invite) = self.invite() {
+                ctx.out.rejected.insert(&invite.message, merged);
+            }
+            return self.not_admitted(ctx, merged, cause);
         }
         // Anything else indicates a bug. The call continues without the change, and its deadlines
         // are paused briefly so that the bug cannot cause a storm of proposals.

@@ -41,7 +41,9 @@ impl CallEngine {
         }
         let request = ReceivedRequest { flow: *flow, message: message.clone() };
         let caller = claimed_caller(&self.env, &self.registrar, now, &request)?;
-        if self.calls.find(*flow, message).is_some() || self.out.rejected.find(message).is_some() {
+        if self.calls.find(*flow, message).is_some()
+            || self.out.rejected.find(now, message).is_some()
+        {
             return None;
         }
         let has_record = || self.standalone.contains(super::standalone::id_of(*slot, &request));

@@ -159,7 +159,7 @@ impl CallEngine {
             self.dropped(DropReason::Waiting);
             return true;
         }
-        if let Some(rejection) = self.out.rejected.find(&request.message) {
+        if let Some(rejection) = self.out.rejected.find(now, &request.message) {
             self.out.reject(request, rejection);
             return true;
         }

@@ -32,9 +32,7 @@ fn a_retransmitted_invite_gets_the_same_503_after_the_overload_ends() {
     assert_eq!(world.sent(), first, "not admitted while its rejection may be in transit");
     world.receive(caller(), invite("2"));
     world.expect_sent("INVITE > target0");
-    world.pass(33_000);
-    world.shed(caller(), invite("3"), LATER);
-    world.sent();
+    world.skip(33_000);
     assert!(
         world.begins_call(caller(), invite("1")),
         "the rejection expires once retransmissions have stopped"
