@@ -256,6 +256,10 @@ impl CallEngine {
     /// This never fails: unusable input is dropped and reported as an [`Event`].
     pub fn handle(&mut self, now: Millis, input: Input) {
         self.out.rejected.advance(now);
+        self.dispatch(now, input);
+    }
+
+    fn dispatch(&mut self, now: Millis, input: Input) {
         match input {
             Input::Gained { slot, epoch, reason, calls } => {
                 self.gained(now, slot, epoch, reason, calls);
