@@ -130,6 +130,9 @@ fn assert_succeeded(operation: &Documented, response: &TestResponse) {
 async fn every_example_of_a_read_gets_the_documented_response() {
     assert_eq!(PARSED["openapi"], "3.1.0");
     let (mut cluster, call) = populated(3).await;
+    // No call of a test lasts the hour after which it would get an interim record. The index expects
+    // records in log order, so this one must precede the first call's CDR.
+    cluster.tamper(|tables| tables.put_interim(&records::cdr(99)).unwrap());
     put(&cluster, "/v1/nodes/2/test-calls/monday", "{}").await;
     let top_up = operations()
         .into_iter()
@@ -141,12 +144,11 @@ async fn every_example_of_a_read_gets_the_documented_response() {
         .find(|documented| documented.operation["operationId"] == "putDeck")
         .unwrap();
     assert_eq!(send(cluster.options(), example(&import, call, None)).await.status, 200);
-    // No call of a test lasts the hour after which it would get an interim record.
-    cluster.tamper(|tables| tables.put_interim(&records::cdr(99)).unwrap());
     // A dead node ensures that lists of problems are not empty.
     cluster.kill_last_node();
     cluster.call("49692", 486);
     for operation in operations().iter().filter(|documented| documented.method == Method::GET) {
+        println!("GET {}", operation.path);
         // Traces, top talkers and readiness follow a call or a takeover with a delay.
         let read = async || send(cluster.options(), example(operation, call, None)).await;
         let has_items = |response: &TestResponse| !response.body.contains(r#""items":[]"#);
