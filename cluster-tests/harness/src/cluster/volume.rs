@@ -68,6 +68,10 @@ impl Volume {
     pub fn fill(&self, name: &str, leave_bytes: u64) -> io::Result<()> {
         let file = File::create(self.at.join(name))?;
         let bytes = self.free_bytes()?.saturating_sub(leave_bytes);
+        // The node may have used the rest, and `fallocate` rejects a length of zero.
+        if bytes == 0 {
+            return Ok(());
+        }
         match rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes) {
             // Metadata overhead is not known in advance. The file system is full either way.
             Err(rustix::io::Errno::NOSPC) => Ok(()),
