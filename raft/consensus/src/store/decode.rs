@@ -1,4 +1,4 @@
-//! Decodes the commands of a committed log entry.
+//! Decodes a log entry, and the commands of a committed one.
 //!
 //! An undecodable entry is fatal. Another binary may be able to decode it, so a replica that
 //! skipped it would silently diverge from the others. The leader keeps malformed commands out of
@@ -7,10 +7,10 @@
 use std::io;
 
 use holdline_apply::Proposal;
-use holdline_codec::{CodecError, decode_command};
+use holdline_codec::{CodecError, decode_command, decode_message};
 use holdline_model::{Command, limits};
 
-use crate::types::CommandBatch;
+use crate::types::{CommandBatch, LogEntry};
 
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -26,22 +26,33 @@ struct UndecodableEntry {
 
 #[derive(Debug, thiserror::Error)]
 enum Defect {
+    #[error(transparent)]
+    Entry(CodecError),
     #[error("it holds {0} commands, and the limit is {limit}", limit = limits::MAX_BATCH_COMMANDS)]
     TooManyCommands(usize),
     #[error("command {position}: {error}")]
     Command { position: usize, error: CodecError },
 }
 
+impl Defect {
+    fn at(self, index: u64) -> io::Error {
+        io::Error::new(io::ErrorKind::InvalidData, UndecodableEntry { index, defect: self })
+    }
+}
+
+/// Decodes the entry at `index` except for its commands, or fails with [`io::ErrorKind::InvalidData`].
+pub(super) fn entry(index: u64, bytes: &[u8]) -> io::Result<LogEntry> {
+    decode_message(bytes).map_err(|error| Defect::Entry(error).at(index))
+}
+
 /// Decodes all commands of the entry at `index`, or fails with [`io::ErrorKind::InvalidData`].
 pub(super) fn proposal(index: u64, batch: &CommandBatch) -> io::Result<Proposal> {
-    let fail =
-        |defect| io::Error::new(io::ErrorKind::InvalidData, UndecodableEntry { index, defect });
     if batch.commands.len() > limits::MAX_BATCH_COMMANDS {
-        return Err(fail(Defect::TooManyCommands(batch.commands.len())));
+        return Err(Defect::TooManyCommands(batch.commands.len()).at(index));
     }
     let decoded = batch.commands.iter().enumerate().map(|(position, (id, bytes))| {
         let command = decode_command::<Command>(bytes).map(|command| (*id, command));
-        command.map_err(|error| fail(Defect::Command { position, error }))
+        command.map_err(|error| Defect::Command { position, error }.at(index))
     });
     let commands = decoded.collect::<io::Result<_>>()?;
     Ok(Proposal { seen: batch.seen, horizon: batch.horizon, now: batch.now, commands })

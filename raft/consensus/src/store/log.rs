@@ -20,10 +20,10 @@ use tokio_util::task::TaskTracker;
 
 use crate::offload;
 use crate::options::MAX_APPEND_BYTES;
-use crate::store::PendingSyncs;
 use crate::store::mark::{from_bytes, to_bytes};
 use crate::store::newest::NewestEntries;
 use crate::store::waiters::{SyncNotice, Waiters};
+use crate::store::{PendingSyncs, decode};
 use crate::types::{LogEntry, LogId, TypeConfig, Vote};
 
 /// Writes the log.
@@ -237,7 +237,7 @@ impl LogReader {
             read.await.map_err(io::Error::other)?
         };
         let entries = read.map_err(io::Error::other)?;
-        entries.iter().map(|(_, bytes)| from_bytes(bytes)).collect()
+        entries.iter().map(|(index, bytes)| decode::entry(*index, bytes)).collect()
     }
 }
 
