@@ -53,6 +53,11 @@ import json, sys
 members = [(it["state"], it["alive"]) for it in json.load(sys.stdin)["members"] if it["state"] != "removed"]
 assert members == [("voter", True)] * int(sys.argv[1]), members' "$1"
 }
+is_down() { # node ID
+    holdline member list --output json | python3 -c '
+import json, sys
+assert [it["alive"] for it in json.load(sys.stdin)["members"] if it["id"] == int(sys.argv[1])] == [False]' "$1"
+}
 settle() { wait_for 120 "$1 ready pods that are all voters" has_members "$1"; }
 
 has_calls() { [ "$(holdline call list --state confirmed --output json | grep -o '"confirmed"' | wc -l)" = $calls ]; }
@@ -198,7 +203,11 @@ settle 3
 [ "$(pods status.podIP)" = "$(pods status.hostIP)" ] || fail "the pods do not have their hosts' addresses"
 for action in evict crash; do
     place_calls "$(address 1)"
+    # A pod that is back on its host within the lease keeps its address and its calls, so none would move.
+    kubectl cordon "$(pod 1 spec.nodeName)"
     $action 1
+    wait_for 30 "node 2 to be down" is_down 2
+    kubectl uncordon node{1,2,3}
     settle 3
     hang_up moved "mode host: $action"
 done
