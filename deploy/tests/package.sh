@@ -23,6 +23,9 @@ for prefix in deb/usr local; do
     done
     linked=$(grep -rhoE 'deploy/examples/[a-z_]+\.py' "$prefix/share/doc/holdline/docs")
     (cd "$prefix/share/doc/holdline" && xargs ls <<<"$linked") || fail "$prefix lacks an example that its documentation names"
+    while IFS=: read -r page link; do
+        [ -e "$(dirname "$page")/$link" ] || fail "$page links to $link, which is not installed"
+    done < <(grep -rPo --include='*.md' '\]\(\K[\w./-]+(?=[#)])' "$prefix/share/doc/holdline")
     [ "$("$prefix/bin/holdline" --version)" = "$("$HOLDLINE_BIN" --version)" ] || fail "$prefix has another binary"
     readelf --sections "$prefix/bin/holdline" >sections
     ! grep -E '\.(symtab|debug_)' sections || fail "the binary in $prefix is not stripped"
