@@ -297,7 +297,7 @@ async fn the_upgrade_command_touches_no_node_while_another_is_down() {
     // The node that is down can itself be rolled back.
     let output = cluster.operator(&["upgrade", OLD, "--timeout", "3s"]).output().unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
-    assert!(printed.contains(&format!("node 3: upgrading from {new} to {OLD}")), "{output:?}");
+    assert!(printed.contains(&format!("node 3: changing from {new} to {OLD}")), "{output:?}");
     assert!(printed.contains("run: systemctl restart holdline"), "{output:?}");
     cluster.set_quiet(true);
 }

@@ -129,7 +129,7 @@ impl Upgrade<'_> {
         let id = node.id;
         let version = self.version;
         let old = human::dash(node.version.as_ref());
-        self.output.line(&format!("node {id}: upgrading from {old} to {version}"))?;
+        self.output.line(&format!("node {id}: changing from {old} to {version}"))?;
         let upgraded = self.drain(id).and_then(|drained| self.replace(&drained, version));
         let Err(cause) = upgraded else { return Ok(()) };
         // The usual advice after a timeout does not apply, because the step is about to be undone.
