@@ -53,14 +53,15 @@ import json, sys
 members = [(it["state"], it["alive"]) for it in json.load(sys.stdin)["members"] if it["state"] != "removed"]
 assert members == [("voter", True)] * int(sys.argv[1]), members' "$1"
 }
-is_down() { # node ID
-    holdline member list --output json | python3 -c '
-import json, sys
-assert [it["alive"] for it in json.load(sys.stdin)["members"] if it["id"] == int(sys.argv[1])] == [False]' "$1"
-}
 settle() { wait_for 120 "$1 ready pods that are all voters" has_members "$1"; }
 
 has_calls() { [ "$(holdline call list --state confirmed --output json | grep -o '"confirmed"' | wc -l)" = $calls ]; }
+have_moved() {
+    local call
+    for call in $(holdline call list --state confirmed --output json | grep -Po '"id": *"\K\w+'); do
+        holdline call show "$call" --output json | python3 -c 'import json, sys; assert json.load(sys.stdin)["relocation"] == "moved"' || return
+    done
+}
 # Establishes a new batch of calls, spread over the given addresses. SIPp never sends an INVITE to a second address.
 place_calls() {
     batch=$((batch + 1))
@@ -203,10 +204,10 @@ settle 3
 [ "$(pods status.podIP)" = "$(pods status.hostIP)" ] || fail "the pods do not have their hosts' addresses"
 for action in evict crash; do
     place_calls "$(address 1)"
-    # A pod that is back on its host within the lease keeps its address and its calls, so none would move.
+    # A pod that is back on its host within 5.25 s keeps its address, and then no call would move.
     kubectl cordon "$(pod 1 spec.nodeName)"
     $action 1
-    wait_for 30 "node 2 to be down" is_down 2
+    wait_for 30 "the calls to move" have_moved
     kubectl uncordon node{1,2,3}
     settle 3
     hang_up moved "mode host: $action"
