@@ -821,9 +821,8 @@ impl CallEngine {
             }
             // The From of a trunk is left to its screening.
             if call.caller.user.is_some() {
-                let IdentifiedCall { request, caller, .. } = &call;
                 let other = RejectReason::OtherUser.with(ErrorResponse::Forbidden);
-                return self.out.reject_call(request, &caller.tenant, &caller.trunk, other);
+                return self.reject_new(&call.request, &call.caller, other);
             }
         }
         let busy = RejectReason::TooManyCalls
