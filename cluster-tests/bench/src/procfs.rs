@@ -7,6 +7,7 @@ use std::process::Command;
 use std::str::FromStr;
 
 use holdline_cluster_tests::cluster::{RPC_PORT, Site};
+use holdline_cluster_tests::cpu_time::CpuTime;
 
 /// The cumulative resource usage of a set of processes.
 ///
@@ -89,11 +90,7 @@ fn processes_with(number: usize, value: u32) -> Vec<u32> {
 
 /// Returns the non-idle CPU seconds of the whole machine since boot.
 pub(crate) fn machine_busy_s() -> f64 {
-    let text = fs::read_to_string("/proc/stat").unwrap_or_default();
-    // The columns are user, nice, system, idle, iowait, irq, softirq and steal.
-    let columns = text.split_whitespace().skip(1).take(8).enumerate();
-    let busy = columns.filter(|(column, _)| !matches!(column, 3 | 4));
-    busy.filter_map(|(_, ticks)| ticks.parse::<f64>().ok()).sum::<f64>() / ticks_per_second()
+    CpuTime::read().map_or(0, CpuTime::busy) as f64 / ticks_per_second()
 }
 
 /// Returns the bytes that the loopback interface has carried, including IP headers.

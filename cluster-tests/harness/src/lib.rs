@@ -21,6 +21,7 @@ macro_rules! debug_as_display {
 
 pub mod audio;
 pub mod cluster;
+pub mod cpu_time;
 pub mod limited;
 pub mod peers;
 pub mod phone;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use holdline_api as api;
 use holdline_cluster_tests::cluster::SipTransport;
+use holdline_cluster_tests::cpu_time::CpuTime;
 use holdline_cluster_tests::ua::Order;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -134,36 +135,6 @@ pub async fn run_soak(
     Ok(Soak { usage, failed, calls, harmed, loaded: run.loaded })
 }
 
-/// The machine's CPU time since boot, in clock ticks. It shows whether a round had enough CPU.
-#[derive(Clone, Copy, Debug)]
-struct CpuTime {
-    total: u64,
-    idle: u64,
-    /// The time that the hypervisor gave to other guests.
-    steal: u64,
-}
-
-impl CpuTime {
-    fn read() -> anyhow::Result<Self> {
-        Self::parse(&std::fs::read_to_string("/proc/stat")?).context("cannot parse /proc/stat")
-    }
-
-    /// Parses the first line of `/proc/stat`; see `proc_stat(5)`.
-    fn parse(stat: &str) -> Option<Self> {
-        let columns = stat.split_whitespace().skip(1).take(8);
-        let ticks: Vec<u64> = columns.map(|ticks| ticks.parse().ok()).collect::<Option<_>>()?;
-        let [_, _, _, idle, iowait, _, _, steal] = ticks[..] else { return None };
-        Some(Self { total: ticks.iter().sum(), idle: idle + iowait, steal })
-    }
-
-    fn describe_since(self, earlier: Self) -> String {
-        let total = self.total.saturating_sub(earlier.total).max(1);
-        let percent = |now: u64, before: u64| now.saturating_sub(before) * 100 / total;
-        let idle = percent(self.idle, earlier.idle);
-        format!("CPU idle {idle}%, steal {}%", percent(self.steal, earlier.steal))
-    }
-}
-
 impl Run<'_> {
     /// Drops what the harness has kept of a round, and begins the history of the next.
     async fn forget(&mut self, history: &History, outcome: Outcome) -> anyhow::Result<()> {
@@ -200,13 +171,6 @@ impl Run<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn idle_and_steal_time_are_shares_of_the_round() {
-        let before = CpuTime::parse("cpu  100 0 100 700 0 0 0 100 0 0\ncpu0 1").unwrap();
-        let after = CpuTime::parse("cpu  200 0 160 705 5 0 0 130 9 0\ncpu0 1").unwrap();
-        assert_eq!(after.describe_since(before), "CPU idle 5%, steal 15%");
-    }
 
     #[test]
     fn rounds_differ_and_require_the_checkers_of_all_workloads() {
