@@ -91,10 +91,10 @@ impl Ports {
         }
     }
 
-    /// Closes the connections of all suspended addresses except those in `except`.
-    pub fn close_suspended(&self, except: &BTreeSet<SocketAddr>) {
+    /// Closes the connections of the suspended addresses that `is_lost` selects.
+    pub fn close_suspended(&self, is_lost: impl FnMut(&SocketAddr) -> bool) {
         let suspended = self.streams.as_ref().map(Streams::suspended).unwrap_or_default();
-        for addr in suspended.into_iter().filter(|addr| !except.contains(addr)) {
+        for addr in suspended.into_iter().filter(is_lost) {
             self.unbind(addr);
         }
     }

@@ -15,8 +15,8 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::Write;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::io::{ErrorKind, Read, Write};
+use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
 use std::process::{Command, Output};
 use std::sync::Arc;
 use std::thread;
@@ -25,7 +25,8 @@ use std::time::{Duration, Instant};
 use holdline_transport::virtual_ip::{
     AddressMover, MoveError, Netlink, NetlinkOptions, VirtualIpOptions, VirtualIps,
 };
-use holdline_transport::{SocketOptions, Sockets};
+use holdline_transport::{Ports, SocketOptions, Sockets, StreamOptions, Streams, Tls};
+use holdline_types::Transport;
 use nix::sched::{CloneFlags, setns};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -438,4 +439,66 @@ fn a_lingering_address_is_renewed_until_another_host_has_it() {
     }
     stop.cancel();
     hosts.into_iter().for_each(|host| host.join().unwrap());
+}
+
+/// Holds `addr` over TCP, and suspends it after the first request, as a node does that has lost its
+/// lease. Reports both steps on `progress`.
+async fn suspend_after_a_request(
+    addr: SocketAddr,
+    progress: std::sync::mpsc::SyncSender<()>,
+    stop: CancellationToken,
+) {
+    let tasks = TaskTracker::new();
+    let (sockets, _batches) = Sockets::new(SocketOptions::default(), tasks.clone(), stop.clone());
+    let (streams, mut events) =
+        Streams::new(StreamOptions::default(), Tls::default(), tasks.clone(), stop.clone());
+    let ports = Ports::new(sockets, streams);
+    ports.set_plan([(addr, BTreeSet::from([Transport::Tcp]))].into());
+    let mover = Arc::new(Netlink::new(NetlinkOptions::new("eth0")));
+    let options = VirtualIpOptions::default();
+    let ips = VirtualIps::start(options, mover, Box::new(|_| true), ports, &tasks, stop.clone());
+    ips.hold(BTreeSet::from([addr]));
+    ips.held().wait_for(|held| held.contains(&addr)).await.unwrap();
+    progress.send(()).unwrap();
+    events.packets.recv().await.unwrap();
+    ips.suspend();
+    progress.send(()).unwrap();
+    stop.cancelled().await;
+}
+
+#[test]
+fn a_suspended_connection_closes_when_another_host_takes_its_address() {
+    let Some(lan) = Lan::or_skip("fin") else { return };
+    for addr in ["10.77.0.120:5060", "[fd77::120]:5060"] {
+        let addr: SocketAddr = addr.parse().unwrap();
+        let stop = CancellationToken::new();
+        let stopped = stop.clone();
+        let (progress, steps) = std::sync::mpsc::sync_channel(2);
+        let old = lan.on(OLD, async move || suspend_after_a_request(addr, progress, stopped).await);
+        steps.recv().unwrap();
+        let mut client =
+            lan.on(CLIENT, async move || TcpStream::connect(addr).unwrap()).join().unwrap();
+        client.write_all(b"OPTIONS sip:holdline SIP/2.0\r\nContent-Length: 0\r\n\r\n").unwrap();
+        steps.recv().unwrap();
+        ip(&format!("-n {} neighbor flush all", lan.ns(NEW))).unwrap();
+        // The ARP request for this datagram is a claim of another address.
+        let unrelated = async || UdpSocket::bind("0.0.0.0:0")?.send_to(b"", "10.77.0.1:9");
+        lan.on(NEW, unrelated).join().unwrap().unwrap();
+        let mut read = |limit| {
+            client.set_read_timeout(Some(limit)).unwrap();
+            client.read(&mut [0]).map_err(|error| error.kind())
+        };
+        assert_eq!(
+            read(Duration::from_secs(1)),
+            Err(ErrorKind::WouldBlock),
+            "the lease may return"
+        );
+        assert!(!lan.addresses(OLD).contains(&format!("{}/", addr.ip())));
+        let stopped = stop.clone();
+        let new = lan.on(NEW, async move || serve(addr, NEW, true, stopped).await);
+        assert_eq!(read(Duration::from_secs(2)), Ok(0), "{addr}");
+        stop.cancel();
+        old.join().unwrap();
+        new.join().unwrap();
+    }
 }

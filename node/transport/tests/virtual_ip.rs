@@ -29,6 +29,7 @@ struct Scripted {
     gate: Option<Notify>,
     claims: Mutex<Option<futures::channel::mpsc::Receiver<Claim>>>,
     probes: Mutex<Vec<IpAddr>>,
+    renew_every: Option<Duration>,
 }
 
 impl Scripted {
@@ -58,6 +59,14 @@ impl AddressMover for Scripted {
 
     async fn release(&self, addr: IpAddr) -> Result<(), MoveError> {
         self.record("release", addr)
+    }
+
+    fn renew_every(&self) -> Option<Duration> {
+        self.renew_every
+    }
+
+    async fn renew(&self, addr: IpAddr) -> Result<bool, MoveError> {
+        self.record("renew", addr).map(|()| false)
     }
 
     fn announce(&self, addr: IpAddr) -> Result<(), MoveError> {
@@ -233,8 +242,9 @@ async fn announcements_follow_binding_and_repeat_until_the_address_is_released()
 }
 
 #[tokio::test(start_paused = true)]
-async fn announcements_wait_for_the_lease_even_if_the_address_is_still_desired() {
-    let mover = Arc::new(Scripted::default());
+async fn announcements_and_renewals_wait_for_the_lease_even_if_the_address_is_still_desired() {
+    let renew_every = Some(Duration::from_secs(2));
+    let mover = Arc::new(Scripted { renew_every, ..Scripted::default() });
     let mut rig = rig(mover.clone(), VirtualIpOptions::default());
     let wanted = addresses(&["127.0.2.14"]);
     rig.virtual_ips.hold(wanted.clone());
@@ -243,8 +253,8 @@ async fn announcements_wait_for_the_lease_even_if_the_address_is_still_desired()
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(mover.actions(), ["acquire", "announce"]);
     rig.has_lease.store(true, Ordering::Relaxed);
-    tokio::time::sleep(Duration::from_secs(5)).await;
-    assert_eq!(mover.actions(), ["acquire", "announce", "announce"]);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(mover.actions(), ["acquire", "announce", "announce", "renew"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -169,13 +169,16 @@ fn rejection(status: StatusCode, text: &str) -> ErrorResponse {
     rejection
 }
 
-/// Disables Nagle's algorithm, and enables TCP keepalive to detect dead peers before the idle
-/// timeout.
+/// Disables Nagle's algorithm, enables TCP keepalive to detect dead peers before the idle timeout,
+/// and lets the connection close after its address was released.
 pub(super) fn tune(socket: &TcpStream) {
-    // Neither option can fail on a live socket. On a dead one, the first read reports the error.
+    // These two options cannot fail on a live socket. On a dead one, the first read reports the error.
     let _without = socket.set_nodelay(true);
     let probe = TcpKeepalive::new().with_time(PROBE_AFTER).with_interval(PROBE_EVERY);
     let _without = SockRef::from(socket).set_tcp_keepalive(&probe);
+    // Linux otherwise sends no FIN once the virtual IP has left the interface. See IP_TRANSPARENT in
+    // ip(7). It needs a capability that the `netlink` method needs too, and may fail with the others.
+    let _without = SockRef::from(socket).set_ip_transparent_v4(true);
 }
 
 const PROTOCOL: &str = "sec-websocket-protocol";

@@ -20,7 +20,7 @@
 //! none will be until a later call includes it. A node that loses its lease therefore stops sending
 //! immediately, even if removing the address from the interface takes longer.
 //!
-//! Invariant: an address is announced only while it [`IsExclusive`].
+//! Invariant: a desired address is announced and renewed only while it [`IsExclusive`].
 
 mod announce;
 mod bind;
@@ -151,7 +151,7 @@ enum Leaving {
 
 impl VirtualIps {
     /// Starts the reconciler task with an empty set of addresses. It calls `is_exclusive` before each
-    /// announcement.
+    /// announcement and renewal.
     ///
     /// When `stop` is cancelled, the task releases all addresses within
     /// [`VirtualIpOptions::release_timeout`] and exits.
@@ -195,7 +195,7 @@ impl VirtualIps {
     /// the network still delivers their FINs, because only the new holder can send on that address's
     /// connections.
     pub fn hand_over(&self, addresses: BTreeSet<SocketAddr>, overlap: Duration) {
-        self.ports.close_suspended(&addresses);
+        self.ports.close_suspended(|addr| !addresses.contains(addr));
         let mut wanted = self.desired.addresses.lock();
         if *wanted == addresses {
             return;
@@ -240,7 +240,7 @@ impl VirtualIps {
 
     /// Releases all addresses, like [`VirtualIps::hold`] with an empty set, but keeps connections
     /// open. The next call to `hold` resumes the connections whose address it includes and closes
-    /// the others.
+    /// the others. A connection also closes when another host claims its address.
     pub fn suspend(&self) {
         self.end_handovers();
         let mut wanted = self.desired.addresses.lock();

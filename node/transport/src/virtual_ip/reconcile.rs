@@ -196,6 +196,8 @@ impl Reconciler {
     fn claimed(&mut self, claim: Claim) {
         match claim {
             Claim::Holds(addr) => {
+                // A peer that awaits a response resends its request only once the connection closes.
+                self.ports.close_suspended(|suspended| suspended.ip() == addr);
                 if self.end_lingering(addr) {
                     info!(event = "virtual_ip.claimed", %addr, "another host has taken the virtual IP");
                 }
@@ -228,10 +230,7 @@ impl Reconciler {
                     self.bind_wanted(addr, now);
                 }
                 self.announce_due(addr, now);
-                let renewal = self.addresses.get(&addr).and_then(|address| address.renew_at);
-                if renewal.is_some_and(|at| at <= now) {
-                    self.start(addr, AddressAction::Renew);
-                }
+                self.renew_due(addr, now);
             }
             (true, AddressState::Released | AddressState::Unknown) if due => {
                 self.start(addr, AddressAction::Acquire)
@@ -386,6 +385,17 @@ impl Reconciler {
                 event = "virtual_ip.announce_failed", %addr, error = &error as &dyn std::error::Error,
                 "cannot announce the virtual IP"
             );
+        }
+    }
+
+    fn renew_due(&mut self, addr: IpAddr, now: Instant) {
+        let renew_at = self.addresses.get_mut(&addr).and_then(|address| address.renew_at.as_mut());
+        let Some(renew_at) = renew_at.filter(|at| **at <= now) else { return };
+        if (self.is_exclusive)(addr) {
+            self.start(addr, AddressAction::Renew);
+        } else {
+            // After a pause the address may have expired and moved. A renewal would add it again.
+            *renew_at = now + CLAIM_WAIT;
         }
     }
 
