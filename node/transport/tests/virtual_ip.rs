@@ -253,8 +253,8 @@ async fn announcements_and_renewals_wait_for_the_lease_even_if_the_address_is_st
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(mover.actions(), ["acquire", "announce"]);
     rig.has_lease.store(true, Ordering::Relaxed);
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(mover.actions(), ["acquire", "announce", "announce", "renew"]);
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(mover.actions(), ["acquire", "announce", "announce", "renew", "renew", "renew"]);
 }
 
 #[tokio::test(start_paused = true)]

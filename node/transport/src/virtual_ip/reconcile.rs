@@ -538,7 +538,8 @@ fn idle_renewals<'a>(all: impl Iterator<Item = &'a HostAddress>) -> impl Iterato
     acquired.filter_map(|address| address.renew_at)
 }
 
-/// How long another host may take to respond to a probe, or to act on our response.
+/// How long another host may take to respond to a probe, or to act on our response. Announcements
+/// and renewals that wait for the lease are retried at the same interval.
 const CLAIM_WAIT: Duration = Duration::from_millis(200);
 
 async fn sleep_until(at: Option<Instant>) {
