@@ -15,11 +15,11 @@ use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
 
-use super::{Plan, PlanError, Progress, Request, Run, Workload};
+use super::{Plan, PlanError, Progress, Request, Run, SAME_LIMIT, Workload};
 use crate::checker::{self, CheckResult, Outcome};
 use crate::fact::Final;
 use crate::history::{History, Recorder};
-use crate::workload::{PREPAID, usage};
+use crate::workload::{PREPAID, usage, wait_for_tombstones_to_expire};
 use crate::world::Network;
 
 /// A quarter of the rate at which this workload saturates two 2 GHz cores.
@@ -142,6 +142,10 @@ impl Run<'_> {
         world.round += 1;
         let last_cdr = history.facts::<Final>("final").find_map(|(_, mut last)| last.cdrs.pop());
         world.last_cdr = last_cdr.or(world.last_cdr.take());
+        // A successor retransmits the last message of each tombstone. Like a real peer (RFC 3261
+        // Timer J), the user agents must still know those transactions.
+        let tombstones = wait_for_tombstones_to_expire(world, SAME_LIMIT).await?;
+        (self.progress)(&format!("waited for {tombstones} tombstones to expire"));
         for agent in world.agents.callers().chain(world.agents.callees()) {
             agent.order(vec![Order::Forget]).await?;
         }

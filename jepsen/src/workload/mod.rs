@@ -33,7 +33,10 @@ pub use limits::{limit, storm};
 pub use media::{record_media_legs, sample_media};
 pub use menus::Menus;
 pub use operations::Operations;
-pub use probe::{ProbeWorkload, Tally, compare_replicas, final_states, resources, usage};
+pub use probe::{
+    ProbeWorkload, Tally, compare_replicas, final_states, resources, usage,
+    wait_for_tombstones_to_expire,
+};
 pub use recordings::Recordings;
 pub use sinks::Stores;
 pub use sites::{Dialer, ping, watch_cdrs, watch_readiness};

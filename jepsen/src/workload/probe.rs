@@ -284,6 +284,24 @@ async fn count_calls(world: &World) -> anyhow::Result<Vec<CallCount>> {
     Ok(counts)
 }
 
+/// Waits until no node has a call or a tombstone. Returns how many there were at first.
+///
+/// # Errors
+/// Fails if a node does not respond, or if some are left after `limit`.
+pub async fn wait_for_tombstones_to_expire(world: &World, limit: Duration) -> anyhow::Result<u64> {
+    let deadline = Instant::now() + limit;
+    let mut first = None;
+    loop {
+        let left = count_calls(world).await?.iter().map(|count| count.records).max().unwrap_or(0);
+        let at_first = *first.get_or_insert(left);
+        if left == 0 {
+            return Ok(at_first);
+        }
+        anyhow::ensure!(Instant::now() < deadline, "{left} calls or tombstones remain");
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
 /// Returns whether all nodes were read at one log index, at which no call was active. Their CDRs no
 /// longer change then.
 fn are_comparable(counts: &[CallCount]) -> bool {
