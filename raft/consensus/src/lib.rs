@@ -95,7 +95,7 @@ pub use lease::{
 };
 pub use network::join_client::JoinClient;
 pub use node::{RaftNode, StartError, Storage};
-pub use offload::{low_priority, offload, throttled};
+pub use offload::{THREAD_KEEP_ALIVE, low_priority, offload, throttled};
 pub use options::{OptionsError, RaftOptions, RaftTuning, Timekeeper, WallClock};
 pub use proposal::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};
 pub use reachability::Detours;

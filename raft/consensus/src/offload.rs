@@ -11,6 +11,13 @@ use tokio_util::task::TaskTracker;
 
 use crate::clock;
 
+/// How long an idle thread of a blocking pool lives.
+///
+/// tokio wakes idle threads in rotation, so periodic work keeps as many alive as it has tasks in
+/// this time. With the default of 10 s, a node kept every thread of its largest burst, and each
+/// thread's heap.
+pub const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(100);
+
 /// Runs `work` on a blocking thread and waits for it.
 ///
 /// On a current-thread runtime, `work` runs inline instead. The simulation uses such a runtime, and
@@ -109,8 +116,7 @@ fn lower_priority() {
     let _ = rustix::process::setpriority_process(None, NICE);
 }
 
-/// Returns the process-wide low-priority pool. Idle threads linger, so periodic work reuses a
-/// thread and its memory.
+/// Returns the process-wide low-priority pool.
 fn nice_threads() -> io::Result<Handle> {
     let mut threads = NICE_THREADS.lock();
     if let Some(runtime) = &*threads {
@@ -119,6 +125,7 @@ fn nice_threads() -> io::Result<Handle> {
     let runtime = Builder::new_current_thread()
         .thread_name("low-priority")
         .max_blocking_threads(MAX_THREADS)
+        .thread_keep_alive(THREAD_KEEP_ALIVE)
         .on_thread_start(lower_priority)
         .build()?;
     let handle = runtime.handle().clone();
@@ -139,7 +146,35 @@ const MAX_THREADS: usize = 8;
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashSet;
+    use std::sync::{Arc, Barrier};
+
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn periodic_work_does_not_keep_the_threads_of_a_burst() {
+        let tasks = TaskTracker::new();
+        let all_running = Arc::new(Barrier::new(MAX_THREADS));
+        let pool = nice_threads().unwrap();
+        let mut threads = HashSet::new();
+        let burst = [(); MAX_THREADS].map(|()| {
+            let all_running = all_running.clone();
+            pool.spawn_blocking(move || {
+                all_running.wait();
+                std::thread::current().id()
+            })
+        });
+        for task in burst {
+            threads.insert(task.await.unwrap());
+        }
+        let mut kept = HashSet::new();
+        for _ in 0..2 * MAX_THREADS {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            kept.insert(low_priority(&tasks, || std::thread::current().id()).await.unwrap());
+        }
+        let kept = kept.intersection(&threads).count();
+        assert!(kept <= MAX_THREADS / 2, "{kept} of {MAX_THREADS} threads are still in use");
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn only_background_threads_have_a_lower_priority() {

@@ -136,6 +136,7 @@ fn threads(name: &str, count: usize) -> std::io::Result<Runtime> {
         .worker_threads(count)
         .enable_all()
         .thread_name(name)
+        .thread_keep_alive(holdline_raft::THREAD_KEEP_ALIVE)
         .on_thread_start(|| {
             // On failure the thread keeps the default slack, which only costs more wake-ups.
             let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
