@@ -262,7 +262,7 @@ async fn log_spans_follow_a_call_and_an_api_request_in_both_formats() {
             find(&["node=1", &slot, &call], event).await;
         }
         // The backend logs this event in a task of its own.
-        find(&["principal=root"], &["event=backup.started"]).await;
+        find(&["principal=root"], &["event=backup.completed"]).await;
         let request = ["method=DELETE", "route=/v1/calls/{id}", "principal=root"];
         let span = find(&request, &["event=call.hung_up"]).await;
         let id = span.iter().find_map(|field| field.strip_prefix("id=")).unwrap();

@@ -167,7 +167,7 @@ impl Snapshots {
             let outcome = saved.await;
             let error = match outcome {
                 Ok(Ok(records)) => {
-                    tracing::info!(event = "backup.started", records, "backup started");
+                    tracing::info!(event = "backup.completed", records, "backup completed");
                     return;
                 }
                 Ok(Err(BackupError::MissingCdrs(gap))) => CdrReadError::Missing(gap).into(),
