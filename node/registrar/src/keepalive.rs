@@ -115,7 +115,8 @@ impl Keepalives {
     /// Returns whether a binding is to get a keepalive from this node now.
     ///
     /// `is_held` means that this node has the binding's address or connection. An edge proxy maintains
-    /// its own flows, and an app must be left to sleep. A REGISTER has the effect of a keepalive.
+    /// its own flows, and an app must be left to sleep. A REGISTER replaces a keepalive only if it is very
+    /// recent, because the next comes a whole interval later, and Linux forgets a mapping after 30 s.
     pub fn needs_keepalive(&mut self, now: Millis, binding: &Binding, is_held: bool) -> bool {
         let Binding { flow, contact, .. } = binding;
         let is_wanted = || match self.options.phones {
@@ -133,7 +134,7 @@ impl Keepalives {
             && binding.path.is_empty()
             && binding.push.is_none()
             && binding.until > now
-            && now.since(binding.at) >= passes * interval / 2
+            && now.since(binding.at) >= passes * interval / 4
             && is_wanted();
         if is_due && is_udp && !is_held && self.missed.len() < MAX_MISSED {
             self.missed.push_back((now, *flow, contact.clone()));
@@ -274,7 +275,7 @@ mod tests {
             app(),
             Binding { path: vec!["<sip:203.0.113.5;lr>".to_owned()], ..natted.clone() },
             Binding { until: now, ..natted.clone() },
-            Binding { at: Millis(START + 1), ..natted.clone() },
+            Binding { at: Millis(START + 5_001), ..natted.clone() },
         ] {
             assert!(!node.needs_keepalive(now, &other, true), "{other:?}");
         }
@@ -282,6 +283,23 @@ mod tests {
         assert!(node.needs_keepalive(now, &public, true));
         node.options.phones = NatKeepalive::Off;
         assert!(!node.needs_keepalive(now, &natted, true));
+    }
+
+    #[test]
+    fn the_first_keepalive_comes_well_within_30_s_of_a_register() {
+        for at in (START..START + 20_000).step_by(50) {
+            let phone = Binding { at: Millis(at), ..binding("sip:a@10.0.0.2") };
+            let mut node = Keepalives::default();
+            let first = (START - 100..).step_by(100).find(|now| {
+                let is_visited = node.due(Millis(*now), 1).is_some();
+                if is_visited {
+                    node.visited(1, None);
+                }
+                is_visited && node.needs_keepalive(Millis(*now), &phone, true)
+            });
+            let idle_ms = first.unwrap() - at;
+            assert!(idle_ms <= 25_000, "idle for {idle_ms} ms");
+        }
     }
 
     #[test]
