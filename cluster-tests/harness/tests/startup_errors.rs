@@ -6,11 +6,14 @@ use std::net::{TcpListener, UdpSocket};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use std::process::Stdio;
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{
     ADMIN_PORT, Admin, Cluster, ClusterOptions, RPC_PORT, SIP_PORT,
 };
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::time::timeout;
 
 const LIMIT: Duration = Duration::from_secs(15);
 
@@ -134,6 +137,26 @@ async fn an_open_admin_api() {
     edit(&mut cluster, &listen, &format!("0.0.0.0:{ADMIN_PORT}"));
     let log_text = start_fails(&mut cluster).await;
     assert_contains(&log_text, &["admin.listen", "token"]);
+    cluster.pass().unwrap();
+}
+
+#[tokio::test]
+async fn an_export_that_starts_before_its_node_finds_the_token() {
+    let options = ClusterOptions { admin_token: None, ..ClusterOptions::default() };
+    let mut cluster = Cluster::prepare(&options).unwrap();
+    let admin = Admin::new(cluster.site().node(1, ADMIN_PORT));
+    let mut export = tokio::process::Command::from(cluster.command());
+    export.args(["cdr", "export", "--follow", "--url", admin.url()]).kill_on_drop(true);
+    let mut export = export.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut errors = BufReader::new(export.stderr.take().unwrap()).lines();
+    let mut cdrs = BufReader::new(export.stdout.take().unwrap()).lines();
+    timeout(LIMIT, errors.next_line()).await.expect("the export reports that it waits").unwrap();
+
+    cluster.start_all().await.unwrap();
+    let selftest = cluster.command().args(["selftest", "--url", admin.url()]).output().unwrap();
+    assert!(selftest.status.success(), "{selftest:?}");
+    let cdr = timeout(LIMIT, cdrs.next_line()).await.unwrap().unwrap();
+    assert!(cdr.is_some(), "the export ended: {:?}", errors.next_line().await);
     cluster.pass().unwrap();
 }
 

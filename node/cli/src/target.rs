@@ -115,23 +115,26 @@ impl ClusterTarget {
     /// Returns a client for `context`, which need not have been saved.
     pub(crate) fn client_for(&self, context: ClusterContext) -> Result<Client, CliError> {
         let tls = context.tls()?;
-        let mut running = RunningNode::all();
+        let running = RunningNode::all();
         let is_exposed =
             |url: &&String| is_remote_plaintext(url) && !running.iter().any(|node| node.is_at(url));
         if let Some(url) = context.urls.iter().find(is_exposed) {
             return Err(CredentialsError::Plaintext(url.clone()).into());
         }
         let urls = if context.urls.is_empty() { local_urls(&running)? } else { context.urls };
-        if context.client_cert.is_some() {
-            running.clear();
-        }
+        let local_token = move |url: &str| {
+            let is_at_url = |node: &RunningNode| node.is_at(url);
+            // A command that waits for the cluster may have started before the node.
+            let known = running.iter().find(|node| is_at_url(node)).cloned();
+            known.or_else(|| RunningNode::all().into_iter().find(is_at_url))?.token()
+        };
         let given = context.token.map(|token| token.0);
         let token = move |url: &str| {
             // A node replaces its generated token when it restarts, which a command may wait for.
             let current = context.token_path.as_deref().and_then(credentials::current_token);
             current
                 .or_else(|| given.clone())
-                .or_else(|| running.iter().find(|node| node.is_at(url))?.token())
+                .or_else(|| context.client_cert.is_none().then(|| local_token(url))?)
         };
         let client = Client::new(urls, tls, token).with_stale_reads(self.stale);
         // OpenTelemetry passes the trace context to a child process in this variable.
