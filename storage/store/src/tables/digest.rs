@@ -33,7 +33,7 @@ use crate::tables::shared::StateShared;
 use crate::tables::{StateError, StateReader, batch, cdrs, gaps_of, limits, meta, users};
 
 /// The number of CDRs in a digest: more than an hour's at 100 CPS.
-const HISTORY_RECORDS: usize = 500_000;
+pub(super) const HISTORY_RECORDS: usize = 500_000;
 
 /// The number of calls that are copied at a time, while apply waits.
 const CALLS_PER_STEP: usize = 1_024;

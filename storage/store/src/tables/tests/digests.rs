@@ -1,5 +1,6 @@
 //! A digest depends on the replicated state at its index, and on nothing else.
 
+use holdline_golden::Golden;
 use holdline_limit::LimitState;
 use holdline_model::privacy::CdrErasure;
 use holdline_model::{Aor, Cdr, Money, Name, UserRecord};
@@ -7,6 +8,7 @@ use holdline_model::{Aor, Cdr, Money, Name, UserRecord};
 use super::*;
 use crate::encryption::{Coverage, EncryptionKey, Keyring};
 use crate::engine::EncryptedEngine;
+use crate::tables::digest::HISTORY_RECORDS;
 use crate::tables::{DigestProgress, StateDigest};
 
 const ENTRIES: u64 = 12;
@@ -62,6 +64,25 @@ fn digest_while(store: &StateStore, meanwhile: impl FnOnce()) -> StateDigest {
 
 fn digest(store: &StateStore) -> StateDigest {
     digest_while(store, || {})
+}
+
+/// During an upgrade, different versions compare their digests, and a difference stops it.
+#[test]
+fn golden_file_is_current() {
+    let (store, _dir) = filled();
+    let mut batch = store.batch();
+    batch.put_slot(&slot(7)).unwrap();
+    batch.put_cluster(&cluster()).unwrap();
+    batch.commit(b"last").unwrap();
+    let mut golden = Golden::new("digests");
+    for (table, hash) in digest(&store) {
+        golden.bytes(
+            &format!("digest/{table}"),
+            &u128::from_str_radix(&hash, 16).unwrap().to_be_bytes(),
+        );
+    }
+    golden.bytes("digest/history-records", &(HISTORY_RECORDS as u64).to_be_bytes());
+    golden.check();
 }
 
 #[test]
