@@ -234,6 +234,42 @@ async fn a_purge_frees_space_on_full_disks_and_on_a_node_that_was_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cdrs_are_neither_indexed_nor_fetched_on_a_nearly_full_disk() {
+    let raft = vec![("snapshot_threshold".to_owned(), 10), ("trailing_logs".to_owned(), 0)];
+    // Far more than the headroom for the log stays free.
+    let storage = vec![("reserve_bytes".to_owned(), 0), ("reject_percent".to_owned(), 50)];
+    let options = ClusterOptions { raft, storage, ..options() };
+    let Some((mut stage, volumes)) = on_volumes(&options).await else { return };
+    let processed = async |stage: &Stage, id: u64, task: &str| {
+        let metrics = stage.cluster.admin(id).metrics().await.unwrap();
+        metrics.sum("holdline_cdrs_processed_total", &[&format!("task=\"{task}\"")])
+    };
+    let call = async |stage: &mut Stage| {
+        for _ in 0..10 {
+            let calls = stage.bring_up(1, 2).await.unwrap();
+            stage.hang_up(&calls).await.unwrap();
+        }
+    };
+    // The file alone exceeds the limit, because the node's own usage rises and falls.
+    volumes[0].fill("half", volumes[0].free_bytes().unwrap() - VOLUME_BYTES / 2).unwrap();
+    wait_slots(&stage, 1, |owned| owned == 0).await;
+    call(&mut stage).await;
+    until("node 2 has indexed the CDRs", async || processed(&stage, 2, "index").await > 9.5).await;
+    assert!(processed(&stage, 1, "index").await < 0.5);
+
+    stage.cluster.kill(1).unwrap();
+    stage.cluster.leader().await.unwrap();
+    call(&mut stage).await;
+    stage.cluster.restart(1).unwrap();
+    wait_log(&mut stage, "cdr.backfill_postponed").await;
+    assert!(processed(&stage, 1, "backfill").await < 0.5);
+
+    volumes[0].empty("half").unwrap();
+    until("node 1 has indexed all CDRs", async || processed(&stage, 1, "index").await > 19.5).await;
+    bill(stage, volumes, Vec::new()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_starts_on_a_disk_that_filled_while_it_was_down() {
     let storage = vec![("reserve_bytes".to_owned(), 64 << 20)];
     let options = ClusterOptions { storage, ..options() };

@@ -51,7 +51,7 @@ impl DiskDirectory {
         let marks = &config.storage.watermarks;
         Self {
             root: config.node.data_dir.join("recordings"),
-            max_used_percent: marks.warn_percent.min(marks.reject_percent.saturating_sub(MARGIN)),
+            max_used_percent: marks.warn_percent.min(marks.pause_percent()),
             min_free_bytes: config.storage.min_free_bytes.saturating_mul(2),
         }
     }
@@ -63,10 +63,7 @@ impl DiskDirectory {
     }
 
     fn check_space(&self) -> io::Result<()> {
-        let space = rustix::fs::statvfs(&self.root)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
-        let used_bytes = bytes(space.f_blocks.saturating_sub(space.f_bfree));
-        let usage = DiskUsage { free_bytes: bytes(space.f_bavail), used_bytes };
+        let usage = DiskUsage::of(&self.root)?;
         let used = usage.used_percent();
         if used >= self.max_used_percent || usage.free_bytes < self.min_free_bytes {
             let free = usage.free_bytes >> 20;
@@ -136,9 +133,6 @@ fn file_name(name: &SegmentName) -> String {
 fn offset(name: &SegmentName) -> u64 {
     u64::from(name.index) * name.max_bytes() as u64
 }
-
-/// Recording stops at least this many percent before the node rejects calls.
-const MARGIN: u64 = 2;
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdline_cluster::forward::ForwardOptions;
 use holdline_config::{Config, ConfiguredMember, VirtualIpConfig};
 use holdline_model::{Format, GroupId, Incarnation, Millis, NodeUp};
-use holdline_raft::{Member, RaftHandle, RaftOptions, WallClock};
+use holdline_raft::{Member, RaftHandle, RaftOptions, RaftTuning, WallClock};
 use holdline_rpc::{ActiveFormat, Connect};
 use holdline_storage::DataDir;
 use holdline_switch::clock::ClusterClock;
@@ -46,7 +46,10 @@ pub(crate) fn raft(
         quarantined: data_dir.has_quarantined_store(),
         wall: WallClock::new(ClusterClock::new(runtime.clock.clone(), data_dir.path())),
         secret: cluster_secret(&config.cluster.key),
-        tuning: config.cluster.raft.clone(),
+        tuning: RaftTuning {
+            pause_disk_percent: config.storage.watermarks.pause_percent(),
+            ..config.cluster.raft.clone()
+        },
         connect,
     }
 }

@@ -56,7 +56,7 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
             holdline_metrics::cdr_backfill_active().set(1.0);
         }
         let began = clock::now();
-        if !filler.handle.has_free_space(1).await {
+        if !filler.handle.has_space_for_cdrs().await {
             tracing::warn!(
                 event = "cdr.backfill_postponed", %gap,
                 "cannot fetch missing CDRs: free up disk space"

@@ -375,6 +375,12 @@ impl RaftHandle {
         self.shared.snapshots.has_free_space(bytes).await
     }
 
+    /// Returns whether the disk has space to fetch or index more CDRs, of which there may be far more
+    /// than fit. See [`crate::RaftTuning::pause_disk_percent`].
+    pub async fn has_space_for_cdrs(&self) -> bool {
+        self.shared.snapshots.is_disk_below(self.shared.peers.tuning().pause_disk_percent).await
+    }
+
     /// Returns whether a compaction that frees space may first write `bytes`. It may use the reserve
     /// for the log, but only up to half of the free space.
     pub async fn has_space_to_compact(&self, bytes: u64) -> bool {

@@ -143,6 +143,8 @@ pub struct RaftTuning {
     /// The rate limit for fetching missing CDRs. They cost more than snapshot bytes: each is
     /// validated, and compressed twice.
     pub cdr_fetch_bytes_per_s: NonZeroU64,
+    /// The disk usage at which fetching and indexing CDRs pause.
+    pub pause_disk_percent: u64,
     /// How long entries are batched for a follower that the quorum does not need. Zero sends them
     /// immediately.
     pub non_quorum_delay: Duration,
@@ -177,6 +179,7 @@ impl Default for RaftTuning {
             snapshot_chunk_bytes: NonZeroUsize::MIN.saturating_add((256 << 10) - 1),
             snapshot_bytes_per_s: NonZeroU64::MIN.saturating_add((12 << 20) - 1),
             cdr_fetch_bytes_per_s: NonZeroU64::MIN.saturating_add((24 << 20) - 1),
+            pause_disk_percent: 100,
             non_quorum_delay: Duration::from_millis(20),
             early_commit_wait: Duration::from_millis(20),
             leader_affinity: true,

@@ -9,6 +9,7 @@ use axum::body::{Body, BodyDataStream};
 use futures::StreamExt as _;
 use holdline_api::kind::{BadRequest, Unavailable};
 use holdline_api::{MAX_CDR_UPLOAD_BYTES, Problem};
+use holdline_config::Watermarks;
 use holdline_control::Control;
 use holdline_model::ClusterId;
 use holdline_raft::throttled;
@@ -19,16 +20,13 @@ use holdline_storage::{CdrBatch, CdrLoadError, CheckedCdrBatch, StateReader, Unr
 
 use crate::guard;
 
-/// Loading stops this many percentage points before the node would reject calls.
-const DISK_MARGIN_PERCENT: u64 = 2;
-
 /// The longest pause between two parts of a body.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct CdrLoader {
     replica: Replica,
     space: Space,
-    reject_percent: u64,
+    marks: Watermarks,
 }
 
 /// The batches of a request.
@@ -44,7 +42,7 @@ impl CdrLoader {
         Self {
             replica: control.replica.clone(),
             space: control.data_dir.space(),
-            reject_percent: control.node_file.storage.watermarks.reject_percent,
+            marks: control.node_file.storage.watermarks,
         }
     }
 
@@ -114,14 +112,14 @@ impl CdrLoader {
         let space = self.space.clone();
         let usage = self.replica.run(move |_| space.usage()).await?;
         let used = usage.map_err(|error| ReplicaError::Unreadable(Box::new(error)))?.used_percent();
-        if used + DISK_MARGIN_PERCENT < self.reject_percent {
+        if used < self.marks.pause_percent() {
             return Ok(());
         }
         Err(Unavailable::problem(
             format!(
                 "no more CDRs are loaded: this node's disk is {used}% full, and it rejects calls \
                  at {}%",
-                self.reject_percent
+                self.marks.reject_percent
             ),
             "enlarge the disks of all members, then repeat the command, which continues",
         ))

@@ -37,6 +37,15 @@ pub struct Watermarks {
     pub reserve_bytes: u64,
 }
 
+impl Watermarks {
+    /// Returns the disk usage at which writes that can wait are paused, so that they do not make the
+    /// node reject calls.
+    #[must_use]
+    pub const fn pause_percent(&self) -> u64 {
+        self.reject_percent.saturating_sub(2)
+    }
+}
+
 pub(super) fn read(table: &Table<'_>) -> Option<StorageConfig> {
     keys! { table:
         /// `/readyz` fails while the file system has less free space than this. The default leaves

@@ -59,7 +59,7 @@ impl CdrMaintenance {
     /// Indexes one batch, a large one if there is a backlog, and returns whether more remain
     /// before the first gap.
     async fn index(&self, is_backlog: bool) -> bool {
-        if !self.raft.has_free_space(1).await {
+        if !self.raft.has_space_for_cdrs().await {
             return false;
         }
         let batch = if is_backlog {

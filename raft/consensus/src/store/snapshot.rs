@@ -154,6 +154,12 @@ impl Snapshots {
         self.blocking(move |store, _| store.check_free_space(bytes)).await.is_ok()
     }
 
+    /// Returns whether the disk is less than `percent` full, and has the headroom for the log.
+    pub(crate) async fn is_disk_below(&self, percent: u64) -> bool {
+        let usage = self.blocking(|store, _| store.check_free_space(1).and(store.disk_usage()));
+        usage.await.is_ok_and(|usage| usage.used_percent() < percent)
+    }
+
     pub(crate) async fn has_space_to_compact(&self, bytes: u64) -> bool {
         self.blocking(|store, _| store.compaction_budget()).await.is_ok_and(|most| bytes <= most)
     }

@@ -32,6 +32,17 @@ pub struct DiskUsage {
 }
 
 impl DiskUsage {
+    /// Returns the usage of the file system that contains `path`. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// Fails if `statvfs` fails.
+    pub fn of(path: &Path) -> io::Result<Self> {
+        let space = rustix::fs::statvfs(path)?;
+        let blocks = |count: u64| count.saturating_mul(space.f_frsize);
+        let used_bytes = blocks(space.f_blocks.saturating_sub(space.f_bfree));
+        Ok(Self { free_bytes: blocks(space.f_bavail), used_bytes })
+    }
+
     /// Returns the usage after writing `bytes` more bytes.
     #[must_use]
     pub fn with(self, bytes: u64) -> Self {
@@ -82,10 +93,7 @@ impl Space {
     /// # Errors
     /// Fails if `statvfs` fails.
     pub fn usage(&self) -> io::Result<DiskUsage> {
-        let space = rustix::fs::statvfs(&self.dir)?;
-        let blocks = |count: u64| count.saturating_mul(space.f_frsize);
-        let used_bytes = blocks(space.f_blocks.saturating_sub(space.f_bfree));
-        Ok(DiskUsage { free_bytes: blocks(space.f_bavail), used_bytes })
+        DiskUsage::of(&self.dir)
     }
 
     /// Returns true if the reserve file exists.

@@ -11,6 +11,7 @@ use holdline_codec as codec;
 use holdline_model::{CallRecord, ClusterRecord, GroupId, Phase, mutant};
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::data_dir::DiskUsage;
 use crate::encryption::{FileReader, FileWriter, Keyring};
 use crate::engine::{Engine, KeyRange, Read, ScanOrder, Table};
 use crate::key::group_range;
@@ -198,6 +199,11 @@ impl SnapshotStore {
         let (free, headroom) = self.free_space()?;
         let limit = MAX_RECEIVED_BYTES.min(free.saturating_sub(headroom));
         if bytes > limit { Err(SnapshotError::TooLarge { limit }) } else { Ok(()) }
+    }
+
+    /// Returns the usage of the disk. Blocks on disk I/O.
+    pub fn disk_usage(&self) -> Result<DiskUsage, SnapshotError> {
+        DiskUsage::of(&self.dir).map_err(|cause| SnapshotError::io(&self.dir, cause))
     }
 
     /// Returns how many bytes a compaction that frees space may write first. Blocks on disk I/O.
