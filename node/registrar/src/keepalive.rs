@@ -24,9 +24,13 @@ const MAX_PAGE: u64 = 4_096;
 const MIN_RATE: u64 = 200;
 
 /// For how long, and how many, keepalives of other nodes are remembered. A node that acquires an
-/// address sends those that its predecessor may have missed.
-const MISSED_MS: u64 = 3_000;
+/// address sends those that its predecessor may have missed. At the default interval, an older one
+/// would be too late: Linux forgets a mapping after 30 s.
+const MISSED_MS: u64 = 10_000;
 const MAX_MISSED: usize = 65_536;
+
+/// The maximum number of missed keepalives in one step. Their responses share a socket with calls.
+const MISSED_PER_STEP: usize = 1_000;
 
 /// A connection gets a keepalive in one of this many passes. NATs keep connections much longer, and so
 /// does our own idle timeout.
@@ -76,6 +80,8 @@ pub struct Keepalives {
     after: Option<Aor>,
     /// The recent keepalives from addresses that this node did not hold, oldest first.
     missed: VecDeque<(Millis, Flow, String)>,
+    /// Those from addresses that it has acquired since, until they are sent.
+    overdue: Vec<(Flow, String)>,
 }
 
 impl Keepalives {
@@ -136,24 +142,28 @@ impl Keepalives {
             && binding.until > now
             && now.since(binding.at) >= passes * interval / 4
             && is_wanted();
-        if is_due && is_udp && !is_held && self.missed.len() < MAX_MISSED {
+        if is_due && is_udp && !is_held {
+            if self.missed.len() == MAX_MISSED {
+                self.missed.pop_front();
+            }
             self.missed.push_back((now, *flow, contact.clone()));
         }
         is_due && is_held
     }
 
-    /// Returns the flows and contacts of the recent keepalives from addresses that this node has just
-    /// acquired.
+    /// Returns the flows and contacts of the missed keepalives to send in this step. `acquired` lists
+    /// the addresses that this node has acquired since the last step. The newest keepalives come
+    /// first, because the predecessor has probably sent the older ones.
     pub fn take_missed(&mut self, now: Millis, acquired: &[SocketAddr]) -> Vec<(Flow, String)> {
         let old = self.missed.partition_point(|(at, ..)| now.since(*at) > MISSED_MS);
         self.missed.drain(..old);
-        if acquired.is_empty() {
-            return Vec::new();
+        if !acquired.is_empty() {
+            let (ours, others): (VecDeque<_>, _) =
+                self.missed.drain(..).partition(|(_, flow, _)| acquired.contains(&flow.local));
+            self.missed = others;
+            self.overdue.extend(ours.into_iter().map(|(_, flow, contact)| (flow, contact)));
         }
-        let (ours, others): (VecDeque<_>, _) =
-            self.missed.drain(..).partition(|(_, flow, _)| acquired.contains(&flow.local));
-        self.missed = others;
-        ours.into_iter().map(|(_, flow, contact)| (flow, contact)).collect()
+        self.overdue.drain(self.overdue.len().saturating_sub(MISSED_PER_STEP)..).rev().collect()
     }
 
     /// Returns the time by which an app should have been told to refresh its binding, if this pass is
@@ -320,12 +330,32 @@ mod tests {
         let mut node = Keepalives::default();
         let phone = binding("sip:a@10.0.0.2");
         let at = |ms: u64| Millis(START + ms);
-        assert!(!node.needs_keepalive(at(15_000), &binding("sip:earlier@10.0.0.3"), false));
+        assert!(!node.needs_keepalive(at(10_000), &binding("sip:earlier@10.0.0.3"), false));
         assert!(!node.needs_keepalive(at(20_000), &phone, false));
         assert_eq!(node.take_missed(at(20_500), &[phone.flow.peer]), []);
         let local = [phone.flow.local];
         assert_eq!(node.take_missed(at(21_000), &local), [(phone.flow, phone.contact)]);
         assert_eq!(node.take_missed(at(21_100), &local), []);
+    }
+
+    #[test]
+    fn after_a_slow_takeover_every_missed_keepalive_is_sent_without_a_burst() {
+        let mut node = Keepalives::default();
+        let local = [binding("").flow.local];
+        // One phone is due in each millisecond of a takeover that takes 9 s.
+        let contacts: Vec<_> = (0..9_000).map(|user| format!("sip:{user}@10.0.0.2")).collect();
+        for (now, contact) in (START + 20_000..).zip(&contacts) {
+            assert!(!node.needs_keepalive(Millis(now), &binding(contact), false));
+        }
+        let mut sent = Vec::new();
+        for step in 0..10 {
+            let acquired: &[_] = if step == 0 { &local } else { &[] };
+            let due = node.take_missed(Millis(START + 29_000 + step * 100), acquired);
+            assert!(due.len() <= 1_000, "{} keepalives in one step", due.len());
+            sent.extend(due.into_iter().map(|(_, contact)| contact));
+        }
+        sent.reverse();
+        assert!(sent == contacts, "{} were sent", sent.len());
     }
 
     #[test]
