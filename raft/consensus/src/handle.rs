@@ -369,8 +369,7 @@ impl RaftHandle {
         self.shared.applied.subscribe_to_events(digest)
     }
 
-    /// Returns whether the disk has `bytes` free beyond the reserve for the log. Deferrable writes
-    /// check this first.
+    /// Returns whether the disk has `bytes` free beyond the reserve for the log.
     pub async fn has_free_space(&self, bytes: u64) -> bool {
         self.shared.snapshots.has_free_space(bytes).await
     }

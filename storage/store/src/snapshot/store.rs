@@ -222,11 +222,9 @@ impl SnapshotStore {
 
     /// Returns the free bytes and the headroom reserved for the log.
     fn free_space(&self) -> Result<(u64, u64), SnapshotError> {
-        let space = rustix::fs::statvfs(&self.dir);
-        let space = space.map_err(|error| SnapshotError::io(&self.dir, error.into()))?;
-        let headroom =
-            (space.f_blocks / HEADROOM_DIVISOR).saturating_mul(space.f_frsize).min(HEADROOM_BYTES);
-        Ok((space.f_bavail.saturating_mul(space.f_frsize), headroom))
+        let DiskUsage { free_bytes, used_bytes } = self.disk_usage()?;
+        let size = free_bytes.saturating_add(used_bytes);
+        Ok((free_bytes, (size / HEADROOM_DIVISOR).min(HEADROOM_BYTES)))
     }
 
     /// Starts receiving a snapshot of a group.
