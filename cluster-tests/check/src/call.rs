@@ -16,7 +16,7 @@ const RESPONSE_MS: u64 = 4_000;
 const BILL_MS: u64 = 1_000;
 /// A call that could not be moved ends this long after a party has left.
 const UNMOVED_MS: u64 = 35_000;
-/// How long a takeover may keep a call up, unbilled, after its money has run out.
+/// How long a takeover or slow commits may keep a call up, unbilled, after its money has run out.
 const UNPAID_MS: u64 = 3_000;
 /// The cluster clock resumes this long after its last save if it cannot time an outage.
 const CLOCK_SAVE_MS: u64 = 5_000;
@@ -494,8 +494,12 @@ impl Case<'_> {
             _ => None,
         };
         let detail = format!("{shortage} ms before the BYE at {} ms", bye.at);
-        let allowance =
-            allowance.or(self.untimed(shortage, |incident| incident.until - incident.from));
+        // Ending a call for lack of money takes two commits.
+        let is_slow = (self.incidents.during(billed_until, bye.at))
+            .any(|incident| incident.condition == Condition::Slow);
+        let is_unpaid = is_slow && bill.ends_with_increment && shortage <= UNPAID_MS;
+        let allowance = (allowance.or(is_unpaid.then_some(Allowance::MoneyRanOut)))
+            .or(self.untimed(shortage, |incident| incident.until - incident.from));
         self.harm(Harm::Underbilled, detail, allowance)
     }
 }

@@ -43,7 +43,7 @@ pub enum Allowance {
     ByeLost,
     /// The same, and the switch has dated the end back to the start of the outage.
     EndEstimated,
-    /// The money ran out during a takeover, and the rest of the call is free.
+    /// The money ran out during a takeover or while commits were slow, and the rest of the call is free.
     MoneyRanOut,
     /// The call spanned a restart of all nodes whose duration their clocks did not show.
     OutageUntimed,

@@ -255,6 +255,11 @@ fn a_bill_is_short_only_back_to_an_outage_or_to_the_end_of_the_money() {
     unpaid(17_000).harms(&[H::Underbilled]);
     unpaid(17_000).lan(C::Off, 16_500).allows(&[(H::Underbilled, A::MoneyRanOut)]);
     unpaid(15_000).lan(C::Off, 14_500).harms(&[H::Underbilled]);
+    let slow = |ms, until| unpaid(ms).incident(C::Slow, None, 10_000, until);
+    slow(17_000, 21_000).allows(&[(H::Underbilled, A::MoneyRanOut)]);
+    slow(16_900, 21_000).harms(&[H::Underbilled]);
+    slow(18_900, 12_000).harms(&[H::Underbilled]);
+    late_bye(20_010, 18_900).incident(C::Slow, None, 10_000, 21_000).harms(&[H::Underbilled]);
 }
 
 #[test]
