@@ -2,7 +2,7 @@
 //! node that takes over the address, and their calls must continue.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::{Scene, Stage, StagePhase, Victim};
@@ -210,6 +210,27 @@ async fn leader_failure_closes_no_connection_on_other_nodes() {
         assert!(response.starts_with("SIP/2.0 200"), "node {node}: {response:?}");
     }
     Scene::bring_back(&mut stage, leader).await.unwrap();
+    stage.cluster.pass().unwrap();
+}
+
+/// A peer waits for the response to its request for as long as the connection is open.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_cut_off_closes_its_connections_within_two_leases() {
+    let options = ClusterOptions { caller_over: SipTransport::Tcp, ..ClusterOptions::default() };
+    let mut stage = Stage::open(&options, 1).await.unwrap();
+    let mut connection = connect(&stage, 1).await;
+    let from = connection.local_addr().unwrap();
+    ping(&mut connection, from, 1).await.unwrap();
+    for id in [2, 3] {
+        stage.cluster.node(id).unwrap().pause().await.unwrap();
+    }
+    let cut_at = Instant::now();
+    let _closed = tokio::time::timeout(LIMIT, connection.read_to_end(&mut Vec::new())).await;
+    let open_for = cut_at.elapsed();
+    for id in [2, 3] {
+        stage.cluster.node(id).unwrap().resume().unwrap();
+    }
+    assert!((2_000..3_500).contains(&open_for.as_millis()), "open for {open_for:?}");
     stage.cluster.pass().unwrap();
 }
 

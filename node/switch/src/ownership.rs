@@ -660,8 +660,8 @@ const STEADY_POLL: Duration = Duration::from_millis(100);
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(500);
 
 /// How long connections stay open without a lease: longer than an election and the lease renewal
-/// after it.
-const CONNECTIONS_WAIT: Duration = Duration::from_secs(3);
+/// after it. A peer whose request has been read tries elsewhere only once its connection closes.
+const CONNECTIONS_WAIT: Duration = Duration::from_millis(1_500);
 
 /// How often the SIP interface is checked.
 const INTERFACE_POLL: Duration = Duration::from_millis(200);
