@@ -6,7 +6,7 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use holdline_api::{self as api, CdrView, SinkState, SinkView};
+use holdline_api::{self as api, CdrView, ClusterHealthView, SinkState, SinkView};
 use holdline_cluster_tests::cluster::ClusterOptions;
 use holdline_cluster_tests::peers::{PostgresServer, Program, STORE_SECRET};
 use holdline_cluster_tests::stage::Stage;
@@ -203,9 +203,17 @@ async fn a_restored_cluster_adds_its_cdrs_to_those_that_postgres_has() {
     let restore =
         ["snapshot", "restore", "cluster.hlb", "--key-file", &key, "--config", "node-1.toml"];
     stdout(&stage.cluster.command().args(restore).current_dir(&dir).output().unwrap());
-    stage.cluster.start_all().await.unwrap();
-    stage.cluster.wait_healthy(Duration::from_secs(30)).await.unwrap();
+    for id in 1..=3 {
+        stage.cluster.restart(id).unwrap();
+    }
+    let blames_the_restore = |all: &[ClusterHealthView]| {
+        let mut reasons = all.iter().flat_map(|health| &health.reasons);
+        reasons.any(|it| it.code == "sink_failing" && it.next_step.contains("load-cdrs"))
+    };
+    let limit = Duration::from_secs(30);
+    stage.cluster.wait(limit, "the sink waits for the CDRs", blames_the_restore).await.unwrap();
     cli(&stage.cluster, &format!("snapshot load-cdrs cluster.hlb --key-file {key}"));
+    stage.cluster.wait_healthy(limit).await.unwrap();
     all.extend(calls(&mut stage, 3, 1).await);
     caught_up(&stage, "db").await;
     assert_eq!(stored(&database, "holdline_cdrs"), ids(&all));

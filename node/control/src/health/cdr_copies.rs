@@ -70,14 +70,17 @@ pub(crate) fn reasons(cluster: &ClusterStatus) -> Vec<Reason> {
     all
 }
 
+/// The next step for whatever waits for the CDRs from before a restore.
+pub(crate) const LOAD_CDRS: &str = "run `holdline snapshot load-cdrs FILE...` with the backups, or \
+     give the CDRs up with `holdline cdr accept-loss`";
+
 fn awaited(cluster: &ClusterStatus) -> Option<Reason> {
     let copies = &cluster.cdr_copies;
     copies.awaited.first()?;
     let (detail, next_step) = match copies.unloaded().first() {
         Some(range) => (
             format!("CDRs {range} are from before the restore, and have not been loaded"),
-            "run `holdline snapshot load-cdrs FILE...` with the backups, or give the CDRs up with \
-             `holdline cdr accept-loss`",
+            LOAD_CDRS,
         ),
         None => (
             "the members are copying the CDRs from before the restore".to_owned(),

@@ -14,9 +14,15 @@ use crate::health::AlarmKind::{
     WebhookEventsLost, WebhookFailing,
 };
 use crate::health::Observation;
+use crate::health::cdr_copies::LOAD_CDRS;
 
 /// Adds the receivers and sinks whose last attempt failed.
-pub(super) fn observe_feeds(outbox: &Outbox, config: &SharedConfig, seen: &mut Observation) {
+pub(super) fn observe_feeds(
+    outbox: &Outbox,
+    config: &SharedConfig,
+    retention: &CdrRetention,
+    seen: &mut Observation,
+) {
     let receivers = config.alarms.receivers.iter().map(|receiver| {
         (FeedKind::Receiver, ReceiverFailing, "notifications to receiver", &receiver.name)
     });
@@ -26,12 +32,20 @@ pub(super) fn observe_feeds(outbox: &Outbox, config: &SharedConfig, seen: &mut O
         let mut states = outbox.states(feed);
         let of_alerts = states.remove(&feed_name(name, AlarmScope::Customers));
         let of_alerts = of_alerts.filter(|state| matches!(state, DeliveryState::Failing(_)));
+        let cursor = retention.cursor(CursorKind::Sink, name).filter(|_| feed == FeedKind::Sink);
+        let awaited = retention.awaited.last();
+        let next_step = match cursor.zip(awaited) {
+            Some((cursor, awaited)) if cursor.position < awaited.to => LOAD_CDRS,
+            _ => {
+                "check its address and credentials, and that every node can reach it; delivery is retried"
+            }
+        };
         match of_alerts.or_else(|| states.remove(name)) {
             Some(DeliveryState::Working) => {}
             Some(DeliveryState::Failing(error)) => seen.found.push(alarm.finding(
                 name,
                 &format!("cannot deliver {what} {name}: {error}"),
-                "check its address and credentials, and that every node can reach it; delivery is retried",
+                next_step,
             )),
             Some(DeliveryState::Starting) | None => seen.unknown.push(alarm.matcher(Some(name))),
         }

@@ -126,8 +126,8 @@ impl HealthMonitor {
         seen.found.extend(self.undeleted.lock().clone());
         let active = Arc::clone(&self.config.borrow());
         let config = &active.shared;
-        delivery::observe_feeds(&self.outbox, config, &mut seen);
         let retention = state.cdr_retention();
+        delivery::observe_feeds(&self.outbox, config, &retention, &mut seen);
         delivery::observe_cursors(&self.cursors, config, &retention, clock.now(), &mut seen).await;
         delivery::observe_webhooks(&self.queues, config, clock.now(), &mut seen).await;
         seen.found.extend(self.customers.lock().of_platform.iter().cloned());
