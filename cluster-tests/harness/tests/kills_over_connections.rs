@@ -2,13 +2,14 @@
 //! node that takes over the address, and their calls must continue.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::{Scene, Stage, StagePhase, Victim};
 use holdline_cluster_tests::ua::{CalleeScript, Entry, Trigger};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::time::Instant;
 
 const LIMIT: Duration = Duration::from_secs(15);
 
