@@ -34,6 +34,7 @@ pub struct ShardDelay {
 pub struct OfferedLoad {
     light_load: LightLoad,
     surge: Surge,
+    size: NodeSize,
     /// When the latest call arrived.
     arrived_ns: u64,
 }
@@ -55,15 +56,15 @@ impl OfferedLoad {
         // show how many are offered.
         let waited_ns = u64::try_from(delay.waited.as_nanos()).unwrap_or(u64::MAX);
         self.arrived_ns = self.arrived_ns.max(now_ns.saturating_sub(waited_ns));
-        self.light_load.count(now_ns, self.arrived_ns);
-        self.surge.count(now_ns, self.arrived_ns);
+        self.light_load.count(now_ns, self.arrived_ns, self.size);
+        self.surge.count(now_ns, self.arrived_ns, self.size);
         let is_limiting = gate.is_limiting();
         let is_loaded = is_limiting || self.light_load.is_heavy(now_ns) || self.is_surge(now_ns);
         let worst = delay.waited.max(delay.commits);
         let delay = if is_loaded { worst } else { delay.waited };
         let is_ahead = has_priority && worst < MAX_DELAY && gate.enter_first(now_ns);
         if !is_ahead {
-            let is_light = self.light_load.passes(now_ns, is_limiting, delay);
+            let is_light = self.light_load.passes(now_ns, is_limiting, delay, self.size);
             if self.surge.rejects(now_ns, delay) || delay >= MAX_DELAY {
                 return Err(gate.reject());
             }
@@ -87,7 +88,37 @@ impl OfferedLoad {
     pub const fn set_round_trip(&mut self, farthest: Duration) {
         self.surge.distance = farthest.saturating_mul(3);
     }
+
+    /// Sets how many cores the node may use. With a small CPU limit, fewer calls are a light load.
+    pub const fn set_cores(&mut self, cores: f64) {
+        self.size = NodeSize { cores };
+    }
 }
+
+/// Scales the rates and bursts that a node admits although it is behind.
+#[derive(Clone, Copy, Debug)]
+struct NodeSize {
+    cores: f64,
+}
+
+impl Default for NodeSize {
+    fn default() -> Self {
+        Self { cores: FULL_CORES }
+    }
+}
+
+impl NodeSize {
+    #[expect(clippy::float_arithmetic, reason = "no other node must agree with the result")]
+    fn scale(self, calls: f64) -> f64 {
+        calls * (self.cores / FULL_CORES).clamp(LEAST_SHARE, 1.0)
+    }
+}
+
+/// A slow machine needs this many cores to serve the full rates, while the other nodes admit as much.
+const FULL_CORES: f64 = 0.5;
+
+/// Even the smallest node admits this share of them, so that it rejects no ordinary burst.
+const LEAST_SHARE: f64 = 0.2;
 
 /// The delay at which new calls are rejected whatever their rate. It bounds the backlog while the rate
 /// is still too high, or if the node cannot serve even the lowest one. A stall of 1 s stays below it.
@@ -125,6 +156,25 @@ mod tests {
             load.enter(call * 10_000_000, &gate, delay, false).is_err()
         });
         assert!(first_rejected.is_some_and(|call| call < 180), "{first_rejected:?}");
+    }
+
+    #[test]
+    fn a_light_load_is_smaller_on_a_node_with_a_small_cpu_limit() {
+        let slow_commits = ShardDelay { commits: Duration::from_secs(1), ..ShardDelay::default() };
+        // Returns how many calls of ten seconds are admitted, while the controller allows next to none.
+        let admitted = |cores, cps: u64| {
+            let gate = AdmissionGate::new(1, 0);
+            gate.set(Some(1));
+            let mut load = OfferedLoad::default();
+            load.set_cores(cores);
+            let times_ns = (0..10 * cps).map(|call| call * 1_000_000_000 / cps);
+            times_ns
+                .filter(|now_ns| load.enter(*now_ns, &gate, slow_commits, false).is_ok())
+                .count()
+        };
+        assert_eq!([admitted(0.5, 50), admitted(0.16, 15), admitted(0.01, 10)], [500, 150, 100]);
+        assert_eq!(admitted(64.0, 200), admitted(0.5, 200));
+        assert!(admitted(0.16, 50) < 100, "{}", admitted(0.16, 50));
     }
 
     #[test]

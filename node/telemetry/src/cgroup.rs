@@ -1,6 +1,8 @@
-//! Reads how long CPU limits have throttled this process, from cgroup v1 or v2 (see cgroups(7)).
+//! Reads this process's CPU limits, and how long they have throttled it, from cgroup v1 or v2 (see
+//! cgroups(7)).
 
 use std::fs;
+use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,24 +12,50 @@ use std::time::Duration;
 /// The kernel's own `throttled_usec` is a sum over all CPUs, so it is not a share of any time.
 #[must_use]
 pub fn throttled() -> Duration {
-    throttled_in(|path| fs::read_to_string(path).ok()).unwrap_or_default()
+    limits(read).iter().map(|limit| limit.throttled).sum()
 }
 
-fn throttled_in(read: impl Fn(&Path) -> Option<String>) -> Option<Duration> {
+/// Returns how many cores this process may use. This is [`std::thread::available_parallelism`], except
+/// that a CPU limit below one core is not rounded up.
+#[must_use]
+pub fn cores() -> f64 {
+    let all = std::thread::available_parallelism().map_or(1, NonZero::get) as f64;
+    limits(read).iter().filter_map(|limit| limit.cores).fold(all, f64::min)
+}
+
+/// The CPU controller of one cgroup.
+struct Limit {
+    /// Absent if there is no quota.
+    cores: Option<f64>,
+    throttled: Duration,
+}
+
+fn read(path: &Path) -> Option<String> {
+    fs::read_to_string(path).ok()
+}
+
+/// Returns the limits of this process's cgroup and of its ancestors.
+fn limits(read: impl Fn(&Path) -> Option<String>) -> Vec<Limit> {
     // The process can be moved to another cgroup at any time, so its place is not cached.
-    let groups = read(Path::new("/proc/self/cgroup"))?;
-    let mounts = read(Path::new("/proc/self/mountinfo"))?;
-    let (mount_point, group) = locate(&groups, &mounts)?;
+    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    let mounts = read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
+    let Some((mount_point, group)) = locate(&groups, &mounts) else { return Vec::new() };
     let of_level = |level: &Path| {
         let file = |name: &str| read(&mount_point.join(level).join(name));
-        // In v2, the period follows the quota.
-        let period = file("cpu.max").or_else(|| file("cpu.cfs_period_us"))?;
-        let period_us: u64 = period.split_whitespace().next_back()?.parse().ok()?;
+        let of_v1 =
+            || Some(format!("{} {}", file("cpu.cfs_quota_us")?, file("cpu.cfs_period_us")?));
+        let max = file("cpu.max").or_else(of_v1)?;
+        let mut fields = max.split_whitespace().map(|field| field.parse::<u64>().ok());
+        // No quota is written as `max` in v2, and as `-1` in v1.
+        let (quota_us, period_us) = (fields.next()?, fields.next()??);
         let stat = file("cpu.stat")?;
         let periods = stat.lines().find_map(|line| line.strip_prefix("nr_throttled "))?;
-        Some(Duration::from_micros(period_us.saturating_mul(periods.parse().ok()?)))
+        Some(Limit {
+            cores: quota_us.map(|quota_us| quota_us as f64 / period_us as f64),
+            throttled: Duration::from_micros(period_us.saturating_mul(periods.parse().ok()?)),
+        })
     };
-    Some(group.ancestors().filter_map(of_level).sum())
+    group.ancestors().filter_map(of_level).collect()
 }
 
 /// Returns where the hierarchy with the CPU controller is mounted, and the path of this process's
@@ -67,17 +95,18 @@ mod tests {
     const V2: &str = "22 1 8:1 / / rw shared:1 - ext4 /dev/sda1 rw\n\
                       30 22 0:26 / /cg rw,nosuid shared:9 - cgroup2 cgroup2 rw,nsdelegate\n";
 
-    fn throttled_ms(groups: &str, mounts: &str, files: &[(&str, &str)]) -> Option<u128> {
+    /// Returns the cores and the throttled milliseconds of each level.
+    fn levels(groups: &str, mounts: &str, files: &[(&str, &str)]) -> Vec<(Option<f64>, u128)> {
         let own = [("/proc/self/cgroup", groups), ("/proc/self/mountinfo", mounts)];
         let read = |path: &Path| {
             let file = own.iter().chain(files).find(|file| Path::new(file.0) == path)?;
             Some(file.1.to_owned())
         };
-        throttled_in(read).map(|time| time.as_millis())
+        limits(read).iter().map(|limit| (limit.cores, limit.throttled.as_millis())).collect()
     }
 
     #[test]
-    fn adds_the_limits_of_the_ancestors_each_with_its_own_period() {
+    fn finds_the_limits_of_the_ancestors_each_with_its_own_period() {
         let files = [
             ("/cg/sip.slice/cpu.max", "25000 50000\n"),
             ("/cg/sip.slice/cpu.stat", "nr_periods 90\nnr_throttled 3\nthrottled_usec 7\n"),
@@ -86,15 +115,18 @@ mod tests {
             // The controller is not enabled at this level.
             ("/cg/sip.slice/b.service/cpu.stat", "usage_usec 5\n"),
         ];
-        assert_eq!(throttled_ms("0::/sip.slice/a.service\n", V2, &files), Some(1_150));
-        assert_eq!(throttled_ms("0::/sip.slice/b.service\n", V2, &files), Some(150));
-        assert_eq!(throttled_ms("0::/other.slice\n", V2, &files), Some(0));
+        assert_eq!(
+            levels("0::/sip.slice/a.service\n", V2, &files),
+            [(None, 1_000), (Some(0.5), 150)]
+        );
+        assert_eq!(levels("0::/sip.slice/b.service\n", V2, &files), [(Some(0.5), 150)]);
+        assert_eq!(levels("0::/other.slice\n", V2, &files), []);
     }
 
     #[test]
     fn a_container_with_a_cgroup_namespace_has_its_limit_at_the_root() {
         let files = [("/cg/cpu.max", "50000 100000\n"), ("/cg/cpu.stat", "nr_throttled 2\n")];
-        assert_eq!(throttled_ms("0::/\n", V2, &files), Some(200));
+        assert_eq!(levels("0::/\n", V2, &files), [(Some(0.5), 200)]);
     }
 
     #[test]
@@ -104,9 +136,12 @@ mod tests {
             "{V2}31 22 0:27 / /v1/cpuset ro - cgroup cgroup rw,cpuset\n\
              32 22 0:28 /pods/a\\134x2db /v1/cpu ro master:4 - cgroup cgroup rw,cpu,cpuacct\n"
         );
-        let files =
-            [("/v1/cpu/cpu.cfs_period_us", "100000\n"), ("/v1/cpu/cpu.stat", "nr_throttled 4\n")];
-        assert_eq!(throttled_ms(groups, &mounts, &files), Some(400));
-        assert_eq!(throttled_ms(groups, V2, &files), None, "the controller is not mounted");
+        let files = [
+            ("/v1/cpu/cpu.cfs_quota_us", "25000\n"),
+            ("/v1/cpu/cpu.cfs_period_us", "100000\n"),
+            ("/v1/cpu/cpu.stat", "nr_throttled 4\n"),
+        ];
+        assert_eq!(levels(groups, &mounts, &files), [(Some(0.25), 400)]);
+        assert_eq!(levels(groups, V2, &files), [], "the controller is not mounted");
     }
 }

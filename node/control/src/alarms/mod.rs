@@ -47,6 +47,8 @@ pub fn start(
         health: Arc::clone(&control.health),
     };
     runtime.spawn(reviewer.run());
-    runtime.spawn(Arc::clone(&control.load).run(watches_stalls));
+    runtime.spawn(
+        Arc::clone(&control.load).run(Arc::clone(&control.switch.protection), watches_stalls),
+    );
     runtime.spawn(Arc::clone(&control.health).export_metrics());
 }

@@ -3,7 +3,6 @@
 //! Each node keeps all series, so that of a node which has failed is still available.
 
 use std::collections::BTreeMap;
-use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,8 @@ use holdline_api::{LoadPointView, NodeLoadView, NodeSeriesView, time};
 use holdline_cluster::gossip::{ClusterView, NodeLoad};
 use holdline_model::{Millis, NodeId, Resolution};
 use holdline_switch::clock::Clock;
-use holdline_telemetry::process;
+use holdline_switch::protect::Protection;
+use holdline_telemetry::{cgroup, process};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -48,18 +48,20 @@ impl LoadHistory {
         *self.own_cpu_percent.lock()
     }
 
-    /// `measures_cpu` is false where the process is not the node's own, as in a simulation.
-    pub(crate) async fn run(self: Arc<Self>, measures_cpu: bool) {
+    /// Also tells overload control the CPU limit, which can change at any time. `measures_cpu` is false
+    /// where the process is not the node's own, as in a simulation.
+    pub(crate) async fn run(self: Arc<Self>, protection: Arc<Protection>, measures_cpu: bool) {
         self.clock.wait_until_set().await;
         let cpu_seconds = || measures_cpu.then(process::cpu_seconds).flatten();
         loop {
             let from_ms = self.clock.elapsed_ms();
             let before = cpu_seconds();
+            let cores = if measures_cpu { cgroup::cores() } else { 1.0 };
+            protection.set_cores(cores);
             tokio::time::sleep(SAMPLE_EVERY).await;
             let seconds = (self.clock.elapsed_ms() - from_ms) as f64 / 1_000.0;
             *self.own_cpu_percent.lock() = before.zip(cpu_seconds()).map(|(before, after)| {
-                let cpus = std::thread::available_parallelism().map_or(1, NonZero::get) as f64;
-                ((after - before) / seconds / cpus * 100.0).round().clamp(0.0, 100.0) as u8
+                ((after - before) / seconds / cores * 100.0).round().clamp(0.0, 100.0) as u8
             });
             let now = self.clock.utc();
             for (node, member) in &self.view.borrow().live {

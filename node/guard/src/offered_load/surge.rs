@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use super::NodeSize;
 use crate::{Meter, MeterRate};
 
 /// The new calls of a node.
@@ -26,11 +27,11 @@ pub(super) struct Surge {
 #[expect(clippy::float_arithmetic, reason = "no other node must agree with the usual rate")]
 impl Surge {
     /// Counts a new call that arrived at `arrived_ns`.
-    pub(super) fn count(&mut self, now_ns: u64, arrived_ns: u64) {
+    pub(super) fn count(&mut self, now_ns: u64, arrived_ns: u64, size: NodeSize) {
         // The burst covers a connection's calls during a stall of one second, which have no arrival time.
         let rate = MeterRate::new(
-            (LEAST_RATE + GROWTH * self.usual) as u32,
-            (LEAST_BURST + self.usual) as u32,
+            (size.scale(LEAST_RATE) + GROWTH * self.usual) as u32,
+            (size.scale(LEAST_BURST) + self.usual) as u32,
         );
         if !self.offered.take(arrived_ns, rate) {
             self.until_ns = now_ns.saturating_add(CALM_NS);
@@ -94,7 +95,7 @@ mod tests {
         let mut rejected = 0;
         for call in 0..calls {
             let now_ns = span_ms.start * 1_000_000 + call * apart_ns;
-            surge.count(now_ns, now_ns);
+            surge.count(now_ns, now_ns, NodeSize::default());
             if surge.rejects(now_ns, delay) {
                 rejected += 1;
             } else {

@@ -309,6 +309,11 @@ impl Protection {
         self.source_limiters.lock().as_ref().map_or((0, 0), SourceLimiters::sources)
     }
 
+    /// See [`OfferedLoad::set_cores`].
+    pub fn set_cores(&self, cores: f64) {
+        self.offered_load.lock().set_cores(cores);
+    }
+
     /// Returns the overload state and the delays that caused it.
     pub fn overload(&self) -> (OverloadState, MinDelays) {
         *self.overload.lock()
