@@ -210,6 +210,12 @@ async fn load_chain(cluster: &Cluster) {
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(printed.contains("15 CDRs loaded"), "{printed}");
     assert!(printed.contains("a backup between first.hlb ("), "{printed}");
+    let second = fs::read(cluster.dir().join("second.hlb")).unwrap();
+    fs::write(cluster.dir().join("cut.hlb"), &second[..second.len() - 100]).unwrap();
+    let load = ["snapshot", "load-cdrs", "cut.hlb", "--key-file", "backup.key"];
+    let output = cluster.operator(&load).current_dir(cluster.dir()).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains("use another copy of cut.hlb ("), "{output:?}");
     assert!(cli(cluster, LOAD_ALL).contains("5 CDRs loaded"));
     assert!(cli(cluster, LOAD_ALL).contains("nothing to load"));
     until("most members have the CDRs", async || !is_awaiting(&admin).await).await;
@@ -259,6 +265,26 @@ fn assert_bad_backups_are_rejected(cluster: &Cluster, file: &Path, key: &str, ot
     let line = format!("{line} --old-cluster-key-file missing");
     let text = stderr(&holdline(cluster, &line.split(' ').collect::<Vec<_>>()));
     assert!(text.contains("nothing was changed") && !dir.join("node-1").exists(), "{text}");
+}
+
+/// A restore bills the active calls up to the time of the backup.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_time_of_a_stale_backup_stops_when_the_quorum_is_lost() {
+    let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
+    stage.bring_up(1, 1).await.unwrap();
+    let cluster = &mut stage.cluster;
+    secret(cluster.dir(), "backup.key", &"07".repeat(32));
+    for id in [2, 3] {
+        cluster.kill(id).unwrap();
+    }
+    until("node 1 has no quorum", async || !cluster.admin(1).ready().await).await;
+    let time_of = |file: &str| {
+        cli(cluster, &format!("snapshot save {file} --key-file backup.key --stale"));
+        let file = fs::File::open(cluster.dir().join(file)).unwrap();
+        FrameReader::begin(file).unwrap().header().metadata.at.now
+    };
+    assert_eq!(time_of("first.hlb"), time_of("second.hlb"));
+    cluster.set_quiet(true);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdline_model::{ClusterId, Command, Incarnation, NodeId, Reply};
+use holdline_model::{ClusterId, Command, Incarnation, Millis, NodeId, Reply};
 use holdline_rpc::ClusterIdCell;
-use holdline_storage::StateReader;
+use holdline_storage::{LogError, LogStore, StateReader};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -21,7 +21,7 @@ use crate::proposal::{EarlyCommits, Proposals, ProposeError, ReplyTo, SubmitErro
 use crate::reachability::Detours;
 use crate::round_trips::RoundTrips;
 use crate::status::RaftStatus;
-use crate::store::applied_index;
+use crate::store::{applied_index, time_before};
 use crate::sync_history::SyncHistory;
 use crate::wire::{Impairment, InitError};
 use crate::{RaftInstance, clock};
@@ -44,6 +44,7 @@ pub(crate) struct RaftShared {
     pub(crate) proposals: Proposals,
     pub(crate) early: Arc<EarlyCommits>,
     pub(crate) reader: StateReader,
+    pub(crate) log: LogStore,
     pub(crate) applied: Publisher,
     /// Held during a membership change.
     pub(crate) changing: tokio::sync::Mutex<()>,
@@ -302,6 +303,16 @@ impl RaftHandle {
     pub fn applied_index(&self) -> Option<u64> {
         let mark = self.shared.reader.applied()?;
         applied_index(&mark).ok()
+    }
+
+    /// Returns the cluster time of the last applied entry that has one, or 0 if the log has none.
+    /// Blocks on the disk.
+    ///
+    /// # Errors
+    /// The log cannot be read.
+    pub fn applied_time(&self) -> Result<Millis, LogError> {
+        let end = self.applied_index().map_or(0, |index| index.saturating_add(1));
+        time_before(&self.shared.log, end)
     }
 
     /// Returns the ID of this node's cluster, which is empty until the node has entered one.

@@ -243,6 +243,7 @@ impl RaftParts {
             proposals,
             early,
             reader,
+            log: log.clone(),
             applied,
             changing: tokio::sync::Mutex::default(),
             wall: options.wall.clone(),

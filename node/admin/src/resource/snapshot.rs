@@ -153,6 +153,7 @@ impl Snapshots {
         let metadata = BackupMetadata {
             cluster: self.cluster.clone(),
             applied_index: self.replica.raft.applied_index().unwrap_or(0),
+            unconfirmed_from: None,
             at,
             node: self.replica.node,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -184,13 +185,24 @@ impl Snapshots {
 
     /// Returns the time of a backup, from which a restored cluster continues.
     async fn time(&self, is_stale: bool) -> Result<ClockReading, ReplicaError> {
-        if self.replica.clock.is_set() {
-            return Ok(self.replica.clock.read());
-        }
-        if !is_stale {
+        let clock = if self.replica.clock.is_set() {
+            self.replica.clock.read()
+        } else if is_stale {
+            self.saved_clock().await?
+        } else {
             return Err(ReplicaError::NoQuorum);
+        };
+        if !is_stale {
+            return Ok(clock);
         }
-        // Without a quorum, a restarted node knows only when it last ran.
+        let raft = self.replica.raft.clone();
+        let last_entry = self.replica.run(move |_| raft.applied_time()).await?;
+        let last_entry = last_entry.map_err(|error| ReplicaError::Unreadable(Box::new(error)))?;
+        Ok(BackupMetadata::stale_time(clock, last_entry))
+    }
+
+    /// Returns when the node last ran, which is all that it knows after a restart without a quorum.
+    async fn saved_clock(&self) -> Result<ClockReading, ReplicaError> {
         let file = ClockFile::new(self.data_dir.path());
         let saved = self.replica.run(move |_| file.read()).await?;
         let saved = saved.map_err(|error| ReplicaError::Unreadable(Box::new(error)))?;

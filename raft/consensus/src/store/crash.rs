@@ -17,7 +17,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use holdline_model::{GroupId, Millis};
-use holdline_storage::{Engine, LogOptions, LogStore, StateReader, StateStore};
+use holdline_storage::{Engine, LogError, LogOptions, LogStore, StateReader, StateStore};
 use openraft::EntryPayload;
 
 use crate::store::mark::{applied_index, from_bytes};
@@ -58,8 +58,7 @@ pub struct ReplayedLog {
     pub left_out: u64,
     /// Why the entry after `index` cannot be applied, if the replay stopped for that reason.
     pub failure: Option<String>,
-    /// The latest cluster time in the entries from the checkpoint's to the one after `index`, or 0 if
-    /// they have none.
+    /// The latest cluster time in the entries up to the one after `index`, or 0 if they have none.
     pub now: Millis,
     /// The number of synced writes that the log contains.
     pub synced_writes: u64,
@@ -129,9 +128,7 @@ fn attempt(
     }
     let end = log.last_index().map_or(first, |index| index.saturating_add(1));
     let mut replay = Replay::new(store);
-    let checkpointed = log.read(first.saturating_sub(1)..first, usize::MAX).map_err(storage)?;
-    let checkpointed = checkpointed.first().and_then(|(_, bytes)| from_bytes(bytes).ok());
-    let mut now = time_of(checkpointed.as_ref());
+    let mut now = time_before(&log, first).map_err(storage)?;
     for index in first..end {
         let read = log.read(index..index + 1, usize::MAX).map_err(storage)?;
         let (_, bytes) = read.first().ok_or(ReplayError::Gap(index))?;
@@ -163,6 +160,19 @@ fn attempt(
         now,
         synced_writes: log.synced().count,
     }))
+}
+
+/// Returns the cluster time of the last entry before `end` that has one, or 0. Blocks on the disk.
+pub(crate) fn time_before(log: &LogStore, end: u64) -> Result<Millis, LogError> {
+    for index in (log.first_index().unwrap_or(end)..end).rev() {
+        let read = log.read(index..index + 1, usize::MAX)?;
+        let entry = read.first().and_then(|(_, bytes)| from_bytes(bytes).ok());
+        let now = time_of(entry.as_ref());
+        if now > Millis(0) {
+            return Ok(now);
+        }
+    }
+    Ok(Millis(0))
 }
 
 /// Returns the cluster time of an entry, or 0 if it has none.

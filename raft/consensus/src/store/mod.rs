@@ -27,6 +27,7 @@ mod syncs;
 mod waiters;
 
 pub(crate) use checkpoints::Checkpoints;
+pub(crate) use crash::time_before;
 pub use crash::{ReplayError, ReplayedLog, applying_entry, replay_log};
 pub(crate) use log::LogStorage;
 pub(crate) use machine::{StateMachine, is_quick};

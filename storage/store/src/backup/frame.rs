@@ -343,17 +343,19 @@ fn checksum(kind: u8, length: [u8; 4], payload: &[u8]) -> u32 {
 /// Returns a placeholder that is used until the header has been read.
 fn no_header() -> BackupHeader {
     use holdline_model::{ClockReading, ClusterId, GroupId, NodeId};
-    let cluster = String::new();
-    let at = ClockReading::default();
-    let node = NodeId(0);
-    let applied_index = 0;
-    let version = String::new();
-    let estimated_bytes = 0;
     BackupHeader {
         format: 0,
         cluster: ClusterId(0),
         group: GroupId(0),
-        metadata: BackupMetadata { cluster, applied_index, at, node, version, estimated_bytes },
+        metadata: BackupMetadata {
+            cluster: String::new(),
+            applied_index: 0,
+            unconfirmed_from: None,
+            at: ClockReading::default(),
+            node: NodeId(0),
+            version: String::new(),
+            estimated_bytes: 0,
+        },
         cdrs: CdrRange::ALL,
         history: None,
         missing: Vec::new(),

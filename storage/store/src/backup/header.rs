@@ -1,7 +1,7 @@
 //! The header of a backup, which is never encrypted.
 
 use bytes::Bytes;
-use holdline_model::{CdrId, CdrRange, ClockReading, ClusterId, GroupId, NodeId};
+use holdline_model::{CdrId, CdrRange, ClockReading, ClusterId, GroupId, Millis, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::encryption::KeyId;
@@ -39,11 +39,21 @@ impl BackupHeader {
     }
 
     /// Returns the ID at which the next incremental backup starts, or `None` if this one has only
-    /// the state. The next one makes up for what is missing in this one.
+    /// the state. The next one makes up for what is missing in this one, and repeats what may not
+    /// have been committed.
     #[must_use]
     pub fn continued_at(&self) -> Option<CdrId> {
         let history = self.history?;
-        Some(self.missing.first().map_or(history.to, |missing| missing.from))
+        let end = self.missing.first().map_or(history.to, |missing| missing.from);
+        Some(end.min(self.committed_end()))
+    }
+
+    /// Returns the end of the CDRs that are known to be committed. If the cluster has continued, it
+    /// may have other CDRs under the later IDs of this backup.
+    #[must_use]
+    pub fn committed_end(&self) -> CdrId {
+        let unconfirmed = self.metadata.unconfirmed_from.map(|index| CdrId { index, position: 0 });
+        unconfirmed.map_or(self.cdrs.to, |first| first.min(self.cdrs.to))
     }
 }
 
@@ -54,7 +64,9 @@ pub struct BackupMetadata {
     pub cluster: String,
     /// The node's applied index, read just before the backup's view was taken.
     pub applied_index: u64,
-    /// The time at which the view was taken.
+    /// The first included log entry that a stopped node had not recorded as committed, if any.
+    pub unconfirmed_from: Option<u64>,
+    /// The time of the state. A restore bills the active calls up to it.
     pub at: ClockReading,
     /// The node that produced the backup.
     pub node: NodeId,
@@ -62,6 +74,18 @@ pub struct BackupMetadata {
     pub version: String,
     /// The estimated size of the backup, in bytes.
     pub estimated_bytes: u64,
+}
+
+impl BackupMetadata {
+    /// Returns the time of a state that may be stale, from the node's `clock` and the time of its last
+    /// log entry, which is 0 if it is unknown.
+    ///
+    /// The clock also runs without a quorum, when no call is served. While calls are served, there is
+    /// an entry every second.
+    #[must_use]
+    pub fn stale_time(clock: ClockReading, last_entry: Millis) -> ClockReading {
+        if last_entry > Millis(0) { ClockReading { now: last_entry, ..clock } } else { clock }
+    }
 }
 
 /// The encryption parameters of a backup.

@@ -29,6 +29,7 @@ fn metadata() -> BackupMetadata {
     BackupMetadata {
         cluster: "test".to_owned(),
         applied_index: 7,
+        unconfirmed_from: None,
         at: holdline_model::ClockReading { now: Millis(1_000), ..Default::default() },
         node: NodeId(2),
         version: "0.1.0".to_owned(),
@@ -289,6 +290,19 @@ fn a_truncated_backup_is_recognized_by_its_end() {
         let checked = check_end(&full[..full.len() - cut]);
         assert!(matches!(checked, Err(BackupError::Truncated { .. })), "{cut}: {checked:?}");
     }
+}
+
+#[test]
+fn an_incremental_backup_repeats_the_cdrs_that_were_not_known_to_be_committed() {
+    let (store, _) = populated();
+    let mut offline = Vec::new();
+    let metadata = BackupMetadata { unconfirmed_from: Some(2_998), ..metadata() };
+    store.reader().back_up(metadata, CdrSelection::All, OnGap::Omit, &mut offline).unwrap();
+    add_cdrs(&store, 3_000..3_010);
+    let incremental = save(&store, since(&offline));
+    let restored = restore(&incremental, 1);
+    assert_eq!(load_cdrs(&restored, &incremental).unwrap(), 12);
+    assert_eq!(load_cdrs(&restored, &offline).unwrap(), 2_998);
 }
 
 #[test]

@@ -75,8 +75,9 @@ pub(super) fn run(
         let supplies = header.contained().iter().flat_map(|range| range.clip(&wanted)).collect();
         backups.push(Backup { file, header, supplies });
     }
-    // Sinks and consumers wait for the newest CDRs.
-    backups.sort_by_key(|backup| std::cmp::Reverse(backup.header.cdrs.to));
+    // Sinks and consumers wait for the newest CDRs. Those also replace any of an older backup that were
+    // never committed.
+    backups.sort_by_key(|backup| std::cmp::Reverse(backup.header.committed_end()));
     let uploads = node.with_timeout(REQUEST_TIMEOUT);
     let mut loaded = 0;
     for backup in &backups {
@@ -132,6 +133,9 @@ fn holder(range: CdrRange, backups: &[Backup<'_>]) -> String {
     let named = |backup: &Backup<'_>| {
         format!("{} ({})", backup.file.display(), time::format(backup.header.metadata.at.utc()))
     };
+    if let Some(damaged) = backups.iter().find(|backup| !range.clip(&backup.supplies).is_empty()) {
+        return format!("use another copy of {}, which is damaged", named(damaged));
+    }
     let covering = || backups.iter().filter_map(|backup| Some((backup, backup.header.history?)));
     let earlier = covering().find(|(_, history)| history.to <= range.from);
     let later = covering().rfind(|(_, history)| history.from >= range.to);

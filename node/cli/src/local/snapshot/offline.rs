@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 
 use holdline_config::{Config, Environment};
-use holdline_model::{ClockReading, GroupId, Millis};
+use holdline_model::{ClockReading, GroupId};
 use holdline_raft::{ReplayedLog, replay_log};
 use holdline_storage::backup::{BackupError, BackupMetadata, CdrSelection, OnGap};
 use holdline_storage::{ClockFile, DataDir, SyncMark};
@@ -53,6 +53,8 @@ pub(super) fn save(
     let metadata = BackupMetadata {
         cluster: identity.cluster,
         applied_index: replayed.index,
+        unconfirmed_from: (replayed.unconfirmed > 0)
+            .then(|| replayed.index.saturating_add(1) - replayed.unconfirmed),
         at: time(directory, &replayed)?,
         node: identity.node,
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -90,10 +92,7 @@ fn time(directory: &Path, replayed: &ReplayedLog) -> Result<ClockReading, CliErr
     };
     let saved = ClockFile::new(directory).read().map_err(|error| unknown(error.to_string()))?;
     let saved = saved.ok_or_else(|| unknown("it does not exist".to_owned()))?.reading;
-    // The node may have run for hours without a quorum. While calls are served, there is an entry
-    // every second.
-    let now = if replayed.now > Millis(0) { replayed.now } else { saved.now };
-    Ok(ClockReading { now, ..saved })
+    Ok(BackupMetadata::stale_time(saved, replayed.now))
 }
 
 /// Returns the lines that state what the backup includes and what it leaves out.
