@@ -484,7 +484,8 @@ pub(super) fn incomplete(coverage: Coverage) -> Option<String> {
             time::format(at)
         ),
         Coverage::PurgedUntil(at) => format!(
-            "calls before {} were purged before this node counted them: try a node that joined earlier",
+            "calls before {} were purged before this node counted them: only a node that has \
+             run since then has their statistics, and a restored cluster has none",
             time::format(at)
         ),
         Coverage::Restoring(at) => format!(

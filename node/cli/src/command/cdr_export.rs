@@ -358,8 +358,8 @@ impl<'a> CdrDownload<'a> {
         }
     }
 
-    /// Warns when the export crosses a restore, because the consumer may already have billed some
-    /// of the calls that the restore ended.
+    /// Warns when the export crosses a restore, because the consumer may already have billed the
+    /// CDRs after the restored cursor, and some of the calls that the restore ended.
     fn warn_about_restore(&mut self, stream: &ResponseStream, output: &mut Console) {
         if self.resumes
             && let Some(after) = self.after
@@ -368,9 +368,9 @@ impl<'a> CdrDownload<'a> {
         {
             output.note(&format!(
                 "the cluster was restored from a backup since your cursor, {after}, was written: \
-                 records written between that backup and the restore are lost, and calls that \
-                 the restore ended may have been exported before. The following records are \
-                 valid for billing"
+                 records written between that backup and the restore are lost, and the following \
+                 ones may have been exported before. Skip a record if you have already billed its \
+                 `id`, or if it is `restored` and you have billed its `call`"
             ));
             self.restored = Some(generation.to_owned());
         }

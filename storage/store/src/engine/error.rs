@@ -24,7 +24,8 @@ pub enum EngineError {
     },
     /// Stored data failed an integrity check.
     #[error(
-        "database {} is corrupt: remove it so that the node fetches its state from the cluster",
+        "database {} is corrupt: if the other members have a quorum, rebuild this node; otherwise \
+         keep its data, which may be the last copy, and save another node or restore a backup",
         path.display()
     )]
     Corrupt {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use holdline_api as api;
 use holdline_api::{BackupQuery, time};
+use holdline_model::CdrRange;
 use holdline_storage::backup::{
     BackupEncryption, BackupError, BackupFrame, BackupHeader, CdrSelection, FrameReader,
     FrameWriter,
@@ -77,7 +78,7 @@ pub(super) fn run(
     let selection = args.selection()?;
     if args.offline.offline {
         return offline::save(&args.offline, selection, output, |plain, output| {
-            write_backup(plain, args, &key, output)
+            write_backup(plain, args, selection, &key, output)
         });
     }
     let query = match selection {
@@ -90,19 +91,18 @@ pub(super) fn run(
         },
     };
     let stream = target.client()?.with_timeout(DOWNLOAD_TIMEOUT).stream(api::back_up(&query))?;
-    write_backup(stream.body, args, &key, output)
+    write_backup(stream.body, args, selection, &key, output)
 }
 
 /// Encrypts a plaintext backup into the file, and reports the result.
 fn write_backup(
     plain: impl io::Read,
     args: &SaveArgs,
+    selection: CdrSelection,
     key: &EncryptionKey,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let from = "the node's response".to_owned();
-    let broken = |cause| BackupCommandError::Backup { from: from.clone(), cause };
-    let mut reader = FrameReader::begin(plain).map_err(broken)?;
+    let mut reader = FrameReader::begin(plain).map_err(unreadable)?;
     let mut nonce = [0; 16];
     getrandom::fill(&mut nonce).map_err(CliError::failed)?;
     let encryption = Some(BackupEncryption { key: key.id(), nonce });
@@ -110,16 +110,23 @@ fn write_backup(
     let mut progress = ProgressBar::new(header.metadata.estimated_bytes);
     let bytes = if args.is_standard_output() {
         let sink = StandardOutput(output);
-        copy_encrypted(&mut reader, sink, &header, key, &mut progress).map_err(broken)?.1
+        copy_encrypted(
+            &mut reader,
+            sink,
+            Path::new("standard output"),
+            &header,
+            key,
+            &mut progress,
+        )?
+        .1
     } else {
         let partial = partial_name(&args.file);
         let io = |cause| BackupCommandError::File { path: partial.clone(), cause };
         let sink = BufWriter::new(File::create(&partial).map_err(io)?);
-        let copied = copy_encrypted(&mut reader, sink, &header, key, &mut progress);
-        let (sink, bytes) = copied.map_err(|cause| {
+        let copied = copy_encrypted(&mut reader, sink, &args.file, &header, key, &mut progress);
+        let (sink, bytes) = copied.inspect_err(|_| {
             // Best effort. If the file remains, its name shows that it is incomplete.
             let _ = std::fs::remove_file(&partial);
-            broken(cause)
         })?;
         let written = sink.into_inner().map_err(io::IntoInnerError::into_error);
         written.and_then(|file| file.sync_all()).map_err(io)?;
@@ -127,6 +134,12 @@ fn write_backup(
         bytes
     };
     progress.end();
+    if let CdrSelection::Since { from, .. } = selection
+        && from < header.cdrs.from
+    {
+        let range = CdrRange { from, to: header.cdrs.from };
+        output.note(&format!("the backup lacks any CDRs {range}, which were purged before it"));
+    }
     for range in &header.lost {
         output.note(&format!("the backup lacks CDRs {range}, which were lost"));
     }
@@ -148,25 +161,31 @@ fn write_backup(
     Ok(())
 }
 
-/// Copies a plaintext backup stream to `sink`, encrypting it. Returns the sink and the number of
-/// bytes written.
+fn unreadable(cause: BackupError) -> BackupCommandError {
+    BackupCommandError::Backup { from: "the node's response".to_owned(), cause }
+}
+
+/// Copies a plaintext backup stream to `sink`, which errors call `name`, encrypting it. Returns the
+/// sink and the number of bytes written.
 fn copy_encrypted<W: Write>(
     reader: &mut FrameReader<impl io::Read>,
     sink: W,
+    name: &Path,
     header: &BackupHeader,
     key: &EncryptionKey,
     progress: &mut ProgressBar,
-) -> Result<(W, u64), BackupError> {
-    let mut writer = FrameWriter::begin(sink, header, Some(key))?;
+) -> Result<(W, u64), BackupCommandError> {
+    let unwritable = |cause| invalid(name, cause);
+    let mut writer = FrameWriter::begin(sink, header, Some(key)).map_err(unwritable)?;
     loop {
-        let frame = reader.next_frame()?;
+        let frame = reader.next_frame().map_err(unreadable)?;
         let is_last = frame == BackupFrame::End;
-        writer.frame(frame)?;
+        writer.frame(frame).map_err(unwritable)?;
         progress.show(writer.bytes());
         if is_last {
             let bytes = writer.bytes();
             let mut sink = writer.into_inner();
-            sink.flush()?;
+            sink.flush().map_err(|cause| unwritable(cause.into()))?;
             return Ok((sink, bytes));
         }
     }
