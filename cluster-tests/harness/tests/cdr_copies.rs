@@ -6,7 +6,7 @@ use std::process::Output;
 use std::time::Duration;
 
 use holdline_api as api;
-use holdline_api::{AuditQuery, ClientError, Reason};
+use holdline_api::{AuditQuery, CdrView, CdrsQuery, ClientError, Reason};
 use holdline_cluster_tests::cluster::{Admin, Cluster};
 
 use crate::records::{cluster, commits, total};
@@ -98,8 +98,11 @@ async fn the_only_copy_is_removed_only_by_force_and_its_loss_blocks_nothing() {
     .await;
     // The call of CDR 3.1, which only node 3 has.
     let call_id = format!("{:032x}@192.0.2.1", 300_001);
-    let found = admin.request("GET", &format!("/v1/cdrs?call_id={call_id}")).await.unwrap();
-    assert!(found.status == 200 && found.body.contains(&call_id), "{found:?}");
+    // The first page can end where node 1's own CDRs do.
+    let query = |cursor| CdrsQuery { call_id: Some(call_id.clone()), cursor, ..Default::default() };
+    let found: Vec<CdrView> =
+        admin.pages(None, |cursor| api::list_cdrs(&query(cursor)).reading()).await.unwrap();
+    assert!(found.iter().any(|cdr| cdr.caller_call_id == call_id), "{found:?}");
 
     let (code, _, errors) = run(&cluster, &["member", "remove", "3", "--force", "--yes"]);
     assert_eq!(code, Some(0), "{errors}");
