@@ -185,16 +185,14 @@ impl Snapshots {
 
     /// Returns the time of a backup, from which a restored cluster continues.
     async fn time(&self, is_stale: bool) -> Result<ClockReading, ReplicaError> {
-        let clock = if self.replica.clock.is_set() {
-            self.replica.clock.read()
-        } else if is_stale {
-            self.saved_clock().await?
-        } else {
-            return Err(ReplicaError::NoQuorum);
-        };
+        let running = self.replica.clock.is_set().then(|| self.replica.clock.read());
         if !is_stale {
-            return Ok(clock);
+            return running.ok_or(ReplicaError::NoQuorum);
         }
+        let clock = match running {
+            Some(clock) => clock,
+            None => self.saved_clock().await?,
+        };
         let raft = self.replica.raft.clone();
         let last_entry = self.replica.run(move |_| raft.applied_time()).await?;
         let last_entry = last_entry.map_err(|error| ReplicaError::Unreadable(Box::new(error)))?;
