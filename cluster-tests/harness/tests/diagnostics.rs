@@ -1,10 +1,11 @@
 //! `selftest`, `doctor`, `support-bundle` and OTLP log export.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_api as api;
 use holdline_api::{CdrsQuery, TestCallBody};
-use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, RPC_PORT};
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -44,6 +45,38 @@ async fn check_repeated_test_call(cluster: &Cluster) {
     // A test call has one party, which is dialed once although the request was repeated.
     assert_eq!(trace.matches("admission committed").count(), 1, "{trace}");
     assert!(trace.contains("INVITE") && trace.contains("ACK"), "{trace}");
+}
+
+#[tokio::test]
+async fn the_doctor_finds_what_would_keep_a_node_from_restarting_or_rejoining() {
+    let options = ClusterOptions { nodes: 1, ..ClusterOptions::default() };
+    let mut cluster = Cluster::start(&options).await.unwrap();
+    let [seed, own, gone] = [1, 2, 9].map(|id| cluster.site().node(id, RPC_PORT));
+    cluster.join(2, &Joiner::by(seed)).unwrap();
+    let path = cluster.node(2).unwrap().config.clone();
+    let key = cluster.node(2).unwrap().data_dir.join("cluster.key");
+    let file = std::fs::read_to_string(&path).unwrap();
+    let reports = async |text: &str, wanted: &str| {
+        std::fs::write(&path, text).unwrap();
+        wait_output(&cluster, "doctor", &["2 of 2 nodes", wanted]).await
+    };
+    let with_seed =
+        |new: SocketAddr| file.replace(&format!("join = \"{seed}\""), &format!("join = \"{new}\""));
+    let balancer = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    for (good, bad) in [(seed, gone), (balancer.local_addr().unwrap(), own)] {
+        reports(&with_seed(good), "no problems found").await;
+        reports(&with_seed(bad), "(reported by node 2)\n  cluster.join names no other member")
+            .await;
+    }
+    let printed = reports(&format!("sesame = 1\n{file}"), "a restart would fail").await;
+    assert!(!printed.contains("sesame"), "{printed}");
+
+    assert_eq!(run(&cluster, "key rotate --cluster").0, 0);
+    reports(&file, "(reported by node 1, 2)\n  the configured cluster key is not").await;
+    let old = file.lines().find(|line| line.starts_with("key = ")).unwrap();
+    let copied = file.replacen(old, &format!("key_file = \"{}\"", key.display()), 1);
+    reports(&copied, "(reported by node 1)\n  the configured cluster key is not").await;
+    cluster.pass().unwrap();
 }
 
 #[tokio::test]

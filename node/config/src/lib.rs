@@ -52,7 +52,7 @@ pub use node_file::sip::{SipConfig, sip_address};
 pub use node_file::speech::{SpeechConfig, SpeechEngine, TranscriptionConfig};
 pub use node_file::storage::{StorageConfig, Watermarks};
 pub use node_file::virtual_ip::VirtualIpConfig;
-pub use node_file::{Config, NodeConfig};
+pub use node_file::{Config, ConfigSource, NodeConfig};
 pub use overlay::{MergedConfig, SourceFile};
 pub use reader::ConfigKey;
 pub use references::{DefinedNames, NameKind, Reference, required_tenants};

@@ -10,7 +10,7 @@ use toml::de::DeTable;
 
 use crate::environment::Environment;
 use crate::error::ConfigError;
-use crate::node_file::{self, Config};
+use crate::node_file::{self, Config, ConfigSource};
 use crate::reader::{ConfigKey, Elsewhere, Reader, Schema, describe, place};
 use crate::secret;
 use crate::shared::{self, SharedConfig};
@@ -25,6 +25,18 @@ pub(crate) static NODE_KEYS: LazyLock<Vec<ConfigKey>> =
     LazyLock::new(|| describe(|root| node_file::read(root, None)));
 
 pub(crate) static CLUSTER_KEYS: LazyLock<Vec<ConfigKey>> = LazyLock::new(|| describe(shared::read));
+
+impl ConfigSource {
+    /// Reads the settings with which the node would start now. Blocks on the disk.
+    ///
+    /// # Errors
+    /// See [`Config::load`].
+    pub fn load(&self) -> Result<Config, ConfigError> {
+        let environment = Environment::of_process();
+        let config = Config::load_from(self.file.as_deref(), &environment, self.join.as_deref())?;
+        Ok(Config { source: Some(self.clone()), ..config })
+    }
+}
 
 impl Config {
     /// Reads and validates a node file, with the overrides in this process's environment. Relative

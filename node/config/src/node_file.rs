@@ -40,6 +40,16 @@ pub struct Config {
     pub storage: storage::StorageConfig,
     /// Settings that are valid but probably mistakes. The node logs them at startup.
     pub warnings: Vec<String>,
+    /// Where to read the settings again. Only [`ConfigSource::load`] sets it.
+    pub source: Option<ConfigSource>,
+}
+
+/// The options that say where a node's settings come from, besides the environment.
+#[derive(Clone, Debug)]
+pub struct ConfigSource {
+    pub file: Option<PathBuf>,
+    /// Overrides `cluster.join` and `cluster.members`.
+    pub join: Option<String>,
 }
 
 /// The `[node]` section.
@@ -143,6 +153,7 @@ pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
         log: log?,
         storage: storage?,
         warnings,
+        source: None,
     })
 }
 

@@ -272,6 +272,22 @@ impl SharedConfig {
         }
     }
 
+    /// Returns the emergency numbers, except wildcards, that have no route for any caller.
+    #[must_use]
+    pub fn unrouted_emergency_numbers(&self) -> BTreeSet<&str> {
+        let listed = self.quotas.limits.emergency.iter().map(String::as_str);
+        let numbers = listed.chain(holdline_routing::EMERGENCY_NUMBERS);
+        numbers.filter(|number| !number.ends_with('*') && !self.routes_emergency(number)).collect()
+    }
+
+    /// Returns whether a route matches an emergency call to `number`, whatever the route's conditions.
+    /// Such calls skip the routes to applications.
+    #[must_use]
+    pub fn routes_emergency(&self, number: &str) -> bool {
+        let mut routes = self.routes.iter().filter(|route| route.application.is_none());
+        routes.any(|route| number.starts_with(&route.prefix))
+    }
+
     /// Builds the routing table.
     ///
     /// # Errors

@@ -323,6 +323,7 @@ fn diagnostics(
         table: switch.table().clone(),
         listeners: Arc::clone(listeners),
         trunks: Arc::clone(trunks),
+        keyring: parts.keyring.clone(),
         last: tokio::sync::Mutex::default(),
     };
     Diagnostics {

@@ -5,9 +5,13 @@ use std::sync::Arc;
 
 use futures::future::{join, join_all};
 use holdline_api::{DiagnosticsApi, DoctorView, FindingView, NodeReportView, Problem, Reason};
+use holdline_config::SharedConfig;
 use holdline_control::health::{placement, pop_loss};
 use holdline_control::{Checkup, ClusterMonitor, Control, Diagnostics, HealthMonitor};
 use holdline_model::NodeId;
+use holdline_routing::EMERGENCY_NUMBERS;
+use holdline_switch::active_config::ActiveConfig;
+use tokio::sync::watch;
 
 use super::cluster::pending_upgrade;
 use crate::dispatch::Context;
@@ -16,6 +20,7 @@ pub(super) struct Doctor {
     cluster: Arc<ClusterMonitor>,
     health: Arc<HealthMonitor>,
     diagnostics: Arc<Diagnostics>,
+    config: watch::Receiver<Arc<ActiveConfig>>,
 }
 
 impl DiagnosticsApi<Context> for Doctor {
@@ -43,6 +48,8 @@ impl DiagnosticsApi<Context> for Doctor {
             nodes: vec![me],
             ..FindingView::new("upgrade", pending.to_string(), pending.next_step())
         }));
+        let emergency = emergency_routes(&self.config.borrow().shared);
+        view.advisories.extend(emergency.map(|found| FindingView { nodes: vec![me], ..found }));
         for reason in &health.reasons {
             add(&mut view, me, finding(reason));
         }
@@ -82,12 +89,30 @@ impl Doctor {
             cluster: Arc::clone(&control.cluster),
             health: Arc::clone(&control.health),
             diagnostics: Arc::clone(&control.diagnostics),
+            config: control.switch.config.clone(),
         }
     }
 }
 
 fn finding(reason: &Reason) -> FindingView {
     FindingView::new(&reason.code, reason.detail.clone(), &reason.next_step)
+}
+
+/// Reports the emergency numbers without a route. A transit switch needs none, so this is an advisory.
+fn emergency_routes(config: &SharedConfig) -> Option<FindingView> {
+    let mut unrouted = config.unrouted_emergency_numbers();
+    // Most countries use only one of the numbers that always count.
+    if !EMERGENCY_NUMBERS.iter().all(|number| unrouted.contains(number)) {
+        unrouted.retain(|number| !EMERGENCY_NUMBERS.contains(number));
+    }
+    let numbers = Vec::from_iter(unrouted).join(", ");
+    (!numbers.is_empty() && !config.routes.is_empty()).then(|| {
+        FindingView::new(
+            "emergency",
+            format!("emergency calls to {numbers} have no route"),
+            "if your customers may dial one, run `holdline route add NUMBER trunks=CARRIER`",
+        )
+    })
 }
 
 /// Adds a node's finding, or adds the node to the finding with the same detail.

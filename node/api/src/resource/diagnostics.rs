@@ -57,7 +57,7 @@ pub struct FindingView {
     /// The nodes that report the problem.
     pub nodes: Vec<u64>,
     /// The check: `ports`, `mtu`, `certificates`, `virtual_ip`, `layout`, `encryption`,
-    /// `upgrade`, or the code of a health reason.
+    /// `node_file`, `emergency`, `upgrade`, or the code of a health reason.
     pub check: String,
     /// What is wrong.
     pub detail: String,

@@ -67,4 +67,4 @@ fn compare(target: &ClusterTarget) -> Result<ReplicasView, CliError> {
 }
 
 const CHECKED: &str =
-    "alarms, stalls, clock, disk, ports, DNS, MTU, certificates, virtual IPs and PoPs";
+    "alarms, stalls, clock, disk, ports, DNS, MTU, certificates, virtual IPs, node files and PoPs";

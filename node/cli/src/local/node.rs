@@ -4,12 +4,12 @@ mod container;
 mod service;
 
 use std::num::NonZeroU64;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_config::{Config, ConfigError, Environment};
+use holdline_config::Config;
+pub(crate) use holdline_config::ConfigSource;
 use holdline_server::open_files::{self, TooFewFiles};
 use holdline_server::{Clock, NodeContext, NodePhase, NodeRunner, Relay};
 use holdline_telemetry::{self as telemetry, panic_hook};
@@ -47,18 +47,6 @@ pub(crate) enum RunError {
 impl From<RunError> for CliError {
     fn from(error: RunError) -> Self {
         Self::failed(error)
-    }
-}
-
-/// The options that say where a node's settings come from, besides the environment.
-pub(crate) struct ConfigSource {
-    pub(crate) file: Option<PathBuf>,
-    pub(crate) join: Option<String>,
-}
-
-impl ConfigSource {
-    fn load(&self) -> Result<Config, ConfigError> {
-        Config::load_from(self.file.as_deref(), &Environment::of_process(), self.join.as_deref())
     }
 }
 

@@ -56,6 +56,26 @@ fn a_single_node_is_green_and_counts_the_alerts_of_customers() {
 }
 
 #[test]
+fn an_emergency_number_without_a_route_needs_confirmation_and_is_an_advisory() {
+    let cluster = TestCluster::of(1);
+    cluster.wait_until_green();
+    let run = |command: &str| shown(&cluster, &command.split(' ').collect::<Vec<_>>());
+    let advisory = || {
+        let text = run("doctor");
+        text.lines()
+            .find(|line| line.contains("emergency calls"))
+            .map(|line| line.trim().to_owned())
+    };
+    run("trunk add telco address=127.0.0.1:9 probe=false");
+    run("route add + trunks=telco");
+    assert_eq!(advisory().unwrap(), "emergency calls to 112, 911 have no route");
+    run("route add 112 trunks=telco");
+    assert_eq!(advisory(), None, "911 is not needed where 112 is");
+    let (_, error) = holdline(&["route", "remove", "112", "--url", &cluster.url]).error();
+    has(&error, &["leaves emergency calls to 112 without a route"]);
+}
+
+#[test]
 fn a_red_status_shows_its_reasons_unless_another_node_has_a_quorum() {
     let cut_off = TestCluster::without_quorum();
     let other = TestCluster::of(3);

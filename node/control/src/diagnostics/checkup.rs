@@ -1,5 +1,6 @@
-//! The checks of `holdline doctor` for one host: ports, MTU, virtual IPs and stored keys. Whatever
-//! raises an alarm, such as the clock or DNS, reaches the doctor through the health verdict instead.
+//! The checks of `holdline doctor` for one host: ports, MTU, virtual IPs, stored keys and the node
+//! file. Whatever raises an alarm, such as the clock or DNS, reaches the doctor through the health
+//! verdict instead.
 //!
 //! They change nothing, and send traffic only to the cluster's own addresses.
 
@@ -10,11 +11,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all, ready};
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use holdline_api::{FindingView, TrunkView};
 use holdline_config::{Config, VirtualIpConfig};
 use holdline_model::media::{MediaPolicy, SrtpKeying, SrtpMode};
-use holdline_model::{Listener, NodeRecord, Transport};
+use holdline_model::{Listener, NodeAddress, NodeRecord, Transport};
 use holdline_replica::Replica;
 use holdline_routing::TrunkRole;
 use holdline_sip::message::{Builder, HeaderName, Method};
@@ -41,6 +43,7 @@ pub(crate) struct HostChecks {
     pub(crate) table: SharedTable,
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) trunks: Arc<Trunks>,
+    pub(crate) keyring: ClusterKeyring,
     /// The last checkup and when it finished.
     pub(crate) last: Mutex<Option<(Instant, Checkup)>>,
 }
@@ -63,8 +66,9 @@ impl HostChecks {
         // A witness need not be connected to the SIP network.
         let takes_calls = !sip.addresses.is_empty();
         let listeners = if takes_calls { self.listeners.status() } else { Vec::new() };
-        let mut findings: Vec<_> =
-            join_all(listeners.iter().map(port)).await.into_iter().flatten().collect();
+        let (ports, mut findings) =
+            join(join_all(listeners.iter().map(port)), self.next_start()).await;
+        findings.extend(ports.into_iter().flatten());
         let routing = Arc::clone(&self.config.borrow().routing);
         let is_protected =
             !storage.keys.is_empty() || !ClusterKeyring::is_stored_in(&node.data_dir);
@@ -99,6 +103,59 @@ impl HostChecks {
         let names = ours.map(|file| [file.contents.names, file.contents.sip_domains].concat());
         let certified = takes_calls.then(|| names.unwrap_or_default());
         Checkup { findings, mtu: mtu.into_iter().collect(), certified }
+    }
+
+    /// Checks that the node could restart, and rejoin after losing its data, with its settings as they
+    /// are on disk now.
+    async fn next_start(&self) -> Vec<FindingView> {
+        let Some(source) = self.node_file.source.clone() else { return Vec::new() };
+        let mut found = Vec::new();
+        let mut report = |detail: &str, next_step| {
+            found.push(FindingView::new("node_file", detail.to_owned(), next_step));
+        };
+        // The error is left out, because it can quote the file, and a viewer may run the doctor.
+        let Ok(Ok(Config { cluster, .. })) = self.replica.run(move |_| source.load()).await else {
+            report(
+                "the node file or a file that it names is invalid, so a restart would fail",
+                "run `holdline config validate` with the node file on that host, as the node's user",
+            );
+            return found;
+        };
+        let ring = self.keyring.ring();
+        if *ring.active() != cluster.key && !ring.is_rotating() {
+            report(
+                "the configured cluster key is not the current one, so the node cannot rejoin if \
+                 it loses its data",
+                "copy cluster.key from the data directory to the path in cluster.key_file",
+            );
+        }
+        if !self.can_join_through(&cluster.join).await {
+            report(
+                "cluster.join names no other member, so the node cannot rejoin if it loses its data",
+                "list the addresses from `holdline member list` there; this needs no restart",
+            );
+        }
+        found
+    }
+
+    /// Returns false if `seeds` has addresses, and none leads to another member.
+    async fn can_join_through(&self, seeds: &[NodeAddress]) -> bool {
+        let raft = &self.replica.raft;
+        let mut members = raft.status().members;
+        let own = members.remove(&self.replica.node).map(|member| member.rpc);
+        let others: Vec<_> = members.into_values().map(|member| member.rpc).collect();
+        if seeds.is_empty() || others.is_empty() || seeds.iter().any(|seed| others.contains(seed)) {
+            return true;
+        }
+        // A seed may be another name of a member, or a load balancer.
+        let probe = async {
+            let own = raft.names().resolve_all(own.as_slice()).await;
+            let mut seeds = raft.names().resolve_all(seeds).await;
+            seeds.retain(|seed| !own.contains(seed));
+            let attempts: FuturesUnordered<_> = seeds.into_iter().map(TcpStream::connect).collect();
+            attempts.any(|attempt| ready(attempt.is_ok())).await
+        };
+        timeout(PROBE_TIMEOUT, probe).await.unwrap_or(false)
     }
 
     /// Returns the addresses that can move between this node and another.

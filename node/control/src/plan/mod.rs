@@ -337,6 +337,7 @@ impl ConfigChange {
             effects.extend(new.effects(&old, context)?);
             effects.extend(removed_prefixes(active, &plan.shared, context)?);
             effects.extend(restricted_trunks(active, &plan.shared, context)?);
+            effects.extend(lost_emergency_routes(active, &plan.shared));
             effects.extend(narrowed_sinks(active, &plan.shared));
             effects.extend(shorter_trace_retention(active, &plan.shared));
         }
@@ -404,6 +405,14 @@ pub(crate) fn check_rights(
         Some(section) => Err(ClusterApiError::SectionForbidden { section: section.clone(), role }),
         None => Ok(()),
     }
+}
+
+/// Describes the emergency numbers that had a route, and have none in the new version.
+fn lost_emergency_routes(old: &SharedConfig, new: &SharedConfig) -> Option<String> {
+    let mut lost = new.unrouted_emergency_numbers();
+    lost.retain(|number| old.routes_emergency(number));
+    let numbers = Vec::from_iter(lost).join(", ");
+    (!numbers.is_empty()).then(|| format!("leaves emergency calls to {numbers} without a route"))
 }
 
 /// Describes the wildcards that the plan adds to the emergency numbers of an active version.

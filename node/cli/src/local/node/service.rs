@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use holdline_config::ConfigSource;
 use holdline_server::NodePhase;
 use holdline_telemetry::LogFilter;
 use sd_notify::NotifyState;
@@ -14,8 +15,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info, warn};
-
-use super::ConfigSource;
 
 /// The task that reports on the node and reloads it.
 pub(super) struct Service {
