@@ -53,7 +53,7 @@ impl Routing {
     }
 
     /// Returns the number to dial for `urn:service:sos`, preferring one that has an emergency
-    /// route.
+    /// route, and then one that has any route.
     pub(super) fn sos(&self, origin: &CallOrigin<'_>) -> &str {
         let is_served = |number: &&str| {
             self.route_of(number, origin).is_some_and(|resolved| resolved.route.emergency)
@@ -63,7 +63,10 @@ impl Routing {
             .into_iter()
             .chain(routes.map(|resolved| resolved.route.prefix.as_str()));
         let [first, ..] = EMERGENCY_NUMBERS;
-        numbers.find(is_served).unwrap_or(first)
+        let listed = self.emergency_numbers.iter().filter(|number| !number.ends_with('*'));
+        let mut all = EMERGENCY_NUMBERS.into_iter().chain(listed.map(String::as_str));
+        let has_route = |number: &&str| self.route_of(number, origin).is_some();
+        numbers.find(is_served).or_else(|| all.find(has_route)).unwrap_or(first)
     }
 }
 

@@ -73,6 +73,16 @@ fn the_sos_urn_uses_the_emergency_route() {
 }
 
 #[test]
+fn the_sos_urn_dials_another_emergency_number_if_112_has_no_route() {
+    for number in ["911", "999"] {
+        let routes = vec![route("+", &["a"], 0), route(number, &["a"], 0)];
+        let routing = Routing::new(vec![trunk("a", "10.0.0.1:5060", &[])], routes).unwrap();
+        let routing = routing.with_emergency_numbers(vec!["+4*".into(), "999".into()]);
+        assert_eq!(uris(&routing, "urn:service:sos"), [format!("sip:{number}@10.0.0.1:5060")]);
+    }
+}
+
+#[test]
 fn no_matching_prefix_gives_no_target() {
     let routing =
         Routing::new(vec![trunk("a", "10.0.0.1:5060", &[])], vec![route("+1", &["a"], 0)]).unwrap();
