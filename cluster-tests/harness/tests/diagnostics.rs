@@ -1,17 +1,20 @@
 //! `selftest`, `doctor`, `support-bundle` and OTLP log export.
 
 use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use holdline_api as api;
 use holdline_api::{CdrsQuery, TestCallBody};
-use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, RPC_PORT};
+use holdline_cluster_tests::cluster::{ADMIN_PORT, Cluster, ClusterOptions, Joiner, RPC_PORT};
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
 use crate::routing::wait_output;
+use crate::until;
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 
@@ -63,19 +66,31 @@ async fn the_doctor_finds_what_would_keep_a_node_from_restarting_or_rejoining() 
     let with_seed =
         |new: SocketAddr| file.replace(&format!("join = \"{seed}\""), &format!("join = \"{new}\""));
     let balancer = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    for (good, bad) in [(seed, gone), (balancer.local_addr().unwrap(), own)] {
-        reports(&with_seed(good), "no problems found").await;
+    let wrong_port = cluster.site().node(1, ADMIN_PORT);
+    for (good, bad) in [(seed, gone), (balancer.local_addr().unwrap(), own), (seed, wrong_port)] {
+        // Two voters tolerate no failure, so there is always some problem.
+        let is_fine = async || !reports(&with_seed(good), "").await.contains("node_file");
+        until("the doctor accepts the node file", is_fine).await;
         reports(&with_seed(bad), "(reported by node 2)\n  cluster.join names no other member")
             .await;
     }
     let printed = reports(&format!("sesame = 1\n{file}"), "a restart would fail").await;
     assert!(!printed.contains("sesame"), "{printed}");
 
+    let old = file.lines().find(|line| line.starts_with("key = ")).unwrap();
+    let with_key_file =
+        |path: &Path| file.replacen(old, &format!("key_file = \"{}\"", path.display()), 1);
+    let foreign = file.replacen(old, &format!("key = \"{}\"", "6f".repeat(32)), 1);
+    reports(&foreign, "key is not this cluster's").await;
+    let pipe = cluster.dir().join("pipe");
+    assert!(Command::new("mkfifo").arg("-m600").arg(&pipe).status().unwrap().success());
+    reports(&with_key_file(&pipe), "does not finish").await;
+    std::fs::write(&pipe, "").unwrap();
+
     assert_eq!(run(&cluster, "key rotate --cluster").0, 0);
     reports(&file, "(reported by node 1, 2)\n  the configured cluster key is not").await;
-    let old = file.lines().find(|line| line.starts_with("key = ")).unwrap();
-    let copied = file.replacen(old, &format!("key_file = \"{}\"", key.display()), 1);
-    reports(&copied, "(reported by node 1)\n  the configured cluster key is not").await;
+    reports(&with_key_file(&key), "(reported by node 1)\n  the configured cluster key is not")
+        .await;
     cluster.pass().unwrap();
 }
 

@@ -34,7 +34,9 @@ impl ConfigSource {
     pub fn load(&self) -> Result<Config, ConfigError> {
         let environment = Environment::of_process();
         let config = Config::load_from(self.file.as_deref(), &environment, self.join.as_deref())?;
-        Ok(Config { source: Some(self.clone()), ..config })
+        // A pipe can be read only once.
+        let is_repeatable = self.file.as_deref().is_none_or(Path::is_file);
+        Ok(Config { source: is_repeatable.then(|| self.clone()), ..config })
     }
 }
 

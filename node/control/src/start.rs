@@ -324,6 +324,7 @@ fn diagnostics(
         listeners: Arc::clone(listeners),
         trunks: Arc::clone(trunks),
         keyring: parts.keyring.clone(),
+        reading: Arc::default(),
         last: tokio::sync::Mutex::default(),
     };
     Diagnostics {

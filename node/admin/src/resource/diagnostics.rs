@@ -103,14 +103,15 @@ fn emergency_routes(config: &SharedConfig) -> Option<FindingView> {
     let mut unrouted = config.unrouted_emergency_numbers();
     // Most countries use only one of the numbers that always count.
     if !EMERGENCY_NUMBERS.iter().all(|number| unrouted.contains(number)) {
-        unrouted.retain(|number| !EMERGENCY_NUMBERS.contains(number));
+        unrouted
+            .retain(|number| config.quotas.limits.emergency.iter().any(|listed| listed == number));
     }
     let numbers = Vec::from_iter(unrouted).join(", ");
     (!numbers.is_empty() && !config.routes.is_empty()).then(|| {
         FindingView::new(
             "emergency",
             format!("emergency calls to {numbers} have no route"),
-            "if your customers may dial one, run `holdline route add NUMBER trunks=CARRIER`",
+            "if your customers may dial one, give it a route to a carrier: `holdline route add NUMBER trunks=CARRIER emergency=true`",
         )
     })
 }

@@ -11,10 +11,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join, join_all, ready};
+use futures::future::{join, join_all, join3, ready};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use holdline_api::{FindingView, TrunkView};
-use holdline_config::{Config, VirtualIpConfig};
+use holdline_config::{Config, ConfigError, ConfigSource, VirtualIpConfig};
 use holdline_model::media::{MediaPolicy, SrtpKeying, SrtpMode};
 use holdline_model::{Listener, NodeAddress, NodeRecord, Transport};
 use holdline_replica::Replica;
@@ -26,8 +26,8 @@ use holdline_trust::ClusterKeyring;
 use rustix::net::sockopt::{ip_mtu, ipv6_mtu};
 use rustix::thread::{CapabilitySet, capabilities};
 use tokio::net::TcpStream;
-use tokio::sync::{Mutex, watch};
-use tokio::time::{Instant, timeout};
+use tokio::sync::{Mutex, oneshot, watch};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::monitor::Listeners;
 use crate::queries::Checkup;
@@ -44,6 +44,8 @@ pub(crate) struct HostChecks {
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) trunks: Arc<Trunks>,
     pub(crate) keyring: ClusterKeyring,
+    /// Held while the node file is being read.
+    pub(crate) reading: Arc<Mutex<()>>,
     /// The last checkup and when it finished.
     pub(crate) last: Mutex<Option<(Instant, Checkup)>>,
 }
@@ -105,37 +107,63 @@ impl HostChecks {
         Checkup { findings, mtu: mtu.into_iter().collect(), certified }
     }
 
-    /// Checks that the node could restart, and rejoin after losing its data, with its settings as they
-    /// are on disk now.
+    /// Checks the node file as it is on disk now, which is what the next start will read.
     async fn next_start(&self) -> Vec<FindingView> {
         let Some(source) = self.node_file.source.clone() else { return Vec::new() };
+        let deadline = Instant::now() + PROBE_TIMEOUT;
+        let finding = |detail: &str, step| FindingView::new("node_file", detail.to_owned(), step);
+        let cluster = match timeout_at(deadline, self.read(source)).await {
+            Ok(Some(Ok(config))) => config.cluster,
+            // The error is left out, because it can quote the file, and a viewer may run the doctor.
+            Ok(Some(Err(_))) => {
+                return vec![finding(
+                    "the node file, or a key or token file that it names, is invalid, so a restart \
+                     would fail",
+                    "run `holdline config validate` with the node file on that host, as the node's user",
+                )];
+            }
+            Ok(None) | Err(_) => {
+                return vec![finding(
+                    "reading the node file, or a key or token file that it names, does not finish",
+                    "check that they are regular files, on a file system that responds",
+                )];
+            }
+        };
         let mut found = Vec::new();
-        let mut report = |detail: &str, next_step| {
-            found.push(FindingView::new("node_file", detail.to_owned(), next_step));
-        };
-        // The error is left out, because it can quote the file, and a viewer may run the doctor.
-        let Ok(Ok(Config { cluster, .. })) = self.replica.run(move |_| source.load()).await else {
-            report(
-                "the node file or a file that it names is invalid, so a restart would fail",
-                "run `holdline config validate` with the node file on that host, as the node's user",
-            );
-            return found;
-        };
         let ring = self.keyring.ring();
-        if *ring.active() != cluster.key && !ring.is_rotating() {
-            report(
+        if !ring.active().has_same_root(&cluster.key) {
+            found.push(finding(
+                "the configured cluster key is not this cluster's, so a restart would fail",
+                "replace the file in cluster.key_file with that of another member, or with your copy",
+            ));
+        } else if *ring.active() != cluster.key && !ring.is_rotating() {
+            found.push(finding(
                 "the configured cluster key is not the current one, so the node cannot rejoin if \
                  it loses its data",
                 "copy cluster.key from the data directory to the path in cluster.key_file",
-            );
+            ));
         }
-        if !self.can_join_through(&cluster.join).await {
-            report(
+        if timeout_at(deadline, self.can_join_through(&cluster.join)).await != Ok(true) {
+            found.push(finding(
                 "cluster.join names no other member, so the node cannot rejoin if it loses its data",
-                "list the addresses from `holdline member list` there; this needs no restart",
-            );
+                "set cluster.join to the RPC addresses in `holdline member list`; this needs no restart",
+            ));
         }
         found
+    }
+
+    /// Loads the node file. Returns `None` while an earlier read hangs.
+    async fn read(&self, source: ConfigSource) -> Option<Result<Config, ConfigError>> {
+        let reading = Arc::clone(&self.reading).try_lock_owned().ok()?;
+        let (send, loaded) = oneshot::channel();
+        let work = move || {
+            let config = source.load();
+            drop(reading);
+            let _ = send.send(config);
+        };
+        // A blocking task that hangs would keep the process from exiting.
+        std::thread::Builder::new().name("node-file".to_owned()).spawn(work).ok()?;
+        loaded.await.ok()
     }
 
     /// Returns false if `seeds` has addresses, and none leads to another member.
@@ -147,15 +175,20 @@ impl HostChecks {
         if seeds.is_empty() || others.is_empty() || seeds.iter().any(|seed| others.contains(seed)) {
             return true;
         }
-        // A seed may be another name of a member, or a load balancer.
-        let probe = async {
-            let own = raft.names().resolve_all(own.as_slice()).await;
-            let mut seeds = raft.names().resolve_all(seeds).await;
-            seeds.retain(|seed| !own.contains(seed));
-            let attempts: FuturesUnordered<_> = seeds.into_iter().map(TcpStream::connect).collect();
-            attempts.any(|attempt| ready(attempt.is_ok())).await
-        };
-        timeout(PROBE_TIMEOUT, probe).await.unwrap_or(false)
+        let names = raft.names();
+        let (mut seeds, others, own) = join3(
+            names.resolve_all(seeds),
+            names.resolve_all(&others),
+            names.resolve_all(own.as_slice()),
+        )
+        .await;
+        if seeds.iter().any(|seed| others.contains(seed)) {
+            return true;
+        }
+        // An address on another host may be a load balancer.
+        seeds.retain(|seed| others.iter().chain(&own).all(|member| member.ip() != seed.ip()));
+        let attempts: FuturesUnordered<_> = seeds.into_iter().map(TcpStream::connect).collect();
+        attempts.any(|attempt| ready(attempt.is_ok())).await
     }
 
     /// Returns the addresses that can move between this node and another.
