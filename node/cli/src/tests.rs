@@ -379,7 +379,9 @@ fn destructive_actions_need_confirmation_with_and_without_a_terminal() {
     assert_eq!(with_input(&first, "").out, "1 CDR purged\n");
     assert!(with_input(&purge, "y\n").out.contains("2 CDRs purged\n"));
     let removed = with_input(&["route", "remove", "any"], "y\n").out;
-    assert!(removed.contains("confirmed: removes 1 of 1 route: \"any\"\nversion 2 "), "{removed}");
+    let confirmed = "confirmed: removes 1 of 1 route: \"any\"\n\
+                     confirmed: leaves emergency calls to 112, 911 without a route\nversion 2 ";
+    assert!(removed.contains(confirmed), "{removed}");
 }
 
 #[test]
