@@ -89,8 +89,9 @@ async fn the_doctor_finds_what_would_keep_a_node_from_restarting_or_rejoining() 
 
     assert_eq!(run(&cluster, "key rotate --cluster").0, 0);
     reports(&file, "(reported by node 1, 2)\n  the configured cluster key is not").await;
-    reports(&with_key_file(&key), "(reported by node 1)\n  the configured cluster key is not")
-        .await;
+    let only_node_1 = "(reported by node 1)\n  the configured cluster key is not";
+    let printed = reports(&with_key_file(&key), only_node_1).await;
+    assert!(!printed.contains("node_file (reported by node 2)"), "{printed}");
     cluster.pass().unwrap();
 }
 
