@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use holdline_model::{ClusterId, Command, Incarnation, Millis, NodeId, Reply};
 use holdline_rpc::ClusterIdCell;
-use holdline_storage::{LogError, LogStore, StateReader};
+use holdline_storage::{LogStore, StateReader};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -21,7 +21,7 @@ use crate::proposal::{EarlyCommits, Proposals, ProposeError, ReplyTo, SubmitErro
 use crate::reachability::Detours;
 use crate::round_trips::RoundTrips;
 use crate::status::RaftStatus;
-use crate::store::{applied_index, time_before};
+use crate::store::{ReplayError, applied_index, time_before};
 use crate::sync_history::SyncHistory;
 use crate::wire::{Impairment, InitError};
 use crate::{RaftInstance, clock};
@@ -305,14 +305,14 @@ impl RaftHandle {
         applied_index(&mark).ok()
     }
 
-    /// Returns the cluster time of the last applied entry that has one, or 0 if the log has none.
-    /// Blocks on the disk.
+    /// Returns the cluster time of the last applied entry that has one. If the log has none, returns
+    /// when the active calls were last known to be served, or 0 without any. Blocks on the disk.
     ///
     /// # Errors
-    /// The log cannot be read.
-    pub fn applied_time(&self) -> Result<Millis, LogError> {
+    /// The log or the state cannot be read.
+    pub fn applied_time(&self) -> Result<Millis, ReplayError> {
         let end = self.applied_index().map_or(0, |index| index.saturating_add(1));
-        time_before(&self.shared.log, end)
+        time_before(&self.shared.log, &self.shared.reader, end)
     }
 
     /// Returns the ID of this node's cluster, which is empty until the node has entered one.

@@ -16,8 +16,8 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use holdline_model::{GroupId, Millis};
-use holdline_storage::{Engine, LogError, LogOptions, LogStore, StateReader, StateStore};
+use holdline_model::{GroupId, Millis, ServiceHistory};
+use holdline_storage::{Engine, LogOptions, LogStore, StateReader, StateStore};
 use openraft::EntryPayload;
 
 use crate::store::mark::{applied_index, from_bytes};
@@ -58,7 +58,7 @@ pub struct ReplayedLog {
     pub left_out: u64,
     /// Why the entry after `index` cannot be applied, if the replay stopped for that reason.
     pub failure: Option<String>,
-    /// The latest cluster time in the entries up to the one after `index`, or 0 if they have none.
+    /// The latest cluster time up to the entry after `index`. See [`crate::RaftHandle::applied_time`].
     pub now: Millis,
     /// The number of synced writes that the log contains.
     pub synced_writes: u64,
@@ -128,7 +128,7 @@ fn attempt(
     }
     let end = log.last_index().map_or(first, |index| index.saturating_add(1));
     let mut replay = Replay::new(store);
-    let mut now = time_before(&log, first).map_err(storage)?;
+    let mut now = time_before(&log, &replay.reader(), first)?;
     for index in first..end {
         let read = log.read(index..index + 1, usize::MAX).map_err(storage)?;
         let (_, bytes) = read.first().ok_or(ReplayError::Gap(index))?;
@@ -162,17 +162,27 @@ fn attempt(
     }))
 }
 
-/// Returns the cluster time of the last entry before `end` that has one, or 0. Blocks on the disk.
-pub(crate) fn time_before(log: &LogStore, end: u64) -> Result<Millis, LogError> {
+/// See [`crate::RaftHandle::applied_time`]. `state` includes the entries before `end`.
+pub(crate) fn time_before(
+    log: &LogStore,
+    state: &StateReader,
+    end: u64,
+) -> Result<Millis, ReplayError> {
     for index in (log.first_index().unwrap_or(end)..end).rev() {
-        let read = log.read(index..index + 1, usize::MAX)?;
+        let read = log.read(index..index + 1, usize::MAX).map_err(storage)?;
         let entry = read.first().and_then(|(_, bytes)| from_bytes(bytes).ok());
         let now = time_of(entry.as_ref());
         if now > Millis(0) {
             return Ok(now);
         }
     }
-    Ok(Millis(0))
+    // Installing a snapshot empties the log. `InService` lags by up to a second, and is not proposed
+    // while there are no calls, so it may be much older than the first of them.
+    let newest_call =
+        state.limits(|table| table.calls_after(None).map(|(_, call)| call.started_at).max());
+    let Some(started_at) = newest_call.map_err(storage)? else { return Ok(Millis(0)) };
+    let history: ServiceHistory = state.keyed(&[]).map_err(storage)?.unwrap_or_default();
+    Ok(history.in_service_at.max(started_at))
 }
 
 /// Returns the cluster time of an entry, or 0 if it has none.

@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_model::{Millis, NodeId, Rejection, Reply, limits};
+use holdline_model::{CallCommand, Command, Millis, NodeId, Rejection, Reply, limits};
 use holdline_storage::engine::OverlayEngine;
 use holdline_storage::{Engine, LogOptions, LogStore, MemoryEngine, SnapshotStore, StateStore};
 use openraft::EntryPayload;
@@ -117,4 +117,31 @@ fn a_log_is_replayed_beyond_its_commit_index_and_up_to_the_entry_that_fails() {
     let part = replay_log(open, GROUP, Some(3), &mut |index| assert!(index < 3)).unwrap();
     assert_eq!((part.index, part.left_out, part.failure), (2, 3, None));
     assert!(part.state.call(calls::call(2)).unwrap().is_none());
+}
+
+/// A restore bills the active calls up to this time, and falls back to the node's clock without one.
+#[test]
+fn a_state_without_a_log_has_the_time_at_which_its_calls_were_last_served() {
+    let time_after = |commands: Vec<Command>| {
+        let directory = tempfile::TempDir::new().unwrap();
+        let snapshots = SnapshotStore::open(directory.path()).unwrap();
+        let disk = Arc::new(MemoryEngine::new());
+        let mut replay = Replay::new(StateStore::open(disk.clone(), GROUP, &snapshots).unwrap());
+        let commands = [calls::form([NodeId(1)])].into_iter().chain(commands);
+        let encoded = commands.map(|command| holdline_codec::encode_command(&command).unwrap());
+        let payload = EntryPayload::Normal(batch(encoded.map(Bytes::from).collect()));
+        let id = LogId::new(LeaderId { term: 2, node_id: NodeId(1) }, 7);
+        replay.apply(&to_bytes(&LogEntry::new(id, payload)).unwrap()).unwrap();
+        let open = || Ok::<Arc<dyn Engine>, Infallible>(Arc::new(OverlayEngine::new(disk.clone())));
+        replay_log(open, GROUP, None, &mut |_| {}).unwrap().now
+    };
+    let admit = |at: u64| {
+        let Command::Call(command) = calls::admit(1) else { panic!("not a call's command") };
+        Command::Call(CallCommand { at: Millis(at), ..command })
+    };
+    let in_service = |at: u64| Command::InService(Millis(at));
+
+    assert_eq!(time_after(vec![admit(1_000), in_service(4_000)]), Millis(4_000));
+    assert_eq!(time_after(vec![in_service(4_000), admit(90_000)]), Millis(90_000));
+    assert_eq!(time_after(vec![in_service(4_000)]), Millis(0), "no call would be billed");
 }
