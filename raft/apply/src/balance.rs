@@ -11,7 +11,7 @@ use crate::customer::unknown_tenant;
 use crate::outcome::{out_of_bounds, over_limit};
 use crate::{Action, ApplyOutcome, LogPosition};
 
-/// Replies with the log index at which the top-up with this key took effect.
+/// Replies with the log index, or with a count of 0 if another top-up has already used the key.
 pub(crate) fn top_up<S: LimitState>(
     state: &mut S,
     LogPosition { index, .. }: LogPosition,
@@ -29,7 +29,7 @@ pub(crate) fn top_up<S: LimitState>(
         && let Some(first) = state.keyed::<LedgerEntry>(&LedgerEntry::key(tenant, number))?
     {
         return Ok(match first.top_up.amount == *amount {
-            true => Ok(Reply::At(first.index)),
+            true => Ok(Reply::Count(0)),
             false => Err(Rejection::TopUpKeyUsed { amount: first.top_up.amount }),
         });
     }

@@ -62,10 +62,10 @@ impl BalanceApi<Context> for Balances {
         check_total(topped_up + amount)?;
         let actor = caller.name.to_string();
         let top_up = TopUp { tenant, key, amount, note, actor, at: self.replica.clock.utc() };
-        let entry = self.commit(&top_up).await.map_err(to_problem)?;
+        let (entry, is_new) = self.commit(&top_up).await.map_err(to_problem)?;
         let LedgerEntry { number, balance, index, .. } = entry;
         let TopUp { tenant, key, .. } = &top_up;
-        let status = if entry.top_up == top_up {
+        let status = if is_new {
             caller.audit([format!(
                 "top-up {number} of {amount} with key {key:?}; balance {balance}"
             )]);
@@ -113,9 +113,16 @@ impl Balances {
         })
     }
 
-    /// Commits a top-up, and returns the ledger's entry for its key, which may be an earlier one.
-    async fn commit(&self, top_up: &TopUp) -> Result<LedgerEntry, ReplicaError> {
-        self.replica.committed(&Command::TopUp(Box::new(top_up.clone()))).await?;
+    /// Commits a top-up, and returns the ledger's entry for its key and whether this one created it.
+    /// Only apply knows that, because two requests in the same millisecond can be identical.
+    async fn commit(&self, top_up: &TopUp) -> Result<(LedgerEntry, bool), ReplicaError> {
+        let reply = self.replica.raft.propose(&Command::TopUp(Box::new(top_up.clone()))).await?;
+        let is_new = reply != holdline_model::Reply::Count(0);
+        if is_new {
+            self.replica.wait_for_apply(reply.entry().ok_or(ReplicaError::NoQuorum)??).await;
+        } else {
+            self.replica.linearize().await?;
+        }
         let tenant = top_up.tenant.clone();
         let key = TopUpNumber::key(top_up);
         let find = move |state: &StateReader| -> Result<Option<LedgerEntry>, StateError> {
@@ -123,7 +130,7 @@ impl Balances {
             state.keyed(&LedgerEntry::key(&tenant, number))
         };
         // This node may be slow to apply the entry. A retry then finds it.
-        self.replica.read(find).await?.ok_or(ReplicaError::Undecided)
+        Ok((self.replica.read(find).await?.ok_or(ReplicaError::Undecided)?, is_new))
     }
 }
 

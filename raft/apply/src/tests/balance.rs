@@ -137,12 +137,12 @@ impl Cluster {
 #[test]
 fn a_top_up_takes_effect_once_per_key() {
     let mut cluster = Cluster::new();
-    let first = cluster.top_up("a", 500);
-    assert_eq!(cluster.top_up("a", 500), first);
+    assert!(matches!(cluster.top_up("a", 500), Reply::At(_)));
+    assert_eq!(cluster.top_up("a", 500), Reply::Count(0));
     let reused = Rejection::TopUpKeyUsed { amount: cents(500) };
     assert_eq!(cluster.top_up("a", 600), Reply::Rejected(reused));
     assert!(matches!(cluster.top_up("b", 0), Reply::Rejected(_)));
-    assert_ne!(cluster.top_up("b", -200), first);
+    assert!(matches!(cluster.top_up("b", -200), Reply::At(_)));
     assert_eq!((cluster.account().balance(), cluster.account().top_ups), (cents(300), 2));
 }
 
