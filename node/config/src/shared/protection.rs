@@ -94,8 +94,8 @@ fn read_source_limit(table: &Table<'_>) -> Option<SourceLimitOptions> {
         /// The sustained packet rate per source. A burst may be twice as large. The messages of
         /// active calls and emergency calls have a limit of their own, which is ten times as high.
         packets_per_second: rate(), or(2_000);
-        /// The sustained rate of new requests outside a dialog per source. A burst may be three
-        /// times as large.
+        /// The sustained rate of requests other than ACK per source. A burst may be three times as
+        /// large. The requests of active calls pass even if it is exceeded.
         transactions_per_second: rate(), or(200);
         /// The sustained rate of failed authentications per source, after a burst of 20.
         auth_failures_per_minute: rate(), or(60);
