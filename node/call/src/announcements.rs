@@ -96,13 +96,17 @@ impl Announcer {
         {
             return None;
         }
+        self.count(now, tenant).then(|| sound.clone())
+    }
+
+    /// Counts an announcement of `tenant`, and returns whether its rate allows it.
+    fn count(&mut self, now: Millis, tenant: &Name) -> bool {
         let now_ns = now.0.saturating_mul(1_000_000);
         if self.meters.len() >= MAX_METERS {
             self.meters.retain(|_, meter| !meter.is_idle(now_ns));
         }
-        let has_capacity = self.meters.len() < MAX_METERS;
-        (has_capacity && self.meters.entry(tenant.clone()).or_default().take(now_ns, RATE))
-            .then(|| sound.clone())
+        (self.meters.len() < MAX_METERS || self.meters.contains_key(tenant))
+            && self.meters.entry(tenant.clone()).or_default().take(now_ns, RATE)
     }
 }
 
@@ -151,5 +155,20 @@ fn announce(now: Millis, admit: &mut Admit, sound: Sound) {
 fn set_sounds(admit: &mut Admit, sounds: CallSounds) {
     if let Some(terms) = admit.terms.as_mut().filter(|_| sounds != CallSounds::default()) {
         Arc::make_mut(terms).sounds = Some(Box::new(sounds));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_table_of_meters_excludes_only_further_tenants() {
+        let mut announcer = Announcer::default();
+        let mut count =
+            |tenant: usize| announcer.count(Millis(1), &Name::from(format!("t{tenant}")));
+        assert!((0..MAX_METERS).all(&mut count));
+        assert!(!count(MAX_METERS));
+        assert!(count(0));
     }
 }
