@@ -137,8 +137,11 @@ async fn encrypted_directory_contains_no_number_or_call_id() {
     }
     stage.cluster.start_all().await.unwrap();
     for id in 1..=3 {
-        wait_logged(&dir.join(format!("node-{id}.log")), "no data is encrypted with older keys")
-            .await;
+        wait_logged(
+            &dir.join(format!("node-{id}.log")),
+            "the store no longer needs the older keys",
+        )
+        .await;
     }
     for id in 1..=3 {
         stage.cluster.kill(id).unwrap();
@@ -183,7 +186,7 @@ async fn rotate(stage: &mut Stage, file: &Path) {
     stage.cluster.wait_healthy(Duration::from_secs(30)).await.unwrap();
 }
 
-const NO_OLDER: &str = "no data is encrypted with older keys";
+const NO_OLDER: &str = "the store no longer needs the older keys";
 
 /// Substitutes a placeholder for an empty section, so that it can be replaced again later.
 fn keys_or_mark(keys: &str) -> String {

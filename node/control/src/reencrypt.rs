@@ -30,7 +30,7 @@ pub fn start(engine: &Arc<EncryptedEngine>) {
         info!(
             event = "storage.reencrypted",
             values = at.reencrypted,
-            "no data is encrypted with older keys any more; they can be removed from the configuration"
+            "the store no longer needs the older keys; removing them makes only earlier call traces unreadable"
         );
     };
     if let Err(error) = std::thread::Builder::new().name("reencrypt".to_owned()).spawn(work) {

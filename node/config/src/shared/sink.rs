@@ -249,7 +249,7 @@ fn read_s3(table: &Table<'_>) -> Option<S3Sink> {
     keys! { table:
         /// For `s3`, the bucket, which must exist.
         bucket: ty::text("name", |text| parse_word(text, "._-"));
-        /// For `s3`, the directory of the objects. Give each sink and each cluster its own.
+        /// For `s3`, the directory of the objects. Give each sink its own.
         prefix: ty::text("string", parse_prefix), defaults_to("the top of the bucket");
         /// For `s3`, the region in the signature.
         region: ty::text("name", |text| parse_word(text, "._-")), or("us-east-1".to_owned());
