@@ -93,6 +93,21 @@ async fn a_data_directory_of_another_cluster() {
     cluster.pass().unwrap();
 }
 
+/// The killed process may have left its address, and with it a route that attracts calls.
+#[tokio::test]
+async fn a_node_that_cannot_open_its_store_releases_its_virtual_ip() {
+    let mut cluster = with_data().await;
+    let moves = cluster.dir().join("moves");
+    let args = format!(r#"["-c", "echo $0 $1 >> {}"]"#, moves.display());
+    let command = format!("virtual_ip.command = {{ program = \"/bin/sh\", args = {args} }}");
+    edit(&mut cluster, "virtual_ip = \"bind\"", &command);
+    edit(&mut cluster, "name = \"test\"", "name = \"other\"");
+    assert_contains(&start_fails(&mut cluster).await, &["data directory"]);
+    let expected = format!("release {}\n", cluster.sip(1).ip());
+    assert_eq!(fs::read_to_string(moves).unwrap_or_default(), expected);
+    cluster.pass().unwrap();
+}
+
 #[tokio::test]
 async fn a_data_directory_of_another_node() {
     let mut cluster = with_data().await;

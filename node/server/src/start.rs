@@ -1,9 +1,11 @@
 //! Creates the components of a node, each after those that it depends on.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster::forward::{self, Forwarder};
+use holdline_config::SipConfig;
 use holdline_control::active_config::ConfigLoader;
 use holdline_control::raft_timing::RaftTiming;
 use holdline_control::{Control, ControlParts, NodeMonitor, alarms};
@@ -12,6 +14,7 @@ use holdline_replica::Replica;
 use holdline_switch::media::Relay;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_switch::{Sources, Switch, SwitchParts};
+use holdline_transport::virtual_ip::{self, AddressMover};
 use holdline_transport::{Tls, TlsFiles};
 use holdline_trust::Revocations;
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -52,6 +55,7 @@ pub(crate) async fn start<M: Machine>(
     let incoming =
         TokioContext::new(machine.listen(config.cluster.rpc), raft_threads.clone()).await?;
     machine.check_sip(config)?;
+    let mover = open_mover(&config.sip).await;
 
     let (data_dir, storage) = machine.open_storage(config, GROUP, tasks)?;
     let links = PeerLinks::new(machine, config)?;
@@ -74,7 +78,7 @@ pub(crate) async fn start<M: Machine>(
         gossip: Arc::clone(&gossip),
         ports,
         locator,
-        mover: options::mover(&config.sip.virtual_ip),
+        mover,
         config: active.subscribe(),
         announcement,
         nonce_key: keys::nonce_key(&config.cluster.key),
@@ -115,6 +119,16 @@ pub(crate) async fn start<M: Machine>(
     let certificates = open_admin(machine, runtime, &control, &parts.sip_tls, &links).await?;
     let handle = NodeHandle { node: Arc::clone(&control.node), certificates, exit_notice };
     Ok(RunningNode { raft, switch, revocations, stopping, handle })
+}
+
+/// Creates the mover and releases this node's own virtual IPs, which a killed process may have left.
+/// They would attract calls while the store opens, which can be slow or fail.
+async fn open_mover(sip: &SipConfig) -> Arc<dyn AddressMover> {
+    let mover = options::mover(&sip.virtual_ip);
+    let listeners = sip.listeners.iter().map(|listener| &listener.addr);
+    let own = listeners.chain(&sip.addresses).map(SocketAddr::ip).collect();
+    virtual_ip::release_leftovers(mover.as_ref(), own).await;
+    mover
 }
 
 /// Runs on Raft's threads, which would otherwise keep the lease of a node that serves no call.

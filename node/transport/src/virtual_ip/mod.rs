@@ -13,8 +13,8 @@
 //!
 //! A killed process cannot remove its addresses. [`Netlink`] therefore gives each address a short
 //! lifetime and keeps renewing it, so that the kernel removes the address if the process dies. A
-//! restarted process also releases any addresses it may have left
-//! ([`VirtualIpOptions::leftovers`]).
+//! restarted process also releases any addresses it may have left: its own at once
+//! ([`release_leftovers`]), and all others once it knows them ([`VirtualIpOptions::leftovers`]).
 //!
 //! Invariant: once [`VirtualIps::hold`] returns, no address outside the given set is bound, and
 //! none will be until a later call includes it. A node that loses its lease therefore stops sending
@@ -40,12 +40,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::StreamExt;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tracing::debug;
 
 pub use bind::Bind;
 pub use command::{CommandMover, CommandOptions};
@@ -103,6 +105,19 @@ pub trait AddressMover: Debug + Send + Sync + 'static {
     fn solicit(&self, _addr: IpAddr) -> Result<(), MoveError> {
         Ok(())
     }
+}
+
+/// Makes one attempt to remove each of `addrs` from this host, for a process that cannot start
+/// [`VirtualIps`] yet. List them in [`VirtualIpOptions::leftovers`] too, which retries and reports
+/// failures.
+pub async fn release_leftovers(mover: &dyn AddressMover, addrs: BTreeSet<IpAddr>) {
+    let limit = VirtualIpOptions::default().concurrent_moves;
+    let release = |addr| async move {
+        if let Err(error) = mover.release(addr).await.and_then(|()| mover.solicit(addr)) {
+            debug!(%addr, %error, "cannot release a leftover virtual IP");
+        }
+    };
+    futures::stream::iter(addrs).for_each_concurrent(limit, release).await;
 }
 
 /// What another host on the link has sent about an address.
