@@ -28,7 +28,6 @@ use std::sync::Arc;
 
 use holdline_apply::{LogPosition, apply, expire_tombstones};
 use holdline_model::access::AuthToken;
-use holdline_model::recording::Manifest;
 use holdline_model::replica_check::ReplicaChecks;
 use holdline_model::tenant::{TenantChunk, TenantRecord};
 use holdline_model::{
@@ -64,8 +63,6 @@ pub struct Restore<'a> {
     /// The rows of tenants, and the chunks of unfinished imports, that do so too.
     pub tenants: KeyedRecords<TenantRecord>,
     pub tenant_chunks: KeyedRecords<TenantChunk>,
-    /// The manifests whose keys had to be encrypted again.
-    pub manifests: KeyedRecords<Manifest>,
     /// When the backup was taken.
     pub at: ClockReading,
     /// The current time, which determines the generation.
@@ -138,9 +135,6 @@ impl Restore<'_> {
         }
         for (key, chunk) in &self.tenant_chunks {
             batch.put_keyed(key, chunk).map_err(storage)?;
-        }
-        for (key, manifest) in &self.manifests {
-            batch.put_keyed(key, manifest).map_err(storage)?;
         }
         let mut retention = batch.cdr_retention().map_err(storage)?;
         retention.restore_from(ancestor);

@@ -12,13 +12,13 @@ use holdline_config::{
 use holdline_model::access::AuthToken;
 use holdline_model::recording::Manifest;
 use holdline_model::tenant::{TenantChunk, TenantEdit, TenantRecord};
-use holdline_model::{ClusterId, ConfigVersion, Format, GroupId, NodeId};
+use holdline_model::{ClusterId, ConfigVersion, Format, GroupId, NodeId, State as _};
 use holdline_raft::{Member, Restore, Restored};
 use holdline_server::Clock;
 use holdline_storage::backup::{BackupHeader, load, verify_state};
 use holdline_storage::data_dir::NewDataDir;
 use holdline_storage::encryption::EncryptionKey;
-use holdline_storage::{Engine, SnapshotStore, StateStore};
+use holdline_storage::{Engine, SnapshotStore, StateError, StateStore};
 
 use super::{BackupCommandError, invalid, unlocked};
 use crate::error::CliError;
@@ -70,15 +70,32 @@ impl SavedSecrets {
         let token = old.decrypt_auth_token(saved).map_err(|cause| needs_old_key(&cause));
         Some(token.map(|token| cipher.encrypt_auth_token(&saved.tenant, &token)))
     }
+}
 
-    /// Encrypts the keys of a recording with the new key. One that the old key does not open is kept.
-    fn reencrypt_keys(&self, manifest: &mut Manifest, cipher: &SecretCipher) {
-        let Self::OldKey(old) = self else { return };
-        for run in &mut manifest.runs {
-            if let Some(key) = old.decrypt_recording_key(manifest.id, run.id, &run.key) {
-                run.key = cipher.encrypt_recording_key(manifest.id, run.id, &key).into();
+/// Encrypts the keys of all recordings with the new key. One that the old key does not open is kept.
+/// There may be millions, so only one page is in memory at a time.
+fn reencrypt_recordings(
+    state: &StateStore,
+    old: &SecretCipher,
+    new: &SecretCipher,
+) -> Result<(), StateError> {
+    let Some(applied) = state.applied() else { return Ok(()) };
+    let mut from = Vec::new();
+    loop {
+        let page = state.reader().scan_keyed::<Manifest>(&from, MANIFESTS_PER_PAGE)?;
+        let Some((last, _)) = page.last() else { return state.flush() };
+        from = [&last[..], &[0]].concat();
+        let mut batch = state.batch();
+        for (key, mut manifest) in page {
+            for run in &mut manifest.runs {
+                if let Some(key) = old.decrypt_recording_key(manifest.id, run.id, &run.key) {
+                    run.key = new.encrypt_recording_key(manifest.id, run.id, &key).into();
+                }
             }
+            batch.put_keyed(&key, &manifest)?;
         }
+        batch.commit(&applied)?;
+        state.write_out()?;
     }
 }
 
@@ -180,20 +197,18 @@ fn install(
         .cloned()
         .map(|member| (member.id, Member { rpc: member.rpc, pop: member.pop, role: member.role }))
         .collect();
-    let mut manifests = Vec::new();
+    let cipher = SecretCipher::new(&config.cluster.key);
     let (saved, tokens, rows, chunks) = {
         let state = StateStore::open(Arc::clone(&engine), GROUP, &snapshots);
         let state = state.map_err(|error| failed(&error))?;
-        let reader = state.reader();
-        if matches!(secrets, SavedSecrets::OldKey(_)) {
-            let all = reader.scan_keyed::<Manifest>(&[], usize::MAX);
-            manifests = all.map_err(|error| failed(&error))?;
+        if let SavedSecrets::OldKey(old) = secrets {
+            reencrypt_recordings(&state, old, &cipher).map_err(|error| failed(&error))?;
         }
+        let reader = state.reader();
         let tokens = reader.scan_keyed::<AuthToken>(&[], usize::MAX);
         let rows = reader.scan_keyed::<TenantRecord>(&[], usize::MAX);
         (reader.configs(), tokens, rows, reader.scan_keyed::<TenantChunk>(&[], usize::MAX))
     };
-    let cipher = SecretCipher::new(&config.cluster.key);
     let mut configs: Vec<ConfigVersion> = saved.into_iter().map(Arc::unwrap_or_clone).collect();
     let mut tenants = rows.map_err(|error| failed(&error))?;
     let mut tenant_chunks = chunks.map_err(|error| failed(&error))?;
@@ -209,7 +224,6 @@ fn install(
     let tokens = tokens.map_err(|error| failed(&error))?.into_iter();
     let tokens = tokens.filter_map(|(_, token)| secrets.reencrypt_token(&token, &cipher));
     let auth_tokens = tokens.collect::<Result<_, _>>()?;
-    manifests.iter_mut().for_each(|(_, manifest)| secrets.reencrypt_keys(manifest, &cipher));
     // The ages of CDRs and all deadlines in the backup are measured on its cluster clock.
     let clock_file = holdline_storage::ClockFile::new(data_dir.path());
     let saved = holdline_storage::SavedClock { reading: header.metadata.at, skew_ms: 0 };
@@ -219,7 +233,6 @@ fn install(
         auth_tokens,
         tenants,
         tenant_chunks,
-        manifests,
         engine,
         snapshots: &snapshots,
         group: GROUP,
@@ -234,3 +247,65 @@ fn install(
 }
 
 const GROUP: GroupId = GroupId(0);
+const MANIFESTS_PER_PAGE: usize = 1_000;
+
+#[cfg(test)]
+mod tests {
+    use holdline_model::program::Dialect;
+    use holdline_model::recording::{
+        ActiveRecording, Place, RecordingId, RecordingSettings, RecordingSource, Run, Subject,
+    };
+    use holdline_model::{CallId, Millis, SlotId};
+    use holdline_storage::MemoryEngine;
+
+    use super::*;
+
+    fn manifest(nonce: u64, cipher: &SecretCipher) -> Manifest {
+        let id =
+            RecordingId { subject: Subject::Call(CallId { slot: SlotId(0), nonce }), number: 1 };
+        let key = cipher.encrypt_recording_key(id, 7, &[9; 32]).into();
+        let settings = RecordingSettings::default();
+        Manifest {
+            id,
+            recording: ActiveRecording::new(
+                "acme".into(),
+                RecordingSource::Api,
+                Dialect::Json,
+                settings,
+                Millis(0),
+            ),
+            created_at: Millis(0),
+            stopped_at: None,
+            is_complete: false,
+            runs: vec![Run { id: 7, place: Place::S3, key, from: Millis(0), length_ms: 1 }],
+            failure: None,
+            transcript: None,
+            generation: 0,
+            call: None,
+            parties: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn the_keys_of_recordings_on_every_page_are_reencrypted_durably() {
+        let [old, new] = [1, 2].map(|byte| SecretCipher::new(&ClusterKey::first([byte; 32])));
+        let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
+        let open = || StateStore::open_checkpoint(Arc::clone(&engine), GROUP).unwrap().unwrap();
+        let count = 2 * MANIFESTS_PER_PAGE + 1;
+        let state = open();
+        let mut batch = state.batch();
+        for manifest in (0..).take(count).map(|nonce| manifest(nonce, &old)) {
+            batch.put_keyed(&manifest.id.key(), &manifest).unwrap();
+        }
+        batch.commit(b"applied").unwrap();
+        reencrypt_recordings(&state, &old, &new).unwrap();
+        drop(state);
+
+        let state = open();
+        let manifests = state.reader().scan_keyed::<Manifest>(&[], usize::MAX).unwrap();
+        assert_eq!((manifests.len(), state.applied()), (count, Some(b"applied".to_vec())));
+        for (_, Manifest { id, runs, .. }) in manifests {
+            assert_eq!(new.decrypt_recording_key(id, 7, &runs[0].key), Some([9; 32]), "{id}");
+        }
+    }
+}
