@@ -50,8 +50,10 @@ pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
         let contacts = handle.contacts().nodes;
         let is_running =
             |node| contacts.get(node).is_some_and(|contact| contact.verdict != Liveness::Dead);
+        // A node that needs a snapshot cannot be elected, and an election would interrupt the transfer.
+        let can_lead = |node| is_running(node) && !handle.shared.snapshots.is_sending_to(*node);
         let others =
-            status.lag.iter().filter(|(node, _)| status.voters.contains(node) && is_running(*node));
+            status.lag.iter().filter(|(node, _)| status.voters.contains(node) && can_lead(*node));
         let best = others.min_by_key(|(node, lag)| (impairments.contains_key(node), **lag));
         let Some((next, _)) = best.filter(|_| leads) else { continue };
         let why = impairments.get(&me).map_or("cannot commit its log".into(), ToString::to_string);

@@ -209,6 +209,7 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let _transfer = self.snapshots.begin_sending(self.target);
         let mut client = self.client();
         let sent = async {
             let offer = self.peers.envelope(self.target, snapshot_stream::offer(&snapshot));

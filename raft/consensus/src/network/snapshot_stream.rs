@@ -9,7 +9,6 @@ use std::io;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, Stream};
 use holdline_model::NodeId;
@@ -18,7 +17,7 @@ use tonic::Status;
 
 use crate::clock;
 use crate::network::peers::Peers;
-use crate::store::{ArrivingSnapshot, SnapshotReception, Snapshots};
+use crate::store::{SnapshotReception, Snapshots};
 use crate::types::{Snapshot, SnapshotData, Vote};
 use crate::wire::{Envelope, SnapshotFrame, SnapshotHead, SnapshotOffered};
 
@@ -90,7 +89,7 @@ pub(crate) async fn wanted(
     snapshots: &Snapshots,
     offered: &SnapshotOffered,
 ) -> Result<u64, Status> {
-    let from = snapshots.received_bytes(offered.last, offered.bytes);
+    let from = snapshots.received_bytes(offered.last, offered.bytes).await;
     check_free_space(snapshots, offered.bytes.saturating_sub(from)).await?;
     Ok(from)
 }
@@ -130,7 +129,11 @@ pub(crate) async fn file(
     let mut arriving = arriving.map_err(|error| disk(&error))?;
     loop {
         match frames.next().await.transpose()? {
-            Some(SnapshotFrame::Chunk(bytes)) => write(snapshots, &mut arriving, bytes).await?,
+            Some(SnapshotFrame::Chunk(bytes)) => {
+                // The blocking task owns the data, which is therefore kept if this future is dropped.
+                let written = snapshots.blocking(move |_, _| arriving.write(&bytes));
+                arriving = written.await.map_err(|error| disk(&error))?;
+            }
             Some(SnapshotFrame::End) => break,
             Some(SnapshotFrame::Head(_)) => {
                 return Err(Status::invalid_argument("a snapshot must have only one header"));
@@ -156,22 +159,6 @@ pub(crate) async fn file(
         .map_err(|error| disk(&error))
 }
 
-async fn write(
-    snapshots: &Snapshots,
-    arriving: &mut ArrivingSnapshot,
-    bytes: Bytes,
-) -> Result<(), Status> {
-    let Some(mut receiving) = arriving.take() else { return Err(lost()) };
-    let written = snapshots
-        .blocking(move |_, _| {
-            let offset = receiving.receiver.received();
-            receiving.receiver.write(offset, &bytes).map(|()| receiving)
-        })
-        .await;
-    arriving.put_back(written.map_err(|error| disk(&error))?);
-    Ok(())
-}
-
 fn lost() -> Status {
     Status::internal("the partially received snapshot was lost")
 }
@@ -189,6 +176,7 @@ mod tests {
     use holdline_storage::{MemoryEngine, SnapshotStore, StateStore};
     use openraft::impls::leader_id_adv::LeaderId;
     use tempfile::TempDir;
+    use tokio_util::sync::CancellationToken;
     use tokio_util::task::TaskTracker;
 
     use super::*;
@@ -254,6 +242,27 @@ mod tests {
         let received = self::file(&mut rest, &receiver, &head(from)).await.unwrap();
         assert_eq!(std::fs::read(received.path()).unwrap(), std::fs::read(file.path()).unwrap());
         assert_eq!(wanted(&receiver, &offered).await.unwrap(), 0, "no partial file remains");
+    }
+
+    /// The leader can offer the snapshot again before the receiver has noticed the interruption.
+    #[tokio::test]
+    async fn a_transfer_that_is_cancelled_during_a_write_resumes() {
+        let there = TempDir::new().unwrap();
+        let here = TempDir::new().unwrap();
+        let (file, head) = built(&there);
+        let receiver = snapshots(&here);
+        let offered = SnapshotOffered { last: head(0).meta.last_log_id, bytes: file.bytes() };
+        let cancel = CancellationToken::new();
+        let chunk = SnapshotFrame::Chunk(file.read_chunk(0, CHUNK).unwrap());
+        let mut frames =
+            stream::iter([Ok(chunk)]).inspect(|_| cancel.cancel()).chain(stream::pending());
+        let head = head(0);
+        let mut transfer = Box::pin(self::file(&mut frames, &receiver, &head));
+        assert!(cancel.run_until_cancelled(&mut transfer).await.is_none());
+        let mut offer = Box::pin(wanted(&receiver, &offered));
+        assert!(futures::poll!(&mut offer).is_pending());
+        drop(transfer);
+        assert_eq!(offer.await.unwrap(), CHUNK as u64);
     }
 
     #[tokio::test]

@@ -33,6 +33,6 @@ pub(crate) use log::LogStorage;
 pub(crate) use machine::{StateMachine, is_quick};
 pub use mark::applied_index;
 pub use replay::{Replay, ReplayedEntry, entry_voters};
-pub(crate) use snapshot::{ArrivingSnapshot, SnapshotReception, Snapshots};
+pub(crate) use snapshot::{SnapshotReception, Snapshots};
 pub(crate) use syncs::PendingSyncs;
 pub(crate) use waiters::{AppliedBatch, BatchWatch, SyncWatch, Waiters};

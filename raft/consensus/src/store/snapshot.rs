@@ -2,11 +2,11 @@
 //! while apply continues, but installing one pauses apply.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use holdline_model::GroupId;
+use holdline_model::{GroupId, NodeId};
 use holdline_storage::{SnapshotError, SnapshotFile, SnapshotReceiver, SnapshotStore, StateStore};
 use openraft::RaftSnapshotBuilder;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -27,6 +27,8 @@ pub(crate) struct Snapshots {
     newest: Arc<parking_lot::Mutex<Option<SnapshotFile>>>,
     /// The data of the last interrupted transfer.
     partial: Arc<parking_lot::Mutex<Option<PartialSnapshot>>>,
+    /// The outgoing transfers. An entry is alive while its transfer runs.
+    sending: Arc<parking_lot::Mutex<Vec<Weak<NodeId>>>>,
     /// The additional disk space that a postponed snapshot needs, or 0 if none is postponed.
     missing_bytes: Arc<AtomicU64>,
     pub(super) tasks: TaskTracker,
@@ -63,8 +65,13 @@ impl ArrivingSnapshot {
         self.receiving.take()
     }
 
-    pub(crate) fn put_back(&mut self, receiving: SnapshotReception) {
-        self.receiving = Some(receiving);
+    /// Appends a chunk, and blocks. An error discards the received data.
+    pub(crate) fn write(mut self, chunk: &[u8]) -> Result<Self, SnapshotError> {
+        if let Some(mut receiving) = self.take() {
+            receiving.receiver.write(receiving.receiver.received(), chunk)?;
+            self.receiving = Some(receiving);
+        }
+        Ok(self)
     }
 }
 
@@ -79,12 +86,28 @@ impl Drop for ArrivingSnapshot {
 
 impl Snapshots {
     pub(crate) fn new(store: SnapshotStore, group: GroupId, tasks: TaskTracker) -> Self {
-        let (exclusive, newest, partial, missing_bytes) = Default::default();
-        Self { store, group, exclusive, newest, partial, missing_bytes, tasks }
+        let (exclusive, newest, partial, sending, missing_bytes) = Default::default();
+        Self { store, group, exclusive, newest, partial, sending, missing_bytes, tasks }
     }
 
-    /// Returns how many bytes of this snapshot were received in an earlier attempt.
-    pub(crate) fn received_bytes(&self, last: Option<LogId>, bytes: u64) -> u64 {
+    /// Records that a snapshot is being sent to `node`, until the result is dropped.
+    pub(crate) fn begin_sending(&self, node: NodeId) -> Arc<NodeId> {
+        let transfer = Arc::new(node);
+        let mut sending = self.sending.lock();
+        sending.retain(|other| other.strong_count() > 0);
+        sending.push(Arc::downgrade(&transfer));
+        transfer
+    }
+
+    /// Returns whether `node` is receiving or installing a snapshot from this node.
+    pub(crate) fn is_sending_to(&self, node: NodeId) -> bool {
+        self.sending.lock().iter().filter_map(Weak::upgrade).any(|to| *to == node)
+    }
+
+    /// Returns how many bytes of this snapshot were received in an earlier attempt. Waits for the
+    /// lock, because that attempt may not have ended yet.
+    pub(crate) async fn received_bytes(&self, last: Option<LogId>, bytes: u64) -> u64 {
+        let _guard = self.exclusive.lock().await;
         let partial = self.partial.lock();
         let same = partial.as_ref().filter(|partial| partial.which == (last, bytes));
         same.map_or(0, |partial| partial.receiver.received())

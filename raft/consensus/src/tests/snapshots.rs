@@ -1,9 +1,11 @@
 //! Snapshots are built periodically, sent to a lagging follower and installed there.
 
 use std::num::{NonZeroU64, NonZeroUsize};
+use std::time::Duration;
 
 use holdline_model::{Cdr, NodeId};
 use holdline_storage::{CdrQuery, CdrReadError};
+use tokio::time::timeout;
 
 use super::calls;
 use super::cluster::{Cluster, Kind, eventually, test_tuning};
@@ -57,6 +59,36 @@ async fn a_lagging_follower_gets_a_snapshot_on_rocksdb() {
 }
 
 /// Returns all CDRs of a node.
+/// The leader can commit nothing meanwhile, but the follower could not replace it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_stays_while_the_quorum_waits_for_a_snapshot() {
+    let tuning = RaftTuning {
+        snapshot_threshold: 50,
+        trailing_logs: 5,
+        snapshot_chunk_bytes: NonZeroUsize::new(100).unwrap(),
+        snapshot_bytes_per_s: NonZeroU64::new(1_000).unwrap(),
+        ..test_tuning()
+    };
+    let mut cluster = Cluster::formed(Kind::Memory, 3, tuning).await;
+    let leader = cluster.leader().await;
+    let lagging = cluster.follower().await;
+    cluster.kill(lagging);
+    for number in 1..=150 {
+        cluster.handle(leader).propose(&calls::admit(number)).await.unwrap();
+    }
+    eventually("a purge", || cluster.handle(leader).status().purged).await;
+    let other = cluster.follower().await;
+    cluster.boot(lagging);
+    let follows = || (cluster.handle(lagging).status().leader == Some(leader)).then_some(());
+    eventually("a heartbeat", follows).await;
+    let term = cluster.handle(leader).status().term;
+    cluster.kill(other);
+    let command = calls::admit(200);
+    let proposal = timeout(Duration::from_secs(5), cluster.handle(leader).propose(&command));
+    assert!(proposal.await.is_err(), "the transfer should outlast the proposal");
+    assert_eq!(cluster.handle(leader).status().term, term);
+}
+
 fn records(cluster: &Cluster, node: NodeId) -> Result<Vec<Cdr>, CdrReadError> {
     let all = CdrQuery { limit: usize::MAX, scan_limit: usize::MAX, ..CdrQuery::default() };
     cluster.handle(node).state().cdrs(&all).map(|page| page.cdrs)
