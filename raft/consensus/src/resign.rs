@@ -54,6 +54,10 @@ pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
         let can_lead = |node| is_running(node) && !handle.shared.snapshots.is_sending_to(*node);
         let others =
             status.lag.iter().filter(|(node, _)| status.voters.contains(node) && can_lead(*node));
+        // While the quorum waits for a snapshot, a new leader could only restart the transfer.
+        if !is_unfit && others.clone().count() < status.voters.len() / 2 {
+            continue;
+        }
         let best = others.min_by_key(|(node, lag)| (impairments.contains_key(node), **lag));
         let Some((next, _)) = best.filter(|_| leads) else { continue };
         let why = impairments.get(&me).map_or("cannot commit its log".into(), ToString::to_string);

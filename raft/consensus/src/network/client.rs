@@ -9,6 +9,7 @@
 
 use std::future::Future;
 use std::iter;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -62,6 +63,7 @@ impl Network {
             single: ExchangePool::new(),
             failed_at: None,
             search: LogSearch::Guided,
+            _transfer: None,
         }
     }
 }
@@ -78,7 +80,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 
     async fn new_snapshot_client(&mut self, target: NodeId, node: &Member) -> MemberNetwork {
-        self.link(target, node, Lane::Bulk)
+        let transfer = self.snapshots.begin_sending(target);
+        MemberNetwork { _transfer: Some(transfer), ..self.link(target, node, Lane::Bulk) }
     }
 }
 
@@ -95,6 +98,8 @@ pub(crate) struct MemberNetwork {
     /// When opening the last append stream failed, or `None` if it succeeded.
     pub(super) failed_at: Option<Instant>,
     pub(super) search: LogSearch,
+    /// Set for a snapshot. openraft keeps that client across retries, until the snapshot is installed.
+    _transfer: Option<Arc<NodeId>>,
 }
 
 impl MemberNetwork {
@@ -209,7 +214,6 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let _transfer = self.snapshots.begin_sending(self.target);
         let mut client = self.client();
         let sent = async {
             let offer = self.peers.envelope(self.target, snapshot_stream::offer(&snapshot));

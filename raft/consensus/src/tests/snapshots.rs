@@ -58,10 +58,8 @@ async fn a_lagging_follower_gets_a_snapshot_on_rocksdb() {
     a_lagging_follower_gets_a_snapshot(Kind::Rocks).await;
 }
 
-/// Returns all CDRs of a node.
-/// The leader can commit nothing meanwhile, but the follower could not replace it.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_leader_stays_while_the_quorum_waits_for_a_snapshot() {
+/// The leader can commit nothing meanwhile, but no other node could either.
+async fn a_leader_stays_while_the_quorum_waits_for_a_snapshot(size: u64) {
     let tuning = RaftTuning {
         snapshot_threshold: 50,
         trailing_logs: 5,
@@ -69,7 +67,7 @@ async fn a_leader_stays_while_the_quorum_waits_for_a_snapshot() {
         snapshot_bytes_per_s: NonZeroU64::new(1_000).unwrap(),
         ..test_tuning()
     };
-    let mut cluster = Cluster::formed(Kind::Memory, 3, tuning).await;
+    let mut cluster = Cluster::formed(Kind::Memory, size, tuning).await;
     let leader = cluster.leader().await;
     let lagging = cluster.follower().await;
     cluster.kill(lagging);
@@ -77,18 +75,29 @@ async fn a_leader_stays_while_the_quorum_waits_for_a_snapshot() {
         cluster.handle(leader).propose(&calls::admit(number)).await.unwrap();
     }
     eventually("a purge", || cluster.handle(leader).status().purged).await;
-    let other = cluster.follower().await;
+    let others = cluster.running().into_iter().filter(|node| *node != leader);
     cluster.boot(lagging);
     let follows = || (cluster.handle(lagging).status().leader == Some(leader)).then_some(());
     eventually("a heartbeat", follows).await;
     let term = cluster.handle(leader).status().term;
-    cluster.kill(other);
+    others.step_by(2).for_each(|node| cluster.kill(node));
     let command = calls::admit(200);
     let proposal = timeout(Duration::from_secs(5), cluster.handle(leader).propose(&command));
     assert!(proposal.await.is_err(), "the transfer should outlast the proposal");
     assert_eq!(cluster.handle(leader).status().term, term);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_of_three_stays_while_the_quorum_waits_for_a_snapshot() {
+    a_leader_stays_while_the_quorum_waits_for_a_snapshot(3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_of_five_stays_while_the_quorum_waits_for_a_snapshot() {
+    a_leader_stays_while_the_quorum_waits_for_a_snapshot(5).await;
+}
+
+/// Returns all CDRs of a node.
 fn records(cluster: &Cluster, node: NodeId) -> Result<Vec<Cdr>, CdrReadError> {
     let all = CdrQuery { limit: usize::MAX, scan_limit: usize::MAX, ..CdrQuery::default() };
     cluster.handle(node).state().cdrs(&all).map(|page| page.cdrs)
