@@ -101,6 +101,12 @@ async fn a_node_that_cannot_open_its_store_releases_its_virtual_ip() {
     let args = format!(r#"["-c", "echo $0 $1 >> {}"]"#, moves.display());
     let command = format!("virtual_ip.command = {{ program = \"/bin/sh\", args = {args} }}");
     edit(&mut cluster, "virtual_ip = \"bind\"", &command);
+    {
+        let lock = fs::File::open(cluster.node(1).unwrap().data_dir.join("LOCK")).unwrap();
+        lock.lock().unwrap();
+        assert_contains(&start_fails(&mut cluster).await, &["stop that process"]);
+        assert!(!moves.exists(), "the address belongs to the process that has the directory");
+    }
     edit(&mut cluster, "name = \"test\"", "name = \"other\"");
     assert_contains(&start_fails(&mut cluster).await, &["data directory"]);
     let expected = format!("release {}\n", cluster.sip(1).ip());

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster::forward::{self, Forwarder};
-use holdline_config::SipConfig;
+use holdline_config::Config;
 use holdline_control::active_config::ConfigLoader;
 use holdline_control::raft_timing::RaftTiming;
 use holdline_control::{Control, ControlParts, NodeMonitor, alarms};
 use holdline_raft::{Lease, RaftHandle, RaftNode};
 use holdline_replica::Replica;
+use holdline_storage::{DataDir, DataDirError};
 use holdline_switch::media::Relay;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_switch::{Sources, Switch, SwitchParts};
@@ -55,7 +56,7 @@ pub(crate) async fn start<M: Machine>(
     let incoming =
         TokioContext::new(machine.listen(config.cluster.rpc), raft_threads.clone()).await?;
     machine.check_sip(config)?;
-    let mover = open_mover(&config.sip).await;
+    let mover = open_mover(config).await;
 
     let (data_dir, storage) = machine.open_storage(config, GROUP, tasks)?;
     let links = PeerLinks::new(machine, config)?;
@@ -123,8 +124,13 @@ pub(crate) async fn start<M: Machine>(
 
 /// Creates the mover and releases this node's own virtual IPs, which a killed process may have left.
 /// They would attract calls while the store opens, which can be slow or fail.
-async fn open_mover(sip: &SipConfig) -> Arc<dyn AddressMover> {
+async fn open_mover(config: &Config) -> Arc<dyn AddressMover> {
+    let sip = &config.sip;
     let mover = options::mover(&sip.virtual_ip);
+    if matches!(DataDir::lock_for_reading(&config.node.data_dir), Err(DataDirError::InUse { .. })) {
+        // The node is already running and needs its addresses. Opening the store reports that.
+        return mover;
+    }
     let listeners = sip.listeners.iter().map(|listener| &listener.addr);
     let own = listeners.chain(&sip.addresses).map(SocketAddr::ip).collect();
     virtual_ip::release_leftovers(mover.as_ref(), own).await;
