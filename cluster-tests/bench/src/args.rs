@@ -67,6 +67,9 @@ pub(crate) struct Args {
     /// Stored CDRs in `join` [default: 1000000] and `history` [default: 20000000]
     #[arg(long, value_parser = value_parser!(u32).range(1..=100_000_000))]
     pub(crate) cdrs: Option<u32>,
+    /// Stored recordings in `history`
+    #[arg(long, default_value_t = 0, value_parser = value_parser!(u32).range(0..=5_000_000))]
+    pub(crate) recordings: u32,
     /// Numbers, and prefixes, in `scale` [default: 1000000]
     #[arg(long, value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub(crate) entries: Option<u32>,

@@ -116,10 +116,10 @@ impl Archive {
         cdr
     }
 
-    /// Writes a backup with the state of the backup `seed`, and with these CDRs instead of its own.
-    pub(super) fn write(&self, seed: &Path, path: &Path) -> Result<Digest> {
-        let mut reader = open(seed)?;
-        let mut header = reader.header().clone();
+    /// Writes a backup with the header of the backup `seed`, the state of `state`, and these CDRs.
+    pub(super) fn write(&self, seed: &Path, state: &Path, path: &Path) -> Result<Digest> {
+        let mut header = open(seed)?.header().clone();
+        let mut reader = open(state)?;
         ensure!(
             header.cdrs.from <= Self::id(0),
             "the first backup starts at CDR {}",
@@ -181,7 +181,7 @@ fn key() -> EncryptionKey {
     EncryptionKey::new([KEY_BYTE; 32])
 }
 
-fn open(path: &Path) -> Result<FrameReader<BufReader<File>>> {
+pub(super) fn open(path: &Path) -> Result<FrameReader<BufReader<File>>> {
     let file = File::open(path).with_context(|| path.display().to_string())?;
     let mut reader = FrameReader::begin(BufReader::with_capacity(1 << 20, file))?;
     reader.unlock(Some(&key()))?;

@@ -2,9 +2,12 @@
 //! light load, the CDRs are loaded and searched, a node is rebuilt, backups are taken, and half of the
 //! CDRs are purged.
 //!
+//! With `--recordings`, the state is large too.
+//!
 //! The full backup comes from the rebuilt node, and must have every CDR that was loaded, byte for byte.
 
 mod archive;
+mod recordings;
 mod searches;
 
 use std::fs::{self, Permissions};
@@ -33,11 +36,13 @@ const NODES: [u64; 3] = [1, 2, 3];
 /// The longest time from the start of a restore to the first answered call.
 const FIRST_CALL_LIMIT: Duration = Duration::from_secs(60);
 /// Time limit for a step whose duration does not depend on the number of CDRs.
-const SHORT_LIMIT: Duration = Duration::from_secs(300);
+const SHORT_LIMIT: Duration = Duration::from_secs(600);
 /// A step that handles fewer CDRs per second than this times out.
 const SLOWEST_RATE: u64 = 2_000;
 /// The free space that is required per CDR: three copies, their compactions and one backup.
 const BYTES_PER_CDR: u64 = 1_500;
+/// The same per recording, which each node also has in its snapshots.
+const BYTES_PER_RECORDING: u64 = 4_000;
 /// The fewest CDRs that make the searches and the purge meaningful.
 const MIN_CDRS: u64 = 10_000;
 /// With fewer CDRs, the Raft log hides the space that a purge frees.
@@ -49,17 +54,23 @@ const MIB: f64 = (1 << 20) as f64;
 struct Bench<'a, 'b> {
     cluster: Cluster,
     cdrs: u64,
+    recordings: u32,
     recorder: &'a mut Recorder<'b>,
 }
 
 pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {
     let cdrs = u64::from(args.value(args.cdrs, 20_000_000, 20_000));
     ensure!(cdrs >= MIN_CDRS, "--cdrs must be at least {MIN_CDRS}");
+    let recordings = args.recordings;
+    let needed = cdrs * BYTES_PER_CDR + u64::from(recordings) * BYTES_PER_RECORDING;
     let disk = rustix::fs::statvfs(std::env::temp_dir())?;
-    let [free, needed] =
-        [disk.f_bavail * disk.f_frsize, cdrs * BYTES_PER_CDR].map(|bytes| bytes >> 20);
-    ensure!(free >= needed, "$TMPDIR has {free} MiB free, and {needed} are needed: lower --cdrs");
-    let mut bench = Bench { cluster: Cluster::start(&args.cluster()).await?, cdrs, recorder };
+    let [free, needed] = [disk.f_bavail * disk.f_frsize, needed].map(|bytes| bytes >> 20);
+    ensure!(
+        free >= needed,
+        "$TMPDIR has {free} MiB free, and {needed} are needed: lower --cdrs or --recordings"
+    );
+    let mut bench =
+        Bench { cluster: Cluster::start(&args.cluster()).await?, cdrs, recordings, recorder };
     Box::pin(bench.measure(args.rate.unwrap_or(10))).await?;
     bench.cluster.check_alive()?;
     bench.cluster.set_quiet(true);
@@ -124,7 +135,11 @@ impl Bench<'_, '_> {
         for id in NODES {
             self.cluster.wipe(id)?;
         }
-        let digest = archive.write(Path::new(&seed), Path::new(&self.path("source.backup")))?;
+        let [seed, state, source] = ["seed", "state", "source"]
+            .map(|name| self.cluster.dir().join(format!("{name}.backup")));
+        recordings::write(&seed, self.recordings, &state)?;
+        let digest = archive.write(&seed, &state, &source)?;
+        fs::remove_file(state)?;
         Ok((archive, digest))
     }
 
@@ -380,7 +395,7 @@ impl Drop for Bench<'_, '_> {
         for id in NODES {
             let _already_gone = self.cluster.wipe(id);
         }
-        for name in ["source.backup", "full.backup"] {
+        for name in ["state.backup", "source.backup", "full.backup"] {
             let _absent = fs::remove_file(self.path(name));
         }
     }
