@@ -36,7 +36,7 @@ const NODES: [u64; 3] = [1, 2, 3];
 /// The longest time from the start of a restore to the first answered call.
 const FIRST_CALL_LIMIT: Duration = Duration::from_secs(60);
 /// Time limit for a step whose duration does not depend on the number of CDRs.
-const SHORT_LIMIT: Duration = Duration::from_secs(600);
+const SHORT_LIMIT: Duration = Duration::from_secs(300);
 /// A step that handles fewer CDRs per second than this times out.
 const SLOWEST_RATE: u64 = 2_000;
 /// The free space that is required per CDR: three copies, their compactions and one backup.
