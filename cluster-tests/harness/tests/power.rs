@@ -1,7 +1,9 @@
 //! No acknowledged data is lost when all nodes are killed or lose power at once. The nodes restart
 //! from a checkpoint and replay the rest, which must charge no call twice.
 
+use std::io::Read as _;
 use std::path::Path;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -118,9 +120,8 @@ async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
             // The node may already have exited because of the I/O errors.
             let _killed = cluster.power_off(id);
         }
-        for volume in &mut volumes {
-            volume.unmount().unwrap();
-            volume.mount().unwrap();
+        for volume in &volumes {
+            volume.restore_power().unwrap();
         }
     };
     let mut stage = all_gone_at_once(stage, cut).await;
@@ -129,4 +130,28 @@ async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
     }
     drop(volumes);
     stage.cluster.pass().unwrap();
+}
+
+#[test]
+fn a_volume_recovers_although_another_mount_namespace_has_a_copy() {
+    if let Some(why) = Volume::unavailable() {
+        report_skip("power loss beside another mount namespace", &why).unwrap();
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let volume = Volume::make(&dir.path().join("img"), &dir.path().join("data"), 16 << 20).unwrap();
+    let mut other = Command::new("unshare")
+        .args(["--mount", "sh", "-c", "echo && cat"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    other.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+    let write = || std::fs::write(volume.path().join("file"), "x");
+
+    volume.cut_power().unwrap();
+    write().unwrap_err();
+    volume.restore_power().unwrap();
+    write().unwrap();
+    other.wait().unwrap();
 }

@@ -98,9 +98,9 @@ impl Needs {
             Self::Disk => {
                 as_root()?;
                 executable("mkfs.ext4", "e2fsprogs")?;
-                super::tools::Tools::available()
+                executable("gcc", "gcc")
             }
-            Self::Shim | Self::Clocks => super::tools::Tools::available(),
+            Self::Shim | Self::Clocks => executable("gcc", "gcc"),
             Self::FakeTime if std::path::Path::new(FAKETIME).is_file() => Ok(()),
             Self::FakeTime => {
                 Err("libfaketime is not installed: apt-get install libfaketime".into())

@@ -9,24 +9,25 @@ use std::time::Duration;
 use anyhow::Context as _;
 use holdline_api::{ClusterHealthView, show_protection};
 use holdline_cluster_tests::cluster::{
-    Admin, Cluster, ClusterOptions, FakeClocks, SIP_PORT, SipTransport, Site, unsettled,
+    Admin, Cluster, ClusterOptions, FakeClocks, SIP_PORT, SipTransport, Site, Volume, unsettled,
 };
 use holdline_cluster_tests::ua::Agent;
 use tokio::time::Instant;
 
 use super::agents::{self, Agents};
 use super::command::run;
-use super::disk::Disk;
 use super::encryption::{encrypt_storage, listen_on_tls};
+use super::fsync_shim;
 use super::lan::{CONTROL, INTERFACE, Lan, NETWORK, Rule};
 use super::network::{FAKETIME, Needs, Network};
-use super::tools::Tools;
 use crate::history::Recorder;
 
 /// The cluster size, unless the nodes are sites.
 pub const NODES: u64 = 3;
 /// Polling interval for the cluster's health.
 const POLL: Duration = Duration::from_millis(50);
+/// The size of a node's dedicated file system: enough for a run, but quick to fill.
+const DISK_BYTES: u64 = 256 << 20;
 /// Time limit for the cluster to become ready.
 const START_LIMIT: Duration = Duration::from_secs(60);
 /// Time limit for overload control to end after its cause. It normally takes 3 s.
@@ -73,10 +74,10 @@ pub struct World {
     pub cluster: Cluster,
     pub agents: Arc<Agents>,
     pub recorder: Recorder,
-    /// The C helpers, if a fault needs them.
-    pub tools: Option<Tools>,
+    /// The library that intercepts `fsync`, if a fault needs it.
+    fsync_shim: Option<PathBuf>,
     /// Each node's dedicated file system, if a fault needs one.
-    disks: BTreeMap<u64, Disk>,
+    disks: BTreeMap<u64, Volume>,
     /// Each node's fake clocks, if a fault needs them.
     pub clocks: BTreeMap<u64, FakeClocks>,
     /// The number of rounds of a soak that have been checked.
@@ -151,8 +152,8 @@ impl World {
             Agent::start_over(over, cluster.site().caller(), seed.wrapping_mul(2))?,
             Agent::start_over(callee_over, callee, seed.wrapping_mul(2).wrapping_add(1))?,
         );
-        let tools = needs.iter().any(|need| matches!(need, Needs::Disk | Needs::Shim));
-        let tools = if tools { Some(Tools::build(cluster.dir())?) } else { None };
+        let fsync_shim =
+            needs.contains(&Needs::Shim).then(|| fsync_shim::build(cluster.dir())).transpose()?;
         let agents = Arc::new(agents);
         let disks = BTreeMap::new();
         let clocks = BTreeMap::new();
@@ -160,7 +161,7 @@ impl World {
             cluster,
             agents,
             recorder,
-            tools,
+            fsync_shim,
             disks,
             clocks,
             round: 0,
@@ -205,8 +206,8 @@ impl World {
         }
         let mut preload = Vec::new();
         let mut env = vec![("HOLDLINE_MUTANT_NODE".to_owned(), id.to_string())];
-        if let Some(tools) = self.tools.as_ref().filter(|_| needs.contains(&Needs::Shim)) {
-            preload.push(tools.fsync_shim.display().to_string());
+        if let Some(fsync_shim) = &self.fsync_shim {
+            preload.push(fsync_shim.display().to_string());
             let control = dir.join(format!("fsync-{id}")).display().to_string();
             env.push(("JEPSEN_FSYNC_CONTROL".to_owned(), control));
         }
@@ -233,7 +234,7 @@ impl World {
         node.env = env;
         let data_dir = node.data_dir.clone();
         if needs.contains(&Needs::Disk) {
-            let disk = Disk::mount(&data_dir)?;
+            let disk = Volume::make(&data_dir.with_extension("img"), &data_dir, DISK_BYTES)?;
             // A new node's data directory must be empty.
             std::fs::remove_dir(data_dir.join("lost+found"))?;
             self.disks.insert(id, disk);
@@ -277,7 +278,7 @@ impl World {
     ///
     /// # Errors
     /// Fails unless a planned fault has [`Needs::Disk`].
-    pub fn disk(&self, id: u64) -> anyhow::Result<&Disk> {
+    pub fn disk(&self, id: u64) -> anyhow::Result<&Volume> {
         self.disks.get(&id).context("the node has no dedicated file system")
     }
 
@@ -472,12 +473,11 @@ impl World {
                 running.push(id);
             }
         }
-        let tools = self.tools.as_ref().context("the C helpers were not built")?;
         for &id in ids {
             if let Some(lan) = self.lan() {
                 lan.separate(&Lan::host_name(id), &lan.others(id, true))?;
             }
-            self.disk(id)?.cut_power(tools)?;
+            self.disk(id)?.cut_power()?;
         }
         for id in running {
             self.cluster.power_off(id)?;
@@ -492,7 +492,7 @@ impl World {
     /// Fails if a disk cannot be mounted.
     pub fn power_on(&self, ids: &[u64]) -> anyhow::Result<()> {
         for &id in ids {
-            self.disk(id)?.power_on()?;
+            self.disk(id)?.restore_power()?;
         }
         Ok(self.lan().map_or(Ok(()), |lan| lan.clear(Rule::Cut))?)
     }

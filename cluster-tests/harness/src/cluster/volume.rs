@@ -13,7 +13,8 @@ use std::process::{Command, Stdio};
 pub struct Volume {
     image: PathBuf,
     at: PathBuf,
-    mounted: bool,
+    /// The executable built from `tests/ext4_shutdown.c`.
+    shutdown: PathBuf,
 }
 
 impl Volume {
@@ -32,31 +33,33 @@ impl Volume {
         File::create(image)?.set_len(bytes)?;
         fs::create_dir_all(at)?;
         run("mkfs.ext4", &["-q", "-F", "-m", "0", &text(image)])?;
-        let mut volume = Self { image: image.to_owned(), at: at.to_owned(), mounted: false };
+        // This workspace forbids the unsafe code that the ioctl needs.
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/ext4_shutdown.c");
+        let shutdown = image.with_extension("shutdown");
+        run("cc", &["-O1", "-o", &text(&shutdown), source])?;
+        let volume = Self { image: image.to_owned(), at: at.to_owned(), shutdown };
         volume.mount()?;
         Ok(volume)
     }
 
-    /// Mounts the file system, for example after a power cut.
-    pub fn mount(&mut self) -> io::Result<()> {
-        run("mount", &["-o", "loop", &text(&self.image), &text(&self.at)])?;
-        self.mounted = true;
-        Ok(())
+    fn mount(&self) -> io::Result<()> {
+        run("mount", &["-o", "loop", &text(&self.image), &text(&self.at)])
     }
 
     /// Simulates power loss: unsynced data is lost and further writes fail.
     pub fn cut_power(&self) -> io::Result<()> {
-        // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH; this workspace forbids unsafe code.
-        let script = "import fcntl,os,struct,sys\n\
-                      fcntl.ioctl(os.open(sys.argv[1],os.O_RDONLY),0x8004587d,struct.pack('I',2))";
-        run("python3", &["-c", script, &text(&self.at)])
+        run(&text(&self.shutdown), &[&text(&self.at)])
     }
 
-    /// Unmounts the file system. Fails if it is still in use.
-    pub fn unmount(&mut self) -> io::Result<()> {
+    /// Mounts the file system again after a power cut. Fails if it is still in use.
+    pub fn restore_power(&self) -> io::Result<()> {
         run("umount", &[&text(&self.at)])?;
-        self.mounted = false;
-        Ok(())
+        // `ip -n` and `ip netns exec` copy all mounts into a new namespace. While a copy exists,
+        // mounting again yields the file system that was shut down. Removing the mount point
+        // detaches the copies; see mount_namespaces(7).
+        fs::remove_dir(&self.at)?;
+        fs::create_dir(&self.at)?;
+        self.mount()
     }
 
     pub fn free_bytes(&self) -> io::Result<u64> {
@@ -93,10 +96,8 @@ impl Volume {
 
 impl Drop for Volume {
     fn drop(&mut self) {
-        if self.mounted {
-            // Unmount lazily, in case a process still uses the file system.
-            let _unmounted = run("umount", &["-l", &text(&self.at)]);
-        }
+        // Unmount lazily, in case a process still uses the file system.
+        let _unmounted = run("umount", &["-l", &text(&self.at)]);
     }
 }
 
