@@ -207,6 +207,11 @@ async fn the_upgrade_command_goes_back_resumes_and_keeps_all_calls() {
     let cluster = &mut stage.cluster;
     let new = format!("{OLD}+next");
 
+    let (output, _) = upgrade(cluster, &[&format!("{OLD}-2")], 2).await;
+    assert!(output.contains("the version of a package"), "{output}");
+    let (output, _) = upgrade(cluster, &[OLD], 0).await;
+    assert!(output.contains("none was restarted"), "{output}");
+
     let (output, _) = upgrade(cluster, &[&new, "--exec", "exit 9"], 1).await;
     assert!(output.contains("failed (exit status: 9); it is back in service"), "{output}");
     cluster.wait_healthy(LIMIT).await.unwrap();

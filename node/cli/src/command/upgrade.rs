@@ -24,7 +24,7 @@ use crate::target::ClusterTarget;
 #[command(subcommand_negates_reqs = true)]
 pub(crate) struct UpgradeArgs {
     /// Version that all nodes are to run, as its `holdline --version` prints it
-    #[arg(value_name = "VERSION", required = true)]
+    #[arg(value_name = "VERSION", required = true, value_parser = version)]
     wanted: Option<String>,
     /// Shell command that installs a version on a node and restarts it. It gets UPGRADE_NODE,
     /// UPGRADE_HOST and UPGRADE_VERSION in its environment. Without it, you do this yourself
@@ -43,6 +43,18 @@ enum UpgradeCommand {
     ///
     /// Every member must be up and run the new version. Repeating the command changes nothing.
     Finalize,
+}
+
+/// Rejects the version of a Debian package, such as `1.1.0-1`, which no node would ever report.
+fn version(text: &str) -> Result<String, String> {
+    let parts = text.rsplit_once('-').filter(|(_, revision)| revision.parse::<u32>().is_ok());
+    let version = parts.map_or(text, |(upstream, _)| upstream).replace('~', "-");
+    if version == text {
+        return Ok(version);
+    }
+    Err(format!(
+        "this is the version of a package: use {version}, as `holdline --version` prints it"
+    ))
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -83,6 +95,7 @@ pub(crate) fn run(
         return Err(UpgradeError::TooFewVoters(voters).into());
     }
     let mut verified = BTreeSet::new();
+    let mut has_restarted = false;
     loop {
         let health = upgrade.wait(|health| {
             // A node that is already out of service goes first, whatever its own problems are.
@@ -99,8 +112,11 @@ pub(crate) fn run(
                 })?;
             }
         }
-        let Some(node) = next_node(&health, version) else { return upgrade.finish() };
+        let Some(node) = next_node(&health, version) else {
+            return upgrade.finish(has_restarted);
+        };
         upgrade.step(node)?;
+        has_restarted = true;
         verified.insert(node.id);
     }
 }
@@ -223,13 +239,17 @@ impl Upgrade<'_> {
     }
 
     /// Reports the result, and whether the upgrade has to be finalized.
-    fn finish(&mut self) -> Result<(), CliError> {
+    fn finish(&mut self, has_restarted: bool) -> Result<(), CliError> {
         let health = self.wait(|health| {
             let node = health.members.iter().find(|node| node.max_format.is_none())?;
             Some(format!("node {} has not reported its format", node.id))
         })?;
         let count = health.members.len();
-        self.output.line(&format!("all {count} nodes run {}", self.version))?;
+        let version = self.version;
+        self.output.line(&match has_restarted {
+            true => format!("all {count} nodes run {version}"),
+            false => format!("all {count} nodes already run {version}, so none was restarted"),
+        })?;
         let same =
             || format!("format {} is unchanged, so there is nothing to finalize", health.format);
         Ok(self.output.line(&status::format_line(&health).unwrap_or_else(same))?)
@@ -318,6 +338,16 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_version_of_a_package_is_rejected_with_the_one_to_use() {
+        for (package, binary) in
+            [("1.1.0-2", "1.1.0"), ("1.1.0~rc.1-1", "1.1.0-rc.1"), ("1.1.0~rc.1", "1.1.0-rc.1")]
+        {
+            assert!(version(package).unwrap_err().contains(&format!("use {binary},")));
+            assert_eq!(version(binary).as_deref(), Ok(binary));
+        }
+    }
 
     #[test]
     fn only_an_unresolved_reason_that_blocks_a_restart_is_an_obstacle() {
