@@ -108,9 +108,11 @@ async fn restored_cluster_purges_nothing_until_it_is_told_to() {
         std::fs::remove_dir_all(&stage.cluster.node(id).unwrap().data_dir).unwrap();
     }
     let restore = "snapshot restore saved.backup --key-file backup.key --config node-1.toml";
-    assert!(cli(&stage.cluster, restore).contains("holdline cdr retention resume"));
+    let next_steps = cli(&stage.cluster, restore);
+    assert!(next_steps.contains("holdline cdr retention resume"), "{next_steps}");
     stage.cluster.start_all().await.unwrap();
-    cli(&stage.cluster, "snapshot load-cdrs saved.backup --key-file backup.key");
+    let load = next_steps.lines().find_map(|line| line.split_once("Load the CDRs: holdline "));
+    cli(&stage.cluster, load.expect(&next_steps).1);
     wait_alarm(&stage, "retention_paused").await;
     tokio::time::sleep_until(ended + KEEP + LOOKS_WITHIN).await;
     assert_eq!(retention(&stage).await.purged, 0);

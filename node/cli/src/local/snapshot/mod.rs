@@ -115,14 +115,7 @@ pub(crate) fn run(
         } => {
             let secrets =
                 restore::SavedSecrets::new(old_cluster_key_file.as_deref(), *without_secrets)?;
-            restore::run(
-                file,
-                config.as_deref(),
-                &required_key(key)?,
-                &secrets,
-                *trust_clock,
-                output,
-            )?;
+            restore::run(file, config.as_deref(), key, &secrets, *trust_clock, output)?;
         }
     }
     Ok(())

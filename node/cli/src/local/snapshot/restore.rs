@@ -17,10 +17,9 @@ use holdline_raft::{Member, Restore, Restored};
 use holdline_server::Clock;
 use holdline_storage::backup::{BackupHeader, load, verify_state};
 use holdline_storage::data_dir::NewDataDir;
-use holdline_storage::encryption::EncryptionKey;
 use holdline_storage::{Engine, SnapshotStore, StateError, StateStore};
 
-use super::{BackupCommandError, invalid, unlocked};
+use super::{BackupCommandError, KeyArgs, invalid, required_key, unlocked};
 use crate::error::CliError;
 use crate::output::Console;
 
@@ -108,11 +107,12 @@ fn needs_old_key(cause: &UndecryptableSecret) -> BackupCommandError {
 pub(super) fn run(
     file: &Path,
     config: Option<&Path>,
-    key: &EncryptionKey,
+    key_args: &KeyArgs,
     secrets: &SavedSecrets,
     trust_clock: bool,
     output: &mut Console,
 ) -> Result<(), CliError> {
+    let key = &required_key(key_args)?;
     let config = Config::load_from(config, &Environment::of_process(), None)?;
     // Verify the state before touching the data directory.
     let mut reader = unlocked(file, key)?;
@@ -147,13 +147,13 @@ pub(super) fn run(
         calls_ended = counted(calls_ended, "call"),
         slots_reassigned = counted(slots_reassigned, "slot")
     ))?;
-    for line in next_steps(file, &header, config.node.id) {
+    for line in next_steps(file, key_args, &header, config.node.id) {
         output.line(&line)?;
     }
     Ok(())
 }
 
-fn next_steps(file: &Path, header: &BackupHeader, node: NodeId) -> Vec<String> {
+fn next_steps(file: &Path, key: &KeyArgs, header: &BackupHeader, node: NodeId) -> Vec<String> {
     let mut steps = vec![format!(
         "Restore no other node. Start all members, the others with empty data directories, and \
          then run on node {node}: holdline cluster init"
@@ -166,10 +166,12 @@ fn next_steps(file: &Path, header: &BackupHeader, node: NodeId) -> Vec<String> {
             Some(_) => format!("{file} EARLIER_BACKUPS..."),
             None => "BACKUPS_WITH_CDRS...".to_owned(),
         };
-        steps.push(format!(
-            "The cluster then serves calls. Load the CDRs, with the same key: holdline snapshot \
-             load-cdrs {files}"
-        ));
+        let load = format!("holdline snapshot load-cdrs {files}");
+        let how = key.key_file.as_ref().map_or_else(
+            || format!(", with the same HOLDLINE_BACKUP_KEY: {load}"),
+            |key| format!(": {load} --key-file {}", key.display()),
+        );
+        steps.push(format!("The cluster then serves calls. Load the CDRs{how}"));
     }
     steps.push(
         "Purging of expired CDRs is paused. Once the cluster is verified, run: holdline cdr \
