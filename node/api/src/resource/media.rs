@@ -176,12 +176,15 @@ impl LegMediaView {
     /// Returns one line for display.
     #[must_use]
     pub fn summary(&self) -> String {
+        // A leg has a codec only from the answer to the end.
+        let is_silent = self.codec.is_some() && self.quality.is_none();
         let parts = [
             self.codec.clone(),
             self.srtp.as_ref().map(|keying| format!("SRTP {keying}")),
             self.relay.map(|address| format!("relay {address}")),
             self.latched.map(|address| format!("latched to {address}")),
             self.quality.as_ref().map(MediaQualityView::summary),
+            is_silent.then(|| "no packets reported yet".to_owned()),
         ];
         parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }
@@ -200,5 +203,15 @@ mod tests {
             "MOS 3.9, 950 packets, 5% lost, jitter 1.23 ms, round trip 40 ms"
         );
         assert_eq!(summary(MediaQuality::default()), "no packets");
+    }
+
+    #[test]
+    fn an_answered_leg_without_packets_is_shown_as_such() {
+        let mut leg = LegMediaView { relay: "192.0.2.11:16384".parse().ok(), ..Default::default() };
+        assert_eq!(leg.summary(), "relay 192.0.2.11:16384");
+        leg.codec = Some("PCMA".to_owned());
+        assert_eq!(leg.summary(), "PCMA, relay 192.0.2.11:16384, no packets reported yet");
+        leg.quality = Some(MediaQuality { packets: 50, ..Default::default() }.into());
+        assert!(leg.summary().ends_with("50 packets, 0% lost, jitter 0 ms"), "{}", leg.summary());
     }
 }
