@@ -1,5 +1,5 @@
-//! Tenants that are stored as rows, in a real cluster: imports whose node is killed, and calls through
-//! a restarted and a rebuilt node.
+//! Tenants that are stored as rows, in a real cluster: imports whose node is killed, calls through a
+//! restarted and a rebuilt node, and the time that a change takes.
 
 use std::fs;
 use std::process::{Child, Stdio};
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::ua::{Agent, CallerPlan, Ledger, Order};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::configuration::cli;
@@ -118,4 +118,39 @@ async fn an_import_is_all_or_nothing_and_restarted_and_rebuilt_nodes_serve_its_r
         connect(&carrier, &pbx, CallerPlan::hold(NUMBER, cluster.sip(node))).await;
     }
     cluster.pass().unwrap();
+}
+
+/// Returns the median time of consecutive changes to a tenant, in a new cluster whose follower outside
+/// the quorum gets its entries in batches of this interval.
+async fn median_change(batch_ms: u64) -> Duration {
+    let raft = vec![("non_quorum_delay_ms".to_owned(), batch_ms)];
+    let mut cluster = Cluster::start(&ClusterOptions { raft, ..Default::default() }).await.unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let admin = cluster.admin(leader);
+    let mut times = Vec::new();
+    for cps in 1..=15 {
+        let start = Instant::now();
+        let response = admin.put("/v1/tenants/acme", &json!({ "cps": cps })).await.unwrap();
+        times.push(start.elapsed());
+        assert_eq!(response.status, 200, "{}", response.body);
+    }
+    cluster.pass().unwrap();
+    times.sort();
+    times[times.len() / 2]
+}
+
+/// A change is acknowledged once every node has it. The comparison is repeated, because the load on the
+/// machine can differ between its halves.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_does_not_wait_for_the_batches_of_a_follower() {
+    const BATCH_MS: u64 = 90;
+    let deadline = Instant::now() + LIMIT;
+    loop {
+        let unbatched = median_change(0).await;
+        let batched = median_change(BATCH_MS).await;
+        if batched < unbatched + Duration::from_millis(BATCH_MS / 3) {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{batched:?} with batches, and {unbatched:?} without");
+    }
 }

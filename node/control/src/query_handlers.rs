@@ -1,11 +1,12 @@
 //! Passes each query, from another node or from this one, to the component that serves it.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use holdline_api::QuotaView;
 use holdline_cluster::forward::Forwarder;
 use holdline_delivery::{FeedKind, Outbox};
-use holdline_replica::SearchCdrs;
+use holdline_replica::{Replica, SearchCdrs};
 use holdline_switch::runtime::NodeRuntime;
 
 use crate::components::Control;
@@ -26,14 +27,14 @@ pub(crate) fn serve(
     let outbox = Arc::new(outbox);
     forwarder
         .serve(calls, |calls, _, ServeCall(request)| async move { Ok(calls.serve(request).await) });
-    forwarder.serve(configuration, |configuration, _, AwaitConfig(version)| async move {
-        configuration.await_version(version).await
+    forwarder.serve(control, |control, _, AwaitConfig(version)| async move {
+        expedited(&control.replica, control.configuration.await_version(version)).await
     });
     forwarder.serve(configuration, |configuration, _, ValidateConfig(text)| async move {
         configuration.validator.validate_here(text).await
     });
-    forwarder.serve(&control.tenants, |tenants, _, AwaitTenants(revision)| async move {
-        tenants.await_revision(revision).await
+    forwarder.serve(control, |control, _, AwaitTenants(revision)| async move {
+        expedited(&control.replica, control.tenants.await_revision(revision)).await
     });
     forwarder.serve(trunks, |trunks, _, AwaitTrunk(trunk, enabled)| async move {
         trunks.await_state(&trunk, enabled).await
@@ -95,4 +96,15 @@ pub(crate) fn serve(
         let _outbox = outbox;
         std::future::pending::<()>().await;
     });
+}
+
+/// Waits for `activation`, which completes when a committed change is active on this node. Unless it
+/// already is, a read barrier makes the leader send the change at once instead of in its next batches.
+async fn expedited<T>(replica: &Replica, activation: impl Future<Output = T>) -> T {
+    let mut activation = pin!(activation);
+    tokio::select! {
+        biased;
+        outcome = &mut activation => outcome,
+        _ = replica.linearize() => activation.await,
+    }
 }
