@@ -182,7 +182,7 @@ async fn new_user_can_immediately_register_on_every_node() {
     }
     assert!(
         read_barriers(&stage).await > 0.0,
-        "ursulary node already had every user, so the race was not tested"
+        "every node already had every user, so the race was not tested"
     );
     stage.cluster.pass().unwrap();
 }
