@@ -82,7 +82,9 @@ async fn a_suspension_ends_the_calls_although_the_node_that_took_it_dies() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn guesses_from_many_addresses_share_one_limit_that_survives_a_takeover() {
-    let mut cluster = Cluster::start(&options()).await.unwrap();
+    // Each attacker guesses three times, so the limit is reached only if every guess is counted.
+    let protection = vec![("account_auth_failures_burst".to_owned(), "60".to_owned())];
+    let mut cluster = Cluster::start(&ClusterOptions { protection, ..options() }).await.unwrap();
     let domain = cluster.sip(1).ip().to_string();
     let path = format!("/v1/users/alice@{domain}");
     let added = cluster.admin(1).put(&path, &json!({"password": PASSWORD})).await.unwrap();

@@ -34,12 +34,21 @@ pub(crate) struct LoginCounter {
 #[derive(Debug, Default)]
 struct Pending {
     /// At most [`MAX_PENDING`]. Beyond that, failures count only against their source address.
-    failures: BTreeMap<Box<str>, u32>,
+    failures: BTreeMap<Box<str>, Unreported>,
     /// One address per trunk. Another one is reported with a later request.
     peers: BTreeMap<Name, SocketAddr>,
     /// The last [`MAX_COUNTED`] requests that were counted, to recognize their retransmissions.
     counted: HashSet<u128>,
     order: VecDeque<u128>,
+}
+
+/// The failures of one login whose report is not known to be applied.
+#[derive(Clone, Copy, Debug)]
+struct Unreported {
+    count: u32,
+    /// The guesses that remain after them. Subtracting `count` from the replicated number instead
+    /// would count a batch twice, from its apply until its removal here.
+    guesses_left: u64,
 }
 
 impl LoginCounter {
@@ -64,43 +73,50 @@ impl LoginCounter {
                 while raft.applied_index().is_none_or(|applied| applied < index) {
                     tokio::time::sleep(REPORT_INTERVAL).await;
                 }
-                self.pending.lock().remove(&report);
+                self.remove(&report);
             }
         }
     }
 
     fn batch(&self) -> (Failures, Vec<(Name, SocketAddr)>) {
         let pending = self.pending.lock();
-        let failures = pending.failures.iter().map(|(key, count)| (key.clone(), *count));
+        let failures = pending.failures.iter().map(|(key, own)| (key.clone(), own.count));
         let peers = pending.peers.iter().map(|(trunk, peer)| (trunk.clone(), *peer));
         (failures.take(MAX_REPORTED_LOGINS).collect(), peers.take(MAX_REPORTED_LOGINS).collect())
     }
-}
 
-impl Pending {
-    fn remove(&mut self, report: &LoginReport) {
-        for (key, count) in &report.failures {
-            let left = self.failures.remove(key).unwrap_or(0).saturating_sub(*count);
-            self.failures.extend((left > 0).then(|| (key.clone(), left)));
+    /// Forgets what an applied report contains.
+    fn remove(&self, report: &LoginReport) {
+        let mut pending = self.pending.lock();
+        for (key, reported) in &report.failures {
+            let count = pending.failures.remove(key).map_or(0, |own| own.count);
+            if let count @ 1.. = count.saturating_sub(*reported)
+                && let Some(left) = self.guesses_left(&pending, key)
+            {
+                let guesses_left = left.saturating_sub(count.into());
+                pending.failures.insert(key.clone(), Unreported { count, guesses_left });
+            }
         }
         for (trunk, _) in &report.peers {
-            self.peers.remove(trunk);
+            pending.peers.remove(trunk);
         }
+    }
+
+    /// Returns how many more wrong passwords a login may have, or `None` if there is no limit.
+    fn guesses_left(&self, pending: &Pending, key: &str) -> Option<u64> {
+        let left = self.state.limits(|table| table.guesses_left(key)).ok().flatten()?;
+        Some(pending.failures.get(key).map_or(left, |own| left.min(own.guesses_left)))
     }
 }
 
 impl LoginCounts for LoginCounter {
     fn may_guess(&self, key: &str) -> bool {
-        let pending = self.pending.lock().failures.get(key).copied().unwrap_or(0);
-        let left = self.state.limits(|table| table.guesses_left(key));
-        left.ok().flatten().is_none_or(|left| left > u64::from(pending))
+        self.guesses_left(&self.pending.lock(), key) != Some(0)
     }
 
     fn failed(&self, key: &str, request: u128) {
-        if !matches!(self.state.limits(|table| table.guesses_left(key)), Ok(Some(_))) {
-            return;
-        }
         let mut pending = self.pending.lock();
+        let Some(left) = self.guesses_left(&pending, key) else { return };
         let is_full = pending.failures.len() >= MAX_PENDING && !pending.failures.contains_key(key);
         if is_full || !pending.counted.insert(request) {
             return;
@@ -111,8 +127,9 @@ impl LoginCounts for LoginCounter {
         {
             pending.counted.remove(&oldest);
         }
-        let count = pending.failures.entry(key.into()).or_default();
-        *count = count.saturating_add(1);
+        let count = pending.failures.get(key).map_or(0, |own| own.count).saturating_add(1);
+        let guesses_left = left.saturating_sub(1);
+        pending.failures.insert(key.into(), Unreported { count, guesses_left });
         self.changed.notify_one();
     }
 
