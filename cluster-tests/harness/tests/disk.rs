@@ -13,6 +13,8 @@ use holdline_cluster_tests::cluster::{Admin, ClusterOptions, Site, Volume, fault
 use holdline_cluster_tests::report_skip;
 use holdline_cluster_tests::stage::Stage;
 use holdline_model::{CdrId, Millis};
+use holdline_storage::engine::{Durability, EngineBatch};
+use holdline_storage::{Engine, RocksEngine, RocksOptions, Space, Table};
 use tokio::time::Instant;
 
 use crate::until;
@@ -183,8 +185,42 @@ async fn bill(mut stage: Stage, volumes: Vec<Volume>, calls: Vec<String>) {
 async fn calls_are_billed_when_all_disks_fill_at_once() {
     let Some((mut stage, volumes)) = on_volumes(&options()).await else { return };
     let held = stage.bring_up(30, 1).await.unwrap();
+    let leader = stage.cluster.leader().await.unwrap();
     volumes.iter().for_each(|volume| volume.fill("all", 0).unwrap());
+    // A write to the log may need the reserve before the next periodic check of the disk.
+    stage.cluster.admin(leader).request("POST", "/v1/limits/reset").await.unwrap();
+    let reserves = volumes.iter().filter(|volume| volume.path().join("RESERVE").exists());
+    assert!(reserves.count() <= 1, "a quorum has written an entry without releasing its reserve");
     bill(stage, volumes, held).await;
+}
+
+/// A new write-ahead log file, as after every flush, has no space allocated yet.
+#[test]
+fn a_write_and_a_flush_get_the_reserve_of_a_disk_that_has_just_filled() {
+    if let Some(why) = Volume::unavailable() {
+        report_skip("a disk that has just filled", &why).unwrap();
+        return;
+    }
+    for (table, durability) in [(Table::Log, Durability::Synced), (Table::Meta, Durability::State)]
+    {
+        let dir = tempfile::TempDir::new().unwrap();
+        let at = dir.path().join("data");
+        let volume = Volume::make(&dir.path().join("disk.img"), &at, VOLUME_BYTES).unwrap();
+        let space = Space::of(&at);
+        space.take_reserve(RESERVE_BYTES).unwrap();
+        let engine = RocksEngine::open(&at.join("db"), &RocksOptions::default()).unwrap();
+        let engine = engine.before_write(move |bytes| space.release_reserve_at(bytes).unwrap());
+        let mut batch = EngineBatch::new();
+        batch.put(table, b"key", vec![0; 100_000]);
+        if durability == Durability::Synced {
+            volume.fill("all", 0).unwrap();
+            engine.write(batch, durability).unwrap();
+        } else {
+            engine.write(batch, durability).unwrap();
+            volume.fill("all", 0).unwrap();
+            engine.flush_state().unwrap();
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -17,7 +17,7 @@ use holdline_storage::encryption::{EncryptionKey, Keyring};
 use holdline_storage::engine::{OnCorruption, OverlayEngine};
 use holdline_storage::{
     DataDir, DataDirError, EncryptedEngine, Engine, EngineError, LogError, LogOptions, LogStore,
-    NumberFile, RocksEngine, SnapshotStore, StateStore, SyncMark, mark_corrupt,
+    NumberFile, RocksEngine, SnapshotStore, Space, StateStore, SyncMark, mark_corrupt,
 };
 use tracing::{error, warn};
 
@@ -29,11 +29,8 @@ pub(crate) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage)
     let data_dir = DataDir::open(&config.node.data_dir, &config.identity())?;
     // Opening the store writes to a disk that may have filled up. The disk guard recreates the
     // reserve when there is space.
-    let space = data_dir.space();
-    if space.usage().is_ok_and(|usage| usage.free_bytes < config.storage.watermarks.reserve_bytes) {
-        let path = data_dir.path().to_owned();
-        space.release_reserve().map_err(|cause| DataDirError::Io { path, cause })?;
-    }
+    let released = data_dir.space().release_reserve_at(config.storage.watermarks.reserve_bytes);
+    released.map_err(|cause| DataDirError::Io { path: data_dir.path().to_owned(), cause })?;
     if let Some(what) = data_dir.corruption()? {
         quarantine(&data_dir, config, &what)?;
     }
@@ -88,7 +85,11 @@ pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, No
         None => Keyring::for_sdes_keys(default_key(directory, config)?, nonce),
     });
     let rocks = RocksEngine::open(&db, &config.storage.rocksdb).map_err(DataDirError::from)?;
-    let rocks = rocks.on_corruption(corruption_handler(directory));
+    let (space, least) = (Space::of(directory), config.storage.watermarks.release_bytes());
+    let rocks = rocks.on_corruption(corruption_handler(directory)).before_write(move |bytes| {
+        // The write may still succeed, and the disk guard reports such errors.
+        let _released = space.release_reserve_at(least.saturating_add(bytes));
+    });
     let encrypted = EncryptedEngine::new(Arc::new(rocks), Arc::clone(&keys));
     let encrypted = Arc::new(encrypted.on_corruption(corruption_handler(directory)));
     if keys.len() > 1 {

@@ -44,6 +44,12 @@ impl Watermarks {
     pub const fn pause_percent(&self) -> u64 {
         self.reject_percent.saturating_sub(2)
     }
+
+    /// Returns the free space, in bytes, at which the reserve is released.
+    #[must_use]
+    pub const fn release_bytes(&self) -> u64 {
+        self.reserve_bytes / 2
+    }
 }
 
 pub(super) fn read(table: &Table<'_>) -> Option<StorageConfig> {

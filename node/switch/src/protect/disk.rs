@@ -6,8 +6,8 @@
 //!
 //! A node stops when it cannot write its log, so it stops accepting calls well before that. Active
 //! calls can still end and write their CDRs, using the space above the watermark and then the
-//! reserve file, which is deleted when little else is left. All of this is reversed when space is
-//! freed.
+//! reserve file, which is deleted when little else is left. The store deletes it too if it needs the
+//! space between two checks. All of this is reversed when space is freed.
 //!
 //! The same poll stops a node whose data directory was emptied, replaced or unmounted.
 
@@ -115,6 +115,10 @@ impl DiskGuard {
         if now == DiskFill::Last && has {
             self.space.release_reserve()?;
         } else if now < DiskFill::Protect && !has && self.marks.reserve_bytes > 0 {
+            // Even if calls are never rejected, the space that the store has taken stays with it.
+            if usage.with(self.marks.reserve_bytes).free_bytes <= self.marks.release_bytes() {
+                return Ok((DiskFill::Warn, usage));
+            }
             // Another process may just have used the space. The next check retries.
             if let Err(error) = self.space.take_reserve(self.marks.reserve_bytes) {
                 if before < DiskFill::Warn {
@@ -139,12 +143,14 @@ fn classify(before: DiskFill, usage: DiskUsage, has_reserve: bool, marks: &Water
         let back = if before >= level { HYSTERESIS } else { 0 };
         used.saturating_add(back) >= percent
     };
-    let least = marks.reserve_bytes / 2;
+    let least = marks.release_bytes();
     let is_last = match before {
         DiskFill::Last => {
             usage.free_bytes <= least.saturating_add(marks.reserve_bytes.saturating_mul(2))
         }
-        DiskFill::Enough | DiskFill::Warn | DiskFill::Protect => usage.free_bytes <= least,
+        DiskFill::Enough | DiskFill::Warn | DiskFill::Protect => {
+            usage.with(owed).free_bytes <= least
+        }
     };
     let protects = marks.reject_percent < 100;
     if protects && is_last {
@@ -234,6 +240,7 @@ mod tests {
         let usage = |free_bytes| DiskUsage { used_bytes: 100_000 - free_bytes, free_bytes };
         assert_eq!(classify(DiskFill::Protect, usage(501), true, &MARKS), DiskFill::Protect);
         assert_eq!(classify(DiskFill::Protect, usage(500), true, &MARKS), DiskFill::Last);
+        assert_eq!(classify(DiskFill::Enough, usage(1_500), false, &MARKS), DiskFill::Last);
         assert_eq!(classify(DiskFill::Last, usage(2_500), false, &MARKS), DiskFill::Last);
         assert_eq!(classify(DiskFill::Last, usage(2_501), false, &MARKS), DiskFill::Protect);
     }

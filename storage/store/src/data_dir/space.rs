@@ -62,6 +62,12 @@ impl DiskUsage {
 }
 
 impl Space {
+    /// Returns a handle for a directory that need not be locked.
+    #[must_use]
+    pub fn of(dir: &Path) -> Self {
+        Self::new(dir, None)
+    }
+
     pub(super) fn new(dir: &Path, lock: Option<&File>) -> Self {
         let lock = lock
             .and_then(|file| file.metadata().ok())
@@ -121,6 +127,14 @@ impl Space {
         taken
     }
 
+    /// Deletes the reserve file if at most `free_bytes` bytes are free.
+    ///
+    /// # Errors
+    /// Fails if the usage is unknown, or the file cannot be deleted.
+    pub fn release_reserve_at(&self, free_bytes: u64) -> io::Result<()> {
+        if self.usage()?.free_bytes > free_bytes { Ok(()) } else { self.release_reserve() }
+    }
+
     /// Deletes the reserve file, if there is one.
     ///
     /// # Errors
@@ -157,14 +171,16 @@ mod tests {
     #[test]
     fn a_reserve_occupies_space_until_it_is_released() {
         let dir = tempfile::TempDir::new().unwrap();
-        let space = Space::new(dir.path(), None);
+        let space = Space::of(dir.path());
         assert!(space.usage().unwrap().free_bytes > 0);
         space.take_reserve(1 << 20).unwrap();
         assert!(space.has_reserve());
         assert_eq!(fs::metadata(dir.path().join("RESERVE")).unwrap().len(), 1 << 20);
-        space.release_reserve().unwrap();
-        space.release_reserve().unwrap();
+        space.release_reserve_at(0).unwrap();
+        assert!(space.has_reserve());
+        space.release_reserve_at(u64::MAX).unwrap();
         assert!(!space.has_reserve());
+        space.release_reserve().unwrap();
         assert!(space.take_reserve(1 << 60).is_err());
         assert!(!space.has_reserve(), "a failed allocation must leave no file");
         let mut written = File::create(dir.path().join("written")).unwrap();

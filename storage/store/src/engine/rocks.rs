@@ -48,6 +48,9 @@ pub struct RocksEngine {
     /// Called once, when corruption is first detected.
     on_corruption: Option<OnCorruption>,
     corrupt: AtomicBool,
+    before_write: Box<dyn Fn(u64) + Send + Sync>,
+    /// The space that RocksDB allocates for a write-ahead log file at its first write.
+    new_log_bytes: u64,
 }
 
 /// A callback that receives a description of detected corruption, including the affected file or
@@ -109,6 +112,8 @@ impl RocksEngine {
             index_options,
             on_corruption: None,
             corrupt,
+            before_write: Box::new(|_| ()),
+            new_log_bytes: options.table_write_buffer_bytes as u64 * 11 / 10,
         })
     }
 
@@ -117,6 +122,14 @@ impl RocksEngine {
     #[must_use]
     pub fn on_corruption(mut self, on_corruption: OnCorruption) -> Self {
         self.on_corruption = Some(on_corruption);
+        self
+    }
+
+    /// Registers a callback that can free disk space before each write and flush, since none can be
+    /// retried. It receives an estimate of the bytes that are needed, and must not use the database.
+    #[must_use]
+    pub fn before_write(mut self, free_space: impl Fn(u64) + Send + Sync + 'static) -> Self {
+        self.before_write = Box::new(free_space);
         self
     }
 
@@ -195,6 +208,7 @@ impl Engine for RocksEngine {
     fn write(&self, batch: EngineBatch, durability: Durability) -> Result<(), EngineError> {
         batch.check(durability)?;
         self.check()?;
+        (self.before_write)(batch.bytes() as u64);
         let batch = self.fill(&batch)?;
         let mut options = WriteOptions::default();
         options.disable_wal(durability == Durability::State);
@@ -215,6 +229,8 @@ impl Engine for RocksEngine {
         self.check()?;
         let tables =
             Table::ALL.into_iter().map(|table| self.table(table)).collect::<Result<Vec<_>, _>>()?;
+        let memtables = Table::ALL.map(|table| self.property(table, MEMORY_BYTES));
+        (self.before_write)(memtables.into_iter().fold(self.new_log_bytes, u64::saturating_add));
         let mut options = FlushOptions::default();
         options.set_wait(true);
         // The atomic flush already persists every column family that has data. The write-ahead log
