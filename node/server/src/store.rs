@@ -87,8 +87,10 @@ pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, No
     let rocks = RocksEngine::open(&db, &config.storage.rocksdb).map_err(DataDirError::from)?;
     let (space, least) = (Space::of(directory), config.storage.watermarks.release_bytes());
     let rocks = rocks.on_corruption(corruption_handler(directory)).before_write(move |bytes| {
-        // The write may still succeed, and the disk guard reports such errors.
-        let _released = space.release_reserve_at(least.saturating_add(bytes));
+        if least > 0 {
+            // The write may succeed even if this fails.
+            let _released = space.release_reserve_at(least.saturating_add(bytes));
+        }
     });
     let encrypted = EncryptedEngine::new(Arc::new(rocks), Arc::clone(&keys));
     let encrypted = Arc::new(encrypted.on_corruption(corruption_handler(directory)));

@@ -47,7 +47,8 @@ struct Pending {
 struct Unreported {
     count: u32,
     /// The guesses that remain after them. Subtracting `count` from the replicated number instead
-    /// would count a batch twice, from its apply until its removal here.
+    /// would count a batch twice, from its apply until its removal here. In return, the reports
+    /// of other nodes overlap with these failures, and the excess becomes a debt.
     guesses_left: u64,
 }
 

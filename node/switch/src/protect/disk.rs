@@ -109,14 +109,15 @@ impl DiskGuard {
 
     /// Determines the fill level, and creates or releases the reserve. Blocks on the disk.
     fn check(&self, before: DiskFill) -> io::Result<(DiskFill, DiskUsage)> {
-        let usage = self.space.usage()?;
+        // In the other order, a reserve that the store releases meanwhile would be counted twice.
         let has = self.space.has_reserve();
+        let usage = self.space.usage()?;
         let now = classify(before, usage, has, &self.marks);
         if now == DiskFill::Last && has {
             self.space.release_reserve()?;
         } else if now < DiskFill::Protect && !has && self.marks.reserve_bytes > 0 {
-            // Even if calls are never rejected, the space that the store has taken stays with it.
-            if usage.with(self.marks.reserve_bytes).free_bytes <= self.marks.release_bytes() {
+            // A flush for which the store has released the reserve must keep that much space.
+            if usage.free_bytes / 2 <= self.marks.reserve_bytes {
                 return Ok((DiskFill::Warn, usage));
             }
             // Another process may just have used the space. The next check retries.
@@ -281,5 +282,10 @@ mod tests {
         let marks = Watermarks { reserve_bytes: 1 << 60, ..marks };
         let (fill, _) = DiskGuard { space: space.clone(), marks }.check(fill).unwrap();
         assert_eq!((fill, space.has_reserve()), (DiskFill::Last, false));
+        // A flush may be using the space, even if calls are never rejected.
+        let reserve_bytes = space.usage().unwrap().free_bytes / 5 * 3;
+        let marks = Watermarks { reject_percent: 100, reserve_bytes, ..marks };
+        let (fill, _) = DiskGuard { space: space.clone(), marks }.check(fill).unwrap();
+        assert_eq!((fill, space.has_reserve()), (DiskFill::Warn, false));
     }
 }

@@ -127,12 +127,13 @@ impl Space {
         taken
     }
 
-    /// Deletes the reserve file if at most `free_bytes` bytes are free.
+    /// Deletes the reserve file if at most `free_bytes` bytes are free. Keeps it if that is unknown.
     ///
     /// # Errors
-    /// Fails if the usage is unknown, or the file cannot be deleted.
+    /// Fails if the file cannot be deleted.
     pub fn release_reserve_at(&self, free_bytes: u64) -> io::Result<()> {
-        if self.usage()?.free_bytes > free_bytes { Ok(()) } else { self.release_reserve() }
+        let is_needed = self.usage().is_ok_and(|usage| usage.free_bytes <= free_bytes);
+        if is_needed { self.release_reserve() } else { Ok(()) }
     }
 
     /// Deletes the reserve file, if there is one.
@@ -183,6 +184,7 @@ mod tests {
         space.release_reserve().unwrap();
         assert!(space.take_reserve(1 << 60).is_err());
         assert!(!space.has_reserve(), "a failed allocation must leave no file");
+        Space::of(&dir.path().join("unknown usage")).release_reserve_at(u64::MAX).unwrap();
         let mut written = File::create(dir.path().join("written")).unwrap();
         fill(&mut written, 100_000).unwrap();
         assert_eq!(written.metadata().unwrap().len(), 100_000);
