@@ -321,13 +321,27 @@ async fn a_node_starts_on_a_disk_that_filled_while_it_was_down() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshots_without_disk_space_raise_an_alarm_and_stop_no_node() {
     let raft = vec![("snapshot_threshold".to_owned(), 20), ("trailing_logs".to_owned(), 19)];
-    // Less than the space that snapshots must leave free for the log.
-    let storage = vec![("reserve_bytes".to_owned(), RESERVE_BYTES / 2)];
+    let storage = vec![
+        // Less than the space that snapshots must leave free for the log.
+        ("reserve_bytes".to_owned(), RESERVE_BYTES / 2),
+        // As by default, a write-ahead log file allocates about half the size of the reserve.
+        ("rocksdb.write_buffer_bytes".to_owned(), RESERVE_BYTES),
+    ];
     let options = ClusterOptions { raft, storage, ..options() };
     let Some((mut stage, volumes)) = on_volumes(&options).await else { return };
     let held = stage.bring_up(60, 1).await.unwrap();
+    let admin = stage.cluster.admin(1);
     for (id, volume) in (1..).zip(&volumes) {
-        volume.fill("most", RESERVE_BYTES / 2).unwrap();
+        // A running flush frees space when it ends, but cannot survive without any: see the known
+        // faults in docs/concepts/guarantees.md.
+        until("a snapshot waits for space", async || {
+            if volume.free_bytes().unwrap() > RESERVE_BYTES * 3 / 4 {
+                volume.fill("most", RESERVE_BYTES / 2).unwrap();
+            }
+            admin.request("POST", "/v1/limits/reset").await.unwrap();
+            stage.cluster.node(id).unwrap().log_tail(400).contains("snapshot.no_space")
+        })
+        .await;
         wait_disk_check(&stage.cluster.admin(id), false).await;
         volume.fill("all", 0).unwrap();
     }
@@ -346,7 +360,6 @@ async fn snapshots_without_disk_space_raise_an_alarm_and_stop_no_node() {
         files.map(|file| file.path()).filter(|path| path.extension() == Some("snap".as_ref())).max()
     };
     let before = snapshots();
-    let admin = stage.cluster.admin(1);
     until("snapshots resume", async || {
         admin.request("POST", "/v1/limits/reset").await.unwrap();
         snapshots() != before
