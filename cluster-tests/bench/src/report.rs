@@ -196,12 +196,12 @@ impl Report {
         }
         for group in &groups {
             let mut table = Table::new();
-            table.load_preset(presets::NOTHING).add_rows(grid(group));
+            table.load_style(presets::NOTHING).add_rows(grid(group));
             lines.push(format!("\n{}\n{}", group[0].scenario, table.trim_fmt()));
         }
         if !self.goals.is_empty() {
             let mut table = Table::new();
-            table.load_preset(presets::NOTHING).add_row(["", "goal", "result", ""]);
+            table.load_style(presets::NOTHING).add_row(["", "goal", "result", ""]);
             table.add_rows(self.goals.iter().map(Goal::row));
             lines.push(format!("\ngoals\n{}", table.trim_fmt()));
         }

@@ -129,7 +129,7 @@ pub fn sites(history: &History) -> String {
         let last = history.facts::<Final>("final").find(|(_, last)| last.node == site);
         last.map_or_else(|| "-".to_owned(), |(_, last)| last.active_calls.to_string())
     });
-    table.load_preset(presets::NOTHING);
+    table.load_style(presets::NOTHING);
     table
         .column_iter_mut()
         .skip(1)

@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::http::{self, HeaderMap, Method, StatusCode};
 use serde::de::DeserializeOwned;
-use ureq::tls::TlsConfig;
+use ureq::tls::TlsConfigBuilder;
 use ureq::{Agent, AsSendBody, Body, BodyReader, SendBody};
 
 use crate::endpoint::{Raw, Request, WIDE_CHANGE_TIMEOUT, may_affect_all_tenants};
@@ -92,11 +92,11 @@ impl Client {
     /// bearer token to send to a URL.
     pub fn new(
         urls: Vec<String>,
-        tls: TlsConfig,
+        tls: TlsConfigBuilder,
         token: impl Fn(&str) -> Option<String> + Send + Sync + 'static,
     ) -> Self {
         let config = Agent::config_builder()
-            .tls_config(tls)
+            .tls_config(tls.unversioned_rustls_crypto_provider(holdline_tls::provider()).build())
             .http_status_as_error(false)
             // Connections are not reused. A node closes a connection whose request it did not read
             // to the end, and the next request could be lost with it.

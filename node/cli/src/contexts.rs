@@ -7,7 +7,7 @@ use std::{env, fs, io};
 
 use holdline_config::files;
 use serde::{Deserialize, Serialize};
-use ureq::tls::{RootCerts, TlsConfig};
+use ureq::tls::{RootCerts, TlsConfig, TlsConfigBuilder};
 
 use crate::credentials::{CredentialsError, TokenFile, certificates, client_cert};
 
@@ -101,12 +101,12 @@ fn path() -> Option<PathBuf> {
 
 impl ClusterContext {
     /// Returns the TLS configuration: trusted CAs and client certificate.
-    pub(super) fn tls(&self) -> Result<TlsConfig, CredentialsError> {
+    pub(super) fn tls(&self) -> Result<TlsConfigBuilder, CredentialsError> {
         let roots = self.ca.as_deref().map_or(RootCerts::WebPki, |pem| certificates(pem).into());
         let identity = self.client_cert.as_deref();
         let identity =
             identity.map(|path| client_cert(path, self.client_key.as_deref().unwrap_or(path)));
-        Ok(TlsConfig::builder().root_certs(roots).client_cert(identity.transpose()?).build())
+        Ok(TlsConfig::builder().root_certs(roots).client_cert(identity.transpose()?))
     }
 }
 

@@ -113,14 +113,12 @@ pub(super) fn client_cert(path: &Path, key_path: &Path) -> Result<ClientCert, Cr
     // Validate the pair here, because ureq panics if the key does not match the certificate.
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| no_key())?;
     let ders = chain.iter().map(|certificate| certificate.der().to_vec().into()).collect();
-    CertifiedKey::from_der(ders, key, &rustls::crypto::ring::default_provider()).map_err(
-        |error| {
-            CredentialsError::file(
-                path,
-                format!("the certificate does not match the private key: {error}"),
-            )
-        },
-    )?;
+    CertifiedKey::from_der(ders, key, &holdline_tls::provider()).map_err(|error| {
+        CredentialsError::file(
+            path,
+            format!("the certificate does not match the private key: {error}"),
+        )
+    })?;
     Ok(ClientCert::new_with_certs(
         &chain,
         PrivateKey::from_pem(pem.as_bytes()).map_err(|_| no_key())?,

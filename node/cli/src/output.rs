@@ -168,7 +168,7 @@ impl Console {
     pub fn grid(&mut self, grid: &Grid) -> io::Result<()> {
         let mut table = comfy_table::Table::new();
         table
-            .load_preset(presets::NOTHING)
+            .load_style(presets::NOTHING)
             // Never wrap rows: users copy IDs from them, and scripts read them line by line.
             .set_content_arrangement(ContentArrangement::Disabled)
             .set_header(grid.columns.iter().map(|name| name.to_uppercase()));

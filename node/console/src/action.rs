@@ -5,7 +5,7 @@ use holdline_api as api;
 use holdline_api::{
     ConfirmQuery, Problem, Raw, Request, ResetQuery, SilenceQuery, TokenQuery, counted,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -46,7 +46,7 @@ pub(crate) async fn act(user: ConsoleUser, body: Body) -> Result<(), Problem> {
 
 impl ConsoleAction {
     /// Renders the action's button, or nothing if the user lacks the permission.
-    pub(crate) fn button(&self, user: &ConsoleUser) -> Markup {
+    pub(crate) fn button(&self, user: &ConsoleUser) -> Html {
         let (verb, object) = self.title();
         html! {
             @if user.identity.may(self.request().endpoint()) {

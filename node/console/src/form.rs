@@ -25,10 +25,10 @@ use std::collections::BTreeMap;
 use axum::body::Body;
 use axum::extract::{Path, RawQuery};
 use axum::http::StatusCode;
-use axum::response::Html;
+use axum::response;
 use holdline_api as api;
 use holdline_api::{ConfigChangedView, ConfigQuery, Endpoint, Problem};
-use maud::{Markup, html};
+use maud::{Html, html};
 use sha2::{Digest as _, Sha256};
 
 use crate::client::ConsoleUser;
@@ -143,7 +143,7 @@ struct Outcome {
     /// The destructive effects. Each continues the sentence "this change".
     effects: Vec<String>,
     warnings: Vec<String>,
-    details: Markup,
+    details: Html,
     /// The equivalent CLI command.
     command: String,
     /// The commands that follow it, if the form makes several changes.
@@ -161,10 +161,10 @@ pub(crate) async fn plan(
     Path(path): Path<String>,
     RawQuery(query): RawQuery,
     body: Body,
-) -> Result<Html<String>, Problem> {
+) -> Result<response::Html<String>, Problem> {
     let form = Form::allowed(&user, &path)?;
     let outcome = Box::pin(form.submit(&user, query, body, true)).await;
-    Ok(Html(visible(&render(&outcome, |outcome| outcome.plan(form)).0)))
+    Ok(response::Html(visible(&render(&outcome, |outcome| outcome.plan(form)).into_string())))
 }
 
 /// Responds with what the page must still show, which is nothing unless there is a new secret.
@@ -173,7 +173,7 @@ pub(crate) async fn apply(
     Path(path): Path<String>,
     RawQuery(query): RawQuery,
     body: Body,
-) -> Result<Html<String>, Problem> {
+) -> Result<response::Html<String>, Problem> {
     let form = Form::allowed(&user, &path)?;
     let outcome = Box::pin(form.submit(&user, query, body, false)).await;
     // A form that fails may have made the first of its changes.
@@ -183,7 +183,7 @@ pub(crate) async fn apply(
         (notice(Tone::Good, &format!("done. Copy the {name} now: it cannot be shown again."), ""))
         div.more { button #secret .secret type="button" data-click="copy" title="Copy" { (secret) } }
     } };
-    Ok(Html(shown.0))
+    Ok(response::Html(shown.into_string()))
 }
 
 impl Form {
@@ -199,7 +199,7 @@ impl Form {
     }
 
     /// Renders a button that opens the form, or nothing if the user lacks the permission.
-    pub(crate) fn button(self, user: &ConsoleUser, label: &str, name: &str) -> Markup {
+    pub(crate) fn button(self, user: &ConsoleUser, label: &str, name: &str) -> Html {
         self.button_for(user, label, name, "")
     }
 
@@ -210,26 +210,26 @@ impl Form {
         label: &str,
         name: &str,
         tenant: &str,
-    ) -> Markup {
+    ) -> Html {
         html! { @if let Some(url) = self.url(user, name, tenant) {
             a.button href=(url) aria-label=[given(name).map(|name| format!("{label}: {name}"))] { (label) }
         } }
     }
 
-    pub(crate) async fn page(self, user: &ConsoleUser, subject: Subject<'_>) -> Markup {
+    pub(crate) async fn page(self, user: &ConsoleUser, subject: Subject<'_>) -> Html {
         if let Err(problem) = Self::allowed(user, self.path()) {
             return failure(&problem);
         }
         render(&self.layout(user, subject).await, |layout| {
             let content = self.content(layout, subject.tenant);
             // The script keeps an element with a known id, and with it the entries and the plan.
-            let version = Sha256::digest(&content.0).into_iter().take(8);
+            let version = Sha256::digest(content.clone().into_string()).into_iter().take(8);
             let version = version.fold(0_u64, |all, byte| (all << 8) | u64::from(byte));
             html! { div.columns.editor id={ "form-" (version) } data-keep { (content) } }
         })
     }
 
-    fn content(self, layout: &Layout, tenant: &str) -> Markup {
+    fn content(self, layout: &Layout, tenant: &str) -> Html {
         let section = self.path().split('/').next().unwrap_or_default();
         let back = layout.back.clone().unwrap_or_else(|| match tenant {
             "" => format!("#/{section}"),
@@ -441,7 +441,7 @@ impl Outcome {
         Self { changes, effects, warnings, details, command, confirmation, ..Self::default() }
     }
 
-    fn plan(&self, form: Form) -> Markup {
+    fn plan(&self, form: Form) -> Html {
         let is_destructive = !self.effects.is_empty();
         let has_effect = is_destructive || !self.changes.is_empty();
         let mut confirmation = self.confirmation.clone();

@@ -2,7 +2,7 @@
 //! `Tenant` links to the pages of the customers.
 
 use holdline_api::{Cell, Grid, Millis, Table};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::text::{grouped, tenant_url};
 use crate::widget::{badge, money, prose, timestamp};
@@ -20,8 +20,8 @@ pub(crate) struct List<'a, T> {
 
 struct Row {
     id: Option<String>,
-    cells: Vec<Markup>,
-    actions: Option<Markup>,
+    cells: Vec<Html>,
+    actions: Option<Html>,
 }
 
 impl<'a, T: Table> List<'a, T> {
@@ -45,7 +45,7 @@ impl<'a, T: Table> List<'a, T> {
     }
 
     /// Replaces the content of a column. `render` gets the content so far.
-    pub(crate) fn cell(mut self, column: &str, render: impl Fn(&T, &Markup) -> Markup) -> Self {
+    pub(crate) fn cell(mut self, column: &str, render: impl Fn(&T, &Html) -> Html) -> Self {
         let index = self.grid.position(column);
         for (row, item) in self.rows.iter_mut().zip(&self.items) {
             row.cells[index] = render(item, &row.cells[index]);
@@ -59,7 +59,7 @@ impl<'a, T: Table> List<'a, T> {
     }
 
     /// Adds a last column with buttons.
-    pub(crate) fn actions(mut self, buttons: impl Fn(&T) -> Markup) -> Self {
+    pub(crate) fn actions(mut self, buttons: impl Fn(&T) -> Html) -> Self {
         for (row, item) in self.rows.iter_mut().zip(&self.items) {
             row.actions = Some(buttons(item));
         }
@@ -67,17 +67,17 @@ impl<'a, T: Table> List<'a, T> {
     }
 
     /// Renders the table, or `if_empty` if it has no rows.
-    pub(crate) fn render_or(self, if_empty: &str) -> Markup {
+    pub(crate) fn render_or(self, if_empty: &str) -> Html {
         table(&self.grid, &self.rows, if_empty)
     }
 }
 
 /// Renders a table that is not a list of views, or `if_empty` if it has no rows.
-pub(crate) fn grid(grid: &Grid, now: Millis, if_empty: &str) -> Markup {
+pub(crate) fn grid(grid: &Grid, now: Millis, if_empty: &str) -> Html {
     table(grid, &rows(grid, now), if_empty)
 }
 
-pub(crate) fn cell(cell: &Cell, now: Millis) -> Markup {
+pub(crate) fn cell(cell: &Cell, now: Millis) -> Html {
     match cell {
         Cell::Empty => html! { "–" },
         Cell::Count(count) => html! { (grouped(*count)) },
@@ -107,7 +107,7 @@ fn rows(grid: &Grid, now: Millis) -> Vec<Row> {
     grid.rows.iter().map(row).collect()
 }
 
-fn table(grid: &Grid, rows: &[Row], if_empty: &str) -> Markup {
+fn table(grid: &Grid, rows: &[Row], if_empty: &str) -> Html {
     let Some(first) = rows.first() else { return html! { p.empty { (if_empty) } } };
     let is_numeric: Vec<_> = (0..grid.columns.len()).map(|index| grid.is_numeric(index)).collect();
     html! {
@@ -125,7 +125,7 @@ fn table(grid: &Grid, rows: &[Row], if_empty: &str) -> Markup {
     }
 }
 
-fn table_row(row: &Row, values: &[Cell], is_numeric: &[bool]) -> Markup {
+fn table_row(row: &Row, values: &[Cell], is_numeric: &[bool]) -> Html {
     // A time or a state does not identify a row.
     let header = values.iter().position(|value| !matches!(value, Cell::Time(_) | Cell::State(..)));
     html! {

@@ -34,7 +34,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use holdline_api as api;
 use holdline_api::{IdentityView, ResourceQuery};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::{Deserialize, Serialize};
 
 use self::declared::DeclaredList;
@@ -201,7 +201,7 @@ fn declared_lists() -> impl Iterator<Item = DeclaredList> {
 }
 
 /// Renders the part of the navigation bar that links to declared lists.
-fn declared_links(identity: &IdentityView, current: &str) -> Markup {
+fn declared_links(identity: &IdentityView, current: &str) -> Html {
     let offered: Vec<_> = declared_lists().filter(|list| list.is_offered_to(identity)).collect();
     html! { @if !offered.is_empty() { div {
         h2 { "More" }
@@ -274,9 +274,13 @@ impl PageRequest {
                 role.as_str(),
                 tenant.as_deref().unwrap_or("all tenants")
             ),
-            nav: nav.0,
+            nav: nav.into_string(),
             // The editor's text must be sent back unchanged, so it is not escaped.
-            main: if path == "config/edit" { main.0 } else { visible(&main.0) },
+            main: if path == "config/edit" {
+                main.into_string()
+            } else {
+                visible(&main.into_string())
+            },
             node,
             stale,
             audited: AUDITED.contains(&name)
@@ -286,12 +290,7 @@ impl PageRequest {
         }
     }
 
-    fn body<'a>(
-        &'a self,
-        user: &'a ConsoleUser,
-        name: &str,
-        rest: &'a str,
-    ) -> BoxFuture<'a, Markup> {
+    fn body<'a>(&'a self, user: &'a ConsoleUser, name: &str, rest: &'a str) -> BoxFuture<'a, Html> {
         if let Some(form) = Form::at(&self.path) {
             let subject = Subject { name: &self.query.name, tenant: &self.query.tenant };
             return form.page(user, subject).boxed();
@@ -340,7 +339,7 @@ impl PageRequest {
 }
 
 /// Renders the link to a list's next page.
-fn older(page: &str, next: Option<&str>) -> Markup {
+fn older(page: &str, next: Option<&str>) -> Html {
     html! { @if let Some(cursor) = next {
         a.more href=(crate::text::with_query(page, &[("cursor", cursor)])) { "Older" }
     } }

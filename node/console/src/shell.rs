@@ -6,9 +6,9 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{self, IntoResponse, Response};
 use holdline_api::console::ConsoleHost;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::page::SECTIONS;
 
@@ -37,7 +37,7 @@ pub(crate) async fn document(
         }
     };
     let policy = [(header::CONTENT_SECURITY_POLICY, policy(&fallbacks))];
-    (policy, Html(document.into_string())).into_response()
+    (policy, response::Html(document.into_string())).into_response()
 }
 
 pub(crate) async fn asset(Path(name): Path<String>) -> Response {
@@ -61,7 +61,7 @@ fn policy(fallbacks: &[String]) -> String {
     )
 }
 
-fn sign_in(has_provider: bool) -> Markup {
+fn sign_in(has_provider: bool) -> Html {
     html! {
         main #sign-in hidden {
             h1.brand { img src="icon.svg" alt=""; "Holdline" }
@@ -79,7 +79,7 @@ fn sign_in(has_provider: bool) -> Markup {
     }
 }
 
-fn frame() -> Markup {
+fn frame() -> Html {
     html! {
         div #app hidden {
             button.skip data-click="skip" { "Skip to content" }
@@ -103,7 +103,7 @@ fn frame() -> Markup {
     }
 }
 
-fn dialogs() -> Markup {
+fn dialogs() -> Html {
     html! {
         dialog #confirmation aria-labelledby="question" aria-describedby="effect" {
             h2 #question {}

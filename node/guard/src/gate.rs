@@ -83,7 +83,7 @@ impl AdmissionGate {
         let done = Ordering::Relaxed;
         let seen = Ordering::Relaxed;
         let closed = !emergency && self.closed.load(Ordering::Relaxed);
-        if !closed && (period_ns == 0 || self.due_ns.fetch_update(done, seen, on_time).is_ok()) {
+        if !closed && (period_ns == 0 || self.due_ns.try_update(done, seen, on_time).is_ok()) {
             self.admitted.fetch_add(1, Ordering::Relaxed);
             return Ok(());
         }
@@ -101,7 +101,7 @@ impl AdmissionGate {
         };
         let order = Ordering::Relaxed;
         let is_admitted = !self.closed.load(order)
-            && (period_ns == 0 || self.due_ns.fetch_update(order, order, on_time).is_ok());
+            && (period_ns == 0 || self.due_ns.try_update(order, order, on_time).is_ok());
         if is_admitted {
             self.admit();
         }

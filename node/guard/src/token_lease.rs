@@ -86,7 +86,7 @@ impl LeasedTokens {
         let done = Ordering::Relaxed;
         let seen = Ordering::Relaxed;
         let spend = |left: u64| left.checked_sub(cost.0);
-        if self.is_valid(now_ns) && self.left.fetch_update(done, seen, spend).is_ok() {
+        if self.is_valid(now_ns) && self.left.try_update(done, seen, spend).is_ok() {
             self.taken.fetch_add(cost.0, Ordering::Relaxed);
             self.unreported.fetch_add(cost.0, Ordering::Relaxed);
             return SpendOutcome::Taken;
@@ -104,7 +104,7 @@ impl LeasedTokens {
         let done = Ordering::Relaxed;
         let seen = Ordering::Relaxed;
         let undo = |unreported: u64| unreported.checked_sub(cost.0);
-        if self.unreported.fetch_update(done, seen, undo).is_ok() {
+        if self.unreported.try_update(done, seen, undo).is_ok() {
             self.taken.fetch_sub(cost.0, Ordering::Relaxed);
             self.left.fetch_add(cost.0, Ordering::Relaxed);
         }
@@ -140,7 +140,7 @@ impl LeasedTokens {
         let done = Ordering::Relaxed;
         let seen = Ordering::Relaxed;
         let part = |left: u64| Some(left - left.min(most.0));
-        let before = self.left.fetch_update(done, seen, part).unwrap_or(0);
+        let before = self.left.try_update(done, seen, part).unwrap_or(0);
         let drawn = before.min(most.0);
         self.returned.fetch_add(drawn, Ordering::Relaxed);
         Tokens(drawn)

@@ -227,8 +227,9 @@ impl Client {
             [] => RootCerts::WebPki,
             roots => roots.iter().map(|der| Certificate::from_der(der).to_owned()).into(),
         };
+        let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(holdline_tls::provider());
         let config = Agent::config_builder()
-            .tls_config(TlsConfig::builder().root_certs(roots).build())
+            .tls_config(tls.root_certs(roots).build())
             .max_idle_age(MAX_IDLE)
             .max_idle_connections(MAX_IDLE_CONNECTIONS)
             .max_idle_connections_per_host(MAX_IDLE_CONNECTIONS / 2)

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rustls::crypto::ring::default_provider;
 use rustls::{ClientConfig, RootCertStore};
 use url::Url;
 
@@ -39,7 +38,7 @@ impl Client {
         if self.roots.is_empty() {
             roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
         }
-        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+        let builder = ClientConfig::builder_with_provider(holdline_tls::provider());
         let builder = builder.with_safe_default_protocol_versions().map_err(failed)?;
         Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
     }

@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use holdline_model::media::{
     CertificateSeed, Fingerprint, IceCredentials, MediaSecret, Secret, SrtpKeys, SrtpSuite,
 };

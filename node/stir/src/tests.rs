@@ -100,7 +100,9 @@ impl Pki {
         let names = CertificateParams::new(["127.0.0.1".into(), "localhost".into()]).unwrap();
         let chain = vec![names.signed_by(&key, &root).unwrap().der().clone()];
         let key = PrivatePkcs8KeyDer::from(key.serialize_der()).into();
-        let tls = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
+        let tls = ServerConfig::builder_with_provider(holdline_tls::provider());
+        let tls = tls.with_safe_default_protocol_versions().unwrap();
+        let tls = tls.with_no_client_auth().with_single_cert(chain, key);
         let tls = Arc::new(tls.unwrap());
         let server = Arc::<Server>::default();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde_json::{Value, json};
 use tracing::Level;
 use ureq::Agent;
+use ureq::tls::TlsConfig;
 
 use crate::events::EventFields;
 
@@ -37,8 +38,7 @@ impl OtlpExporter {
 
 #[expect(clippy::disallowed_methods, reason = "the exporter runs on its own thread")]
 fn export(url: &str, resource: &Value, queued: &Receiver<LogRecord>) {
-    let agent: Agent =
-        Agent::config_builder().timeout_global(Some(TIMEOUT)).proxy(None).build().into();
+    let agent = agent();
     let mut is_failing = false;
     while let Ok(first) = queued.recv() {
         let records: Vec<_> =
@@ -66,6 +66,12 @@ fn export(url: &str, resource: &Value, queued: &Receiver<LogRecord>) {
             pause = (pause * 2).min(MAX_PAUSE);
         }
     }
+}
+
+fn agent() -> Agent {
+    let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(holdline_tls::provider());
+    let config = Agent::config_builder().tls_config(tls.build());
+    config.timeout_global(Some(TIMEOUT)).proxy(None).build().into()
 }
 
 fn record((at, level, fields): LogRecord) -> Value {
@@ -100,3 +106,23 @@ const QUEUE: usize = 4_096;
 const BATCH: usize = 512;
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn an_https_collector_is_sent_a_tls_handshake() {
+        const HANDSHAKE_RECORD: u8 = 22;
+        let collector = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("https://{}/v1/logs", collector.local_addr().unwrap());
+        let export = std::thread::spawn(move || agent().post(url).send("{}").map(drop));
+        let mut record_type = [0];
+        collector.accept().unwrap().0.read_exact(&mut record_type).unwrap();
+        assert_eq!(record_type, [HANDSHAKE_RECORD]);
+        export.join().unwrap().unwrap_err();
+    }
+}

@@ -249,10 +249,10 @@ fn rfc3339(at: OffsetDateTime) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rustls::RootCertStore;
     use rustls::pki_types::pem::PemObject;
     use rustls::pki_types::{CertificateDer, UnixTime};
     use rustls::server::WebPkiClientVerifier;
-    use rustls::{RootCertStore, crypto};
 
     use super::*;
     use crate::name::{CertificateName, of_certificate};
@@ -285,7 +285,7 @@ mod tests {
         assert_eq!(named, Some(CertificateName { cluster: ID, node: NodeId(4) }));
         let mut roots = RootCertStore::empty();
         roots.add(der(CA)).unwrap();
-        let provider = std::sync::Arc::new(crypto::ring::default_provider());
+        let provider = holdline_tls::provider();
         let verifier =
             WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build().unwrap();
         let at = |time: OffsetDateTime| {

@@ -20,7 +20,6 @@ use std::{fmt, io};
 use futures::future::BoxFuture;
 use holdline_config::ClusterKey;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::ring::sign::any_eddsa_type;
 use rustls::crypto::verify_tls13_signature_with_raw_key;
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
@@ -88,7 +87,7 @@ impl JoinToken {
     /// # Errors
     /// [`io::ErrorKind::PermissionDenied`] if the peer does not have that cluster's key.
     pub async fn exchange(&self, stream: TcpStream, request: &[u8]) -> io::Result<Vec<u8>> {
-        let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        let mut config = ClientConfig::builder_with_provider(holdline_tls::provider())
             .with_protocol_versions(&[&TLS13])
             .map_err(io::Error::other)?
             .dangerous()
@@ -151,7 +150,7 @@ impl JoinEndpoint {
         let key = *self.keys.borrow().active();
         let identity = identity(&key).map_err(io::Error::other)?;
         let resolver = AlwaysResolvesServerRawPublicKeys::new(Arc::new(identity));
-        let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let mut config = ServerConfig::builder_with_provider(holdline_tls::provider())
             .with_protocol_versions(&[&TLS13])
             .map_err(io::Error::other)?
             .with_no_client_auth()
@@ -217,7 +216,7 @@ impl ServerCertVerifier for PinnedKey {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         let public_key = SubjectPublicKeyInfoDer::from(public_key.as_ref());
-        let algorithms = default_provider().signature_verification_algorithms;
+        let algorithms = holdline_tls::provider().signature_verification_algorithms;
         verify_tls13_signature_with_raw_key(message, &public_key, signature, &algorithms)
     }
 
@@ -303,7 +302,7 @@ mod tests {
     async fn an_impostor_cannot_replay_the_public_key() {
         let own = identity(&ClusterKey::first([2; 32])).unwrap().key;
         let forged = CertifiedKey::new(identity(&KEY).unwrap().cert, own);
-        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let config = ServerConfig::builder_with_provider(holdline_tls::provider())
             .with_protocol_versions(&[&TLS13])
             .unwrap()
             .with_no_client_auth()

@@ -3,7 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use holdline_model::program::{Destination, Endpoint, HttpMethod, InvalidDestination, Origin};
 use holdline_model::recording::RecordingId;
 use holdline_model::{CallId, Name};

@@ -297,7 +297,7 @@ impl Admin {
             tls = tls.root_certs([root].into());
         }
         let token = self.token();
-        let client = Client::new(vec![self.base.clone()], tls.build(), move |_| token.clone());
+        let client = Client::new(vec![self.base.clone()], tls, move |_| token.clone());
         let client = client.with_timeout(self.timeout);
         tokio::task::spawn_blocking(move || send(client))
             .await

@@ -26,9 +26,9 @@ pub fn holdline_binary() -> Result<PathBuf, BinaryMissing> {
 /// Returns a binary in Cargo's output directory, such as one of `cluster-tests/variants`.
 pub fn built_binary(name: &'static str) -> Result<PathBuf, BinaryMissing> {
     let own = std::env::current_exe().unwrap_or_default();
-    let dir = own.parent().unwrap_or(Path::new("."));
-    // Cargo puts test executables in `deps`, one level below the binaries.
-    let dir = if dir.ends_with("deps") { dir.join("..") } else { dir.to_owned() };
+    // Cargo puts test executables in `build/PACKAGE/HASH/out`, below the binaries.
+    let is_test = own.parent().is_some_and(|dir| dir.ends_with("out"));
+    let dir = own.ancestors().nth(if is_test { 5 } else { 1 }).unwrap_or(Path::new("."));
     let path = dir.join(name);
     if path.is_file() { Ok(path) } else { Err(BinaryMissing::NotBuilt { name, path }) }
 }

@@ -45,7 +45,8 @@ impl Provider {
             fs::set_permissions(dir.path().join(name), fs::Permissions::from_mode(0o600)).unwrap();
         }
         let private = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
-        let tls = rustls::ServerConfig::builder().with_no_client_auth();
+        let tls = rustls::ServerConfig::builder_with_provider(holdline_tls::provider());
+        let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         let tls = tls.with_single_cert(vec![own.cert.der().clone()], private.into()).unwrap();
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let issuer = format!("https://{}", socket.local_addr().unwrap());
@@ -112,10 +113,14 @@ impl Provider {
         let (algorithm, id, key) = match claims["forged"].as_str() {
             None => (Algorithm::ES256, "good", of(&self.key)),
             Some("another key") => (Algorithm::ES256, "good", of(&KeyPair::generate().unwrap())),
-            Some("public key") => {
-                (Algorithm::HS256, "good", EncodingKey::from_secret(self.key.public_key_raw()))
+            Some("public key") => (
+                Algorithm::HS256,
+                "good",
+                EncodingKey::from_secret(self.key.public_key_raw()).unwrap(),
+            ),
+            Some("shared key") => {
+                (Algorithm::HS256, "shared", EncodingKey::from_secret(b"opened").unwrap())
             }
-            Some("shared key") => (Algorithm::HS256, "shared", EncodingKey::from_secret(b"opened")),
             Some(_) => {
                 let parts = [json!({"alg": "none", "kid": "good"}), claims.clone()];
                 return parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string()) + ".").concat();

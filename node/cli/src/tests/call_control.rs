@@ -7,9 +7,11 @@ const CREATE: &str = "call create +4930555101 --caller +4930555100 --tenant acme
 
 fn cluster() -> TestCluster {
     let cluster = TestCluster::of(1);
-    let client = holdline_api::Client::new(vec![cluster.url.clone()], Default::default(), |_| {
-        Some(TOKEN.to_owned())
-    });
+    let client = holdline_api::Client::new(
+        vec![cluster.url.clone()],
+        ureq::tls::TlsConfig::builder(),
+        |_| Some(TOKEN.to_owned()),
+    );
     let number = serde_json::json!({"tenant": "acme", "target": "number:+4915112345678"});
     let number = serde_json::from_value(number).unwrap();
     client.send(holdline_api::put_number("+4930555100", &Default::default(), &number)).unwrap();

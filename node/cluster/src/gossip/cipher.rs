@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use chacha20poly1305::aead::{Aead, AeadCore, OsRng, Payload};
+use chacha20poly1305::aead::{Aead, Generate as _, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
 use holdline_rpc::ClusterIdCell;
 
@@ -93,7 +93,7 @@ impl GossipCipher {
         if plain.len() > MAX_PLAIN_BYTES {
             return None;
         }
-        let nonce = XChaCha20Poly1305::generate_nonce(&mut OsRng);
+        let nonce = XNonce::generate();
         let payload = Payload { msg: plain, aad: &self.aad()? };
         let ciphertext = self.cipher.encrypt(&nonce, payload).ok()?;
         Some([&[VERSION], nonce.as_slice(), &ciphertext].concat())
@@ -102,9 +102,9 @@ impl GossipCipher {
     /// Authenticates and decrypts one datagram.
     pub(super) fn decrypt(&self, datagram: &[u8]) -> Result<Vec<u8>, ForeignDatagram> {
         let rest = datagram.strip_prefix(&[VERSION]).ok_or(ForeignDatagram)?;
-        let (nonce, ciphertext) = rest.split_at_checked(NONCE_BYTES).ok_or(ForeignDatagram)?;
+        let (nonce, ciphertext) = rest.split_first_chunk::<NONCE_BYTES>().ok_or(ForeignDatagram)?;
         let payload = Payload { msg: ciphertext, aad: &self.aad().ok_or(ForeignDatagram)? };
-        self.cipher.decrypt(XNonce::from_slice(nonce), payload).map_err(|_| ForeignDatagram)
+        self.cipher.decrypt(nonce.into(), payload).map_err(|_| ForeignDatagram)
     }
 
     /// Returns the part of the nonce that identifies an authenticated datagram for replay

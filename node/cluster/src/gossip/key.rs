@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use chacha20poly1305::Key;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 
 /// The gossip secret that all nodes of a cluster share. `Debug` does not print it.
@@ -51,8 +51,7 @@ impl fmt::Debug for GossipKey {
 }
 
 fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
-    let mut mac =
-        <Hmac<Sha256> as Mac>::new_from_slice(key).expect("HMAC takes keys of any length");
+    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
     for part in parts {
         mac.update(part);
     }

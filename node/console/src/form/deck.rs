@@ -3,7 +3,7 @@
 use axum::body::Body;
 use holdline_api as api;
 use holdline_api::{DeckChangedView, DeckFileView, DeckQuery, Name, Problem};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::field::{Field, Input};
 use super::{Draft, Layout, Outcome, Section};
@@ -94,7 +94,7 @@ pub(super) async fn submit(
     Ok(outcome)
 }
 
-fn interpretation(file: &DeckFileView) -> Markup {
+fn interpretation(file: &DeckFileView) -> Html {
     let counts = [
         ("Rows", file.rows),
         ("Prefixes", file.prefixes),

@@ -1,6 +1,6 @@
 //! The fields of forms.
 
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 
 use crate::widget::prose;
 
@@ -85,8 +85,14 @@ impl Field {
     }
 }
 
-impl Render for Field {
-    fn render(&self) -> Markup {
+impl ToHtml for Field {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(self.render());
+    }
+}
+
+impl Field {
+    fn render(&self) -> Html {
         let Self { name, label, input, value, hint, placeholder, is_required } = self;
         let id = format!("field-{name}");
         let required = *is_required;

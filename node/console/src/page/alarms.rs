@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::{AlarmSeverity, AlarmView, Grid, PagingQuery, SilenceView};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{PageQuery, older};
 use crate::action::ConsoleAction;
@@ -11,7 +11,7 @@ use crate::list::List;
 use crate::text::{given, sentence};
 use crate::widget::{Tone, badge, card, notice, prose, render, timestamp};
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let history = PagingQuery { limit: Some(25), cursor: given(&query.cursor) };
     let (alarms, history) =
         tokio::join!(user.read(api::list_alarms()), user.read(api::list_ended_alarms(&history)));
@@ -44,7 +44,7 @@ pub(super) const fn tone(alarm: &AlarmView) -> Tone {
     }
 }
 
-fn active(user: &ConsoleUser, alarm: &AlarmView) -> Markup {
+fn active(user: &ConsoleUser, alarm: &AlarmView) -> Html {
     let silence = ConsoleAction::Silence {
         kind: alarm.kind.clone(),
         subject: alarm.subject.clone(),
@@ -70,14 +70,14 @@ fn active(user: &ConsoleUser, alarm: &AlarmView) -> Markup {
     } }
 }
 
-fn silences(user: &ConsoleUser, silences: &[SilenceView]) -> Markup {
+fn silences(user: &ConsoleUser, silences: &[SilenceView]) -> Html {
     List::new(silences, user.now())
         .id(|silence| format!("silence-{}", silence.id))
         .actions(|silence| ConsoleAction::Unsilence(silence.id).button(user))
         .render_or("None.")
 }
 
-fn ended(user: &ConsoleUser, alarms: &[AlarmView]) -> Markup {
+fn ended(user: &ConsoleUser, alarms: &[AlarmView]) -> Html {
     let grid = Grid::new(alarms).only(&["Severity", "Cause", "Started", "Ended"]);
     List::with_columns(alarms, grid, user.now())
         .cell("Cause", |alarm, _| html! { (sentence(&alarm.cause)) })

@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::{AuditEntryView, AuditKind, AuditQuery, Grid};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{PageQuery, older};
 use crate::client::ConsoleUser;
@@ -10,7 +10,7 @@ use crate::list::List;
 use crate::text::{given, with_options, with_query};
 use crate::widget::{card, render, select};
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let (kind, title) = *KINDS.iter().find(|(kind, _)| *kind == query.kind).unwrap_or(&KINDS[0]);
     let filter = [("kind", kind), ("actor", query.actor.trim())];
     let wanted = AuditQuery {
@@ -40,7 +40,7 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     }
 }
 
-fn with_details(action: &Markup, changes: &[String]) -> Markup {
+fn with_details(action: &Html, changes: &[String]) -> Html {
     let lines = html! { @for change in changes { small { (change) } } };
     html! { div.wrap {
         code { (action) }

@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::BanView;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{PAGE_ROWS, PageQuery};
 use crate::action::ConsoleAction;
@@ -11,7 +11,7 @@ use crate::form::Form;
 use crate::list::List;
 use crate::widget::{card, filter_form, heading, omitted, render, search_field};
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let search = query.search.trim();
     let is_wanted = |ban: &&BanView| {
         ban.cidr.to_string().contains(search)

@@ -8,7 +8,7 @@ use holdline_api::{
     CallDetailView, CallStatusName, CdrRating, CdrView, CdrsQuery, Cell, Money, Name, Price,
     Problem, number_of,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{calls, ladder, recordings};
 use crate::action::ConsoleAction;
@@ -17,7 +17,7 @@ use crate::form::Form;
 use crate::text::{dash, duration, encoded, quoted};
 use crate::widget::{card, end_tone, failure, notice, render, timestamp};
 
-pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, id: &str) -> Html {
     let (call, trace) = tokio::join!(user.read(api::show_call(id)), user.read(api::show_trace(id)));
     let command = format!("call trace {}", quoted(id));
     // A transferred or forwarded call has one CDR for each party that pays.
@@ -96,7 +96,7 @@ struct Charge<'a> {
 }
 
 /// Renders the exact amounts of a CDR, and the rates that they come from.
-fn charges(cdr: &CdrView) -> Markup {
+fn charges(cdr: &CdrView) -> Html {
     let price = Charge {
         label: "Price",
         amount: cdr.price,
@@ -138,7 +138,7 @@ fn charges(cdr: &CdrView) -> Markup {
     } }
 }
 
-fn details(user: &ConsoleUser, detail: &CallDetailView) -> Markup {
+fn details(user: &ConsoleUser, detail: &CallDetailView) -> Html {
     let call = &detail.call;
     let now = user.now();
     let [caller, callee] = detail.parties();

@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::{Blame, Diagnosis, Millis, time};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::client::ConsoleUser;
 use crate::list::List;
@@ -10,7 +10,7 @@ use crate::search::{CallSearch, FoundCall, FoundCalls, finds_prefixes};
 use crate::text::{encoded, with_options};
 use crate::widget::{Tone, badge, card, end_tone, notice, render, select, timestamp};
 
-pub(super) async fn page(user: &ConsoleUser, search: &CallSearch) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, search: &CallSearch) -> Html {
     let limit = if search.state == "active" { ACTIVE_ROWS } else { ROWS };
     let found = Box::pin(search.page(user, limit)).await;
     html! {
@@ -20,7 +20,7 @@ pub(super) async fn page(user: &ConsoleUser, search: &CallSearch) -> Markup {
 }
 
 /// Renders the state of an active call.
-pub(super) fn phase(state: &str) -> Markup {
+pub(super) fn phase(state: &str) -> Html {
     match state {
         "inviting" => badge(Tone::Warn, "setting up"),
         "confirmed" => badge(Tone::Good, "connected"),
@@ -30,7 +30,7 @@ pub(super) fn phase(state: &str) -> Markup {
     }
 }
 
-fn form(user: &ConsoleUser, search: &CallSearch) -> Markup {
+fn form(user: &ConsoleUser, search: &CallSearch) -> Html {
     let is_tenant = user.identity.tenant.is_some();
     let text = |label: &str, name: &str, value: &str, example: &str| {
         html! { label { (label) input name=(name) value=(value) placeholder=(example) autocomplete="off" autocapitalize="off"; } }
@@ -89,7 +89,7 @@ fn command(user: &ConsoleUser, search: &CallSearch) -> String {
     }
 }
 
-fn results(user: &ConsoleUser, search: &CallSearch, found: &FoundCalls) -> Markup {
+fn results(user: &ConsoleUser, search: &CallSearch, found: &FoundCalls) -> Html {
     let if_empty = match (&found.next, search.pattern(user)) {
         (Some(_), _) => {
             "No match among the calls searched so far. Continue with Older, or add a period."
@@ -109,7 +109,7 @@ fn results(user: &ConsoleUser, search: &CallSearch, found: &FoundCalls) -> Marku
     }
 }
 
-pub(super) fn table(user: &ConsoleUser, calls: &[FoundCall], if_empty: &str) -> Markup {
+pub(super) fn table(user: &ConsoleUser, calls: &[FoundCall], if_empty: &str) -> Html {
     let list = List::new(calls, user.now())
         .id(|call| call.key.clone())
         .cell("To", |call, _| called_number(user, call))
@@ -127,7 +127,7 @@ pub(super) fn table(user: &ConsoleUser, calls: &[FoundCall], if_empty: &str) -> 
     html! { div #list .calls { (list.render_or(if_empty)) } }
 }
 
-fn called_number(user: &ConsoleUser, call: &FoundCall) -> Markup {
+fn called_number(user: &ConsoleUser, call: &FoundCall) -> Html {
     let to = if call.to.is_empty() { "no number" } else { &call.to };
     // A `.number` around the link would clip its focus ring.
     html! {
@@ -137,7 +137,7 @@ fn called_number(user: &ConsoleUser, call: &FoundCall) -> Markup {
 }
 
 /// Renders the status of an ended call. An answered call that then failed is shown as dropped.
-fn outcome(call: &FoundCall, status: u16) -> Markup {
+fn outcome(call: &FoundCall, status: u16) -> Html {
     let blame = call.end_reason.map_or(Blame::NoFault, |reason| Diagnosis::new(reason, None).blame);
     let is_answered = call.state == "answered";
     let state = if is_answered && blame.is_failure() { "dropped" } else { call.state.as_str() };
@@ -163,7 +163,7 @@ mod tests {
         ] {
             let call =
                 FoundCall { state: state.into(), end_reason: Some(reason), ..FoundCall::default() };
-            assert_eq!(outcome(&call, status).0, badge(tone, text).0);
+            assert_eq!(outcome(&call, status).into_string(), badge(tone, text).into_string());
         }
     }
 }

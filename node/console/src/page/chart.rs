@@ -1,7 +1,7 @@
 //! Bar charts over time, in SVG.
 
 use holdline_api::StatsPointView;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::text::grouped;
 
@@ -18,7 +18,7 @@ pub(super) struct Bar {
 pub(super) const FEW_CALLS: f64 = 2.0;
 
 /// Renders a chart whose scale reaches at least `least_top`.
-pub(super) fn bars(all: &[Bar], unit: &str, least_top: f64) -> Markup {
+pub(super) fn bars(all: &[Bar], unit: &str, least_top: f64) -> Html {
     let most = all.iter().filter_map(|bar| bar.value).fold(0.0, f64::max);
     let top = round_up(most.max(least_top));
     let marks = [all.first(), all.get(all.len() / 2), all.last()];
@@ -46,7 +46,7 @@ pub(super) fn bars(all: &[Bar], unit: &str, least_top: f64) -> Markup {
 }
 
 /// Renders the peak of concurrent calls in each step.
-pub(super) fn concurrent_calls(series: &[StatsPointView]) -> Markup {
+pub(super) fn concurrent_calls(series: &[StatsPointView]) -> Html {
     if series.iter().all(|point| point.stats.calls_peak.is_none()) {
         return html! { p.empty { "No peaks were recorded for these calls." } };
     }
@@ -67,7 +67,7 @@ fn step_label(series: &[StatsPointView]) -> impl Fn(&StatsPointView) -> String {
     }
 }
 
-pub(super) fn attempts(series: &[StatsPointView]) -> Markup {
+pub(super) fn attempts(series: &[StatsPointView]) -> Html {
     let most = series.iter().map(|point| point.stats.attempts).max().unwrap_or(0);
     // Round the scale up to two significant digits, and to an even number so that its midpoint is
     // whole.

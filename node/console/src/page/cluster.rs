@@ -9,7 +9,7 @@ use holdline_api::{
     Cell, ClusterHealthView, Grid, LoadPointView, Millis, NodeLoadParams, NodeLoadView, NodeView,
     OwnerReason, PopLossView, PopsView, SlotView, View,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::chart::{self, Bar};
 use crate::action::ConsoleAction;
@@ -24,7 +24,7 @@ const MAX_MOVES: usize = 8;
 /// The period of the graphs of load, which is the default of the API.
 const LOAD_MINUTES: u64 = 60;
 
-pub(super) async fn page(user: &ConsoleUser) -> Markup {
+pub(super) async fn page(user: &ConsoleUser) -> Html {
     let (health, pops, slots, load) = tokio::join!(
         user.read(api::cluster_health()),
         user.read(api::list_pops()),
@@ -64,7 +64,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
     })
 }
 
-pub(super) fn summary(user: &ConsoleUser, health: &ClusterHealthView) -> Markup {
+pub(super) fn summary(user: &ConsoleUser, health: &ClusterHealthView) -> Html {
     let grid = Grid::new(&health.members).only(&["Node", "PoP", "State", "Slots", "Calls"]);
     List::with_columns(&health.members, grid, user.now())
         .link("Node", |_| "#/nodes".to_owned())
@@ -72,7 +72,7 @@ pub(super) fn summary(user: &ConsoleUser, health: &ClusterHealthView) -> Markup 
         .render_or("No members.")
 }
 
-fn state(user: &ConsoleUser, node: &NodeView) -> Markup {
+fn state(user: &ConsoleUser, node: &NodeView) -> Html {
     html! {
         (list::cell(&node.state(), user.now()))
         @if node.leader && (node.draining || !node.alive) { " " span.tag { "leader" } }
@@ -80,12 +80,7 @@ fn state(user: &ConsoleUser, node: &NodeView) -> Markup {
     }
 }
 
-fn node(
-    user: &ConsoleUser,
-    node: &NodeView,
-    slots: &[SlotView],
-    failure_tolerance: usize,
-) -> Markup {
+fn node(user: &ConsoleUser, node: &NodeView, slots: &[SlotView], failure_tolerance: usize) -> Html {
     let action = if node.draining { ConsoleAction::Undrain } else { ConsoleAction::Drain };
     let preferred = slots.iter().filter(|slot| slot.preferred_owner == node.id);
     let taken_over =
@@ -117,7 +112,7 @@ fn node(
 }
 
 /// Renders two graphs for each node. Those of calls share one scale, so that they can be compared.
-fn load_graphs(load: &NodeLoadView, now: Millis) -> Markup {
+fn load_graphs(load: &NodeLoadView, now: Millis) -> Html {
     let points = load.nodes.iter().flat_map(|node| &node.series);
     let most_calls = points.map(|point| point.calls as f64).fold(chart::FEW_CALLS, f64::max);
     html! { @for node in &load.nodes {
@@ -148,14 +143,14 @@ fn minutes(
     (last.saturating_sub(LOAD_MINUTES - 1)..=last).map(bar).collect()
 }
 
-fn losses(user: &ConsoleUser, losses: &[PopLossView]) -> Markup {
+fn losses(user: &ConsoleUser, losses: &[PopLossView]) -> Html {
     html! {
         (List::new(losses, user.now()).render_or("No members."))
         @for note in PopLossView::notes_of(losses) { p.muted { (note) } }
     }
 }
 
-fn round_trips(user: &ConsoleUser, pops: &PopsView, nodes: &[NodeView]) -> Markup {
+fn round_trips(user: &ConsoleUser, pops: &PopsView, nodes: &[NodeView]) -> Html {
     let between = |from: &NodeView, to: &NodeView| {
         let found = pops.round_trips.iter().find(|trip| trip.from == from.id && trip.to == to.id);
         let found = found.filter(|_| from.alive && to.alive);
@@ -187,7 +182,7 @@ struct MoveRow<'a> {
     slots: usize,
 }
 
-fn moves(user: &ConsoleUser, slots: &[SlotView]) -> Markup {
+fn moves(user: &ConsoleUser, slots: &[SlotView]) -> Html {
     let mut moves = BTreeMap::new();
     let changes =
         slots.iter().flat_map(|slot| slot.history.iter().zip(slot.history.iter().skip(1)));

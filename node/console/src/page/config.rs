@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::ConfigView;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
@@ -10,7 +10,7 @@ use crate::form::Form;
 use crate::list::List;
 use crate::widget::{Tone, card, notice, render, timestamp};
 
-pub(super) async fn page(user: &ConsoleUser) -> Markup {
+pub(super) async fn page(user: &ConsoleUser) -> Html {
     let (retention, config, history) = tokio::join!(
         user.part(api::get_cdr_retention()),
         user.read(api::get_config()),
@@ -36,7 +36,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
     })
 }
 
-fn versions(user: &ConsoleUser, versions: &[ConfigView], active: u64) -> Markup {
+fn versions(user: &ConsoleUser, versions: &[ConfigView], active: u64) -> Html {
     List::new(versions, user.now())
         .id(|config| format!("version-{}", config.version))
         .cell("Version", |config, number| {
@@ -54,7 +54,7 @@ fn versions(user: &ConsoleUser, versions: &[ConfigView], active: u64) -> Markup 
         .render_or("No version has been applied yet.")
 }
 
-fn changes(ConfigView { comment, changes, .. }: &ConfigView) -> Markup {
+fn changes(ConfigView { comment, changes, .. }: &ConfigView) -> Html {
     html! { div.wrap {
         b { (comment) }
         @for change in changes.iter().take(CHANGES) { div { (change) } }

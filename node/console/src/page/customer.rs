@@ -9,7 +9,7 @@ use holdline_api::{
     AlertQuery, BalanceView, Grid, Money, Name, NumberQuery, PagingQuery, Placement, StatsParams,
     StatsStep, TenantDetailView, TenantView, TrunkQuery, TrunkView, UserQuery,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::trends::Trends;
 use super::{PAGE_ROWS, calls, chart, numbers, trunks};
@@ -25,7 +25,7 @@ use crate::widget::{Tone, card, heading, money, notice, render, tile, timestamp,
 /// The number of numbers, calls and top-ups that are shown.
 const ROWS: usize = 10;
 
-pub(super) async fn page(user: &ConsoleUser, name: &str) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, name: &str) -> Html {
     let of_tenant =
         TrunkQuery { tenant: given(name), limit: Some(PAGE_ROWS), ..Default::default() };
     // A tenant's token may have about a dozen requests in progress, for all its open pages.
@@ -71,7 +71,7 @@ pub(super) async fn page(user: &ConsoleUser, name: &str) -> Markup {
     })
 }
 
-fn buttons(user: &ConsoleUser, tenant: &TenantView) -> Markup {
+fn buttons(user: &ConsoleUser, tenant: &TenantView) -> Html {
     let name = tenant.name.as_str();
     html! {
         (list::cell(&tenant.health(), user.now()))
@@ -86,7 +86,7 @@ fn buttons(user: &ConsoleUser, tenant: &TenantView) -> Markup {
 }
 
 /// Renders why the tenant's calls fail, or why a change to it has no effect.
-fn notices(tenant: &TenantView) -> Markup {
+fn notices(tenant: &TenantView) -> Html {
     let reached = tenant.balance.as_ref().and_then(|account| account.limit_reached);
     let available = tenant.balance.as_ref().and_then(|account| account.available);
     html! {
@@ -107,7 +107,7 @@ fn notices(tenant: &TenantView) -> Markup {
     }
 }
 
-fn amounts(account: &BalanceView) -> Markup {
+fn amounts(account: &BalanceView) -> Html {
     let shown = |amount: Money| money(amount, account.currency);
     let limit = |name: &str, limit: Option<Money>| match limit {
         Some(limit) => html! { (name) " " (shown(limit)) },
@@ -126,7 +126,7 @@ fn amounts(account: &BalanceView) -> Markup {
     } }
 }
 
-fn settings(detail: &TenantDetailView) -> Markup {
+fn settings(detail: &TenantDetailView) -> Html {
     const SHOWN_ELSEWHERE: [&str; 5] =
         ["name", "description", "profile", "sell_deck", "inbound_deck"];
     let tenant = &detail.tenant;
@@ -145,7 +145,7 @@ fn settings(detail: &TenantDetailView) -> Markup {
 }
 
 /// Renders the resources in the tenant's row, with links to their forms and to their lists.
-fn services(user: &ConsoleUser, detail: &TenantDetailView) -> Markup {
+fn services(user: &ConsoleUser, detail: &TenantDetailView) -> Html {
     let tenant = detail.tenant.name.as_str();
     let kinds = [
         (Resource::Application, "applications", "Applications", &detail.applications),
@@ -170,7 +170,7 @@ fn services(user: &ConsoleUser, detail: &TenantDetailView) -> Markup {
     html! { @if !kinds.is_empty() { div #services { (card("Services", "", &list)) } } }
 }
 
-fn trunk_list(user: &ConsoleUser, tenant: &TenantView, listed: &[TrunkView]) -> Markup {
+fn trunk_list(user: &ConsoleUser, tenant: &TenantView, listed: &[TrunkView]) -> Html {
     const EDIT: Form = Form::Resource(Resource::Trunk);
     let grid = Grid::new(listed).only(&["Trunk", "State", "Calls"]);
     let list = List::with_columns(listed, grid, user.now())
@@ -189,7 +189,7 @@ fn trunk_list(user: &ConsoleUser, tenant: &TenantView, listed: &[TrunkView]) -> 
     }
 }
 
-async fn alerts(user: &ConsoleUser, tenant: &str) -> Markup {
+async fn alerts(user: &ConsoleUser, tenant: &str) -> Html {
     let query = AlertQuery { tenant: given(tenant), limit: Some(PAGE_ROWS), ..Default::default() };
     let Some(alerts) = user.part(api::list_alerts(&query)).await else { return html! {} };
     render(&alerts, |page| {
@@ -200,7 +200,7 @@ async fn alerts(user: &ConsoleUser, tenant: &str) -> Markup {
     })
 }
 
-async fn registrations(user: &ConsoleUser, tenant: &str) -> Markup {
+async fn registrations(user: &ConsoleUser, tenant: &str) -> Html {
     let query = UserQuery { tenant: given(tenant), limit: Some(PAGE_ROWS), cursor: None };
     let Some(found) = user.part(api::list_registrations(&query)).await else { return html! {} };
     let list = render(&found, |page| {
@@ -216,7 +216,7 @@ async fn registrations(user: &ConsoleUser, tenant: &str) -> Markup {
     html! { div #registrations { (card("Registrations", &command, &list)) } }
 }
 
-async fn assigned_numbers(user: &ConsoleUser, tenant: &str) -> Markup {
+async fn assigned_numbers(user: &ConsoleUser, tenant: &str) -> Html {
     let query = NumberQuery { tenant: given(tenant), limit: Some(ROWS), ..Default::default() };
     let Some(found) = user.part(api::list_numbers(&query)).await else { return html! {} };
     let list = render(&found, |page| {
@@ -234,7 +234,7 @@ async fn assigned_numbers(user: &ConsoleUser, tenant: &str) -> Markup {
     html! { div #numbers { (card("Numbers", &command, &list)) } }
 }
 
-async fn recent_calls(user: &ConsoleUser, tenant: &str) -> Markup {
+async fn recent_calls(user: &ConsoleUser, tenant: &str) -> Html {
     if !user.identity.may(&api::list_cdrs::ENDPOINT) {
         return html! {};
     }
@@ -248,7 +248,7 @@ async fn recent_calls(user: &ConsoleUser, tenant: &str) -> Markup {
     html! { div #recent { (card("Recent calls", &command, &list)) } }
 }
 
-async fn top_ups(user: &ConsoleUser, tenant: &str) -> Markup {
+async fn top_ups(user: &ConsoleUser, tenant: &str) -> Html {
     let query = PagingQuery { limit: Some(ROWS), cursor: None };
     let Some(found) = user.part(api::list_top_ups(tenant, &query)).await else { return html! {} };
     let list = render(&found, |page| List::new(&page.items, user.now()).render_or("None."));
@@ -256,7 +256,7 @@ async fn top_ups(user: &ConsoleUser, tenant: &str) -> Markup {
     html! { div #top-ups { (card("Latest top-ups", &command, &list)) } }
 }
 
-async fn graphs(user: &ConsoleUser, tenant: &str) -> Markup {
+async fn graphs(user: &ConsoleUser, tenant: &str) -> Html {
     let day = StatsParams {
         since: given("24h"),
         step: Some(StatsStep::Hour),
@@ -270,7 +270,7 @@ async fn graphs(user: &ConsoleUser, tenant: &str) -> Markup {
 }
 
 /// Renders the last line of a card: its button, and a link to the tenant's items on page `more`.
-fn footer(button: &Markup, more: Option<&str>, tenant: &str) -> Markup {
+fn footer(button: &Html, more: Option<&str>, tenant: &str) -> Html {
     html! { div.more.actions {
         (button)
         @if let Some(page) = more { a href=(with_query(&format!("#/{page}"), &[("tenant", tenant)])) { "All " (page) } }

@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::{DeckView, RateQuery};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::PageQuery;
 use crate::client::ConsoleUser;
@@ -11,7 +11,7 @@ use crate::list::List;
 use crate::text::quoted;
 use crate::widget::{Tone, badge, card, heading, render};
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let list = render(&user.read(api::list_decks()).await, |page| list(user, &page.items));
     let callee: String = query.number.split_whitespace().collect();
     let command = format!("deck lookup {}", quoted(&callee));
@@ -36,7 +36,7 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     }
 }
 
-fn list(user: &ConsoleUser, decks: &[DeckView]) -> Markup {
+fn list(user: &ConsoleUser, decks: &[DeckView]) -> Html {
     List::new(decks, user.now())
         .id(|deck| format!("deck-{}", deck.name))
         .cell("Deck", |deck, name| {

@@ -5,7 +5,7 @@ use holdline_api as api;
 use holdline_api::{
     AlarmKind, AuditRule, Command, IdentityView, Operation, Presentation, QueryParameter,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::client::ConsoleUser;
 use crate::list;
@@ -43,7 +43,7 @@ impl DeclaredList {
     }
 
     /// `given` is the query of the page's URL.
-    pub(super) async fn page(self, user: &ConsoleUser, given: &[(String, String)]) -> Markup {
+    pub(super) async fn page(self, user: &ConsoleUser, given: &[(String, String)]) -> Html {
         let value = |name: &str| {
             given.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value.trim())
         };
@@ -78,7 +78,7 @@ impl DeclaredList {
         }
     }
 
-    fn field(self, filter: &QueryParameter, value: &str) -> Markup {
+    fn field(self, filter: &QueryParameter, value: &str) -> Html {
         let label = sentence(&filter.name.replace('_', " "));
         // The API's schema does not list the kinds, because new ones may be added.
         if self.operation.endpoint.path == api::list_alerts::PATH && filter.name == "kind" {

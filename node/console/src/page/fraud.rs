@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::SuspensionView;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::resources::ResourceList;
 use super::{PAGE_ROWS, PageQuery};
@@ -15,7 +15,7 @@ use crate::widget::{card, omitted, render};
 const ABOUT: &str = "A fraud rule counts a customer's calls to risky destinations, and raises an \
                      alert or suspends the customer at a threshold.";
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let (rules, status) = tokio::join!(
         ResourceList::new(Resource::FraudRule, "fraud", query).page(user, ABOUT),
         user.part(api::get_fraud_status()),
@@ -40,7 +40,7 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
 }
 
 /// Renders the first suspensions, each with the button that ends it.
-pub(super) fn suspensions(user: &ConsoleUser, all: &[&SuspensionView]) -> Markup {
+pub(super) fn suspensions(user: &ConsoleUser, all: &[&SuspensionView]) -> Html {
     let shown = all.get(..PAGE_ROWS).unwrap_or(all);
     let list = List::new(shown, user.now()).actions(|suspension| {
         let action = match &suspension.user {

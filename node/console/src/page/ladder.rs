@@ -2,11 +2,11 @@
 //! any width, is searchable, works with screen readers, and expands to show its message.
 
 use holdline_api::{ParticipantRole, RowKind, TraceRowView, TraceView};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::widget::Tone;
 
-pub(super) fn diagram(trace: &TraceView) -> Markup {
+pub(super) fn diagram(trace: &TraceView) -> Html {
     html! { div.scroll tabindex="0" { div.ladder.wide[trace.participants.len() > 4] {
         div.rung {
             span.offset { "seconds" }
@@ -29,11 +29,11 @@ pub(super) fn diagram(trace: &TraceView) -> Markup {
     } } }
 }
 
-fn offset(row: &TraceRowView) -> Markup {
+fn offset(row: &TraceRowView) -> Html {
     html! { span.offset title=(row.at) { (format!("{}.{:03}", row.offset_ms / 1_000, row.offset_ms % 1_000)) } }
 }
 
-fn arrow(trace: &TraceView, row: &TraceRowView, to: usize) -> Markup {
+fn arrow(trace: &TraceView, row: &TraceRowView, to: usize) -> Html {
     let tone = match row.status {
         None | Some(..200) => Tone::Plain,
         Some(200..300) => Tone::Good,
@@ -51,7 +51,7 @@ fn arrow(trace: &TraceView, row: &TraceRowView, to: usize) -> Markup {
     } }
 }
 
-fn note(trace: &TraceView, row: &TraceRowView) -> Markup {
+fn note(trace: &TraceView, row: &TraceRowView) -> Html {
     let kind = match row.kind {
         RowKind::Message | RowKind::Decision | RowKind::Application => "decision",
         RowKind::Commit => "commit",
@@ -64,7 +64,7 @@ fn note(trace: &TraceView, row: &TraceRowView) -> Markup {
     } }
 }
 
-fn lifelines(trace: &TraceView) -> Markup {
+fn lifelines(trace: &TraceView) -> Html {
     html! { @for at in 0..trace.participants.len() {
         line x1=(x(trace, at, at)) x2=(x(trace, at, at)) y2="100%" {}
     } }

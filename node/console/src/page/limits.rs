@@ -3,7 +3,7 @@
 
 use holdline_api as api;
 use holdline_api::{Cell, Grid, LimitDimension, LimitsView, Name, View};
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
@@ -29,7 +29,7 @@ struct Limited<'a> {
     refill: Option<&'a Name>,
 }
 
-pub(super) async fn page(user: &ConsoleUser) -> Markup {
+pub(super) async fn page(user: &ConsoleUser) -> Html {
     let (limits, protection) =
         tokio::join!(user.read(api::get_limits()), user.read(api::show_protection()),);
     render(&limits, |limits| {
@@ -47,7 +47,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
     })
 }
 
-fn currently_limited(user: &ConsoleUser, limits: &LimitsView) -> Markup {
+fn currently_limited(user: &ConsoleUser, limits: &LimitsView) -> Html {
     let is_empty = |tokens: &str| tokens.parse::<f64>().is_ok_and(|tokens| tokens < 1.0);
     let bad = |word: &str| Cell::State(Tone::Bad, word.to_owned());
     let mut rows = Vec::new();
@@ -110,14 +110,14 @@ fn currently_limited(user: &ConsoleUser, limits: &LimitsView) -> Markup {
         .render_or("None.")
 }
 
-fn classes(user: &ConsoleUser, limits: &LimitsView) -> Markup {
+fn classes(user: &ConsoleUser, limits: &LimitsView) -> Html {
     List::new(&limits.classes, user.now())
         .cell("Tokens", |class, level| gauge(&class.tokens, &class.size, level))
         .actions(|class| refill(user, &class.name))
         .render_or(NONE)
 }
 
-fn buckets(user: &ConsoleUser, limits: &LimitsView) -> Markup {
+fn buckets(user: &ConsoleUser, limits: &LimitsView) -> Html {
     let grid =
         Grid::wide(&limits.per_key).only(&["Per-key limit", "Rate", "Busiest key", "Tokens"]);
     List::with_columns(&limits.per_key, grid, user.now())
@@ -125,7 +125,7 @@ fn buckets(user: &ConsoleUser, limits: &LimitsView) -> Markup {
         .render_or(NONE)
 }
 
-fn concurrent(user: &ConsoleUser, limits: &LimitsView) -> Markup {
+fn concurrent(user: &ConsoleUser, limits: &LimitsView) -> Html {
     let columns = ["Concurrent limit", "Applies to", "Busiest key", "Active", "Max calls"];
     List::with_columns(&limits.concurrent, Grid::new(&limits.concurrent).only(&columns), user.now())
         .cell("Active", |limit, calls| gauge(limit.most_calls(), limit.calls, calls))
@@ -137,10 +137,10 @@ fn only(tenants: &[Name]) -> Option<String> {
     if let [tenant] = tenants { Some(tenant.to_string()) } else { None }
 }
 
-fn refill(user: &ConsoleUser, limit: &Name) -> Markup {
+fn refill(user: &ConsoleUser, limit: &Name) -> Html {
     ConsoleAction::Refill(limit.to_string()).button(user)
 }
 
-fn gauge(value: impl Render, max: impl Render, label: &Markup) -> Markup {
+fn gauge(value: impl ToHtml, max: impl ToHtml, label: &Html) -> Html {
     html! { progress value=(value) max=(max) aria-hidden="true" {} " " (label) }
 }

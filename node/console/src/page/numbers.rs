@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::{NumberQuery, NumberView};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{PAGE_ROWS, PageQuery};
 use crate::client::ConsoleUser;
@@ -11,7 +11,7 @@ use crate::list::List;
 use crate::text::given;
 use crate::widget::{card, filter_form, heading, next_page, render, tenant_field};
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let number: String = query.number.split_whitespace().collect();
     let tenant = query.tenant.trim();
     let wanted = NumberQuery {
@@ -46,7 +46,7 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
 }
 
 /// Renders the targets of a number in the order in which they are tried.
-pub(super) fn targets(entry: &NumberView) -> Markup {
+pub(super) fn targets(entry: &NumberView) -> Html {
     html! { @for (index, target) in entry.targets.iter().enumerate() {
         div { @if index > 0 { span.muted { "then " } } code { (target) } }
     } }

@@ -3,14 +3,14 @@
 
 use holdline_api as api;
 use holdline_api::{ClusterHealthView, HealthStatus, StatsParams, StatsStep};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{chart, cluster, stats, trunks};
 use crate::client::ConsoleUser;
 use crate::text::counted;
 use crate::widget::{Tone, card, notice, render};
 
-pub(super) async fn page(user: &ConsoleUser) -> Markup {
+pub(super) async fn page(user: &ConsoleUser) -> Html {
     let hour = StatsParams { step: Some(StatsStep::Minute), ..StatsParams::default() };
     let (health, stats, trunks) = tokio::join!(
         user.read(api::cluster_health()),
@@ -35,7 +35,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
     })
 }
 
-fn verdict(health: &ClusterHealthView) -> Markup {
+fn verdict(health: &ClusterHealthView) -> Html {
     let words = match health.status {
         HealthStatus::Green => "Green: healthy",
         HealthStatus::Yellow => "Yellow: attention is needed",

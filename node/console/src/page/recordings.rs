@@ -8,7 +8,7 @@ use axum::extract::Path;
 use axum::response::Response;
 use holdline_api as api;
 use holdline_api::{CallId, Problem, RecordingQuery, RecordingView};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
@@ -16,7 +16,7 @@ use crate::text::duration;
 use crate::widget::{card, failure, timestamp};
 
 /// Renders one card for each recording, and nothing if the user may not list them.
-pub(super) async fn cards(user: &ConsoleUser, call: CallId) -> Markup {
+pub(super) async fn cards(user: &ConsoleUser, call: CallId) -> Html {
     let query = RecordingQuery { call: Some(call.to_string()), ..RecordingQuery::default() };
     match user.part(api::list_recordings(&query)).await {
         None => html! {},
@@ -29,7 +29,7 @@ pub(super) async fn cards(user: &ConsoleUser, call: CallId) -> Markup {
     }
 }
 
-fn details(user: &ConsoleUser, recording: &RecordingView) -> Markup {
+fn details(user: &ConsoleUser, recording: &RecordingView) -> Html {
     let id = &recording.id;
     let path = format!("audio/{id}");
     html! { dl.details {

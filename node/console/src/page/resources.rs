@@ -2,7 +2,7 @@
 //! consists of one such list.
 
 use holdline_api::{ResourceQuery, ResourceView};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::PageQuery;
 use crate::client::ConsoleUser;
@@ -33,7 +33,7 @@ impl<'a> ResourceList<'a> {
     }
 
     /// Renders the list with its heading and its filters. `about` says what the resources are for.
-    pub(super) async fn page(self, user: &ConsoleUser, about: &str) -> Markup {
+    pub(super) async fn page(self, user: &ConsoleUser, about: &str) -> Html {
         let kind = Kind::of(self.resource);
         let add = Form::Resource(self.resource);
         let add = add.button_for(user, &kind.add_title(), "", self.query.tenant.trim());
@@ -49,7 +49,7 @@ impl<'a> ResourceList<'a> {
         }
     }
 
-    pub(super) async fn card(self, user: &ConsoleUser) -> Markup {
+    pub(super) async fn card(self, user: &ConsoleUser) -> Html {
         let Self { resource, page, query, is_second } = self;
         let Kind { command, noun, endpoints, .. } = Kind::of(resource);
         let (parameter, cursor) = match is_second {

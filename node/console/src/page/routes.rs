@@ -1,6 +1,6 @@
 //! The routes page: routes and trunk groups.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::PageQuery;
 use super::resources::ResourceList;
@@ -9,7 +9,7 @@ use crate::form::Form;
 use crate::resource::Resource;
 use crate::widget::{filter_form, heading, search_field};
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let (routes, groups) = tokio::join!(
         ResourceList::new(Resource::Route, "routes", query).card(user),
         ResourceList::new(Resource::Group, "routes", query).second().card(user),

@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::{CdrConsumerView, Grid, SinkView};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::client::ConsoleUser;
 use crate::form::Form;
@@ -12,7 +12,7 @@ use crate::widget::{Tone, card, heading, notice, render};
 
 const EDIT: Form = Form::Resource(Resource::Sink);
 
-pub(super) async fn page(user: &ConsoleUser) -> Markup {
+pub(super) async fn page(user: &ConsoleUser) -> Html {
     let (sinks, consumers) =
         tokio::join!(user.read(api::list_sinks()), user.read(api::list_cdr_consumers()),);
     let sinks = render(&sinks, |sinks| pushed(user, &sinks.items));
@@ -24,7 +24,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
     }
 }
 
-fn pushed(user: &ConsoleUser, sinks: &[SinkView]) -> Markup {
+fn pushed(user: &ConsoleUser, sinks: &[SinkView]) -> Html {
     let grid =
         Grid::wide(sinks).only(&["Sink", "State", "Lag", "Pending", "Committed", "Destination"]);
     let list = List::with_columns(sinks, grid, user.now())
@@ -40,7 +40,7 @@ fn pushed(user: &ConsoleUser, sinks: &[SinkView]) -> Markup {
     }
 }
 
-fn pulled(user: &ConsoleUser, consumers: &[CdrConsumerView]) -> Markup {
+fn pulled(user: &ConsoleUser, consumers: &[CdrConsumerView]) -> Html {
     List::new(consumers, user.now())
         .id(|consumer| format!("consumer-{}", consumer.name))
         .render_or("There are no consumers.")

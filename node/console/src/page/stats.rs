@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::{Grid, RejectedCallsView, StatsParams, StatsView};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::trends::Trends;
 use super::{PageQuery, chart};
@@ -26,7 +26,7 @@ const GROUPINGS: &[(&str, &str)] = &[
 const PERIODS: [(&str, &str, &str); 3] =
     [("1h", "hour", "minute"), ("24h", "day", "hour"), ("30d", "30 days", "day")];
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let groupings = if user.identity.tenant.is_some() { &GROUPINGS[..2] } else { GROUPINGS };
     let grouping = groupings.iter().find(|(by, _)| *by == query.by);
     let (by, label) = *grouping.unwrap_or(&GROUPINGS[0]);
@@ -68,7 +68,7 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     }
 }
 
-fn groups(user: &ConsoleUser, stats: &StatsView, label: &str) -> Markup {
+fn groups(user: &ConsoleUser, stats: &StatsView, label: &str) -> Html {
     let mut columns = vec!["Name", "Active", "Minutes", "SEER", "ISA", "MOS", "Loss"];
     columns.extend(["Attempts", "ASR", "NER", "ACD", "PDD p95", "Failures"]);
     let mut grid = Grid::wide(&stats.rows).only(&columns);
@@ -79,7 +79,7 @@ fn groups(user: &ConsoleUser, stats: &StatsView, label: &str) -> Markup {
     }
 }
 
-fn rejections(user: &ConsoleUser, stats: &StatsView) -> Markup {
+fn rejections(user: &ConsoleUser, stats: &StatsView) -> Html {
     let calls_url = |rejected: &RejectedCallsView| {
         let search = CallSearch {
             tenant: rejected.tenant.to_string(),
@@ -97,7 +97,7 @@ fn rejections(user: &ConsoleUser, stats: &StatsView) -> Markup {
     list.render_or("None.")
 }
 
-pub(super) fn tiles(stats: &StatsView, period: &str) -> Markup {
+pub(super) fn tiles(stats: &StatsView, period: &str) -> Html {
     let total = &stats.total;
     let all = &stats.total.stats;
     let peak = |peak: Option<u32>| format!("peak {}", dash(peak.map(|peak| grouped(peak.into()))));

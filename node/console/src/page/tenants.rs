@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::{Grid, TenantListQuery};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{PAGE_ROWS, PageQuery};
 use crate::client::ConsoleUser;
@@ -15,7 +15,7 @@ use crate::widget::{card, filter_form, heading, next_page, render, search_field,
 const COLUMNS: [&str; 7] =
     ["Tenant", "State", "Profile", "Calls", "Balance", "Spent today", "Trunks"];
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let search = query.search.trim();
     let profile = query.profile.trim();
     let wanted = TenantListQuery {

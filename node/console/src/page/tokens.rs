@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::IdentityView;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::PageQuery;
 use crate::action::ConsoleAction;
@@ -11,7 +11,7 @@ use crate::form::Form;
 use crate::list::List;
 use crate::widget::{card, filter_form, heading, next_page, render, search_field, tenant_field};
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let list = render(&user.read(api::list_tokens(&query.resources())).await, |page| {
         let list = List::new(&page.items, user.now())
             .id(|token| format!("token-{}", qualified_name(&token.identity)))
@@ -38,7 +38,7 @@ fn qualified_name(token: &IdentityView) -> String {
     }
 }
 
-fn buttons(user: &ConsoleUser, token: &IdentityView) -> Markup {
+fn buttons(user: &ConsoleUser, token: &IdentityView) -> Html {
     // Join tokens and the sessions of single sign-on cannot be renewed.
     let is_temporary = token.is_join_token() || token.name.contains('~');
     let name = token.name.to_string();

@@ -6,7 +6,7 @@ use holdline_api as api;
 use holdline_api::{
     Currency, Grid, Millis, Money, SummaryParams, SummaryRowView, SummaryView, View, time,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::chart::{self, Bar};
 use crate::client::ConsoleUser;
@@ -35,7 +35,7 @@ struct Interval<'a> {
 
 impl Trends<'_> {
     /// Renders the graphs, or nothing if the user may not read CDRs.
-    pub(super) async fn graphs(self, user: &ConsoleUser) -> Markup {
+    pub(super) async fn graphs(self, user: &ConsoleUser) -> Html {
         let query = SummaryParams {
             by: given(self.step),
             since: given(self.since),
@@ -49,7 +49,7 @@ impl Trends<'_> {
         } }
     }
 
-    fn show(self, summary: &SummaryView, now: Millis) -> Markup {
+    fn show(self, summary: &SummaryView, now: Millis) -> Html {
         let all = self.intervals(summary);
         let step = self.step;
         let currencies: BTreeSet<_> = summary.rows.iter().filter_map(|row| row.currency).collect();
@@ -148,7 +148,7 @@ fn bars(
     unit: &str,
     least_top: f64,
     value: &dyn Fn(&Interval<'_>) -> Option<f64>,
-) -> Markup {
+) -> Html {
     let bar = |interval: &Interval<'_>| Bar {
         label: interval.label.clone(),
         value: value(interval),
@@ -166,7 +166,7 @@ struct IntervalRow<'a> {
     totals: &'a SummaryRowView,
 }
 
-fn listed(all: &[Interval<'_>], now: Millis) -> Markup {
+fn listed(all: &[Interval<'_>], now: Millis) -> Html {
     let mut rows = Vec::new();
     for Interval { label, calls_url, rows: per_currency } in all.iter().rev() {
         for &totals in per_currency {

@@ -7,7 +7,7 @@ use holdline_api::{
     CallStatsView, CompareParams, Grid, Millis, ResourceQuery, StatsParams, StatsView, Table as _,
     TrunkQuery, TrunkReachability, TrunkRole, TrunkState, TrunkView, View,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::PageQuery;
 use crate::action::ConsoleAction;
@@ -35,7 +35,7 @@ struct Row<'a> {
     stats: Option<&'a CallStatsView>,
 }
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let is_tenant = user.identity.tenant.is_some();
     let by = if is_tenant { "trunk_in" } else { "trunk" };
     let side = if is_tenant { "from" } else { "to" };
@@ -83,7 +83,7 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
 }
 
 /// Renders up to eight trunks, unhealthy ones first.
-pub(super) fn summary(trunks: &[TrunkView]) -> Markup {
+pub(super) fn summary(trunks: &[TrunkView]) -> Html {
     let mut first: Vec<_> = trunks.iter().collect();
     first.sort_by_key(|trunk| Reverse(trunk.tone()));
     first.truncate(8);
@@ -97,7 +97,7 @@ pub(super) fn summary(trunks: &[TrunkView]) -> Markup {
     }
 }
 
-fn list(user: &ConsoleUser, trunks: &[TrunkView], stats: Option<&StatsView>) -> Markup {
+fn list(user: &ConsoleUser, trunks: &[TrunkView], stats: Option<&StatsView>) -> Html {
     let rows: Vec<_> =
         trunks.iter().map(|trunk| Row { trunk, stats: stats_of(trunk, stats) }).collect();
     let of_stats = CallStatsView::columns().into_iter().filter(|column| !column.is_detail);
@@ -128,7 +128,7 @@ fn stats_of<'a>(trunk: &TrunkView, stats: Option<&'a StatsView>) -> Option<&'a C
 }
 
 /// Renders what explains a trunk's state and its color.
-pub(super) fn causes(trunk: &TrunkView) -> Markup {
+pub(super) fn causes(trunk: &TrunkView) -> Html {
     html! {
         @if trunk.reachability != TrunkReachability::Reachable { small { (trunk.reachability) } }
         @else if !trunk.probed { small { "not monitored" } }
@@ -142,7 +142,7 @@ pub(super) fn causes(trunk: &TrunkView) -> Markup {
     }
 }
 
-fn buttons(user: &ConsoleUser, trunk: &TrunkView) -> Markup {
+fn buttons(user: &ConsoleUser, trunk: &TrunkView) -> Html {
     let action = match trunk.state == TrunkState::Disabled {
         true => ConsoleAction::EnableTrunk(trunk.name.to_string()),
         false => ConsoleAction::DisableTrunk(trunk.name.to_string()),

@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::{FraudStatusView, UserQuery};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::resources::ResourceList;
 use super::{PAGE_ROWS, PageQuery, fraud};
@@ -13,7 +13,7 @@ use crate::resource::{Kind, Resource};
 use crate::text::given;
 use crate::widget::{card, filter_form, heading, next_page, render, tenant_field};
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let tenant = query.tenant.trim();
     let wanted =
         UserQuery { tenant: given(tenant), limit: Some(PAGE_ROWS), cursor: given(&query.cursor) };
@@ -52,7 +52,7 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     }
 }
 
-fn suspended(user: &ConsoleUser, status: &FraudStatusView) -> Markup {
+fn suspended(user: &ConsoleUser, status: &FraudStatusView) -> Html {
     let users: Vec<_> =
         status.suspensions.iter().filter(|suspension| suspension.user.is_some()).collect();
     html! { @if !users.is_empty() { div #suspended {

@@ -2,7 +2,7 @@
 
 use holdline_api as api;
 use holdline_api::{QueueType, WebhookState};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::PageQuery;
 use crate::client::ConsoleUser;
@@ -13,7 +13,7 @@ use crate::widget::{card, filter_form, heading, next_page, render, search_field,
 
 const EDIT: Form = Form::Resource(Resource::Webhook);
 
-pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Html {
     let list = render(&user.read(api::list_webhooks(&query.resources())).await, |page| {
         let list = List::new(&page.items, user.now())
             .id(|queue| format!("{}-{}", queue.kind, queue.name))

@@ -14,7 +14,7 @@ pub(super) fn client(roots: &[Vec<u8>]) -> io::Result<Arc<ClientConfig>> {
     for der in roots {
         store.add(der.clone().into()).map_err(io::Error::other)?;
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = holdline_tls::provider();
     let versions =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = versions.map_err(io::Error::other)?.with_root_certificates(store);

@@ -82,7 +82,7 @@ fn self_signed(key: &SigningKey) -> Result<rcgen::Certificate, SecureError> {
     params.not_after = rcgen::date_time_ymd(2120, 1, 1);
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(rcgen::DnType::CommonName, "holdline");
-    let public = key.verifying_key().to_encoded_point(false);
+    let public = key.verifying_key().to_sec1_point(false);
     params.self_signed(&Deterministic { key, public: public.as_bytes() }).map_err(failed)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! **Invariant:** only the node calls this module. Its relay never has the media secret.
 
-use chacha20poly1305::aead::{Aead, AeadCore, OsRng, Payload};
+use chacha20poly1305::aead::{Aead, Generate as _, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
 use holdline_types::CallId;
 use holdline_types::media::{ExportedKeys, MediaReport, MediaSecret, Observed, Session, SrtpKeys};
@@ -18,7 +18,7 @@ pub fn encrypt_keys(secret: &MediaSecret, report: &mut MediaReport) {
     {
         // Keys that are too long to be encoded are not real ones, and fail to decode later.
         let plain = holdline_codec::encode(srtp).unwrap_or_default();
-        let nonce = XChaCha20Poly1305::generate_nonce(&mut OsRng);
+        let nonce = XNonce::generate();
         let call = report.call.to_string();
         let payload = Payload { msg: &plain, aad: call.as_bytes() };
         let encrypted = cipher(secret).encrypt(&nonce, payload).unwrap_or_default();

@@ -98,7 +98,7 @@ impl TrunkTrials {
 
     fn take(&self) {
         let _none_left =
-            self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+            self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
     }
 }
 

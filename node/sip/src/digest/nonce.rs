@@ -15,7 +15,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use holdline_types::{Cidr, Epoch, Ha1, Millis, SlotId};
 use sha2::Sha256;
 
@@ -122,7 +122,7 @@ impl NonceKey {
     }
 
     fn hmac(&self) -> Hmac<Sha256> {
-        <Hmac<Sha256> as Mac>::new_from_slice(&self.0).expect("HMAC takes keys of any length")
+        Hmac::<Sha256>::new_from_slice(&self.0).expect("HMAC takes keys of any length")
     }
 }
 

@@ -140,7 +140,7 @@ mod tests {
         let seconds = Arc::new(AtomicU64::new(0));
         let outcome = SeizureOutcome::Answered;
         let mut meters = SeriesMeters::new(Dimension::Trunk, &"carrier-a".into(), 200, outcome);
-        meters.talk = Counter::from_arc(Arc::clone(&seconds));
+        meters.talk = Counter::from(Arc::clone(&seconds));
         (0..5).for_each(|_| meters.add_talk(1_700));
         assert_eq!(seconds.load(Ordering::Relaxed), 8);
     }

@@ -138,7 +138,7 @@ async fn tls(to: &HepCollector) -> io::Result<TlsConnector> {
     let read = tokio::task::spawn_blocking(move || holdline_transport::read_authorities(&path));
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(read.await?.map_err(io::Error::other)?);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = holdline_tls::provider();
     let config =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.map_err(io::Error::other)?.with_root_certificates(roots);

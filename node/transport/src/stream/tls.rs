@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, RootCertStore, ServerConfig, crypto};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -215,7 +215,7 @@ impl Tls {
     /// Fails if rustls rejects the identity. The previous configuration stays active.
     pub fn set(&self, identity: TlsIdentity) -> Result<(), rustls::Error> {
         let TlsIdentity { chain, key, roots, clients } = identity;
-        let chain = Chain::new(chain, key, &crypto::ring::default_provider())?;
+        let chain = Chain::new(chain, key, &holdline_tls::provider())?;
         self.activate(self.build(vec![chain], roots, clients)?);
         Ok(())
     }
@@ -318,7 +318,7 @@ impl Tls {
     ) -> Result<LoadedTls, rustls::Error> {
         let roots = Arc::new(roots);
         let chains = Arc::new(Chains(chains));
-        let provider = Arc::new(crypto::ring::default_provider());
+        let provider = holdline_tls::provider();
         let algorithms = provider.signature_verification_algorithms;
         let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()?;
@@ -373,7 +373,7 @@ fn read_chain((certificate, key): (&PathBuf, &PathBuf)) -> Result<Chain, TlsErro
     let key = PrivateKeyDer::from_pem_slice(&bytes).or_else(|error| {
         PrivateKeyDer::try_from(bytes.clone()).map_err(|_| unreadable(key, KEY, &error))
     })?;
-    Chain::new(chain, key, &crypto::ring::default_provider())
+    Chain::new(chain, key, &holdline_tls::provider())
         .map_err(|source| TlsError::Unusable { path: certificate.clone(), source })
 }
 

@@ -7,16 +7,14 @@
 //! slot table already determines the owner, and the one-second delay would lose calls.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use nix::errno::Errno;
 use nix::sys::socket::LinkAddr;
-use rtnetlink::packet_route::address::{
-    AddressAttribute, AddressHeaderFlags, AddressMessage, CacheInfo,
-};
+use rtnetlink::packet_route::address::AddressFlags;
 use rtnetlink::{AddressMessageBuilder, Handle, new_connection};
 
 use super::announce::{announce, interface, solicit};
@@ -87,24 +85,15 @@ impl Netlink {
             .map_err(|_| MoveError::NoInterface { interface: self.interface_for(addr), addr })
     }
 
-    fn message(&self, addr: IpAddr) -> Result<AddressMessage, MoveError> {
+    fn message(&self, addr: IpAddr) -> Result<AddressMessageBuilder<IpAddr>, MoveError> {
         let index = self.index(addr)?;
         let bits = if addr.is_ipv4() { 32 } else { 128 };
         let prefix = self.options.prefix.unwrap_or(bits);
         if prefix > bits {
             return Err(MoveError::Prefix { prefix, addr });
         }
-        Ok(match addr {
-            IpAddr::V4(addr) => {
-                AddressMessageBuilder::<Ipv4Addr>::new().index(index).address(addr, prefix).build()
-            }
-            IpAddr::V6(addr) => {
-                let builder = AddressMessageBuilder::<Ipv6Addr>::new();
-                let mut message = builder.index(index).address(addr, prefix).build();
-                message.header.flags |= AddressHeaderFlags::Nodad;
-                message
-            }
-        })
+        let message = AddressMessageBuilder::<IpAddr>::new().ifindex(index).address(addr, prefix);
+        Ok(if addr.is_ipv6() { message.flags(AddressFlags::NoDad) } else { message })
     }
 
     /// Runs one request on a temporary netlink socket. The error code `harmless` counts as success.
@@ -121,7 +110,7 @@ impl Netlink {
         let (connection, handle, _) = new_connection().map_err(MoveError::NetlinkSocket)?;
         let response = tokio::select! {
             response = request(handle) => response,
-            () = connection => Err(rtnetlink::Error::RequestFailed),
+            _ = connection => Err(rtnetlink::Error::RequestFailed),
         };
         let source = match response {
             Ok(()) => return Ok(()),
@@ -139,23 +128,17 @@ impl Netlink {
 #[async_trait]
 impl AddressMover for Netlink {
     async fn acquire(&self, addr: IpAddr) -> Result<(), MoveError> {
-        let mut message = self.message(addr)?;
-        let mut life = CacheInfo::default();
         let seconds = u32::try_from(self.options.lifetime.as_secs()).unwrap_or(u32::MAX).max(1);
-        life.ifa_preferred = seconds;
-        life.ifa_valid = seconds;
-        message.attributes.push(AddressAttribute::CacheInfo(life));
+        let message = self.message(addr)?.lifetimes(seconds, seconds).build();
         self.execute("add", addr, Errno::EEXIST, async move |handle| {
-            let mut request = handle.address().add(message.header.index, addr, 0);
-            *request.message_mut() = message;
-            request.replace().execute().await
+            handle.address().replace(message).execute().await
         })
         .await
     }
 
     async fn release(&self, addr: IpAddr) -> Result<(), MoveError> {
         let message = match self.message(addr) {
-            Ok(message) => message,
+            Ok(message) => message.build(),
             // The address disappeared with the interface.
             Err(MoveError::NoInterface { .. }) => return Ok(()),
             Err(error) => return Err(error),

@@ -13,7 +13,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use chacha20::XChaCha20;
-use chacha20::cipher::generic_array::GenericArray;
 use chacha20::cipher::{KeyIvInit as _, StreamCipher as _, StreamCipherSeek as _};
 
 use super::{KeyId, Keyring, NONCE};
@@ -156,8 +155,7 @@ impl Read for FileReader {
 
 impl FileCipher {
     fn apply(&self, offset: u64, bytes: &mut [u8]) {
-        let nonce = GenericArray::from_slice(&self.nonce);
-        let mut cipher = XChaCha20::new(GenericArray::from_slice(&self.key), nonce);
+        let mut cipher = XChaCha20::new((&self.key).into(), (&self.nonce).into());
         cipher.seek(offset);
         cipher.apply_keystream(bytes);
     }

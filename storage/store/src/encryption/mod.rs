@@ -11,9 +11,8 @@ mod keyring;
 
 use std::fmt;
 
-use chacha20poly1305::aead::generic_array::GenericArray;
-use chacha20poly1305::aead::{AeadInPlace as _, KeyInit as _};
-use chacha20poly1305::{XChaCha20Poly1305, XNonce};
+use chacha20poly1305::XChaCha20Poly1305;
+use chacha20poly1305::aead::{AeadInOut as _, KeyInit as _};
 
 pub(crate) use coverage::{Coverage, has_sdes_key};
 pub(crate) use file::{FileReader, FileWriter};
@@ -40,7 +39,7 @@ pub struct NotAuthentic;
 impl Cipher {
     #[must_use]
     pub fn new(key: &EncryptionKey) -> Self {
-        Self { cipher: XChaCha20Poly1305::new(GenericArray::from_slice(key.bytes())) }
+        Self { cipher: XChaCha20Poly1305::new(key.bytes().into()) }
     }
 
     /// Encrypts `buffer[from..]` in place and appends the tag. `context` is authenticated as
@@ -48,8 +47,7 @@ impl Cipher {
     pub fn encrypt(&self, nonce: &[u8; NONCE], context: &[u8], buffer: &mut Vec<u8>, from: usize) {
         let from = from.min(buffer.len());
         let (_, plain) = buffer.split_at_mut(from);
-        let nonce = XNonce::from_slice(nonce);
-        let encrypted = self.cipher.encrypt_in_place_detached(nonce, context, plain);
+        let encrypted = self.cipher.encrypt_inout_detached(nonce.into(), context, plain.into());
         // Encryption fails only for messages larger than 256 GiB.
         buffer.extend_from_slice(&encrypted.unwrap_or_default());
     }
@@ -64,11 +62,14 @@ impl Cipher {
         context: &[u8],
         buffer: &mut Vec<u8>,
     ) -> Result<(), NotAuthentic> {
-        let length = buffer.len().checked_sub(TAG).ok_or(NotAuthentic)?;
-        let (encrypted, tag) = buffer.split_at_mut(length);
-        let tag = GenericArray::clone_from_slice(tag);
-        let nonce = XNonce::from_slice(nonce);
-        let decrypted = self.cipher.decrypt_in_place_detached(nonce, context, encrypted, &tag);
+        let (encrypted, tag) = buffer.split_last_chunk_mut::<TAG>().ok_or(NotAuthentic)?;
+        let length = encrypted.len();
+        let decrypted = self.cipher.decrypt_inout_detached(
+            nonce.into(),
+            context,
+            encrypted.into(),
+            &(*tag).into(),
+        );
         decrypted.map_err(|_| NotAuthentic)?;
         buffer.truncate(length);
         Ok(())

@@ -3,8 +3,8 @@
 
 use holdline_config::{OidcConfig, OidcGrant};
 use holdline_model::Millis;
-use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
-use jsonwebtoken::{DecodingKey, Validation};
+use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
+use jsonwebtoken::{AlgorithmFamily, DecodingKey, DecodingKeyKind, Validation};
 use serde_json::Value;
 
 use crate::auth::session::Person;
@@ -61,13 +61,9 @@ pub(super) fn verify(
 
 fn signed_claims(token: &str, keys: &[Jwk], config: &OidcConfig) -> Result<Value, IdTokenError> {
     let header = jsonwebtoken::decode_header(token)?;
-    let key = keys.iter().find(|key| {
-        // A published symmetric key would let anyone sign tokens.
-        !matches!(key.algorithm, AlgorithmParameters::OctetKey(_))
-            && key.common.public_key_use != Some(PublicKeyUse::Encryption)
-            && (header.kid.is_none() || key.common.key_id == header.kid)
-    });
-    let key = DecodingKey::from_jwk(key.ok_or(IdTokenError::UnknownKey)?)?;
+    let mut named =
+        keys.iter().filter(|key| header.kid.is_none() || key.common.key_id == header.kid);
+    let key = named.find_map(signing_key).ok_or(IdTokenError::UnknownKey)?;
     // The library rejects an algorithm that does not match the key's type.
     let mut validation = Validation::new(header.alg);
     validation.set_issuer(&[config.issuer.as_str()]);
@@ -76,6 +72,21 @@ fn signed_claims(token: &str, keys: &[Jwk], config: &OidcConfig) -> Result<Value
     // The caller checks expiry against the node's clock.
     validation.validate_exp = false;
     Ok(jsonwebtoken::decode(token, &key, &validation)?.claims)
+}
+
+/// Returns the key that verifies signatures, or `None` if the provider's key is not fit for that.
+fn signing_key(published: &Jwk) -> Option<DecodingKey> {
+    let key = DecodingKey::from_jwk(published).ok()?;
+    let is_sound = match (key.family(), key.kind()) {
+        // RFC 7518, section 3.3.
+        (_, DecodingKeyKind::RsaModulusExponent { n, .. }) => n.len() >= 2_048 / 8,
+        (AlgorithmFamily::Ec, _) => true,
+        // The library panics on a shorter key.
+        (AlgorithmFamily::Ed, DecodingKeyKind::SecretOrDer(point)) => point.len() == 32,
+        // A published symmetric key would let anyone sign tokens.
+        _ => false,
+    };
+    (is_sound && published.common.public_key_use != Some(PublicKeyUse::Encryption)).then_some(key)
 }
 
 /// Returns a claim by name or dotted path. `email` counts only if it is verified, because many
@@ -136,6 +147,23 @@ mod tests {
         let at = |ms| verify(TOKEN, &keys, &config, "n", Millis(ms));
         assert_eq!(at(1_059_999).unwrap().name, "ann");
         assert!(matches!(at(1_060_000), Err(IdTokenError::OutOfTime)));
+    }
+
+    #[test]
+    fn malformed_weak_and_unknown_keys_are_ignored() {
+        let (good, config) = provider();
+        let eddsa = TOKEN.replace("eyJhbGciOiJSUzI1NiJ9", "eyJhbGciOiJFZERTQSJ9");
+        for (key, token) in [
+            (serde_json::json!({"kty": "OKP", "crv": "Ed25519", "x": "AQAB"}), eddsa.as_str()),
+            (serde_json::json!({"kty": "RSA", "n": MODULUS[..172], "e": "AQAB"}), TOKEN),
+            (serde_json::json!({"kty": "AKP", "pub": "AQAB"}), TOKEN),
+        ] {
+            let mut keys = vec![serde_json::from_value(key).unwrap()];
+            let alone = verify(token, &keys, &config, "n", Millis(0));
+            assert!(matches!(alone, Err(IdTokenError::UnknownKey)), "{keys:?}");
+            keys.extend(good.clone());
+            assert_eq!(verify(TOKEN, &keys, &config, "n", Millis(0)).unwrap().name, "ann");
+        }
     }
 
     #[test]

@@ -71,7 +71,9 @@ impl ChildNodes {
         for running in &mut self.running {
             let url = format!("http://{}", running.admin);
             let token = token.trim().to_owned();
-            let client = Client::new(vec![url], Default::default(), move |_| Some(token.clone()));
+            let client = Client::new(vec![url], ureq::tls::TlsConfig::builder(), move |_| {
+                Some(token.clone())
+            });
             let client = client.with_timeout(PROBE_TIMEOUT);
             loop {
                 if let Ok(Some(status)) = running.child.try_wait() {
