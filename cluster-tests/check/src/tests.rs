@@ -36,7 +36,7 @@ impl Run {
     }
 
     fn incident(mut self, condition: C, site: Option<Site>, from: u64, until: u64) -> Self {
-        let address = Some(address(1)).filter(|_| site.is_none());
+        let address = site.is_none().then_some(address(1));
         let new = Incident { condition, site, address, from, until, recovered: until + 4_000 };
         self.0.incidents = self.0.incidents.iter().copied().chain([new]).collect();
         self

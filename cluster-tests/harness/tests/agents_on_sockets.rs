@@ -1,5 +1,6 @@
 //! Tests the user agents on real sockets.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::Site;
@@ -50,6 +51,6 @@ async fn timeout_names_the_awaited_condition() {
     caller.order(vec![Order::Place(plan)]).await.unwrap();
     let limit = Duration::from_millis(50);
     let late = caller.wait(limit, "a response", |ledger| ledger.entries()[0].over).await;
-    assert!(matches!(late, Err(AgentError::Late { what, .. }) if what == "a response"));
+    assert_matches!(late, Err(AgentError::Late { what, .. }) if what == "a response");
     assert!(Agent::start(site.caller(), 3).is_err(), "two agents must not share an address");
 }

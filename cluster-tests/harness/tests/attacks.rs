@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 async fn outsider(local: SocketAddr, nodes: Vec<SocketAddr>, ports: Vec<SocketAddr>) {
     let thief = Phone::new("thief", local).await;
     let mut silent = Vec::new();
-    for n in 0_u64.. {
+    for n in 0..u64::MAX {
         let at = nodes[usize::try_from(n).unwrap() % nodes.len()];
         let call = format!("hl{:04x}{:016x}", n % 64, n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let from = format!("<sip:a@h>;tag={call}b");
@@ -53,7 +53,7 @@ async fn outsider(local: SocketAddr, nodes: Vec<SocketAddr>, ports: Vec<SocketAd
 /// Registers contacts and Path headers that point at a carrier or a node.
 async fn user(local: SocketAddr, password: String, at: SocketAddr, carrier: SocketAddr) {
     let mut phone = Registering::new(local, "eve", "users.test", &password, local).await.unwrap();
-    for n in 0_u64.. {
+    for n in 0..u64::MAX {
         let host = if n % 2 == 0 { carrier } else { at };
         let path = format!("Path: <sip:{carrier};lr>\r\n");
         phone.set_contact(&format!("sip:+1900{n}@{host}"), if n % 3 == 0 { &path } else { "" });
@@ -67,7 +67,7 @@ async fn user(local: SocketAddr, password: String, at: SocketAddr, carrier: Sock
 /// other tenants' calls.
 async fn tenant(local: SocketAddr, at: SocketAddr) {
     let mallory = Phone::new("mallory", local).await;
-    for n in 0_u64.. {
+    for n in 0..u64::MAX {
         let call = format!("hl{:04x}{:016x}", n % 64, n);
         let names = format!(
             "Replaces: {call}c;to-tag={call}b;from-tag=x\r\nP-Asserted-Identity: <sip:+1911@h>\r\n"
@@ -84,7 +84,7 @@ async fn carrier(local: SocketAddr, victim: SocketAddr) {
     let carrier = Phone::new("hostile", local).await;
     let mut buffer = vec![0; 65_535];
     let long = "a=x\r\n".repeat(4_000);
-    for n in 0_u64.. {
+    for n in 0..u64::MAX {
         let Ok((length, from)) = carrier.socket.recv_from(&mut buffer).await else { continue };
         let request = String::from_utf8_lossy(&buffer[..length]).into_owned();
         if !request.starts_with("INVITE ") {

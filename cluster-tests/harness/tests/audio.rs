@@ -1,6 +1,7 @@
 //! Calls in which the switch plays, listens, streams and transcodes. The limits on gaps are loose,
 //! because other tests run at the same time.
 
+use std::assert_matches;
 use std::io::Read as _;
 use std::time::Duration;
 
@@ -251,7 +252,7 @@ async fn a_carrier_announces_plays_music_on_hold_and_transcodes() {
 
     let rejected = rig.phones[0].dial("55501", rig.cluster.sip(1), recording()).unwrap();
     let result = rejected.established().await;
-    assert!(matches!(result, Err(AudioError::Rejected(404))), "{result:?}");
+    assert_matches!(result, Err(AudioError::Rejected(404)));
     assert!(rejected.received().iter().any(|message| message.status() == Some(183)));
     assert!(rejected.stream.recording(0).into_iter().filter(is_1_khz).count() >= 12);
 
@@ -331,7 +332,8 @@ async fn a_recording_has_both_parties_before_and_after_its_node_is_killed() {
                 let crossings = signs.windows(2).filter(|pair| pair[0] != pair[1]).count();
                 (25.0 * f64::from(u32::try_from(crossings).unwrap()) - hz).abs() <= 50.0
             };
-            let frames = part.chunks_exact(32 * 20).filter(|frame| is_tone(frame)).count();
+            let frames =
+                part.as_chunks::<{ 32 * 20 }>().0.iter().filter(|frame| is_tone(*frame)).count();
             assert!(frames >= 10, "channel {channel} has {frames} frames of {hz} Hz: {view:?}");
         }
     }

@@ -194,7 +194,7 @@ fn job(cluster: &Cluster, line: &str) -> (i32, String) {
     command.env("HOLDLINE_URL", cluster.admin(1).url().replace("http:", "https:"));
     command.env("HOLDLINE_CLUSTER_KEY_FILE", cluster.dir().join("cluster.key"));
     let output = tokio::task::block_in_place(|| command.args(line.split(' ')).output()).unwrap();
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let text = String::from_utf8_lossy_owned([output.stdout, output.stderr].concat());
     (output.status.code().unwrap(), text)
 }
 

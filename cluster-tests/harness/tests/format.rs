@@ -1,6 +1,7 @@
 //! Rolling upgrades. `holdline` supports only format 1. `holdline-next` also supports the test-only
 //! format 2, which changes the layout of user records.
 
+use std::assert_matches;
 use std::fs;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
@@ -221,7 +222,7 @@ async fn the_upgrade_command_goes_back_resumes_and_keeps_all_calls() {
         output.contains(&format!("version {new}; it is back in service with {OLD}")),
         "{output}"
     );
-    assert!(matches!(restarted[..], [there, back] if there == back), "{restarted:?}");
+    assert_matches!(restarted[..], [there, back] if there == back, "{restarted:?}");
 
     // An interrupted run has left the leader drained. It goes first, although it would be last.
     let leader = cluster.leader().await.unwrap();

@@ -16,7 +16,7 @@ fn cli(cluster: &Cluster, node: u64, line: &str) -> (i32, String) {
     let mut command = cluster.command();
     command.current_dir(cluster.dir()).args(line.split(' '));
     let output = command.args(["--url", cluster.admin(node).url()]).output().unwrap();
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let text = String::from_utf8_lossy_owned([output.stdout, output.stderr].concat());
     (output.status.code().unwrap(), text)
 }
 

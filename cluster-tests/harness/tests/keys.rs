@@ -30,7 +30,7 @@ type Capture = Arc<Mutex<BTreeMap<(usize, SocketAddr, bool), Vec<u8>>>>;
 /// Forwards connections from `front` to `node` and captures every byte.
 async fn eavesdrop(front: SocketAddr, node: SocketAddr, captured: Capture) {
     let listener = TcpListener::bind(front).await.unwrap();
-    for connection in 0.. {
+    for connection in 0..usize::MAX {
         let (near, _) = listener.accept().await.unwrap();
         let Ok(far) = TcpStream::connect(node).await else { continue };
         let (near_in, near_out) = near.into_split();

@@ -1,6 +1,7 @@
 //! Calls with real RTP through the media relay. The limits on gaps are loose, because other tests
 //! run at the same time. `jepsen/tests/audio.rs` checks the exact ones.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -75,7 +76,7 @@ impl Rig {
     async fn assert_unavailable(&self) {
         let caller = self.phones[0].dial("31001", self.cluster.sip(1), muted()).unwrap();
         let result = caller.established().await;
-        assert!(matches!(result, Err(AudioError::Rejected(503))), "{result:?}");
+        assert_matches!(result, Err(AudioError::Rejected(503)));
     }
 
     async fn has_alarm(&self, kind: &str) -> bool {
@@ -239,7 +240,7 @@ async fn unparsable_sdp_passes_only_without_the_relay(rig: &Rig) {
     let garbage = AudioOptions { body: Some("v=0\r\nm=audio banana\r\n"), ..plain() };
     let rejected = rig.phones[0].dial("31001", rig.cluster.sip(1), garbage.clone()).unwrap();
     let result = rejected.established().await;
-    assert!(matches!(result, Err(AudioError::Rejected(488))), "{result:?}");
+    assert_matches!(result, Err(AudioError::Rejected(488)));
     let passed = rig.call(2, 1, [garbage, muted()]).await;
     assert_eq!(passed.callee.remote_sdp(), passed.caller.local_sdp());
 }

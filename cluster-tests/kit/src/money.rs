@@ -1,5 +1,6 @@
 //! A sell deck in which every second costs one cent, and the accounts that pay for it.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdline_model::balance::{Account, SpendLimits, TopUp};
@@ -77,7 +78,7 @@ impl Consensus {
         };
         change(&mut set);
         let reply = self.apply(&Command::SetConfig(Box::new(set)));
-        assert!(matches!(reply, Reply::At(_)), "{reply:?}");
+        assert_matches!(reply, Reply::At(_));
     }
 
     /// Commits a top-up with a new key.

@@ -393,6 +393,8 @@ fn unix() -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn request(faults: &[&str], minutes: f64) -> Request {
@@ -443,7 +445,7 @@ mod tests {
         let plan = Plan::make(&request(&["slow-disk+kill-leader"], 0.1), "loopback").unwrap();
         assert_eq!((plan.steps.len(), names(&plan)), (1, vec!["slow-disk", "kill-leader"]));
         for pair in ["kill-leader+slow-disk", "slow-disk+fsync-hang", "slow-disk+rolling-restart"] {
-            assert!(matches!(Step::parse(pair), Err(PlanError::Overlap(_))), "{pair}");
+            assert_matches!(Step::parse(pair), Err(PlanError::Overlap(_)), "{pair}");
         }
         let mix = Plan::make(&request(&["mix"], 30.0), "loopback").unwrap();
         assert!(mix.steps.iter().any(|step| step.background.is_some()));
@@ -454,7 +456,7 @@ mod tests {
         let make = |name| {
             Plan::make(&Request { fixed_addresses: true, ..request(&[name], 0.1) }, "loopback")
         };
-        assert!(matches!(make("kill-leader"), Err(PlanError::Harsh(_))));
+        assert_matches!(make("kill-leader"), Err(PlanError::Harsh(_)));
         assert_eq!(names(&make("all").unwrap()), ["stall", "slow-disk"]);
     }
 

@@ -73,7 +73,7 @@ pub async fn spend(agents: Arc<Agents>, to: Vec<Ingress>, mut rng: SplitMix64) {
 
 /// Pays in about half of what the calls would spend, until dropped.
 pub async fn pay(admins: Vec<(u64, Admin)>, recorder: Recorder, round: u64, mut rng: SplitMix64) {
-    for process in first_top_up(round).. {
+    for process in first_top_up(round)..u64::MAX {
         // Between 0.1 and 0.5, with all twelve decimal places.
         let amount = Money(rng.random_range(100_000_000_000_u64..500_000_000_000).into());
         top_up(&admins, &recorder, PREPAID, process, amount, &mut rng).await;

@@ -275,7 +275,7 @@ pub(super) async fn create_token(admin: &Admin, tenant: &str) -> anyhow::Result<
 async fn pay_late(admins: Vec<(u64, Admin)>, recorder: Recorder, mut rng: SplitMix64) {
     let minimum = Money::ONE.scaled(MINIMUM_CENTS, 100);
     let amount = Money::ONE.scaled(TOP_UP_CENTS, 100);
-    for process in TOP_UPS_FROM.. {
+    for process in TOP_UPS_FROM..u64::MAX {
         top_up(&admins, &recorder, TENANT, process, amount, &mut rng).await;
         for (_, admin) in admins.iter().cycle() {
             sleep(POLL).await;

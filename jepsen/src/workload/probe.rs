@@ -44,7 +44,7 @@ impl ProbeWorkload {
     /// Records samples until dropped: often enough to follow a takeover, if the run has any.
     pub async fn watch(self, has_takeovers: bool) {
         let mut seen = None;
-        for round in 0_u64.. {
+        for round in 0..u64::MAX {
             let requested_at = self.recorder.nanos(Instant::now());
             if let Ok(scrape) = self.admin.send(holdline_api::metrics()).await {
                 let lease = gauge(&scrape.body, "holdline_lease_held") > 0;

@@ -3,7 +3,6 @@
 //!
 //! Invariant: a connection is exempt from eviction only while it is charged to a valid token.
 
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -182,9 +181,9 @@ impl ClientConnection {
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for ClientConnection {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, !> {
         let known = &parts.extensions;
         Ok(Self {
             source: known.get().copied(),

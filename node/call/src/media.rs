@@ -51,7 +51,7 @@ pub(crate) fn check_recordable(
 ) -> Result<(), SdpError> {
     let offered = Content::offered(record, media, leg.into(), offer);
     let is_recordable = offered.is_none_or(|own| !own.has_stream() || own.own_answer().is_some());
-    is_recordable.then_some(()).ok_or(SdpError::NoCodec)
+    is_recordable.ok_or(SdpError::NoCodec)
 }
 
 pub(crate) const fn reason_phrase(error: SdpError) -> &'static str {
@@ -177,7 +177,7 @@ impl Planner<'_> {
             return Err(SdpError::NoStream);
         }
         let may_transcode = !self.policy(LegId::Inbound).never_transcodes;
-        self.suits_a_target(may_transcode).then_some(()).ok_or(SdpError::NoCodec)
+        self.suits_a_target(may_transcode).ok_or(SdpError::NoCodec)
     }
 
     /// Returns whether some target allows a codec of the caller's offer, or one that it can be transcoded to.

@@ -31,7 +31,6 @@ use local::{NodeRunner, exit_monitor, media_relay};
 use output::Console;
 
 /// Parses and runs the process's command line, and returns the exit code.
-#[must_use]
 pub fn main(runner: &dyn NodeRunner) -> ExitCode {
     if let Some(code) = media_relay::run_if_requested().or_else(exit_monitor::run_if_requested) {
         return code;

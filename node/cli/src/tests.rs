@@ -18,6 +18,7 @@ mod status;
 mod tenants;
 mod users;
 
+use std::assert_matches;
 use std::io::Write;
 use std::sync::{Arc, LazyLock};
 
@@ -79,6 +80,11 @@ struct Ran {
 }
 
 impl Ran {
+    #[track_caller]
+    fn assert_success(&self) {
+        assert_eq!(*self.result.as_ref().unwrap(), ExitCode::SUCCESS, "{}", self.out);
+    }
+
     fn error(self) -> (u8, String) {
         let error = self.result.expect_err(&self.out);
         (error.exit_code(), error.to_string())
@@ -104,7 +110,7 @@ fn run_with(arguments: &[&str], at: impl FnOnce(Console) -> Console) -> Ran {
 
 fn shown(cluster: &TestCluster, arguments: &[&str]) -> String {
     let ran = holdline(&[arguments, &["--url", &cluster.url]].concat());
-    ran.result.unwrap();
+    ran.assert_success();
     ran.out
 }
 
@@ -308,7 +314,7 @@ fn cdr_export_fails_over_and_applies_its_filters() {
     let urls = format!("http://127.0.0.1:1,{}", cluster.url);
     let export = |arguments: &[&str]| {
         let ran = holdline(&[&["cdr", "export", "--url", &urls], arguments].concat());
-        ran.result.unwrap();
+        ran.assert_success();
         ran.out
     };
     let ids = |text: &str| -> Vec<String> {
@@ -419,7 +425,7 @@ fn validation_rejects_an_empty_file_and_unknown_names() {
     // The placeholder is valid in a later version, but would be the password in the first.
     let secret = "credentials = { username = 'u', password = '<unchanged>' }";
     std::fs::write(&file, format!("{trunk}{secret}")).unwrap();
-    holdline(&["config", "validate", file.to_str().unwrap()]).result.unwrap();
+    holdline(&["config", "validate", file.to_str().unwrap()]).assert_success();
     let error = holdline_config::read_cluster_file(&file).unwrap_err().to_string();
     assert!(error.contains("no current secret"), "{error}");
 }
@@ -465,8 +471,8 @@ fn the_token_is_sent_but_never_accepted_as_an_argument() {
 #[test]
 fn a_missing_token_file_fails_only_the_commands_that_need_a_token() {
     let run = |command: &[&str]| holdline(&[command, &["--token-file", "/lost/token"]].concat());
-    run(&["completion", "bash"]).result.unwrap();
-    holdline(&["completion", "bash", "--token-file", ""]).result.unwrap();
+    run(&["completion", "bash"]).assert_success();
+    holdline(&["completion", "bash", "--token-file", ""]).assert_success();
     let (_, text) = run(&["call", "list"]).error();
     has(&text, &["HOLDLINE_TOKEN_FILE: /lost/token: No such file"]);
 }
@@ -483,7 +489,7 @@ fn the_node_command_takes_a_configuration_or_a_subcommand() {
     let CliCommand::Node(node) = parse(&["--config", "n.toml"]) else { panic!() };
     assert_eq!(node.config.as_deref(), Some(std::path::Path::new("n.toml")));
     let CliCommand::Node(node) = parse(&["drain", "2"]) else { panic!() };
-    assert!(matches!(node.command, Some(NodeCommand::Drain { id: 2, .. })));
+    assert_matches!(node.command, Some(NodeCommand::Drain { id: 2, .. }));
     let CliCommand::Node(node) = parse(&[]) else { panic!() };
     assert!(node.config.is_none() && node.command.is_none());
 }

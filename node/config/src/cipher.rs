@@ -7,8 +7,6 @@
 //! has the same ciphertext in every version, equal secrets of two trunks have different ones, and
 //! nodes that are restored with a new key all compute the same bytes.
 
-use std::convert::Infallible;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use holdline_model::Name;
@@ -48,7 +46,7 @@ impl SecretCipher {
     /// Returns `text` with its secrets encrypted.
     #[must_use]
     pub fn encrypt(&self, text: &str) -> String {
-        let Ok(encrypted) = secret::rewrite::<Infallible>(text, |path, secret| {
+        let Ok(encrypted) = secret::rewrite::<!>(text, |path, secret| {
             Ok(format!("\"{PREFIX}{}\"", BASE64.encode(self.encrypt_value(path, secret))))
         });
         encrypted
@@ -72,7 +70,7 @@ impl SecretCipher {
     /// restore uses this when the original cluster key is lost.
     #[must_use]
     pub fn replace(&self, text: &str) -> String {
-        let Ok(replaced) = secret::rewrite::<Infallible>(text, |path, _| {
+        let Ok(replaced) = secret::rewrite::<!>(text, |path, _| {
             Ok(secret::from_hex_digits(path, hex::encode(self.nonce_key.derive(path.as_bytes()))))
         });
         replaced

@@ -436,7 +436,7 @@ impl<'a> Table<'a> {
         description: &'static str,
     ) -> Entry<'_, T> {
         // Keys that are Rust keywords are declared as raw identifiers.
-        Entry { table: self, name: name.strip_prefix("r#").unwrap_or(name), ty, description }
+        Entry { table: self, name: name.trim_prefix("r#"), ty, description }
     }
 
     /// Returns whether the document sets a key, even if the value is invalid. `key` is a path as

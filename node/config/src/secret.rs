@@ -1,7 +1,6 @@
 //! Reads secrets from files, and finds, hides and restores the secrets within a document. No
 //! function here puts a secret into an error message.
 
-use std::convert::Infallible;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -90,14 +89,14 @@ pub(crate) fn contains_secrets(text: &str) -> bool {
 /// Returns `text` with each secret replaced by [`UNCHANGED`].
 #[must_use]
 pub fn hide_secrets(text: &str) -> String {
-    let Ok(hidden) = rewrite::<Infallible>(text, |_, _| Ok(format!("\"{UNCHANGED}\"")));
+    let Ok(hidden) = rewrite::<!>(text, |_, _| Ok(format!("\"{UNCHANGED}\"")));
     hidden
 }
 
 /// Replaces each [`UNCHANGED`] by a well-formed dummy, so that a document can be validated without
 /// access to the cluster.
 pub(crate) fn with_dummy_secrets(text: &str) -> String {
-    let Ok(text) = rewrite::<Infallible>(text, |path, secret| match secret.contains(UNCHANGED) {
+    let Ok(text) = rewrite::<!>(text, |path, secret| match secret.contains(UNCHANGED) {
         true => Ok(from_hex_digits(path, "0".repeat(64))),
         false => Ok(secret.to_owned()),
     });

@@ -8,7 +8,6 @@
 //! | `busy` | no stream is available: reconnect later with `Last-Event-ID` |
 //! | `signed-out` | the token is no longer valid |
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,7 +51,7 @@ pub(crate) async fn stream(
     });
     // The browser detects a hung node by missing heartbeats.
     let heartbeats = KeepAlive::new().interval(Duration::from_secs(1));
-    Ok(Sse::new(events.take_until(stop).map(Ok::<_, Infallible>)).keep_alive(heartbeats))
+    Ok(Sse::new(events.take_until(stop).map(Ok::<_, !>)).keep_alive(heartbeats))
 }
 
 struct LivePage {

@@ -122,9 +122,7 @@ impl Trunks {
         let mut view = self.view.clone();
         let is_done = |view: &Arc<TrunksView>| view.disabled.contains(trunk) != enabled;
         let is_done = matches!(timeout(QUERY_TIMEOUT, view.wait_for(is_done)).await, Ok(Ok(_)));
-        is_done
-            .then_some(())
-            .ok_or_else(|| format!("the state of trunk {trunk} has not changed yet"))
+        is_done.ok_or_else(|| format!("the state of trunk {trunk} has not changed yet"))
     }
 
     /// Returns the last DNS result for a trunk, or `None` if its address is not a host name.

@@ -343,14 +343,14 @@ mod tests {
                 Some(left) => world.commits_to_lose = left,
                 None => world.cursor = position,
             }
-            (world.cursor == position).then_some(()).ok_or(ReplicaError::Undecided.into())
+            (world.cursor == position).ok_or(ReplicaError::Undecided.into())
         }
     }
 
     #[async_trait]
     impl Fence for Arc<AtomicBool> {
         async fn confirm(&self) -> Result<(), Failure> {
-            self.load(Ordering::Relaxed).then_some(()).ok_or(ReplicaError::NoQuorum.into())
+            self.load(Ordering::Relaxed).ok_or(ReplicaError::NoQuorum.into())
         }
     }
 

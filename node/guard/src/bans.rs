@@ -288,6 +288,8 @@ impl FromStr for BanReason {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -340,7 +342,7 @@ mod tests {
         let mut bans = bans();
         for block in ["192.0.2.7", "192.0.0.0/16", "0.0.0.0/0", "2001:db8:1::/48", "::/0"] {
             let rejected = bans.add(NOW, ban(block, 60)).unwrap_err();
-            assert!(matches!(rejected, BanError::Allowed { .. }), "{block}: {rejected}");
+            assert_matches!(rejected, BanError::Allowed { .. }, "{block}: {rejected}");
             assert!(!bans.merge(NOW, ban(block, 60)), "{block}: accepted from gossip");
         }
         let text = bans.add(NOW, ban("192.0.2.7", 60)).unwrap_err().to_string();
@@ -385,7 +387,7 @@ mod tests {
         let later = NOW.plus_ms(60_000);
         bans.add(later, Ban { until: later.plus_ms(1), ..ban("10.0.0.8", 0) }).unwrap();
         let over = bans.add(later, ban("10.0.0.9", 60)).unwrap_err();
-        assert!(matches!(over, BanError::Over { .. }), "{over}");
+        assert_matches!(over, BanError::Over { .. });
     }
 
     #[test]

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 
@@ -134,7 +135,7 @@ fn a_connection_is_reused_until_the_policy_changes() {
     assert_eq!(get(client(0)).unwrap().status, 200);
     assert_eq!(get(Client { timeout: Duration::from_secs(9), ..client(4) }).unwrap().body, b"body");
     let addresses = AddressPolicy::Public(vec!["127.0.0.0/8".parse().unwrap()]);
-    assert!(matches!(get(Client { addresses, ..client(4) }), Err(Error::Failed(_))));
+    assert_matches!(get(Client { addresses, ..client(4) }), Err(Error::Failed(_)));
 }
 
 #[tokio::test]

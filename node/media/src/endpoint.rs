@@ -70,7 +70,7 @@ pub(crate) struct ActiveEndpoint {
 }
 
 fn charge(budget: &mut Budget, now: Instant) -> Result<(), Dropped> {
-    budget.take(now).then_some(()).ok_or(Dropped::RateLimit)
+    budget.take(now).ok_or(Dropped::RateLimit)
 }
 
 /// Returns the address of one of an endpoint's sockets, if the endpoint needs that socket.

@@ -318,7 +318,7 @@ impl ActiveSession {
                     to.protection.numbering.withhold(cx, header);
                 }
                 if !is_event {
-                    return is_transcoded.then_some(()).ok_or(Dropped::PayloadType);
+                    return is_transcoded.ok_or(Dropped::PayloadType);
                 }
                 let digit = from.detector.detect(cx.now, header, content, format.clock_hz);
                 let Some((event, duration_ms)) = digit else { return Ok(()) };

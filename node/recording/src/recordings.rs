@@ -236,7 +236,6 @@ impl Recordings {
 
     /// Returns a range of the bytes of a recording's WAV file, which has [`wav_length`] bytes. The first
     /// item fails unless every store that the range needs responds.
-    #[must_use]
     pub fn wav(
         &self,
         manifest: &Manifest,

@@ -151,7 +151,7 @@ impl Stream {
     pub(crate) fn check_address(&self) -> Result<(), SdpError> {
         let has_ice = self.value("ice-ufrag").is_some() && self.value("ice-lite").is_none();
         let is_none = self.host.is_empty() || self.host.ends_with(".invalid");
-        (has_ice || is_none || self.address().is_some()).then_some(()).ok_or(SdpError::HostName)
+        (has_ice || is_none || self.address().is_some()).ok_or(SdpError::HostName)
     }
 
     /// Returns the values of all attributes with this name. A flag has an empty one.

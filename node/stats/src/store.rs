@@ -1,7 +1,6 @@
 //! The storage interface for rollups.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 
 use holdline_model::rejected::RejectedCounts;
 use holdline_model::{CdrId, Millis};
@@ -47,36 +46,31 @@ pub struct MemoryRollups {
 }
 
 impl RollupStore for MemoryRollups {
-    type Error = Infallible;
+    type Error = !;
 
-    fn read(&self, resolution: Resolution, at: Millis) -> Result<Option<Rollup>, Infallible> {
+    fn read(&self, resolution: Resolution, at: Millis) -> Result<Option<Rollup>, !> {
         Ok(self.rollups.get(&(resolution, at)).cloned())
     }
 
-    fn rejected(&self, resolution: Resolution, at: Millis) -> Result<RejectedCounts, Infallible> {
+    fn rejected(&self, resolution: Resolution, at: Millis) -> Result<RejectedCounts, !> {
         Ok(self.rejected.get(&(resolution, at)).cloned().unwrap_or_default())
     }
 
-    fn write(
-        &mut self,
-        resolution: Resolution,
-        at: Millis,
-        rollup: &Rollup,
-    ) -> Result<(), Infallible> {
+    fn write(&mut self, resolution: Resolution, at: Millis, rollup: &Rollup) -> Result<(), !> {
         self.rollups.insert((resolution, at), rollup.clone());
         Ok(())
     }
 
-    fn remove_before(&mut self, resolution: Resolution, at: Millis) -> Result<(), Infallible> {
+    fn remove_before(&mut self, resolution: Resolution, at: Millis) -> Result<(), !> {
         self.rollups.retain(|key, _| key.0 != resolution || key.1 >= at);
         Ok(())
     }
 
-    fn progress(&self) -> Result<FoldProgress, Infallible> {
+    fn progress(&self) -> Result<FoldProgress, !> {
         Ok(self.progress)
     }
 
-    fn set_progress(&mut self, progress: FoldProgress) -> Result<(), Infallible> {
+    fn set_progress(&mut self, progress: FoldProgress) -> Result<(), !> {
         self.progress = progress;
         Ok(())
     }

@@ -13,6 +13,7 @@
     reason = "tests that run in real time"
 )]
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
@@ -288,7 +289,7 @@ fn a_missing_interface_fails_acquire_but_not_release() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let addr: IpAddr = "192.0.2.1".parse().unwrap();
     let error = runtime.block_on(netlink.acquire(addr)).unwrap_err();
-    assert!(matches!(error, MoveError::NoInterface { .. }), "{error}");
+    assert_matches!(error, MoveError::NoInterface { .. });
     assert!(error.to_string().contains("holdline-none"), "{error}");
     runtime.block_on(netlink.release(addr)).unwrap();
 }
@@ -342,7 +343,7 @@ fn the_check_fails_on_an_interface_without_a_carrier() {
     check().unwrap();
     // Take down the other end of the link.
     ip(&format!("-n {} link set {NEW} down", lan.ns("bridge"))).unwrap();
-    assert!(matches!(check(), Err(MoveError::NoCarrier { .. })));
+    assert_matches!(check(), Err(MoveError::NoCarrier { .. }));
     ip(&format!("-n {} link set {NEW} up", lan.ns("bridge"))).unwrap();
     // The kernel detects the carrier after a short delay.
     let limit = Instant::now() + Duration::from_secs(5);
@@ -351,7 +352,7 @@ fn the_check_fails_on_an_interface_without_a_carrier() {
     }
     check().unwrap();
     ip(&format!("-n {} link set eth0 down", lan.ns(NEW))).unwrap();
-    assert!(matches!(check(), Err(MoveError::NoCarrier { .. })));
+    assert_matches!(check(), Err(MoveError::NoCarrier { .. }));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! with ephemeral ports.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -194,7 +195,7 @@ async fn without_reuse_binding_an_address_in_use_fails_and_names_it() {
     let (second, _more) = sockets(options);
     let local = first.bind(addr("127.0.1.5:0")).unwrap();
     let error = second.bind(local).unwrap_err();
-    assert!(matches!(&error, BindError::Io { addr, .. } if *addr == local), "{error:?}");
+    assert_matches!(&error, BindError::Io { addr, .. } if *addr == local);
     assert!(error.to_string().contains(&local.to_string()), "{error}");
 }
 
@@ -203,10 +204,10 @@ async fn wildcard_and_nonlocal_addresses_are_rejected() {
     let (sockets, _batches) = sockets(SocketOptions::default());
     for wildcard in ["0.0.0.0:0", "[::]:0"] {
         let error = sockets.bind(addr(wildcard)).unwrap_err();
-        assert!(matches!(error, BindError::Wildcard { .. }), "{error:?}");
+        assert_matches!(error, BindError::Wildcard { .. });
     }
     let error = sockets.bind(addr("192.0.2.1:0")).unwrap_err();
-    assert!(matches!(error, BindError::Io { .. }), "{error:?}");
+    assert_matches!(error, BindError::Io { .. });
     let free = SocketOptions { free_bind: true, ..SocketOptions::default() };
     let (free, _more) = self::sockets(free);
     assert!(free.bind(addr("192.0.2.1:0")).is_ok());
@@ -385,7 +386,7 @@ async fn stopping_ends_all_receive_tasks() {
     stop.cancel();
     tasks.close();
     tokio::time::timeout(Duration::from_secs(5), tasks.wait()).await.expect("all tasks end");
-    assert!(matches!(sockets.bind(addr("127.0.1.12:0")), Err(BindError::Stopping { .. })));
+    assert_matches!(sockets.bind(addr("127.0.1.12:0")), Err(BindError::Stopping { .. }));
 }
 
 /// A simulated network that echoes every datagram to its sender.

@@ -249,6 +249,8 @@ fn rfc3339(at: OffsetDateTime) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use rustls::RootCertStore;
     use rustls::pki_types::pem::PemObject;
     use rustls::pki_types::{CertificateDer, UnixTime};
@@ -268,7 +270,7 @@ mod tests {
         let directory = tempfile::TempDir::new().unwrap();
         CertificateAuthority::init(directory.path(), "acme", ID, now()).unwrap();
         let again = CertificateAuthority::init(directory.path(), "acme", ID, now());
-        assert!(matches!(again, Err(AuthorityError::Exists(_))));
+        assert_matches!(again, Err(AuthorityError::Exists(_)));
         let authority = CertificateAuthority::open(directory.path(), |name| {
             assert_eq!(name, "acme");
             ID

@@ -18,7 +18,7 @@ pub(crate) fn apply<S: LimitState>(
     let done = match command {
         AccessCommand::PutToken { token, replaces } => put_token(state, token, *replaces)?,
         AccessCommand::RevokeToken(digest) => {
-            revoke(state, digest)?.then_some(()).ok_or(Rejection::Token(ApiTokenError::Gone))
+            revoke(state, digest)?.ok_or(Rejection::Token(ApiTokenError::Gone))
         }
         AccessCommand::Audit { node, events, at } => audit::add_spooled(state, *node, events, *at)?,
         AccessCommand::PurgeAudit { chains, at } => {

@@ -368,6 +368,8 @@ fn storage(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Restor
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -381,9 +383,9 @@ mod tests {
         // The earlier restore has run for a minute, at 50,000 entries per second.
         assert!(first(61_000, 4_711).unwrap() > earlier + 60 * 50_000);
         assert!(first(0, earlier).unwrap() > earlier, "a clock that is one second behind");
-        assert!(matches!(first(100 * 365 * 86_400_000, 4_711), Err(RestoreError::Clock(_))));
+        assert_matches!(first(100 * 365 * 86_400_000, 4_711), Err(RestoreError::Clock(_)));
         let behind = formation_time(Millis(saved_at.0 - 60_000), saved_at, 4_711, false);
-        assert!(matches!(behind, Err(RestoreError::FutureBackup)));
+        assert_matches!(behind, Err(RestoreError::FutureBackup));
     }
 
     #[test]

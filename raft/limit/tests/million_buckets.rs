@@ -2,6 +2,8 @@
 //!
 //! This is a separate test binary because it replaces the global allocator.
 
+use std::assert_matches;
+
 use holdline_limit::LimitTable;
 use holdline_model::limit::{LimitConfig, LimitRequest, LimitVerdict, Operation};
 use holdline_model::{Millis, NodeId};
@@ -42,7 +44,7 @@ fn a_million_buckets_take_less_than_300_mib_and_are_removed_when_refilled() {
     let mut table = table();
     let grown = allocation_counter::measure(|| {
         for number in 0..BUCKETS {
-            assert!(matches!(admit(&mut table, START, number), LimitVerdict::Admitted(_)));
+            assert_matches!(admit(&mut table, START, number), LimitVerdict::Admitted(_));
             if number % 1_000 == 0 {
                 // A node collects the changes after every batch of log entries.
                 drop(table.take_changes());

@@ -140,7 +140,7 @@ impl EventType {
     /// # Errors
     /// The pattern selects no type.
     pub fn matching(pattern: &str) -> Result<Vec<Self>, UnknownEventType> {
-        let group = pattern.strip_suffix(".*").unwrap_or(pattern);
+        let group = pattern.trim_suffix(".*");
         let matches = |kind: &Self| {
             kind.as_str() == pattern || kind.as_str().split('.').next() == Some(group)
         };

@@ -483,7 +483,7 @@ pub fn without_numbers(text: &str) -> String {
         let is_number = run.len() >= MIN_DIGITS_IN_TEXT && run.iter().all(u8::is_ascii_digit);
         if is_number { ERASED.as_bytes() } else { run }
     });
-    String::from_utf8_lossy(&kept.copied().collect::<Vec<u8>>()).into_owned()
+    String::from_utf8_lossy_owned(kept.copied().collect::<Vec<u8>>())
 }
 
 fn erased_aor() -> Aor {

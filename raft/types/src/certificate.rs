@@ -48,7 +48,7 @@ impl CertificatePolicy {
 /// one whole label, and never for a part of an IP address or for `*.com` (RFC 6125 section 6.4.3).
 #[must_use]
 pub fn is_valid_for(names: &[String], host: &str, wildcards: bool) -> bool {
-    let host = host.strip_suffix('.').unwrap_or(host);
+    let host = host.trim_suffix('.');
     let parent = host.split_once('.').map(|(_, parent)| parent).filter(|parent| {
         wildcards && parent.contains('.') && host.parse::<std::net::IpAddr>().is_err()
     });

@@ -96,7 +96,7 @@ impl<'a> DialedNumber<'a> {
     /// Returns the digits of a text that has nothing else but an optional `+`.
     #[must_use]
     pub fn plain_digits(self) -> Option<&'a str> {
-        Some(self.text.strip_prefix('+').unwrap_or(self.text)).filter(|digits| is_digits(digits))
+        Some(self.text.trim_prefix('+')).filter(|digits| is_digits(digits))
     }
 
     /// Returns the country code and the digits after it, if this is an international number.
@@ -115,7 +115,7 @@ impl<'a> DialedNumber<'a> {
     /// Returns whether a keypad can dial the text, as it can `*21*030123#` but not a name.
     #[must_use]
     pub fn is_number(self) -> bool {
-        let keys = self.text.strip_prefix('+').unwrap_or(self.text);
+        let keys = self.text.trim_prefix('+');
         let is_key = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'*' | b'#');
         !keys.is_empty() && keys.split("%23").flat_map(str::bytes).all(is_key)
     }

@@ -95,7 +95,7 @@ fn run(dir: &Path) {
         apply(&state, index);
     }
     let mut out = std::io::stdout();
-    for index in next.. {
+    for index in next..u64::MAX {
         let (to, from) = sync_channel(1);
         let on_durable = Box::new(move |result| to.send(result).unwrap());
         log.append(vec![(index, entry(index))], on_durable).unwrap();

@@ -1,6 +1,7 @@
 //! Tests the data directory, RocksDB, the log, the state and snapshots together, across restarts.
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -91,7 +92,7 @@ fn log_and_state_survive_a_restart_and_purging_waits_for_a_flush() {
     node.apply(64, b"applied 400");
     let mark = Bytes::from_static(b"mark 300");
     let early = node.log.purge_to(300, mark.clone());
-    assert!(matches!(early, Err(LogError::PurgeBeyondState { .. })));
+    assert_matches!(early, Err(LogError::PurgeBeyondState { .. }));
     node.state.flush().unwrap();
     node.log.note_state_flushed(400);
     node.log.purge_to(300, mark.clone()).unwrap();

@@ -4,6 +4,8 @@
 //! Each case starts a node. The test runs the leader's purge after every step, instead of waiting
 //! for it. Set `PROPTEST_CASES` for a longer run.
 
+use std::assert_matches;
+
 use holdline_control::PurgeBy;
 use holdline_model::access::AccessRole::{Billing, Operator};
 use holdline_model::{Cdr, CdrCommand, CdrRetention, Command};
@@ -123,7 +125,7 @@ impl Scene {
         if let Some(cutoff) = cluster.raft.state().cdr_retention().cutoff(at) {
             // A timed rollback may change the retention meanwhile, which voids the purge.
             let purged = cluster.control.purger.purge(cutoff, PurgeBy::Retention).await;
-            assert!(matches!(purged, Ok(_) | Err(ReplicaError::Rejected(_))), "{purged:?}");
+            assert_matches!(purged, Ok(_) | Err(ReplicaError::Rejected(_)));
         }
     }
 

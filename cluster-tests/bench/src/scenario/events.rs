@@ -1,6 +1,5 @@
 //! The `events` scenario: calls without a listener, with one event stream, and with one webhook.
 
-use std::convert::Infallible;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -85,7 +84,7 @@ pub(super) async fn connect(admin: &Admin) -> Result<BufReader<TcpStream>> {
     Ok(stream)
 }
 
-pub(super) async fn follow(stream: BufReader<TcpStream>, arrivals: Arrivals) -> Result<Infallible> {
+pub(super) async fn follow(stream: BufReader<TcpStream>, arrivals: Arrivals) -> Result<!> {
     let mut lines = stream.lines();
     while let Some(line) = lines.next_line().await? {
         if let Some(data) = line.strip_prefix("data: ") {
@@ -97,7 +96,7 @@ pub(super) async fn follow(stream: BufReader<TcpStream>, arrivals: Arrivals) -> 
 
 /// Starts a receiver, and returns the `[[webhook]]` that posts to it.
 pub(super) async fn start_webhook(
-    tasks: &mut JoinSet<Result<Infallible>>,
+    tasks: &mut JoinSet<Result<!>>,
     arrivals: Arrivals,
 ) -> Result<String> {
     let socket = TcpListener::bind("127.0.0.1:0").await?;
@@ -108,14 +107,14 @@ pub(super) async fn start_webhook(
 }
 
 /// Receives webhooks. Connections stay open, as they do at a real receiver.
-async fn serve(socket: TcpListener, arrivals: Arrivals) -> Result<Infallible> {
+async fn serve(socket: TcpListener, arrivals: Arrivals) -> Result<!> {
     let mut connections = JoinSet::new();
     loop {
         connections.spawn(respond(socket.accept().await?.0, arrivals.clone()));
     }
 }
 
-async fn respond(stream: TcpStream, arrivals: Arrivals) -> Result<Infallible> {
+async fn respond(stream: TcpStream, arrivals: Arrivals) -> Result<!> {
     let mut stream = BufReader::new(stream);
     loop {
         let mut head = String::new();

@@ -1,7 +1,6 @@
 //! The `export` scenario: one client repeatedly downloads all CDRs from the ingress node, at a
 //! fixed data rate, while calls are placed. A rate of 0 is the baseline without a download.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -38,7 +37,7 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
 }
 
 /// Downloads until it is cancelled, and counts the received data in `mib`.
-async fn download(admin: &Admin, mib_per_s: u32, mib: &mut f64) -> Result<Infallible> {
+async fn download(admin: &Admin, mib_per_s: u32, mib: &mut f64) -> Result<!> {
     let url = admin.url();
     let host = url.trim_start_matches("http://");
     let token = admin.token().context("the node has no API token")?;

@@ -107,6 +107,8 @@ impl Conversation {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::cluster::Site;
 
@@ -129,7 +131,7 @@ mod tests {
         assert!(at_caller >= 10 * PACKET_TIME && at_callee.is_zero(), "{:?}", call.gaps(since));
         let unsent = clock.now() + 100..clock.now() + 200;
         let gaps = call.callee.stream.gaps(&call.caller.stream, since..unsent.end);
-        assert!(matches!(&gaps[..], [gap] if gap.start < unsent.start && gap.end == unsent.end));
+        assert_matches!(&gaps[..], [gap] if gap.start < unsent.start && gap.end == unsent.end);
 
         call.caller.stream.send_digit(5);
         assert_eq!(call.callee.stream.digits(1).await.unwrap(), [5]);

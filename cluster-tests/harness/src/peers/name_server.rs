@@ -121,7 +121,7 @@ impl Zone {
     fn answer(&mut self, query: &Message) -> Option<Message> {
         let question = query.queries.first()?;
         let name = question.name().to_ascii().to_ascii_lowercase();
-        let name = name.strip_suffix('.').unwrap_or(&name).to_owned();
+        let name = name.trim_suffix('.').to_owned();
         self.queries.push(format!("{} {name}", question.query_type()));
         if self.silent {
             return None;

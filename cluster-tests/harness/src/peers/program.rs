@@ -90,7 +90,7 @@ impl Program {
     /// Returns all output.
     #[must_use]
     pub fn all_printed(&self) -> String {
-        String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy_owned(fs::read(&self.log).unwrap_or_default())
     }
 
     /// Fails if the process has exited.

@@ -5,6 +5,8 @@ use std::env;
 use std::process::ExitCode;
 
 use holdline_server::Node;
+// Cargo.toml lists it only to enable features.
+use proptest as _;
 
 fn main() -> ExitCode {
     let node = env::var("HOLDLINE_MUTANT_NODE").ok().and_then(|id| id.parse().ok());

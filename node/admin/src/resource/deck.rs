@@ -2,7 +2,6 @@
 //! them with one configuration version.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -201,7 +200,7 @@ impl DeckApi<Context> for RateDecks {
             let part = table.csv_rows(first..first + EXPORTED_AT_ONCE);
             (!part.is_empty()).then_some((part, (table, first + EXPORTED_AT_ONCE)))
         });
-        let body = Body::from_stream(head.chain(parts).map(Ok::<_, Infallible>));
+        let body = Body::from_stream(head.chain(parts).map(Ok::<_, !>));
         Ok(Reply::raw(([(header::CONTENT_TYPE, "text/csv; charset=utf-8; header=present")], body)))
     }
 

@@ -5,7 +5,6 @@
 //! table, staged through the Raft log in throttled pages, and activated by one entry.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -102,8 +101,7 @@ impl NumberApi<Context> for Numbers {
     ) -> Result<NumbersChangedView, Problem> {
         let (_turn, file) = self.imports.receive(file, MAX_FILE_BYTES).await?;
         // Valid rows are ASCII, so a row in another encoding is rejected with its line.
-        let file = String::from_utf8(file)
-            .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
+        let file = String::from_utf8_lossy_owned(file);
         self.change(caller, NumberChange::Import(file), query).await
     }
 
@@ -129,7 +127,7 @@ impl NumberApi<Context> for Numbers {
             }
         });
         let file = stream::iter([format!("{HEADER}\n")]).chain(rows);
-        let body = Body::from_stream(file.map(Ok::<_, Infallible>));
+        let body = Body::from_stream(file.map(Ok::<_, !>));
         Ok(Reply::raw(([(header::CONTENT_TYPE, "text/csv; charset=utf-8; header=present")], body)))
     }
 

@@ -261,7 +261,7 @@ impl TenantFilter {
 
     /// Returns the owner of the number that is searched for. It may be formatted, and lack its `+`.
     fn number_owner(&self, state: &StateReader) -> Option<Name> {
-        let text = Some(self.search.as_str()).filter(|_| self.reads_numbers)?;
+        let text = self.reads_numbers.then_some(self.search.as_str())?;
         let digits = text.replace(['+', ' ', '-', '(', ')', '/'], "");
         let number: PhoneNumber = format!("+{}", digits.trim_start_matches("00")).parse().ok()?;
         let numbers = state.numbers();

@@ -144,7 +144,7 @@ impl FromRequestParts<Arc<Handles>> for Account {
             return Err(TwilioError::not_found());
         };
         let segments: Vec<(String, String)> = (segments.iter())
-            .map(|(name, value)| (name.into(), value.strip_suffix(".json").unwrap_or(value).into()))
+            .map(|(name, value)| (name.into(), value.trim_suffix(".json").into()))
             .collect();
         let segment = |name: &str| find(&segments, name);
         let sid = account_sid(&tenant);

@@ -82,7 +82,7 @@ pub(super) async fn show(
         let message = "the format .mp3 is not supported: request .wav";
         return Err(TwilioError::invalid(Code::Parameter, message));
     }
-    let sid = file.strip_suffix(".wav").unwrap_or(file);
+    let sid = file.trim_suffix(".wav");
     Ok(account.handles.recordings.audio(&account.context, sid).await?)
 }
 

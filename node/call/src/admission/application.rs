@@ -19,7 +19,7 @@ use crate::{RejectReason, caller_id, diversion};
 /// Checks that a request may go to an application, which takes only calls.
 pub(super) fn check(method: &Method) -> Result<(), Unroutable> {
     let rejection = Unroutable::Rejected(RejectReason::Method.with(ErrorResponse::Forbidden));
-    (*method == Method::Invite).then_some(()).ok_or(rejection)
+    (*method == Method::Invite).ok_or(rejection)
 }
 
 /// Returns the program of a call that is handed to an application.

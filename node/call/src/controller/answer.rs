@@ -206,9 +206,7 @@ fn check_early(cx: &Scope<'_>) -> Result<(), Cause> {
         return Err(no_audio(403, "the call has used up its reliable provisional responses"));
     }
     let why = "early media needs an offer in the INVITE, or 100rel";
-    (invite.has_sdp() || is_reliable(&invite))
-        .then_some(())
-        .ok_or_else(|| no_audio(NOT_ACCEPTABLE, why))
+    (invite.has_sdp() || is_reliable(&invite)).ok_or_else(|| no_audio(NOT_ACCEPTABLE, why))
 }
 
 fn early_media(record: &CallRecord, invite: &Message) -> Option<CallChange> {

@@ -81,7 +81,7 @@ impl Bridge {
                 record.early_of(attempt).is_some_and(|early| !early.response.is_empty())
             })
         {
-            self.early_again_at = Some(resend_at).filter(|_| !record.is_given_up());
+            self.early_again_at = (!record.is_given_up()).then_some(resend_at);
         }
         Ok(())
     }

@@ -174,7 +174,7 @@ pub(super) fn session_interval(cx: &Scope<'_>) -> Option<u32> {
 pub(super) fn next_offer(record: &CallRecord) -> Option<(&LegRecord, &LegRecord)> {
     let end = |side: Side| record.leg(record.end_leg(side)?);
     if let (Controller::Join(side), Some(joining)) = (&record.controller, record.joining()) {
-        return Some((end(side.other())?, joining)).filter(|_| record.screened().is_none());
+        return record.screened().is_none().then_some((end(side.other())?, joining));
     }
     if let Some(due) = next_hold_offer(record).filter(|_| record.phase == Phase::Confirmed) {
         return Some(due);

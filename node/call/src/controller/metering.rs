@@ -139,7 +139,7 @@ impl CallMeter {
     }
 
     fn has_carrier(&mut self, env: &Environment, record: &CallRecord) -> bool {
-        let inbound = Some(&record.admission.trunk).filter(|_| !record.is_placed());
+        let inbound = (!record.is_placed()).then_some(&record.admission.trunk);
         let mut trunks = record.targets.iter().map(|target| &target.trunk).chain(inbound);
         self.has_carrier = self.has_carrier || trunks.any(|trunk| env.is_carrier_trunk(trunk));
         self.has_carrier

@@ -193,7 +193,7 @@ pub(crate) fn two_addresses_lost(script: &'static Script) {
         let silent_ms = if k % 2 == 0 { SILENT_MS } else { 0 };
         let point = Point { silent_ms, ..baseline.point.clone() };
         let first = Fault::BeforeDecision(k);
-        let counts = run(&Point { faults: vec![first], ..point.clone() }).second_counts;
+        let counts = run(&Point { faults: vec![first], ..point }).second_counts;
         for second in crashes_within(counts) {
             found.compare(&run(&Point { faults: vec![first, second], ..point.clone() }), &baseline);
         }

@@ -1,5 +1,6 @@
 //! Rate limiting with leased tokens: out-of-dialog REGISTER, OPTIONS, MESSAGE and SUBSCRIBE.
 
+use std::assert_matches;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -183,7 +184,7 @@ fn only_options_message_subscribe_and_publish_cost_tokens_outside_a_dialog() {
             script.requests();
             let unknown = "203.0.113.5:5062";
             let rejected = world.receive_from(unknown, &request(method, unknown))[0].status();
-            assert!(matches!(rejected, Some(403 | 405)), "{method}");
+            assert_matches!(rejected, Some(403 | 405), "{method}");
             assert_eq!(script.requests().len(), 0, "an unknown source spends no token");
         }
     }

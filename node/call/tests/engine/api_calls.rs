@@ -1,6 +1,7 @@
 //! The admission of programmable calls: API calls, the parties that their verbs name, and inbound
 //! calls that are handed to applications.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -253,9 +254,7 @@ fn only_extension_headers_can_be_added_and_a_rejection_is_counted() {
         let call =
             NewCall { headers: vec![(name.into(), value.into())], ..new_call(OWN, "+33123") };
         assert_eq!(outcome(&mut world, &call), "400", "{name}");
-        assert!(
-            matches!(world.events.last(), Some(Event::CallRejected(rejected)) if rejected.status == 400)
-        );
+        assert_matches!(world.events.last(), Some(Event::CallRejected(rejected)) if rejected.status == 400);
     }
 }
 
@@ -301,7 +300,7 @@ fn a_call_needs_a_lease_and_passes_the_limits() {
     world.state.limits.set(&limits, world.now).unwrap();
     place(world, &call).unwrap();
     let last = world.events.last();
-    assert!(matches!(last, Some(Event::NotPlaced { error: CallError::Limited { .. }, .. })));
+    assert_matches!(last, Some(Event::NotPlaced { error: CallError::Limited { .. }, .. }));
     assert!(world.events.iter().any(|event| matches!(event, Event::CallRejected(_))));
     assert_eq!((world.engine.live_calls(), world.sent().len()), (0, 0));
 }

@@ -1,5 +1,7 @@
 //! Calls of tenants with spend limits. Every second costs one cent.
 
+use std::assert_matches;
+
 use holdline_call::{Input, RejectReason};
 use holdline_kit::driver::*;
 use holdline_kit::money::{cents, priced};
@@ -69,7 +71,7 @@ fn a_call_is_hung_up_just_before_its_money_ends_and_only_after_the_commit() {
     world.pass(19_600);
     world.decide = Decide::Withhold;
     world.pass(100);
-    assert!(matches!(world.held[0].change, CallChange::Reserve));
+    assert_matches!(world.held[0].change, CallChange::Reserve);
     world.commit_held();
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.commit_held();

@@ -1,6 +1,7 @@
 //! The cluster's registration with a carrier, against a model of a strict registrar. The owner is
 //! killed between any two steps, with and without the loss of its address.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -187,7 +188,7 @@ impl Cluster {
             _ if !self.survives() => {}
             RegistrationOutput::Propose(command) => {
                 let reply = self.state.apply(&Command::TrunkRegistration(command.clone()));
-                assert!(matches!(reply, Reply::At(_)), "{reply:?}");
+                assert_matches!(reply, Reply::At(_));
                 if self.survives() {
                     self.core.decided(self.now, &command, true);
                 }
@@ -285,10 +286,7 @@ fn a_deposed_owner_cannot_commit_a_request() {
     let [first, again] =
         [(); 2].map(|()| cluster.state.apply(&Command::TrunkRegistration(refresh.clone())));
     let replies = (stale, first, again);
-    assert!(
-        matches!(replies, (Reply::Rejected(_), Reply::At(_), Reply::Rejected(_))),
-        "{replies:?}"
-    );
+    assert_matches!(replies, (Reply::Rejected(_), Reply::At(_), Reply::Rejected(_)));
 }
 
 #[test]

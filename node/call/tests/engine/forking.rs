@@ -1,5 +1,6 @@
 //! Parallel forking to a user's registered devices (RFC 3261 section 16.7).
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdline_model::{CallRecord, Disposition, Flow, LegId, LegState, Listener, Transport};
@@ -366,6 +367,6 @@ fn the_next_flow_of_a_device_is_tried_only_if_the_first_did_not_reach_it() {
         assert_eq!(call.sent(), ["100 INVITE > caller", "INVITE > desk"], "one flow at a time");
         let mut sent = call.answer(DESK, status, "");
         sent.retain(|summary| !summary.starts_with("ACK"));
-        assert!(matches!(&sent[..], [only] if only.starts_with(next)), "{status}: {sent:?}");
+        assert_matches!(&sent[..], [only] if only.starts_with(next), "{status}: {sent:?}");
     }
 }

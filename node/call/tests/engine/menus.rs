@@ -1,6 +1,7 @@
 //! The verbs that play, collect digits and stream. The tests stand in for the node that relays the call,
 //! and commit its reports. Alice calls an application, which can dial Bob (`+1555`) and Carol (`+2555`).
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -281,7 +282,7 @@ fn a_failed_sound_is_traced_and_leads_to_the_next_verb_or_the_fallback() {
     let world = &mut world(Some("+1555"));
     answered(world, vec![Verb::Gather(gather(1)), play(), play()]);
     end_playback(world, Some("status 404"));
-    assert!(matches!(step(world), ScriptStep::Collecting(_)));
+    assert_matches!(step(world), ScriptStep::Collecting(_));
     world.pass(5_000);
     end_playback(world, Some("not a WAV or MP3 file"));
     let id = world.record().playbacks()[0].id;
@@ -425,7 +426,7 @@ fn a_record_whose_audio_is_lost_is_followed_by_the_next_verb() {
     answered(world, vec![record(), play()]);
     report(world, AudioEvent::RecordingFailed { number: 1, cause: "no quota".to_owned() });
     assert!(world.requests.is_empty() && world.record().active_recordings().is_empty());
-    assert!(matches!(step(world), ScriptStep::Playing { .. }));
+    assert_matches!(step(world), ScriptStep::Playing { .. });
 }
 
 #[test]
@@ -467,7 +468,7 @@ fn speech_stops_the_prompt_and_outlasts_the_timeout() {
     // The words never arrive.
     begin_speech(world);
     world.pass(90_000);
-    assert!(matches!(step(world), ScriptStep::Playing { .. }));
+    assert_matches!(step(world), ScriptStep::Playing { .. });
 }
 
 #[test]
@@ -540,7 +541,7 @@ fn a_party_that_passes_its_screening_is_connected() {
     assert_eq!(reply(world, Vec::new()).gathered.unwrap().digits, "1");
     let offer = world.expect_sent("INVITE > caller");
     world.respond(&offer, 200, &sdp("192.0.2.10"));
-    assert!(matches!(step(world), ScriptStep::Connected { party: 0, .. }));
+    assert_matches!(step(world), ScriptStep::Connected { party: 0, .. });
 }
 
 #[test]

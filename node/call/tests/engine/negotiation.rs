@@ -1,5 +1,6 @@
 //! The offers and answers of relayed calls. The tests of `holdline-sdp` cover their content.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -109,7 +110,7 @@ fn an_srtp_caller_reaches_a_plain_trunk_and_its_key_leaves_with_the_call() {
     let ok = world.expect_sent("200 INVITE > caller");
     assert_eq!(audio(&ok), "RTP/SAVP 0 101");
     let securities = endpoints(&world).map(|endpoint| endpoint.security);
-    assert!(matches!(securities, [Security::Sdes(_), Security::Plain]));
+    assert_matches!(securities, [Security::Sdes(_), Security::Plain]);
 
     let ok = ok.message();
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));

@@ -1,6 +1,7 @@
 //! The API's orders: hold, resume, digits, transfer and redirect. Alice calls Bob at the first
 //! carrier, and Carol is at the second.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -92,10 +93,7 @@ fn order(world: &mut World, id: u64, order: Order) -> Result<(), CallError> {
 
 #[track_caller]
 fn assert_conflict(outcome: Result<(), CallError>, part: &str) {
-    assert!(
-        matches!(&outcome, Err(CallError::Conflict(reason)) if reason.contains(part)),
-        "{outcome:?}"
-    );
+    assert_matches!(&outcome, Err(CallError::Conflict(reason)) if reason.contains(part));
 }
 
 /// Lets both parties accept our re-INVITEs, and returns the offers to Alice and to Bob.
@@ -155,7 +153,7 @@ fn every_order_gets_one_outcome_when_its_owner_cannot_decide_it() {
         let (mut world, _) = call();
         world.decide = Decide::Withhold;
         (1..=9).for_each(|id| give(&mut world, id, Order::Hold));
-        assert!(matches!(&outcomes(&mut world)[..], [Err(CallError::Limited { .. })]));
+        assert_matches!(&outcomes(&mut world)[..], [Err(CallError::Limited { .. })]);
         world.input(input);
         assert_eq!(outcomes(&mut world), vec![Err(CallError::Unavailable); 8]);
         assert_eq!(order(&mut world, 10, Order::Hold), Err(CallError::Unavailable));
@@ -453,14 +451,11 @@ fn a_transfer_keeps_the_hold() {
 fn a_transfer_without_a_route_or_within_a_limit_is_rejected_before_anything_rings() {
     let (mut world, _) = call();
     let outcome = order(&mut world, 1, transfer("+9"));
-    assert!(
-        matches!(&outcome, Err(CallError::Unroutable(rejection)) if rejection.status == 404),
-        "{outcome:?}"
-    );
+    assert_matches!(&outcome, Err(CallError::Unroutable(rejection)) if rejection.status == 404);
     let concurrent = vec![concurrent_limit(Dimension::Tenant, 0)];
     world.state.limits.set(&LimitConfig { concurrent, ..LimitConfig::default() }, START).unwrap();
     let outcome = order(&mut world, 2, transfer("+2555"));
-    assert!(matches!(outcome, Err(CallError::Limited { .. })), "{outcome:?}");
+    assert_matches!(outcome, Err(CallError::Limited { .. }));
     world.expect([]);
 }
 

@@ -1,5 +1,7 @@
 //! Session changes and other relayed in-dialog requests.
 
+use std::assert_matches;
+
 use holdline_model::{CallChange, Exchange, Flow, HangupBy, LegId};
 use holdline_sip::message::Message;
 
@@ -211,7 +213,7 @@ fn a_slow_reinvite_is_committed_before_a_provisional_response_is_sent() {
     world.decide = Decide::Withhold;
     world.receive(target(0), response(&passed, 180, ""));
     assert_eq!(world.summaries(), Vec::<String>::new());
-    assert!(matches!(world.held[0].change, CallChange::Reinviting(_)));
+    assert_matches!(world.held[0].change, CallChange::Reinviting(_));
     world.commit_held();
     assert_eq!(world.summaries(), ["180 INVITE > caller"]);
 }
@@ -302,10 +304,10 @@ fn a_large_cseq_jump_is_committed_before_the_request_is_relayed() {
     world.decide = Decide::Withhold;
     world.receive(target(0), request_from_callee("INFO", 31_415, &invite));
     assert_eq!(world.summaries(), Vec::<String>::new());
-    assert!(matches!(
+    assert_matches!(
         world.held[0].change,
         CallChange::CseqAdvanced(Exchange { from: LegId::Outbound(0), cseq: 31_415, .. })
-    ));
+    );
     world.commit_held();
     assert_eq!(world.expect_sent("INFO > caller").message().cseq().number, 31_415);
 }

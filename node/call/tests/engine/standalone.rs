@@ -1,5 +1,6 @@
 //! Requests outside a call: MESSAGE, message waiting and busy lamps.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -506,10 +507,10 @@ fn nothing_is_sent_while_a_commit_is_undecided_or_after_it_is_fenced() {
     assert_eq!(world.records(), records);
     world.fail_over();
     let reply = world.state.apply(&Command::Standalone(command));
-    assert!(matches!(
+    assert_matches!(
         reply,
         holdline_model::Reply::Rejected(holdline_model::Rejection::StaleEpoch { .. })
-    ));
+    );
 }
 
 #[test]

@@ -63,7 +63,7 @@ impl StirKeys for Keys {
             text: "the signature is invalid".into(),
         };
         let certificate = self.fetched.lock().get(signed.url)?.clone();
-        Some(certificate.and((signed.signature == b"good").then_some(()).ok_or(invalid)))
+        Some(certificate.and((signed.signature == b"good").ok_or(invalid)))
     }
 }
 

@@ -129,7 +129,7 @@ fn label(ip: IpAddr) -> String {
 }
 
 fn domain(text: &str) -> Result<String, &'static str> {
-    let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
+    let name = text.trim_suffix('.').to_ascii_lowercase();
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
             && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')

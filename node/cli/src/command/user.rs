@@ -139,7 +139,7 @@ fn hashed(aor: &Aor, password: &str) -> Result<UserBody, CliError> {
 }
 
 fn read_aor(text: &str) -> Result<Aor, CliError> {
-    let text = text.strip_prefix("sip:").unwrap_or(text);
+    let text = text.trim_prefix("sip:");
     text.parse().map_err(|error| CliError::User { found: text.to_owned(), error })
 }
 

@@ -45,7 +45,7 @@ impl Workstation {
 
     fn shown(&self, line: &str) -> String {
         let ran = self.run(line);
-        ran.result.unwrap();
+        ran.assert_success();
         ran.out
     }
 
@@ -53,7 +53,7 @@ impl Workstation {
     fn apply_after(&self, cluster: &TestCluster, command: &'static [&'static str]) -> Ran {
         let url = cluster.url.clone();
         let colleague = move || {
-            holdline(&[command, &["--url", url.as_str()]].concat()).result.unwrap();
+            holdline(&[command, &["--url", url.as_str()]].concat()).assert_success();
         };
         let input = Box::new(BufReader::new(SlowOperator(Some(Box::new(colleague)))));
         self.run_with(&format!("{APPLY} eu,us"), |output| output.with_input(input))

@@ -35,7 +35,7 @@ fn a_filter_belongs_to_its_consumer_and_moves_no_other_cursor() {
     let created = shown(&cluster, &["cdr", "consumer", "create", "own", "--tenant", "default"]);
     has(&created, &["own 0.0", "tenants=default"]);
     let file = directory.path().join("own");
-    export(&cluster, "own", &file).result.unwrap();
+    export(&cluster, "own", &file).assert_success();
     assert_eq!(ids(&fs::read_to_string(&file).unwrap()), ["1.0", "1.1"]);
     assert_eq!(cursor(&cluster, "own"), "1.2", "it does not keep acme's CDR from being purged");
     assert_eq!(cursor(&cluster, "billing"), "1.0");
@@ -63,7 +63,7 @@ fn a_run_that_was_terminated_before_its_commit_repeats_nothing() {
     let file = directory.path().join("cdrs");
     fs::write(&file, &all[..all.len() - 20]).unwrap();
     for _ in 0..2 {
-        export(&cluster, "billing", &file).result.unwrap();
+        export(&cluster, "billing", &file).assert_success();
         assert_eq!(ids(&fs::read_to_string(&file).unwrap()), ["1.0", "1.1", "1.2"]);
         assert_eq!(cursor(&cluster, "billing"), "1.2");
     }
@@ -111,7 +111,7 @@ fn a_filter_names_only_tenants_that_exist() {
             let error = holdline(&[&create[..], &[tenant]].concat()).error().1;
             has(&error, &[&format!("tenant \"{tenant}\" does not exist")]);
         }
-        holdline(&[&create[..], &["selftest"]].concat()).result.unwrap();
+        holdline(&[&create[..], &["selftest"]].concat()).assert_success();
     }
 }
 
@@ -223,7 +223,7 @@ fn a_purge_of_nothing_names_the_consumer_that_prevents_it() {
         let err = Buffer::default();
         let output = Console::plain(Box::new(Buffer::default()), Box::new(err.clone()));
         let purge = ["cdr", "purge", "--before", before, "--no-wait", "--url", &cluster.url];
-        run_with(&purge, |_| output).result.unwrap();
+        run_with(&purge, |_| output).assert_success();
         assert_eq!(err.text().contains("consumer late keeps 3 CDRs"), is_held, "{}", err.text());
     }
 }

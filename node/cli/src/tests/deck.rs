@@ -80,7 +80,7 @@ fn a_trunk_has_one_deck_and_mixed_currencies_need_an_exchange_rate() {
         let (_, error) = apply(option).error();
         assert!(error.contains(expected), "{error}");
     }
-    apply("--exchange-rate=0.92").result.unwrap();
+    apply("--exchange-rate=0.92").assert_success();
     let deck = shown(&cluster, &["deck", "show", "a"]);
     let rate = deck.lines().find_map(|line| line.strip_prefix("exchange rate"));
     assert_eq!(rate.map(str::trim), Some("0.9200"), "{deck}");
@@ -97,10 +97,10 @@ fn changes_are_merged_and_each_version_can_be_looked_up() {
     let changes = "code,rate\n4915,0.009\n";
     has(&with(&["deck", "apply", "a", "--merge"], changes).error().1, &["no rates to merge into"]);
     let complete = "code,EUR,increment\n49,0.005,1/1\n4915,0.09,1/1\n";
-    with(&["deck", "apply", "a", "--yes"], complete).result.unwrap();
+    with(&["deck", "apply", "a", "--yes"], complete).assert_success();
     let planned = with(&["deck", "apply", "a", "--merge", "--dry-run"], changes).out;
     has(&planned, &["0 removed or blocked", "1 decreased", "prices far out of line: 1"]);
-    with(&["deck", "apply", "a", "--merge"], changes).result.unwrap();
+    with(&["deck", "apply", "a", "--merge"], changes).assert_success();
     has(&price(&[]), &["1/1 60 s 0.0090 EUR"]);
     has(&shown(&cluster, &["deck", "export", "a"]), &["49,\"\",0.0050,", "4915,\"\",0.0090,"]);
     let history = shown(&cluster, &["deck", "history", "a"]);

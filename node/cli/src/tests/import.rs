@@ -26,7 +26,7 @@ fn import(option: &str, text: &str, more: &[&str]) -> Imported {
 #[track_caller]
 fn translates(option: &str, text: &str, more: &[&str], expected: &str) -> Vec<String> {
     let Imported { ran, warnings } = import(option, text, &[more, &["--print"]].concat());
-    ran.result.unwrap();
+    ran.assert_success();
     holdline_config::validate_cluster_text(&ran.out, std::path::Path::new("import")).unwrap();
     let (found, expected): (toml::Table, toml::Table) =
         (ran.out.parse().unwrap(), expected.parse().unwrap());
@@ -230,6 +230,6 @@ fn an_import_is_planned_confirmed_and_never_overwrites() {
 fn an_import_can_be_the_first_configuration() {
     let cluster = Setup { config: None, ..Setup::default() }.start();
     let ran = import("--permissions", "1 192.0.2.1\n", &["--url", &cluster.url]).ran;
-    ran.result.unwrap();
+    ran.assert_success();
     assert!(ran.out.ends_with("version 1 is active\n"), "{}", ran.out);
 }

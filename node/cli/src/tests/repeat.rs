@@ -1,5 +1,7 @@
 //! Tests of `--wait`, `--watch`, shell completion and man pages.
 
+use std::assert_matches;
+
 use clap::CommandFactory as _;
 
 use super::*;
@@ -27,8 +29,8 @@ fn watch_survives_an_outage_and_rejects_commands_that_make_changes() {
         let mut ends = vec![CliError::Declined, unreachable.into()];
         crate::repeat::watch(&line, 1, &mut output, |_| Err(ends.pop().unwrap())).unwrap_err()
     };
-    assert!(matches!(watch(&["call", "list"]), CliError::Declined));
-    assert!(matches!(watch(&["call", "hangup", "list"]), CliError::NotWatchable));
+    assert_matches!(watch(&["call", "list"]), CliError::Declined);
+    assert_matches!(watch(&["call", "hangup", "list"]), CliError::NotWatchable);
 }
 
 #[test]
@@ -74,7 +76,7 @@ fn completion_and_man_pages_include_subcommands() {
         assert!(holdline(&["completion", shell]).out.contains("undrain"), "{shell}");
     }
     let dir = tempfile::tempdir().unwrap();
-    holdline(&["man", dir.path().to_str().unwrap()]).result.unwrap();
+    holdline(&["man", dir.path().to_str().unwrap()]).assert_success();
     let page = std::fs::read_to_string(dir.path().join("holdline-node-drain.1")).unwrap();
     assert!(page.contains("\\-\\-wait"), "{page}");
 }

@@ -45,7 +45,7 @@ fn the_confirmation_counts_the_users_that_change_their_tenant() {
     let cluster = TestCluster::of(1);
     // Spreadsheets start the file with a byte order mark.
     let text = "\u{feff}b@example.com,*,acme\nc@example.com,*,acme\n";
-    import(&cluster, text, &[]).0.result.unwrap();
+    import(&cluster, text, &[]).0.assert_success();
     let (ran, _) = import(&cluster, "b@example.com,*\nc@example.com,*,default\n", &["--replace"]);
     has(&ran.error().1, &["of 2 existing users, and move 1 to another tenant"]);
 }

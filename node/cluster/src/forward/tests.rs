@@ -1,5 +1,6 @@
 //! Two or more nodes with real gRPC servers on the loopback interface.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -241,7 +242,7 @@ async fn nothing_is_forwarded_to_an_unknown_node_or_to_itself() {
     set_peer(&one, 1, local(), true);
     assert_eq!(one.ingress(NodeId(1), flow(), "x".into(), 0, None), ForwardOutcome::UnknownNode);
     let error = one.query(NodeId(2), &Divide(6)).await.unwrap_err();
-    assert!(matches!(error, QueryError::UnknownNode { node: NodeId(2) }), "{error}");
+    assert_matches!(error, QueryError::UnknownNode { node: NodeId(2) });
 }
 
 #[tokio::test]
@@ -359,7 +360,7 @@ async fn a_wrong_secret_cluster_or_recipient_is_rejected() {
     for outsider in [&secret, &cluster] {
         set_peer(outsider, 2, two.rpc, true);
         let error = outsider.query(NodeId(2), &Divide(6)).await.unwrap_err();
-        assert!(matches!(error, QueryError::Rejected { .. }), "{error}");
+        assert_matches!(error, QueryError::Rejected { .. });
         ingress(outsider, "foreign");
     }
     // A node also rejects datagrams that are addressed to another node.
@@ -418,7 +419,7 @@ async fn a_request_to_an_unresponsive_node_times_out_with_its_address() {
     set_peer(&one, 2, rpc, true);
     let result = tokio::time::timeout(LIMIT, one.query(NodeId(2), &Divide(6))).await;
     let error = result.expect("the request times out").unwrap_err();
-    assert!(matches!(error, QueryError::Unreachable { .. }), "{error}");
+    assert_matches!(error, QueryError::Unreachable { .. });
     assert!(error.to_string().contains(&rpc.to_string()), "{error}");
 }
 

@@ -298,6 +298,8 @@ impl SlotTableState {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use holdline_model::{Incarnation, Millis, Name, Removal};
 
     use super::*;
@@ -547,6 +549,6 @@ mod tests {
         assert_eq!(table.slot_for(unknown, b"x"), None);
         assert_eq!(table.holder_of(unknown), None);
         let known = table.slot_for(addr("127.0.0.12:5060"), b"x");
-        assert!(matches!(known, Some(SlotId(1 | 3))));
+        assert_matches!(known, Some(SlotId(1 | 3)));
     }
 }

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::{ClusterKey, ConfigSection, ResourceChange, hide_secrets};
 
@@ -211,14 +213,14 @@ fn only_a_whole_document_can_be_version_1() {
     let change = ResourceChange::Add(std::collections::BTreeMap::new());
     let edit = ConfigEdit { section: ConfigSection::Tenant, name: "a".to_owned(), change };
     for to in [NewConfig::Edited(edit), NewConfig::Sections(toml::Table::new())] {
-        assert!(matches!(empty.plan(&to, Millis(1)), Err(PlanError::NotConfigured)));
+        assert_matches!(empty.plan(&to, Millis(1)), Err(PlanError::NotConfigured));
     }
     let first =
         apply(&mut empty, &NewConfig::Text(format!("{TEXT}[retention]\ncdrs = '1h'"))).unwrap();
     assert_eq!(first.command.config.version, 1);
     assert!(first.warnings.concat().contains("is only 1h"), "{:?}", first.warnings);
     let back = empty.plan(&NewConfig::Version(0), Millis(1));
-    assert!(matches!(back, Err(PlanError::UnknownVersion(0))));
+    assert_matches!(back, Err(PlanError::UnknownVersion(0)));
 }
 
 #[test]

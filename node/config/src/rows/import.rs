@@ -67,15 +67,14 @@ impl ImportedRow {
 /// # Errors
 /// The file is malformed or has no tenant. Each error names its line.
 pub fn split(file: &str) -> Result<Vec<ImportedRow>, ConfigError> {
-    let file = file.strip_prefix('\u{feff}').unwrap_or(file);
+    let file = file.trim_prefix('\u{feff}');
     let first = file.trim_start().lines().next().unwrap_or_default();
     let is_toml = first.is_empty() || first.starts_with(['[', '#']) || first.contains('=');
     let mut import = Import { is_csv: !is_toml, ..Import::default() };
     if is_toml {
         import.read_toml(file);
     } else {
-        let delimiter =
-            [b',', b';', b'\t'].into_iter().find(|byte| first.as_bytes().contains(byte));
+        let delimiter = b",;\t".iter().copied().find(|byte| first.as_bytes().contains(byte));
         import.read_csv(file, delimiter.unwrap_or(b','));
     }
     import.finish()

@@ -128,7 +128,7 @@ pub(super) fn limits(
 
 /// Rejects separators and wildcards, with which a prefix would silently match nothing.
 fn parse_prefix(text: &str) -> Result<Name, InvalidValue> {
-    let digits = text.strip_prefix(['+', '*']).unwrap_or(text);
+    let digits = text.trim_prefix(['+', '*']);
     let is_valid =
         (1..=32).contains(&text.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
     is_valid.then(|| text.into()).ok_or_else(|| is_not(text, "a prefix", "use the form +882"))

@@ -121,7 +121,7 @@ fn parse_user(text: &str) -> Result<Aor, InvalidValue> {
 
 /// Rejects visual separators: they are removed from called numbers, so they could never match.
 fn parse_prefix(text: &str) -> Result<String, InvalidValue> {
-    let digits = text.strip_prefix('+').unwrap_or(text);
+    let digits = text.trim_prefix('+');
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '*' | '#' | '_');
     if text.len() > MAX_PREFIX_BYTES {
         let fix = format!("use at most {MAX_PREFIX_BYTES} characters");

@@ -268,7 +268,7 @@ fn parse_header(name: &str) -> Result<String, InvalidValue> {
 }
 
 fn parse_header_pattern(name: &str) -> Result<String, InvalidValue> {
-    parse_header(name.strip_suffix('*').unwrap_or(name)).map(|_| name.to_owned())
+    parse_header(name.trim_suffix('*')).map(|_| name.to_owned())
 }
 
 fn parse_source_header(name: &str) -> Result<String, InvalidValue> {

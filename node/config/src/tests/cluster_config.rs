@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -236,7 +237,7 @@ fn an_ip_address_without_a_port_gets_the_default_port_and_a_host_name_gets_none(
         assert_eq!(trunk(keys).unwrap().next().0, &TrunkAddress::Socket(expected.parse().unwrap()));
     }
     let address = trunk("address = 'sip.example.com'\ntransport = 'tls'").unwrap().address;
-    assert!(matches!(address, TrunkAddress::Name(name) if name.port.is_none()));
+    assert_matches!(address, TrunkAddress::Name(name) if name.port.is_none());
 }
 
 #[test]

@@ -116,7 +116,7 @@ fn fuzzed_values_are_rejected_or_route_without_a_panic() {
     let mut draw = |below: usize| usize::try_from(rng.next_u64() >> 40).unwrap() % below;
     let quotes: Vec<usize> = text.match_indices(['"', '\'']).map(|(at, _)| at).collect();
     for _ in 0..600 {
-        let value = quotes.chunks_exact(2).nth(draw(quotes.len() / 2)).unwrap();
+        let value = quotes.as_chunks::<2>().0[draw(quotes.len() / 2)];
         let mut text = text.clone();
         let at = value[0] + 1 + draw(value[1] - value[0]);
         text.replace_range(at..value[1].min(at + draw(3)), pieces[draw(pieces.len())]);

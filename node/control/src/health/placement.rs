@@ -187,6 +187,8 @@ fn pop_view(pop: &str, cluster: &ClusterStatus) -> PopView {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use holdline_model::NodeId;
 
     use super::*;
@@ -255,9 +257,7 @@ mod tests {
         cluster.round_trips[0].micros = 12_000;
         assert_eq!(found(&cluster), ["nodes 1 and 2 are 12 ms apart, but both are in PoP a"]);
         cluster.members[1].pop = Name::from(DEFAULT_POP);
-        assert!(
-            matches!(&found(&cluster)[..], [warning] if warning.starts_with("some members name no PoP"))
-        );
+        assert_matches!(&found(&cluster)[..], [warning] if warning.starts_with("some members name no PoP"));
     }
 
     #[test]

@@ -147,7 +147,7 @@ impl Tenants {
     /// Serves [`AwaitTenants`].
     pub(crate) async fn await_revision(&self, revision: u64) -> Result<(), String> {
         let is_active = wait_for_revision(&self.config, revision, ACTIVATION_TIMEOUT).await;
-        is_active.then_some(()).ok_or_else(|| format!("revision {revision} is not active yet"))
+        is_active.ok_or_else(|| format!("revision {revision} is not active yet"))
     }
 
     /// Returns `None` if the document or one of the edited rows was changed concurrently.

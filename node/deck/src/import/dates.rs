@@ -18,7 +18,7 @@ pub(super) fn read(cell: &str, order: DateOrder, zone: &DeckZone, is_end: bool) 
         Some((head, _)) => {
             let day = head.trim_end_matches(|c: char| c.is_ascii_digit());
             let (seconds, own) = time_of_day(cell.get(day.len()..)?)?;
-            (day.strip_suffix('t').unwrap_or(day), seconds, own)
+            (day.trim_suffix('t'), seconds, own)
         }
         None => (cell.as_str(), if is_end { 86_400 } else { 0 }, None),
     };

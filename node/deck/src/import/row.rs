@@ -166,7 +166,7 @@ impl<'a> RowParser<'a> {
                 && self.conventions.country.len() > 0
                 && self.conventions.country.to_string() != ITALY
             {
-                cell = cell.strip_prefix('0').unwrap_or(cell);
+                cell = cell.trim_prefix('0');
             }
             let range =
                 (part + 1 == indexes.len() && !end.is_empty()).then(|| format!("{cell}-{end}"));

@@ -231,7 +231,7 @@ impl<'a> ScopeReader<'a> {
         let named = words.band();
         // In "Peak (Mon-Fri 8-18)", the name does not decide.
         let own = match band.split_once('(') {
-            _ if named.is_none() => Some(band).filter(|_| !words.has_only(ANY_TIME)),
+            _ if named.is_none() => (!words.has_only(ANY_TIME)).then_some(band),
             Some((_, own)) => Some(own),
             None => Some(band).filter(|band| band.contains(|c: char| c.is_ascii_digit())),
         };

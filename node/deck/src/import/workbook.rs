@@ -136,7 +136,7 @@ fn check_styles(xml: &[u8]) -> Result<(), ImportError> {
     if xml.iter().filter(|byte| **byte == b'<').count() > MAX_STYLE_TAGS {
         return Err(too_large("XML tags for its cell styles", MAX_STYLE_TAGS));
     }
-    for quote in [b'"', b'\''] {
+    for quote in *br#""'"# {
         let runs = || xml.split(move |byte| *byte == quote);
         let opens_value = |before: &[u8]| before.iter().rfind(|byte| **byte > b' ') == Some(&b'=');
         let is_excessive = |value: &[u8]| {

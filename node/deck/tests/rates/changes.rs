@@ -1,5 +1,7 @@
 //! What an import does to the previous deck: future dates, merges, outliers and exports.
 
+use std::assert_matches;
+
 use super::*;
 
 const NEXT_WEEK: &str = "2026-12-25";
@@ -125,7 +127,7 @@ fn rates_in_two_currencies_are_never_combined() {
     for (file, is_merge) in
         [("code,USD\n49,0.01\n", true), ("code,USD,date\n49,0.01,2026-12-25\n", false)]
     {
-        assert!(matches!(run(file, is_merge), Err(ImportError::MixedCurrencies { .. })), "{file}");
+        assert_matches!(run(file, is_merge), Err(ImportError::MixedCurrencies { .. }), "{file}");
     }
     assert_eq!(run("code,USD\n49,0.01\n", false).unwrap().table.prefixes(), 1);
 }

@@ -1,5 +1,7 @@
 //! The formatting conventions of different carriers.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -74,7 +76,7 @@ fn character_encodings_are_detected() {
     ] {
         assert_eq!(lookup(&read(file).unwrap().table, "225", TODAY).unwrap().destination(), name);
     }
-    assert!(matches!(read(b"PK\x03\x04"), Err(ImportError::NotText(_))));
+    assert_matches!(read(b"PK\x03\x04"), Err(ImportError::NotText(_)));
 }
 
 #[test]
@@ -112,13 +114,13 @@ fn the_detected_layout_applies_to_the_next_file() {
         |file: &str| import(file.as_bytes(), read(US).unwrap().report.layout, None, at(TODAY));
     let table = with(next).unwrap().table;
     assert_eq!(lookup(&table, "49", "2030-01-01").unwrap().tariff.from, at("2027-02-01"));
-    assert!(matches!(with(AZ), Err(ImportError::OtherCurrency { .. })));
+    assert_matches!(with(AZ), Err(ImportError::OtherCurrency { .. }));
 }
 
 #[test]
 fn unrecognised_columns_can_be_mapped_explicitly() {
     let file = "A,B,Gold,Silver,Date\n030,1,0.2,0.1,2026-12-18";
-    assert!(matches!(read(file), Err(ImportError::NoColumn { column: Column::Prefix, .. })));
+    assert_matches!(read(file), Err(ImportError::NoColumn { column: Column::Prefix, .. }));
     let with = |rate| {
         let layout = json!({"columns": {"prefix": ["a", "2"], "rate": rate}, "country_code": 49, "utc_offset": "+01:00"});
         import(file.as_bytes(), serde_json::from_value(layout).unwrap(), None, at(TODAY))
@@ -127,7 +129,7 @@ fn unrecognised_columns_can_be_mapped_explicitly() {
         describe(&with("Silver").unwrap().table, "493012", "2026-12-17T23:00"),
         "49301 0.1000 60/60"
     );
-    assert!(matches!(with("Bronze"), Err(ImportError::UnknownHeading { .. })));
+    assert_matches!(with("Bronze"), Err(ImportError::UnknownHeading { .. }));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! XLSX workbooks. `files/workbooks.py` writes them.
 
+use std::assert_matches;
+
 use super::*;
 
 const ORIGINS: &[u8] = include_bytes!("files/origins.xlsx");
@@ -33,7 +35,7 @@ fn times_of_day_are_read_from_a_named_sheet() {
 fn an_error_names_the_sheet_and_the_row() {
     let error = of_sheet("Changes").unwrap_err().to_string();
     assert!(error.starts_with("sheet \"Changes\": 1 row is invalid\nrow 1000000: "), "{error}");
-    assert!(matches!(of_sheet("Gold"), Err(ImportError::UnknownSheet { .. })));
+    assert_matches!(of_sheet("Gold"), Err(ImportError::UnknownSheet { .. }));
     let xls = read(b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1").unwrap_err().to_string();
     assert!(xls.contains("save it as XLSX"), "{xls}");
 }
@@ -48,7 +50,7 @@ fn a_hostile_or_damaged_workbook_is_rejected() {
     ];
     for file in hostile {
         let error = read(file).unwrap_err();
-        assert!(matches!(error, ImportError::WorkbookTooLarge { .. }), "{error}");
+        assert_matches!(error, ImportError::WorkbookTooLarge { .. });
     }
     for place in (4..ORIGINS.len()).step_by(61) {
         let mut damaged = ORIGINS.to_vec();

@@ -179,7 +179,7 @@ impl TenantSender {
                 _ => format!("no response within {} s: check the URL and TLS", TIMEOUT.as_secs()),
             }
         })?;
-        response.is_success().then_some(()).ok_or_else(|| status_error(response.status))
+        response.is_success().ok_or_else(|| status_error(response.status))
     }
 }
 
@@ -190,7 +190,7 @@ impl WebhookSender {
         let request = webhook_request(&self.config, event, key, self.replica.clock.utc());
         let sent = self.connections.send(client, request).await;
         let response = sent.map_err(|error| error.to_string())?;
-        response.is_success().then_some(()).ok_or_else(|| status_error(response.status))
+        response.is_success().ok_or_else(|| status_error(response.status))
     }
 
     async fn files(&self) -> WebhookFiles {

@@ -61,7 +61,7 @@ pub fn with_number(uri: &str, number: &str) -> String {
     let old = user.split(';').next().unwrap_or_default();
     let at = if user.is_empty() { "@" } else { "" };
     let number = utf8_percent_encode(number, DELIMITERS);
-    format!("{scheme}:{number}{at}{}", rest.strip_prefix(old).unwrap_or(rest))
+    format!("{scheme}:{number}{at}{}", rest.trim_prefix(old))
 }
 
 #[cfg(test)]

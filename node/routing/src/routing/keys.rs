@@ -175,7 +175,7 @@ impl<'a> Subject<'a> {
         let Some(name) = name else {
             return policy.fingerprints.iter().map(Self::Fingerprint).collect();
         };
-        let name = name.strip_suffix('.').unwrap_or(name);
+        let name = name.trim_suffix('.');
         let ca = policy.ca.as_deref();
         let parent = name.split_once('.').filter(|_| policy.wildcards);
         let below = parent.map(|(_, parent)| Self::Below(ca, Caseless(parent)));

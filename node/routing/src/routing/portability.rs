@@ -66,7 +66,7 @@ impl Routing {
     /// Gives a routing number the form of the called number. Returns `None` if it is malformed.
     #[must_use]
     pub fn routing_number(number: &str, called: &str, rules: &Rules) -> Option<String> {
-        let digits = number.strip_prefix('+').unwrap_or(number);
+        let digits = number.trim_prefix('+');
         let is_valid = (1..=MAX_DIGITS).contains(&digits.len())
             && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
         let number = is_valid.then(|| rules.called(number))?;

@@ -132,7 +132,7 @@ impl Country {
         }
         let (national, least) = match (self.code.as_str(), self.national_prefix.as_str()) {
             // North American numbers have ten digits, with an optional leading 1.
-            ("1", _) => (number.strip_prefix('1').unwrap_or(number), 10),
+            ("1", _) => (number.trim_prefix('1'), 10),
             (_, "") => (number, 7),
             (_, prefix) => (number.strip_prefix(prefix)?, 4),
         };

@@ -1,5 +1,7 @@
 //! Tests of [`Trunks`] on virtual time.
 
+use std::assert_matches;
+
 use holdline_sip::message::{Message, Method};
 
 use super::*;
@@ -249,12 +251,12 @@ fn failing_calls_take_a_trunk_down_and_trial_calls_bring_it_back() {
     for _ in 0..5 {
         bench.outcome(InviteOutcome::Failed { status: 503, retry_after_s: None });
     }
-    assert!(matches!(bench.health("b").state, TrunkState::Down { until: Some(_) }));
+    assert_matches!(bench.health("b").state, TrunkState::Down { until: Some(_) });
     let (trunk, reports) = bench.reports.last().unwrap();
     assert_eq!(trunk.as_str(), "b");
     assert!(reports.open_until.is_some());
     bench.pass(13_000);
-    assert!(matches!(bench.health("b").state, TrunkState::Recovering(_)));
+    assert_matches!(bench.health("b").state, TrunkState::Recovering(_));
     bench.outcome(InviteOutcome::Progress);
     assert_eq!(bench.health("b").state, TrunkState::Up);
     let failures = bench.events.iter().filter(|e| matches!(e, TrunkEvent::Failed { .. }));
@@ -268,7 +270,7 @@ fn an_open_breaker_in_the_same_pop_opens_ours() {
     bench.feed(neighbour_reports(&[ME], report(Reachability::Reachable, Some(until))));
     assert_eq!(bench.health("b").state, TrunkState::Down { until: Some(until) });
     bench.pass(9_000);
-    assert!(matches!(bench.health("b").state, TrunkState::Recovering(_)));
+    assert_matches!(bench.health("b").state, TrunkState::Recovering(_));
 }
 
 #[test]

@@ -6,6 +6,8 @@ mod call;
 mod planned_move;
 mod transcoding;
 
+use std::assert_matches;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -151,7 +153,7 @@ fn the_answer_to_a_browser_mirrors_its_offer() {
         ice.ufrag, ice.password.0
     );
     assert_eq!(after_origin(&ok(&call)), expected);
-    assert!(matches!(browser.security, Security::Dtls { is_client: false, .. }));
+    assert_matches!(browser.security, Security::Dtls { is_client: false, .. });
     assert_eq!((browser.remote, browser.rtcp_mux, browser.forward_to), (None, true, Some(B)));
     assert_eq!(numbers(&browser.receives), [8, 126]);
     let trunk = endpoint(&call, B, 0);

@@ -82,7 +82,7 @@ impl DnsQuery {
     /// Creates a query, normalizing `name`.
     #[must_use]
     pub fn new(kind: DnsRecordKind, name: &str) -> Self {
-        Self { kind, name: name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase() }
+        Self { kind, name: name.trim_suffix('.').to_ascii_lowercase() }
     }
 }
 

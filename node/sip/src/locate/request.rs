@@ -99,13 +99,13 @@ impl fmt::Display for LocateRequest {
 
 /// Normalizes a host name to lower case without a trailing dot.
 fn normalize(host: &str) -> String {
-    host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase()
+    host.trim_suffix('.').to_ascii_lowercase()
 }
 
 /// Returns whether `host` is a name by RFC 1035 section 2.3.1, with underscores allowed. An IPv4
 /// address is not.
 fn is_name(host: &str) -> bool {
-    let host = host.strip_suffix('.').unwrap_or(host);
+    let host = host.trim_suffix('.');
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
             && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))

@@ -36,7 +36,7 @@ impl ResponseFields {
     pub(super) fn extract(datagram: &[u8], status: u16) -> Option<Self> {
         let mut lines = datagram
             .split(|byte| *byte == b'\n')
-            .map(|line| line.strip_suffix(b"\r").unwrap_or(line))
+            .map(|line| line.trim_suffix(b"\r"))
             .skip_while(|line| line.is_empty());
         let method = request_method(lines.next()?)?;
         if method == Method::Ack {

@@ -55,7 +55,7 @@ fn totals_equal_the_sums_of_the_cdrs_for_any_period_and_step() {
         ends.sort();
         let step = [None, Some(Resolution::Day), Some(Resolution::Hour), Some(Resolution::Minute)];
         let step = step[round % 4];
-        let to = Some(ends[1]).filter(|_| round % 5 > 0);
+        let to = (round % 5 > 0).then_some(ends[1]);
         let by = vec![Trunk, Destination];
         let query = SummaryQuery { from: Some(ends[0]), to, by, step, ..SummaryQuery::default() };
         let summary = summarize(&node, &log, query);

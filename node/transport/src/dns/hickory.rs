@@ -158,7 +158,7 @@ fn reply(records: &[Record], answer: DnsAnswer, is_empty: bool) -> DnsReply {
 /// Returns the name in lower case without the trailing dot. The root becomes an empty string.
 fn normalize(name: &Name) -> String {
     let name = name.to_ascii();
-    name.strip_suffix('.').unwrap_or(&name).to_ascii_lowercase()
+    name.trim_suffix('.').to_ascii_lowercase()
 }
 
 fn text(bytes: &[u8]) -> String {

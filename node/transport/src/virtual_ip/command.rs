@@ -145,6 +145,7 @@ const READ_AFTER_EXIT: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
     use std::path::{Path, PathBuf};
@@ -200,7 +201,7 @@ mod tests {
             script(dir.path(), &format!("sleep 60 & echo $! > {}; wait", pid_file.display()));
         let command = command(&program, &[], Duration::from_millis(300));
         let error = command.acquire(ADDR.parse().unwrap()).await.unwrap_err();
-        assert!(matches!(error, MoveError::CommandTimeout { .. }), "{error}");
+        assert_matches!(error, MoveError::CommandTimeout { .. });
         let pid = fs::read_to_string(&pid_file).unwrap();
         let stat = PathBuf::from(format!("/proc/{}/stat", pid.trim()));
         let gone = || fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z "));
@@ -235,7 +236,7 @@ mod tests {
     async fn the_error_for_a_missing_executable_includes_its_path() {
         let command = command(Path::new("/nonexistent/mover"), &[], Duration::from_secs(1));
         let error = command.release(ADDR.parse().unwrap()).await.unwrap_err();
-        assert!(matches!(error, MoveError::CommandStart { .. }));
+        assert_matches!(error, MoveError::CommandStart { .. });
         assert!(error.to_string().contains("/nonexistent/mover"), "{error}");
     }
 }

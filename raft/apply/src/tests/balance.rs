@@ -1,5 +1,6 @@
 //! Top-ups, reservations and charges. Unless a test says otherwise, a second costs one cent.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdline_limit::LimitTable;
@@ -98,12 +99,8 @@ impl Cluster {
     }
 
     fn connect(&mut self, call: u64, at: u64, terms: RateTerms) {
-        assert!(
-            matches!(self.dial(call, at, terms), Reply::Granted(grant) if grant.funds.is_some())
-        );
-        assert!(
-            matches!(self.step(call, at, answer()), Reply::Granted(grant) if grant.funds.is_some())
-        );
+        assert_matches!(self.dial(call, at, terms), Reply::Granted(grant) if grant.funds.is_some());
+        assert_matches!(self.step(call, at, answer()), Reply::Granted(grant) if grant.funds.is_some());
     }
 
     fn held(&self, call: u64) -> Reservation {
@@ -137,12 +134,12 @@ impl Cluster {
 #[test]
 fn a_top_up_takes_effect_once_per_key() {
     let mut cluster = Cluster::new();
-    assert!(matches!(cluster.top_up("a", 500), Reply::At(_)));
+    assert_matches!(cluster.top_up("a", 500), Reply::At(_));
     assert_eq!(cluster.top_up("a", 500), Reply::Count(0));
     let reused = Rejection::TopUpKeyUsed { amount: cents(500) };
     assert_eq!(cluster.top_up("a", 600), Reply::Rejected(reused));
-    assert!(matches!(cluster.top_up("b", 0), Reply::Rejected(_)));
-    assert!(matches!(cluster.top_up("b", -200), Reply::At(_)));
+    assert_matches!(cluster.top_up("b", 0), Reply::Rejected(_));
+    assert_matches!(cluster.top_up("b", -200), Reply::At(_));
     assert_eq!((cluster.account().balance(), cluster.account().top_ups), (cents(300), 2));
 }
 
@@ -339,9 +336,9 @@ fn the_currency_of_a_balance_cannot_change() {
     let mut cluster = prepaid(5);
     cluster.limit(with("EUR"));
     cluster.limit(SpendLimits::default());
-    assert!(matches!(cluster.limit(with("USD")), Reply::Rejected(Rejection::CurrencyInUse { .. })));
+    assert_matches!(cluster.limit(with("USD")), Reply::Rejected(Rejection::CurrencyInUse { .. }));
     cluster.top_up("refund", -5);
-    assert!(matches!(cluster.limit(with("USD")), Reply::At(_)));
+    assert_matches!(cluster.limit(with("USD")), Reply::At(_));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The size of what a call leaves behind, whatever its peers have sent.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdline_codec::{decode, encode, encoded_len};
@@ -27,7 +28,7 @@ fn failed_call(change: impl FnOnce(&mut Admit), cause: Cause) -> Cluster {
     change(&mut admission);
     assert_eq!(cluster.call(1, 1, 2_000, CallChange::Admit(admission)), Reply::Done);
     let fail = CallChange::Fail(Box::new(Fail::new(0, HangupBy::Callee, cause)));
-    assert!(matches!(cluster.call(1, 2, 3_000, fail), Reply::Ended(_)));
+    assert_matches!(cluster.call(1, 2, 3_000, fail), Reply::Ended(_));
     cluster.expire(3_000 + limits::TOMBSTONE_MS);
     assert_eq!(cluster.state.call(CALL).unwrap(), None);
     cluster

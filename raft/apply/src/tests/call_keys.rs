@@ -1,5 +1,7 @@
 //! The idempotency key of an admission.
 
+use std::assert_matches;
+
 use holdline_model::access::IdempotencyRecord;
 use holdline_model::program::RequestKey;
 use holdline_model::{CallChange, CallId, Rejection, Reply, SlotId, State as _};
@@ -47,6 +49,6 @@ fn a_key_is_scoped_to_its_tenant() {
 fn a_rejected_admission_leaves_its_key_free() {
     let cluster = &mut Cluster::new();
     let fenced = place(cluster, CALL, 0, 2_000, key("acme", "a"));
-    assert!(matches!(fenced, Reply::Rejected(Rejection::StaleEpoch { .. })), "{fenced:?}");
+    assert_matches!(fenced, Reply::Rejected(Rejection::StaleEpoch { .. }));
     assert_eq!(place(cluster, SECOND, 1, 2_000, key("acme", "a")), Reply::Done);
 }

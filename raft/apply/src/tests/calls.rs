@@ -1,5 +1,7 @@
 //! The effect of each change on a call.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use holdline_model::{
     Accepted, AckBody, Attempt, CallChange, CalleeAnswer, Cancel, CancelCause, Cause, CdrId,
@@ -121,7 +123,7 @@ fn a_call_whose_ack_timed_out_is_billed_and_flagged() {
             end.ack_timed_out = ack_timed_out;
             end.is_ack_missing = ack_timed_out;
         }
-        assert!(matches!(cluster.call(1, 3, 37_000, end), Reply::Ended(_)));
+        assert_matches!(cluster.call(1, 3, 37_000, end), Reply::Ended(_));
         let cdr = &cluster.state.cdrs[0];
         assert_eq!((cdr.duration_ms, cdr.rating.is_ack_missing), (32_000, ack_timed_out));
         assert_eq!((cdr.answered_at, cdr.ended_at), (Some(Millis(5_000)), Millis(37_000)));
@@ -133,7 +135,7 @@ fn a_call_whose_ack_timed_out_is_billed_and_flagged() {
 fn a_failed_call_is_billed_with_no_duration() {
     let mut cluster = Cluster::new();
     cluster.call(1, 1, 2_000, admit());
-    assert!(matches!(cluster.call(1, 2, 3_000, fail(486, Disposition::Busy)), Reply::Ended(_)));
+    assert_matches!(cluster.call(1, 2, 3_000, fail(486, Disposition::Busy)), Reply::Ended(_));
     let cdr = &cluster.state.cdrs[0];
     assert_eq!((cdr.duration_ms, cdr.answered_at), (0, None));
     assert_eq!((cdr.disposition.as_str(), cdr.cause.status), ("BUSY", 486));
@@ -156,7 +158,7 @@ fn the_next_attempt_discards_earlier_provisional_responses() {
     assert_eq!((record.attempt, record.early_of(0)), (1, None));
     for index in [0, 1, 2] {
         let again = cluster.call(1, 4, 2_300, attempt(index));
-        assert!(matches!(again, Reply::Rejected(Rejection::OutOfBounds { .. })), "{index}");
+        assert_matches!(again, Reply::Rejected(Rejection::OutOfBounds { .. }), "{index}");
     }
 }
 
@@ -201,7 +203,7 @@ fn log_order_decides_between_cancel_and_answer() {
     assert_eq!(cluster.call(1, 2, 3_000, cancel.clone()), Reply::Done);
     let late = cluster.call(1, 3, 3_001, answer());
     assert_eq!(late, Reply::Rejected(Rejection::WrongPhase { call: CALL, phase: Phase::Inviting }));
-    assert!(matches!(cluster.call(1, 3, 3_002, fail(487, Disposition::Canceled)), Reply::Ended(_)));
+    assert_matches!(cluster.call(1, 3, 3_002, fail(487, Disposition::Canceled)), Reply::Ended(_));
 
     let mut cluster = Cluster::new();
     cluster.call(1, 1, 2_000, admit());

@@ -1,5 +1,7 @@
 //! CDR retention, cursors and purges.
 
+use std::assert_matches;
+
 use holdline_model::{
     CallChange, CdrCommand, CdrCursor, CdrFilter, CdrId, CdrRange, Command, CursorChange,
     CursorCommand, CursorKind, CursorStart, Disposition, EndReason, Fail, HangupBy, Millis,
@@ -30,7 +32,7 @@ fn with_cdrs(calls: u64) -> Cluster {
             q850: None,
         };
         let reply = cluster.run(&call_command(call, 1, 2, 3_000, CallChange::Fail(Box::new(fail))));
-        assert!(matches!(reply, Reply::Ended(_)), "{reply:?}");
+        assert_matches!(reply, Reply::Ended(_));
     }
     cluster
 }
@@ -101,7 +103,7 @@ fn the_retention_defaults_to_90_days_and_follows_the_configuration() {
     assert!(took_effect(&retain(&mut cluster, 86_400_000)), "an unchanged retention");
     assert_eq!(cluster.state.retention.version, 1);
     let short = retain(&mut cluster, limits::MIN_CDR_KEEP_MS - 1);
-    assert!(matches!(short, Reply::Rejected(Rejection::OutOfBounds { .. })));
+    assert_matches!(short, Reply::Rejected(Rejection::OutOfBounds { .. }));
     assert!(took_effect(&retain(&mut cluster, 0)), "forever");
 }
 
@@ -210,7 +212,7 @@ fn a_purge_based_on_an_outdated_retention_is_rejected() {
     assert_eq!(rejected, Reply::Rejected(Rejection::CdrRetention { expected: 0, current: 1 }));
     assert_eq!(ids(&cluster), all);
     let far = purge(&mut cluster, CdrId { index: 1_000_000, position: 0 }, true);
-    assert!(matches!(far, Reply::Rejected(Rejection::OutOfBounds { .. })));
+    assert_matches!(far, Reply::Rejected(Rejection::OutOfBounds { .. }));
 }
 
 #[test]
@@ -249,7 +251,7 @@ fn a_consumer_is_created_explicitly_and_committed_by_compare_and_set() {
     }
     for to in [all[0], CdrId { index: 1_000, position: 0 }] {
         let reply = commit(&mut cluster, "billing", all[1], to, 1);
-        assert!(matches!(reply, Reply::Rejected(Rejection::OutOfBounds { .. })), "{reply:?}");
+        assert_matches!(reply, Reply::Rejected(Rejection::OutOfBounds { .. }));
     }
     let filter = CdrFilter { answered_only: true, ..CdrFilter::default() };
     let again = CursorChange::Create { filter, start: CursorStart::Now };
@@ -407,7 +409,7 @@ fn a_loss_is_recorded_once_and_kept_until_it_is_accepted_and_expired() {
     cluster.run(&lose(range(0, 4)));
     cluster.run(&accept(range(2, 3)));
     assert_eq!(lost(&cluster), [(range(0, 1), false), (range(1, 2), true), (range(2, 4), false)]);
-    assert!(matches!(cluster.run(&lose(CdrRange::ALL)), Reply::Rejected(_)));
+    assert_matches!(cluster.run(&lose(CdrRange::ALL)), Reply::Rejected(_));
     purge(&mut cluster, ids[5], false);
     assert_eq!(lost(&cluster), [(range(0, 1), false), (range(2, 4), false)]);
     cluster.run(&accept(CdrRange::ALL));

@@ -1,5 +1,6 @@
 //! Conferences, and their participants' seats.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdline_model::audio::{AudioEvent, AudioReport, PlaybackId};
@@ -184,8 +185,8 @@ fn a_call_that_was_removed_or_not_admitted_stays_out() {
     cluster.enter(1, labeled);
     cluster.enter(2, room());
     cluster.enter(3, room());
-    assert!(matches!(&cluster.exits(1)[..], [Some(cause)] if cause.contains("label")));
-    assert!(matches!(&cluster.exits(3)[..], [Some(cause)] if cause.contains("full")));
+    assert_matches!(&cluster.exits(1)[..], [Some(cause)] if cause.contains("label"));
+    assert_matches!(&cluster.exits(3)[..], [Some(cause)] if cause.contains("full"));
 
     let id = cluster.only_room().id;
     let remove = ConferenceOrder::Remove { call: call(2) };

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use holdline_model::limit::LimitConfig;
 use holdline_model::{ConfigVersion, ConfirmConfig, Rejection, SetConfig, State as _, limits};
 
@@ -66,15 +68,15 @@ fn a_version_confirmed_at_the_last_moment_is_not_rolled_back() {
     let back = |number| {
         Command::SetConfig(Box::new(SetConfig { if_unconfirmed: true, ..command(version(number)) }))
     };
-    assert!(matches!(cluster.run(&back(2)), Reply::At(_)));
+    assert_matches!(cluster.run(&back(2)), Reply::At(_));
     cluster.run(&Command::ConfirmConfig(ConfirmConfig { version: 2, at: Millis(99) }));
-    assert!(matches!(cluster.run(&back(3)), Reply::Rejected(_)));
+    assert_matches!(cluster.run(&back(3)), Reply::Rejected(_));
 }
 
 #[test]
 fn the_first_of_two_conflicting_changes_wins() {
     let mut cluster = Cluster::new();
-    assert!(matches!(set(&mut cluster, version(1)), Reply::At(_)));
+    assert_matches!(set(&mut cluster, version(1)), Reply::At(_));
     let late = set(&mut cluster, ConfigVersion { text: "late".to_owned(), ..version(1) });
     assert_eq!(late, Reply::Rejected(Rejection::ConfigVersion { proposed: 1, current: 1 }));
     assert_eq!(cluster.state.configs[&1].text, "# 1");
@@ -94,7 +96,7 @@ fn only_the_newest_version_can_be_confirmed() {
     set(&mut cluster, version(2));
     let old = Reply::Rejected(Rejection::ConfigVersion { proposed: 1, current: 2 });
     assert_eq!(confirm(&mut cluster, 1), old);
-    assert!(matches!(confirm(&mut cluster, 2), Reply::At(_)));
+    assert_matches!(confirm(&mut cluster, 2), Reply::At(_));
     assert_eq!(cluster.state.configs[&2].confirm_by, None);
 }
 
@@ -108,7 +110,7 @@ fn the_size_and_number_of_versions_are_bounded() {
     let comment = "x".repeat(limits::MAX_CONFIG_NOTE_BYTES + 1);
     assert!(is_over_limit(&set(&mut cluster, ConfigVersion { comment, ..version(1) })));
     for number in 1..=limits::MAX_CONFIG_VERSIONS + 3 {
-        assert!(matches!(set(&mut cluster, version(number)), Reply::At(_)));
+        assert_matches!(set(&mut cluster, version(number)), Reply::At(_));
     }
     let kept: Vec<u64> = cluster.state.configs.keys().copied().collect();
     assert_eq!(kept, (4..=limits::MAX_CONFIG_VERSIONS + 3).collect::<Vec<_>>());

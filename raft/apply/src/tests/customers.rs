@@ -1,6 +1,7 @@
 //! The limits of tenants and trunks, suspensions, fraud rules and wrong passwords. After every
 //! command, a replica that is restored from storage must equal the running one.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -45,14 +46,14 @@ impl World {
         change(&mut customers);
         let next = config::version(self.cluster.state.configs.len() as u64 + 1);
         let set = SetConfig { customers, ..config::command(next) };
-        assert!(matches!(self.run(&Command::SetConfig(Box::new(set))), Reply::At(_)));
+        assert_matches!(self.run(&Command::SetConfig(Box::new(set))), Reply::At(_));
     }
 
     /// Commits a configuration in which only these tenants exist.
     fn define(&mut self, tenants: &[&str]) {
         let mut set = config::command(config::version(self.cluster.state.configs.len() as u64 + 1));
         set.tenants.0 = tenants.iter().map(|tenant| (*tenant).into()).collect();
-        assert!(matches!(self.run(&Command::SetConfig(Box::new(set))), Reply::At(_)));
+        assert_matches!(self.run(&Command::SetConfig(Box::new(set))), Reply::At(_));
     }
 
     fn run(&mut self, command: &Command) -> Reply {

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use holdline_model::deck::*;
 use holdline_model::{ConfigVersion, ConfirmConfig, Rejection, State as _};
 
@@ -52,13 +54,13 @@ fn chunks_are_staged_in_order_and_only_complete_rates_are_pinned() {
     assert_eq!(cluster.stage(1, 1, 2), unknown);
     cluster.stage(1, 0, 2);
     let once = cluster.state.clone();
-    assert!(matches!(cluster.stage(1, 0, 2), Reply::At(_)));
+    assert_matches!(cluster.stage(1, 0, 2), Reply::At(_));
     assert_eq!(cluster.pin(1), unknown);
-    assert!(matches!(cluster.stage(1, 2, 3), Reply::Rejected(Rejection::OutOfBounds { .. })));
-    assert!(matches!(cluster.stage(2, 0, u16::MAX), Reply::Rejected(Rejection::OverLimit { .. })));
+    assert_matches!(cluster.stage(1, 2, 3), Reply::Rejected(Rejection::OutOfBounds { .. }));
+    assert_matches!(cluster.stage(2, 0, u16::MAX), Reply::Rejected(Rejection::OverLimit { .. }));
     assert_eq!(cluster.state, once);
     cluster.stage(1, 1, 2);
-    assert!(matches!(cluster.pin(1), Reply::At(_)));
+    assert_matches!(cluster.pin(1), Reply::At(_));
     assert_eq!(cluster.actions, [Action::RatesPinned]);
 }
 

@@ -1,5 +1,7 @@
 //! The queues of webhooks and status callbacks.
 
+use std::assert_matches;
+
 use holdline_model::delivery::{
     Delivery, DeliveryChange, DeliveryCommand, KEEP_DEAD_LETTERS, KEEP_EMPTY_QUEUE, List,
     MAX_PER_COMMAND, Queue, QueueId, RETRY_FOR, TenantShare, WebhookFilter,
@@ -64,7 +66,7 @@ impl Cluster {
     fn set_webhooks(&mut self, webhooks: Vec<WebhookFilter>) {
         let version = self.state.configs.keys().last().map_or(1, |version| version + 1);
         let set = SetConfig { webhooks, ..config::command(config::version(version)) };
-        assert!(matches!(self.run(&Command::SetConfig(Box::new(set))), Reply::At(_)));
+        assert_matches!(self.run(&Command::SetConfig(Box::new(set))), Reply::At(_));
         self.actions.clear();
     }
 
@@ -155,7 +157,7 @@ fn acknowledgements_may_come_in_any_order_and_twice() {
     assert_eq!(cluster.delivered_events(&crm(), List::Pending), [0, 3, 4]);
     assert_eq!(cluster.acknowledge(&[0, 1]), Reply::Count(1));
     assert_eq!(cluster.delivered_events(&crm(), List::Pending), [3, 4]);
-    assert!(matches!(cluster.acknowledge(&[3; MAX_PER_COMMAND + 1]), Reply::Rejected(_)));
+    assert_matches!(cluster.acknowledge(&[3; MAX_PER_COMMAND + 1]), Reply::Rejected(_));
 }
 
 #[test]

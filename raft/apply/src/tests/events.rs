@@ -1,5 +1,6 @@
 //! The events that commands cause, and the rings that store them.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdline_model::alarm::{AlarmCommand, AlarmKey, AlarmReview, Finding, Severity};
@@ -235,7 +236,7 @@ fn a_takeover_is_reported_once_per_epoch_and_only_for_an_active_call() {
     };
     report(&mut cluster, 1);
     super::fencing::take_over(&mut cluster, 1, 2);
-    assert!(matches!(report(&mut cluster, 1), Reply::Rejected(Rejection::StaleEpoch { .. })));
+    assert_matches!(report(&mut cluster, 1), Reply::Rejected(Rejection::StaleEpoch { .. }));
     report(&mut cluster, 2);
     report(&mut cluster, 2);
     cluster.call(2, 2, 2_000, fail(486, Disposition::Busy));
@@ -301,7 +302,7 @@ fn a_full_ring_drops_only_its_own_oldest_events() {
     for tenant in 1..StreamInterests::MAX_TENANTS {
         cluster.listen(Some(&tenant.to_string()));
     }
-    assert!(matches!(cluster.listen(Some("one-more")), Reply::Rejected(_)));
+    assert_matches!(cluster.listen(Some("one-more")), Reply::Rejected(_));
     for nonce in 0..101 {
         let change = CallChange::Admit(admission(nonce, PER_SECOND));
         cluster.run(&call_command(CallId { nonce, ..CALL }, 1, 1, 2_000, change));

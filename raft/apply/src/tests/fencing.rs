@@ -1,5 +1,7 @@
 //! Fencing by epoch, and idempotence by step.
 
+use std::assert_matches;
+
 use holdline_model::{
     CallId, Command, Epoch, HangupBy, Millis, NodeId, Phase, Rejection, Reply, SlotId, SlotMove,
     Step, TransferReason, TransferSlots,
@@ -32,7 +34,7 @@ fn a_deposed_owner_changes_nothing() {
     };
     assert_eq!(stale, Reply::Rejected(expected));
     assert_eq!(cluster.state, before);
-    assert!(matches!(cluster.call(2, 3, 6_000, end(HangupBy::Caller)), Reply::Ended(_)));
+    assert_matches!(cluster.call(2, 3, 6_000, end(HangupBy::Caller)), Reply::Ended(_));
     let cdr = &cluster.state.cdrs[0];
     assert_eq!(cdr.takeovers, 1);
     let owners: Vec<_> = cdr.owners.iter().map(|span| (span.node.0, span.epoch.0)).collect();
@@ -43,10 +45,10 @@ fn a_deposed_owner_changes_nothing() {
 fn an_admission_in_an_old_epoch_is_rejected() {
     let mut cluster = Cluster::new();
     take_over(&mut cluster, 1, 2);
-    assert!(matches!(
+    assert_matches!(
         cluster.call(1, 1, 2_000, admit()),
         Reply::Rejected(Rejection::StaleEpoch { .. })
-    ));
+    );
     assert!(cluster.state.calls.is_empty());
 }
 

@@ -1,5 +1,7 @@
 //! Parties that the switch dials by itself, and its own re-INVITEs.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use holdline_model::limit::{ConcurrentConfig, Demand, Dimension, LimitConfig, Match};
 use holdline_model::program::{Destination, DialVerb, Instructions, Origin, Program, Verb};
@@ -210,7 +212,7 @@ fn each_party_of_an_originated_call_is_billed_from_its_own_answer() {
     assert_eq!(answered.record().phase, Phase::Confirmed);
     let mut cluster = Cluster::after(&origination());
     assert_eq!(cluster.busy_trunks(), ["out-1", "out-3"]);
-    assert!(matches!(cluster.next(end(HangupBy::Admin)), Reply::Ended(_)));
+    assert_matches!(cluster.next(end(HangupBy::Admin)), Reply::Ended(_));
     let billed = cluster.state.cdrs.iter().map(|cdr| (cdr.trunk_out.as_deref(), cdr.duration_ms));
     assert_eq!(billed.collect::<Vec<_>>(), [(Some("out-1"), 6_000), (Some("out-3"), 3_000)]);
     assert!(cluster.busy_trunks().is_empty());
@@ -275,7 +277,7 @@ fn a_party_on_a_full_trunk_is_not_dialed() {
     let Reply::Granted(grant) = reply else { panic!("{reply:?}") };
     assert_eq!(grant.permit.unwrap().first, 1);
     let before = cluster.record().clone();
-    assert!(matches!(cluster.next(dial("out-2")), Reply::Limited(_)));
+    assert_matches!(cluster.next(dial("out-2")), Reply::Limited(_));
     assert_eq!(cluster.record(), &before);
     assert_eq!(cluster.next(dial("out-1")), Reply::Done, "a call counts once per trunk");
 }
@@ -314,7 +316,7 @@ fn changes_out_of_order_are_rejected() {
         (&origination[..4], skipped()),
     ] {
         let reply = Cluster::after(before).next(change.clone());
-        assert!(matches!(reply, Reply::Rejected(_)), "{} after {}", change.name(), before.len());
+        assert_matches!(reply, Reply::Rejected(_), "{} after {}", change.name(), before.len());
     }
 }
 
@@ -330,6 +332,6 @@ fn a_record_stays_small_enough_to_be_stored_and_ended() {
     }
     let what = "size of the record".to_owned();
     assert_eq!(reply, Reply::Rejected(Rejection::OutOfBounds { what }));
-    assert!(matches!(cluster.next(end(HangupBy::Admin)), Reply::Ended(_)));
+    assert_matches!(cluster.next(end(HangupBy::Admin)), Reply::Ended(_));
     assert!(holdline_codec::encode(cluster.record()).is_ok());
 }

@@ -1,5 +1,7 @@
 //! Node IDs, preferred owners and the removal of nodes.
 
+use std::assert_matches;
+
 use holdline_model::{
     AdmitNode, Command, MemberState, Millis, Name, NodeId, NodeRole, PreferredOwnerChange,
     Rejection, Removal, RemoveNode, Reply, SetDraining, SetManualPromotion, SetPreferredOwners,
@@ -90,7 +92,7 @@ fn a_removed_node_leaves_its_slots_to_its_successor_and_cannot_return() {
     assert_eq!(cluster.run(&remove(3, None)), no_successor);
     let origins: Vec<_> = cluster.state.slots.values().map(|slot| slot.origin).collect();
     cluster.actions.clear();
-    assert!(matches!(cluster.run(&remove(3, Some(1))), Reply::At(_)));
+    assert_matches!(cluster.run(&remove(3, Some(1))), Reply::At(_));
     assert_eq!(cluster.actions, [Action::NodeChanged(NodeId(3))]);
     assert_eq!(preferred_owners(&cluster), [1, 2, 1, 1, 2, 1]);
     let after: Vec<_> = cluster.state.slots.values().map(|slot| slot.origin).collect();
@@ -153,9 +155,9 @@ fn manual_promotion_can_be_set_and_cleared() {
     let needs_manual_promotion = |cluster: &Cluster| {
         cluster.state.cluster.clone().unwrap().roster.needs_manual_promotion(NodeId(2))
     };
-    assert!(matches!(cluster.run(&hold(2, true)), Reply::At(_)));
+    assert_matches!(cluster.run(&hold(2, true)), Reply::At(_));
     assert!(needs_manual_promotion(&cluster));
-    assert!(matches!(cluster.run(&hold(2, false)), Reply::At(_)));
+    assert_matches!(cluster.run(&hold(2, false)), Reply::At(_));
     assert!(!needs_manual_promotion(&cluster));
     let unknown = Reply::Rejected(Rejection::UnknownNode { node: NodeId(9) });
     assert_eq!(cluster.run(&hold(9, true)), unknown);

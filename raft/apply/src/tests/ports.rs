@@ -1,5 +1,6 @@
 //! The assignment of the relay's ports.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -87,7 +88,7 @@ impl World {
         let fail = Fail::new(0, HangupBy::Switch, EndReason::NoRoute.cause(404));
         let step = self.cluster.state.calls[&id(number)].step.0 + 1;
         let command = call_command(id(number), 1, step, 3_000, CallChange::Fail(Box::new(fail)));
-        assert!(matches!(self.cluster.run(&command), Reply::Ended(_)));
+        assert_matches!(self.cluster.run(&command), Reply::Ended(_));
     }
 
     fn media(&self, number: u16) -> CallMedia {
@@ -177,10 +178,10 @@ fn a_copy_of_an_admission_gets_the_same_ports_or_the_same_rejection() {
     let mut world = World::with_pairs(2);
     let [first, second] = [(); 2].map(|()| world.admission(at(1, "acme"), false));
     let granted = world.cluster.run(&first);
-    assert!(matches!(&granted, Reply::Granted(grant) if grant.media.is_some()));
+    assert_matches!(&granted, Reply::Granted(grant) if grant.media.is_some());
     assert_eq!(world.cluster.run(&first), granted);
     let rejected = world.cluster.run(&second);
-    assert!(matches!(&rejected, Reply::Limited(why) if why.shortage == LimitReason::MediaPorts));
+    assert_matches!(&rejected, Reply::Limited(why) if why.shortage == LimitReason::MediaPorts);
     world.end(0);
     assert_eq!(world.cluster.run(&second), rejected, "its proposer has forgotten the call");
     assert_eq!(world.sockets(), BTreeSet::new());
@@ -285,6 +286,6 @@ fn a_rejection_tells_the_share_of_a_tenant_from_an_exhausted_range() {
         world.fill(&at(1, tenant), false);
         let command = world.admission(at(1, "acme"), false);
         let reply = world.cluster.run(&command);
-        assert!(matches!(&reply, Reply::Limited(why) if why.class.as_str() == limit), "{reply:?}");
+        assert_matches!(&reply, Reply::Limited(why) if why.class.as_str() == limit);
     }
 }

@@ -1,5 +1,7 @@
 //! The manifests of recordings.
 
+use std::assert_matches;
+
 use holdline_model::access::AuditEntry;
 use holdline_model::delivery::Delivery;
 use holdline_model::privacy::{PersonalNumber, StoredCopy};
@@ -55,7 +57,7 @@ fn follow(cluster: &mut Cluster, before: &[ActiveRecording], after: &[ActiveReco
 
 fn change(cluster: &mut Cluster, change: RecordingChange) {
     let command = RecordingCommand { change, at: Millis(61_000) };
-    assert!(matches!(cluster.run(&Command::Recording(Box::new(command))), Reply::At(_)));
+    assert_matches!(cluster.run(&Command::Recording(Box::new(command))), Reply::At(_));
 }
 
 fn all<R: Keyed>(cluster: &Cluster) -> Vec<R> {
@@ -165,7 +167,7 @@ fn a_new_tenant_of_the_same_name_inherits_nothing() {
     for (version, tenant) in [(1, "acme"), (2, "rival"), (3, "acme")] {
         let mut set: SetConfig = config::command(config::version(version));
         set.tenants.0.insert(tenant.into());
-        assert!(matches!(cluster.run(&Command::SetConfig(Box::new(set))), Reply::At(_)));
+        assert_matches!(cluster.run(&Command::SetConfig(Box::new(set))), Reply::At(_));
     }
     follow(&mut cluster, &[recording(1)], &[]);
     change(&mut cluster, written(60_000, true));

@@ -1,5 +1,7 @@
 //! Users and bindings.
 
+use std::assert_matches;
+
 use holdline_model::{
     Aor, Binding, BindingChange, Flow, Format, Ha1, LocationRecord, PutUser, Register,
     RegisterBounds, RegistrarTotals, Rejection, RemoveBindings, RemoveUser, SetFormat,
@@ -66,7 +68,7 @@ pub(super) fn with_users() -> Cluster {
     let mut cluster = Cluster::new();
     for name in ["alice", "bob"] {
         let command = PutUser { record: user(name), replace: false };
-        assert!(matches!(cluster.run(&Command::PutUser(Box::new(command))), Reply::At(_)));
+        assert_matches!(cluster.run(&Command::PutUser(Box::new(command))), Reply::At(_));
     }
     cluster
 }
@@ -107,11 +109,11 @@ fn check(cluster: &Cluster) {
 fn a_user_is_replaced_only_on_request() {
     let mut cluster = with_users();
     let put = |record, replace| Command::PutUser(Box::new(PutUser { record, replace }));
-    assert!(matches!(cluster.run(&put(user("alice"), false)), Reply::At(_)), "a retry");
+    assert_matches!(cluster.run(&put(user("alice"), false)), Reply::At(_), "a retry");
     let other = UserRecord { tenant: Name::from("other"), ..user("alice") };
     let exists = Reply::Rejected(Rejection::UserExists);
     assert_eq!(cluster.run(&put(other.clone(), false)), exists);
-    assert!(matches!(cluster.run(&put(other.clone(), true)), Reply::At(_)));
+    assert_matches!(cluster.run(&put(other.clone(), true)), Reply::At(_));
     assert_eq!(cluster.state.users.get(&aor("alice")), Some(&other));
     check(&cluster);
 }
@@ -170,10 +172,10 @@ fn a_register_with_a_stale_epoch_or_unknown_slot_or_user_is_rejected() {
     let mut cluster = with_users();
     let before = cluster.state.clone();
     let stale = Register { epoch: Epoch(0), ..register(1, 1, vec![put("sip:a", 1, 9_000)]) };
-    assert!(matches!(
+    assert_matches!(
         run(&mut cluster, stale),
         Reply::Rejected(Rejection::StaleEpoch { proposed: Epoch(0), current: Epoch(1), .. })
-    ));
+    );
     let nowhere = Register { slot: SlotId(99), ..register(1, 1, vec![]) };
     assert_eq!(
         run(&mut cluster, nowhere),
@@ -251,7 +253,7 @@ fn removing_a_user_removes_their_bindings() {
     let mut cluster = with_users();
     run(&mut cluster, register(1, 1, vec![put("sip:a", 1, 9_000)]));
     let remove = Command::RemoveUser(RemoveUser { aor: aor("alice"), at: Millis(2_000) });
-    assert!(matches!(cluster.run(&remove), Reply::At(_)));
+    assert_matches!(cluster.run(&remove), Reply::At(_));
     assert_eq!(cluster.run(&remove), Reply::Rejected(Rejection::UnknownUser));
     assert!(cluster.state.locations.is_empty());
     check(&cluster);
@@ -317,7 +319,7 @@ fn the_format_is_never_downgraded() {
     let mut cluster = with_users();
     for (format, expected) in [(3, 3), (2, 3), (3, 3), (9, 9)] {
         let set = SetFormat { format: Format(format), at: Millis(2_000) };
-        assert!(matches!(cluster.run(&Command::SetFormat(set)), Reply::At(_)));
+        assert_matches!(cluster.run(&Command::SetFormat(set)), Reply::At(_));
         assert_eq!(cluster.state.format, Format(expected));
     }
 }
@@ -331,7 +333,7 @@ fn a_removed_tenant_gets_no_users_and_no_bindings() {
     let first = register(1, 1, vec![put("sip:a", 1, 9_000)]);
     assert_eq!(run(&mut cluster, first), Reply::Rejected(Rejection::UnknownUser));
     let new = Command::PutUser(Box::new(PutUser { record: user("carol"), replace: false }));
-    assert!(matches!(cluster.run(&new), Reply::Rejected(Rejection::UnknownTenant { .. })));
+    assert_matches!(cluster.run(&new), Reply::Rejected(Rejection::UnknownTenant { .. }));
 }
 
 #[test]
@@ -346,7 +348,7 @@ fn the_bindings_of_a_tenant_have_a_quota_in_bytes_that_follows_its_users() {
     let limit = BindingBytes::quota(UserCount(2));
     cluster.state.put_keyed(b"acme", &BindingBytes(limit - 1)).unwrap();
     let reply = run(&mut cluster, register(2, 2, vec![put("sip:b", 2, 9_000)]));
-    assert!(matches!(reply, Reply::Rejected(Rejection::RegistrarFull { .. })), "{reply:?}");
+    assert_matches!(reply, Reply::Rejected(Rejection::RegistrarFull { .. }));
     assert_eq!(run(&mut cluster, register(3, 3, vec![put("sip:a", 3, 9_500)])), Reply::Done);
     cluster.state.put_keyed(b"acme", &BindingBytes(one)).unwrap();
     let record = UserRecord { tenant: "other".into(), ..user("alice") };

@@ -1,5 +1,7 @@
 //! Slot ownership.
 
+use std::assert_matches;
+
 use holdline_model::{
     ClusterId, Command, Epoch, FormCluster, Millis, NodeId, Rejection, Reply, SetDraining, SlotId,
     SlotMove, TransferReason, TransferSlots, limits,
@@ -98,7 +100,7 @@ fn a_restart_advances_the_epochs_of_slots_still_owned() {
 fn a_restart_ends_a_drain() {
     let mut cluster = Cluster::new();
     let drain = SetDraining { node: NodeId(2), draining: true, at: Millis(5_000) };
-    assert!(matches!(cluster.run(&Command::SetDraining(drain)), Reply::At(_)));
+    assert_matches!(cluster.run(&Command::SetDraining(drain)), Reply::At(_));
     assert!(cluster.state.nodes[&NodeId(2)].draining);
     cluster.run(&node_up(NodeId(2), 2));
     assert!(!cluster.state.nodes[&NodeId(2)].draining);

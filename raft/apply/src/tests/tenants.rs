@@ -1,6 +1,7 @@
 //! The rows of tenants. After every command, a table that is loaded from the stored records must equal
 //! the live one, so each test also covers a crash between any two of its steps.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use holdline_limit::{LimitRecord, LimitTable, TableChange};
@@ -226,10 +227,10 @@ fn edits_are_bounded() {
     }
     let foreign = row("acme", |row| row.terms.webhooks = vec![webhook("crm@globex")]);
     for edit in [plain("default"), foreign] {
-        assert!(matches!(world.edit(vec![edit]), Err(Rejection::OutOfBounds { .. })));
+        assert_matches!(world.edit(vec![edit]), Err(Rejection::OutOfBounds { .. }));
     }
     let unknown = row("acme", |row| row.terms.profile = Some("large".into()));
-    assert!(matches!(world.edit(vec![unknown]), Err(Rejection::UnknownProfile { .. })));
+    assert_matches!(world.edit(vec![unknown]), Err(Rejection::UnknownProfile { .. }));
 }
 
 #[test]
@@ -240,7 +241,7 @@ fn the_number_of_rows_is_checked_by_what_a_change_adds() {
     };
     let table = LimitTable::default();
     let mut edits: Vec<_> = (0..=MAX_TENANTS).map(|number| outline(number, true)).collect();
-    assert!(matches!(table.check_rows(&edits), Err(Rejection::OverLimit { .. })));
+    assert_matches!(table.check_rows(&edits), Err(Rejection::OverLimit { .. }));
     edits.extend([outline(0, false), outline(1, true)]);
     assert!(table.check_rows(&edits).is_ok());
 }
@@ -305,7 +306,7 @@ fn no_row_profile_or_deck_changes_the_currency_of_a_balance() {
         world.set_profile(|profile| profile.limits.currency = Some(dollar)),
         world.configure(|set| _ = set.deck_currencies.insert("retail".into(), dollar)),
     ] {
-        assert!(matches!(outcome, Err(Rejection::CurrencyInUse { .. })), "{outcome:?}");
+        assert_matches!(outcome, Err(Rejection::CurrencyInUse { .. }));
     }
     world.edit(vec![TenantEdit::Remove("acme".into())]).unwrap();
     assert!(world.edit(vec![in_dollars.clone()]).is_err(), "the balance outlasts the tenant");
@@ -371,7 +372,7 @@ fn a_profile_that_a_row_or_a_committed_import_names_cannot_be_removed() {
     world.stage(8, 0, plain("globex")).unwrap();
     world.edit(vec![row("acme", |row| row.terms.profile = None)]).unwrap();
     assert_eq!(world.configure(|set| set.profiles.clear()), Ok(()));
-    assert!(matches!(world.commit_import(8, 1), Err(Rejection::UnknownProfile { .. })));
+    assert_matches!(world.commit_import(8, 1), Err(Rejection::UnknownProfile { .. }));
 }
 
 #[test]
@@ -432,7 +433,7 @@ fn more_tenants_can_have_a_token_than_the_shared_pool_holds() {
     for number in 0..=ApiToken::MAX_SHARED {
         let token = api_token(&number.to_string(), number);
         let put = Command::Access(Box::new(AccessCommand::PutToken { token, replaces: None }));
-        assert!(matches!(cluster.run(&put), Reply::At(_)));
+        assert_matches!(cluster.run(&put), Reply::At(_));
     }
 }
 
@@ -462,7 +463,7 @@ impl World {
 fn a_prompt_is_replaced_by_its_last_chunk_and_removed_with_its_tenant() {
     let mut world = World::new();
     let first = prompt("acme", "hello", 1, 1);
-    assert!(matches!(world.upload(&first, 0), Err(Rejection::UnknownTenant { .. })));
+    assert_matches!(world.upload(&first, 0), Err(Rejection::UnknownTenant { .. }));
     world.edit(vec![plain("acme"), plain("acme2")]).unwrap();
     world.upload(&first, 0).unwrap();
     let second = prompt("acme", "hello", 2, 3);
@@ -489,7 +490,7 @@ fn prompts_and_unfinished_uploads_are_bounded() {
     let mut world = World::new();
     world.edit(vec![plain("acme")]).unwrap();
     let numbered = |upload: u64, chunks| prompt("acme", &upload.to_string(), upload, chunks);
-    assert!(matches!(world.upload(&numbered(0, 129), 0), Err(Rejection::OutOfBounds { .. })));
+    assert_matches!(world.upload(&numbered(0, 129), 0), Err(Rejection::OutOfBounds { .. }));
     for upload in 1..=5 {
         world.upload(&numbered(upload, 2), 0).unwrap();
     }
@@ -501,6 +502,6 @@ fn prompts_and_unfinished_uploads_are_bounded() {
     for upload in 100..356 {
         world.upload(&numbered(upload, 1), 0).unwrap();
     }
-    assert!(matches!(world.upload(&numbered(356, 1), 0), Err(Rejection::OverLimit { .. })));
+    assert_matches!(world.upload(&numbered(356, 1), 0), Err(Rejection::OverLimit { .. }));
     world.upload(&prompt("acme", "100", 357, 1), 0).unwrap();
 }

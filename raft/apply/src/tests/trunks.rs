@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use holdline_model::{DisabledTrunk, Rejection, SetTrunk, State as _, TrunkDirection, limits};
 
 use super::*;
@@ -43,13 +45,13 @@ fn the_names_and_number_of_disabled_trunks_are_bounded() {
     let Reply::Rejected(long) = set(&mut cluster, &"x".repeat(65), false, 10) else { panic!() };
     assert_eq!(long.to_string(), "the limit of 64 bytes in a name would be exceeded");
     for n in 0..limits::MAX_DISABLED_TRUNKS {
-        assert!(matches!(set(&mut cluster, &n.to_string(), false, 10), Reply::At(_)));
+        assert_matches!(set(&mut cluster, &n.to_string(), false, 10), Reply::At(_));
     }
     let full = set(&mut cluster, "one more", false, 10);
-    assert!(matches!(full, Reply::Rejected(Rejection::OverLimit { .. })));
-    assert!(matches!(set(&mut cluster, "7", false, 10), Reply::At(_)), "already disabled");
+    assert_matches!(full, Reply::Rejected(Rejection::OverLimit { .. }));
+    assert_matches!(set(&mut cluster, "7", false, 10), Reply::At(_), "already disabled");
     set(&mut cluster, "7", true, 10);
-    assert!(matches!(set(&mut cluster, "one more", false, 10), Reply::At(_)));
+    assert_matches!(set(&mut cluster, "one more", false, 10), Reply::At(_));
 }
 
 #[test]
@@ -58,7 +60,7 @@ fn a_disabled_trunk_stays_disabled_when_it_is_renamed() {
     let configure = |cluster: &mut Cluster, version, name: &str| {
         let mut set = super::config::command(super::config::version(version));
         set.trunks = vec![holdline_model::TrunkIdentity { name: name.into(), address: "h".into() }];
-        assert!(matches!(cluster.run(&Command::SetConfig(Box::new(set))), Reply::At(_)));
+        assert_matches!(cluster.run(&Command::SetConfig(Box::new(set))), Reply::At(_));
     };
     configure(&mut cluster, 1, "a");
     set(&mut cluster, "a", false, 10);

@@ -1,5 +1,6 @@
 //! Founding a cluster, and nodes that restart without their data.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdline_model::{ClusterId, NodeId};
@@ -48,7 +49,7 @@ async fn force_accepts_only_an_unreachable_minority() {
     assert!(error.to_string().contains("node 3 at 127.0.0.1"), "{error}");
     cluster.stop(NodeId(2)).await;
     let error = founder.init(ClusterId(1), true).await.unwrap_err();
-    assert!(matches!(error, InitError::Unreachable { has_quorum: false, .. }), "{error}");
+    assert_matches!(error, InitError::Unreachable { has_quorum: false, .. });
     cluster.boot(NodeId(2));
     let address = &cluster.members[&NodeId(2)].rpc;
     eventually("a listener", || std::net::TcpStream::connect(address.socket()?).ok()).await;

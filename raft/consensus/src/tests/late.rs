@@ -1,5 +1,7 @@
 //! Proposals that reach the leader late.
 
+use std::assert_matches;
+
 use holdline_model::Reply;
 
 use super::calls;
@@ -25,7 +27,7 @@ async fn a_proposal_expires_by_age_and_a_new_leader_knows_it() {
     let waits_for = ProposerWait::Replies;
     let late = peers.envelope(leader, Proposal { budget_ms: 10_000, seen, commands, waits_for });
     let response = peers.propose(&cluster.members[&leader].rpc, late).await.unwrap();
-    assert!(matches!(response, ProposeResponse::Expired { .. }), "{response:?}");
+    assert_matches!(response, ProposeResponse::Expired { .. });
     assert!(cluster.handle(leader).state().call(calls::call(2)).unwrap().is_none());
 }
 
@@ -63,12 +65,9 @@ async fn a_deposed_leader_forwards_its_proposals_but_not_its_decisions() {
     let (decided, proposed, new) =
         tokio::join!(handle.propose_fenced(&decision, &fences), handle.propose(&proposal), heal);
     assert_eq!(proposed.unwrap(), Reply::Done);
-    assert!(
-        matches!(decided, Err(ProposeError::Undecided(UnknownOutcome::Deposed))),
-        "{decided:?}"
-    );
+    assert_matches!(decided, Err(ProposeError::Undecided(UnknownOutcome::Deposed)));
     let unfenced = handle.propose_fenced(&decision, &[]).await;
-    assert!(matches!(unfenced, Err(ProposeError::Undecided(UnknownOutcome::Deposed))));
+    assert_matches!(unfenced, Err(ProposeError::Undecided(UnknownOutcome::Deposed)));
     cluster.has_call(new, 4).await;
     assert!(cluster.handle(new).state().call(calls::call(3)).unwrap().is_none());
 }

@@ -1,5 +1,6 @@
 //! Every proposal gets exactly one outcome, on any node and across leader changes.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use holdline_model::{CdrId, Command, Reply};
@@ -137,11 +138,11 @@ async fn without_a_quorum_proposals_time_out_and_a_full_queue_rejects() {
         }
         assert!(accepted < 1_000);
     };
-    assert!(matches!(rejected, SubmitError::QueueFull { limit } if limit > 0), "{rejected}");
+    assert_matches!(rejected, SubmitError::QueueFull { limit } if limit > 0);
     drop(to);
     let mut outcomes = 0;
     while let Ok(Some(one)) = tokio::time::timeout(TIMEOUT, decided.recv()).await {
-        assert!(matches!(one.outcome, Err(crate::UnknownOutcome::TimedOut { .. })), "{one:?}");
+        assert_matches!(one.outcome, Err(crate::UnknownOutcome::TimedOut { .. }), "{one:?}");
         outcomes += 1;
     }
     assert_eq!(outcomes, accepted);
@@ -153,7 +154,7 @@ async fn leadership_is_transferred_when_the_leader_stops() {
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let rejected = cluster.handle(follower).transfer_leader(follower).await;
-    assert!(matches!(rejected, Err(crate::TransferError::NotLeader { .. })), "{rejected:?}");
+    assert_matches!(rejected, Err(crate::TransferError::NotLeader { .. }));
     cluster.handle(leader).transfer_leader(follower).await.unwrap();
     assert_eq!(cluster.leader().await, follower);
     cluster.stop(follower).await;

@@ -1,5 +1,6 @@
 //! Linearizable reads and staleness, with and without partitions.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use holdline_model::{Command, Reply, SetTrunk, TrunkDirection};
@@ -28,7 +29,7 @@ async fn a_linearizable_read_on_any_node_sees_earlier_commits() {
     for round in 0..20 {
         let name = format!("t{round}");
         let reply = cluster.handle(leader).propose(&set(&name)).await.unwrap();
-        assert!(matches!(reply, Reply::At(_)), "{reply:?}");
+        assert_matches!(reply, Reply::At(_));
         for id in cluster.running() {
             let handle = cluster.handle(id);
             handle.linearize(SOON).await.unwrap();

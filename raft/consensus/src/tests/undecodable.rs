@@ -1,7 +1,6 @@
 //! Commands that cannot be decoded: the leader keeps them out of the log, and a node that finds one
 //! in its log stops.
 
-use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -105,7 +104,7 @@ fn a_log_is_replayed_beyond_its_commit_index_and_up_to_the_entry_that_fails() {
     log.append(entries.collect(), Box::new(|durable| durable.unwrap())).unwrap();
     log.save_committed(to_bytes(&id(1)).unwrap()).unwrap();
     drop(log);
-    let open = || Ok::<Arc<dyn Engine>, Infallible>(Arc::new(OverlayEngine::new(disk.clone())));
+    let open = || Ok::<Arc<dyn Engine>, !>(Arc::new(OverlayEngine::new(disk.clone())));
 
     let all = replay_log(open, GROUP, None, &mut |_| {}).unwrap();
     assert_eq!((all.index, all.term, all.replayed, all.unconfirmed, all.left_out), (3, 2, 4, 2, 2));
@@ -132,7 +131,7 @@ fn a_state_without_a_log_has_the_time_at_which_its_calls_were_last_served() {
         let payload = EntryPayload::Normal(batch(encoded.map(Bytes::from).collect()));
         let id = LogId::new(LeaderId { term: 2, node_id: NodeId(1) }, 7);
         replay.apply(&to_bytes(&LogEntry::new(id, payload)).unwrap()).unwrap();
-        let open = || Ok::<Arc<dyn Engine>, Infallible>(Arc::new(OverlayEngine::new(disk.clone())));
+        let open = || Ok::<Arc<dyn Engine>, !>(Arc::new(OverlayEngine::new(disk.clone())));
         replay_log(open, GROUP, None, &mut |_| {}).unwrap().now
     };
     let admit = |at: u64| {

@@ -242,7 +242,7 @@ impl LimitPlan {
             applies |= class.matcher.names_operation();
             match class.children.iter().copied().find(|child| matches(child)) {
                 Some(child) => at = child,
-                None => return Some(at).filter(|_| applies),
+                None => return applies.then_some(at),
             }
         }
     }

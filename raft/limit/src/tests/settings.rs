@@ -1,5 +1,7 @@
 //! Validating, replacing and resetting limits.
 
+use std::assert_matches;
+
 use holdline_model::limit::{
     ClassConfig, Dimension, LimitAction, LimitConfigError, Match, Rate, Tokens,
 };
@@ -79,7 +81,7 @@ fn an_invalid_configuration_changes_nothing() {
     world.admitted("acme", 3);
     let before = world.table.clone();
     let invalid = config(vec![class("all", None, 10, 0)]);
-    assert!(matches!(world.table.set(&invalid, Millis(0)), Err(Rejection::Limits(_))));
+    assert_matches!(world.table.set(&invalid, Millis(0)), Err(Rejection::Limits(_)));
     assert_eq!(world.table, before);
 }
 

@@ -271,7 +271,7 @@ fn with_origin(sdp: &[u8], origin: &str) -> Bytes {
 
 fn lines(sdp: &[u8]) -> impl Iterator<Item = &[u8]> {
     let lines = sdp.split(|byte| *byte == b'\n');
-    lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line)).filter(|line| !line.is_empty())
+    lines.map(|line| line.trim_suffix(b"\r")).filter(|line| !line.is_empty())
 }
 
 fn join(lines: impl Iterator<Item = impl AsRef<[u8]>>) -> Bytes {

@@ -103,7 +103,7 @@ impl ActiveRecordings {
     fn check_capacity(&self, tenant: &Name) -> Result<(), RecordingError> {
         let own = self.active.iter().filter(|recording| recording.tenant == *tenant);
         let fits = own.count() < MAX_CALL_RECORDINGS && self.started < MAX_STARTED;
-        fits.then_some(()).ok_or(RecordingError::TooMany)
+        fits.ok_or(RecordingError::TooMany)
     }
 }
 

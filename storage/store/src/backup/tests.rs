@@ -1,5 +1,6 @@
 //! Tests that backups round-trip and that invalid ones are rejected.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdline_model::privacy::{CdrErasure, PersonalNumber};
@@ -147,12 +148,12 @@ fn a_backup_is_consistent_despite_concurrent_writes() {
 fn a_wrong_or_missing_key_is_rejected() {
     let backup = encrypt(&populated().1, &key(1));
     let wrong = check(&backup, Some(&key(2))).unwrap_err();
-    assert!(matches!(wrong, BackupError::WrongKey { needed, given }
-        if needed == key(1).id() && given == key(2).id()));
+    assert_matches!(wrong, BackupError::WrongKey { needed, given }
+        if needed == key(1).id() && given == key(2).id());
     let text = wrong.to_string();
     assert!(text.contains(&key(1).id().to_string()) && text.contains(&key(2).id().to_string()));
     let mut reader = FrameReader::begin(backup.as_slice()).unwrap();
-    assert!(matches!(reader.unlock(None), Err(BackupError::KeyNeeded { .. })));
+    assert_matches!(reader.unlock(None), Err(BackupError::KeyNeeded { .. }));
     assert_eq!(
         check(&backup, None).unwrap().tables,
         [],
@@ -169,8 +170,9 @@ fn corruption_and_truncation_are_detected_with_and_without_the_key() {
     let places = near_ends.chain((0..backup.len()).step_by(9_973)).chain([backup.len() - 1]);
     for length in places.clone() {
         let outcome = check(&backup[..length], None);
-        assert!(
-            matches!(outcome, Err(BackupError::Truncated { .. } | BackupError::NotABackup)),
+        assert_matches!(
+            outcome,
+            Err(BackupError::Truncated { .. } | BackupError::NotABackup),
             "{length}: {outcome:?}"
         );
     }
@@ -182,10 +184,10 @@ fn corruption_and_truncation_are_detected_with_and_without_the_key() {
     }
     let mut longer = backup;
     longer.push(0);
-    assert!(matches!(check(&longer, None), Err(BackupError::Corrupt { .. })));
+    assert_matches!(check(&longer, None), Err(BackupError::Corrupt { .. }));
     let other = check(b"HLBKUP\0\x02...", None).unwrap_err();
-    assert!(matches!(other, BackupError::OtherFormat { found: 2, known: 1 }), "{other}");
-    assert!(matches!(check(b"PK\x03\x04 a zip file", None), Err(BackupError::NotABackup)));
+    assert_matches!(other, BackupError::OtherFormat { found: 2, known: 1 });
+    assert_matches!(check(b"PK\x03\x04 a zip file", None), Err(BackupError::NotABackup));
 }
 
 /// The checksums stay valid when whole frames are moved, so only authentication can detect this.
@@ -214,7 +216,7 @@ fn reordered_or_dropped_frames_are_rejected() {
     without.remove(1);
     for order in [swapped, without] {
         let outcome = check(&build(&order), Some(&key(1)));
-        assert!(matches!(outcome, Err(BackupError::Corrupt { .. })), "{order:?}: {outcome:?}");
+        assert_matches!(outcome, Err(BackupError::Corrupt { .. }), "{order:?}: {outcome:?}");
     }
 }
 
@@ -288,7 +290,7 @@ fn a_truncated_backup_is_recognized_by_its_end() {
     check_end(&full[..]).unwrap();
     for cut in (1..100).chain([full.len() / 2]) {
         let checked = check_end(&full[..full.len() - cut]);
-        assert!(matches!(checked, Err(BackupError::Truncated { .. })), "{cut}: {checked:?}");
+        assert_matches!(checked, Err(BackupError::Truncated { .. }), "{cut}: {checked:?}");
     }
 }
 
@@ -316,7 +318,7 @@ fn a_chain_of_backups_is_loaded_in_any_order_and_only_once() {
     assert!(header(&state_only).continued_at().is_none() && batches(&state_only).is_empty());
     for order in [[(&full, 3_000), (&incremental, 10)], [(&incremental, 10), (&full, 3_000)]] {
         let restored = restore(&state_only, 1);
-        assert!(matches!(listed(&restored, None), Err(CdrReadError::Awaited(_))));
+        assert_matches!(listed(&restored, None), Err(CdrReadError::Awaited(_)));
         assert_eq!(restored.reader().cdr_gaps_to_fetch(), []);
         for (backup, count) in order {
             assert_eq!(load_cdrs(&restored, backup).unwrap(), count);
@@ -333,13 +335,13 @@ fn the_newest_cdrs_come_first_and_calls_after_the_backup_are_found_without_any()
     add_cdrs(&restored, 9_000..9_002);
     let recent = CdrQuery { ended_from: Some(Millis(1)), ..CdrQuery::default() };
     assert_eq!(restored.reader().cdrs(&recent).unwrap().cdrs.len(), 2);
-    assert!(matches!(listed(&restored, Some(id(2_990))), Err(CdrReadError::Awaited(_))));
+    assert_matches!(listed(&restored, Some(id(2_990))), Err(CdrReadError::Awaited(_)));
     let first = batches(&full).remove(0);
     let end_of_gap = first.range.before();
     restored.reader().load_cdr_batch(cluster().cluster, &first.check().unwrap()).unwrap();
     assert_eq!(listed(&restored, Some(id(2_990))).unwrap().len(), 11);
     assert!(listed(&restored, Some(end_of_gap)).unwrap().len() > 11);
-    assert!(matches!(listed(&restored, None), Err(CdrReadError::Awaited(_))));
+    assert_matches!(listed(&restored, None), Err(CdrReadError::Awaited(_)));
 }
 
 #[test]
@@ -378,7 +380,7 @@ fn only_the_cdrs_that_an_ancestor_shares_are_loaded() {
     let of_sibling = restore(&later, 3);
     load_cdrs(&of_sibling, &later).unwrap();
     let of_sibling = save(&of_sibling, CdrSelection::All);
-    assert!(matches!(load_cdrs(&grandchild, &of_sibling), Err(CdrLoadError::Unrelated(_))));
+    assert_matches!(load_cdrs(&grandchild, &of_sibling), Err(CdrLoadError::Unrelated(_)));
     assert_eq!(load_cdrs(&grandchild, &later).unwrap(), 3_000);
     assert_eq!(load_cdrs(&grandchild, &of_child).unwrap(), 5);
     assert_eq!(grandchild.reader().cdr_gaps(), []);
@@ -396,7 +398,7 @@ fn a_backup_whose_cdrs_do_not_cover_its_range_is_corrupt() {
     frames.remove(frames.len() - 2);
     frames.into_iter().for_each(|frame| writer.frame(frame).unwrap());
     let outcome = check(&writer.into_inner(), None);
-    assert!(matches!(outcome, Err(BackupError::Corrupt { .. })), "{outcome:?}");
+    assert_matches!(outcome, Err(BackupError::Corrupt { .. }));
 }
 
 #[test]

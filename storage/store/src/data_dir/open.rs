@@ -208,7 +208,7 @@ fn check_empty(path: &Path) -> Result<(), DataDirError> {
     for entry in fs::read_dir(path).map_err(|cause| io(path, cause))? {
         let name = entry.map_err(|cause| io(path, cause))?.file_name();
         let found = name.to_string_lossy().into_owned();
-        if !LEFTOVERS.contains(&found.strip_suffix(TEMPORARY).unwrap_or(&found)) {
+        if !LEFTOVERS.contains(&found.trim_suffix(TEMPORARY)) {
             return Err(DataDirError::MissingIdentity { path: path.to_owned(), found });
         }
     }

@@ -1,5 +1,6 @@
 //! Tests for creating, reopening and rejecting data directories.
 
+use std::assert_matches;
 use std::fs;
 
 use holdline_model::NodeId;
@@ -51,7 +52,7 @@ fn a_mismatched_identity_is_rejected_and_nothing_is_changed() {
     let text = "format 9\nnode 1\ncluster ours\n";
     fs::write(dir.path().join("IDENTITY"), text).unwrap();
     let rejected = DataDir::open(dir.path(), &identity("ours", 1));
-    assert!(matches!(rejected, Err(DataDirError::OtherFormat { found: 9, .. })));
+    assert_matches!(rejected, Err(DataDirError::OtherFormat { found: 9, .. }));
     assert_eq!(fs::read_to_string(dir.path().join("IDENTITY")).unwrap(), text);
 }
 
@@ -67,7 +68,7 @@ fn a_malformed_identity_is_rejected() {
     ] {
         fs::write(dir.path().join("IDENTITY"), text).unwrap();
         let rejected = DataDir::open(dir.path(), &identity("c", 1));
-        assert!(matches!(rejected, Err(DataDirError::Malformed { .. })), "{text:?}");
+        assert_matches!(rejected, Err(DataDirError::Malformed { .. }), "{text:?}");
     }
 }
 
@@ -77,7 +78,7 @@ fn a_locked_directory_is_rejected_with_the_holders_pid() {
     let held = DataDir::open(dir.path(), &identity("c", 1)).unwrap();
     let rejected = DataDir::open(dir.path(), &identity("c", 1));
     let holder = Some(std::process::id());
-    assert!(matches!(&rejected, Err(DataDirError::InUse { holder: h, .. }) if *h == holder));
+    assert_matches!(&rejected, Err(DataDirError::InUse { holder: h, .. }) if *h == holder);
     drop(held);
     DataDir::open(dir.path(), &identity("c", 1)).unwrap();
 }
@@ -87,9 +88,7 @@ fn a_directory_with_unrelated_files_is_left_untouched() {
     let dir = TempDir::new().unwrap();
     fs::write(dir.path().join("thesis.tex"), "x").unwrap();
     let rejected = DataDir::open(dir.path(), &identity("c", 1));
-    assert!(
-        matches!(&rejected, Err(DataDirError::MissingIdentity { found, .. }) if found == "thesis.tex")
-    );
+    assert_matches!(&rejected, Err(DataDirError::MissingIdentity { found, .. }) if found == "thesis.tex");
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
@@ -98,7 +97,7 @@ fn an_invalid_cluster_name_is_rejected() {
     let dir = TempDir::new().unwrap();
     for name in ["", "a\nnode 7", &"x".repeat(256)] {
         let rejected = DataDir::open(dir.path(), &identity(name, 1));
-        assert!(matches!(rejected, Err(DataDirError::BadName { .. })), "{name:?}");
+        assert_matches!(rejected, Err(DataDirError::BadName { .. }), "{name:?}");
     }
 }
 
@@ -114,14 +113,15 @@ fn permissions_are_restricted_only_on_the_nodes_own_directory() {
         let opened = DataDir::open(&path, &identity(owner, 1)).map(drop);
         (mode(&path), opened)
     };
-    assert!(matches!(open("data", "ours"), (0o700, Ok(()))));
-    assert!(
-        matches!(open("data", "theirs"), (0o755, Err(_))),
+    assert_matches!(open("data", "ours"), (0o700, Ok(())));
+    assert_matches!(
+        open("data", "theirs"),
+        (0o755, Err(_)),
         "a foreign directory must keep its mode"
     );
     fs::create_dir(parent.path().join("home")).unwrap();
     fs::write(parent.path().join("home/letters"), "dear").unwrap();
-    assert!(matches!(open("home", "ours"), (0o755, Err(_))));
+    assert_matches!(open("home", "ours"), (0o755, Err(_)));
 }
 
 #[test]

@@ -283,6 +283,8 @@ const LENGTH: usize = 1 + 4 + NONCE + 32 + TAG;
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use tempfile::TempDir;
 
     use super::*;
@@ -319,16 +321,13 @@ mod tests {
         let named = [key(1).id().to_string(), key(2).id().to_string()];
         assert!(named.iter().all(|id| text.contains(id)), "{text}");
         let twice = open(dir.path(), &[key(1), key(1)]);
-        assert!(matches!(twice, Err(KeyringError::DuplicateKey(_))));
+        assert_matches!(twice, Err(KeyringError::DuplicateKey(_)));
         fs::write(dir.path().join(HASH_KEY_FILE), b"?").unwrap();
-        assert!(matches!(open(dir.path(), &[key(1)]), Err(KeyringError::Corrupt { .. })));
+        assert_matches!(open(dir.path(), &[key(1)]), Err(KeyringError::Corrupt { .. }));
         let plaintext = TempDir::new().unwrap();
         assert!(open(plaintext.path(), &[]).unwrap().is_none());
         std::fs::create_dir(plaintext.path().join("db")).unwrap();
-        assert!(matches!(
-            open(plaintext.path(), &[key(1)]),
-            Err(KeyringError::NotEncrypted { .. })
-        ));
+        assert_matches!(open(plaintext.path(), &[key(1)]), Err(KeyringError::NotEncrypted { .. }));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! A conformance suite that runs against all engines, and differential tests between them.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
@@ -204,7 +205,7 @@ fn a_batch_with_the_wrong_durability_is_rejected<S: Subject>() {
         let mut batch = EngineBatch::new();
         batch.put(table, [1], vec![1]);
         let rejected = subject.engine().write(batch, durability);
-        assert!(matches!(rejected, Err(EngineError::WrongTable { .. })));
+        assert_matches!(rejected, Err(EngineError::WrongTable { .. }));
         assert_eq!(subject.engine().get(table, &[1]).unwrap(), None);
     }
 }
@@ -288,7 +289,7 @@ suite!(
 fn opening_a_database_twice_fails_with_in_use() {
     let rocks = Rocks::create();
     let second = RocksEngine::open(rocks.dir.path(), &RocksOptions::default());
-    assert!(matches!(second, Err(EngineError::InUse { .. })), "{second:?}");
+    assert_matches!(second, Err(EngineError::InUse { .. }));
 }
 
 #[test]
@@ -307,7 +308,7 @@ fn a_corrupt_database_is_rejected() {
     bytes[middle] ^= 0xff;
     std::fs::write(&manifest, bytes).unwrap();
     let opened = RocksEngine::open(copy.path(), &RocksOptions::default());
-    assert!(matches!(opened, Err(EngineError::Corrupt { .. })), "{opened:?}");
+    assert_matches!(opened, Err(EngineError::Corrupt { .. }));
 }
 
 #[derive(Clone, Debug)]

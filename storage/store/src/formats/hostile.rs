@@ -1,6 +1,8 @@
 //! Tests that decoding arbitrary bytes never panics or allocates without bound.
 #![allow(clippy::indexing_slicing, reason = "tests fail by panicking")]
 
+use std::assert_matches;
+
 use holdline_codec::{
     AMPLIFICATION, CodecError, decode, decode_command, decode_message, encode, encode_command,
 };
@@ -22,9 +24,9 @@ fn an_impossible_length_is_rejected_before_allocation() {
         [AMPLIFICATION as u64 * (4 << 10) + 1, u64::from(u32::MAX), u64::MAX / 2, u64::MAX]
     {
         let bytes = [vec![holdline_codec::FORMAT_VERSION], long(claimed), vec![0; 16]].concat();
-        assert!(matches!(decode::<String>(&bytes), Err(CodecError::Malformed(_))));
-        assert!(matches!(decode_message::<Vec<Vec<u8>>>(&bytes), Err(CodecError::Malformed(_))));
-        assert!(matches!(decode::<bytes::Bytes>(&bytes), Err(CodecError::Malformed(_))));
+        assert_matches!(decode::<String>(&bytes), Err(CodecError::Malformed(_)));
+        assert_matches!(decode_message::<Vec<Vec<u8>>>(&bytes), Err(CodecError::Malformed(_)));
+        assert_matches!(decode::<bytes::Bytes>(&bytes), Err(CodecError::Malformed(_)));
     }
 }
 

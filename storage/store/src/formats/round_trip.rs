@@ -1,6 +1,7 @@
 //! Every record, command and reply decodes to the value that was encoded. The bytes are pinned
 //! by `tables/tests/golden.rs`.
 
+use std::assert_matches;
 use std::fmt::Debug;
 
 use holdline_codec::{
@@ -91,17 +92,17 @@ fn replies_round_trip() {
 
 #[test]
 fn unknown_versions_and_trailing_bytes_are_rejected() {
-    assert!(matches!(decode::<u64>(&[]), Err(CodecError::Empty)));
+    assert_matches!(decode::<u64>(&[]), Err(CodecError::Empty));
     let newer = decode::<u64>(&[2, 5]);
-    assert!(matches!(newer, Err(CodecError::UnknownVersion { found: 2, known: 1 })));
+    assert_matches!(newer, Err(CodecError::UnknownVersion { found: 2, known: 1 }));
     let trailing = [FORMAT_VERSION, 5, 0, 0];
-    assert!(matches!(decode::<u64>(&trailing), Err(CodecError::Trailing { bytes: 2 })));
+    assert_matches!(decode::<u64>(&trailing), Err(CodecError::Trailing { bytes: 2 }));
     assert_eq!(decode_prefix::<u64>(&trailing).unwrap(), 5);
 }
 
 #[test]
 fn an_unknown_enum_variant_is_rejected() {
-    assert!(matches!(decode::<Side>(&[FORMAT_VERSION, 2]), Err(CodecError::Malformed(_))));
+    assert_matches!(decode::<Side>(&[FORMAT_VERSION, 2]), Err(CodecError::Malformed(_)));
 }
 
 #[test]
@@ -115,7 +116,7 @@ fn an_oversized_command_is_neither_encoded_nor_decoded() {
     };
     admit.from = "x".repeat(holdline_codec::MAX_COMMAND_BYTES);
     let command = Command::Call(call);
-    assert!(matches!(encode_command(&command), Err(CodecError::TooLarge { .. })));
+    assert_matches!(encode_command(&command), Err(CodecError::TooLarge { .. }));
     let bytes = encode(&command).unwrap();
-    assert!(matches!(decode_command::<Command>(&bytes), Err(CodecError::TooLarge { .. })));
+    assert_matches!(decode_command::<Command>(&bytes), Err(CodecError::TooLarge { .. }));
 }

@@ -1,6 +1,7 @@
 //! Tests of ordering, group commit, failures and crashes on the memory engine, and a model-based
 //! test.
 
+use std::assert_matches;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -154,13 +155,11 @@ fn non_consecutive_entries_are_rejected() {
     let (to, _from) = reports();
     for (first, next) in [(6, 7), (8, 7)] {
         let gap = log.append(entries(first..first + 1, 1), report(&to, 0));
-        assert!(
-            matches!(gap, Err(LogError::Gap { index, next: n }) if (index, n) == (first, next))
-        );
+        assert_matches!(gap, Err(LogError::Gap { index, next: n }) if (index, n) == (first, next));
     }
     let hole = [entries(7..8, 1), entries(9..10, 1)].concat();
     let gap = log.append(hole, report(&to, 0));
-    assert!(matches!(gap, Err(LogError::Gap { index: 9, next: 8 })));
+    assert_matches!(gap, Err(LogError::Gap { index: 9, next: 8 }));
     assert_eq!(log.last_index(), Some(6));
 }
 
@@ -171,10 +170,10 @@ fn the_log_is_not_purged_beyond_the_flushed_state() {
     append(&log, 1..11, 1);
     let mark = Bytes::from_static(b"mark");
     let rejected = log.purge_to(0, mark.clone());
-    assert!(matches!(rejected, Err(LogError::PurgeBeyondState { requested: 0, flushed: 0 })));
+    assert_matches!(rejected, Err(LogError::PurgeBeyondState { requested: 0, flushed: 0 }));
     log.note_state_flushed(5);
     let rejected = log.purge_to(6, mark.clone());
-    assert!(matches!(rejected, Err(LogError::PurgeBeyondState { requested: 6, flushed: 5 })));
+    assert_matches!(rejected, Err(LogError::PurgeBeyondState { requested: 6, flushed: 5 }));
     log.purge_to(5, mark.clone()).unwrap();
     log.purge_to(3, Bytes::from_static(b"old")).unwrap();
     assert_eq!((log.first_index(), log.last_index()), (Some(6), Some(10)));
@@ -219,8 +218,8 @@ fn a_failed_write_fails_all_waiters_and_all_later_writes() {
             assert_eq!(matches!(cause, EngineError::DiskFull { .. }), full, "{cause:?}");
         }
         let after = log.append(entries(3..4, 1), report(&to, 4));
-        assert!(matches!(after, Err(LogError::Failed { .. })));
-        assert!(matches!(log.save_committed(Bytes::new()), Err(LogError::Failed { .. })));
+        assert_matches!(after, Err(LogError::Failed { .. }));
+        assert_matches!(log.save_committed(Bytes::new()), Err(LogError::Failed { .. }));
         assert_eq!(open(&engine.crash()).last_index(), None, "no partial write may survive");
     }
 }
@@ -380,8 +379,8 @@ fn without_a_thread_nothing_is_written_until_flushed() {
     engine.inject(DiskFault::Io);
     log.append(entries(3..4, 1), report(&to, 4)).unwrap();
     log.flush_queued();
-    assert!(matches!(from.try_recv().unwrap(), (4, Err(LogError::Failed { .. }))));
-    assert!(matches!(log.append(entries(4..5, 1), report(&to, 5)), Err(LogError::Failed { .. })));
+    assert_matches!(from.try_recv().unwrap(), (4, Err(LogError::Failed { .. })));
+    assert_matches!(log.append(entries(4..5, 1), report(&to, 5)), Err(LogError::Failed { .. }));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests for building, verifying, transferring and installing snapshots.
 
+use std::assert_matches;
 use std::fs;
 use std::sync::Arc;
 
@@ -152,7 +153,7 @@ fn a_snapshot_is_consistent_despite_concurrent_commits() {
 fn older_snapshots_and_incomplete_files_are_removed() {
     let fixture = Fixture::new();
     let nothing = fixture.state.build_snapshot(&fixture.snapshots);
-    assert!(matches!(nothing, Err(SnapshotError::NoState { group: GROUP })));
+    assert_matches!(nothing, Err(SnapshotError::NoState { group: GROUP }));
     assert_eq!(fixture.snapshots.newest(GROUP).unwrap(), None);
     fixture.fill(1, 1);
     fixture.build();
@@ -196,15 +197,16 @@ fn every_corrupted_byte_and_every_truncation_is_detected() {
         let mut bad = good.clone();
         bad[at] ^= 0x55;
         let rejected = check(&bad);
-        assert!(matches!(rejected, Err(SnapshotError::Corrupt { .. })), "byte {at}: {rejected:?}");
+        assert_matches!(rejected, Err(SnapshotError::Corrupt { .. }), "byte {at}: {rejected:?}");
         let rejected = check(&good[..at]);
-        assert!(
-            matches!(rejected, Err(SnapshotError::Corrupt { .. })),
+        assert_matches!(
+            rejected,
+            Err(SnapshotError::Corrupt { .. }),
             "truncated at {at}: {rejected:?}"
         );
     }
     let rejected = check(&[good.as_slice(), &[0]].concat());
-    assert!(matches!(rejected, Err(SnapshotError::Corrupt { .. })));
+    assert_matches!(rejected, Err(SnapshotError::Corrupt { .. }));
 }
 
 #[test]
@@ -220,7 +222,7 @@ fn an_installation_supersedes_a_concurrent_build() {
         }
     };
     let built = sink.snapshots.build(&Hooked(sink.engine.clone(), install), GROUP);
-    assert!(matches!(built, Err(SnapshotError::Superseded { group: GROUP })), "{built:?}");
+    assert_matches!(built, Err(SnapshotError::Superseded { group: GROUP }));
     assert_eq!(sink.snapshots.newest(GROUP).unwrap(), Some(received));
     assert_eq!(sink.files(), 1);
 }
@@ -274,13 +276,13 @@ fn out_of_order_chunks_and_invalid_files_are_rejected() {
         };
         assert_eq!(at, offset);
     }
-    assert!(matches!(receiver.finish(), Err(SnapshotError::Corrupt { .. })));
+    assert_matches!(receiver.finish(), Err(SnapshotError::Corrupt { .. }));
     assert_eq!(sink.files(), 0);
     drop(sink.snapshots.receive(GROUP).unwrap());
     assert_eq!(sink.files(), 0, "an aborted transfer must leave no file");
     let mut other = sink.snapshots.receive(GroupId(6)).unwrap();
     other.write(0, &fs::read(built.path()).unwrap()).unwrap();
-    assert!(matches!(other.finish(), Err(SnapshotError::OtherGroup { found: GROUP, .. })));
+    assert_matches!(other.finish(), Err(SnapshotError::OtherGroup { found: GROUP, .. }));
     assert_eq!(sink.files(), 0);
 }
 

@@ -37,7 +37,6 @@ impl AuditSpool {
     }
 
     /// Returns the spooled events, oldest first.
-    #[must_use]
     pub fn waiting(&self) -> impl ExactSizeIterator<Item = &AuditEvent> {
         self.waiting.iter().map(|(_, event)| event)
     }

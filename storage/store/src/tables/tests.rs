@@ -7,6 +7,7 @@ mod golden;
 mod keyed;
 mod recordings;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -511,9 +512,7 @@ fn a_corrupt_record_is_reported_with_its_table_and_key() {
     let dir = TempDir::new().unwrap();
     let snapshots = SnapshotStore::open(dir.path()).unwrap();
     let error = StateStore::open(Arc::new(engine), GROUP, &snapshots).unwrap_err();
-    assert!(
-        matches!(&error, StateError::Corrupt { table: Table::Calls, key: at, .. } if **at == *key)
-    );
+    assert_matches!(&error, StateError::Corrupt { table: Table::Calls, key: at, .. } if **at == *key);
 }
 
 #[test]

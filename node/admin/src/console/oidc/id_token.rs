@@ -102,6 +102,8 @@ const SKEW_S: u64 = 60;
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use holdline_model::access::AccessRole;
 
     use super::*;
@@ -146,7 +148,7 @@ mod tests {
         let (keys, config) = provider();
         let at = |ms| verify(TOKEN, &keys, &config, "n", Millis(ms));
         assert_eq!(at(1_059_999).unwrap().name, "ann");
-        assert!(matches!(at(1_060_000), Err(IdTokenError::OutOfTime)));
+        assert_matches!(at(1_060_000), Err(IdTokenError::OutOfTime));
     }
 
     #[test]
@@ -160,7 +162,7 @@ mod tests {
         ] {
             let mut keys = vec![serde_json::from_value(key).unwrap()];
             let alone = verify(token, &keys, &config, "n", Millis(0));
-            assert!(matches!(alone, Err(IdTokenError::UnknownKey)), "{keys:?}");
+            assert_matches!(alone, Err(IdTokenError::UnknownKey), "{keys:?}");
             keys.extend(good.clone());
             assert_eq!(verify(TOKEN, &keys, &config, "n", Millis(0)).unwrap().name, "ann");
         }

@@ -99,7 +99,7 @@ pub(super) fn callback(
     needs(EVENTS, body.status_callback_events.is_some(), "status_callback", url.is_some())?;
     let Some(url) = url else { return Ok(None) };
     let kind = |name: &String| {
-        let name = name.strip_prefix("call.").unwrap_or(name);
+        let name = name.trim_prefix("call.");
         one_of(EVENTS, name, &CallEventKind::ALL, CallEventKind::as_str)
     };
     let mut events = match body.status_callback_events.as_deref() {

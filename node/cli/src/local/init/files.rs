@@ -171,6 +171,8 @@ impl Drop for NewFiles {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -183,18 +185,18 @@ mod tests {
         let mut files = NewFiles::new(None);
         files.begin(&config, &data).unwrap();
         let concurrent = NewFiles::new(None).begin(&config, &data);
-        assert!(matches!(concurrent, Err(InitError::Exists(_))), "{concurrent:?}");
+        assert_matches!(concurrent, Err(InitError::Exists(_)));
         let clash = files.populate(&data, |staging| {
             fs::create_dir_all(staging.join("db/deep")).unwrap();
             fs::write(staging.join("LOCK"), "ours").unwrap();
             fs::write(data.join("LOCK"), "theirs").unwrap();
             Ok(())
         });
-        assert!(matches!(clash, Err(InitError::Exists(_))), "{clash:?}");
+        assert_matches!(clash, Err(InitError::Exists(_)));
         drop(files);
         assert!(!root.path().join("etc").exists());
         assert_eq!(fs::read_dir(&data).unwrap().count(), 2);
         assert_eq!(fs::read_to_string(data.join("LOCK")).unwrap(), "theirs");
-        assert!(matches!(check_vacant(&config, true, &data), Err(InitError::Exists(_))));
+        assert_matches!(check_vacant(&config, true, &data), Err(InitError::Exists(_)));
     }
 }

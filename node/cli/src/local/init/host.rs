@@ -179,6 +179,8 @@ pub(super) fn warnings(layout: &Layout) -> impl Iterator<Item = &'static str> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn host(addresses: &[(&str, &str)]) -> Vec<HostAddress> {
@@ -217,8 +219,8 @@ mod tests {
         let find = |ip: &str, named| interface_for(&addresses, ip.parse().unwrap(), named);
         assert_eq!(find("10.1.0.21", None).unwrap(), "eth1");
         assert_eq!(find("192.0.2.21", Some("lo")).unwrap(), "lo");
-        assert!(matches!(find("192.0.2.21", None), Err(InitError::NoSubnet(_))));
-        assert!(matches!(find("10.1.0.21", Some("none7")), Err(InitError::NoInterface(_))));
-        assert!(matches!(find("10.1.0.1", None), Err(InitError::OwnVirtualIp(_))));
+        assert_matches!(find("192.0.2.21", None), Err(InitError::NoSubnet(_)));
+        assert_matches!(find("10.1.0.21", Some("none7")), Err(InitError::NoInterface(_)));
+        assert_matches!(find("10.1.0.1", None), Err(InitError::OwnVirtualIp(_)));
     }
 }

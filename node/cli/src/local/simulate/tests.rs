@@ -1,5 +1,7 @@
 //! Tests of the limit simulation, on virtual time.
 
+use std::assert_matches;
+
 use holdline_api::{CSV_HEADER, CdrView};
 use holdline_api_tests::records::{START, cdr};
 use holdline_model::limit::LimitConfig;
@@ -182,10 +184,7 @@ fn invalid_cdrs_are_reported_with_their_line_number() {
     let mut view = CdrView::from(&cdr(0));
     view.started_at = serde_json::from_str("\"yesterday\"").unwrap();
     let error = cdrs::read(view.csv().as_bytes()).unwrap_err();
-    assert!(
-        matches!(&error, CdrsError::Line { line: 1, why } if why.contains("yesterday")),
-        "{error}"
-    );
+    assert_matches!(&error, CdrsError::Line { line: 1, why } if why.contains("yesterday"));
 }
 
 #[test]

@@ -95,7 +95,7 @@ fn names_audio_file(url: &str) -> bool {
 }
 
 fn is_document(body: &[u8]) -> bool {
-    let text = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
+    let text = body.trim_prefix(b"\xef\xbb\xbf");
     matches!(text.trim_ascii_start().first(), Some(b'<' | b'['))
 }
 

@@ -1,5 +1,7 @@
 //! Tests of how requests spend leased tokens, and of what happens to them when the limits change.
 
+use std::assert_matches;
+
 use holdline_guard::{TokenLeaser, TokenLeaserOptions};
 use holdline_model::Millis;
 use holdline_model::limit::{LimitConfig, Operation};
@@ -104,7 +106,7 @@ fn only_calls_are_exempt_as_emergencies() {
     let allowances = allowances(TWO_TREES);
     for number in ["112", "urn:service:sos"] {
         let taken = allowances.take(&request(Operation::Register, number), false);
-        assert!(matches!(taken, Allowed::Wait(_)), "{number}");
+        assert_matches!(taken, Allowed::Wait(_), "{number}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests for the encrypting engine.
 
+use std::assert_matches;
+
 use super::*;
 use crate::encryption::EncryptionKey;
 use crate::engine::MemoryEngine;
@@ -103,7 +105,7 @@ fn a_moved_value_or_a_missing_key_fails_to_decrypt() {
     batch.put(Table::Cdrs, vec![0, 0, 2], value);
     inner.write(batch, Durability::State).unwrap();
     let moved = encrypted.get(Table::Cdrs, &[0, 0, 2]);
-    assert!(matches!(moved, Err(EngineError::Corrupt { .. })));
+    assert_matches!(moved, Err(EngineError::Corrupt { .. }));
     assert!(encrypted.get(Table::Cdrs, &[0, 0, 1]).is_ok());
     let other = engine(&inner, &[2], 1);
     let text = format!("{:?}", other.get(Table::Cdrs, &[0, 0, 1]).unwrap_err());
@@ -154,13 +156,13 @@ fn an_authentication_failure_is_reported_once_and_stops_writes() {
         let range = KeyRange { from: &[0], to: &[9] };
         let walk = &mut |_: &[u8], _: &[u8]| ControlFlow::Continue(());
         let found = encrypted.scan(Table::Users, range, ScanOrder::Forward, walk);
-        assert!(matches!(found, Err(EngineError::Corrupt { .. })));
+        assert_matches!(found, Err(EngineError::Corrupt { .. }));
     }
     let reports = reports.lock().clone();
     assert_eq!(reports.len(), 1);
     assert!(reports[0].ends_with("in table users"), "{reports:?}");
     let written = encrypted.write(EngineBatch::new(), Durability::State);
-    assert!(matches!(written, Err(EngineError::Failed { .. })));
+    assert_matches!(written, Err(EngineError::Failed { .. }));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Tests in which nodes install snapshots, fetch missing CDRs from each other and lose power. No
 //! node may return a list with a hole, and all must end up with the same CDRs.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use holdline_model::privacy::CdrErasure;
@@ -332,7 +333,7 @@ fn a_modified_batch_is_rejected() {
         with_new_checksum(change(|batch| batch.range.from = batch.records[1].0)),
     ] {
         let rejected = lacking.reader().fill_cdr_gap(&changed);
-        assert!(matches!(rejected, Err(CdrBatchError::Corrupt(_))), "{changed:?}");
+        assert_matches!(rejected, Err(CdrBatchError::Corrupt(_)), "{changed:?}");
     }
     assert_eq!(lacking.stored(), []);
 }

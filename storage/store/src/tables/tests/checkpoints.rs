@@ -1,5 +1,6 @@
 //! Whatever survives a crash is the state at one log index.
 
+use std::assert_matches;
 use std::ops::ControlFlow;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -252,9 +253,9 @@ fn after_a_failed_checkpoint_nothing_is_committed_or_written() {
     let store = open_on(Arc::new(disk.clone()));
     apply(&store, 1).unwrap();
     disk.inject(DiskFault::DiskFull);
-    assert!(matches!(store.flush(), Err(StateError::Engine(_))));
-    assert!(matches!(apply(&store, 2), Err(StateError::Abandoned)));
-    assert!(matches!(store.flush(), Err(StateError::Abandoned)));
+    assert_matches!(store.flush(), Err(StateError::Engine(_)));
+    assert_matches!(apply(&store, 2), Err(StateError::Abandoned));
+    assert_matches!(store.flush(), Err(StateError::Abandoned));
     assert_eq!(applied(&store), 1);
 }
 
