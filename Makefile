@@ -7,7 +7,7 @@
 # make build        Build target/debug/holdline
 # make test         Run the repository checks, the in-process tests, and a real-process test of each capability
 # make test P=DIR   Run the tests of one crate (P=node/call; ARGS=NAME selects tests)
-# make lint         Run rustfmt, Clippy, rustdoc and cargo-deny, without changing files
+# make lint         Run rustfmt, Clippy, rustdoc, cargo-deny and the SBOM generator, without changing files
 # make verify       Run make lint, make test, the doctests and the remaining real-process tests
 # make fix          Apply rustfmt and Clippy's fixes
 # make reference    Regenerate docs/reference from the code
@@ -101,6 +101,7 @@ endif
 lint: setup
 	@$(CARGO) fmt --all --check
 	@.ci/deny
+	@deploy/sbom /dev/null /dev/null
 	@$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	@RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps
 
