@@ -95,7 +95,7 @@ async fn only_a_valid_id_token_creates_a_session_which_works_on_every_node() {
     let sign_in = async |overrides| finish(&authorized(&first, &provider, overrides).await).await;
     for (overrides, why) in [
         (json!({"forged": "another key"}), "InvalidSignature"),
-        (json!({"forged": "public key"}), "InvalidAlgorithm"),
+        (json!({"forged": "public key"}), "InvalidKeyFormat"),
         (json!({"forged": "shared key"}), "the provider's public keys"),
         (json!({"forged": "no key"}), "unknown variant `none`"),
         (json!({"exp": jsonwebtoken::get_current_timestamp() - 120}), "has expired"),

@@ -78,8 +78,11 @@ fn signed_claims(token: &str, keys: &[Jwk], config: &OidcConfig) -> Result<Value
 fn signing_key(published: &Jwk) -> Option<DecodingKey> {
     let key = DecodingKey::from_jwk(published).ok()?;
     let is_sound = match (key.family(), key.kind()) {
-        // RFC 7518, section 3.3.
-        (_, DecodingKeyKind::RsaModulusExponent { n, .. }) => n.len() >= 2_048 / 8,
+        // 2,048 bits are required (RFC 7518, section 3.3). Leading zeros add only to the CPU time.
+        (_, DecodingKeyKind::RsaModulusExponent { n, .. }) => {
+            let n = n.trim_prefix(&[0]);
+            (2_048..=8_192).contains(&(8 * n.len())) && n[0] != 0
+        }
         (AlgorithmFamily::Ec, _) => true,
         // The library panics on a shorter key.
         (AlgorithmFamily::Ed, DecodingKeyKind::SecretOrDer(point)) => point.len() == 32,
@@ -158,6 +161,14 @@ mod tests {
         for (key, token) in [
             (serde_json::json!({"kty": "OKP", "crv": "Ed25519", "x": "AQAB"}), eddsa.as_str()),
             (serde_json::json!({"kty": "RSA", "n": MODULUS[..172], "e": "AQAB"}), TOKEN),
+            (
+                serde_json::json!({"kty": "RSA", "n": "A".repeat(172) + &MODULUS[..172], "e": "AQAB"}),
+                TOKEN,
+            ),
+            (
+                serde_json::json!({"kty": "RSA", "n": "A".repeat(4_000) + MODULUS, "e": "AQAB"}),
+                TOKEN,
+            ),
             (serde_json::json!({"kty": "AKP", "pub": "AQAB"}), TOKEN),
         ] {
             let mut keys = vec![serde_json::from_value(key).unwrap()];
