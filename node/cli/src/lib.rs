@@ -23,6 +23,8 @@ mod tests;
 use std::process::ExitCode;
 
 use clap::FromArgMatches as _;
+// Only `main.rs` needs it, which `cargo test` does not compile. Cargo would report it as unused.
+use mimalloc as _;
 use rustix::fs::Mode;
 
 use command::{Args, run};

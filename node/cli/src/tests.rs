@@ -110,7 +110,8 @@ fn run_with(arguments: &[&str], at: impl FnOnce(Console) -> Console) -> Ran {
 
 fn shown(cluster: &TestCluster, arguments: &[&str]) -> String {
     let ran = holdline(&[arguments, &["--url", &cluster.url]].concat());
-    ran.assert_success();
+    // A status command that shows a fault does not exit with 0.
+    _ = ran.result.unwrap();
     ran.out
 }
 
