@@ -139,7 +139,7 @@ async fn follower_conditions_raise_alarms_that_outlast_the_follower() {
     let protection = vec![("transactions_per_second".into(), "10".into())];
     let options = ClusterOptions { storage, protection, ..ClusterOptions::default() };
     let mut cluster = Cluster::prepare(&options).unwrap();
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let dir = cluster.dir().to_owned();
     certify(&cluster, &key, 9);
     let clocks = FakeClocks::make(&dir, 2).unwrap();

@@ -62,7 +62,7 @@ struct Pki {
 
 fn authority(name: &str, issuer: Option<&Ca>) -> (String, Ca) {
     let mut params = CertificateParams::default();
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let certificate =
@@ -96,7 +96,7 @@ impl Pki {
     fn new() -> Self {
         let dir = TempDir::new().unwrap();
         let (root_pem, root) = authority("root", None);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let names = CertificateParams::new(["127.0.0.1".into(), "localhost".into()]).unwrap();
         let chain = vec![names.signed_by(&key, &root).unwrap().der().clone()];
         let key = PrivatePkcs8KeyDer::from(key.serialize_der()).into();
@@ -155,7 +155,7 @@ impl Pki {
     /// Creates our key and certificate, and publishes the chain at `/a.pem`.
     fn issue(&self, change: impl FnOnce(&mut CertificateParams)) {
         let mut params = CertificateParams::default();
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         params.custom_extensions = tn_auth_list(CODE);
         params.serial_number = Some(SERIAL.into());
         params.not_after = date_time_ymd(2028, 1, 1);
@@ -346,7 +346,10 @@ fn a_key_that_does_not_load_is_reported_and_the_previous_one_stays() {
     let pki = Pki::new();
     let running = pki.load();
     assert!(running.reload(&pki.options).0.is_same(&running));
-    pki.write("key.pem", KeyPair::generate().unwrap().serialize_pem());
+    pki.write(
+        "key.pem",
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem(),
+    );
     let (kept, problems) = running.reload(&pki.options);
     assert!(kept.is_same(&running));
     assert!(problems[0].contains("does not hold the certificate's private key"), "{problems:?}");
@@ -374,7 +377,9 @@ fn fuzzed_certificates_and_revocation_lists_cause_no_panic() {
     params.custom_extensions = tn_auth_list(RANGE);
     params.crl_distribution_points =
         vec![CrlDistributionPoint { uris: vec!["https://a.example/crl".into()] }];
-    let signer = params.signed_by(&KeyPair::generate().unwrap(), &root).unwrap();
+    let signer = params
+        .signed_by(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &root)
+        .unwrap();
     let samples = [signer.der().to_vec(), signer.pem().into_bytes(), revocation_of(SERIAL, &root)];
     holdline_fuzz::bytes(&samples, 500, |bytes| {
         let mut revoked = crl::Revoked::default();

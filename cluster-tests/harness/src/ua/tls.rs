@@ -32,14 +32,15 @@ impl UaCertificates {
     /// Creates a CA and a certificate for `addresses` in `dir`.
     pub fn make(dir: &Path, addresses: &[IpAddr]) -> io::Result<()> {
         let failed = |error: rcgen::Error| io::Error::other(error.to_string());
-        let authority_key = rcgen::KeyPair::generate().map_err(failed)?;
+        let authority_key =
+            rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
         let mut authority = rcgen::CertificateParams::new(Vec::new()).map_err(failed)?;
         authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         let authority_pem = authority.self_signed(&authority_key).map_err(failed)?.pem();
         let issuer = rcgen::Issuer::new(authority, authority_key);
         let mut names = addresses.iter().map(ToString::to_string).collect::<Vec<_>>();
         names.push(DOMAIN.to_owned());
-        let key = rcgen::KeyPair::generate().map_err(failed)?;
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
         let leaf = rcgen::CertificateParams::new(names).map_err(failed)?;
         let leaf = leaf.signed_by(&key, &issuer).map_err(failed)?;
         std::fs::write(dir.join(AUTHORITY), authority_pem)?;
@@ -49,7 +50,8 @@ impl UaCertificates {
 
     /// Creates `shaken.key` in `dir`, and its STIR/SHAKEN certificate `shaken.pem`.
     pub fn make_signer(dir: &Path) -> io::Result<()> {
-        let key = rcgen::KeyPair::generate().map_err(io::Error::other)?;
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .map_err(io::Error::other)?;
         let mut params = rcgen::CertificateParams::default();
         // A TNAuthList with the service provider code 1234 (RFC 8226 section 9).
         let oid = [1, 3, 6, 1, 5, 5, 7, 1, 26];

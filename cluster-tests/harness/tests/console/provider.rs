@@ -50,7 +50,7 @@ impl Provider {
         let tls = tls.with_single_cert(vec![own.cert.der().clone()], private.into()).unwrap();
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let issuer = format!("https://{}", socket.local_addr().unwrap());
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let metadata = json!({
             "issuer": issuer, "authorization_endpoint": format!("{issuer}/authorize?realm=1"),
             "token_endpoint": format!("{issuer}/token"), "jwks_uri": format!("{issuer}/keys"),
@@ -112,7 +112,11 @@ impl Provider {
         let of = |key: &KeyPair| EncodingKey::from_ec_der(&key.serialize_der());
         let (algorithm, id, key) = match claims["forged"].as_str() {
             None => (Algorithm::ES256, "good", of(&self.key)),
-            Some("another key") => (Algorithm::ES256, "good", of(&KeyPair::generate().unwrap())),
+            Some("another key") => (
+                Algorithm::ES256,
+                "good",
+                of(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()),
+            ),
             Some("public key") => (
                 Algorithm::HS256,
                 "good",

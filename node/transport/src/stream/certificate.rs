@@ -96,7 +96,7 @@ mod tests {
         params.distinguished_name.push(rcgen::DnType::OrganizationName, "Example");
         params.distinguished_name.push(rcgen::DnType::CommonName, "SIP.example.org");
         change(&mut params);
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         CertificateInfo::read(params.self_signed(&key).unwrap().der()).unwrap()
     }
 
@@ -133,7 +133,10 @@ mod tests {
     fn fuzzed_certificates_cause_no_panic() {
         let params =
             rcgen::CertificateParams::new(["a.example".to_owned(), "192.0.2.7".to_owned()]);
-        let signed = params.unwrap().self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        let signed = params
+            .unwrap()
+            .self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap();
         holdline_fuzz::bytes(&[signed.der().to_vec()], 1_000, |der| {
             CertificateInfo::read(der).map(|info| info.identities()).is_some()
         });

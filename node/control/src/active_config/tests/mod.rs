@@ -109,7 +109,7 @@ impl Node {
         let oid = [1, 3, 6, 1, 5, 5, 7, 1, 26];
         let list = b"\x30\x08\xa0\x06\x16\x041234".to_vec();
         params.custom_extensions = vec![rcgen::CustomExtension::from_oid_content(&oid, list)];
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let certificate = params.self_signed(&key).unwrap();
         fs::write(self.path(&format!("{name}.pem")), certificate.pem()).unwrap();
         fs::write(self.path(&format!("{name}.key")), key.serialize_pem()).unwrap();
@@ -126,7 +126,13 @@ impl Node {
             3 => fs::write(path, "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")
                 .unwrap(),
             4 => std::os::unix::fs::symlink("/dev/zero", path).unwrap(),
-            _ => fs::write(path, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap(),
+            _ => fs::write(
+                path,
+                rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+                    .unwrap()
+                    .serialize_pem(),
+            )
+            .unwrap(),
         }
     }
 
