@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use comfy_table::{Table, presets};
@@ -121,11 +121,10 @@ impl Sample {
 
 impl Report {
     /// Creates an empty report that describes this machine and this build.
-    #[expect(clippy::disallowed_methods, reason = "the report records the wall-clock time")]
     pub(crate) fn new() -> Self {
         let args: Vec<String> = std::env::args().skip(1).collect();
         Self {
-            started: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
+            started: format!("{:.0}", jiff::Timestamp::now()),
             commit: machine::commit(),
             profile: machine::profile(),
             command: format!("make bench ARGS='{}'", args.join(" ")),

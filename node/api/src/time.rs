@@ -76,7 +76,7 @@ pub fn is_date(text: &str) -> bool {
 /// Parses a duration such as `90d` or `1h30m`. Returns `None` unless it is whole seconds.
 #[must_use]
 pub fn seconds(text: &str) -> Option<u64> {
-    let duration = holdline_model::duration::parse(text).ok()?;
+    let duration = holdline_model::duration::parse(text)?;
     (duration.subsec_nanos() == 0).then_some(duration.as_secs())
 }
 

@@ -2,36 +2,39 @@
 
 use std::time::Duration;
 
-pub use humantime::DurationError;
+use jiff::fmt::friendly::{Spacing, SpanParser, SpanPrinter};
 
-/// Parses a sequence of numbers with units, such as `1h30m` or `2 days`.
+/// Parses a sequence of numbers with descending units, such as `1h30m` or `2 days`, or a plain `0`.
+/// A year has 365.25 days, and a month 30.44.
 ///
-/// # Errors
-///
-/// The text is not a duration, is longer than 64 bytes, or has a number of more than 10 digits.
-/// The unit `M` is rejected, because it could mean minutes or months.
-pub fn parse(text: &str) -> Result<Duration, DurationError> {
-    // humantime panics if the parts add up to exactly 2^64 seconds. These limits keep the sum lower.
-    if text.len() > 64 || text.split(char::is_alphabetic).any(|number| digits(number) > 10) {
-        return Err(DurationError::NumberOverflow);
+/// Returns `None` if the text is not a duration, or is negative. The unit `M` is rejected, because it
+/// could mean minutes or months. So are `1:30:00`, which has no units, and `1,500s`,
+/// whose comma could be a decimal point.
+#[must_use]
+pub fn parse(text: &str) -> Option<Duration> {
+    let text = text.trim();
+    if text == "0" {
+        return Some(Duration::ZERO);
     }
-    if text.split(|character: char| !character.is_alphabetic()).any(|unit| unit == "M") {
-        return Err(DurationError::InvalidCharacter(text.find('M').unwrap_or_default()));
+    let span = SpanParser::new().parse_span(text).ok()?;
+    if span.is_negative() || text.contains([':', ',']) {
+        return None;
     }
-    humantime::parse_duration(text)
-}
-
-fn digits(text: &str) -> usize {
-    text.bytes().filter(u8::is_ascii_digit).count()
+    let days = i64::from(span.get_weeks()) * 7 + i64::from(span.get_days());
+    let seconds = u64::try_from(span.get_years()).ok()? * YEAR_S
+        + u64::try_from(span.get_months()).ok()? * MONTH_S
+        + u64::try_from(days).ok()? * DAY_S;
+    let time = Duration::try_from(span.years(0).months(0).weeks(0).days(0)).ok()?;
+    Some(Duration::from_secs(seconds) + time)
 }
 
 /// Formats a duration exactly, in a form that [`parse`] accepts.
 #[must_use]
 pub fn format(duration: Duration) -> String {
-    // humantime would print 90 days as "2months 29days 2h 52m 48s", so days are split off first.
+    // The printer's largest unit is the hour.
     let days = duration.as_secs() / DAY_S;
     let rest = duration - Duration::from_secs(days * DAY_S);
-    let time = humantime::format_duration(rest).to_string().replace(' ', "");
+    let time = SpanPrinter::new().spacing(Spacing::None).unsigned_duration_to_string(&rest);
     match days {
         0 if (1..60).contains(&rest.as_secs()) => format!("{rest:?}"),
         0 => time,
@@ -53,6 +56,8 @@ pub fn format_approx_ms(ms: u64) -> String {
 }
 
 const DAY_S: u64 = 86_400;
+const MONTH_S: u64 = 2_630_016;
+const YEAR_S: u64 = 31_557_600;
 
 #[cfg(test)]
 mod tests {
@@ -70,23 +75,38 @@ mod tests {
             (7_776_000_000, "90d"),
         ] {
             assert_eq!(format(Duration::from_millis(ms)), text);
-            assert_eq!(parse(text), Ok(Duration::from_millis(ms)));
+            assert_eq!(parse(text), Some(Duration::from_millis(ms)));
         }
     }
 
     #[test]
-    fn an_overflowing_duration_is_an_error() {
-        for text in ["18446744073709551615s 1000ms", "1844674407 3709551615s 1000ms"] {
-            assert_eq!(parse(text), Err(DurationError::NumberOverflow));
+    fn calendar_units_have_fixed_lengths() {
+        for (text, seconds) in [
+            ("0", 0),
+            ("1.5h", 5_400),
+            ("2 days 30min", 174_600),
+            ("3 weeks", 1_814_400),
+            ("6 months", 15_780_096),
+            ("7y", 220_903_200),
+        ] {
+            assert_eq!(parse(text), Some(Duration::from_secs(seconds)), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_overflowing_negative_or_unitless_duration_is_an_error() {
+        for text in ["18446744073709551615s 1000ms", "-1h", "1h ago", "90", "1:30:00", "1,500s", ""]
+        {
+            assert_eq!(parse(text), None, "{text}");
         }
     }
 
     #[test]
     fn the_ambiguous_unit_m_is_an_error() {
         for text in ["1M", "1 M", "1h30M", "1M30s"] {
-            assert!(parse(text).is_err(), "{text}");
+            assert!(parse(text).is_none(), "{text}");
         }
-        assert_eq!(parse("1m"), Ok(Duration::from_secs(60)));
+        assert_eq!(parse("1m"), Some(Duration::from_secs(60)));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use holdline_call::{Event, Input, RejectReason, TestedCall};
 use holdline_kit::driver::{self, *};
@@ -117,8 +117,8 @@ fn calls_are_priced_as_the_sample_decks_expect() {
             let sell = vec![("acme", deck(name, file))];
             let costs = vec![deck("carrier-a", file)];
             let mut world = Setup { sell, costs, ..Setup::default() }.world();
-            let at = humantime::parse_rfc3339(&format!("{}T00:00:00Z", text("at"))).unwrap();
-            world.now = Millis::from(at.duration_since(UNIX_EPOCH).unwrap());
+            let at: jiff::Timestamp = format!("{}T00:00:00Z", text("at")).parse().unwrap();
+            world.now = Millis::from(at.as_duration().unsigned_abs());
             // From Illinois, so that a call within the US is interstate. Antigua has one rate.
             let invite = invite_to("1", text("to"), SDP);
             world.receive(caller(), invite.replacen("sip:alice@", "sip:+13125550100@", 1));

@@ -265,12 +265,12 @@ pub(super) fn read_retention(table: &Table<'_>) -> Option<u64> {
 
 /// Parses a retention time of at least one minute.
 pub(super) fn parse_retention(text: &str) -> Result<Duration, InvalidValue> {
-    // humantime reads `m` as minutes and `M` as months. Confusing them would delete records.
+    // `m` is read as minutes. If it was meant as months, that would delete records.
     if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit.eq_ignore_ascii_case("m")) {
         let problem = format!("the unit in {text:?} could mean minutes or months");
         return Err(invalid(problem, "write \"min\" or \"months\""));
     }
-    let time = duration::parse(text).ok();
+    let time = duration::parse(text);
     time.filter(|time| (MIN_CDR_KEEP_MS.into()..=ty::MAX.into()).contains(&time.as_millis()))
         .ok_or_else(|| {
             is_not(

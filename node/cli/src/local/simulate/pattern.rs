@@ -172,7 +172,7 @@ fn read(text: &str) -> Result<Flow, String> {
 
 /// Parses a duration of at most one year, such as `90s`, into milliseconds.
 fn span_ms(text: &str) -> Option<u64> {
-    let duration = holdline_model::duration::parse(text).ok()?;
+    let duration = holdline_model::duration::parse(text)?;
     u64::try_from(duration.as_millis()).ok().filter(|ms| *ms <= YEAR_MS)
 }
 
