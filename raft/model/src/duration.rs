@@ -94,9 +94,15 @@ mod tests {
     }
 
     #[test]
-    fn an_overflowing_negative_or_unitless_duration_is_an_error() {
-        for text in ["18446744073709551615s 1000ms", "-1h", "1h ago", "90", "1:30:00", "1,500s", ""]
-        {
+    fn an_overflowing_duration_is_an_error() {
+        for text in ["18446744073709551615s 1000ms", "1844674407 3709551615s 1000ms"] {
+            assert_eq!(parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_negative_or_unitless_duration_is_an_error() {
+        for text in ["-1h", "1h ago", "90", "1:30:00", "1,500s", ""] {
             assert_eq!(parse(text), None, "{text}");
         }
     }
