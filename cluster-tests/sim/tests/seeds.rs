@@ -97,6 +97,13 @@ fn a_successor_responds_to_pings_during_failback() {
     passes(&["--seed", "5100", "--sites", "any"]);
 }
 
+/// With this seed, the successor holds the first site's address when it loses power too.
+#[test]
+#[ignore = "takes a minute; run by make chaos"]
+fn an_address_that_is_lost_twice_delays_a_bye_no_longer_than_the_first_time() {
+    passes(&["--seed", "690417037", "--sites", "any"]);
+}
+
 #[test]
 #[ignore = "takes a minute; run by make chaos"]
 fn a_follower_that_is_isolated_with_its_leader_rejects_new_calls() {

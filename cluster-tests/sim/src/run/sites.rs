@@ -7,6 +7,7 @@ use holdline_check::{Condition, Scope, Site};
 use super::{CONVERGE_MS, Run};
 use crate::config;
 use crate::faults::Fault;
+use crate::net::HostId;
 use crate::sites::{SiteFault, incident};
 use crate::world::{USER_AGENTS, World};
 
@@ -66,7 +67,8 @@ impl Run {
     }
 
     fn lose_power(&mut self, site: Vec<usize>, is_twice: bool) -> anyhow::Result<()> {
-        let first = config::node_id(site[0]);
+        let home = site[0];
+        let first = config::node_id(home);
         site.iter().for_each(|node| self.world.begin(Fault::PowerCut(*node)));
         self.open(site, Condition::Off);
         if is_twice {
@@ -79,8 +81,13 @@ impl Run {
             let Some(node) = successor(&self.world) else { return Ok(()) };
             let ms = self.rng.between(0, MOVE_MS);
             self.work(ms)?;
+            let is_held = self.world.net.holder(config::sip_address(home)) == Some(HostId(node));
             self.world.begin(Fault::PowerCut(node));
             self.open(vec![node], Condition::Off);
+            // An address that the successor has taken over is out of service a second time.
+            if is_held {
+                self.open(vec![home], Condition::Off);
+            }
         }
         self.work(FAULT_MS)?;
         // In some runs, all calls must end without the site.
