@@ -83,7 +83,7 @@ impl CertificateAuthority {
         if directory.join(CA).exists() || directory.join(CA_KEY).exists() {
             return Err(AuthorityError::Exists(directory.to_owned()));
         }
-        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let key = new_key()?;
         let certificate = authority(cluster, now).self_signed(&key)?;
         let header = format!("{cluster}\n{}\n", now.unix_timestamp());
         write(&directory.join(CA_KEY), &key.serialize_pem(), 0o600)?;
@@ -139,7 +139,7 @@ impl CertificateAuthority {
         params.not_before = now - Duration::hours(1);
         params.not_after = now + Duration::days(days.into());
         params.serial_number = Some(SerialNumber::from_slice(&serial));
-        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let key = new_key()?;
         let certificate = params.signed_by(&key, &issuer)?;
         let issued = IssuedCertificate {
             node,
@@ -214,6 +214,11 @@ fn authority(cluster: &str, created_at: OffsetDateTime) -> CertificateParams {
     params.not_before = created_at - Duration::hours(1);
     params.not_after = created_at + Duration::days(AUTHORITY_DAYS);
     params
+}
+
+/// Generates the key of a certificate. rcgen would choose P-384, whose handshakes are slower.
+pub(crate) fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 /// Returns the parameters of a node certificate, which serves as both a server and a client

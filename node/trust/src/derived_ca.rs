@@ -16,7 +16,7 @@ use rcgen::{
 use rustls::RootCertStore;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 
-use super::authority::of_node;
+use super::authority::{new_key, of_node};
 use super::name;
 use super::ring::ClusterKeys;
 use super::secrets::derive_secret;
@@ -43,7 +43,7 @@ pub(crate) fn identity(
         vec![SHARED_NAME.to_owned(), name::of_cluster(cluster), name::of_node(cluster, node)];
     // The default validity, 1975 to 4096, makes the certificate last as long as the key.
     let params = of_node(names, &format!("holdline node {node}"))?;
-    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let key = new_key()?;
     let certificate = params.signed_by(&key, &issuer)?;
     Ok(TlsIdentity {
         chain: vec![certificate.der().clone()],
@@ -61,7 +61,7 @@ pub fn admin_identity(
 ) -> Result<(TlsIdentity, String), rcgen::Error> {
     let (params, pair) = authority(key, ADMIN_PORTS)?;
     let pem = params.self_signed(&pair)?.pem();
-    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let key = new_key()?;
     let certificate =
         of_node(names, "holdline admin API")?.signed_by(&key, &Issuer::new(params, pair))?;
     let identity = TlsIdentity {
