@@ -114,7 +114,8 @@ impl RaftNode {
         let is_empty = is_empty(&storage);
         let state = Arc::new(storage.state);
         let reader = state.reader();
-        let checkpoints = Checkpoints::new(Arc::clone(&state), &options.tuning, tasks.clone());
+        let checkpoints =
+            Checkpoints::new(Arc::clone(&state), options.node, &options.tuning, tasks.clone());
         let is_admitted = options.cluster.get().is_some();
         let in_state = reader.cluster().map(|record| record.cluster);
         let founding =

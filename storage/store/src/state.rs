@@ -58,9 +58,10 @@ impl StateStore {
         self
     }
 
-    /// Makes a checkpoint due after this many commands, if that is earlier than by default.
-    pub fn set_checkpoint_interval(&self, commands: u64) {
-        self.shared.checkpoints.set_interval(commands);
+    /// Makes a checkpoint due after this many commands, if that is earlier than by default. It then
+    /// shortens the interval, in commands and in bytes, to `percent` (1 to 100).
+    pub fn set_checkpoint_interval(&self, commands: u64, percent: u8) {
+        self.shared.checkpoints.set_interval(commands, percent);
     }
 
     #[must_use]

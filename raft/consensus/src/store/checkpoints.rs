@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_model::NodeId;
 use holdline_storage::StateStore;
 use holdline_storage::tables::CHECKPOINT_DUE_BYTES;
 use tokio::sync::SetOnce;
@@ -27,9 +28,14 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    pub(crate) fn new(state: Arc<StateStore>, tuning: &RaftTuning, tasks: TaskTracker) -> Self {
+    pub(crate) fn new(
+        state: Arc<StateStore>,
+        node: NodeId,
+        tuning: &RaftTuning,
+        tasks: TaskTracker,
+    ) -> Self {
         // Every snapshot writes a checkpoint too, so there is at least one more in between.
-        state.set_checkpoint_interval(tuning.snapshot_threshold / 2);
+        state.set_checkpoint_interval(tuning.snapshot_threshold / 2, interval_percent(node));
         Self { state, tasks, failure: Arc::new(SetOnce::new()) }
     }
 
@@ -63,11 +69,49 @@ impl Checkpoints {
     /// Makes a checkpoint due after every commit.
     #[cfg(test)]
     pub(crate) fn make_due(&self) {
-        self.state.set_checkpoint_interval(1);
+        self.state.set_checkpoint_interval(1, 100);
     }
 
     /// Waits until a checkpoint has failed, after which the state accepts no commit. Cancel-safe.
     pub(crate) async fn failed(&self) -> &io::Error {
         self.failure.wait().await
+    }
+}
+
+/// Returns the length of a node's interval between checkpoints, from 80 to 100% of the longest.
+///
+/// All nodes apply the same entries. With equal intervals they would flush at the same moment, and no
+/// quorum would be fast. 13/21 is close to the golden ratio, which keeps consecutive IDs far apart.
+const fn interval_percent(node: NodeId) -> u8 {
+    100 - (node.0 % 21 * 13 % 21) as u8
+}
+
+#[cfg(test)]
+mod tests {
+    use holdline_model::GroupId;
+    use holdline_storage::{MemoryEngine, SnapshotStore};
+
+    use super::*;
+
+    /// Returns the number of commits after which a node's first checkpoint is due.
+    fn commits_until_due(node: u64) -> usize {
+        let directory = tempfile::TempDir::new().unwrap();
+        let store = SnapshotStore::open(directory.path()).unwrap();
+        let engine = Arc::new(MemoryEngine::new());
+        let state = Arc::new(StateStore::open(engine, GroupId(0), &store).unwrap());
+        let tuning = RaftTuning { snapshot_threshold: 200, ..RaftTuning::default() };
+        Checkpoints::new(Arc::clone(&state), NodeId(node), &tuning, TaskTracker::new());
+        let commit = || (!state.is_checkpoint_due()).then(|| state.batch().commit(b"x").unwrap());
+        std::iter::from_fn(commit).count()
+    }
+
+    #[test]
+    fn nodes_that_apply_the_same_entries_are_due_at_different_times() {
+        for first in [1, 2, 19, 1_000, u64::MAX - 2] {
+            let mut due = [0, 1, 2].map(|offset| commits_until_due(first + offset));
+            due.sort_unstable();
+            assert!(due.array_windows().all(|[one, next]| one + 5 <= *next), "{first}: {due:?}");
+            assert!(due.iter().all(|commits| (80..=100).contains(commits)), "{first}: {due:?}");
+        }
     }
 }

@@ -19,7 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::engine::{DeferredEngine, Durability, Engine, EngineBatch, Read, Table};
 use crate::tables::{StateError, applied_key, calls, limits};
 
-/// A checkpoint is due when the changes since the last one take this many bytes.
+/// A checkpoint is due when the changes since the last one take this many bytes, at the latest.
 pub const CHECKPOINT_DUE_BYTES: usize = 16 << 20;
 
 /// A checkpoint is due after at most this many commits and commands, which a restart replays.
@@ -61,6 +61,7 @@ pub(super) struct Pending {
     /// The commits and commands that a restart would replay.
     commands: u64,
     due_commands: u64,
+    due_bytes: usize,
     is_unbuffered: bool,
     /// True after a failed write. Changes may be lost, so there is no further commit or checkpoint.
     has_failed: bool,
@@ -106,6 +107,7 @@ impl Checkpointer {
             applied: None,
             commands: 0,
             due_commands: DUE_COMMANDS,
+            due_bytes: CHECKPOINT_DUE_BYTES,
             is_unbuffered: false,
             has_failed: false,
         });
@@ -117,8 +119,11 @@ impl Checkpointer {
         self.engine.as_ref()
     }
 
-    pub(crate) fn set_interval(&self, commands: u64) {
-        self.pending.lock().due_commands = commands.clamp(1, DUE_COMMANDS);
+    pub(crate) fn set_interval(&self, commands: u64, percent: u8) {
+        debug_assert!((1..=100).contains(&percent));
+        let mut pending = self.pending.lock();
+        pending.due_commands = (commands.min(DUE_COMMANDS) * u64::from(percent) / 100).max(1);
+        pending.due_bytes = CHECKPOINT_DUE_BYTES * usize::from(percent) / 100;
     }
 
     pub(crate) fn disable_buffering(&self) {
@@ -127,7 +132,7 @@ impl Checkpointer {
 
     pub(crate) fn is_due(&self) -> bool {
         let pending = self.pending.lock();
-        pending.commands >= pending.due_commands || self.bytes(&pending) >= CHECKPOINT_DUE_BYTES
+        pending.commands >= pending.due_commands || self.bytes(&pending) >= pending.due_bytes
     }
 
     pub(crate) fn is_overdue(&self) -> bool {

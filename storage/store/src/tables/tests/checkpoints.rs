@@ -212,7 +212,7 @@ fn a_dropped_batch_leaves_no_trace_in_calls_limits_or_checkpoints() {
 fn a_checkpoint_is_due_after_some_commands_and_a_commit_waits_for_an_overdue_one() {
     let disk = MemoryEngine::new();
     let store = open_on(Arc::new(disk.clone()));
-    store.set_checkpoint_interval(3);
+    store.set_checkpoint_interval(6, 50);
     for index in 1..=3 {
         assert!(!store.is_checkpoint_due());
         apply(&store, index).unwrap();
@@ -245,6 +245,22 @@ fn a_checkpoint_is_due_by_size_without_the_calls_that_it_need_not_write() {
     assert_eq!(batch.expire_calls(Millis(u64::MAX), 999).unwrap().len(), 256);
     batch.commit(b"expired").unwrap();
     assert!(!store.is_checkpoint_due());
+}
+
+#[test]
+fn a_shorter_interval_also_applies_to_the_size() {
+    let store = open_on(Arc::new(MemoryEngine::new()));
+    let invite = bytes::Bytes::from(vec![0; 64 << 10]);
+    let mut batch = store.batch();
+    for nonce in 0..230 {
+        let record = tombstone(call_id(1, nonce), 1);
+        batch.put_call(CallRecord { invite: invite.clone(), ..record }).unwrap();
+    }
+    batch.commit(b"ended").unwrap();
+    for (percent, is_due) in [(100, false), (95, false), (87, true)] {
+        store.set_checkpoint_interval(u64::MAX, percent);
+        assert_eq!(store.is_checkpoint_due(), is_due, "{percent}%");
+    }
 }
 
 #[test]
