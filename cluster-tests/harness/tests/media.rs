@@ -121,7 +121,19 @@ async fn audio_follows_the_policy_and_the_signaling() {
     codecs_and_digits_are_converted(&rig).await;
     early_media_from_two_trunks(&rig).await;
     transfer(&rig).await;
+    the_source_of_a_silent_leg_is_logged(&rig).await;
     rig.cluster.pass().unwrap();
+}
+
+async fn the_source_of_a_silent_leg_is_logged(rig: &Rig) {
+    let call = rig.call(0, 2, [plain(), muted()]).await;
+    let address = rig.cluster.site().unknown_source();
+    let media_host = AudioStream::bind(&rig.clock, address, G711::Pcmu).unwrap();
+    media_host.send_to(call.callee.remote());
+    let source = media_host.local();
+    let signaled = call.callee.stream.local();
+    let fields = format!("leg=b0 source={source} signaled={signaled}");
+    wait_logged(&rig.cluster.dir().join("node-1.log"), &fields).await;
 }
 
 async fn auto_relays_only_behind_nat(rig: &Rig) {

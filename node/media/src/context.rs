@@ -10,6 +10,7 @@ use rand_chacha::ChaCha20Rng;
 
 use crate::destinations::{Destinations, contains_sip};
 pub(crate) use crate::protocol::Dropped;
+use crate::protocol::{MAX_REJECTED_SOURCES, RejectedSource};
 use crate::table::Table;
 
 /// Something that the process must do. A socket is identified by its local address.
@@ -52,6 +53,7 @@ pub(crate) struct Counters {
     pub(crate) packets: u64,
     pub(crate) bytes: u64,
     pub(crate) dropped: Table<Dropped, u64>,
+    pub(crate) rejected_sources: Vec<RejectedSource>,
 }
 
 impl Counters {
@@ -62,6 +64,12 @@ impl Counters {
     pub(crate) fn count_drops(&mut self, reason: Dropped, count: u64) {
         if count > 0 {
             *self.dropped.entry(reason).or_default() += count;
+        }
+    }
+
+    pub(crate) fn add_rejected_source(&mut self, rejected: RejectedSource) {
+        if self.rejected_sources.len() < MAX_REJECTED_SOURCES {
+            self.rejected_sources.push(rejected);
         }
     }
 }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Instant;
 
+use holdline_types::CallId;
 use holdline_types::audio::AudioPacket;
 use holdline_types::media::{Endpoint, Learned, Observed, Payload, StreamKind};
 use rand::RngExt as _;
@@ -16,6 +17,7 @@ use crate::injection::Injector;
 use crate::latch::{Claim, Component, Latches, Source, Trust};
 use crate::loops::LoopDetector;
 use crate::protection::Protection;
+use crate::protocol::RejectedSource;
 use crate::rtp::{Header, Protocol};
 use crate::{payload, rtcp, secure};
 
@@ -25,6 +27,10 @@ const AUDIO_RATE: u32 = 500;
 const VIDEO_RATE: u32 = 2_500;
 /// The same for the packets from new sources that must be authenticated.
 const UNVERIFIED_RATE: u32 = 200;
+
+/// A source is reported after this many rejected packets, which is 2 s of audio. Fewer are normal: the
+/// previous call on the port may still be sending.
+const REJECTIONS_PER_REPORT: u8 = 100;
 
 /// The longest payload of the audio worker that is sent. It is more than Opus allows for 20 ms.
 const MAX_INJECTED_BYTES: usize = 1_280;
@@ -67,6 +73,8 @@ pub(crate) struct ActiveEndpoint {
     unverified: Budget,
     /// Separate from `unverified`, so that a flood from elsewhere cannot keep the peer from latching.
     foreign: Budget,
+    /// The packets toward the next [`RejectedSource`].
+    rejections: u8,
 }
 
 fn charge(budget: &mut Budget, now: Instant) -> Result<(), Dropped> {
@@ -105,6 +113,7 @@ impl ActiveEndpoint {
             packets: Budget::new(now, AUDIO_RATE, AUDIO_RATE),
             unverified: Budget::new(now, UNVERIFIED_RATE, UNVERIFIED_RATE),
             foreign: Budget::new(now, UNVERIFIED_RATE, UNVERIFIED_RATE),
+            rejections: 0,
         }
     }
 
@@ -217,6 +226,18 @@ impl ActiveEndpoint {
         }
         cx.needs_tick |= self.latches.accept(cx.now, &self.config, source, claim);
         Ok(Some(media))
+    }
+
+    /// Counts a packet from an unknown source, and reports the source if that may be why the peer is not
+    /// heard. Audio that overtakes its SDP does not count.
+    pub(crate) fn count_rejection(&mut self, cx: &mut Context, call: CallId, source: SocketAddr) {
+        let is_unheard = self.latches.address(Component::Rtp).is_none();
+        let Some(signaled) = self.config.remote.filter(|_| is_unheard) else { return };
+        self.rejections = (self.rejections + 1) % REJECTIONS_PER_REPORT;
+        if self.rejections == 0 {
+            let leg = self.config.leg;
+            cx.counters.add_rejected_source(RejectedSource { call, leg, source, signaled });
+        }
     }
 
     /// Identifies a packet by the fields that no relay changes. SRTP changes the SSRC and the sequence

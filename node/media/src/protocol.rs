@@ -8,8 +8,8 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use holdline_codec::CodecError;
-use holdline_types::CallId;
 use holdline_types::media::{MediaReport, Session};
+use holdline_types::{CallId, LegId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,9 @@ pub const MAX_FRAME_BYTES: usize = holdline_codec::MAX_RECORD_BYTES;
 /// A packet is late if it waits in the relay for longer than this. That is two packets of audio, and
 /// more than a receiver's jitter buffer usually absorbs.
 pub const LATE_AFTER: Duration = Duration::from_millis(40);
+
+/// The maximum number of [`RelayStatus::rejected_sources`].
+pub const MAX_REJECTED_SOURCES: usize = 16;
 
 /// A message from the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +72,19 @@ pub struct RelayStatus {
     pub delay_max_us: u32,
     /// The number of dropped packets by reason. Reasons with a count of zero are omitted.
     pub dropped: Vec<(Dropped, u64)>,
+    /// At most [`MAX_REJECTED_SOURCES`]. Further ones are omitted.
+    pub rejected_sources: Vec<RejectedSource>,
+}
+
+/// An address whose packets a leg keeps dropping as [`Dropped::UnknownSource`], while it accepts none.
+/// It is probably the peer, which then is not heard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RejectedSource {
+    pub call: CallId,
+    pub leg: LegId,
+    pub source: SocketAddr,
+    /// The address in the leg's SDP.
+    pub signaled: SocketAddr,
 }
 
 /// Why a packet was not forwarded.

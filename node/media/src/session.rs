@@ -171,7 +171,11 @@ impl ActiveSession {
             let Some(tunneled) = tunnel.receive(cx, route, packet)? else { return Ok(()) };
             return self.receive_tunneled(cx, tunneled, spare);
         }
-        let Some(media) = from.receive(cx, source, packet)? else { return Ok(()) };
+        let received = from.receive(cx, source, packet);
+        if is_rtp_socket && matches!(received, Err(Dropped::UnknownSource)) {
+            from.count_rejection(cx, self.call, source.address);
+        }
+        let Some(media) = received? else { return Ok(()) };
         self.measure(cx, index, &media, packet);
         self.tap(cx, index, &media, packet);
         if let Some(tunnel) = &mut self.tunnel

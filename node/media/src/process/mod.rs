@@ -246,6 +246,7 @@ impl Process<'_> {
                 late: std::mem::take(&mut self.late),
                 delay_max_us: longest_wait.as_micros().try_into().unwrap_or(u32::MAX),
                 dropped: counters.dropped.into_iter().collect(),
+                rejected_sources: counters.rejected_sources,
             }));
         }
         let timers = [relay.next_timer(), self.sockets.retry_at].into_iter().flatten();

@@ -1,5 +1,6 @@
 use super::*;
 use crate::latch::{Component, Latches, Source};
+use crate::protocol::{MAX_REJECTED_SOURCES, RejectedSource};
 use crate::secure::Srtp;
 
 fn other_stream() -> Vec<u8> {
@@ -16,6 +17,24 @@ fn a_third_party_can_neither_redirect_nor_inject() {
         rig.send(A, &audio(1));
         rig.wait(10_000);
     }
+}
+
+#[test]
+fn a_rejected_source_is_reported_only_while_the_leg_has_an_sdp_and_is_not_heard() {
+    let reported = |rig: &mut Rig, packets| {
+        (0..packets).for_each(|sequence| drop(rig.send_from(A, attacker(), &audio(sequence))));
+        std::mem::take(&mut rig.relay.cx.counters.rejected_sources)
+    };
+    let mut rig = Rig::new(|session| session.endpoints[A].remote = None);
+    assert_eq!(reported(&mut rig, 500), []);
+    let signaled = peer(A, 4_000);
+    rig.put(|session| session.endpoints[A].remote = Some(signaled));
+    assert_eq!(reported(&mut rig, 99), []);
+    let rejected = RejectedSource { call: CALL, leg: LEGS[A], source: attacker(), signaled };
+    assert_eq!(reported(&mut rig, 1), [rejected]);
+    assert_eq!(reported(&mut rig, 5_000).len(), MAX_REJECTED_SOURCES);
+    rig.send(A, &audio(1));
+    assert_eq!(reported(&mut rig, 500), []);
 }
 
 #[test]

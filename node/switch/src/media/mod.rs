@@ -33,7 +33,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use holdline_call::MediaRelay;
 use holdline_cluster::ownership::SlotTable;
-use holdline_media::protocol::{FromRelay, ToRelay};
+use holdline_media::protocol::{FromRelay, RejectedSource, ToRelay};
 use holdline_model::media::{MediaState, Observed};
 use holdline_model::{CallId, CallRecord, NodeUp, SlotId};
 use holdline_raft::{Action, AppliedEffect, Subscription};
@@ -55,6 +55,7 @@ use self::sessions::{Relayed, Sessions, rank};
 use self::workers::Workers;
 use crate::active_config::ActiveConfig;
 use crate::names::KnownNames;
+use crate::rejections::RejectionLog;
 use crate::runtime::NodeRuntime;
 use crate::table::concerns_slots;
 
@@ -135,6 +136,7 @@ pub(crate) fn start(
         reports,
         health,
         in_use,
+        rejections: RejectionLog::default(),
     };
     runtime.spawn(supervisor.run());
 }
@@ -158,6 +160,7 @@ struct Supervisor {
     reports: Arc<Reports>,
     health: Arc<MediaHealth>,
     in_use: watch::Sender<BTreeSet<IpAddr>>,
+    rejections: RejectionLog,
 }
 
 impl Supervisor {
@@ -352,8 +355,19 @@ impl Supervisor {
             Some((worker, FromRelay::Status(status))) => {
                 let is_stable = !self.workers.is_crash_looping();
                 self.health.status(worker, &status, is_stable, self.runtime.clock.monotonic());
+                status.rejected_sources.into_iter().for_each(|rejected| self.log(rejected));
             }
             None => {}
+        }
+    }
+
+    fn log(&mut self, RejectedSource { call, leg, source, signaled }: RejectedSource) {
+        if self.rejections.may_log(self.runtime.clock.now(), source.ip(), "media") {
+            warn!(
+                event = "media.source_rejected", %call, %leg, %source, %signaled,
+                "a leg is silent, and its packets from an unknown source are dropped: if that \
+                 host is the peer's, add it to the trunk's media_networks"
+            );
         }
     }
 }
