@@ -127,9 +127,9 @@ impl Disk {
         self.observer.observe(self.host);
     }
 
-    /// Makes the disk fail during the next checkpoint.
-    pub fn interrupt_checkpoint(&self, when: Interruption) {
-        self.shared.lock().interruption = Some(when);
+    /// Makes the disk fail during the next checkpoint, or cancels that with `None`.
+    pub fn interrupt_checkpoint(&self, when: Option<Interruption>) {
+        self.shared.lock().interruption = when;
     }
 
     /// Returns whether [`Disk::interrupt_checkpoint`] still waits for a checkpoint.

@@ -59,11 +59,13 @@ impl Run {
         // By then there are checkpoints, charges and idle calls.
         self.work(6_000)?;
         for when in [None, Some(Interruption::BeforeFlush), Some(Interruption::AfterFlush)] {
-            if let Some(when) = when {
+            if when.is_some() {
                 self.world.hosts.iter().for_each(|host| host.disk.interrupt_checkpoint(when));
                 self.work_until("a checkpoint", |world| {
                     world.hosts.iter().any(|host| !host.disk.awaits_checkpoint())
                 })?;
+                // The checkpoints are staggered, so the other disks would fail after the restart.
+                self.world.hosts.iter().for_each(|host| host.disk.interrupt_checkpoint(None));
             }
             self.work_during(Fault::Blackout, 200)?;
             self.converge("restart")?;
