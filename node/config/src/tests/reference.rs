@@ -34,7 +34,7 @@ Holdline has two kinds of configuration, both in TOML:
 | SIP address | IP[:port], or a host name with an optional port. A host name without a port is resolved through NAPTR and SRV records (RFC 3263). |
 | CIDR prefix | `"192.0.2.0/24"`, or a single address such as `"192.0.2.7"` |
 | number pattern | A complete number such as `"+49305550100"`, or a prefix followed by `*` such as `"+4930*"` |
-| duration | A number with a unit, such as `"30min"`, `"36h"`, `"90d"` or `"3 weeks"`, or several with descending units, such as `"1d 12h"`. Days and longer units must be whole numbers. The minimum is one minute. The unit `m` is rejected because it could mean minutes or months. |
+| duration | A number with a unit, such as `"30min"`, `"36h"`, `"90d"` or `"3 weeks"`, or several with descending units, such as `"1d 12h"`. Only the last number may have a fraction, and only in hours or a shorter unit. The minimum is one minute. The unit `m` is rejected because it could mean minutes or months. |
 | rate | `"25/s"`, `"300/min"`, `"10/h"`, or a share of the parent's assured rate such as `"25%"` |
 | tokens | An integer such as `5`, or a decimal number in quotes such as `"0.5"` |
 | timestamp | RFC 3339 with an offset, such as `2030-01-31T18:00:00Z` |
