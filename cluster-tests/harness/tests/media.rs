@@ -130,9 +130,7 @@ async fn the_source_of_a_silent_leg_is_logged(rig: &Rig) {
     let address = rig.cluster.site().unknown_source();
     let media_host = AudioStream::bind(&rig.clock, address, G711::Pcmu).unwrap();
     media_host.send_to(call.callee.remote());
-    let source = media_host.local();
-    let signaled = call.callee.stream.local();
-    let fields = format!("leg=b0 source={source} signaled={signaled}");
+    let fields = format!("leg=b0 source={}", media_host.local());
     wait_logged(&rig.cluster.dir().join("node-1.log"), &fields).await;
 }
 

@@ -68,8 +68,10 @@ impl Counters {
     }
 
     pub(crate) fn add_rejected_source(&mut self, rejected: RejectedSource) {
-        if self.rejected_sources.len() < MAX_REJECTED_SOURCES {
-            self.rejected_sources.push(rejected);
+        let all = &mut self.rejected_sources;
+        let is_of_leg = |one: &RejectedSource| (one.call, one.leg) == (rejected.call, rejected.leg);
+        if all.len() < MAX_REJECTED_SOURCES && !all.iter().any(is_of_leg) {
+            all.push(rejected);
         }
     }
 }

@@ -73,8 +73,8 @@ pub(crate) struct ActiveEndpoint {
     unverified: Budget,
     /// Separate from `unverified`, so that a flood from elsewhere cannot keep the peer from latching.
     foreign: Budget,
-    /// The packets toward the next [`RejectedSource`].
-    rejections: u8,
+    /// The candidate for the next [`RejectedSource`], and by how many packets it leads all others.
+    rejected: Option<(SocketAddr, u8)>,
 }
 
 fn charge(budget: &mut Budget, now: Instant) -> Result<(), Dropped> {
@@ -113,7 +113,7 @@ impl ActiveEndpoint {
             packets: Budget::new(now, AUDIO_RATE, AUDIO_RATE),
             unverified: Budget::new(now, UNVERIFIED_RATE, UNVERIFIED_RATE),
             foreign: Budget::new(now, UNVERIFIED_RATE, UNVERIFIED_RATE),
-            rejections: 0,
+            rejected: None,
         }
     }
 
@@ -231,12 +231,19 @@ impl ActiveEndpoint {
     /// Counts a packet from an unknown source, and reports the source if that may be why the peer is not
     /// heard. Audio that overtakes its SDP does not count.
     pub(crate) fn count_rejection(&mut self, cx: &mut Context, call: CallId, source: SocketAddr) {
-        let is_unheard = self.latches.address(Component::Rtp).is_none();
-        let Some(signaled) = self.config.remote.filter(|_| is_unheard) else { return };
-        self.rejections = (self.rejections + 1) % REJECTIONS_PER_REPORT;
-        if self.rejections == 0 {
-            let leg = self.config.leg;
-            cx.counters.add_rejected_source(RejectedSource { call, leg, source, signaled });
+        let Endpoint { leg, sources, ice, direction, .. } = &self.config;
+        let is_awaited = !sources.is_empty() && ice.is_none() && direction.sends;
+        if !is_awaited || self.latches.address(Component::Rtp).is_some() {
+            return;
+        }
+        // The Boyer-Moore majority vote, so that a few packets of an outsider do not get it named.
+        self.rejected = match self.rejected {
+            None => Some((source, 1)),
+            Some((other, lead)) if other != source => (lead > 1).then_some((other, lead - 1)),
+            Some((_, lead)) => Some((source, lead + 1)),
+        };
+        if self.rejected.take_if(|(_, lead)| *lead >= REJECTIONS_PER_REPORT).is_some() {
+            cx.counters.add_rejected_source(RejectedSource { call, leg: *leg, source });
         }
     }
 

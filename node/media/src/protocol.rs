@@ -72,19 +72,17 @@ pub struct RelayStatus {
     pub delay_max_us: u32,
     /// The number of dropped packets by reason. Reasons with a count of zero are omitted.
     pub dropped: Vec<(Dropped, u64)>,
-    /// At most [`MAX_REJECTED_SOURCES`]. Further ones are omitted.
+    /// At most one per leg, and [`MAX_REJECTED_SOURCES`] in all. Further ones are omitted.
     pub rejected_sources: Vec<RejectedSource>,
 }
 
 /// An address whose packets a leg keeps dropping as [`Dropped::UnknownSource`], while it accepts none.
-/// It is probably the peer, which then is not heard.
+/// It may be the peer, which then is not heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RejectedSource {
     pub call: CallId,
     pub leg: LegId,
     pub source: SocketAddr,
-    /// The address in the leg's SDP.
-    pub signaled: SocketAddr,
 }
 
 /// Why a packet was not forwarded.

@@ -1,6 +1,7 @@
 use super::*;
+use crate::context::Counters;
 use crate::latch::{Component, Latches, Source};
-use crate::protocol::{MAX_REJECTED_SOURCES, RejectedSource};
+use crate::protocol::{Dropped, MAX_REJECTED_SOURCES, RejectedSource};
 use crate::secure::Srtp;
 
 fn other_stream() -> Vec<u8> {
@@ -19,22 +20,47 @@ fn a_third_party_can_neither_redirect_nor_inject() {
     }
 }
 
+/// Sends packets to leg A, and returns the sources that the next status would report.
+fn rejected_sources(rig: &mut Rig, from: SocketAddr, packets: u16) -> Vec<RejectedSource> {
+    (0..packets).for_each(|sequence| drop(rig.send_from(A, from, &audio(sequence))));
+    std::mem::take(&mut rig.relay.cx.counters.rejected_sources)
+}
+
 #[test]
-fn a_rejected_source_is_reported_only_while_the_leg_has_an_sdp_and_is_not_heard() {
-    let reported = |rig: &mut Rig, packets| {
-        (0..packets).for_each(|sequence| drop(rig.send_from(A, attacker(), &audio(sequence))));
-        std::mem::take(&mut rig.relay.cx.counters.rejected_sources)
-    };
+fn the_main_source_of_a_silent_leg_is_reported_once_per_status() {
+    // The address in an SDP is no destination if it is private.
     let mut rig = Rig::new(|session| session.endpoints[A].remote = None);
-    assert_eq!(reported(&mut rig, 500), []);
-    let signaled = peer(A, 4_000);
-    rig.put(|session| session.endpoints[A].remote = Some(signaled));
-    assert_eq!(reported(&mut rig, 99), []);
-    let rejected = RejectedSource { call: CALL, leg: LEGS[A], source: attacker(), signaled };
-    assert_eq!(reported(&mut rig, 1), [rejected]);
-    assert_eq!(reported(&mut rig, 5_000).len(), MAX_REJECTED_SOURCES);
+    let source = SocketAddr::from(([203, 0, 113, 1], 4_000));
+    let rejected = RejectedSource { call: CALL, leg: LEGS[A], source };
+    assert_eq!(rejected_sources(&mut rig, source, 99), []);
+    assert_eq!(rejected_sources(&mut rig, attacker(), 1), []);
+    assert_eq!(rejected_sources(&mut rig, source, 2), [rejected]);
+    assert_eq!(rejected_sources(&mut rig, source, 5_000), [rejected]);
     rig.send(A, &audio(1));
-    assert_eq!(reported(&mut rig, 500), []);
+    assert_eq!(rejected_sources(&mut rig, source, 500), []);
+}
+
+#[test]
+fn no_source_is_reported_before_the_sdp_or_on_hold_or_with_ice() {
+    let changes: [fn(&mut Endpoint); 3] = [
+        |endpoint| endpoint.sources.clear(),
+        |endpoint| endpoint.direction.sends = false,
+        |endpoint| endpoint.ice = ice(),
+    ];
+    for change in changes {
+        let mut rig = Rig::new(|session| change(&mut session.endpoints[A]));
+        assert_eq!(rejected_sources(&mut rig, attacker(), 500), []);
+        assert_eq!(rig.relay.cx.counters.dropped[&Dropped::UnknownSource], 500);
+    }
+}
+
+#[test]
+fn a_status_has_a_bounded_number_of_rejected_sources() {
+    let mut counters = Counters::default();
+    for leg in (0..100).map(LegId::Outbound) {
+        counters.add_rejected_source(RejectedSource { call: CALL, leg, source: attacker() });
+    }
+    assert_eq!(counters.rejected_sources.len(), MAX_REJECTED_SOURCES);
 }
 
 #[test]

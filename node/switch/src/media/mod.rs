@@ -361,12 +361,12 @@ impl Supervisor {
         }
     }
 
-    fn log(&mut self, RejectedSource { call, leg, source, signaled }: RejectedSource) {
+    fn log(&mut self, RejectedSource { call, leg, source }: RejectedSource) {
         if self.rejections.may_log(self.runtime.clock.now(), source.ip(), "media") {
             warn!(
-                event = "media.source_rejected", %call, %leg, %source, %signaled,
-                "a leg is silent, and its packets from an unknown source are dropped: if that \
-                 host is the peer's, add it to the trunk's media_networks"
+                event = "media.source_rejected", %call, %leg, %source,
+                "a leg is silent, and packets from an unknown source are dropped; anyone can send \
+                 them: if the leg is a trunk and that host is its own, add it to media_networks"
             );
         }
     }
