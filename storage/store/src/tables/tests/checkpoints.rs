@@ -252,7 +252,7 @@ fn a_shorter_interval_also_applies_to_the_size() {
     let store = open_on(Arc::new(MemoryEngine::new()));
     let invite = bytes::Bytes::from(vec![0; 64 << 10]);
     let mut batch = store.batch();
-    for nonce in 0..230 {
+    for nonce in 0..215 {
         let record = tombstone(call_id(1, nonce), 1);
         batch.put_call(CallRecord { invite: invite.clone(), ..record }).unwrap();
     }
