@@ -127,7 +127,7 @@ async fn audio_follows_the_policy_and_the_signaling() {
 
 async fn the_source_of_a_silent_leg_is_logged(rig: &Rig) {
     let call = rig.call(0, 2, [plain(), muted()]).await;
-    let address = rig.cluster.site().unknown_source();
+    let address = SocketAddr::new(rig.cluster.site().unknown_source().ip(), 0);
     let media_host = AudioStream::bind(&rig.clock, address, G711::Pcmu).unwrap();
     media_host.send_to(call.callee.remote());
     let fields = format!("leg=b0 source={}", media_host.local());
