@@ -569,6 +569,9 @@ impl Case<'_> {
             Anomaly::CSeqBackwards if self.is_overtaken(dialog) => {
                 return Some(Allowance::Reordered);
             }
+            Anomaly::DoesNotExist(UaMethod::Invite) if has_crossed_bye(dialog) => {
+                return Some(Allowance::Crossed);
+            }
             // Such a callee hangs up, perhaps after the address has returned.
             Anomaly::NoAck | Anomaly::DoesNotExist(UaMethod::Bye) if self.is_unknown(dialog) => {
                 return Some(Allowance::UnknownCallee);
@@ -588,4 +591,10 @@ impl Case<'_> {
         };
         is_interrupted.then_some(Allowance::Interrupted)
     }
+}
+
+/// Returns whether a party had already received a BYE when a re-INVITE first got 481.
+fn has_crossed_bye(dialog: &Dialog) -> bool {
+    let rejected = dialog.received(Kind::Response(481, UaMethod::Invite));
+    dialog.received(BYE).zip(rejected).is_some_and(|(bye, rejected)| bye <= rejected)
 }

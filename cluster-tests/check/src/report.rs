@@ -79,6 +79,8 @@ pub enum Allowance {
     CopyRejected,
     /// The network delivered a BYE ahead of the re-INVITE that was sent just before it.
     Reordered,
+    /// A party's re-INVITE crossed the BYE that ended its call, and got 481 (RFC 5407 section 3.2.2).
+    Crossed,
     /// A call with a late offer ended before its SDP answer, so the callee's ACK had none.
     AckWithoutSdp,
 }

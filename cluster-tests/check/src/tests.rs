@@ -386,6 +386,17 @@ fn a_reinvite_follows_the_bye_only_if_a_slow_link_has_reordered_them() {
 }
 
 #[test]
+fn a_reinvite_gets_481_only_after_the_party_has_received_a_bye() {
+    let rejected = |events: &str| {
+        let callee = CALLEE.replace("20010<BYE, 20010>200 BYE", events);
+        let anomaly = Anomaly::DoesNotExist(UaMethod::Invite);
+        run(CALLER, &[&callee], Some(20_000)).with(|call| call.callees[0].anomalies.push(anomaly))
+    };
+    rejected("20005>INVITE, 20010<BYE, 20010<481 INVITE").allows(&[(H::Protocol, A::Crossed)]);
+    rejected("9000>INVITE, 9010<481 INVITE, 20010<BYE").harms(&[H::Protocol]);
+}
+
+#[test]
 fn audio_stops_for_no_longer_than_its_fault_allows() {
     let silent = |ms: u64| {
         let mut run = good();
