@@ -38,6 +38,7 @@ struct SinkState {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebhookPost {
     pub id: String,
+    pub timestamp: String,
     pub signature: String,
     pub body: String,
     /// Whether the response was 204.
@@ -125,9 +126,9 @@ impl SinkState {
         let signature = field("webhook-signature: ");
         let is_poison = String::from_utf8_lossy(&body).contains("poison");
         let taken = !is_poison && !self.rejects.load(Ordering::SeqCst);
-        let post =
-            WebhookPost { id, signature, body: String::from_utf8_lossy(&body).into(), taken };
-        self.posts.lock().push(post);
+        let timestamp = field("webhook-timestamp: ");
+        let body = String::from_utf8_lossy(&body).into();
+        self.posts.lock().push(WebhookPost { id, timestamp, signature, body, taken });
         let status = if taken {
             204
         } else if is_poison {

@@ -1,17 +1,18 @@
 //! Every version must open the data directories of all releases, and restore their backups.
 //!
-//! Each directory of `compatibility/` has two archives, with and without encryption at rest. An
+//! Each directory of `compatibility/` has one archive of each [`Kind`]. An
 //! archive holds a killed node's files, its backups, and a description of what they contain, so that
 //! later versions can add to theirs. `make golden-data` writes those of `compatibility/next/`.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, FakeClocks, Site};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::stage::Stage;
+use holdline_storage::tables::StateDigest;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -19,7 +20,9 @@ use tokio::time::{Instant, sleep};
 use crate::backup::{holdline, secret, stdout};
 use crate::balance::{assert_reconciles, make_prepaid};
 use crate::configuration::cli;
+use crate::derived::{self, Derived};
 use crate::encryption::rewrite;
+use crate::golden_log::final_digests;
 use crate::until;
 
 /// The stored membership and trunks have addresses in this network, which no other test uses.
@@ -44,6 +47,16 @@ const FILLING: [[&str; 3]; 11] = [
     ["tenant set caller description=golden-customer", "/v1/config", "golden-customer"],
 ];
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// A snapshot, and the log after it.
+    Plain,
+    /// The same with encryption at rest, and an incremental backup.
+    Encrypted,
+    /// The whole log, and the digests of the state at its end.
+    Log,
+}
+
 /// What an archive contains. Released archives never change, so a new field needs a default.
 #[derive(Serialize, Deserialize)]
 struct Contents {
@@ -57,15 +70,25 @@ struct Contents {
     cdrs: Value,
     /// The called number of the call that was active.
     active_call: String,
+    derived: Derived,
+    /// The digests after the last entry, in an archive of [`Kind::Log`].
+    digests: Option<StateDigest>,
+    /// When the node was killed, in Unix milliseconds.
+    written_at: i64,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_and_backups_of_every_release_are_opened() {
     let next = holdline_golden::next();
-    for (name, is_encrypted) in [("plain.tar.gz", false), ("encrypted.tar.gz", true)] {
+    let archives = [
+        ("plain.tar.gz", Kind::Plain),
+        ("encrypted.tar.gz", Kind::Encrypted),
+        ("log.tar.gz", Kind::Log),
+    ];
+    for (name, kind) in archives {
         if holdline_golden::is_updating() {
             fs::create_dir_all(&next).unwrap();
-            write_archive(&next.join(name), is_encrypted).await;
+            write_archive(&next.join(name), kind).await;
         }
         for directory in holdline_golden::releases().iter().chain([&next]) {
             let archive = directory.join(name);
@@ -147,8 +170,8 @@ fn silence() -> Vec<u8> {
     [&header[..], &format, &[*b"data", word(16_000)], &[[0; 4]; 4_000]].concat().concat()
 }
 
-/// Gives the node its resources, and then enough log entries for a snapshot.
-async fn fill(cluster: &Cluster) {
+/// Gives the node its resources.
+fn fill(cluster: &Cluster) {
     let dir = cluster.dir();
     secret(dir, "users.csv", &format!("8001@users.test,{PASSWORD},acme\n"));
     secret(dir, "cost.csv", "prefix,rate,increment\n1,0.05,60/60\n");
@@ -158,16 +181,25 @@ async fn fill(cluster: &Cluster) {
     for [command, _, _] in FILLING {
         cli(cluster, command);
     }
+}
+
+/// Appends log entries until the node has a snapshot.
+async fn wait_for_snapshot(cluster: &Cluster) {
     let admin = cluster.admin(1);
     until("a snapshot", async || {
         admin.request("POST", "/v1/cdrs/retention/resume").await.unwrap();
-        let mut files = fs::read_dir(dir.join("node-1/snapshots")).into_iter().flatten().flatten();
-        files.any(|file| file.file_name().to_string_lossy().ends_with(".snap"))
+        has_snapshot(&cluster.dir().join("node-1"))
     })
     .await;
 }
 
-async fn write_archive(archive: &Path, is_encrypted: bool) {
+pub(crate) fn has_snapshot(data_dir: &Path) -> bool {
+    let mut files = fs::read_dir(data_dir.join("snapshots")).into_iter().flatten().flatten();
+    files.any(|file| file.file_name().to_string_lossy().ends_with(".snap"))
+}
+
+async fn write_archive(archive: &Path, kind: Kind) {
+    let is_encrypted = kind == Kind::Encrypted;
     let encryption = "[storage.encryption]\nkey_files = ['storage.key']\n";
     let options = ClusterOptions {
         registrar: true,
@@ -180,14 +212,23 @@ async fn write_archive(archive: &Path, is_encrypted: bool) {
     let dir = stage.cluster.dir().to_owned();
     let node_file = dir.join("node-1.toml");
     rewrite(&node_file, &format!("{}/", dir.display()), "");
+    let stop_snapshots = || rewrite(&node_file, "snapshot_threshold = 40\n", "");
+    if kind == Kind::Log {
+        stop_snapshots();
+    }
     secret(&dir, "storage.key", &"11".repeat(32));
     secret(&dir, "backup.key", &"07".repeat(32));
+    stage.cluster.seed(&derived::config(stage.cluster.site())).unwrap();
     start(&mut stage.cluster).await;
-    fill(&stage.cluster).await;
+    let derived = Derived::store(&stage.cluster).await;
+    fill(&stage.cluster);
+    if kind != Kind::Log {
+        wait_for_snapshot(&stage.cluster).await;
+        stop_snapshots();
+    }
 
     // From here on, only a backup causes a checkpoint.
     stage.cluster.kill(1).unwrap();
-    rewrite(&node_file, "snapshot_threshold = 40\n", "");
     start(&mut stage.cluster).await;
     complete_calls(&mut stage, 3).await;
     let mut backups = Vec::new();
@@ -213,7 +254,18 @@ async fn write_archive(archive: &Path, is_encrypted: bool) {
     let pair = |path: &str, text: &str| (path.to_owned(), text.to_owned());
     let backed_up = FILLING.iter().map(|[_, path, text]| pair(path, text)).collect();
     let not_backed_up = vec![pair("/v1/tenants", "latecomer"), pair("/v1/registrations", "8001")];
-    let contents = Contents { backups, backed_up, not_backed_up, cdrs, active_call };
+    let digests = (kind == Kind::Log).then(|| digests_of_copy(&dir));
+    let written_at = now_ms();
+    let contents = Contents {
+        backups,
+        backed_up,
+        not_backed_up,
+        cdrs,
+        active_call,
+        derived,
+        digests,
+        written_at,
+    };
     fs::write(dir.join(CONTENTS), serde_json::to_string_pretty(&contents).unwrap()).unwrap();
     let mut arguments = vec!["--owner=0", "--group=0", "--numeric-owner", "--exclude=LOG*"];
     arguments.extend([CONTENTS, "node-1", "node-1.toml", "cluster.toml", "admin.token"]);
@@ -223,6 +275,19 @@ async fn write_archive(archive: &Path, is_encrypted: bool) {
     stage.cluster.pass().unwrap();
 }
 
+fn now_ms() -> i64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap()
+}
+
+/// Returns the final digests of the stopped node in `dir`, and leaves its files unchanged.
+fn digests_of_copy(dir: &Path) -> StateDigest {
+    let copy = tempfile::tempdir().unwrap();
+    stdout(
+        &Command::new("cp").arg("-a").arg(dir.join("node-1")).arg(copy.path()).output().unwrap(),
+    );
+    final_digests(&copy.path().join("node-1"))
+}
+
 async fn check_archive(archive: &Path) {
     let mut stage = prepare(ClusterOptions::default(), 2).await;
     let dir = stage.cluster.dir().to_owned();
@@ -230,15 +295,29 @@ async fn check_archive(archive: &Path) {
     tar(&dir, "-xpzf", archive, &["--no-same-owner"]);
     let contents: Contents =
         serde_json::from_slice(&fs::read(dir.join(CONTENTS)).unwrap()).unwrap();
+    if let Some(released) = &contents.digests {
+        let mut digests = digests_of_copy(&dir);
+        digests.retain(|table, _| released.contains_key(table));
+        assert_eq!(digests, *released, "apply now turns the same log into another state");
+    }
+
+    // A pending event and a registration expire, so the node first starts at the archive's time.
+    let clocks = FakeClocks::make(&dir, 1).unwrap();
+    clocks.set_ahead(contents.written_at - now_ms()).unwrap();
+    stage.cluster.node(1).unwrap().env = clocks.env().into();
     start(&mut stage.cluster).await;
     assert_responses(&stage.cluster, &contents.not_backed_up).await;
+    contents.derived.assert_delivered(&stage.cluster).await;
+    stage.cluster.power_off(1).unwrap();
+    stage.cluster.node(1).unwrap().env.clear();
+    start(&mut stage.cluster).await;
     assert_contents(&stage.cluster, &contents).await;
     // Our user agents do not know the call, so the node may end it.
     let calls = get(&stage.cluster, "/v1/calls").await + &get(&stage.cluster, CDRS).await;
     assert!(calls.contains(&contents.active_call), "the active call is lost: {calls}");
 
     stage.cluster.power_off(1).unwrap();
-    fs::remove_dir_all(dir.join("node-1")).unwrap();
+    fs::rename(dir.join("node-1"), dir.join("lost")).unwrap();
     let path = |name: &str| dir.join(name).display().to_string();
     let newest = path(contents.backups.last().unwrap());
     let key = path("backup.key");
@@ -246,6 +325,8 @@ async fn check_archive(archive: &Path) {
     let restore = ["snapshot", "restore", &newest, "--key-file", &key, "--config", &config];
     // The machine that wrote the archive may have had a later date.
     stdout(&holdline(&stage.cluster, &[&restore[..], &["--trust-clock"]].concat()));
+    // A backup has the key of a recording, but not its audio.
+    fs::rename(dir.join("lost/recordings"), dir.join("node-1/recordings")).unwrap();
     start(&mut stage.cluster).await;
     let backups = contents.backups.join(" ");
     cli(&stage.cluster, &format!("snapshot load-cdrs {backups} --key-file backup.key"));
@@ -277,6 +358,7 @@ async fn assert_contents(cluster: &Cluster, contents: &Contents) {
     until("the CDRs are readable", async || admin.cdrs().await.is_ok()).await;
     let cdrs = cdrs(cluster).await;
     assert!(includes(&cdrs, &contents.cdrs), "the CDRs were {}, but are {cdrs}", contents.cdrs);
+    contents.derived.assert_usable(cluster).await;
 }
 
 /// Returns whether `new` equals `old`, except for added fields and appended items.

@@ -32,3 +32,29 @@ pub(crate) fn sdes_storage_key(key: &ClusterKey) -> EncryptionKey {
 pub(crate) fn nonce_key(key: &ClusterKey) -> NonceKey {
     NonceKey::new(derive_secret(key.bytes(), "holdline digest nonce v1"))
 }
+
+#[cfg(test)]
+mod tests {
+    use holdline_config::SecretCipher;
+
+    use super::*;
+
+    #[test]
+    fn golden_file_is_current() {
+        let key = ClusterKey::first([1; 32]).next([2; 32]);
+        let mut golden = holdline_golden::Golden::new("secrets");
+        golden.bytes("gossip-key", gossip_key(&key).as_bytes());
+        golden.bytes("media-secret", &media_secret(&key).0);
+        golden.bytes("sdes-key", &sdes_storage_key(&key).derive(b""));
+
+        let cipher = SecretCipher::new(&key);
+        let document = "[[trunk]]\nname = 'a'\ncredentials.password = 'secret'\n";
+        assert!(!cipher.encrypt(document).contains("secret"));
+        golden.bytes("document", cipher.encrypt(document).as_bytes());
+        let token = cipher.encrypt_auth_token(&"acme".into(), "secret");
+        golden.bytes("auth-token", &token.encrypted);
+        let recording = "RE00000000000000000001000000000001".parse().unwrap();
+        golden.bytes("recording-key", &cipher.encrypt_recording_key(recording, 1, &[3; 32]));
+        golden.check();
+    }
+}

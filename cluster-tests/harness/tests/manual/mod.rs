@@ -78,6 +78,28 @@ impl Phone {
         }
     }
 
+    /// Sends a request until `receiver` gets a message that begins with `start`, and returns that.
+    pub(crate) async fn request(
+        &self,
+        to: SocketAddr,
+        text: &str,
+        receiver: &Self,
+        start: &str,
+    ) -> (String, SocketAddr) {
+        let repeated = async {
+            // Retransmit (RFC 3261 section 17.1.1.2): a node without a lease, as after an election,
+            // drops requests.
+            loop {
+                self.send(to, text).await;
+                sleep(T1).await;
+            }
+        };
+        tokio::select! {
+            message = receiver.receive(start) => message,
+            never = repeated => never,
+        }
+    }
+
     pub(crate) async fn respond(
         &self,
         request: &str,
@@ -148,18 +170,8 @@ pub(crate) async fn call(
     id: &str,
     more: &str,
 ) -> (ManualDialog, ManualDialog, String) {
-    let repeated = async {
-        // Retransmit (RFC 3261 section 17.1.1.2): a node without a lease, as after an election,
-        // drops requests.
-        loop {
-            caller.send(via, &caller.invite(uri, id, more)).await;
-            sleep(T1).await;
-        }
-    };
-    let (invite, peer) = tokio::select! {
-        invite = callee.receive("INVITE ") => invite,
-        never = repeated => never,
-    };
+    let (invite, peer) =
+        caller.request(via, &caller.invite(uri, id, more), callee, "INVITE ").await;
     let local = callee.respond(&invite, peer, "200 OK", SDP).await;
     let (ok, _) = caller.receive("SIP/2.0 200").await;
     let at_caller = ManualDialog::from_response(&ok, via);
