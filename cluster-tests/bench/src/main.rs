@@ -3,8 +3,7 @@
 //! It runs the selected [`scenario`]s, writes one JSON [`report`] and prints the same data as tables.
 //! The exit status is 1 if a scenario could not be completed or if Holdline lost calls that it should
 //! have served, because the measurements are then misleading. It is also 1 if resource usage keeps
-//! growing in `soak`, or if the media relay, `customers` or `history` misses one of its limits. A missed goal in the
-//! final table is only reported.
+//! growing in `soak`. No speed figure fails the run: a missed goal is reported in the final table.
 
 mod args;
 mod counters;

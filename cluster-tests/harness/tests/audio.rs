@@ -15,7 +15,7 @@ use holdline_cluster_tests::ua::{UaMessage, UaMethod};
 use serde_json::json;
 
 use crate::media::{MAX_GAP, Rig, SECOND, one_node};
-use crate::{checks_speed, until};
+use crate::until;
 
 /// The keys of the trunks of both phones.
 const TRUNKS: [&str; 2] = ["tenant = \"caller\""; 2];
@@ -235,7 +235,7 @@ async fn bad_input_shows_in_the_trace_and_delays_no_other_call() {
     let ticks: Vec<Tick> =
         sounds.iter().filter(|sound| sound.is_loud).map(|sound| sound.tick).collect();
     let pause = ticks.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
-    assert!(pause <= SECOND / 2 || !checks_speed(), "the other call paused for {pause} packets");
+    assert!(pause <= SECOND / 2, "the other call paused for {pause} packets");
     rig.cluster.pass().unwrap();
 }
 

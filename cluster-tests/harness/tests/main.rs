@@ -85,11 +85,6 @@ use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan};
 use tokio::time::{Duration, Instant, sleep};
 
-/// Returns whether speed limits apply. `make chaos` turns them off, and `make bench` checks them.
-fn checks_speed() -> bool {
-    std::env::var_os("HOLDLINE_IGNORE_SPEED").is_none()
-}
-
 /// Waits up to 30 s for a condition.
 async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(30);

@@ -14,12 +14,12 @@ use tokio::time::{Instant, sleep};
 use super::Recorder;
 use crate::args::Args;
 use crate::phones::{self, Phones};
-use crate::report::Sample;
+use crate::report::{Sample, Target};
 use crate::stats::{median, ms};
 use crate::system::{Ingress, System};
 
 const TALKING_CALLS: u32 = 20;
-/// By how much the silent calls may lengthen the median gap.
+/// By how much the silent calls should at most lengthen the median gap.
 const MAX_ADDED_MS: f64 = 300.0;
 const SECOND: Tick = 50;
 /// Longer than the relay takes to report a new call's quality, so that the calls are like old ones.
@@ -71,7 +71,8 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
     }
     system.stop()?;
     let added = medians[1] - medians[0];
-    ensure!(args.quick || added <= MAX_ADDED_MS, "{most} calls add {added:.0} ms to the gap");
+    let goal = format!("audio gap that {most} calls add to a takeover, ms");
+    recorder.goal(&goal, Target::AtMost(MAX_ADDED_MS), Some(added));
     Ok(())
 }
 

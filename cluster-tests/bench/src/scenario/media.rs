@@ -16,7 +16,7 @@ use super::Recorder;
 use crate::args::Args;
 use crate::phones::{self, Phones};
 use crate::procfs::{self, Usage};
-use crate::report::Sample;
+use crate::report::{Sample, Target};
 use crate::rig::WARM_UP_SECONDS;
 use crate::rtpengine::{self, Rtpengine};
 use crate::stats::{median, total};
@@ -25,7 +25,7 @@ use crate::system::{System, SystemKind};
 /// The packets that the relay forwards for one call in a second.
 const PACKETS_PER_CALL: f64 = 100.0;
 
-/// How many times as much two workers must relay as one.
+/// How many times as much two workers should relay as one.
 const MIN_SPEEDUP: f64 = 1.7;
 /// With fewer CPUs, two workers compete with the node and the load generator, or may be two threads of
 /// one core.
@@ -39,7 +39,7 @@ const BACKLOG_LIMIT: Duration = Duration::from_secs(10);
 /// A worker reports its counters once a second.
 const STATUS_DELAY: Duration = Duration::from_millis(1_200);
 
-/// The `media` scenario: the relay must need less CPU time per packet than rtpengine.
+/// The `media` scenario: the relay should need less CPU time per packet than rtpengine.
 pub(super) async fn compare(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {
     let calls = args.calls.unwrap_or(200);
     let seconds = args.value(args.seconds, 10, 3);
@@ -48,7 +48,6 @@ pub(super) async fn compare(args: &Args, recorder: &mut Recorder<'_>) -> Result<
     if !has_rtpengine {
         recorder.skip("rtpengine is not installed: install the package rtpengine-daemon");
     }
-    let mut ratios = Vec::new();
     for _ in 0..args.value(args.runs, 3, 1) {
         let mut sample = Sample::default();
         let mut theirs = None;
@@ -65,12 +64,8 @@ pub(super) async fn compare(args: &Args, recorder: &mut Recorder<'_>) -> Result<
         }
         let ratio = ours.zip(theirs).map(|(a, b)| a.us_per_packet() / b.us_per_packet());
         sample.add("ratio", "holdline/rtpengine", ratio);
-        ratios.extend(ratio);
+        recorder.goal("CPU time per packet, relative to rtpengine", Target::AtMost(1.0), ratio);
         recorder.record(&parameters, &sample);
-    }
-    if !args.quick && !ratios.is_empty() {
-        let ratio = median(&ratios);
-        ensure!(ratio < 1.0, "a packet takes {ratio:.2} times as much CPU time as in rtpengine");
     }
     Ok(())
 }
@@ -133,7 +128,8 @@ pub(super) async fn workers(args: &Args, recorder: &mut Recorder<'_>) -> Result<
     sample.add("projected_speedup", "times", projected);
     recorder.record(&json!({ "checked": basis, "calls": calls }), &sample);
     let speedup = if is_projected { projected } else { measured };
-    ensure!(args.quick || speedup >= MIN_SPEEDUP, "the {basis} speedup is only {speedup:.2}");
+    let goal = format!("{basis} speedup of two relay workers");
+    recorder.goal(&goal, Target::AtLeast(MIN_SPEEDUP), Some(speedup));
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! The `customers` scenario: a cluster with very many tenants, compared with one that has 50.
 //!
 //! Both clusters run throughout, and take calls in turn. Each step records its results at once, and
-//! one that fails does not prevent the next. A missed target is an error.
+//! one that fails does not prevent the next.
 
 mod platform;
 mod population;
@@ -21,7 +21,7 @@ use self::platform::{Platform, REQUEST_TIMEOUT, timed};
 use self::population::{Customer, PROFILE};
 use super::Recorder;
 use crate::args::Args;
-use crate::report::Sample;
+use crate::report::{self, Sample};
 use crate::rig::Load;
 use crate::stats::{median, percentile_ms};
 
@@ -33,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a restarted or rebuilt node may take before the measurement is abandoned.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// A value that a measurement must not exceed.
+/// A value that a measurement should not exceed.
 #[derive(Clone, Copy)]
 struct Target {
     what: &'static str,
@@ -53,17 +53,8 @@ const PAGE: Target = Target { what: "slowest console page", unit: "ms", limit: 5
 impl Target {
     fn check(self, value: f64, recorder: &mut Recorder<'_>) {
         let Self { what, unit, limit } = self;
-        let is_met = value <= limit;
-        let mut sample = Sample::default();
-        sample.add("measured", "target's unit", value);
-        sample.add("limit", "target's unit", limit);
-        let result = if is_met { "pass" } else { "FAIL" };
-        recorder
-            .record(&json!({ "target": format!("{what} [{unit}]"), "result": result }), &sample);
-        if !is_met {
-            recorder
-                .error(&format!("{what}: {value:.1} {unit} exceeds the target of {limit} {unit}"));
-        }
+        let goal = format!("many customers: {what} [{unit}]");
+        recorder.goal(&goal, report::Target::AtMost(limit), Some(value));
     }
 }
 

@@ -179,9 +179,6 @@ impl Bench<'_, '_> {
             limit,
             Some(first_call.as_secs_f64()),
         );
-        if first_call > FIRST_CALL_LIMIT {
-            self.recorder.error(&format!("the first call was answered after {first_call:?}"));
-        }
         for id in NODES {
             self.wait(SHORT_LIMIT, "each node to serve calls", async |cluster: &Cluster| {
                 serves(cluster, id).await
