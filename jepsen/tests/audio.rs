@@ -16,7 +16,6 @@ use holdline_cluster_tests::audio::{
 };
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, SIP_PORT, Site};
 use holdline_cluster_tests::reconcile::percentile;
-use holdline_cluster_tests::report_skip;
 use jepsen::world::{Lan, run};
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -122,10 +121,7 @@ impl Rig {
 
 /// Creates the hosts, and runs `test` on that of the user agents.
 fn in_namespaces(hosts: u64, test: impl AsyncFnOnce(&Lan)) {
-    let lan = match Lan::build(hosts) {
-        Ok(lan) => lan,
-        Err(error) => return report_skip("audio in namespaces", &error.to_string()).unwrap(),
-    };
+    let lan = Lan::build(hosts).expect("network namespaces need root");
     // Enter the namespace before the runtime's threads are spawned, so that they inherit it.
     lan.enter("client").unwrap();
     tokio::runtime::Runtime::new().unwrap().block_on(test(&lan));

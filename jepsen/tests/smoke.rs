@@ -1,7 +1,7 @@
 //! Short runs of the harness against the real switch, with fixed seeds.
 //!
-//! Without root, they use loopback addresses and list the skipped faults. Each run prints the
-//! command that repeats it.
+//! Each run prints the command that repeats it. `.ci/tests` skips those that need root on a host
+//! without it.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -92,9 +92,6 @@ fn a_node_that_does_not_recover_fails_the_run_without_false_losses() {
 
 #[test]
 fn the_calls_of_a_site_that_loses_power_move_to_the_other_sites() {
-    if let Err(error) = jepsen::world::Lan::sites(1) {
-        return eprintln!("SKIPPED: sites need root, nftables and iptables: {error}");
-    }
     // Without an election, the limits leave enough margin for a busy machine.
     let (passed, text) = jepsen(&["sites", "--follower", "--calls", "12", "--out", &dir("sites")]);
     assert!(passed && text.contains("12 left a lost address"), "{text}");
@@ -113,7 +110,7 @@ fn a_short_run_passes_and_checking_its_saved_history_gives_the_same_verdicts() {
     let out = dir("smoke");
     let run = ["run", "--workload", "admin", "--fault", FAULTS, "--minutes", "0.1", "--seed", "20"];
     let (passed, text) = jepsen(&[&run[..], &["--out", &out]].concat());
-    assert!(passed, "{text}");
+    assert!(passed && !text.contains("jepsen: SKIPPED"), "{text}");
     let history = format!("{out}/{}-20.edn", FAULTS.replace(',', "+"));
     let (passed, again) = jepsen(&["check", &history]);
     assert!(passed, "{again}");

@@ -6,8 +6,6 @@
 //!
 //! The `demo` binary, the tests in `tests/`, the benchmarks and jepsen are built on it.
 
-use std::io::Write;
-
 /// Implements `Debug` as `Display`, so that `unwrap` prints a readable message.
 macro_rules! debug_as_display {
     ($($error:ty),+) => {$(
@@ -31,15 +29,3 @@ pub mod sipp;
 pub mod stage;
 pub mod ua;
 pub mod webhook;
-
-/// Reports that a check cannot run because the host lacks a privilege. Prints a `SKIPPED` line and
-/// appends it to the file named by `HOLDLINE_SKIP_LOG`, which `make test` prints at the end.
-///
-/// A missing package is not a reason to skip: the test must fail.
-pub fn report_skip(what: &str, why: &str) -> std::io::Result<()> {
-    let line = format!("SKIPPED: {what}: {why}\n");
-    std::io::stderr().write_all(line.as_bytes())?;
-    let Some(path) = std::env::var_os("HOLDLINE_SKIP_LOG") else { return Ok(()) };
-    // A single write keeps the lines of concurrent tests from interleaving.
-    std::fs::File::options().create(true).append(true).open(path)?.write_all(line.as_bytes())
-}

@@ -13,7 +13,6 @@ use holdline_cluster_tests::cluster::{
     children_of,
 };
 use holdline_cluster_tests::peers::NameServer;
-use holdline_cluster_tests::report_skip;
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{Anomaly, InDialog, Kind, UaMethod};
 use rustix::process::{Pid, Signal, kill_process};
@@ -297,9 +296,7 @@ async fn a_node_without_a_quorum_notifies_systemd_and_reloads_on_sighup() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_first_process_of_a_container_forwards_sigterm_and_outlasts_a_crash() {
-    if !rustix::process::geteuid().is_root() {
-        return report_skip("a node in a PID namespace", "it needs root").unwrap();
-    }
+    assert!(rustix::process::geteuid().is_root(), "a PID namespace needs root");
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let exits = |cluster: &Cluster| {
         let first = cluster.nodes().next().unwrap();

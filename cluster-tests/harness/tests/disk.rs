@@ -10,7 +10,6 @@ use std::time::Duration;
 use holdline_api::HealthStatus;
 use holdline_check::Condition;
 use holdline_cluster_tests::cluster::{Admin, ClusterOptions, Site, Volume, faulty_sync};
-use holdline_cluster_tests::report_skip;
 use holdline_cluster_tests::stage::Stage;
 use holdline_model::{CdrId, Millis};
 use holdline_storage::engine::{Durability, EngineBatch};
@@ -99,10 +98,6 @@ fn invited(from: SocketAddr, to: SocketAddr) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_with_a_full_disk_gives_its_calls_to_other_nodes() {
-    if let Some(why) = Volume::unavailable() {
-        report_skip("one full disk", &why).unwrap();
-        return;
-    }
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options(), 1).unwrap();
     let at = stage.cluster.node(1).unwrap().data_dir.clone();
     let image = stage.cluster.dir().join("disk-1.img");
@@ -152,12 +147,8 @@ async fn node_with_a_full_disk_gives_its_calls_to_other_nodes() {
     bill(stage, vec![volume], after).await;
 }
 
-/// Starts a cluster with a small disk per node. Returns `None` if the host cannot mount volumes.
-async fn on_volumes(options: &ClusterOptions) -> Option<(Stage, Vec<Volume>)> {
-    if let Some(why) = Volume::unavailable() {
-        report_skip("all disks full", &why).unwrap();
-        return None;
-    }
+/// Starts a cluster with a small disk per node.
+async fn on_volumes(options: &ClusterOptions) -> (Stage, Vec<Volume>) {
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), options, 1).unwrap();
     let mut volumes = Vec::new();
     for id in 1..=3 {
@@ -166,7 +157,7 @@ async fn on_volumes(options: &ClusterOptions) -> Option<(Stage, Vec<Volume>)> {
         volumes.push(Volume::make(&image, &at, VOLUME_BYTES).unwrap());
     }
     stage.cluster.start_all().await.unwrap();
-    Some((stage, volumes))
+    (stage, volumes)
 }
 
 /// Ends the calls, checks their CDRs and finishes the test.
@@ -183,7 +174,7 @@ async fn bill(mut stage: Stage, volumes: Vec<Volume>, calls: Vec<String>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_are_billed_when_all_disks_fill_at_once() {
-    let Some((mut stage, volumes)) = on_volumes(&options()).await else { return };
+    let (mut stage, volumes) = on_volumes(&options()).await;
     let held = stage.bring_up(30, 1).await.unwrap();
     let leader = stage.cluster.leader().await.unwrap();
     volumes.iter().for_each(|volume| volume.fill("all", 0).unwrap());
@@ -197,10 +188,6 @@ async fn calls_are_billed_when_all_disks_fill_at_once() {
 /// A new write-ahead log file, as after every flush, has no space allocated yet.
 #[test]
 fn a_write_and_a_flush_get_the_reserve_of_a_disk_that_has_just_filled() {
-    if let Some(why) = Volume::unavailable() {
-        report_skip("a disk that has just filled", &why).unwrap();
-        return;
-    }
     for (table, durability) in [(Table::Log, Durability::Synced), (Table::Meta, Durability::State)]
     {
         let dir = tempfile::TempDir::new().unwrap();
@@ -225,7 +212,7 @@ fn a_write_and_a_flush_get_the_reserve_of_a_disk_that_has_just_filled() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_purge_frees_space_on_full_disks_and_on_a_node_that_was_down() {
-    let Some((mut stage, volumes)) = on_volumes(&options()).await else { return };
+    let (mut stage, volumes) = on_volumes(&options()).await;
     for id in 1..=3 {
         let node = stage.cluster.node(id).unwrap();
         node.terminate(LIMIT).await.unwrap();
@@ -275,7 +262,7 @@ async fn cdrs_are_neither_indexed_nor_fetched_on_a_nearly_full_disk() {
     // Far more than the headroom for the log stays free.
     let storage = vec![("reserve_bytes".to_owned(), 0), ("reject_percent".to_owned(), 50)];
     let options = ClusterOptions { raft, storage, ..options() };
-    let Some((mut stage, volumes)) = on_volumes(&options).await else { return };
+    let (mut stage, volumes) = on_volumes(&options).await;
     let processed = async |stage: &Stage, id: u64, task: &str| {
         let metrics = stage.cluster.admin(id).metrics().await.unwrap();
         metrics.sum("holdline_cdrs_processed_total", &[&format!("task=\"{task}\"")])
@@ -309,7 +296,7 @@ async fn cdrs_are_neither_indexed_nor_fetched_on_a_nearly_full_disk() {
 async fn a_node_starts_on_a_disk_that_filled_while_it_was_down() {
     let storage = vec![("reserve_bytes".to_owned(), 64 << 20)];
     let options = ClusterOptions { storage, ..options() };
-    let Some((mut stage, volumes)) = on_volumes(&options).await else { return };
+    let (mut stage, volumes) = on_volumes(&options).await;
     let held = stage.bring_up(10, 2).await.unwrap();
     stage.cluster.kill(1).unwrap();
     volumes[0].fill("all", 0).unwrap();
@@ -328,7 +315,7 @@ async fn snapshots_without_disk_space_raise_an_alarm_and_stop_no_node() {
         ("rocksdb.write_buffer_bytes".to_owned(), RESERVE_BYTES),
     ];
     let options = ClusterOptions { raft, storage, ..options() };
-    let Some((mut stage, volumes)) = on_volumes(&options).await else { return };
+    let (mut stage, volumes) = on_volumes(&options).await;
     let held = stage.bring_up(60, 1).await.unwrap();
     let admin = stage.cluster.admin(1);
     for (id, volume) in (1..).zip(&volumes) {
@@ -370,7 +357,7 @@ async fn snapshots_without_disk_space_raise_an_alarm_and_stop_no_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn when_all_disks_are_full_slots_stay_and_new_calls_are_rejected() {
-    let Some((mut stage, volumes)) = on_volumes(&options()).await else { return };
+    let (mut stage, volumes) = on_volumes(&options()).await;
     for (id, volume) in (1..).zip(&volumes) {
         let all = volume.free_bytes().unwrap().max(VOLUME_BYTES * 9 / 10);
         volume.fill("to-94", all * 6 / 100).unwrap();

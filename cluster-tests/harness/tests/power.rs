@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Volume};
-use holdline_cluster_tests::report_skip;
 use holdline_cluster_tests::stage::Stage;
 use holdline_model::GroupId;
 use holdline_storage::{CdrQuery, RocksEngine, RocksOptions, SnapshotStore, StateStore};
@@ -98,10 +97,6 @@ async fn all_nodes_killed_at_once_lose_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
-    if let Some(why) = Volume::unavailable() {
-        report_skip("power loss on all nodes", &why).unwrap();
-        return;
-    }
     let site = holdline_cluster_tests::cluster::Site::claim(3).unwrap();
     let mut stage = Stage::open_at(site, &options(), 1).unwrap();
     let dir = stage.cluster.dir().to_owned();
@@ -134,10 +129,6 @@ async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
 
 #[test]
 fn a_volume_recovers_although_another_mount_namespace_has_a_copy() {
-    if let Some(why) = Volume::unavailable() {
-        report_skip("power loss beside another mount namespace", &why).unwrap();
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let volume = Volume::make(&dir.path().join("img"), &dir.path().join("data"), 16 << 20).unwrap();
     let mut other = Command::new("unshare")

@@ -214,13 +214,8 @@ async fn other_local_users_have_no_admin_access() {
         command
     };
     assert!(cli().output().unwrap().status.success(), "the node's own user");
-    match cli().uid(UNPRIVILEGED_UID).output() {
-        Ok(output) => assert!(!output.status.success()),
-        Err(error) => {
-            let why = format!("cannot run the CLI as another user: {error}");
-            holdline_cluster_tests::report_skip("token file permissions", &why).unwrap();
-        }
-    }
+    let other_user = cli().uid(UNPRIVILEGED_UID).output().expect("changing the user needs root");
+    assert!(!other_user.status.success());
     // A token captured by impersonating the stopped node is invalid after the restart.
     cluster.kill(1).unwrap();
     cluster.start_all().await.unwrap();

@@ -1,9 +1,8 @@
 //! Tests of the `netlink` method on three hosts, which are network namespaces on one bridge. A
 //! client that has cached the old owner's MAC address must reach the new owner after a takeover.
 //!
-//! The tests need root and a kernel with network namespaces, veth and bridge support. Otherwise
-//! they print `SKIPPED: …` and append that line to the file named by `HOLDLINE_SKIP_LOG`. Set
-//! `HOLDLINE_REQUIRE_NETNS=1` to make them fail instead.
+//! The tests need root and a kernel with network namespaces, veth and bridge support. `.ci/tests`
+//! skips them on a host without those.
 //!
 //! Nothing outside the namespaces is changed: the bridge has a namespace of its own.
 #![allow(
@@ -64,22 +63,6 @@ impl Lan {
         Ok(lan)
     }
 
-    /// Like [`Lan::build`], but reports the test as skipped if namespaces are unavailable.
-    fn or_skip(test: &str) -> Option<Self> {
-        match Self::build(test) {
-            Ok(lan) => Some(lan),
-            Err(reason) if std::env::var_os("HOLDLINE_REQUIRE_NETNS").is_some() => {
-                panic!("network namespaces are unavailable: {reason}")
-            }
-            Err(reason) => {
-                report_skip(&format!(
-                    "netlink {test}: network namespaces are unavailable: {reason}"
-                ));
-                None
-            }
-        }
-    }
-
     fn ns(&self, host: &str) -> String {
         format!("{}-{host}", self.prefix)
     }
@@ -112,17 +95,6 @@ impl Drop for Lan {
         for host in [OLD, NEW, CLIENT, "bridge"] {
             let _gone_already = ip(&format!("netns delete {}", self.ns(host)));
         }
-    }
-}
-
-/// Prints a `SKIPPED` line and appends it to the file named by `HOLDLINE_SKIP_LOG`, if that is set.
-fn report_skip(reason: &str) {
-    let line = format!("SKIPPED: {reason}\n");
-    eprint!("{line}");
-    if let Some(path) = std::env::var_os("HOLDLINE_SKIP_LOG") {
-        // A single write keeps the lines of concurrent tests from interleaving.
-        let mut log = File::options().create(true).append(true).open(path).unwrap();
-        log.write_all(line.as_bytes()).unwrap();
     }
 }
 
@@ -234,12 +206,12 @@ fn take_over(lan: &Lan, addr: SocketAddr, announce: bool) -> Option<Duration> {
 
 #[test]
 fn an_ipv4_client_follows_a_takeover_immediately_only_with_gratuitous_arp() {
-    let Some(lan) = Lan::or_skip("arp") else { return };
+    let lan = Lan::build("arp").unwrap();
     let addr = "10.77.0.100:5060".parse().unwrap();
     let silence = take_over(&lan, addr, true).expect("a response within 2 s");
     eprintln!("IPv4: the client received no response for {silence:?}");
     assert!(silence < Duration::from_millis(500), "{silence:?}");
-    let Some(quiet) = Lan::or_skip("noarp") else { return };
+    let quiet = Lan::build("noarp").unwrap();
     let silence = take_over(&quiet, addr, false);
     eprintln!("IPv4 without announcement: first response after {silence:?} (limit 2 s)");
     assert_eq!(silence, None, "the takeover depends on the announcement");
@@ -247,12 +219,12 @@ fn an_ipv4_client_follows_a_takeover_immediately_only_with_gratuitous_arp() {
 
 #[test]
 fn an_ipv6_client_follows_a_takeover_immediately_only_with_a_neighbor_advertisement() {
-    let Some(lan) = Lan::or_skip("nd") else { return };
+    let lan = Lan::build("nd").unwrap();
     let addr = "[fd77::100]:5060".parse().unwrap();
     let silence = take_over(&lan, addr, true).expect("a response within 2 s");
     eprintln!("IPv6: the client received no response for {silence:?}");
     assert!(silence < Duration::from_millis(500), "{silence:?}");
-    let Some(quiet) = Lan::or_skip("nond") else { return };
+    let quiet = Lan::build("nond").unwrap();
     let silence = take_over(&quiet, addr, false);
     eprintln!("IPv6 without announcement: first response after {silence:?} (limit 2 s)");
     assert_eq!(silence, None, "the takeover depends on the announcement");
@@ -260,7 +232,7 @@ fn an_ipv6_client_follows_a_takeover_immediately_only_with_a_neighbor_advertisem
 
 #[test]
 fn acquire_and_release_are_idempotent() {
-    let Some(lan) = Lan::or_skip("twice") else { return };
+    let lan = Lan::build("twice").unwrap();
     for addr in ["10.77.0.101", "fd77::101"] {
         let work = async move || {
             let netlink = Netlink::new(NetlinkOptions::new("eth0"));
@@ -296,7 +268,7 @@ fn a_missing_interface_fails_acquire_but_not_release() {
 
 #[test]
 fn the_kernel_removes_an_address_only_after_renewals_stop() {
-    let Some(lan) = Lan::or_skip("life") else { return };
+    let lan = Lan::build("life").unwrap();
     let addr = "10.77.0.102:5060".parse().unwrap();
     let stop = CancellationToken::new();
     let token = stop.clone();
@@ -320,7 +292,7 @@ fn the_kernel_removes_an_address_only_after_renewals_stop() {
 
 #[test]
 fn renewal_detects_an_address_conflict() {
-    let Some(lan) = Lan::or_skip("two") else { return };
+    let lan = Lan::build("two").unwrap();
     let addr: IpAddr = "10.77.0.103".parse().unwrap();
     let renew = || {
         let work = async move || {
@@ -337,7 +309,7 @@ fn renewal_detects_an_address_conflict() {
 
 #[test]
 fn the_check_fails_on_an_interface_without_a_carrier() {
-    let Some(lan) = Lan::or_skip("down") else { return };
+    let lan = Lan::build("down").unwrap();
     let check =
         || lan.on(NEW, async || Netlink::new(NetlinkOptions::new("eth0")).check()).join().unwrap();
     check().unwrap();
@@ -357,7 +329,7 @@ fn the_check_fails_on_an_interface_without_a_carrier() {
 
 #[test]
 fn a_multi_homed_host_finds_the_interface_of_each_address_and_peer() {
-    let Some(lan) = Lan::or_skip("routes") else { return };
+    let lan = Lan::build("routes").unwrap();
     for command in [
         "link add eth1 type veth peer name far",
         "address add 203.0.113.1/24 dev eth1",
@@ -390,7 +362,7 @@ fn a_multi_homed_host_finds_the_interface_of_each_address_and_peer() {
 
 #[test]
 fn a_lingering_address_is_renewed_until_another_host_has_it() {
-    let Some(lan) = Lan::or_skip("linger") else { return };
+    let lan = Lan::build("linger").unwrap();
     let cases = [("10.77.0.110:5060", true), ("[fd77::110]:5060", true)];
     let unannounced = [("10.77.0.111:5060", false), ("[fd77::111]:5060", false)];
     let stop = CancellationToken::new();
@@ -469,7 +441,7 @@ async fn suspend_after_a_request(
 
 #[test]
 fn a_suspended_connection_closes_when_another_host_takes_its_address() {
-    let Some(lan) = Lan::or_skip("fin") else { return };
+    let lan = Lan::build("fin").unwrap();
     for addr in ["10.77.0.120:5060", "[fd77::120]:5060"] {
         let addr: SocketAddr = addr.parse().unwrap();
         let stop = CancellationToken::new();

@@ -30,6 +30,9 @@ impl Volume {
 
     /// Creates a file system of `bytes` bytes and mounts it at `at`.
     pub fn make(image: &Path, at: &Path, bytes: u64) -> io::Result<Self> {
+        if let Some(why) = Self::unavailable() {
+            return Err(io::Error::other(why));
+        }
         File::create(image)?.set_len(bytes)?;
         fs::create_dir_all(at)?;
         run("mkfs.ext4", &["-q", "-F", "-m", "0", &text(image)])?;
