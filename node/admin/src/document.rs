@@ -19,8 +19,8 @@ use utoipa::openapi::path::{HttpMethod, Operation, Parameter, ParameterBuilder, 
 use utoipa::openapi::schema::{AllOfBuilder, Components, ObjectBuilder, Schema, Type};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{
-    Deprecated, InfoBuilder, LicenseBuilder, OpenApi, OpenApiBuilder, Ref, RefOr, Required,
-    Response, ResponseBuilder, Server,
+    InfoBuilder, LicenseBuilder, OpenApi, OpenApiBuilder, Ref, RefOr, Required, Response,
+    ResponseBuilder, Server,
 };
 use utoipa::{IntoResponses, PartialSchema, ToSchema};
 
@@ -83,9 +83,6 @@ fn add_middleware(declared: &holdline_api::Operation, operation: &mut Operation)
     add_roles(endpoint.right, operation);
     if endpoint.method == Method::POST {
         add_idempotency(operation);
-    }
-    if version::DEPRECATED.iter().any(|old| old.path == endpoint.path) {
-        operation.deprecated = Some(Deprecated::True);
     }
 }
 

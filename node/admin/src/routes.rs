@@ -52,7 +52,7 @@ pub fn router(options: AdminOptions) -> Router {
         .method_not_allowed_fallback(no_such_method)
         .fallback(no_such_path)
         .layer(DefaultBodyLimit::max(options.limits.config_bytes))
-        .layer(from_fn_with_state(version::DEPRECATED, version::add_headers))
+        .layer(from_fn(version::add_headers))
         .layer(from_fn_with_state(gate, auth::check))
         .layer(from_fn_with_state(options.audience, audience::restrict))
         .layer(from_fn(twilio::convert_problems))
