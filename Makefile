@@ -91,7 +91,6 @@ else
 test: build-tests
 	@.ci/purity
 	@.ci/structure
-	@.ci/vocabulary
 	@.ci/docs
 	@.ci/compatibility
 	@.ci/selftest

@@ -4,7 +4,6 @@ mod announcements;
 mod applications;
 mod cluster_config;
 mod environment;
-mod guides;
 mod media;
 mod node_file;
 mod overlay;

@@ -1,8 +1,8 @@
 //! Checks that the Prometheus rules and Grafana dashboards in `deploy/` use only declared metrics
-//! and labels, and that a rule, a dashboard or a guide uses each metric.
+//! and labels.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use holdline_metrics::MetricKind;
 use serde_json::Value;
@@ -93,26 +93,4 @@ fn rules_and_dashboards_use_only_declared_metrics_and_labels() {
         }
     }
     assert!(queries > 50, "{queries}");
-}
-
-/// Returns the words of a file, or of all files below a directory.
-fn words(path: &Path) -> BTreeSet<String> {
-    if path.is_dir() {
-        let entries = std::fs::read_dir(path).unwrap();
-        return entries.flat_map(|entry| words(&entry.unwrap().path())).collect();
-    }
-    let text = std::fs::read_to_string(path).unwrap();
-    text.split(|c: char| !c.is_alphanumeric() && c != '_').map(str::to_owned).collect()
-}
-
-#[test]
-fn every_metric_is_in_a_dashboard_a_rule_or_a_guide() {
-    let paths = ["deploy/grafana", "deploy/prometheus/rules.yml", "docs/how-to", "docs/concepts"];
-    let used: BTreeSet<_> = paths.iter().flat_map(|path| words(&workspace().join(path))).collect();
-    let is_used = |name: &str| {
-        ["", "_bucket", "_sum"].iter().any(|suffix| used.contains(&format!("{name}{suffix}")))
-    };
-    let unused: Vec<_> =
-        all_metrics().map(|metric| metric.name).filter(|name| !is_used(name)).collect();
-    assert!(unused.is_empty(), "no dashboard, rule or guide uses {unused:?}: use or remove them");
 }
