@@ -1,5 +1,5 @@
-//! Rolling upgrades. `holdline` supports only format 1. `holdline-next` also supports the test-only
-//! format 2, which changes the layout of user records.
+//! Rolling upgrades. `holdline` supports formats 1 and 2. `holdline-next` also supports the test-only
+//! format 3, which changes the layout of user records.
 
 use std::assert_matches;
 use std::fs;
@@ -32,16 +32,16 @@ async fn switch_binary(cluster: &mut Cluster, id: u64, is_next: bool) {
     cluster.wait_healthy(LIMIT).await.unwrap();
 }
 
-async fn format_of(cluster: &Cluster, id: u64) -> u8 {
+pub(crate) async fn format_of(cluster: &Cluster, id: u64) -> u8 {
     cluster.admin(id).health().await.unwrap().format
 }
 
-/// Waits until every running node reports format 2 and has recorded it in its data directory.
+/// Waits until every running node reports format 3 and has recorded it in its data directory.
 async fn wait_upgraded(cluster: &Cluster) {
     let deadline = Instant::now() + LIMIT;
     for node in cluster.nodes().filter(|node| node.started()) {
         let identity = || fs::read_to_string(node.data_dir.join("IDENTITY")).unwrap();
-        while format_of(cluster, node.id).await != 2 || !identity().starts_with("format 2\n") {
+        while format_of(cluster, node.id).await != 3 || !identity().starts_with("format 3\n") {
             assert!(Instant::now() < deadline, "node {}: {}", node.id, identity());
             sleep(Duration::from_millis(50)).await;
         }
@@ -65,7 +65,7 @@ async fn wait_not_finalized(cluster: &Cluster, reason: &str) {
 }
 
 /// Starts a stopped node, and checks that it exits with an error that contains `reason`.
-async fn assert_start_fails(cluster: &mut Cluster, id: u64, reason: &str) {
+pub(crate) async fn assert_start_fails(cluster: &mut Cluster, id: u64, reason: &str) {
     cluster.restart(id).unwrap();
     let node = cluster.node(id).unwrap();
     assert!(!node.wait_exit(LIMIT).await.unwrap().success());
@@ -73,7 +73,7 @@ async fn assert_start_fails(cluster: &mut Cluster, id: u64, reason: &str) {
     assert!(log.contains(reason), "{log}");
 }
 
-fn add_user(cluster: &Cluster, user: &str) {
+pub(crate) fn add_user(cluster: &Cluster, user: &str) {
     let file = cluster.dir().join("users.csv");
     fs::write(&file, format!("{user}@{},{PASSWORD},acme\n", cluster.sip(1).ip())).unwrap();
     let output = cluster.operator(&["user", "import", file.to_str().unwrap()]).output().unwrap();
@@ -81,7 +81,7 @@ fn add_user(cluster: &Cluster, user: &str) {
 }
 
 /// Registers a user, which succeeds only if its record is decoded correctly.
-async fn register(cluster: &Cluster, user: &str, node: u64) {
+pub(crate) async fn register(cluster: &Cluster, user: &str, node: u64) {
     let local = cluster.site().backup();
     let domain = cluster.sip(1).ip().to_string();
     let mut phone = Phone::new(local, user, &domain, PASSWORD, local).await.unwrap();
@@ -119,14 +119,14 @@ async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_it_is_finali
     calls.extend(stage.bring_up(2, 3).await.unwrap());
     wait_not_finalized(&stage.cluster, "add --yes").await;
     let (is_healthy, status) = run(&stage.cluster, &["status"]);
-    assert!(is_healthy && status.contains("format 2 is not finalized"), "{status}");
+    assert!(is_healthy && status.contains("format 3 is not finalized"), "{status}");
     let (_, doctor) = run(&stage.cluster, &["doctor"]);
     assert!(doctor.contains("advisory: upgrade"), "{doctor}");
 
-    // The cluster stays at format 1, so the old binary reads what the new one has written.
+    // The cluster stays at format 2, so the old binary reads what the new one has written.
     add_user(&stage.cluster, "8001");
     for id in 1..=3 {
-        assert_eq!(format_of(&stage.cluster, id).await, 1, "node {id}");
+        assert_eq!(format_of(&stage.cluster, id).await, 2, "node {id}");
     }
     assert_eq!(stop_and_read_user_versions(&mut stage.cluster, 1).await, [1]);
     wait_not_finalized(&stage.cluster, "node 1 is down").await;
@@ -138,22 +138,22 @@ async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_it_is_finali
     switch_binary(&mut stage.cluster, 1, true).await;
     calls.extend(stage.bring_up(2, 1).await.unwrap());
     wait_not_finalized(&stage.cluster, "add --yes").await;
-    for result in ["now uses format 2", "already uses format 2"] {
+    for result in ["now uses format 3", "already uses format 3"] {
         let (is_done, printed) = run(&stage.cluster, &["upgrade", "finalize", "--yes"]);
         assert!(is_done && printed.contains(result), "{printed}");
     }
     wait_upgraded(&stage.cluster).await;
 
-    // New records have version 2, and those of version 1 are still read.
+    // New records have version 3, and those of version 1 are still read.
     add_user(&stage.cluster, "8002");
     register(&stage.cluster, "8002", 2).await;
     let users = stage.cluster.admin(2).users().await.unwrap();
     assert_eq!(users.len(), 2, "{users:?}");
-    assert_eq!(stop_and_read_user_versions(&mut stage.cluster, 2).await, [1, 2]);
+    assert_eq!(stop_and_read_user_versions(&mut stage.cluster, 2).await, [1, 3]);
 
     // There is no rollback after the finalization.
     stage.cluster.node(2).unwrap().program = None;
-    assert_start_fails(&mut stage.cluster, 2, "has format 2, but").await;
+    assert_start_fails(&mut stage.cluster, 2, "has format 3, but").await;
     stage.cluster.node(2).unwrap().program = Some(next_binary());
     stage.cluster.restart(2).unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
@@ -164,9 +164,19 @@ async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_it_is_finali
     stage.cluster.pass().unwrap();
 }
 
-/// Runs `holdline upgrade` with a hook that has this test restart each node, with `holdline` for the
-/// old version and with `holdline-next` for any other. Returns the output and the restarted nodes.
+/// Runs `holdline upgrade`, with `holdline` for the old version and `holdline-next` for any other.
 async fn upgrade(cluster: &mut Cluster, args: &[&str], status: i32) -> (String, Vec<u64>) {
+    upgrade_with(cluster, args, status, |version| (version != OLD).then(next_binary)).await
+}
+
+/// Runs `holdline upgrade` with a hook that has this test restart each node, with the `program` for
+/// the requested version. Returns the output and the restarted nodes.
+pub(crate) async fn upgrade_with(
+    cluster: &mut Cluster,
+    args: &[&str],
+    status: i32,
+    program: impl Fn(&str) -> Option<PathBuf>,
+) -> (String, Vec<u64>) {
     let order = cluster.dir().join("order");
     let log = cluster.dir().join("upgrade.log");
     let hook = "echo $UPGRADE_NODE $UPGRADE_VERSION > order.tmp && mv order.tmp order";
@@ -187,7 +197,7 @@ async fn upgrade(cluster: &mut Cluster, args: &[&str], status: i32) -> (String, 
             let node = health.members.iter().find(|member| member.id == id).unwrap();
             assert!(node.draining && node.slots_owned == 0, "{health:#?}");
             cluster.node(id).unwrap().terminate(LIMIT).await.unwrap();
-            cluster.node(id).unwrap().program = (version != OLD).then(next_binary);
+            cluster.node(id).unwrap().program = program(version);
             cluster.restart(id).unwrap();
             restarted.push(id);
         }
@@ -228,9 +238,9 @@ async fn the_upgrade_command_goes_back_resumes_and_keeps_all_calls() {
     let leader = cluster.leader().await.unwrap();
     cluster.admin(leader).send(holdline_api::drain_node(leader)).await.unwrap();
     let (output, restarted) = upgrade(cluster, &[&new], 0).await;
-    assert_eq!((restarted.len(), restarted[0], format_of(cluster, 1).await), (3, leader, 1));
+    assert_eq!((restarted.len(), restarted[0], format_of(cluster, 1).await), (3, leader, 2));
     assert_eq!(output.matches("passed a test call").count(), 3, "{output}");
-    let pending = "format 2 is not finalized, so a rollback is still possible";
+    let pending = "format 3 is not finalized, so a rollback is still possible";
     assert!(output.contains(&format!("all 3 nodes run {new}\n{pending}")), "{output}");
     assert!(output.ends_with("holdline upgrade finalize\n"), "{output}");
 
@@ -320,7 +330,7 @@ async fn a_new_cluster_has_the_newest_format_and_an_empty_old_binary_cannot_join
     let node = cluster.node(3).unwrap();
     fs::remove_dir_all(&node.data_dir).unwrap();
     node.program = None;
-    assert_start_fails(&mut cluster, 3, "up to 1").await;
+    assert_start_fails(&mut cluster, 3, "up to 2").await;
     cluster.set_quiet(true);
 }
 
@@ -330,9 +340,9 @@ async fn a_data_directory_of_a_newer_format_is_rejected_and_left_unchanged() {
     let mut cluster = Cluster::prepare(&options).unwrap();
     let data = cluster.dir().join("node-1");
     fs::create_dir(&data).unwrap();
-    let identity = format!("format 2\nnode 1\ncluster {}\n", options.name);
+    let identity = format!("format 3\nnode 1\ncluster {}\n", options.name);
     fs::write(data.join("IDENTITY"), &identity).unwrap();
-    assert_start_fails(&mut cluster, 1, "has format 2, but").await;
+    assert_start_fails(&mut cluster, 1, "has format 3, but").await;
     assert_eq!(fs::read_to_string(data.join("IDENTITY")).unwrap(), identity);
     assert_eq!(fs::read_dir(&data).unwrap().count(), 1, "no file may be added");
     cluster.set_quiet(true);

@@ -79,6 +79,7 @@ mod twilio_sdk;
 mod undecodable_entry;
 mod unknown_sources;
 mod unwanted;
+mod upgrade;
 mod web_sockets;
 
 use holdline_cluster_tests::stage::Stage;

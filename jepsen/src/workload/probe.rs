@@ -4,7 +4,8 @@ use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use holdline_api::{self as api, CallState, CdrView, ClusterHealthView};
+use anyhow::Context as _;
+use holdline_api::{CallState, CdrView, ClusterHealthView};
 use holdline_cluster_tests::cluster::{Admin, Metrics, NodeProcess};
 use holdline_cluster_tests::ua::Agent;
 use tokio::task::JoinSet;
@@ -245,19 +246,12 @@ pub async fn compare_replicas(world: &World) {
 
 /// Runs one check. Returns its result, and whether it found an agreement or a difference.
 async fn check_replicas(admin: &Admin) -> anyhow::Result<(Replicas, bool)> {
-    let index = admin.send(api::start_replica_check()).await?.read()?.index;
-    loop {
-        let health = admin.health().await?;
-        if let Some(view) = health.replicas.filter(|view| view.checked_index >= Some(index)) {
-            let agreed = view.agreed_index >= Some(index);
-            let causes =
-                health.reasons.into_iter().filter(|found| found.code == "replicas_diverged");
-            let lines: Vec<_> = causes.map(|found| found.detail).chain(view.summary()).collect();
-            let fact = Replicas { agreed, detail: lines.join("; ") };
-            return Ok((fact, agreed || !view.diverged.is_empty()));
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
+    let (index, health) = admin.check_replicas().await?;
+    let view = health.replicas.context("the health has no replica check")?;
+    let agreed = view.agreed_index >= Some(index);
+    let causes = health.reasons.into_iter().filter(|found| found.code == "replicas_diverged");
+    let lines: Vec<_> = causes.map(|found| found.detail).chain(view.summary()).collect();
+    Ok((Replicas { agreed, detail: lines.join("; ") }, agreed || !view.diverged.is_empty()))
 }
 
 /// A node's number of active calls and tombstones.

@@ -275,8 +275,8 @@ mod tests {
         let older =
             "the caller supports formats up to 1, but this cluster uses 2: upgrade the caller";
         assert_eq!(why("1", Some("1"), 2).as_deref(), Some(older));
-        let newer = "the caller uses format 2, but this node supports only 1 to 1";
-        assert_eq!(why("2", Some("2"), 1).as_deref(), Some(newer));
+        let newer = "the caller uses format 3, but this node supports only 1 to 2";
+        assert_eq!(why("3", Some("3"), 1).as_deref(), Some(newer));
         assert!(why("0", Some("1"), 1).is_some());
         assert!(why("two", Some("1"), 1).is_some());
     }

@@ -1,7 +1,7 @@
 //! Format versions of the Raft log, the replicated tables and the messages between nodes.
 //!
-//! There is one format, 1. A change to a stored or transmitted type needs a new format (see "Change
-//! a format" in `CONTRIBUTING.md`), which a cluster adopts by a rolling upgrade:
+//! A change to a stored or transmitted type needs a format that no release has (see "Change a
+//! format" in `CONTRIBUTING.md`), which a cluster adopts by a rolling upgrade:
 //!
 //! 1. Each node advertises the newest format that it supports, in gossip and in every RPC.
 //! 2. When every member supports a newer format, `holdline upgrade finalize` commits `SetFormat`.
@@ -10,7 +10,10 @@
 //! 4. A binary that does not support the cluster's format rejects the data directory and its
 //!    backups, and the other nodes reject its RPCs.
 //!
-//! [`Format::TEST`] keeps this mechanism tested while there is no real second format.
+//! A feature that needs a new format compares the cluster's format with it once, where the feature
+//! is requested, and is unavailable until then.
+//!
+//! [`Format::TEST`] stands in for the format of a future release.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,14 +30,16 @@ static SUPPORTS_TEST_FORMAT: AtomicBool = AtomicBool::new(false);
 impl Format {
     /// The oldest format that this binary supports, and that of a node without state.
     pub const OLDEST: Self = Self(1);
+    /// The format of version 0.2.0.
+    pub const V2: Self = Self(2);
     /// A test-only format that changes the layout of user records. It is supported only after
     /// [`Self::enable_test_format`].
-    pub const TEST: Self = Self(2);
+    pub const TEST: Self = Self(3);
 
     /// Returns the newest format that this binary supports.
     #[must_use]
     pub fn newest() -> Self {
-        if SUPPORTS_TEST_FORMAT.load(Ordering::Relaxed) { Self::TEST } else { Self::OLDEST }
+        if SUPPORTS_TEST_FORMAT.load(Ordering::Relaxed) { Self::TEST } else { Self::V2 }
     }
 
     /// Makes this process support [`Self::TEST`].

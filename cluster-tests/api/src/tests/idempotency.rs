@@ -14,6 +14,7 @@ async fn a_retry_has_no_effect_and_gets_the_first_response() {
     let cluster = TestCluster::of(2);
     let drain = "POST /v1/nodes/2/drain";
     let first = keyed(&cluster, TOKEN, drain).await;
+    assert_eq!(first.headers["holdline-api-version"], "1");
     assert_eq!(first.headers["holdline-version"], env!("CARGO_PKG_VERSION"));
     assert!(is_draining(&cluster, 2));
     run(&cluster, "DELETE /v1/nodes/2/drain").await;

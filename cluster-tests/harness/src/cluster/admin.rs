@@ -22,6 +22,8 @@ use super::metrics::Metrics;
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a membership change.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(15);
+/// Polling interval for the result of a replica check.
+const CHECK_POLL: Duration = Duration::from_millis(120);
 /// Page size for list requests.
 const PAGE: Option<usize> = Some(1000);
 
@@ -208,6 +210,19 @@ impl Admin {
     /// Returns the cluster's health as seen by this node.
     pub async fn health(&self) -> Result<ClusterHealthView, ClientError> {
         self.fetch(api::cluster_health()).await
+    }
+
+    /// Has the cluster compare its replicas, and waits for the result. Returns the log index of the
+    /// check, and the health that includes it.
+    pub async fn check_replicas(&self) -> Result<(u64, ClusterHealthView), ClientError> {
+        let index = self.send(api::start_replica_check()).await?.read()?.index;
+        loop {
+            let health = self.health().await?;
+            if health.replicas.as_ref().is_some_and(|view| view.checked_index >= Some(index)) {
+                return Ok((index, health));
+            }
+            tokio::time::sleep(CHECK_POLL).await;
+        }
     }
 
     pub async fn slots(&self) -> Result<Vec<SlotView>, ClientError> {

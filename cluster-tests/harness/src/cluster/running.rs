@@ -181,6 +181,11 @@ impl Cluster {
         &self.program
     }
 
+    /// Replaces the binary of the CLI, and of the nodes that start later without one of their own.
+    pub fn set_program(&mut self, program: &Path) {
+        program.clone_into(&mut self.program);
+    }
+
     #[must_use]
     pub const fn site(&self) -> &Site {
         &self.site

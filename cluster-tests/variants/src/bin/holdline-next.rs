@@ -1,5 +1,5 @@
 //! Stands in for a future release in the rolling-upgrade tests: `holdline`, plus support for the
-//! test-only format 2.
+//! test-only format.
 
 use std::process::ExitCode;
 

@@ -119,7 +119,7 @@ mod tests {
     fn the_shipped_binary_neither_reads_nor_writes_version_2() {
         let error = decode(b"key", &stored(&user(), Format::TEST)).unwrap_err();
         let StateError::Corrupt { cause, .. } = error else { panic!("{error}") };
-        assert_matches!(cause, CodecError::UnknownVersion { found: 2, known: 1 });
+        assert_matches!(cause, CodecError::UnknownVersion { found: 3, known: 2 });
         assert_eq!(encode(&user(), Format::TEST).unwrap(), stored(&user(), Format::OLDEST));
     }
 }
