@@ -20,7 +20,7 @@ jobs:
     # Only this environment has the key. The jobs that compile or run third-party code are outside it.
     environment: ${{ github.event_name == 'push' && 'release' || 'rehearsal' }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: deploy/release check
@@ -48,14 +48,14 @@ jobs:
       # Debian 12's Docker client uses the runner's daemon, which may reject the client's default version.
       DOCKER_API_VERSION: "1.44"
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
       - run: git config --global --add safe.directory "$PWD"
       - run: make release
       - run: .ci/setup lintian=lintian && lintian --fail-on error dist/*.deb
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: build-${{ matrix.runner }}
           path: |
@@ -72,10 +72,10 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: build-${{ matrix.runner }}
           path: dist
@@ -90,10 +90,10 @@ jobs:
     timeout-minutes: 15
     environment: ${{ github.event_name == 'push' && 'release' || 'rehearsal' }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: build-*
           merge-multiple: true
@@ -103,7 +103,7 @@ jobs:
           RELEASE_TAG: ${{ github.event_name == 'push' && github.ref_name || '' }}
           RELEASE_SIGNING_KEY: ${{ github.event_name == 'push' && secrets.RELEASE_SIGNING_KEY || '' }}
           RELEASE_SIGNING_PASSPHRASE: ${{ secrets.RELEASE_SIGNING_PASSPHRASE }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: dist
@@ -121,7 +121,7 @@ jobs:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: release
           path: dist
