@@ -5,20 +5,22 @@
 # make dev          Run a local three-node cluster until Ctrl-C
 # make setup        Install the packages and RocksDB that Cargo needs (the other targets do this too)
 # make build        Build target/debug/holdline
-# make test         Run the repository checks, the in-process tests, and a real-process test of each capability
+# make test         Run the repository checks, the unit and API tests, samples of the fault tests, and the demo
 # make test P=DIR   Run the tests of one crate (P=node/call; ARGS=NAME selects tests)
-# make lint         Run rustfmt, Clippy, rustdoc, cargo-deny and the SBOM generator, without changing files
-# make verify       Run make lint, make test, the doctests and the remaining real-process tests
+# make lint         Run rustfmt, Clippy and the linters for scripts, without changing files
+# make verify       Run all linters, and the tests that make test leaves out; resumes (PART=1 to 10)
+# make upgrade-test Upgrade a busy cluster from the previous release, and open its data (FROM=COMMIT)
+# make interop      Test against software that we did not write; resumes (ONLY='asterisk|twilio')
+# make chaos        Run the simulation and random faults; resumes (SEED, SEEDS=200, ONLY='sim-.*|hostile')
 # make fix          Apply rustfmt and Clippy's fixes
 # make reference    Regenerate docs/reference from the code
 # make readme       Regenerate the picture and the demo's result in README.md
 # make golden       Regenerate the golden files in compatibility/next, and check them against the releases
 # make golden-data  Regenerate the golden data directories and backups there
 # make freeze       Record the formats and names of this version as a release, in compatibility/VERSION
-# make bench        Run the benchmarks and write a JSON report (ARGS=--help), then check the speed limits (ONLY=decks)
+# make bench        Run the benchmarks and write a JSON report (ARGS=--help), then time the tests at full size (ONLY=decks)
 #                   ARGS='--only history' restores, backs up, searches and purges 20 million CDRs (30 GB of disk; --cdrs)
 # make build-times  Measure make demo, make test and two incremental rebuilds in new clones with an empty cache
-# make chaos        Run the long correctness tests: interoperability, simulation, random faults (SEEDS=10, ONLY='sim|mutants')
 # make soak         Run every feature for two hours under random faults, and check for leaks (MINUTES=120, RATE=42, SEED)
 # make fuzz         Fuzz everything that parses outside input (MINUTES=60, ONLY='sip.*|sdp', SEED)
 # make package      Build a Debian package, a tarball, an SBOM and their checksums in dist/
@@ -26,7 +28,7 @@
 # make release      Replace dist/ with what a tag would publish, including a signed apt repository; publishes nothing
 # make deploy-test  Test the package, the image and the other files in deploy/ (root; ONLY='debian|compose')
 #
-# HOLDLINE_BIN=PATH makes chaos, soak, package, image, release and deploy-test use an existing binary instead of the release build.
+# HOLDLINE_BIN=PATH makes interop, chaos, soak, package, image, release and deploy-test use an existing binary instead of the release build.
 # With micromamba in the PATH, RocksDB is fetched instead of compiled: see CONTRIBUTING.md.
 
 CARGO ?= cargo
@@ -36,12 +38,15 @@ P :=
 SHELL := /bin/bash
 TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
 RELEASE := $(or $(HOLDLINE_BIN),$(TARGET)/release/holdline)
+# The previous release, from which make upgrade-test upgrades.
+FROM := 0b07d17a
 # Selecting the whole workspace gives each dependency the same features in every target, so that it is compiled once.
 BUILD = $(CARGO) build --locked --workspace
 # Release binaries link our own static RocksDB, whichever library the other builds use.
 CARGO_RELEASE = rocksdb=$$(.ci/rocksdb static) && ROCKSDB_LIB_DIR=$$rocksdb ROCKSDB_STATIC=1 $(CARGO)
 
-.PHONY: help setup setup-test build demo regions dev build-tests test lint verify fix reference bench build-times chaos soak fuzz
+.PHONY: help setup setup-test build demo regions dev test verify upgrade-test interop chaos soak fuzz bench build-times
+.PHONY: lint lint-format lint-clippy fix reference
 .PHONY: golden golden-data freeze readme release-binary package image release deploy-test
 
 help:
@@ -76,11 +81,6 @@ regions: setup
 dev: build
 	@$(TARGET)/debug/holdline dev $(ARGS)
 
-build-tests: setup-test
-	@echo "Compiling the tests (about 18 minutes on two 2 GHz cores after make demo, and 25 in a new clone)"
-	@$(BUILD) --profile test --bins --tests
-	@.ci/crates save
-
 ifdef P
 test: setup-test
 	@.ci/tests crate '$(P)' $(ARGS)
@@ -88,26 +88,37 @@ else ifneq ($(ARGS),)
 test:
 	$(error ARGS selects tests only within one crate, for example: make test P=node/call ARGS=hold)
 else
-test: build-tests
+test: setup-test
+	@$(BUILD) --bin holdline --bin demo --bin sim
+	@.ci/tests build
+	@.ci/crates save
 	@.ci/purity
 	@.ci/structure
 	@.ci/docs
 	@.ci/compatibility
 	@.ci/selftest
-	@.ci/tests short
+	@.ci/tests quick
 endif
 
-lint: setup
-	@$(CARGO) fmt --all --check
-	@.ci/deny
-	@deploy/sbom /dev/null /dev/null
-	@$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
-	@RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps
+lint: lint-format lint-clippy
 
-verify: lint
-	@$(MAKE) --no-print-directory test P= ARGS=
-	@$(CARGO) test --locked --workspace --doc --quiet
-	@.ci/tests long
+lint-format:
+	@$(CARGO) fmt --all --check
+	@.ci/lint-scripts
+
+lint-clippy: setup
+	@$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+
+verify: setup
+	@.ci/setup verify
+	@.ci/verify
+
+upgrade-test: setup-test
+	@$(BUILD) --bin holdline --test cluster
+	@.ci/crates save
+	@.ci/tests only 'test(=keys::tests::golden_file_is_current)' -p holdline-server -p holdline-variants --lib
+	@old=$$(.ci/previous-release '$(FROM)') && HOLDLINE_OLD_BIN=$$old \
+		.ci/tests only 'test(/^(golden|upgrade)::/)' --workspace --test cluster --run-ignored all --no-capture
 
 fix: setup
 	@$(CARGO) fmt --all
@@ -124,31 +135,30 @@ golden: setup
 	@HOLDLINE_UPDATE_GOLDEN=1 $(CARGO) test --locked --workspace --lib --no-fail-fast --quiet golden
 	@.ci/compatibility
 
-golden-data: build-tests
+golden-data: build
 	@HOLDLINE_UPDATE_GOLDEN=1 $(CARGO) test --locked --workspace --test cluster --quiet golden::
 
 freeze: reference golden golden-data
 	@.ci/compatibility freeze "$$(sed -n '0,/^version = /s/^version = "\(.*\)"/\1/p' Cargo.toml)"
 
-# Runs the benchmarks, then checks the speed limits. ARGS selects only the former, and ONLY only the latter.
-bench: setup-test
+# Runs the benchmarks, then times the tests at full size. ARGS selects only the former, and ONLY only the latter.
+bench: setup
+	@.ci/setup verify
 	@$(CARGO_RELEASE) build --release --locked -p holdline -p holdline-bench --bins
 ifeq ($(ONLY),)
 	@$(TARGET)/release/bench $(ARGS)
 endif
 ifeq ($(if $(ONLY),,$(ARGS)),)
-	@$(CARGO) test --locked --workspace --test cluster --no-run
-	@HOLDLINE_BIN=$(RELEASE) .ci/chaos --speed
+	@HOLDLINE_BIN=$(RELEASE) .ci/bench
 endif
 
 build-times:
 	@.ci/setup test
 	@.ci/build-times
 
-chaos: setup release-binary
+interop chaos: setup release-binary
 	@.ci/setup chaos
-	@$(BUILD) --profile test --bins --tests
-	@HOLDLINE_BIN=$(RELEASE) .ci/chaos $(ARGS)
+	@HOLDLINE_BIN=$(RELEASE) .ci/$@
 
 # An unoptimized harness could not keep up with the load. SeaweedFS, the S3 server, is not in Debian.
 soak: setup release-binary
@@ -159,7 +169,8 @@ soak: setup release-binary
 	@PATH=$$PATH:$(abspath $(TARGET))/seaweedfs/bin HOLDLINE_BIN=$(abspath $(RELEASE)) $(TARGET)/release/jepsen soak \
 		--seed $(or $(SEED),$$RANDOM) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(RATE),--rate $(RATE)) $(ARGS)
 
-fuzz: build-tests
+fuzz: setup-test
+	@.ci/tests build
 	@.ci/fuzz
 
 release-binary: $(if $(HOLDLINE_BIN),,setup)

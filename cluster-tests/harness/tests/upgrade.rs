@@ -151,11 +151,13 @@ async fn rebuild_node_3(cluster: &mut Cluster, release: &Release) {
     cli(cluster, "node drain 3 --wait");
     cluster.node(3).unwrap().terminate(LIMIT).await.unwrap();
     cluster.wipe(3).unwrap();
+    let log = cluster.node(3).unwrap().log.clone();
+    let installs = || std::fs::read_to_string(&log).unwrap().matches("snapshot.installed").count();
+    let before = installs();
     cluster.node(3).unwrap().program = Some(release.program.clone());
     cluster.restart(3).unwrap();
     cluster.wait_healthy(LIMIT).await.unwrap();
-    let installed = cluster.admin(3).metrics().await.unwrap();
-    assert!(installed.sum("SNAPSHOTS_INSTALLED", &[]) > 0.0, "node 3 has replayed the whole log");
+    assert!(installs() > before, "node 3 has installed no snapshot");
 }
 
 /// Changes and reads the cluster through every node, with the CLI of each version.

@@ -16,7 +16,7 @@
 //! | [`invariants`] | invariant checking |
 //! | [`world`], [`run`] | the stepping loop; the phases of a run |
 //!
-//! A failing run prints the command that replays it: `cargo run --profile test --bin sim --
+//! A failing run prints the command that replays it: `cargo sim
 //! --seed N`.
 //!
 //! The simulation does not cover sub-millisecond ordering within a node, the kernel, RocksDB, TLS,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::{Parser, ValueEnum};
 use holdline_sim::faults::Mutant;
-use holdline_sim::invariants::SKIPPED;
+use holdline_sim::invariants::NOT_CHECKED;
 use holdline_sim::os;
 use holdline_sim::run::{self, MediaPath, Plan, Scenario};
 use holdline_sim::sites::SiteFault;
@@ -120,10 +120,7 @@ fn one(args: Args) -> anyhow::Result<ExitCode> {
         println!("  VIOLATION: {violation}");
     }
     let replay = options(&args, args.seed, args.sites).join(" ");
-    println!(
-        "  {} violations; replay with: cargo run --profile test --bin sim -- {replay} --trace",
-        outcome.violations.len()
-    );
+    println!("  {} violations; replay with: cargo sim {replay} --trace", outcome.violations.len());
     Ok(ExitCode::FAILURE)
 }
 
@@ -191,7 +188,7 @@ fn many(args: &Args) -> anyhow::Result<ExitCode> {
     })?;
     let (runs, failed) = counts.into_inner();
     let took = os::real_time().saturating_sub(began).as_secs();
-    println!("sim: {runs} seeds in {took} s, {} failed {failed:?}; {SKIPPED}", failed.len());
+    println!("sim: {runs} seeds in {took} s, {} failed {failed:?}; {NOT_CHECKED}", failed.len());
     Ok(if runs > 0 && failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

@@ -36,10 +36,7 @@ fn finds(seed: &str, faults: &str, mutant: &str, checker: &str) -> String {
     let found: Vec<&str> = found.collect();
     assert!(!ok && !found.is_empty(), "{mutant}: {text}");
     assert!(found.iter().all(|line| line.contains(checker)), "{mutant}: {text}");
-    assert!(
-        text.contains(&format!("replay with: cargo run --profile test --bin sim -- --seed {seed}")),
-        "{text}"
-    );
+    assert!(text.contains(&format!("replay with: cargo sim --seed {seed}")), "{text}");
     text
 }
 

@@ -25,9 +25,18 @@ pub(super) struct MutantsArgs {
     /// Skip the control runs, which repeat each run with the bug disabled.
     #[arg(long)]
     no_control: bool,
+    /// Print the names of the mutants, and run none.
+    #[arg(long)]
+    list: bool,
 }
 
 pub(super) fn execute(args: &MutantsArgs) -> anyhow::Result<bool> {
+    if args.list {
+        for mutant in &ALL {
+            println!("{}", mutant.name);
+        }
+        return Ok(true);
+    }
     let own = std::env::current_exe()?;
     let switch = built_binary("holdline-mutant")?;
     for name in args.only.iter().chain(&args.except) {

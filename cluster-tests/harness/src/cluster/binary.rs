@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 /// A binary that a test needs does not exist.
 #[derive(thiserror::Error)]
 pub enum BinaryMissing {
-    #[error("{} does not exist: build it with `cargo build --profile test --bin {name}`", .path.display())]
+    #[error("{} does not exist: build it with `cargo build --bin {name}`", .path.display())]
     NotBuilt { name: &'static str, path: PathBuf },
     #[error("HOLDLINE_BIN names {}, which is not a file: correct or unset it", .0.display())]
     NotAFile(PathBuf),

@@ -21,7 +21,7 @@
 //! | `replicas` | the nodes' own replica checks find no difference, and the last one compares every node | every two seconds, and at the end |
 //! | `convergence` | after healing: one leader, all nodes caught up | at the end |
 //!
-//! [`SKIPPED`] lists what is not checked.
+//! [`NOT_CHECKED`] lists what is not checked.
 
 pub mod alarms;
 pub(crate) mod api_calls;
@@ -41,5 +41,5 @@ pub mod sites;
 pub mod tolerance;
 
 /// What the simulation does not check. It is printed after a batch of seeds.
-pub const SKIPPED: &str = "SKIPPED: enforcement of rate limits (see `jepsen run --workload limits`) and concurrent \
+pub const NOT_CHECKED: &str = "not checked here: enforcement of rate limits (see `jepsen run --workload limits`) and concurrent \
  call limits; HTTP to applications, streams and webhooks; wall clock steps of more than a second, unless --wild-clocks is given";

@@ -71,6 +71,6 @@ fn fault(rng: &mut SplitMix64) -> Fault {
 
 /// Returns a number below `limit`. Unlike `random_range`, this mapping does not depend on the
 /// version of `rand`, so a seed always selects the same point.
-fn below(rng: &mut SplitMix64, limit: usize) -> usize {
+pub(crate) fn below(rng: &mut SplitMix64, limit: usize) -> usize {
     usize::try_from(rng.random::<u64>() >> 33).expect("31 bits fit") % limit
 }

@@ -1,10 +1,13 @@
 //! Enumerates and runs the crash points of each script.
 
 use holdline_kit::peer::Flavor;
+use rand::SeedableRng as _;
+use rand_xoshiro::SplitMix64;
 
 use super::node::Counts;
 use super::point::{FLAVORS, Fault, InFlight, Point, REPLAY};
-use super::script::{Script, script};
+use super::random::below;
+use super::script::{RELAYED, RELAYED_RELOCATIONS, RELOCATIONS, SCRIPTS, Script, script};
 use super::verdict::{Run, against, run};
 use super::world::START;
 
@@ -13,6 +16,10 @@ pub(crate) use self::{address_lost as relayed_address_lost, every_point as every
 
 /// Maximum number of failing points to print. One bug usually fails many.
 const MAX_PRINTED: usize = 3;
+
+const SAMPLE_SEED: u64 = 1;
+/// The number of points of each script in the sample.
+const SAMPLED_POINTS: usize = 5;
 
 /// How long after the takeover the address of a silent node counts as lost.
 const SILENT_MS: u64 = 3_700;
@@ -51,6 +58,31 @@ fn the_owner_and_its_successor_have_idle_calls() {
     let faults = (1..=baseline.counts.inputs).map(Fault::BeforeInput);
     let mut runs = faults.map(|fault| run(&Point { faults: vec![fault], ..point.clone() }));
     assert!(runs.any(|run| run.second_counts.idle_inputs > 0));
+}
+
+/// Runs a few points of every script, chosen by a fixed seed. `make verify` runs all of them.
+#[test]
+fn a_sample_of_the_points_of_every_script_changes_no_outcome() {
+    let rng = &mut SplitMix64::seed_from_u64(SAMPLE_SEED);
+    let mut found = SweepResults::default();
+    for script in SCRIPTS.iter().chain(RELAYED.iter()) {
+        let baseline = run(&Point::new(script, FLAVORS[below(rng, FLAVORS.len())]));
+        let faults = single_faults(&baseline);
+        for _ in 0..SAMPLED_POINTS {
+            let (fault, in_flight) = faults[below(rng, faults.len())];
+            let point = Point { faults: vec![fault], in_flight, ..baseline.point.clone() };
+            found.compare(&run(&point), &baseline);
+        }
+    }
+    for script in RELOCATIONS.iter().chain(RELAYED_RELOCATIONS.iter()) {
+        let baseline = run(&Point::new(script, Flavor::Rfc));
+        let faults: Vec<Fault> = crashes(&baseline).collect();
+        for _ in 0..SAMPLED_POINTS {
+            let faults = vec![faults[below(rng, faults.len())]];
+            found.compare(&run(&Point { faults, ..baseline.point.clone() }), &baseline);
+        }
+    }
+    found.report("sample");
 }
 
 /// Runs the script with every possible single fault.
