@@ -72,7 +72,7 @@ impl Run {
             allowed.iter().map(|(harm, allowance)| (*harm, Some(*allowance))).collect();
         assert_eq!(self.found(), expected);
         for (_, allowance) in allowed {
-            let guarantees = include_str!("../../../docs/reference/guarantees.md");
+            let guarantees = include_str!("../../../jepsen/README.md");
             assert!(
                 guarantees.contains(&format!("`{allowance:?}`")),
                 "{allowance:?} is not stated"
