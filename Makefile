@@ -116,7 +116,7 @@ verify: setup
 upgrade-test: setup-test
 	@$(BUILD) --bin holdline --test cluster
 	@.ci/crates save
-	@.ci/tests only 'test(=keys::tests::golden_file_is_current)' -p holdline-server -p holdline-variants --lib
+	@.ci/tests only 'test(=keys::tests::golden_file_is_current)' -p holdline-server -p holdline -p holdline-variants --lib
 	@old=$$(.ci/previous-release '$(FROM)') && HOLDLINE_OLD_BIN=$$old \
 		.ci/tests only 'test(/^(golden|upgrade)::/)' --workspace --test cluster --run-ignored all --no-capture
 

@@ -32,6 +32,8 @@ jobs:
   verify:
     needs: check
     uses: ./.github/workflows/ci.yml
+    with:
+      targets: test verify upgrade-test
 
   build:
     needs: check

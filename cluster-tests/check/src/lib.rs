@@ -3,7 +3,7 @@
 //! The demo, the cluster tests, the simulation and jepsen each describe their run as a [`History`]:
 //! the parties' ledgers, the CDRs, and the [`Incident`]s that the run caused. [`check`] returns every
 //! [`Harm`] in it. A harm that an incident makes unavoidable is not dropped, but is counted under an
-//! [`Allowance`], and `docs/reference/guarantees.md` states each of those.
+//! [`Allowance`], and `jepsen/README.md` states each of those.
 //!
 //! All times are in milliseconds since the start of the run.
 

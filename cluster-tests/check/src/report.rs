@@ -35,7 +35,7 @@ pub enum Harm {
     Protocol,
 }
 
-/// Why a harm does not fail a run. Each is stated in `docs/reference/guarantees.md`.
+/// Why a harm does not fail a run. Each is stated in `jepsen/README.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Allowance {
     /// A BYE went to an address that a fault had put out of service. The call lasts, and is billed,

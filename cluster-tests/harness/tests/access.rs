@@ -160,7 +160,7 @@ async fn audit_log_survives_node_loss_quorum_loss_and_a_flood() {
 
 /// The checks are in `schemathesis/hooks.py`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes and needs Schemathesis; run with make chaos"]
+#[ignore = "takes minutes and needs Schemathesis; run with make interop"]
 async fn schemathesis_finds_no_5xx_and_no_data_leak_between_roles() {
     // A single node cannot lose its quorum to CPU load or an admin request, so any 5xx is a bug.
     let mut stage =

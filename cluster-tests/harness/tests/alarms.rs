@@ -216,7 +216,7 @@ async fn a_stall_of_one_second_shows_in_the_metric_an_alarm_and_the_doctor_of_a_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Alertmanager; run with make chaos"]
+#[ignore = "needs Alertmanager; run with make interop"]
 async fn alertmanager_alert_fires_is_resent_after_a_restart_and_resolves() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
     let at = cluster.site().address(61, 9093);

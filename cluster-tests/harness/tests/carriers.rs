@@ -1,7 +1,7 @@
 //! Interoperability with Kamailio as an upstream and downstream proxy and with linphone as a
 //! registered phone, and packet validation with tshark.
 //!
-//! These tests need large packages, so only `make chaos` runs them. To run them by hand: `cargo
+//! These tests need large packages, so only `make interop` runs them. To run them by hand: `cargo
 //! nextest run -p holdline-cluster-tests --run-ignored ignored-only carriers::`.
 
 use std::process::{Command, Stdio};
@@ -54,13 +54,13 @@ async fn through_two_proxies(kill_the_owner: bool) {
 }
 
 #[tokio::test]
-#[ignore = "needs Kamailio; run with make chaos"]
+#[ignore = "needs Kamailio; run with make interop"]
 async fn calls_pass_through_upstream_and_downstream_kamailio() {
     through_two_proxies(false).await;
 }
 
 #[tokio::test]
-#[ignore = "needs Kamailio; run with make chaos"]
+#[ignore = "needs Kamailio; run with make interop"]
 async fn calls_between_two_kamailio_proxies_survive_a_takeover() {
     through_two_proxies(true).await;
 }
@@ -85,7 +85,7 @@ async fn changes_of_calls() {
 
 /// Uses Wireshark's dissector as an independent check that no packet is malformed.
 #[tokio::test]
-#[ignore = "needs Kamailio, tshark and capture privileges; run with make chaos"]
+#[ignore = "needs Kamailio, tshark and capture privileges; run with make interop"]
 async fn tshark_finds_no_malformed_packet() {
     let dir = tempfile::tempdir().unwrap();
     let capture = dir.path().join("sip.pcap");
@@ -132,7 +132,7 @@ async fn tshark_finds_no_malformed_packet() {
 /// linphone registers, calls baresip, holds, resumes and hangs up, and then receives a call. The
 /// node that it registered with is killed during the second call.
 #[tokio::test]
-#[ignore = "needs linphone-cli (110 packages); run with make chaos"]
+#[ignore = "needs linphone-cli (110 packages); run with make interop"]
 async fn linphone_registers_calls_holds_and_is_called() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let mut cluster = Cluster::start(&options).await.unwrap();

@@ -119,6 +119,7 @@ async fn limit_holds_for_minutes_at_a_higher_rate() {
 struct Share {
     answered: usize,
     /// Mean time from INVITE to 180.
+    #[expect(dead_code, reason = "it is only printed")]
     delay_us: u128,
 }
 

@@ -70,7 +70,7 @@ fn stored(database: &PostgresServer, table: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes half a minute; run by make chaos"]
+#[ignore = "takes half a minute; run by make interop"]
 async fn postgres_gets_each_cdr_once_through_an_outage_a_rejected_row_and_its_own_restore() {
     let mut stage = open().await;
     let at = stage.cluster.site().address(61, 5432);
@@ -181,7 +181,7 @@ async fn a_new_leader_posts_the_backlog_and_each_sink_has_its_own_filter() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "restores a cluster; run by make chaos"]
+#[ignore = "restores a cluster; run by make interop"]
 async fn a_restored_cluster_adds_its_cdrs_to_those_that_postgres_has() {
     let mut stage = open().await;
     let at = stage.cluster.site().address(61, 5432);
@@ -221,7 +221,7 @@ async fn a_restored_cluster_adds_its_cdrs_to_those_that_postgres_has() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs confluent-kafka from PyPI; run by make chaos"]
+#[ignore = "needs confluent-kafka from PyPI; run by make interop"]
 async fn kafka_gets_every_cdr_under_its_key_across_a_change_of_leader() {
     let mut stage = open().await;
     let python = std::env::var("KAFKA_PYTHON").expect("KAFKA_PYTHON has confluent-kafka");

@@ -457,7 +457,7 @@ fn dissected(file: &std::path::Path, fields: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs tshark and sngrep; run with make chaos"]
+#[ignore = "needs tshark and sngrep; run with make interop"]
 async fn tshark_and_sngrep_read_the_pcapng_and_sngrep_collects_the_same_by_hep() {
     let site = Site::claim(1).unwrap();
     let dir = tempfile::tempdir().unwrap();

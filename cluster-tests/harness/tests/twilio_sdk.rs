@@ -10,7 +10,7 @@ use holdline_cluster_tests::ua::{CalleeScript, InDialog, Order};
 use crate::configuration::cli;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs twilio and standardwebhooks from PyPI; run by make chaos"]
+#[ignore = "needs twilio and standardwebhooks from PyPI; run by make interop"]
 async fn the_sdk_controls_calls_and_accepts_our_callbacks() {
     let more = "[[route]]\nprefix = '+49'\ntrunks = ['callee']\n\
                 [call_api]\nallow_networks = ['127.0.0.0/8']"

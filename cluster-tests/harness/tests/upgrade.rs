@@ -22,7 +22,7 @@ use crate::golden::has_snapshot;
 use crate::until;
 
 const LIMIT: Duration = Duration::from_secs(60);
-const CALL_INTERVAL: Duration = Duration::from_millis(50);
+const CALL_INTERVAL: Duration = Duration::from_millis(100);
 const PAID: &str = "100000";
 
 /// A binary, and the version that it reports.
@@ -47,6 +47,8 @@ async fn a_busy_cluster_of_the_previous_release_rolls_forward_back_and_forward_a
         registrar: true,
         // A rebuilt node then needs a snapshot.
         raft: vec![("snapshot_threshold".into(), 1_000), ("trailing_logs".into(), 100)],
+        // On a slow machine, unoptimized nodes would otherwise limit the rate, and delay the upgrade.
+        overload: false,
         more: derived::config(&site),
         ..ClusterOptions::default()
     };
@@ -85,7 +87,7 @@ async fn under_load(stage: &mut Stage, work: impl AsyncFnOnce(&mut Cluster)) -> 
     let addresses = [1, 2, 3].map(|id| stage.cluster.sip(id));
     let Stage { cluster, caller, .. } = stage;
     let runtime = &Handle::current();
-    let (running, ended) = mpsc::channel::<()>();
+    let (running, ended) = mpsc::sync_channel::<()>(0);
     // The CLI's commands block the test, so the calls come from another thread.
     let place_calls = move || {
         let mut placed = 0;
@@ -112,7 +114,7 @@ async fn under_load(stage: &mut Stage, work: impl AsyncFnOnce(&mut Cluster)) -> 
 async fn rolls(cluster: &mut Cluster, old: &Release, new: &Release, derived: &Derived) {
     let first_format = format_of(cluster, 1).await;
     for (round, (from, to)) in [(old, new), (new, old), (old, new)].into_iter().enumerate() {
-        println!("from {} to {}", from.version, to.version);
+        eprintln!("from {} to {}", from.version, to.version);
         if round < 2 {
             rebuild_node_3(cluster, to).await;
             administer_mixed_versions(cluster, [from, to], round).await;

@@ -312,17 +312,20 @@ fn the_check_fails_on_an_interface_without_a_carrier() {
     let lan = Lan::build("down").unwrap();
     let check =
         || lan.on(NEW, async || Netlink::new(NetlinkOptions::new("eth0")).check()).join().unwrap();
-    check().unwrap();
+    // The kernel reports a change of the carrier after a delay of up to a second.
+    let settled = |has_carrier: bool| {
+        let limit = Instant::now() + Duration::from_secs(5);
+        while check().is_ok() != has_carrier && Instant::now() < limit {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        check()
+    };
+    settled(true).unwrap();
     // Take down the other end of the link.
     ip(&format!("-n {} link set {NEW} down", lan.ns("bridge"))).unwrap();
-    assert_matches!(check(), Err(MoveError::NoCarrier { .. }));
+    assert_matches!(settled(false), Err(MoveError::NoCarrier { .. }));
     ip(&format!("-n {} link set {NEW} up", lan.ns("bridge"))).unwrap();
-    // The kernel detects the carrier after a short delay.
-    let limit = Instant::now() + Duration::from_secs(5);
-    while check().is_err() && Instant::now() < limit {
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    check().unwrap();
+    settled(true).unwrap();
     ip(&format!("-n {} link set eth0 down", lan.ns(NEW))).unwrap();
     assert_matches!(check(), Err(MoveError::NoCarrier { .. }));
 }

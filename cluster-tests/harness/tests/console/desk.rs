@@ -14,7 +14,7 @@ const NUMBER: &str = "+4930555100";
 const MOBILE: &str = "+4915112345678";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Chromium; run with make chaos"]
+#[ignore = "needs Chromium; run with make interop"]
 async fn the_desk_adds_finds_and_changes_a_customer_who_then_serves_itself() {
     let options = ClusterOptions { nodes: 1, ..ClusterOptions::default() };
     let cluster = Cluster::start(&options).await.unwrap();

@@ -13,7 +13,7 @@ use super::run;
 const SCRIPT: &str = "<script>alert(1)</script><img src=//foreign.example>";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Chromium; run with make chaos"]
+#[ignore = "needs Chromium; run with make interop"]
 async fn every_page_works_through_a_config_change_a_drain_a_takeover_and_as_a_viewer() {
     let pops = ["fra", "ams", "par"].map(Into::into).into();
     let options =
@@ -66,7 +66,7 @@ async fn every_page_works_through_a_config_change_a_drain_a_takeover_and_as_a_vi
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Chromium; run with make chaos"]
+#[ignore = "needs Chromium; run with make interop"]
 async fn single_sign_on_over_https_survives_a_hung_node_and_loss_of_quorum() {
     let provider = Provider::start().await;
     let options = ClusterOptions {

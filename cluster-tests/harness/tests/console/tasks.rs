@@ -13,7 +13,7 @@ use super::pages::{confirm, sign_in};
 use super::run;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Chromium; run with make chaos"]
+#[ignore = "needs Chromium; run with make interop"]
 async fn a_customer_is_set_up_with_forms_and_its_calls_are_found_and_priced() {
     // Nothing listens at the sink's address.
     let more =

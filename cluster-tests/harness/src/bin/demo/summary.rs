@@ -16,7 +16,7 @@ harmed              Calls that failed, were hung up by the switch, rang twice, w
 first, median, max  Time from the kill until a call received a response from the new owner.
 CDRs                Records found / expected.
 CDR error           Largest difference between a CDR's duration and the talk time. Above 1 s, it needs an allowance.
-allowances          Harm that a fault makes unavoidable. docs/reference/guarantees.md states each kind.";
+allowances          Harm that a fault makes unavoidable. jepsen/README.md states each kind.";
 
 /// The result of one phase.
 #[derive(Debug)]
