@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdline_model::GroupId;
 use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_storage::engine::{
     DiskFault, Durability, Engine, EngineBatch, EngineError, KeyRange, Op, Read, ScanOrder, Visit,
 };
-use holdline_storage::{LogStore, MemoryEngine, StateReader, Table};
+use holdline_storage::{LogStore, MemoryEngine, SnapshotStore, StateReader, Table};
 use parking_lot::Mutex;
 
 use crate::net::HostId;
@@ -29,6 +30,9 @@ pub trait DiskObserver: Send + Sync {
     /// Called when a checkpoint or a snapshot brings a node's tables, with the given hash, to the
     /// applied mark `mark`.
     fn stored(&self, host: HostId, mark: &[u8], hash: StateHash);
+
+    /// Called when a node has published a snapshot of a checkpoint that is not durable.
+    fn published_early(&self, host: HostId);
 
     /// Called when a node has opened its state and its log.
     fn opened(&self, host: HostId, state: StateReader, log: LogStore);
@@ -76,6 +80,10 @@ struct Shared {
     /// Whether syncs are acknowledged without being performed.
     lies: bool,
     interruption: Option<Interruption>,
+    /// The snapshot directory of the running node.
+    snapshots: Option<SnapshotStore>,
+    /// The applied marks of the node's own checkpoints since the last flush.
+    unflushed: Vec<Bytes>,
 }
 
 /// When the power fails during a checkpoint.
@@ -97,6 +105,9 @@ impl Disk {
     /// Returns the disk as it is after a power failure.
     #[must_use]
     pub fn crash(&self) -> Self {
+        if !self.shared.lock().lies {
+            self.check_snapshot();
+        }
         let engine = self.engine.crash();
         let sync_ms = self.shared.lock().sync_ms;
         let lies = self.shared.lock().lies;
@@ -118,7 +129,8 @@ impl Disk {
     }
 
     /// Shows the observer the state and the log that the node has opened on this disk.
-    pub fn opened(&self, state: StateReader, log: LogStore) {
+    pub fn opened(&self, state: StateReader, log: LogStore, snapshots: SnapshotStore) {
+        self.shared.lock().snapshots = Some(snapshots);
         self.observer.opened(self.host, state, log);
     }
 
@@ -188,6 +200,22 @@ impl Disk {
                 let range = KeyRange { from, to };
                 0_u64.wrapping_sub(sum(&self.engine, *table, range))
             }
+        }
+    }
+
+    /// Returns the applied mark of the snapshot that a restart would find.
+    fn newest_snapshot(&self) -> Option<Bytes> {
+        let snapshots = self.shared.lock().snapshots.clone()?;
+        Some(snapshots.newest(GroupId(0)).ok()??.header().applied.clone())
+    }
+
+    /// Checks that a power loss would leave no snapshot that is newer than the checkpoint.
+    fn check_snapshot(&self) {
+        let unflushed = std::mem::take(&mut self.shared.lock().unflushed);
+        if !unflushed.is_empty()
+            && self.newest_snapshot().is_some_and(|mark| unflushed.contains(&mark))
+        {
+            self.observer.published_early(self.host);
         }
     }
 
@@ -270,6 +298,11 @@ impl Engine for Disk {
             }
             if let Some(mark) = &mark {
                 self.observer.stored(self.host, mark, self.state_hash());
+                // A received snapshot is published first, and then installed.
+                let is_node = self.shared.lock().snapshots.is_some();
+                if is_node && self.newest_snapshot().as_ref() != Some(mark) {
+                    self.shared.lock().unflushed.push(mark.clone());
+                }
             }
             return self.after_write(mark.is_some());
         }
@@ -294,6 +327,7 @@ impl Engine for Disk {
         if self.shared.lock().lies {
             return Ok(());
         }
+        self.check_snapshot();
         self.engine.flush_state()?;
         let durable = std::mem::take(&mut self.shared.lock().buffered);
         self.report(&durable);

@@ -211,6 +211,8 @@ pub enum Mutant {
     CommitWithoutLeaderSync,
     /// A checkpoint omits the changed calls. Detected by `committed`, after a restart.
     CheckpointWithoutCalls,
+    /// A snapshot is published before its checkpoint is flushed. Detected by `committed`.
+    SnapshotBeforeFlush,
 }
 
 impl Mutant {

@@ -77,7 +77,7 @@ impl Machine for SimMachine {
         let options = LogOptions::default();
         let wake = Box::new(move || wake.notify_one());
         let log = LogStore::open_without_thread(engine, group, options, wake)?;
-        self.disk.opened(state.reader(), log.clone());
+        self.disk.opened(state.reader(), log.clone(), snapshots.clone());
         tasks.spawn(sync(log.clone(), self.disk.clone(), queued));
         let lease = data_dir.lease();
         let cluster_id = data_dir.cluster_id();

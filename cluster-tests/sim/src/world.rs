@@ -144,6 +144,7 @@ impl World {
         match mutant {
             Some(Mutant::CommitWithoutLeaderSync) => activate("commit-without-leader-sync"),
             Some(Mutant::CheckpointWithoutCalls) => activate("checkpoint-without-calls"),
+            Some(Mutant::SnapshotBeforeFlush) => activate("snapshot-before-flush"),
             Some(Mutant::LyingDisks) => self.hosts.iter().for_each(|host| host.disk.lie()),
             Some(Mutant::SlowClock) => self.with(SLOW, |host| host.clocks.rate /= 2),
             Some(Mutant::SendBeforeCommit) => self.checker.hide_commits(),

@@ -65,6 +65,12 @@ fn detects_a_checkpoint_without_calls() {
 }
 
 #[test]
+fn detects_a_snapshot_that_is_newer_than_the_flushed_checkpoint() {
+    let found = first_violation("blackouts", "snapshot-before-flush");
+    assert!(found.contains("before it had flushed its checkpoint"), "{found}");
+}
+
+#[test]
 fn detects_messages_sent_before_their_commit() {
     finds("3", "--calm", "send-before-commit", ": commit first: sent before committing ");
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use holdline_model::GroupId;
+use holdline_model::{GroupId, mutant};
 
 use crate::engine::{Engine, Table};
 use crate::log::installing_key;
-use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore, install};
+use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore, UnpublishedSnapshot, install};
 use crate::tables::{StateBatch, StateError, StateReader, StateShared, membership_key};
 
 /// The replicated state of one group.
@@ -119,26 +119,41 @@ impl StateStore {
         self.shared.checkpoints.flush()
     }
 
-    /// Writes a checkpoint and builds a snapshot of it.
+    /// Writes a checkpoint, and builds and publishes a snapshot of it.
     ///
     /// # Errors
-    /// As for [`StateStore::build_snapshot_of_checkpoint`].
+    /// As for [`StateStore::write_snapshot`] and [`StateStore::publish_snapshot`].
     pub fn build_snapshot(&self, snapshots: &SnapshotStore) -> Result<SnapshotFile, SnapshotError> {
         self.write_out().map_err(|cause| SnapshotError::Unwritten { cause: Box::new(cause) })?;
-        self.build_snapshot_of_checkpoint(snapshots)
+        self.publish_snapshot(self.write_snapshot(snapshots)?)
     }
 
-    /// Builds a snapshot of the last checkpoint and removes older ones. Blocks on disk I/O, but
-    /// never makes apply wait.
+    /// Writes a snapshot of the last checkpoint. Blocks on disk I/O, but never makes apply wait.
+    ///
+    /// # Errors
+    /// [`SnapshotError::NoState`] before the first checkpoint, or a disk error.
+    pub fn write_snapshot(
+        &self,
+        snapshots: &SnapshotStore,
+    ) -> Result<UnpublishedSnapshot, SnapshotError> {
+        snapshots.write(self.shared.engine(), self.shared.group)
+    }
+
+    /// Flushes the state, and then makes `snapshot` the newest one and removes older ones. Like
+    /// [`StateStore::flush`], it must not run at a low priority.
     ///
     /// # Errors
     /// [`SnapshotError::Superseded`] if a snapshot was installed concurrently (use that one
-    /// instead), [`SnapshotError::NoState`] before the first checkpoint, or a disk error.
-    pub fn build_snapshot_of_checkpoint(
+    /// instead), or a disk error.
+    pub fn publish_snapshot(
         &self,
-        snapshots: &SnapshotStore,
+        snapshot: UnpublishedSnapshot,
     ) -> Result<SnapshotFile, SnapshotError> {
-        snapshots.build(self.shared.engine(), self.shared.group)
+        // An earlier flush would not do: any checkpoint may be written until the snapshot has its view.
+        if !mutant::is("snapshot-before-flush") {
+            self.flush().map_err(|cause| SnapshotError::Unwritten { cause: Box::new(cause) })?;
+        }
+        snapshot.publish()
     }
 
     /// Durably replaces the state with a snapshot. After a crash, [`StateStore::open`] completes

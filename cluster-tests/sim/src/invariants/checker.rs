@@ -192,6 +192,12 @@ impl DiskObserver for Checker {
         state.violations.extend(violation);
     }
 
+    fn published_early(&self, host: HostId) {
+        let violation =
+            format!("committed: {host} published a snapshot before it had flushed its checkpoint");
+        self.0.lock().violations.push(violation);
+    }
+
     fn opened(&self, host: HostId, state: StateReader, log: LogStore) {
         let index = |state: &StateReader| applied_index(&state.applied()?).ok();
         let checkpoint = index(&state);

@@ -59,6 +59,7 @@ impl DiskObserver for NoObserver {
     fn durable(&self, _host: HostId, _index: u64, _entry: &Bytes) {}
     fn removed(&self, _host: HostId, _from: u64, _to: u64, _purged: bool) {}
     fn stored(&self, _host: HostId, _mark: &[u8], _hash: StateHash) {}
+    fn published_early(&self, _host: HostId) {}
     fn opened(&self, _host: HostId, _state: StateReader, _log: LogStore) {}
     fn observe(&self, _host: HostId) {}
 }

@@ -236,11 +236,12 @@ impl Snapshots {
         // A checkpoint briefly excludes apply, so it must not run at a low priority.
         let current = Arc::clone(state);
         self.blocking(move |_, _| current.write_out()).await?;
-        let state = Arc::clone(state);
+        let current = Arc::clone(state);
         let store = self.store.clone();
-        let built =
-            low_priority(&self.tasks, move || state.build_snapshot_of_checkpoint(&store)).await?;
-        let file = built.map_err(io::Error::other)?;
+        let written = low_priority(&self.tasks, move || current.write_snapshot(&store)).await?;
+        let written = written.map_err(io::Error::other)?;
+        let current = Arc::clone(state);
+        let file = self.blocking(move |_, _| current.publish_snapshot(written)).await?;
         *self.newest.lock() = Some(file.clone());
         tracing::info!(
             event = "snapshot.built",

@@ -12,6 +12,9 @@
 //!
 //! Invariant: a file with its final name is complete and synced. All other files end in `.tmp`.
 //!
+//! Invariant: a snapshot that this node has built is never newer than its flushed checkpoint. A restart
+//! would install it instead of replaying the log, and lose the CDRs in between, which it does not contain.
+//!
 //! Invariant: an interrupted installation is repeated before the state is read.
 
 mod error;
@@ -27,7 +30,7 @@ pub(crate) use format::{BLOCK_BYTES, MAX_BLOCK_BYTES, pop_record, push_record};
 pub use error::{SnapshotCorruption, SnapshotError};
 pub use file::{SnapshotFile, SnapshotHeader};
 pub use receiver::SnapshotReceiver;
-pub use store::SnapshotStore;
+pub use store::{SnapshotStore, UnpublishedSnapshot};
 
 #[cfg(test)]
 mod tests;

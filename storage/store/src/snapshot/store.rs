@@ -57,6 +57,43 @@ pub(super) struct SnapshotRegistry {
     pub(super) needed: u64,
 }
 
+/// A complete snapshot under its temporary name, which is removed on drop.
+#[derive(Debug)]
+pub struct UnpublishedSnapshot {
+    store: SnapshotStore,
+    sequence: u64,
+    /// [`SnapshotRegistry::installs`] before the state was read.
+    installs: u64,
+    header: SnapshotHeader,
+    bytes: u64,
+    records: u64,
+}
+
+impl UnpublishedSnapshot {
+    /// Gives the file its final name, and removes older snapshots. Its checkpoint must be durable.
+    pub(crate) fn publish(self) -> Result<SnapshotFile, SnapshotError> {
+        let Self { ref store, sequence, installs, ref header, bytes, records } = self;
+        let group = header.group;
+        let mut registry = store.lock();
+        if registry.installs != installs {
+            return Err(SnapshotError::Superseded { group });
+        }
+        let path = store.publish(&store.temporary(group, sequence), group, sequence)?;
+        store.remove_where(group, |other| other < sequence)?;
+        registry.corrupt = false;
+        registry.needed = 0;
+        drop(registry);
+        SnapshotFile::open(path, sequence, header.clone(), bytes, records, store.keys())
+    }
+}
+
+impl Drop for UnpublishedSnapshot {
+    fn drop(&mut self) {
+        // A published file is no longer there, and the next start removes one that remains.
+        let _gone = fs::remove_file(self.store.temporary(self.header.group, self.sequence));
+    }
+}
+
 impl SnapshotStore {
     /// Opens or creates the directory and removes incomplete files.
     ///
@@ -117,18 +154,18 @@ impl SnapshotStore {
         &self.dir
     }
 
-    /// Builds a snapshot of a group's last checkpoint and removes older ones. Blocks on disk
-    /// I/O.
+    /// Writes a snapshot of a group's last checkpoint, which a restart does not see yet. Blocks on
+    /// disk I/O.
     ///
     /// # Errors
     /// [`SnapshotError::NoState`] before the first entry is applied, an error for which
     /// [`SnapshotError::is_out_of_space`] is true if the log would be left without space, or a disk
-    /// or engine error. An incomplete file never gets a final name.
-    pub fn build(
+    /// or engine error.
+    pub(crate) fn write(
         &self,
         engine: &dyn Engine,
         group: GroupId,
-    ) -> Result<SnapshotFile, SnapshotError> {
+    ) -> Result<UnpublishedSnapshot, SnapshotError> {
         let SnapshotRegistry { installs, needed, .. } = *self.lock();
         // Halve the estimate after each failure, because purges may have shrunk the state.
         self.check_free_space(needed.max(1)).inspect_err(|_| self.lock().needed = needed / 2)?;
@@ -163,17 +200,7 @@ impl SnapshotStore {
         }
         drop(view);
         let (bytes, records) = writer.finish()?;
-        let mut registry = self.lock();
-        if registry.installs != installs {
-            fs::remove_file(&temporary).map_err(|cause| SnapshotError::io(&temporary, cause))?;
-            return Err(SnapshotError::Superseded { group });
-        }
-        let path = self.publish(&temporary, group, sequence)?;
-        self.remove_where(group, |other| other < sequence)?;
-        registry.corrupt = false;
-        registry.needed = 0;
-        drop(registry);
-        SnapshotFile::open(path, sequence, header, bytes, records, self.keys())
+        Ok(UnpublishedSnapshot { store: self.clone(), sequence, installs, header, bytes, records })
     }
 
     /// Periodically checks that there is enough free space to continue writing.

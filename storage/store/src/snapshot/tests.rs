@@ -139,7 +139,8 @@ fn a_snapshot_is_consistent_despite_concurrent_commits() {
             fixture.fill(2, 10);
         }
     });
-    let built = fixture.snapshots.build(&engine, GROUP).unwrap();
+    let written = fixture.snapshots.write(&engine, GROUP).unwrap();
+    let built = fixture.state.publish_snapshot(written).unwrap();
     assert_ne!(contents(&fixture.engine), before, "the commit must have reached the engine");
 
     let sink = Fixture::new();
@@ -147,6 +148,29 @@ fn a_snapshot_is_consistent_despite_concurrent_commits() {
     sink.state.install_snapshot(&sink.snapshots, &received).unwrap();
     assert_eq!(&*built.header().applied, b"applied 1");
     assert_eq!(contents(&sink.engine), before);
+}
+
+/// A restart would install a newer snapshot, which has no CDRs, instead of replaying the log.
+#[test]
+fn a_power_loss_leaves_no_snapshot_that_is_newer_than_the_checkpoint() {
+    let fixture = Fixture::new();
+    fixture.fill(1, 1);
+    fixture.state.flush().unwrap();
+    fixture.fill(2, 1);
+    let built = fixture.build();
+    let state = StateStore::open(Arc::new(fixture.engine.crash()), GROUP, &fixture.snapshots);
+    assert_eq!(state.unwrap().applied().unwrap(), built.header().applied);
+}
+
+#[test]
+fn a_snapshot_whose_checkpoint_cannot_be_flushed_is_removed() {
+    let fixture = Fixture::new();
+    fixture.fill(1, 1);
+    let written = fixture.state.write_snapshot(&fixture.snapshots).unwrap();
+    assert_eq!(fixture.snapshots.newest(GROUP).unwrap(), None);
+    fixture.engine.inject(crate::engine::DiskFault::Io);
+    assert_matches!(fixture.state.publish_snapshot(written), Err(SnapshotError::Unwritten { .. }));
+    assert_eq!(fixture.files(), 0);
 }
 
 #[test]
@@ -221,7 +245,8 @@ fn an_installation_supersedes_a_concurrent_build() {
             sink.state.install_snapshot(&sink.snapshots, &received).unwrap();
         }
     };
-    let built = sink.snapshots.build(&Hooked(sink.engine.clone(), install), GROUP);
+    let written = sink.snapshots.write(&Hooked(sink.engine.clone(), install), GROUP).unwrap();
+    let built = sink.state.publish_snapshot(written);
     assert_matches!(built, Err(SnapshotError::Superseded { group: GROUP }));
     assert_eq!(sink.snapshots.newest(GROUP).unwrap(), Some(received));
     assert_eq!(sink.files(), 1);
