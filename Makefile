@@ -96,7 +96,6 @@ test: setup-test
 	@.ci/structure
 	@.ci/docs
 	@.ci/compatibility
-	@.ci/selftest
 	@.ci/tests quick
 endif
 

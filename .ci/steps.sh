@@ -4,7 +4,7 @@
 # A script calls `begin`, declares with `depends_on` which files decide the results, runs its steps, and ends with
 # `summary`. A step that has passed is not run again until one of those files, or its command, changes.
 #
-# ONLY  selects steps by a pattern for their whole name: ONLY='sim|mix-.*'
+# ONLY  selects steps by a pattern for their whole name: ONLY='hostile|mix-.*'
 # JOBS  is the number of steps that may run side by side; the default is one per core
 cargo=${CARGO:-cargo}
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
@@ -14,13 +14,13 @@ background=none
 # shellcheck disable=SC2034 # The scripts that source this one use it.
 optimized=(--config .cargo/optimized.toml)
 
-begin() { # name of the tier, directory of its logs
-    tier=$1 out=$2
+begin() { # name of the tier
+    tier=$1 out=$target/$1 results=$target/steps.results stop=$target/steps.stop
     mkdir -p "$out"
     # Steps have fixed addresses, and measure time.
     exec 9>"$target/steps.lock"
     flock --nonblock 9 || { echo "$tier: other long tests are running in this clone: wait for them" >&2 && exit 2; }
-    results=$out/results
+    rm -f "$stop"
     : >"$results"
     trap 'interrupt' INT TERM
 }
@@ -32,6 +32,7 @@ descendants() { # process
 
 interrupt() {
     trap '' INT TERM
+    : >"$stop"
     # Ctrl-C has reached them already, but a signal to this process alone has not.
     descendants $$ | xargs kill -INT 2>/dev/null
     wait
@@ -52,7 +53,7 @@ depends_on() { # paths...
 # Builds some targets of the workspace, and appends their executables to the array `built`.
 build() { # arguments for Cargo...
     local messages
-    messages=$("$cargo" build --locked --workspace --message-format json-render-diagnostics "$@") || exit 2
+    messages=$("$cargo" build --locked --workspace --message-format json-render-diagnostics "$@" 9>&-) || exit 2
     mapfile -t -O "${#built[@]}" built < <(sed -n 's/.*"executable":"\([^"]*\)".*/\1/p' <<<"$messages")
 }
 built=()
@@ -88,7 +89,8 @@ steal_since() { # output of cpu_ticks
 
 # Succeeds if a step is selected and has not passed yet. Counts it otherwise.
 is_due() { # name, command...
-    selected "$1" || return 1
+    selected "$1" && [ ! -e "$stop" ] || return 1
+    echo "started $1" >>"$results"
     [ -n "${inputs:-}" ] && [ "$(cat "$out/$1.passed" 2>/dev/null)" = "$inputs ${*:2}" ] || return 0
     echo "$tier: $1 has passed before"
     echo "earlier $1" >>"$results"
@@ -108,6 +110,7 @@ run_step() { # name, command...
     elif grep -ah SKIPPED "$log" | sort -u | grep .; then
         result=skipped
     fi
+    [ ! -e "$stop" ] || return 0
     local took
     took="$((SECONDS - started)) s ($(steal_since "$ticks"))"
     case $result in
@@ -142,9 +145,13 @@ parallel() { # name, command...
 
 # Waits for all steps, and prints the totals. Fails if a step has failed, or if none was selected.
 summary() {
+    # A job that starts steps of its own may have ended before some of them.
+    [ "$background" = none ] || wait "$background" || echo "started background-job" >>"$results"
     wait
     local failed skipped
-    failed=$(sed -n 's/^FAILED //p' "$results" | xargs)
+    # This includes a step that was killed before it had a result.
+    failed=$(awk '$1 == "started" { open[$2] } $1 ~ /^(passed|earlier|skipped)$/ { delete open[$2] }
+        END { for (name in open) print name }' "$results" | sort | xargs)
     skipped=$(sed -n 's/^skipped //p' "$results" | xargs)
     [ -s "$results" ] || { echo "$tier: no step matches ONLY='${ONLY:-}': see .ci/$tier" >&2 && return 2; }
     [ -z "$failed" ] || echo "$tier: these steps failed: $failed"
