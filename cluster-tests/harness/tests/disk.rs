@@ -121,7 +121,8 @@ async fn node_with_a_full_disk_gives_its_calls_to_other_nodes() {
     wait_disk_check(&admin, false).await;
     assert!(gauge(&admin, "holdline_disk_protection_active").await > 0.5);
     wait_slots(&stage, 1, |owned| owned == 0).await;
-    // Its address has moved with its slots.
+    // Its address follows its slots. Until then, it rejects new calls.
+    wait_log(&mut stage, "socket.unbound").await;
     let elsewhere = stage.bring_up(5, 1).await.unwrap();
 
     // With no free space left, the node needs its reserve to end the calls.
