@@ -11,7 +11,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use holdline_transport::virtual_ip::{
-    AddressMover, Bind, Claim, MoveError, VirtualIpOptions, VirtualIps,
+    AddressMover, Bind, Claim, CommandMover, CommandOptions, MoveError, Renewal, VirtualIpOptions,
+    VirtualIps,
 };
 use holdline_transport::{SocketOptions, Sockets};
 use parking_lot::Mutex;
@@ -29,7 +30,7 @@ struct Scripted {
     gate: Option<Notify>,
     claims: Mutex<Option<futures::channel::mpsc::Receiver<Claim>>>,
     probes: Mutex<Vec<IpAddr>>,
-    renew_every: Option<Duration>,
+    renewal: Renewal,
 }
 
 impl Scripted {
@@ -61,8 +62,8 @@ impl AddressMover for Scripted {
         self.record("release", addr)
     }
 
-    fn renew_every(&self) -> Option<Duration> {
-        self.renew_every
+    fn renewal(&self) -> Renewal {
+        self.renewal
     }
 
     async fn renew(&self, addr: IpAddr) -> Result<bool, MoveError> {
@@ -243,8 +244,8 @@ async fn announcements_follow_binding_and_repeat_until_the_address_is_released()
 
 #[tokio::test(start_paused = true)]
 async fn announcements_and_renewals_wait_for_the_lease_even_if_the_address_is_still_desired() {
-    let renew_every = Some(Duration::from_secs(2));
-    let mover = Arc::new(Scripted { renew_every, ..Scripted::default() });
+    let renewal = Renewal::Every(Duration::from_secs(2));
+    let mover = Arc::new(Scripted { renewal, ..Scripted::default() });
     let mut rig = rig(mover.clone(), VirtualIpOptions::default());
     let wanted = addresses(&["127.0.2.14"]);
     rig.virtual_ips.hold(wanted.clone());
@@ -352,6 +353,70 @@ async fn an_address_that_is_handed_over_stays_for_the_overlap_unless_the_lease_e
         tokio::time::sleep(Duration::from_millis(10)).await;
         assert!(!rig.sockets.is_bound(addr) && releases() == round + 1);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_address_that_returns_during_its_overlap_is_acquired_again() {
+    let mover = Arc::new(Scripted::default());
+    let mut rig = rig(mover.clone(), VirtualIpOptions::default());
+    let wanted = addresses(&["127.0.2.51"]);
+    rig.virtual_ips.hold(wanted.clone());
+    rig.holds(&wanted).await;
+    rig.virtual_ips.hand_over(none(), Duration::from_secs(2));
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    rig.virtual_ips.hand_over(wanted.clone(), Duration::from_secs(2));
+    rig.holds(&wanted).await;
+    let moves = mover.actions().into_iter().filter(|action| *action != "announce");
+    assert_eq!(moves.collect::<Vec<_>>(), ["acquire", "acquire"]);
+}
+
+#[tokio::test]
+async fn a_command_takes_its_address_back_from_a_late_acquire_of_another_host() {
+    let dir = tempfile::tempdir().unwrap();
+    let route = dir.path().join("route");
+    let script = format!("echo \"$0 $1\" > {}", route.display());
+    let mover = CommandMover::new(CommandOptions {
+        program: "/bin/sh".to_owned(),
+        args: vec!["-c".to_owned(), script],
+        timeout: Duration::from_secs(30),
+    });
+    let mut rig = rig(Arc::new(mover), VirtualIpOptions::default());
+    let wanted = addresses(&["127.0.2.52"]);
+    rig.virtual_ips.hold(wanted.clone());
+    rig.holds(&wanted).await;
+    std::fs::write(&route, "to a dead host").unwrap();
+    let is_back = async {
+        while std::fs::read_to_string(&route).unwrap() != "acquire 127.0.2.52\n" {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), is_back).await.expect("acquire is repeated");
+}
+
+#[tokio::test(start_paused = true)]
+async fn fading_renewals_become_rare_and_their_failure_leaves_the_address_in_service() {
+    let mover = Arc::new(Scripted { renewal: Renewal::Fading, ..Scripted::default() });
+    let mut rig = rig(mover.clone(), VirtualIpOptions::default());
+    let wanted = addresses(&["127.0.2.53"]);
+    let start = Instant::now();
+    rig.virtual_ips.hold(wanted.clone());
+    rig.holds(&wanted).await;
+    let renewals = || {
+        let log = mover.log.lock();
+        let renewals = log.iter().filter(|(_, action, _)| *action == "renew");
+        renewals.map(|(at, ..)| (*at - start).as_secs()).collect::<Vec<_>>()
+    };
+    tokio::time::sleep(Duration::from_secs(200)).await;
+    assert_eq!(renewals(), [1, 3, 7, 15, 31, 63, 123, 183]);
+
+    mover.failures.lock().extend(["renew"; 3]);
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(renewals()[8..], [243; 4], "a failure is retried soon");
+    assert!(!rig.held.has_changed().unwrap());
+
+    rig.has_lease.store(false, Ordering::Relaxed);
+    tokio::time::sleep(Duration::from_secs(200)).await;
+    assert_eq!(renewals().len(), 12, "the address may be another node's by now");
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Child;
 
-use super::{AddressMover, MoveError};
+use super::{AddressMover, MoveError, Renewal};
 
 /// The command to run, and its timeout.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,6 +80,10 @@ impl AddressMover for CommandMover {
 
     async fn release(&self, addr: IpAddr) -> Result<(), MoveError> {
         self.run("release", addr).await
+    }
+
+    fn renewal(&self) -> Renewal {
+        Renewal::Fading
     }
 }
 

@@ -72,16 +72,14 @@ pub trait AddressMover: Debug + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Returns the interval at which to call [`AddressMover::renew`], or `None` if addresses do not
-    /// expire.
-    fn renew_every(&self) -> Option<Duration> {
-        None
+    /// Returns when to call [`AddressMover::renew`].
+    fn renewal(&self) -> Renewal {
+        Renewal::Never
     }
 
-    /// Extends the lifetime of `addr`. Returns true if another host on the link also has the
-    /// address.
-    async fn renew(&self, _addr: IpAddr) -> Result<bool, MoveError> {
-        Ok(false)
+    /// Keeps `addr` on this host. Returns true if another host on the link also has the address.
+    async fn renew(&self, addr: IpAddr) -> Result<bool, MoveError> {
+        self.acquire(addr).await.map(|()| false)
     }
 
     /// Announces to the link that `addr` is on this host. Called once its sockets are bound, and
@@ -104,6 +102,29 @@ pub trait AddressMover: Debug + Send + Sync + 'static {
     /// Asks any other host that has `addr` to claim it, without changing a neighbor's cache.
     fn solicit(&self, _addr: IpAddr) -> Result<(), MoveError> {
         Ok(())
+    }
+}
+
+/// When an acquired address is renewed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Renewal {
+    #[default]
+    Never,
+    /// At this interval, because the address expires.
+    Every(Duration),
+    /// After 1 s, and then at intervals that double up to a minute. The address does not expire, but
+    /// the last `acquire` wins, and that of a previous or dead holder can complete after ours.
+    Fading,
+}
+
+impl Renewal {
+    /// Returns the delay until the next renewal, after `renewals` of them since the acquisition.
+    fn delay(self, renewals: u32) -> Option<Duration> {
+        match self {
+            Self::Never => None,
+            Self::Every(interval) => Some(interval),
+            Self::Fading => Some(Duration::from_secs(2u64.saturating_pow(renewals).min(60))),
+        }
     }
 }
 

@@ -18,7 +18,7 @@ use rtnetlink::packet_route::address::AddressFlags;
 use rtnetlink::{AddressMessageBuilder, Handle, new_connection};
 
 use super::announce::{announce, interface, solicit};
-use super::{AddressMover, Claim, MoveError, claims, conflict};
+use super::{AddressMover, Claim, MoveError, Renewal, claims, conflict};
 use crate::host_routes::other_interface;
 
 /// Options of [`Netlink`].
@@ -157,8 +157,8 @@ impl AddressMover for Netlink {
         }
     }
 
-    fn renew_every(&self) -> Option<Duration> {
-        Some(self.options.lifetime / 5)
+    fn renewal(&self) -> Renewal {
+        Renewal::Every(self.options.lifetime / 5)
     }
 
     async fn renew(&self, addr: IpAddr) -> Result<bool, MoveError> {

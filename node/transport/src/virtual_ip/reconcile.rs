@@ -18,7 +18,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use super::{
-    AddressMover, Claim, DesiredAddresses, IsExclusive, Leaving, MoveError, VirtualIpOptions,
+    AddressMover, Claim, DesiredAddresses, IsExclusive, Leaving, MoveError, Renewal,
+    VirtualIpOptions,
 };
 use crate::Ports;
 
@@ -45,8 +46,10 @@ struct HostAddress {
     next_try: Instant,
     /// The times of pending announcements, latest first.
     announcements: Vec<Instant>,
-    /// The time of the next renewal, if addresses expire.
+    /// The time of the next renewal, if the mover needs any.
     renew_at: Option<Instant>,
+    /// The successful renewals since the address was acquired.
+    renewals: u32,
     /// Another host also has the address.
     has_conflict: bool,
     /// The address is kept only until another host claims it.
@@ -141,6 +144,10 @@ impl Reconciler {
                 // Only its successor announces the address from now on.
                 address.announcements = Vec::new();
                 address.renew_at = None;
+                // The successor takes its traffic, so it must be acquired again if it returns.
+                if address.state == AddressState::Acquired {
+                    address.state = AddressState::Unknown;
+                }
             }
         }
         self.addresses.retain(|addr, address| {
@@ -245,8 +252,12 @@ impl Reconciler {
         }
     }
 
+    fn can_start(&self) -> bool {
+        self.moves.len() < self.options.concurrent_moves.max(1)
+    }
+
     fn start(&mut self, addr: IpAddr, action: AddressAction) {
-        if self.moves.len() >= self.options.concurrent_moves.max(1) {
+        if !self.can_start() {
             return;
         }
         if let Some(address) = self.addresses.get_mut(&addr) {
@@ -275,12 +286,15 @@ impl Reconciler {
         let outcome = if result.is_ok() { "ok" } else { "failed" };
         holdline_metrics::virtual_ip_operations_total(action.as_str(), outcome).increment(1);
         let now = Instant::now();
-        let renew_at = self.mover.renew_every().map(|every| now + every);
+        let renewal = self.mover.renewal();
+        let renew_at = |renewals: u32| renewal.delay(renewals).map(|delay| now + delay);
         let Some(address) = self.addresses.get_mut(&addr) else { return };
         address.moving = false;
         match result {
             Ok(has_conflict) if action == AddressAction::Renew => {
-                address.renew_at = renew_at;
+                address.failures = 0;
+                address.renewals = address.renewals.saturating_add(1);
+                address.renew_at = renew_at(address.renewals);
                 if has_conflict && !address.has_conflict {
                     warn!(
                         event = "virtual_ip.conflict", %addr,
@@ -299,7 +313,8 @@ impl Reconciler {
                     event = "virtual_ip.moved", %addr, action = action.as_str(),
                     "virtual IP moved"
                 );
-                address.renew_at = renew_at;
+                address.renewals = 0;
+                address.renew_at = renew_at(0);
                 address.has_conflict = false;
                 address.state = match action {
                     AddressAction::Acquire | AddressAction::Renew => AddressState::Acquired,
@@ -314,10 +329,15 @@ impl Reconciler {
                 }
             }
             Err(error) => {
-                // After any failure, the address may or may not be on the interface. This includes
-                // a failed renewal, because the address's lifetime may have expired.
-                address.state = AddressState::Unknown;
                 let delay = address.failed(&self.options, now);
+                if action == AddressAction::Renew && renewal == Renewal::Fading {
+                    // An outage of a cloud's API must not take every address out of service.
+                    address.renew_at = Some(now + delay);
+                } else {
+                    // The address may or may not be on the interface. This includes a failed
+                    // renewal, because the address's lifetime may have expired.
+                    address.state = AddressState::Unknown;
+                }
                 let error = &error as &dyn std::error::Error;
                 warn!(
                     event = "virtual_ip.move_failed", %addr, action = action.as_str(), error, ?delay,
@@ -415,7 +435,8 @@ impl Reconciler {
         let retry =
             idle.clone().filter_map(|address| (address.next_try > now).then_some(address.next_try));
         let announcement = idle.filter_map(|address| address.announcements.last().copied());
-        let renewal = idle_renewals(self.addresses.values());
+        // A renewal that cannot start is woken by the end of a move.
+        let renewal = idle_renewals(self.addresses.values()).filter(|_| self.can_start());
         let leaving = self.desired.leaving.lock();
         let handover = leaving.values().filter_map(|until| match until {
             Leaving::At(at) => Some(*at),
@@ -500,6 +521,7 @@ impl HostAddress {
             next_try: now,
             announcements: Vec::new(),
             renew_at: None,
+            renewals: 0,
             has_conflict: false,
             is_lingering: false,
         }
