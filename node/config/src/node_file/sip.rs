@@ -58,7 +58,7 @@ pub(super) fn read(table: &Table<'_>, node: Option<&NodeConfig>) -> Option<SipCo
         /// How far this node's SIP addresses can move: to any node in the `cluster`, within the
         /// `pop`, or not at all (`node`). Where an address cannot follow its calls, they are moved to
         /// another address by re-INVITE.
-        address_scope: ty::choice(AddressScope::ALL.map(|scope| (scope.as_str(), scope))), or(AddressScope::Pop);
+        address_scope: ty::choice(AddressScope::ALL.map(|scope| (scope.as_str(), scope))), defaults_to("`\"pop\"` if `virtual_ip` is set or all addresses are loopback addresses, otherwise `\"node\"`");
         /// The number of tasks that process calls.
         shards: ty::int(1..=256), defaults_to("`node.threads`");
         /// The maximum number of concurrent calls on this node. Further calls are rejected with 503.
@@ -96,6 +96,10 @@ pub(super) fn read(table: &Table<'_>, node: Option<&NodeConfig>) -> Option<SipCo
         }
         (NodeRole::Full | NodeRole::Witness, _) => {}
     }
+    // A scope that is too wide strands calls on a node that cannot bind their address.
+    let can_move = virtual_ip.is_some() || listeners.iter().all(|it| it.addr.ip().is_loopback());
+    let address_scope =
+        address_scope.unwrap_or(if can_move { AddressScope::Pop } else { AddressScope::Node });
     let mut seen = BTreeSet::new();
     Some(SipConfig {
         addresses: listeners

@@ -2,7 +2,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use holdline_model::{NodeId, NodeRole, Transport};
+use holdline_model::{AddressScope, NodeId, NodeRole, Transport};
 
 use super::with_defaults;
 use crate::load::{NODE_KEYS, parse_node_file};
@@ -435,5 +435,21 @@ fn speech_uses_a_service_or_a_command_and_otherwise_espeak() {
     assert!(service.contains("tts-1") && !service.contains("sk-1"), "{service}");
     for keys in ["command = ['piper']", "command = ['/bin/{voice}']", "token = 'sk-1'"] {
         assert!(engine(keys).is_err(), "{keys}");
+    }
+}
+
+#[test]
+fn an_address_moves_by_default_only_if_the_file_says_how() {
+    for (sip, scope) in [
+        ("addresses = ['192.0.2.11']", AddressScope::Node),
+        ("addresses = ['127.0.0.11', '[2001:db8::11]:5060']", AddressScope::Node),
+        ("listener = [{ address = '192.0.2.11', transport = 'tcp' }]", AddressScope::Node),
+        ("addresses = ['127.0.0.11']", AddressScope::Pop),
+        ("addresses = ['192.0.2.11']\nvirtual_ip = 'bind'", AddressScope::Pop),
+        ("addresses = ['192.0.2.11']\nvirtual_ip.netlink.interface = 'eth0'", AddressScope::Pop),
+        ("addresses = ['192.0.2.11']\naddress_scope = 'cluster'", AddressScope::Cluster),
+    ] {
+        let config = load(&VALID.replace("addresses = [\"127.0.0.11:5060\"]", sip)).unwrap();
+        assert_eq!(config.sip.address_scope, scope, "{sip}");
     }
 }
