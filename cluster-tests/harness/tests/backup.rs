@@ -195,6 +195,13 @@ async fn load_chain(cluster: &Cluster) {
     let admin = cluster.admin(1);
     assert!(is_awaiting(&admin).await);
     assert_rejected(cluster, "cdr list", "snapshot load-cdrs");
+    for action in ["save", "inspect"] {
+        let command = ["snapshot", action, "early.hlb", "--key-file", "backup.key"];
+        let output = cluster.operator(&command).current_dir(cluster.dir()).output().unwrap();
+        let printed = format!("{output:?}");
+        assert_eq!(output.status.code(), Some(6), "{printed}");
+        assert!(printed.contains("(incomplete)") && !printed.contains("(full)"), "{printed}");
+    }
     let newest = admin.request("GET", "/v1/cdrs?reverse=true").await.unwrap().body;
     let newest: Value = serde_json::from_str(&newest).unwrap();
     assert_eq!(newest["items"].as_array().unwrap().len(), 10, "the calls that the restore ended");

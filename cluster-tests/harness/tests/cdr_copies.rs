@@ -166,7 +166,7 @@ async fn a_restarted_survivor_that_is_still_backfilling_is_saved_and_restored() 
     until("node 1 responds", async || admin.health().await.is_ok()).await;
     let (code, _, errors) =
         run(&cluster, &["snapshot", "save", file, "--key-file", key, "--stale"]);
-    assert!(code == Some(0) && errors.contains("the backup lacks CDRs from "), "{errors}");
+    assert!(code == Some(6) && errors.contains("the backup lacks CDRs from "), "{errors}");
 
     cluster.wipe(1).unwrap();
     let restore = ["snapshot", "restore", file, "--key-file", key, "--config", config];

@@ -7,6 +7,7 @@ use holdline_api::kind::{
 };
 use holdline_model::{CdrId, Rejection};
 use holdline_raft::{ProposeError, ReadError, SubmitError};
+use holdline_storage::backup::BackupError;
 use holdline_storage::{CdrReadError, StateError};
 use holdline_switch::auth_tokens::AuthTokenError;
 use holdline_switch::rate_cache::RatesError;
@@ -38,6 +39,9 @@ pub enum ReplicaError {
     /// The cursor is beyond the newest CDR.
     #[error("CDR {0} is beyond the end of the log (entry {1})")]
     BeyondRecords(CdrId, u64),
+    /// An incremental backup would start after the newest CDR.
+    #[error("{0}")]
+    BehindBackup(#[source] BackupError),
     #[error("this node is shutting down")]
     Stopping,
 }
@@ -151,6 +155,10 @@ impl From<ReplicaError> for Problem {
             ReplicaError::BeyondRecords(..) => RecordsGone::problem(
                 detail,
                 "check that the id is from this cluster; if you used consistency=stale, retry without it",
+            ),
+            ReplicaError::BehindBackup(_) => RecordsGone::problem(
+                detail,
+                "keep the earlier backups, which have the missing CDRs, and save a full backup",
             ),
             ReplicaError::Stopping => Unavailable::problem(detail, "try another node"),
         }

@@ -173,6 +173,9 @@ impl Snapshots {
                 }
                 Ok(Err(BackupError::MissingCdrs(gap))) => CdrReadError::Missing(gap).into(),
                 Ok(Err(BackupError::NoState)) => ReplicaError::NoQuorum,
+                Ok(Err(error @ BackupError::BehindEarlierBackup { .. })) => {
+                    ReplicaError::BehindBackup(error)
+                }
                 Ok(Err(error)) => ReplicaError::Unreadable(Box::new(error)),
                 Err(error) => error,
             };

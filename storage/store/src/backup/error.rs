@@ -3,6 +3,7 @@
 use std::io;
 
 use holdline_codec::CodecError;
+use holdline_model::CdrId;
 
 use crate::encryption::KeyId;
 use crate::engine::EngineError;
@@ -50,6 +51,12 @@ pub enum BackupError {
     /// The backup that an incremental one was to continue belongs to another cluster.
     #[error(transparent)]
     Unrelated(#[from] UnrelatedCluster),
+    /// The backup that an incremental one was to continue has CDRs that this node never had.
+    #[error(
+        "the earlier backup has CDRs up to {earlier}, but those of this node end at {end}: it is \
+         behind, or its data was reverted to an older state"
+    )]
+    BehindEarlierBackup { earlier: CdrId, end: CdrId },
     #[error("cannot read or write the replicated state")]
     State {
         #[source]

@@ -58,7 +58,8 @@ impl StateReader {
     ///
     /// # Errors
     /// [`BackupError::NoState`] before the cluster is formed, [`BackupError::MissingCdrs`],
-    /// [`BackupError::Unrelated`], [`BackupError::Overtaken`], or an I/O error.
+    /// [`BackupError::Unrelated`], [`BackupError::BehindEarlierBackup`], [`BackupError::Overtaken`],
+    /// or an I/O error.
     pub fn back_up(
         &self,
         metadata: BackupMetadata,
@@ -112,7 +113,10 @@ fn describe(
     let applied = view.get(Table::Meta, &applied_key(group))?.ok_or(BackupError::NoState)?;
     let cluster = view.get(Table::Meta, &cluster_key(group))?.ok_or(BackupError::NoState)?;
     let cdrs = omitted_cdrs(view, group)?;
-    let history = from.map(|from| CdrRange { from: from.max(cdrs.from).min(cdrs.to), ..cdrs });
+    if let Some(earlier) = from.filter(|from| *from > cdrs.to) {
+        return Err(BackupError::BehindEarlierBackup { earlier, end: cdrs.to });
+    }
+    let history = from.map(|from| CdrRange { from: from.max(cdrs.from), ..cdrs });
     let within = |ranges: Vec<CdrRange>| history.map_or_else(Vec::new, |all| all.clip(&ranges));
     Ok(BackupHeader {
         format: format(view.get(Table::Meta, &format_key(group))?)?,

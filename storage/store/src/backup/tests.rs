@@ -308,6 +308,18 @@ fn an_incremental_backup_repeats_the_cdrs_that_were_not_known_to_be_committed() 
 }
 
 #[test]
+fn reverted_data_does_not_continue_a_backup_of_its_later_state() {
+    let (store, _) = populated();
+    add_cdrs(&store, 3_000..3_010);
+    let later = since(&save(&store, CdrSelection::All));
+    let (reverted, _) = populated();
+    add_cdrs(&reverted, 3_000..3_002);
+    let saved = reverted.reader().back_up(metadata(), later, OnGap::Fail, &mut Vec::new());
+    let error = saved.unwrap_err().to_string();
+    assert!(error.contains("up to 3009.1, but those of this node end at 3001.1"), "{error}");
+}
+
+#[test]
 fn a_chain_of_backups_is_loaded_in_any_order_and_only_once() {
     let (store, full) = populated();
     add_cdrs(&store, 3_000..3_010);

@@ -20,7 +20,7 @@ use holdline_storage::backup::{
 };
 use holdline_storage::encryption::EncryptionKey;
 
-use crate::error::{CliError, FAILED, USAGE};
+use crate::error::{CDRS_MISSING, CliError, FAILED, USAGE};
 use crate::output::Console;
 use crate::target::ClusterTarget;
 
@@ -147,6 +147,12 @@ pub(crate) enum BackupCommandError {
         from: String,
         cause: BackupError,
     },
+    /// The backup is valid, but lacks these ranges of CDRs.
+    #[error(
+        "the backup lacks CDRs {0}, which had not reached the node yet: it can be restored, but \
+         keep the earlier backups"
+    )]
+    Incomplete(String),
     /// The data directory cannot be created.
     #[error("{0}")]
     DataDir(#[from] holdline_storage::DataDirError),
@@ -160,9 +166,14 @@ pub(crate) enum BackupCommandError {
 
 impl From<BackupCommandError> for CliError {
     fn from(error: BackupCommandError) -> Self {
-        use BackupCommandError::{Exists, Key, NoKey};
-        let exit_code =
-            if matches!(error, NoKey | Key { .. } | Exists(_)) { USAGE } else { FAILED };
+        use BackupCommandError::{Exists, Incomplete, Key, NoKey};
+        let exit_code = if matches!(error, NoKey | Key { .. } | Exists(_)) {
+            USAGE
+        } else if matches!(error, Incomplete(_)) {
+            CDRS_MISSING
+        } else {
+            FAILED
+        };
         Self::Command { exit_code, error: error.into() }
     }
 }
@@ -189,7 +200,16 @@ fn inspect(file: &Path, key: &KeyArgs, output: &mut Console) -> Result<(), CliEr
     if contents.tables.is_empty() {
         output.line("checksums verified; provide the key to verify the records too")?;
     }
-    Ok(())
+    Ok(check_complete(&header)?)
+}
+
+/// Fails if the backup lacks CDRs that still exist elsewhere, so that it cannot replace earlier ones.
+fn check_complete(header: &BackupHeader) -> Result<(), BackupCommandError> {
+    if header.missing.is_empty() {
+        return Ok(());
+    }
+    let ranges: Vec<String> = header.missing.iter().map(ToString::to_string).collect();
+    Err(BackupCommandError::Incomplete(ranges.join(" and ")))
 }
 
 fn fields(header: &BackupHeader, contents: &BackupContents) -> Vec<(&'static str, String)> {
@@ -215,6 +235,9 @@ fn covered(header: &BackupHeader) -> String {
     match header.history {
         None => "the state, without CDRs".to_owned(),
         Some(range) if range.from >= range.to => "the state; there were no CDRs to save".to_owned(),
+        Some(range) if !header.missing.is_empty() => {
+            format!("the state and only some of the CDRs {range} (incomplete)")
+        }
         Some(range) if range == header.cdrs => format!("the state and CDRs {range} (full)"),
         Some(range) => format!("the state and CDRs {range} (incremental)"),
     }

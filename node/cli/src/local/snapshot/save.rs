@@ -16,7 +16,7 @@ use holdline_storage::encryption::EncryptionKey;
 
 use super::offline::{self, OfflineArgs};
 use super::progress::ProgressBar;
-use super::{BackupCommandError, KeyArgs, covered, invalid, open, required_key};
+use super::{BackupCommandError, KeyArgs, check_complete, covered, invalid, open, required_key};
 use crate::error::CliError;
 use crate::output::Console;
 use crate::target::ClusterTarget;
@@ -143,12 +143,6 @@ fn write_backup(
     for range in &header.lost {
         output.note(&format!("the backup lacks CDRs {range}, which were lost"));
     }
-    for range in &header.missing {
-        output.note(&format!(
-            "the backup lacks CDRs {range}, which had not reached the node yet: keep the earlier \
-             backups"
-        ));
-    }
     output.note(&format!(
         "saved {} bytes, encrypted with key {}: cluster {} at log index {}, {}; {}",
         bytes,
@@ -158,7 +152,7 @@ fn write_backup(
         time::format(header.metadata.at.utc()),
         covered(&header),
     ));
-    Ok(())
+    Ok(check_complete(&header)?)
 }
 
 fn unreadable(cause: BackupError) -> BackupCommandError {
