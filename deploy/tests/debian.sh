@@ -102,6 +102,10 @@ ok "removal stops the node, and keeps its configuration and CDRs"
 
 # Its standard input is closed, so a question would fail it.
 run dpkg --purge holdline <&-
-left=$(cd "$work/root" && find etc usr var/lib -ipath '*holdline*')
-[ -z "$left" ] || fail "the purge left: $left"
-ok "a purge asks nothing, and deletes the configuration, the keys and the data"
+left=$(cd "$work/root" && find etc usr var/lib -ipath '*holdline*' -prune -print | sort | xargs)
+[ "$left" = "etc/holdline var/lib/holdline" ] || fail "the purge left: $left"
+run apt-get install --yes --no-install-recommends "$deb"
+run systemctl start holdline
+wait_for 30 "the node to be ready" run holdline healthcheck
+call 4
+ok "a purge asks nothing, and keeps the configuration, the keys and the CDRs"
