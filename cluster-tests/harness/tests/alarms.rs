@@ -281,6 +281,8 @@ async fn a_carrier_that_turns_busy_is_an_anomaly() {
     let alarm = raised(&cluster, "anomaly", "+33 via b").await;
     let text = alarm.cause;
     assert!(text.contains("to 0% since") && text.contains("more 486 responses"), "{text}");
+    let reasons = cluster.admin(1).health().await.unwrap().reasons;
+    assert!(reasons.iter().all(|reason| reason.code != "anomaly"), "{reasons:?}");
     cluster.pass().unwrap();
 }
 

@@ -179,7 +179,8 @@ alarm_kinds! {
         => "Run `holdline snapshot load-cdrs` with the last full backup and all later ones. If the \
             CDRs are not wanted, run `holdline cdr accept-loss`.";
     Anomaly "anomaly" Warning, blocks_restart = false:
-        "The ASR, NER, PDD or MOS of a trunk or destination is much worse than its baseline."
+        "The ASR, NER, PDD or MOS of a trunk or destination is much worse than its baseline. It is an \
+            advisory, because one customer who dials busy numbers can cause it."
         => "Run `holdline stats compare`. Route around the trunk, or contact the carrier.";
     BalanceLow "balance_low" Warning, blocks_restart = false:
         "The balance of a tenant plus its credit limit is below its `low_balance`."
@@ -361,11 +362,11 @@ impl AlarmKind {
         Self::ALL.iter().copied().filter(|kind| kind.concern() != Concern::Platform)
     }
 
-    /// Returns whether the alarm only warns that a fault is becoming likely, and so leaves the health
-    /// unchanged. The fault itself has an alarm of its own.
+    /// Returns whether the alarm only hints at a fault, and so leaves the health unchanged. The fault
+    /// itself has an alarm of its own.
     #[must_use]
     pub const fn is_advisory(self) -> bool {
-        matches!(self, Self::NodeStalling)
+        matches!(self, Self::NodeStalling | Self::Anomaly)
     }
 
     /// Returns whether the condition raises an alarm, an alert, or either.

@@ -262,7 +262,7 @@ mod tests {
     #[test]
     fn no_active_alarm_except_an_advisory_is_green_even_if_acknowledged_and_silenced() {
         assert_eq!(Scene::new().summary(), "green 1");
-        for kind in AlarmKind::ALL.iter().filter(|kind| **kind != AlarmKind::NodeStalling) {
+        for kind in AlarmKind::ALL.iter().filter(|kind| !kind.is_advisory()) {
             let scene = Scene::new();
             scene.raise(*kind, "node-2");
             let matcher = kind.matcher(None);
@@ -313,6 +313,14 @@ mod tests {
         assert!(scene.verdict().advisories[0].resolved);
         scene.node(2).sip_open = false;
         assert_eq!(stalling(&scene), (Yellow, vec![Some(1)]));
+    }
+
+    #[test]
+    fn busy_calls_to_a_destination_leave_the_cluster_green() {
+        let scene = Scene::new();
+        scene.raise(AlarmKind::Anomaly, "+33 via b");
+        assert_eq!(scene.summary(), "green 1");
+        assert_eq!(scene.verdict().advisories[0].code, "anomaly");
     }
 
     #[test]

@@ -264,7 +264,7 @@ the node returns or is removed. Without a quorum, no alarm is raised or cleared 
 
 **Critical** means that calls are failing, or will fail after one more fault. **Warning** means that you should
 investigate today. While any alarm is active, the cluster's [health](../how-to/monitor.md#read-the-health) is not green.
-The exception is an *advisory*: a warning that a fault is becoming likely, which leaves the health unchanged.
+The exception is an *advisory*: a hint at a possible or coming fault, which leaves the health unchanged.
 
 A problem of one customer is an [*alert*](../how-to/monitor.md#watch-the-alerts-of-customers) of its tenant instead.
 Alerts are raised, cleared and silenced like alarms, but never affect the health. `holdline alert list` shows them. A kind
