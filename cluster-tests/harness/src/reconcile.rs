@@ -45,9 +45,11 @@ impl Batch {
     }
 }
 
-/// The timing of a node kill.
+/// A node kill, and its timing.
 #[derive(Clone, Copy, Debug)]
 pub struct Kill {
+    /// The fault whose promises the calls are held to.
+    pub condition: Condition,
     /// Just before the signal.
     pub at: Instant,
     /// Messages received after this instant cannot be from the killed node.

@@ -4,7 +4,6 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use holdline_api::CdrView;
-use holdline_check::Condition;
 use tokio::time::Instant;
 
 use super::error::StageError;
@@ -86,7 +85,7 @@ impl Stage {
     pub async fn verify(&self, batch: &Batch) -> Result<Verdict, StageError> {
         let cdrs = self.cdrs_of(&batch.numbers).await?;
         let downtime: Vec<Downtime> = match batch.kill {
-            Some(kill) => vec![Downtime { condition: Condition::Off, from: kill.at, until: None }],
+            Some(kill) => vec![Downtime { condition: kill.condition, from: kill.at, until: None }],
             None => {
                 let signals = self.cluster.nodes().flat_map(|node| node.downtime());
                 signals.chain(self.faults.iter().copied()).collect()

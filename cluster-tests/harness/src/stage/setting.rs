@@ -128,7 +128,8 @@ impl Stage {
         let at = self.cluster.kill(id)?;
         self.caller.sync().await?;
         self.callee.sync().await?;
-        Ok(Kill { at, silent_from: Instant::now() })
+        // The tests share a busy machine, so a crash is given as long as a power loss.
+        Ok(Kill { condition: Condition::Off, at, silent_from: Instant::now() })
     }
 
     /// Tells the checkers of a fault that begins now. They know by themselves of the nodes that the

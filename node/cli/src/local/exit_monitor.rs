@@ -70,6 +70,7 @@ pub(crate) fn run_if_requested() -> Option<ExitCode> {
     let lines = io::stdin().lock().lines().map_while(Result::ok);
     // The node may have been killed in the middle of a line.
     let notice = lines.filter_map(|line| serde_json::from_str::<ExitNotice>(&line).ok()).last();
+    let notice = notice.filter(|_| !holdline_model::mutant::is("mute-exit-monitor"));
     while parent_id() == node {
         pause(POLL_INTERVAL);
     }

@@ -1,6 +1,7 @@
 //! The phase with audio: kills the node that relays a call, and measures what each side missed.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use holdline_cluster_tests::audio::{AudioClock, AudioPhone, Conversation, Tick, trunk_config};
@@ -24,8 +25,9 @@ pub(crate) fn config(site: &Site) -> String {
     trunk_config("31", caller, relay) + &trunk_config("32", callee, relay)
 }
 
-/// Runs the phase, and returns a sentence with its result. Fails if the audio does not resume.
-pub(crate) async fn play(stage: &mut Stage, screen: &Screen) -> Result<String> {
+/// Runs the phase, and returns a sentence with its result and the longer gap. Fails if the audio does not
+/// resume.
+pub(crate) async fn play(stage: &mut Stage, screen: &Screen) -> Result<(String, Duration)> {
     screen.step(&format!("{TITLE}: sending a tone in both directions"));
     let clock = AudioClock::start()?;
     let [caller, callee] = phones(stage.cluster.site());
@@ -41,13 +43,15 @@ pub(crate) async fn play(stage: &mut Stage, screen: &Screen) -> Result<String> {
     let since = clock.now();
     stage.cluster.kill(node)?;
     call.audio_from(clock.now() + SECOND).await?;
-    let [at_caller, at_callee] = call.gaps(since).map(|gap| gap.as_millis());
+    let gaps = call.gaps(since);
+    let [at_caller, at_callee] = gaps.map(|gap| gap.as_millis());
     call.hang_up().await?;
 
     screen.step(&format!("{TITLE}: restarting node {node}"));
     Scene::bring_back(stage, node).await?;
-    Ok(format!(
+    let sentence = format!(
         "{TITLE}: killed node {node}, which relayed the audio: the caller missed {at_caller} ms, \
          the callee {at_callee} ms"
-    ))
+    );
+    Ok((sentence, gaps[0].max(gaps[1])))
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
+use holdline_check::Condition;
 use holdline_cluster_tests::audio::VoiceApplication;
 use holdline_cluster_tests::cluster::{ADMIN_PORT, ClusterOptions, Site};
 use holdline_cluster_tests::reconcile::Batch;
@@ -93,7 +94,11 @@ async fn phases(
         let title = format!("[{}/{total}] {}", place + 1, phase.title());
         let mut progress = |line: &str| screen.step(&format!("{title}: {line}"));
         let scene = Scene { phase, victim, calls };
-        let (node, batch) = scene.play(stage, &mut progress).await.context(title.clone())?;
+        let (node, mut batch) = scene.play(stage, &mut progress).await.context(title.clone())?;
+        // A node that is cut off may stand for election, so any kill can be that of a leader.
+        if let Some(kill) = &mut batch.kill {
+            kill.condition = Condition::LeaderCrashed;
+        }
         screen.step(&format!("{title}: restarting node {node}"));
         Scene::bring_back(stage, node)
             .await
@@ -113,7 +118,9 @@ async fn phases(
     summary.cdrs = billed.map_or(0, |cdrs| cdrs.len());
     summary.strays = stage.strays().iter().map(describe).collect();
     // These come after the CDRs are counted, because their calls add to them.
-    screen.line(&audio::play(stage, screen).await.context("the phase with audio")?);
+    let (sentence, gap) = audio::play(stage, screen).await.context("the phase with audio")?;
+    screen.line(&sentence);
+    summary.audio_gap = gap;
     screen.line(&menu::play(stage, application, screen).await.context("the phase with a menu")?);
     screen.clear();
     for line in summary.lines(args.verbose) {

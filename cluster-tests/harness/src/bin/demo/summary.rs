@@ -10,9 +10,12 @@ use holdline_cluster_tests::stage::StagePhase;
 /// Number of problems printed without `--verbose`.
 const SHOWN: usize = 10;
 
+/// The longest gap in relayed audio that `docs/reference/guarantees.md` allows after a crash.
+const MAX_AUDIO_GAP: Duration = Duration::from_secs(1);
+
 const LEGEND: &str = "\
 calls               Active calls on the node when it was killed.
-harmed              Calls that failed, were hung up by the switch, rang twice, waited over 4 s, or were billed wrongly.
+harmed              Calls that failed, were hung up by the switch, rang twice, waited too long, or were billed wrongly.
 first, median, max  Time from the kill until a call received a response from the new owner.
 CDRs                Records found / expected.
 CDR error           Largest difference between a CDR's duration and the talk time. Above 1 s, it needs an allowance.
@@ -34,6 +37,8 @@ pub(crate) struct Summary {
     pub(crate) cdrs: usize,
     /// Messages that matched no call.
     pub(crate) strays: Vec<String>,
+    /// The longest gap in the audio of the relayed call.
+    pub(crate) audio_gap: Duration,
 }
 
 impl Row {
@@ -75,7 +80,8 @@ impl Summary {
     }
 
     pub(crate) fn clean(&self) -> bool {
-        let all = self.rows.iter().all(|row| row.verdict.clean());
+        let all =
+            self.rows.iter().all(|row| row.verdict.clean()) && self.audio_gap <= MAX_AUDIO_GAP;
         all && !self.rows.is_empty() && self.strays.is_empty() && self.cdrs == self.report().calls
     }
 
@@ -113,6 +119,10 @@ impl Summary {
 
     fn problems(&self, limit: usize) -> Vec<String> {
         let mut all = Vec::new();
+        if self.audio_gap > MAX_AUDIO_GAP {
+            let [gap, limit] = [self.audio_gap, MAX_AUDIO_GAP].map(|time| time.as_millis());
+            all.push(format!("relayed call: no audio for {gap} ms, instead of at most {limit}"));
+        }
         for row in &self.rows {
             let title = row.phase.title();
             let verdict = &row.verdict;
