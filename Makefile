@@ -67,7 +67,7 @@ build: setup
 	@.ci/crates save
 
 demo: setup
-	@[ -e $(TARGET)/debug/demo ] || echo "Compiling Holdline and its dependencies (about 10 minutes on two 2 GHz cores)"
+	@[ -e $(TARGET)/debug/demo ] || echo "Compiling Holdline and its dependencies, which takes several minutes"
 	@$(BUILD) --bin holdline --bin demo
 	@.ci/crates save
 	@$(TARGET)/debug/demo $(ARGS)
