@@ -17,7 +17,7 @@ use tonic::Status;
 
 use crate::clock;
 use crate::network::peers::Peers;
-use crate::store::{SnapshotReception, Snapshots};
+use crate::store::Snapshots;
 use crate::types::{Snapshot, SnapshotData, Vote};
 use crate::wire::{Envelope, SnapshotFrame, SnapshotHead, SnapshotOffered};
 
@@ -124,6 +124,9 @@ pub(crate) async fn file(
     snapshots: &Snapshots,
     head: &SnapshotHead,
 ) -> Result<SnapshotFile, Status> {
+    if let Some(file) = snapshots.received(head.meta.last_log_id, head.bytes) {
+        return Ok(file);
+    }
     check_free_space(snapshots, head.bytes.saturating_sub(head.from)).await?;
     let arriving = snapshots.receive(head.meta.last_log_id, head.bytes, head.from).await;
     let mut arriving = arriving.map_err(|error| disk(&error))?;
@@ -148,15 +151,7 @@ pub(crate) async fn file(
             format!("received {received} bytes of a snapshot, but {} were announced", head.bytes);
         return Err(Status::data_loss(text));
     }
-    snapshots
-        .blocking(move |_, _| {
-            let SnapshotReception { receiver, exclusive } = receiving;
-            let file = receiver.finish();
-            drop(exclusive);
-            file
-        })
-        .await
-        .map_err(|error| disk(&error))
+    snapshots.finish(head.meta.last_log_id, receiving).await.map_err(|error| disk(&error))
 }
 
 fn lost() -> Status {
@@ -241,7 +236,23 @@ mod tests {
         let mut rest = Box::pin(sent(&sender, &file, from));
         let received = self::file(&mut rest, &receiver, &head(from)).await.unwrap();
         assert_eq!(std::fs::read(received.path()).unwrap(), std::fs::read(file.path()).unwrap());
-        assert_eq!(wanted(&receiver, &offered).await.unwrap(), 0, "no partial file remains");
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_whose_response_was_lost_is_not_sent_or_stored_again() {
+        let there = TempDir::new().unwrap();
+        let here = TempDir::new().unwrap();
+        let (file, head) = built(&there);
+        let sender = snapshots(&there);
+        let receiver = snapshots(&here);
+        let offered = SnapshotOffered { last: head(0).meta.last_log_id, bytes: file.bytes() };
+        for from in [0, file.bytes()] {
+            assert_eq!(wanted(&receiver, &offered).await.unwrap(), from);
+            let mut frames = Box::pin(sent(&sender, &file, from));
+            let received = self::file(&mut frames, &receiver, &head(from)).await.unwrap();
+            assert_eq!(received.records(), file.records());
+            assert_eq!(std::fs::read_dir(here.path()).unwrap().count(), 1);
+        }
     }
 
     /// The leader can offer the snapshot again before the receiver has noticed the interruption.

@@ -27,6 +27,9 @@ pub(crate) struct Snapshots {
     newest: Arc<parking_lot::Mutex<Option<SnapshotFile>>>,
     /// The data of the last interrupted transfer.
     partial: Arc<parking_lot::Mutex<Option<PartialSnapshot>>>,
+    /// The last snapshot that was received whole, until a newer one replaces its file. The sender
+    /// offers it again if the response was lost.
+    complete: Arc<parking_lot::Mutex<Option<(SnapshotIdentity, SnapshotFile)>>>,
     /// The outgoing transfers. An entry is alive while its transfer runs.
     sending: Arc<parking_lot::Mutex<Vec<Weak<NodeId>>>>,
     /// The additional disk space that a postponed snapshot needs, or 0 if none is postponed.
@@ -86,8 +89,8 @@ impl Drop for ArrivingSnapshot {
 
 impl Snapshots {
     pub(crate) fn new(store: SnapshotStore, group: GroupId, tasks: TaskTracker) -> Self {
-        let (exclusive, newest, partial, sending, missing_bytes) = Default::default();
-        Self { store, group, exclusive, newest, partial, sending, missing_bytes, tasks }
+        let (exclusive, newest, partial, complete, sending, missing_bytes) = Default::default();
+        Self { store, group, exclusive, newest, partial, complete, sending, missing_bytes, tasks }
     }
 
     /// Records that a snapshot is being sent to `node`, until the result is dropped.
@@ -108,9 +111,33 @@ impl Snapshots {
     /// lock, because that attempt may not have ended yet.
     pub(crate) async fn received_bytes(&self, last: Option<LogId>, bytes: u64) -> u64 {
         let _guard = self.exclusive.lock().await;
+        if self.received(last, bytes).is_some() {
+            return bytes;
+        }
         let partial = self.partial.lock();
         let same = partial.as_ref().filter(|partial| partial.which == (last, bytes));
         same.map_or(0, |partial| partial.receiver.received())
+    }
+
+    /// Returns this snapshot if it has been received whole.
+    pub(crate) fn received(&self, last: Option<LogId>, bytes: u64) -> Option<SnapshotFile> {
+        let complete = self.complete.lock();
+        complete.as_ref().filter(|(which, _)| *which == (last, bytes)).map(|(_, file)| file.clone())
+    }
+
+    /// Verifies and keeps a snapshot whose last byte has arrived, even if the future is dropped.
+    pub(crate) async fn finish(
+        &self,
+        last: Option<LogId>,
+        reception: SnapshotReception,
+    ) -> io::Result<SnapshotFile> {
+        let complete = Arc::clone(&self.complete);
+        self.blocking(move |_, _| {
+            let SnapshotReception { receiver, exclusive: _held } = reception;
+            let which = (last, receiver.received());
+            receiver.finish().inspect(|file| *complete.lock() = Some((which, file.clone())))
+        })
+        .await
     }
 
     /// Waits for the lock, and starts or resumes receiving a snapshot. Partial data of any other
@@ -243,6 +270,7 @@ impl Snapshots {
         let current = Arc::clone(state);
         let file = self.blocking(move |_, _| current.publish_snapshot(written)).await?;
         *self.newest.lock() = Some(file.clone());
+        *self.complete.lock() = None;
         tracing::info!(
             event = "snapshot.built",
             bytes = file.bytes(),
