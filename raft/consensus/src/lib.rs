@@ -55,6 +55,7 @@ mod horizon;
 mod join;
 mod leadership;
 mod lease;
+mod log_bound;
 mod max_lease;
 mod membership;
 mod millis;

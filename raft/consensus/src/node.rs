@@ -21,6 +21,7 @@ use crate::handle::{Eviction, Freshness, RaftHandle, RaftShared};
 use crate::join::{self, Bootstrap, JoinService, Joining};
 use crate::leadership::{self, Leadership, Participation, RaftObserver};
 use crate::lease::{self, FailureDetector, Lease, LeaseTimes};
+use crate::log_bound::bound_log;
 use crate::max_lease::{self, MaxLease};
 use crate::network::client::Network;
 use crate::network::join_client::JoinClient;
@@ -293,8 +294,9 @@ fn leader_affinity(
     }
 }
 
-/// Starts the tasks that permit elections, measure round trips, write checkpoints, count and fetch
-/// CDRs, detect impairments, make an impaired leader step down, and track the horizon and staleness.
+/// Starts the tasks that permit elections, measure round trips, write checkpoints, bound the log,
+/// count and fetch CDRs, detect impairments, make an impaired leader step down, and track the horizon
+/// and staleness.
 fn start_monitors(
     handle: &RaftHandle,
     leadership: &watch::Receiver<Leadership>,
@@ -310,6 +312,8 @@ fn start_monitors(
     ));
     let checkpoints = handle.shared.checkpoints.clone().run(handle.shared.snapshots.clone());
     tasks.spawn(cancel.clone().run_until_cancelled_owned(checkpoints));
+    let bound = bound_log(handle.clone(), tasks.clone());
+    tasks.spawn(cancel.clone().run_until_cancelled_owned(bound));
     let shared = Arc::clone(&handle.shared);
     let survey = async move { shared.cdr_survey.watch().await };
     tasks.spawn(cancel.clone().run_until_cancelled_owned(survey));

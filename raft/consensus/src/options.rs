@@ -135,6 +135,8 @@ pub struct RaftTuning {
     /// The number of log entries kept after a snapshot, so that a slightly lagging follower does
     /// not need the snapshot.
     pub trailing_logs: u64,
+    /// The size from which the oldest log entries are purged, however few they are.
+    pub max_log_bytes: u64,
     /// The size of a snapshot chunk, in bytes.
     pub snapshot_chunk_bytes: NonZeroUsize,
     /// The rate limit for sending a snapshot to one node, which leaves network and disk capacity
@@ -176,6 +178,7 @@ impl Default for RaftTuning {
             propose_queue: NonZeroUsize::MIN.saturating_add(65_535),
             snapshot_threshold: 200_000,
             trailing_logs: 50_000,
+            max_log_bytes: 512 << 20,
             snapshot_chunk_bytes: NonZeroUsize::MIN.saturating_add((256 << 10) - 1),
             snapshot_bytes_per_s: NonZeroU64::MIN.saturating_add((12 << 20) - 1),
             cdr_fetch_bytes_per_s: NonZeroU64::MIN.saturating_add((24 << 20) - 1),

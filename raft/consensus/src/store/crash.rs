@@ -186,7 +186,7 @@ pub(crate) fn time_before(
 }
 
 /// Returns the cluster time of an entry, or 0 if it has none.
-fn time_of(entry: Option<&LogEntry>) -> Millis {
+pub(crate) fn time_of(entry: Option<&LogEntry>) -> Millis {
     let payload = entry.map(|entry| &entry.payload);
     if let Some(EntryPayload::Normal(batch)) = payload { batch.now } else { Millis(0) }
 }

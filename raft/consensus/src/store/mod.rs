@@ -27,12 +27,12 @@ mod syncs;
 mod waiters;
 
 pub(crate) use checkpoints::Checkpoints;
-pub(crate) use crash::time_before;
 pub use crash::{ReplayError, ReplayedLog, applying_entry, replay_log};
+pub(crate) use crash::{time_before, time_of};
 pub(crate) use log::LogStorage;
 pub(crate) use machine::{StateMachine, is_quick};
 pub use mark::applied_index;
 pub use replay::{Replay, ReplayedEntry, entry_voters};
-pub(crate) use snapshot::{SnapshotReception, Snapshots};
+pub(crate) use snapshot::Snapshots;
 pub(crate) use syncs::PendingSyncs;
 pub(crate) use waiters::{AppliedBatch, BatchWatch, SyncWatch, Waiters};

@@ -58,6 +58,28 @@ async fn a_lagging_follower_gets_a_snapshot_on_rocksdb() {
     a_lagging_follower_gets_a_snapshot(Kind::Rocks).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_of_few_but_large_entries_is_purged_also_after_a_restart() {
+    let tuning = RaftTuning { max_log_bytes: 40_000, ..test_tuning() };
+    let mut cluster = Cluster::formed(Kind::Memory, 3, tuning).await;
+    let leader = cluster.leader().await;
+    let follower = cluster.follower().await;
+    // Each half is within the bound.
+    for number in 1..=80 {
+        cluster.handle(leader).propose(&calls::admit(number)).await.unwrap();
+        if number == 40 {
+            cluster.has_call(follower, number).await;
+            assert_eq!(cluster.handle(follower).status().purged, None);
+            cluster.kill(follower);
+            cluster.boot(follower);
+        }
+    }
+    for node in cluster.running() {
+        eventually("a purge", || cluster.handle(node).status().purged).await;
+        cluster.has_call(node, 1).await;
+    }
+}
+
 /// The leader can commit nothing meanwhile, but no other node could either.
 async fn a_leader_stays_while_the_quorum_waits_for_a_snapshot(size: u64) {
     let tuning = RaftTuning {
