@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use holdline_api as api;
 use holdline_api::{TrunkState, TrunkView};
-use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, SipTransport, Site};
 use holdline_cluster_tests::peers::NameServer;
-use holdline_cluster_tests::ua::{Agent, CalleeScript, CallerPlan, Entry, Ledger, Order};
+use holdline_cluster_tests::ua::{
+    Agent, CalleeScript, CallerPlan, DOMAIN, Entry, Ledger, Order, UaCertificates,
+};
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout};
 
@@ -217,4 +219,29 @@ fn response(invite: &str, status: &str) -> Vec<u8> {
         }
     }
     format!("SIP/2.0 {status}\r\n{}\r\nContent-Length: 0\r\n\r\n", lines.join("\r\n")).into_bytes()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_contact_over_tls_has_a_name_of_the_certificate_that_reaches_the_listener() {
+    let site = Site::claim(3).unwrap();
+    let server = NameServer::start(site.address(53, 5353), 1).await.unwrap();
+    let [named, certified, _unknown] = [1, 2, 3].map(|id| site.node(id, 0).ip());
+    server.host(DOMAIN, &[named, certified]);
+    let options = ClusterOptions {
+        caller_over: SipTransport::Tls,
+        more_per_node: format!("[dns]\nservers = [\"{}\"]\n", server.address()),
+        ..ClusterOptions::default()
+    };
+    let mut cluster = Cluster::prepare_at(site, &options).unwrap();
+    UaCertificates::make(cluster.dir(), &[certified]).unwrap();
+    cluster.start_all().await.unwrap();
+    let listeners = cluster.admin(1).fetch(api::list_listeners()).await.unwrap().items;
+    let hosts = listeners.iter().filter_map(|it| Some((it.address, it.contact_host.clone()?)));
+    let address = cluster.sip(1);
+    assert_eq!(hosts.collect::<Vec<_>>(), [(address, format!("{DOMAIN}:{}", address.port()))]);
+    let has_warned = |id| {
+        let log = std::fs::read_to_string(&cluster.node(id).unwrap().log).unwrap();
+        log.contains("set sip.listener.contact_host")
+    };
+    assert_eq!([1, 2, 3].map(has_warned), [false, false, true]);
 }

@@ -7,6 +7,7 @@
 //! control, admin API. Shutdown order: drain the slots, transfer leadership, stop everything else.
 
 mod admin;
+mod contact_host;
 mod enroll;
 mod error;
 mod found;

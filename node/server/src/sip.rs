@@ -1,10 +1,11 @@
 //! Creates the SIP transports and the DNS locator.
 
-use holdline_config::DnsConfig;
+use std::sync::Arc;
+
 use holdline_control::active_config::CERTIFICATE_POLL_INTERVAL;
 use holdline_switch::names;
 use holdline_switch::runtime::NodeRuntime;
-use holdline_transport::dns::Locator;
+use holdline_transport::dns::{Locator, Resolver};
 use holdline_transport::{Datagram, Ports, StreamEvents, Tls};
 use tokio::sync::mpsc;
 
@@ -41,16 +42,19 @@ pub(crate) fn transports(
     Ok(SipTransports { ports, tls, datagrams, streams })
 }
 
-/// Builds the locator from the configured name servers, or from those of the host.
-pub(crate) fn locator(machine: &impl Machine, runtime: &NodeRuntime) -> Locator {
-    let NodeRuntime { config, tasks, halt, .. } = runtime;
-    let capabilities = names::capabilities(&config.sip.listeners);
-    let DnsConfig { servers, locator } = &config.dns;
+/// Returns a resolver for the configured name servers, or for those of the host.
+pub(crate) fn resolver(machine: &impl Machine, runtime: &NodeRuntime) -> Option<Arc<dyn Resolver>> {
     // Without name servers, only the trunks that have a host name are unusable.
-    let resolver = machine.resolver(servers).unwrap_or_else(|error| {
+    machine.resolver(&runtime.config.dns.servers).unwrap_or_else(|error| {
         tracing::warn!(event = "dns.unavailable", %error, "this node cannot resolve host names");
         None
-    });
+    })
+}
+
+pub(crate) fn locator(runtime: &NodeRuntime, resolver: Option<Arc<dyn Resolver>>) -> Locator {
+    let NodeRuntime { config, tasks, halt, .. } = runtime;
+    let capabilities = names::capabilities(&config.sip.listeners);
+    let locator = &config.dns.locator;
     match resolver {
         Some(resolver) => {
             Locator::new(resolver, capabilities, locator.clone(), tasks.clone(), halt.clone())

@@ -29,7 +29,7 @@ use crate::machine::Machine;
 use crate::node_runner::NodeHandle;
 use crate::options::{self, GROUP};
 use crate::sip::{self, SipTransports};
-use crate::{NodeError, admin, gossip, keys, media};
+use crate::{NodeError, admin, contact_host, gossip, keys, media};
 
 /// The handles that are needed to supervise and stop a node.
 #[derive(Debug)]
@@ -64,12 +64,14 @@ pub(crate) async fn start<M: Machine>(
     let raft = RaftNode::start(raft_options, storage, tasks.clone(), halt.clone());
     let RaftNode { handle: raft, routes } = TokioContext::new(raft, raft_threads.clone()).await?;
     let forwarding = options::forwarding(config, links.connect_bulk(), &raft);
-    let announcement = options::announcement(config)?;
+    let mut announcement = options::announcement(config)?;
     let (gossip, exit_notice) =
         gossip::start(machine, runtime, &raft, &announcement, &links.keyring).await?;
 
     let SipTransports { ports, tls, datagrams, streams } = sip::transports(machine, runtime)?;
-    let locator = sip::locator(machine, runtime);
+    let resolver = sip::resolver(machine, runtime);
+    contact_host::choose(&mut announcement.listeners, &tls, resolver.as_deref()).await;
+    let locator = sip::locator(runtime, resolver);
     let mut loader = ConfigLoader::new(config, locator.has_dns(), raft.state());
     let active = watch::Sender::new(loader.load(None));
     let undelivered = ports.sockets().undelivered();

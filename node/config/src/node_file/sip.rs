@@ -164,7 +164,7 @@ fn read_listener(table: &Table<'_>) -> Option<Listener> {
         local_networks: ty::list(ty::cidr()).length(0..=16), defaults_to("all private networks, if `address` is private and `advertise` is a public IP address");
         /// A host name to put in Contact instead of the address, such as `fra.sip.example.com`.
         /// Unless you append a port, peers use its SRV records or the transport's default port.
-        contact_host: ty::text("host name", parse_contact_host);
+        contact_host: ty::text("host name", parse_contact_host), defaults_to("for `tls` and `wss`, a name of the certificate that resolves to the address, unless the certificate has the address");
     }
     table.requires("local_networks", "advertise");
     let addr = address?;

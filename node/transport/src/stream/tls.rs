@@ -244,6 +244,14 @@ impl Tls {
             .unwrap_or_default()
     }
 
+    /// Returns the host names and IP addresses of each chain, the default first.
+    #[must_use]
+    pub fn names(&self) -> Vec<Vec<String>> {
+        let Some(loaded) = self.current() else { return Vec::new() };
+        let leaves = loaded.chains.0.iter().filter_map(|chain| chain.info.first());
+        leaves.map(|leaf| leaf.names.clone()).collect()
+    }
+
     /// Returns the certificates of all chains with their files, chain by chain.
     #[must_use]
     pub fn certificate_files(&self) -> Vec<(PathBuf, CertificateInfo)> {
