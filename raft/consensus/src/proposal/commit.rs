@@ -111,9 +111,10 @@ impl Decider {
             if batch.is_empty() {
                 return;
             }
-            if !is_late {
-                // Retry as soon as leadership changes, or after the delay.
-                let _ = timeout(RETRY_PAUSE, self.leadership.changed()).await;
+            // Retry as soon as leadership changes, or after the delay. Once it is no longer followed,
+            // every wait for it ends at once.
+            if !is_late && let Ok(Err(_)) = timeout(RETRY_PAUSE, self.leadership.changed()).await {
+                batch = give_up(batch, |_| Some(UnknownOutcome::Stopped)).await;
             }
         }
     }

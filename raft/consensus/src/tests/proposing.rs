@@ -174,3 +174,23 @@ async fn retried_appends_do_not_prevent_an_election_after_a_failed_transfer() {
     let next = cluster.leader_of_the_others(leader).await;
     assert_eq!(cluster.handle(next).propose(&calls::admit(1)).await.unwrap(), Reply::Done);
 }
+
+/// At a shutdown, the task that follows the leadership can end before a retry has seen the cancellation.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proposal_is_not_retried_once_the_leadership_is_no_longer_followed() {
+    let tuning = RaftTuning { propose_timeout: std::time::Duration::from_secs(2), ..test_tuning() };
+    let cluster = Cluster::formed(Kind::Memory, 1, tuning).await;
+    let shared = &cluster.handle(cluster.leader().await).shared;
+    let (_, ended) = tokio::sync::watch::channel(crate::Leadership::default());
+    let proposals = crate::proposal::Proposals::start(
+        &shared.raft,
+        &shared.peers,
+        &ended,
+        shared.early.clone(),
+        Default::default(),
+        &Default::default(),
+        &Default::default(),
+    );
+    let outcome = proposals.propose(&calls::admit(1)).await;
+    assert_matches!(outcome, Err(crate::ProposeError::Undecided(crate::UnknownOutcome::Stopped)));
+}
