@@ -127,10 +127,16 @@ pub const fn ring_timeout_ms(layout: Layout) -> u64 {
     if layout.sites > 1 { 12_000 } else { 4_000 }
 }
 
+/// Returns `sip.max_call_duration_ms`.
+#[must_use]
+pub const fn max_duration_ms(layout: Layout) -> u64 {
+    if layout.sites > 1 { 3_600_000 } else { 15_000 }
+}
+
 fn write_cluster_config(text: &mut String, layout: Layout, relays_media: bool) -> std::fmt::Result {
     // Between sites, these timers must not end a call that the switch has lost track of.
     let ring = ring_timeout_ms(layout);
-    let talk = if layout.sites > 1 { 3_600_000 } else { 15_000 };
+    let talk = max_duration_ms(layout);
     writeln!(text, "[sip]\nno_answer_timeout_ms = {ring}\nmax_call_duration_ms = {talk}")?;
     for (name, at) in [("caller", CALLER), ("callee", CALLEE), ("backup", BACKUP)] {
         writeln!(text, "[[tenant]]\nname = \"{name}\"")?;

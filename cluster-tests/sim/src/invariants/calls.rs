@@ -40,25 +40,27 @@ pub fn history(
     let bills = cdrs.iter().map(|cdr| bill(&CdrView::from(cdr)));
     let mut history = History { incidents, ..History::new(dialogs, bills) };
     for call in history.calls.values_mut().filter(|call| call.caller.is_some()) {
-        call.plan = plan(call, config::ring_timeout_ms(layout));
+        call.plan = plan(call, layout);
     }
     history
 }
 
-fn plan(call: &Call, ring_timeout_ms: u64) -> Plan {
+fn plan(call: &Call, layout: Layout) -> Plan {
     // The tenant's credit runs out now and then, and `Fault::HangUp` picks any call.
     let is_ordered = call.response().is_some_and(|(status, _)| status == 402)
         || call
             .bills
             .iter()
             .any(|bill| bill.end_reason.is_out_of_money() || bill.hangup_by == HangupBy::Admin);
+    // A caller holds its BYE back while outages keep its re-INVITE from a response.
+    let has_expired = call.is_dropped() && call.billed_ms() >= config::max_duration_ms(layout);
     // A menu is answered without a callee. `menus` checks its outcome.
     let is_menu = call.number.starts_with(workload::MENU);
     Plan {
         status: (!is_ordered && !is_menu).then(|| workload::status(&call.number)),
-        is_ended_by_switch: is_ordered || call.number.starts_with(workload::EXPIRES),
+        is_ended_by_switch: is_ordered || has_expired || call.number.starts_with(workload::EXPIRES),
         unmovable: workload::unmovable(&call.number),
-        ring_timeout_ms: Some(ring_timeout_ms),
+        ring_timeout_ms: Some(config::ring_timeout_ms(layout)),
         ..Plan::default()
     }
 }
