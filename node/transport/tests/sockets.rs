@@ -251,11 +251,18 @@ async fn kernel_queuing_delay_is_reported() {
     let (sockets, mut batches) = sockets(SocketOptions::default());
     let local = sockets.bind(addr("127.0.1.40:0")).unwrap();
     let peer = client("127.0.1.40");
-    peer.send_to(b"1", local).unwrap();
-    busy_for(&peer, Duration::from_millis(80));
-    next(&mut batches).await;
-    let waited = sockets.kernel_queues().least_wait;
-    assert!(waited >= Duration::from_millis(80), "{waited:?}");
+    // Linux turns timestamps on in the background for the host's first socket that wants them. Until
+    // then it stamps a datagram when it is read.
+    for attempt in 1.. {
+        peer.send_to(b"1", local).unwrap();
+        busy_for(&peer, Duration::from_millis(80));
+        next(&mut batches).await;
+        let waited = sockets.kernel_queues().least_wait;
+        if waited >= Duration::from_millis(80) {
+            break;
+        }
+        assert!(attempt < 20, "{waited:?}");
+    }
     peer.send_to(b"2", local).unwrap();
     next(&mut batches).await;
     let waited = sockets.kernel_queues().least_wait;
