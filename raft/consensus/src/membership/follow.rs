@@ -53,8 +53,10 @@ impl RaftHandle {
                 return outcome;
             }
             // Wait for a new leader, but only briefly, because the same leader may be worth
-            // retrying.
-            let _changed = tokio::time::timeout(PAUSE, leadership.changed()).await;
+            // retrying. A node that is stopping learns of none.
+            if let Ok(Err(_)) = tokio::time::timeout(PAUSE, leadership.changed()).await {
+                return outcome;
+            }
         }
     }
 }

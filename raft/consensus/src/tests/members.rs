@@ -90,3 +90,17 @@ async fn a_membership_change_counts_as_a_reconfiguration_until_the_next_term() {
     eventually("a new term", || (cluster.handle(next).status().term > term).then_some(())).await;
     assert!(!is_reconfigured(next));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_node_does_not_retry_a_change_until_its_deadline() {
+    let mut cluster = Cluster::formed(Kind::Memory, 3, test_tuning()).await;
+    let node = cluster.follower().await;
+    let handle = cluster.handle(node).clone();
+    cluster.kill(node);
+    cluster.running().into_iter().for_each(|other| cluster.kill(other));
+    let began = crate::clock::now();
+    let abandoned = CancellationToken::new();
+    let outcome = handle.change_members(MemberChange::Demote { node }, &abandoned).await;
+    assert!((crate::clock::now() - began).as_secs() < 29, "the deadline is 30 s");
+    assert_eq!(outcome, Err(ChangeError::NotLeader));
+}
