@@ -211,6 +211,36 @@ fn a_write_and_a_flush_get_the_reserve_of_a_disk_that_has_just_filled() {
     }
 }
 
+/// The engine has found enough space before the flush, and another process then takes it.
+#[test]
+fn a_flush_outlasts_a_disk_that_is_filled_during_it() {
+    let dir = tempfile::TempDir::new().unwrap();
+    let at = dir.path().join("data");
+    let volume = Volume::make(&dir.path().join("disk.img"), &at, VOLUME_BYTES).unwrap();
+    let space = Space::of(&at);
+    space.take_reserve(64 << 20).unwrap();
+    let open = || RocksEngine::open(&at.join("db"), &RocksOptions::default()).unwrap();
+    let engine = open().before_write(move |bytes| {
+        if bytes == u64::MAX {
+            space.release_reserve().unwrap();
+        }
+    });
+    let put = |key: &'static [u8], table, durability| {
+        let mut batch = EngineBatch::new();
+        batch.put(table, key, vec![7; 100_000]);
+        engine.write(batch, durability).unwrap();
+    };
+    put(b"before", Table::Cdrs, Durability::State);
+    volume.fill("all", 0).unwrap();
+    engine.flush_state().unwrap();
+    put(b"after", Table::Cdrs, Durability::State);
+    engine.flush_state().unwrap();
+    drop(engine);
+    for key in [&b"before"[..], b"after"] {
+        assert!(holdline_storage::engine::Read::get(&open(), Table::Cdrs, key).unwrap().is_some());
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_purge_frees_space_on_full_disks_and_on_a_node_that_was_down() {
     let (mut stage, volumes) = on_volumes(&options()).await;
@@ -320,8 +350,7 @@ async fn snapshots_without_disk_space_raise_an_alarm_and_stop_no_node() {
     let held = stage.bring_up(60, 1).await.unwrap();
     let admin = stage.cluster.admin(1);
     for (id, volume) in (1..).zip(&volumes) {
-        // A running flush frees space when it ends, but cannot survive without any: see the known
-        // faults in docs/concepts/guarantees.md.
+        // A running flush frees space when it ends.
         until("a snapshot waits for space", async || {
             if volume.free_bytes().unwrap() > RESERVE_BYTES * 3 / 4 {
                 volume.fill("most", RESERVE_BYTES / 2).unwrap();

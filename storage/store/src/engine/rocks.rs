@@ -125,8 +125,9 @@ impl RocksEngine {
         self
     }
 
-    /// Registers a callback that can free disk space before each write and flush, since none can be
-    /// retried. It receives an estimate of the bytes that are needed, and must not use the database.
+    /// Registers a callback that can free disk space before each write and flush. It receives an
+    /// estimate of the bytes that are needed, or `u64::MAX` if the disk has been found full. It must not
+    /// use the database.
     #[must_use]
     pub fn before_write(mut self, free_space: impl Fn(u64) + Send + Sync + 'static) -> Self {
         self.before_write = Box::new(free_space);
@@ -181,6 +182,27 @@ impl RocksEngine {
         Ok(())
     }
 
+    /// Runs a write or a flush. If another process has filled the disk meanwhile, frees what it can,
+    /// and repeats the operation until RocksDB has recovered. That never applies to a sync, whose
+    /// failure may have lost earlier writes.
+    #[expect(clippy::disallowed_methods, reason = "RocksDB does not signal its recovery")]
+    fn retrying(
+        &self,
+        mut operation: impl FnMut() -> Result<Result<(), rocksdb::Error>, EngineError>,
+    ) -> Result<(), EngineError> {
+        let mut retries = 0;
+        loop {
+            let Err(cause) = operation()? else { return Ok(()) };
+            if !is_disk_full(&cause) || retries == MAX_FULL_RETRIES {
+                return Err(self.fail(cause));
+            }
+            retries += 1;
+            (self.before_write)(u64::MAX);
+            std::thread::sleep(FULL_RETRY_PAUSE);
+            self.check()?;
+        }
+    }
+
     fn fail(&self, cause: rocksdb::Error) -> EngineError {
         self.failed.store(true, Ordering::Release);
         self.describe(cause)
@@ -209,10 +231,9 @@ impl Engine for RocksEngine {
         batch.check(durability)?;
         self.check()?;
         (self.before_write)(batch.bytes() as u64);
-        let batch = self.fill(&batch)?;
         let mut options = WriteOptions::default();
         options.disable_wal(durability == Durability::State);
-        self.db.write_opt(batch, &options).map_err(|cause| self.fail(cause))?;
+        self.retrying(|| Ok(self.db.write_opt(self.fill(&batch)?, &options)))?;
         if durability == Durability::Synced && !mutant::is("ack-before-sync") {
             // `set_sync` would sync at the head of RocksDB's single writer queue, which would make
             // unsynced writes wait for the log.
@@ -235,7 +256,7 @@ impl Engine for RocksEngine {
         options.set_wait(true);
         // The atomic flush already persists every column family that has data. The write-ahead log
         // is synced as well, so that durability does not depend on that detail.
-        self.db.flush_cfs_opt(&tables, &options).map_err(|cause| self.fail(cause))?;
+        self.retrying(|| Ok(self.db.flush_cfs_opt(&tables, &options)))?;
         self.db.flush_wal(true).map_err(|cause| self.fail(cause))
     }
 
@@ -480,7 +501,7 @@ fn table_options(table: Table, options: &RocksOptions, cache: &Cache) -> Options
 fn describe(path: &Path, error: rocksdb::Error) -> EngineError {
     let path = path.to_owned();
     let text: &str = error.as_ref();
-    let full = text.contains("No space left") || text.contains("Disk quota exceeded");
+    let full = is_disk_full(&error);
     let locked = text.contains("lock hold by current process") || text.contains("While lock file");
     let kind = error.kind();
     let cause = Arc::new(error);
@@ -494,6 +515,15 @@ fn describe(path: &Path, error: rocksdb::Error) -> EngineError {
         EngineError::Io { path, cause }
     }
 }
+
+fn is_disk_full(error: &rocksdb::Error) -> bool {
+    let text: &str = error.as_ref();
+    text.contains("No space left") || text.contains("Disk quota exceeded")
+}
+
+/// RocksDB looks for free space every 5 s, so these allow for two looks and a flush.
+const MAX_FULL_RETRIES: u32 = 300;
+const FULL_RETRY_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);
 
 #[derive(Debug, thiserror::Error)]
 #[error("column family {0:?} is missing")]
