@@ -112,6 +112,52 @@ async fn the_only_copy_is_removed_only_by_force_and_its_loss_blocks_nothing() {
     cluster.pass().unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_cdrs_come_back_from_a_backup_or_a_quarantined_store() {
+    for is_backup in [true, false] {
+        let mut cluster = start(20_000).await;
+        let [key, file, store] =
+            ["key", "backup", "quarantine"].map(|name| cluster.dir().join(name));
+        std::fs::write(&key, "ab".repeat(32)).unwrap();
+        std::fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
+        let config = cluster.node(3).unwrap().config.clone();
+        let [key, file, store, config] =
+            [&key, &file, &store, &config].map(|path| path.to_str().unwrap());
+        assert_eq!(run(&cluster, &["snapshot", "save", file, "--key-file", key]).0, Some(0));
+        for id in 1..=2 {
+            rebuild(&mut cluster, id).await;
+        }
+        cluster.kill(3).unwrap();
+        std::fs::create_dir(store).unwrap();
+        let database = cluster.node(3).unwrap().data_dir.join("db");
+        std::fs::rename(database, format!("{store}/db")).unwrap();
+        rebuild(&mut cluster, 3).await;
+        let admin = cluster.admin(1);
+        until("the CDRs are lost", async || has_reason(&admin, "cdrs_lost").await).await;
+        let call_id = format!("{:032x}@192.0.2.1", 300_001);
+        until("the index has passed the loss", async || admin.ready().await).await;
+
+        let source =
+            if is_backup { [file, "--key-file", key] } else { [store, "--config", config] };
+        let (code, lines, errors) =
+            run(&cluster, &[&["snapshot", "load-cdrs"], &source[..]].concat());
+        assert_eq!(code, Some(0), "{lines}{errors}");
+        until("the loss is over", async || !has_reason(&admin, "cdrs_lost").await).await;
+        cluster.kill(1).unwrap();
+        cluster.restart(1).unwrap();
+        until("the node has all CDRs after a restart", async || {
+            admin.cdrs().await.is_ok_and(|cdrs| cdrs.len() as u64 == total())
+        })
+        .await;
+        let query =
+            |cursor| CdrsQuery { call_id: Some(call_id.clone()), cursor, ..Default::default() };
+        let found: Vec<CdrView> =
+            admin.pages(None, |cursor| api::list_cdrs(&query(cursor)).reading()).await.unwrap();
+        assert!(found.iter().any(|cdr| cdr.caller_call_id == call_id), "{found:?}");
+        cluster.pass().unwrap();
+    }
+}
+
 async fn loss_blocks_nothing(cluster: &mut Cluster) {
     let admin = cluster.admin(1);
     let has_alarm = async || run(cluster, &["alarm", "list"]).1.contains("cdrs_lost");

@@ -70,8 +70,8 @@ alarm_kinds! {
             diverged](../how-to/replace-a-node.md#if-replicas-have-diverged).";
     CdrsLost "cdrs_lost" Critical, blocks_restart = true:
         "No member has a copy of a range of CDRs. Calls, and all other CDRs, are not affected."
-        => "Recover the CDRs from a backup or from your billing system. Then run `holdline cdr \
-            accept-loss`, which clears the alarm.";
+        => "Run `holdline snapshot load-cdrs` with a backup or a quarantined store that has them. If \
+            there is none, run `holdline cdr accept-loss`. Either clears the alarm.";
     CdrsUnavailable "cdrs_unavailable" Critical, blocks_restart = true:
         "No live member has a range of CDRs, but a member that is down may have it. Exports, \
             backups and purges wait for that range."

@@ -41,6 +41,7 @@ pub(crate) fn apply<S: State>(
             retention.is_paused = false;
             Ok(())
         }
+        CdrCommand::Await(range) => await_lost(&mut retention, *range),
         CdrCommand::Loaded(range) => {
             retention.awaited.retain(|awaited| !range.covers(*awaited));
             Ok(())
@@ -104,6 +105,21 @@ fn lose(
     retention.lost.extend(new.iter().map(|&range| LostCdrs { range, at, accepted: false }));
     retention.lost.sort_by_key(|lost| lost.range.from);
     retention.awaited = CdrRange::subtract(&retention.awaited, new);
+    Ok(())
+}
+
+/// Moves the lost parts of `range` to the awaited ranges.
+fn await_lost(retention: &mut CdrRetention, range: CdrRange) -> Result<(), Rejection> {
+    let found = retention.lost_ranges().filter_map(|lost| lost.intersection(range));
+    retention.awaited = CdrRange::union(found.chain(retention.awaited.iter().copied()));
+    let rest = retention.lost.iter().flat_map(|lost| {
+        let parts = CdrRange::subtract(&[lost.range], [range]);
+        parts.into_iter().map(|range| LostCdrs { range, ..*lost })
+    });
+    retention.lost = rest.collect();
+    if retention.lost.len().max(retention.awaited.len()) > limits::MAX_LOST_CDR_RANGES {
+        return Err(over_limit(limits::MAX_LOST_CDR_RANGES, "lost or awaited ranges of CDRs"));
+    }
     Ok(())
 }
 

@@ -247,8 +247,8 @@ impl RaftHandle {
             if let Ok(Reply::At(_)) = self.propose(&lose).await {
                 tracing::error!(
                     event = "cdr.lost", %range,
-                    "no member has these CDRs any more: recover them from a backup, an export or a \
-                     quarantined store, then run `holdline cdr accept-loss`"
+                    "no member has these CDRs any more: run `holdline snapshot load-cdrs` with a \
+                     backup or a quarantined store"
                 );
             }
         }

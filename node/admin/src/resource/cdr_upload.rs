@@ -11,7 +11,7 @@ use holdline_api::kind::{BadRequest, Unavailable};
 use holdline_api::{MAX_CDR_UPLOAD_BYTES, Problem};
 use holdline_config::Watermarks;
 use holdline_control::Control;
-use holdline_model::ClusterId;
+use holdline_model::{CdrCommand, CdrRange, ClusterId, Command, Format};
 use holdline_raft::throttled;
 use holdline_replica::{Replica, ReplicaError};
 use holdline_storage::backup::CdrUpload;
@@ -94,7 +94,14 @@ impl CdrLoader {
 
     async fn store(&self, cluster: ClusterId, batch: CheckedCdrBatch) -> Result<u64, Problem> {
         let state = self.replica.state.clone();
-        let stored = throttled(&self.replica.tasks, move || state.load_cdr_batch(cluster, &batch));
+        let shared = state.history_shared_with(cluster).map_err(unrelated)?;
+        let found = batch.range().clip(&shared.clip(&loadable_losses(&state)));
+        for range in &found {
+            self.replica.commit(&Command::Cdr(CdrCommand::Await(*range))).await?;
+            self.replica.linearize().await?;
+        }
+        let store = move || state.load_cdr_batch(cluster, &batch, &found);
+        let stored = throttled(&self.replica.tasks, store);
         let stored = stored.await.map_err(|_| ReplicaError::Stopping)?;
         let stored = stored.map_err(|error| match error {
             CdrLoadError::Unrelated(error) => unrelated(error),
@@ -156,6 +163,15 @@ impl Batches {
         self.has_ended = false;
         Ok(Some(part))
     }
+}
+
+/// Returns the lost ranges that have not expired. Format 1 cannot take any back.
+pub(super) fn loadable_losses(state: &StateReader) -> Vec<CdrRange> {
+    if state.format() < Format::V2 {
+        return Vec::new();
+    }
+    let retention = state.cdr_retention();
+    CdrRange::starting_at(retention.floor).clip(&CdrRange::union(retention.lost_ranges()))
 }
 
 pub(super) fn unrelated(error: UnrelatedCluster) -> Problem {

@@ -28,7 +28,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
-use super::cdr_upload::{CdrLoader, unrelated};
+use super::cdr_upload::{CdrLoader, loadable_losses, unrelated};
 use crate::consistency::StaleRead;
 use crate::dispatch::Context;
 use crate::params;
@@ -89,8 +89,14 @@ impl SnapshotApi<Context> for Snapshots {
             Some(cluster) => self.replica.state.history_shared_with(cluster).map_err(unrelated)?,
             None => CdrRange::ALL,
         };
-        let awaited = shared.clip(&self.replica.raft.cdr_copies().unloaded());
-        Ok(AwaitedCdrsView { awaited: awaited.into_iter().map(CdrRangeView::from).collect() })
+        let view = |ranges: Vec<CdrRange>| {
+            shared.clip(&ranges).into_iter().map(CdrRangeView::from).collect()
+        };
+        Ok(AwaitedCdrsView {
+            awaited: view(self.replica.raft.cdr_copies().unloaded()),
+            lost: view(loadable_losses(&self.replica.state)),
+            restored_until: (shared != CdrRange::ALL).then(|| shared.to.to_string()),
+        })
     }
 
     async fn load_cdrs(

@@ -31,7 +31,7 @@ endpoints! {
         ],
     }
 
-    /// List the CDRs from before a restore that no member has yet
+    /// List the CDRs that no member has: those from before a restore, and lost ones
     fn get_awaited_cdrs(query: AwaitedQuery) -> AwaitedCdrsView {
         route: GET "/v1/snapshot/cdrs",
         roles: ADMIN,
@@ -39,10 +39,10 @@ endpoints! {
         responses: [status(200, "The ranges")],
     }
 
-    /// Load CDRs from a backup after a restore, for `holdline snapshot load-cdrs`
+    /// Load CDRs from a backup after a restore or a loss, for `holdline snapshot load-cdrs`
     ///
-    /// Only awaited CDRs that this node lacks are stored, so a request may be repeated. The other
-    /// members copy them from this node.
+    /// Only awaited or lost CDRs that this node lacks are stored, so a request may be repeated. The
+    /// other members copy them from this node.
     fn load_cdrs(query: LoadCdrsQuery, file: Body) -> LoadedCdrsView {
         route: PUT "/v1/snapshot/cdrs",
         roles: ADMIN,
@@ -88,8 +88,15 @@ pub struct LoadCdrsQuery {
 /// The CDRs that have to be loaded from backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AwaitedCdrsView {
-    /// The ranges, in order.
+    /// The ranges from before a restore, in order.
     pub awaited: Vec<CdrRangeView>,
+    /// The lost ranges, in order. They can be loaded in the same way.
+    #[serde(default)]
+    pub lost: Vec<CdrRangeView>,
+    /// If this cluster was restored from the one with `cluster_id`: the ID after the last CDR of the
+    /// restored backup.
+    #[serde(default)]
+    pub restored_until: Option<String>,
 }
 
 /// The result of loading CDRs.

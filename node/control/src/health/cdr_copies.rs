@@ -97,8 +97,8 @@ fn lost(cluster: &ClusterStatus) -> Option<Reason> {
         0 => format!("CDRs {first} are lost: no member has a copy"),
         more => format!("CDRs {first} and in {more} more ranges are lost: no member has a copy"),
     };
-    let next_step =
-        "export them from a backup or a quarantined store, then run `holdline cdr accept-loss`";
+    let next_step = "run `holdline snapshot load-cdrs` with a backup or a quarantined store, or give \
+                     the CDRs up with `holdline cdr accept-loss`";
     Some(reason(HealthStatus::Red, "cdrs_lost", detail, next_step))
 }
 

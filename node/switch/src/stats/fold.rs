@@ -86,10 +86,14 @@ impl CdrFold {
     fn skip_awaited(&mut self) -> Result<(), StateError> {
         let retention = self.state.cdr_retention();
         let gaps = self.state.cdr_gaps();
-        let lacks_awaited = retention.awaited.iter().any(|range| !range.clip(&gaps).is_empty());
-        if lacks_awaited
-            && self.recount.is_none()
+        let cursor = self.rollups.progress().cursor;
+        // Lost CDRs that have been found are awaited too, but the rollups have passed those.
+        let is_ahead = |range: &&holdline_model::CdrRange| cursor < Some(range.to);
+        let mut lacking =
+            retention.awaited.iter().filter(is_ahead).flat_map(|range| range.clip(&gaps));
+        if self.recount.is_none()
             && let Some(backup) = retention.ancestors.last()
+            && lacking.any(|range| range.from < backup.end)
         {
             let mut provisional = Rollups::open(DiskRollups::new(&self.state, PROVISIONAL_TIERS))?;
             provisional.skip_purged(backup.end, backup.at);

@@ -473,6 +473,8 @@ pub enum CdrCommand {
     Resume,
     /// Records that most members have the awaited ranges that lie within this range.
     Loaded(CdrRange),
+    /// Makes the lost CDRs within this range awaited, because a copy has been found. Format 2.
+    Await(CdrRange),
 }
 
 /// Removes all CDRs before a given one.

@@ -77,6 +77,21 @@ impl CdrRange {
         ranges.iter().filter_map(|range| range.intersection(self)).collect()
     }
 
+    /// Returns the IDs that are in any of these ranges, as sorted ranges that do not touch.
+    #[must_use]
+    pub fn union(ranges: impl IntoIterator<Item = Self>) -> Vec<Self> {
+        let mut all: Vec<Self> = ranges.into_iter().filter(|range| range.from < range.to).collect();
+        all.sort_unstable_by_key(|range| range.from);
+        all.dedup_by(|next, kept| {
+            let touches = next.from <= kept.to;
+            if touches {
+                kept.to = kept.to.max(next.to);
+            }
+            touches
+        });
+        all
+    }
+
     /// Returns the parts of `ranges` that are outside all `holes`, in the same order.
     #[must_use]
     pub fn subtract(ranges: &[Self], holes: impl IntoIterator<Item = Self>) -> Vec<Self> {

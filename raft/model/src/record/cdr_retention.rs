@@ -30,8 +30,8 @@ pub struct CdrRetention {
     /// The lost ranges, sorted and disjoint. One is dropped when it has been accepted and `floor`
     /// has passed it. At most [`crate::limits::MAX_LOST_CDR_RANGES`].
     pub lost: Vec<LostCdrs>,
-    /// The ranges that a restore has left to be loaded from backups, sorted and disjoint. They are
-    /// not lost although no member may have them. One is dropped when most members have all of it.
+    /// The ranges that are to be loaded from backups, sorted and disjoint. They are not lost
+    /// although no member may have them. One is dropped when most members have all of it.
     pub awaited: Vec<CdrRange>,
     /// The clusters whose CDRs this one has inherited through restores, oldest first. At most
     /// [`Ancestor::LIMIT`].

@@ -275,7 +275,7 @@ fn load_cdrs(store: &StateStore, backup: &[u8]) -> Result<u64, CdrLoadError> {
     let cluster = header(backup).cluster;
     let reader = store.reader();
     let all = batches(backup).into_iter();
-    all.map(|batch| reader.load_cdr_batch(cluster, &batch.check().unwrap())).sum()
+    all.map(|batch| reader.load_cdr_batch(cluster, &batch.check().unwrap(), &[])).sum()
 }
 
 fn listed(store: &StateStore, after: Option<CdrId>) -> Result<Vec<Cdr>, CdrReadError> {
@@ -350,7 +350,7 @@ fn the_newest_cdrs_come_first_and_calls_after_the_backup_are_found_without_any()
     assert_matches!(listed(&restored, Some(id(2_990))), Err(CdrReadError::Awaited(_)));
     let first = batches(&full).remove(0);
     let end_of_gap = first.range.before();
-    restored.reader().load_cdr_batch(cluster().cluster, &first.check().unwrap()).unwrap();
+    restored.reader().load_cdr_batch(cluster().cluster, &first.check().unwrap(), &[]).unwrap();
     assert_eq!(listed(&restored, Some(id(2_990))).unwrap().len(), 11);
     assert!(listed(&restored, Some(end_of_gap)).unwrap().len() > 11);
     assert_matches!(listed(&restored, None), Err(CdrReadError::Awaited(_)));
@@ -430,7 +430,7 @@ fn an_upload_is_bounded_and_cannot_split_the_gaps_without_end() {
     let reader = restore(&full, 1).reader();
     let mut outcomes = (1..1_000).map(|n| {
         let empty = CdrBatch::new(CdrRange::of(id(2 * n)), Vec::new()).check().unwrap();
-        reader.load_cdr_batch(cluster().cluster, &empty)
+        reader.load_cdr_batch(cluster().cluster, &empty, &[])
     });
     assert!(outcomes.any(|outcome| matches!(outcome, Err(CdrLoadError::Fragmented))));
 }

@@ -878,7 +878,7 @@ fn membership_commands(at: Millis) -> Vec<(&'static str, Command)> {
     ]
 }
 
-fn cdr_commands(at: Millis) -> [(&'static str, Command); 5] {
+fn cdr_commands(at: Millis) -> [(&'static str, Command); 6] {
     let before = CdrId { index: 5, position: 6 };
     let floor = CdrId { index: 1, position: 2 };
     let change = CursorChange::Commit { from: floor, to: before, run: 8 };
@@ -891,6 +891,7 @@ fn cdr_commands(at: Millis) -> [(&'static str, Command); 5] {
         ("lose_cdrs", Command::Cdr(CdrCommand::Lose { range, at })),
         ("accept_cdr_loss", Command::Cdr(CdrCommand::AcceptLoss(range))),
         ("cdrs_loaded", Command::Cdr(CdrCommand::Loaded(range))),
+        ("await_cdrs", Command::Cdr(CdrCommand::Await(range))),
     ]
 }
 

@@ -105,9 +105,15 @@ impl StateBatch {
         self.keyed.move_to(&mut batch);
         let changes_cache = !batch.is_empty();
         // The lock keeps a gap from being filled between these changes and their write.
-        let mut held = (self.purge.is_some() || !erasures.is_empty()).then(|| shared.holdings());
+        let lost: Option<Vec<_>> =
+            self.retention.as_ref().map(|retention| retention.lost_ranges().collect());
+        let is_affected = self.purge.is_some() || !erasures.is_empty() || lost.is_some();
+        let mut held = is_affected.then(|| shared.holdings());
         if let Some((before, held)) = self.purge.zip(held.as_mut()) {
             held.purge(shared.group, before, &mut batch)?;
+        }
+        if let Some((lost, held)) = lost.as_ref().zip(held.as_mut()) {
+            held.reopen(shared.group, lost, &mut batch)?;
         }
         for erasure in erasures.into_iter().filter_map(|(_, erasure)| erasure) {
             if self.purge.is_none_or(|before| before <= erasure.id) {
@@ -126,7 +132,6 @@ impl StateBatch {
         pending.finish(limits, applied, self.commands);
         drop((table, pending, held));
         self.limits_touched = false;
-        let lost = self.retention.as_ref().map(|retention| retention.lost_ranges().collect());
         if changes_cache {
             self.cache(numbers)?;
         }

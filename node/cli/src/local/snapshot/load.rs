@@ -1,22 +1,22 @@
-//! `holdline snapshot load-cdrs`: sends the CDRs of backups to a cluster that awaits them.
+//! `holdline snapshot load-cdrs`: sends the CDRs of backups to a cluster that awaits or has lost them.
 //!
 //! The cluster knows which ranges no member has, so the command keeps no state of its own.
 
-use std::fs::File;
-use std::io::{self, BufReader, Cursor, Read};
+use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use holdline_api as api;
 use holdline_api::{
-    AwaitedQuery, Client, ClientError, LoadCdrsQuery, MAX_CDR_UPLOAD_BYTES, counted, time,
+    AwaitedCdrsView, AwaitedQuery, Client, ClientError, LoadCdrsQuery, MAX_CDR_UPLOAD_BYTES,
+    counted, time,
 };
 use holdline_model::{CdrRange, ClusterId};
 use holdline_storage::backup::{BackupError, BackupHeader, CdrUpload, FrameReader, verify_state};
-use holdline_storage::encryption::EncryptionKey;
 
 use super::progress::ProgressBar;
-use super::{BackupCommandError, invalid, unlocked};
+use super::source::CdrSource;
+use super::{BackupCommandError, KeyArgs, invalid};
 use crate::error::{CDRS_MISSING, CliError};
 use crate::output::Console;
 use crate::target::ClusterTarget;
@@ -29,14 +29,15 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// One of the files that the command was given.
 struct Backup<'a> {
     file: &'a Path,
+    source: CdrSource,
     header: BackupHeader,
-    /// The awaited ranges that it contains.
+    /// The missing ranges that it contains.
     supplies: Vec<CdrRange>,
 }
 
 /// The wanted batches of a file, as the bodies of successive requests.
 struct Bodies {
-    reader: FrameReader<BufReader<File>>,
+    reader: FrameReader<Box<dyn Read + Send>>,
     /// What is left to send.
     wanted: Vec<CdrRange>,
     /// The encoded batch that is being sent.
@@ -53,18 +54,22 @@ struct Bodies {
 pub(super) fn run(
     target: &ClusterTarget,
     files: &[PathBuf],
-    key: &EncryptionKey,
+    config: Option<&Path>,
+    key: &KeyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
     let node = first_reachable(&target.client()?)?;
-    let mut rest = awaited(&node, None)?;
+    let lacking = awaited(&node, None)?;
+    let was_restored = !lacking.awaited.is_empty();
+    let mut rest = ranges(&lacking);
     if rest.is_empty() {
         return Ok(output.line("the cluster awaits no CDRs: there is nothing to load")?);
     }
     // Check all files before the first is loaded, which may take hours.
     let mut backups = Vec::new();
     for file in files {
-        let header = unlocked(file, key)?.header().clone();
+        let source = CdrSource::new(file, config, key)?;
+        let header = source.read(file)?.header().clone();
         let wanted = awaited(&node, Some(header.cluster)).map_err(|error| match error {
             ClientError::Rejected(problem) if problem.status == 400 => {
                 let cause = format!("{}: {}", file.display(), problem.detail);
@@ -72,11 +77,15 @@ pub(super) fn run(
             }
             other => other.into(),
         })?;
+        // If the cluster went on, it may have committed other CDRs under the last IDs of an offline
+        // backup. They are this cluster's only if it was restored from that very backup.
+        let is_restored = wanted.restored_until == Some(header.cdrs.to.to_string());
+        let to = if is_restored { header.cdrs.to } else { header.committed_end() };
+        let wanted = CdrRange { to, ..CdrRange::ALL }.clip(&ranges(&wanted));
         let supplies = header.contained().iter().flat_map(|range| range.clip(&wanted)).collect();
-        backups.push(Backup { file, header, supplies });
+        backups.push(Backup { file, source, header, supplies });
     }
-    // Sinks and consumers wait for the newest CDRs. Those also replace any of an older backup that were
-    // never committed.
+    // Sinks and consumers wait for the newest CDRs.
     backups.sort_by_key(|backup| std::cmp::Reverse(backup.header.committed_end()));
     let uploads = node.with_timeout(REQUEST_TIMEOUT);
     let mut loaded = 0;
@@ -85,7 +94,7 @@ pub(super) fn run(
         if wanted.is_empty() {
             continue;
         }
-        let mut bodies = Bodies::open(backup.file, key, wanted.clone())?;
+        let mut bodies = Bodies::open(backup, wanted.clone())?;
         let cdrs = bodies.send(&uploads, backup.header.cluster, output)?;
         loaded += cdrs;
         output.note(&format!("{}: {} loaded", backup.file.display(), counted(cdrs, "CDR")));
@@ -96,16 +105,23 @@ pub(super) fn run(
         }
     }
     output.line(&format!("{} loaded", counted(loaded, "CDR")))?;
+    let state = if was_restored { "awaited" } else { "lost" };
+    if was_restored {
+        // What was lost before the backup, or has been given up, is no failure of the restore.
+        rest = CdrRange::subtract(&rest, lacking.lost.into_iter().map(CdrRange::from));
+    }
     for range in &rest {
-        output.line(&format!("CDRs {range} are still awaited: {}", holder(*range, &backups)))?;
+        output.line(&format!("CDRs {range} are still {state}: {}", holder(*range, &backups)))?;
     }
     if rest.is_empty() {
         return Ok(output.line(
             "The members are copying them. The alarm cdrs_awaited clears when most have them all.",
         )?);
     }
-    let error = "some CDRs are still awaited: run this command again with the backups that have \
-                 them, or give them up with: holdline cdr accept-loss";
+    let error = format!(
+        "some CDRs are still {state}: run this command again with the backups that have them, or \
+         give them up with: holdline cdr accept-loss"
+    );
     Err(CliError::Command { exit_code: CDRS_MISSING, error: error.into() })
 }
 
@@ -122,10 +138,14 @@ fn first_reachable(client: &Client) -> Result<Client, ClientError> {
     Err(failure)
 }
 
-fn awaited(node: &Client, cluster: Option<ClusterId>) -> Result<Vec<CdrRange>, ClientError> {
+fn awaited(node: &Client, cluster: Option<ClusterId>) -> Result<AwaitedCdrsView, ClientError> {
     let query = AwaitedQuery { cluster_id: cluster.map(|cluster| cluster.to_string()) };
-    let view = node.fetch(api::get_awaited_cdrs(&query))?;
-    Ok(view.awaited.into_iter().map(CdrRange::from).collect())
+    node.fetch(api::get_awaited_cdrs(&query))
+}
+
+/// Returns the awaited and the lost ranges.
+fn ranges(view: &AwaitedCdrsView) -> Vec<CdrRange> {
+    CdrRange::union(view.awaited.iter().chain(&view.lost).cloned().map(CdrRange::from))
 }
 
 /// Describes the backup that has a range which `backups`, newest first, did not supply.
@@ -151,8 +171,10 @@ fn holder(range: CdrRange, backups: &[Backup<'_>]) -> String {
 
 #[expect(clippy::disallowed_methods, reason = "a CLI command has no node clock")]
 impl Bodies {
-    fn open(file: &Path, key: &EncryptionKey, wanted: Vec<CdrRange>) -> Result<Self, CliError> {
-        let mut reader = unlocked(file, key)?;
+    fn open(backup: &Backup<'_>, wanted: Vec<CdrRange>) -> Result<Self, CliError> {
+        let mut reader = backup.source.read(backup.file)?;
+        let file = backup.file.metadata().ok().filter(std::fs::Metadata::is_file);
+        let bytes = file.map_or(backup.header.metadata.estimated_bytes, |file| file.len());
         let error = verify_state(&mut reader).err();
         Ok(Self {
             reader,
@@ -160,7 +182,7 @@ impl Bodies {
             batch: Cursor::default(),
             sent: 0,
             began: Instant::now(),
-            progress: ProgressBar::new(file.metadata().map_or(0, |metadata| metadata.len())),
+            progress: ProgressBar::new(bytes),
             has_ended: error.is_some(),
             error,
         })
@@ -208,11 +230,15 @@ impl Bodies {
             return Ok(false);
         };
         self.progress.show(self.reader.at());
-        if batch.range.clip(&self.wanted).is_empty() {
+        let range = batch.range;
+        let mut encoded = Vec::new();
+        for part in batch.clip(&self.wanted) {
+            encoded.extend(CdrUpload::encode(&part)?);
+        }
+        if encoded.is_empty() {
             return Ok(false);
         }
-        let encoded = CdrUpload::encode(&batch)?;
-        self.wanted = CdrRange::subtract(&self.wanted, [batch.range]);
+        self.wanted = CdrRange::subtract(&self.wanted, [range]);
         self.sent += encoded.len();
         self.batch = Cursor::new(encoded);
         Ok(true)

@@ -8,6 +8,7 @@ mod offline;
 mod progress;
 mod restore;
 mod save;
+mod source;
 
 use std::fs::File;
 use std::io::{self, BufReader};
@@ -63,14 +64,18 @@ pub(crate) enum SnapshotCommand {
         #[arg(long)]
         trust_clock: bool,
     },
-    /// Load the CDRs of backups into a restored cluster, while it serves calls
+    /// Load the CDRs that a cluster lacks after a restore or a loss, while it serves calls
     ///
-    /// Name the last full backup and all later ones, in any order. If the command is interrupted,
-    /// run it again: it loads only what is still missing.
+    /// Name the last full backup and all later ones, in any order, or a quarantined store. If the
+    /// command is interrupted, run it again: it loads only what is still missing.
     LoadCdrs {
-        /// Backup files
+        /// Backup files, quarantined stores, or the data directories of stopped nodes
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
+        /// For a directory, the configuration file of the node that wrote it, which names its keys. Omit
+        /// it if the settings are in the environment
+        #[arg(long, value_name = "FILE")]
+        config: Option<PathBuf>,
         #[command(flatten)]
         key: KeyArgs,
     },
@@ -101,8 +106,8 @@ pub(crate) fn run(
 ) -> Result<(), CliError> {
     match command {
         SnapshotCommand::Save(args) => save::run(target, args, output)?,
-        SnapshotCommand::LoadCdrs { files, key } => {
-            load::run(target, files, &required_key(key)?, output)?;
+        SnapshotCommand::LoadCdrs { files, config, key } => {
+            load::run(target, files, config.as_deref(), key, output)?;
         }
         SnapshotCommand::Inspect { file, key } => inspect(file, key, output)?,
         SnapshotCommand::Restore {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 
 use holdline_config::{Config, Environment};
-use holdline_model::{ClockReading, GroupId};
+use holdline_model::{ClockReading, GroupId, NodeId};
 use holdline_raft::{ReplayedLog, replay_log};
 use holdline_storage::backup::{BackupError, BackupMetadata, CdrSelection, OnGap};
 use holdline_storage::{ClockFile, DataDir, SyncMark};
@@ -50,16 +50,8 @@ pub(super) fn save(
              entries: use another node if there is one",
         );
     }
-    let metadata = BackupMetadata {
-        cluster: identity.cluster,
-        applied_index: replayed.index,
-        unconfirmed_from: (replayed.unconfirmed > 0)
-            .then(|| replayed.index.saturating_add(1) - replayed.unconfirmed),
-        at: time(directory, &replayed)?,
-        node: identity.node,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        estimated_bytes: 0,
-    };
+    let metadata =
+        metadata(identity.cluster, identity.node, time(directory, &replayed)?, &replayed);
     let state = replayed.state;
     let (plaintext, mut sink) = io::pipe()?;
     thread::scope(|scope| {
@@ -74,8 +66,26 @@ pub(super) fn save(
     })
 }
 
+pub(super) fn metadata(
+    cluster: String,
+    node: NodeId,
+    at: ClockReading,
+    replayed: &ReplayedLog,
+) -> BackupMetadata {
+    BackupMetadata {
+        cluster,
+        applied_index: replayed.index,
+        unconfirmed_from: (replayed.unconfirmed > 0)
+            .then(|| replayed.index.saturating_add(1) - replayed.unconfirmed),
+        at,
+        node,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        estimated_bytes: 0,
+    }
+}
+
 /// Replays the log. A terminal shows the current entry, which identifies one that hangs or aborts.
-fn replay(config: &Config, stop_before: Option<u64>) -> Result<ReplayedLog, CliError> {
+pub(super) fn replay(config: &Config, stop_before: Option<u64>) -> Result<ReplayedLog, CliError> {
     let counter = EntryCounter::new();
     let open = || holdline_server::open_engine_read_only(config);
     let mut on_entry = |index: u64| counter.show(index);

@@ -1,6 +1,7 @@
-//! Fills the gaps that a restore has left, with batches from backups.
+//! Fills the gaps that a restore or a loss has left, with batches from backups.
 //!
-//! Invariant: only awaited CDRs are stored, and only from a cluster that shares them with this one.
+//! Invariant: only CDRs that are awaited or were lost are stored, and only from a cluster that shares
+//! them with this one.
 
 use std::ops::ControlFlow;
 
@@ -54,6 +55,12 @@ impl CdrBatch {
 }
 
 impl CheckedCdrBatch {
+    /// Returns the range that the batch covers.
+    #[must_use]
+    pub const fn range(&self) -> CdrRange {
+        self.0.range
+    }
+
     /// Returns the number of CDRs within `range`, without the records of other kinds.
     #[must_use]
     pub fn count(&self, range: CdrRange) -> u64 {
@@ -101,15 +108,20 @@ impl StateReader {
     /// Stores those CDRs of a batch from a backup of `cluster` that are awaited and missing on this
     /// node, after applying the recorded erasures to them. Returns their number.
     ///
+    /// `found` are lost ranges that the caller has just made awaited. The leader may have ended that
+    /// at once, on the strength of earlier reports.
+    ///
     /// # Errors
     /// See [`CdrLoadError`].
     pub fn load_cdr_batch(
         &self,
         cluster: ClusterId,
         batch: &CheckedCdrBatch,
+        found: &[CdrRange],
     ) -> Result<u64, CdrLoadError> {
         let common = self.history_shared_with(cluster)?;
-        let awaited = common.clip(&self.shared.cache().retention.awaited);
+        let awaited = CdrRange::union(self.cdr_retention().awaited.iter().chain(found).copied());
+        let awaited = common.clip(&awaited);
         let mut stored = 0;
         for wanted in batch.0.range.clip(&awaited) {
             let gaps = self.shared.holdings().gaps.clone();

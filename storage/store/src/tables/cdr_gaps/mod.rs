@@ -5,8 +5,9 @@
 //! which it then fills from other nodes in batches ([`transfer`]). Gaps are not replicated, so they
 //! are stored in the node-local index table.
 //!
-//! A range that the cluster has recorded as lost ([`CdrRetention::lost`]) is not a gap, because it
-//! can never be filled. It is subtracted from the stored gaps, so nothing waits for it.
+//! A range that the cluster has recorded as lost ([`CdrRetention::lost`]) is not a gap, because no
+//! member can fill it. It is subtracted from the stored gaps, so nothing waits for it. If a copy is
+//! found later, the range becomes a gap again.
 //!
 //! A restore leaves all older CDRs as a gap, which is filled from backups ([`load`](mod@load)).
 //!
@@ -51,7 +52,7 @@ pub(super) struct CdrHoldings {
     unflushed: Option<CdrRange>,
     /// CDRs before this ID are purged or about to be.
     floor: CdrId,
-    /// Incremented whenever a snapshot installation starts or ends.
+    /// Incremented whenever a snapshot installation starts or ends, or the index is discarded.
     replaced: u64,
     /// True once the index has caught up with the newest CDR since the last installation.
     pub(super) is_indexed: bool,
@@ -71,6 +72,22 @@ impl CdrHoldings {
     pub(super) fn set_lost(&mut self, lost: Vec<CdrRange>) {
         self.gaps = CdrRange::subtract(&self.gaps, lost.iter().copied());
         self.lost = lost;
+    }
+
+    /// Turns the ranges that are no longer among the `lost` ones into gaps, and adds those to a batch.
+    pub(super) fn reopen(
+        &mut self,
+        group: GroupId,
+        lost: &[CdrRange],
+        batch: &mut EngineBatch,
+    ) -> Result<(), StateError> {
+        let found = CdrRange::subtract(&self.lost, lost.iter().copied());
+        let found = CdrRange::starting_at(self.floor).clip(&found);
+        if found.is_empty() {
+            return Ok(());
+        }
+        self.gaps = CdrRange::union(self.gaps.iter().copied().chain(found));
+        save(batch, group, &self.gaps)
     }
 
     /// Marks all CDRs as missing for the duration of a snapshot installation.
@@ -154,6 +171,8 @@ pub(crate) fn reconcile_cdrs(
     let known = end(engine, group)?;
     batch.delete_range(Table::Cdrs, first.as_slice(), cdrs::key(group, from));
     let mut gaps = load(engine, group)?;
+    // They may have been found since. Those that are still lost are subtracted again.
+    gaps.extend(lost_cdrs(engine, group)?);
     if known > to {
         // The snapshot is older than the local state. Later CDRs will be replayed from the log.
         batch.delete_range(Table::Cdrs, cdrs::key(group, to), last.as_slice());
@@ -209,15 +228,5 @@ fn save(batch: &mut EngineBatch, group: GroupId, gaps: &[CdrRange]) -> Result<()
 
 /// Clips the ranges to `bounds` and merges adjacent ones.
 fn cut(gaps: &[CdrRange], bounds: CdrRange) -> Vec<CdrRange> {
-    let mut out: Vec<CdrRange> = Vec::new();
-    for gap in gaps {
-        let from = gap.from.max(bounds.from);
-        let to = gap.to.min(bounds.to);
-        match out.last_mut() {
-            _ if from >= to => {}
-            Some(last) if last.to >= from => last.to = to,
-            _ => out.push(CdrRange { from, to }),
-        }
-    }
-    out
+    CdrRange::union(gaps.iter().filter_map(|gap| gap.intersection(bounds)))
 }

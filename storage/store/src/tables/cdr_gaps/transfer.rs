@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{CdrRange, end, save};
 use crate::engine::{Durability, EngineBatch, KeyRange, Read, ScanOrder, Table};
-use crate::tables::cdr_index::{id_from, successor};
+use crate::tables::cdr_index::{self, id_from, successor};
 use crate::tables::shared::StateShared;
 use crate::tables::{StateError, cdr_erasures, cdrs};
 
@@ -41,6 +41,20 @@ impl CdrBatch {
     pub fn new(range: CdrRange, records: Vec<(CdrId, Bytes)>) -> Self {
         let checksum = checksum(range, &records);
         Self { range, records, checksum }
+    }
+
+    /// Returns the parts of the batch that lie within these ranges.
+    #[must_use]
+    pub fn clip(self, ranges: &[CdrRange]) -> Vec<Self> {
+        let parts = self.range.clip(ranges);
+        if parts == [self.range] {
+            return vec![self];
+        }
+        let of = |part: CdrRange| {
+            let records = self.records.iter().filter(|(id, _)| part.contains(*id));
+            Self::new(part, records.cloned().collect())
+        };
+        parts.into_iter().map(of).collect()
     }
 
     /// Returns the total size of the records, in bytes.
@@ -169,6 +183,10 @@ pub(super) fn store(
             None => bytes.clone(),
         };
         batch.put(Table::Cdrs, cdrs::key(group, *id), bytes);
+    }
+    // The index has passed these IDs if they were lost.
+    if cdr_index::discard_if_past(engine, group, filled.from, &mut batch)? {
+        held.replaced += 1;
     }
     save(&mut batch, group, &gaps)?;
     engine.write(batch, Durability::State)?;

@@ -83,6 +83,21 @@ fn progress(
         .filter(|progress| progress.fingerprint == fingerprint))
 }
 
+/// Adds to a batch what makes the index start over, if it has passed `id`. Returns whether it has.
+pub(super) fn discard_if_past(
+    engine: &dyn Engine,
+    group: GroupId,
+    id: CdrId,
+    batch: &mut EngineBatch,
+) -> Result<bool, StateError> {
+    let fingerprint = terms::TermHasher::new(group, engine.index_key()).fingerprint();
+    let is_past = progress(engine, group, fingerprint)?.is_some_and(|at| at.next > id);
+    if is_past {
+        batch.delete(Table::CdrIndex, progress_key(group));
+    }
+    Ok(is_past)
+}
+
 /// Adds the replacement of a CDR's entries to a batch. If the CDR is not indexed yet, indexing
 /// writes the new entries again.
 pub(super) fn replace(

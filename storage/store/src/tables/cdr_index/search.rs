@@ -42,7 +42,7 @@ pub(crate) fn search(shared: &StateShared, query: &CdrQuery) -> Result<CdrPage, 
 fn after_awaited(shared: &StateShared, query: &CdrQuery) -> Option<CdrId> {
     let cache = shared.cache();
     let backup = cache.retention.ancestors.last()?;
-    let end = cache.retention.awaited.last()?.to;
+    let end = cache.retention.awaited.last()?.to.min(backup.end);
     (query.ended_from? > backup.at).then_some(end)
 }
 
