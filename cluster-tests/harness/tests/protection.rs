@@ -75,6 +75,23 @@ async fn ban_reaches_all_nodes_and_survives_a_restart_of_its_origin() {
     cluster.pass().unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn manual_bans_survive_the_restart_of_the_only_node() {
+    let options = ClusterOptions { nodes: 1, ..ClusterOptions::default() };
+    let mut cluster = Cluster::start(&options).await.unwrap();
+    for (method, path, status) in [
+        ("POST", "/v1/bans/198.51.100.7?duration_s=600", 201),
+        ("POST", "/v1/bans/198.51.100.8?duration_s=600", 201),
+        ("DELETE", "/v1/bans/198.51.100.8", 204),
+    ] {
+        assert_eq!(cluster.admin(1).request(method, path).await.unwrap().status, status);
+    }
+    cluster.kill(1).unwrap();
+    cluster.restart(1).unwrap();
+    wait_banned(&cluster.admin(1), &["198.51.100.7/32"]).await;
+    cluster.pass().unwrap();
+}
+
 /// An OPTIONS flood from an unknown source is dropped without affecting active or new calls. The
 /// source is not banned, because its address could be spoofed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdline_leg::{LargeRequests, TrunkHosts, WithoutTcp};
 use holdline_model::number::NumberTable;
-use holdline_model::{Flow, Millis, Name, Target, Transport, UtcOffset};
+use holdline_model::{Flow, Format, Millis, Name, Target, Transport, UtcOffset};
 use holdline_routing::{
     Addresses, Certificates, Listeners, Names, NoCertificates, NoNames, Routing, Sender, Sources,
     StirKeys, Trunk, TrunkRole,
@@ -59,6 +59,9 @@ pub(crate) struct Environment {
     pub(crate) resumed_at: Millis,
     /// When that lapse began, if the engine had slots then.
     pub(crate) lapsed_at: Option<Millis>,
+    pub(crate) gaps: crate::gaps::Gaps,
+    /// The cluster's format, which decides what may be proposed.
+    pub(crate) format: Format,
 }
 
 impl Environment {
@@ -85,6 +88,8 @@ impl Environment {
             lease: Duration::ZERO,
             resumed_at: Millis::default(),
             lapsed_at: None,
+            gaps: crate::gaps::Gaps::default(),
+            format: Format::V2,
         }
     }
 

@@ -92,6 +92,9 @@ pub enum Input {
     },
     /// The cluster's recent outages. The calls that they affect are probed.
     Outages(Arc<[Outage]>),
+    /// The recent gaps in the service at the cluster's addresses. They precede the [`Input::Gained`] of
+    /// the slots that they concern.
+    Gaps(Arc<[crate::Gap]>),
     /// These addresses have been taken from a failed node, which may have kept a BYE from a connection.
     /// It precedes the [`Input::Gained`] of that node's slots.
     TakenOver(Arc<[SocketAddr]>),

@@ -30,6 +30,7 @@ mod engine;
 mod environment;
 mod event;
 mod gained;
+mod gaps;
 mod input;
 mod link;
 mod listing;
@@ -60,6 +61,7 @@ pub use event::{
     Unconfirmed,
 };
 pub use gained::GainedCall;
+pub use gaps::Gap;
 pub use holdline_leg::header_policy::is_editable;
 pub use holdline_registrar::{
     Directory, LoginCounts, NoUsers, RegistrarOptions, USERS, Unreadable,

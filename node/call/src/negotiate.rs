@@ -11,8 +11,8 @@ use holdline_model::audio::AudioNeed;
 use holdline_model::media::{CallMedia, Direction};
 use holdline_model::negotiation::{Carrier, DialogId, Fork, Negotiation, RequestId};
 use holdline_model::{
-    Accepted, CallChange, CallRecord, Controller, Dialog, Exchange, LegId, LegRecord, LegState,
-    Offer, Phase, Pracked, Reinvite, Reinvited, Script, Sdp, Target,
+    Accepted, CallChange, CallRecord, Controller, Dialog, Early, Exchange, LegId, LegRecord,
+    LegState, Offer, Phase, Pracked, Reinvite, Reinvited, Script, Sdp, Target,
 };
 use holdline_sdp::{Content, Negotiator, SdpError, check_offer};
 use holdline_sip::message::{Message, Method};
@@ -209,7 +209,7 @@ impl Negotiations<'_> {
     /// Records the offer or the answer that a change has, if any.
     fn exchange(&mut self, before: &CallRecord, change: &CallChange) -> Option<()> {
         if let CallChange::Early(early) = change {
-            self.early(early.attempt, &early.response)
+            self.early(early)
         } else if let CallChange::Answer(answer) = change {
             self.answered(&answer.callee)
         } else if let CallChange::Accepted(accepted) = change {
@@ -424,11 +424,18 @@ impl Negotiations<'_> {
     }
 
     /// Records a provisional response.
-    fn early(&mut self, attempt: u16, response: &Bytes) -> Option<()> {
-        let sdp = Some(Sdp::in_message(response)).filter(|sdp| !sdp.is_empty())?;
-        let message = Message::parse(response.clone()).ok()?;
-        let fork = self.record.fork(attempt, message.to().tag.unwrap_or_default());
-        self.responded(fork, Carrier::Provisional, &sdp);
+    fn early(&mut self, early: &Early) -> Option<()> {
+        let sdp = Sdp::in_message(&early.response);
+        if sdp.is_empty() && early.rseq.is_none() {
+            return None;
+        }
+        let message = Message::parse(early.response.clone()).ok()?;
+        let fork = self.record.fork(early.attempt, message.to().tag.unwrap_or_default());
+        if sdp.is_empty() {
+            self.offer_reliably(fork)?;
+        } else {
+            self.responded(fork, Carrier::Provisional, &sdp);
+        }
         let all = &mut self.media.negotiations;
         while all.iter().filter(|state| state.dialog.leg == CALLER).count() > MAX_FORKS
             || all.iter().map(Negotiation::stored_bytes).sum::<usize>() > MAX_BYTES
@@ -438,6 +445,32 @@ impl Negotiations<'_> {
             all.retain(|state| state.dialog.fork != Some(oldest));
         }
         Some(())
+    }
+
+    /// Plans the offer that a caller without one is owed in the first reliable response (RFC 3262
+    /// section 5). A target that has had the relay's own offer need not supply it.
+    fn offer_reliably(&mut self, fork: Fork) -> Option<()> {
+        let target = LegId::Outbound(fork.attempt);
+        let id = DialogId { leg: CALLER, fork: Some(fork) };
+        self.media.negotiation(target)?.carried_by(Carrier::Invite)?;
+        let has_sent = self.media.negotiation(id).is_some_and(|state| !state.sent.is_empty());
+        if has_sent || !Sdp::in_message(&self.record.invite).is_empty() {
+            return None;
+        }
+        let content = self.own_audio(target);
+        self.dialog(id)?.offer(Carrier::Provisional, &content);
+        Some(())
+    }
+
+    /// Plans the ACKs of the re-INVITEs whose offers stay open as the call ends.
+    pub(crate) fn reject_open_offers(&mut self) {
+        for reinvite in self.record.open_reinvite_offers() {
+            let Exchange { to, sent_cseq, .. } = reinvite.exchange;
+            if let Some(mut dialog) = self.dialog(to) {
+                let offer = Sdp::in_message(&reinvite.response);
+                dialog.reject(Carrier::ReinviteAck(sent_cseq), &offer);
+            }
+        }
     }
 
     /// Records the 2xx that answers the caller. Its early dialogs become the confirmed ones.
@@ -492,11 +525,19 @@ impl Negotiations<'_> {
         };
         let has_changed = self.media.negotiation(callee)?.agreed != before;
         let offer = Sdp::in_message(&record.invite);
+        let mut reliable = record.leg(CALLER).into_iter().flat_map(LegRecord::reliable);
+        let awaits_prack = reliable.any(|(_, known)| {
+            known.attempt == fork.attempt && Sdp::in_message(&known.response).is_empty()
+        });
         let mut caller = self.dialog(DialogId { leg: CALLER, fork: Some(fork) })?;
         let has_agreed = caller.state().agreed.is_some();
         match content.filter(|_| !(offer.is_empty() && has_agreed)) {
             // The final response may still have a usable stream.
             Some(content) if carrier == Carrier::Provisional && !content.has_stream() => {}
+            // The offer of a reliable response stands until its PRACK has the answer.
+            Some(_) if offer.is_empty() && awaits_prack && !caller.state().sent.is_empty() => {
+                caller.repeat(carrier);
+            }
             Some(content) if offer.is_empty() => caller.offer(carrier, &content),
             // A new version would void the offer of an UPDATE that is still pending.
             Some(_) if has_agreed && !has_changed => caller.repeat(carrier),

@@ -69,6 +69,7 @@ pub(crate) async fn load(
             audio_overloaded: switch.media.audio.is_overloaded(),
             audio_tenants: switch.media.audio.tenants_over_share(),
             store_failing: switch.recordings.failure().is_some(),
+            unacquired: switch.unacquired(),
         });
         tokio::time::sleep(LOAD_INTERVAL).await;
     }

@@ -142,16 +142,17 @@ impl Bans {
         Ok(())
     }
 
-    /// Lifts a ban.
+    /// Lifts a ban, and returns its tombstone.
     ///
     /// # Errors
     /// [`BanError::Unknown`] if the prefix is not banned.
-    pub fn remove(&mut self, now: Millis, by: NodeId, block: Cidr) -> Result<(), BanError> {
+    pub fn remove(&mut self, now: Millis, by: NodeId, block: Cidr) -> Result<Ban, BanError> {
         self.expire(now);
         match self.bans.get(&block) {
             Some(ban) if !ban.lifted => {
-                self.put(Ban { lifted: true, at: now, by, ..*ban });
-                Ok(())
+                let lifted = Ban { lifted: true, at: now, by, ..*ban };
+                self.put(lifted);
+                Ok(lifted)
             }
             Some(_) | None => Err(BanError::Unknown { block }),
         }

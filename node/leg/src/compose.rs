@@ -247,7 +247,13 @@ impl LegView<'_> {
         let ack = match body {
             Some(AckBody::Relayed(ack)) => Message::parse(ack.clone()).ok(),
             Some(AckBody::Sdp(sdp)) => {
-                return match self.answer(sdp) {
+                let answer = match kind.cseq() {
+                    Some(cseq) if self.is_relayed() => {
+                        self.described(None, Carrier::ReinviteAck(cseq)).map(Cow::Owned)
+                    }
+                    Some(_) | None => self.answer(sdp),
+                };
+                return match answer {
                     Some(sdp) => builder.header(HeaderName::ContentType, SDP).body(&sdp),
                     None => builder.finish(),
                 };
@@ -334,12 +340,25 @@ impl LegView<'_> {
             _ => MessageKind::Initial,
         };
         let body = self.body_of(content, false, || match status {
-            ..200 => Sdp::in_body(content.body())
-                .and_then(|_| self.described(Some(tag), Carrier::Provisional)),
+            ..200 => {
+                let has_sdp = Sdp::in_body(content.body()).is_some()
+                    || rseq.is_some_and(|rseq| self.owes_offer(invite, rseq, content));
+                has_sdp.then(|| self.described(Some(tag), Carrier::Provisional))?
+            }
             200..300 => self.described(Some(tag), Carrier::Success),
             300.. => None,
         });
         self.with_content(builder, content, kind, timer, &body)
+    }
+
+    /// Returns whether a reliable provisional response must have an offer: the INVITE has none, and the
+    /// response is the first reliable one of its dialog (RFC 3262 section 5).
+    fn owes_offer(&self, invite: &Message, rseq: u32, content: &Message) -> bool {
+        let mut sent = self.record.into_iter().flat_map(|leg| leg.reliable());
+        let is_of_dialog = |response: &Bytes| {
+            Message::parse(response.clone()).is_ok_and(|known| known.to().tag == content.to().tag)
+        };
+        !invite.has_sdp() && !sent.any(|(ours, known)| ours < rseq && is_of_dialog(&known.response))
     }
 
     /// Composes the response to an in-dialog request from a response that arrived elsewhere.

@@ -56,6 +56,8 @@ pub struct Peer {
     pub connection: Option<Flow>,
     /// When that message reached the cluster.
     connection_at: Millis,
+    /// Until when it has shown that it had not hung up.
+    pub alive_at: Millis,
     /// The highest CSeq number received from it.
     pub seen_cseq: u32,
     /// The highest CSeq number sent to it.

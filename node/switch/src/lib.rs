@@ -51,6 +51,7 @@ pub mod directory;
 mod dispatcher;
 mod egress;
 mod flows;
+mod gaps;
 mod keepalives;
 mod logins;
 mod lookups;
@@ -76,6 +77,7 @@ pub mod stats;
 mod table;
 pub mod traces;
 mod trunks;
+mod unacquired;
 mod unanswered;
 
 pub use dispatcher::Sources;

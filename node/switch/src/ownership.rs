@@ -10,8 +10,8 @@
 //! during the election that follows it ([`Lease::may_hold_addresses`]). One that carries media
 //! may stay on the host for longer, without its SIP sockets ([`VirtualIps::linger`]).
 //!
-//! Invariant: a shard receives the recorded outages and the lost addresses before the calls that
-//! they affect.
+//! Invariant: a shard receives the recorded outages, the gaps and the lost addresses before the
+//! calls that they affect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -19,12 +19,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::stream::{self, StreamExt};
-use holdline_call::{Addresses, GainedCall, Input, Overloads};
+use holdline_call::{Addresses, GainedCall, Gap, Input, Overloads};
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::ClusterView;
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::{
-    Command, Epoch, Name, NodeId, NodeUp, Outage, ServiceHistory, SlotId, SlotRecord,
+    Command, Epoch, Millis, Name, NodeId, NodeUp, Outage, ServiceHistory, SlotId, SlotRecord,
     TransferReason,
 };
 use holdline_raft::{Action, AppliedEffect, Impairment, Lease, RaftHandle, Subscription};
@@ -39,11 +39,13 @@ use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
 use crate::clock::Clock;
+use crate::gaps::{GapWatch, Sighting};
 use crate::media::MediaHealth;
 use crate::owned_slots::{OwnedSlots, SlotChange};
 use crate::pulse::Pulse;
 use crate::shard::ToShard;
 use crate::table::concerns_slots;
+use crate::unacquired::Unacquired;
 use crate::{SharedTable, shard_of};
 
 /// The reconciler task.
@@ -159,6 +161,16 @@ struct SentToShards {
     /// The [`SlotTable::generation_of`] each address that moves with its slots.
     generations: BTreeMap<SocketAddr, (SlotId, Epoch)>,
     revocations: Arc<BTreeMap<Name, u64>>,
+    gaps: KnownGaps,
+    unacquired: Unacquired,
+}
+
+/// The gaps that this node has observed, and those that the shards have received.
+#[derive(Debug, Default)]
+struct KnownGaps {
+    watch: GapWatch,
+    sent: Arc<[Gap]>,
+    had_slots: bool,
 }
 
 /// Runs until `stop` is cancelled.
@@ -186,7 +198,11 @@ pub(crate) async fn run(reconciler: SlotReconciler, stop: CancellationToken) {
             reconciler.follow_outages(&mut sent.outages).await;
         }
         reconciler.follow_interface(&mut checked_at);
-        reconciler.follow_lease();
+        let wanted = reconciler.follow_lease();
+        if reconciler.follow_unacquired(&wanted, &mut sent.unacquired) {
+            reconciler.reconcile(&mut holdings, &mut sent).await;
+        }
+        reconciler.follow_gaps(&mut sent.gaps).await;
         reconciler.announce(&mut announced);
         reconciler.follow_relays(&mut sent.overloaded).await;
         reconciler.pulse.beat();
@@ -277,6 +293,55 @@ impl SlotReconciler {
         }
     }
 
+    /// Observes whether each address is served, and passes the gaps to the shards if they have changed.
+    async fn follow_gaps(&self, known: &mut KnownGaps) {
+        let table = self.table.load();
+        let now = self.clock.now();
+        let may_hold = self.exclusive.leased(self.clock.monotonic()).is_some();
+        let has_slots = table.owned_by(self.me).next().is_some();
+        // It may be this node that was cut off, while the others went on serving.
+        if !has_slots && (known.had_slots || !may_hold) {
+            known.watch = GapWatch::default();
+        }
+        known.had_slots = has_slots;
+        for addr in table.addresses() {
+            let Some(holder) = table.holder_of(addr) else { continue };
+            let may_be_served = if holder == self.me {
+                self.virtual_ips.held().borrow().contains(&addr)
+            } else {
+                // If there is no leader, the holder has had to let go as well.
+                (may_hold || table.is_fixed(addr)) && !table.unacquired().contains(&addr)
+            };
+            let heard = if may_be_served { self.raft.heard_at(holder) } else { None };
+            let sighting = Sighting {
+                holder,
+                heard_at: heard.map(|(at, _)| self.clock.at(at).unwrap_or(now)),
+                stalled_ms: heard.map_or(0, |(_, stalled)| Millis::from(stalled).0),
+            };
+            known.watch.observe(now, addr, sighting, |former| {
+                let slot = table.generation_of(addr).and_then(|(slot, _)| self.state.slot(slot));
+                let reason = slot.and_then(|slot| Some(slot.history.last()?.reason));
+                reason == Some(TransferReason::Failure) && !self.raft.has_exited(former)
+            });
+        }
+        let gaps = known.watch.gaps(now);
+        if gaps != known.sent {
+            known.sent = Arc::clone(&gaps);
+            self.broadcast(|| ToShard::Engine(Input::Gaps(Arc::clone(&gaps)))).await;
+        }
+    }
+
+    /// Updates the addresses that this node or another fails to acquire. Returns whether they changed.
+    fn follow_unacquired(&self, wanted: &BTreeSet<SocketAddr>, known: &mut Unacquired) -> bool {
+        let missing = wanted - &*self.virtual_ips.held().borrow();
+        let cluster = self.cluster.borrow();
+        let others = cluster.live.iter().filter(|(node, _)| **node != self.me);
+        let reported = others.flat_map(|(node, member)| {
+            member.status.load.unacquired.iter().map(|addr| (*node, *addr))
+        });
+        known.update(self.clock.monotonic(), self.me, &missing, reported)
+    }
+
     /// Passes the revocations of reservations to the shards if they have changed. If the state cannot be
     /// read, a call still finds a lower limit at its next renewal.
     async fn follow_revocations(&self, sent: &mut Arc<BTreeMap<Name, u64>>) {
@@ -292,9 +357,10 @@ impl SlotReconciler {
         let slots = self.state.slots();
         let nodes = self.state.nodes();
         let is_live = self.is_live();
-        self.table.publish(SlotTable::new(&slots, &nodes));
+        self.table.publish(SlotTable::new(&slots, &nodes).with_unacquired(sent.unacquired.all()));
         // Read after the slots, so that it includes an outage that was recorded with their move.
         self.follow_outages(&mut sent.outages).await;
+        self.follow_gaps(&mut sent.gaps).await;
         self.follow_listeners(&mut sent.listeners).await;
         self.follow_revocations(&mut sent.revocations).await;
         self.follow_addresses(&mut sent.addresses).await;

@@ -382,6 +382,7 @@ impl Shard {
             }
             self.parts.tap.set_config(config);
         }
+        self.parts.engine.set_format(self.state.format());
         let disabled = self.state.disabled_trunks();
         if self.disabled.as_ref() != Some(&disabled) {
             let unusable = self.parts.config.borrow().unusable_trunks().into_keys();
@@ -766,7 +767,7 @@ impl Shard {
                     tracing::debug!(step = step.0, "proposing");
                     let tapped = Some(self.parts.tap.proposed(now, &self.parts.engine, &command));
                     let proposed = ProposedFor::Call { call, step, admits, tapped };
-                    self.propose(now, &Command::Call(command), proposed);
+                    self.propose(now, &command.into(), proposed);
                 }
                 Output::Register { ticket, command } => {
                     self.propose(now, &Command::Register(command), ProposedFor::Register(ticket));

@@ -102,6 +102,7 @@ pub struct Switch {
     rejected: Arc<RejectedCalls>,
     to_registrations: mpsc::Sender<ToRegistrations>,
     raft: RaftHandle,
+    node: holdline_model::NodeId,
     /// Whether this node has run in the cluster before.
     is_restart: bool,
     egress: Egress,
@@ -114,6 +115,13 @@ pub struct Switch {
 type TrunkCalls = Vec<watch::Receiver<BTreeMap<Name, u64>>>;
 
 impl Switch {
+    /// Returns the virtual IPs that count as lost because this node fails to acquire them.
+    #[must_use]
+    pub fn unacquired(&self) -> Vec<std::net::SocketAddr> {
+        let table = self.table().load();
+        table.unacquired().intersection(&table.addresses_of(self.node)).copied().collect()
+    }
+
     /// Starts all tasks except the dispatcher, which [`Switch::receive`] starts.
     ///
     /// # Errors
@@ -145,6 +153,7 @@ impl Switch {
         let switch = Self {
             config: parts.config.clone(),
             raft: parts.raft.clone(),
+            node: runtime.config.node.id,
             is_restart: parts.raft.state().node(runtime.config.node.id).is_some(),
             egress: start_egress(runtime, parts),
             calls: shards.iter().map(|_| Arc::default()).collect(),
@@ -449,7 +458,16 @@ fn start_protection(
         raft: parts.raft.clone(),
     };
     let broadcast = parts.gossip.broadcast();
-    tasks.spawn(ban_sync::run(Arc::clone(&protection), ban_events, broadcast, halt.clone()));
+    let state = parts.raft.state();
+    // A failed read is repeated at the next tick.
+    let committed = move || state.keyed(&[]).ok().flatten().unwrap_or_default();
+    tasks.spawn(ban_sync::run(
+        Arc::clone(&protection),
+        ban_events,
+        broadcast,
+        committed,
+        halt.clone(),
+    ));
     let ports = parts.ports.clone();
     let raft = parts.raft.clone();
     tasks.spawn(overload::run(Arc::clone(&protection), ports, raft, halt.clone()));

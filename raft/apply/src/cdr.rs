@@ -29,7 +29,7 @@ pub(crate) struct CallEnding {
     /// See [`CdrDetails::silent_ms`].
     pub(crate) silent_ms: Option<u64>,
     pub(crate) cause: Cause,
-    /// Whether `at` was dated back to an outage.
+    /// Whether `at` was dated back to an outage, or to a gap in the service.
     pub(crate) is_estimated: bool,
     by: HangupBy,
     disposition: Disposition,
@@ -103,13 +103,14 @@ impl CallEnding {
             CallChange::End(end) => (command.at, end.hung_up.map(|(leg, _)| (leg, at))),
             _ => (at, None),
         };
+        let priced_until = command.closing.priced_until.map_or(at, |until| until.max(earliest));
         Self {
-            at,
+            at: at.min(priced_until),
             released_at,
             hung_up,
             silent_ms: None,
             cause,
-            is_estimated: false,
+            is_estimated: priced_until < at,
             by,
             disposition,
             q850,

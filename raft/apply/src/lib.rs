@@ -24,6 +24,7 @@ mod admit;
 mod alarm;
 mod audit;
 mod balance;
+mod ban;
 mod call;
 mod cdr;
 mod cdrs;
@@ -84,7 +85,9 @@ pub fn apply<S: LimitState>(
     actions: &mut Vec<Action>,
 ) -> Result<Reply, S::Error> {
     let outcome = match command {
-        Command::Call(command) => call::apply(state, position, command, actions)?,
+        Command::Call(command) | Command::ClosingCall(command) => {
+            call::apply(state, position, command, actions)?
+        }
         Command::TransferSlots(command) => slots::transfer_slots(state, command, actions)?,
         Command::NodeUp(command) => members::node_up(state, command, actions)?,
         Command::SetDraining(command) => members::set_draining(state, position, *command, actions)?,
@@ -133,6 +136,7 @@ pub fn apply<S: LimitState>(
         Command::Recording(command) => recording::apply(state, position, command, actions)?,
         Command::Conference(command) => conference::apply(state, position, command, actions)?,
         Command::Deck(command) => deck::apply(state, position, command, actions)?,
+        Command::Ban(ban) => ban::apply(state, position, **ban)?,
         Command::ReplicaCheck(command) => replica_check::apply(state, position, command, actions)?,
     };
     Ok(outcome.unwrap_or_else(Reply::Rejected))
@@ -182,7 +186,7 @@ fn apply_commands<S: LimitState>(
     let mut replies = Vec::with_capacity(proposal.commands.len());
     for (position, (id, command)) in (0_u32..).zip(&proposal.commands) {
         let position = LogPosition { index, position };
-        replies.push(if matches!(command, Command::Call(_)) {
+        replies.push(if command.call().is_some() {
             apply(state, position, command, actions)?
         } else {
             proposal::once(state, proposal.seen, *id, |state| {

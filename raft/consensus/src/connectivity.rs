@@ -63,6 +63,15 @@ impl RaftHandle {
         now.saturating_duration_since(since).saturating_sub(stalls.total)
     }
 
+    /// Returns when `node` last responded to a probe, and for how long this node was stalled since. For
+    /// this node, it is the last contact with any other.
+    #[must_use]
+    pub fn heard_at(&self, node: NodeId) -> Option<(Instant, Duration)> {
+        let now = clock::now();
+        let at = self.shared.peers.reachability().heard_at(node, now)?;
+        Some((at, self.shared.evidence().stalls(at, now).total))
+    }
+
     /// Returns this node's response to a probe.
     pub(crate) fn peer_report(&self, now: Instant) -> PeerReport {
         let (term, is_leader) = {

@@ -138,6 +138,15 @@ impl Reachability {
         Some(self.peers.get(&node).filter(|_| is_unreachable)?.last_response)
     }
 
+    /// Returns when `node` last responded. For this node, that is its last contact with any other.
+    pub(crate) fn heard_at(&self, node: NodeId, now: Instant) -> Option<Instant> {
+        if node != self.me {
+            return Some(self.peers.get(&node)?.last_response);
+        }
+        let responses = self.peers.values().map(|peer| peer.last_response);
+        Some(responses.max().unwrap_or(now).max(self.leader_contact))
+    }
+
     /// Returns whether this node cannot expect to commit soon. An election among reachable voters
     /// does not count, because it ends long before a caller would give up.
     pub(crate) fn is_cut_off(&self, now: Instant) -> bool {

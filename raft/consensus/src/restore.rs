@@ -274,6 +274,7 @@ impl Restore<'_> {
             attempts,
             media,
             ports: None,
+            closing: holdline_model::Closing::default(),
         });
         match apply(batch, position, &command, &mut Vec::new()).map_err(storage)? {
             Reply::Ended(_) => Ok(()),

@@ -143,6 +143,8 @@ pub enum Keyspace {
     ConferenceExpiry = 164,
     /// [`crate::replica_check::ReplicaChecks`], under the empty key.
     ReplicaChecks = 170,
+    /// [`crate::ban::ManualBans`], under the empty key.
+    ManualBans = 171,
 }
 
 /// The result of a scan: records with their keys.

@@ -13,6 +13,7 @@
 pub mod access;
 pub mod alarm;
 mod aor;
+pub mod ban;
 mod bounded;
 mod calendar;
 mod change;

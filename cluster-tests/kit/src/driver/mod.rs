@@ -260,7 +260,7 @@ impl World {
     /// engine's record matches the replicated one.
     pub fn commit_held(&mut self) {
         for command in std::mem::take(&mut self.held) {
-            let reply = self.state.apply(&Command::Call(command.clone()));
+            let reply = self.state.apply(&command.clone().into());
             let call = command.call;
             let step = command.step;
             // A duplicate proposal may be applied after the call has advanced.
@@ -295,7 +295,7 @@ impl World {
     /// after the commit.
     pub fn commit_held_unnotified(&mut self) {
         for command in std::mem::take(&mut self.held) {
-            self.state.apply(&Command::Call(command));
+            self.state.apply(&command.into());
         }
     }
 

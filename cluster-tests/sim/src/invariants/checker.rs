@@ -8,7 +8,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdline_kit::check::{CommitFirst, at_first_address};
 use holdline_kit::peer::UaMessage;
-use holdline_model::Command;
 use holdline_raft::applied_index;
 use holdline_storage::{LogStore, StateReader};
 use parking_lot::Mutex;
@@ -63,7 +62,7 @@ impl CheckerState {
             Ok(_) if self.commits_hidden => {}
             Ok(accepted) => {
                 for (command, reply) in &accepted {
-                    if let Command::Call(command) = command {
+                    if let Some(command) = command.call() {
                         self.commit_first.commit(command, reply);
                     }
                 }

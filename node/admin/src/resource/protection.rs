@@ -9,11 +9,11 @@ use holdline_api::{
 };
 use holdline_cluster::gossip::NodeTexts;
 use holdline_control::{ClusterApiError, Control};
-use holdline_guard::{Ban, BanScope, OverloadState, TopDimension};
-use holdline_model::Cidr;
-use holdline_replica::ReplicaError;
+use holdline_guard::{Ban, BanReason, BanScope, OverloadState, TopDimension};
+use holdline_model::{Cidr, Command, Format};
+use holdline_replica::{Replica, ReplicaError};
 use holdline_switch::protect::Protection;
-use holdline_switch::protect::ban_sync::BanEvent;
+use holdline_switch::protect::ban_sync::{self, BanEvent};
 use tokio::sync::{oneshot, watch};
 
 use crate::dispatch::Context;
@@ -24,6 +24,7 @@ const MAX_TOP: usize = 100;
 
 pub(super) struct NodeProtection {
     protection: Arc<Protection>,
+    replica: Replica,
     /// Includes the top talkers of the other nodes.
     gossiped: watch::Receiver<Arc<NodeTexts>>,
 }
@@ -53,6 +54,7 @@ impl ProtectionApi<Context> for NodeProtection {
         self.protection.submit(BanEvent::Add { block, until, scope, reply });
         let ban =
             outcome.await.map_err(|_| ReplicaError::Overloaded)?.map_err(ClusterApiError::Ban)?;
+        self.commit(&ban).await?;
         let view = self.ban_view(&ban);
         caller.changed("ban", &(), &view);
         Ok(view)
@@ -62,7 +64,9 @@ impl ProtectionApi<Context> for NodeProtection {
         let block = parse_cidr(&cidr)?;
         let (reply, outcome) = oneshot::channel();
         self.protection.submit(BanEvent::Remove { block, reply });
-        outcome.await.map_err(|_| ReplicaError::Overloaded)?.map_err(ClusterApiError::Ban)?;
+        let lifted =
+            outcome.await.map_err(|_| ReplicaError::Overloaded)?.map_err(ClusterApiError::Ban)?;
+        self.commit(&lifted).await?;
         context.caller.changed("ban.cidr", &block.to_string(), &());
         Ok(())
     }
@@ -119,8 +123,17 @@ impl NodeProtection {
     pub(super) fn new(control: &Control) -> Self {
         Self {
             protection: Arc::clone(&control.switch.protection),
+            replica: control.replica.clone(),
             gossiped: control.gossiped.clone(),
         }
+    }
+
+    /// Commits a manual ban that is already in effect, so that a flood does not delay its own ban.
+    async fn commit(&self, ban: &Ban) -> Result<(), Problem> {
+        if ban.reason == BanReason::Operator && self.replica.state.format() >= Format::V2 {
+            self.replica.committed(&Command::Ban(Box::new(ban_sync::stored(ban)))).await?;
+        }
+        Ok(())
     }
 
     /// Converts the times of a ban from the cluster clock to UTC.

@@ -162,8 +162,8 @@ pub struct CdrView {
     /// response.
     #[view(tenant)]
     pub cause: String,
-    /// Whether the call ended unnoticed during an outage. `ended_at` is then the start of the outage,
-    /// but the cost runs until `cost_until`.
+    /// Whether the call may have ended unnoticed during an outage, a takeover or a move. `ended_at` is
+    /// then the start of that gap, but the cost runs until `cost_until`.
     #[view(tenant)]
     pub end_estimated: bool,
     /// If the media timeout ended the call: for how long the relay had received no packet. Otherwise

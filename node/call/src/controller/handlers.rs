@@ -15,6 +15,7 @@ use super::announcement;
 use super::answer::{self, Answerer};
 use super::bridge::{self, Bridge};
 use super::budget::Budget;
+use super::closing;
 use super::copies;
 use super::dialer::{self, Dialer};
 use super::fallback;
@@ -321,6 +322,7 @@ impl Handlers {
         self.bridge.on_activity(cx.record, leg, &method);
         if method != Method::Bye {
             self.liveness.mark_active(cx.record, leg);
+            closing::note_alive(cx, leg, &request.message);
             cx.prefetch(leg, &request.message);
             let needs_flow = relocation::is_unsettled(cx, leg) || relocation::is_draining(cx, leg);
             if needs_flow && cx.is_from_peer(leg, request.flow) {
@@ -428,6 +430,9 @@ impl Handlers {
         }
         let was_pending = cx.leg(leg).on_response(kind, &message);
         let is_first_final = was_pending == Some(true) && status >= 200;
+        if is_first_final {
+            closing::note_alive(cx, leg, &message);
+        }
         if script::intercept_loss(cx, leg, kind, &message) {
             return;
         }

@@ -42,6 +42,7 @@ mod answer;
 mod bridge;
 mod budget;
 mod caller_wait;
+mod closing;
 mod copies;
 mod dialer;
 mod fallback;

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use holdline_leg::reply::{self, ErrorResponse, status_of};
 use holdline_leg::{CancelReason, RequestKind, Served, ServerTransaction};
 use holdline_model::{
-    AckBody, CallChange, CallRecord, Exchange, LegId, LegRecord, LegState, Millis, Phase, Reinvite,
+    CallChange, CallRecord, Exchange, LegId, LegRecord, LegState, Millis, Phase, Reinvite,
     Reinvited, Reinviting, Sdp,
 };
 use holdline_sip::message::{Message, ParseError, ReceivedRequest};
@@ -480,8 +480,7 @@ fn ack(cx: &mut Scope<'_>, known: &Reinvite, resend_at: Option<Millis>) {
     let mut leg = cx.leg(known.exchange.to);
     let kind = RequestKind::Relayed(known.exchange.sent_cseq);
     if known.is_success() {
-        let body = (!known.ack.is_empty()).then(|| AckBody::Relayed(known.ack.clone()));
-        leg.ack(kind, body.as_ref(), resend_at);
+        leg.ack(kind, known.ack_body().as_ref(), resend_at);
     } else if let Ok(failure) = Message::parse(known.response.clone()) {
         leg.ack_failure(kind, &failure, resend_at);
     }

@@ -762,6 +762,9 @@ impl<'a> Scope<'a> {
         };
         // The limit bounds the error if the first node's clock was wrong.
         let waited_ms = arrived.map_or(0, |at| self.now.since(at).min(limits::TOMBSTONE_MS));
+        let arrived = Millis(self.now.0.saturating_sub(waited_ms));
+        let closing = super::closing::of(self, &change, trigger.as_ref(), arrived);
+        let media = media.or_else(|| super::closing::media(record, closing));
         let lacks_ports = media.as_ref().is_some_and(CallMedia::lacks_ports);
         let relay = self.env.media.as_ref().filter(|_| lacks_ports);
         let command = CallCommand {
@@ -774,6 +777,7 @@ impl<'a> Scope<'a> {
             attempts: is_new.then(|| observed.into()),
             media: media.map(Arc::new),
             ports: relay.map(|relay| relay.ports.clone()),
+            closing,
         };
         let is_prompted = matches!(trigger, Some(CallEvent::Response(..) | CallEvent::Digit(_)));
         if !metering::is_own_work(&command.change, is_prompted) {

@@ -251,6 +251,11 @@ impl CallEngine {
         self.env.lease = lease;
     }
 
+    /// Sets the cluster's format. Until then it is the newest.
+    pub const fn set_format(&mut self, format: holdline_model::Format) {
+        self.env.format = format;
+    }
+
     /// Handles one input. Drain [`CallEngine::poll`] afterwards.
     ///
     /// This never fails: unusable input is dropped and reported as an [`Event`].
@@ -286,10 +291,8 @@ impl CallEngine {
                 self.run_all(now);
             }
             Input::TakenOver(addresses) => self.taken_over(now, &addresses),
-            Input::Outages(outages) => {
-                self.outages.recorded = outages;
-                self.verify_all(now);
-            }
+            Input::Gaps(gaps) => self.env.gaps.observed = gaps,
+            Input::Outages(outages) => self.set_outages(now, outages),
             Input::Registered { ticket, outcome } if self.suspension.is_some() => {
                 self.registrar.decided_while_suspended(ticket, outcome.as_ref().ok());
                 self.dropped(DropReason::Suspended);
@@ -469,6 +472,12 @@ impl CallEngine {
     /// call of this method.
     pub fn take_trunk_calls(&mut self) -> Option<&BTreeMap<Name, u64>> {
         self.calls.take_trunk_calls()
+    }
+
+    fn set_outages(&mut self, now: Millis, outages: Arc<[holdline_model::Outage]>) {
+        self.env.gaps.recorded = Arc::clone(&outages);
+        self.outages.recorded = outages;
+        self.verify_all(now);
     }
 
     fn suspend(&mut self, now: Millis, suspended: bool) {

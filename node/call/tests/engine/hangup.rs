@@ -281,7 +281,12 @@ fn with_a_late_offer_the_callee_is_acknowledged_before_its_bye() {
     world.sent();
     let call = world.call();
     world.input(Input::HangUp { call });
-    assert_eq!(world.summaries(), ["ACK > target0", "BYE > target0"]);
+    let [ack, _] = world.expect(["ACK > target0", "BYE > target0"]);
+    assert!(super::media::body(&ack).contains("m=audio 0 "), "the offer needs an answer");
+    world.take_over();
+    world.sent();
+    world.receive(target(0), response(&invite, 200, SDP));
+    assert_eq!(world.expect_sent("ACK > target0").message().body(), ack.message().body());
 }
 
 #[test]

@@ -25,6 +25,7 @@ mod fallback;
 mod floods;
 mod forking;
 mod forwarding;
+mod gaps;
 mod guessing;
 mod hangup;
 mod identify;

@@ -185,6 +185,54 @@ fn a_trunk_that_needs_an_offer_gets_one_for_a_caller_that_has_made_none() {
 }
 
 #[test]
+fn the_first_reliable_response_to_an_invite_without_an_offer_has_one() {
+    let policy = MediaPolicy { needs_offer: true, ..MediaPolicy::default() };
+    let mut world = world(|trunk| trunk.policy.media = Arc::new(policy));
+    let supported = "Supported: 100rel\r\nMax-Forwards";
+    world.receive(caller(), invite_to("1", "+1555", "").replace("Max-Forwards", supported));
+    let invite = world.expect_sent("INVITE > target0");
+    let ring = |world: &mut World, rseq: u32| {
+        let text = String::from_utf8(response(&invite.message(), 180, "").into()).unwrap();
+        let fields = format!("Require: 100rel\r\nRSeq: {rseq}\r\nX-Callee");
+        world.receive(target(0), text.replace("X-Callee", &fields));
+        world.expect_sent("180 INVITE > caller")
+    };
+    let ringing = ring(&mut world, 7);
+    assert_eq!(audio(&ringing), "RTP/AVP 8 0 101");
+    world.receive(caller(), prack(2, &ringing, &sdp(CALLER)));
+    let relayed = world.expect_sent("PRACK > target0");
+    assert_eq!(body(&relayed), "", "the callee has made no offer");
+    world.respond(&relayed, 200, "");
+    assert_eq!(body(&world.expect_sent("200 PRACK > caller")), "");
+    assert_eq!(body(&ring(&mut world, 8)), "", "that would be a second offer");
+    world.respond(&invite, 200, &at_port(CALLEE, 5_000));
+    let ok = world.expect_sent("200 INVITE > caller");
+    world.receive(caller(), request_from_caller("ACK", 1, &ok.message(), ""));
+    assert_eq!(body(&world.expect_sent("ACK > target0")), "");
+    assert_eq!(ports(&world), [4_000, 5_000]);
+}
+
+#[test]
+fn an_offer_in_a_2xx_is_rejected_in_the_ack_if_the_call_ends_first() {
+    for is_relayed in [true, false] {
+        let mut world = if is_relayed { world(|_| {}) } else { World::new() };
+        let invite = dial(&mut world, &sdp(CALLER));
+        world.respond(&invite, 200, &sdp(CALLEE));
+        let ok = world.expect_sent("200 INVITE > caller").message();
+        world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+        world.sent();
+        world.receive(caller(), request_from_caller("INVITE", 2, &ok, ""));
+        let reinvite = world.expect_sent("INVITE > target0");
+        world.respond(&reinvite, 200, &sdp(CALLEE));
+        world.sent();
+        world.receive(caller(), request_from_caller("BYE", 3, &ok, ""));
+        let ack = world.expect_sent("ACK > target0");
+        assert!(body(&ack).contains("m=audio 0 "), "{is_relayed}: {}", body(&ack));
+        assert_eq!(version(&body(&ack)), version(&body(&invite)) + 1, "{is_relayed}");
+    }
+}
+
+#[test]
 fn the_call_uses_the_answer_of_the_fork_that_wins() {
     let mut world = world(|_| {});
     let invite = dial(&mut world, &sdp(CALLER)).message();

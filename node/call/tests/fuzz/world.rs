@@ -9,7 +9,7 @@ use bytes::Bytes;
 use holdline_call::{CallEngine, CallOptions, Input, Undecided};
 use holdline_fuzz::{FuzzRng, mutate};
 use holdline_kit::driver::{self, Decide, SLOT, switch, trunk};
-use holdline_model::{CallCommand, Command, Flow};
+use holdline_model::{CallCommand, Flow};
 use holdline_routing::{
     HeaderAction, Hosts, NumberEdit, NumberRule, Replacement, Route, Routing, Rules,
 };
@@ -115,7 +115,7 @@ impl World {
     fn decide(&mut self, command: CallCommand) -> Input {
         let call = command.call;
         let step = command.step;
-        Input::Decided { call, step, outcome: Ok(self.driver.state.apply(&Command::Call(command))) }
+        Input::Decided { call, step, outcome: Ok(self.driver.state.apply(&command.into())) }
     }
 
     fn remember(&mut self, to: SocketAddr, bytes: Bytes) {

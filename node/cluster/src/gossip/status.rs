@@ -51,6 +51,8 @@ pub struct NodeLoad {
     pub audio_tenants: Vec<Name>,
     /// The node cannot store recordings.
     pub store_failing: bool,
+    /// The virtual IPs that the node fails to acquire.
+    pub unacquired: Vec<SocketAddr>,
 }
 
 impl GossipStatus {
@@ -75,6 +77,7 @@ impl GossipStatus {
     pub(super) fn from_lookup<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
         let sip = value(SIP)?.split(',').filter(|text| !text.is_empty());
         let tenants = value(AUDIO_TENANTS).unwrap_or_default().split_terminator(',');
+        let unacquired = value(UNACQUIRED).unwrap_or_default().split_terminator(',');
         Some(Self {
             incarnation: value(INCARNATION)?.parse().ok()?,
             pop: Name::from(value(POP)?),
@@ -93,6 +96,7 @@ impl GossipStatus {
                 audio_overloaded: value(AUDIO_OVERLOADED) == Some("1"),
                 audio_tenants: tenants.take(MAX_AUDIO_TENANTS).map(Name::from).collect(),
                 store_failing: value(STORE_FAILING) == Some("1"),
+                unacquired: unacquired.filter_map(|text| text.parse().ok()).collect(),
             },
             trunks: BTreeMap::new(),
         })
@@ -123,7 +127,9 @@ impl NodeLoad {
     pub(super) fn to_pairs(&self) -> Vec<(String, String)> {
         let tenants = self.audio_tenants.iter().take(MAX_AUDIO_TENANTS);
         let cpu = self.cpu_percent.map(|percent| percent.to_string()).unwrap_or_default();
+        let unacquired: Vec<String> = self.unacquired.iter().map(ToString::to_string).collect();
         vec![
+            (UNACQUIRED.to_owned(), unacquired.join(",")),
             (CALLS.to_owned(), self.calls.to_string()),
             (CPU.to_owned(), cpu),
             (SAFE.to_owned(), flag(self.safe)),
@@ -157,6 +163,7 @@ const MEDIA_OVERLOADED: &str = "media_overloaded";
 const AUDIO_OVERLOADED: &str = "audio_overloaded";
 const AUDIO_TENANTS: &str = "audio_tenants";
 const STORE_FAILING: &str = "store_failing";
+const UNACQUIRED: &str = "unacquired";
 const TRUNK: &str = "trunk.";
 
 /// The maximum number of [`NodeLoad::audio_tenants`].
@@ -193,6 +200,7 @@ mod tests {
                 audio_overloaded: true,
                 audio_tenants: vec!["acme".into(), "globex".into()],
                 store_failing: true,
+                unacquired: vec!["192.0.2.7:5060".parse().unwrap()],
             },
             trunks: BTreeMap::from([("carrier-a".into(), "active 7 - 3".to_owned())]),
         }

@@ -12,6 +12,8 @@
 //! | outside it | removed | none | yes |
 //! | anywhere | restarted with other addresses | none | yes |
 //!
+//! An address is also lost while its holder fails to acquire it.
+//!
 //! Invariant: the holder of an address is within its scope.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -39,7 +41,7 @@ pub struct SlotTable {
     inner: Arc<SlotTableState>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct SlotTableState {
     slots: BTreeMap<SlotId, Ownership>,
     all: Vec<SlotId>,
@@ -66,6 +68,8 @@ struct SlotTableState {
     draining: BTreeSet<SocketAddr>,
     /// The addresses that are not lost, although the owner of their slots is outside their scope.
     forwarded: BTreeSet<SocketAddr>,
+    /// The lost addresses that their holder fails to acquire.
+    unacquired: BTreeSet<SocketAddr>,
     listeners: BTreeMap<NodeId, Vec<Listener>>,
 }
 
@@ -104,6 +108,28 @@ impl SlotTable {
         let former = nodes.iter().flat_map(|record| &record.former_sip);
         inner.lost.extend(former.filter(|addr| !inner.preferred_owners.contains_key(addr)));
         Self { inner: Arc::new(inner) }
+    }
+
+    /// Counts the addresses as lost that these nodes fail to acquire. The report of a node that is no
+    /// longer the holder is ignored.
+    #[must_use]
+    pub fn with_unacquired(mut self, reports: &BTreeSet<(NodeId, SocketAddr)>) -> Self {
+        for (node, addr) in reports {
+            if self.holder_of(*addr) == Some(*node) {
+                let inner = Arc::make_mut(&mut self.inner);
+                inner.unacquired.insert(*addr);
+                inner.lost.insert(*addr);
+                inner.draining.remove(addr);
+                inner.forwarded.remove(addr);
+            }
+        }
+        self
+    }
+
+    /// Returns the lost addresses that their holder fails to acquire.
+    #[must_use]
+    pub fn unacquired(&self) -> &BTreeSet<SocketAddr> {
+        &self.inner.unacquired
     }
 
     /// Returns the ownership of `slot`, or `None` if there is no such slot.

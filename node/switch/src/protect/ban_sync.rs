@@ -1,6 +1,7 @@
 //! The task that maintains the ban list. It takes bans from the per-source rate limiter and from
 //! operators, merges those of other nodes, and gossips the whole list so that a restarted node
-//! recovers it.
+//! recovers it. Manual bans are also committed, and come back from the replicated state when no node
+//! remembers them.
 //!
 //! Every node logs each ban when it learns of it. The fail2ban filter
 //! (`deploy/fail2ban/holdline.conf`) matches that line, so its format is tested.
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use holdline_cluster::gossip::{GossipBroadcast, NodeTexts, TOPIC_BYTES};
 use holdline_guard::{Ban, BanError, BanReason, BanScope, Bans, CidrSet, SourceLimitCause};
+use holdline_model::ban::{ManualBan, ManualBans};
 use holdline_model::{Cidr, Millis};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -30,14 +32,15 @@ pub enum BanEvent {
         reply: oneshot::Sender<Result<Ban, BanError>>,
     },
     /// An operator lifts a ban.
-    Remove { block: Cidr, reply: oneshot::Sender<Result<(), BanError>> },
+    Remove { block: Cidr, reply: oneshot::Sender<Result<Ban, BanError>> },
 }
 
-/// Runs until `stop` is cancelled.
+/// Runs until `stop` is cancelled. `committed` reads the replicated state.
 pub(crate) async fn run(
     protection: Arc<Protection>,
     mut events: mpsc::Receiver<BanEvent>,
     broadcast: GossipBroadcast,
+    committed: impl Fn() -> ManualBans,
     stop: CancellationToken,
 ) {
     let mut bans = Bans::clone(&protection.bans.load());
@@ -68,7 +71,8 @@ pub(crate) async fn run(
                     publish_tops(&protection, &broadcast);
                 }
                 count += 1;
-                follow_config(&mut bans) | bans.expire(protection.clock.now())
+                let now = protection.clock.now();
+                follow_config(&mut bans) | bans.expire(now) | restore(now, &mut bans, committed())
             }
         };
         if changed {
@@ -145,14 +149,36 @@ pub(super) fn merge(protection: &Protection, bans: &mut Bans, gossiped: &NodeTex
             holdline_metrics::gossip_dropped_total("malformed").increment(1);
             continue;
         };
-        if bans.merge(now, ban) {
-            changed = true;
-            if !ban.lifted {
-                log(ban.block.network(), &ban, now);
-            }
-        }
+        changed |= adopt(now, bans, ban);
     }
     changed
+}
+
+/// Merges the committed bans. Returns whether anything changed.
+fn restore(now: Millis, bans: &mut Bans, stored: ManualBans) -> bool {
+    let mut changed = false;
+    for ManualBan { block, until, at, by, drops_all, is_lifted } in stored.bans {
+        let scope = if drops_all { BanScope::All } else { BanScope::New };
+        let reason = BanReason::Operator;
+        changed |= adopt(now, bans, Ban { block, until, at, by, reason, scope, lifted: is_lifted });
+    }
+    changed
+}
+
+/// Returns a ban as it is committed.
+#[must_use]
+pub fn stored(ban: &Ban) -> ManualBan {
+    let &Ban { block, until, at, by, scope, lifted, .. } = ban;
+    ManualBan { block, until, at, by, drops_all: scope == BanScope::All, is_lifted: lifted }
+}
+
+/// Merges a ban that was made elsewhere or earlier. Returns whether it is new.
+fn adopt(now: Millis, bans: &mut Bans, ban: Ban) -> bool {
+    let is_new = bans.merge(now, ban);
+    if is_new && !ban.lifted {
+        log(ban.block.network(), &ban, now);
+    }
+    is_new
 }
 
 fn read(line: &str) -> Option<Ban> {

@@ -71,6 +71,7 @@ fn start() -> BanTask {
         Arc::clone(&protection),
         events,
         GossipBroadcast::alone(),
+        Default::default,
         stop.clone(),
     ));
     BanTask { protection, tasks, stop }

@@ -95,6 +95,7 @@ fn call_command(call: CallId, epoch: u64, step: u32, at: u64, change: CallChange
         attempts: None,
         media: None,
         ports: None,
+        closing: holdline_model::Closing::default(),
     })
 }
 

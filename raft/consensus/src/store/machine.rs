@@ -190,6 +190,7 @@ pub(crate) const fn is_quick(command: &Command) -> bool {
     matches!(
         command,
         Command::Call(_)
+            | Command::ClosingCall(_)
             | Command::Register(_)
             | Command::Standalone(_)
             | Command::Media(_)

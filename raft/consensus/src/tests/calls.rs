@@ -86,5 +86,6 @@ fn change(number: u64, step: u32, change: CallChange) -> Command {
         attempts: None,
         media: None,
         ports: None,
+        closing: holdline_model::Closing::default(),
     })
 }

@@ -74,8 +74,9 @@ pub(crate) fn system_time(reported: &[ProbeResponse], voters: usize) -> Option<M
 /// A clock with a larger offset than this is considered wrong. NTP keeps clocks much closer.
 pub(crate) const OFF_MS: u64 = 1_000;
 
-/// How often every node saves the cluster time.
-pub const CLOCK_SAVE_INTERVAL: Duration = Duration::from_secs(5);
+/// How often every node saves the cluster time. It bounds what an outage that cannot be timed adds to
+/// the duration of a call.
+pub const CLOCK_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The longest outage of the whole cluster that the cluster clock counts. It allows for a reboot,
 /// and bounds the error that wrong system clocks can cause in a duration.

@@ -28,7 +28,8 @@ use crate::{
 };
 
 impl CallRecord {
-    /// Applies the fields that every command carries: the step, the epoch, the attempts and the media.
+    /// Applies the fields that every command carries: the step, the epoch, the attempts, the media and
+    /// the closing.
     pub fn advance(&mut self, command: &CallCommand) {
         self.step = command.step;
         self.epoch = command.epoch;
@@ -40,6 +41,9 @@ impl CallRecord {
             if self.media.replace(media.clone()).is_some_and(|before| before.moves != media.moves) {
                 self.reset_offers();
             }
+        }
+        if command.closing.rejects_offers {
+            self.reject_open_offers();
         }
     }
 

@@ -163,6 +163,47 @@ impl CallRecord {
         self.relay_sdp(from, to, &Sdp::in_message(ack));
     }
 
+    /// Returns whether a peer has made an offer in a 2xx, and waits for our ACK with the answer.
+    #[must_use]
+    pub fn has_open_offer(&self) -> bool {
+        self.open_invite_offer().is_some() || self.open_reinvite_offers().next().is_some()
+    }
+
+    /// Returns the callee if the offer in its 2xx waits for the caller's ACK.
+    fn open_invite_offer(&self) -> Option<&LegRecord> {
+        let callee = self.leg(self.opposite(LegId::Inbound)?)?;
+        let is_open = callee.sdp.local.is_empty() && !callee.sdp.remote.is_empty();
+        (self.phase == Phase::Answered && is_open).then_some(callee)
+    }
+
+    /// Returns the relayed re-INVITEs whose 2xx has an offer that waits for the sender's ACK.
+    pub fn open_reinvite_offers(&self) -> impl Iterator<Item = &Reinvite> {
+        self.legs.iter().filter_map(LegRecord::reinvite).filter(|reinvite| {
+            reinvite.is_success()
+                && !reinvite.acked
+                && !reinvite.exchange.is_local()
+                && Sdp::in_message(&reinvite.request).is_empty()
+                && !Sdp::in_message(&reinvite.response).is_empty()
+        })
+    }
+
+    /// Answers the open offers by rejecting their streams. An ACK needs an answer even if a BYE
+    /// follows it (RFC 3261 section 13.2.2.4).
+    pub(crate) fn reject_open_offers(&mut self) {
+        if let Some(callee) = self.open_invite_offer() {
+            let answer = Sdp::rejecting(&callee.sdp.remote);
+            self.update_leg(callee.id, |leg| leg.answer_in_ack(&answer));
+        }
+        let open: Vec<Exchange> = self.open_reinvite_offers().map(|open| open.exchange).collect();
+        for Exchange { from, to, .. } in open {
+            let Some(LegRecord { sdp, .. }) = self.leg(to) else { continue };
+            let answer = sdp.continued(&Sdp::rejecting(&sdp.remote));
+            if let Some(reinvite) = self.leg_mut(from).and_then(LegRecord::reinvite_mut) {
+                reinvite.ack = answer;
+            }
+        }
+    }
+
     /// Records the 2xx to a target refresh request.
     pub(crate) fn updated(&mut self, change: &Updated) {
         let Updated { exchange: Exchange { from, to, .. }, targets, sdp: [offer, answer], .. } =

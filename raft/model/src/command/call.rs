@@ -41,6 +41,40 @@ pub struct CallCommand {
     /// The range from which apply assigns the ports that `media` lacks, if it lacks any. The reply
     /// then has the media that was committed.
     pub ports: Option<RangeInclusive<u16>>,
+    /// Encoded only by [`crate::Command::ClosingCall`].
+    #[serde(skip)]
+    pub closing: Closing,
+}
+
+/// What the owner adds to a change that ends a call, or a party's share of it. It needs format 2.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Closing {
+    /// Set if the party may have hung up during a gap in the service: the start of that gap, or the
+    /// party's last later sign of life. The price stops there, but the cost does not.
+    pub priced_until: Option<Millis>,
+    /// Whether each offer in a 2xx that still lacks its answer gets one that rejects it.
+    pub rejects_offers: bool,
+}
+
+/// The encoding of a command together with its [`Closing`].
+pub(super) mod with_closing {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::CallCommand;
+
+    pub(in super::super) fn serialize<S: Serializer>(
+        command: &CallCommand,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        (command, command.closing).serialize(to)
+    }
+
+    pub(in super::super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<CallCommand, D::Error> {
+        let (command, closing): (CallCommand, _) = Deserialize::deserialize(from)?;
+        Ok(CallCommand { closing, ..command })
+    }
 }
 
 impl CallCommand {

@@ -12,8 +12,8 @@ mod reply;
 mod session;
 
 pub use call::{
-    Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Early,
-    End, Fail, Ordered, ScriptChange, Surplus, Woken,
+    Accepted, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Closing,
+    Early, End, Fail, Ordered, ScriptChange, Surplus, Woken,
 };
 pub use reply::{CallGrant, Rejection, Reply};
 pub use session::{OfferAnswered, Pracked, Reinvited, Reinviting, Relocated, Updated};
@@ -120,6 +120,32 @@ pub enum Command {
     Conference(Box<crate::conference::ConferenceCommand>),
     /// Starts or finishes a comparison of the replicas.
     ReplicaCheck(Box<crate::replica_check::ReplicaCheckCommand>),
+    /// Changes one call, with a [`Closing`]. Format 2.
+    ClosingCall(#[serde(with = "call::with_closing")] CallCommand),
+    /// Bans a source by hand, or lifts a ban. Format 2.
+    Ban(Box<crate::ban::ManualBan>),
+}
+
+impl Command {
+    /// Returns the change to a call, if this command is one.
+    #[must_use]
+    pub const fn call(&self) -> Option<&CallCommand> {
+        if let Self::Call(command) | Self::ClosingCall(command) = self {
+            Some(command)
+        } else {
+            None
+        }
+    }
+}
+
+impl From<CallCommand> for Command {
+    fn from(command: CallCommand) -> Self {
+        if command.closing == Closing::default() {
+            Self::Call(command)
+        } else {
+            Self::ClosingCall(command)
+        }
+    }
 }
 
 /// Forms the cluster and assigns the slots to the members round-robin. A second such command has no

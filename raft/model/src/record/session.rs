@@ -58,7 +58,8 @@ pub struct Reinvite {
     pub answered_at: Millis,
     /// Whether the ACK has arrived.
     pub acked: bool,
-    /// The ACK as received if it carries SDP (late offer), otherwise empty.
+    /// The ACK as received if it carries SDP (late offer), otherwise empty. If the call has ended
+    /// without that ACK, it is our own SDP answer.
     pub ack: Bytes,
 }
 
@@ -126,6 +127,13 @@ impl Exchange {
 }
 
 impl Reinvite {
+    /// Returns the body of our ACK of the 2xx, if it has one.
+    #[must_use]
+    pub fn ack_body(&self) -> Option<crate::AckBody> {
+        let body = if self.acked { crate::AckBody::Relayed } else { crate::AckBody::Sdp };
+        (!self.ack.is_empty()).then(|| body(self.ack.clone()))
+    }
+
     /// Returns whether the re-INVITE has no final response yet.
     #[must_use]
     pub const fn is_pending(&self) -> bool {

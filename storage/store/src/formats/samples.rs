@@ -693,6 +693,14 @@ pub(crate) fn identifier_key() -> IdentifierKey {
     IdentifierKey::new(std::array::from_fn(|at| u8::try_from(at).unwrap()))
 }
 
+/// Returns the end of a call among these commands, with a closing.
+fn closing_call(commands: &[(&'static str, Command)]) -> Option<(&'static str, Command)> {
+    let mut calls = commands.iter().filter_map(|(_, command)| command.call());
+    let end = calls.find(|command| matches!(command.change, CallChange::End(_)))?.clone();
+    let closing = holdline_model::Closing { priced_until: Some(Millis(900)), rejects_offers: true };
+    Some(("closing_call", CallCommand { closing, ..end }.into()))
+}
+
 /// Returns every command variant, including every call change.
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let at = Millis(1000);
@@ -714,6 +722,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
                     attempts: Some(attempts()),
                     media: Some(media::call_media()),
                     ports: Some(16_384..=32_767),
+                    closing: holdline_model::Closing::default(),
                 }),
             )
         })
@@ -747,6 +756,17 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
             )),
         ),
         ("in_service", Command::InService(at)),
+        (
+            "ban",
+            Command::Ban(Box::new(holdline_model::ban::ManualBan {
+                block: "192.0.2.0/24".parse().unwrap(),
+                until: Millis(9000),
+                at,
+                by: node,
+                drops_all: true,
+                is_lifted: false,
+            })),
+        ),
         ("reset_limits", Command::ResetLimits(ResetLimits { class: Some("all".into()), at })),
         ("lease_tokens", Command::LeaseTokens(lease_tokens(at))),
         ("limit_tick", Command::LimitTick(LimitTick { node, at })),
@@ -757,6 +777,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ("set_trunk", Command::SetTrunk(SetTrunk { trunk: "t1".into(), disabled: None, at })),
     ]);
     all.extend(membership_commands(at));
+    all.extend(closing_call(&all));
     all.extend(registrar_commands());
     all.extend(cdr_commands(at));
     all.extend(access::commands());

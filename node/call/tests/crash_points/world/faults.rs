@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdline_call::Input;
-use holdline_model::{CallCommand, Command, Millis, NodeId, Phase, Reply, TransferReason};
+use holdline_model::{CallCommand, Millis, NodeId, Phase, Reply, TransferReason};
 
 use super::{Due, World};
 use crate::node::Stimulus;
@@ -130,7 +130,7 @@ impl World {
             command.epoch = self.consensus.slots[&command.call.slot].epoch;
         }
         let call = command.call;
-        let reply = self.consensus.apply(&Command::Call(command));
+        let reply = self.consensus.apply(&command.into());
         let session =
             |record| holdline_sdp::session(record, Default::default(), &Default::default());
         self.session = self.consensus.calls.get(&call).and_then(session).or(self.session.take());

@@ -89,6 +89,7 @@ fn add_keyed_records(golden: &mut Golden) {
     keyed::<model::StandaloneRecord>(golden);
     keyed::<model::TrunkRegistration>(golden);
     keyed::<model::UserCount>(golden);
+    keyed::<model::ban::ManualBans>(golden);
     keyed::<model::event::Event>(golden);
     keyed::<model::limit::TrunkPeers>(golden);
     keyed::<model::media::MediaState>(golden);

@@ -1,0 +1,88 @@
+//! Decides the [`Closing`] of a change that ends a call, or a party's share of it.
+
+use std::net::SocketAddr;
+
+use holdline_model::media::CallMedia;
+use holdline_model::{CallChange, CallRecord, Closing, Format, LegId, Millis, ScriptChange};
+use holdline_sip::message::{Message, Method};
+
+use super::scope::{CallEvent, Scope};
+use crate::gaps::{Hangup, Notice};
+use crate::negotiate::Negotiations;
+
+/// Records until when a new request other than BYE, or a final response, shows that a leg's peer had not
+/// hung up.
+pub(super) fn note_alive(cx: &mut Scope<'_>, leg: LegId, message: &Message) {
+    let arrived = message.arrived().unwrap_or(cx.now);
+    // A peer keeps its dialog until its BYE has timed out, and responds meanwhile. It accepts no new
+    // session, though.
+    let is_refresh = matches!(message.method(), Method::Invite | Method::Update);
+    let doubt_ms = match message.status() {
+        Some(408 | 481) => return,
+        None => 0,
+        Some(..300) if is_refresh => 0,
+        Some(_) => cx.env.options.timers.transaction_timeout_ms(),
+    };
+    let at = Millis(arrived.0.saturating_sub(doubt_ms));
+    let peer = &mut cx.leg(leg).leg.peer;
+    peer.alive_at = peer.alive_at.max(at);
+}
+
+/// Returns the closing of a change, whose `trigger` counts from `arrived`.
+pub(super) fn of(
+    cx: &Scope<'_>,
+    change: &CallChange,
+    trigger: Option<&CallEvent>,
+    arrived: Millis,
+) -> Closing {
+    let is_end = matches!(change, CallChange::End(_));
+    let is_departure = matches!(change, CallChange::Left(_))
+        || matches!(change, CallChange::Script(step) if matches!(**step, ScriptChange::Dropped { .. }));
+    if !(is_end || is_departure) || cx.env.format < Format::V2 {
+        return Closing::default();
+    }
+    Closing {
+        priced_until: trigger.and_then(|trigger| priced_until(cx, trigger, arrived)),
+        rejects_offers: is_end && cx.record.has_open_offer(),
+    }
+}
+
+/// Returns the relay's descriptions with the answers that a closing needs, if it needs any.
+pub(super) fn media(record: &CallRecord, closing: Closing) -> Option<CallMedia> {
+    if !closing.rejects_offers {
+        return None;
+    }
+    let mut media = record.media.as_deref()?.clone();
+    Negotiations { record, media: &mut media }.reject_open_offers();
+    Some(media)
+}
+
+/// Returns when the party that `trigger` shows to have hung up may have done so at the earliest.
+fn priced_until(cx: &Scope<'_>, trigger: &CallEvent, arrived: Millis) -> Option<Millis> {
+    let (leg, notice, local) = if let CallEvent::Request(leg, bye) = trigger {
+        trigger.bye()?;
+        let notice =
+            if bye.flow.transport.is_reliable() { Notice::Stream } else { Notice::Datagram };
+        (*leg, notice, Some(bye.flow.local))
+    } else if let CallEvent::Gone(leg, 481) = trigger {
+        (*leg, Notice::NoDialog, None)
+    } else {
+        return None;
+    };
+    let mut addresses: Vec<SocketAddr> = local.into_iter().collect();
+    // A datagram is retransmitted to the same address. A peer that has to reconnect may choose another.
+    if notice != Notice::Datagram {
+        addresses.extend(cx.record.leg(leg)?.local_addresses());
+    }
+    let hangup = Hangup {
+        notice,
+        arrived,
+        slot: cx.record.call.slot,
+        local,
+        addresses: &addresses,
+        is_stranded: super::relocation::is_stranded(cx, leg),
+        answered_at: cx.record.answer.as_ref()?.at,
+        alive_at: cx.state(leg).map(|state| state.peer.alive_at).unwrap_or_default(),
+    };
+    cx.env.gaps.earliest(hangup, cx.env.options.timers)
+}

@@ -1,0 +1,118 @@
+//! The gaps in our service, and whether a hang-up may have fallen into one.
+//!
+//! A BYE that is lost in a gap is retransmitted, and nothing in the copy shows that. A copy can arrive
+//! only within a *window* after the gap, which follows from the retransmission schedule. Each BYE in that
+//! window gets the benefit of the doubt.
+//!
+//! Invariant: the result is never later than the first BYE that the peer has sent.
+
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::sync::Arc;
+
+use holdline_model::{Millis, Outage, SlotId};
+use holdline_sip::transaction::TimerConfig;
+
+/// Added to each window, for the peer's timers and the time in transit.
+const SLACK_MS: u64 = 250;
+
+/// A period in which a message to one of the cluster's addresses may have been lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// The address.
+    pub address: SocketAddr,
+    /// The last time at which the address is known to have been served.
+    pub since: Millis,
+    /// When it was served again, or `None` if the gap lasts.
+    pub until: Option<Millis>,
+}
+
+/// The gaps that an engine knows of.
+#[derive(Debug, Default)]
+pub(crate) struct Gaps {
+    /// See [`crate::Input::Gaps`].
+    pub(crate) observed: Arc<[Gap]>,
+    /// See [`crate::Input::Outages`].
+    pub(crate) recorded: Arc<[Outage]>,
+}
+
+/// How the switch has learned that a party has hung up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Notice {
+    /// By a BYE over UDP, which is retransmitted at intervals of at most T2.
+    Datagram,
+    /// By a BYE over a connection. TCP doubles its intervals without that limit.
+    Stream,
+    /// By a 481 to a request of ours. The BYE went to a connection that has died.
+    NoDialog,
+}
+
+/// A hang-up as it has reached the switch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Hangup<'a> {
+    pub(crate) notice: Notice,
+    pub(crate) arrived: Millis,
+    pub(crate) slot: SlotId,
+    /// The address at which the BYE has arrived.
+    pub(crate) local: Option<SocketAddr>,
+    /// The addresses to which the party may have sent a BYE.
+    pub(crate) addresses: &'a [SocketAddr],
+    /// Whether the party has not moved away from a dead address, so that its BYE cannot arrive.
+    pub(crate) is_stranded: bool,
+    pub(crate) answered_at: Millis,
+    /// See [`holdline_leg::Peer::alive_at`].
+    pub(crate) alive_at: Millis,
+}
+
+impl Gaps {
+    /// Returns the earliest time at which a party may have hung up, if a gap may have hidden that.
+    pub(crate) fn earliest(&self, hangup: Hangup<'_>, timers: TimerConfig) -> Option<Millis> {
+        let timeout_ms = timers.transaction_timeout_ms();
+        let mut earliest = hangup.arrived;
+        // The copy that a gap has swallowed may itself have been that of a BYE in an earlier gap.
+        for gap in self.periods(hangup, timeout_ms).into_iter().rev() {
+            let doubled_ms = gap.end.since(gap.start).saturating_add(timers.t1_ms().into());
+            let window_ms = match hangup.notice {
+                Notice::Datagram => doubled_ms.min(timers.t2_ms().into()),
+                Notice::Stream => doubled_ms.min(timeout_ms),
+                // We learn of it only when we ask. A party that was active well after the gap has
+                // lost its dialog in some other way.
+                Notice::NoDialog if hangup.alive_at.since(gap.end) > doubled_ms => break,
+                Notice::NoDialog => timeout_ms,
+            };
+            if gap.end > hangup.answered_at && earliest.since(gap.end) <= window_ms + SLACK_MS {
+                earliest = earliest.min(gap.start);
+            }
+        }
+        // A BYE lives for one timeout, and for another if it is sent again on a new connection.
+        let oldest = Millis(hangup.arrived.0.saturating_sub(2 * timeout_ms));
+        let earliest = earliest.max(oldest).max(hangup.alive_at).max(hangup.answered_at);
+        (earliest < hangup.arrived).then_some(earliest)
+    }
+
+    /// Returns the gaps that concern a hang-up, in order and without overlaps.
+    fn periods(&self, hangup: Hangup<'_>, timeout_ms: u64) -> Vec<Range<Millis>> {
+        // An address may stay dead for good, but a party that has moved no longer uses it.
+        let end_of = |gap: &Gap| match gap.until {
+            Some(until) => until,
+            None if hangup.is_stranded || hangup.local == Some(gap.address) => hangup.arrived,
+            None => hangup.arrived.min(gap.since.plus_ms(timeout_ms)),
+        };
+        let observed = self.observed.iter().filter(|gap| hangup.addresses.contains(&gap.address));
+        let observed = observed.map(|gap| gap.since..end_of(gap));
+        let recorded = self.recorded.iter().filter(|outage| {
+            outage.covers(hangup.slot, hangup.addresses.iter().copied(), hangup.answered_at)
+        });
+        let mut all: Vec<Range<Millis>> =
+            observed.chain(recorded.map(|outage| outage.since..outage.until)).collect();
+        all.sort_unstable_by_key(|period| period.start);
+        all.dedup_by(|next, kept| {
+            let overlaps = next.start <= kept.end;
+            if overlaps {
+                kept.end = kept.end.max(next.end);
+            }
+            overlaps
+        });
+        all
+    }
+}
