@@ -315,11 +315,9 @@ async fn a_recording_has_both_parties_before_and_after_its_node_is_killed() {
     let lost_ms: u64 = view.gaps.iter().map(|gap| gap.duration_ms).sum();
     assert!((1..=5_000).contains(&lost_ms), "{view:?}");
 
-    // The first part is in the directory of node 1.
+    // Node 1, which has written the first part, is still down.
+    let file = download(&rig, &view.id).await;
     restart_node_1(&mut rig).await;
-    let mut audio = rig.cluster.admin(2).stream(api::get_recording_audio(&view.id)).await.unwrap();
-    let mut file = Vec::new();
-    tokio::task::block_in_place(|| audio.body.read_to_end(&mut file)).unwrap();
     // After the header, each millisecond has 8 samples of 2 bytes for each of the 2 channels.
     let samples = &file[file.len() - 32 * usize::try_from(view.duration_ms).unwrap()..];
     let gap = view.gaps.iter().max_by_key(|gap| gap.duration_ms).unwrap();
@@ -337,6 +335,55 @@ async fn a_recording_has_both_parties_before_and_after_its_node_is_killed() {
             assert!(frames >= 10, "channel {channel} has {frames} frames of {hz} Hz: {view:?}");
         }
     }
+    rig.cluster.pass().unwrap();
+}
+
+async fn download(rig: &Rig, id: &str) -> Vec<u8> {
+    let mut audio = rig.cluster.admin(2).stream(api::get_recording_audio(id)).await.unwrap();
+    let mut file = Vec::new();
+    tokio::task::block_in_place(|| audio.body.read_to_end(&mut file)).unwrap();
+    file
+}
+
+/// Returns the nodes whose directory has the audio of a recording.
+fn holders(rig: &mut Rig, id: &str) -> Vec<u64> {
+    let has_it = |node: &u64| {
+        let root = rig.cluster.node(*node).unwrap().data_dir.join("recordings");
+        let mut spread = std::fs::read_dir(root).into_iter().flatten();
+        spread.any(|entry| entry.unwrap().path().join(id).exists())
+    };
+    (1..=3).filter(has_it).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recording_outlives_each_of_its_disks_and_its_last_copy_is_not_removed() {
+    let mut rig =
+        Rig::start(&ClusterOptions::default(), &TRUNKS, "[recording]\nmode = \"on\"\n").await;
+    let call = rig.relayed(0, 1, [recording(), recording()]).await;
+    call.caller.stream.hold_sine(500.0, 3_000);
+    recording_that(&rig, "stored audio", |view| view.duration_ms >= 3_000).await;
+    call.hang_up().await.unwrap();
+    let is_completed = |view: &api::RecordingView| view.status == api::RecordingState::Completed;
+    let id = recording_that(&rig, "the completion", is_completed).await.id;
+    let file = download(&rig, &id).await;
+    let original = holders(&mut rig, &id);
+    assert_eq!(original.len(), 2, "{original:?}");
+
+    for node in original {
+        rig.cluster.wipe(node).unwrap();
+        rig.cluster.restart(node).unwrap();
+        rig.cluster.wait_healthy(Duration::from_secs(60)).await.unwrap();
+        until("two copies", async || holders(&mut rig, &id).len() == 2).await;
+    }
+    assert_eq!(download(&rig, &id).await, file);
+
+    let [unmounted, last] = holders(&mut rig, &id)[..] else { panic!("not two copies") };
+    let root = rig.cluster.node(unmounted).unwrap().data_dir.join("recordings");
+    std::fs::rename(&root, root.with_extension("gone")).unwrap();
+    let removal = rig.cluster.admin(unmounted).remove_member(last).await;
+    assert_matches!(removal, Err(api::ClientError::Rejected(problem))
+        if problem.detail.contains("the only copy of 1 recording"));
+    assert_eq!(download(&rig, &id).await, file);
     rig.cluster.pass().unwrap();
 }
 

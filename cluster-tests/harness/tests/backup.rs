@@ -468,3 +468,57 @@ async fn node_removed_before_the_backup_can_be_a_member_of_the_restored_cluster(
     stage.expect_unharmed(calls).await.unwrap();
     stage.cluster.pass().unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_under_another_name_contacts_no_trunk_or_sink_until_it_is_resumed() {
+    let carrier = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let sink = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let more = format!(
+        "[[trunk]]\nname = 'real'\nrole = 'carrier'\naddress = '{}'\nprobe = true\n\
+         [[sink]]\nname = 'billing'\ntype = 'https'\nurl = 'https://{}/cdrs'\n",
+        carrier.local_addr().unwrap(),
+        sink.local_addr().unwrap()
+    );
+    let options = ClusterOptions { nodes: 1, more, ..ClusterOptions::default() };
+    let mut stage = Stage::open(&options, 1).await.unwrap();
+    let calls = stage.bring_up(1, 1).await.unwrap();
+    stage.hang_up(&calls).await.unwrap();
+    let cluster = &mut stage.cluster;
+    let dir = cluster.dir().to_owned();
+    let key = secret(&dir, "backup.key", &"07".repeat(32));
+    let [file, config, resumed] = ["cluster.hlb", "node-1.toml", "resumed.toml"]
+        .map(|name| dir.join(name).to_str().unwrap().to_owned());
+    stdout(&holdline(cluster, &["snapshot", "save", &file, "--key-file", &key]));
+    fs::write(&resumed, stdout(&holdline(cluster, &["config", "show"]))).unwrap();
+    cluster.wipe(1).unwrap();
+    let name = format!("name = \"{}\"", options.name);
+    let text = fs::read_to_string(&config).unwrap();
+    assert!(text.contains(&name), "{text}");
+    fs::write(&config, text.replace(&name, "name = \"rehearsal\"")).unwrap();
+    let restore = ["snapshot", "restore", &file, "--key-file", &key, "--config", &config];
+    assert!(stdout(&holdline(cluster, &restore)).contains("outbound traffic is paused"));
+
+    let mut datagram = [0; 2_000];
+    let moment = Duration::from_millis(10);
+    while carrier.try_recv(&mut datagram).is_ok() {}
+    while tokio::time::timeout(moment, sink.accept()).await.is_ok() {}
+    cluster.start_all().await.unwrap();
+    stdout(&holdline(cluster, &["snapshot", "load-cdrs", &file, "--key-file", &key]));
+    // The trunk is down once its probes have gone unanswered.
+    until("the pause and its effect are reported", async || {
+        let health = cluster.admin(1).health().await;
+        let has = |code: &str| {
+            health.as_ref().is_ok_and(|health| health.reasons.iter().any(|it| it.code == code))
+        };
+        has("outbound_paused") && has("trunk_down")
+    })
+    .await;
+    assert!(carrier.try_recv(&mut datagram).is_err(), "the carrier was contacted");
+    assert!(tokio::time::timeout(moment, sink.accept()).await.is_err(), "the sink was contacted");
+
+    stdout(&holdline(cluster, &["config", "apply", &resumed, "--yes"]));
+    let limit = Duration::from_secs(60);
+    tokio::time::timeout(limit, sink.accept()).await.unwrap().unwrap();
+    tokio::time::timeout(limit, carrier.recv(&mut datagram)).await.unwrap().unwrap();
+    stage.cluster.pass().unwrap();
+}

@@ -21,6 +21,11 @@ impl Directory for MemoryDirectory {
         Ok(self.0.lock().get(name).cloned())
     }
 
+    fn length(&self, name: &SegmentName) -> io::Result<u64> {
+        let run = SegmentName { index: 0, ..*name }..=SegmentName { index: u32::MAX, ..*name };
+        Ok(self.0.lock().range(run).map(|(_, bytes)| bytes.len() as u64).sum())
+    }
+
     fn delete(&self, recording: RecordingId) -> io::Result<()> {
         self.0.lock().retain(|name, _| name.recording != Some(recording));
         Ok(())

@@ -105,8 +105,9 @@ alarm_kinds! {
     AudioFailing "audio_failing" Warning, blocks_restart = false:
         "A node's audio worker has failed four times in a row or is overloaded, or the node has failed \
             three times in a row to convert text to speech or speech to text, or the mix of a conference \
-            has not reached it for 5 s. Prompts, streams, conferences, transcripts or transcoded calls \
-            are affected."
+            has not reached it for 5 s, or less than 80% of it for 8 s. Or a tenant has used up its share \
+            of the node's audio workers. Prompts, streams, conferences, recordings, transcripts or \
+            transcoded calls are affected."
         => "Find the `audio.`, `conference.` and `media.` events in the node's log. For speech, install \
             `espeak-ng` or check `[speech]` in the node file. For an overload, add cores or nodes. For a \
             mix, check or drain the node that `holdline conference show` names.";
@@ -119,6 +120,19 @@ alarm_kinds! {
         "In the last minute, a call was rejected or could not be moved because its address had no free \
             media ports. A tenant that has only used up its share gets the alert `calls_rejected`."
         => "Widen `media.ports` in the node files, or add SIP addresses.";
+    ConnectionsExhausted "connections_exhausted" Critical, blocks_restart = true:
+        "In the last minute, a node refused a SIP connection because authenticated peers and trunks \
+            hold all that it allows."
+        => "Raise `sip.connections.max` in the node file and the limit on open files, or add nodes.";
+    SourceConnectionsExhausted "source_connections_exhausted" Warning, blocks_restart = false:
+        "In the last minute, a node refused a SIP connection because authenticated peers at the same \
+            IP address hold all that one address may. It is an advisory, because one customer can \
+            cause it."
+        => "If many phones share that address, raise `sip.connections.max_per_source` in the node file.";
+    OutboundPaused "outbound_paused" Warning, blocks_restart = false:
+        "`outbound.paused` is set, as it is after a restore under another cluster name. No call can be \
+            connected, and nothing is delivered, not even this alarm."
+        => "If this cluster is no rehearsal, remove `[outbound]` with `holdline config edit`.";
     TrunkDown "trunk_down" Critical, blocks_restart = false:
         "A node has marked a trunk as down because OPTIONS pings fail, calls \
             failed, it sent 503 with Retry-After, or the host name does not resolve."
@@ -208,6 +222,15 @@ alarm_kinds! {
             Its keys are destroyed, but it still takes up space."
         => "Start or remove the node that the alarm names, or allow the access key of `[recording.s3]` \
             to list and delete objects.";
+    RecordingCopiesLow "recording_copies_low" Warning, blocks_restart = false:
+        "Only one member has the audio of some recordings, and no other could copy it. The leader \
+            tries again every minute."
+        => "Free up or add disk space on another member, and check that its `recordings/` is mounted.";
+    RecordingsLost "recordings_lost" Warning, blocks_restart = false:
+        "No member has the audio of some completed recordings, or all of it. It is an advisory, \
+            because the cluster cannot recover from it by itself."
+        => "Mount or put back `recordings/` on a node that had them, and restart that node. Otherwise \
+            delete the recordings.";
     TenantUnusable "tenant_unusable" Warning, blocks_restart = false:
         "The stored settings of a tenant cannot be loaded, so its trunks, domains and applications are \
             out of service."
@@ -219,7 +242,8 @@ alarm_kinds! {
             alert clears when the billing day ends, or when a call is admitted again.";
     TenantOverQuota "tenant_over_quota" Warning, blocks_restart = false:
         "In the last minute, a node rejected or delayed a tenant's work, because the tenant exceeded \
-            its `commits_per_second`, or held its share of the node's calls or their memory."
+            its `commits_per_second`, or held its share of the node's calls, their memory or its audio \
+            workers."
         => "Run `holdline tenant show NAME` and `holdline stats --tenant NAME`. If the traffic is \
             genuine, see [Raise a tenant's quota](../how-to/set-limits.md#raise-a-tenants-quota).";
     CallsRejected "calls_rejected" Warning, blocks_restart = false:
@@ -366,7 +390,13 @@ impl AlarmKind {
     /// itself has an alarm of its own.
     #[must_use]
     pub const fn is_advisory(self) -> bool {
-        matches!(self, Self::NodeStalling | Self::Anomaly)
+        matches!(
+            self,
+            Self::NodeStalling
+                | Self::Anomaly
+                | Self::RecordingsLost
+                | Self::SourceConnectionsExhausted
+        )
     }
 
     /// Returns whether the condition raises an alarm, an alert, or either.

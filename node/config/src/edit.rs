@@ -381,6 +381,16 @@ pub(crate) fn keep_rates(mut text: String, before: &str) -> Result<String, EditE
     Ok(text)
 }
 
+/// Returns the text of a cluster configuration with `outbound.paused` set.
+///
+/// # Errors
+/// Fails if the text is not TOML.
+pub fn pause_outbound(text: &str) -> Result<String, EditError> {
+    let mut document: DocumentMut = text.parse()?;
+    subtable(&mut document, "outbound").insert("paused", value(true));
+    Ok(document.to_string())
+}
+
 /// Returns the top-level table `key`, creating it if necessary. An inline table is converted,
 /// because it cannot contain an array of tables.
 fn subtable<'a>(root: &'a mut Table, key: &str) -> &'a mut Table {

@@ -38,7 +38,7 @@ mod validate;
 
 pub use cipher::{SecretCipher, UndecryptableSecret};
 pub use cluster_key::ClusterKey;
-pub use edit::{ConfigEdit, ConfigSection, EditError, ResourceChange};
+pub use edit::{ConfigEdit, ConfigSection, EditError, ResourceChange, pause_outbound};
 pub use environment::Environment;
 pub use error::{ConfigError, InvalidValue, LocatedError};
 pub use history::{ConfigHistory, ConfigPlan, NewConfig, PlanError};

@@ -13,6 +13,7 @@ pub(crate) mod deck;
 mod fraud;
 pub(crate) mod limits;
 mod media;
+mod outbound;
 pub(crate) mod profile;
 pub(crate) mod protection;
 pub(crate) mod push;
@@ -102,6 +103,8 @@ pub struct SharedConfig {
     pub decks: Vec<DeckConfig>,
     pub sinks: Vec<sink::SinkConfig>,
     pub webhooks: Vec<webhook::WebhookConfig>,
+    /// `outbound.paused`. While it is set, there is no `push`, and `trace` has no collectors.
+    pub is_paused: bool,
     /// What the currency of a row is checked against.
     costs: Vec<rating::CostReach>,
 }
@@ -189,6 +192,9 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         /// SIP message traces. By default every call is traced. A call must match all filters that
         /// are set.
         trace: ty::table(|table| trace::read(table, &origins)), or_default();
+        /// Keeps a copy of a cluster away from the real trunks and services. See
+        /// `docs/how-to/backup-and-restore.md`.
+        outbound: ty::table(outbound::read), or_default();
     }
     let trunk = trunk::with_distinct_sources(root, trunk);
     let defaults = profile.iter().map(|(_, profile)| profile.trunk_stir()).collect::<Vec<_>>();
@@ -239,6 +245,7 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         decks: deck,
         sinks: sink,
         webhooks: webhook,
+        is_paused: outbound,
         costs: Vec::new(),
     };
     if root.is_valid() {
@@ -246,6 +253,10 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         root.check("route", config.routing().map_err(see_reference))?;
         route::warn_of_shadowed(root, &config.routes);
         config.check(root);
+    }
+    if config.is_paused {
+        config.push = None;
+        config.trace.collectors.clear();
     }
     Some(config)
 }

@@ -109,6 +109,9 @@ pub enum ClusterApiError {
     /// The membership change failed.
     #[error("{0}")]
     Members(#[from] ChangeError),
+    /// The node that is to be removed has audio that no other member is known to have.
+    #[error("node {node} may have the only copy of {}", holdline_model::counted(*.count, "recording"))]
+    OnlyRecordings { node: NodeId, count: u64 },
     /// No cluster was founded.
     #[error("{0}")]
     Init(#[from] InitError),

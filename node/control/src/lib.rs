@@ -69,6 +69,7 @@ mod problem;
 mod queries;
 mod query_handlers;
 pub mod raft_timing;
+mod recording_copies;
 pub mod reencrypt;
 mod round_trips;
 pub mod scrub;

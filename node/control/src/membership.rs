@@ -8,12 +8,14 @@ use tracing::Instrument as _;
 
 use crate::error::ClusterApiError;
 use crate::monitor::MemberChanges;
+use crate::recording_copies::RecordingCopies;
 
 /// Changes the membership through this node. Clones are cheap.
 #[derive(Clone, Debug)]
 pub struct Membership {
     pub(crate) replica: Replica,
     pub(crate) changes: MemberChanges,
+    pub(crate) recordings: RecordingCopies,
 }
 
 impl Membership {
@@ -27,6 +29,13 @@ impl Membership {
     /// Changes the membership through the leader. Returns once the change and its slot moves are
     /// committed.
     pub async fn change(&self, change: MemberChange) -> Result<ChangedMembership, ClusterApiError> {
+        if let MemberChange::Remove { node, force: false, .. }
+        | MemberChange::Replace { old: node, force: false, .. } = change
+            && self.replica.state.format() >= Format::V2
+            && let count @ 1.. = self.recordings.only_on(node).await?
+        {
+            return Err(ClusterApiError::OnlyRecordings { node, count });
+        }
         let raft = self.replica.raft.clone();
         let changes = self.changes.clone();
         // The change runs in its own task, so a step in progress survives a client disconnect.

@@ -89,6 +89,11 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::Ban(error) => of_ban(&error, detail),
             ClusterApiError::Key(error) => of_key(&error, detail),
             ClusterApiError::Members(error) => of_members(&error),
+            ClusterApiError::OnlyRecordings { .. } => MembershipChangeRejected::problem(
+                detail,
+                "start the members that are down and wait until the leader has had the recordings \
+                 copied, or give them up with --force",
+            ),
             ClusterApiError::Init(error) => of_init(&error),
             ClusterApiError::LostDuringExport => Unavailable::problem(detail, "repeat the request"),
         }

@@ -95,6 +95,8 @@ pub fn start(
         recordings: switch.recordings.clone(),
         undeleted: Arc::clone(&control.health.undeleted),
     }));
+    let findings = Arc::clone(&control.health.recording_copies);
+    runtime.spawn(control.membership.recordings.clone().run(findings));
     runtime.spawn(cdrs::run(CdrMaintenance {
         raft: raft.clone(),
         state: replica.state.clone(),
@@ -166,7 +168,14 @@ fn components(
         node: Arc::new(node_monitor(runtime, parts, Arc::clone(&listeners))),
         health: Arc::new(health_monitor(parts, Arc::clone(&cluster))),
         configuration: Arc::new(configuration(runtime, parts, Arc::clone(&tenants), decks.clone())),
-        membership: Membership { replica: replica.clone(), changes },
+        membership: Membership {
+            replica: replica.clone(),
+            changes,
+            recordings: crate::recording_copies::RecordingCopies {
+                replica: replica.clone(),
+                recordings: switch.recordings.clone(),
+            },
+        },
         calls: Arc::new(Calls {
             replica: replica.clone(),
             access: access.clone(),
@@ -237,6 +246,7 @@ fn node_monitor(
         stopping: parts.stopping.clone(),
         pulses: switch.pulses.clone(),
         readiness: Readiness::default(),
+        apply: Default::default(),
     }
 }
 
@@ -270,6 +280,7 @@ fn health_monitor(parts: &ControlParts, cluster: Arc<ClusterMonitor>) -> HealthM
         queues: Queues::new(parts.replica.clone()),
         customers: parking_lot::Mutex::default(),
         undeleted: Arc::default(),
+        recording_copies: Arc::default(),
     }
 }
 

@@ -43,7 +43,7 @@ pub fn start(
     alarm_sender: Arc<dyn receivers::AlarmSender>,
 ) -> Outbox {
     let Switch { config, auth_tokens, .. } = switch;
-    let outbox = Outbox::new(replica.clone());
+    let outbox = Outbox::new(replica.clone(), config.clone());
     sinks::start(runtime, &outbox, replica, config);
     webhooks::start(runtime, &outbox, replica, config, auth_tokens);
     receivers::start(runtime, &outbox, replica, config, alarm_sender);

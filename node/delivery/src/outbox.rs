@@ -18,6 +18,7 @@ use async_trait::async_trait;
 use holdline_model::Name;
 use holdline_raft::RaftHandle;
 use holdline_replica::{Replica, ReplicaError};
+use holdline_switch::active_config::ActiveConfig;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -114,6 +115,7 @@ impl FeedKind {
 #[derive(Clone, Debug)]
 pub struct Outbox {
     replica: Replica,
+    config: watch::Receiver<Arc<ActiveConfig>>,
     states: Arc<Mutex<FeedStates>>,
 }
 
@@ -127,8 +129,8 @@ struct RunningFeed<C> {
 }
 
 impl Outbox {
-    pub(crate) fn new(replica: Replica) -> Self {
-        Self { replica, states: Arc::default() }
+    pub(crate) fn new(replica: Replica, config: watch::Receiver<Arc<ActiveConfig>>) -> Self {
+        Self { replica, config, states: Arc::default() }
     }
 
     /// Returns the state of each destination, or nothing unless this node is the leader.
@@ -148,7 +150,7 @@ impl Outbox {
         feed: impl Feed,
     ) -> (AbortOnDropHandle<()>, watch::Receiver<DeliveryState>) {
         let (state, observer) = watch::channel(DeliveryState::Starting);
-        let fence = Term { raft: self.replica.raft.clone(), term };
+        let fence = Term { raft: self.replica.raft.clone(), term, config: self.config.clone() };
         let task = self.replica.tasks.spawn(deliver(feed, fence, kind, name, state));
         (AbortOnDropHandle::new(task), observer)
     }
@@ -203,19 +205,24 @@ impl Outbox {
 /// The right to deliver.
 #[async_trait]
 pub(crate) trait Fence: Send + Sync + 'static {
-    /// Succeeds if the right still holds, and this node has applied all earlier commits.
+    /// Succeeds if the right still holds, and this node has applied all earlier commits. Waits while
+    /// outbound traffic is paused.
     async fn confirm(&self) -> Result<(), Failure>;
 }
 
 struct Term {
     raft: RaftHandle,
     term: u64,
+    config: watch::Receiver<Arc<ActiveConfig>>,
 }
 
 #[async_trait]
 impl Fence for Term {
     async fn confirm(&self) -> Result<(), Failure> {
-        let is_current = self.raft.linearize(CONFIRM_WITHIN).await.is_ok();
+        // The sender is dropped only when the node stops, which cancels this task.
+        let mut config = self.config.clone();
+        let is_open = config.wait_for(|active| !active.shared.is_paused).await.is_ok();
+        let is_current = is_open && self.raft.linearize(CONFIRM_WITHIN).await.is_ok();
         let leadership = self.raft.leadership();
         let now = leadership.borrow();
         let holds = is_current && now.is_me && now.term == self.term;

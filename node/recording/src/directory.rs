@@ -29,6 +29,12 @@ pub trait Directory: Debug + Send + Sync {
     /// Fails if the disk fails.
     fn get(&self, name: &SegmentName) -> io::Result<Option<Vec<u8>>>;
 
+    /// Returns the size of the run to which a segment belongs, in bytes. It is 0 if the run is missing.
+    ///
+    /// # Errors
+    /// Fails if the disk fails.
+    fn length(&self, name: &SegmentName) -> io::Result<u64>;
+
     /// Removes all segments of a recording, if there are any.
     ///
     /// # Errors
@@ -109,6 +115,13 @@ impl Directory for DiskDirectory {
         let mut bytes = Vec::with_capacity(name.max_bytes());
         file.take(name.max_bytes() as u64).read_to_end(&mut bytes)?;
         Ok((!bytes.is_empty()).then_some(bytes))
+    }
+
+    fn length(&self, name: &SegmentName) -> io::Result<u64> {
+        match fs::metadata(self.path_of(&name.parent()).join(file_name(name))) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
+            found => Ok(found?.len()),
+        }
     }
 
     fn delete(&self, recording: RecordingId) -> io::Result<()> {

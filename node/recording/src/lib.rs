@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `recordings` | [`Recordings`], through which a node writes, reads and deletes at any place |
+//! | `copies` | the second copy of what nodes store themselves |
 //! | `segment` | the names and the encryption of segments |
 //! | `directory` | a node's own store |
 //! | `wav` | the layout of a recording's file |
@@ -12,6 +13,7 @@
 //!
 //! Invariant: audio leaves a node's memory only in encrypted form, except to its reader and to that service.
 
+mod copies;
 mod directory;
 mod recordings;
 mod segment;
@@ -20,6 +22,7 @@ mod transcription;
 mod utterance;
 mod wav;
 
+pub use copies::{LiveNode, RunCopies};
 pub use directory::{Directory, DiskDirectory};
 pub use recordings::{ReadError, Recordings, RecordingsParts};
 pub use segment::SegmentName;

@@ -27,6 +27,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
+use crate::copies::{self, LiveNode};
 use crate::directory::Directory;
 use crate::segment::SegmentName;
 use crate::tape::{SILENCE, Segment};
@@ -38,6 +39,8 @@ pub struct RecordingsParts {
     pub config: Arc<Config>,
     /// Returns the active cluster configuration.
     pub shared: Box<dyn Fn() -> Arc<SharedConfig> + Send + Sync>,
+    /// See [`Recordings::live_nodes`].
+    pub live: Box<dyn Fn() -> Vec<LiveNode> + Send + Sync>,
     pub directory: Arc<dyn Directory>,
     pub forwarder: Forwarder,
     pub tasks: TaskTracker,
@@ -45,17 +48,17 @@ pub struct RecordingsParts {
 
 /// A node's access to the audio of all recordings. Clones are cheap.
 #[derive(Clone, Debug)]
-pub struct Recordings(Arc<Shared>);
+pub struct Recordings(pub(crate) Arc<Shared>);
 
 #[derive(Debug)]
-struct Shared {
-    parts: RecordingsParts,
+pub(crate) struct Shared {
+    pub(crate) parts: RecordingsParts,
     cipher: SecretCipher,
     /// The client of the bucket, and the configuration from which it was built.
     bucket: Mutex<Option<(BucketConfig, Arc<Bucket>)>>,
     /// These are separate, so that downloads cannot delay a recording.
-    disk_writes: Arc<Semaphore>,
-    disk_reads: Arc<Semaphore>,
+    pub(crate) disk_writes: Arc<Semaphore>,
+    pub(crate) disk_reads: Arc<Semaphore>,
     reads: Semaphore,
     speech: Connections,
     /// Notified when a request to the speech-to-text service has failed.
@@ -105,7 +108,7 @@ impl ReadError {
 
 /// Returns a segment from the node's directory, still encrypted. It is empty if it is missing.
 #[derive(Serialize, Deserialize)]
-struct ReadSegment(SegmentName);
+pub(crate) struct ReadSegment(pub(crate) SegmentName);
 
 impl Query for ReadSegment {
     const NAME: &'static str = "ReadSegment";
@@ -162,6 +165,7 @@ impl Recordings {
         forwarder.serve(&shared, |shared, _, DeleteSegments(id)| async move {
             shared.on_disk(&shared.disk_reads, move |directory| directory.delete(id)).await
         });
+        copies::serve(&shared);
         Self(shared)
     }
 
@@ -188,7 +192,15 @@ impl Recordings {
 
     /// Stores the segment that follows a run of this node. After a failure, that run may be continued
     /// only with the same segment. Returns whether it was stored.
-    pub async fn append(&self, recording: RecordingId, run: &Run, segment: &Segment) -> bool {
+    ///
+    /// The node `mirror` gets a copy. The committed manifest must name it.
+    pub async fn append(
+        &self,
+        recording: RecordingId,
+        run: &Run,
+        segment: &Segment,
+        mirror: Option<NodeId>,
+    ) -> bool {
         let Some(key) = self.0.cipher.decrypt_recording_key(recording, run.id, &run.key) else {
             return false;
         };
@@ -199,7 +211,11 @@ impl Recordings {
             index,
             is_dual: segment.is_dual,
         };
-        self.put(&run.place, name, name.encrypt(key, &segment.mulaw)).await
+        let is_stored = self.put(&run.place, name, name.encrypt(key, &segment.mulaw)).await;
+        if let (Some(to), Place::Directory(_), true) = (mirror, &run.place, is_stored) {
+            self.mirror(to, name).await;
+        }
+        is_stored
     }
 
     /// Writes a few bytes to the store, which updates [`Self::failure`].
@@ -284,7 +300,7 @@ impl Recordings {
                 deleted.map_err(|error| error.to_string())
             }
             Place::S3 => {
-                let bucket = self.0.bucket().await?;
+                let bucket = self.0.writable_bucket().await?;
                 bucket.delete_all(&format!("{id}/")).await.map_err(|error| error.to_string())
             }
         }
@@ -383,8 +399,16 @@ impl Shared {
         Ok(bucket)
     }
 
+    /// A copy of a cluster may play the recordings of the original, but must not change them.
+    async fn writable_bucket(&self) -> Result<Arc<Bucket>, String> {
+        if (self.parts.shared)().is_paused {
+            return Err("the cluster's outbound traffic is paused".to_owned());
+        }
+        self.bucket().await
+    }
+
     async fn put_object(&self, name: SegmentName, bytes: Vec<u8>) -> Result<(), String> {
-        let bucket = self.bucket().await?;
+        let bucket = self.writable_bucket().await?;
         let stored = bucket.put(&name.object(), "application/octet-stream", bytes).await;
         stored.map_err(|error| error.to_string())
     }
@@ -396,7 +420,7 @@ impl Shared {
     }
 
     /// A disk that hangs keeps its threads, so they hold the permits themselves.
-    async fn on_disk<T: Send + 'static>(
+    pub(crate) async fn on_disk<T: Send + 'static>(
         &self,
         threads: &Arc<Semaphore>,
         work: impl FnOnce(&dyn Directory) -> io::Result<T> + Send + 'static,
@@ -522,12 +546,33 @@ impl Reader {
         let key = key.ok_or(ReadError::Key)?;
         let is_dual = self.manifest.recording.settings.channels.count() == 2;
         let name = SegmentName { recording: Some(id), run: run.id, index, is_dual };
-        let bytes = self.fetch(&run.place, name).await?;
-        if bytes.is_empty() {
-            return Err(ReadError::Missing(second));
+        let mut failure = ReadError::Missing(second);
+        for place in self.places_of(run) {
+            let error = match self.fetch(&place, name).await {
+                Ok(bytes) if bytes.is_empty() => continue,
+                Ok(bytes) => {
+                    let pcm = name.decrypt(key, bytes).map(|mulaw| wav::pcm(&mulaw));
+                    if let Some(pcm) = pcm.as_ref().and_then(|pcm| pcm.get(part.bytes.clone())) {
+                        return Ok(pcm.to_vec());
+                    }
+                    ReadError::Damaged(second)
+                }
+                Err(error) => error,
+            };
+            if !failure.is_temporary() {
+                failure = error;
+            }
         }
-        let pcm = wav::pcm(&name.decrypt(key, bytes).ok_or(ReadError::Damaged(second))?);
-        pcm.get(part.bytes).map(<[u8]>::to_vec).ok_or(ReadError::Damaged(second))
+        Err(failure)
+    }
+
+    /// Returns the places that may have a run, the most promising first.
+    fn places_of(&self, run: &Run) -> Vec<Place> {
+        let Place::Directory(writer) = run.place else { return vec![run.place.clone()] };
+        let live = (self.shared.parts.live)();
+        let mut nodes = copies::named_nodes(&self.manifest);
+        nodes.sort_by_key(|node| (live.iter().all(|live| live.node != *node), *node != writer));
+        nodes.into_iter().map(Place::Directory).collect()
     }
 
     async fn fetch(&self, place: &Place, name: SegmentName) -> Result<Vec<u8>, ReadError> {
@@ -578,6 +623,8 @@ mod tests {
         let mut golden = holdline_golden::Golden::new("recordings");
         golden.json::<ReadSegment>(&format!("{}/request", ReadSegment::NAME));
         golden.json::<DeleteSegments>(&format!("{}/request", DeleteSegments::NAME));
+        golden.json::<copies::CopySegments>(&format!("{}/request", copies::CopySegments::NAME));
+        golden.json::<copies::MeasureRuns>(&format!("{}/request", copies::MeasureRuns::NAME));
         golden.encoding("segment/name", |name: SegmentName| name.object());
         golden.encoding("segment/bytes", |name: SegmentName| name.encrypt([1; 32], b"audio"));
         golden.check();

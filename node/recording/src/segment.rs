@@ -36,7 +36,12 @@ impl SegmentName {
 
     /// Returns the encrypted size of a segment of full length.
     pub(crate) fn max_bytes(&self) -> usize {
-        SEGMENT_MS as usize * SAMPLES_PER_MS * (1 + usize::from(self.is_dual)) + TAG
+        self.bytes_of(SEGMENT_MS)
+    }
+
+    /// Returns the encrypted size of a segment of this length.
+    pub(crate) fn bytes_of(&self, length_ms: u32) -> usize {
+        length_ms as usize * SAMPLES_PER_MS * (1 + usize::from(self.is_dual)) + TAG
     }
 
     pub(crate) fn encrypt(&self, key: [u8; 32], mulaw: &[u8]) -> Vec<u8> {

@@ -72,6 +72,9 @@ impl Egress {
     /// to [`ParkedSends`]. `hops` is the number of times that it has been forwarded: 0 for this
     /// node's own messages.
     pub(crate) fn send(&self, flow: Flow, bytes: Bytes, hops: u8) {
+        if self.is_paused() && self.is_withheld(flow.peer, &bytes) {
+            return;
+        }
         // The address may move between the check and the send. Other failures are counted where
         // they are detected.
         let is_here = self.ports.is_open(flow.transport, flow.local);
@@ -104,10 +107,22 @@ impl Egress {
     /// Sends this node's own datagrams in order, with as few system calls as possible. Otherwise
     /// like [`Egress::send`].
     pub(crate) fn send_all(&self, outbox: &mut Vec<Datagram>) {
+        if self.is_paused() {
+            outbox.retain(|datagram| !self.is_withheld(datagram.peer, &datagram.bytes));
+        }
         self.ports.sockets().send_batch(outbox);
         for Datagram { local, peer, bytes, .. } in outbox.drain(..) {
             self.forward(Flow::udp(local, peer), bytes, 0);
         }
+    }
+
+    fn is_paused(&self) -> bool {
+        self.config.borrow().shared.is_paused
+    }
+
+    /// Returns whether a paused cluster drops a message: all but responses, and test calls to itself.
+    fn is_withheld(&self, peer: SocketAddr, bytes: &[u8]) -> bool {
+        !bytes.starts_with(b"SIP/2.0 ") && self.table.load().holder_of(peer).is_none()
     }
 
     /// Returns false if this node no longer holds the address.

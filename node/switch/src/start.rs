@@ -477,7 +477,27 @@ fn start_protection(
 
 fn start_recordings(runtime: &NodeRuntime, parts: &SwitchParts) -> (Recordings, Arc<Recorder>) {
     let active = parts.config.clone();
+    let (view, state) = (parts.gossip.view(), parts.raft.state());
+    let live = move || {
+        if state.format() < holdline_model::Format::V2 {
+            return Vec::new();
+        }
+        let view = view.borrow();
+        let may_store = |node| {
+            state.node(node).is_some_and(|record| {
+                record.removed.is_none() && record.role != holdline_model::NodeRole::Witness
+            })
+        };
+        let members = view.live.iter().filter(|(node, _)| may_store(**node));
+        let live = members.map(|(node, member)| holdline_recording::LiveNode {
+            node: *node,
+            has_space: !member.status.load.full && !member.status.load.store_failing,
+            pop: member.status.pop.clone(),
+        });
+        live.collect()
+    };
     let recordings = Recordings::new(RecordingsParts {
+        live: Box::new(live),
         config: Arc::clone(&runtime.config),
         shared: Box::new(move || Arc::clone(&active.borrow().shared)),
         directory: Arc::clone(&parts.recordings),

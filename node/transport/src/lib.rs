@@ -33,7 +33,9 @@ pub use file::open_regular;
 pub use kernel_queue::KernelQueues;
 pub use options::SocketOptions;
 pub use ports::{ListenerTransports, Ports};
-pub use quota::{ConnectionPermit, ConnectionQuota, QuotaOptions, QuotaStream, TrustedSources};
+pub use quota::{
+    ConnectionPermit, ConnectionQuota, QuotaOptions, QuotaStream, Refusals, TrustedSources,
+};
 pub use sockets::{BindError, SendOutcome, Sockets};
 pub use stream::{
     CertificateInfo, ClientCertificates, IsRevoked, KnownPeers, Packet, StreamEvents,

@@ -285,3 +285,18 @@ pub struct Written {
     /// Whether the node has seen the recording stop, and has nothing left to write.
     pub is_last: bool,
 }
+
+impl Written {
+    /// Returns the report that adds a place to a manifest, as an empty run. A deletion then finds
+    /// whatever is stored there.
+    #[must_use]
+    pub fn claim(recording: RecordingId, place: Place) -> Self {
+        // The ID makes a repeat harmless.
+        let id = match place {
+            Place::Directory(node) => node.0,
+            Place::S3 => u64::MAX,
+        };
+        let run = Run { id, place, key: Bytes::new(), from: Millis(0), length_ms: 0 };
+        Self { id: recording, run: Some(run), failure: None, is_last: false }
+    }
+}

@@ -131,7 +131,7 @@ pub struct SuccessorQuery {
     /// The node that inherits the removed node's slots and SIP addresses
     #[param(value_type = Option<u64>, minimum = 1)]
     pub successor: Option<String>,
-    /// Remove the node even if it may have the only copy of some CDRs, which are then lost
+    /// Remove the node even if it may have the only copy of some CDRs or recordings, which are then lost
     #[param(default = false)]
     #[serde(default)]
     pub force: bool,
@@ -148,7 +148,7 @@ pub struct ReplaceQuery {
     /// The replacement node
     #[param(value_type = u64, minimum = 1, example = 4)]
     pub with: String,
-    /// Remove the node even if it may have the only copy of some CDRs, which are then lost
+    /// Remove the node even if it may have the only copy of some CDRs or recordings, which are then lost
     #[param(default = false)]
     #[serde(default)]
     pub force: bool,

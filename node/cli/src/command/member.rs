@@ -57,7 +57,7 @@ pub(crate) enum MemberCommand {
         /// Node that inherits its preferred slots and SIP addresses
         #[arg(long, value_name = "ID")]
         successor: Option<u64>,
-        /// Remove the node even if it may have the only copy of some CDRs, which are then lost
+        /// Remove the node even if it may have the only copy of some CDRs or recordings, which are then lost
         #[arg(long)]
         force: bool,
     },
@@ -79,7 +79,7 @@ pub(crate) enum MemberCommand {
         old: u64,
         /// ID of its replacement, which must have joined and caught up
         new: u64,
-        /// Remove the node even if it may have the only copy of some CDRs, which are then lost
+        /// Remove the node even if it may have the only copy of some CDRs or recordings, which are then lost
         #[arg(long)]
         force: bool,
     },

@@ -80,7 +80,8 @@ pub(super) fn report(
     let failing = failing.map(|((tenant, name), outcome)| of_application(tenant, name, outcome));
     report.add(AlarmKind::ApplicationFailing, failing.collect(), Some(applications.active_tenants));
 
-    let limited = switch.protection.quotas.limited(now);
+    let mut limited: BTreeSet<Name> = switch.protection.quotas.limited(now).into_iter().collect();
+    limited.extend(switch.media.audio.tenants_over_share());
     report.add(AlarmKind::TenantOverQuota, limited.iter().map(over_quota).collect(), None);
     report
 }

@@ -152,6 +152,9 @@ impl Reporter {
             audio_failure: (switch.media.audio.failure(clock.monotonic()))
                 .or_else(|| switch.recordings.transcription_failure()),
             lacks_media_ports: switch.media.is_exhausted(clock.monotonic()),
+            refused_connections: (switch.ports().streams())
+                .map(holdline_transport::Streams::refusals)
+                .unwrap_or_default(),
             recording_failure: switch.recordings.failure(),
             push_failure: switch.push.failure(),
             is_overloaded: switch.protection.overload().0 != OverloadState::Open,

@@ -10,6 +10,7 @@ use std::time::Duration;
 use holdline_api::{Reason, alarm_subject, time};
 use holdline_model::alarm::{AlarmKey, AlarmMatcher, AlarmTable, Finding};
 use holdline_model::{Millis, Name, NodeId, counted};
+use holdline_raft::Impairment;
 use holdline_routing::{Reachability, TrunkHealth, TrunkState};
 use serde::{Deserialize, Serialize};
 
@@ -64,6 +65,8 @@ pub struct NodeVitals {
     pub audio_failure: Option<&'static str>,
     /// True if a call has recently found no free media ports.
     pub lacks_media_ports: bool,
+    /// The limits at which SIP connections were recently refused.
+    pub refused_connections: holdline_transport::Refusals,
     /// Why recordings cannot be stored, if they cannot.
     pub recording_failure: Option<String>,
     /// Why the push webhook keeps failing, if it does.
@@ -394,6 +397,18 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
     if vitals.lacks_media_ports {
         let next_step = "widen `media.ports` in the node files, or add SIP addresses";
         find(AlarmKind::MediaPortsExhausted, "has found no free media ports for a call", next_step);
+    }
+    if vitals.refused_connections.at_total {
+        let kind = AlarmKind::ConnectionsExhausted;
+        find(kind, "refuses SIP connections because it has reached its limit", kind.remedy());
+    }
+    if let Some(source) = vitals.refused_connections.of_source {
+        let kind = AlarmKind::SourceConnectionsExhausted;
+        let problem = format!("refuses SIP connections from {source}, which has reached its limit");
+        find(kind, &problem, kind.remedy());
+    }
+    if let Some(why @ Impairment::ApplyStalled) = local.impairment {
+        find(AlarmKind::NodeImpaired, &why.to_string(), why.next_step());
     }
     if let Some(cause) = &vitals.push_failure {
         let problem = format!("cannot post push notifications: {cause}");

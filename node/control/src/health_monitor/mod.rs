@@ -40,6 +40,8 @@ pub struct HealthMonitor {
     pub(crate) customers: Mutex<CustomerWatch>,
     /// Set by the leader while it cannot delete the audio of recordings.
     pub(crate) undeleted: Arc<Mutex<Option<Finding>>>,
+    /// Has the recordings that the leader has found with fewer than two copies.
+    pub(crate) recording_copies: Arc<Mutex<Vec<Finding>>>,
 }
 
 impl HealthMonitor {
@@ -124,8 +126,14 @@ impl HealthMonitor {
         }
         seen.found.extend(self.of_retention().await);
         seen.found.extend(self.undeleted.lock().clone());
+        seen.found.extend(self.recording_copies.lock().clone());
         let active = Arc::clone(&self.config.borrow());
         let config = &active.shared;
+        if config.is_paused {
+            let kind = AlarmKind::OutboundPaused;
+            let cause = "outbound traffic is paused: no trunk, sink or webhook is contacted";
+            seen.found.push(kind.finding("cluster", cause, kind.remedy()));
+        }
         let retention = state.cdr_retention();
         delivery::observe_feeds(&self.outbox, config, &retention, &mut seen);
         delivery::observe_cursors(&self.cursors, config, &retention, clock.now(), &mut seen).await;

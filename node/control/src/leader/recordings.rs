@@ -356,6 +356,7 @@ mod tests {
             directory: Arc::new(DiskDirectory::new(&config)),
             config: Arc::new(config),
             shared: Box::new(shared),
+            live: Box::new(Vec::new),
             forwarder: Forwarder::new(options, TaskTracker::new(), CancellationToken::new()),
             tasks: TaskTracker::new(),
         })

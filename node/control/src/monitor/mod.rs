@@ -1,6 +1,7 @@
 //! Reads the current status of this node and of the cluster. [`crate::status`] has the types, and
 //! [`crate::health`] evaluates them.
 
+mod apply_watch;
 mod cluster;
 mod listeners;
 mod load;

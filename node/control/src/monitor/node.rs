@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdline_cluster::gossip::ClusterView;
 use holdline_model::CdrRange;
-use holdline_raft::Role;
+use holdline_raft::{Impairment, Role};
 use holdline_replica::Replica;
 use holdline_storage::DataDir;
 use holdline_switch::active_config::ActiveConfig;
@@ -15,6 +15,7 @@ use holdline_switch::protect::disk::DiskFill;
 use holdline_switch::pulse::Pulses;
 use tokio::sync::watch;
 
+use super::apply_watch::ApplyWatch;
 use super::listeners::Listeners;
 use super::presence::Presence;
 use crate::health::cdr_copies;
@@ -37,6 +38,7 @@ pub struct NodeMonitor {
     pub(crate) stopping: watch::Receiver<bool>,
     pub(crate) pulses: Pulses,
     pub(crate) readiness: Readiness,
+    pub(crate) apply: ApplyWatch,
 }
 
 impl NodeMonitor {
@@ -55,6 +57,10 @@ impl NodeMonitor {
         let owned = slots.iter().filter(|slot| slot.owner == me).count();
         let away = slots.iter().filter(|slot| slot.preferred_owner == me && slot.owner != me);
         let now = clock.monotonic();
+        // The leader watches the other nodes, but none watches the leader. It may be the only node.
+        let is_stalled = self.apply.observe(now, status.applied.unwrap_or(0), committed)
+            && status.leader == Some(me);
+        let impairment = raft.impairments().get(&me).copied();
         let local = LocalStatus {
             node: me,
             leader: status.leader,
@@ -68,7 +74,7 @@ impl NodeMonitor {
             safe: raft.lease().is_safe() && !status.changing.contains(&me),
             lease_held: raft.lease().is_valid(now),
             is_ready: false,
-            impairment: raft.impairments().get(&me).copied(),
+            impairment: impairment.or(is_stalled.then_some(Impairment::ApplyStalled)),
             applied_index: raft.applied_index().unwrap_or(0),
             apply_lag: committed.saturating_sub(status.applied.unwrap_or(0)),
             disk_free_bytes: self.data_dir.free_bytes().ok(),

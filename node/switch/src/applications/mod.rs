@@ -116,6 +116,13 @@ impl Applications {
             let verbs = application.respond(fetch).await;
             return Fetched { result: Ok(verbs.into()), steps: Vec::new() };
         }
+        if self.config.borrow().shared.is_paused {
+            let text = "the cluster's outbound traffic is paused".to_owned();
+            return Fetched {
+                result: Err(text.clone()),
+                steps: vec![(self.fetcher.clock.now(), text)],
+            };
+        }
         let timeout = fetch.application.timeout;
         let token = tokio::time::timeout(timeout, self.tokens.signing_token(&fetch.tenant)).await;
         let token = match token {

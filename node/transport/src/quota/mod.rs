@@ -66,6 +66,18 @@ struct QuotaShared {
     trusted: RwLock<Option<Arc<dyn TrustedSources>>>,
     /// Never held across an await.
     table: Mutex<QuotaTable>,
+    /// When a connection was last refused for the total, and for its source.
+    refused_total: Mutex<Option<Instant>>,
+    refused_source: Mutex<Option<(Instant, IpAddr)>>,
+}
+
+/// The limits at which connections were refused in the last minute.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Refusals {
+    /// Whether the total was reached.
+    pub at_total: bool,
+    /// The last address that reached its own limit.
+    pub of_source: Option<IpAddr>,
 }
 
 /// One connection's share of the quota. Dropping it frees the share.
@@ -96,6 +108,8 @@ impl ConnectionQuota {
             known,
             trusted: RwLock::default(),
             table: Mutex::default(),
+            refused_total: Mutex::default(),
+            refused_source: Mutex::default(),
         });
         Self { shared, trusts_known_addresses: true }
     }
@@ -176,6 +190,17 @@ impl ConnectionQuota {
         self.acquire_as(peer, is_known)
     }
 
+    /// Returns the limits at which connections were recently refused.
+    #[must_use]
+    pub fn refusals(&self) -> Refusals {
+        let is_recent = |at: Instant| at.elapsed() < REFUSED_FOR;
+        let source = self.shared.refused_source.lock().filter(|(at, _)| is_recent(*at));
+        Refusals {
+            at_total: self.shared.refused_total.lock().is_some_and(is_recent),
+            of_source: source.map(|(_, source)| source),
+        }
+    }
+
     /// Acquires a permit for an outbound connection to `peer`, which is always trusted.
     ///
     /// # Errors
@@ -197,11 +222,15 @@ impl ConnectionQuota {
         let evicted = table.take_evicted();
         drop(table);
         (0..evicted).for_each(|_| self.shared.count_rejection("evicted"));
-        let id = taken.inspect_err(|full| {
-            self.shared.count_rejection(match full {
-                QuotaExceeded::Total => "total",
-                QuotaExceeded::Source => "source",
-            });
+        let id = taken.inspect_err(|full| match full {
+            QuotaExceeded::Total => {
+                self.shared.count_rejection("total");
+                *self.shared.refused_total.lock() = Some(Instant::now());
+            }
+            QuotaExceeded::Source => {
+                self.shared.count_rejection("source");
+                *self.shared.refused_source.lock() = Some((Instant::now(), peer));
+            }
         })?;
         let shared = Arc::clone(&self.shared);
         let until = Instant::now() + self.shared.options.unauthenticated_timeout;
@@ -261,6 +290,9 @@ impl fmt::Debug for ConnectionPermit {
             .finish_non_exhaustive()
     }
 }
+
+/// How long a refusal is reported.
+const REFUSED_FOR: Duration = Duration::from_secs(60);
 
 /// Prevents a busy loop when the process runs out of file descriptors.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);

@@ -75,3 +75,19 @@ async fn capacity_is_reserved_for_known_addresses_and_the_quota_is_never_exceede
     assert_eq!(quota.acquire_outbound(from(1)).unwrap_err(), QuotaExceeded::Total);
     drop(all);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_is_reported_for_a_minute() {
+    let unauthenticated_timeout = Duration::from_secs(5);
+    let options = QuotaOptions { name: "test", total: 2, per_source: 1, unauthenticated_timeout };
+    let quota = ConnectionQuota::new(options, Vec::new());
+    let [first, second, third] = [1, 2, 3].map(|host| IpAddr::from([192, 0, 2, host]));
+    let trusted = |peer| quota.acquire(peer).inspect(|permit| permit.mark_trusted());
+    let _held = [first, second].map(|peer| trusted(peer).unwrap());
+    assert_eq!(quota.refusals(), Refusals::default());
+    trusted(first).unwrap_err();
+    assert_eq!(quota.refusals(), Refusals { at_total: false, of_source: Some(first) });
+    tokio::time::sleep(REFUSED_FOR).await;
+    trusted(third).unwrap_err();
+    assert_eq!(quota.refusals(), Refusals { at_total: true, of_source: None });
+}

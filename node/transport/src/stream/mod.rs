@@ -176,6 +176,12 @@ impl Streams {
         }
     }
 
+    /// Returns the limits at which connections were recently refused.
+    #[must_use]
+    pub fn refusals(&self) -> crate::Refusals {
+        self.inner.quota.refusals()
+    }
+
     /// Sets the TLS identity of the trunks that may have their own certificate and CAs. A connection
     /// that we opened under another is closed.
     pub fn set_trunks(&self, trunks: BTreeMap<TrunkKey, TlsPeer>) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use holdline_api::counted;
 use holdline_api::time;
 use holdline_config::{
-    ClusterKey, Config, Environment, SecretCipher, UndecryptableSecret, read_secret,
+    ClusterKey, Config, Environment, SecretCipher, UndecryptableSecret, pause_outbound, read_secret,
 };
 use holdline_model::access::AuthToken;
 use holdline_model::recording::Manifest;
@@ -150,7 +150,18 @@ pub(super) fn run(
     for line in next_steps(file, key_args, &header, config.node.id) {
         output.line(&line)?;
     }
+    if is_copy(&header, &config) {
+        output.line(
+            "The cluster has another name, so its outbound traffic is paused: it contacts no trunk, \
+             sink or webhook. If it replaces the original, remove [outbound] with: holdline config edit",
+        )?;
+    }
     Ok(())
+}
+
+/// Returns whether the new cluster may run beside the one that was backed up.
+fn is_copy(header: &BackupHeader, config: &Config) -> bool {
+    header.metadata.cluster != config.cluster.name
 }
 
 fn next_steps(file: &Path, key: &KeyArgs, header: &BackupHeader, node: NodeId) -> Vec<String> {
@@ -212,6 +223,12 @@ fn install(
         (reader.configs(), tokens, rows, reader.scan_keyed::<TenantChunk>(&[], usize::MAX))
     };
     let mut configs: Vec<ConfigVersion> = saved.into_iter().map(Arc::unwrap_or_clone).collect();
+    if is_copy(header, config) {
+        // A rollback must not end the pause.
+        for version in &mut configs {
+            version.text = pause_outbound(&version.text).map_err(|error| failed(&error))?;
+        }
+    }
     let mut tenants = rows.map_err(|error| failed(&error))?;
     let mut tenant_chunks = chunks.map_err(|error| failed(&error))?;
     let staged = tenant_chunks.iter_mut().flat_map(|(_, chunk)| chunk.0.iter_mut());

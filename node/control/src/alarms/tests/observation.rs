@@ -64,6 +64,15 @@ fn each_condition_is_found_with_its_subject() {
         ),
         (|_, _, vitals| vitals.is_media_overloaded = true, "media_overload node-1"),
         (|_, _, vitals| vitals.lacks_media_ports = true, "media_ports_exhausted node-1"),
+        (|_, _, vitals| vitals.refused_connections.at_total = true, "connections_exhausted node-1"),
+        (
+            |_, _, vitals| vitals.refused_connections.of_source = Some([192, 0, 2, 1].into()),
+            "source_connections_exhausted node-1",
+        ),
+        (
+            |_, local, _| local.impairment = Some(holdline_raft::Impairment::ApplyStalled),
+            "node_impaired node-1",
+        ),
         (|_, local, _| local.addresses_missing = 1, ""),
         (
             |_, local, vitals| {

@@ -247,7 +247,7 @@ impl RouterTask {
             if self.log.may_log(self.services.runtime.clock.now(), conference, "mix") {
                 warn!(
                     event = "conference.mix_missing", %conference,
-                    "no audio arrives from the mixer of a conference"
+                    "no audio, or only part of it, arrives from the mixer of a conference"
                 );
             }
         }

@@ -20,7 +20,7 @@ pub struct AudioHealth {
     pub(super) load: OnceLock<Pool>,
     workers: Mutex<BTreeMap<usize, WorkerHealth>>,
     speech: Mutex<Option<SpeechFailures>>,
-    /// Whether participants at this node have been without their conference's mix for some seconds.
+    /// Whether participants at this node have been without their conference's mix, or much of it, for some seconds.
     pub(super) lacks_mix: AtomicBool,
 }
 
@@ -59,7 +59,12 @@ impl AudioHealth {
             );
         }
         if self.lacks_mix.load(Ordering::Relaxed) {
-            return Some("receives no audio from the mixer of a conference");
+            return Some("receives no audio, or only part of it, from the mixer of a conference");
+        }
+        if !self.tenants_over_share().is_empty() {
+            return Some(
+                "records, plays and transcodes no further calls of a tenant that has used up its share",
+            );
         }
         let is_failing = self.speech.lock().as_ref().is_some_and(|failures| {
             failures.count >= SPEECH_FAILURES && now < failures.last_at + SPEECH_FAILING_FOR
@@ -145,5 +150,16 @@ mod tests {
         assert_eq!([false; 3].map(fails), [false, false, true]);
         assert_eq!(health.failure(now + SPEECH_FAILING_FOR), None);
         assert!(!fails(true));
+    }
+
+    #[test]
+    fn a_tenant_that_has_used_up_its_share_is_a_failure() {
+        let health = AudioHealth::default();
+        let pool = health.load.get_or_init(|| Pool::new(9));
+        let now = tokio::time::Instant::now().into_std();
+        let _within = pool.force(&"acme".into(), 6);
+        assert_eq!(health.failure(now), None);
+        let _beyond = pool.force(&"acme".into(), 1);
+        assert!(health.failure(now).unwrap().contains("its share"));
     }
 }

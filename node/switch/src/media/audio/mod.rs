@@ -22,6 +22,7 @@ mod conferences;
 mod documents;
 mod health;
 mod isolation;
+mod mix_delivery;
 mod playback;
 mod pool;
 mod queue;

@@ -17,7 +17,7 @@ use holdline_model::recording::{
     Channels, MAX_PER_COMMAND, Manifest, Place, RecordingChange, RecordingCommand, RecordingId,
     Run, Written,
 };
-use holdline_model::{Command, Millis, Name};
+use holdline_model::{Command, Millis, Name, NodeId};
 use holdline_raft::{RaftHandle, offload};
 use holdline_recording::{Recordings, Tape};
 use parking_lot::Mutex;
@@ -70,6 +70,8 @@ struct Entry {
     /// Whether it waits for its turn at the store, or is writing.
     is_busy: bool,
     retry_at: Millis,
+    /// The node that gets the second copy.
+    mirror: Option<NodeId>,
 }
 
 impl Recorder {
@@ -115,7 +117,8 @@ impl Recorder {
         let feed = Feed { tape: Tape::new(channels, now), closed_at: None, failure: None };
         let feed = Arc::new(Mutex::new(feed));
         let spool = Spool::new(id, tenant.clone(), now);
-        let entry = Entry { feed: Arc::clone(&feed), spool, is_busy: false, retry_at: now };
+        let entry =
+            Entry { feed: Arc::clone(&feed), spool, is_busy: false, retry_at: now, mirror: None };
         self.unread.lock().opened.push(entry);
         self.changed.notify_one();
         Sink { feed, clock: self.clock.clone() }
@@ -249,6 +252,9 @@ impl Writer {
         self.entries.retain(|_, entry| {
             let is_done = !entry.is_busy && entry.spool.is_done(now);
             if is_done {
+                // The recording may have been deleted meanwhile. This has its copy deleted too.
+                let mirror = entry.mirror.map(Place::Directory);
+                reports.extend(mirror.map(|place| Written::claim(entry.spool.id, place)));
                 reports.extend(entry.spool.last_report());
             }
             !is_done
@@ -270,7 +276,14 @@ impl Writer {
                 for (number, horizon, manifest) in manifests {
                     let Some(entry) = self.entries.get_mut(&number) else { continue };
                     entry.spool.check(horizon, manifest.as_ref());
-                    self.reports.extend(manifest.and_then(|manifest| claim(&manifest, &place)));
+                    if let Some(manifest) = &manifest {
+                        self.reports.extend(claim(manifest, &place));
+                        self.reports.extend(entry.follow_mirror(
+                            &self.recordings,
+                            manifest,
+                            &place,
+                        ));
+                    }
                     self.turns.extend(entry.wants_turn(now).then_some(number));
                 }
             }
@@ -319,9 +332,10 @@ impl Writer {
                 continue;
             };
             let recordings = self.recordings.clone();
+            let mirror = entry.mirror;
             self.writes += 1;
             self.work.push(Box::pin(async move {
-                let is_stored = recordings.append(id, &run, &buffered.segment).await;
+                let is_stored = recordings.append(id, &run, &buffered.segment, mirror).await;
                 Done::Written { entry: number, buffered, run, is_stored }
             }));
         }
@@ -363,6 +377,21 @@ impl Entry {
         }
         self.spool.close(feed.closed_at);
         self.spool.expire(now);
+    }
+
+    /// Chooses the node for the second copy. If the manifest does not name it yet, returns the report
+    /// that adds it.
+    fn follow_mirror(
+        &mut self,
+        recordings: &Recordings,
+        manifest: &Manifest,
+        place: &Place,
+    ) -> Option<Written> {
+        let Place::Directory(me) = place else { return None };
+        let node = recordings.second_node(manifest, *me);
+        let is_named = |node| manifest.runs.iter().any(|run| run.place == Place::Directory(node));
+        self.mirror = node.filter(|node| is_named(*node));
+        claim(manifest, &Place::Directory(node?))
     }
 
     /// Returns whether it must be queued for the store. It then counts as busy.
@@ -408,6 +437,9 @@ async fn probe(recordings: Recordings, config: watch::Receiver<Arc<ActiveConfig>
     let mut rounds_left = 0;
     loop {
         sleep(PROBE_ROUND).await;
+        if config.borrow().shared.is_paused {
+            continue;
+        }
         let is_needed = config.borrow().routing.has_recording() || recordings.place() == Place::S3;
         if recordings.is_suspect() || (is_needed && rounds_left == 0) {
             recordings.probe().await;
@@ -450,7 +482,7 @@ mod tests {
         let spool = Spool::new(RecordingId { subject, number: 1 }, "acme".into(), Millis(0));
         let tape = Tape::new(Channels::Mono, Millis(0));
         let feed = Arc::new(Mutex::new(Feed { tape, closed_at: None, failure: None }));
-        Entry { feed, spool, is_busy: false, retry_at: Millis(0) }
+        Entry { mirror: None, feed, spool, is_busy: false, retry_at: Millis(0) }
     }
 
     #[test]

@@ -19,6 +19,8 @@ use holdline_model::conference::{ConferenceId, MAX_PARTICIPANTS, MixPlan};
 use holdline_model::{CallId, NodeId, SlotId};
 use tokio::time::Instant;
 
+use super::mix_delivery::MixDelivery;
+
 /// A participant whose audio this node relays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Local {
@@ -35,7 +37,7 @@ pub(super) struct Outbox {
     pub(super) to_workers: BTreeMap<usize, Vec<ToAudio>>,
     pub(super) to_nodes: BTreeMap<NodeId, Vec<ConferenceMessage>>,
     pub(super) recorded: Vec<(ConferenceId, Bytes)>,
-    /// The conferences whose mix has not arrived for [`MISSING_AFTER`].
+    /// The conferences whose mix has not arrived for [`MISSING_AFTER`], or arrives only in part.
     pub(super) missing: Vec<ConferenceId>,
 }
 
@@ -69,6 +71,7 @@ struct Room {
     calls: BTreeMap<CallId, usize>,
     /// When the latest mix arrived. `None` once its absence has been reported.
     mixed_at: Option<Instant>,
+    delivery: MixDelivery,
 }
 
 impl Router {
@@ -91,9 +94,9 @@ impl Router {
         self.plans.is_empty() && self.rooms.is_empty() && self.subscriptions.is_empty()
     }
 
-    /// Returns whether the mix of some participants at this node is still missing.
+    /// Returns whether the mix of some participants at this node is still missing, or much of it.
     pub(super) fn lacks_mix(&self) -> bool {
-        self.rooms.values().any(|room| room.mixed_at.is_none())
+        self.rooms.values().any(|room| room.mixed_at.is_none() || room.delivery.is_starved())
     }
 
     /// Returns the workers that this node would need if it took over all conferences.
@@ -135,7 +138,8 @@ impl Router {
                 changed.insert(former.conference);
             }
             if let Some(local) = local {
-                let new = || Room { calls: BTreeMap::new(), mixed_at: Some(now) };
+                let delivery = MixDelivery::new(now);
+                let new = || Room { calls: BTreeMap::new(), mixed_at: Some(now), delivery };
                 let room = self.rooms.entry(local.conference).or_insert_with(new);
                 room.calls.insert(call, local.worker);
                 self.locals.insert(call, local);
@@ -157,7 +161,8 @@ impl Router {
             !nodes.is_empty()
         });
         for (conference, room) in &mut self.rooms {
-            if room.mixed_at.take_if(|at| now >= *at + MISSING_AFTER).is_some() {
+            let has_starved = room.delivery.tick(now);
+            if room.mixed_at.take_if(|at| now >= *at + MISSING_AFTER).is_some() || has_starved {
                 self.out.missing.push(*conference);
             }
         }
@@ -280,6 +285,7 @@ impl Router {
     ) {
         let Some(room) = self.rooms.get_mut(&conference) else { return };
         room.mixed_at = Some(now);
+        room.delivery.frame(now);
         let mut listeners: BTreeMap<usize, Vec<CallId>> = BTreeMap::new();
         let mut send = |worker: usize, calls: Vec<CallId>, frame: Bytes| {
             let frames = self.out.to_workers.entry(worker).or_default();

@@ -8,7 +8,6 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
 use holdline_model::recording::{MAX_RUNS, Manifest, Place, RecordingId, Run, SEGMENT_MS, Written};
 use holdline_model::{Millis, Name};
 use holdline_recording::{SILENCE, Segment, Tape};
@@ -227,13 +226,7 @@ pub(super) fn claim(manifest: &Manifest, place: &Place) -> Option<Written> {
     if manifest.stopped_at.is_some() || manifest.runs.iter().any(|run| run.place == *place) {
         return None;
     }
-    // The ID makes a repeat harmless.
-    let id = match place {
-        Place::Directory(node) => node.0,
-        Place::S3 => u64::MAX,
-    };
-    let run = Run { id, place: place.clone(), key: Bytes::new(), from: Millis(0), length_ms: 0 };
-    Some(Written { id: manifest.id, run: Some(run), failure: None, is_last: false })
+    Some(Written::claim(manifest.id, place.clone()))
 }
 
 /// How long a segment waits for a quorum or the store, and the age of those that are then kept.
@@ -287,7 +280,7 @@ mod tests {
     }
 
     fn run(id: u64, from: Millis, length_ms: u32) -> Run {
-        Run { id, place: Place::S3, key: Bytes::new(), from, length_ms }
+        Run { id, place: Place::S3, key: bytes::Bytes::new(), from, length_ms }
     }
 
     /// Adds the segments that start at these seconds.
