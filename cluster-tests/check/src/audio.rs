@@ -23,7 +23,7 @@ pub(crate) fn check(gap: &AudioGap, incidents: &Incidents) -> Option<Finding> {
     let promised = longest(false).max(GAP_MS).saturating_add(longest(true));
     let lasted = gap.until.saturating_sub(gap.from);
     let is_outage = during().any(|incident| {
-        (incidents.is_outage(incident) && gap.until <= incident.recovered)
+        (incidents.is_outage(incident) && gap.until <= incident.outage_until())
             || (incidents.is_slow_takeover(incident)
                 && lasted <= promised.saturating_add(SLOW_TAKEOVER_MS))
     });
@@ -43,6 +43,7 @@ fn promised_ms(incident: &Incident, gap: &AudioGap, incidents: &Incidents) -> u6
         _ if gap.from >= incident.until => HANDOVER_MS,
         _ if incident.is_loss() => incidents.moved_by() - incident.from,
         Condition::Crashed => CRASH_MS,
+        Condition::ReplacedWithin(ms) => ms,
         Condition::Flapping => FLAPPING_MS,
         Condition::LeaderCrashed => HANDOVER_MS,
         _ if incident.strands_address() => (incident.until - incident.from).saturating_add(GAP_MS),

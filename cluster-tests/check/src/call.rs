@@ -18,8 +18,12 @@ const BILL_MS: u64 = 1_000;
 const UNMOVED_MS: u64 = 35_000;
 /// How long a takeover or slow commits may keep a call up, unbilled, after its money has run out.
 const UNPAID_MS: u64 = 3_000;
-/// The cluster clock resumes this long after its last save if it cannot time an outage.
-const CLOCK_SAVE_MS: u64 = 5_000;
+/// How long before its takeover a node that still responds may have stopped serving.
+const IMPAIRED_MS: u64 = 3_500;
+/// How long after a gap a BYE may be the retransmission of one that fell into it: timer T2 with some
+/// slack, or timer F if the peer uses a connection.
+const WINDOW_MS: u64 = 4_500;
+const CONNECTION_WINDOW_MS: u64 = 32_500;
 /// A slow link delivers a datagram at most this long after one that was sent later.
 const REORDER_MS: u64 = 200;
 
@@ -426,41 +430,69 @@ impl Case<'_> {
             .filter(|_| !bills.iter().any(is_matching))
     }
 
-    /// Returns the allowance for an error in the billed duration, if the call spanned an outage that
-    /// the cluster could not time. `limit` returns the error that such an outage can cause.
-    fn untimed(&self, error: u64, limit: impl Fn(&Incident) -> u64) -> Option<Allowance> {
+    /// Returns the allowance for a bill that is short, if the call spanned an outage of that length
+    /// that the cluster could not time.
+    fn untimed(&self, shortage: u64) -> Option<Allowance> {
         let talk = self.call.connected()?..self.ended_at();
         let is_spanned = |incident: &&Incident| {
             incident.condition == Condition::ClocksReset && talk.contains(&incident.from)
         };
         let mut spanned = self.incidents.iter().filter(is_spanned);
         spanned
-            .any(|incident| error - BILL_MS <= limit(incident))
+            .any(|incident| shortage - BILL_MS <= incident.until - incident.from)
             .then_some(Allowance::OutageUntimed)
     }
 
-    /// Billing starts no earlier than the callee's answer, and ends with the first BYE.
+    /// Billing starts no earlier than the callee's answer, and ends with the first BYE. No fault of the
+    /// cluster excuses more.
     fn overbilled(&self) -> Option<Finding> {
-        let (bye, _) = self.call.first_bye()?;
+        let sent = self.counted_bye()?;
         let billed_until = self.call.callee()?.sent(ANSWER)? + self.call.billed_ms();
-        let excess = billed_until.checked_sub(bye.at).filter(|excess| *excess > BILL_MS)?;
-        // By this time the switch has certainly known that the call was over.
-        let events = self.call.ends()?.into_iter().flat_map(|end| &end.events);
+        let excess = billed_until.checked_sub(sent).filter(|excess| *excess > BILL_MS)?;
+        self.harm(Harm::Overbilled, format!("{excess} ms after the BYE at {sent} ms"), None)
+    }
+
+    /// Returns when the first BYE was sent. A network that loses packets at random may have delivered
+    /// only the last copy before the switch reacted, and the switch cannot know of the others.
+    fn counted_bye(&self) -> Option<u64> {
+        let (bye, role) = self.call.first_bye()?;
+        let is_lossy = |incident: &Incident| {
+            incident.condition == Condition::Lossy
+                && (incident.from..=incident.until).contains(&bye.at)
+        };
+        if !self.incidents.iter().any(is_lossy) {
+            return Some(bye.at);
+        }
+        let ends = self.call.ends()?;
         let is_proof = |event: &&Event| {
             event.way == Way::Received
                 && matches!(event.kind, BYE | Kind::Response(_, UaMethod::Bye))
         };
-        let known = events.filter(is_proof).map(|event| event.at).min().unwrap_or(u64::MAX);
-        let is_met = |(until, allowance): &(u64, Allowance)| {
-            // During an election the BYE arrives, and only its commit waits.
-            *allowance != Allowance::Election && billed_until - BILL_MS <= known.min(*until)
+        let proofs = ends.into_iter().flat_map(|end| &end.events).filter(is_proof);
+        let known = proofs.map(|event| event.at).min().unwrap_or(u64::MAX);
+        // TCP retransmits without the party's knowledge.
+        if self.call.plan.is_over_connection {
+            return Some(known);
+        }
+        let events = ends.into_iter().filter(|end| end.role == role).flat_map(|end| &end.events);
+        let copies = events.filter(|event| (event.way, event.kind) == (Way::Sent, BYE));
+        copies.map(|event| event.at).filter(|at| *at <= known).max().or(Some(bye.at))
+    }
+
+    /// Returns whether a bill that ends at `billed_until` ends where an incident began, for a BYE that
+    /// may have been the retransmission of one that fell into an incident.
+    fn is_dated_back(&self, billed_until: u64, bye: Event) -> bool {
+        let begins_gap = |incident: &Incident| {
+            let may_respond = incident.site.is_none() && !incident.is_mild();
+            let lead_ms = if may_respond { IMPAIRED_MS } else { IN_SERVICE_MS };
+            incident.from <= billed_until + lead_ms + BILL_MS
         };
-        let allowance = self.bye_deadline().filter(is_met).map(|(_, allowance)| allowance);
-        self.harm(
-            Harm::Overbilled,
-            format!("{excess} ms after the BYE at {} ms", bye.at),
-            allowance.or(self.untimed(excess, |_| CLOCK_SAVE_MS)),
-        )
+        let window_ms =
+            if self.call.plan.is_over_connection { CONNECTION_WINDOW_MS } else { WINDOW_MS };
+        let mut incidents = self.incidents.during(bye.at.saturating_sub(window_ms), bye.at);
+        // A later sign of life of the party moves the end into the window.
+        let mut earlier = self.incidents.during(billed_until.saturating_sub(window_ms), bye.at);
+        incidents.next().is_some() && earlier.any(begins_gap)
     }
 
     /// Billing starts no later than the caller's receipt of the answer.
@@ -470,11 +502,6 @@ impl Case<'_> {
         let billed_until = self.call.connected()? + bill.duration_ms;
         let shortage = bye.at.checked_sub(billed_until).filter(|shortage| *shortage > BILL_MS)?;
         let is_own = matches!(bill.hangup_by, HangupBy::Switch | HangupBy::Timer);
-        // An outage is dated from the last recorded sign of service.
-        let is_dated_back = is_own
-            && (self.incidents.during(bye.at, bye.at)).any(|incident| {
-                !incident.is_mild() && incident.from <= billed_until + IN_SERVICE_MS + BILL_MS
-            });
         let is_disturbed =
             self.incidents.during(billed_until, bye.at).any(|incident| !incident.is_mild());
         // The switch has ended the call in time, and a fault has held its BYE up.
@@ -483,23 +510,23 @@ impl Case<'_> {
             let (until, allowance) = self.deadline(Event { at: billed_until + before, ..bye })?;
             (bye.at <= until.saturating_add(BILL_MS - before)).then_some(allowance)
         });
-        let allowance = match self.bye_deadline() {
-            _ if bye.way == Way::Received => held_up,
-            Some(_) if is_dated_back => Some(Allowance::EndEstimated),
-            _ if is_disturbed && bill.ends_with_increment && shortage <= UNPAID_MS + BILL_MS => {
-                Some(Allowance::MoneyRanOut)
-            }
+        let allowance = if bye.way == Way::Received {
+            held_up
+        } else if bill.is_estimated && self.is_dated_back(billed_until, bye) {
+            Some(Allowance::EndEstimated)
+        } else if is_disturbed && bill.ends_with_increment && shortage <= UNPAID_MS + BILL_MS {
+            Some(Allowance::MoneyRanOut)
+        } else {
             // A party has hung up while the switch's BYE, or its request for more money, was waiting.
-            _ if (is_own || bill.ends_with_increment) && !is_disturbed => held_up,
-            _ => None,
+            held_up.filter(|_| (is_own || bill.ends_with_increment) && !is_disturbed)
         };
         let detail = format!("{shortage} ms before the BYE at {} ms", bye.at);
         // Ending a call for lack of money takes two commits.
         let is_slow = (self.incidents.during(billed_until, bye.at))
             .any(|incident| incident.condition == Condition::Slow);
         let is_unpaid = is_slow && bill.ends_with_increment && shortage <= UNPAID_MS;
-        let allowance = (allowance.or(is_unpaid.then_some(Allowance::MoneyRanOut)))
-            .or(self.untimed(shortage, |incident| incident.until - incident.from));
+        let allowance =
+            (allowance.or(is_unpaid.then_some(Allowance::MoneyRanOut))).or(self.untimed(shortage));
         self.harm(Harm::Underbilled, detail, allowance)
     }
 }
@@ -555,12 +582,6 @@ impl Case<'_> {
         let may_move_twice =
             self.incidents.iter().filter(|incident| incident.strands_address()).count() > 1;
         let is_interrupted = match *anomaly {
-            // This ACK only precedes the BYE of a call that has already ended.
-            Anomaly::NoSdp(ACK) => {
-                let ended = self.ended_at().min(dialog.received(BYE)?);
-                let is_over = ended <= dialog.received(ACK)? + IN_FLIGHT_MS;
-                return is_over.then_some(Allowance::AckWithoutSdp);
-            }
             // A node rejects an INVITE before it could know that it is a copy.
             Anomaly::Unexpected(Kind::Response(503, UaMethod::Other)) => {
                 let mut faults = self.incidents.during(placed, self.ended_at());

@@ -49,6 +49,7 @@ pub fn bill(number: &str, duration_ms: u64) -> Bill {
         hangup_by: HangupBy::Caller,
         duration_ms,
         ends_with_increment: false,
+        is_estimated: false,
         relocation: Relocation::None,
     }
 }

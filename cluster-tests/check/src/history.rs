@@ -82,6 +82,8 @@ pub struct Bill {
     pub duration_ms: u64,
     /// Whether the duration ends exactly with a billing increment, as when the money has run out.
     pub ends_with_increment: bool,
+    /// Whether the CDR says that its end is estimated.
+    pub is_estimated: bool,
     pub relocation: Relocation,
 }
 

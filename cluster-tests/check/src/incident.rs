@@ -18,7 +18,9 @@ pub(crate) const HANDOVER_MS: u64 = 1_000;
 pub(crate) const TAKEOVER_MS: u64 = 2_500;
 /// The same for a node that keeps flapping.
 pub(crate) const FLAPPING_MS: u64 = TAKEOVER_MS + 3_000;
-/// The same between distant sites, where an election takes as long.
+/// Calls are served this long after the cause of an outage has gone.
+const RECOVERY_MS: u64 = 7_000;
+/// The same as [`TAKEOVER_MS`] between distant sites, where an election takes as long.
 pub(crate) const ELECTION_MS: u64 = 5_000;
 /// A takeover needs several commits, so slow disks or links prolong it by up to this.
 pub(crate) const SLOW_TAKEOVER_MS: u64 = 1_000;
@@ -69,7 +71,9 @@ pub enum Condition {
     Restarting,
     /// A node goes silent for the third time in two minutes, so the others wait longer.
     Flapping,
-    /// A node works so badly that it takes longer to replace than a dead one.
+    /// A node works badly in a way that the others must notice, and is replaced within this time.
+    ReplacedWithin(u64),
+    /// Nodes work badly in a way for which no takeover is promised.
     Impaired,
     /// Packets are lost at random, also those of the parties.
     Lossy,
@@ -113,6 +117,11 @@ pub struct Incident {
 impl Incident {
     pub(crate) const fn overlaps(&self, from: u64, until: u64) -> bool {
         self.from <= until.saturating_add(IN_FLIGHT_MS) && from <= self.recovered
+    }
+
+    /// Returns when an outage that this incident causes must be over.
+    pub(crate) fn outage_until(&self) -> u64 {
+        self.recovered.min(self.until.saturating_add(RECOVERY_MS))
     }
 
     /// Returns whether the cluster must ride the incident out without any takeover.
@@ -324,12 +333,13 @@ impl Incidents {
             | Condition::Stalled
             | Condition::Overloaded => None,
             Condition::Cut => resumes(Cause::Takeover, incident.until),
-            _ if self.is_outage(incident) => resumes(Cause::Outage, incident.recovered),
+            _ if self.is_outage(incident) => resumes(Cause::Outage, incident.outage_until()),
             // A planned move between fixed addresses makes before it breaks.
             Condition::Restarting if incident.strands_address() => None,
             Condition::Restarting => {
                 resumes(Cause::Takeover, event.at.max(incident.from) + HANDOVER_MS)
             }
+            Condition::ReplacedWithin(ms) => takeover(Cause::Outage, ms),
             Condition::Flapping => takeover(Cause::Outage, FLAPPING_MS),
             Condition::Crashed if incident.site.is_none() => takeover(Cause::Takeover, CRASH_MS),
             Condition::LeaderCrashed if incident.site.is_none() => {

@@ -41,6 +41,15 @@ pub fn check(history: &History) -> Report {
         let is_fresh = history.calls.get(&finding.number).is_some_and(|call| call.plan.is_fresh);
         finding.allowance.take_if(|_| is_fresh);
     }
+    for (allowance, count) in report.by_allowance() {
+        let ceiling = allowance.ceiling(report.calls);
+        for finding in &mut report.findings {
+            if count > ceiling && finding.allowance.take_if(|used| *used == allowance).is_some() {
+                finding.detail +=
+                    &format!(" ({count} calls need {allowance:?}, but only {ceiling} may)");
+            }
+        }
+    }
     report
 }
 

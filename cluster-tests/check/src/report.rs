@@ -38,10 +38,10 @@ pub enum Harm {
 /// Why a harm does not fail a run. Each is stated in `jepsen/README.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Allowance {
-    /// A BYE went to an address that a fault had put out of service. The call lasts, and is billed,
-    /// until a retransmission arrives or a re-INVITE gets 481.
+    /// A BYE went to an address that a fault had put out of service. The call lasts until a
+    /// retransmission arrives or a re-INVITE gets 481, but that time is not billed.
     ByeLost,
-    /// The same, and the switch has dated the end back to the start of the outage.
+    /// The switch has dated the end of a call back to the start of a gap in its service.
     EndEstimated,
     /// The money ran out during a takeover or while commits were slow, and the rest of the call is free.
     MoneyRanOut,
@@ -81,8 +81,21 @@ pub enum Allowance {
     Reordered,
     /// A party's re-INVITE crossed the BYE that ended its call, and got 481 (RFC 5407 section 3.2.2).
     Crossed,
-    /// A call with a late offer ended before its SDP answer, so the callee's ACK had none.
-    AckWithoutSdp,
+}
+
+impl Allowance {
+    /// Returns how many of a run's calls may need this allowance.
+    ///
+    /// One that follows from a race can affect only the calls that were in a certain state at a certain
+    /// moment. The others can affect every call, and are bounded by their deadlines instead.
+    pub(crate) fn ceiling(self, calls: usize) -> usize {
+        use Allowance::{AckLost, CopyRejected, Crossed, MoneyRanOut, Reordered, StrayCancel};
+        let is_race = matches!(
+            self,
+            AckLost | CopyRejected | Crossed | MoneyRanOut | Reordered | StrayCancel
+        );
+        if is_race { (calls / 10).max(5) } else { calls }
+    }
 }
 
 /// One harm to one call.

@@ -195,32 +195,55 @@ fn late_bye(at: u64, billed_ms: u64) -> Run {
 }
 
 #[test]
-fn a_call_is_billed_until_its_bye_was_sent_unless_the_bye_was_lost() {
+fn no_fault_of_the_cluster_excuses_a_bill_beyond_the_bye() {
     late_bye(23_500, 20_990).harms(&[]);
-    late_bye(23_500, 23_490).harms(&[H::Overbilled]);
-    late_bye(23_500, 23_490).lan(C::Slow, 19_000).harms(&[H::Overbilled]);
-    late_bye(23_500, 23_490).lan(C::Off, 12_000).harms(&[H::Overbilled]);
-    late_bye(23_500, 23_490).site(2, C::Off, 19_900, 16_000).harms(&[H::Overbilled]);
-    late_bye(23_500, 23_490).lan(C::Off, 19_900).allows(&[(H::Overbilled, A::ByeLost)]);
-    late_bye(23_500, 23_490).lan(C::NoQuorum, 19_900).allows(&[(H::Overbilled, A::Outage)]);
-    let slow_takeover =
-        |at| late_bye(at, at - 10).lan(C::Slow, 19_000).lan(C::LeaderCrashed, 19_900);
-    slow_takeover(23_500).allows(&[(H::Overbilled, A::Outage)]);
-    assert!(slow_takeover(27_500).found().contains(&(H::Overbilled, None)));
-    // Service had resumed for an earlier retransmission.
-    for (condition, from) in [(C::Crashed, 19_900), (C::LeaderCrashed, 19_900), (C::Off, 8_000)] {
-        late_bye(23_500, 23_490).lan(condition, from).harms(&[H::Overbilled]);
+    late_bye(23_500, 20_991).harms(&[H::Overbilled]);
+    for condition in [C::Slow, C::Cut, C::Crashed, C::Off, C::Restarting, C::Impaired, C::NoQuorum]
+    {
+        late_bye(23_500, 23_490).lan(condition, 19_900).harms(&[H::Overbilled]);
     }
-    let brief = |condition, at| late_bye(at, at - 10).incident(condition, None, 19_900, 20_900);
-    brief(C::Cut, 21_500).allows(&[(H::Overbilled, A::ByeLost)]);
-    brief(C::Cut, 23_500).harms(&[H::Overbilled]);
-    brief(C::Stalled, 21_500).harms(&[H::Overbilled]);
-    let at_node_2 = |call: &mut Call| {
-        let caller = CALLER.replace("20000>BYE", "20000>BYE@2").replace("20010", "23500");
-        call.caller = Some(dialog("1", UaRole::Caller, &caller));
+    late_bye(23_500, 23_490).lost(19_900).harms(&[H::Overbilled]);
+    late_bye(20_010, 22_000).incident(C::ClocksReset, None, 5_000, 8_000).harms(&[H::Overbilled]);
+}
+
+#[test]
+fn under_random_loss_the_bill_ends_with_the_copy_of_the_bye_that_got_through() {
+    let billed = |ms| {
+        let caller = CALLER.replace("20010<", "20500>BYE, 21500>BYE, 21510<");
+        run(&caller, &[&CALLEE.replace("20010", "21510")], Some(ms))
     };
-    late_bye(23_500, 23_490).with(at_node_2).lan(C::Off, 19_900).harms(&[H::Overbilled]);
-    late_bye(23_500, 25_000).lan(C::Off, 19_900).harms(&[H::Overbilled]);
+    billed(21_500).harms(&[H::Overbilled]);
+    billed(21_500).lan(C::Lossy, 15_000).harms(&[]);
+    billed(22_500).lan(C::Lossy, 15_000).harms(&[H::Overbilled]);
+}
+
+#[test]
+fn an_outage_ends_when_that_is_promised_and_not_when_the_cluster_has_converged() {
+    let replaced = |at| late_bye(at, 20_000).lan(C::ReplacedWithin(3_500), 19_900);
+    replaced(24_000).harms(&[]);
+    replaced(27_500).harms(&[H::Stranded]);
+    let slow_to_converge = |at| {
+        let mut run = late_bye(at, 20_000);
+        let (condition, from, until, recovered) = (C::NoQuorum, 19_900, 21_000, 60_000);
+        let outage = Incident { condition, site: None, address: None, from, until, recovered };
+        run.0.incidents = [outage].into_iter().collect();
+        run
+    };
+    slow_to_converge(31_500).allows(&[(H::Stranded, A::Outage)]);
+    slow_to_converge(35_500).harms(&[H::Stranded]);
+}
+
+#[test]
+fn a_race_excuses_only_a_few_calls() {
+    let unacked = |calls: usize| {
+        let mut run =
+            run(CALLER, &[&CALLEE.replace("22<ACK, ", "")], Some(20_000)).lan(C::Lossy, 0);
+        for number in (2..=calls).map(|number| number.to_string()) {
+            *run.0.call(&number) = Call { number: number.clone(), ..run.0.calls["1"].clone() };
+        }
+        check(&run.0).harmed()
+    };
+    assert_eq!([5, 6].map(unacked), [0, 6]);
 }
 
 #[test]
@@ -228,8 +251,9 @@ fn a_bill_is_short_only_back_to_an_outage_or_to_the_end_of_the_money() {
     late_bye(20_010, 18_980).harms(&[]);
     late_bye(20_010, 18_979).harms(&[H::Underbilled]);
     late_bye(22_000, 17_000).lost(18_000).harms(&[H::Underbilled]);
-    let estimated =
-        |ms| late_bye(22_000, ms).with(|call| call.bills[0].hangup_by = HangupBy::Switch);
+    let estimated = |ms| late_bye(22_000, ms).with(|call| call.bills[0].is_estimated = true);
+    estimated(17_000).harms(&[H::Underbilled]);
+    estimated(17_000).incident(C::Off, None, 5_000, 6_000).harms(&[H::Underbilled]);
     estimated(17_000).lost(18_000).allows(&[(H::Underbilled, A::EndEstimated)]);
     estimated(15_000).lost(18_000).harms(&[H::Underbilled]);
     let unpaid = |ms| late_bye(20_010, ms).with(|call| call.bills[0].ends_with_increment = true);
@@ -263,14 +287,11 @@ fn a_bill_is_short_only_back_to_an_outage_or_to_the_end_of_the_money() {
 }
 
 #[test]
-fn an_outage_that_the_clocks_do_not_show_counts_as_up_to_five_seconds() {
+fn an_outage_that_the_clocks_do_not_show_may_be_free() {
     let billed = |ms, condition| late_bye(20_010, ms).incident(condition, None, 5_000, 8_000);
-    billed(25_990, C::ClocksReset).allows(&[(H::Overbilled, A::OutageUntimed)]);
-    billed(25_991, C::ClocksReset).harms(&[H::Overbilled]);
     billed(15_980, C::ClocksReset).allows(&[(H::Underbilled, A::OutageUntimed)]);
     billed(15_979, C::ClocksReset).harms(&[H::Underbilled]);
-    billed(22_000, C::NoQuorum).harms(&[H::Overbilled]);
-    late_bye(20_010, 22_000).incident(C::ClocksReset, None, 0, 10).harms(&[H::Overbilled]);
+    billed(18_000, C::NoQuorum).harms(&[H::Underbilled]);
 }
 
 #[test]
@@ -366,7 +387,7 @@ fn an_anomaly_is_excused_only_by_the_fault_that_causes_it() {
     let at_the_end = run(CALLER, &[&CALLEE.replace("22<ACK", "20010<ACK")], Some(20_000));
     at_the_end
         .with(|call| call.callees[0].anomalies.push(Anomaly::NoSdp(ACK)))
-        .allows(&[(H::Protocol, A::AckWithoutSdp)]);
+        .harms(&[H::Protocol]);
     let copy = || saw(Anomaly::Unexpected(Kind::Response(503, UaMethod::Other)));
     copy().harms(&[H::Protocol]);
     copy().lan(C::Crashed, 0).allows(&[(H::Protocol, A::CopyRejected)]);

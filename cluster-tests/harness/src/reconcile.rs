@@ -131,6 +131,7 @@ pub fn bill(cdr: &CdrView) -> Bill {
         ends_with_increment: cdr
             .billed_seconds
             .is_some_and(|seconds| seconds * 1_000 == cdr.duration_ms),
+        is_estimated: cdr.end_estimated,
         relocation: named(&Relocation::ALL, cdr.relocation.as_str(), Relocation::as_str),
     }
 }

@@ -433,8 +433,9 @@ impl Run {
             let cdrs = calls::cdrs(&state)?;
             let all = planned.iter().filter_map(calls::on_lan).chain(incidents.iter().copied());
             let World { caller, callees: [callee, backup], layout, unready, .. } = &world;
+            let charges = world.checker.charges();
             let mut history =
-                calls::history([caller, callee, backup], &cdrs, *layout, all.collect());
+                calls::history([caller, callee, backup], &cdrs, &charges, *layout, all.collect());
             for number in &fresh {
                 history.call(number).plan.is_fresh = true;
             }
@@ -443,8 +444,7 @@ impl Run {
             if sessions == Some(0) {
                 violations.push("media: no session was compared with its peers".to_owned());
             }
-            let charges = world.checker.charges();
-            violations.extend(invariants::balance::violations(&state, &cdrs, charges)?);
+            violations.extend(invariants::balance::violations(&state, &cdrs, &charges)?);
             if plan.sites.is_some() {
                 violations.extend(invariants::sites::violations(
                     caller,

@@ -7,9 +7,10 @@
 //!   what the CDRs flag as overrun.
 //! - A CDR flags more than one increment only if its call overlapped a fault that can stop service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_api::{BalanceView, CdrView};
+use holdline_check::Call;
 use holdline_check::cluster::Funds;
 use holdline_cluster_tests::ua::UaRole;
 use holdline_model::Money;
@@ -25,7 +26,7 @@ pub(super) const CHECKER: Checker = Checker {
 };
 
 /// The faults during which a quorum keeps serving all calls.
-const KEEPS_QUORUM: [&str; 8] = [
+const KEEPS_QUORUM: [&str; 9] = [
     "kill-leader",
     "kill-follower",
     "kill-bystander",
@@ -34,7 +35,53 @@ const KEEPS_QUORUM: [&str; 8] = [
     "partition-leader",
     "partition-follower",
     "drain",
+    "short-drain",
 ];
+
+/// Money changes hands between two samples, so a tenant may have run out if one shows less than this
+/// many increments.
+const NEARLY_OUT: u64 = 20;
+
+/// The prepaid tenant's balance over time.
+pub(super) struct Samples {
+    /// The numbers that it has called.
+    numbers: BTreeSet<String>,
+    /// The time of each sample, and whether the money may have run out since the one before.
+    samples: Vec<(u64, bool)>,
+}
+
+impl Samples {
+    pub(super) fn of(history: &History) -> Self {
+        let Some((_, prepaid)) = history.facts::<Prepaid>("prepaid").next() else {
+            return Self { numbers: BTreeSet::new(), samples: Vec::new() };
+        };
+        let cdrs = history.facts::<CdrView>("cdr").map(|(_, cdr)| cdr);
+        let own = cdrs.filter(|cdr| cdr.tenant.as_str() == prepaid.tenant);
+        let low = money(&prepaid.increment).scaled(NEARLY_OUT, 1);
+        let mut paid = Money::ZERO;
+        let mut samples = Vec::new();
+        for (op, view) in history.facts::<BalanceView>("balance") {
+            let top_ups = view.topped_up - std::mem::replace(&mut paid, view.topped_up);
+            samples.push((ms(op.time), view.balance - view.reserved - top_ups < low));
+        }
+        Self { numbers: own.map(|cdr| cdr.number().to_owned()).collect(), samples }
+    }
+
+    /// Returns whether the balance bears out a CDR that says that a call has run out of money.
+    pub(super) fn may_have_run_out(&self, call: &Call) -> bool {
+        let from = call.placed().unwrap_or_default();
+        let until = call.first_bye().map_or(u64::MAX, |(bye, _)| bye.at);
+        let first = self.samples.partition_point(|(at, _)| *at < from);
+        let last = self.samples.partition_point(|(at, _)| *at < until);
+        // The samples stop while their node is down.
+        let during = self.samples.get(first.saturating_sub(1)..=last);
+        let is_low = during.is_none_or(|during| {
+            during.iter().any(|(_, is_low)| *is_low)
+                || during.windows(2).any(|pair| pair[1].0 - pair[0].0 > 1_000)
+        });
+        self.numbers.contains(&call.number) && is_low
+    }
+}
 
 /// An unreadable amount becomes one that no sum can equal.
 fn money(text: &str) -> Money {

@@ -17,7 +17,7 @@ use crate::history::{History, edn, pairs};
 use crate::world::SHORT_CALLS_MS;
 
 /// What each fault on one LAN does. A fault that is not listed excuses nothing.
-const CONDITIONS: [(Condition, &[&str]); 12] = [
+const CONDITIONS: [(Condition, &[&str]); 15] = [
     (
         Condition::Slow,
         &["cpu-quota", "slow-disk", "delay", "fsync-delay-leader", "fsync-delay-follower"],
@@ -55,6 +55,7 @@ const CONDITIONS: [(Condition, &[&str]); 12] = [
         Condition::Restarting,
         &[
             "drain",
+            "short-drain",
             "rolling-restart",
             "wipe-in-turn",
             "clock-at-restart",
@@ -66,20 +67,19 @@ const CONDITIONS: [(Condition, &[&str]); 12] = [
             "bit-rot",
         ],
     ),
+    // The times of `docs/concepts/guarantees.md`.
+    (Condition::ReplacedWithin(2_000), &["sip-interface-down", "sip-interface-down-leader"]),
+    (Condition::ReplacedWithin(3_500), &["fsync-hang", "fsync-hang-leader"]),
+    (Condition::ReplacedWithin(7_000), &["mtu-black-hole"]),
     (
         Condition::Impaired,
         &[
             "partition-one-way-out",
             "partition-one-way-in",
-            "mtu-black-hole",
             "mtu-black-hole-leader",
             "late-delivery",
             "bandwidth",
-            "fsync-hang",
-            "fsync-hang-leader",
             "disk-full",
-            "sip-interface-down",
-            "sip-interface-down-leader",
         ],
     ),
     (Condition::Lossy, &["packet-loss"]),
@@ -171,9 +171,11 @@ fn plan(run: &History, facts: &BTreeMap<String, CallFact>, history: &mut holdlin
     let has_deadline = planned.iter().any(|fault| fault == super::TIMER_FAULT);
     let lasted =
         |call: &Call| Some(call.first_bye()?.0.at.saturating_sub(call.callee()?.sent(ANSWER)?));
+    let funds = super::balance::Samples::of(run);
     for call in history.calls.values_mut() {
         let has_expired = has_deadline && lasted(call).is_some_and(|ms| ms + 100 >= SHORT_CALLS_MS);
-        let is_unpaid = call.bills.iter().any(|bill| bill.end_reason.is_out_of_money());
+        let is_unpaid = call.bills.iter().any(|bill| bill.end_reason.is_out_of_money())
+            && funds.may_have_run_out(call);
         call.plan.is_ended_by_switch |= has_expired || is_unpaid;
         call.plan.is_unbilled = system == "kamailio";
         let is_on_tcp = facts.get(&call.number).is_some_and(|fact| fact.phase == "tcp");

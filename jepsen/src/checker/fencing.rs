@@ -91,7 +91,7 @@ fn planned_moves(history: &History) -> Vec<(u64, u64)> {
 }
 
 /// Faults that move slots gracefully.
-const PLANNED: [&str; 2] = ["drain", "rolling-restart"];
+const PLANNED: [&str; 3] = ["drain", "short-drain", "rolling-restart"];
 
 #[cfg(test)]
 mod tests {

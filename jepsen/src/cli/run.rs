@@ -41,6 +41,9 @@ pub(super) struct RunArgs {
     /// slow disks and CPU quotas are available; `jepsen sites` covers the loss of such a node.
     #[arg(long)]
     fixed_addresses: bool,
+    /// Move the addresses with `sip.virtual_ip.command`, as in a cloud, instead of by netlink.
+    #[arg(long, conflicts_with_all = ["fixed_addresses", "loopback"])]
+    move_by_script: bool,
     /// Use loopback addresses even if network namespaces are available.
     #[arg(long)]
     loopback: bool,
@@ -71,9 +74,26 @@ pub(super) fn enter_network(loopback: bool) -> anyhow::Result<Network> {
 pub(super) fn execute(args: RunArgs) -> anyhow::Result<bool> {
     let network = enter_network(args.loopback)?;
     let RunArgs {
-        workload, fault: faults, minutes, seed, rate, transport, fixed_addresses, ..
+        workload,
+        fault: faults,
+        minutes,
+        seed,
+        rate,
+        transport,
+        fixed_addresses,
+        move_by_script,
+        ..
     } = args;
-    let request = Request { workload, faults, minutes, seed, rate, transport, fixed_addresses };
+    let request = Request {
+        workload,
+        faults,
+        minutes,
+        seed,
+        rate,
+        transport,
+        fixed_addresses,
+        move_by_script,
+    };
     let plan = Plan::make(&request, network.word())?;
     for skipped in &plan.skipped {
         println!("jepsen: SKIPPED: {skipped}");

@@ -17,6 +17,15 @@ pub(super) const SPEC: FaultSpec = FaultSpec::new(
     || Box::new(Drain),
 );
 
+pub(super) const SPEC_SHORT: FaultSpec = FaultSpec::new(
+    "short-drain",
+    "drain the call owner, and undrain it while both nodes still have its address",
+    TargetRole::Any,
+    &[],
+    500,
+    || Box::new(Drain),
+);
+
 /// No node is paused during this fault, and an unoptimized node under load can take seconds to respond.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -232,7 +232,7 @@ pub fn all() -> Vec<FaultSpec> {
         power::SPECS.as_slice(),
         fsync::SPECS.as_slice(),
         &[disk_full::SPEC, bit_rot::SPEC, wipe::SPEC],
-        &[rolling::SPEC, drain::SPEC],
+        &[rolling::SPEC, drain::SPEC, drain::SPEC_SHORT],
         &[duplicate_invite::SPEC],
     ]
     .concat()

@@ -123,6 +123,8 @@ pub struct Request {
     pub transport: SipTransport,
     /// Whether no node can take over another's address. It excludes the harsh faults.
     pub fixed_addresses: bool,
+    /// Whether `sip.virtual_ip.command` moves the addresses.
+    pub move_by_script: bool,
 }
 
 /// A fault, and possibly a background fault that lasts from before it until after it.
@@ -275,6 +277,9 @@ impl Plan {
         needs.extend(self.workload.is_relayed().then_some(Needs::Relay));
         needs.extend((self.workload == Workload::All).then_some(Needs::LongRun));
         needs.extend(self.request.fixed_addresses.then_some(Needs::FixedAddresses));
+        if self.request.move_by_script {
+            needs.extend([Needs::Lan, Needs::MoveScript]);
+        }
         // They place the lasting calls, which a short maximum duration rules out.
         if !needs.contains(&Needs::ShortCalls) {
             needs.push(Needs::MoreAgents);
@@ -343,9 +348,10 @@ impl Plan {
             rate => format!(" --rate {rate}"),
         };
         let fixed = if self.request.fixed_addresses { " --fixed-addresses" } else { "" };
+        let script = if self.request.move_by_script { " --move-by-script" } else { "" };
         format!(
             "cargo run --bin jepsen -- run --workload {workload} --fault {faults} --minutes {minutes} \
-             --seed {seed}{rate}{transport}{fixed}"
+             --seed {seed}{rate}{transport}{fixed}{script}"
         )
     }
 }
@@ -407,6 +413,7 @@ mod tests {
             rate: 6,
             transport: SipTransport::Udp,
             fixed_addresses: false,
+            move_by_script: false,
         }
     }
 

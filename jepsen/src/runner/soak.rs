@@ -61,6 +61,7 @@ impl SoakRequest {
             rate: self.rate,
             transport: SipTransport::Udp,
             fixed_addresses: false,
+            move_by_script: false,
         };
         Plan::make(&request, network)
     }

@@ -6,6 +6,7 @@ mod command;
 mod encryption;
 mod fsync_shim;
 mod lan;
+mod move_script;
 mod network;
 mod nodes;
 mod queue;

@@ -32,6 +32,8 @@ pub enum Needs {
     CpuQuota,
     /// No node can take over another's address.
     FixedAddresses,
+    /// A script moves the addresses, and the last `acquire` decides where the parties send.
+    MoveScript,
     /// A caller on TCP, and registered phones.
     MoreAgents,
     /// Settings for hours at a high rate. Caches and traces reach their limits within minutes.
@@ -110,6 +112,7 @@ impl Needs {
             | Self::SeparateNetworks
             | Self::Relay
             | Self::FixedAddresses
+            | Self::MoveScript
             | Self::LongRun
             | Self::MoreAgents => Ok(()),
             Self::CpuQuota => super::cgroup::CpuQuota::available(),

@@ -140,6 +140,10 @@ impl World {
             }
         };
         let cluster = Cluster::prepare_at(site, &options)?;
+        if needs.contains(&Needs::MoveScript) {
+            let Network::Lan(lan) = &network else { anyhow::bail!("a script needs namespaces") };
+            super::move_script::install(&cluster, lan)?;
+        }
         if needs.contains(&Needs::LongRun) {
             encrypt_storage(&cluster)?;
             listen_on_tls(&cluster)?;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use holdline_check::cluster::Funds;
 use holdline_model::balance::{Account, LedgerEntry, TopUp};
-use holdline_model::{Cdr, Command, Money};
+use holdline_model::{CallId, Cdr, Command, Millis, Money};
 use holdline_storage::StateReader;
 
 use crate::host::Host;
@@ -17,6 +17,8 @@ use crate::host::Host;
 const TENANT: &str = "caller";
 const AMOUNT: Money = Money(10_000_000_007);
 const EVERY_MS: u64 = 900;
+/// More than any increment of `decks` costs.
+const INCREMENT: Money = Money(14_000_000_000);
 
 /// Sends a top-up to two nodes, if one is due.
 pub(crate) fn pay(hosts: &[Host], now_ms: u64) {
@@ -38,8 +40,10 @@ pub(crate) fn pay(hosts: &[Host], now_ms: u64) {
 }
 
 /// What the tenant has been charged, as of the last entry that was replayed.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Charges {
+    /// The calls during which the tenant could not pay for another increment.
+    pub(crate) unfunded: BTreeSet<CallId>,
     total: Money,
     /// The part that was charged while the configuration had no credit limit, and has not been repaid.
     unlimited: Money,
@@ -51,7 +55,12 @@ impl Charges {
     /// account, so that a limit that never takes effect is still detected.
     pub(crate) fn follow(&mut self, state: &StateReader) -> anyhow::Result<()> {
         let has_limit = state.config().is_some_and(|config| config.text.contains("credit_limit"));
-        self.record(&account(state)?, has_limit);
+        let account = account(state)?;
+        self.record(&account, has_limit);
+        if account.available(Millis(0)).is_some_and(|(left, _)| left < INCREMENT) {
+            state
+                .limits(|table| self.unfunded.extend(table.calls_after(None).map(|(id, _)| id)))?;
+        }
         Ok(())
     }
 
@@ -64,7 +73,7 @@ impl Charges {
         self.had_limit = has_limit;
     }
 
-    fn is_overspent(self, account: &Account) -> bool {
+    fn is_overspent(&self, account: &Account) -> bool {
         excess(account) > self.unlimited
     }
 }
@@ -87,7 +96,7 @@ fn excess(account: &Account) -> Money {
 pub(crate) fn violations(
     state: &StateReader,
     cdrs: &[Cdr],
-    charges: Charges,
+    charges: &Charges,
 ) -> anyhow::Result<Vec<String>> {
     let account = account(state)?;
     let ledger = state.scan_keyed(&[], usize::MAX)?;
@@ -102,7 +111,8 @@ pub(crate) fn violations(
         violations.push(format!("balance: expected {expected:?}, but {account:?}"));
     }
     if charges.is_overspent(&account) {
-        violations.push(format!("balance: overspent without a flag: {account:?}, {charges:?}"));
+        violations
+            .push(format!("balance: overspent without a flag: {account:?}, {}", charges.unlimited));
     }
     Ok(violations)
 }

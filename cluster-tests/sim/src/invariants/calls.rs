@@ -1,11 +1,14 @@
 //! Describes a finished run to [`holdline_check`], which finds the calls that it harmed.
 
+use std::collections::BTreeSet;
+
 use holdline_api::CdrView;
 use holdline_check::{Call, Condition, History, Incident, Incidents, Plan, Report};
 use holdline_cluster_tests::reconcile::bill;
-use holdline_model::{Cdr, HangupBy};
+use holdline_model::{Cdr, EndReason, HangupBy};
 use holdline_storage::{CdrQuery, StateReader};
 
+use super::balance::Charges;
 use crate::faults::{Fault, Planned};
 use crate::sites::{Layout, incident};
 use crate::user_agent::UserAgent;
@@ -33,27 +36,32 @@ pub fn cdrs(state: &StateReader) -> anyhow::Result<Vec<Cdr>> {
 pub fn history(
     user_agents: [&UserAgent; 3],
     cdrs: &[Cdr],
+    charges: &Charges,
     layout: Layout,
     incidents: Incidents,
 ) -> History {
     let dialogs = user_agents.into_iter().flat_map(UserAgent::dialogs);
     let bills = cdrs.iter().map(|cdr| bill(&CdrView::from(cdr)));
     let mut history = History { incidents, ..History::new(dialogs, bills) };
+    let unfunded: BTreeSet<String> = charges.unfunded.iter().map(ToString::to_string).collect();
     for call in history.calls.values_mut().filter(|call| call.caller.is_some()) {
-        call.plan = plan(call, layout);
+        call.plan = plan(call, &unfunded, layout);
     }
     history
 }
 
-fn plan(call: &Call, layout: Layout) -> Plan {
+/// `unfunded` has the IDs of the calls during which the balance was used up.
+fn plan(call: &Call, unfunded: &BTreeSet<String>, layout: Layout) -> Plan {
     // The tenant's credit runs out now and then, and `Fault::HangUp` picks any call.
     let is_ordered = call.response().is_some_and(|(status, _)| status == 402)
-        || call
-            .bills
-            .iter()
-            .any(|bill| bill.end_reason.is_out_of_money() || bill.hangup_by == HangupBy::Admin);
+        || call.bills.iter().any(|bill| {
+            (bill.end_reason.is_out_of_money() && unfunded.contains(&bill.call))
+                || bill.hangup_by == HangupBy::Admin
+        });
     // A caller holds its BYE back while outages keep its re-INVITE from a response.
-    let has_expired = call.is_dropped() && call.billed_ms() >= config::max_duration_ms(layout);
+    let has_expired = call.is_dropped()
+        && call.billed_ms() >= config::max_duration_ms(layout)
+        && call.bills.iter().all(|bill| bill.end_reason == EndReason::MaxDuration);
     // A menu is answered without a callee. `menus` checks its outcome.
     let is_menu = call.number.starts_with(workload::MENU);
     Plan {

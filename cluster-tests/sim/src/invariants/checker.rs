@@ -116,7 +116,7 @@ impl Checker {
     /// Returns the charges of the tenant that pays for its calls.
     #[must_use]
     pub fn charges(&self) -> super::balance::Charges {
-        self.0.lock().committed.charges
+        self.0.lock().committed.charges.clone()
     }
 
     /// Returns the number of admissions that reached the log after they had expired.
