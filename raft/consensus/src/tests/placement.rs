@@ -20,7 +20,10 @@ fn tuning(above: Duration) -> RaftTuning {
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_follows_the_calls() {
     // All nodes on 127.0.0.1 are nearby, so set the distance threshold to zero.
-    let cluster = Cluster::formed(Kind::Memory, 3, tuning(Duration::ZERO)).await;
+    // Every tenth of the delay must see a batch commit, also on a busy machine.
+    let leader_affinity_delay = Duration::from_secs(2);
+    let tuning = RaftTuning { leader_affinity_delay, ..tuning(Duration::ZERO) };
+    let cluster = Cluster::formed(Kind::Memory, 3, tuning).await;
     let first = cluster.leader().await;
     let follower = cluster.follower().await;
     let handle = cluster.handle(follower);
