@@ -138,3 +138,22 @@ async fn check_outage(is_restart: bool) {
     stage.expect_unharmed(survivors).await.unwrap();
     stage.cluster.pass().unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bye_that_is_sent_during_a_short_restart_is_billed_to_its_start() {
+    for nodes in [1, 3] {
+        let options = ClusterOptions { nodes, ..ClusterOptions::default() };
+        let mut stage = Stage::open(&options, 1).await.unwrap();
+        let calls = stage.bring_up(4, 1).await.unwrap();
+        stage.declare(holdline_check::Condition::NoQuorum);
+        (1..=nodes.into()).for_each(|id| _ = stage.cluster.kill(id).unwrap());
+        Stage::trigger_all(&stage.caller, &calls, Trigger::HangUp).await.unwrap();
+        // This is the outage. It is too short to show as a gap between two `InService` entries.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        stage.cluster.start_all().await.unwrap();
+        stage.wait_over(&calls).await.unwrap();
+        assert!(stage.cdrs_of(&calls).await.unwrap().iter().all(|cdr| cdr.end_estimated));
+        stage.expect_unharmed(calls).await.unwrap();
+        stage.cluster.pass().unwrap();
+    }
+}

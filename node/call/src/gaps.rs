@@ -16,6 +16,9 @@ use holdline_sip::transaction::TimerConfig;
 /// Added to each window, for the peer's timers and the time in transit.
 const SLACK_MS: u64 = 250;
 
+/// The end of a gap is noticed at most this much later, by a probe or by gossip.
+const END_LAG_MS: u64 = 3_000;
+
 /// A period in which a message to one of the cluster's addresses may have been lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
@@ -23,6 +26,8 @@ pub struct Gap {
     pub address: SocketAddr,
     /// The last time at which the address is known to have been served.
     pub since: Millis,
+    /// When the gap was noticed. The service had stopped by then.
+    pub noticed_at: Millis,
     /// When it was served again, or `None` if the gap lasts.
     pub until: Option<Millis>,
 }
@@ -36,7 +41,7 @@ pub(crate) struct Gaps {
     pub(crate) recorded: Arc<[Outage]>,
 }
 
-/// How the switch has learned that a party has hung up.
+/// How the switch learns that a party has hung up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Notice {
     /// By a BYE over UDP, which is retransmitted at intervals of at most T2.
@@ -47,14 +52,14 @@ pub(crate) enum Notice {
     NoDialog,
 }
 
-/// A hang-up as it has reached the switch.
+/// A hang-up that has reached the switch, or may be on its way when the call ends.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Hangup<'a> {
     pub(crate) notice: Notice,
     pub(crate) arrived: Millis,
     pub(crate) slot: SlotId,
-    /// The address at which the BYE has arrived.
-    pub(crate) local: Option<SocketAddr>,
+    /// The address at which the BYE has arrived, or is expected.
+    pub(crate) local: SocketAddr,
     /// The addresses to which the party may have sent a BYE.
     pub(crate) addresses: &'a [SocketAddr],
     /// Whether the party has not moved away from a dead address, so that its BYE cannot arrive.
@@ -95,10 +100,16 @@ impl Gaps {
         // An address may stay dead for good, but a party that has moved no longer uses it.
         let end_of = |gap: &Gap| match gap.until {
             Some(until) => until,
-            None if hangup.is_stranded || hangup.local == Some(gap.address) => hangup.arrived,
+            None if hangup.is_stranded || hangup.local == gap.address => hangup.arrived,
             None => hangup.arrived.min(gap.since.plus_ms(timeout_ms)),
         };
+        // A call that was answered in the last moments of a gap shows that it was over already.
+        let was_over = |gap: &Gap| {
+            hangup.answered_at > gap.noticed_at
+                && end_of(gap).since(hangup.answered_at) <= END_LAG_MS
+        };
         let observed = self.observed.iter().filter(|gap| hangup.addresses.contains(&gap.address));
+        let observed = observed.filter(|gap| !was_over(gap));
         let observed = observed.map(|gap| gap.since..end_of(gap));
         let recorded = self.recorded.iter().filter(|outage| {
             outage.covers(hangup.slot, hangup.addresses.iter().copied(), hangup.answered_at)

@@ -128,6 +128,7 @@ fn start_leader_tasks(
         raft: parts.replica.raft.clone(),
         state: parts.replica.state.clone(),
         view: parts.gossip.view(),
+        progress: parts.switch.progress.clone(),
         clock: clock.clone(),
         tasks: tasks.clone(),
     };

@@ -71,7 +71,11 @@ impl GapWatch {
         if former != holder {
             let is_unnoticed = !service.is_in_gap() && was_impaired(former);
             let lead_ms = if is_unnoticed { IMPAIRED_MS } else { MOVE_MS };
-            service.open(address, service.served_at.min(Millis(now.0.saturating_sub(lead_ms))));
+            service.open(
+                now,
+                address,
+                service.served_at.min(Millis(now.0.saturating_sub(lead_ms))),
+            );
         }
         match heard_at.filter(|at| now.since(*at).saturating_sub(stalled_ms) <= SILENCE_MS) {
             Some(at) => {
@@ -80,7 +84,7 @@ impl GapWatch {
                     gap.until = Some(now.plus_ms(MOVE_MS));
                 }
             }
-            None => service.open(address, service.served_at),
+            None => service.open(now, address, service.served_at),
         }
     }
 
@@ -98,11 +102,11 @@ impl Service {
         self.gaps.last().is_some_and(|gap| gap.until.is_none())
     }
 
-    fn open(&mut self, address: SocketAddr, since: Millis) {
+    fn open(&mut self, now: Millis, address: SocketAddr, since: Millis) {
         if self.is_in_gap() {
             return;
         }
-        self.gaps.push(Gap { address, since, until: None });
+        self.gaps.push(Gap { address, since, noticed_at: now, until: None });
         if self.gaps.len() > MAX_GAPS {
             let oldest = self.gaps.remove(0);
             self.gaps[0].since = self.gaps[0].since.min(oldest.since);

@@ -138,10 +138,14 @@ impl Reachability {
         Some(self.peers.get(&node).filter(|_| is_unreachable)?.last_response)
     }
 
-    /// Returns when `node` last responded. For this node, that is its last contact with any other.
+    /// Returns when `node` last responded, directly or to a relay. For this node, that is its last contact with any other.
     pub(crate) fn heard_at(&self, node: NodeId, now: Instant) -> Option<Instant> {
         if node != self.me {
-            return Some(self.peers.get(&node)?.last_response);
+            let last = self.peers.get(&node)?.last_response;
+            // By then the neighbors would report a node that has failed. Messages to it are relayed.
+            let is_detoured = now >= last + UNREACHABLE_AFTER * 3 / 2
+                && self.detours(now).get(&node).is_some_and(Option::is_some);
+            return Some(if is_detoured { now } else { last });
         }
         let responses = self.peers.values().map(|peer| peer.last_response);
         Some(responses.max().unwrap_or(now).max(self.leader_contact))

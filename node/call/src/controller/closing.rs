@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 
 use holdline_model::media::CallMedia;
-use holdline_model::{CallChange, CallRecord, Closing, Format, LegId, Millis, ScriptChange};
+use holdline_model::{
+    CallChange, CallRecord, Closing, Format, LegId, Millis, Relocation, ScriptChange,
+};
 use holdline_sip::message::{Message, Method};
 
 use super::scope::{CallEvent, Scope};
@@ -42,7 +44,7 @@ pub(super) fn of(
         return Closing::default();
     }
     Closing {
-        priced_until: trigger.and_then(|trigger| priced_until(cx, trigger, arrived)),
+        priced_until: priced_until(cx, trigger, arrived),
         rejects_offers: is_end && cx.record.has_open_offer(),
     }
 }
@@ -57,22 +59,48 @@ pub(super) fn media(record: &CallRecord, closing: Closing) -> Option<CallMedia> 
     Some(media)
 }
 
-/// Returns when the party that `trigger` shows to have hung up may have done so at the earliest.
-fn priced_until(cx: &Scope<'_>, trigger: &CallEvent, arrived: Millis) -> Option<Millis> {
-    let (leg, notice, local) = if let CallEvent::Request(leg, bye) = trigger {
-        trigger.bye()?;
-        let notice =
-            if bye.flow.transport.is_reliable() { Notice::Stream } else { Notice::Datagram };
-        (*leg, notice, Some(bye.flow.local))
-    } else if let CallEvent::Gone(leg, 481) = trigger {
-        (*leg, Notice::NoDialog, None)
-    } else {
+/// Returns when a party may have hung up at the earliest, if a gap may have hidden that. Whatever ends the
+/// call now, the BYE of either end may still be waiting for its retransmission.
+fn priced_until(cx: &Scope<'_>, trigger: Option<&CallEvent>, arrived: Millis) -> Option<Millis> {
+    // Otherwise a caller could earn the estimate by withholding its ACK.
+    if matches!(trigger, Some(CallEvent::AckMissing(..))) {
         return None;
+    }
+    let ends = cx.record.ends.into_iter().flatten();
+    let earliest = ends.filter_map(|leg| earliest_hangup(cx, leg, trigger, arrived)).min()?;
+    // A party that hangs up has used the call for as long as it was there.
+    let Some(CallEvent::Request(from, _) | CallEvent::Gone(from, 481)) = trigger else {
+        return Some(earliest);
     };
-    let mut addresses: Vec<SocketAddr> = local.into_iter().collect();
+    Some(cx.state(*from).map_or(earliest, |state| earliest.max(state.peer.alive_at)))
+}
+
+fn earliest_hangup(
+    cx: &Scope<'_>,
+    id: LegId,
+    trigger: Option<&CallEvent>,
+    arrived: Millis,
+) -> Option<Millis> {
+    let leg = cx.record.leg(id)?;
+    let path = leg.path()?;
+    let (transport, local) = match trigger {
+        Some(event @ CallEvent::Request(from, bye)) if *from == id && event.bye().is_some() => {
+            (bye.flow.transport, bye.flow.local)
+        }
+        Some(_) | None => (path.flow.transport, path.contact),
+    };
+    let notice = if matches!(trigger, Some(CallEvent::Gone(from, 481)) if *from == id) {
+        Notice::NoDialog
+    } else if transport.is_reliable() {
+        Notice::Stream
+    } else {
+        Notice::Datagram
+    };
+    let is_stranded = super::relocation::is_stranded(cx, id);
+    let mut addresses: Vec<SocketAddr> = vec![local];
     // A datagram is retransmitted to the same address. A peer that has to reconnect may choose another.
-    if notice != Notice::Datagram {
-        addresses.extend(cx.record.leg(leg)?.local_addresses());
+    if notice != Notice::Datagram || is_stranded || leg.relocation == Relocation::Pending {
+        addresses.extend(leg.local_addresses());
     }
     let hangup = Hangup {
         notice,
@@ -80,9 +108,9 @@ fn priced_until(cx: &Scope<'_>, trigger: &CallEvent, arrived: Millis) -> Option<
         slot: cx.record.call.slot,
         local,
         addresses: &addresses,
-        is_stranded: super::relocation::is_stranded(cx, leg),
+        is_stranded,
         answered_at: cx.record.answer.as_ref()?.at,
-        alive_at: cx.state(leg).map(|state| state.peer.alive_at).unwrap_or_default(),
+        alive_at: cx.state(id).map(|state| state.peer.alive_at).unwrap_or_default(),
     };
     cx.env.gaps.earliest(hangup, cx.env.options.timers)
 }

@@ -18,6 +18,7 @@ fn after_gaps(gaps: &[(u64, u64)]) -> (World, Message) {
     let gap = |&(since, until): &(u64, u64)| Gap {
         address: switch(),
         since: at(since),
+        noticed_at: at(since),
         until: Some(at(until)),
     };
     world.pass(TALK_MS + gaps.last().unwrap().1);
@@ -78,6 +79,17 @@ fn a_later_sign_of_life_of_the_same_party_is_billed() {
 }
 
 #[test]
+fn a_call_that_the_switch_ends_in_the_window_may_have_a_bye_on_its_way() {
+    for (after_ms, expected) in [(300, (0, true)), (3_000, (4_200, false))] {
+        let (mut world, _) = after_gaps(&[(0, 1_200)]);
+        world.pass(after_ms);
+        let call = world.call();
+        world.input(Input::HangUp { call });
+        assert_eq!(billed(&world), expected);
+    }
+}
+
+#[test]
 fn a_connection_retransmits_for_longer_than_t2() {
     let (mut world, ok) = after_gaps(&[(0, 13_000)]);
     world.pass(12_000);
@@ -89,8 +101,9 @@ fn a_connection_retransmits_for_longer_than_t2() {
 #[test]
 fn a_gap_elsewhere_or_before_the_answer_does_not_lower_the_price() {
     let (mut world, ok) = after_gaps(&[(0, 1_200)]);
-    let elsewhere = Gap { address: second_address(), since: START, until: None };
-    let earlier = Gap { address: switch(), since: Millis(0), until: Some(START) };
+    let elsewhere = Gap { address: second_address(), since: START, noticed_at: START, until: None };
+    let earlier =
+        Gap { address: switch(), since: Millis(0), noticed_at: Millis(0), until: Some(START) };
     world.input(Input::Gaps([elsewhere, earlier].into()));
     assert_eq!(hang_up(&mut world, &ok, 300), (1_500, false));
 }
@@ -100,4 +113,16 @@ fn format_1_has_no_command_for_the_estimate() {
     let (mut world, ok) = after_gaps(&[(0, 1_200)]);
     world.engine.set_format(Format::OLDEST);
     assert_eq!(hang_up(&mut world, &ok, 300), (1_500, false));
+}
+
+#[test]
+fn a_call_that_is_answered_before_the_end_of_a_gap_is_noticed_is_billed_in_full() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    let [since, noticed_at] = [9_000, 8_000].map(|ms| Millis(START.0 - ms));
+    let until = Some(START.plus_ms(800));
+    world.input(Input::Gaps([Gap { address: switch(), since, noticed_at, until }].into()));
+    world.pass(1_000);
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    assert_eq!((world.cdr().duration_ms, world.cdr().details.is_end_estimated), (1_000, false));
 }

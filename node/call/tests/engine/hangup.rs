@@ -275,9 +275,10 @@ fn the_caller_gets_its_bye_after_the_ack_timeout() {
 #[test]
 fn with_a_late_offer_the_callee_is_acknowledged_before_its_bye() {
     let mut world = World::new();
+    let offer = super::media::sdp("192.0.2.20");
     world.receive(caller(), invite_to("1", "+1555", ""));
     let invite = world.expect_sent("INVITE > target0").message();
-    world.receive(target(0), response(&invite, 200, SDP));
+    world.receive(target(0), response(&invite, 200, &offer));
     world.sent();
     let call = world.call();
     world.input(Input::HangUp { call });
@@ -285,7 +286,7 @@ fn with_a_late_offer_the_callee_is_acknowledged_before_its_bye() {
     assert!(super::media::body(&ack).contains("m=audio 0 "), "the offer needs an answer");
     world.take_over();
     world.sent();
-    world.receive(target(0), response(&invite, 200, SDP));
+    world.receive(target(0), response(&invite, 200, &offer));
     assert_eq!(world.expect_sent("ACK > target0").message().body(), ack.message().body());
 }
 

@@ -72,6 +72,7 @@ pub(crate) struct LeaderLoop {
     pub(crate) state: StateReader,
     /// The status that each node publishes by gossip.
     pub(crate) view: watch::Receiver<ClusterView>,
+    pub(crate) progress: watch::Receiver<holdline_switch::ownership::OwnershipProgress>,
     pub(crate) clock: Clock,
     pub(crate) tasks: TaskTracker,
 }
@@ -319,7 +320,7 @@ impl LeaderLoop {
             nodes.iter().any(|state| state.node == owner && state.verdict == Presence::Alive)
         };
         let owners: BTreeSet<NodeId> = self.state.slots().iter().map(|slot| slot.owner).collect();
-        if owners.iter().copied().all(is_alive) {
+        if owners.iter().all(|owner| is_alive(*owner) && self.is_announced(*owner)) {
             *last = Some(now);
             // A node still counts as alive for a while after it has died.
             let requests =
@@ -327,6 +328,21 @@ impl LeaderLoop {
             let silence = now.saturating_duration_since(requests.min().unwrap_or(now));
             let command = Command::InService(self.ago(silence));
             self.propose(command, "record that calls are served").await;
+        }
+    }
+
+    /// Returns whether the state has a node's current run. Its announcement dates the outage of a restart
+    /// from the last `InService`, so none may come between the restart and that announcement.
+    fn is_announced(&self, node: NodeId) -> bool {
+        if node == self.me {
+            return self.progress.borrow().is_live;
+        }
+        let recorded = self.state.node(node).map(|record| record.incarnation);
+        let view = self.view.borrow();
+        match view.live.get(&node) {
+            Some(member) => recorded == Some(member.status.incarnation),
+            // Gossip may be broken for good, which is no outage.
+            None => self.clock.elapsed_ms() >= GOSSIP_WAIT_MS,
         }
     }
 
@@ -429,6 +445,9 @@ fn presence_of(contact: Option<&NodeContact>, record: Option<&NodeRecord>) -> Pr
         record.is_none() || contact.is_some_and(|known| known.contact.last_request.is_none());
     if verdict == Presence::Alive && is_unknown { Presence::Suspect } else { verdict }
 }
+
+/// How long after its start a node may not yet have heard of the others by gossip.
+const GOSSIP_WAIT_MS: u64 = 10_000;
 
 /// The pause between iterations of the loop.
 const LOOP_INTERVAL: Duration = Duration::from_millis(20);
