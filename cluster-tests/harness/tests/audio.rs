@@ -380,9 +380,24 @@ async fn a_recording_outlives_each_of_its_disks_and_its_last_copy_is_not_removed
     let [unmounted, last] = holders(&mut rig, &id)[..] else { panic!("not two copies") };
     let root = rig.cluster.node(unmounted).unwrap().data_dir.join("recordings");
     std::fs::rename(&root, root.with_extension("gone")).unwrap();
+    rig.cluster.kill(last).unwrap();
+    rig.cluster.leader().await.unwrap();
     let removal = rig.cluster.admin(unmounted).remove_member(last).await;
     assert_matches!(removal, Err(api::ClientError::Rejected(problem))
         if problem.detail.contains("the only copy of 1 recording"));
+    rig.cluster.restart(last).unwrap();
+    rig.cluster.wait_healthy(Duration::from_secs(60)).await.unwrap();
+    until("two copies", async || holders(&mut rig, &id).len() == 2).await;
+
+    // The removal of a running node copies what only it has.
+    let kept = holders(&mut rig, &id).into_iter().find(|node| *node != 2).unwrap();
+    for node in (1..=3).filter(|node| *node != kept) {
+        let root = rig.cluster.node(node).unwrap().data_dir.join("recordings");
+        _ = std::fs::remove_dir_all(root);
+    }
+    rig.cluster.admin(2).remove_member(kept).await.unwrap();
+    rig.cluster.node(kept).unwrap().wait_exit(Duration::from_secs(30)).await.unwrap();
+    rig.cluster.forget(kept);
     assert_eq!(download(&rig, &id).await, file);
     rig.cluster.pass().unwrap();
 }

@@ -32,7 +32,7 @@ impl Membership {
         if let MemberChange::Remove { node, force: false, .. }
         | MemberChange::Replace { old: node, force: false, .. } = change
             && self.replica.state.format() >= Format::V2
-            && let count @ 1.. = self.recordings.only_on(node).await?
+            && let count @ 1.. = self.recordings.evacuate(node).await?
         {
             return Err(ClusterApiError::OnlyRecordings { node, count });
         }

@@ -91,8 +91,8 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::Members(error) => of_members(&error),
             ClusterApiError::OnlyRecordings { .. } => MembershipChangeRejected::problem(
                 detail,
-                "start the members that are down and wait until the leader has had the recordings \
-                 copied, or give them up with --force",
+                "start the members that are down, or free up disk space on another, so that they can \
+                 be copied; or give them up with --force",
             ),
             ClusterApiError::Init(error) => of_init(&error),
             ClusterApiError::LostDuringExport => Unavailable::problem(detail, "repeat the request"),

@@ -90,8 +90,9 @@ impl RecordingCopies {
         }
     }
 
-    /// Returns how many complete recordings have audio that `node` may have, and no other member has.
-    pub(crate) async fn only_on(&self, node: NodeId) -> Result<u64, ReplicaError> {
+    /// Has the complete recordings copied that only `node` has. Returns of how many it may still have the
+    /// only copy.
+    pub(crate) async fn evacuate(&self, node: NodeId) -> Result<u64, ReplicaError> {
         let mut next = Listing::prefix(None);
         let mut count = 0;
         loop {
@@ -104,12 +105,20 @@ impl RecordingCopies {
             manifests.retain(|manifest| {
                 manifest.is_complete && manifest.runs.iter().any(|run| run.place == place)
             });
-            let is_only_there = |run: &RunCopies| {
-                run.holders == [node] || (run.holders.is_empty() && run.unknown.contains(&node))
-            };
-            let copies = self.survey(&manifests).await;
-            count += copies.values().filter(|runs| runs.iter().any(is_only_there)).count() as u64;
+            self.keep_only_on(node, &mut manifests).await;
+            self.restore(&manifests, true, &mut Shortfall::default()).await?;
+            self.keep_only_on(node, &mut manifests).await;
+            count += manifests.len() as u64;
         }
+    }
+
+    /// Keeps the manifests with audio that `node` may have, and that no other member is known to have.
+    async fn keep_only_on(&self, node: NodeId, manifests: &mut Vec<Manifest>) {
+        let is_only_there = |run: &RunCopies| {
+            run.holders == [node] || (run.holders.is_empty() && run.unknown.contains(&node))
+        };
+        let copies = self.survey(manifests).await;
+        manifests.retain(|known| copies.get(&known.id).into_iter().flatten().any(is_only_there));
     }
 
     /// Returns the incarnation of each member that can store audio, and whether it runs.
