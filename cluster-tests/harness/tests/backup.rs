@@ -505,14 +505,14 @@ async fn a_restore_under_another_name_contacts_no_trunk_or_sink_until_it_is_resu
     cluster.start_all().await.unwrap();
     stdout(&holdline(cluster, &["snapshot", "load-cdrs", &file, "--key-file", &key]));
     // The trunk is down once its probes have gone unanswered.
-    until("the pause and its effect are reported", async || {
-        let health = cluster.admin(1).health().await;
-        let has = |code: &str| {
-            health.as_ref().is_ok_and(|health| health.reasons.iter().any(|it| it.code == code))
-        };
-        has("outbound_paused") && has("trunk_down")
+    until("the trunk is down", async || {
+        let trunks = stdout(&holdline(cluster, &["trunk", "list"]));
+        trunks.lines().any(|line| line.starts_with("real") && line.contains("down"))
     })
     .await;
+    let reasons = cluster.admin(1).health().await.unwrap().reasons;
+    let has = |code: &str| reasons.iter().any(|reason| reason.code == code);
+    assert!(has("outbound_paused") && !has("trunk_down"), "{reasons:?}");
     assert!(carrier.try_recv(&mut datagram).is_err(), "the carrier was contacted");
     assert!(tokio::time::timeout(moment, sink.accept()).await.is_err(), "the sink was contacted");
 
@@ -521,4 +521,31 @@ async fn a_restore_under_another_name_contacts_no_trunk_or_sink_until_it_is_resu
     tokio::time::timeout(limit, sink.accept()).await.unwrap().unwrap();
     tokio::time::timeout(limit, carrier.recv(&mut datagram)).await.unwrap().unwrap();
     stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_under_another_name_takes_no_address_of_the_original() {
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let dir = cluster.dir().to_owned();
+    let key = secret(&dir, "backup.key", &"07".repeat(32));
+    let [file, config] =
+        ["cluster.hlb", "node-1.toml"].map(|name| dir.join(name).to_str().unwrap().to_owned());
+    stdout(&holdline(&cluster, &["snapshot", "save", &file, "--key-file", &key]));
+    (1..=3).for_each(|id| cluster.wipe(id).unwrap());
+    let mut node: toml::Table = fs::read_to_string(&config).unwrap().parse().unwrap();
+    node["cluster"]["name"] = "rehearsal".into();
+    node["cluster"]["members"].as_array_mut().unwrap().truncate(1);
+    fs::write(&config, node.to_string()).unwrap();
+    stdout(&holdline(
+        &cluster,
+        &["snapshot", "restore", &file, "--key-file", &key, "--config", &config],
+    ));
+    let others = [2, 3].map(|id| cluster.sip(id).ip().to_string());
+    let before = cluster.node(1).unwrap().log_tail(usize::MAX).len();
+    cluster.restart(1).unwrap();
+    cluster.init().await.unwrap();
+    until("the node is ready", async || cluster.admin(1).ready().await).await;
+    let log = cluster.node(1).unwrap().log_tail(usize::MAX).split_off(before);
+    assert!(others.iter().all(|ip| !log.contains(&format!("{ip}:"))), "{log}");
+    cluster.pass().unwrap();
 }

@@ -120,7 +120,7 @@ alarm_kinds! {
         "In the last minute, a call was rejected or could not be moved because its address had no free \
             media ports. A tenant that has only used up its share gets the alert `calls_rejected`."
         => "Widen `media.ports` in the node files, or add SIP addresses.";
-    ConnectionsExhausted "connections_exhausted" Critical, blocks_restart = true:
+    ConnectionsExhausted "connections_exhausted" Critical, blocks_restart = false:
         "In the last minute, a node refused a SIP connection because authenticated peers and trunks \
             hold all that it allows."
         => "Raise `sip.connections.max` in the node file and the limit on open files, or add nodes.";
@@ -129,7 +129,7 @@ alarm_kinds! {
             IP address hold all that one address may. It is an advisory, because one customer can \
             cause it."
         => "If many phones share that address, raise `sip.connections.max_per_source` in the node file.";
-    OutboundPaused "outbound_paused" Warning, blocks_restart = false:
+    OutboundPaused "outbound_paused" Critical, blocks_restart = false:
         "`outbound.paused` is set, as it is after a restore under another cluster name. No call can be \
             connected, and nothing is delivered, not even this alarm."
         => "If this cluster is no rehearsal, remove `[outbound]` with `holdline config edit`.";
@@ -188,7 +188,7 @@ alarm_kinds! {
         => "Do not rebuild or remove another node until the CDRs are copied. `holdline status` \
             shows the remaining range.";
     CdrsAwaited "cdrs_awaited" Warning, blocks_restart = false:
-        "The cluster was restored, and the CDRs from before the restore are not on most members \
+        "CDRs from before a restore, or lost ones that are being loaded, are not on most members \
             yet. Calls are not affected. Sinks, consumers and searches that need those CDRs wait."
         => "Run `holdline snapshot load-cdrs` with the last full backup and all later ones. If the \
             CDRs are not wanted, run `holdline cdr accept-loss`.";

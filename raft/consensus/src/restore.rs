@@ -56,6 +56,9 @@ pub struct Restore<'a> {
     pub cluster: ClusterId,
     /// The members of the new cluster.
     pub members: BTreeMap<NodeId, Member>,
+    /// Whether the old cluster may still be running. Its addresses are then not inherited, and its nodes
+    /// are not contacted.
+    pub is_copy: bool,
     /// The configuration versions that replace the backup's, encrypted with the new cluster's key.
     pub configs: Vec<ConfigVersion>,
     /// The auth tokens that replace the backup's in the same way.
@@ -169,9 +172,24 @@ impl Restore<'_> {
         cluster.roster.entries.retain(|entry| !self.members.contains_key(&entry.node));
         batch.put_cluster(&cluster).map_err(storage)?;
         for mut node in batch.nodes().map_err(storage)? {
-            if self.members.contains_key(&node.node) && node.removed.take().is_some() {
-                batch.put_node(&node).map_err(storage)?;
+            let is_member = self.members.contains_key(&node.node);
+            if is_member {
+                node.removed = None;
             }
+            if self.is_copy {
+                node.sip.clear();
+                node.listeners.clear();
+                if let Some(member) = self.members.get(&node.node) {
+                    node.rpc = member.rpc.clone();
+                    node.gossip = member.rpc.socket().unwrap_or(node.gossip);
+                } else {
+                    node.removed.get_or_insert(holdline_model::Removal {
+                        at: self.at.now,
+                        successor: None,
+                    });
+                }
+            }
+            batch.put_node(&node).map_err(storage)?;
         }
         Ok(())
     }

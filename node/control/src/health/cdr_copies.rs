@@ -83,7 +83,7 @@ fn awaited(cluster: &ClusterStatus) -> Option<Reason> {
             LOAD_CDRS,
         ),
         None => (
-            "the members are copying the CDRs from before the restore".to_owned(),
+            "the members are copying the CDRs that were loaded".to_owned(),
             "keep the backups until this has ended",
         ),
     };

@@ -129,16 +129,20 @@ impl HealthMonitor {
         seen.found.extend(self.recording_copies.lock().clone());
         let active = Arc::clone(&self.config.borrow());
         let config = &active.shared;
-        if config.is_paused {
-            let kind = AlarmKind::OutboundPaused;
-            let cause = "outbound traffic is paused: no trunk, sink or webhook is contacted";
-            seen.found.push(kind.finding("cluster", cause, kind.remedy()));
-        }
         let retention = state.cdr_retention();
         delivery::observe_feeds(&self.outbox, config, &retention, &mut seen);
         delivery::observe_cursors(&self.cursors, config, &retention, clock.now(), &mut seen).await;
         delivery::observe_webhooks(&self.queues, config, clock.now(), &mut seen).await;
         seen.found.extend(self.customers.lock().of_platform.iter().cloned());
+        if config.is_paused {
+            // These would blame the other side for the pause.
+            let effects =
+                [AlarmKind::TrunkDown, AlarmKind::TrunkRegistrationFailed, AlarmKind::SinkLagging];
+            seen.found.retain(|found| effects.iter().all(|kind| kind.as_str() != found.key.kind));
+            let kind = AlarmKind::OutboundPaused;
+            let cause = "outbound traffic is paused: no trunk, sink or webhook is contacted";
+            seen.found.push(kind.finding("cluster", cause, kind.remedy()));
+        }
         seen
     }
 

@@ -115,7 +115,7 @@ pub(super) fn run(
     }
     if rest.is_empty() {
         return Ok(output.line(
-            "The members are copying them. The alarm cdrs_awaited clears when most have them all.",
+            "The members are copying them, and the alarm cdrs_awaited lasts until most have them all.",
         )?);
     }
     let error = format!(

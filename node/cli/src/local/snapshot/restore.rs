@@ -257,6 +257,7 @@ fn install(
         group: GROUP,
         cluster: ClusterId(getrandom::u64().map_err(|error| failed(&error))?),
         members,
+        is_copy: is_copy(header, config),
         at: header.metadata.at,
         now: Clock::start().utc(),
         trust_clock,

@@ -26,7 +26,11 @@ pub(super) enum CdrSource {
 impl CdrSource {
     /// Prepares to read `path`. `config` is the node file that has the keys of a store.
     pub(super) fn new(path: &Path, config: Option<&Path>, key: &KeyArgs) -> Result<Self, CliError> {
-        if !path.is_dir() {
+        let found = path.metadata();
+        if !found
+            .map_err(|cause| BackupCommandError::File { path: path.to_owned(), cause })?
+            .is_dir()
+        {
             return Ok(Self::Backup(required_key(key)?));
         }
         if !path.join("db").is_dir() {
