@@ -308,7 +308,7 @@ impl AdmissionBuilder<'_> {
                 origin,
                 is_on_behalf: self.is_on_behalf,
             };
-            longest = rewriter.max_duration().filter(|_| !screened.is_emergency);
+            longest = rewriter.max_duration();
             match rewriter.all(self.steps) {
                 Some(targets) => admit.targets = targets,
                 // Send an emergency call without the edits rather than reject it.
@@ -345,10 +345,11 @@ impl AdmissionBuilder<'_> {
         }
         admit.program.take_if(|_| rejection.is_some());
         let decision = terms::decision(routing, route, admit, invite, caller, screened);
+        let max_duration = longest.into_iter().chain(self.env.options.max_call_duration).min();
         admit.terms = Some(Arc::new(CallTerms {
             decision: RouteDecision { pricing, currency, ..decision },
             interim_interval: self.env.options.interim_interval,
-            max_duration: longest.into_iter().chain(self.env.options.max_call_duration).min(),
+            max_duration: max_duration.filter(|_| !screened.is_emergency),
             rejection,
             calling_user,
             number: terms::number(screened, charges),

@@ -220,10 +220,7 @@ fn rules_never_block_an_emergency_call() {
             uris(&world.expect_sent("INVITE > target0").message())[0],
             "sip:110@198.51.100.1:5060"
         );
-        assert_eq!(
-            world.record().terms().unwrap().max_duration,
-            CallOptions::default().max_call_duration
-        );
+        assert_eq!(world.record().terms().unwrap().max_duration, None);
     }
 }
 

@@ -41,8 +41,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
         /// The final responses after which a call tries the next target, unless the trunk has its own
         /// list. A timeout and rejected credentials always do.
         failover_statuses: ty::list(ty::int(300..=599)) => calls.failover_statuses;
-        /// The maximum duration of an answered call. It bounds the cost of a call that is
-        /// never hung up. 0 means no limit.
+        /// The maximum duration of an answered call, other than an emergency call. It bounds the cost
+        /// of a call that is never hung up. 0 means no limit.
         max_call_duration_ms: ty::millis(0..=30 * ty::DAY_MS), or(calls.max_call_duration.unwrap_or_default());
         /// How long an answered call whose media is relayed may be without packets from both sides,
         /// unless it is on hold. It is then ended, and billed until that time. 0 means no limit.
