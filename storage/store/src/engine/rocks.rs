@@ -183,24 +183,31 @@ impl RocksEngine {
     }
 
     /// Runs a write or a flush. If another process has filled the disk meanwhile, frees what it can,
-    /// and repeats the operation until RocksDB has recovered. That never applies to a sync, whose
+    /// and repeats the operation once RocksDB has recovered. That never applies to a sync, whose
     /// failure may have lost earlier writes.
     #[expect(clippy::disallowed_methods, reason = "RocksDB does not signal its recovery")]
     fn retrying(
         &self,
         mut operation: impl FnMut() -> Result<Result<(), rocksdb::Error>, EngineError>,
     ) -> Result<(), EngineError> {
-        let mut retries = 0;
-        loop {
-            let Err(cause) = operation()? else { return Ok(()) };
-            if !is_disk_full(&cause) || retries == MAX_FULL_RETRIES {
+        let mut pauses = 0;
+        let mut outcome = operation()?;
+        while let Err(cause) = outcome {
+            if !is_disk_full(&cause) || pauses == MAX_FULL_PAUSES {
                 return Err(self.fail(cause));
             }
-            retries += 1;
+            pauses += 1;
             (self.before_write)(u64::MAX);
-            std::thread::sleep(FULL_RETRY_PAUSE);
+            std::thread::sleep(FULL_PAUSE);
             self.check()?;
+            // Each flush that is requested before the recovery delays it by a second. An empty write
+            // fails for just as long, and costs nothing.
+            outcome = self.db.write_without_wal(WriteBatch::default());
+            if outcome.is_ok() {
+                outcome = operation()?;
+            }
         }
+        Ok(())
     }
 
     fn fail(&self, cause: rocksdb::Error) -> EngineError {
@@ -522,8 +529,8 @@ fn is_disk_full(error: &rocksdb::Error) -> bool {
 }
 
 /// RocksDB looks for free space every 5 s, so these allow for two looks and a flush.
-const MAX_FULL_RETRIES: u32 = 300;
-const FULL_RETRY_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);
+const MAX_FULL_PAUSES: u32 = 300;
+const FULL_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);
 
 #[derive(Debug, thiserror::Error)]
 #[error("column family {0:?} is missing")]
