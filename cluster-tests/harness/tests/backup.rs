@@ -502,7 +502,9 @@ async fn a_restore_under_another_name_contacts_no_trunk_or_sink_until_it_is_resu
     let moment = Duration::from_millis(10);
     while carrier.try_recv(&mut datagram).is_ok() {}
     while tokio::time::timeout(moment, sink.accept()).await.is_ok() {}
-    cluster.start_all().await.unwrap();
+    cluster.restart(1).unwrap();
+    cluster.init().await.unwrap();
+    until("the node is ready", async || cluster.admin(1).ready().await).await;
     stdout(&holdline(cluster, &["snapshot", "load-cdrs", &file, "--key-file", &key]));
     // The trunk is down once its probes have gone unanswered.
     until("the trunk is down", async || {
@@ -534,7 +536,9 @@ async fn a_restore_under_another_name_takes_no_address_of_the_original() {
     (1..=3).for_each(|id| cluster.wipe(id).unwrap());
     let mut node: toml::Table = fs::read_to_string(&config).unwrap().parse().unwrap();
     node["cluster"]["name"] = "rehearsal".into();
-    node["cluster"]["members"].as_array_mut().unwrap().truncate(1);
+    for key in ["members", "seeds"] {
+        node["cluster"][key].as_array_mut().unwrap().truncate(1);
+    }
     fs::write(&config, node.to_string()).unwrap();
     stdout(&holdline(
         &cluster,
