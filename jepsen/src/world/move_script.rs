@@ -17,7 +17,7 @@ pub(super) fn install(cluster: &Cluster, lan: &Lan) -> anyhow::Result<()> {
         "set -e\n\
          if [ \"$1\" = release ]; then ip address del \"$2/32\" dev {INTERFACE} || true; exit; fi\n\
          ip address replace \"$2/32\" dev {INTERFACE}\n\
-         read -r mac < /sys/class/net/{INTERFACE}/address\n\
+         mac=$(ip -brief link show dev {INTERFACE} | awk '{{ print $3 }}')\n\
          ip -n {parties} neighbor replace \"$2\" lladdr \"$mac\" dev {INTERFACE} nud permanent\n"
     );
     fs::write(&script, text)?;
