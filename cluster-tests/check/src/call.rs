@@ -20,6 +20,8 @@ const UNMOVED_MS: u64 = 35_000;
 const UNPAID_MS: u64 = 3_000;
 /// How long before its takeover a node that still responds may have stopped serving.
 const IMPAIRED_MS: u64 = 3_500;
+/// The longest cut that can fall between two probes.
+const UNNOTICED_MS: u64 = 450;
 /// How long after a gap a BYE may be the retransmission of one that fell into it: timer T2 with some
 /// slack, or timer F if the peer uses a connection.
 const WINDOW_MS: u64 = 4_500;
@@ -452,13 +454,21 @@ impl Case<'_> {
         self.harm(Harm::Overbilled, format!("{excess} ms after the BYE at {sent} ms"), None)
     }
 
-    /// Returns when the first BYE was sent. A network that loses packets at random may have delivered
-    /// only the last copy before the switch reacted, and the switch cannot know of the others.
+    /// Returns when the first BYE was sent. A network that loses packets at random, or in a cut too short
+    /// to notice, may have delivered only the last copy before the switch reacted.
     fn counted_bye(&self) -> Option<u64> {
         let (bye, role) = self.call.first_bye()?;
+        let events = self.call.dialogs().filter(|end| end.role == role).flat_map(|end| &end.events);
+        let copies = events.filter(|event| (event.way, event.kind) == (Way::Sent, BYE));
+        let copies: Vec<u64> = copies.map(|event| event.at).collect();
         let is_lossy = |incident: &Incident| {
-            incident.condition == Condition::Lossy
-                && (incident.from..=incident.until).contains(&bye.at)
+            let period = incident.from..=incident.until;
+            match incident.condition {
+                Condition::Cut if incident.until - incident.from <= UNNOTICED_MS => {
+                    copies.iter().any(|at| period.contains(at))
+                }
+                condition => condition == Condition::Lossy && period.contains(&bye.at),
+            }
         };
         if !self.incidents.iter().any(is_lossy) {
             return Some(bye.at);
@@ -474,9 +484,7 @@ impl Case<'_> {
         if self.call.plan.is_over_connection {
             return Some(known);
         }
-        let events = ends.into_iter().filter(|end| end.role == role).flat_map(|end| &end.events);
-        let copies = events.filter(|event| (event.way, event.kind) == (Way::Sent, BYE));
-        copies.map(|event| event.at).filter(|at| *at <= known).max().or(Some(bye.at))
+        copies.into_iter().filter(|at| *at <= known).max().or(Some(bye.at))
     }
 
     /// Returns whether a bill that ends at `billed_until` ends where an incident began, for a BYE that
@@ -510,10 +518,10 @@ impl Case<'_> {
             let (until, allowance) = self.deadline(Event { at: billed_until + before, ..bye })?;
             (bye.at <= until.saturating_add(BILL_MS - before)).then_some(allowance)
         });
-        let allowance = if bye.way == Way::Received {
-            held_up
-        } else if bill.is_estimated && self.is_dated_back(billed_until, bye) {
+        let allowance = if bill.is_estimated && self.is_dated_back(billed_until, bye) {
             Some(Allowance::EndEstimated)
+        } else if bye.way == Way::Received {
+            held_up
         } else if is_disturbed && bill.ends_with_increment && shortage <= UNPAID_MS + BILL_MS {
             Some(Allowance::MoneyRanOut)
         } else {

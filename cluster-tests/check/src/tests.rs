@@ -215,6 +215,9 @@ fn under_random_loss_the_bill_ends_with_the_copy_of_the_bye_that_got_through() {
     billed(21_500).harms(&[H::Overbilled]);
     billed(21_500).lan(C::Lossy, 15_000).harms(&[]);
     billed(22_500).lan(C::Lossy, 15_000).harms(&[H::Overbilled]);
+    billed(21_500).incident(C::Cut, None, 20_400, 20_850).harms(&[]);
+    billed(21_500).incident(C::Cut, None, 20_400, 20_851).harms(&[H::Overbilled]);
+    billed(21_500).incident(C::Cut, None, 20_600, 20_900).harms(&[H::Overbilled]);
 }
 
 #[test]
@@ -262,6 +265,8 @@ fn a_bill_is_short_only_back_to_an_outage_or_to_the_end_of_the_money() {
         run(caller, &[CALLEE], Some(ms)).with(|call| call.plan.is_ended_by_switch = true)
     };
     cut(17_000).lan(C::Off, 17_000).allows(&[(H::Underbilled, A::ByeLost)]);
+    let dated_back = cut(17_000).with(|call| call.bills[0].is_estimated = true);
+    dated_back.lan(C::Restarting, 17_000).allows(&[(H::Underbilled, A::EndEstimated)]);
     cut(5_000).lan(C::Off, 17_000).harms(&[H::Underbilled]);
     cut(5_000).lan(C::Off, 5_000).harms(&[H::Underbilled]);
     let briefly = |ms| cut(ms).incident(C::Cut, None, ms - 600, ms + 400);
