@@ -3,7 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `recordings` | [`Recordings`], through which a node writes, reads and deletes at any place |
-//! | `copies` | the second copy of what nodes store themselves |
+//! | `recordings::copies` | the second copy of what nodes store themselves |
 //! | `segment` | the names and the encryption of segments |
 //! | `directory` | a node's own store |
 //! | `wav` | the layout of a recording's file |
@@ -13,7 +13,6 @@
 //!
 //! Invariant: audio leaves a node's memory only in encrypted form, except to its reader and to that service.
 
-mod copies;
 mod directory;
 mod recordings;
 mod segment;
@@ -22,8 +21,8 @@ mod transcription;
 mod utterance;
 mod wav;
 
-pub use copies::{LiveNode, RunCopies};
 pub use directory::{Directory, DiskDirectory};
+pub use recordings::copies::{LiveNode, RunCopies};
 pub use recordings::{ReadError, Recordings, RecordingsParts};
 pub use segment::SegmentName;
 pub use tape::{SILENCE, Segment, Tape};

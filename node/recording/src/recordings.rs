@@ -2,6 +2,8 @@
 //!
 //! Invariant: a segment that is missing or damaged is an error, never silence.
 
+pub(crate) mod copies;
+
 use std::fmt;
 use std::io;
 use std::ops::Range;
@@ -27,7 +29,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
-use crate::copies::{self, LiveNode};
+use self::copies::LiveNode;
 use crate::directory::Directory;
 use crate::segment::SegmentName;
 use crate::tape::{SILENCE, Segment};

@@ -174,7 +174,7 @@ impl ProbeTerms {
 
 /// Returns the interval at which a side is probed because its call could not be moved.
 fn unmoved_interval(cx: &Scope<'_>, side: Side) -> Option<Duration> {
-    let is_stranded = cx.record.end_leg(side).is_some_and(|leg| relocation::is_stranded(cx, leg));
+    let is_stranded = cx.record.end_leg(side).is_some_and(|leg| cx.is_stranded(leg));
     let interval = if is_stranded { STRANDED_INTERVAL } else { UNMOVED_INTERVAL };
     relocation::has_failed(cx.record).then_some(interval)
 }
@@ -454,7 +454,7 @@ impl Liveness {
     /// Returns whether a probe that is due may be sent. One of a stranded leg may be postponed to its turn.
     fn has_turn(&mut self, cx: &Scope<'_>, side: Side, leg: LegId) -> bool {
         let Some(watch) = self.watch(side) else { return true };
-        if std::mem::take(&mut watch.has_turn) || !relocation::is_stranded(cx, leg) {
+        if std::mem::take(&mut watch.has_turn) || !cx.is_stranded(leg) {
             return true;
         }
         let turn = cx.env.reserve_stranded_probe(cx.now, cx.view(leg).trunk());

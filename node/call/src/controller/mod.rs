@@ -42,7 +42,6 @@ mod answer;
 mod bridge;
 mod budget;
 mod caller_wait;
-mod closing;
 mod copies;
 mod dialer;
 mod fallback;

@@ -97,13 +97,6 @@ pub(super) fn is_unsettled(cx: &Scope<'_>, leg: LegId) -> bool {
     is_moving(cx, leg) || is_unreachable(cx, leg) || cx.record.relocation_of(leg).has_failed()
 }
 
-/// Returns whether a leg could not be moved, and its peer's BYE would go to a dead address.
-pub(super) fn is_stranded(cx: &Scope<'_>, leg: LegId) -> bool {
-    let failed = cx.record.leg(leg).filter(|leg| leg.relocation.has_failed());
-    let former = failed.and_then(|leg| leg.former.as_ref());
-    former.is_some_and(|path| cx.env.addresses.is_dead(path.contact))
-}
-
 /// Returns whether either end of a call could not be moved.
 pub(super) fn has_failed(record: &CallRecord) -> bool {
     Side::BOTH

@@ -1,6 +1,8 @@
 //! What every handler of a call works with: the committed record, the legs, and the means to send
 //! and to propose.
 
+pub(super) mod closing;
+
 use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::mem::discriminant;
@@ -739,6 +741,13 @@ impl<'a> Scope<'a> {
         self.propose_with(change, media, trigger);
     }
 
+    /// Returns whether a leg could not be moved, and its peer's BYE would go to a dead address.
+    pub(super) fn is_stranded(&self, leg: LegId) -> bool {
+        let failed = self.record.leg(leg).filter(|leg| leg.relocation.has_failed());
+        let former = failed.and_then(|leg| leg.former.as_ref());
+        former.is_some_and(|path| self.env.addresses.is_dead(path.contact))
+    }
+
     /// Like [`Self::propose`], for media that is already planned.
     pub(super) fn propose_with(
         &mut self,
@@ -763,8 +772,8 @@ impl<'a> Scope<'a> {
         // The limit bounds the error if the first node's clock was wrong.
         let waited_ms = arrived.map_or(0, |at| self.now.since(at).min(limits::TOMBSTONE_MS));
         let arrived = Millis(self.now.0.saturating_sub(waited_ms));
-        let closing = super::closing::of(self, &change, trigger.as_ref(), arrived);
-        let media = media.or_else(|| super::closing::media(record, closing));
+        let closing = closing::of(self, &change, trigger.as_ref(), arrived);
+        let media = media.or_else(|| closing::media(record, closing));
         let lacks_ports = media.as_ref().is_some_and(CallMedia::lacks_ports);
         let relay = self.env.media.as_ref().filter(|_| lacks_ports);
         let command = CallCommand {

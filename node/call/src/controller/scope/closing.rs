@@ -8,13 +8,13 @@ use holdline_model::{
 };
 use holdline_sip::message::{Message, Method};
 
-use super::scope::{CallEvent, Scope};
+use super::{CallEvent, Scope};
 use crate::gaps::{Hangup, Notice};
 use crate::negotiate::Negotiations;
 
 /// Records until when a new request other than BYE, or a final response, shows that a leg's peer had not
 /// hung up.
-pub(super) fn note_alive(cx: &mut Scope<'_>, leg: LegId, message: &Message) {
+pub(in crate::controller) fn note_alive(cx: &mut Scope<'_>, leg: LegId, message: &Message) {
     let arrived = message.arrived().unwrap_or(cx.now);
     // A peer keeps its dialog until its BYE has timed out, and responds meanwhile. It accepts no new
     // session, though.
@@ -96,7 +96,7 @@ fn earliest_hangup(
     } else {
         Notice::Datagram
     };
-    let is_stranded = super::relocation::is_stranded(cx, id);
+    let is_stranded = cx.is_stranded(id);
     let mut addresses: Vec<SocketAddr> = vec![local];
     // A datagram is retransmitted to the same address. A peer that has to reconnect may choose another.
     if notice != Notice::Datagram || is_stranded || leg.relocation == Relocation::Pending {

@@ -17,7 +17,7 @@ use holdline_model::{Name, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
-use crate::recordings::{ReadSegment, Recordings, Shared};
+use super::{ReadSegment, Recordings, Shared};
 use crate::segment::SegmentName;
 
 /// The most segments that one request copies. Each is synced.
