@@ -241,7 +241,7 @@ impl Run {
             self.wipe_in_turn()?;
         }
         self.compare_replicas()?;
-        self.settle_alarms()
+        self.settle_alarms(plan.wipes())
     }
 
     /// Waits until a check that starts from now on has found all replicas equal.
@@ -285,9 +285,9 @@ impl Run {
     }
 
     /// Waits until the active alarms are correct and all events are delivered.
-    fn settle_alarms(&mut self) -> anyhow::Result<()> {
+    fn settle_alarms(&mut self, is_wiped: bool) -> anyhow::Result<()> {
         let deadline = self.world.now_ms() + CONVERGE_MS;
-        while let Some(missing) = self.world.pager.missing()?.filter(|_| !self.failed()) {
+        while let Some(missing) = self.world.pager.missing(is_wiped)?.filter(|_| !self.failed()) {
             if self.world.now_ms() >= deadline {
                 self.world.checker.report(missing);
             }

@@ -223,8 +223,8 @@ alarm_kinds! {
         => "Start or remove the node that the alarm names, or allow the access key of `[recording.s3]` \
             to list and delete objects.";
     RecordingCopiesLow "recording_copies_low" Warning, blocks_restart = false:
-        "Only one member has the audio of some recordings, and no other could copy it. The leader \
-            tries again every minute."
+        "Only one member has the audio of some recordings. It is being copied, or no other member \
+            could copy it, and the leader tries again every minute."
         => "Free up or add disk space on another member, and check that its `recordings/` is mounted.";
     RecordingsLost "recordings_lost" Warning, blocks_restart = false:
         "No member has the audio of some completed recordings, or all of it. It is an advisory, \

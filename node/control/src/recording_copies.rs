@@ -82,7 +82,19 @@ impl RecordingCopies {
             let members = self.members();
             current.take_if(|pass| pass.is_over(&members));
             let pass = current.get_or_insert_with(|| Pass::new(members));
-            if self.advance(pass).await.is_err() {
+            // An operator who replaces disks in turn must not see a green status before the copies are made.
+            let is_catching_up = !pass.has_caught_up;
+            let on_copy = || {
+                if is_catching_up {
+                    let kind = RecordingCopiesLow;
+                    let cause = "recordings that only one member has are being copied";
+                    let step = "wait for that before you replace or remove another node";
+                    let mut findings = findings.lock();
+                    findings.retain(|found| found.key.kind != kind.as_str());
+                    findings.push(kind.finding("cluster", cause, step));
+                }
+            };
+            if self.advance(pass, on_copy).await.is_err() {
                 sleep(ROUND).await;
             } else if pass.has_caught_up {
                 *findings.lock() = pass.shortfall.findings();
@@ -106,7 +118,7 @@ impl RecordingCopies {
                 manifest.is_complete && manifest.runs.iter().any(|run| run.place == place)
             });
             self.keep_only_on(node, &mut manifests).await;
-            self.restore(&manifests, true, &mut Shortfall::default()).await?;
+            self.restore(&manifests, true, &mut Shortfall::default(), || ()).await?;
             self.keep_only_on(node, &mut manifests).await;
             count += manifests.len() as u64;
         }
@@ -133,7 +145,11 @@ impl RecordingCopies {
     }
 
     /// Checks the next page, and once there is none, the recordings that have been completed since.
-    async fn advance(&self, pass: &mut Pass) -> Result<(), ReplicaError> {
+    async fn advance(
+        &self,
+        pass: &mut Pass,
+        on_copy: impl Fn() + Sync,
+    ) -> Result<(), ReplicaError> {
         let until = Millis(self.replica.clock.utc().0.saturating_sub(LISTING_DELAY_MS));
         let mut next = pass.next.clone();
         let mut due = self.list(&mut next, until).await?;
@@ -144,7 +160,7 @@ impl RecordingCopies {
         for page in due.chunks(MAX_PER_COMMAND) {
             let (complete, unfinished): (Vec<Manifest>, Vec<Manifest>) =
                 self.read(page.to_vec()).await?.into_iter().partition(|known| known.is_complete);
-            self.restore(&complete, pass.members.len() > 1, &mut pass.shortfall).await?;
+            self.restore(&complete, pass.members.len() > 1, &mut pass.shortfall, &on_copy).await?;
             for id in page {
                 pass.unfinished.remove(id);
             }
@@ -155,12 +171,13 @@ impl RecordingCopies {
         Ok(())
     }
 
-    /// Has each run copied that only one member has.
+    /// Has each run copied that only one member has. `on_copy` is called first if there is any.
     async fn restore(
         &self,
         manifests: &[Manifest],
         is_cluster: bool,
         shortfall: &mut Shortfall,
+        on_copy: impl Fn(),
     ) -> Result<(), ReplicaError> {
         let mut copies = self.survey(manifests).await;
         let mut jobs = Vec::new();
@@ -181,6 +198,9 @@ impl RecordingCopies {
                 claims.push(Written::claim(id, Place::Directory(to)));
                 jobs.push((id, run, from, to));
             }
+        }
+        if !jobs.is_empty() {
+            on_copy();
         }
         claims.dedup();
         self.claim(&claims).await?;

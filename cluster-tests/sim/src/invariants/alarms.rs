@@ -42,11 +42,12 @@ impl Pager {
         )
     }
 
-    /// Describes the unmet final condition, if there is one.
+    /// Describes the unmet final condition, if there is one. `is_wiped` says that all disks were replaced
+    /// without waiting for the copies of recordings.
     ///
     /// # Errors
     /// Fails if the state cannot be read.
-    pub fn missing(&self) -> anyhow::Result<Option<String>> {
+    pub fn missing(&self, is_wiped: bool) -> anyhow::Result<Option<String>> {
         let state = self.checker.state();
         let Some(config) = state.config().filter(|config| config.text.contains("[alarms]")) else {
             return Ok(None);
@@ -59,6 +60,7 @@ impl Pager {
         let keys = table.active.iter().map(|alarm| &alarm.finding.key);
         let keys = keys.filter(|key| {
             !["clock_skew", "calls_rejected"].contains(&&*key.kind)
+                && !(is_wiped && key.kind == "recordings_lost")
                 && !["callee", "backup"].contains(&&*key.subject)
         });
         let lasting: Vec<_> = keys.collect();
